@@ -24,18 +24,19 @@ import { listed, sidecarOf } from "../harness/observe.js";
 
 const WITHIN = { timeoutMs: 60_000 };
 /** This user ID owns the files of the manual run. Files need no account for it. */
-const TRIAL = 54_320;
+const TRIAL_UID = 54_320;
 let cluster: LocalCluster;
 let home: string;
 let trial: string;
 
-const tried = (): LocalNode => cluster.nodes[0] as LocalNode;
-const seenBy = async (node: LocalNode): Promise<string[]> => (await listed(sidecarOf(node))).map(({ trust }) => trust);
-const seen = async (): Promise<string[][]> => Promise.all(cluster.nodes.map(seenBy));
-const service = (): string => sidecarOf(tried()).stateFolder;
+const adoptingNode = (): LocalNode => cluster.nodes[0] as LocalNode;
+const trustSeenBy = async (node: LocalNode): Promise<string[]> =>
+  (await listed(sidecarOf(node))).map(({ trust }) => trust);
+const trustSeenByAll = async (): Promise<string[][]> => Promise.all(cluster.nodes.map(trustSeenBy));
+const serviceStateDir = (): string => sidecarOf(adoptingNode()).stateFolder;
 const adopt = (...args: string[]): Promise<Finished> =>
-  runCli(["identity", "adopt", trial, `--state-dir=${service()}`, ...args]);
-async function refusal(run: Promise<Finished>): Promise<string> {
+  runCli(["identity", "adopt", trial, `--state-dir=${serviceStateDir()}`, ...args]);
+async function errorCodeOf(run: Promise<Finished>): Promise<string> {
   const { code, stdout } = await run;
   expect(code).toBe(1);
   return (JSON.parse(stdout) as { error: { code: string } }).error.code;
@@ -53,7 +54,7 @@ beforeAll(async () => {
   cluster = await startTestCluster({ nodes: 2, sidecarArgs });
   await eventually(
     async () =>
-      expect(await seen()).toEqual([
+      expect(await trustSeenByAll()).toEqual([
         ["pinned", "pinned"],
         ["pinned", "pinned"],
       ]),
@@ -69,36 +70,38 @@ const onLinux = testUnless(notLinux);
 onLinux(
   "identity adopt: moves the key of a manual run to the service, which ends the pin-conflict and leaves no second copy",
   async () => {
-    const key = await keyOf(service());
-    await sidecarOf(tried()).stop();
+    const key = await keyOf(serviceStateDir());
+    await sidecarOf(adoptingNode()).stop();
     trial = join(home, "trial");
-    renameSync(service(), trial);
+    renameSync(serviceStateDir(), trial);
     if (process.geteuid?.() === 0)
-      for (const name of ["", ...(readdirSync(trial) as string[])]) chownSync(join(trial, name), TRIAL, TRIAL);
-    await sidecarOf(tried()).restart();
-    await eventually(async () => expect((await seen())[1]).toEqual(["pin-conflict", "pinned"]), WITHIN);
+      for (const name of ["", ...(readdirSync(trial) as string[])]) chownSync(join(trial, name), TRIAL_UID, TRIAL_UID);
+    await sidecarOf(adoptingNode()).restart();
+    await eventually(async () => expect((await trustSeenByAll())[1]).toEqual(["pin-conflict", "pinned"]), WITHIN);
 
-    expect(await refusal(adopt("--replace", "--json"))).toBe("running");
-    expect(await runCli(["identity", "adopt", service(), "--create", `--state-dir=${service()}`])).toMatchObject({
+    expect(await errorCodeOf(adopt("--replace", "--json"))).toBe("running");
+    expect(
+      await runCli(["identity", "adopt", serviceStateDir(), "--create", `--state-dir=${serviceStateDir()}`]),
+    ).toMatchObject({
       code: 0,
     });
-    await sidecarOf(tried()).stop();
-    expect(await refusal(adopt("--json"))).toBe("other-key");
+    await sidecarOf(adoptingNode()).stop();
+    expect(await errorCodeOf(adopt("--json"))).toBe("other-key");
     const moved = await adopt("--replace");
     expect(moved).toMatchObject({
       code: 0,
       stderr: "",
       stdout: expect.stringMatching(/^Moved .*trial to .*\n.* of node-1 in dc1, .* 1 key of other/) as string,
     });
-    expect([existsSync(trial), await keyOf(service())]).toEqual([false, key]);
-    trial = service(); // Nothing may be deleted if source and target are the same directory.
+    expect([existsSync(trial), await keyOf(serviceStateDir())]).toEqual([false, key]);
+    trial = serviceStateDir(); // Nothing may be deleted if source and target are the same directory.
     expect(await adopt()).toMatchObject({ code: 0, stdout: expect.stringMatching(/^Nothing to move/) as string });
-    expect(await keyOf(service())).toBe(key);
+    expect(await keyOf(serviceStateDir())).toBe(key);
 
-    await sidecarOf(tried()).restart();
+    await sidecarOf(adoptingNode()).restart();
     await eventually(
       async () =>
-        expect(await seen()).toEqual([
+        expect(await trustSeenByAll()).toEqual([
           ["pinned", "pinned"],
           ["pinned", "pinned"],
         ]),
@@ -128,7 +131,7 @@ onLinux(
     mkdirSync(anns, { recursive: true });
     loadOrCreateIdentity(anns);
     const key = await keyOf(anns);
-    expect(await refusal(create("bob"))).toBe("other-user");
+    expect(await errorCodeOf(create("bob"))).toBe("other-user");
     for (const _ of ["moves it", "changes nothing"])
       expect([(await create("ann")).code, await keyOf(folder)]).toEqual([0, key]);
   },

@@ -10,11 +10,11 @@ import { testUnless } from "../harness/needs.js";
 import { NamespaceNetwork, whyNoNamespaces } from "../harness/netns.js";
 import { sidecarOf } from "../harness/observe.js";
 
-const SPAWN_MS = 120_000;
+const SPAWN_TIMEOUT_MS = 120_000;
 /** Only node-3 has a bandwidth limit, so reservations are possible only there. */
-const LIMITS = [0, 0, 300];
+const LIMITS_MBIT = [0, 0, 300];
 /** This script sends 40 Mbit/s of UDP, headers included, to the discard port, in a burst every 5 ms. */
-const SENDER = `
+const SENDER_SCRIPT = `
   const socket = require("node:dgram").createSocket("udp4"), bytes = Buffer.alloc(1400), began = performance.now();
   let sent = 0;
   setInterval(() => { for (const due = (performance.now() - began) * 40e3 / 8 / 1442; sent < due; sent++) socket.send(bytes, 9, process.argv[1]); }, 5);
@@ -39,7 +39,7 @@ beforeAll(async () => {
       "--measure-interval=1s",
       "--publish-interval-min=5s",
       "--insecure-bind",
-      `--bandwidth-limit=${String(LIMITS[index])}`,
+      `--bandwidth-limit=${String(LIMITS_MBIT[index])}`,
     ],
   });
   addresses = await Promise.all(
@@ -60,7 +60,7 @@ afterAll(async () => {
 const spawn = (mbit: number, at = 0) =>
   (clients[at] as WorkloadClient).spawn(
     { image_ref: "raw_exec:///bin/sleep?arg=600", cores: 1, cpu_mhz: 50, memory: 16, bandwidth_mbit: mbit },
-    SPAWN_MS,
+    SPAWN_TIMEOUT_MS,
   );
 const views = async (at = 0) => (await listCluster({ address: addresses[at] ?? "" })).views;
 const rowOf = async (name: string, at = 0) =>
@@ -69,7 +69,13 @@ const rowOf = async (name: string, at = 0) =>
     .find((line) => line.startsWith(name));
 
 test("bandwidth in use: counts traffic on the node that sends it, and on no other", async () => {
-  const sender = await network.nodes[1]!.start("sender", process.execPath, "-e", SENDER, network.nodes[0]!.address);
+  const sender = await network.nodes[1]!.start(
+    "sender",
+    process.execPath,
+    "-e",
+    SENDER_SCRIPT,
+    network.nodes[0]!.address,
+  );
   await eventually(
     async () => {
       const used = (await views()).map(({ beacon }) => (beacon?.record.bandwidthUsedKbit ?? NaN) / 1_000);
@@ -132,5 +138,5 @@ test(
     await expect(spawn(60)).rejects.toMatchObject({ code: "no-match" });
     expect((await spawn(30)).node).toBe("node-3");
   },
-  SPAWN_MS,
+  SPAWN_TIMEOUT_MS,
 );

@@ -37,7 +37,7 @@ const OPERATOR = identity(77);
 const WAIT = { timeoutMs: 90_000 };
 let folder: RunFolder;
 const clusters: LocalCluster[] = [];
-let network: ChildProcess | undefined;
+let federationServer: ChildProcess | undefined;
 let ports: { grpc: number; http: number };
 let caFile: string;
 let certificate: Certificate;
@@ -73,7 +73,7 @@ beforeAll(async () => {
   }
 }, 900_000);
 afterAll(async () => {
-  await stopNetwork();
+  await stopFederationServer();
   for (const cluster of clusters) await stopTestCluster(cluster);
   await folder?.remove();
 }, 120_000);
@@ -81,13 +81,13 @@ afterAll(async () => {
 const sidecar = (cluster: 0 | 1): SidecarProcess => sidecarOf(clusters[cluster]?.nodes[0]);
 const trustOf = async (cluster: 0 | 1) =>
   Object.fromEntries((await listed(sidecar(cluster))).map(({ node, trust }) => [node.name, trust]));
-const gauges = async (cluster: 0 | 1) => [
+const connectionState = async (cluster: 0 | 1) => [
   await metric(sidecar(cluster), "hypercore_ibrl_beacon_connected"),
   await sidecar(cluster).getJson("/readyz"),
 ];
 
 /** Writes an allow-list for the cluster's only node, as `hypercore trust allow` signs it, and returns its path. */
-function allowList(cluster: 0 | 1, serial = 1, names: readonly string[] = ["node-1"]): string {
+function writeAllowList(cluster: 0 | 1, serial = 1, names: readonly string[] = ["node-1"]): string {
   const datacenter = `dc${String(cluster + 1)}`;
   const publicKey = Buffer.from(readIdentity(sidecar(cluster).stateFolder)?.publicKey ?? []).toString("hex");
   const opened = verifyStatement(
@@ -104,8 +104,8 @@ function allowList(cluster: 0 | 1, serial = 1, names: readonly string[] = ["node
   return path;
 }
 
-async function startNetwork(admit: readonly string[]): Promise<void> {
-  network = await serve("network", admit, ports);
+async function startFederationServer(admit: readonly string[]): Promise<void> {
+  federationServer = await serve("network", admit, ports);
 }
 
 /** Starts a federation server with its own state directory and key. */
@@ -141,18 +141,18 @@ async function serve(name: string, admit: readonly string[], { grpc, http }: typ
   return server;
 }
 
-async function stopNetwork(server = network): Promise<void> {
+async function stopFederationServer(server = federationServer): Promise<void> {
   if (server === undefined || server.exitCode !== null) return;
   server.kill("SIGTERM");
   await once(server, "exit");
 }
 
-const networkMetrics = async (): Promise<string> =>
+const federationMetrics = async (): Promise<string> =>
   (await fetch(`http://127.0.0.1:${String(ports.http)}/metrics`)).text();
 
 test("federation: without the server, a cluster works alone and reports the server as unreachable", async () => {
   await eventually(async () => {
-    expect(await gauges(0)).toEqual([
+    expect(await connectionState(0)).toEqual([
       0,
       { ready: true, consul: "connected", standalone: false, beaconNetwork: "unreachable" },
     ]);
@@ -161,11 +161,11 @@ test("federation: without the server, a cluster works alone and reports the serv
 }, 100_000);
 
 test("federation: each cluster lists the other's node as federated, and the client verifies its record again", async () => {
-  await startNetwork([allowList(0), allowList(1)]);
+  await startFederationServer([writeAllowList(0), writeAllowList(1)]);
   await eventually(async () => {
     expect(await trustOf(0)).toEqual({ "node-1": "pinned", "node-1.dc2": "federated" });
     expect(await trustOf(1)).toEqual({ "node-1": "pinned", "node-1.dc1": "federated" });
-    expect(await gauges(1)).toEqual([
+    expect(await connectionState(1)).toEqual([
       1,
       { ready: true, consul: "connected", standalone: false, beaconNetwork: "connected" },
     ]);
@@ -229,8 +229,8 @@ test("federation: a policy includes or excludes the other cluster's node accordi
     },
   );
   await expect(huge).rejects.toThrow("oversized: 614400 bytes; at most 524288");
-  expect(await networkMetrics()).toContain('hypercore_ibrl_network_refused_total{reason="oversized"} 1\n');
-  expect(await networkMetrics()).toContain(
+  expect(await federationMetrics()).toContain('hypercore_ibrl_network_refused_total{reason="oversized"} 1\n');
+  expect(await federationMetrics()).toContain(
     'hypercore_ibrl_network_calls_total{method="VerifyProof",code="INVALID_ARGUMENT"} 1\n',
   );
 }, 60_000);
@@ -253,33 +253,35 @@ test("beacon serve: a second server lists the nodes from the shared KV, and both
     };
     const both = ["node-1.dc1", "node-1.dc2"];
     await eventually(async () => expect(await listedBy(grpc)).toEqual(both), WAIT);
-    allowList(1, 2, []); // The operator of dc2 removes the node.
+    writeAllowList(1, 2, []); // The operator of dc2 removes the node.
     await eventually(
       async () => expect([await listedBy(ports.grpc), await listedBy(grpc)]).toEqual([["node-1.dc1"], ["node-1.dc1"]]),
       WAIT,
     );
     await eventually(
       async () =>
-        expect(await networkMetrics()).toMatch(/hypercore_ibrl_network_refused_total\{reason="unknown-node"\} [1-9]/),
+        expect(await federationMetrics()).toMatch(
+          /hypercore_ibrl_network_refused_total\{reason="unknown-node"\} [1-9]/,
+        ),
       WAIT,
     );
-    allowList(1, 1); // Somebody puts the older list back.
+    writeAllowList(1, 1); // Somebody puts the older list back.
     await sleep(5_000); // The server polls the file more than twice in this time.
     expect(await listedBy(ports.grpc)).toEqual(["node-1.dc1"]);
-    allowList(1, 3);
+    writeAllowList(1, 3);
     await eventually(
       async () => expect([await listedBy(ports.grpc), await listedBy(grpc)]).toEqual([both, both]),
       WAIT,
     );
   } finally {
-    await stopNetwork(second);
+    await stopFederationServer(second);
   }
 }, 150_000);
 
 test("beacon serve: sidecars keep working while it is down, and after a restart it admits only nodes on its allow-lists", async () => {
-  await stopNetwork();
+  await stopFederationServer();
   await eventually(async () => {
-    expect((await gauges(0))[0]).toBe(0);
+    expect((await connectionState(0))[0]).toBe(0);
     expect((await trustOf(0))["node-1"]).toBe("pinned");
   }, WAIT);
   const stored = await clusters[0]?.nodes[0]?.consul.getJson<{ Key: string }[]>("/v1/kv/ibrl/v1/network/nodes?recurse");
@@ -287,12 +289,12 @@ test("beacon serve: sidecars keep working while it is down, and after a restart 
     "ibrl/v1/network/nodes/dc1/node-1",
     "ibrl/v1/network/nodes/dc2/node-1",
   ]);
-  await startNetwork([join(folder.path, "dc1.list")]);
+  await startFederationServer([join(folder.path, "dc1.list")]);
   await eventually(async () => {
-    expect((await gauges(0))[0]).toBe(1);
-    expect((await gauges(1))[0]).toBe(0);
-    expect(await networkMetrics()).toMatch(/hypercore_ibrl_network_refused_total\{reason="unknown-node"\} [1-9]/);
-    expect(await networkMetrics()).toContain("hypercore_ibrl_network_nodes 1\n");
+    expect((await connectionState(0))[0]).toBe(1);
+    expect((await connectionState(1))[0]).toBe(0);
+    expect(await federationMetrics()).toMatch(/hypercore_ibrl_network_refused_total\{reason="unknown-node"\} [1-9]/);
+    expect(await federationMetrics()).toContain("hypercore_ibrl_network_nodes 1\n");
     expect(await trustOf(0)).toEqual({ "node-1": "pinned" });
   }, WAIT);
   expect(readFileSync(sidecar(1).logFile, "utf8")).toContain("unknown-node");

@@ -8,7 +8,7 @@ import { eventually, startTestCluster, stopTestCluster } from "../harness/cluste
 import { instances, type Instance } from "../harness/observe.js";
 
 /** Only node-3 advertises this address. It is in TEST-NET-1, so no real host has it. */
-const ADVERTISED = "192.0.2.30";
+const ADVERTISED_ADDRESS = "192.0.2.30";
 let cluster: LocalCluster;
 let server: LocalNode;
 
@@ -18,7 +18,7 @@ beforeAll(async () => {
     servers: 3,
     sidecarArgs: (index) => [
       ...(index === 1 ? ["--beacon-price=0.25", "--capability=gpu"] : []),
-      ...(index === 2 ? [`--advertise-addr=${ADVERTISED}`] : []),
+      ...(index === 2 ? [`--advertise-addr=${ADVERTISED_ADDRESS}`] : []),
     ],
   });
   server = cluster.nodes[0] as LocalNode;
@@ -47,7 +47,7 @@ async function consul(...args: string[]): Promise<string> {
   return (await promisify(execFile)(cluster.consulBinary.path, args, { env })).stdout;
 }
 
-const at = (node: string): VerifyContext => ({
+const verifyContextFor = (node: string): VerifyContext => ({
   nowMs: Date.now(),
   skewMs: 10_000,
   datacenter: "dc1",
@@ -100,7 +100,8 @@ describe("Consul DNS", () => {
   const resolver = new Resolver({ timeout: 5_000, tries: 3 });
   beforeAll(() => resolver.setServers([`${server.consul.address}:${String(server.consul.dnsPort)}`]));
   const addresses = async (name: string): Promise<string[]> => (await resolver.resolve4(name)).sort();
-  const everyAddress = (): string[] => [...cluster.nodes.slice(0, 2).map(({ address }) => address), ADVERTISED].sort();
+  const everyAddress = (): string[] =>
+    [...cluster.nodes.slice(0, 2).map(({ address }) => address), ADVERTISED_ADDRESS].sort();
 
   test.each([
     "ibrl-beacon.service.consul",
@@ -136,13 +137,17 @@ test("service registration: has the agent's address or --advertise-addr, and por
   expect(places).toEqual([
     ["node-1", cluster.nodes[0]?.address, 0],
     ["node-2", cluster.nodes[1]?.address, 0],
-    ["node-3", ADVERTISED, 0],
+    ["node-3", ADVERTISED_ADDRESS, 0],
   ]);
 });
 
 test("service meta: contains the sealed beacon, and meta and tags agree with its values", async () => {
   const { Service } = await instanceOf("node-2");
-  const opened = verifyRecord(BEACON, Buffer.from(Service.Meta["ibrl-beacon"] ?? "", "base64"), at("node-2"));
+  const opened = verifyRecord(
+    BEACON,
+    Buffer.from(Service.Meta["ibrl-beacon"] ?? "", "base64"),
+    verifyContextFor("node-2"),
+  );
   if (!opened.ok) throw new Error(opened.detail);
   const { record, sealed } = opened.verified;
   expect(sealed.length).toBeLessThanOrEqual(180);
@@ -172,7 +177,7 @@ test("node record in KV: is readable JSON that agrees with its sealed bytes", as
   const document = JSON.parse(text) as { v: number; state: Record<string, unknown>; sealed: string };
   expect(text.split("\n").length).toBeGreaterThan(5);
   expect(Object.keys(document)).toEqual(["v", "state", "sealed"]);
-  const opened = verifyRecord(STATE, Buffer.from(document.sealed, "base64"), at("node-3"));
+  const opened = verifyRecord(STATE, Buffer.from(document.sealed, "base64"), verifyContextFor("node-3"));
   if (!opened.ok) throw new Error(opened.detail);
   const { record, beaconId } = opened.verified;
   const { Node } = await instanceOf("node-3");
@@ -182,7 +187,7 @@ test("node record in KV: is readable JSON that agrees with its sealed bytes", as
       node: "node-3",
       datacenter: "dc1",
       nodeId: Node.ID,
-      address: ADVERTISED,
+      address: ADVERTISED_ADDRESS,
       beaconId,
       epoch: 1,
       sequence: record.sequence,
@@ -199,7 +204,7 @@ test("pinned keys in KV: each is the key that signs the node's beacon", async ()
     const opened = verifyRecord(
       BEACON,
       Buffer.from((await instanceOf(name)).Service.Meta["ibrl-beacon"] ?? "", "base64"),
-      at(name),
+      verifyContextFor(name),
     );
     if (!opened.ok) throw new Error(opened.detail);
     expect(pin).toEqual({ v: 1, node: name, datacenter: "dc1", publicKey: opened.verified.key.hex });

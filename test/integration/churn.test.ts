@@ -21,12 +21,12 @@ import { NamespaceNetwork, whyNoNamespaces } from "../harness/netns.js";
 import { listed, sidecarOf } from "../harness/observe.js";
 
 const MINUTE_MS = 60_000;
-const lengthMs = MINUTE_MS * Number(process.env["HYPERCORE_TEST_CHURN_MINUTES"] ?? 1);
+const durationMs = MINUTE_MS * Number(process.env["HYPERCORE_TEST_CHURN_MINUTES"] ?? 1);
 const seed = Number(process.env["HYPERCORE_TEST_SEED"] ?? Math.floor(Math.random() * 1_000_000));
 /** These nodes get the faults. node-1, which runs the Consul and Nomad servers, and node-2 stay healthy. */
-const CHURNED = [2, 3, 4];
+const CHURNED_NODES = [2, 3, 4];
 /** This node dies a minute before the end and stays dead. */
-const doomed = CHURNED[seed % CHURNED.length] as number;
+const doomed = CHURNED_NODES[seed % CHURNED_NODES.length] as number;
 
 interface Workload {
   name: string;
@@ -63,7 +63,7 @@ beforeAll(async () => {
   const { grpcAddr, apiTokenFile } = sidecarOf(node(1));
   address = await network.nodes[1]!.forward(Number(grpcAddr.split(":")[1]));
   client = new WorkloadClient(address, { apiToken: readFileSync(apiTokenFile, "utf8").trim() });
-  mkdirSync(stamps());
+  mkdirSync(timestampDir());
 }, 600_000);
 
 afterAll(async () => {
@@ -74,12 +74,12 @@ afterAll(async () => {
 
 const node = (index: number): LocalNode => cluster.nodes[index] as LocalNode;
 const nomad = <T>(path: string): Promise<T> => node(0).nomad?.getJson<T>(path) as Promise<T>;
-const stamps = (): string => join(cluster.folder, "stamps");
+const timestampDir = (): string => join(cluster.folder, "stamps");
 const policy = (more: object) => Buffer.from(JSON.stringify({ version: 2, name: "churned", mode: "enforce", ...more }));
 
 /** Each allocation appends timestamps to its own file. The loop uses only bash builtins, so it starts no process. */
 const PROGRAM = () =>
-  `mkdir -p ${stamps()}/$NOMAD_JOB_ID; exec 3<> <(:); while :; do echo $EPOCHREALTIME; read -t 0.3 -u 3; done >> ${stamps()}/$NOMAD_JOB_ID/$NOMAD_ALLOC_ID`;
+  `mkdir -p ${timestampDir()}/$NOMAD_JOB_ID; exec 3<> <(:); while :; do echo $EPOCHREALTIME; read -t 0.3 -u 3; done >> ${timestampDir()}/$NOMAD_JOB_ID/$NOMAD_ALLOC_ID`;
 
 async function spawn(name: string, more: object): Promise<Workload> {
   const request = {
@@ -99,8 +99,8 @@ async function spawn(name: string, more: object): Promise<Workload> {
 }
 
 /** Returns the first and last timestamp of each allocation, in Unix seconds. */
-function livesOf({ id }: Workload): { from: number; to: number }[] {
-  const of = join(stamps(), id);
+function lifetimesOf({ id }: Workload): { from: number; to: number }[] {
+  const of = join(timestampDir(), id);
   return readdirSync(of)
     .map((copy) => {
       const lived = readFileSync(join(of, copy), "utf8").trim().split("\n").map(Number);
@@ -109,14 +109,16 @@ function livesOf({ id }: Workload): { from: number; to: number }[] {
     .sort((a, b) => a.from - b.from);
 }
 
-const living = ({ id }: Workload): string[] =>
-  readdirSync(join(stamps(), id)).filter((copy) => Date.now() - statSync(join(stamps(), id, copy)).mtimeMs < 3_000);
+const liveAllocations = ({ id }: Workload): string[] =>
+  readdirSync(join(timestampDir(), id)).filter(
+    (copy) => Date.now() - statSync(join(timestampDir(), id, copy)).mtimeMs < 3_000,
+  );
 
 /** Fewer nodes than this get no reputation. A sidecar that stops removes its node record. */
-const LEAST_NODES = 4;
+const MIN_NODES_FOR_REPUTATION = 4;
 
 /** Returns what the two healthy nodes list about each other and about themselves. */
-async function steady(): Promise<
+async function healthyNodeValues(): Promise<
   { name: string; reputation: number | "too few nodes"; lossPercent: number; latencyMs: number }[]
 > {
   const lists = await Promise.all([0, 1].map((by) => listed(sidecarOf(node(by)))));
@@ -124,7 +126,7 @@ async function steady(): Promise<
     states.slice(0, 2).map(({ node: { name }, beacon = {} }) => ({
       name,
       reputation:
-        states.filter(({ sealed_state: state }) => state !== undefined).length < LEAST_NODES
+        states.filter(({ sealed_state: state }) => state !== undefined).length < MIN_NODES_FOR_REPUTATION
           ? "too few nodes"
           : Number(beacon["reputation_score"] || NaN),
       lossPercent: Number(beacon["packet_loss"] ?? NaN),
@@ -137,24 +139,28 @@ async function steady(): Promise<
  * A healthy node fails the test after this many bad polls in a row. That is longer than a busy machine loses packets (a
  * second or two), and shorter than a node stays dead.
  */
-const MOMENT = 8;
+const MAX_BAD_POLLS = 8;
 
 /**
  * A dead, starting or cut-off node must not affect the healthy ones. If it did, they would show 25% loss or half their
  * reputation.
  */
-const looksWell = ({ reputation, lossPercent, latencyMs }: Awaited<ReturnType<typeof steady>>[number]): boolean =>
+const looksHealthy = ({
+  reputation,
+  lossPercent,
+  latencyMs,
+}: Awaited<ReturnType<typeof healthyNodeValues>>[number]): boolean =>
   (reputation === "too few nodes" || reputation >= 0.8) && lossPercent < 10 && latencyMs > 0;
 
 /** Asserts that exactly one allocation runs, on a live node, with no other process beside it. Returns its node. */
-async function runsOnce(workload: Workload): Promise<string> {
+async function expectRunsOnce(workload: Workload): Promise<string> {
   const allocations = await nomad<{ ID: string; NodeName: string; ClientStatus: string; DesiredStatus: string }[]>(
     `/v1/job/${workload.id}/allocations`,
   );
   const running = allocations.filter(
     ({ ClientStatus, DesiredStatus }) => ClientStatus === "running" && DesiredStatus === "run",
   );
-  expect([workload.name, running.map(({ ID }) => ID)]).toEqual([workload.name, living(workload)]);
+  expect([workload.name, running.map(({ ID }) => ID)]).toEqual([workload.name, liveAllocations(workload)]);
   expect([workload.name, running]).toEqual([
     workload.name,
     [expect.not.objectContaining({ NodeName: node(doomed).name })],
@@ -163,7 +169,7 @@ async function runsOnce(workload: Workload): Promise<string> {
 }
 
 /** Asserts that `cluster explain` has a reason for each node that the policy ranks above the workload's node. */
-async function isExplained({ name, id }: Workload, at: string): Promise<void> {
+async function expectExplained({ name, id }: Workload, at: string): Promise<void> {
   const {
     kept: {
       signed: { record },
@@ -194,8 +200,9 @@ test(
       { timeoutMs: 120_000 },
     );
     const beganMs = Date.now();
-    const told: string[] = [];
-    const tell = (text: string): void => void told.push(`${((Date.now() - beganMs) / 1_000).toFixed(1)} s: ${text}`);
+    const timeline: string[] = [];
+    const note = (text: string): void =>
+      void timeline.push(`${((Date.now() - beganMs) / 1_000).toFixed(1)} s: ${text}`);
     const packaged = (name: string) => readFileSync(join("nomad/policies", `${name}.json`));
     const overlap = { allow_overlap: true };
     const workloads = await Promise.all([
@@ -209,76 +216,79 @@ test(
       ...overlap,
       policy: policy({ rules: { required_capabilities: ["only-here"] } }),
     });
-    tell("all are spawned");
-    await eventually(async () => expect((await steady()).filter((each) => !looksWell(each))).toEqual([]), {
-      timeoutMs: 180_000,
-    });
-    tell("all nodes have a reputation");
+    note("all are spawned");
+    await eventually(
+      async () => expect((await healthyNodeValues()).filter((each) => !looksHealthy(each))).toEqual([]),
+      {
+        timeoutMs: 180_000,
+      },
+    );
+    note("all nodes have a reputation");
 
     const watching = new AbortController();
-    const charged: object[] = [];
+    const lastingDegradations: object[] = [];
     const watched = (async () => {
       for (let inARow = 0; !watching.signal.aborted; await sleep(1_000)) {
-        const bad = (await steady()).filter((each) => !looksWell(each));
+        const bad = (await healthyNodeValues()).filter((each) => !looksHealthy(each));
         inARow = bad.length === 0 ? 0 : inARow + 1;
-        if (inARow === 1) tell(`looks bad: ${JSON.stringify(bad)}`);
-        if (inARow === MOMENT) charged.push(...bad);
+        if (inARow === 1) note(`looks bad: ${JSON.stringify(bad)}`);
+        if (inARow === MAX_BAD_POLLS) lastingDegradations.push(...bad);
       }
     })();
     const spawning = (async () => {
       for (const name of ["later-1", "later-2", "later-3"]) {
-        await sleep(lengthMs / 4);
+        await sleep(durationMs / 4);
         workloads.push(await spawn(name, overlap));
-        tell(`${name} is spawned`);
+        note(`${name} is spawned`);
       }
     })();
     await Promise.all(
-      CHURNED.map(async (index) => {
+      CHURNED_NODES.map(async (index) => {
         const churned = {
           node: node(index),
           namespace: network.nodes[index]!,
           servers: node(0),
           folder: cluster.folder,
         };
-        await suffer(churned, troublesOf(seed, index, lengthMs - (index === doomed ? MINUTE_MS : 0)), tell);
+        await suffer(churned, troublesOf(seed, index, durationMs - (index === doomed ? MINUTE_MS : 0)), note);
         if (index !== doomed) return;
         die(churned);
-        tell(`${churned.node.name} dies for good`);
+        note(`${churned.node.name} dies for good`);
       }),
     );
     await spawning;
-    tell("the churn is over");
+    note("the churn is over");
     try {
       await eventually(
         async () => {
-          for (const workload of workloads) await runsOnce(workload);
+          for (const workload of workloads) await expectRunsOnce(workload);
         },
         { timeoutMs: 5 * MINUTE_MS, everyMs: 1_000 },
       ).catch(async (error: unknown) => {
-        tell(`wrong: ${JSON.stringify(await workloadStatuses(undefined, { address }))}`);
+        note(`wrong: ${JSON.stringify(await workloadStatuses(undefined, { address }))}`);
         throw error;
       });
-      tell("every workload runs once");
-      for (const workload of workloads) await isExplained(workload, await runsOnce(workload));
+      note("every workload runs once");
+      for (const workload of workloads) await expectExplained(workload, await expectRunsOnce(workload));
       await eventually(async () =>
         expect(await workloadStatuses(undefined, { address })).toMatchObject([
           { id: bound.id, status: "lost", reason: expect.stringMatching(/ It does not move: ./) as string },
         ]),
       );
-      tell("all is explained");
+      note("all is explained");
       for (const workload of workloads.filter(({ isExclusive }) => isExclusive)) {
-        const lives = livesOf(workload);
+        const lives = lifetimesOf(workload);
         const doubled = lives.slice(1).filter(({ from }, i) => !(from > (lives[i]?.to ?? NaN)));
         expect({ name: workload.name, lives, doubled }).toEqual({ name: workload.name, lives, doubled: [] });
       }
       watching.abort();
       await watched;
-      expect(charged).toEqual([]);
+      expect(lastingDegradations).toEqual([]);
     } finally {
       watching.abort();
       await watched;
-      process.stderr.write(`churn from seed ${String(seed)}:\n${told.map((line) => `  ${line}\n`).join("")}`);
+      process.stderr.write(`churn from seed ${String(seed)}:\n${timeline.map((line) => `  ${line}\n`).join("")}`);
     }
   },
-  lengthMs + 15 * MINUTE_MS,
+  durationMs + 15 * MINUTE_MS,
 );

@@ -9,13 +9,13 @@ import type { NodeCoordinate } from "../../src/agents/consul/api.js";
 import { estimateRttUs, readCoordinate, readLatencyEstimate } from "../../src/sidecar/measure/coordinates.js";
 import { startTestCluster, stopTestCluster } from "../harness/cluster.js";
 
-const START_MS = 600_000; // The programs may have to be built first.
+const START_TIMEOUT_MS = 600_000; // The programs may have to be built first.
 const COORDINATES_MS = 150_000; // Coordinates appear after about 50 s on an idle machine.
 
 let cluster: LocalCluster;
 beforeAll(async () => {
   cluster = await startTestCluster({ nodes: 2, sidecars: false });
-}, START_MS);
+}, START_TIMEOUT_MS);
 afterAll(() => stopTestCluster(cluster), 60_000);
 
 test(

@@ -30,8 +30,8 @@ const isEvidence = new Ajv2020({ strict: true, allowUnionTypes: true, formats: {
 let cluster: LocalCluster;
 let folder: RunFolder;
 let reader: LocalNode;
-let doubled: LocalNode;
-let liar: LocalNode;
+let duplicatedNode: LocalNode;
+let equivocator: LocalNode;
 
 interface Evidence {
   kind: string;
@@ -44,7 +44,7 @@ beforeAll(async () => {
   builtProject();
   folder = testRunFolder();
   cluster = await startTestCluster({ sidecarArgs: () => ARGS });
-  [reader, doubled, liar] = cluster.nodes as [LocalNode, LocalNode, LocalNode];
+  [reader, duplicatedNode, equivocator] = cluster.nodes as [LocalNode, LocalNode, LocalNode];
   for (const node of cluster.nodes)
     await eventually(async () => expect((await listedNode(sidecarOf(reader), node.name)).trust).toBe("pinned"), WITHIN);
 }, 240_000);
@@ -63,14 +63,14 @@ async function evidence(stateDir: string, ...args: string[]): Promise<{ code: nu
   return { code, ...(JSON.parse(stdout) as { evidence: Evidence[] }) };
 }
 
-const shown = async (node: LocalNode): Promise<{ trust: string; verified: Verified<Beacon> | undefined }> => {
+const listedBeacon = async (node: LocalNode): Promise<{ trust: string; verified: Verified<Beacon> | undefined }> => {
   const { trust, sealed_beacon: sealed = "" } = await listedNode(sidecarOf(reader), node.name);
   const opened = verifyRecord(BEACON, Buffer.from(sealed, "base64"), context({ nowMs: Date.now(), node: node.name }));
   return { trust, verified: opened.ok ? opened.verified : undefined };
 };
 
 /** Starts a second sidecar on the node's agent, with a copy of its state directory. */
-async function twinOf(node: LocalNode): Promise<SidecarProcess> {
+async function startDuplicate(node: LocalNode): Promise<SidecarProcess> {
   const home = join(folder.path, "twin");
   mkdirSync(home, { recursive: true });
   // Node.js cannot copy sockets, and the running sidecar has one in this directory.
@@ -106,37 +106,40 @@ async function freePort(host: string): Promise<number> {
 }
 
 test("duplicate process: both processes detect the shared key, the older one stops publishing, and peers keep trusting the node", async () => {
-  const twin = await twinOf(doubled);
+  const twin = await startDuplicate(duplicatedNode);
   const gaps: string[] = [];
-  const both = [sidecarOf(doubled), twin];
+  const both = [sidecarOf(duplicatedNode), twin];
   await eventually(
     async () => {
-      const { trust } = await shown(doubled);
+      const { trust } = await listedBeacon(duplicatedNode);
       if (trust !== "pinned") gaps.push(trust);
       for (const process of both) expect(await metric(process, "hypercore_ibrl_duplicate_process")).toBe(1);
-      expect(await metric(sidecarOf(doubled), "hypercore_ibrl_publishing_yielded")).toBe(1);
+      expect(await metric(sidecarOf(duplicatedNode), "hypercore_ibrl_publishing_yielded")).toBe(1);
     },
     { ...WITHIN, everyMs: 100 },
   );
   expect(await metric(twin, "hypercore_ibrl_publishing_yielded")).toBe(0);
 
   const epoch = await metric(twin, "hypercore_ibrl_epoch");
-  const silentAt = await metric(sidecarOf(doubled), "hypercore_ibrl_sequence");
-  await sidecarOf(doubled).stop(); // This must not deregister the other process's service.
+  const yieldedAtSequence = await metric(sidecarOf(duplicatedNode), "hypercore_ibrl_sequence");
+  await sidecarOf(duplicatedNode).stop(); // This must not deregister the other process's service.
   for (let last = 0, seen = 0; seen < 4;) {
-    const { trust, verified } = await shown(doubled);
+    const { trust, verified } = await listedBeacon(duplicatedNode);
     if (trust !== "pinned") gaps.push(trust);
     if (verified !== undefined && verified.record.epoch === epoch && verified.record.sequence > last)
       [last, seen] = [verified.record.sequence, seen + 1];
     await new Promise((resolve) => setTimeout(resolve, 100));
   }
-  expect({ gaps, check: await sidecarCheck(reader.consul, doubled.name) }).toEqual({ gaps: [], check: "passing" });
-  expect(silentAt).toBeGreaterThan(0);
+  expect({ gaps, check: await sidecarCheck(reader.consul, duplicatedNode.name) }).toEqual({
+    gaps: [],
+    check: "passing",
+  });
+  expect(yieldedAtSequence).toBeGreaterThan(0);
   for (const process of both) {
-    const found = await evidence(process.stateFolder, doubled.name);
+    const found = await evidence(process.stateFolder, duplicatedNode.name);
     expect(found).toMatchObject({
       code: 0,
-      evidence: [{ kind: "duplicate-process", node: doubled.name, verified: true }],
+      evidence: [{ kind: "duplicate-process", node: duplicatedNode.name, verified: true }],
     });
     expect(new Set(found.evidence[0]?.records.map(({ epoch: said }) => said)).size).toBe(2);
     expect(statSync(join(process.stateFolder, "evidence.json")).mode & 0o777).toBe(0o600);
@@ -179,22 +182,22 @@ function libfaketime(): string {
   return found;
 }
 
-const faults = (of: SidecarProcess, whose: string): Promise<number | undefined> =>
+const clockFaults = (of: SidecarProcess, whose: string): Promise<number | undefined> =>
   metric(of, "hypercore_ibrl_clock_faults", { whose });
-const refused = async (reason: string): Promise<number> =>
+const rejectionCount = async (reason: string): Promise<number> =>
   (await metric(sidecarOf(reader), "hypercore_ibrl_records_rejected_total", { reason })) ?? Number.NaN;
 
 testUnless(missing("faketime"))(
   "clock that is an hour off: the sidecar keeps running, peers reject its records, both report the clock, and all recover",
   async () => {
-    const { sidecar, set } = withOwnClock(doubled);
-    doubled.sidecar = sidecar;
+    const { sidecar, set } = withOwnClock(duplicatedNode);
+    duplicatedNode.sidecar = sidecar;
     await sidecar.start();
     await sidecar.waitReady();
     const healthy = () =>
       eventually(async () => {
-        expect((await shown(doubled)).trust).toBe("pinned");
-        expect([await faults(sidecar, "own"), await faults(sidecarOf(reader), "peer")]).toEqual([0, 0]);
+        expect((await listedBeacon(duplicatedNode)).trust).toBe("pinned");
+        expect([await clockFaults(sidecar, "own"), await clockFaults(sidecarOf(reader), "peer")]).toEqual([0, 0]);
         expect(Math.abs((await metric(sidecar, "hypercore_ibrl_clock_offset_seconds")) ?? Number.NaN)).toBeLessThan(60);
       }, WITHIN);
     await healthy();
@@ -202,20 +205,20 @@ testUnless(missing("faketime"))(
       ["+3600", "issued-in-future"],
       ["-3600", "expired"],
     ] as const) {
-      const before = await refused(reason);
+      const before = await rejectionCount(reason);
       const sequence = (await metric(sidecar, "hypercore_ibrl_sequence")) ?? Number.NaN;
       set(offset);
       await eventually(async () => {
-        expect(await refused(reason)).toBeGreaterThan(before);
+        expect(await rejectionCount(reason)).toBeGreaterThan(before);
         expect([
-          await faults(sidecar, "own"),
-          await faults(sidecar, "peer"),
-          await faults(sidecarOf(reader), "own"),
-          await faults(sidecarOf(reader), "peer"),
+          await clockFaults(sidecar, "own"),
+          await clockFaults(sidecar, "peer"),
+          await clockFaults(sidecarOf(reader), "own"),
+          await clockFaults(sidecarOf(reader), "peer"),
         ]).toEqual([1, 0, 0, 1]);
         expect(await metric(sidecar, "hypercore_ibrl_sequence")).toBeGreaterThan(sequence + 3);
       }, WITHIN);
-      expect(await sidecarCheck(reader.consul, doubled.name)).toBe("passing");
+      expect(await sidecarCheck(reader.consul, duplicatedNode.name)).toBe("passing");
       set("+0");
       await healthy();
     }
@@ -224,7 +227,7 @@ testUnless(missing("faketime"))(
 );
 
 test("paused sidecar: publishes one current record when it resumes, and not those that it missed", async () => {
-  const stopped = sidecarOf(doubled);
+  const stopped = sidecarOf(duplicatedNode);
   const [epoch, sequence] = [
     (await metric(stopped, "hypercore_ibrl_epoch")) ?? Number.NaN,
     (await metric(stopped, "hypercore_ibrl_sequence")) ?? Number.NaN,
@@ -232,16 +235,16 @@ test("paused sidecar: publishes one current record when it resumes, and not thos
   process.kill(stopped.pid ?? Number.NaN, "SIGSTOP");
   await new Promise((resolve) => setTimeout(resolve, 8_000)); // The sidecar misses eight ticks.
   // The check's TTL is three ticks.
-  await eventually(async () => expect(await sidecarCheck(reader.consul, doubled.name)).toBe("critical"), WITHIN);
+  await eventually(async () => expect(await sidecarCheck(reader.consul, duplicatedNode.name)).toBe("critical"), WITHIN);
   const resumedAtMs = Date.now();
   const resumed = performance.now();
   process.kill(stopped.pid ?? Number.NaN, "SIGCONT");
   await eventually(async () => {
-    expect((await shown(doubled)).verified?.record.issuedAtMs).toBeGreaterThan(resumedAtMs);
-    expect(await sidecarCheck(reader.consul, doubled.name)).toBe("passing");
+    expect((await listedBeacon(duplicatedNode)).verified?.record.issuedAtMs).toBeGreaterThan(resumedAtMs);
+    expect(await sidecarCheck(reader.consul, duplicatedNode.name)).toBe("passing");
   }, WITHIN);
   const said = (await eventPayloads(reader.consul)).flatMap((payload) => {
-    const opened = verifyRecord(BEACON, payload, context({ nowMs: Date.now(), node: doubled.name }));
+    const opened = verifyRecord(BEACON, payload, context({ nowMs: Date.now(), node: duplicatedNode.name }));
     return opened.ok && opened.verified.record.epoch === epoch && opened.verified.record.sequence > sequence
       ? [opened.verified.record]
       : [];
@@ -255,30 +258,30 @@ test("paused sidecar: publishes one current record when it resumes, and not thos
 }, 120_000);
 
 test("key ID collision: an invented pinned key with a node's key ID does not affect trust in that node", async () => {
-  const { verified: held } = await shown(doubled);
+  const { verified: held } = await listedBeacon(duplicatedNode);
   if (held === undefined) throw new Error("the node is not shown");
-  const namesake = `${held.key.hex.slice(0, 16)}${"ab".repeat(24)}`;
+  const collidingKey = `${held.key.hex.slice(0, 16)}${"ab".repeat(24)}`;
   await putByHand(
     reader.consul,
     pinKey("dc1", "a-node"),
-    formatPin({ node: "a-node", datacenter: "dc1", publicKey: namesake, origin: "cluster" }),
+    formatPin({ node: "a-node", datacenter: "dc1", publicKey: collidingKey, origin: "cluster" }),
   );
   await eventually(
-    () => expect(readFileSync(join(sidecarOf(reader).stateFolder, "pins.json"), "utf8")).toContain(namesake),
+    () => expect(readFileSync(join(sidecarOf(reader).stateFolder, "pins.json"), "utf8")).toContain(collidingKey),
     WITHIN,
   );
   await sidecarOf(reader).restart(); // The reader starts with the invented key on its disk.
-  await eventually(async () => expect((await shown(doubled)).trust).toBe("pinned"), WITHIN);
+  await eventually(async () => expect((await listedBeacon(duplicatedNode)).trust).toBe("pinned"), WITHIN);
   const { code } = await runCli(["cluster", "metrics", "--strict", "--consul"], cluster.environment());
   expect(code).toBe(0);
   expect(await metric(sidecarOf(reader), "hypercore_ibrl_records_rejected_total", { reason: "id-collision" })).toBe(0);
 }, 120_000);
 
 test("equivocation: two records with one sequence number flag the node and are stored as evidence, and a restart clears the flag", async () => {
-  const { verified: held } = await shown(liar);
-  const key = readIdentity(sidecarOf(liar).stateFolder);
+  const { verified: held } = await listedBeacon(equivocator);
+  const key = readIdentity(sidecarOf(equivocator).stateFolder);
   if (held === undefined || key === null) throw new Error("the liar is not shown");
-  sidecarOf(liar).kill(); // From here on the test signs with this node's key.
+  sidecarOf(equivocator).kill(); // From here on the test signs with this node's key.
   const lies = [1, 2].map((queueDepth) =>
     signRecord(
       BEACON,
@@ -290,15 +293,15 @@ test("equivocation: two records with one sequence number flag the node and are s
   const base64 = lies.map((lie) => Buffer.from(lie).toString("base64"));
   await fireByHand(reader.consul, first);
   await eventually(
-    async () => expect((await shown(liar)).verified?.record.sequence).toBe(held.record.sequence + 1_000),
+    async () => expect((await listedBeacon(equivocator)).verified?.record.sequence).toBe(held.record.sequence + 1_000),
     WITHIN,
   );
   await fireByHand(reader.consul, second);
   await eventually(
-    async () => expect(await listedNode(sidecarOf(reader), liar.name)).toMatchObject({ trust: "equivocation" }),
+    async () => expect(await listedNode(sidecarOf(reader), equivocator.name)).toMatchObject({ trust: "equivocation" }),
     WITHIN,
   );
-  expect(await listedNode(sidecarOf(reader), liar.name)).not.toHaveProperty("beacon");
+  expect(await listedNode(sidecarOf(reader), equivocator.name)).not.toHaveProperty("beacon");
   await eventually(
     async () =>
       expect(await metric(sidecarOf(reader), "hypercore_ibrl_evidence_kept_total", { kind: "equivocation" })).toBe(1),
@@ -306,7 +309,7 @@ test("equivocation: two records with one sequence number flag the node and are s
   );
 
   const stateDir = sidecarOf(reader).stateFolder;
-  const found = await evidence(stateDir, liar.name);
+  const found = await evidence(stateDir, equivocator.name);
   expect(found).toMatchObject({
     code: 0,
     evidence: [
@@ -320,23 +323,23 @@ test("equivocation: two records with one sequence number flag the node and are s
       },
     ],
   });
-  const text = await runCli(["trust", "evidence", liar.name, `--state-dir=${stateDir}`], {});
+  const text = await runCli(["trust", "evidence", equivocator.name, `--state-dir=${stateDir}`], {});
   expect(text.stdout).toMatch(
-    new RegExp(`^equivocation  ${liar.name} in dc1, seen .*: verified\n  beacon  .*\n  beacon  .*\n$`),
+    new RegExp(`^equivocation  ${equivocator.name} in dc1, seen .*: verified\n  beacon  .*\n  beacon  .*\n$`),
   );
 
   // Another machine can verify the evidence. Verification fails if one of the two records is replaced.
   const elsewhere = join(folder.path, "elsewhere");
   mkdirSync(elsewhere);
   copyFileSync(join(stateDir, "evidence.json"), join(elsewhere, "evidence.json"));
-  expect((await evidence(elsewhere, liar.name)).code).toBe(0);
+  expect((await evidence(elsewhere, equivocator.name)).code).toBe(0);
   writeFileSync(
     join(elsewhere, "evidence.json"),
     readFileSync(join(elsewhere, "evidence.json"), "utf8").replace(base64[1] ?? "", base64[0] ?? ""),
   );
-  expect(await evidence(elsewhere, liar.name)).toMatchObject({ code: 3, evidence: [{ verified: false }] });
+  expect(await evidence(elsewhere, equivocator.name)).toMatchObject({ code: 3, evidence: [{ verified: false }] });
 
-  await sidecarOf(liar).restart();
-  await eventually(async () => expect((await shown(liar)).trust).toBe("pinned"), WITHIN);
-  expect((await evidence(stateDir, liar.name)).evidence).toHaveLength(1);
+  await sidecarOf(equivocator).restart();
+  await eventually(async () => expect((await listedBeacon(equivocator)).trust).toBe("pinned"), WITHIN);
+  expect((await evidence(stateDir, equivocator.name)).evidence).toHaveLength(1);
 }, 180_000);

@@ -47,7 +47,7 @@ import { builtRelease, whyNoRelease } from "../harness/released.js";
 const JOB = "hypercore-ibrl";
 const INSTALLED = "/usr/lib/node_modules";
 const NODE_PROGRAM = "/usr/bin/node";
-const LONG = { timeoutMs: 120_000, everyMs: 500 };
+const LONG_WAIT = { timeoutMs: 120_000, everyMs: 500 };
 const NODES = ["node-1", "node-2"];
 const ALL_PINNED = ["node-1 pinned", "node-1 pinned", "node-2 pinned", "node-2 pinned"];
 /** Every Linux has this user. An operator would create one for the sidecar. */
@@ -171,7 +171,7 @@ const beacons = async () =>
   Object.fromEntries((await instances(consul())).map((instance) => [instance.Node.Node, beaconIn(instance)]));
 
 /** Returns the trust state of every node as each sidecar lists it. */
-async function trust(): Promise<string[]> {
+async function trustStates(): Promise<string[]> {
   const views = await Promise.all(
     cluster.nodes.map(async ({ address, ports }) => {
       const { response } = (await (await fetch(`http://${address}:${String(ports.sidecarHttp)}/list`)).json()) as {
@@ -183,11 +183,11 @@ async function trust(): Promise<string[]> {
   return views.flat().sort();
 }
 
-async function runsEverywhere(version: number): Promise<void> {
+async function expectRunsEverywhere(version: number): Promise<void> {
   await eventually(async () => {
     expect((await running(version)).map(({ NodeName }) => NodeName).sort()).toEqual(NODES);
-    expect(await trust()).toEqual(ALL_PINNED);
-  }, LONG);
+    expect(await trustStates()).toEqual(ALL_PINNED);
+  }, LONG_WAIT);
 }
 
 const FROM_PACKAGE = new RegExp(`^${NODE_PROGRAM}\0${INSTALLED}/hypercore-ibrl/`);
@@ -216,7 +216,7 @@ const pinOf = async ({ name }: LocalNode): Promise<string> =>
   (await consul().getJson<{ publicKey: string }>(`/v1/kv/ibrl/v1/pins/dc1/${name}?raw`)).publicKey;
 
 /** Runs a sidecar by hand until it has registered, and ends it with Ctrl-C. Returns its state directory. */
-async function tryByHand(node: LocalNode, release: string): Promise<string> {
+async function runByHand(node: LocalNode, release: string): Promise<string> {
   const { index, name, address, ports } = node;
   const folder = join(scratch, `trial-${name}`);
   const bound = Object.entries({ grpc: ports.sidecarGrpc, http: ports.sidecarHttp, probe: ports.sidecarProbe });
@@ -227,7 +227,7 @@ async function tryByHand(node: LocalNode, release: string): Promise<string> {
   );
   const ended = finished(trial);
   try {
-    await eventually(async () => expect(await beacons()).toHaveProperty([name]), LONG);
+    await eventually(async () => expect(await beacons()).toHaveProperty([name]), LONG_WAIT);
   } finally {
     trial.kill("SIGINT");
     await ended;
@@ -245,7 +245,7 @@ const listingOf = async ({ index }: LocalNode): Promise<string> =>
 
 async function purge(): Promise<void> {
   await nomad("job", "stop", "-purge", "-detach", JOB);
-  await eventually(async () => expect([processes(), await instances(consul())]).toEqual([[], []]), LONG);
+  await eventually(async () => expect([processes(), await instances(consul())]).toEqual([[], []]), LONG_WAIT);
   await nomad("system", "gc");
 }
 
@@ -368,7 +368,7 @@ describe("Nomad system job", () => {
     // `job plan` ends with code 1 if it would place an allocation.
     const plan = async (...flags: string[]): Promise<string> =>
       (await nomad("job", "plan", ...flags, "nomad/sidecar.nomad.hcl").catch((error: Output) => error)).stdout;
-    await eventually(async () => expect(await plan("-var=priority=11")).toMatch(/Preemptions:[^]*tenant/), LONG);
+    await eventually(async () => expect(await plan("-var=priority=11")).toMatch(/Preemptions:[^]*tenant/), LONG_WAIT);
     const planned = await plan();
     expect(planned).toContain("failed to place 1 allocation");
     expect(planned).not.toContain("Preemptions");
@@ -379,7 +379,7 @@ describe("Nomad system job", () => {
 
   test("runs one sidecar on each client of both node pools, with Nomad's health checks and Nomad read over the task's socket", async () => {
     await deploy("1");
-    await runsEverywhere(0);
+    await expectRunsEverywhere(0);
     // Before 1.6.3, Nomad's checks do not accept a variable in a service's address (hashicorp/nomad#18574), and this
     // test needs one.
     const checked =
@@ -395,7 +395,7 @@ describe("Nomad system job", () => {
       }
       // A sidecar learns the drivers only from Nomad, so this shows that it can read Nomad.
       for (const { capabilities } of Object.values(await beacons())) expect(capabilities).toContain("exec");
-    }, LONG);
+    }, LONG_WAIT);
   }, 200_000);
 
   test("updates one node at a time: the service stays available, and each sidecar keeps its key and raises its epoch", async () => {
@@ -410,17 +410,17 @@ describe("Nomad system job", () => {
         );
         expect((await running(1)).map(({ NodeName }) => NodeName).sort()).toEqual(NODES);
       },
-      { ...LONG, everyMs: 200 },
+      { ...LONG_WAIT, everyMs: 200 },
     );
     expect(Math.min(...listed)).toBeGreaterThan(0);
-    await runsEverywhere(1);
+    await expectRunsEverywhere(1);
     // The traffic counters work for an otherwise unprivileged user.
     await eventually(async () => {
       for (const { address, ports } of cluster.nodes)
         expect(
           (await (await fetch(`http://${address}:${String(ports.sidecarHttp)}/metrics`)).text()).split("\n"),
         ).toContain("hypercore_ibrl_traffic_metered 1");
-    }, LONG);
+    }, LONG_WAIT);
     const after = await beacons();
     for (const name of NODES) {
       expect(after[name]?.key).toBe(before[name]?.key);
@@ -448,7 +448,7 @@ describe("Nomad system job", () => {
         [`${other}tarball_url`]: url,
         [`${other}tarball_sha256`]: "0".repeat(64),
       });
-      await runsEverywhere(2);
+      await expectRunsEverywhere(2);
     } finally {
       server.close();
     }
@@ -479,11 +479,11 @@ describe("Nomad system job", () => {
       expect(left.filter((key) => !key.endsWith("/proofs") && !key.startsWith("ibrl/v1/usage/dc1/"))).toEqual(
         NODES.map((name) => `ibrl/v1/pins/dc1/${name}`),
       );
-    }, LONG);
+    }, LONG_WAIT);
     for (const key of await keys()) await consul().request(`/v1/kv/${key}`, { method: "DELETE" });
     expect(await keys()).toEqual([]);
     await nomad("system", "gc");
-    await eventually(async () => expect((await nomad("job", "status")).stdout).toContain("No running jobs"), LONG);
+    await eventually(async () => expect((await nomad("job", "status")).stdout).toContain("No running jobs"), LONG_WAIT);
     expect(readdirSync(volume("state", 0))).not.toEqual([]);
   }, 200_000);
 
@@ -494,7 +494,7 @@ describe("Nomad system job", () => {
       const folder = testRunFolder();
       let trials: string[];
       try {
-        trials = await Promise.all([tryByHand(one, await builtRelease(folder)), tryByHand(two, project)]);
+        trials = await Promise.all([runByHand(one, await builtRelease(folder)), runByHand(two, project)]);
       } finally {
         await folder.remove();
       }
@@ -504,13 +504,16 @@ describe("Nomad system job", () => {
       try {
         const advice = "run `sudo hypercore identity adopt` on this host";
         for (const node of cluster.nodes) {
-          await eventually(async () => expect(await readiness(node)).toMatch(new RegExp(`^503 .*${advice}`)), LONG);
+          await eventually(
+            async () => expect(await readiness(node)).toMatch(new RegExp(`^503 .*${advice}`)),
+            LONG_WAIT,
+          );
           expect((await listingOf(node)).split("\n")[0]).toContain(advice);
         }
         const waiting = await eventually(async () => {
           const all = await running(0);
           return all.length === 2 && all;
-        }, LONG);
+        }, LONG_WAIT);
         for (const { ID } of waiting as Allocation[])
           expect((await nomad("alloc", "logs", "-stderr", ID)).stdout).toContain(advice);
         expect(await instances(consul())).toEqual([]);
@@ -528,7 +531,10 @@ describe("Nomad system job", () => {
             stderr: "",
             stdout: expect.stringMatching(/the job continues/) as string,
           });
-        await eventually(async () => expect(await trust()).toEqual(ALL_PINNED), { ...LONG, timeoutMs: 60_000 });
+        await eventually(async () => expect(await trustStates()).toEqual(ALL_PINNED), {
+          ...LONG_WAIT,
+          timeoutMs: 60_000,
+        });
         expect(await Promise.all(cluster.nodes.map(pinOf))).toEqual(keys);
         expect(await Promise.all(cluster.nodes.map(readiness))).toEqual(
           NODES.map(() => expect.stringMatching(/^200/) as string),
@@ -552,12 +558,15 @@ describe("Nomad system job", () => {
       await two.consul.restart({ wipe: true });
       await deploy("5");
       try {
-        await eventually(async () => expect(await readiness(two)).toContain("`sudo hypercore identity adopt`"), LONG);
-        await eventually(async () => expect(await trust()).toContain("node-2 pin-conflict"), LONG);
+        await eventually(
+          async () => expect(await readiness(two)).toContain("`sudo hypercore identity adopt`"),
+          LONG_WAIT,
+        );
+        await eventually(async () => expect(await trustStates()).toContain("node-2 pin-conflict"), LONG_WAIT);
         expect(await runCli(["identity", "adopt", trial, `--state-dir=${volume("state", 1)}`])).toMatchObject({
           code: 0,
         });
-        await eventually(async () => expect(await trust()).toEqual(ALL_PINNED), LONG);
+        await eventually(async () => expect(await trustStates()).toEqual(ALL_PINNED), LONG_WAIT);
         expect(await pinOf(two)).toBe(key);
       } finally {
         await purge();
@@ -578,7 +587,7 @@ describe("Nomad system job", () => {
           const listing = await listingOf(one);
           for (const name of NODES) expect(listing).toContain(`\`hypercore trust allow ${name}=`);
           return new Set(listing.match(/node-.=[0-9a-f]{64}/g));
-        }, LONG);
+        }, LONG_WAIT);
         expect(Object.keys(await beacons())).toEqual([rebuilt.name]);
         const body = JSON.stringify({ Policies: [{ Name: "global-management" }] });
         const token = await consul().request("/v1/acl/token", { method: "PUT", body });
@@ -586,7 +595,7 @@ describe("Nomad system job", () => {
         writeFileSync(tokenFile, ((await token.json()) as { SecretID: string }).SecretID);
         const env = { ...cluster.environment(), CONSUL_HTTP_TOKEN_FILE: tokenFile };
         expect(await runCli(["trust", "allow", ...entries, keyFile()], env)).toMatchObject({ code: 0 });
-        await eventually(async () => expect(await trust()).toEqual(ALL_PINNED), LONG);
+        await eventually(async () => expect(await trustStates()).toEqual(ALL_PINNED), LONG_WAIT);
       } finally {
         await purge();
       }

@@ -10,7 +10,7 @@ import { jobIdOf } from "../../src/features/placement/job/job.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 
 /** A test takes 30 s on an idle machine. Nomad starts two processes of its own for each workload. */
-const TEST_MS = 400_000;
+const TEST_TIMEOUT_MS = 400_000;
 const SPAWN_MS = 300_000;
 
 /**
@@ -54,7 +54,7 @@ beforeAll(async () => {
 afterAll(async () => {
   for (const client of clients) client.close();
   await stopTestCluster(cluster);
-}, TEST_MS);
+}, TEST_TIMEOUT_MS);
 
 const spawn = (more: SpawnRequest, at: number): Promise<SpawnAnswer> =>
   (clients[at] as WorkloadClient).spawn(
@@ -79,7 +79,7 @@ test(
     for (let i = 0; i < 12; i++) await spawn({}, i % 3);
     expect((await placedOnEach()).sort((a, b) => b - a)).toEqual([13, 13, 12, 12, 12]);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -100,5 +100,5 @@ test(
     expect(new Set(nodes)).toEqual(new Set(cluster.nodes.map(({ name }) => name)));
     expect(answers.filter(({ status }) => status === "rejected")).toMatchObject([{ reason: { code: "no-match" } }]);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );

@@ -16,13 +16,13 @@ import { runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster, TEST_FOLDER_PREFIX } from "../harness/cluster.js";
 import { listedNode, sidecarOf } from "../harness/observe.js";
 
-const START_MS = 600_000; // The programs may have to be built first.
-const TEST_MS = 180_000;
+const START_TIMEOUT_MS = 600_000; // The programs may have to be built first.
+const TEST_TIMEOUT_MS = 180_000;
 /** These are the prices of node-1 and node-2, and node-3 is cheaper. node-1 runs the servers and does not place. */
 const PRICES = ["0.003", "0.002"];
 const folder = mkdtempSync(join(tmpdir(), "ibrl-failover-"));
 /** Writes node-3's price script. A sidecar runs the script at its start and once a minute. */
-const priceOfNode3 = (dollars: string): void =>
+const setPriceOfNode3 = (dollars: string): void =>
   writeFileSync(join(folder, "price"), `#!/bin/sh\necho ${dollars}\n`, { mode: 0o755 });
 /** The price range is fixed, because one expensive node would otherwise make the other two score the same. */
 const policy = Buffer.from(
@@ -45,11 +45,11 @@ interface Allocation {
 
 let cluster: LocalCluster;
 /** Only node-3 is cheap enough for this workload. */
-let staying: SpawnAnswer;
+let node3OnlyWorkload: SpawnAnswer;
 let clients: WorkloadClient[] = [];
 
 beforeAll(async () => {
-  priceOfNode3("0.001");
+  setPriceOfNode3("0.001");
   cluster = await startTestCluster({
     nomad: true,
     sidecarArgs: (index) => [
@@ -70,13 +70,13 @@ beforeAll(async () => {
     async () => expect(await spawn({ dry_run: true })).toMatchObject({ node: "node-3", decisionOrder: 3 }),
     { timeoutMs: 60_000 },
   );
-}, START_MS);
+}, START_TIMEOUT_MS);
 
 afterAll(async () => {
   for (const client of clients) client.close();
   await stopTestCluster(cluster);
   rmSync(folder, { recursive: true });
-}, TEST_MS);
+}, TEST_TIMEOUT_MS);
 
 const node = (index: number): LocalNode => cluster.nodes[index] as LocalNode;
 const nomad = <T>(path: string): Promise<T> => node(0).nomad?.getJson<T>(path) as Promise<T>;
@@ -97,7 +97,7 @@ async function spawn(request: SpawnRequest): Promise<SpawnAnswer & { decisionOrd
 }
 
 /** Returns the node that holds the placement leader's lock. */
-async function mover(): Promise<string> {
+async function placementLeader(): Promise<string> {
   const [{ Value }] = await node(0).consul.getJson<[{ Value: string }]>("/v1/kv/ibrl/v1/placement/dc1/mover");
   return (JSON.parse(Buffer.from(Value, "base64").toString()) as { node: string }).node;
 }
@@ -110,18 +110,18 @@ async function metric(index: number, name: string): Promise<number> {
 }
 
 /** Makes `wanted` the placement leader, by stopping the other placement sidecar for a while. */
-async function moverIs(wanted: "node-2" | "node-3"): Promise<void> {
+async function makeLeader(wanted: "node-2" | "node-3"): Promise<void> {
   const other = wanted === "node-2" ? 2 : 1;
-  if ((await mover()) !== wanted) {
+  if ((await placementLeader()) !== wanted) {
     const { sidecar } = node(other);
     await sidecar?.stop();
-    await eventually(async () => expect(await mover()).toBe(wanted));
+    await eventually(async () => expect(await placementLeader()).toBe(wanted));
     await sidecar?.start();
     await sidecar?.waitReady();
   }
   await eventually(async () =>
     expect([
-      await mover(),
+      await placementLeader(),
       await metric(3 - other, "hypercore_ibrl_placement_leader"),
       await metric(other, "hypercore_ibrl_placement_leader"),
     ]).toEqual([wanted, 1, 0]),
@@ -141,9 +141,9 @@ test(
       ).toBe(1),
     );
     expect(await metric(0, "hypercore_ibrl_placement_leader")).toBeNaN(); // node-1 is not a placement sidecar.
-    await moverIs((await mover()) === "node-3" ? "node-2" : "node-3");
+    await makeLeader((await placementLeader()) === "node-3" ? "node-2" : "node-3");
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -168,7 +168,7 @@ test(
     });
     await (clients[1] as WorkloadClient).stop(id ?? "", 60_000);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -184,9 +184,9 @@ test(
       [1, 2]
         .flatMap((index) => readFileSync(node(index).sidecar?.logFile ?? "", "utf8").split("\n"))
         .filter((line) => line.includes(id) && line.includes("workload is stuck"));
-    const cured = join(cluster.folder, "cured");
+    const fixedFlag = join(cluster.folder, "cured");
     const request = {
-      image_ref: shell(`[ -e ${cured} ] && exec sleep 600; sleep 2; exit 7`),
+      image_ref: shell(`[ -e ${fixedFlag} ] && exec sleep 600; sleep 2; exit 7`),
       request_id: "fails-everywhere",
     };
     const spawned = await spawn(request);
@@ -238,27 +238,32 @@ test(
     });
     expect(errors(id).filter((line) => line.includes("moved too often"))).toHaveLength(1);
     const [index, ran] = [(await job()).JobModifyIndex, (await allocations(id)).length];
-    const looks = await metric(1, "hypercore_ibrl_sequence");
+    const startSequence = await metric(1, "hypercore_ibrl_sequence");
     // The leader polls at least five times meanwhile.
-    await eventually(async () => expect(await metric(1, "hypercore_ibrl_sequence")).toBeGreaterThan(looks + 10));
+    await eventually(async () =>
+      expect(await metric(1, "hypercore_ibrl_sequence")).toBeGreaterThan(startSequence + 10),
+    );
     expect([(await job()).JobModifyIndex, (await allocations(id)).length, errors(id).length]).toEqual([index, ran, 2]);
 
-    writeFileSync(cured, "");
-    const anew = await spawn(request);
-    expect(anew).toMatchObject({ id, status: "running" });
+    writeFileSync(fixedFlag, "");
+    const respawned = await spawn(request);
+    expect(respawned).toMatchObject({ id, status: "running" });
     await eventually(async () =>
-      expect([await running(id), await stuck("moved-too-often")]).toMatchObject([[{ ID: anew.allocation_id }], [0]]),
+      expect([await running(id), await stuck("moved-too-often")]).toMatchObject([
+        [{ ID: respawned.allocation_id }],
+        [0],
+      ]),
     );
     expect(JSON.parse((await job()).Meta.ibrl_placed)).toMatchObject({ moves: 0 });
     await (clients[1] as WorkloadClient).stop(id, 60_000);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
   "policy moves: a violation beyond the grace period or a rebalance moves a workload with an explanation, and a flapping price does not",
   async () => {
-    await moverIs("node-2");
+    await makeLeader("node-2");
     const limited = (grace: object) =>
       Buffer.from(
         JSON.stringify({ ...(JSON.parse(policy.toString()) as object), rules: { max_price_per_gb: 0.0025 }, ...grace }),
@@ -279,10 +284,10 @@ test(
     const planned = await spawn({ policy: rebalance({}), allow_overlap: true });
     const id = moved.id ?? "";
     expect([moved, patient, indifferent, improved, planned].map((each) => each.node)).toEqual(Array(5).fill("node-3"));
-    const costs = async (dollars: string) => {
+    const restartWithPrice = async (dollars: string) => {
       const { sidecar } = node(2);
       await sidecar?.stop();
-      priceOfNode3(dollars);
+      setPriceOfNode3(dollars);
       await sidecar?.start();
       await sidecar?.waitReady();
       await eventually(async () =>
@@ -291,7 +296,7 @@ test(
         }),
       );
     };
-    await costs("0.5");
+    await restartWithPrice("0.5");
     await eventually(async () => expect(await running(id)).toMatchObject([{ NodeName: "node-2" }]), {
       timeoutMs: 60_000,
     });
@@ -314,11 +319,11 @@ test(
     expect(await metric(1, 'hypercore_ibrl_workload_moves_total{cause="policy"}')).toBe(1);
     expect(await metric(1, 'hypercore_ibrl_workload_moves_total{cause="rebalance"}')).toBe(1);
     // While the price flaps, no workload moves in either direction.
-    await costs("0.001");
+    await restartWithPrice("0.001");
     await eventually(async () => expect(await spawn({ dry_run: true })).toMatchObject({ node: "node-3" }));
     const unmoved = await spawn({ policy: rebalance({ dry_run: false, hold_s: 60 }), allow_overlap: true });
     expect(unmoved.node).toBe("node-3");
-    for (const dollars of ["0.5", "0.001", "0.5"]) await costs(dollars);
+    for (const dollars of ["0.5", "0.001", "0.5"]) await restartWithPrice(dollars);
     expect([await running(id), await running(improved.id ?? "")]).toMatchObject([
       [{ ID: second }],
       [{ NodeName: "node-2" }],
@@ -349,13 +354,13 @@ test(
     expect(explained).toMatch(/\n1\. node-2: eligible/);
     for (const { id: each } of [moved, patient, indifferent, improved, planned, unmoved])
       await (clients[1] as WorkloadClient).stop(each ?? "", 60_000);
-    await costs("0.001");
+    await restartWithPrice("0.001");
     await eventually(
       async () => expect(await spawn({ dry_run: true })).toMatchObject({ node: "node-3", decisionOrder: 3 }),
       { timeoutMs: 60_000 },
     );
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -385,17 +390,17 @@ test(
       { timeoutMs: 60_000 },
     );
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
   "failover: while a node is cut off, a workload with overlap has a second allocation, and an exclusive one stays",
   async () => {
-    const beats = join(cluster.folder, "beats");
-    mkdirSync(beats);
-    const beating = (allocation: string): number =>
-      statSync(join(beats, allocation), { throwIfNoEntry: false })?.mtimeMs ?? 0;
-    const image = shell(`while :; do touch ${beats}/$NOMAD_ALLOC_ID; sleep 0.2; done`);
+    const heartbeatDir = join(cluster.folder, "beats");
+    mkdirSync(heartbeatDir);
+    const lastHeartbeatMs = (allocation: string): number =>
+      statSync(join(heartbeatDir, allocation), { throwIfNoEntry: false })?.mtimeMs ?? 0;
+    const image = shell(`while :; do touch ${heartbeatDir}/$NOMAD_ALLOC_ID; sleep 0.2; done`);
     const [overlap, exclusive] = [
       await spawn({ image_ref: image, allow_overlap: true }),
       await spawn({ image_ref: image }),
@@ -424,8 +429,10 @@ test(
         },
         { timeoutMs: 60_000 },
       );
-      const before = beating(old);
-      await eventually(() => expect([beating(old) > before, beating(second) > 0]).toEqual([true, true]));
+      const before = lastHeartbeatMs(old);
+      await eventually(() =>
+        expect([lastHeartbeatMs(old) > before, lastHeartbeatMs(second) > 0]).toEqual([true, true]),
+      );
       await eventually(async () => expect(await listed(overlapId)).toEqual([old, second].sort()));
     } finally {
       for (const agent of [node(2).consul, node(2).nomad]) agent?.resume();
@@ -447,11 +454,11 @@ test(
     }
     for (const { id } of [overlap, exclusive]) await (clients[1] as WorkloadClient).stop(id ?? "", 60_000);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test("failover: if the leader's node is killed, each workload moves once, with overlap on Consul's status and exclusive on Nomad's", async () => {
-  await moverIs("node-3");
+  await makeLeader("node-3");
   const [overlap, exclusive] = [
     await spawn({ allow_overlap: true, request_id: "overlap" }),
     await spawn({ request_id: "exclusive" }),
@@ -467,8 +474,8 @@ test("failover: if the leader's node is killed, each workload moves once, with o
       }),
     );
   const limited = await spawn({ policy: onlyNode3({}), allow_overlap: true });
-  staying = await spawn({ policy: onlyNode3({ move: ["max_price_per_gb"] }), allow_overlap: true });
-  expect([overlap, exclusive, limited, staying].map((answer) => answer.node)).toEqual([
+  node3OnlyWorkload = await spawn({ policy: onlyNode3({ move: ["max_price_per_gb"] }), allow_overlap: true });
+  expect([overlap, exclusive, limited, node3OnlyWorkload].map((answer) => answer.node)).toEqual([
     "node-3",
     "node-3",
     "node-3",
@@ -492,7 +499,7 @@ test("failover: if the leader's node is killed, each workload moves once, with o
     `failover, ms after the kill: overlap ${String(overlapMs)}, exclusive ${String(exclusiveMs)}; Nomad's word, to the second, ${String(StatusUpdatedAt * 1_000 - killedAtMs)}\n`,
   );
 
-  expect(await mover()).toBe("node-2");
+  expect(await placementLeader()).toBe("node-2");
   for (const { id = "", allocation_id: old } of [overlap, exclusive]) {
     expect(await nomad(`/v1/job/${id ?? ""}`)).toMatchObject({
       Meta: { ibrl_generation: "2" },
@@ -510,14 +517,14 @@ test(
   "failover: a dead node that was purged from Nomad does not block other workloads' moves",
   async () => {
     // This workload may run only on node-3, even after a failure. The previous test killed that node.
-    const stays = staying.id ?? "";
+    const stays = node3OnlyWorkload.id ?? "";
     const nodes = await nomad<{ ID: string; Name: string }[]>("/v1/nodes");
     const purged = await node(0).nomad?.request(
       `/v1/node/${nodes.find(({ Name }) => Name === "node-3")?.ID ?? ""}/purge`,
       { method: "PUT" },
     );
     expect(purged?.status).toBe(200);
-    expect(await allocations(stays)).toMatchObject([{ ID: staying.allocation_id, ClientStatus: "lost" }]);
+    expect(await allocations(stays)).toMatchObject([{ ID: node3OnlyWorkload.allocation_id, ClientStatus: "lost" }]);
 
     const flag = join(cluster.folder, "fail-after-purge");
     const {
@@ -533,5 +540,5 @@ test(
       timeoutMs: 60_000,
     });
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );

@@ -7,8 +7,8 @@ import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 import { instances, listedNode, metric, sidecarCheck, sidecarOf } from "../harness/observe.js";
 
-const BEAT_MS = 2_000;
-const TTL_MS = 3 * BEAT_MS;
+const TICK_MS = 2_000;
+const TTL_MS = 3 * TICK_MS;
 let cluster: LocalCluster;
 let server: LocalNode;
 let client: LocalNode;
@@ -19,18 +19,18 @@ beforeAll(async () => {
     sidecarArgs: () => ["--measure-interval=2s", "--publish-interval-min=6s", "--validity-min=30s"],
   });
   [server, client] = cluster.nodes as [LocalNode, LocalNode];
-  await passing();
+  await waitUntilPassing();
 }, 120_000);
 afterAll(() => stopTestCluster(cluster), 60_000);
 
-const passing = (timeoutMs = 30_000) =>
+const waitUntilPassing = (timeoutMs = 30_000) =>
   eventually(async () => expect(await sidecarCheck(server.consul, client.name)).toBe("passing"), { timeoutMs });
 
 /**
  * Waits until the client's agent has the service, the catalog has one passing entry for it, and the peer trusts its
  * record.
  */
-async function whole(timeoutMs: number): Promise<void> {
+async function waitUntilHealthy(timeoutMs: number): Promise<void> {
   await eventually(
     async () => {
       // The catalog may still show what a wiped agent had, so the agent itself is asked first.
@@ -62,13 +62,13 @@ const recordOf = async (name: string) => {
 
 test("agent restart with its data: the service passes within 15 s, with the same ID and no duplicate", async () => {
   await client.consul.restart();
-  await whole(15_000);
+  await waitUntilHealthy(15_000);
 }, 120_000);
 
 test("agent restart without its data: the service is registered again and passes within 15 s", async () => {
   const before = (await instances(server.consul)).find(({ Node }) => Node.Node === client.name)?.Node.ID;
   await client.consul.restart({ wipe: true });
-  await whole(15_000);
+  await waitUntilHealthy(15_000);
   const after = (await instances(server.consul)).find(({ Node }) => Node.Node === client.name)?.Node.ID;
   expect(after).not.toBe(before);
   expect((await listedNode(sidecarOf(server), client.name)).node.id).toBe(after);
@@ -77,7 +77,7 @@ test("agent restart without its data: the service is registered again and passes
 test("deregistered service: is registered again within two intervals", async () => {
   const response = await client.consul.request("/v1/agent/service/deregister/ibrl-beacon", { method: "PUT" });
   expect(response.status).toBe(200);
-  await whole(2 * BEAT_MS + 2_000);
+  await waitUntilHealthy(2 * TICK_MS + 2_000);
 }, 60_000);
 
 test("deleted node record: is rewritten within two intervals, and an unwritable epoch file is not counted as a KV failure", async () => {
@@ -114,7 +114,7 @@ test("SIGKILL: the check is critical within TTL + 1 s, and the restarted sidecar
     { timeoutMs: 5_000 },
   );
   await sidecarOf(client).restart();
-  await whole(15_000);
+  await waitUntilHealthy(15_000);
   // The check can pass before the new record is written.
   const after = await eventually(
     async () => {
@@ -136,7 +136,7 @@ test("SIGTERM: the sidecar deregisters, exits with 0 within 10 s, and registers 
   expect((await server.consul.request(`/v1/kv/ibrl/v1/pins/dc1/${client.name}`)).status).toBe(200);
   await sidecarOf(client).start();
   await sidecarOf(client).waitReady();
-  await whole(15_000);
+  await waitUntilHealthy(15_000);
 }, 60_000);
 
 test("second SIGTERM: the sidecar exits at once, although the agent does not respond to its deregistration", async () => {

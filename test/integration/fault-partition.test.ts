@@ -35,45 +35,45 @@ afterAll(async () => {
 
 test("partitioned node: its record expires at the end of its validity, and a new record is trusted after the partition heals", async () => {
   // The cut-off node is a client, because Consul removes a dead server from the catalog.
-  const [watching, , , cutOff] = cluster.nodes as [LocalNode, LocalNode, LocalNode, LocalNode];
+  const [observer, , , cutOff] = cluster.nodes as [LocalNode, LocalNode, LocalNode, LocalNode];
   const namespace = network.nodes[3]!;
   const losses: number[] = [];
-  const look = async () => {
-    losses.push((await metric(sidecarOf(watching), "hypercore_ibrl_loss_ratio")) ?? 1);
-    return listedNode(sidecarOf(watching), cutOff.name);
+  const poll = async () => {
+    losses.push((await metric(sidecarOf(observer), "hypercore_ibrl_loss_ratio")) ?? 1);
+    return listedNode(sidecarOf(observer), cutOff.name);
   };
-  await eventually(async () => expect(await look()).toMatchObject({ trust: "pinned", beacon: {} }), {
+  await eventually(async () => expect(await poll()).toMatchObject({ trust: "pinned", beacon: {} }), {
     timeoutMs: 60_000,
   });
 
   // Wait for enough probes that one lost on a busy machine does not matter.
   await eventually(
     async () => {
-      expect(await metric(sidecarOf(watching), "hypercore_ibrl_probe_peers_answering")).toBe(3);
-      expect(await metric(sidecarOf(watching), "hypercore_ibrl_probes_sent_total")).toBeGreaterThan(60);
+      expect(await metric(sidecarOf(observer), "hypercore_ibrl_probe_peers_answering")).toBe(3);
+      expect(await metric(sidecarOf(observer), "hypercore_ibrl_probes_sent_total")).toBeGreaterThan(60);
     },
     { timeoutMs: 60_000 },
   );
   await namespace.cut();
   const cutAtMs = Date.now();
   losses.length = 0;
-  await eventually(async () => expect(await look()).toMatchObject({ alive: false }), { timeoutMs: 30_000 });
-  expect(await look()).toMatchObject({ trust: "pinned" });
-  await eventually(async () => expect((await look()).trust).toBe("expired"), { timeoutMs: VALIDITY_MS + 10_000 });
+  await eventually(async () => expect(await poll()).toMatchObject({ alive: false }), { timeoutMs: 30_000 });
+  expect(await poll()).toMatchObject({ trust: "pinned" });
+  await eventually(async () => expect((await poll()).trust).toBe("expired"), { timeoutMs: VALIDITY_MS + 10_000 });
   // Losing one of three peers must not count as this node's packet loss. A busy machine may lose a probe.
   expect(Math.max(...losses)).toBeLessThan(0.1);
   // The last record that arrived was signed at most one tick before the cut.
   expect(Date.now() - cutAtMs).toBeGreaterThan(VALIDITY_MS - 2_000 - 2_000);
-  expect(await look()).not.toHaveProperty("beacon");
+  expect(await poll()).not.toHaveProperty("beacon");
 
-  const superseded = await metric(sidecarOf(watching), "hypercore_ibrl_records_accepted_total", {});
+  const superseded = await metric(sidecarOf(observer), "hypercore_ibrl_records_accepted_total", {});
   await namespace.heal();
-  await eventually(async () => expect(await look()).toMatchObject({ trust: "pinned", alive: true, beacon: {} }), {
+  await eventually(async () => expect(await poll()).toMatchObject({ trust: "pinned", alive: true, beacon: {} }), {
     timeoutMs: 60_000,
   });
-  const { beacon } = await look();
+  const { beacon } = await poll();
   expect(Number(beacon?.["timestamp"]) * 1_000).toBeGreaterThan(cutAtMs);
-  expect(await metric(sidecarOf(watching), "hypercore_ibrl_records_accepted_total", {})).toBeGreaterThan(
+  expect(await metric(sidecarOf(observer), "hypercore_ibrl_records_accepted_total", {})).toBeGreaterThan(
     superseded ?? Number.NaN,
   );
 }, 240_000);

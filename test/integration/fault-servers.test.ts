@@ -11,10 +11,10 @@ import { listed, metric, sidecarOf } from "../harness/observe.js";
 
 /** This many failed requests and ticks show that the loops keep retrying while their backoff grows. */
 const FAILED_REQUESTS = 5;
-const BEATS = 5;
+const TICKS = 5;
 const HEARTBEAT_MS = 10_000;
 /** This is longer than the 15 s after which sidecars update whom they probe and reply to. */
-const PROBED_ON_S = 20;
+const PROBE_WATCH_S = 20;
 let cluster: LocalCluster;
 
 beforeAll(async () => {
@@ -33,12 +33,12 @@ const writes = (node: LocalNode, plane: string) =>
   metric(sidecarOf(node), "hypercore_ibrl_plane_writes_total", { target: plane });
 const failures = (node: LocalNode, plane: string) =>
   metric(sidecarOf(node), "hypercore_ibrl_plane_write_failures_total", { target: plane });
-const sees = async (node: LocalNode) =>
+const trustedBy = async (node: LocalNode) =>
   (await listed(sidecarOf(node))).filter(({ trust }) => trust === "pinned").map(({ node: { name } }) => name);
 const allSeeAll = (nodes: readonly LocalNode[], timeoutMs: number) =>
   eventually(
     async () => {
-      for (const node of nodes) expect(await sees(node)).toHaveLength(3);
+      for (const node of nodes) expect(await trustedBy(node)).toHaveLength(3);
     },
     { timeoutMs },
   );
@@ -74,14 +74,14 @@ async function outputs(node: LocalNode) {
   };
 }
 
-const silentFor = (cause: string, nodes: Record<string, string>) => ({
+const outageOutputs = (cause: string, nodes: Record<string, string>) => ({
   http: [cause],
   grpc: [cause],
   ready: [200, cause],
   consulUp: 0,
   nodes,
 });
-const allWhole = () => ({
+const healthyOutputs = () => ({
   http: [],
   grpc: [],
   ready: [200],
@@ -93,7 +93,9 @@ const cli = (node: LocalNode, ...args: string[]) =>
 
 test("Consul leader killed: reads continue, writes are retried, and all sidecars converge within 30 s of the election", async () => {
   await allSeeAll(cluster.nodes, 60_000);
-  await eventually(async () => expect(await outputs(cluster.nodes[0]!)).toEqual(allWhole()), { timeoutMs: 60_000 });
+  await eventually(async () => expect(await outputs(cluster.nodes[0]!)).toEqual(healthyOutputs()), {
+    timeoutMs: 60_000,
+  });
   const lost = await leader();
   const answering = () => metric(sidecarOf(lost), "hypercore_ibrl_probe_peers_answering");
   await eventually(async () => expect(await answering()).toBe(2), { timeoutMs: 60_000 });
@@ -102,7 +104,7 @@ test("Consul leader killed: reads continue, writes are retried, and all sidecars
   const killedAtMs = performance.now();
 
   // While there is no leader, the sidecars list the records that they already have.
-  for (const node of rest) expect(await sees(node)).toHaveLength(3);
+  for (const node of rest) expect(await trustedBy(node)).toHaveLength(3);
   await eventually(async () => expect(await leader()).not.toBe(lost), { timeoutMs: 30_000 });
   const before = await Promise.all(rest.map((node) => writes(node, "kv")));
   // Recovery is complete when no outage is reported and the old leader's agent is known to be down.
@@ -116,7 +118,10 @@ test("Consul leader killed: reads continue, writes are retried, and all sidecars
     },
     { timeoutMs: 30_000 },
   );
-  told("from the leader's death to a whole listing", `${((performance.now() - killedAtMs) / 1_000).toFixed(1)} s`);
+  printFigure(
+    "from the leader's death to a whole listing",
+    `${((performance.now() - killedAtMs) / 1_000).toFixed(1)} s`,
+  );
   await eventually(
     async () =>
       expect(await outputs(lost)).toMatchObject({
@@ -135,7 +140,7 @@ test("Consul leader killed: reads continue, writes are retried, and all sidecars
 
   // The node's sidecar and network are healthy, so peers keep replying to its probes although Consul calls it dead.
   const sent = async () => (await metric(sidecarOf(lost), "hypercore_ibrl_probes_sent_total")) ?? Number.NaN;
-  const enough = (await sent()) + 2 * PROBED_ON_S;
+  const enough = (await sent()) + 2 * PROBE_WATCH_S;
   await eventually(async () => expect(await sent()).toBeGreaterThan(enough), { timeoutMs: 60_000 });
   expect(await answering()).toBe(2);
   expect(await metric(sidecarOf(lost), "hypercore_ibrl_loss_ratio")).toBeLessThan(0.1);
@@ -148,7 +153,7 @@ test("Consul leader killed: reads continue, writes are retried, and all sidecars
 test("Consul without quorum: every output reports it, the log has one line per change, and recovery causes no burst of writes", async () => {
   await eventually(
     async () => {
-      for (const node of cluster.nodes) expect(await outputs(node)).toEqual(allWhole());
+      for (const node of cluster.nodes) expect(await outputs(node)).toEqual(healthyOutputs());
     },
     { timeoutMs: 60_000 },
   );
@@ -162,14 +167,14 @@ test("Consul without quorum: every output reports it, the log has one line per c
   await eventually(
     async () => {
       expect(await outputs(survivor)).toEqual(
-        silentFor("consul-servers no-leader", {
+        outageOutputs("consul-servers no-leader", {
           [survivor.name]: "true",
           [halted.name]: "true",
           [dead.name]: "unknown no-answer",
         }),
       );
       expect(await outputs(halted)).toEqual(
-        silentFor("consul-agent no-answer", {
+        outageOutputs("consul-agent no-answer", {
           [survivor.name]: "true",
           [halted.name]: "true",
           [dead.name]: "unknown no-answer",
@@ -207,20 +212,23 @@ test("Consul without quorum: every output reports it, the log has one line per c
         FAILED_REQUESTS,
       );
       expect(await metric(sidecarOf(survivor), "hypercore_ibrl_sequence")).toBeGreaterThan(
-        (sequence ?? Infinity) + BEATS,
+        (sequence ?? Infinity) + TICKS,
       );
       expect(await failures(survivor, "kv")).toBeGreaterThan(0);
     },
     { timeoutMs: 150_000 },
   );
-  expect(await sees(survivor)).toHaveLength(3);
+  expect(await trustedBy(survivor)).toHaveLength(3);
   expect(await writes(survivor, "kv")).toBe(before);
   // The retries add no log lines: each line about a dependency is a change of its state.
   const lines = dependencyLines(survivor);
   expect(lines.get("consul leader")?.at(-1)).toBe("Dependency is down");
   for (const said of lines.values()) expect(said.filter((line, i) => line === said[i - 1])).toEqual([]);
   const newLines = sidecarOf(survivor).tail(10_000).split("\n").length - linesBefore;
-  told("log lines in an outage", `${String(newLines)} in ${((performance.now() - cutAtMs) / 1_000).toFixed(0)} s`);
+  printFigure(
+    "log lines in an outage",
+    `${String(newLines)} in ${((performance.now() - cutAtMs) / 1_000).toFixed(0)} s`,
+  );
   expect(newLines).toBeLessThanOrEqual(10);
 
   for (const { consul } of [halted, dead]) consul.resume();
@@ -251,14 +259,14 @@ test("Consul without quorum: every output reports it, the log has one line per c
 
 test("paused sidecar: the others report it as down and its node as alive", async () => {
   const [watching, , still] = cluster.nodes as [LocalNode, LocalNode, LocalNode];
-  await eventually(async () => expect(await outputs(watching)).toEqual(allWhole()), { timeoutMs: 60_000 });
+  await eventually(async () => expect(await outputs(watching)).toEqual(healthyOutputs()), { timeoutMs: 60_000 });
   sidecarOf(still).pause();
   try {
     await eventually(
       async () =>
         expect(await outputs(watching)).toEqual({
-          ...allWhole(),
-          nodes: { ...allWhole().nodes, [still.name]: "true sidecar-down" },
+          ...healthyOutputs(),
+          nodes: { ...healthyOutputs().nodes, [still.name]: "true sidecar-down" },
         }),
       { timeoutMs: 30_000 },
     );
@@ -276,14 +284,14 @@ test("paused sidecar: the others report it as down and its node as alive", async
   }
   await eventually(
     async () => {
-      for (const node of cluster.nodes) expect(await outputs(node)).toEqual(allWhole());
+      for (const node of cluster.nodes) expect(await outputs(node)).toEqual(healthyOutputs());
     },
     { timeoutMs: 30_000 },
   );
 }, 180_000);
 
 /** Prints a figure that bench/README.md quotes. */
-function told(what: string, value: string): void {
+function printFigure(what: string, value: string): void {
   process.stdout.write(`${what}: ${value}\n`);
 }
 

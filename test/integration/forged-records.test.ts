@@ -32,16 +32,16 @@ let cluster: LocalCluster;
 let folder: RunFolder;
 let reader: LocalNode;
 let victim: LocalNode;
-let bare: LocalNode;
+let nodeWithoutSidecar: LocalNode;
 
 beforeAll(async () => {
   builtProject();
   folder = testRunFolder();
   cluster = await startTestCluster({ nodes: 4, servers: 3, sidecars: false });
-  [reader, victim, , bare] = cluster.nodes as [LocalNode, LocalNode, LocalNode, LocalNode];
+  [reader, victim, , nodeWithoutSidecar] = cluster.nodes as [LocalNode, LocalNode, LocalNode, LocalNode];
   // The long interval prevents periodic rewrites, so a record that a test restores is still the node's newest.
   await startSidecars(cluster, [0, 1, 2], folder, ["--publish-interval-min=20m"]);
-  await eventually(whole, { timeoutMs: 60_000 });
+  await eventually(expectHealthy, { timeoutMs: 60_000 });
 }, 240_000);
 afterAll(async () => {
   await stopTestCluster(cluster);
@@ -49,7 +49,7 @@ afterAll(async () => {
 }, 60_000);
 
 /** Asserts that every sidecar trusts the three sidecars and has their node records, and lists node-4 as no-sidecar. */
-async function whole(): Promise<void> {
+async function expectHealthy(): Promise<void> {
   for (const node of cluster.nodes.slice(0, 3)) {
     const states = await listed(sidecarOf(node));
     expect(states.map(({ node: { name }, trust, sealed_state }) => [name, trust, sealed_state !== undefined])).toEqual([
@@ -65,7 +65,7 @@ const rejections = async (reason: RejectReason, carrier: string): Promise<number
   (await metric(sidecarOf(reader), "hypercore_ibrl_records_rejected_total", { reason, carrier })) ?? NaN;
 
 /** Asserts that `act` raises the reader's rejection counter for this reason and carrier. `act` may run repeatedly. */
-async function counted(reason: RejectReason, carrier: string, act: () => Promise<unknown>): Promise<void> {
+async function expectRejection(reason: RejectReason, carrier: string, act: () => Promise<unknown>): Promise<void> {
   const before = await rejections(reason, carrier);
   let actedAtMs = Number.NEGATIVE_INFINITY;
   await eventually(async () => {
@@ -85,53 +85,56 @@ async function instanceOf(name: string): Promise<Instance["Service"]> {
   return found.Service;
 }
 
-const now = (node: string) => context({ nowMs: Date.now(), node });
-const strict = (...args: string[]): Promise<Finished> =>
+const contextNow = (node: string) => context({ nowMs: Date.now(), node });
+const runStrictListing = (...args: string[]): Promise<Finished> =>
   runCli(["cluster", "metrics", "--strict", ...args], cluster.environment());
 
 /** The victim's beacon in each event that the reader's agent holds, oldest first. */
 async function victimsBeacons(): Promise<Verified<Beacon>[]> {
   return (await eventPayloads(reader.consul)).flatMap((payload) => {
-    const opened = verifyRecord(BEACON, payload, now(victim.name));
+    const opened = verifyRecord(BEACON, payload, contextNow(victim.name));
     return opened.ok ? [opened.verified] : [];
   });
 }
 
 /** Returns a beacon in the victim's name, validly signed with an unknown key. */
-const strangersBeacon = (seed: number): Uint8Array =>
+const unknownKeyBeacon = (seed: number): Uint8Array =>
   signRecord(BEACON, beacon({ node: victim.name, issuedAtMs: Date.now(), epoch: 1_000_000 }), identity(seed));
 
 describe("forged service meta at another node", () => {
   afterEach(async () => {
-    await deregisterByHand(bare.consul);
-    await eventually(whole, WITHIN);
+    await deregisterByHand(nodeWithoutSidecar.consul);
+    await eventually(expectHealthy, WITHIN);
   });
 
-  async function neverBelieved(reason: RejectReason): Promise<void> {
+  async function expectNeverTrusted(reason: RejectReason): Promise<void> {
     for (const node of cluster.nodes.slice(0, 3)) {
       await eventually(
-        async () => expect(await listedNode(sidecarOf(node), bare.name)).toMatchObject({ trust: "unverified" }),
+        async () =>
+          expect(await listedNode(sidecarOf(node), nodeWithoutSidecar.name)).toMatchObject({ trust: "unverified" }),
         WITHIN,
       );
-      expect(await listedNode(sidecarOf(node), bare.name)).not.toHaveProperty("beacon");
+      expect(await listedNode(sidecarOf(node), nodeWithoutSidecar.name)).not.toHaveProperty("beacon");
       expect(await listedNode(sidecarOf(node), victim.name)).toMatchObject({ trust: "pinned", beacon: {} });
     }
     for (const source of [[], ["--consul"]]) {
-      const { code, stdout, stderr } = await strict(...source);
+      const { code, stdout, stderr } = await runStrictListing(...source);
       expect({ code, said: stderr.trimEnd().split("\n").at(-1) }).toEqual({
         code: 3,
         said: "--strict: verification failed for node-4",
       });
       expect(stdout.match(/Beacon: Not available/g)).toHaveLength(1);
-      expect((await strict("--node=node-1", "--node=node-2", "--node=node-3", ...source)).code).toBe(0);
+      expect((await runStrictListing("--node=node-1", "--node=node-2", "--node=node-3", ...source)).code).toBe(0);
     }
-    expect((await strict("--consul")).stderr).toContain(`warning: node-4: unverified: ${reason}: `);
+    expect((await runStrictListing("--consul")).stderr).toContain(`warning: node-4: unverified: ${reason}: `);
   }
 
   test("rejects a copy of another node's beacon as wrong-node", async () => {
     const stolen = await instanceOf(victim.name);
-    await counted("wrong-node", "meta", () => registerByHand(bare.consul, { Meta: stolen.Meta, Tags: stolen.Tags }));
-    await neverBelieved("wrong-node");
+    await expectRejection("wrong-node", "meta", () =>
+      registerByHand(nodeWithoutSidecar.consul, { Meta: stolen.Meta, Tags: stolen.Tags }),
+    );
+    await expectNeverTrusted("wrong-node");
   }, 120_000);
 
   test.each([
@@ -142,17 +145,21 @@ describe("forged service meta at another node", () => {
     async (_, at, reason) => {
       const { Meta } = await instanceOf(victim.name);
       const sealed = flipped(Buffer.from(Meta["ibrl-beacon"] ?? "", "base64"), at);
-      await counted(reason, "meta", () =>
-        registerByHand(bare.consul, { Meta: { ...Meta, "ibrl-beacon": Buffer.from(sealed).toString("base64") } }),
+      await expectRejection(reason, "meta", () =>
+        registerByHand(nodeWithoutSidecar.consul, {
+          Meta: { ...Meta, "ibrl-beacon": Buffer.from(sealed).toString("base64") },
+        }),
       );
-      await neverBelieved(reason);
+      await expectNeverTrusted(reason);
     },
     120_000,
   );
 
   test("rejects a service without a beacon as wrong-purpose", async () => {
-    await counted("wrong-purpose", "meta", () => registerByHand(bare.consul, { Meta: { team: "blue" } }));
-    await neverBelieved("wrong-purpose");
+    await expectRejection("wrong-purpose", "meta", () =>
+      registerByHand(nodeWithoutSidecar.consul, { Meta: { team: "blue" } }),
+    );
+    await expectNeverTrusted("wrong-purpose");
   }, 120_000);
 });
 
@@ -161,14 +168,14 @@ describe("forged service meta at the victim's own agent", () => {
   beforeEach(async () => (honest = await instanceOf(victim.name)));
   afterEach(async () => {
     await registerByHand(victim.consul, honest);
-    await eventually(whole, WITHIN);
+    await eventually(expectHealthy, WITHIN);
   });
 
   test("rejects a price that differs from the signed one: a new reader has no beacon, and others keep the one they have", async () => {
     const price = (await listedNode(sidecarOf(reader), victim.name)).beacon?.["price_per_gb"];
     const forge = () =>
       registerByHand(victim.consul, { ...honest, Meta: { ...honest.Meta, "ibrl-price-microusd": "1" } });
-    await counted("readable-mismatch", "meta", forge);
+    await expectRejection("readable-mismatch", "meta", forge);
     expect(await listedNode(sidecarOf(reader), victim.name)).toMatchObject({
       trust: "pinned",
       beacon: { price_per_gb: price },
@@ -176,7 +183,7 @@ describe("forged service meta at the victim's own agent", () => {
     // The victim may overwrite the forgery before the command reads it.
     await eventually(async () => {
       await forge();
-      const { code, stdout, stderr } = await strict("--consul");
+      const { code, stdout, stderr } = await runStrictListing("--consul");
       expect(code).toBe(3);
       expect(stderr).toMatch(
         /warning: node-2: unverified: readable-mismatch: meta ibrl-price-microusd is 1; the signed record has 10000/,
@@ -194,25 +201,27 @@ describe("forged service meta at the victim's own agent", () => {
     );
     if (old === undefined) throw new Error("the events hold no other beacon");
     const before = await newest();
-    await counted("superseded", "meta", () => registerByHand(victim.consul, { ...honest, Meta: serviceMeta(old) }));
+    await expectRejection("superseded", "meta", () =>
+      registerByHand(victim.consul, { ...honest, Meta: serviceMeta(old) }),
+    );
     expect(await newest()).toBeGreaterThanOrEqual(before);
-    expect((await strict()).code).toBe(0); // An older record in a slower carrier is not a verification failure.
+    expect((await runStrictListing()).code).toBe(0); // An older record in a slower carrier is not a verification failure.
   }, 120_000);
 
   test("counts a replay of the previous meta as superseded, although it was once accepted", async () => {
-    const stood = verifyRecord(BEACON, Buffer.from(honest.Meta["ibrl-beacon"] ?? "", "base64"), {
-      ...now(victim.name),
+    const previous = verifyRecord(BEACON, Buffer.from(honest.Meta["ibrl-beacon"] ?? "", "base64"), {
+      ...contextNow(victim.name),
     });
-    if (!stood.ok) throw new Error(stood.detail);
+    if (!previous.ok) throw new Error(previous.detail);
     // The node may have written its meta after its last event.
     const current = await eventually(async () => {
       const newest = (await victimsBeacons()).at(-1);
-      if (newest === undefined || compareOrder(newest.record, stood.verified.record) <= 0)
+      if (newest === undefined || compareOrder(newest.record, previous.verified.record) <= 0)
         throw new Error("no event is newer");
       return newest;
     }, WITHIN);
     // A reader that missed the newer meta sees no replay, so both writes are repeated together.
-    await counted("superseded", "meta", async () => {
+    await expectRejection("superseded", "meta", async () => {
       await registerByHand(victim.consul, { ...honest, Meta: serviceMeta(current) });
       await eventually(async () => expect((await instanceOf(victim.name)).Meta).toEqual(serviceMeta(current)), WITHIN);
       await sleep(1_500); // Readers read at most once per second.
@@ -223,7 +232,7 @@ describe("forged service meta at the victim's own agent", () => {
 
   async function newest(): Promise<number> {
     const { sealed_beacon: sealed = "" } = await listedNode(sidecarOf(reader), victim.name);
-    const opened = verifyRecord(BEACON, Buffer.from(sealed, "base64"), now(victim.name));
+    const opened = verifyRecord(BEACON, Buffer.from(sealed, "base64"), contextNow(victim.name));
     if (!opened.ok) throw new Error(opened.detail);
     return opened.verified.record.sequence;
   }
@@ -233,14 +242,14 @@ describe("forged user event", () => {
   test("counts a replayed event as superseded, and keeps the newer record", async () => {
     const [old] = await victimsBeacons();
     if (old === undefined) throw new Error("the agent holds no event of the victim");
-    await counted("superseded", "event", () => fireByHand(bare.consul, old.sealed));
+    await expectRejection("superseded", "event", () => fireByHand(nodeWithoutSidecar.consul, old.sealed));
     const { sealed_beacon } = await listedNode(sidecarOf(reader), victim.name);
     expect(sealed_beacon).not.toBe(Buffer.from(old.sealed).toString("base64"));
   }, 60_000);
 
   test("rejects another key in the victim's name as pin-conflict, and keeps the pinned key", async () => {
     const { beacon: honest } = await listedNode(sidecarOf(reader), victim.name);
-    await counted("pin-conflict", "event", () => fireByHand(bare.consul, strangersBeacon(77)));
+    await expectRejection("pin-conflict", "event", () => fireByHand(nodeWithoutSidecar.consul, unknownKeyBeacon(77)));
     const after = await listedNode(sidecarOf(reader), victim.name);
     expect(after).toMatchObject({ trust: "pinned", beacon: { beacon_node_id: honest?.["beacon_node_id"] } });
     expect(await metric(sidecarOf(reader), "hypercore_ibrl_nodes", { trust: "pinned" })).toBe(3);
@@ -278,8 +287,8 @@ describe("forged user event", () => {
     "rejects %s as %s",
     async (_, reason, payload) => {
       const bytes = await payload();
-      await counted(reason, "event", () => fireByHand(bare.consul, bytes));
-      await whole();
+      await expectRejection(reason, "event", () => fireByHand(nodeWithoutSidecar.consul, bytes));
+      await expectHealthy();
     },
     60_000,
   );
@@ -288,7 +297,7 @@ describe("forged user event", () => {
     let made = 0;
     const invented = () =>
       signRecord(BEACON, beacon({ node: `no-such-node-${String((made += 1))}`, issuedAtMs: Date.now() }), identity(82));
-    await counted("unknown-node", "event", () => fireByHand(bare.consul, invented()));
+    await expectRejection("unknown-node", "event", () => fireByHand(nodeWithoutSidecar.consul, invented()));
     // Its key is not stored either.
     const pins = readFileSync(join(sidecarOf(reader).stateFolder, "pins.json"), "utf8");
     expect([pins.includes("no-such-node"), pins.includes("node-3")]).toEqual([false, true]);
@@ -310,30 +319,30 @@ describe("forged node record in KV", () => {
     forged = "";
   });
   afterEach(async () => {
-    await deleteByHand(reader.consul, stateKey(bare.name));
+    await deleteByHand(reader.consul, stateKey(nodeWithoutSidecar.name));
     if ((await kvText(reader.consul, stateKey(victim.name))) === forged)
       await putByHand(reader.consul, stateKey(victim.name), honest);
-    await eventually(whole, WITHIN);
+    await eventually(expectHealthy, WITHIN);
   });
 
   async function overwrite(by: string | Uint8Array): Promise<void> {
-    const stands = await kvText(reader.consul, stateKey(victim.name));
+    const stored = await kvText(reader.consul, stateKey(victim.name));
     const text = Buffer.from(by).toString();
-    if (stands === text) return;
-    if (stands !== forged) honest = stands;
+    if (stored === text) return;
+    if (stored !== forged) honest = stored;
     forged = text;
-    await putByHand(bare.consul, stateKey(victim.name), by);
+    await putByHand(nodeWithoutSidecar.consul, stateKey(victim.name), by);
   }
   /**
    * Keeps `by` at the victim's key until `seen` passes. The node may overwrite it at any time, so it is written again.
    */
-  const standing = (by: string | Uint8Array, seen: () => Promise<void>): Promise<void> =>
+  const keepForgedUntil = (by: string | Uint8Array, seen: () => Promise<void>): Promise<void> =>
     eventually(async () => {
       await overwrite(by);
       await seen();
     }, WITHIN);
   /** Asserts that the victim's beacon, which is a separate record, is still listed, and its node record is not. */
-  async function withoutState(): Promise<void> {
+  async function expectNoNodeRecord(): Promise<void> {
     const shown = await listedNode(sidecarOf(reader), victim.name);
     expect(shown).toMatchObject({ trust: "pinned", beacon: {} });
     expect(shown).not.toHaveProperty("sealed_state");
@@ -368,10 +377,10 @@ describe("forged node record in KV", () => {
     async (_, reason, change) => {
       const changed = change(honest);
       expect(changed).not.toBe(honest);
-      await counted(reason, "kv", () => overwrite(changed));
-      await standing(changed, withoutState);
+      await expectRejection(reason, "kv", () => overwrite(changed));
+      await keepForgedUntil(changed, expectNoNodeRecord);
       expect((await listedNode(sidecarOf(reader), "node-3")).sealed_state).toBeDefined();
-      await standing(changed, async () => {
+      await keepForgedUntil(changed, async () => {
         const { code, stdout } = await runCli(["cluster", "list", "--consul", "--json"], cluster.environment());
         expect({ code, node: (JSON.parse(stdout) as { nodes: object[] }).nodes[1] }).toMatchObject({
           code: 0,
@@ -383,8 +392,10 @@ describe("forged node record in KV", () => {
   );
 
   test("rejects a record under another node's key as wrong-node, and does not show it for that node", async () => {
-    await counted("wrong-node", "kv", () => putByHand(bare.consul, stateKey(bare.name), honest));
-    const shown = await listedNode(sidecarOf(reader), bare.name);
+    await expectRejection("wrong-node", "kv", () =>
+      putByHand(nodeWithoutSidecar.consul, stateKey(nodeWithoutSidecar.name), honest),
+    );
+    const shown = await listedNode(sidecarOf(reader), nodeWithoutSidecar.name);
     expect(shown).toMatchObject({ trust: "no-sidecar" });
     expect(shown).not.toHaveProperty("sealed_state");
   }, 60_000);
@@ -393,24 +404,24 @@ describe("forged node record in KV", () => {
     const opened = verifyRecord(
       STATE,
       signRecord(STATE, state({ node: victim.name, issuedAtMs: Date.now(), epoch: 1_000_000 }), identity(83)),
-      now(victim.name),
+      contextNow(victim.name),
     );
     if (!opened.ok) throw new Error(opened.detail);
-    await standing(stateDocument(opened.verified), withoutState);
+    await keepForgedUntil(stateDocument(opened.verified), expectNoNodeRecord);
   }, 60_000);
 
   test("skips foreign values of 512 KiB and reads the other records, and the restarted node overwrites its own", async () => {
     const foreign = Buffer.alloc(512 * 1024, 0x78);
-    await putByHand(bare.consul, "ibrl/v1/nodes/dump", foreign);
-    await counted("malformed-envelope", "kv", () => overwrite(foreign));
-    await standing(foreign, withoutState);
+    await putByHand(nodeWithoutSidecar.consul, "ibrl/v1/nodes/dump", foreign);
+    await expectRejection("malformed-envelope", "kv", () => overwrite(foreign));
+    await keepForgedUntil(foreign, expectNoNodeRecord);
     for (const name of ["node-1", "node-3"])
       expect((await listedNode(sidecarOf(reader), name)).sealed_state).toBeDefined();
-    expect((await strict("--consul", "--node=node-1", "--node=node-3")).code).toBe(0);
+    expect((await runStrictListing("--consul", "--node=node-1", "--node=node-3")).code).toBe(0);
 
     await sidecarOf(victim).restart();
-    await putByHand(bare.consul, "ibrl/v1/nodes/dump", ""); // The value is emptied, because only its size matters.
-    await eventually(whole, { timeoutMs: 60_000 });
+    await putByHand(nodeWithoutSidecar.consul, "ibrl/v1/nodes/dump", ""); // The value is emptied, because only its size matters.
+    await eventually(expectHealthy, { timeoutMs: 60_000 });
     honest = await kvText(reader.consul, stateKey(victim.name));
   }, 180_000);
 
@@ -427,9 +438,9 @@ describe("forged node record in KV", () => {
       { timeoutMs: 60_000 },
     );
     honest = await kvText(reader.consul, stateKey(victim.name));
-    await counted("superseded", "kv", () => overwrite(old));
+    await expectRejection("superseded", "kv", () => overwrite(old));
     const { sealed } = JSON.parse(honest) as { sealed: string };
-    await standing(old, async () =>
+    await keepForgedUntil(old, async () =>
       expect((await listedNode(sidecarOf(reader), victim.name)).sealed_state).toBe(sealed),
     );
   }, 180_000);

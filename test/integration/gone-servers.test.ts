@@ -21,21 +21,22 @@ afterAll(() => lab?.end(), 60_000);
 
 const consul = async (path: string, method = "GET"): Promise<string> =>
   (await hosts[0].exec("curl", "-s", "-X", method, `http://127.0.0.1:8500/v1/${path}`)).stdout;
-const says = (suspect: string) => eventually(async () => expect(await pageSays(hosts[0])).toBe(suspect), WITHIN);
+const expectStatusLine = (suspect: string) =>
+  eventually(async () => expect(await pageSays(hosts[0])).toBe(suspect), WITHIN);
 
 test("status line: does not report a Consul server that left gracefully", async () => {
-  await says("All 10 links are good.");
+  await expectStatusLine("All 10 links are good.");
   const [, , , , leaving] = hosts;
   await leaving.sidecar.stop();
   await leaving.exec("curl", "-s", "-X", "PUT", "http://127.0.0.1:8500/v1/agent/leave");
-  await says("All 6 links are good.");
+  await expectStatusLine("All 6 links are good.");
 }, 300_000);
 
 test("status line: names a dead server that Consul removed until its record is deleted, also on a sidecar that starts later", async () => {
   const [one, two, , dead] = hosts;
   dead.sidecar.kill();
   dead.agent.kill();
-  await says("host-4 is down.");
+  await expectStatusLine("host-4 is down.");
   await eventually(async () => expect(await consul("catalog/nodes")).not.toContain("host-4"), WITHIN);
   await two.sidecar.stop();
   await two.sidecar.start();
@@ -46,5 +47,5 @@ test("status line: names a dead server that Consul removed until its record is d
       WITHIN,
     );
   await consul(`kv/${stateKey("host-4")}`, "DELETE");
-  await says("All 3 links are good.");
+  await expectStatusLine("All 3 links are good.");
 }, 300_000);

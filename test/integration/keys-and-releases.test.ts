@@ -14,8 +14,8 @@ import type { ListedState } from "../harness/observe.js";
 import { builtRelease, whyNoRelease } from "../harness/released.js";
 
 const test = testUnless(whyNoLab ?? whyNoRelease());
-const SOON = { timeoutMs: 150_000, everyMs: 2_000 };
-const WITHIN_MS = 400_000;
+const WITHIN = { timeoutMs: 150_000, everyMs: 2_000 };
+const TEST_TIMEOUT_MS = 400_000;
 
 let folder: RunFolder;
 let lab: Lab;
@@ -39,7 +39,7 @@ afterAll(async () => {
 }, 60_000);
 
 /** Returns the trust state and key of host-3, as the sidecar of each release lists them. */
-async function seen(): Promise<string[][]> {
+async function listedByBoth(): Promise<string[][]> {
   return Promise.all(
     [oldOne, newOne].map(async (host) => {
       const { stdout } = await (host as Host).exec("curl", "-s", "127.0.0.1:8001/list");
@@ -54,9 +54,9 @@ const ownKey = async (): Promise<string> => {
   const folder = `--state-dir=${host.sidecar.stateFolder}`;
   return (await host.json<{ publicKey: string }>("identity", "show", folder)).publicKey;
 };
-const isPinned = async (): Promise<void> => {
+const expectPinned = async (): Promise<void> => {
   const key = await ownKey();
-  expect(await seen()).toEqual([
+  expect(await listedByBoth()).toEqual([
     ["pinned", key],
     ["pinned", key],
   ]);
@@ -74,13 +74,13 @@ test.each([
     await host.sidecar.stop();
     host.project = project();
     await host.sidecar.start();
-    await eventually(isPinned, SOON);
+    await eventually(expectPinned, WITHIN);
     expect(await ownKey()).toBe(publicKey);
     expect(await host.run("identity", "rotate", `--state-dir=${host.sidecar.stateFolder}`)).toMatchObject({ code: 0 });
-    await eventually(async () => expect(await ownKey()).not.toBe(publicKey), SOON);
-    await eventually(isPinned, SOON);
+    await eventually(async () => expect(await ownKey()).not.toBe(publicKey), WITHIN);
+    await eventually(expectPinned, WITHIN);
   },
-  WITHIN_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -94,10 +94,10 @@ test(
     renameSync(host.sidecar.stateFolder, tried);
     host.project = builtProject();
     await host.sidecar.start();
-    await eventually(isPinned, SOON);
+    await eventually(expectPinned, WITHIN);
     expect(await ownKey()).toBe(publicKey);
   },
-  WITHIN_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -109,15 +109,15 @@ test(
       rmSync(path, { recursive: true, force: true });
     await host.sidecar.start();
     await eventually(
-      async () => expect((await seen()).map(([trust]) => trust)).toEqual(["pin-conflict", "pin-conflict"]),
-      SOON,
+      async () => expect((await listedByBoth()).map(([trust]) => trust)).toEqual(["pin-conflict", "pin-conflict"]),
+      WITHIN,
     );
     const publicKey = await ownKey();
     for (const one of [oldOne, newOne] as Host[])
       expect(
         await one.run("trust", "pin", "host-3", publicKey, "--replace", `--state-dir=${one.sidecar.stateFolder}`),
       ).toMatchObject({ code: 0 });
-    await eventually(isPinned, SOON);
+    await eventually(expectPinned, WITHIN);
   },
-  WITHIN_MS,
+  TEST_TIMEOUT_MS,
 );

@@ -6,8 +6,8 @@ import { testUnless } from "../harness/needs.js";
 
 const test = testUnless(whyNoLab);
 /** The timeout is two minutes, doubled for a busy machine. */
-const MEASURED = { timeoutMs: 240_000, everyMs: 3_000 };
-const WITHIN_MS = 400_000;
+const UNTIL_MEASURED = { timeoutMs: 240_000, everyMs: 3_000 };
+const TEST_TIMEOUT_MS = 400_000;
 
 let lab: Lab;
 let one: Host;
@@ -20,7 +20,7 @@ beforeAll(async () => {
   [one, two, behindNat, onWildcard] = lab.hosts as [Host, Host, Host, Host];
 }, 120_000);
 afterAll(() => lab?.end(), 60_000);
-const all = () => lab.hosts.map(({ name }) => name);
+const allNames = () => lab.hosts.map(({ name }) => name);
 
 test("--advertise-addr: a host name is refused at the start with an error that names the flag, and nothing is published", async () => {
   for (const name of ["localhost", "web-17.example"]) {
@@ -40,9 +40,9 @@ test(
     onWildcard.flags = ["--probe-bind-addr=[::]:9862"];
     onWildcard.setClock("+0");
     await Promise.all([behindNat.start(), onWildcard.start()]);
-    await eventually(() => areMeasured(one, 0, ...all()), MEASURED);
+    await eventually(() => areMeasured(one, 0, ...allNames()), UNTIL_MEASURED);
   },
-  WITHIN_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -59,10 +59,10 @@ test(
       await host.agent.start();
     }
     // The node with the wrong clock is not trusted, so it is left out.
-    await eventually(() => areMeasured(one, movedAtMs, one.name, two.name, behindNat.name), MEASURED);
+    await eventually(() => areMeasured(one, movedAtMs, one.name, two.name, behindNat.name), UNTIL_MEASURED);
     const rightAtMs = Date.now();
     onWildcard.setClock("+0");
-    await eventually(() => areMeasured(one, rightAtMs, ...all()), MEASURED);
+    await eventually(() => areMeasured(one, rightAtMs, ...allNames()), UNTIL_MEASURED);
     const { stdout } = await one.exec("curl", "-s", "http://127.0.0.1:8500/v1/catalog/service/ibrl-beacon");
     const services = JSON.parse(stdout) as { Node: string; ServiceAddress: string }[];
     expect(Object.fromEntries(services.map(({ Node, ServiceAddress }) => [Node, ServiceAddress]))).toEqual({
@@ -72,5 +72,5 @@ test(
       [onWildcard.name]: "10.77.0.54",
     });
   },
-  WITHIN_MS,
+  TEST_TIMEOUT_MS,
 );

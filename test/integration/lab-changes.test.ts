@@ -11,7 +11,7 @@ import { sidecarCheck } from "../harness/observe.js";
 
 const test = testUnless(whyNoLab);
 const WITHIN = { timeoutMs: 240_000, everyMs: 2_000 };
-const TEST_MS = 500_000;
+const TEST_TIMEOUT_MS = 500_000;
 /** The nodes have these names from the second test on. */
 const NAMES = ["db-4", "host-1", "host-2", "host-3"];
 const SNAPSHOT = "http://127.0.0.1:8500/v1/snapshot";
@@ -28,7 +28,7 @@ beforeAll(async () => {
 afterAll(() => lab?.end(), 60_000);
 
 /** Returns the pinned keys, keyed by the nodes' current names. */
-const pinned = async (): Promise<Record<string, string>> => {
+const pinnedKeys = async (): Promise<Record<string, string>> => {
   const { nodes } = await one.json<{ nodes: { node: string; trust: string; publicKey: string }[] }>("trust", "list");
   const known = nodes.filter(({ node, trust }) => trust === "pinned" && NAMES.includes(node));
   return Object.fromEntries(known.map(({ node, publicKey }) => [node, publicKey]));
@@ -42,7 +42,7 @@ test(
     await four.agent.start();
     await eventually(async () => expect(await sidecarCheck(one.agent, four.name)).toBe("passing"), WITHIN);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -57,7 +57,7 @@ test(
     await Promise.all([two, three, four].map((host) => host.agent.start()));
     await eventually(() => areMeasured(one, changedMs, ...NAMES), WITHIN);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -70,11 +70,11 @@ test(
     await two.agent.start();
     await two.agent.waitReady();
     const seen = new Set<string | undefined>();
-    for (let look = 0; look < 20; look += 1) seen.add(await sidecarCheck(one.agent, two.name));
+    for (let poll = 0; poll < 20; poll += 1) seen.add(await sidecarCheck(one.agent, two.name));
     expect([...seen]).toEqual(["critical"]);
     await two.sidecar.start();
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -82,18 +82,18 @@ test(
   async () => {
     let before: Record<string, string> = {};
     await eventually(async () => {
-      before = await pinned();
+      before = await pinnedKeys();
       expect(Object.keys(before).sort()).toEqual(NAMES);
     }, WITHIN);
     const put = ["-X", "PUT", "--data-binary", `@${snapshot}`, SNAPSHOT];
     expect(await one.exec("curl", "-sf", ...put)).toMatchObject({ code: 0 });
-    await eventually(async () => expect(await pinned()).toEqual(before), WITHIN);
+    await eventually(async () => expect(await pinnedKeys()).toEqual(before), WITHIN);
     for (const { agent } of lab.hosts) agent.kill();
     await Promise.all(lab.hosts.map(({ agent }) => agent.exited));
     const lostMs = Date.now();
     await Promise.all(lab.hosts.map(({ agent }) => agent.restart({ wipe: true })));
     await eventually(() => areMeasured(one, lostMs, ...NAMES), WITHIN);
-    expect(await pinned()).toEqual(before);
+    expect(await pinnedKeys()).toEqual(before);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );

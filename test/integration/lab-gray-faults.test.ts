@@ -13,52 +13,52 @@ import { metric } from "../harness/observe.js";
 
 const test = testUnless(whyNoLab ?? missing("nft"));
 const WITHIN = { timeoutMs: 240_000, everyMs: 2_000 };
-const TEST_MS = WITHIN.timeoutMs + 30_000;
+const TEST_TIMEOUT_MS = WITHIN.timeoutMs + 30_000;
 
 /** In this lab each faulty link has its own two nodes, so that no node is blamed. */
-let links: Lab;
+let linkLab: Lab;
 /** Only a routine scan finds that a node accepts no new flows. This lab waits for it while the other tests run. */
-let flows: Lab;
+let flowLab: Lab;
 
-const host = (number: number, lab = links): Host => lab.hosts[number - 1] as Host;
+const host = (number: number, lab = linkLab): Host => lab.hosts[number - 1] as Host;
 const link = (a: number, b: number): faults.Crossing => [[host(a)], [host(b)]];
 
 async function startLinks(): Promise<void> {
-  links = await Lab.start(0, { spare: 7, before: (each) => each.dropRoot() });
+  linkLab = await Lab.start(0, { spare: 7, before: (each) => each.dropRoot() });
   await faults.routeWithMtu(link(1, 2), 1_400);
   await faults.dropAbove(link(2, 3), 1_372);
   await faults.dropTcp(link(4, 5));
   await faults.breakOnePath(link(6, 7), 8, 100);
-  await Promise.all(links.hosts.map((each) => each.start()));
+  await Promise.all(linkLab.hosts.map((each) => each.start()));
 }
 
 async function startFlows(): Promise<void> {
-  flows = await Lab.start(3, { before: (each) => each.dropRoot() });
+  flowLab = await Lab.start(3, { before: (each) => each.dropRoot() });
   await eventually(async () => {
-    for (const { sidecar } of flows.hosts)
+    for (const { sidecar } of flowLab.hosts)
       expect(await metric(sidecar, "hypercore_ibrl_probe_peers_answering")).toBe(2);
   }, WITHIN);
-  await faults.refuseNewFlows(host(3, flows));
+  await faults.refuseNewFlows(host(3, flowLab));
 }
 
 beforeAll(async () => {
   // Both labs must exist when `afterAll` ends them.
   for (const result of await Promise.allSettled([startLinks(), startFlows()]))
     if (result.status === "rejected") throw result.reason;
-}, TEST_MS);
-afterAll(() => Promise.all([links?.end(), flows?.end()]), 60_000);
+}, TEST_TIMEOUT_MS);
+afterAll(() => Promise.all([linkLab?.end(), flowLab?.end()]), 60_000);
 
 /** Returns only the bad findings, because a busy machine can make a link degraded. */
-async function alarms(lab = links): Promise<Finding[]> {
+async function badFindings(lab = linkLab): Promise<Finding[]> {
   const { verdict } = await pageOf(host(1, lab));
   return verdict.findings
     .filter(({ level }) => level === "bad")
     .map((finding) => ({ ...finding, nodes: finding.nodes.toSorted() }));
 }
 
-function named(expected: Pick<Finding, "kind" | "scope" | "nodes">, lab = links): Promise<Finding> {
+function expectFinding(expected: Pick<Finding, "kind" | "scope" | "nodes">, lab = linkLab): Promise<Finding> {
   return eventually(async () => {
-    const found = (await alarms(lab)).filter(({ nodes }) => nodes.some((node) => expected.nodes.includes(node)));
+    const found = (await badFindings(lab)).filter(({ nodes }) => nodes.some((node) => expected.nodes.includes(node)));
     expect(found).toMatchObject([expected]);
     return found[0] as Finding;
   }, WITHIN);
@@ -67,30 +67,30 @@ function named(expected: Pick<Finding, "kind" | "scope" | "nodes">, lab = links)
 test(
   "scan: reports a link that drops large packets, with the largest size that passes",
   async () => {
-    const { worst } = await named({ kind: "large-packets", scope: "link", nodes: ["host-2", "host-3"] });
+    const { worst } = await expectFinding({ kind: "large-packets", scope: "link", nodes: ["host-2", "host-3"] });
     expect(worst?.packetBytes).toBe(1_372);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
   "scan: reports a link that drops TCP",
   async () => {
-    const { worst } = await named({ kind: "tcp", scope: "link", nodes: ["host-4", "host-5"] });
+    const { worst } = await expectFinding({ kind: "tcp", scope: "link", nodes: ["host-4", "host-5"] });
     expect(worst?.level).toBe("bad");
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
   "scan: reports a link with one dead path of eight, with the share of affected flows",
   async () => {
-    const { shareRatio } = await named({ kind: "some-paths", scope: "link", nodes: ["host-6", "host-7"] });
+    const { shareRatio } = await expectFinding({ kind: "some-paths", scope: "link", nodes: ["host-6", "host-7"] });
     // A flow can hit the dead path in either direction, so 23% are affected on average.
     expect(shareRatio).toBeGreaterThan(0);
     expect(shareRatio).toBeLessThan(0.6);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -99,11 +99,11 @@ test(
     await eventually(async () => {
       const { verdict } = await pageOf(host(1));
       expect(verdict).toMatchObject({ measured: 21, tested: { unscanned: 0 } });
-      expect((await alarms()).map(({ kind }) => kind).sort()).toEqual(["large-packets", "some-paths", "tcp"]);
+      expect((await badFindings()).map(({ kind }) => kind).sort()).toEqual(["large-packets", "some-paths", "tcp"]);
     }, WITHIN);
     expect(await host(2).space.exec("ip", "route", "get", host(1).address)).toContain("mtu 1400");
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test("scan: needs no root, and its TCP handshakes add nothing to Consul's log", () => {
@@ -116,18 +116,18 @@ test("scan: needs no root, and its TCP handshakes add nothing to Consul's log", 
 test(
   "scan: reports a node whose gossip port is blocked, although Consul calls it failed",
   async () => {
-    await faults.blockGossip([[host(5)], links.hosts.filter((other) => other !== host(5))]);
-    await named({ kind: "consul-port", scope: "host", nodes: ["host-5"] });
+    await faults.blockGossip([[host(5)], linkLab.hosts.filter((other) => other !== host(5))]);
+    await expectFinding({ kind: "consul-port", scope: "host", nodes: ["host-5"] });
     expect(host(5).agent.running).toBe(true);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
   "scan: reports a node that accepts no new flows",
   async () => {
-    await named({ kind: "new-flows", scope: "host", nodes: ["host-3"] }, flows);
-    expect(await alarms(flows)).toHaveLength(1);
+    await expectFinding({ kind: "new-flows", scope: "host", nodes: ["host-3"] }, flowLab);
+    expect(await badFindings(flowLab)).toHaveLength(1);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );

@@ -7,8 +7,8 @@ import { testUnless } from "../harness/needs.js";
 
 const hasIpv6 = Object.values(networkInterfaces()).some((found) => found?.some(({ family }) => family === "IPv6"));
 const test = testUnless(whyNoLab ?? (hasIpv6 ? null : "this machine has no IPv6"));
-const MEASURED = { timeoutMs: 240_000, everyMs: 3_000 };
-const WITHIN_MS = 400_000;
+const UNTIL_MEASURED = { timeoutMs: 240_000, everyMs: 3_000 };
+const TEST_TIMEOUT_MS = 400_000;
 
 let lab: Lab;
 let hosts: [Host, Host, Host];
@@ -30,14 +30,14 @@ test(
   "IPv6: all nodes are measured, also on a wildcard address, and a command reaches a sidecar at [::1]",
   async () => {
     const [one, , other] = hosts;
-    await eventually(() => areMeasured(one, 0, ...names()), MEASURED);
+    await eventually(() => areMeasured(one, 0, ...names()), UNTIL_MEASURED);
     const { stdout } = await other.run("cluster", "metrics", "--json", "--grpc-addr=[::1]:8000");
     const { nodes } = JSON.parse(stdout) as { nodes: { node: string; address: string }[] };
     expect(Object.fromEntries(nodes.map(({ node, address }) => [node, address]))).toEqual(
       Object.fromEntries(hosts.map(({ name, address }) => [name, address])),
     );
   },
-  WITHIN_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -48,7 +48,7 @@ test(
     await moved.agent.stop();
     await moved.moveTo("fd77::52");
     await moved.agent.start();
-    await eventually(() => areMeasured(one, movedAtMs, ...names()), MEASURED);
+    await eventually(() => areMeasured(one, movedAtMs, ...names()), UNTIL_MEASURED);
   },
-  WITHIN_MS,
+  TEST_TIMEOUT_MS,
 );

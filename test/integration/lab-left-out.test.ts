@@ -11,12 +11,12 @@ import { testUnless } from "../harness/needs.js";
 import { sidecarCheck } from "../harness/observe.js";
 
 const test = testUnless(whyNoLab);
-const SOON = { timeoutMs: 150_000, everyMs: 1_000 };
-const WITHIN_MS = 300_000;
+const WITHIN = { timeoutMs: 150_000, everyMs: 1_000 };
+const TEST_TIMEOUT_MS = 300_000;
 /** This is Consul's management token. */
-const OPERATOR = "5d4a0a7e-93b1-4c1f-8a2b-0c6f3f1d2e7a";
+const MANAGEMENT_TOKEN = "5d4a0a7e-93b1-4c1f-8a2b-0c6f3f1d2e7a";
 const METRICS = ["cluster", "metrics"];
-const ACL_TOKEN = "http://127.0.0.1:8500/v1/acl/token";
+const ACL_TOKEN_URL = "http://127.0.0.1:8500/v1/acl/token";
 
 let lab: Lab;
 let one: Host;
@@ -25,7 +25,7 @@ let misnamed: Host;
 let elsewhere: Host;
 
 beforeAll(async () => {
-  const acl = { enabled: true, default_policy: "allow", tokens: { initial_management: OPERATOR } };
+  const acl = { enabled: true, default_policy: "allow", tokens: { initial_management: MANAGEMENT_TOKEN } };
   lab = await Lab.start(2, { spare: 2, consul: { acl } });
   [one, two, misnamed, elsewhere] = lab.hosts as [Host, Host, Host, Host];
 }, 120_000);
@@ -44,11 +44,11 @@ test(
     await misnamed.agent.start();
     await misnamed.sidecar.start();
     const text = `This host is not in the cluster: the Consul agent's name "node x:1" cannot be used. Give the agent a node_name`;
-    await eventually(async () => expect(await firstLine(misnamed)).toContain(text), SOON);
+    await eventually(async () => expect(await firstLine(misnamed)).toContain(text), WITHIN);
     expect(await readyz(misnamed)).toMatchObject({ ready: false, silent: [{ source: "this-host" }] });
     expect(misnamed.sidecar.tail(100)).toContain(JSON.stringify(text).slice(1, -1));
   },
-  WITHIN_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -67,10 +67,10 @@ test(
       const { nodes } = JSON.parse(stdout) as { nodes: { node: string; trust: string; capabilities: string[] }[] };
       const found = nodes.find(({ node }) => node === name);
       expect(found).toMatchObject({ trust: "pinned", capabilities: expect.arrayContaining(["power-a"]) as string[] });
-    }, SOON);
+    }, WITHIN);
     expect(elsewhere.sidecar.tail(1_000).match(/too large for Consul's user events/g)).toHaveLength(1);
   },
-  WITHIN_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -87,7 +87,7 @@ test(
     expect(`${second.stdout}${second.stderr}`).toContain(`another sidecar uses ${two.sidecar.stateFolder}. Stop it`);
     expect(await readyz(two)).toMatchObject({ ready: true });
   },
-  WITHIN_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -95,15 +95,15 @@ test(
   async () => {
     const service = "http://127.0.0.1:8500/v1/agent/service/ibrl-beacon";
     const record = `http://127.0.0.1:8500/v1/kv/ibrl/v1/nodes/${two.name}/state`;
-    await eventually(async () => expect(await get(two, service)).toContain("ibrl-latency-us"), SOON);
+    await eventually(async () => expect(await get(two, service)).toContain("ibrl-latency-us"), WITHIN);
     const body = JSON.stringify({ ID: "ibrl-beacon", Name: "ibrl-beacon", Meta: { by: "hand" } });
     await two.exec("curl", "-sf", "-X", "PUT", "-d", body, "http://127.0.0.1:8500/v1/agent/service/register");
     await two.exec("curl", "-sf", "-X", "PUT", "-d", "old", record);
     expect(await get(two, service)).not.toContain("ibrl-latency-us");
-    await eventually(async () => expect(await get(two, service)).toContain("ibrl-latency-us"), SOON);
-    await eventually(async () => expect(await get(two, `${record}?raw`)).toContain("sealed"), SOON);
+    await eventually(async () => expect(await get(two, service)).toContain("ibrl-latency-us"), WITHIN);
+    await eventually(async () => expect(await get(two, `${record}?raw`)).toContain("sealed"), WITHIN);
   },
-  WITHIN_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -114,17 +114,17 @@ test(
       const { stdout } = await two.run("cluster", "links");
       expect(stdout).toMatch(/LOSS > +LOSS </);
       expect(Buffer.from(stdout).every((byte) => byte < 128)).toBe(true);
-    }, SOON);
+    }, WITHIN);
     delete two.env["LC_ALL"];
   },
-  WITHIN_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
   "Consul token: a replaced token survives an agent restart, and a token for the agent's old name is reported",
   async () => {
     const acl = async (path: string, body: object) => {
-      const call = ["-X", "PUT", "-H", `X-Consul-Token: ${OPERATOR}`, "-d", JSON.stringify(body)];
+      const call = ["-X", "PUT", "-H", `X-Consul-Token: ${MANAGEMENT_TOKEN}`, "-d", JSON.stringify(body)];
       const { stdout } = await two.exec("curl", "-s", ...call, `http://127.0.0.1:8500/v1/acl/${path}`);
       return JSON.parse(stdout) as { AccessorID: string; SecretID: string };
     };
@@ -139,7 +139,7 @@ test(
       await two.agent.start();
       await two.agent.waitReady();
     };
-    const isWell = async () => {
+    const expectHealthy = async () => {
       expect(await readyz(two)).toMatchObject({ ready: true });
       expect(await sidecarCheck(one.agent, two.name)).toBe("passing");
     };
@@ -148,20 +148,28 @@ test(
     const first = await useNewToken();
     two.env["CONSUL_HTTP_TOKEN_FILE"] = tokenFile;
     await two.sidecar.restart();
-    await eventually(isWell, SOON);
+    await eventually(expectHealthy, WITHIN);
     await useNewToken();
-    await two.exec("curl", "-sf", "-X", "DELETE", "-H", `X-Consul-Token: ${OPERATOR}`, `${ACL_TOKEN}/${first}`);
+    await two.exec(
+      "curl",
+      "-sf",
+      "-X",
+      "DELETE",
+      "-H",
+      `X-Consul-Token: ${MANAGEMENT_TOKEN}`,
+      `${ACL_TOKEN_URL}/${first}`,
+    );
     await restartAgent();
-    await eventually(isWell, SOON);
+    await eventually(expectHealthy, WITHIN);
 
     two.consul["node_name"] = "db-2";
     await restartAgent();
-    await eventually(async () => expect(await firstLine(two)).toContain('lacks agent:read on "db-2"'), SOON);
+    await eventually(async () => expect(await firstLine(two)).toContain('lacks agent:read on "db-2"'), WITHIN);
     delete two.consul["node_name"];
     await restartAgent();
-    await eventually(isWell, SOON);
+    await eventually(expectHealthy, WITHIN);
   },
-  WITHIN_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -186,17 +194,17 @@ test(
       await eventually(async () => {
         const { nodes } = await one.json<{ nodes: unknown[] }>(...METRICS, "--node", Node);
         expect(nodes).toMatchObject([{ node: Node, trust: "no-sidecar" }]);
-      }, SOON);
+      }, WITHIN);
     }
     const piped = (into: string, ...flags: string[]) =>
       one.exec("sh", "-c", `"$@" | ${into}`, "sh", process.execPath, `${one.project}/bin/run.js`, ...METRICS, ...flags);
     await eventually(async () => {
       const { stdout, stderr } = await piped("(sleep 1; cat)", "--json");
       expect([(JSON.parse(stdout) as { nodes: unknown[] }).nodes.length > 1_000, stderr]).toEqual([true, ""]);
-    }, SOON);
+    }, WITHIN);
     expect(await piped("head -1")).toMatchObject({ code: 0, stderr: "" });
     const { stdout } = await piped("cat", "--json", "--filter=trust=pinned");
     expect((JSON.parse(stdout) as { nodes: { node: string }[] }).nodes.map(({ node }) => node)).toContain(two.name);
   },
-  WITHIN_MS,
+  TEST_TIMEOUT_MS,
 );

@@ -9,12 +9,12 @@ import { testUnless } from "../harness/needs.js";
 import { identity, verifiedState } from "../harness/records.js";
 
 const test = testUnless(whyNoLab);
-const SOON = { timeoutMs: 150_000, everyMs: 2_000 };
-const WITHIN_MS = 300_000;
+const WITHIN = { timeoutMs: 150_000, everyMs: 2_000 };
+const TEST_TIMEOUT_MS = 300_000;
 
 let lab: Lab;
 let hosts: [Host, Host, Host];
-let image: Host;
+let clone: Host;
 let folder: string;
 
 beforeAll(async () => {
@@ -22,7 +22,7 @@ beforeAll(async () => {
   folder = mkdtempSync(join(tmpdir(), "ibrl-operator-"));
   lab = await Lab.start(0, { spare: 4 });
   const [one, two, three, four] = lab.hosts as [Host, Host, Host, Host];
-  [hosts, image] = [[one, two, three], four];
+  [hosts, clone] = [[one, two, three], four];
   const { operatorKey } = await json<{ operatorKey: string }>(
     one,
     "trust",
@@ -48,56 +48,57 @@ const trustSeenBy = async (host: Host): Promise<Record<string, string>> => {
   const { nodes } = await json<{ nodes: { node: string; trust: string }[] }>(host, "trust", "list");
   return Object.fromEntries(nodes.map(({ node, trust }) => [node, trust]));
 };
-const allPinned = async (...names: string[]): Promise<void> => {
+const expectAllPinned = async (...names: string[]): Promise<void> => {
   const expected = Object.fromEntries(names.map((name) => [name, "pinned"]));
   for (const host of hosts) expect(await trustSeenBy(host)).toMatchObject(expected);
 };
-const headOf = async (host: Host): Promise<string> =>
+const statusLinesOf = async (host: Host): Promise<string> =>
   (await host.run("cluster", "metrics", "--format", "table")).stdout.split("\n\n", 1)[0] ?? "";
 
 test(
   "rebuilt node: all nodes trust it after an operator runs the command from the status line once",
   async () => {
     const [one, two, three] = hosts;
-    await eventually(() => allPinned("host-1", "host-2", "host-3"), SOON);
+    await eventually(() => expectAllPinned("host-1", "host-2", "host-3"), WITHIN);
     await three.sidecar.stop();
     rmSync(three.sidecar.stateFolder, { recursive: true });
     await three.sidecar.start();
     let command = "";
     await eventually(async () => {
-      [, command = ""] = /^host-3: .* run `hypercore (trust allow host-3=[0-9a-f]{64})`/m.exec(await headOf(one)) ?? [];
+      [, command = ""] =
+        /^host-3: .* run `hypercore (trust allow host-3=[0-9a-f]{64})`/m.exec(await statusLinesOf(one)) ?? [];
       expect(command).not.toBe("");
-    }, SOON);
+    }, WITHIN);
     expect((await trustSeenBy(two))["host-3"]).toBe("pin-conflict");
     expect(await one.run(...command.split(" "), `--key-file=${keyFile()}`)).toMatchObject({ code: 0 });
-    await eventually(() => allPinned("host-1", "host-2", "host-3"), SOON);
+    await eventually(() => expectAllPinned("host-1", "host-2", "host-3"), WITHIN);
     const stored = () => kv(one, `${pinKey("dc1", "host-3")}?raw`);
-    await eventually(async () => expect(await stored()).toContain(command.slice(-64)), SOON);
+    await eventually(async () => expect(await stored()).toContain(command.slice(-64)), WITHIN);
   },
-  WITHIN_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
   "cloned state directory: the clone reports that it is a copy, and the original node is unaffected",
   async () => {
     const [one, two] = hosts;
-    cpSync(two.sidecar.stateFolder, image.sidecar.stateFolder, {
+    cpSync(two.sidecar.stateFolder, clone.sidecar.stateFolder, {
       recursive: true,
       filter: (path) => !path.endsWith(".sock"),
     });
-    await image.agent.start();
-    await image.sidecar.start();
-    await eventually(async () => expect(await headOf(image)).toContain("is a copy of host-2's"), SOON);
-    const ready = await image.exec("curl", "-s", "http://127.0.0.1:8001/readyz");
+    await clone.agent.start();
+    await clone.sidecar.start();
+    await eventually(async () => expect(await statusLinesOf(clone)).toContain("is a copy of host-2's"), WITHIN);
+    const ready = await clone.exec("curl", "-s", "http://127.0.0.1:8001/readyz");
     expect(JSON.parse(ready.stdout)).toMatchObject({ ready: false });
     const links = async () =>
       (await json<{ links: { a: string; b: string; state: string }[] }>(one, "cluster", "links")).links;
     await eventually(
       async () => expect((await links()).filter(({ state }) => state === "agreed").length).toBeGreaterThanOrEqual(3),
-      SOON,
+      WITHIN,
     );
     // The copy is also detected after the original node has rotated its key.
-    await image.sidecar.stop();
+    await clone.sidecar.stop();
     const { publicKey } = await json<{ publicKey: string }>(
       two,
       "identity",
@@ -107,29 +108,29 @@ test(
     await two.run("identity", "rotate", `--state-dir=${two.sidecar.stateFolder}`);
     await eventually(
       async () => expect(await kv(one, "ibrl/v1/nodes/host-2/?keys")).not.toContain(publicKey.slice(0, 16)),
-      SOON,
+      WITHIN,
     );
-    await image.sidecar.start();
-    await eventually(async () => expect(await headOf(image)).toContain("is a copy of host-2's"), SOON);
+    await clone.sidecar.start();
+    await eventually(async () => expect(await statusLinesOf(clone)).toContain("is a copy of host-2's"), WITHIN);
     expect(await kv(one, `${pinKey("dc1", "host-4")}?raw`)).toBe("");
 
-    await image.sidecar.stop();
-    rmSync(image.sidecar.stateFolder, { recursive: true });
-    await image.sidecar.start();
-    await eventually(() => allPinned("host-1", "host-2", "host-3", "host-4"), SOON);
+    await clone.sidecar.stop();
+    rmSync(clone.sidecar.stateFolder, { recursive: true });
+    await clone.sidecar.start();
+    await eventually(() => expectAllPinned("host-1", "host-2", "host-3", "host-4"), WITHIN);
   },
-  WITHIN_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
   "renamed node: is trusted under its new name",
   async () => {
-    await image.agent.stop();
-    image.consul["node_name"] = "db-4";
-    await image.agent.start();
-    await eventually(() => allPinned("db-4"), SOON);
+    await clone.agent.stop();
+    clone.consul["node_name"] = "db-4";
+    await clone.agent.start();
+    await eventually(() => expectAllPinned("db-4"), WITHIN);
   },
-  WITHIN_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -147,8 +148,8 @@ test(
 
     await kv(one, "ibrl/?recurse", "-X", "DELETE");
     const own = ["host-1", "host-2", "host-3"].flatMap((name) => [pinKey("dc1", name), stateKey(name)]);
-    await eventually(async () => expect(await keys()).toEqual(expect.arrayContaining(own)), SOON);
-    await eventually(() => allPinned("host-1", "host-2", "host-3"), SOON);
+    await eventually(async () => expect(await keys()).toEqual(expect.arrayContaining(own)), WITHIN);
+    await eventually(() => expectAllPinned("host-1", "host-2", "host-3"), WITHIN);
   },
-  WITHIN_MS,
+  TEST_TIMEOUT_MS,
 );

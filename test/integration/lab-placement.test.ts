@@ -34,23 +34,23 @@ const SPAWN = ["cluster", "spawn", "--cpu=0.05", "--mem=16"];
 const shell = (source: string): string => `--image-ref=raw_exec:///bin/sh?arg=-c&arg=${encodeURIComponent(source)}`;
 
 /** Spawns a workload and returns the name of its node. */
-async function placed(...flags: string[]): Promise<string> {
+async function spawnAndGetNode(...flags: string[]): Promise<string> {
   const { node } = await one.json<SpawnDocument>(...SPAWN, shell("exec sleep 900"), ...flags);
   return node;
 }
 
 test("cluster spawn: still spreads workloads if most nodes have bandwidth reservations, and a refused request reserves nothing", async () => {
   const promised = new Set([
-    await placed("--bandwidth=900"),
-    await placed("--bandwidth=900"),
-    await placed("--bandwidth=900"),
+    await spawnAndGetNode("--bandwidth=900"),
+    await spawnAndGetNode("--bandwidth=900"),
+    await spawnAndGetNode("--bandwidth=900"),
   ]);
   expect(promised.size).toBe(3);
-  const others = [await placed(), await placed(), await placed(), await placed()];
+  const others = [await spawnAndGetNode(), await spawnAndGetNode(), await spawnAndGetNode(), await spawnAndGetNode()];
   expect(new Set(others).size).toBeGreaterThanOrEqual(3);
   const refused = await one.run("cluster", "spawn", shell("sleep 1"), "--cpu=500", "--bandwidth=900");
   expect(refused.code).not.toBe(0);
-  expect(promised).not.toContain(await placed("--bandwidth=900"));
+  expect(promised).not.toContain(await spawnAndGetNode("--bandwidth=900"));
 }, 180_000);
 
 test("cluster spawn: tries a program that fails at once on two nodes, and prints its last line", async () => {
@@ -88,15 +88,18 @@ test("cluster spawn: the low-latency policy avoids a node that is listed with pa
       LOW_LATENCY,
       `--job=${jobIdOf(request)}`,
     );
-    expect(await placed("--policy", LOW_LATENCY, `--request-id=${request}`)).toBe(nodes[0]?.node);
+    expect(await spawnAndGetNode("--policy", LOW_LATENCY, `--request-id=${request}`)).toBe(nodes[0]?.node);
   }, WITHIN);
-  expect([await placed("--policy", LOW_LATENCY), await placed("--policy", LOW_LATENCY)]).not.toContain(lossy.name);
+  expect([
+    await spawnAndGetNode("--policy", LOW_LATENCY),
+    await spawnAndGetNode("--policy", LOW_LATENCY),
+  ]).not.toContain(lossy.name);
 }, 240_000);
 
 test("web UI: marks the workloads of a dead node as not current", async () => {
   let dying = one;
   while (dying === one) {
-    const name = await placed();
+    const name = await spawnAndGetNode();
     dying = lab.hosts.find((host) => host.name === name) ?? one;
   }
   const shown = async () => (await pageOf(one)).nodes.find(({ name }) => name === dying.name);

@@ -41,14 +41,14 @@ afterAll(async () => {
 }, 60_000);
 
 const WITHIN = { timeoutMs: 120_000, everyMs: 2_000 };
-const MEASURED = { timeoutMs: 240_000, everyMs: 3_000 };
+const UNTIL_MEASURED = { timeoutMs: 240_000, everyMs: 3_000 };
 
 /** Returns all hosts except the two spare ones, which become clones. */
 const running = (): readonly Host[] => lab.hosts.slice(0, 6);
 const names = (): string[] => running().map(({ name }) => name);
 
 /** Asserts that a sidecar of each release lists these nodes as pinned. */
-async function allPinned(...hosts: string[]): Promise<void> {
+async function expectAllPinned(...hosts: string[]): Promise<void> {
   for (const host of running().slice(0, 2)) {
     const { nodes } = await host.json<{ nodes: { node: string; trust: string }[] }>("trust", "list");
     const trust = new Map(nodes.map((each) => [each.node, each.trust]));
@@ -57,11 +57,11 @@ async function allPinned(...hosts: string[]): Promise<void> {
 }
 
 test("mixed releases: the commands of both show all 15 links as agreed, and no node is reported as bad", async () => {
-  const said = new Set<string>();
+  const statesSeen = new Set<string>();
   const [one, two, three] = lab.hosts as [Host, Host, Host];
   await eventually(async () => {
     const { verdict } = await pageOf(one);
-    said.add(verdict.state);
+    statesSeen.add(verdict.state);
     expect(verdict).toMatchObject({ measured: 15, waiting: 0 });
     for (const host of [one, two, three]) {
       const { links } = await host.json<{ links: { probedBy: string; reason: string | null }[] }>("cluster", "links");
@@ -72,7 +72,7 @@ test("mixed releases: the commands of both show all 15 links as agreed, and no n
       expect(known).toHaveLength(15);
     }
   }, WITHIN);
-  expect([...said].filter((state) => !["nothing-measured", "measuring", "good"].includes(state))).toEqual([]);
+  expect([...statesSeen].filter((state) => !["nothing-measured", "measuring", "good"].includes(state))).toEqual([]);
 }, 180_000);
 
 test("mixed releases: both place workloads, on nodes of either release, and both list where they run", async () => {
@@ -110,11 +110,11 @@ test("mixed releases: both measure two current nodes at their new addresses, als
     await host.moveTo(`10.77.0.5${String(host.number)}`);
     await host.agent.start();
   }
-  const right = names().filter((name) => name !== three.name);
-  await eventually(() => areMeasured(one, movedAtMs, ...right), MEASURED);
+  const rightClockNames = names().filter((name) => name !== three.name);
+  await eventually(() => areMeasured(one, movedAtMs, ...rightClockNames), UNTIL_MEASURED);
   const rightAtMs = Date.now();
   three.setClock("+0");
-  await eventually(() => areMeasured(one, rightAtMs, ...names()), MEASURED);
+  await eventually(() => areMeasured(one, rightAtMs, ...names()), UNTIL_MEASURED);
 }, 500_000);
 
 test("mixed releases: both trust a rebuilt node of each release after one `trust allow` with the keys from the listing", async () => {
@@ -134,12 +134,12 @@ test("mixed releases: both trust a rebuilt node of each release after one `trust
     expect(new Set(keys).size).toBe(2);
   }, WITHIN);
   expect(await one.run("trust", "allow", ...new Set(keys), `--key-file=${keyFile}`)).toMatchObject({ code: 0 });
-  await eventually(() => allPinned(...names()), MEASURED);
-  await eventually(() => areMeasured(one, rebuiltAtMs, ...names()), MEASURED);
+  await eventually(() => expectAllPinned(...names()), UNTIL_MEASURED);
+  await eventually(() => areMeasured(one, rebuiltAtMs, ...names()), UNTIL_MEASURED);
 }, 700_000);
 
 /** Starts a host with a copy of the state directory of `original`. */
-async function startImage(image: Host, original: Host): Promise<void> {
+async function startClone(image: Host, original: Host): Promise<void> {
   cpSync(original.sidecar.stateFolder, image.sidecar.stateFolder, {
     recursive: true,
     filter: (path) => !path.endsWith(".sock"),
@@ -151,13 +151,13 @@ async function startImage(image: Host, original: Host): Promise<void> {
 test("mixed releases: a clone of an old node reports that it is a copy, and the original is still measured", async () => {
   const [one, two] = running() as [Host, Host];
   const image = lab.hosts[6] as Host;
-  await startImage(image, two);
+  await startClone(image, two);
   const copiedAtMs = Date.now();
   await eventually(
     async () => expect((await image.run("cluster", "metrics")).stdout).toContain(`is a copy of ${two.name}'s`),
     WITHIN,
   );
-  await eventually(() => areMeasured(one, copiedAtMs, ...names()), MEASURED);
+  await eventually(() => areMeasured(one, copiedAtMs, ...names()), UNTIL_MEASURED);
   await image.sidecar.stop();
   await image.agent.stop();
 }, 400_000);
@@ -165,7 +165,7 @@ test("mixed releases: a clone of an old node reports that it is a copy, and the 
 test("mixed releases: if the clone runs release 0.1, current nodes still measure the original and report no bad link to it", async () => {
   const [one, , three, , five] = running() as [Host, Host, Host, Host, Host];
   const image = lab.hosts[7] as Host;
-  await startImage(image, five);
+  await startClone(image, five);
   const copiedAtMs = Date.now();
   const blamed = new Set<string>();
   const linksNow = async () => {
@@ -188,7 +188,7 @@ test("mixed releases: if the clone runs release 0.1, current nodes still measure
         Math.min(fromA?.endMs ?? 0, fromB?.endMs ?? 0) > copiedAtMs + 30_000,
     );
     expect(found.map(({ state }) => state)).toEqual(["agreed", "agreed"]);
-  }, MEASURED);
+  }, UNTIL_MEASURED);
   await image.sidecar.stop();
   await image.agent.stop();
   expect([...blamed]).toEqual([]);
@@ -201,5 +201,5 @@ test("mixed releases: both trust a renamed node of each release", async () => {
     consul["node_name"] = `db-${String(number)}`;
     await agent.start();
   }
-  await eventually(() => allPinned("db-5", "db-6"), MEASURED);
+  await eventually(() => expectAllPinned("db-5", "db-6"), UNTIL_MEASURED);
 }, 300_000);

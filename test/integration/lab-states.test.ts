@@ -13,9 +13,9 @@ const test = testUnless(whyNoLab);
 let lab: Lab;
 let hosts: [Host, Host, Host, Host, Host];
 /** The set collects the status lines of host-1's web UI before any fault. */
-const early = new Set<string>();
+const earlyStatusLines = new Set<string>();
 /** host-1 listed these faults of the slow and the lossy node after both were repaired. */
-let repaired: ListedFault[] = [];
+let repairedFaults: ListedFault[] = [];
 
 beforeAll(async () => {
   lab = await Lab.start(5, { servers: 3 });
@@ -27,7 +27,7 @@ afterAll(() => lab?.end(), 60_000);
 const WITHIN = { timeoutMs: 120_000, everyMs: 1_000 };
 
 /** Waits until every output on the given nodes shows this status line. */
-async function allSay(suspect: string, askedAt = [hosts[0], hosts[1]]): Promise<void> {
+async function expectStatusLine(suspect: string, askedAt = [hosts[0], hosts[1]]): Promise<void> {
   for (const host of askedAt) {
     await eventually(async () => expect(await pageSays(host)).toBe(suspect), WITHIN);
     await eventually(
@@ -41,7 +41,7 @@ async function allSay(suspect: string, askedAt = [hosts[0], hosts[1]]): Promise<
  * Waits until all outputs of host-1 show the same values, and these pass `check`. The timeout is shorter than the
  * publish interval, so a change must be published without waiting for it.
  */
-function numbersAre(filter: string, check: (look: Look) => void): Promise<void> {
+function expectValues(filter: string, check: (look: Look) => void): Promise<void> {
   return eventually(async () => check(await lookAt(hosts[0], filter)), { timeoutMs: 80_000, everyMs: 3_000 });
 }
 
@@ -67,29 +67,29 @@ async function endedFaultsOfHosts(): Promise<ListedFault[]> {
   return faults.filter(({ scope, level, untilMs }) => scope === "host" && level === "bad" && untilMs !== null);
 }
 
-async function since(host: Host, what: string): Promise<number> {
+async function faultStartMs(host: Host, what: string): Promise<number> {
   const { verdict } = await pageOf(host);
   return [...verdict.suspects, ...verdict.missed].find(({ node }) => node === what)?.sinceMs ?? Number.NaN;
 }
 
 test("status line: goes from measuring to good after the start, and is never bad", async () => {
   await eventually(async () => {
-    early.add((await pageSays(hosts[0])).replace(/\d+/g, "N"));
-    return early.has("All N links are good.");
+    earlyStatusLines.add((await pageSays(hosts[0])).replace(/\d+/g, "N"));
+    return earlyStatusLines.has("All N links are good.");
   }, WITHIN);
   expect(
-    [...early].filter(
+    [...earlyStatusLines].filter(
       (said) => !/^Still measuring: N of N links (is|are) known\.$|^No link is measured yet\.$/.test(said),
     ),
   ).toEqual(["All N links are good."]);
-  await allSay("All 10 links are good.");
+  await expectStatusLine("All 10 links are good.");
   expect(await countedIn(hosts[0])).toEqual({ "hosts-down": 0, "hosts-bad": 0, "links-bad": 0 });
 }, 300_000);
 
 test("status line: names a link with one-way loss and its direction, and blames neither node", async () => {
   const [one, two, three] = hosts;
   await three.lose(0.15, two);
-  await allSay("host-2 → host-3 loses packets.");
+  await expectStatusLine("host-2 → host-3 loses packets.");
   expect(await countedIn(one)).toEqual({ "hosts-down": 0, "hosts-bad": 0, "links-bad": 1 });
   await three.lose(0);
 }, 300_000);
@@ -98,9 +98,9 @@ test("status line: names only the slow node and then only the lossy node, with s
   const [, , , lossy, slow] = hosts;
   const slowFrom = Date.now();
   await slow.delay(30, ...hosts.slice(0, 4));
-  await allSay("host-5 is slow.");
-  expect(await since(hosts[0], "host-5")).toBeGreaterThan(slowFrom - 1_000);
-  await numbersAre("latency>20", (look) => {
+  await expectStatusLine("host-5 is slow.");
+  expect(await faultStartMs(hosts[0], "host-5")).toBeGreaterThan(slowFrom - 1_000);
+  await expectValues("latency>20", (look) => {
     const ofLinks = linksOf(look, "host-5").map(({ latencyMs }) => latencyMs ?? 0);
     for (const ms of [look.hosts["host-5"]?.latencyMs, ...ofLinks]) expectBetween(ms, 30, 60);
     expect(ofLinks).toContain(look.verdict.findings[0]?.figures.latencyMs);
@@ -111,9 +111,9 @@ test("status line: names only the slow node and then only the lossy node, with s
   });
   const lossyFrom = Date.now();
   await Promise.all([slow.delay(0), lossy.lose(0.15)]);
-  await allSay("host-4 loses packets.");
-  expect(await since(hosts[1], "host-4")).toBeGreaterThan(lossyFrom - 1_000);
-  await numbersAre("loss>5%", (look) => {
+  await expectStatusLine("host-4 loses packets.");
+  expect(await faultStartMs(hosts[1], "host-4")).toBeGreaterThan(lossyFrom - 1_000);
+  await expectValues("loss>5%", (look) => {
     const ofLinks = linksOf(look, "host-4").map(({ lossRatio }) => lossRatio ?? 0);
     for (const ratio of [look.hosts["host-4"]?.lossRatio, ...ofLinks]) expectBetween(ratio, 0.08, 0.3);
     expect(look.verdict.findings[0]?.figures.lossPercent).toBeCloseTo(100 * Math.max(...ofLinks), 3);
@@ -127,12 +127,12 @@ test("status line: names only the slow node and then only the lossy node, with s
 test("listings: show good values as soon as the status line reports the repair", async () => {
   await hosts[3].lose(0);
   await eventually(async () => expect((await pageOf(hosts[0])).verdict.state).toBe("over"), WITHIN);
-  await numbersAre("loss>2%", (look) => {
+  await expectValues("loss>2%", (look) => {
     for (const { name } of hosts) expectHealthy(look, name);
     expect(look).toMatchObject({ filtered: [], verdict: { bad: false } });
   });
-  repaired = await endedFaultsOfHosts();
-  expect(repaired).toMatchObject([
+  repairedFaults = await endedFaultsOfHosts();
+  expect(repairedFaults).toMatchObject([
     { kind: "loss", nodes: ["host-4"] },
     { kind: "slow", nodes: ["host-5"] },
   ]);
@@ -142,8 +142,8 @@ test("status line: names one dead node, then two, and then the loss of Consul's 
   const [one, two, three, four, five] = hosts;
   four.sidecar.kill();
   four.agent.kill();
-  await allSay("host-4 is down.");
-  await numbersAre("loss>2%", (look) => {
+  await expectStatusLine("host-4 is down.");
+  await expectValues("loss>2%", (look) => {
     expect(linksOf(look, "host-4")).toEqual(Array(4).fill({ latencyMs: undefined, lossRatio: 1 }));
     expect(look.hosts["host-4"]?.state).toMatch(/^down/);
     expectBetween(look.hosts["host-1"]?.lossRatio, 0, 0.02);
@@ -152,11 +152,11 @@ test("status line: names one dead node, then two, and then the loss of Consul's 
   });
   five.sidecar.kill();
   five.agent.kill();
-  await allSay("host-4 and host-5 are down.");
+  await expectStatusLine("host-4 and host-5 are down.");
   expect(await countedIn(one)).toMatchObject({ "hosts-down": 2 });
   two.agent.kill();
   three.agent.kill();
-  await allSay("Two hosts and Consul do not answer.", [one]);
+  await expectStatusLine("Two hosts and Consul do not answer.", [one]);
 }, 480_000);
 
 test("status line: is good again after all nodes have restarted", async () => {
@@ -172,13 +172,13 @@ test("status line: is good again after all nodes have restarted", async () => {
 test("status line: a cut-off node reports that nobody responds, and the others report it as down", async () => {
   const [one, two, , , five] = hosts;
   await five.cut();
-  await allSay("host-5 is down.", [one, two]);
-  await allSay("Four hosts and Consul do not answer.", [five]);
+  await expectStatusLine("host-5 is down.", [one, two]);
+  await expectStatusLine("Four hosts and Consul do not answer.", [five]);
 }, 300_000);
 
 test("force-leave: the node is not reported as down, counted or routed to", async () => {
   await putToConsul(hosts[0], "agent/force-leave/host-5");
-  await numbersAre("loss>2%", (look) => {
+  await expectValues("loss>2%", (look) => {
     expect(look.verdict).toMatchObject({ bad: false, links: { measured: 6 } });
     expect(Object.keys(look.links)).toHaveLength(6);
     for (const { name } of hosts.slice(0, 4)) expectHealthy(look, name);
@@ -188,6 +188,12 @@ test("force-leave: the node is not reported as down, counted or routed to", asyn
 
 test("cluster faults: still lists both ended faults after the nodes' deaths, a restart and the force-leave", async () => {
   const listed = (await endedFaultsOfHosts()).filter(({ kind }) => kind === "loss" || kind === "slow");
-  const essence = ({ kind, nodes, sinceMs, untilMs, worst }: ListedFault) => ({ kind, nodes, sinceMs, untilMs, worst });
-  expect(listed.map(essence)).toEqual(repaired.map(essence));
+  const stableFields = ({ kind, nodes, sinceMs, untilMs, worst }: ListedFault) => ({
+    kind,
+    nodes,
+    sinceMs,
+    untilMs,
+    worst,
+  });
+  expect(listed.map(stableFields)).toEqual(repairedFaults.map(stableFields));
 });

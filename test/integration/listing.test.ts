@@ -145,7 +145,7 @@ function expectedLines(view: NodeView): string[] {
 }
 
 /** Returns the result of `read` with the records that it saw. Retries if a record changed meanwhile. */
-async function atOneMoment<T>(read: () => Promise<T>): Promise<{ views: NodeView[]; read: T }> {
+async function readConsistently<T>(read: () => Promise<T>): Promise<{ views: NodeView[]; read: T }> {
   const views = (): Promise<NodeView[]> => listNodes({ address: sidecarOf(cluster.nodes[0]).grpcAddr });
   const hashes = (all: readonly NodeView[]): (string | undefined)[] =>
     all.flatMap(({ beacon, state }) => [beacon?.hash, state?.hash]);
@@ -159,7 +159,7 @@ async function atOneMoment<T>(read: () => Promise<T>): Promise<{ views: NodeView
 }
 
 test("cluster metrics: prints the signed values, `unmeasured` instead of 0, and `Not available` without a sidecar", async () => {
-  const { views, read } = await atOneMoment(() => cli("metrics"));
+  const { views, read } = await readConsistently(() => cli("metrics"));
   expect({ stderr: read.stderr, code: read.code }).toEqual({ stderr: "", code: 0 });
   expect(read.stdout).toMatch(/^IBRL Cluster Metrics:\n={20}\n\nNode: /);
   expect([...blocks(read.stdout)]).toEqual(views.map((view) => [view.id, expectedLines(view)]));
@@ -167,7 +167,7 @@ test("cluster metrics: prints the signed values, `unmeasured` instead of 0, and 
 });
 
 test("GET /list: omits unmeasured values, and includes a known zero", async () => {
-  const { views, read } = await atOneMoment(() => listed(sidecarOf(cluster.nodes[0])));
+  const { views, read } = await readConsistently(() => listed(sidecarOf(cluster.nodes[0])));
   for (const [i, view] of views.slice(0, 3).entries()) {
     const { latency, jitterUs, lossRatio, queueDepth } = view.beacon?.record ?? {};
     const known = { latency_ms: latency, jitter_ms: jitterUs, packet_loss: lossRatio, queue_depth: queueDepth };
@@ -178,7 +178,7 @@ test("GET /list: omits unmeasured values, and includes a known zero", async () =
 });
 
 test("cluster metrics --consul: shows the same nodes, keys, trust states and prices as the sidecar", async () => {
-  const told = ({
+  const comparedFields = ({
     node,
     nodeId,
     datacenter,
@@ -208,7 +208,7 @@ test("cluster metrics --consul: shows the same nodes, keys, trust states and pri
     workloads,
   });
   const [fromSidecar, fromConsul] = [await metricsJson(), await metricsJson("--consul")];
-  expect(fromConsul.map(told)).toEqual(fromSidecar.map(told));
+  expect(fromConsul.map(comparedFields)).toEqual(fromSidecar.map(comparedFields));
   expect(fromConsul.map(({ node, verified, trust }) => [node, verified, trust])).toEqual([
     ...WITH_SIDECAR.map((name) => [name, true, "pinned"]),
     ["node-4", false, "no-sidecar"],
@@ -264,7 +264,7 @@ test("cluster metrics: shows a latency with its source for every sidecar, in all
     },
     { timeoutMs: COORDINATES_WITHIN_MS, everyMs: 2_000 },
   );
-  const { views, read } = await atOneMoment(async () => {
+  const { views, read } = await readConsistently(async () => {
     const [listing, table, json] = await Promise.all([cli("metrics"), cli("metrics", "--format=table"), metricsJson()]);
     return { listing, table, json };
   });

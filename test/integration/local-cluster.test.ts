@@ -174,13 +174,13 @@ it("killNode: ends the node's Nomad tasks too, and reports the death once", asyn
     expect(allocations?.map(({ ClientStatus }) => ClientStatus)).toEqual(DRIVERS.flatMap(() => ["running", "running"]));
   });
   // A node has two agents and three processes per task: Nomad's log collector, its executor and the task.
-  const ofOneNode = 2 + 3 * DRIVERS.length;
-  expect(cluster.survivors()).toHaveLength(2 * ofOneNode);
+  const processesPerNode = 2 + 3 * DRIVERS.length;
+  expect(cluster.survivors()).toHaveLength(2 * processesPerNode);
 
   const deaths: string[][] = [];
   cluster.onDeath(({ node, ended }) => deaths.push([node.name, ...ended.map(({ service }) => service.name).sort()]));
-  expect(killNode("node-2", folderPrefix)).toHaveLength(ofOneNode);
-  await eventually(() => expect(cluster?.survivors()).toHaveLength(ofOneNode));
+  expect(killNode("node-2", folderPrefix)).toHaveLength(processesPerNode);
+  await eventually(() => expect(cluster?.survivors()).toHaveLength(processesPerNode));
   // /proc shows the exit before Node.js reports it.
   await eventually(() => expect(cluster?.nodes.map(({ nomad }) => nomad?.running)).toEqual([true, false]));
   await eventually(() => expect(deaths).toEqual([["node-2", "consul node-2", "nomad node-2"]]));
@@ -236,9 +236,9 @@ it("RunFolder.cleanStale: removes the cluster of a run that was killed with SIGK
   expect(existsSync(folder)).toBe(false);
 });
 
-const why = await whyNoNamespaces("iptables", "tc");
-(why === null ? it : it.skip)(
-  `NamespaceNetwork: cuts a node off, heals it, and applies a rate limit and loss${why === null ? "" : ` (${why})`}`,
+const skipReason = await whyNoNamespaces("iptables", "tc");
+(skipReason === null ? it : it.skip)(
+  `NamespaceNetwork: cuts a node off, heals it, and applies a rate limit and loss${skipReason === null ? "" : ` (${skipReason})`}`,
   async () => {
     const network = await NamespaceNetwork.create(2, testRunFolder());
     try {

@@ -8,17 +8,17 @@ import { metric, sidecarOf } from "../harness/observe.js";
 import { listCluster } from "../../src/api/client/client.js";
 import { linksOf } from "../../src/beacon/quality/links.js";
 
-const LIMITS = [200, 200, 50];
+const LIMITS_MBIT = [200, 200, 50];
 let network: NamespaceNetwork;
 let cluster: LocalCluster;
 
 const test = testUnless(await whyNoNamespaces("tc"));
 
 beforeAll(async () => {
-  network = await NamespaceNetwork.create(LIMITS.length, testRunFolder());
-  for (const [i, mbit] of LIMITS.entries()) await network.nodes[i]!.limitOutgoing(mbit * 1_000_000);
+  network = await NamespaceNetwork.create(LIMITS_MBIT.length, testRunFolder());
+  for (const [i, mbit] of LIMITS_MBIT.entries()) await network.nodes[i]!.limitOutgoing(mbit * 1_000_000);
   cluster = await startTestCluster({
-    nodes: LIMITS.length,
+    nodes: LIMITS_MBIT.length,
     placement: (index) => network.nodes[index]!.placement,
     sidecarArgs: () => ["--insecure-bind", "--bandwidth-test-mb=2000"],
     sidecarEnv: () => ({ IBRL_BANDWIDTH_LIMIT: "0" }),
@@ -39,7 +39,7 @@ test("measured bandwidth: both peers measure each node's limit within minutes, a
         expect(capacity?.testers).toBe(2);
         // The tolerance is wide because three sidecars and agents share the machine. limited-link.test.ts checks the
         // accuracy.
-        expect(Math.abs((capacity?.kbit ?? 0) / ipKbit({ mbit: LIMITS[i] ?? 0 }) - 1)).toBeLessThan(0.25);
+        expect(Math.abs((capacity?.kbit ?? 0) / ipKbit({ mbit: LIMITS_MBIT[i] ?? 0 }) - 1)).toBeLessThan(0.25);
       }
       expect(linksOf(views, Date.now()).map(({ aToBTest, bToATest }) => [aToBTest?.state, bToATest?.state])).toEqual([
         ["agreed", "agreed"],
@@ -50,8 +50,10 @@ test("measured bandwidth: both peers measure each node's limit within minutes, a
     { timeoutMs: 600_000, everyMs: 5_000 },
   );
   // The node also knows its own bandwidth, for its tags and metrics. The tests do not count as bandwidth in use.
-  const own = (name: string) =>
+  const ownBandwidth = (name: string) =>
     metric(sidecarOf(cluster.nodes[2] as LocalNode), `hypercore_ibrl_bandwidth_${name}_bits_per_second`);
-  await eventually(async () => expect(await own("measured")).toBeGreaterThan(40_000_000), { timeoutMs: 30_000 });
-  expect(await own("used")).toBeLessThan(2_000_000);
+  await eventually(async () => expect(await ownBandwidth("measured")).toBeGreaterThan(40_000_000), {
+    timeoutMs: 30_000,
+  });
+  expect(await ownBandwidth("used")).toBeLessThan(2_000_000);
 }, 660_000);

@@ -19,12 +19,12 @@ import { type Namespace, NamespaceNetwork, whyNoNamespaces } from "../harness/ne
 import { listedNode, metric, sidecarOf } from "../harness/observe.js";
 import { RoutedService } from "../harness/routed-service.js";
 
-const PERIOD_MS = 6_000;
-const BEAT_MS = 1_000;
+const PUBLISH_INTERVAL_MS = 6_000;
+const TICK_MS = 1_000;
 /** One extra beacon may have been in progress at the start, and one may be signed between two polls. */
-const TWO_PERIODS = (2 * PERIOD_MS) / BEAT_MS + 2;
-const PROBE_MS = 50;
-const LOSS = 0.3;
+const MAX_BEACONS_UNTIL_LISTED = (2 * PUBLISH_INTERVAL_MS) / TICK_MS + 2;
+const PROBE_INTERVAL_MS = 50;
+const INJECTED_LOSS_RATIO = 0.3;
 /**
  * With this many probes, four standard deviations of the loss are 11 percentage points. More would take minutes,
  * because a lost probe takes a second.
@@ -36,7 +36,7 @@ let folder: RunFolder;
 let network: NamespaceNetwork;
 let cluster: LocalCluster;
 let nodes: [LocalNode, LocalNode, LocalNode];
-let third: Namespace;
+let thirdNamespace: Namespace;
 let web: RoutedService;
 
 const test = testUnless(await whyNoNamespaces("iptables", "tc"));
@@ -48,16 +48,16 @@ beforeAll(async () => {
     placement: (index) => network.nodes[index]!.placement,
     // Probes are as frequent as allowed, because more probes narrow the bounds on the measured loss.
     sidecarArgs: () => [
-      `--measure-interval=${String(BEAT_MS)}ms`,
-      `--publish-interval-min=${String(PERIOD_MS)}ms`,
+      `--measure-interval=${String(TICK_MS)}ms`,
+      `--publish-interval-min=${String(PUBLISH_INTERVAL_MS)}ms`,
       "--validity-min=60s",
-      `--probe-interval=${String(PROBE_MS)}ms`,
-      `--probe-window=${String(PERIOD_MS)}ms`,
+      `--probe-interval=${String(PROBE_INTERVAL_MS)}ms`,
+      `--probe-window=${String(PUBLISH_INTERVAL_MS)}ms`,
       "--insecure-bind",
     ],
   });
   nodes = cluster.nodes as typeof nodes;
-  third = network.nodes[2]!;
+  thirdNamespace = network.nodes[2]!;
   web = new RoutedService(cluster, network.nodes, folder);
 }, 180_000);
 afterAll(async () => {
@@ -74,10 +74,10 @@ interface Listed {
 const listedBy = async (reader: LocalNode, node: LocalNode): Promise<Listed> =>
   (await listedNode(sidecarOf(reader), node.name)).beacon as Listed;
 /** Returns the node's entry in its own listing, which is the newest. */
-const own = (node: LocalNode): Promise<Listed> => listedBy(node, node);
+const selfListing = (node: LocalNode): Promise<Listed> => listedBy(node, node);
 
 /** Returns the node's link report for a peer, from its node record. */
-async function half(node: LocalNode, peer: LocalNode): Promise<SignedLinkHalf> {
+async function linkReport(node: LocalNode, peer: LocalNode): Promise<SignedLinkHalf> {
   const { sealed_state: sealed = "" } = await listedNode(sidecarOf(node), node.name);
   const state: NodeState = decodeState(ibrl.v1.Envelope.decode(Buffer.from(sealed, "base64")).payload);
   const found = state.links?.find((link) => link.peer === peer.name);
@@ -85,29 +85,29 @@ async function half(node: LocalNode, peer: LocalNode): Promise<SignedLinkHalf> {
   return found;
 }
 
-const sealed = async (node: LocalNode) => (await metric(sidecarOf(node), "hypercore_ibrl_sequence")) ?? Number.NaN;
+const sequenceOf = async (node: LocalNode) => (await metric(sidecarOf(node), "hypercore_ibrl_sequence")) ?? Number.NaN;
 
 /**
  * Asserts that `seen` passes for each reader's listing of the node before the node has signed two intervals' worth of
  * beacons. The count restarts while the node has no values because it stalled.
  */
-async function withinTwoPeriods(
+async function expectWithinTwoIntervals(
   node: LocalNode,
   seen: (listed: Listed) => void,
   readers = [node, nodes[0]],
 ): Promise<void> {
-  let from = await sealed(node);
+  let from = await sequenceOf(node);
   const beacons = await Promise.all(
     readers.map((reader) =>
       eventually(async () => {
-        const askedAt = await sealed(node);
-        if ((await own(node)).packet_loss === undefined) from = askedAt;
+        const askedAt = await sequenceOf(node);
+        if ((await selfListing(node)).packet_loss === undefined) from = askedAt;
         seen(await listedBy(reader, node));
         return askedAt - from;
       }, WITHIN),
     ),
   );
-  for (const taken of beacons) expect(taken).toBeLessThanOrEqual(TWO_PERIODS);
+  for (const taken of beacons) expect(taken).toBeLessThanOrEqual(MAX_BEACONS_UNTIL_LISTED);
 }
 
 /**
@@ -115,8 +115,8 @@ async function withinTwoPeriods(
  * 15,000 runs.
  */
 function lossBounds(share: number, probes: number): [least: number, most: number] {
-  const wide = 4 * Math.sqrt((share * (1 - share)) / probes);
-  return [share - wide, share + wide];
+  const margin = 4 * Math.sqrt((share * (1 - share)) / probes);
+  return [share - margin, share + margin];
 }
 
 /** Counts the node's probes with a known outcome since its start. */
@@ -130,7 +130,7 @@ test("clean network: every node has its own measured latency and jitter, and no 
   await eventually(
     async () => {
       for (const node of nodes) {
-        const listed = await own(node);
+        const listed = await selfListing(node);
         expect(listed.latency_ms).toBeGreaterThan(0);
         expect(listed.latency_ms).toBeLessThan(50);
         expect(listed.jitter_ms).toBeGreaterThan(0);
@@ -143,7 +143,7 @@ test("clean network: every node has its own measured latency and jitter, and no 
           await metric(sidecarOf(node), "hypercore_ibrl_latency_seconds", { source: "estimated" }),
         ).toBeUndefined();
       }
-      const latencies = await Promise.all(nodes.map(async (node) => (await own(node)).latency_ms));
+      const latencies = await Promise.all(nodes.map(async (node) => (await selfListing(node)).latency_ms));
       expect(new Set(latencies).size).toBe(3);
     },
     { timeoutMs: 90_000 },
@@ -176,21 +176,21 @@ test("loss toward one node: peers report it as forward loss, the node as backwar
       /service "nothing" has no live instance/,
     );
   }
-  await third.loseIncoming(LOSS);
+  await thirdNamespace.loseIncoming(INJECTED_LOSS_RATIO);
   try {
     // The node's probes go out, but 30% of the replies are dropped. Lost probes are waited for, so a window has few
     // probes. The accuracy is checked below, on more of them.
-    await withinTwoPeriods(nodes[2], ({ packet_loss: percent }) => expect(percent).toBeGreaterThan(15));
+    await expectWithinTwoIntervals(nodes[2], ({ packet_loss: percent }) => expect(percent).toBeGreaterThan(15));
     const began = await probes(nodes[2]);
     // The link reports distinguish the two directions.
     await eventually(async () => {
-      const there = await half(first, nodes[2]);
-      const back = await half(nodes[2], first);
+      const there = await linkReport(first, nodes[2]);
+      const back = await linkReport(nodes[2], first);
       expect(there.direction?.forwardLost).toBeGreaterThan(20);
       expect(there.direction?.backwardLost).toBe(0);
       expect(back.direction?.backwardLost).toBeGreaterThan(20);
       expect(back.direction?.forwardLost).toBe(0);
-      const untouched = await half(first, nodes[1]);
+      const untouched = await linkReport(first, nodes[1]);
       expect(untouched.sent - untouched.received).toBe(0);
     }, WITHIN);
     await eventually(
@@ -198,20 +198,20 @@ test("loss toward one node: peers report it as forward loss, the node as backwar
       WITHIN,
     );
     const now = await probes(nodes[2]);
-    const [fewest, highest] = lossBounds(LOSS, now.sent - began.sent);
+    const [fewest, highest] = lossBounds(INJECTED_LOSS_RATIO, now.sent - began.sent);
     const lossRatio = (now.lost - began.lost) / (now.sent - began.sent);
     expect(lossRatio).toBeGreaterThan(fewest);
     expect(lossRatio).toBeLessThan(highest);
     // A lost probe does not count as a round trip, so the latency is unchanged.
-    expect((await own(nodes[2])).latency_ms).toBeLessThan(50);
+    expect((await selfListing(nodes[2])).latency_ms).toBeLessThan(50);
     if (!runsSecured) {
       await eventually(() => expect(web.upstreams()).toEqual(order(first)), WITHIN);
       await eventually(async () => expect(await web.ask()).toBe("node-1"));
     }
   } finally {
-    await third.loseIncoming(0);
+    await thirdNamespace.loseIncoming(0);
   }
-  await withinTwoPeriods(nodes[2], ({ packet_loss: percent }) => expect(percent).toBe(0));
+  await expectWithinTwoIntervals(nodes[2], ({ packet_loss: percent }) => expect(percent).toBe(0));
 }, 400_000);
 
 test("shipped prepared query: resolves to the nearest instance, and to the next one if that fails", async () => {
@@ -244,28 +244,28 @@ test("shipped prepared query: resolves to the nearest instance, and to the next 
 test("saturated uplink: the latency shows the queueing delay", async () => {
   let before = Number.NaN;
   await eventually(async () => {
-    before = (await own(nodes[2])).latency_ms ?? Number.NaN;
+    before = (await selfListing(nodes[2])).latency_ms ?? Number.NaN;
     expect(before).toBeLessThan(50);
   }, WITHIN);
-  await third.limitOutgoing(400_000);
+  await thirdNamespace.limitOutgoing(400_000);
   // 1,200-byte datagrams go to the neighbour's discard port at 1.5 times the rate limit, which fills the 400 ms queue.
   const flood = `const s=require("dgram").createSocket("udp4");const b=Buffer.alloc(1200);setInterval(()=>s.send(b,9,"${nodes[0].address}",()=>console.log("sent")),16)`;
-  const flooding = await third.start("flood", process.execPath, "-e", flood);
+  const flooding = await thirdNamespace.start("flood", process.execPath, "-e", flood);
   try {
     await eventually(() => expect(flooding.tail()).toContain("sent"));
-    await withinTwoPeriods(nodes[2], ({ latency_ms: ms = 0 }) => expect(ms).toBeGreaterThan(before + 50));
+    await expectWithinTwoIntervals(nodes[2], ({ latency_ms: ms = 0 }) => expect(ms).toBeGreaterThan(before + 50));
   } finally {
     await flooding.stop();
-    await third.limitOutgoing(null);
+    await thirdNamespace.limitOutgoing(null);
   }
-  await withinTwoPeriods(nodes[2], ({ latency_ms: ms }) => expect(ms).toBeLessThan(50));
+  await expectWithinTwoIntervals(nodes[2], ({ latency_ms: ms }) => expect(ms).toBeLessThan(50));
 }, 400_000);
 
 test("link down: the node reports 100% loss and no latency, and its peers report no loss of their own", async () => {
-  await third.cut();
+  await thirdNamespace.cut();
   try {
     // Only the node's own listing is checked, because its records reach no other node.
-    await withinTwoPeriods(
+    await expectWithinTwoIntervals(
       nodes[2],
       (cutOff) => {
         expect(cutOff).not.toHaveProperty("latency_ms");
@@ -276,15 +276,15 @@ test("link down: the node reports 100% loss and no latency, and its peers report
     );
     // The others still reach each other. Once Consul reports node-3 as failed, its loss does not count as theirs.
     await eventually(async () => {
-      expect((await own(nodes[0])).latency_ms).toBeGreaterThan(0);
-      expect((await own(nodes[0])).packet_loss).toBeLessThan(1);
+      expect((await selfListing(nodes[0])).latency_ms).toBeGreaterThan(0);
+      expect((await selfListing(nodes[0])).packet_loss).toBeLessThan(1);
       expect(await listedNode(sidecarOf(nodes[0]), nodes[2].name)).toMatchObject({ alive: false });
     }, WITHIN);
   } finally {
-    await third.heal();
+    await thirdNamespace.heal();
   }
   await eventually(async () => {
-    expect((await own(nodes[2])).latency_ms).toBeGreaterThan(0);
-    expect((await own(nodes[2])).packet_loss).toBeLessThan(100);
+    expect((await selfListing(nodes[2])).latency_ms).toBeGreaterThan(0);
+    expect((await selfListing(nodes[2])).packet_loss).toBeLessThan(100);
   }, WITHIN);
 }, 400_000);

@@ -29,7 +29,7 @@ const stored = async (): Promise<Map<string, string>> => {
 /** Returns the issue time of the node record in KV. */
 const issuedAt = async (): Promise<string> =>
   (JSON.parse(await kvText(node.consul, STATE)) as { state: { issuedAt: string } }).state.issuedAt;
-const hasService = async (): Promise<void> =>
+const expectService = async (): Promise<void> =>
   expect(await instances(node.consul)).toMatchObject([
     { Service: { Meta: { "ibrl-beacon": expect.any(String) as string } }, Checks: expect.any(Array) as unknown[] },
   ]);
@@ -51,15 +51,15 @@ test("reconciliation: restores deleted keys, records, files and services, and ov
     const now = await stored();
     expect([now.get(PIN), content(IDENTITY_FILE), content(PIN_FILE)]).toEqual([backup.get(PIN), identity, pins]);
     expect([...now.keys()].filter((key) => key === STATE || key.startsWith(digestPrefix("node-1")))).toHaveLength(2);
-    await hasService();
+    await expectService();
   }, WITHIN);
 
-  const mendedAt = await issuedAt();
+  const repairedAt = await issuedAt();
   for (const [key, value] of backup) await putByHand(node.consul, key, value);
   await registerByHand(node.consul, { Meta: {}, Tags: [] });
   await eventually(async () => {
-    expect((await issuedAt()) >= mendedAt).toBe(true);
-    await hasService();
+    expect((await issuedAt()) >= repairedAt).toBe(true);
+    await expectService();
   }, WITHIN);
 }, 400_000);
 

@@ -14,12 +14,12 @@ import { missing, testUnless } from "../harness/needs.js";
 import { disturb, networkOf } from "../harness/network-check.js";
 import { metric, sidecarOf } from "../harness/observe.js";
 
-const START_MS = 600_000; // The programs may have to be built first.
-const TEST_MS = 120_000;
+const START_TIMEOUT_MS = 600_000; // The programs may have to be built first.
+const TEST_TIMEOUT_MS = 120_000;
 const WITHIN = { timeoutMs: 100_000, everyMs: 1_000 };
 const PRICES = ["0.001", "0.002", "0.003"];
-const WRITES = "hypercore_ibrl_nomad_metadata_writes_total";
-const PRICE = "unique.ibrl.price_per_gb";
+const WRITES_METRIC = "hypercore_ibrl_nomad_metadata_writes_total";
+const PRICE_KEY = "unique.ibrl.price_per_gb";
 
 let cluster: LocalCluster;
 beforeAll(async () => {
@@ -28,8 +28,8 @@ beforeAll(async () => {
     packetFaults: true,
     sidecarArgs: (index) => ["--measure-interval=2s", "--nomad-metadata", `--beacon-price=${PRICES[index] ?? ""}`],
   });
-}, START_MS);
-afterAll(() => stopTestCluster(cluster), TEST_MS);
+}, START_TIMEOUT_MS);
+afterAll(() => stopTestCluster(cluster), TEST_TIMEOUT_MS);
 
 const node = (index: number): LocalNode => cluster.nodes[index] as LocalNode;
 const nomad = <T>(path: string): Promise<T> => node(0).nomad?.getJson<T>(path) as Promise<T>;
@@ -41,13 +41,13 @@ interface NomadNode {
   Drivers: Record<string, { Healthy: boolean }>;
 }
 /** Returns the node as Nomad's servers and schedulers see it. */
-async function scheduled(index: number): Promise<NomadNode> {
+async function nomadNodeOf(index: number): Promise<NomadNode> {
   const found = (await nomad<{ ID: string; Name: string }[]>("/v1/nodes")).find(
     ({ Name }) => Name === node(index).name,
   );
   return nomad<NomadNode>(`/v1/node/${found?.ID ?? ""}`);
 }
-const published = ({ Meta }: NomadNode) =>
+const publishedKeys = ({ Meta }: NomadNode) =>
   Object.keys(Meta ?? {})
     .filter((key) => key.includes("ibrl"))
     .sort();
@@ -84,8 +84,8 @@ test(
   async () => {
     for (const [index, price] of PRICES.entries()) {
       await eventually(async () => {
-        const found = await scheduled(index);
-        expect(published(found)).toEqual(
+        const found = await nomadNodeOf(index);
+        expect(publishedKeys(found)).toEqual(
           [
             "bandwidth_free_mbit",
             "bandwidth_mbit",
@@ -97,17 +97,17 @@ test(
             "state",
           ].map((name) => `unique.ibrl.${name}`),
         );
-        expect(found.Meta?.[PRICE]).toBe(price);
+        expect(found.Meta?.[PRICE_KEY]).toBe(price);
         expect(found.Drivers["raw_exec"]?.Healthy).toBe(true); // The example job needs this driver.
         expect(Number(found.Meta?.["unique.ibrl.latency_ms"])).toBeGreaterThan(0);
       }, WITHIN);
-      expect(await metric(sidecarOf(node(index)), WRITES)).toBeGreaterThan(0);
-      expect(await metric(sidecarOf(node(index)), WRITES)).toBeLessThan(
+      expect(await metric(sidecarOf(node(index)), WRITES_METRIC)).toBeGreaterThan(0);
+      expect(await metric(sidecarOf(node(index)), WRITES_METRIC)).toBeLessThan(
         (await metric(sidecarOf(node(index)), "hypercore_ibrl_sequence")) ?? 0,
       );
     }
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -130,9 +130,9 @@ test(
     expect(["node-1", "node-2"]).toContain(NodeName);
     expect(Metrics.ConstraintFiltered).toEqual({ "${meta.unique.ibrl.price_per_gb} <= 0.002": 1 });
     const affinity = new Map(Metrics.ScoreMetaData.map(({ NodeID, Scores }) => [NodeID, Scores["node-affinity"] ?? 0]));
-    expect([affinity.get((await scheduled(0)).ID), affinity.get((await scheduled(1)).ID)]).toEqual([1, 0]);
+    expect([affinity.get((await nomadNodeOf(0)).ID), affinity.get((await nomadNodeOf(1)).ID)]).toEqual([1, 0]);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 /** Plans the example job without limits, and returns how many nodes each constraint rejects. */
@@ -168,7 +168,7 @@ testUnless(missing("haproxy", "jq", "curl"))(
         // Only the output of this check changes, which Consul alone would hold back for minutes.
         expect(await shown(second)).toMatchObject({ status: "passing", state: "good", tags: ["network-good"] });
         expect((await shown(second)).output).toMatch(/^Bad link at .*node-3.* % loss\.$/);
-        expect((await scheduled(2)).Meta?.["unique.ibrl.state"]).toBe("bad");
+        expect((await nomadNodeOf(2)).Meta?.["unique.ibrl.state"]).toBe("bad");
       }, WITHIN);
       const labels = { kind: "loss", scope: "host", level: "bad", node: "node-3" };
       expect(await metric(sidecarOf(lossy), "hypercore_ibrl_finding", labels)).toBe(1);
@@ -185,16 +185,16 @@ testUnless(missing("haproxy", "jq", "curl"))(
       await Promise.all([proxy.stop(), ...stops.map((stop) => stop())]);
     }
   },
-  3 * TEST_MS,
+  3 * TEST_TIMEOUT_MS,
 );
 
 test(
   "--nomad-metadata: a stopped sidecar removes its values without changing the node class, and a job that needs them waits",
   async () => {
-    const before = await scheduled(0);
+    const before = await nomadNodeOf(0);
     await sidecarOf(node(0)).stop();
-    await eventually(async () => expect(published(await scheduled(0))).toEqual([]), WITHIN);
-    expect((await scheduled(0)).ComputedClass).toBe(before.ComputedClass);
+    await eventually(async () => expect(publishedKeys(await nomadNodeOf(0))).toEqual([]), WITHIN);
+    expect((await nomadNodeOf(0)).ComputedClass).toBe(before.ComputedClass);
     // Without a limit, the example job accepts a node that lacks the metadata.
     expect(await rejectedByExample()).toEqual({ distinct_hosts: 3 });
     // Only node-1 has ever had this price.
@@ -209,7 +209,7 @@ test(
       "meta",
       "apply",
       `-node-id=${before.ID}`,
-      `${PRICE}=0.001`,
+      `${PRICE_KEY}=0.001`,
       "unique.ibrl.latency_ms=1",
       "unique.ibrl.packet_loss=0",
     );
@@ -218,5 +218,5 @@ test(
       WITHIN,
     );
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );

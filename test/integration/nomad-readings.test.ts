@@ -11,18 +11,18 @@ import { queueDepthOf, workloadsOf } from "../../src/sidecar/measure/workloads.j
 import { measured } from "../../src/sidecar/measure/reading.js";
 import { startTestCluster, stopTestCluster } from "../harness/cluster.js";
 
-const START_MS = 600_000; // The programs may have to be built first.
-const SEEN_MS = 60_000;
-const BARE = { kvm: false, containerEngine: false };
+const START_TIMEOUT_MS = 600_000; // The programs may have to be built first.
+const WAIT_TIMEOUT_MS = 60_000;
+const NO_HOST_FEATURES = { kvm: false, containerEngine: false };
 const IDLE_SERF = measured({ serfQueues: { intent: 0, event: 0, query: 0 } });
 
 let cluster: LocalCluster;
 
 beforeAll(async () => {
   cluster = await startTestCluster({ nodes: 2, sidecars: false, nomad: true });
-}, START_MS);
+}, START_TIMEOUT_MS);
 
-afterAll(() => stopTestCluster(cluster), SEEN_MS);
+afterAll(() => stopTestCluster(cluster), WAIT_TIMEOUT_MS);
 
 function nodeAt(index: number): LocalNode {
   const node = cluster.nodes[index];
@@ -62,7 +62,7 @@ async function register(Job: object): Promise<void> {
  * Registers a batch job with one sleeping raw_exec task on the node. The task waits for the Consul key `needs`, if
  * given.
  */
-async function run(job: string, node: LocalNode, needs?: string): Promise<void> {
+async function runSleeper(job: string, node: LocalNode, needs?: string): Promise<void> {
   const waits =
     needs === undefined ? {} : { Templates: [{ EmbeddedTmpl: `{{ key "${needs}" }}`, DestPath: "local/needed" }] };
   await register({
@@ -71,7 +71,7 @@ async function run(job: string, node: LocalNode, needs?: string): Promise<void> 
   });
 }
 
-async function end(job: string): Promise<void> {
+async function stopJob(job: string): Promise<void> {
   const response = await fetch(`${nodeAt(0).nomad?.httpUrl ?? ""}/v1/job/${job}`, { method: "DELETE" });
   expect(response.ok).toBe(true);
 }
@@ -84,13 +84,13 @@ test("capabilitiesOf: lists only drivers that Nomad reports as healthy", async (
       const local = await read(nodeAt(1));
       return local.node.value?.drivers.get("raw_exec")?.healthy === true ? local : undefined;
     },
-    { timeoutMs: SEEN_MS },
+    { timeoutMs: WAIT_TIMEOUT_MS },
   );
   expect(node.value).toMatchObject({ name: nodeAt(1).name, status: "ready" });
   expect(node.value?.attributes.get("unique.consul.name")).toBe(nodeAt(1).name);
   expect(node.value?.attributes.get("unique.hostname")).toBe(hostname());
 
-  const { names } = capabilitiesOf(node, BARE, []);
+  const { names } = capabilitiesOf(node, NO_HOST_FEATURES, []);
   expect(names).toContain("raw_exec");
   for (const name of names) {
     if (name === "container" || name === "vm") continue; // These two are derived from drivers.
@@ -108,14 +108,14 @@ test(
   "workloadsOf: lists a job only on the node that runs it, until it is stopped",
   async () => {
     const fromMs = Date.now();
-    await run("sleeper", nodeAt(1));
+    await runSleeper("sleeper", nodeAt(1));
     const workload = await waitFor(
       "running",
       async () => {
         const { value } = workloadsOf((await read(nodeAt(1))).allocations);
         return value?.find(({ status }) => status === "running");
       },
-      { timeoutMs: SEEN_MS },
+      { timeoutMs: WAIT_TIMEOUT_MS },
     );
     expect(workload).toMatchObject({ job: "sleeper", namespace: "default", taskGroup: "sleepers" });
     expect(workload.createdAtMs).toBeGreaterThanOrEqual(fromMs);
@@ -125,17 +125,17 @@ test(
     expect(allocations.value?.find(({ id }) => id === workload.id)?.drivers).toEqual(["raw_exec"]);
     expect(workloadsOf((await read(nodeAt(0))).allocations)).toEqual({ value: [] });
 
-    await end("sleeper");
+    await stopJob("sleeper");
     await waitFor(
       "stopped",
       async () => {
         const { value } = workloadsOf((await read(nodeAt(1))).allocations);
         return value?.length === 0 ? true : undefined;
       },
-      { timeoutMs: SEEN_MS },
+      { timeoutMs: WAIT_TIMEOUT_MS },
     );
   },
-  2 * SEEN_MS,
+  2 * WAIT_TIMEOUT_MS,
 );
 
 test(
@@ -145,16 +145,16 @@ test(
     await waitFor(
       "an idle node",
       async () => (queueDepthOf(IDLE_SERF, await read(nodeAt(1))).value?.nomadWaiting === 0 ? true : undefined),
-      { timeoutMs: SEEN_MS },
+      { timeoutMs: WAIT_TIMEOUT_MS },
     );
-    await run("waiter", nodeAt(1), "never/written");
+    await runSleeper("waiter", nodeAt(1), "never/written");
     const local = await waitFor(
       "pending",
       async () => {
         const found = await read(nodeAt(1));
         return found.allocations.value?.some(({ clientStatus }) => clientStatus === "pending") ? found : undefined;
       },
-      { timeoutMs: SEEN_MS },
+      { timeoutMs: WAIT_TIMEOUT_MS },
     );
     expect(queueDepthOf(IDLE_SERF, { ...local, evaluations: measured([]) }).value).toEqual({
       total: 1,
@@ -164,17 +164,17 @@ test(
     expect(workloadsOf(local.allocations).value?.map(({ job, status }) => [job, status])).toEqual([
       ["waiter", "pending"],
     ]);
-    await end("waiter");
+    await stopJob("waiter");
     await waitFor(
       "ended",
       async () => {
         const { value } = workloadsOf((await read(nodeAt(1))).allocations);
         return value?.length === 0 ? true : undefined;
       },
-      { timeoutMs: SEEN_MS },
+      { timeoutMs: WAIT_TIMEOUT_MS },
     );
   },
-  2 * SEEN_MS,
+  2 * WAIT_TIMEOUT_MS,
 );
 
 test(
@@ -192,19 +192,19 @@ test(
         const found = await read(host);
         return found.evaluations.value?.some(({ status }) => status === "blocked") ? found : undefined;
       },
-      { timeoutMs: SEEN_MS },
+      { timeoutMs: WAIT_TIMEOUT_MS },
     );
     expect(local.evaluations.value).toEqual([{ id: expect.any(String), jobId: "giant", status: "blocked" }]);
     expect(queueDepthOf(IDLE_SERF, local).value).toEqual({ total: 1, serf: 0, nomadWaiting: 1 });
     expect(queueDepthOf(IDLE_SERF, await read(nodeAt(0))).value).toEqual({ total: 0, serf: 0, nomadWaiting: 0 });
-    await end("giant");
+    await stopJob("giant");
     await waitFor(
       "waits no longer",
       async () => ((await read(host)).evaluations.value?.length === 0 ? true : undefined),
-      { timeoutMs: SEEN_MS },
+      { timeoutMs: WAIT_TIMEOUT_MS },
     );
   },
-  2 * SEEN_MS,
+  2 * WAIT_TIMEOUT_MS,
 );
 
 test(
@@ -219,11 +219,11 @@ test(
         const self = await nomad.self();
         return self.isClient && self.heldAllocations === 0 ? true : undefined;
       },
-      { timeoutMs: SEEN_MS },
+      { timeoutMs: WAIT_TIMEOUT_MS },
     );
     expect((await read(nodeAt(1))).allocations).toEqual({ value: [] });
   },
-  2 * SEEN_MS,
+  2 * WAIT_TIMEOUT_MS,
 );
 
 test("readLocalNomad: without Nomad the workloads are unknown, and the queue depth is only Serf's", async () => {
@@ -238,5 +238,5 @@ test("readLocalNomad: without Nomad the workloads are unknown, and the queue dep
   expect(local.node.reason).toBe("nomad-unreachable");
   expect(workloadsOf(local.allocations)).toMatchObject({ value: undefined, reason: "nomad-unreachable" });
   expect(queueDepthOf(IDLE_SERF, local).value).toEqual({ total: 0, serf: 0 });
-  expect(capabilitiesOf(local.node, BARE, ["gpu"]).names).toEqual(["gpu"]);
+  expect(capabilitiesOf(local.node, NO_HOST_FEATURES, ["gpu"]).names).toEqual(["gpu"]);
 });

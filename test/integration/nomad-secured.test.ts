@@ -23,11 +23,11 @@ import { stopClause } from "../../src/features/placement/job/client-stops.js";
 import { type LocalNomad, readLocalNomad } from "../../src/sidecar/measure/local-nomad.js";
 import { workloadsOf } from "../../src/sidecar/measure/workloads.js";
 
-const START_MS = 600_000; // The program may have to be built first.
-const SEEN_MS = 60_000;
+const START_TIMEOUT_MS = 600_000; // The program may have to be built first.
+const WAIT_TIMEOUT_MS = 60_000;
 const quiet = { note: () => {}, step: () => ({ update: () => {}, done: () => {}, fail: () => {} }) };
-const NARROW = 'agent { policy = "read" }\nnode { policy = "read" }\n';
-const FULL = `${NARROW}namespace "*" { policy = "read" }\n`;
+const RULES_WITHOUT_JOBS = 'agent { policy = "read" }\nnode { policy = "read" }\n';
+const RULES_WITH_JOBS = `${RULES_WITHOUT_JOBS}namespace "*" { policy = "read" }\n`;
 const JOB = `job "sleeper" {
   type = "batch"
   group "sleepers" {
@@ -90,15 +90,15 @@ beforeAll(async () => {
   });
   await agent.start();
   managementToken = await waitFor("ACLs", async () => secretOf(await nomad({}, "acl", "bootstrap", "-json")), {
-    timeoutMs: SEEN_MS,
+    timeoutMs: WAIT_TIMEOUT_MS,
   });
-}, START_MS);
+}, START_TIMEOUT_MS);
 
 afterAll(async () => {
   await agent?.stop();
   await run?.remove();
   ports?.release();
-}, SEEN_MS);
+}, WAIT_TIMEOUT_MS);
 
 /** Runs Nomad's own CLI with the same environment variables as our client. */
 async function nomad(env: Record<string, string>, ...args: string[]): Promise<string> {
@@ -158,15 +158,15 @@ test("connectNomad: NOMAD_SKIP_VERIFY accepts a certificate for another name", a
   };
   // Nomad's server needs a moment to learn of a new client and its host name.
   await waitFor("the node", async () => ((await read(env)).node.value?.name === "node-1" ? true : undefined), {
-    timeoutMs: SEEN_MS,
+    timeoutMs: WAIT_TIMEOUT_MS,
   });
 });
 
 test(
   "readLocalNomad: existing workloads are unknown without read-job, and listed with it",
   async () => {
-    const narrow = { NOMAD_TOKEN: await tokenFor("narrow", NARROW) };
-    const full = { NOMAD_TOKEN: await tokenFor("full", FULL) };
+    const narrow = { NOMAD_TOKEN: await tokenFor("narrow", RULES_WITHOUT_JOBS) };
+    const full = { NOMAD_TOKEN: await tokenFor("full", RULES_WITH_JOBS) };
     expect(workloadsOf((await read(narrow)).allocations)).toEqual({ value: [] });
 
     const file = join(run.path, "sleeper.hcl");
@@ -180,7 +180,7 @@ test(
         const { value } = workloadsOf((await read(full)).allocations);
         return value?.some(({ status }) => status === "running") ? true : undefined;
       },
-      { timeoutMs: SEEN_MS },
+      { timeoutMs: WAIT_TIMEOUT_MS },
     );
 
     const hidden = await read(narrow);
@@ -198,10 +198,10 @@ test(
         await nomad(management, "system", "gc");
         return (await read(narrow)).allocations.value?.length === 0 ? true : undefined;
       },
-      { timeoutMs: SEEN_MS, everyMs: 1_000 },
+      { timeoutMs: WAIT_TIMEOUT_MS, everyMs: 1_000 },
     );
   },
-  2 * SEEN_MS,
+  2 * WAIT_TIMEOUT_MS,
 );
 
 test(
@@ -230,7 +230,7 @@ test(
     await allowed?.setNodeMeta(id, metaOf(undefined));
     expect(await dynamic()).toEqual({});
   },
-  2 * SEEN_MS,
+  2 * WAIT_TIMEOUT_MS,
 );
 
 test(
@@ -271,7 +271,7 @@ test(
     await expect(elsewhere?.plan(job)).rejects.toMatchObject({ code: "permission" });
     // The caller's token decides who may store a policy, whatever the sidecar's own token allows.
     const { signal } = new AbortController();
-    const reader = await tokenFor("full", FULL);
+    const reader = await tokenFor("full", RULES_WITH_JOBS);
     const maySubmit = (drivers: string[]) =>
       Promise.all([env.NOMAD_TOKEN, reader].map(async (token) => apps?.maySubmit(token, drivers, signal)));
     expect(await maySubmit([])).toEqual([true, false]);
@@ -299,7 +299,7 @@ test(
         const { value: allocations = [] } = (await apps?.jobAllocations("ibrl-secured")) ?? {};
         return allocations[0]?.clientStatus === "running" ? allocations : undefined;
       },
-      { timeoutMs: SEEN_MS },
+      { timeoutMs: WAIT_TIMEOUT_MS },
     );
     // Failover makes these two calls about a dead node.
     expect(await apps?.stopsOnClient(allocation?.nodeId ?? "")).toEqual({
@@ -324,7 +324,7 @@ test(
           said += Buffer.from(chunk).toString();
         return said === "said\n" ? true : undefined;
       },
-      { timeoutMs: SEEN_MS },
+      { timeoutMs: WAIT_TIMEOUT_MS },
     );
     await apps?.stop("ibrl-secured", { purge: true });
     expect(await apps?.job("ibrl-secured")).toBeNull();
@@ -334,10 +334,10 @@ test(
         await nomad(management, "system", "gc");
         return (await apps?.jobAllocations("ibrl-secured"))?.value.length === 0 ? true : undefined;
       },
-      { timeoutMs: SEEN_MS, everyMs: 500 },
+      { timeoutMs: WAIT_TIMEOUT_MS, everyMs: 500 },
     );
   },
-  2 * SEEN_MS,
+  2 * WAIT_TIMEOUT_MS,
 );
 
 test(
@@ -359,7 +359,7 @@ test(
     const { id, clientId } = await waitFor(
       "a healthy allocation",
       async () => (await calls.allocations(name)).find(({ isHealthy }) => isHealthy),
-      { timeoutMs: SEEN_MS },
+      { timeoutMs: WAIT_TIMEOUT_MS },
     );
     const job = await calls.job(name);
     expect([job.counts.get("web"), await calls.planExtraCopy(job, "web")]).toEqual([1, []]);
@@ -378,7 +378,7 @@ test(
     const { changes, lastDrain } = await calls.client(clientId);
     const since = changes.filter(({ index }) => index > before.index);
     expect(since.map(({ isEligible }) => isEligible)).toEqual([false, true]);
-    expect(since[0]?.atMs).toBeGreaterThan(Date.now() - 10 * SEEN_MS);
+    expect(since[0]?.atMs).toBeGreaterThan(Date.now() - 10 * WAIT_TIMEOUT_MS);
 
     await nomad(management, "node", "drain", "-enable", "-yes", "-detach", clientId);
     expect([lastDrain, (await calls.client(clientId)).lastDrain]).toEqual(["", expect.stringMatching(/^\d{4}-/)]);
@@ -389,8 +389,8 @@ test(
         await nomad(management, "system", "gc");
         return (await read({ NOMAD_TOKEN: placerToken })).allocations.value?.length === 0 ? true : undefined;
       },
-      { timeoutMs: SEEN_MS, everyMs: 500 },
+      { timeoutMs: WAIT_TIMEOUT_MS, everyMs: 500 },
     );
   },
-  2 * SEEN_MS,
+  2 * WAIT_TIMEOUT_MS,
 );

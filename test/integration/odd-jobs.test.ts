@@ -19,7 +19,7 @@ beforeAll(async () => {
 }, 600_000);
 afterAll(() => stopTestCluster(cluster), 60_000);
 
-async function toNomad(path: string, body: object): Promise<void> {
+async function postToNomad(path: string, body: object): Promise<void> {
   const response = await fetch(`${node.nomad?.httpUrl}${path}`, { method: "POST", body: JSON.stringify(body) });
   expect([response.status, await response.text()]).toEqual([200, expect.any(String)]);
 }
@@ -28,10 +28,10 @@ function run(ID: string, group: object, Meta = {}): Promise<void> {
   const Config = { command: "sleep", args: ["600"] };
   const Tasks = [{ Name: "sleep", Driver: "raw_exec", Config, Resources: { CPU: 20, MemoryMB: 20 } }];
   const TaskGroups = [{ Name: "sleepers", Tasks, ...group }];
-  return toNomad("/v1/jobs", { Job: { ID, Type: "batch", Datacenters: ["*"], Meta, TaskGroups } });
+  return postToNomad("/v1/jobs", { Job: { ID, Type: "batch", Datacenters: ["*"], Meta, TaskGroups } });
 }
 
-function lists(command: "list" | "metrics", expected: object): Promise<void> {
+function expectListing(command: "list" | "metrics", expected: object): Promise<void> {
   return eventually(async () => {
     const { stdout } = await runCli(["cluster", command, "--json"], cluster.environment(0));
     expect(JSON.parse(stdout)).toMatchObject({ nodes: [expected] });
@@ -41,7 +41,7 @@ function lists(command: "list" | "metrics", expected: object): Promise<void> {
 test("job names: control characters are replaced and long names are cut, in listings and run records", async () => {
   await run("a\u202eb", { Name: "two\nlines" });
   await run("long", { Name: "g".repeat(2_000) });
-  await lists("list", {
+  await expectListing("list", {
     workloads: expect.arrayContaining([
       expect.objectContaining({ job: "a\ufffdb", taskGroup: "two\ufffdlines" }),
       expect.objectContaining({ job: "long", taskGroup: "g".repeat(1_024) }),
@@ -55,11 +55,11 @@ test("job names: control characters are replaced and long names are cut, in list
 
 test("bandwidth reservations: a total beyond a record's range is capped, and leaves no free bandwidth", async () => {
   await run("greedy", { Count: 5 }, { ibrl_bandwidth_mbit: "1000000" });
-  await lists("metrics", { bandwidth: { promisedMbit: 4_294_967.295, freeMbit: 0 } });
+  await expectListing("metrics", { bandwidth: { promisedMbit: 4_294_967.295, freeMbit: 0 } });
 });
 
 test("zone metadata: a trailing line break is replaced", async () => {
-  await toNomad("/v1/client/metadata", { Meta: { zone: "eu-west-1a\n" } });
+  await postToNomad("/v1/client/metadata", { Meta: { zone: "eu-west-1a\n" } });
   await eventually(
     async () => expect((await pageOf({ sidecar: node.sidecar! })).nodes).toMatchObject([{ zone: "eu-west-1a\ufffd" }]),
     WITHIN,

@@ -16,7 +16,7 @@ import { missing, testUnless } from "../harness/needs.js";
 import { NamespaceNetwork, whyNoNamespaces } from "../harness/netns.js";
 import { listed, listedNode, metric, sidecarOf } from "../harness/observe.js";
 
-const TEST_MS = 300_000;
+const TEST_TIMEOUT_MS = 300_000;
 /** node-3 is the cheapest and node-2 the next. node-1 runs the servers and does not place. */
 const PRICES = ["0.003", "0.002", "0.001"];
 const policy = Buffer.from(
@@ -59,7 +59,7 @@ beforeAll(async () => {
   client = new WorkloadClient(await network.nodes[1]!.forward(Number(grpcAddr.split(":")[1])), {
     apiToken: readFileSync(apiTokenFile, "utf8").trim(),
   });
-  mkdirSync(stamps());
+  mkdirSync(timestampDir());
 }, 600_000);
 
 afterAll(async () => {
@@ -81,13 +81,13 @@ const allocations = ({ id }: Workload) =>
       CreateIndex: number;
     }[]
   >(`/v1/job/${id}/allocations`);
-const stamps = (): string => join(cluster.folder, "stamps");
+const timestampDir = (): string => join(cluster.folder, "stamps");
 /** Returns the timestamps that an allocation wrote, in Unix milliseconds, oldest first. */
 const livedAtMs = (allocation: string): number[] =>
-  readFileSync(join(stamps(), allocation), "utf8").trim().split("\n").map(Number);
+  readFileSync(join(timestampDir(), allocation), "utf8").trim().split("\n").map(Number);
 
 async function spawn(more: object): Promise<Workload> {
-  const image_ref = `raw_exec:///bin/sh?arg=-c&arg=${encodeURIComponent(`trap "" INT TERM; while :; do date +%s%3N >> ${stamps()}/$NOMAD_ALLOC_ID; sleep 0.1; done`)}`;
+  const image_ref = `raw_exec:///bin/sh?arg=-c&arg=${encodeURIComponent(`trap "" INT TERM; while :; do date +%s%3N >> ${timestampDir()}/$NOMAD_ALLOC_ID; sleep 0.1; done`)}`;
   const {
     id,
     allocation_id: first,
@@ -99,7 +99,7 @@ async function spawn(more: object): Promise<Workload> {
   return { id: id ?? "", first: first ?? "", node: at ?? "" };
 }
 
-async function mover(): Promise<string> {
+async function placementLeader(): Promise<string> {
   const [{ Value }] = await node(0).consul.getJson<[{ Value: string }]>("/v1/kv/ibrl/v1/placement/dc1/mover");
   return (JSON.parse(Buffer.from(Value, "base64").toString()) as { node: string }).node;
 }
@@ -110,11 +110,11 @@ test(
     await eventually(async () => expect(await spawn({ dry_run: true })).toMatchObject({ node: "node-3" }), {
       timeoutMs: 60_000,
     });
-    await eventually(async () => expect(await mover()).toMatch(/^node-[23]$/));
-    if ((await mover()) === "node-2") {
+    await eventually(async () => expect(await placementLeader()).toMatch(/^node-[23]$/));
+    if ((await placementLeader()) === "node-2") {
       // The placement leader must be on the node that is cut off.
       await sidecarOf(node(1)).stop();
-      await eventually(async () => expect(await mover()).toBe("node-3"));
+      await eventually(async () => expect(await placementLeader()).toBe("node-3"));
       await sidecarOf(node(1)).restart();
       await eventually(async () => expect(await spawn({ dry_run: true })).toMatchObject({ node: "node-3" }), {
         timeoutMs: 60_000,
@@ -140,8 +140,8 @@ test(
       return next?.ID ?? "";
     };
     const overlapNext = await eventually(() => nextOf(overlap), { timeoutMs: 90_000 });
-    const moverAfterMs = Date.now() - cutAtMs;
-    expect(await mover()).toBe("node-2");
+    const replacedAfterMs = Date.now() - cutAtMs;
+    expect(await placementLeader()).toBe("node-2");
     expect(await isListed(overlap.first)).toBe(true);
     await eventually(async () => expect(await isListed(overlapNext)).toBe(true), { timeoutMs: 60_000 });
     const exclusiveNext: string[] = [];
@@ -178,7 +178,7 @@ test(
     const [otherEnd = NaN, otherStart = NaN] = [livedAtMs(overlap.first).at(-1), livedAtMs(overlapNext)[0]];
     expect(otherStart).toBeLessThan(otherEnd);
     process.stderr.write(
-      `partition of the mover's own node, ms after the cut: exclusive: ${JSON.stringify(lived)}; overlap: the new one's first ${String(otherStart - cutAtMs)}, seen by ${String(moverAfterMs)}, the old one's last ${String(otherEnd - cutAtMs)}\n`,
+      `partition of the mover's own node, ms after the cut: exclusive: ${JSON.stringify(lived)}; overlap: the new one's first ${String(otherStart - cutAtMs)}, seen by ${String(replacedAfterMs)}, the old one's last ${String(otherEnd - cutAtMs)}\n`,
     );
 
     expect(await metric(sidecarOf(node(1)), "hypercore_ibrl_workload_moves_total", { cause: "node-failed" })).toBe(3);
@@ -199,7 +199,7 @@ test(
     }
     for (const { id } of [...exclusive, overlap]) await (client as WorkloadClient).stop(id, 60_000);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 const whyNoWire = missing("cc", "/usr/include/stdio.h") ?? (existsSync("/dev/net/tun") ? null : "needs /dev/net/tun");
@@ -209,12 +209,12 @@ testWithWire(
   async () => {
     const wire = await network.nodes[2]!.lossyWire({ lossRatio: 0.3, jitterMs: 500 });
     // Time is counted in the ticks of a node with a good path. The ticks of node-3 wait for its servers' responses.
-    const beats = async () => (await metric(sidecarOf(node(0)), "hypercore_ibrl_sequence")) ?? 0;
-    const passBeats = async (count: number) => {
-      const from = await beats();
-      await eventually(async () => expect(await beats()).toBeGreaterThan(from + count), { timeoutMs: 120_000 });
+    const tickCount = async () => (await metric(sidecarOf(node(0)), "hypercore_ibrl_sequence")) ?? 0;
+    const waitTicks = async (count: number) => {
+      const from = await tickCount();
+      await eventually(async () => expect(await tickCount()).toBeGreaterThan(from + count), { timeoutMs: 120_000 });
     };
-    await passBeats(10); // By then the loss from inserting the wire is published and has left the probe window.
+    await waitTicks(10); // By then the loss from inserting the wire is published and has left the probe window.
     // Loss from the earlier partition or from a busy machine must not outweigh the price.
     const ranges = { price_per_gb: { best: 0, worst: 0.003 }, packet_loss: { best: 0, worst: 50 } };
     const nearer = Buffer.from(
@@ -233,7 +233,7 @@ testWithWire(
         async () => expect(await spawn({ dry_run: true, policy: each })).toMatchObject({ node: "node-3" }),
         { timeoutMs: 120_000 },
       );
-      await passBeats(8);
+      await waitTicks(8);
     }
     // The policy that weighs loss goes first, because among nearly equal nodes it picks the emptier one.
     const near = await spawn({ policy: nearer });
@@ -258,7 +258,7 @@ testWithWire(
     expect(await moved({ cause: "rebalance" })).toBe(0);
 
     wire.bad();
-    await passBeats(30);
+    await waitTicks(30);
     wire.clean();
     await eventually(
       async () => {
@@ -282,7 +282,7 @@ testWithWire(
     for (const exclusive of all.slice(0, 2)) {
       const copies = (await allocations(exclusive))
         .sort((a, b) => a.CreateIndex - b.CreateIndex)
-        .filter(({ ID }) => existsSync(join(stamps(), ID)))
+        .filter(({ ID }) => existsSync(join(timestampDir(), ID)))
         .map(({ ID }) => livedAtMs(ID)); // Allocations without a file never started.
       for (const [index, copy] of copies.slice(1).entries())
         expect(copy[0]).toBeGreaterThan(copies[index]?.at(-1) ?? Infinity);
@@ -292,5 +292,5 @@ testWithWire(
     );
     for (const { id } of all) await (client as WorkloadClient).stop(id, 60_000);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );

@@ -52,7 +52,7 @@ afterAll(async () => {
   await network?.remove();
 }, 60_000);
 
-async function planned(): Promise<{ node: string; passedOver: { node: string; reason: string }[] }> {
+async function dryRun(): Promise<{ node: string; passedOver: { node: string; reason: string }[] }> {
   const policy = join(folder.path, "cheapest.json");
   writeFileSync(
     policy,
@@ -89,7 +89,7 @@ async function planned(): Promise<{ node: string; passedOver: { node: string; re
     { IBRL_API_TOKEN_FILE: sidecarOf(cluster.nodes[0]).apiTokenFile },
   );
   if (code !== 0) throw new Error(stdout + stderr);
-  return JSON.parse(stdout) as Awaited<ReturnType<typeof planned>>;
+  return JSON.parse(stdout) as Awaited<ReturnType<typeof dryRun>>;
 }
 
 test("cluster spawn: skips the best node if its sidecar does not respond although its check passes, and gives the reason", async () => {
@@ -97,13 +97,13 @@ test("cluster spawn: skips the best node if its sidecar does not respond althoug
   await eventually(
     async () => {
       expect((await instances(consul)).map(({ Service }) => Service.Port > 0)).toEqual([true, true, true]);
-      expect(await planned()).toMatchObject({ node: "node-2", passedOver: [] });
+      expect(await dryRun()).toMatchObject({ node: "node-2", passedOver: [] });
     },
     { timeoutMs: 90_000 },
   );
   // The spawn must happen within the 15 s TTL of the sidecar's check.
   sidecarOf(cluster.nodes[1]).kill("SIGSTOP");
-  const chosen = await planned();
+  const chosen = await dryRun();
   expect(await sidecarCheck(consul, "node-2")).toBe("passing");
   expect(chosen).toMatchObject({
     node: "node-3",
@@ -112,5 +112,5 @@ test("cluster spawn: skips the best node if its sidecar does not respond althoug
     ],
   });
   sidecarOf(cluster.nodes[1]).kill("SIGCONT");
-  await eventually(async () => expect(await planned()).toMatchObject({ node: "node-2" }), { timeoutMs: 60_000 });
+  await eventually(async () => expect(await dryRun()).toMatchObject({ node: "node-2" }), { timeoutMs: 60_000 });
 }, 180_000);

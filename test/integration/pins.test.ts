@@ -11,8 +11,8 @@ import { instances, listedNode, metric, sidecarOf } from "../harness/observe.js"
 import { beacon, context, identity } from "../harness/records.js";
 import { deregisterByHand, kvText, putByHand, registerByHand } from "../harness/tampering.js";
 
-const STRANGER = identity(90);
-const STRANGERS_KEY = Buffer.from(STRANGER.publicKey).toString("hex");
+const OTHER_IDENTITY = identity(90);
+const OTHER_KEY = Buffer.from(OTHER_IDENTITY.publicKey).toString("hex");
 /** Pinned keys are read again once per publish interval, about 6 s here. */
 const SEEN_WITHIN = { timeoutMs: 60_000 };
 let cluster: LocalCluster;
@@ -22,10 +22,10 @@ let victim: LocalNode;
 let honestPin: string;
 
 const KEY = pinKey("dc1", "node-3");
-const strict = (...args: string[]): Promise<Finished> =>
+const runStrictListing = (...args: string[]): Promise<Finished> =>
   runCli(["cluster", "metrics", "--strict", ...args], cluster.environment());
 const trustAt = async (node: LocalNode): Promise<string> => (await listedNode(sidecarOf(node), victim.name)).trust;
-const onDisk = (node: LocalNode): string | undefined => {
+const keyOnDisk = (node: LocalNode): string | undefined => {
   const { pins } = JSON.parse(readFileSync(join(sidecarOf(node).stateFolder, "pins.json"), "utf8")) as {
     pins: { node: string; publicKey: string }[];
   };
@@ -47,7 +47,10 @@ beforeAll(async () => {
 afterAll(() => stopTestCluster(cluster), 60_000);
 
 test("pinned keys: each sidecar stores those that it has read on its own disk", async () => {
-  await eventually(() => expect([onDisk(reader), onDisk(other)]).toEqual([honestKey(), honestKey()]), SEEN_WITHIN);
+  await eventually(
+    () => expect([keyOnDisk(reader), keyOnDisk(other)]).toEqual([honestKey(), honestKey()]),
+    SEEN_WITHIN,
+  );
 });
 
 describe("pinned key rewritten in KV", () => {
@@ -55,7 +58,7 @@ describe("pinned key rewritten in KV", () => {
     putByHand(
       other.consul,
       KEY,
-      formatPin({ node: victim.name, datacenter: "dc1", publicKey: STRANGERS_KEY, origin: "cluster" }),
+      formatPin({ node: victim.name, datacenter: "dc1", publicKey: OTHER_KEY, origin: "cluster" }),
     ),
   );
 
@@ -63,7 +66,7 @@ describe("pinned key rewritten in KV", () => {
     for (const node of [reader, other]) {
       await eventually(async () => expect(await trustAt(node)).toBe("pin-conflict"), SEEN_WITHIN);
       expect(await listedNode(sidecarOf(node), victim.name)).not.toHaveProperty("beacon");
-      expect(onDisk(node)).toBe(honestKey());
+      expect(keyOnDisk(node)).toBe(honestKey());
     }
     // Gauges are updated at each tick.
     await eventually(async () =>
@@ -73,7 +76,7 @@ describe("pinned key rewritten in KV", () => {
 
   test("cluster metrics --strict exits with 3, with and without --consul", async () => {
     for (const source of [[], ["--consul"]]) {
-      const { code, stderr } = await strict(...source);
+      const { code, stderr } = await runStrictListing(...source);
       expect({ code, stderr }).toEqual({
         code: 3,
         stderr: expect.stringMatching(/warning: node-3: pin-conflict.*--strict: verification failed for node-3\n$/s),
@@ -84,7 +87,7 @@ describe("pinned key rewritten in KV", () => {
   test("a restarted sidecar trusts the key on its disk over the one in KV", async () => {
     await sidecarOf(reader).restart();
     await eventually(async () => expect(await trustAt(reader)).toBe("pin-conflict"), SEEN_WITHIN);
-    expect(onDisk(reader)).toBe(honestKey());
+    expect(keyOnDisk(reader)).toBe(honestKey());
     expect((await listedNode(sidecarOf(reader), other.name)).trust).toBe("pinned"); // Other nodes are unaffected.
   }, 120_000);
 
@@ -93,7 +96,7 @@ describe("pinned key rewritten in KV", () => {
     const sealed = signRecord(
       BEACON,
       beacon({ node: victim.name, issuedAtMs: Date.now(), epoch: 1_000_000 }),
-      STRANGER,
+      OTHER_IDENTITY,
     );
     const opened = verifyRecord(BEACON, sealed, context({ nowMs: Date.now(), node: victim.name }));
     if (!opened.ok) throw new Error(opened.detail);
@@ -125,14 +128,14 @@ test("pinned key restored in KV: the node is trusted again with its original key
     );
   }
   expect((await instances(reader.consul)).map(({ Node }) => Node.Node).sort()).toEqual(["node-1", "node-2", "node-3"]);
-  expect((await strict()).code).toBe(0);
+  expect((await runStrictListing()).code).toBe(0);
 }, 120_000);
 
 test("pinned keys: a sidecar logs an error at its start if KV has another key for its node", async () => {
   await putByHand(
     other.consul,
     KEY,
-    formatPin({ node: victim.name, datacenter: "dc1", publicKey: STRANGERS_KEY, origin: "cluster" }),
+    formatPin({ node: victim.name, datacenter: "dc1", publicKey: OTHER_KEY, origin: "cluster" }),
   );
   await sidecarOf(victim).restart();
   await eventually(() => {
@@ -140,7 +143,7 @@ test("pinned keys: a sidecar logs an error at its start if KV has another key fo
       .tail(200)
       .split("\n")
       .find((text) => text.includes("the others expect its former key"));
-    expect(JSON.parse(line ?? "{}")).toMatchObject({ level: "error", key: KEY, pinned: STRANGERS_KEY });
+    expect(JSON.parse(line ?? "{}")).toMatchObject({ level: "error", key: KEY, pinned: OTHER_KEY });
   }, SEEN_WITHIN);
   await putByHand(other.consul, KEY, honestPin);
 }, 120_000);

@@ -8,11 +8,11 @@ import { disturbNode } from "../../src/dev/disturb-node.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
 import { eventually, startTestCluster, stopTestCluster, TEST_FOLDER_PREFIX } from "../harness/cluster.js";
 
-const START_MS = 600_000; // The programs may have to be built first.
-const TEST_MS = 480_000;
-const BAD = "node-3";
+const START_TIMEOUT_MS = 600_000; // The programs may have to be built first.
+const TEST_TIMEOUT_MS = 480_000;
+const LOSSY_NODE = "node-3";
 /** Only this many workloads run at once, because each has its own processes. */
-const AT_ONCE = 20;
+const WAVE_SIZE = 20;
 const WAVES = 10;
 
 let cluster: LocalCluster;
@@ -24,18 +24,18 @@ beforeAll(async () => {
   client = new WorkloadClient(cluster.environment()["IBRL_GRPC_ADDR"] ?? "", {
     apiToken: readFileSync(cluster.nodes[0]?.sidecar?.apiTokenFile ?? "", "utf8").trim(),
   });
-}, START_MS);
+}, START_TIMEOUT_MS);
 
 afterAll(async () => {
   disturbance.abort();
   client.close();
   await stopTestCluster(cluster);
-}, TEST_MS);
+}, TEST_TIMEOUT_MS);
 
 const spawn = (request = {}) =>
   client.spawn(
     { image_ref: "raw_exec:///bin/sleep?arg=600", cores: 1, cpu_mhz: 50, memory: 20, ...request },
-    TEST_MS / 2,
+    TEST_TIMEOUT_MS / 2,
   );
 
 test(
@@ -48,20 +48,20 @@ test(
     };
     // A node that has just started is not a candidate either, so all five must be ranked first.
     await eventually(async () => expect(await ranked()).toHaveLength(5), { timeoutMs: 120_000 });
-    void disturbNode(join(cluster.folder, BAD), "lossy", TEST_FOLDER_PREFIX, disturbance.signal);
-    await eventually(async () => expect(await ranked()).not.toContain(BAD), { timeoutMs: 180_000 });
+    void disturbNode(join(cluster.folder, LOSSY_NODE), "lossy", TEST_FOLDER_PREFIX, disturbance.signal);
+    await eventually(async () => expect(await ranked()).not.toContain(LOSSY_NODE), { timeoutMs: 180_000 });
     const placed = new Map<string, number>();
     for (let wave = 0; wave < WAVES; wave += 1) {
-      const answers = await Promise.all(Array.from({ length: AT_ONCE }, () => spawn()));
+      const answers = await Promise.all(Array.from({ length: WAVE_SIZE }, () => spawn()));
       const here = new Map<string, number>();
       for (const { node } of answers) here.set(node ?? "", (here.get(node ?? "") ?? 0) + 1);
       for (const [node, count] of here) placed.set(node, (placed.get(node) ?? 0) + count);
       // A node may get two more than its share, because Nomad's responses can be a second old.
-      expect(Math.max(...here.values())).toBeLessThanOrEqual(AT_ONCE / 4 + 2);
-      await Promise.all(answers.map(({ id }) => client.stop(id ?? "", TEST_MS / 2)));
+      expect(Math.max(...here.values())).toBeLessThanOrEqual(WAVE_SIZE / 4 + 2);
+      await Promise.all(answers.map(({ id }) => client.stop(id ?? "", TEST_TIMEOUT_MS / 2)));
     }
     expect([...placed.keys()].sort()).toEqual(["node-1", "node-2", "node-4", "node-5"]);
-    expect([...placed.values()].reduce((sum, count) => sum + count, 0)).toBe(AT_ONCE * WAVES);
+    expect([...placed.values()].reduce((sum, count) => sum + count, 0)).toBe(WAVE_SIZE * WAVES);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );

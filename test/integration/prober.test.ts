@@ -54,7 +54,7 @@ async function pair({ address, keys = false }: Pairing): Promise<[ProberBench, P
   return benches;
 }
 
-const halfOf = ({ lastReport }: ProberBench): LinkHalf => {
+const linkReportOf = ({ lastReport }: ProberBench): LinkHalf => {
   const [outgoing] = lastReport?.outgoing ?? [];
   const [incoming] = lastReport?.incoming ?? [];
   return {
@@ -76,7 +76,7 @@ test.each<Pairing>([
   const [a, b] = await pair(pairing);
   await Promise.all([a, b].map((end) => end.untilCounted("peer", 100)));
   await Promise.all([a.prober.stop(), b.prober.stop()]);
-  const link = joinHalves(halfOf(a), halfOf(b));
+  const link = joinHalves(linkReportOf(a), linkReportOf(b));
   expect(link.state).toBe("agreed");
   expect(link.fromA?.compared).toBeGreaterThanOrEqual(32);
   expect(link.fromB?.compared).toBeGreaterThanOrEqual(32);
@@ -127,23 +127,23 @@ test("Prober: drops a flood from an unknown sender, and keeps replying to a know
   const [a, b] = await pair({ address: "127.0.0.1", keys: true });
   await a.untilCounted("peer", 20);
   // 127.0.0.2 is also a loopback address, but not a peer's.
-  const stranger = createSocket("udp4").bind(0, "127.0.0.2");
-  await once(stranger, "listening");
+  const unknownSender = createSocket("udp4").bind(0, "127.0.0.2");
+  await once(unknownSender, "listening");
   const port = b.prober.endpoints[0]?.port ?? 0;
   const packet = encodeSenderPacket({ sequence: 1, timestamp: 1n, error: CLOCK_ERROR, ssid: 1 }, Buffer.alloc(32));
-  let answers = 0;
-  stranger.on("message", () => (answers += 1));
+  let replies = 0;
+  unknownSender.on("message", () => (replies += 1));
   for (let sent = 0; sent < 20_000; sent += 100) {
     const round = Array.from(
       { length: 100 },
-      () => new Promise<void>((resolve) => stranger.send(packet, port, "127.0.0.1", () => resolve())),
+      () => new Promise<void>((resolve) => unknownSender.send(packet, port, "127.0.0.1", () => resolve())),
     );
     await Promise.all(round);
   }
   await a.untilCounted("peer", a.counted("peer").length + 20);
   await b.until(() => (b.lastReport?.reflector.dropped["unknown-peer"] ?? 0) > 1000);
-  stranger.close();
-  expect(answers).toBe(0);
+  unknownSender.close();
+  expect(replies).toBe(0);
   expect(a.counted("peer").at(-1)?.outcome).not.toBe("lost");
 });
 

@@ -23,7 +23,7 @@ let cluster: LocalCluster;
 let bin: string;
 
 /** Downloads and unpacks a Debian package. Installing it would start a system-wide server. */
-async function unpacked(name: string): Promise<string> {
+async function unpackPackage(name: string): Promise<string> {
   const at = join(folder.path, name);
   mkdirSync(at);
   await run("apt-get", ["download", name], { cwd: at }).catch(async () => {
@@ -50,7 +50,7 @@ const test = testUnless(canDownload ? null : "needs the Debian package prometheu
 beforeAll(async () => {
   folder = testRunFolder();
   cluster = await startTestCluster();
-  bin = await unpacked("prometheus");
+  bin = await unpackPackage("prometheus");
   await run(join(bin, "promtool"), ["check", "rules", join(MONITORING, "alerts.yml")]);
   const { consul, ports } = cluster.nodes[0] as LocalNode;
   // Debian's Prometheus has no Consul discovery, so the targets come from a file, as in docs/how-to/monitor.md.

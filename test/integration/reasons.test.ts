@@ -10,8 +10,8 @@ import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { type Finished, runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster, TEST_FOLDER_PREFIX } from "../harness/cluster.js";
 
-const START_MS = 600_000;
-const TEST_MS = 180_000;
+const START_TIMEOUT_MS = 600_000;
+const TEST_TIMEOUT_MS = 180_000;
 let cluster: LocalCluster;
 let folder: string;
 
@@ -37,19 +37,19 @@ beforeAll(async () => {
       ).toHaveLength(3),
     { timeoutMs: 60_000 },
   );
-  await canRunOn(3);
-}, START_MS);
+  await waitForCandidates(3);
+}, START_TIMEOUT_MS);
 
 afterAll(async () => {
   await stopTestCluster(cluster);
   rmSync(folder, { recursive: true, force: true });
-}, TEST_MS);
+}, TEST_TIMEOUT_MS);
 
 const cli = (...args: string[]) => runCli(args, cluster.environment(0));
 const shell = (source: string) => `--image-ref=raw_exec:///bin/sh?arg=-c&arg=${encodeURIComponent(source)}`;
 const CHEAPEST = () => ["--cpu=0.05", "--mem=32", "--policy", join(folder, "cheapest.json")];
 /** Waits until a dry run has `count` candidates. Nodes and Nomad clients are read at most once per second. */
-const canRunOn = (count: number) =>
+const waitForCandidates = (count: number) =>
   eventually(
     async () =>
       expect((await cli("cluster", "spawn", shell("sleep 600"), ...CHEAPEST(), "--dry-run")).stdout).toContain(
@@ -71,10 +71,10 @@ async function spawnOnNode2(...flags: string[]): Promise<Finished> {
       body: JSON.stringify({ NodeID, Eligibility }),
     });
   await setEligibility("ineligible");
-  await canRunOn(2);
+  await waitForCandidates(2);
   const spawned = await cli("cluster", "spawn", shell("sleep 600"), ...CHEAPEST(), ...flags);
   await setEligibility("eligible");
-  await canRunOn(3);
+  await waitForCandidates(3);
   return spawned;
 }
 
@@ -104,7 +104,7 @@ test(
       /^ibrl-\w+: node-1 ranked first\.\n/,
     );
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -125,7 +125,7 @@ test(
     expect(lines("spawned").length).toBeLessThanOrEqual(3);
     expect([lines("once"), lines("failed")]).toEqual([["x"], ["x"]]);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -148,7 +148,7 @@ test(
     expect((await cli("cluster", "explain", idIn(stdout))).stdout).toContain("Decision ");
     await cli("cluster", "stop", "--id", idIn(stdout));
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -174,5 +174,5 @@ test(
       { timeoutMs: 60_000, everyMs: 1_000 },
     );
   },
-  2 * TEST_MS,
+  2 * TEST_TIMEOUT_MS,
 );

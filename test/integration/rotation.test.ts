@@ -31,9 +31,9 @@ interface Shown {
   prepared: { beaconId: string } | null;
 }
 
-const folder = (): string => sidecarOf(node).stateFolder;
+const stateDir = (): string => sidecarOf(node).stateFolder;
 async function identityOf(command: "show" | "export" | "rotate"): Promise<Shown> {
-  const { code, stdout, stderr } = await runCli(["identity", command, "--json", `--state-dir=${folder()}`], {});
+  const { code, stdout, stderr } = await runCli(["identity", command, "--json", `--state-dir=${stateDir()}`], {});
   if (code !== 0) throw new Error(`${stdout}${stderr}`);
   return JSON.parse(stdout) as Shown;
 }
@@ -42,7 +42,7 @@ const keyAt = async (at: LocalNode): Promise<{ trust: string; key: string | unde
   const opened = verifyRecord(BEACON, Buffer.from(sealed, "base64"), context({ nowMs: Date.now(), node: node.name }));
   return { trust, key: opened.ok ? opened.verified.key.hex : undefined };
 };
-const onDisk = (at: LocalNode) => {
+const pinOnDisk = (at: LocalNode) => {
   const { pins } = JSON.parse(readFileSync(join(sidecarOf(at).stateFolder, "pins.json"), "utf8")) as {
     pins: { node: string; publicKey: string; formerKeys?: string[] }[];
   };
@@ -73,10 +73,10 @@ test("identity show and export: print the public key that peers see, and nothing
   expect(shown.epoch).toBeGreaterThan(0);
   const exported = await identityOf("export");
   expect(exported.publicKey).toBe(key);
-  const pem = (await runCli(["identity", "export", `--state-dir=${folder()}`], {})).stdout;
+  const pem = (await runCli(["identity", "export", `--state-dir=${stateDir()}`], {})).stdout;
   expect(pem).toMatch(/^-----BEGIN PUBLIC KEY-----\n.*\n-----END PUBLIC KEY-----\n$/);
   expect(JSON.stringify([shown, exported])).not.toContain("PRIVATE");
-  const nowhere = await runCli(["identity", "show", "--json", `--state-dir=${join(folder(), "no-such")}`], {});
+  const nowhere = await runCli(["identity", "show", "--json", `--state-dir=${join(stateDir(), "no-such")}`], {});
   expect({ code: nowhere.code, error: JSON.parse(nowhere.stdout) as object }).toMatchObject({
     code: 1,
     error: { error: { code: "no-identity" } },
@@ -85,11 +85,11 @@ test("identity show and export: print the public key that peers see, and nothing
 
 test("identity rotate: every peer follows without a gap, in memory and on disk, and rejects the old key", async () => {
   const old = await identityOf("show");
-  const oldKey = readIdentity(folder());
+  const oldKey = readIdentity(stateDir());
   const consul = connectConsul(consulSettingsFrom(cluster.environment()));
   let isOver = false;
   /** This loop collects the trust states that new readers see during the rotation. */
-  const strangers = (async () => {
+  const trustAtNewReaders = (async () => {
     const said = new Set<string>();
     while (!isOver) said.add((await readCluster(consul)).find(({ name }) => name === node.name)?.trust ?? "not listed");
     consul.close();
@@ -108,7 +108,7 @@ test("identity rotate: every peer follows without a gap, in memory and on disk, 
         { ...WITHIN, everyMs: 50 },
       );
       await eventually(
-        () => expect(onDisk(at)).toMatchObject({ publicKey: next.publicKey, formerKeys: [old.publicKey] }),
+        () => expect(pinOnDisk(at)).toMatchObject({ publicKey: next.publicKey, formerKeys: [old.publicKey] }),
         WITHIN,
       );
       await eventually(
@@ -120,13 +120,13 @@ test("identity rotate: every peer follows without a gap, in memory and on disk, 
     isOver = true;
   }
   expect(gaps).toEqual([]);
-  expect(await strangers).toEqual(["pinned"]);
+  expect(await trustAtNewReaders).toEqual(["pinned"]);
   expect(await metric(sidecarOf(reader), "hypercore_ibrl_rotations_followed_total")).toBe(1);
   await eventually(
     async () => expect(await kvText(reader.consul, pinKey("dc1", node.name))).toContain(next.publicKey),
     WITHIN,
   );
-  expect(existsSync(join(folder(), "identity.next.pem"))).toBe(false);
+  expect(existsSync(join(stateDir(), "identity.next.pem"))).toBe(false);
   const after = await identityOf("show");
   expect(after).toMatchObject({
     publicKey: next.publicKey,
@@ -163,7 +163,7 @@ test("identity rotate: a reader that was stopped follows the whole chain of keys
     chain.push(publicKey);
     await eventually(async () => expect(await keyAt(reader)).toEqual({ trust: "pinned", key: publicKey }), WITHIN);
   }
-  prepareNextKey(folder()); // The sidecar switches to this key at its next start.
+  prepareNextKey(stateDir()); // The sidecar switches to this key at its next start.
   await sidecarOf(node).restart();
   await eventually(async () => expect((await identityOf("show")).publicKey).not.toBe(chain.at(-1)), WITHIN);
   const { publicKey } = await identityOf("show");
@@ -171,7 +171,7 @@ test("identity rotate: a reader that was stopped follows the whole chain of keys
   await sidecarOf(other).waitReady();
   for (const at of [reader, other])
     await eventually(async () => expect(await keyAt(at)).toEqual({ trust: "pinned", key: publicKey }), WITHIN);
-  await eventually(() => expect(onDisk(other)?.formerKeys).toEqual([expect.any(String), ...chain]), WITHIN);
+  await eventually(() => expect(pinOnDisk(other)?.formerKeys).toEqual([expect.any(String), ...chain]), WITHIN);
 }, 240_000);
 
 test("key rotation: forged rotation records in KV do not change the pinned key", async () => {

@@ -18,8 +18,8 @@ const WITHIN = { timeoutMs: 60_000 };
 const REFUSED_WITHIN = { timeoutMs: 150_000 };
 const NAMES = ["node-1", "node-2", "node-3", "node-4", "node-5"];
 /** The first three nodes lose rules. The node with this index only observes, and the last node's token expires. */
-const ONLOOKER = 3;
-const EXPIRING = 4;
+const OBSERVER_INDEX = 3;
+const EXPIRING_INDEX = 4;
 let cluster: LocalCluster;
 
 beforeAll(async () => {
@@ -32,7 +32,11 @@ beforeAll(async () => {
     sidecarArgs: () => ["--measure-interval=1s", "--publish-interval-min=3s", "--validity-min=300s"],
   });
   // One minute is Consul's minimum token lifetime. It has passed when the test of the expired token runs.
-  await replaceTokenFile(cluster, nodeAt(EXPIRING), (await makeToken(cluster, nodeAt(EXPIRING), "60s")).SecretID);
+  await replaceTokenFile(
+    cluster,
+    nodeAt(EXPIRING_INDEX),
+    (await makeToken(cluster, nodeAt(EXPIRING_INDEX), "60s")).SecretID,
+  );
 }, 240_000);
 afterAll(() => stopTestCluster(cluster), 60_000);
 
@@ -52,7 +56,7 @@ const verified = ({ stdout }: Finished): string[] =>
 /**
  * Returns the nodes that a sidecar trusts. Requesting the listing also makes it read the catalog and the node records.
  */
-async function believed(by: LocalNode): Promise<string[]> {
+async function trustedBy(by: LocalNode): Promise<string[]> {
   return (await listed(sidecarOf(by)))
     .filter(({ trust, beacon }) => trust === "pinned" && beacon !== undefined)
     .map(({ node }) => node.name);
@@ -98,7 +102,7 @@ describe("secured Consul with the shipped ACL policy", () => {
 
 const WRITE_TARGETS = ["check", "service", "kv", "event"] as const;
 
-interface Missing {
+interface MissingRule {
   /** The rule to remove is the one that begins with this text. */
   rule: string;
   at: number;
@@ -111,7 +115,7 @@ interface Missing {
 }
 
 /** Each rule is removed once. A round removes up to three rules, each at another node. */
-const ROUNDS: Missing[][] = [
+const ROUNDS: MissingRule[][] = [
   [
     { rule: 'agent "node-2"', at: 1, refused: { consul: 'agent:read on "node-2"' }, goOn: WRITE_TARGETS },
     {
@@ -199,7 +203,7 @@ describe.each(ROUNDS.map((rows) => ({ rows })))("sidecar whose token lacks a rul
     async ({ at, refused, goOn }) => {
       const node = nodeAt(at);
       await eventually(async () => {
-        await believed(node);
+        await trustedBy(node);
         // The prober reads some of the same records on its own schedule, so its refusal is ignored.
         const { "consul records of peers": _, ...said } = refusals(node);
         expect(said).toEqual(refused);
@@ -210,8 +214,8 @@ describe.each(ROUNDS.map((rows) => ({ rows })))("sidecar whose token lacks a rul
           if (goOn.includes(plane)) expect([plane, count > (before.get(plane) ?? Infinity)]).toEqual([plane, true]);
       }, WITHIN);
       // The sidecar keeps the records that it cannot read any more, and its peers still trust it.
-      expect(await believed(node)).toEqual(NAMES);
-      expect(await believed(nodeAt(ONLOOKER))).toEqual(NAMES);
+      expect(await trustedBy(node)).toEqual(NAMES);
+      expect(await trustedBy(nodeAt(OBSERVER_INDEX))).toEqual(NAMES);
     },
     240_000,
   );
@@ -227,7 +231,7 @@ describe.each(ROUNDS.map((rows) => ({ rows })))("sidecar whose token lacks a rul
         const node = nodeAt(at);
         const { pid } = sidecarOf(node);
         await eventually(async () => {
-          await believed(node);
+          await trustedBy(node);
           expect(refusals(node)).toEqual({});
         }, WITHIN);
         expect(sidecarOf(node).pid).toBe(pid);
@@ -238,30 +242,30 @@ describe.each(ROUNDS.map((rows) => ({ rows })))("sidecar whose token lacks a rul
 });
 
 describe("sidecar's Consul token", () => {
-  const UNKNOWN = expect.stringContaining("does not know the ACL token");
+  const UNKNOWN_TOKEN = expect.stringContaining("does not know the ACL token");
   /** Asserts that every write and read is refused, and that each error says only that the token is unknown. */
-  async function refusedAltogether(node: LocalNode): Promise<void> {
+  async function expectTokenUnknown(node: LocalNode): Promise<void> {
     await eventually(
       async () => {
-        await believed(node);
+        await trustedBy(node);
         const said = refusals(node);
         expect(said).toMatchObject({
-          consul: UNKNOWN,
-          "publishing check": UNKNOWN,
-          "publishing kv": UNKNOWN,
-          "publishing event": UNKNOWN,
+          consul: UNKNOWN_TOKEN,
+          "publishing check": UNKNOWN_TOKEN,
+          "publishing kv": UNKNOWN_TOKEN,
+          "publishing event": UNKNOWN_TOKEN,
         });
-        expect(Object.values(said)).toEqual(Object.values(said).map(() => UNKNOWN));
+        expect(Object.values(said)).toEqual(Object.values(said).map(() => UNKNOWN_TOKEN));
       },
       { timeoutMs: 120_000 },
     );
     expect(sidecarOf(node).running).toBe(true);
-    expect(await believed(node)).toEqual(NAMES);
+    expect(await trustedBy(node)).toEqual(NAMES);
     // Consul responds, so it is not unreachable, and the sidecar stays ready.
     expect(await sidecarOf(node).getJson("/readyz")).toMatchObject({
       ready: true,
       consul: "connected",
-      silent: [{ source: "consul-servers", reason: "refused", detail: UNKNOWN }],
+      silent: [{ source: "consul-servers", reason: "refused", detail: UNKNOWN_TOKEN }],
     });
     expect(await metric(sidecarOf(node), "hypercore_ibrl_consul_up")).toBe(0);
     const { code, stdout } = await runCli(["cluster", "list", "--strict", `--grpc-addr=${sidecarOf(node).grpcAddr}`]);
@@ -272,9 +276,9 @@ describe("sidecar's Consul token", () => {
       ) as string,
     });
   }
-  async function recovered(node: LocalNode): Promise<void> {
+  async function expectRecovered(node: LocalNode): Promise<void> {
     await eventually(async () => {
-      await believed(node);
+      await trustedBy(node);
       expect(refusals(node)).toEqual({});
       expect((await listed(sidecarOf(nodeAt(0)))).find((state) => state.node.name === node.name)).toMatchObject({
         trust: "pinned",
@@ -288,27 +292,27 @@ describe("sidecar's Consul token", () => {
     const node = nodeAt(1);
     const made = await makeToken(cluster, node);
     await replaceTokenFile(cluster, node, made.SecretID);
-    await recovered(node);
+    await expectRecovered(node);
     await revoke(cluster, made); // Revoking has an effect only if the sidecar uses the new token.
-    await refusedAltogether(node);
+    await expectTokenUnknown(node);
     await replaceTokenFile(cluster, node, (await makeToken(cluster, node)).SecretID);
-    await recovered(node);
+    await expectRecovered(node);
     expect(await sidecarOf(node).getText("/metrics")).not.toContain(made.SecretID);
     expect(sidecarOf(node).tail(100_000)).not.toContain(made.SecretID);
   }, 240_000);
 
   test("is reported as unknown once expired, and recovers with a new one", async () => {
-    const node = nodeAt(EXPIRING);
-    await refusedAltogether(node);
+    const node = nodeAt(EXPIRING_INDEX);
+    await expectTokenUnknown(node);
     await replaceTokenFile(cluster, node, (await makeToken(cluster, node)).SecretID);
-    await recovered(node);
+    await expectRecovered(node);
   }, 240_000);
 });
 
 test("secrets: none appears in a sidecar's log, command line, metrics or listing, or in the output of commands", async () => {
-  const node = nodeAt(ONLOOKER);
+  const node = nodeAt(OBSERVER_INDEX);
   const { stateFolder, apiTokenFile, pid } = sidecarOf(node);
-  const env: Record<string, string> = { ...cluster.environment(ONLOOKER), IBRL_STATE_DIR: stateFolder };
+  const env: Record<string, string> = { ...cluster.environment(OBSERVER_INDEX), IBRL_STATE_DIR: stateFolder };
   const files = [
     cluster.security?.tokenFile(node.name) ?? "",
     apiTokenFile,

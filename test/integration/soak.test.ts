@@ -13,10 +13,10 @@ import { eventually, startTestCluster, stopTestCluster } from "../harness/cluste
 import { listed, metric, sidecarOf } from "../harness/observe.js";
 
 const MINUTE_MS = 60_000;
-const lengthMs = MINUTE_MS * Number(process.env["HYPERCORE_TEST_SOAK_MINUTES"] ?? 2);
+const durationMs = MINUTE_MS * Number(process.env["HYPERCORE_TEST_SOAK_MINUTES"] ?? 2);
 const WORKLOADS = 5;
-const SAMPLE_MS = 2_000;
-const WRITES_PER_S = 32;
+const SAMPLE_INTERVAL_MS = 2_000;
+const MAX_WRITES_PER_S = 32;
 /**
  * These limits bound the growth from the second quarter of the run to the last. They apply to the sum over the
  * long-running sidecars, because a dead leader's work moves to another one.
@@ -24,7 +24,7 @@ const WRITES_PER_S = 32;
  * The heap uses a quarter's minimum, which follows a garbage collection. The others use the maximum, because a sidecar
  * loses about ten open connections when its agent dies, and reopens them.
  */
-const FLAT = {
+const GROWTH_LIMITS = {
   nodejs_heap_size_used_bytes: { of: Math.min, most: (before: number) => before * 1.1 + 2e6 },
   process_open_fds: { of: Math.max, most: (before: number) => before + 5 },
   nodejs_active_resources_total: { of: Math.max, most: (before: number) => before + 5 },
@@ -34,7 +34,7 @@ let cluster: LocalCluster;
 let client: WorkloadClient;
 const node = (index: number): LocalNode => cluster.nodes[index] as LocalNode;
 /** Returns the server nodes. Their agents get killed, but their sidecars run for the whole test. */
-const steady = () => cluster.nodes.slice(0, 3);
+const servers = () => cluster.nodes.slice(0, 3);
 
 beforeAll(async () => {
   cluster = await startTestCluster({
@@ -52,23 +52,23 @@ afterAll(async () => {
 }, MINUTE_MS);
 
 async function leaderOf(program: "consul" | "nomad"): Promise<LocalNode> {
-  const address = await Promise.any(steady().map((each) => each[program]!.getJson<string>("/v1/status/leader")));
-  const found = steady().find(
+  const address = await Promise.any(servers().map((each) => each[program]!.getJson<string>("/v1/status/leader")));
+  const found = servers().find(
     (each) => address === `${each.address}:${String(each.ports[program === "consul" ? "consulRpc" : "nomadRpc"])}`,
   );
   if (found === undefined) throw new Error(`no node is ${program}'s leader: ${address}`);
   return found;
 }
 
-async function leaderDies(program: "consul" | "nomad"): Promise<void> {
+async function killLeader(program: "consul" | "nomad"): Promise<void> {
   const agent = (await eventually(() => leaderOf(program)))[program];
   agent?.kill();
   await sleep(5_000);
   await agent?.restart();
 }
 
-const TROUBLES: readonly (() => Promise<void>)[] = [
-  () => leaderDies("consul"),
+const FAULTS: readonly (() => Promise<void>)[] = [
+  () => killLeader("consul"),
   async () => {
     const { consul, sidecar } = node(4);
     await sidecar?.stop();
@@ -77,7 +77,7 @@ const TROUBLES: readonly (() => Promise<void>)[] = [
     await consul.restart();
     await sidecar?.restart();
   },
-  () => leaderDies("nomad"),
+  () => killLeader("nomad"),
   async () => {
     for (let i = 0; i < 3; i += 1) {
       node(3).consul.pause();
@@ -89,15 +89,15 @@ const TROUBLES: readonly (() => Promise<void>)[] = [
   async () => node(3).nomad?.restart(),
 ];
 
-async function allIsWell(): Promise<void> {
-  for (const each of steady()) {
+async function expectHealthy(): Promise<void> {
+  for (const each of servers()) {
     const states = await listed(sidecarOf(each));
     expect(states.map(({ node: { name }, trust, alive }) => [each.name, name, trust, alive])).toEqual(
       cluster.nodes.map(({ name }) => [each.name, name, "pinned", true]),
     );
   }
   const allocations = await Promise.any(
-    steady().map(({ nomad }) =>
+    servers().map(({ nomad }) =>
       nomad!.getJson<{ JobID: string; ClientStatus: string; DesiredStatus: string }[]>("/v1/allocations"),
     ),
   );
@@ -113,13 +113,13 @@ async function allIsWell(): Promise<void> {
 /** Returns the last index of Consul's Raft log, which counts the writes of all clients. */
 async function logIndex(): Promise<number> {
   const { Stats } = await Promise.any(
-    steady().map(({ consul }) => consul.getJson<{ Stats: { raft: { last_log_index: string } } }>("/v1/agent/self")),
+    servers().map(({ consul }) => consul.getJson<{ Stats: { raft: { last_log_index: string } } }>("/v1/agent/self")),
   );
   return Number(Stats.raft.last_log_index);
 }
 
 test(
-  `soak: ${String(lengthMs / MINUTE_MS)} minutes of faults leak no resources in the sidecars, and lose no workload`,
+  `soak: ${String(durationMs / MINUTE_MS)} minutes of faults leak no resources in the sidecars, and lose no workload`,
   async () => {
     for (let i = 0; i < WORKLOADS; i += 1) {
       const request = {
@@ -132,44 +132,46 @@ test(
       };
       await eventually(() => client.spawn(request, MINUTE_MS), { timeoutMs: 2 * MINUTE_MS, everyMs: 1_000 });
     }
-    await eventually(allIsWell, { timeoutMs: MINUTE_MS });
+    await eventually(expectHealthy, { timeoutMs: MINUTE_MS });
     const [beganMs, firstIndex] = [performance.now(), await logIndex()];
     const ended = new AbortController();
     const samples: { atMs: number; of: string; values: Record<string, number> }[] = [];
     const sampling = (async () => {
-      for (; !ended.signal.aborted; await sleep(SAMPLE_MS)) {
-        for (const each of steady()) {
+      for (; !ended.signal.aborted; await sleep(SAMPLE_INTERVAL_MS)) {
+        for (const each of servers()) {
           const values = await Promise.all(
-            Object.keys(FLAT).map(async (name) => [name, (await metric(sidecarOf(each), name)) ?? NaN] as const),
+            Object.keys(GROWTH_LIMITS).map(
+              async (name) => [name, (await metric(sidecarOf(each), name)) ?? NaN] as const,
+            ),
           );
           samples.push({ atMs: performance.now() - beganMs, of: each.name, values: Object.fromEntries(values) });
         }
       }
     })();
     try {
-      for (let i = 0; performance.now() - beganMs < lengthMs; i += 1) {
-        await TROUBLES[i % TROUBLES.length]?.();
-        await eventually(allIsWell, { timeoutMs: 2 * MINUTE_MS, everyMs: 1_000 });
+      for (let i = 0; performance.now() - beganMs < durationMs; i += 1) {
+        await FAULTS[i % FAULTS.length]?.();
+        await eventually(expectHealthy, { timeoutMs: 2 * MINUTE_MS, everyMs: 1_000 });
       }
     } finally {
       ended.abort();
       await sampling;
     }
     const tookMs = performance.now() - beganMs;
-    expect((await logIndex()) - firstIndex).toBeLessThan((WRITES_PER_S * tookMs) / 1_000);
+    expect((await logIndex()) - firstIndex).toBeLessThan((MAX_WRITES_PER_S * tookMs) / 1_000);
     const inQuarter = (quarter: number, node: string, name: string) =>
       samples
         .filter(({ of, atMs }) => of === node && Math.floor((4 * atMs) / tookMs) === quarter)
         .map(({ values }) => values[name] ?? NaN);
     const sum = (all: readonly number[]): number => all.reduce((total, value) => total + value, 0);
-    const grown = Object.entries(FLAT).flatMap(([name, { of, most }]) => {
+    const grown = Object.entries(GROWTH_LIMITS).flatMap(([name, { of, most }]) => {
       const [before, after] = [1, 3].map((quarter) =>
-        steady().map((node) => of(...inQuarter(quarter, node.name, name))),
+        servers().map((node) => of(...inQuarter(quarter, node.name, name))),
       ) as [number[], number[]];
       process.stderr.write(`soak: ${name} ${before.join(" ")} → ${after.join(" ")}\n`);
       return sum(after) <= most(sum(before)) ? [] : [{ name, before, after }];
     });
     expect(grown).toEqual([]);
   },
-  lengthMs + 10 * MINUTE_MS,
+  durationMs + 10 * MINUTE_MS,
 );

@@ -39,7 +39,7 @@ beforeAll(() => {
 });
 afterAll(() => rmSync(folder, { recursive: true }));
 
-const open: Peer["modes"] = [
+const unauthenticatedModes: Peer["modes"] = [
   ["unauthenticated over IPv4", "127.0.0.1", false],
   ["unauthenticated over IPv6", "::1", false],
 ];
@@ -48,14 +48,18 @@ const peers: Record<string, Peer> = {
     // Debian installs Scapy for its own Python, which may not be the first on the PATH.
     run: (args) => ["/usr/bin/python3", [join(process.cwd(), "test/harness/scapy-peer.py"), ...args]],
     absent: missing("/usr/bin/python3", "/usr/lib/python3/dist-packages/scapy"),
-    modes: open,
+    modes: unauthenticatedModes,
     packetBytes: 0,
   },
   "a STAMP peer written in C": {
     run: (args) => [program, args],
     absent: withoutCompiler,
     packetBytes: 200,
-    modes: [...open, ["authenticated over IPv4", "127.0.0.1", true], ["authenticated over IPv6", "::1", true]],
+    modes: [
+      ...unauthenticatedModes,
+      ["authenticated over IPv4", "127.0.0.1", true],
+      ["authenticated over IPv6", "::1", true],
+    ],
   },
 };
 

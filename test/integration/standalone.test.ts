@@ -19,19 +19,19 @@ import { listNodes } from "../../src/api/client/client.js";
 import { eventually, quiet, TEST_FIRST_SHIFT, testRunFolder } from "../harness/cluster.js";
 import { instances, listed, metric } from "../harness/observe.js";
 
-const START_MS = 900_000; // Consul may have to be built first.
+const START_TIMEOUT_MS = 900_000; // Consul may have to be built first.
 let folder: RunFolder;
 let ports: PortSet;
 let host: NodeHost;
 let binary: Binary;
-let made = 0;
+let sidecarCount = 0;
 
 beforeAll(async () => {
   binary = await findBinary("consul", { env: process.env, progress: quiet });
   ports = await reservePorts(4, defaultAddressing(), TEST_FIRST_SHIFT);
   folder = testRunFolder();
   host = { run: folder, env: withoutClusterVariables(process.env) };
-}, START_MS);
+}, START_TIMEOUT_MS);
 afterAll(async () => {
   await folder?.remove();
   ports?.release();
@@ -49,7 +49,7 @@ function sidecarAt(index: number, ...args: string[]): SidecarProcess {
     ports: at,
     consulAddr: `${address}:${String(at.consulHttp)}`,
     nomadAddr: `${address}:${String(at.nomadHttp)}`,
-    folder: join(folder.path, `sidecar-${String((made += 1))}`),
+    folder: join(folder.path, `sidecar-${String((sidecarCount += 1))}`),
     host,
     args: [`--node-name=alone-${String(index)}`, ...args],
   });
@@ -85,9 +85,9 @@ const logOf = (sidecar: SidecarProcess): LogLine[] =>
     .trimEnd()
     .split("\n")
     .map((line) => JSON.parse(line) as LogLine);
-const said = (sidecar: SidecarProcess, text: string): number =>
+const countLogLines = (sidecar: SidecarProcess, text: string): number =>
   logOf(sidecar).filter(({ msg }) => msg.includes(text)).length;
-const ALONE = "showing this node alone";
+const STANDALONE_MESSAGE = "showing this node alone";
 
 describe("sidecar without Consul", () => {
   let sidecar: SidecarProcess;
@@ -136,14 +136,14 @@ describe("sidecar without Consul", () => {
   });
 
   test("logs the outage once, however often it retries", async () => {
-    const asked = await metric(sidecar, "hypercore_ibrl_sequence");
+    const startSequence = await metric(sidecar, "hypercore_ibrl_sequence");
     await eventually(
-      async () => expect(await metric(sidecar, "hypercore_ibrl_sequence")).toBeGreaterThan((asked ?? 0) + 3),
+      async () => expect(await metric(sidecar, "hypercore_ibrl_sequence")).toBeGreaterThan((startSequence ?? 0) + 3),
       { timeoutMs: 60_000 },
     );
     const warnings = logOf(sidecar).filter(({ level }) => level !== "info");
     expect(warnings.map(({ level, dependency }) => [level, dependency])).toEqual([["warn", "consul"]]);
-    expect(said(sidecar, ALONE)).toBe(1);
+    expect(countLogLines(sidecar, STANDALONE_MESSAGE)).toBe(1);
   }, 90_000);
 
   test("joins by itself when the agent starts, and registers under the agent's name", async () => {
@@ -166,8 +166,8 @@ describe("sidecar without Consul", () => {
       },
       { timeoutMs: 60_000 },
     );
-    expect(said(sidecar, ALONE)).toBe(1);
-    expect(said(sidecar, "joined the Consul agent's cluster")).toBe(1);
+    expect(countLogLines(sidecar, STANDALONE_MESSAGE)).toBe(1);
+    expect(countLogLines(sidecar, "joined the Consul agent's cluster")).toBe(1);
     expect(await agent.getJson<object[]>("/v1/kv/ibrl/v1/nodes/late-agent/state")).toHaveLength(1);
     expect(await agent.getJson<object[]>("/v1/kv/ibrl/v1/pins/dc1/late-agent")).toHaveLength(1);
     // The record that it signed while standalone is not published.
@@ -231,12 +231,12 @@ describe("--beacon-endpoint", () => {
   // Both schemes run at once, because the waits between retries take most of the time.
   test("is reported as connected exactly while the endpoint responds, over HTTP and TCP", async () => {
     await Promise.all([
-      comesAndGoes(1, "http", () => createHttpServer((_, response) => response.writeHead(404).end())),
-      comesAndGoes(3, "tcp", () => createServer((socket) => socket.end())),
+      expectTracksEndpoint(1, "http", () => createHttpServer((_, response) => response.writeHead(404).end())),
+      expectTracksEndpoint(3, "tcp", () => createServer((socket) => socket.end())),
     ]);
   }, 200_000);
 
-  async function comesAndGoes(index: number, scheme: string, create: () => Server): Promise<void> {
+  async function expectTracksEndpoint(index: number, scheme: string, create: () => Server): Promise<void> {
     const first = create();
     const port = await listening(first);
     await close(first);

@@ -123,11 +123,11 @@ describe("what a stolen node token cannot do", () => {
 });
 
 describe("what a stolen node token can do", () => {
-  const rejected = (reason: RejectReason, carrier: string): Promise<number | undefined> =>
+  const rejectionCount = (reason: RejectReason, carrier: string): Promise<number | undefined> =>
     metric(sidecarOf(reader), "hypercore_ibrl_records_rejected_total", { reason, carrier });
 
   /** Waits until the victim's catalog entry is its own again, and the reader trusts it with its original key. */
-  async function unharmed(): Promise<void> {
+  async function expectVictimUnharmed(): Promise<void> {
     await eventually(
       async () => {
         const own = await victim.consul.getJson<{ Meta: Record<string, string> }>("/v1/agent/service/ibrl-beacon");
@@ -150,7 +150,7 @@ describe("what a stolen node token can do", () => {
   }
 
   test("put its own beacon in the victim's catalog entry, which is rejected as wrong-node and overwritten by the victim", async () => {
-    const before = (await rejected("wrong-node", "meta")) ?? NaN;
+    const before = (await rejectionCount("wrong-node", "meta")) ?? NaN;
     await eventually(async () => {
       // The victim may register again before the reader has read the forgery, so the attempt is repeated.
       const Meta = (await instanceOf(thief))?.Service.Meta;
@@ -161,30 +161,33 @@ describe("what a stolen node token can do", () => {
           { ...(await victimsEntry()), Service: { ...FOREIGN_SERVICE, Meta } },
         ]),
       ).toMatchObject({ status: 200 });
-      await eventually(async () => expect(await rejected("wrong-node", "meta")).toBeGreaterThan(before), {
+      await eventually(async () => expect(await rejectionCount("wrong-node", "meta")).toBeGreaterThan(before), {
         timeoutMs: 3_000,
       });
     }, WITHIN);
-    await unharmed();
+    await expectVictimUnharmed();
   }, 240_000);
 
   test("remove the victim's service from the catalog, until the victim's next registration", async () => {
     expect(
       await asThief(["PUT", "/v1/catalog/deregister", { Node: victim.name, ServiceID: "ibrl-beacon" }]),
     ).toMatchObject({ status: 200 });
-    await unharmed();
+    await expectVictimUnharmed();
   }, 180_000);
 
   test("deregister the service at the victim's agent, until the sidecar registers again", async () => {
     expect(await asThief(["PUT", "/v1/agent/service/deregister/ibrl-beacon"], victim)).toMatchObject({ status: 200 });
-    await unharmed();
+    await expectVictimUnharmed();
   }, 180_000);
 
   test("fire the ibrl event with arbitrary bytes, which are rejected", async () => {
-    const before = (await rejected("malformed-envelope", "event")) ?? NaN;
+    const before = (await rejectionCount("malformed-envelope", "event")) ?? NaN;
     expect(await asThief(["PUT", "/v1/event/fire/ibrl", "no record"])).toMatchObject({ status: 200 });
-    await eventually(async () => expect(await rejected("malformed-envelope", "event")).toBeGreaterThan(before), WITHIN);
-    await unharmed();
+    await eventually(
+      async () => expect(await rejectionCount("malformed-envelope", "event")).toBeGreaterThan(before),
+      WITHIN,
+    );
+    await expectVictimUnharmed();
   }, 240_000);
 
   test("write its own node record and pinned key, and read those of all nodes", async () => {

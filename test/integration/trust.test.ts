@@ -21,17 +21,17 @@ import { deleteByHand, kvText, putByHand } from "../harness/tampering.js";
 
 /** Pinned keys are read once per publish interval, about 6 s here. The allow-list is read when it changes. */
 const WITHIN = { timeoutMs: 60_000 };
-const LIST = allowListKey("dc1");
+const ALLOW_LIST_KEY = allowListKey("dc1");
 let folder: string;
 let keyFile: string;
 let operatorKey: string;
 let cluster: LocalCluster;
-let byList: LocalNode;
-let byPins: LocalNode;
-let open: LocalNode;
+let allowListReader: LocalNode;
+let pinningReader: LocalNode;
+let openReader: LocalNode;
 
 const run = (...args: string[]): Promise<Finished> => runCli(args, cluster.environment());
-async function succeeds<T>(...args: string[]): Promise<T> {
+async function runJson<T>(...args: string[]): Promise<T> {
   const { code, stdout, stderr } = await run(...args, "--json");
   expect({ code, stdout: code === 0 ? "" : stdout, stderr: code === 0 ? "" : stderr }).toEqual({
     code: 0,
@@ -41,7 +41,7 @@ async function succeeds<T>(...args: string[]): Promise<T> {
   return JSON.parse(stdout) as T;
 }
 const allow = (...args: string[]) =>
-  succeeds<{ serial: number; changes: { node: string; before: string | null; after: string | null }[] }>(
+  runJson<{ serial: number; changes: { node: string; before: string | null; after: string | null }[] }>(
     "trust",
     "allow",
     "--key-file",
@@ -49,7 +49,7 @@ const allow = (...args: string[]) =>
     ...args,
   );
 /** Returns the trust states that the node's sidecar lists, keyed by node name. */
-const seenBy = async (node: LocalNode): Promise<Record<string, string>> =>
+const trustSeenBy = async (node: LocalNode): Promise<Record<string, string>> =>
   Object.fromEntries((await listed(sidecarOf(node))).map(({ node: { name }, trust }) => [name, trust]));
 const showsBeacon = async (reader: LocalNode, name: string): Promise<boolean> =>
   (await listedNode(sidecarOf(reader), name)).beacon !== undefined;
@@ -67,9 +67,10 @@ beforeAll(async () => {
     sidecarArgs: (index) => ["--measure-interval=2s", "--publish-interval-min=6s", ...(modes[index] ?? [])],
     ...(runsSecured && { secured: { ...SHIPPED_RULES, reader: policyOf("operator") } }),
   });
-  [byList, byPins, open] = cluster.nodes as [LocalNode, LocalNode, LocalNode];
+  [allowListReader, pinningReader, openReader] = cluster.nodes as [LocalNode, LocalNode, LocalNode];
   await eventually(
-    async () => expect(await seenBy(byPins)).toEqual({ "node-1": "pinned", "node-2": "pinned", "node-3": "pinned" }),
+    async () =>
+      expect(await trustSeenBy(pinningReader)).toEqual({ "node-1": "pinned", "node-2": "pinned", "node-3": "pinned" }),
     WITHIN,
   );
 }, 240_000);
@@ -80,15 +81,23 @@ afterAll(async () => {
 
 test("trust modes: allow-list mode trusts no node without a list, and open mode shows all nodes as unverified", async () => {
   await eventually(async () => {
-    expect(await seenBy(byList)).toEqual({ "node-1": "unlisted", "node-2": "unlisted", "node-3": "unlisted" });
-    expect(await seenBy(open)).toEqual({ "node-1": "unverified", "node-2": "unverified", "node-3": "unverified" });
+    expect(await trustSeenBy(allowListReader)).toEqual({
+      "node-1": "unlisted",
+      "node-2": "unlisted",
+      "node-3": "unlisted",
+    });
+    expect(await trustSeenBy(openReader)).toEqual({
+      "node-1": "unverified",
+      "node-2": "unverified",
+      "node-3": "unverified",
+    });
   }, WITHIN);
-  const asked = await run("cluster", "metrics", `--grpc-addr=${sidecarOf(open).grpcAddr}`);
+  const asked = await run("cluster", "metrics", `--grpc-addr=${sidecarOf(openReader).grpcAddr}`);
   expect(asked.stdout.match(/Beacon ID: +[0-9a-f]{16} \(unverified\)\n/g)).toHaveLength(3);
   expect(asked.stderr).toContain("warning: node-1: unverified: open mode");
   // Hypercore's clients cannot show the label, so they get no beacon.
-  for (const { beacon } of await listed(sidecarOf(open))) expect(beacon).toBeUndefined();
-  expect(await metric(sidecarOf(open), "hypercore_ibrl_trust_mode", { mode: "open" })).toBe(1);
+  for (const { beacon } of await listed(sidecarOf(openReader))) expect(beacon).toBeUndefined();
+  expect(await metric(sidecarOf(openReader), "hypercore_ibrl_trust_mode", { mode: "open" })).toBe(1);
 }, 90_000);
 
 test("trust allow: a node is unlisted until the command adds it to the allow-list, and trusted afterwards", async () => {
@@ -98,10 +107,18 @@ test("trust allow: a node is unlisted until the command adds it to the allow-lis
     ["node-2", null],
   ]);
   await eventually(
-    async () => expect(await seenBy(byList)).toEqual({ "node-1": "pinned", "node-2": "pinned", "node-3": "unlisted" }),
+    async () =>
+      expect(await trustSeenBy(allowListReader)).toEqual({
+        "node-1": "pinned",
+        "node-2": "pinned",
+        "node-3": "unlisted",
+      }),
     WITHIN,
   );
-  expect([await showsBeacon(byList, "node-2"), await showsBeacon(byList, "node-3")]).toEqual([true, false]);
+  expect([await showsBeacon(allowListReader, "node-2"), await showsBeacon(allowListReader, "node-3")]).toEqual([
+    true,
+    false,
+  ]);
   const strict = await strictFromConsul();
   expect(strict).toMatchObject({
     code: 3,
@@ -118,51 +135,68 @@ test("trust allow: a node is unlisted until the command adds it to the allow-lis
       /^Allow-list of dc1, serial 2, .*\n {2}\+ node-3 {2}key ID [0-9a-f]{16} {2}key [0-9a-f]{64}\nThe list has 3 nodes\. Written to /,
     ),
   });
-  await eventually(async () => expect(await seenBy(byList)).toMatchObject({ "node-3": "pinned" }), WITHIN);
+  await eventually(
+    async () => expect(await trustSeenBy(allowListReader)).toMatchObject({ "node-3": "pinned" }),
+    WITHIN,
+  );
   expect((await strictFromConsul()).code).toBe(0);
-  await eventually(async () => expect(await metric(sidecarOf(byList), "hypercore_ibrl_allow_list_serial")).toBe(2));
+  await eventually(async () =>
+    expect(await metric(sidecarOf(allowListReader), "hypercore_ibrl_allow_list_serial")).toBe(2),
+  );
 }, 120_000);
 
 test("allow-list: a reader that has seen a newer list rejects an older one in KV, also after a restart", async () => {
-  const newest = await kvText(byList.consul, LIST);
+  const newest = await kvText(allowListReader.consul, ALLOW_LIST_KEY);
   await allow("--remove=node-3");
-  await eventually(async () => expect(await seenBy(byList)).toMatchObject({ "node-3": "unlisted" }), WITHIN);
-  await putByHand(byList.consul, LIST, newest);
+  await eventually(
+    async () => expect(await trustSeenBy(allowListReader)).toMatchObject({ "node-3": "unlisted" }),
+    WITHIN,
+  );
+  await putByHand(allowListReader.consul, ALLOW_LIST_KEY, newest);
   const refused = (): boolean =>
-    sidecarOf(byList)
+    sidecarOf(allowListReader)
       .tail(400)
       .split("\n")
       .some((line) => line.includes("rejected an allow-list") && line.includes("superseded"));
   await eventually(refused, WITHIN);
-  await sidecarOf(byList).restart();
+  await sidecarOf(allowListReader).restart();
   await eventually(
-    async () => expect(await seenBy(byList)).toEqual({ "node-1": "pinned", "node-2": "pinned", "node-3": "unlisted" }),
+    async () =>
+      expect(await trustSeenBy(allowListReader)).toEqual({
+        "node-1": "pinned",
+        "node-2": "pinned",
+        "node-3": "unlisted",
+      }),
     WITHIN,
   );
   // The command is not misled either: it edits the list that the operator signed last.
   const { serial, changes } = await allow("node-3");
   expect({ serial, changed: changes.map(({ node }) => node) }).toEqual({ serial: 4, changed: ["node-3"] });
-  await eventually(async () => expect(await seenBy(byList)).toMatchObject({ "node-3": "pinned" }), WITHIN);
+  await eventually(
+    async () => expect(await trustSeenBy(allowListReader)).toMatchObject({ "node-3": "pinned" }),
+    WITHIN,
+  );
 }, 150_000);
 
 test("pinned key deleted in KV: a running node restores it, and a dead node is in pin-conflict", async () => {
-  const pin = await kvText(byPins.consul, pinKey("dc1", "node-1"));
-  await deleteByHand(byPins.consul, pinKey("dc1", "node-1"));
-  await eventually(async () => expect(await kvText(byPins.consul, pinKey("dc1", "node-1"))).toBe(pin), WITHIN);
+  const pin = await kvText(pinningReader.consul, pinKey("dc1", "node-1"));
+  await deleteByHand(pinningReader.consul, pinKey("dc1", "node-1"));
+  await eventually(async () => expect(await kvText(pinningReader.consul, pinKey("dc1", "node-1"))).toBe(pin), WITHIN);
 
-  sidecarOf(open).kill();
-  await sidecarOf(open).exited;
-  await deleteByHand(byPins.consul, pinKey("dc1", "node-3"));
+  sidecarOf(openReader).kill();
+  await sidecarOf(openReader).exited;
+  await deleteByHand(pinningReader.consul, pinKey("dc1", "node-3"));
   await eventually(
-    async () => expect(await seenBy(byPins)).toMatchObject({ "node-1": "pinned", "node-3": "pin-conflict" }),
+    async () =>
+      expect(await trustSeenBy(pinningReader)).toMatchObject({ "node-1": "pinned", "node-3": "pin-conflict" }),
     WITHIN,
   );
-  expect(await showsBeacon(byPins, "node-3")).toBe(false);
-  const shown = await succeeds<Record<string, unknown>>(
+  expect(await showsBeacon(pinningReader, "node-3")).toBe(false);
+  const shown = await runJson<Record<string, unknown>>(
     "trust",
     "show",
     "node-3",
-    `--grpc-addr=${sidecarOf(byPins).grpcAddr}`,
+    `--grpc-addr=${sidecarOf(pinningReader).grpcAddr}`,
   );
   expect(shown).toMatchObject({
     node: { trust: "pin-conflict", detail: expect.stringMatching(/gone from KV/) },
@@ -173,12 +207,12 @@ test("pinned key deleted in KV: a running node restores it, and a dead node is i
 
 test("lost key: a node is trusted with its new key after `trust unpin` and `trust allow`", async () => {
   const unpin = ["trust", "unpin", "node-3", "--only-here"];
-  expect(await succeeds(...unpin, `--state-dir=${sidecarOf(byPins).stateFolder}`)).toMatchObject({
+  expect(await runJson(...unpin, `--state-dir=${sidecarOf(pinningReader).stateFolder}`)).toMatchObject({
     kv: null,
     host: { before: expect.stringMatching(/^[0-9a-f]{64}$/) },
   });
-  await sidecarOf(open).restart({ wipe: true });
-  await eventually(async () => expect(await seenBy(byPins)).toMatchObject({ "node-3": "pinned" }), WITHIN);
+  await sidecarOf(openReader).restart({ wipe: true });
+  await eventually(async () => expect(await trustSeenBy(pinningReader)).toMatchObject({ "node-3": "pinned" }), WITHIN);
   // node-1 keeps the record of the listed key until it expires. A new reader sees only the new key.
   await eventually(
     async () =>
@@ -188,11 +222,12 @@ test("lost key: a node is trusted with its new key after `trust unpin` and `trus
       }),
     WITHIN,
   );
-  const newKey = (JSON.parse(await kvText(byPins.consul, pinKey("dc1", "node-3"))) as { publicKey: string }).publicKey;
+  const newKey = (JSON.parse(await kvText(pinningReader.consul, pinKey("dc1", "node-3"))) as { publicKey: string })
+    .publicKey;
   const { changes } = await allow("node-3");
   expect(changes).toEqual([{ node: "node-3", before: expect.stringMatching(/^[0-9a-f]{64}$/), after: newKey }]);
   await eventually(async () => {
-    const { nodes } = await succeeds<{ nodes: { node: string; trust: string; publicKey: string }[] }>("trust", "list");
+    const { nodes } = await runJson<{ nodes: { node: string; trust: string; publicKey: string }[] }>("trust", "list");
     expect(nodes.map(({ node, trust }) => [node, trust])).toEqual([
       ["node-1", "pinned"],
       ["node-2", "pinned"],

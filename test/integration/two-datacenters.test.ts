@@ -34,7 +34,7 @@ async function put(datacenter: Datacenter, path: string, body?: object): Promise
 }
 
 /** Registers the service `web` with a check that passes until `setCheck` changes it. */
-const serve = (datacenter: Datacenter): Promise<void> =>
+const registerWeb = (datacenter: Datacenter): Promise<void> =>
   put(datacenter, "/v1/agent/service/register", {
     ID: "web",
     Name: "web",
@@ -42,10 +42,10 @@ const serve = (datacenter: Datacenter): Promise<void> =>
     Port: PORT,
     Check: { CheckID: "web", TTL: "1h", Status: "passing" },
   });
-const say = (datacenter: Datacenter, word: "pass" | "fail"): Promise<void> =>
-  put(datacenter, `/v1/agent/check/${word}/web`);
+const setCheck = (datacenter: Datacenter, result: "pass" | "fail"): Promise<void> =>
+  put(datacenter, `/v1/agent/check/${result}/web`);
 
-interface Answer {
+interface QueryResponse {
   Datacenter: string;
   Failovers: number;
   Nodes: { Service: { Address: string } }[];
@@ -56,7 +56,7 @@ async function byHttp(from: Datacenter): Promise<[string, number, ...string[]]> 
     Datacenter: datacenter,
     Failovers,
     Nodes,
-  } = await node(from).consul.getJson<Answer>("/v1/query/nearest-web/execute");
+  } = await node(from).consul.getJson<QueryResponse>("/v1/query/nearest-web/execute");
   return [datacenter, Failovers, ...Nodes.map(({ Service }) => Service.Address)];
 }
 
@@ -78,7 +78,7 @@ async function byDns(from: Datacenter, type: "A" | "SRV"): Promise<string[]> {
 }
 
 /** Waits until HTTP, A and SRV lookups all return the instance in `to`, or no instance if `to` is null. */
-async function leads(from: Datacenter, to: Datacenter | null, failovers: number): Promise<void> {
+async function expectResolvesTo(from: Datacenter, to: Datacenter | null, failovers: number): Promise<void> {
   await eventually(async () => {
     if (to !== null) expect(await byHttp(from)).toEqual([to, failovers, address(to)]);
     else expect((await byHttp(from)).slice(1)).toEqual([failovers]);
@@ -96,7 +96,7 @@ async function leads(from: Datacenter, to: Datacenter | null, failovers: number)
  * Returns the other datacenters in dc1's failover order. Consul's coordinates decide it, so either can be first on one
  * machine.
  */
-async function tried(): Promise<[Datacenter, Datacenter]> {
+async function failoverOrder(): Promise<[Datacenter, Datacenter]> {
   return eventually(async () => {
     const [datacenter, failovers] = await byHttp("dc1");
     expect([["dc2", "dc3"].includes(datacenter), failovers]).toEqual([true, 1]);
@@ -142,7 +142,7 @@ beforeAll(async () => {
   // A prepared query exists only in the datacenter where it was created.
   for (const datacenter of ["dc1", "dc2"] as const)
     expect(await node(datacenter).consul.request("/v1/query", { method: "POST", body })).toMatchObject({ ok: true });
-  for (const datacenter of DATACENTERS) await serve(datacenter);
+  for (const datacenter of DATACENTERS) await registerWeb(datacenter);
 }, 180_000);
 afterAll(async () => {
   for (const cluster of clusters) await stopTestCluster(cluster);
@@ -150,16 +150,16 @@ afterAll(async () => {
 }, 60_000);
 
 test("shipped prepared query: prefers its own datacenter, fails over to the others in order, and returns", async () => {
-  await leads("dc1", "dc1", 0);
-  await say("dc1", "fail");
-  const [nearest, next] = await tried();
-  await leads("dc1", nearest, 1);
-  await say(nearest, "fail");
-  await leads("dc1", next, 2);
-  await say(next, "fail");
-  await leads("dc1", null, 2);
-  for (const datacenter of DATACENTERS) await say(datacenter, "pass");
-  await leads("dc1", "dc1", 0);
+  await expectResolvesTo("dc1", "dc1", 0);
+  await setCheck("dc1", "fail");
+  const [nearest, next] = await failoverOrder();
+  await expectResolvesTo("dc1", nearest, 1);
+  await setCheck(nearest, "fail");
+  await expectResolvesTo("dc1", next, 2);
+  await setCheck(next, "fail");
+  await expectResolvesTo("dc1", null, 2);
+  for (const datacenter of DATACENTERS) await setCheck(datacenter, "pass");
+  await expectResolvesTo("dc1", "dc1", 0);
 }, 120_000);
 
 test("WAN-joined datacenters: each sidecar lists only its own node, although all nodes have the same name", async () => {
@@ -174,8 +174,8 @@ test("WAN-joined datacenters: each sidecar lists only its own node, although all
 }, 90_000);
 
 test("shipped prepared query: skips a datacenter whose server is dead", async () => {
-  await say("dc1", "fail");
-  const [nearest, next] = await tried();
+  await setCheck("dc1", "fail");
+  const [nearest, next] = await failoverOrder();
   node(nearest).consul.kill();
   await eventually(
     async () => expect([(await byHttp("dc1"))[0], await byDns("dc1", "A")]).toEqual([next, [address(next)]]),

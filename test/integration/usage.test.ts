@@ -21,7 +21,7 @@ import { missing, notRoot, testUnless } from "../harness/needs.js";
 import { NamespaceNetwork, whyNoNamespaces } from "../harness/netns.js";
 import { metric, sidecarOf } from "../harness/observe.js";
 
-const TEST_MS = 120_000;
+const TEST_TIMEOUT_MS = 120_000;
 /** Debian's containernetworking-plugins installs the plugins here. */
 const CNI = "/usr/lib/cni";
 const PERIOD_MS = 10_000;
@@ -35,7 +35,7 @@ const policy = Buffer.from(
   JSON.stringify({ version: 2, name: "cheapest", mode: "enforce", scoring: { price_weight: 1 } }),
 );
 /** This server responds to `GET /N` with N bytes, and to a POST with the size of its body. */
-const SERVER = `require("http").createServer((q, r) => { let n = 0; q.on("data", (d) => { n += d.length; }); q.on("end", () => r.end(q.method === "POST" ? String(n) : Buffer.alloc(Number(q.url.slice(1))))); }).listen(process.env.NOMAD_PORT_p80, process.env.NOMAD_IP_p80)`;
+const SERVER_SCRIPT = `require("http").createServer((q, r) => { let n = 0; q.on("data", (d) => { n += d.length; }); q.on("end", () => r.end(q.method === "POST" ? String(n) : Buffer.alloc(Number(q.url.slice(1))))); }).listen(process.env.NOMAD_PORT_p80, process.env.NOMAD_IP_p80)`;
 
 let folder: RunFolder;
 let network: NamespaceNetwork;
@@ -89,7 +89,7 @@ async function usage(...more: string[]): Promise<UsageDocument & { code: number 
 }
 
 async function spawnServer(port: number): Promise<{ id: string; allocation: string; url: string }> {
-  const image_ref = `raw_exec://${encodeURI(process.execPath)}?arg=-e&arg=${encodeURIComponent(SERVER)}`;
+  const image_ref = `raw_exec://${encodeURI(process.execPath)}?arg=-e&arg=${encodeURIComponent(SERVER_SCRIPT)}`;
   const {
     id,
     allocation_id: allocation,
@@ -136,7 +136,7 @@ test(
         ).toBe("2\n"),
       { timeoutMs: 60_000 },
     );
-    const heardAtMs = Date.now();
+    const countedFromMs = Date.now();
 
     const upload = join(folder.path, "upload");
     writeFileSync(upload, randomBytes(2 * MB));
@@ -144,7 +144,7 @@ test(
     await get(2, url, 3 * MB); // node-3 downloads 3 MB.
     expect(await network.nodes[2]!.exec("curl", "-sf", "--data-binary", `@${upload}`, url)).toBe(String(2 * MB));
     await get(3, url, 5 * MB); // A client outside the cluster downloads 5 MB.
-    const carriedAtMs = Date.now();
+    const trafficEndedAtMs = Date.now();
 
     // Wait until every node has ended all periods with traffic, and stored their reports in KV.
     const document = await eventually(
@@ -155,8 +155,8 @@ test(
             .filter(({ node: of, ended }) => of === "node-1" && ended)
             .map(({ until }) => Date.parse(until)),
         );
-        expect(last).toBeGreaterThan(carriedAtMs);
-        const from = new Date(heardAtMs - (heardAtMs % PERIOD_MS)).toISOString();
+        expect(last).toBeGreaterThan(trafficEndedAtMs);
+        const from = new Date(countedFromMs - (countedFromMs % PERIOD_MS)).toISOString();
         const pairs = all.pairs.filter(({ period, bytesIn, bytesOut }) => period >= from && bytesIn + bytesOut > 1_000);
         expect(pairs.length).toBeGreaterThanOrEqual(2);
         expect(pairs.filter(({ verdict }) => verdict === "open")).toEqual([]);
@@ -240,7 +240,7 @@ test(
     };
     const keys = join(folder.path, "keys");
     writeFileSync(keys, listed.nodes.map(({ publicKey }) => publicKey).join("\n"));
-    const alone = await promisify(execFile)(
+    const offline = await promisify(execFile)(
       "unshare",
       [
         process.geteuid?.() === 0 ? "-n" : "-Urn",
@@ -258,16 +258,16 @@ test(
       ],
       { env: plainEnvironment(), maxBuffer: 64 * MB },
     );
-    expect((JSON.parse(alone.stdout) as UsageDocument).total).toMatchObject({
+    expect((JSON.parse(offline.stdout) as UsageDocument).total).toMatchObject({
       bytesOut: (JSON.parse(readFileSync(file, "utf8")) as UsageDocument).total.bytesOut,
     });
     // A report does not count without node-1's key, or with one byte changed.
     const others = listed.nodes
       .filter((each) => each.node !== "node-1")
       .flatMap(({ publicKey }) => ["--trust", publicKey]);
-    const strange = await runCli(["cluster", "usage", "--from", file, ...others, "--workload", id, "--json"]);
-    expect(strange.code).toBe(3);
-    expect((JSON.parse(strange.stdout) as UsageDocument).rows).toEqual([]);
+    const withoutKey = await runCli(["cluster", "usage", "--from", file, ...others, "--workload", id, "--json"]);
+    expect(withoutKey.code).toBe(3);
+    expect((JSON.parse(withoutKey.stdout) as UsageDocument).rows).toEqual([]);
     const changed = JSON.parse(readFileSync(file, "utf8")) as UsageDocument;
     const carrying = changed.statements.find(({ sha256 }) =>
       changed.rows.some(({ bytesOut, statements }) => bytesOut > 100_000 && statements.includes(sha256)),
@@ -308,7 +308,7 @@ test(
     // The kernel keeps counting while Nomad does not respond.
     expect(proved?.traffic?.meteredMs).toBeLessThanOrEqual((proved?.watchedMs ?? NaN) + (proved?.gapMs ?? NaN));
   },
-  2 * TEST_MS,
+  2 * TEST_TIMEOUT_MS,
 );
 
 const testWithBridge = testUnless(
@@ -389,7 +389,7 @@ h.HTTPServer(("0.0.0.0", 8080), H).serve_forever()`;
       timeoutMs: 60_000,
     });
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -439,7 +439,7 @@ test(
     expect((await proved()).memory.maxBytes).toBeGreaterThan(MB);
     await (client as WorkloadClient).stop(id, 60_000);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -473,5 +473,5 @@ test(
     expect(await tables(0)).not.toContain("ibrl_");
     await sidecarOf(node(0)).start();
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );

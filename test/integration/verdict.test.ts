@@ -6,8 +6,8 @@ import type { LiveState } from "../../src/sidecar/view/live-state.js";
 import { runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 
-const SOON = { timeoutMs: 120_000, everyMs: 2_000 };
-const WITHIN_MS = 200_000;
+const WITHIN = { timeoutMs: 120_000, everyMs: 2_000 };
+const TEST_TIMEOUT_MS = 200_000;
 
 let cluster: LocalCluster;
 beforeAll(async () => {
@@ -15,7 +15,7 @@ beforeAll(async () => {
 }, 120_000);
 afterAll(() => stopTestCluster(cluster), 60_000);
 
-async function onPage({ sidecar }: LocalNode): Promise<LiveState> {
+async function webUiState({ sidecar }: LocalNode): Promise<LiveState> {
   const answer = await fetch(`http://${sidecar?.httpAddr ?? ""}/page/live`);
   const reader = (answer.body as ReadableStream<Uint8Array>).getReader();
   let text = "";
@@ -25,9 +25,9 @@ async function onPage({ sidecar }: LocalNode): Promise<LiveState> {
 }
 
 /** Returns the status line of the first node's web UI and of each command. */
-async function said(): Promise<string[]> {
+async function statusLines(): Promise<string[]> {
   const [node] = cluster.nodes as [LocalNode];
-  const { verdict, atMs } = await onPage(node);
+  const { verdict, atMs } = await webUiState(node);
   const json = await Promise.all(
     ["metrics", "list", "links", "top"].map(async (command) => {
       const { stdout } = await runCli(["cluster", command, "--json", "--grpc-addr", node.sidecar?.grpcAddr ?? ""]);
@@ -36,10 +36,10 @@ async function said(): Promise<string[]> {
   );
   return [sentenceOf(verdict, atMs).suspect, ...json];
 }
-const allSay = (suspect: string) =>
-  eventually(async () => expect(await said()).toEqual(Array.from({ length: 5 }, () => suspect)), SOON);
+const expectStatusLine = (suspect: string) =>
+  eventually(async () => expect(await statusLines()).toEqual(Array.from({ length: 5 }, () => suspect)), WITHIN);
 const kill = ({ sidecar, consul }: LocalNode) => [sidecar, consul].map((process) => process?.kill("SIGKILL"));
-const strict = async () =>
+const strictExitCode = async () =>
   (await runCli(["cluster", "top", "--strict", "--grpc-addr", cluster.nodes[0]?.sidecar?.grpcAddr ?? ""])).code;
 
 test(
@@ -47,15 +47,15 @@ test(
   async () => {
     const looks = new Set<string>();
     await eventually(async () => {
-      const { verdict, atMs } = await onPage(cluster.nodes[0] as LocalNode);
+      const { verdict, atMs } = await webUiState(cluster.nodes[0] as LocalNode);
       looks.add(sentenceOf(verdict, atMs).look);
       expect(verdict.state).toBe("good");
-    }, SOON);
+    }, WITHIN);
     expect(looks).not.toContain("bad");
-    await allSay("All 10 links are good.");
-    expect(await strict()).toBe(0);
+    await expectStatusLine("All 10 links are good.");
+    expect(await strictExitCode()).toBe(0);
   },
-  WITHIN_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -63,21 +63,21 @@ test(
   async () => {
     const [asked, , , fourth] = cluster.nodes as [LocalNode, LocalNode, LocalNode, LocalNode];
     const looks = new Set<string>();
-    const look = async (seconds: number) => {
+    const pollFor = async (seconds: number) => {
       for (let i = 0; i < seconds; i += 1, await sleep(1_000)) {
-        const { verdict, atMs } = await onPage(asked);
+        const { verdict, atMs } = await webUiState(asked);
         looks.add(sentenceOf(verdict, atMs).suspect);
       }
     };
     fourth.consul?.kill("SIGSTOP");
-    await look(20);
+    await pollFor(20);
     fourth.consul?.kill("SIGCONT");
-    await look(30);
-    await allSay("All 10 links are good.");
+    await pollFor(30);
+    await expectStatusLine("All 10 links are good.");
     expect([...looks]).toContain("The Consul agent on node-4 is down.");
     expect([...looks]).not.toContain("The sidecar on node-4 is down.");
   },
-  WITHIN_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -85,23 +85,23 @@ test(
   async () => {
     const [{ consul }, , , , last] = cluster.nodes as LocalNode[] as [LocalNode, ...LocalNode[]];
     kill(last as LocalNode);
-    await allSay("node-5 is down.");
-    expect(await strict()).toBe(3);
+    await expectStatusLine("node-5 is down.");
+    expect(await strictExitCode()).toBe(3);
     const put = (path: string, body: string) => consul.request(path, { method: "PUT", body });
     await put("/v1/kv/ibrl/v1/nodes/node-5/known", new Date(Date.now() + 3_600_000).toISOString());
-    await allSay("All 6 links are good.");
+    await expectStatusLine("All 6 links are good.");
     await put("/v1/kv/ibrl/v1/nodes/node-5/known", new Date(Date.now() - 1_000).toISOString());
-    await allSay("node-5 is down.");
+    await expectStatusLine("node-5 is down.");
   },
-  2 * WITHIN_MS,
+  2 * TEST_TIMEOUT_MS,
 );
 
 test(
   "status line: reports the dead nodes and Consul if two of three servers die",
   async () => {
     for (const node of cluster.nodes.slice(1, 3)) kill(node);
-    await allSay("Three hosts and Consul do not answer.");
-    expect(await strict()).toBe(3);
+    await expectStatusLine("Three hosts and Consul do not answer.");
+    expect(await strictExitCode()).toBe(3);
   },
-  WITHIN_MS,
+  TEST_TIMEOUT_MS,
 );

@@ -43,15 +43,15 @@ import { notRoot, testUnless } from "../harness/needs.js";
 import { listedNode, metric, sidecarOf } from "../harness/observe.js";
 import { putByHand } from "../harness/tampering.js";
 
-const START_MS = 600_000; // The programs may have to be built first.
-const TEST_MS = 120_000;
+const START_TIMEOUT_MS = 600_000; // The programs may have to be built first.
+const TEST_TIMEOUT_MS = 120_000;
 /** node-1 is the cheapest. */
 const PRICES = ["0.001", "0.002", "0.003"];
 const CHEAPEST = { version: 2, name: "cheapest", mode: "enforce", scoring: { price_weight: 1 } };
 const policy = Buffer.from(JSON.stringify(CHEAPEST));
 
 /** node-3's Nomad agent reads this configuration at each start, so a test can change it. */
-const node3sNomad: Record<string, unknown> = {};
+const node3NomadConfig: Record<string, unknown> = {};
 
 let cluster: LocalCluster;
 let folder: string;
@@ -64,7 +64,7 @@ beforeAll(async () => {
     nomad: true,
     // The machine may have Docker, and a test expects that driver to be missing.
     nomadConfig: (index) =>
-      Object.assign(index === 2 ? node3sNomad : {}, {
+      Object.assign(index === 2 ? node3NomadConfig : {}, {
         client: { options: { "driver.denylist": "mock_driver,docker" } },
       }),
     // node-3 has placement disabled, so it serves only reads.
@@ -94,13 +94,13 @@ beforeAll(async () => {
     },
     { timeoutMs: 60_000 },
   );
-}, START_MS);
+}, START_TIMEOUT_MS);
 
 afterAll(async () => {
   for (const client of clients) client.close();
   await stopTestCluster(cluster);
   rmSync(folder, { recursive: true, force: true });
-}, TEST_MS);
+}, TEST_TIMEOUT_MS);
 
 const environment = (index = 0): Record<string, string> => cluster.environment(index);
 const cli = (...args: string[]) => runCli(args, environment());
@@ -113,7 +113,8 @@ const allocations = (jobId: string) =>
 const nomadNodes = () => nomad<{ ID: string; Name: string; Status: string }[]>("/v1/nodes");
 const nomadIdOf = async (name: string) => (await nomadNodes()).find(({ Name }) => Name === name)?.ID ?? "";
 const jobs = () => nomad<{ ID: string; Status: string; JobModifyIndex: number }[]>("/v1/jobs?prefix=ibrl-");
-const registered = async () => (await jobs()).map(({ ID, JobModifyIndex }) => `${ID} ${String(JobModifyIndex)}`).sort();
+const jobVersions = async () =>
+  (await jobs()).map(({ ID, JobModifyIndex }) => `${ID} ${String(JobModifyIndex)}`).sort();
 
 async function proofVerify(address: string, workload_id: string, proof_hash: string) {
   const { ClusterEvent, ProofVerification } = wire.services.api;
@@ -238,14 +239,14 @@ test(
     );
     expect((await cli("cluster", "stop", "--id", answer.allocationId.slice(0, 8))).code).toBe(0);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
   "Spawn with dry_run: returns the decision and Nomad's plan, and starts nothing",
   async () => {
     const decisions = () => node(0).consul.getJson<string[]>(`/v1/kv/${decisionKey("")}?keys`);
-    const before = await registered();
+    const before = await jobVersions();
     const answer = await spawn({ dry_run: true, request_id: "dry" });
     // The decision is stored, so that it can be explained.
     expect(await decisions()).toContain(decisionKey(answer.decision_id ?? ""));
@@ -264,9 +265,9 @@ test(
       code: "no-match",
       message: expect.stringMatching(/^all 3 .*: module: /m) as string,
     });
-    expect(await registered()).toEqual(before);
+    expect(await jobVersions()).toEqual(before);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -288,7 +289,7 @@ test(
       message: expect.stringContaining("was stopped") as string,
     });
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -353,11 +354,11 @@ test(
     });
     expect((await jobs()).filter(({ Status }) => Status !== "dead")).toEqual([]);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 /** Sets the scheduling eligibility of node-1 in Nomad. */
-async function eligibility(value: "eligible" | "ineligible"): Promise<void> {
+async function setEligibility(value: "eligible" | "ineligible"): Promise<void> {
   const answer = await fetch(`${node(0).nomad?.httpUrl ?? ""}/v1/node/${await nomadIdOf("node-1")}/eligibility`, {
     method: "POST",
     body: JSON.stringify({ Eligibility: value }),
@@ -368,7 +369,7 @@ async function eligibility(value: "eligible" | "ineligible"): Promise<void> {
 test(
   "Spawn: a Nomad client that claims another node's Consul name gets none of that node's workloads",
   async () => {
-    const beside = async (name: string) => {
+    const restartClaiming = async (name: string) => {
       await node(2).nomad?.stop();
       await node(2).nomad?.start();
       await node(2).nomad?.waitReady();
@@ -385,16 +386,16 @@ test(
       await client(0).stop(spawned.id ?? "", 60_000);
       return [spawned.node, allocation?.NodeName];
     };
-    node3sNomad["consul"] = { address: node(0).consul.httpAddr };
-    await beside("node-1");
+    node3NomadConfig["consul"] = { address: node(0).consul.httpAddr };
+    await restartClaiming("node-1");
     try {
       expect(await placedOn()).toEqual(["node-1", "node-1"]);
-      await eligibility("ineligible"); // This leaves the impostor as the only eligible client with that name.
+      await setEligibility("ineligible"); // This leaves the impostor as the only eligible client with that name.
       expect(await placedOn()).toEqual(["node-2", "node-2"]);
     } finally {
-      await eligibility("eligible");
-      delete node3sNomad["consul"];
-      await beside("node-3");
+      await setEligibility("eligible");
+      delete node3NomadConfig["consul"];
+      await restartClaiming("node-3");
     }
     await eventually(
       async () => {
@@ -404,7 +405,7 @@ test(
       { timeoutMs: 60_000 },
     );
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -412,7 +413,7 @@ test(
   async () => {
     const maintenance = (on: boolean) =>
       node(1).consul.request(`/v1/agent/maintenance?enable=${String(on)}`, { method: "PUT" });
-    await eligibility("ineligible");
+    await setEligibility("ineligible");
     await maintenance(true);
     try {
       // The listing may be stale, but the final check before placing is current.
@@ -427,11 +428,11 @@ test(
         message: expect.stringContaining("cheapest") as string,
       });
     } finally {
-      await eligibility("eligible");
+      await setEligibility("eligible");
       await maintenance(false);
     }
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -488,7 +489,7 @@ test(
         )
         .sort();
     };
-    const isEverywhere = (wanted: () => Promise<string[]>) =>
+    const expectListedEverywhere = (wanted: () => Promise<string[]>) =>
       eventually(
         async () => {
           for (const from of [[], ["--consul"]]) expect(await listed(...from)).toEqual(await wanted());
@@ -528,7 +529,7 @@ test(
       return { whole, named, documents, orphans: [...documents.keys()].filter((key) => !named.includes(key)) };
     };
     /** Asserts that every snapshot is complete, until the run records and with them the batches have changed twice. */
-    const isAlwaysWhole = async (sizes: number[]) => {
+    const expectAlwaysComplete = async (sizes: number[]) => {
       const sets = new Set<string>();
       await eventually(
         async () => {
@@ -548,11 +549,11 @@ test(
 
     await register(23);
     await runs(23);
-    await isEverywhere(running);
+    await expectListedEverywhere(running);
     const text = (await runCli(["cluster", "list"], environment(2))).stdout;
     for (const line of await running())
       expect(text.split(`${line.split(" ")[1]?.slice(0, 8) ?? ""}  many/g`)).toHaveLength(2);
-    await isAlwaysWhole([10, 10, 3]);
+    await expectAlwaysComplete([10, 10, 3]);
     const { whole } = await stored();
     expect(whole.ok && whole.verified.record.workloads?.every(({ proof }) => proof !== undefined)).toBe(true);
     expect(await listedNode(sidecarOf(node(0)), "node-2")).toMatchObject({
@@ -587,28 +588,30 @@ test(
     } finally {
       sidecarOf(node(1)).resume();
     }
-    await isEverywhere(running);
+    await expectListedEverywhere(running);
 
     await register(22); // This stops one allocation.
     await runs(22);
-    await isEverywhere(running);
-    await isAlwaysWhole([10, 10, 2]);
+    await expectListedEverywhere(running);
+    await expectAlwaysComplete([10, 10, 2]);
     await register(9);
     await runs(9);
-    await isEverywhere(running);
+    await expectListedEverywhere(running);
     expect(await stored()).toMatchObject({ whole: { ok: true }, named: [], documents: new Map() });
     await fetch(`${node(0).nomad?.httpUrl ?? ""}/v1/job/many`, { method: "DELETE" });
-    await isEverywhere(async () => []);
+    await expectListedEverywhere(async () => []);
   },
-  2 * TEST_MS,
+  2 * TEST_TIMEOUT_MS,
 );
 
 test(
   "Logs: selects by stream and by allocation, and follows until the workload ends",
   async () => {
     const flag = join(folder, "end");
-    const talk = shell(`echo out; echo err >&2; while [ ! -e ${flag} ]; do sleep 0.1; done; echo bye; exec sleep 600`);
-    const { id = "", allocation_id: allocation = "" } = await spawn({ image_ref: talk });
+    const logWriter = shell(
+      `echo out; echo err >&2; while [ ! -e ${flag} ]; do sleep 0.1; done; echo bye; exec sleep 600`,
+    );
+    const { id = "", allocation_id: allocation = "" } = await spawn({ image_ref: logWriter });
     await eventually(async () =>
       expect(await cli("cluster", "logs", "--id", id ?? "")).toEqual({ code: 0, stdout: "out\n", stderr: "err\n" }),
     );
@@ -640,7 +643,7 @@ test(
     expect(await errorsAlone).toEqual({ code: 0, stdout: "", stderr: "err\n" });
     expect(chunks.every((chunk) => chunk.allocation_id === allocation && chunk.task === "main")).toBe(true);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -704,7 +707,7 @@ test(
     ]); // The error is wrapped over several lines.
     await client(0).stop(job.ID, 60_000);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -725,21 +728,21 @@ test(
     expect((await chunks.next()).value).toMatchObject({ stream: "stdout", task: "main" });
     await eventually(() => parts() > 2);
     const [from, before] = [parts(), rssBytes()];
-    let most = 0;
+    let maxRssBytes = 0;
     await eventually(
       () => {
-        most = Math.max(most, rssBytes());
+        maxRssBytes = Math.max(maxRssBytes, rssBytes());
         return (parts() - from) * chunk > 200e6;
       },
       { timeoutMs: 60_000, everyMs: 50 },
     );
-    expect(most - before).toBeLessThan(64e6);
+    expect(maxRssBytes - before).toBeLessThan(64e6);
     expect((await chunks.next()).done).toBe(false); // The stream continues when the reader does.
     leaving.abort();
     await chunks.return?.(undefined).catch(() => {});
     await client(0).stop(id ?? "", 60_000);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -762,7 +765,7 @@ test(
     }
     expect(await nomad("/v1/job/foreign")).toMatchObject({ Stop: false });
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -773,7 +776,7 @@ test(
     ) as string;
     await expect(spawn({ image_ref: "qemu:///opt/thing" })).rejects.toMatchObject({ code: "invalid", message });
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -808,13 +811,13 @@ test(
       body: { response: { name: expect.stringMatching(/^node-/) as string } },
     });
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
   "Spawn: refuses an invalid value with its field and range over gRPC, HTTP and the CLI, and registers nothing",
   async () => {
-    const before = await registered();
+    const before = await jobVersions();
     const bad: [request: object, flags: string[], problem: RegExp][] = [
       [{ ports: { 0: 80 } }, ["--ports=0:80"], /ports: the host port 0 is not an integer from 1 to 65535/],
       [
@@ -858,9 +861,9 @@ test(
       // The error is wrapped over several lines.
       expect([code, stderr.replaceAll(/\s+›?\s*/g, " ")]).toEqual([2, message]);
     }
-    expect(await registered()).toEqual(before);
+    expect(await jobVersions()).toEqual(before);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 testUnless(notRoot)(
@@ -879,7 +882,7 @@ testUnless(notRoot)(
     });
     await client(0).stop(id ?? "", 60_000);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test.each(["docker", "podman", "java", "qemu"] as const)(
@@ -923,7 +926,7 @@ test.each(["docker", "podman", "java", "qemu"] as const)(
     // The plan has no problems if this machine has the driver.
     expect([[], ["missing drivers"]]).toContainEqual(plan.problems);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test.each<[string, () => Promise<void> | void, () => Promise<void> | void]>([
@@ -936,9 +939,9 @@ test.each<[string, () => Promise<void> | void, () => Promise<void> | void]>([
   ],
 ])(
   "Spawn, Stop and Logs: are UNAVAILABLE before their deadline while Nomad %s, and a later retry creates one job",
-  async (how, fail, mend) => {
+  async (how, fail, recover) => {
     const request_id = how.replaceAll(" ", "-");
-    const standing = await spawn({});
+    const existing = await spawn({});
     await fail();
     try {
       // The error must come from the sidecar. An expired deadline would be the client's own error.
@@ -946,20 +949,20 @@ test.each<[string, () => Promise<void> | void, () => Promise<void> | void]>([
       await Promise.all(
         [0, 1].flatMap((at) => [
           expect(spawn({ request_id }, at, 4_000)).rejects.toMatchObject(unavailable),
-          expect(client(at).stop(standing.id ?? "", 4_000)).rejects.toMatchObject(unavailable),
-          expect(client(at).logs({ id: standing.id ?? "" }, 4_000)).rejects.toMatchObject(unavailable),
+          expect(client(at).stop(existing.id ?? "", 4_000)).rejects.toMatchObject(unavailable),
+          expect(client(at).logs({ id: existing.id ?? "" }, 4_000)).rejects.toMatchObject(unavailable),
         ]),
       );
     } finally {
-      await mend();
+      await recover();
     }
     const { id = "" } = await eventually(() => spawn({ request_id }, 1), { timeoutMs: 60_000 });
     expect((await spawn({ request_id })).id).toBe(id);
     expect(await allocations(id ?? "")).toHaveLength(1);
-    expect((await allocations(standing.id ?? "")).map(({ ID }) => ID)).toEqual([standing.allocation_id]);
-    for (const each of [id, standing.id]) await client(0).stop(each ?? "", 60_000);
+    expect((await allocations(existing.id ?? "")).map(({ ID }) => ID)).toEqual([existing.allocation_id]);
+    for (const each of [id, existing.id]) await client(0).stop(each ?? "", 60_000);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -984,7 +987,7 @@ test(
       everyMs: 1_000,
     });
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -1019,7 +1022,7 @@ test(
       expect((await allocations(id ?? "")).map(({ ClientStatus }) => ClientStatus)).toEqual(["complete"]),
     );
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -1063,11 +1066,11 @@ test(
     });
     await client(0).stop(id ?? "", 60_000);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 /** This is the output of `proof verify --json`. */
-interface Proved {
+interface VerifyOutput {
   verified: boolean;
   broken: { step: string; chain: number; entry: number } | null;
   chains: {
@@ -1184,7 +1187,7 @@ test(
     const path = join(folder, "proof.json");
     const verify = async () => {
       const { code, stdout } = await runCli(["proof", "verify", path, "--trust", key, "--json"]);
-      return { code, ...(JSON.parse(stdout) as Proved) };
+      return { code, ...(JSON.parse(stdout) as VerifyOutput) };
     };
     const proved = await eventually(
       async () => {
@@ -1225,7 +1228,7 @@ test(
       },
     });
     // Verification also works without any network, not even loopback.
-    const alone = await promisify(execFile)(
+    const offline = await promisify(execFile)(
       "unshare",
       [
         process.geteuid?.() === 0 ? "-n" : "-Urn",
@@ -1239,8 +1242,8 @@ test(
       ],
       { env: plainEnvironment() },
     );
-    expect(alone.stdout).toContain(`of ${id ?? ""}/`);
-    expect(alone.stdout).toMatch(/decision +[0-9a-f]{32}, \S+: the node was number 1 of /);
+    expect(offline.stdout).toContain(`of ${id ?? ""}/`);
+    expect(offline.stdout).toMatch(/decision +[0-9a-f]{32}, \S+: the node was number 1 of /);
     const [chain] = proved.chains;
     expect(chain?.gaps.map(({ reason }) => reason)).toContain("not-watched");
     expect((chain?.watchedMs ?? 0) + (chain?.gapMs ?? 0)).toBe(
@@ -1277,5 +1280,5 @@ test(
       { exitCode: 7 },
     ]);
   },
-  2 * TEST_MS,
+  2 * TEST_TIMEOUT_MS,
 );

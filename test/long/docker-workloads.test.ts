@@ -18,9 +18,9 @@ const PRICES = ["0.001", "0.002"]; // node-1 is the cheapest.
 const CHEAPEST = { version: 2, name: "cheapest", mode: "enforce", scoring: { price_weight: 1 } };
 /** The registry is a closed local port. For a name without a registry, Docker would contact its public one. */
 const REGISTRY = "127.0.0.1:1";
-const EVERYWHERE = `${REGISTRY}/web:1`;
-const ON_NODE_2 = `${REGISTRY}/second:1`;
-const NOWHERE = `${REGISTRY}/nowhere:1`;
+const IMAGE_ON_BOTH = `${REGISTRY}/web:1`;
+const IMAGE_ON_NODE_2 = `${REGISTRY}/second:1`;
+const MISSING_IMAGE = `${REGISTRY}/nowhere:1`;
 const MB = 1_000_000;
 /** This server responds with a greeting, or with as many bytes as the path says. */
 const SERVER = `
@@ -30,12 +30,12 @@ const SERVER = `
   });
   server.listen(80, () => console.error("listening"));
   process.on("SIGTERM", () => process.exit());`;
-const CHANGES = [
+const IMAGE_CHANGES = [
   `ENTRYPOINT ${JSON.stringify([process.execPath, "-e", SERVER, "--"])}`,
   "EXPOSE 80",
   "ENV GREETING=nobody",
 ];
-const TEST_MS = 120_000;
+const TEST_TIMEOUT_MS = 120_000;
 const WITHIN = { timeoutMs: 60_000, everyMs: 250 };
 
 let folder: RunFolder;
@@ -43,17 +43,17 @@ let network: NamespaceNetwork;
 let engines: DockerEngine[] = [];
 let cluster: LocalCluster;
 
-const why = await whyNoDocker();
-const withDocker = why === null ? describe : describe.skip;
-withDocker(`docker driver${why === null ? "" : ` (not run here: ${why})`}`, () => {
+const skipReason = await whyNoDocker();
+const withDocker = skipReason === null ? describe : describe.skip;
+withDocker(`docker driver${skipReason === null ? "" : ` (not run here: ${skipReason})`}`, () => {
   beforeAll(async () => {
     folder = testRunFolder();
     network = await NamespaceNetwork.create(2, folder);
     engines = await Promise.all(network.nodes.map((namespace) => DockerEngine.start(namespace, folder)));
     await Promise.all(
       engines.map(async (engine, index) => {
-        for (const image of index === 0 ? [EVERYWHERE] : [EVERYWHERE, ON_NODE_2])
-          await engine.makeImage(image, [process.execPath], CHANGES);
+        for (const image of index === 0 ? [IMAGE_ON_BOTH] : [IMAGE_ON_BOTH, IMAGE_ON_NODE_2])
+          await engine.makeImage(image, [process.execPath], IMAGE_CHANGES);
       }),
     );
     writeFileSync(join(folder.path, "cheapest.json"), JSON.stringify(CHEAPEST));
@@ -94,7 +94,7 @@ withDocker(`docker driver${why === null ? "" : ` (not run here: ${why})`}`, () =
 
   const node = (index: number): LocalNode => cluster.nodes[index] as LocalNode;
   const nomad = <T>(path: string): Promise<T> => node(0).nomad?.getJson<T>(path) as Promise<T>;
-  interface Answer {
+  interface SpawnOutput {
     id: string;
     url: string;
     node: string;
@@ -117,13 +117,13 @@ withDocker(`docker driver${why === null ? "" : ` (not run here: ${why})`}`, () =
       join(folder.path, "cheapest.json"),
       ...flags,
     );
-  async function spawned(image: string, ...flags: string[]): Promise<Answer> {
+  async function spawned(image: string, ...flags: string[]): Promise<SpawnOutput> {
     const { code, stdout, stderr } = await spawn(image, "--json", ...flags);
     expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
-    return JSON.parse(stdout) as Answer;
+    return JSON.parse(stdout) as SpawnOutput;
   }
   /** Requests the URL from a node's namespace. */
-  const ask = (from: number, url: string) =>
+  const fetchFrom = (from: number, url: string) =>
     network.nodes[from]!.exec("curl", "--silent", "--show-error", "--fail", "--max-time", "5", url);
   const containers = async (index: number) =>
     (await engines[index]!.docker("ps", "--all", "--format", "{{.Image}} {{.State}}"))
@@ -141,7 +141,7 @@ withDocker(`docker driver${why === null ? "" : ` (not run here: ${why})`}`, () =
     "cluster spawn runs an image on the best node, with a reachable port, logs and counted traffic, until it is stopped",
     async () => {
       const answer = await spawned(
-        `${EVERYWHERE}?arg=and&arg=two+words`,
+        `${IMAGE_ON_BOTH}?arg=and&arg=two+words`,
         "--ports",
         "28080:80,auto:81",
         "--env",
@@ -149,10 +149,10 @@ withDocker(`docker driver${why === null ? "" : ` (not run here: ${why})`}`, () =
       );
       expect(answer).toMatchObject({ node: "node-1", passedOver: [], url: `http://${node(0).address}:28080` });
       for (const from of [1, 0])
-        expect(await eventually(() => ask(from, `${answer.url}/from-${String(from)}`), WITHIN)).toBe(
+        expect(await eventually(() => fetchFrom(from, `${answer.url}/from-${String(from)}`), WITHIN)).toBe(
           "hello and two words",
         );
-      expect(await containers(0)).toEqual([`${EVERYWHERE} running`]);
+      expect(await containers(0)).toEqual([`${IMAGE_ON_BOTH} running`]);
       await eventually(
         async () =>
           expect(await cli("cluster", "logs", "--id", answer.id)).toEqual({
@@ -185,31 +185,33 @@ withDocker(`docker driver${why === null ? "" : ` (not run here: ${why})`}`, () =
         stderr: "",
       });
       await eventually(async () => {
-        await expect(ask(1, answer.url)).rejects.toThrow();
+        await expect(fetchFrom(1, answer.url)).rejects.toThrow();
         expect(await containers(0)).toEqual([]);
       }, WITHIN);
     },
-    TEST_MS,
+    TEST_TIMEOUT_MS,
   );
 
   test(
     "cluster spawn uses the next node if the best one cannot pull the image, and gives Nomad's reason",
     async () => {
-      const answer = await spawned(ON_NODE_2, "--ports", "auto:80");
+      const answer = await spawned(IMAGE_ON_NODE_2, "--ports", "auto:80");
       expect(answer).toMatchObject({
         node: "node-2",
-        passedOver: [{ node: "node-1", reason: expect.stringContaining(`Failed to pull \`${ON_NODE_2}\``) as string }],
+        passedOver: [
+          { node: "node-1", reason: expect.stringContaining(`Failed to pull \`${IMAGE_ON_NODE_2}\``) as string },
+        ],
       });
-      expect(await eventually(() => ask(0, answer.url), WITHIN)).toBe("nobody ");
+      expect(await eventually(() => fetchFrom(0, answer.url), WITHIN)).toBe("nobody ");
       expect((await cli("cluster", "stop", "--id", answer.id)).code).toBe(0);
     },
-    TEST_MS,
+    TEST_TIMEOUT_MS,
   );
 
   test(
     "cluster spawn fails and leaves no live job if no node can pull the image",
     async () => {
-      const { code, stderr } = await spawn(NOWHERE);
+      const { code, stderr } = await spawn(MISSING_IMAGE);
       expect(code).toBe(1);
       expect(stderr.replaceAll(/\s+›?\s*/g, " ")).toMatch(/node-1 and node-2: .*Failed to pull .*nowhere:1/);
       expect(
@@ -217,6 +219,6 @@ withDocker(`docker driver${why === null ? "" : ` (not run here: ${why})`}`, () =
       ).toEqual([]);
       for (const index of [0, 1]) await eventually(async () => expect(await containers(index)).toEqual([]), WITHIN);
     },
-    TEST_MS,
+    TEST_TIMEOUT_MS,
   );
 });

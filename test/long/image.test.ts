@@ -24,7 +24,7 @@ const JOB = "hypercore-ibrl";
 const NODES = ["node-1", "node-2"];
 const ALL_PINNED = ["node-1 pinned", "node-1 pinned", "node-2 pinned", "node-2 pinned"];
 /** This is the ID of the image's user, `node`. */
-const USER = 1000;
+const UID = 1000;
 const TOKEN = randomUUID();
 const WITHIN = { timeoutMs: 120_000, everyMs: 500 };
 const project = builtProject();
@@ -34,9 +34,9 @@ let engines: DockerEngine[] = [];
 let cluster: LocalCluster;
 let nodeVersion = "";
 
-const why = (await whyNoDocker()) ?? (await whyNoDebianTree());
-const here = why === null ? describe : describe.skip;
-here(`Docker image${why === null ? "" : ` (not run here: ${why})`}`, () => {
+const skipReason = (await whyNoDocker()) ?? (await whyNoDebianTree());
+const describeIfPossible = skipReason === null ? describe : describe.skip;
+describeIfPossible(`Docker image${skipReason === null ? "" : ` (not run here: ${skipReason})`}`, () => {
   beforeAll(async () => {
     folder = testRunFolder();
     const archive = await buildImage();
@@ -114,11 +114,11 @@ here(`Docker image${why === null ? "" : ` (not run here: ${why})`}`, () => {
   function makeVolumes(index: number): void {
     for (const kind of ["state", "config"]) mkdirSync(volume(kind, index));
     chmodSync(volume("state", index), 0o700);
-    chownSync(volume("state", index), USER, USER);
+    chownSync(volume("state", index), UID, UID);
     const token = join(volume("config", index), "consul-token");
     writeFileSync(token, TOKEN);
     chmodSync(token, 0o640);
-    chownSync(token, 0, USER);
+    chownSync(token, 0, UID);
   }
 
   const node = (index: number): LocalNode => cluster.nodes[index] as LocalNode;
@@ -157,7 +157,7 @@ here(`Docker image${why === null ? "" : ` (not run here: ${why})`}`, () => {
     );
   }
   /** Returns the trust state of every node as each sidecar lists it. */
-  async function trust(): Promise<string[]> {
+  async function trustStates(): Promise<string[]> {
     const views = await Promise.all(
       network.nodes.map(async (namespace) => {
         const { response } = JSON.parse(await namespace.exec("curl", "-sf", "http://127.0.0.1:8001/list")) as {
@@ -168,10 +168,10 @@ here(`Docker image${why === null ? "" : ` (not run here: ${why})`}`, () => {
     );
     return views.flat().sort();
   }
-  async function runsEverywhere(version: number): Promise<void> {
+  async function expectRunsEverywhere(version: number): Promise<void> {
     await eventually(async () => {
       expect((await running(version)).map(({ NodeName }) => NodeName).sort()).toEqual(NODES);
-      expect(await trust()).toEqual(ALL_PINNED);
+      expect(await trustStates()).toEqual(ALL_PINNED);
     }, WITHIN);
   }
 
@@ -211,7 +211,7 @@ here(`Docker image${why === null ? "" : ` (not run here: ${why})`}`, () => {
         ).toEqual([["node-1", true]]),
       WITHIN,
     );
-    expect((await engine.docker("exec", "by-hand", "id", "-u")).trim()).toBe(String(USER));
+    expect((await engine.docker("exec", "by-hand", "id", "-u")).trim()).toBe(String(UID));
     expect(await engine.docker("logs", "by-hand")).not.toMatch(/"level":"(warn|error)"/);
     await engine.docker("stop", "by-hand");
     expect((await engine.docker("inspect", "--format", "{{.State.ExitCode}}", "by-hand")).trim()).toBe("0");
@@ -223,7 +223,7 @@ here(`Docker image${why === null ? "" : ` (not run here: ${why})`}`, () => {
 
   test("as a Nomad job, runs a healthy sidecar on each node, which reads Nomad over the task's socket and uses the host volumes", async () => {
     await deploy();
-    await runsEverywhere(0);
+    await expectRunsEverywhere(0);
     await eventually(async () => {
       for (const { ID } of await running(0)) {
         const checks = Object.values(
@@ -256,7 +256,7 @@ here(`Docker image${why === null ? "" : ` (not run here: ${why})`}`, () => {
       { ...WITHIN, everyMs: 200 },
     );
     expect(Math.min(...listed)).toBeGreaterThan(0);
-    await runsEverywhere(1);
+    await expectRunsEverywhere(1);
     const after = await beacons();
     for (const name of NODES) {
       expect(after[name]?.key).toBe(before[name]?.key);
@@ -291,10 +291,10 @@ here(`Docker image${why === null ? "" : ` (not run here: ${why})`}`, () => {
       Object.entries(await beacons())
         .map(([name, { key }]) => `${name} ${key}`)
         .sort();
-    let tried: string[];
+    let trialKeys: string[];
     try {
-      await eventually(async () => expect(await trust()).toEqual(ALL_PINNED), WITHIN);
-      tried = await keys();
+      await eventually(async () => expect(await trustStates()).toEqual(ALL_PINNED), WITHIN);
+      trialKeys = await keys();
     } finally {
       for (const trial of trials) trial.kill("SIGINT");
       await ended;
@@ -319,7 +319,7 @@ here(`Docker image${why === null ? "" : ` (not run here: ${why})`}`, () => {
       expect(adopted).toMatchObject({ code: 0, stderr: "", stdout: expect.stringContaining("the job continues") });
       expect(existsSync(volume("trial", index))).toBe(false);
     }
-    await runsEverywhere(0);
-    expect([await keys(), await containers()]).toEqual([tried, before]);
+    await expectRunsEverywhere(0);
+    expect([await keys(), await containers()]).toEqual([trialKeys, before]);
   }, 400_000);
 });

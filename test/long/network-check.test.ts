@@ -14,47 +14,47 @@ import { sidecarCheck, sidecarOf } from "../harness/observe.js";
 import { kvText, putByHand } from "../harness/tampering.js";
 
 const WITHIN = { timeoutMs: 180_000, everyMs: 1_000 };
-const TEST_MS = 400_000;
+const TEST_TIMEOUT_MS = 400_000;
 
 let cluster: LocalCluster;
 beforeAll(async () => {
   cluster = await startTestCluster({ nodes: 4, secured: SHIPPED_RULES, packetFaults: true });
-  await allGood();
+  await expectAllPassing();
 }, 600_000);
 afterAll(() => stopTestCluster(cluster), 60_000);
 
 const node = (number: number): LocalNode => cluster.nodes[number - 1] as LocalNode;
-const shown = (number: number) => networkOf(node(1).consul, node(number).name);
+const checkOf = (number: number) => networkOf(node(1).consul, node(number).name);
 /** The set collects each node whose check did not pass at some poll, with that status. */
-const coloured = new Set<string>();
-beforeEach(() => coloured.clear());
+const notPassing = new Set<string>();
+beforeEach(() => notPassing.clear());
 
-async function look() {
-  const all = await Promise.all([1, 2, 3, 4].map(shown));
+async function poll() {
+  const all = await Promise.all([1, 2, 3, 4].map(checkOf));
   for (const [index, { status }] of all.entries())
-    if (status !== "passing") coloured.add(`node-${index + 1} ${status}`);
+    if (status !== "passing") notPassing.add(`node-${index + 1} ${status}`);
   return all;
 }
-async function lookFor(seconds: number): Promise<void> {
-  for (let i = 0; i < seconds; i += 1, await sleep(1_000)) await look();
+async function pollFor(seconds: number): Promise<void> {
+  for (let i = 0; i < seconds; i += 1, await sleep(1_000)) await poll();
 }
 /** Waits until all checks pass. The state may be degraded, because a sidecar can stall on a busy machine. */
-function allGood(): Promise<void> {
+function expectAllPassing(): Promise<void> {
   const good = { status: "passing", state: expect.stringMatching(/good|degraded/) as string };
-  return eventually(async () => expect(await look()).toMatchObject([good, good, good, good]), WITHIN);
+  return eventually(async () => expect(await poll()).toMatchObject([good, good, good, good]), WITHIN);
 }
 
 test(
   "Network check: warns only on a lossy node, and passes again after the repair",
   async () => {
     const repair = disturb(cluster, node(3), "lossy");
-    await eventually(async () => expect((await look())[2]).toMatchObject({ status: "warning", state: "bad" }), WITHIN);
-    expect((await shown(3)).output).toMatch(/^node-3 loses packets\./);
+    await eventually(async () => expect((await poll())[2]).toMatchObject({ status: "warning", state: "bad" }), WITHIN);
+    expect((await checkOf(3)).output).toMatch(/^node-3 loses packets\./);
     repair();
-    await allGood();
-    expect([...coloured]).toEqual(["node-3 warning"]);
+    await expectAllPassing();
+    expect([...notPassing]).toEqual(["node-3 warning"]);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -62,17 +62,17 @@ test(
   async () => {
     const repairs = cluster.nodes.map((each) => disturb(cluster, each, "lossy"));
     await eventually(async () => {
-      for (const { state, output } of await look())
+      for (const { state, output } of await poll())
         expect([state, output]).toEqual(["degraded", expect.stringMatching(/^The whole network loses packets\./)]);
     }, WITHIN);
-    await lookFor(10);
+    await pollFor(10);
     for (const repair of repairs) repair();
     await eventually(async () => {
-      for (const { output } of await look()) expect(output).not.toMatch(/loss\./);
+      for (const { output } of await poll()) expect(output).not.toMatch(/loss\./);
     }, WITHIN);
-    expect([...coloured]).toEqual([]);
+    expect([...notPassing]).toEqual([]);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -94,12 +94,12 @@ test(
     await eventually(async () => {
       await putByHand(liar.consul, stateKey(liar.name), stateDocument(lies));
       await putByHand(liar.consul, faultsKey(lies.record) ?? "", "");
-      for (const { output } of (await look()).slice(0, 3)) expect(output).toMatch(/^Bad link .*node-4.*50 % loss/);
+      for (const { output } of (await poll()).slice(0, 3)) expect(output).toMatch(/^Bad link .*node-4.*50 % loss/);
     }, WITHIN);
-    await lookFor(10);
-    expect([...coloured]).toEqual([]);
+    await pollFor(10);
+    expect([...notPassing]).toEqual([]);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(
@@ -108,8 +108,8 @@ test(
     const victim = node(2);
     sidecarOf(victim).kill("SIGKILL");
     await eventually(async () => expect(await sidecarCheck(node(1).consul, victim.name)).toBe("critical"), WITHIN);
-    await lookFor(15);
-    expect([...coloured]).toEqual([]);
+    await pollFor(15);
+    expect([...notPassing]).toEqual([]);
     victim.consul.kill("SIGKILL");
     await eventually(() => !victim.consul.running);
     await victim.consul.start();
@@ -119,5 +119,5 @@ test(
       "ibrl-network": { Status: "passing" },
     });
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );

@@ -22,7 +22,7 @@ const NAME = "hypercore-ibrl";
 const TOKEN = randomUUID();
 const WITHIN = { timeoutMs: 60_000, everyMs: 250 };
 /** These are the values of e_machine in an ELF header. */
-const MACHINE = { x64: 62, arm64: 183 };
+const ELF_MACHINE = { x64: 62, arm64: 183 };
 const packages = join(builtProject(), "packages");
 let folder: RunFolder;
 let network: NamespaceNetwork;
@@ -30,15 +30,15 @@ let cluster: LocalCluster;
 let root = "";
 let host: SystemdHost;
 
-const named = (ending: string): string => {
+const packageFile = (ending: string): string => {
   const found = readdirSync(packages).filter((name) => name.endsWith(ending));
   expect(found).toHaveLength(1);
   return join(packages, found[0] ?? "");
 };
 
-const why = (await whyNoSystemdHost()) ?? (await whyNoDebianTree());
-const here = why === null ? describe : describe.skip;
-here(`npm run package${why === null ? "" : ` (not run here: ${why})`}`, () => {
+const skipReason = (await whyNoSystemdHost()) ?? (await whyNoDebianTree());
+const describeIfPossible = skipReason === null ? describe : describe.skip;
+describeIfPossible(`npm run package${skipReason === null ? "" : ` (not run here: ${skipReason})`}`, () => {
   beforeAll(async () => {
     const env = { ...process.env, DEBFULLNAME: "A Packager", DEBEMAIL: "packager@example.org" };
     await run(process.execPath, ["scripts/package.mjs"], { cwd: builtProject(), env });
@@ -80,7 +80,7 @@ here(`npm run package${why === null ? "" : ` (not run here: ${why})`}`, () => {
     mkdirSync(join(root, "etc/hypercore-ibrl"), { recursive: true });
     writeFileSync(join(root, "etc/hypercore-ibrl/consul-token"), TOKEN, { mode: 0o400 });
   }
-  const kept = () =>
+  const remainingFiles = () =>
     ["etc/hypercore-ibrl/environment", "var/lib/hypercore-ibrl/identity.pem"].filter((path) =>
       existsSync(join(root, path)),
     );
@@ -88,14 +88,16 @@ here(`npm run package${why === null ? "" : ` (not run here: ${why})`}`, () => {
   test("the checksums match, and all packages have the same files, with a Node.js for their architecture", async () => {
     await run("sha256sum", ["--check", "--strict", "SHA256SUMS"], { cwd: packages });
     const listed: string[][] = [];
-    for (const [architecture, machine] of Object.entries(MACHINE)) {
+    for (const [architecture, machine] of Object.entries(ELF_MACHINE)) {
       const tree = join(folder.path, architecture);
       mkdirSync(tree);
-      await run("dpkg-deb", ["--extract", named(architecture === "x64" ? "_amd64.deb" : "_arm64.deb"), tree]);
+      await run("dpkg-deb", ["--extract", packageFile(architecture === "x64" ? "_amd64.deb" : "_arm64.deb"), tree]);
       expect(readFileSync(join(tree, "usr/lib/hypercore-ibrl/bin/node")).readUInt16LE(18)).toBe(machine);
       const sbom = readFileSync(join(tree, "usr/lib/hypercore-ibrl/dist/program/sbom.cdx.json"), "utf8");
       for (const purl of ["pkg:generic/node@24.", "pkg:npm/consul@"]) expect(sbom).toContain(purl);
-      const { stdout } = await run("tar", ["-tzf", named(`-linux-${architecture}.tar.gz`)], { maxBuffer: 1 << 24 });
+      const { stdout } = await run("tar", ["-tzf", packageFile(`-linux-${architecture}.tar.gz`)], {
+        maxBuffer: 1 << 24,
+      });
       const inTarball = stdout
         .split("\n")
         .map((path) => path.slice(path.indexOf("/") + 1))
@@ -113,7 +115,7 @@ here(`npm run package${why === null ? "" : ` (not run here: ${why})`}`, () => {
 
   test("`dpkg -i` alone starts a sidecar that runs as its own user and registers in the catalog", async () => {
     mkdirSync(join(root, "var/tmp"), { recursive: true });
-    copyFileSync(named("_amd64.deb"), join(root, "var/tmp/first.deb"));
+    copyFileSync(packageFile("_amd64.deb"), join(root, "var/tmp/first.deb"));
     giveToken();
     await dpkg("-i", "/var/tmp/first.deb");
     await eventually(beacon, WITHIN);
@@ -132,26 +134,26 @@ here(`npm run package${why === null ? "" : ` (not run here: ${why})`}`, () => {
     const { key } = await beacon();
     writeFileSync(join(root, "etc/hypercore-ibrl/environment"), "IBRL_BEACON_PRICE=0.0123\n");
     const next = join(folder.path, "next");
-    await run("dpkg-deb", ["--raw-extract", named("_amd64.deb"), next]);
+    await run("dpkg-deb", ["--raw-extract", packageFile("_amd64.deb"), next]);
     const control = readFileSync(join(next, "DEBIAN/control"), "utf8");
     writeFileSync(
       join(next, "DEBIAN/control"),
       control.replace(/^Version: .*/m, (line) => `${line}.1`),
     );
     await run("dpkg-deb", ["--root-owner-group", "-Znone", "--build", next, join(root, "var/tmp/next.deb")]);
-    const isSame = async () => {
+    const expectSameKeyAndPrice = async () => {
       expect((await beacon()).key).toBe(key);
       expect(await host.exec("curl", "-sf", "http://127.0.0.1:8001/list")).toContain("0.0123");
     };
     await dpkg("-i", "/var/tmp/next.deb");
-    await eventually(isSame, WITHIN);
+    await eventually(expectSameKeyAndPrice, WITHIN);
     await dpkg("--remove", NAME);
     expect(await instances()).toEqual([]);
-    expect(kept()).toHaveLength(2);
+    expect(remainingFiles()).toHaveLength(2);
     await dpkg("-i", "/var/tmp/next.deb");
-    await eventually(isSame, WITHIN);
+    await eventually(expectSameKeyAndPrice, WITHIN);
     await dpkg("--purge", NAME);
-    expect(kept()).toEqual([]);
+    expect(remainingFiles()).toEqual([]);
     const left = await host.exec(
       "find",
       "/etc",
@@ -168,7 +170,7 @@ here(`npm run package${why === null ? "" : ` (not run here: ${why})`}`, () => {
   }, 300_000);
 
   test("the tarball runs as a normal user where it was unpacked, and a .deb installed later adopts its key", async () => {
-    copyFileSync(named("-linux-x64.tar.gz"), join(root, "var/tmp/any.tar.gz"));
+    copyFileSync(packageFile("-linux-x64.tar.gz"), join(root, "var/tmp/any.tar.gz"));
     await host.exec("useradd", "--create-home", "someone");
     await host.exec("su", "someone", "-c", "cd && tar -xzf /var/tmp/any.tar.gz");
     // A background job of sh ignores SIGINT.

@@ -30,9 +30,9 @@ let cluster: LocalCluster;
 let root = "";
 let host: SystemdHost;
 
-const why = (await whyNoSystemdHost()) ?? (await whyNoDebianTree());
-const here = why === null ? describe : describe.skip;
-here(`hypercore-ibrl.service${why === null ? "" : ` (not run here: ${why})`}`, () => {
+const skipReason = (await whyNoSystemdHost()) ?? (await whyNoDebianTree());
+const describeIfPossible = skipReason === null ? describe : describe.skip;
+describeIfPossible(`hypercore-ibrl.service${skipReason === null ? "" : ` (not run here: ${skipReason})`}`, () => {
   beforeAll(async () => {
     folder = testRunFolder();
     root = join(folder.path, "root");
@@ -73,7 +73,7 @@ here(`hypercore-ibrl.service${why === null ? "" : ` (not run here: ${why})`}`, (
   const unitFile = () => join(root, `etc/systemd/system/${UNIT}.service`);
   const shipped = () => readFileSync(join(project, "nomad/hypercore-ibrl.service"), "utf8");
   /** Writes a drop-in file, as `systemctl edit` does. */
-  function edit(lines: readonly string[]): void {
+  function writeDropIn(lines: readonly string[]): void {
     mkdirSync(join(root, `etc/systemd/system/${UNIT}.service.d`), { recursive: true });
     writeFileSync(
       join(root, `etc/systemd/system/${UNIT}.service.d/override.conf`),
@@ -97,7 +97,7 @@ here(`hypercore-ibrl.service${why === null ? "" : ` (not run here: ${why})`}`, (
     return beaconIn(instance);
   }
   /** Waits until the sidecar is back with the same key and a higher epoch. */
-  const goesOn = async ({ key, epoch }: { key: string; epoch: number }) => {
+  const expectRestarted = async ({ key, epoch }: { key: string; epoch: number }) => {
     await eventually(async () => {
       const now = await beacon();
       expect([now.key, now.epoch > epoch]).toEqual([key, true]);
@@ -165,22 +165,22 @@ here(`hypercore-ibrl.service${why === null ? "" : ` (not run here: ${why})`}`, (
   test("restarts after a kill and after a reboot, with the same key and a higher epoch", async () => {
     let before = await beacon();
     await host.exec("systemctl", "kill", "--signal=KILL", UNIT);
-    before = await goesOn(before);
+    before = await expectRestarted(before);
     expect(await show("NRestarts")).toBe("1");
     await host.stop();
     host = await SystemdHost.boot(root, network.nodes[0]!, folder);
-    await goesOn(before);
+    await expectRestarted(before);
     expect([await show("ActiveState"), await show("NRestarts")]).toEqual(["active", "0"]);
   }, 180_000);
 
   test("counts traffic with only CAP_NET_ADMIN if the documented lines are added, and runs a price script", async () => {
-    const named = [
+    const documentedLines = [
       ...shipped().matchAll(
         /^# {3}((?:Environment=IBRL_TRAFFIC_METER|CapabilityBoundingSet|AmbientCapabilities)=.+)$/gm,
       ),
     ];
-    expect(named).toHaveLength(3);
-    edit(named.map(([, line]) => line as string));
+    expect(documentedLines).toHaveLength(3);
+    writeDropIn(documentedLines.map(([, line]) => line as string));
     writeFileSync(join(root, "usr/local/bin/price"), "#!/bin/sh\ncurl --version >/dev/null && echo 0.0123\n", {
       mode: 0o755,
     });
@@ -208,16 +208,16 @@ here(`hypercore-ibrl.service${why === null ? "" : ` (not run here: ${why})`}`, (
     const [, command = ""] = /^The other hosts know the key in .*someone.* Run: sudo (.+)$/m.exec(await log()) ?? [];
     expect(existsSync(join(root, "var/lib/hypercore-ibrl/identity.pem"))).toBe(false);
     expect(await host.exec("sh", "-c", command)).toContain(`Moved ${trial} to /var/lib/hypercore-ibrl`);
-    await goesOn(before);
+    await expectRestarted(before);
   }, 120_000);
 
   test("prefers a consul-token credential from a drop-in to the token file", async () => {
     const before = await beacon();
     writeFileSync(join(root, "etc/hypercore-ibrl/consul-token"), randomUUID());
-    edit([`SetCredential=consul-token:${TOKEN}`]);
+    writeDropIn([`SetCredential=consul-token:${TOKEN}`]);
     await host.exec("systemctl", "daemon-reload");
     await host.exec("systemctl", "restart", UNIT);
-    await goesOn(before);
+    await expectRestarted(before);
   }, 120_000);
 
   test("deregisters and exits with 0 within its stop timeout", async () => {

@@ -46,8 +46,8 @@ test.each([
     const [first, second, third, last] = hosts;
     const falseFindings = new Set<string>();
     /** Polls every node's web UI until all are good, and for at least `minMs`. */
-    const settle = async (leastMs = 0): Promise<void> => {
-      const untilMs = Date.now() + leastMs;
+    const settle = async (minMs = 0): Promise<void> => {
+      const untilMs = Date.now() + minMs;
       await eventually(async () => {
         const verdicts = await Promise.all(hosts.map(async (host) => (await pageOf(host)).verdict));
         // Only links are collected, because a restarting sidecar is correctly reported as missing. Release 0.2 has no
