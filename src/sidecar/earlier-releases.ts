@@ -1,6 +1,9 @@
-/** What the sidecar does only because releases 0.1 and 0.2 ran on this node, or still run on its peers. */
+/** This code exists only because release 0.1 or 0.2 may have used this state directory, or may use it again. */
 import { rmSync } from "node:fs";
 import { join } from "node:path";
+import { LINK_FAULTS } from "../beacon/earlier-releases.js";
+import { MAX_FAULTS } from "../beacon/records/link-codec.js";
+import type { PeerFault } from "../beacon/records/record.js";
 
 /** Release 0.2 kept a cache of checked keys in the state directory, which nothing reads. */
 export function removeObsoleteFiles(stateDir: string): void {
@@ -28,4 +31,20 @@ export function convertVersion1History(
     steps: rotated(Array.from({ length: steps }, (_, i) => endStep - steps + 1 + i)),
     links: new Map(links.map(([key, values]) => [key, Uint8Array.from(rotated([...values]))])),
   };
+}
+
+/** Returns the faults of an observations.json from release 0.2, which stored them in each peer's row. */
+export function faultsInRows(rows: readonly { peer: string }[]): { peer: string; fault: unknown }[] {
+  return rows.flatMap(({ peer, ...row }) =>
+    "faults" in row && Array.isArray(row.faults) ? row.faults.map((fault: unknown) => ({ peer, fault })) : [],
+  );
+}
+
+/** Adds the kinds of faults that release 0.2 knows to the rows of observations.json, where it reads them. */
+export function withFaultsInRows(rows: readonly { peer: string }[], faults: readonly PeerFault[]): object[] {
+  const known = faults.filter(({ fault }) => LINK_FAULTS.some((what) => what === fault.what));
+  return rows.map((row) => {
+    const own = known.filter(({ peer }) => peer === row.peer).map(({ fault }) => fault);
+    return own.length === 0 ? row : { ...row, faults: own.slice(0, MAX_FAULTS) };
+  });
 }

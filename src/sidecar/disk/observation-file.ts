@@ -1,9 +1,9 @@
 /** Stores this node's scores of its peers and the last day's link faults, so that they survive a restart. */
 import { join } from "node:path";
 import { hasFields, int, name, type Of, PPM, RecordError } from "../../beacon/records/fields.js";
-import { MAX_FAULTS, peerFault } from "../../beacon/records/link-codec.js";
+import { peerFault } from "../../beacon/records/link-codec.js";
 import type { PeerFault } from "../../beacon/records/record.js";
-import { LINK_FAULTS } from "../../beacon/earlier-releases.js";
+import { faultsInRows, withFaultsInRows } from "../earlier-releases.js";
 import { readDocument, writeDocument } from "./atomic-file.js";
 
 export const OBSERVATION_FILE = "observations.json";
@@ -30,24 +30,17 @@ export interface Observed {
 export function readObservations(stateDir: string): Observed {
   const read = ({ observations, faults }: Record<string, unknown>): Observed => {
     const rows = (observations as unknown[]).filter((row) => hasFields(observation, row));
-    const ofRows = rows.flatMap(({ peer, ...row }) =>
-      "faults" in row && Array.isArray(row.faults) ? row.faults.map((fault: unknown) => ({ peer, fault })) : [],
-    );
     return {
       observations: rows.map(({ peer, scorePpm, atMs }) => ({ peer, scorePpm, atMs })),
-      faults: (Array.isArray(faults) ? faults : ofRows).flatMap((row: unknown) => parseFault(row) ?? []),
+      faults: (Array.isArray(faults) ? faults : faultsInRows(rows)).flatMap((row: unknown) => parseFault(row) ?? []),
     };
   };
   return readDocument(join(stateDir, OBSERVATION_FILE), read) ?? { observations: [], faults: [] };
 }
 
-/** Release 0.2 reads a peer's faults from its observation, so the ones that it knows are there too. Throws StateError. */
+/** Throws StateError. */
 export function writeObservations(stateDir: string, { observations, faults }: Observed): void {
-  const known = faults.filter(({ fault }) => LINK_FAULTS.some((what) => what === fault.what));
-  const rows = observations.map((row) => {
-    const own = known.filter(({ peer }) => peer === row.peer).map(({ fault }) => fault);
-    return own.length === 0 ? row : { ...row, faults: own.slice(0, MAX_FAULTS) };
-  });
+  const rows = withFaultsInRows(observations, faults);
   writeDocument(join(stateDir, OBSERVATION_FILE), { observations: rows, ...(faults.length > 0 && { faults }) });
 }
 
