@@ -10,7 +10,7 @@ import { createRunRecords } from "./features/run-records/create.js";
 import { createRuntime } from "./runtime/runtime.js";
 import { mistypedVariables, type SidecarSettings } from "./settings.js";
 import { readInterfaces } from "./sidecar/measure/interfaces.js";
-import type { FormerKey } from "./sidecar/publish/create.js";
+import type { FormerKey } from "./sidecar/publish/own-key/key-recovery.js";
 
 /**
  * Runs the sidecar until the signal aborts, then leaves the cluster and resolves. Rejects with SettingsError,

@@ -41,7 +41,7 @@ export interface SidecarContext {
 export function readInputs(
   settings: CoreSettings,
   { metrics, logger, clock }: Runtime,
-  { consulHealth: sources }: Agents,
+  { consulHealth }: Agents,
 ): Inputs {
   const { capabilities, nodeName, defaults } = settings;
   for (const name of capabilities) {
@@ -63,7 +63,7 @@ export function readInputs(
     price: priceSourceFrom(settings, {
       clock,
       logger,
-      health: sources.health("price script"),
+      health: consulHealth.health("price script"),
       onScriptFailure: () => metrics.priceScriptFailures.inc(),
       env: process.env,
     }),

@@ -111,7 +111,7 @@ export class ProbingNode {
           clock,
         ),
         trust: firstUsePins(),
-        learnPin: async () => {},
+        syncPin: async () => {},
       }),
       clock,
       portHealth: HEALTH,

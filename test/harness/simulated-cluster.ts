@@ -36,6 +36,7 @@ import { FIRST_WRITES_MS } from "../../src/sidecar/publish/first-write.js";
 import { OwnPin } from "../../src/sidecar/publish/own-key/own-pin.js";
 import { Publisher } from "../../src/sidecar/publish/publisher.js";
 import { RecordSigner } from "../../src/sidecar/publish/record-signer.js";
+import { RecordWrites } from "../../src/sidecar/publish/record-writes.js";
 import { Self, type SignedRecords } from "../../src/sidecar/self/self.js";
 import { ClusterView } from "../../src/sidecar/view/cluster-view.js";
 import { OnDemandWatch } from "../../src/sidecar/watch/on-demand-watch.js";
@@ -280,7 +281,7 @@ export class SimulatedCluster {
     const self = new Self(identity, new EpochCounter("", nothing, noDisk), [], limits);
     const pins = new PinStore([]);
     const registry = new Registry(pins);
-    const sources = new ConsulHealth({
+    const consulHealth = new ConsulHealth({
       consul: reader,
       clock,
       logger: silent,
@@ -290,12 +291,12 @@ export class SimulatedCluster {
     });
     const states = new StateStore(reader, clock);
     const rotations = new RotationReader();
-    const learnPin = async (of: { node: string; datacenter: string }) =>
+    const syncPin = async (of: { node: string; datacenter: string }) =>
       void (await syncPinOf(reader, of, { pins, rotations }, { consistency: "stale" }));
-    const peerRecords = new PeerRecords({ consul: reader, clock, self, states, trust: pins, learnPin });
+    const peerRecords = new PeerRecords({ consul: reader, clock, self, states, trust: pins, syncPin });
     const intake = new RecordIntake(registry, clock, { accepted: nothing, rejected: nothing });
-    const ownPlace = new SelfCheck({ consul: reader, clock, self, peerRecords, intake, learnPin });
-    const lookAtOwnPlace = every(clock, limits.measureIntervalMs, (until) => ownPlace.check(until), {
+    const selfCheck = new SelfCheck({ consul: reader, clock, self, peerRecords, intake, syncPin });
+    const runSelfCheck = every(clock, limits.measureIntervalMs, (until) => selfCheck.check(until), {
       onResult: nothing,
     });
     const probing: Probing = new Probing({
@@ -324,19 +325,46 @@ export class SimulatedCluster {
     this.#names.set(self.key, agent.name);
     if (weight > 0) this.#probing.set(agent.name, probing);
     const copied = new CopiedStateDirCheck({ consul, clock, self, peerRecords });
-    const publisher = new Publisher({
+    const pin = new OwnPin({ consul, self, trust: pins });
+    const writes = new RecordWrites({
       consul,
-      sources,
       clock,
+      self,
+      pin,
       random,
       backoff,
-      self,
-      registry,
       pins,
       diagnosis: { current: undefined },
+      grpcPort: () => 0,
+      limits,
+      observer: {
+        wrote: (target, outcome, _error, why) => {
+          // A beacon follows each state.
+          if (target === "kv" && outcome === "written" && why === "changed" && this.#troubled.has(agent.name))
+            this.faultWrites += 2;
+        },
+        eventTooLarge: nothing,
+        startupDelayed: nothing,
+      },
+    });
+    const publisher = new Publisher({
+      consul,
+      consulHealth,
+      clock,
+      self,
+      registry,
       peerRecords: weight > 0 ? peerRecords : { nodes: undefined },
-      duplicates: new DuplicateKeyGuard({ consul, random, self, copied, keep: nothing, found: nothing }, clock),
-      pin: new OwnPin({ consul, self, trust: pins }),
+      duplicates: new DuplicateKeyGuard({
+        consul,
+        random,
+        self,
+        copied,
+        clock,
+        keepEvidence: nothing,
+        onDuplicateKey: nothing,
+      }),
+      pin,
+      writes,
       reader: {
         read: async (): Promise<Readings> => {
           const change = this.#changing.get(agent.name);
@@ -367,23 +395,11 @@ export class SimulatedCluster {
         };
       },
       limits,
-      observer: {
-        measured: nothing,
-        joined: nothing,
-        notJoined: nothing,
-        wrote: (target, outcome, _error, why) => {
-          // A beacon follows each state.
-          if (target === "kv" && outcome === "written" && why === "changed" && this.#troubled.has(agent.name))
-            this.faultWrites += 2;
-        },
-        eventTooLarge: nothing,
-        startupDelayed: nothing,
-      },
+      observer: { measured: nothing, joined: nothing, notJoined: nothing },
       standalone: { node: "", address: "127.0.0.1" },
       advertiseAddr: undefined,
-      grpcPort: () => 0,
     });
-    const audience = new OnDemandWatch(clock);
+    const demand = new OnDemandWatch(clock);
     const watcher = new Watcher({
       consul: reader,
       clock,
@@ -396,7 +412,7 @@ export class SimulatedCluster {
       observer: { catalogRead: nothing, pinsRead: nothing, followed: nothing },
     });
     const view = new ClusterView({
-      audience,
+      demand,
       watcher,
       peerRecords,
       registry,
@@ -404,7 +420,7 @@ export class SimulatedCluster {
       states,
       clock,
       self,
-      sources,
+      consulHealth,
       signal,
       reach: () => new Map(),
       onRead: nothing,
@@ -425,17 +441,17 @@ export class SimulatedCluster {
         loops.push(
           every(
             clock,
-            () => sources.pollIntervalMs,
-            (until) => sources.look(until),
+            () => consulHealth.pollIntervalMs,
+            (until) => consulHealth.look(until),
           )(signal),
           clock
             .sleep(readAfterMs)
-            .then(() => Promise.all([lookAtOwnPlace(signal), probing.run(signal), measureCoordinate()]))
+            .then(() => Promise.all([runSelfCheck(signal), probing.run(signal), measureCoordinate()]))
             .then(nothing),
         );
       if (isAsked)
         loops.push(
-          audience.serve((attending) => watcher.run(attending), signal),
+          demand.serve((untilIdle) => watcher.run(untilIdle), signal),
           ask(),
         );
       await Promise.all(loops);

@@ -112,7 +112,8 @@ export async function runProgram({ path, env, deadlineMs, signal }: ProgramOptio
     detached: process.platform !== "win32",
     stdio: ["ignore", "pipe", "pipe"],
   });
-  let [output, stderr] = ["", ""];
+  let output = "";
+  let stderr = "";
   let failure: ProgramError | undefined;
   const end = (code: ProgramErrorCode, message: string): void => {
     failure ??= new ProgramError(code, message);

@@ -52,11 +52,11 @@ export function createProbe(
   { settings, inputs, runtime, agents, self }: SidecarContext,
   peerRecords: PeerRecords,
 ): Probe {
-  const { logger, clock } = runtime;
+  const { logger, clock, metrics } = runtime;
   const { health } = agents.consulHealth;
   const { stateDir, probeIntervalMs: intervalMs, probeSourcePorts: sourcePorts } = settings;
   const isOn = settings.probeBind !== null;
-  const telemetry = new ProbeTelemetry({ ...runtime, sharesKey: inputs.probeKey !== undefined });
+  const telemetry = new ProbeTelemetry({ metrics, logger, sharesKey: inputs.probeKey !== undefined });
   const faultTelemetry = new FaultTelemetry(logger, clock.nowMs());
   const keys = loadOrCreateProbeKeys(stateDir);
   const secret = Buffer.from(keys.privateKey.export({ format: "jwk" }).d ?? "", "base64url");

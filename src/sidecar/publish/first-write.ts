@@ -5,7 +5,7 @@
 import type { ConsulApi } from "../../agents/consul/api.js";
 import { documentFields, stateKey } from "../../beacon/records/consul-documents.js";
 import { isPast } from "../../beacon/records/record.js";
-import type { Runtime } from "../../runtime/runtime.js";
+import type { Clock } from "../../runtime/clock.js";
 import { CLUSTER_WRITES_PER_S } from "../self/cadence.js";
 
 /**
@@ -21,7 +21,9 @@ export const FIRST_WRITES_MS = (FIRST_WRITES * SPREAD_FACTOR * 1_000) / CLUSTER_
 const MAX_NODES = 10_000;
 const SAMPLE_SIZE = 8;
 
-export interface FirstWriteDeps extends Pick<Runtime, "clock" | "random"> {
+export interface FirstWriteDeps {
+  clock: Pick<Clock, "nowMs">;
+  random: () => number;
   consul: Pick<ConsulApi, "members" | "kvGet">;
 }
 

@@ -11,21 +11,24 @@ export interface JoiningDeps {
   pin: Pick<OwnPin, "recover" | "isOwn">;
   advertiseAddr: string | undefined;
   /** Returns true if the agent with this gossip address runs on this host. Without the function, that is assumed. */
-  isConsulHere?: (member: string) => Promise<boolean>;
+  isConsulHere?: ((member: string) => Promise<boolean>) | undefined;
 }
 
 /**
- * Updates `self` from the agent's description of itself, and returns what changed: `cluster` for the first or a
- * different agent, `address` for a new address, otherwise undefined.
- *
- * Returns `other-host` without joining if the agent runs on another host, because the sidecar would pin its own key for
- * that host. Rejects with ConsulError.
+ * `cluster` means that the node has joined for the first time or through another agent, `address` that only its address
+ * has changed, and undefined that nothing has. `other-host` means that it did not join.
+ */
+export type JoinResult = "cluster" | "address" | "other-host" | undefined;
+
+/**
+ * Updates `self` from the agent's description of itself. It does not join through an agent on another host, because
+ * the sidecar would pin its own key for that host. Rejects with ConsulError.
  */
 export async function join(
   agent: AgentSelf,
   { consul, self, pin, advertiseAddr, isConsulHere }: JoiningDeps,
   signal: AbortSignal,
-): Promise<"cluster" | "address" | "other-host" | undefined> {
+): Promise<JoinResult> {
   const { nodeName, nodeId, datacenter } = agent;
   const node = { node: nodeName, nodeId, datacenter, address: advertiseAddr ?? agent.address };
   const before = self.joined ? self.node : undefined;
@@ -45,9 +48,7 @@ export async function join(
     const opened = verifyStoredState(stored, node);
     if (opened.ok && self.isOwnKey(opened.verified.key.hex)) self.epoch.raiseAbove(opened.verified.record.epoch);
   }
-  self.node = node;
-  self.joined = true;
-  self.memberAddress = agent.address;
+  self.membership = { state: "joined", node, memberAddress: agent.address };
   if (!isSameAgent) return "cluster";
   return before.address === node.address ? undefined : "address";
 }

@@ -25,6 +25,19 @@ class NoNomadNodeError extends Error {
   readonly code = "no-nomad-node";
 }
 
+export interface NodeMetadataDeps {
+  /** Rejects with NomadError. */
+  set: (nodeId: string, meta: NodeMeta, options: NomadCallOptions) => Promise<void>;
+  self: Pick<Self, "records" | "nomadNode"> & {
+    cadence: Pick<Cadence, "publishIntervalMs" | "writesPerS" | "writeBurst">;
+  };
+  diagnosis: Pick<OwnDiagnosis, "current">;
+  clock: Pick<Clock, "monoMs">;
+  random: () => number;
+  backoff: Backoff;
+  observer: (outcome: WriteOutcome | "removed", error?: unknown) => void;
+}
+
 export class NodeMetadata {
   readonly #writer: ThrottledWriter<Beacon>;
   readonly #budget: TokenBucket;
@@ -32,20 +45,7 @@ export class NodeMetadata {
   #nodeId: string | undefined;
   #writtenState: NetworkState | undefined;
 
-  constructor(
-    private readonly deps: {
-      /** Rejects with NomadError. */
-      set: (nodeId: string, meta: NodeMeta, options: NomadCallOptions) => Promise<void>;
-      self: Pick<Self, "records" | "nomadNode"> & {
-        cadence: Pick<Cadence, "publishIntervalMs" | "writesPerS" | "writeBurst">;
-      };
-      diagnosis: Pick<OwnDiagnosis, "current">;
-      clock: Pick<Clock, "monoMs">;
-      random: () => number;
-      backoff: Backoff;
-      observer: (outcome: WriteOutcome | "removed", error?: unknown) => void;
-    },
-  ) {
+  constructor(private readonly deps: NodeMetadataDeps) {
     const { writesPerS, writeBurst } = deps.self.cadence;
     // The rate is the same as for Consul, but the bucket is separate because Nomad has its own Raft log.
     this.#budget = new TokenBucket(writesPerS, writeBurst);

@@ -1,98 +1,107 @@
 /**
- * The publish loop. At each interval it asks the agent who this node is (joining.ts), measures, signs, and offers the
- * records to Consul (record-writes.ts).
- *
- *   alone ──the agent answers──▶ joined ──the first write is due──▶ publishing ──another process has the key──▶ stepped
- *   signs for itself               ▲         (first-write.ts)           │         (duplicate-key-guard.ts)      down
- *                                  └────────the agent is another────────┘
+ * Runs the publish loop. At each tick it asks the Consul agent who this node is (joining.ts), takes the readings, signs
+ * them, and offers the records for writing (record-writes.ts). `Membership` in self/self.ts has the node's states.
  */
 import { RecordError } from "../../beacon/records/fields.js";
 import type { Registry } from "../../beacon/trust/registry.js";
 import type { AgentSelf } from "../../agents/consul/api.js";
+import type { Clock } from "../../runtime/clock.js";
 import { onTick } from "../../runtime/loops.js";
 import type { NodeReader, Readings } from "../measure/reading.js";
-import type { SignedRecords } from "../self/self.js";
+import type { Self, SignedRecords } from "../self/self.js";
 import type { PublishTelemetry } from "./publish-telemetry.js";
 import type { PeerRecords } from "../watch/peer-records.js";
 import type { ConsulHealth } from "../self/consul-health.js";
-import { cadenceFor } from "../self/cadence.js";
+import { cadenceFor, type CadenceLimits } from "../self/cadence.js";
 import type { DuplicateKeyGuard } from "../watch/duplicate-key-guard.js";
 import { join, type JoiningDeps } from "./joining.js";
 import type { OwnPin } from "./own-key/own-pin.js";
 import type { ExtraStateFields, RecordSigner } from "./record-signer.js";
-import { RecordWrites, type RecordWritesDeps } from "./record-writes.js";
+import type { RecordWrites } from "./record-writes.js";
 
-export interface PublisherDeps extends RecordWritesDeps, Pick<JoiningDeps, "advertiseAddr" | "isConsulHere"> {
-  sources: Pick<ConsulHealth, "look" | "refused">;
-  pin: Pick<OwnPin, "publish" | "recover" | "isOwn">;
-  duplicates: DuplicateKeyGuard;
-  signer: RecordSigner;
-  registry: Pick<Registry, "admit">;
-  peerRecords: Pick<PeerRecords, "nodes">;
+export interface PublisherDeps {
+  clock: Clock;
+  consul: JoiningDeps["consul"];
+  consulHealth: Pick<ConsulHealth, "look" | "refused">;
+  self: Self;
+  pin: Pick<OwnPin, "recover" | "isOwn">;
   reader: NodeReader;
   /** Returns the fields of the state record that do not come from the readings, such as links and prices. */
   stateFields: () => Promise<ExtraStateFields>;
-  observer: Omit<PublishTelemetry, "onDuplicateKey" | "nodeMetadata">;
+  signer: RecordSigner;
+  writes: RecordWrites;
+  duplicates: Pick<DuplicateKeyGuard, "checkOwnBeacon">;
+  registry: Pick<Registry, "admit">;
+  peerRecords: Pick<PeerRecords, "nodes">;
+  limits: CadenceLimits;
+  observer: Pick<PublishTelemetry, "measured" | "joined" | "notJoined">;
+  /** The node uses this name and address until a Consul agent responds. */
   standalone: { node: string; address: string };
+  advertiseAddr: string | undefined;
+  isConsulHere?: JoiningDeps["isConsulHere"];
 }
 
 /** A sidecar that has not reached Consul signs its records with this datacenter. */
 const STANDALONE_DATACENTER = "standalone";
 
 export class Publisher {
-  readonly writes: RecordWrites;
-
-  constructor(private readonly deps: PublisherDeps) {
-    this.writes = new RecordWrites(deps);
-  }
+  constructor(private readonly deps: PublisherDeps) {}
 
   /** Publishes at each tick until the signal aborts, then waits for pending writes. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
-    const { clock, limits } = this.deps;
+    const { clock, limits, writes } = this.deps;
     await Promise.all([
       onTick(clock, limits.measureIntervalMs, (until) => this.publish(until))(signal),
-      onTick(clock, limits.measureIntervalMs, (until) => this.writes.passTtl(until))(signal),
+      onTick(clock, limits.measureIntervalMs, (until) => writes.passTtl(until))(signal),
     ]);
-    await this.writes.idle();
+    await writes.idle();
   }
 
   /** Measures, signs, and offers the records once. */
   async publish(signal: AbortSignal): Promise<void> {
-    const { self, sources, reader, stateFields: links, duplicates } = this.deps;
+    const { self, consulHealth, reader, stateFields, duplicates, writes } = this.deps;
     const agent = await this.#askAgent(signal);
     if (self.steppedDown) return;
     const readings = await reader.read(agent, signal);
     if (signal.aborted) return;
-    const records = this.#sign(readings, await links());
+    const records = this.#sign(readings, await stateFields());
     if (records === undefined) return;
     // This check also runs while the agent is unreachable, because a pending write publishes the newest record.
-    if (await duplicates.checkOwnBeacon(records.beacon, signal)) this.writes.republish();
+    if (await duplicates.checkOwnBeacon(records.beacon, signal)) writes.republish();
     else if (self.steppedDown) return;
     // If the token may not read /v1/agent/self, the node keeps publishing under the name that it joined with.
-    if (agent !== undefined || (sources.refused && self.joined)) this.writes.offer(records, signal);
+    if (agent !== undefined || (consulHealth.refused && self.joined)) writes.offer(records, signal);
   }
 
+  /** Returns the agent if the node has joined its cluster. Otherwise a node that is starting becomes standalone. */
   async #askAgent(signal: AbortSignal): Promise<AgentSelf | undefined> {
-    const { self, sources, observer, standalone, peerRecords, limits } = this.deps;
-    const agent = await sources.look(signal);
+    const { self, consulHealth, observer, standalone } = this.deps;
+    const agent = await consulHealth.look(signal);
     try {
-      const news = agent && (await join(agent, this.deps, signal));
-      if (agent !== undefined && news !== "other-host") {
-        if (news === "cluster") this.writes.resetForNewCluster();
-        // Peers must learn a new address at once.
-        if (news === "address") this.writes.republish();
-        if (news !== undefined) observer.joined(agent);
-        const { lanMembers } = agent;
-        // Until the sidecars have been listed, the number of members is an upper bound for theirs.
-        const sidecars = peerRecords.nodes?.size ?? lanMembers;
-        self.cadence = cadenceFor(sidecars, this.writes.eventBytes, limits, lanMembers);
-        return agent;
-      }
+      if (agent !== undefined && (await this.#join(agent, signal))) return agent;
     } catch (error) {
       if (!signal.aborted) observer.notJoined(error);
     }
-    self.node ??= { ...standalone, nodeId: "", datacenter: STANDALONE_DATACENTER };
+    if (self.membership.state === "starting") {
+      const node = { ...standalone, nodeId: "", datacenter: STANDALONE_DATACENTER };
+      self.membership = { state: "standalone", node };
+    }
     return undefined;
+  }
+
+  /** Returns false if the agent runs on another host. Rejects with ConsulError. */
+  async #join(agent: AgentSelf, signal: AbortSignal): Promise<boolean> {
+    const { consul, self, pin, advertiseAddr, isConsulHere, writes, observer, peerRecords, limits } = this.deps;
+    const change = await join(agent, { consul, self, pin, advertiseAddr, isConsulHere }, signal);
+    if (change === "other-host") return false;
+    if (change === "cluster") writes.resetForNewCluster();
+    // Peers must learn a new address at once.
+    if (change === "address") writes.republish();
+    if (change !== undefined) observer.joined(agent);
+    // Until the sidecars have been listed, the number of members is an upper bound for theirs.
+    const sidecars = peerRecords.nodes?.size ?? agent.lanMembers;
+    self.cadence = cadenceFor(sidecars, writes.eventBytes, limits, agent.lanMembers);
+    return true;
   }
 
   #sign(readings: Readings, extraFields: ExtraStateFields): SignedRecords | undefined {

@@ -8,7 +8,8 @@ import type { Verified } from "../../beacon/records/envelope.js";
 import type { Beacon, NodeState, RecordHeader } from "../../beacon/records/record.js";
 import type { PinStore } from "../../beacon/trust/pins.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
-import type { Runtime } from "../../runtime/runtime.js";
+import type { Backoff } from "../../runtime/backoff.js";
+import type { Clock } from "../../runtime/clock.js";
 import type { WriteTarget } from "../../runtime/metrics.js";
 import type { Self, SignedRecords } from "../self/self.js";
 import type { PublishTelemetry } from "./publish-telemetry.js";
@@ -22,7 +23,11 @@ import { beaconChangeDetector, type ChangeDetector, stateMoved } from "./signifi
 import { StateWriter } from "./state-writer.js";
 import { ThrottledWriter, type WriteOutcome, type WriteReason } from "./throttled-writer.js";
 
-export interface RecordWritesDeps extends Pick<Runtime, "clock" | "random" | "backoff"> {
+export interface RecordWritesDeps {
+  clock: Clock;
+  random: () => number;
+  /** Creates a backoff. Each write target has its own. */
+  backoff: () => Backoff;
   consul: ConsulApi;
   self: Self;
   pin: Pick<OwnPin, "publish">;
@@ -180,9 +185,10 @@ export class RecordWrites {
 
   /** Never rejects: if Consul is unreachable, the delay is skipped, and the writes fail and back off. */
   async #awaitStartupDelay(signal: AbortSignal): Promise<void> {
-    const { clock, self, observer } = this.deps;
+    const { consul, clock, random, self, observer } = this.deps;
     const { publishIntervalMs } = self.cadence;
-    const waitMs = await firstWriteDelayMs(this.deps, self.node?.node ?? "", publishIntervalMs, signal).catch(() => 0);
+    const node = self.node?.node ?? "";
+    const waitMs = await firstWriteDelayMs({ consul, clock, random }, node, publishIntervalMs, signal).catch(() => 0);
     if (waitMs === 0) return;
     observer.startupDelayed(waitMs);
     self.writes.owe(FIRST_WRITES); // The debt keeps this node's later writes from adding to the first writes of others.
@@ -205,10 +211,10 @@ export class RecordWrites {
 
   async #checkPin(signal: AbortSignal): Promise<void> {
     const { self, clock, pin, pins } = this.deps;
-    const { nodeRef: place } = self;
-    if (place === undefined || clock.monoMs() < this.#nextPinCheckMs) return;
+    const { nodeRef } = self;
+    if (nodeRef === undefined || clock.monoMs() < this.#nextPinCheckMs) return;
     await this.#report("pin", signal, async () => {
-      const own = await pin.publish(place, signal);
+      const own = await pin.publish(nodeRef, signal);
       if (own !== undefined) pins.learn([own]);
       // The pin is checked periodically, because an operator can accept a new key or restore Consul from a backup.
       this.#nextPinCheckMs = clock.monoMs() + Math.min(PIN_CHECK_INTERVAL_MS, self.cadence.publishIntervalMs);

@@ -11,21 +11,21 @@ export type WriteOutcome = "written" | "not-due" | "deferred" | "failed";
 /** `first` means that no record is known to be stored. `hastened` means that `hasten()` asked for the write. */
 export type WriteReason = "first" | "changed" | "hastened" | "interval";
 
+export interface ThrottledWriterDeps<R> {
+  moved: ChangeDetector<R>;
+  /** Writers that write to the same Raft log share this token bucket. */
+  budget: TokenBucket;
+  backoff: Backoff;
+  random: () => number;
+  monoMs: () => number;
+}
+
 export class ThrottledWriter<R> {
   #last: R | undefined;
   #dueAtMs = 0;
   #notBeforeMs = 0;
 
-  constructor(
-    private readonly deps: {
-      moved: ChangeDetector<R>;
-      /** Writers that write to the same Raft log share this token bucket. */
-      budget: TokenBucket;
-      backoff: Backoff;
-      random: () => number;
-      monoMs: () => number;
-    },
-  ) {}
+  constructor(private readonly deps: ThrottledWriterDeps<R>) {}
 
   /** Returns the record that was written last, or undefined if none is known to be stored. */
   get last(): R | undefined {

@@ -28,17 +28,17 @@ export function connectAgents(settings: CoreSettings, { clock, logger, metrics }
     onSkipped: (operation, { item, reason }) => leftOut.add("nomad", `${operation}: ${item}`, reason),
   });
   const problems = new OwnProblems(logger, clock);
-  const sources = new ConsulHealth({
+  const consulHealth = new ConsulHealth({
     problems,
     consul,
     clock,
     logger,
     measureIntervalMs: settings.measureIntervalMs,
-    onPoll: (answers, staleMs) => {
-      metrics.consulUp.set(answers);
+    onPoll: (isUp, staleMs) => {
+      metrics.consulUp.set(isUp);
       metrics.catalogStaleness.set(staleMs / 1_000);
     },
     onError: metrics.consulError,
   });
-  return { consul, nomad, consulHealth: sources, problems, leftOut };
+  return { consul, nomad, consulHealth, problems, leftOut };
 }

@@ -7,7 +7,7 @@
 import type { SilenceReason, DependencyOutage, SourceName } from "../../beacon/trust/node-view.js";
 import type { Clock } from "../../runtime/clock.js";
 import { type ConnectionAdvice, connectionAdvice, withAdvice } from "../../agents/consul/advice.js";
-import { type AgentSelf, type ConsulApi, ConsulError } from "../../agents/consul/api.js";
+import { type AgentSelf, type CallOptions, type ConsulApi, ConsulError } from "../../agents/consul/api.js";
 import type { OwnProblems } from "./own-problems.js";
 import { HealthLog, type HealthLogger } from "../../runtime/health-log.js";
 
@@ -28,11 +28,15 @@ const MAX_LEADER_LAG_MS = 10_000;
 /** Other loops make these reads and report their results. `list` is the read of nodes and states for a listing. */
 export type WatchedRead = "catalog" | "pins" | "events" | "list";
 
+/** The agent is `connecting` until the first poll ends, and `connected` if it responds at all, even with an error. */
+export type AgentState = "connecting" | "connected" | "unreachable";
+
 interface Dependency {
   health: HealthLog;
   /** The dependency last responded at this time. The initial value is the start of this process. */
   lastSuccess: { monoMs: number; atMs: number };
-  pendingSinceMs: number | undefined;
+  request: { state: "idle" } | { state: "pending"; sinceMs: number };
+  /** The last request failed with this error. It is undefined after a success. */
   error: unknown;
 }
 
@@ -43,7 +47,7 @@ export interface ConsulHealthDeps {
   measureIntervalMs: number;
   problems?: Pick<OwnProblems, "list">;
   /** This callback runs after each poll. `staleMs` is the age of the newest data from Consul's servers. */
-  onPoll: (consulAnswers: boolean, staleMs: number) => void;
+  onPoll: (isUp: boolean, staleMs: number) => void;
   /** This callback gets the error of each failed request, and undefined for a successful read. */
   onError: (error: unknown) => void;
 }
@@ -61,15 +65,15 @@ export class ConsulHealth {
 
   constructor(private readonly deps: ConsulHealthDeps) {
     const { clock, logger } = deps;
-    const source = (health: HealthLog): Dependency => ({
+    const track = (health: HealthLog): Dependency => ({
       health,
       lastSuccess: { monoMs: clock.monoMs(), atMs: clock.nowMs() },
-      pendingSinceMs: undefined,
+      request: { state: "idle" },
       error: undefined,
     });
-    const read = (dependency: string): Dependency => source(this.health(dependency));
-    this.#agent = source(new HealthLog({ dependency: "consul", logger, clock, advice: adviceOn }));
-    this.#servers = source(new HealthLog({ dependency: "consul leader", logger, clock, advice: adviceOn }));
+    const read = (dependency: string): Dependency => track(this.health(dependency));
+    this.#agent = track(new HealthLog({ dependency: "consul", logger, clock, advice: adviceOn }));
+    this.#servers = track(new HealthLog({ dependency: "consul leader", logger, clock, advice: adviceOn }));
     this.#reads = {
       catalog: read("consul catalog"),
       pins: read("consul pins"),
@@ -86,8 +90,7 @@ export class ConsulHealth {
     return new HealthLog({ dependency, logger, clock, explained: (error) => this.#isCausedByOutage(error) });
   };
 
-  /** The agent counts as connected if it responds at all, even with an error. */
-  get state(): "connecting" | "connected" | "unreachable" {
+  get state(): AgentState {
     if (this.#agent.health.state === "unknown") return "connecting";
     return this.#outageOf("consul-agent", this.#agent)?.reason === "no-answer" ? "unreachable" : "connected";
   }
@@ -151,9 +154,9 @@ export class ConsulHealth {
   /** Records the result of a read that another loop made. `error` is undefined if the read succeeded. */
   reportRead(what: WatchedRead, error: unknown): void {
     this.deps.onError(error);
-    const source = this.#reads[what];
-    if (error === undefined) this.#markUp(source);
-    else if (!this.#isCausedByOutage(error)) this.#markDown(source, error);
+    const dependency = this.#reads[what];
+    if (error === undefined) this.#markUp(dependency);
+    else if (!this.#isCausedByOutage(error)) this.#markDown(dependency, error);
   }
 
   /** Returns true if the error is the result of an agent or server outage, which is logged separately. */
@@ -168,35 +171,11 @@ export class ConsulHealth {
    * see consul #3700 and #6184). A response to the leader query therefore also counts as proof that the agent is up.
    */
   async #poll(signal: AbortSignal): Promise<void> {
-    const { consul, clock, onPoll: onLook, onError } = this.deps;
+    const { consul, clock, onPoll, onError } = this.deps;
     const options = { signal, timeoutMs: POLL_TIMEOUT_MS };
-    const ask = async <T>(source: Dependency, call: () => Promise<T>): Promise<{ value: T } | { error: unknown }> => {
-      source.pendingSinceMs = clock.monoMs();
-      try {
-        const value = await call();
-        this.#agentRespondedAtMs = clock.monoMs();
-        return { value };
-      } catch (error) {
-        if (isErrorResponse(error)) this.#agentRespondedAtMs = clock.monoMs();
-        return { error };
-      } finally {
-        source.pendingSinceMs = undefined;
-      }
-    };
     const [self, leader] = await Promise.all([
-      ask(this.#agent, () => consul.self(options)),
-      ask(this.#servers, async () => {
-        const { knownLeader, lastContactMs } = await consul.serviceInstances(LEADER_CHECK_SERVICE, {
-          ...options,
-          consistency: "stale",
-        });
-        if (knownLeader && (lastContactMs ?? 0) <= MAX_LEADER_LAG_MS) return lastContactMs ?? 0;
-        throw new ConsulError(
-          "no-leader",
-          "health.service",
-          "the Consul server that answers is in contact with no leader",
-        );
-      }),
+      this.#request(this.#agent, () => consul.self(options)),
+      this.#request(this.#servers, () => this.#readLeaderLagMs(options)),
     ]);
     if (signal.aborted) return;
     this.#polledAtMs = clock.monoMs();
@@ -213,28 +192,61 @@ export class ConsulHealth {
       this.#markDown(this.#servers, leader.error);
     }
     const isUp = "value" in leader && this.#agent.health.state !== "down";
-    onLook(isUp, this.#leaderLagMs + clock.monoMs() - this.#servers.lastSuccess.monoMs);
+    onPoll(isUp, this.#leaderLagMs + clock.monoMs() - this.#servers.lastSuccess.monoMs);
   }
 
-  #markUp(source: Dependency): void {
+  /** Makes a health request, and marks the dependency as pending while it runs. */
+  async #request<T>(dependency: Dependency, call: () => Promise<T>): Promise<{ value: T } | { error: unknown }> {
     const { clock } = this.deps;
-    source.lastSuccess = { monoMs: clock.monoMs(), atMs: clock.nowMs() };
-    source.error = undefined;
-    source.health.up();
+    dependency.request = { state: "pending", sinceMs: clock.monoMs() };
+    try {
+      const value = await call();
+      this.#agentRespondedAtMs = clock.monoMs();
+      return { value };
+    } catch (error) {
+      if (isErrorResponse(error)) this.#agentRespondedAtMs = clock.monoMs();
+      return { error };
+    } finally {
+      dependency.request = { state: "idle" };
+    }
   }
 
-  #markDown(source: Dependency, error: unknown): void {
+  /** Returns how long ago the responding server heard from the leader. Rejects with ConsulError if it has none. */
+  async #readLeaderLagMs(options: CallOptions): Promise<number> {
+    const { knownLeader, lastContactMs } = await this.deps.consul.serviceInstances(LEADER_CHECK_SERVICE, {
+      ...options,
+      consistency: "stale",
+    });
+    const lagMs = lastContactMs ?? 0;
+    if (knownLeader && lagMs <= MAX_LEADER_LAG_MS) return lagMs;
+    throw new ConsulError("no-leader", "health.service", "the Consul server that answers is in contact with no leader");
+  }
+
+  /** A pending request to the agent is not overdue if the agent has responded to the other request meanwhile. */
+  #isOverdue(dependency: Dependency, nowMs: number): boolean {
+    const { request } = dependency;
+    if (request.state === "idle") return false;
+    if (dependency === this.#agent && this.#agentRespondedAtMs >= request.sinceMs) return false;
+    return nowMs - request.sinceMs > OVERDUE_MS;
+  }
+
+  #markUp(dependency: Dependency): void {
+    const { clock } = this.deps;
+    dependency.lastSuccess = { monoMs: clock.monoMs(), atMs: clock.nowMs() };
+    dependency.error = undefined;
+    dependency.health.up();
+  }
+
+  #markDown(dependency: Dependency, error: unknown): void {
     if (error instanceof ConsulError && error.code === "aborted") return;
-    source.error = error;
-    source.health.down(error);
+    dependency.error = error;
+    dependency.health.down(error);
   }
 
-  #outageOf(name: SourceName, { lastSuccess, pendingSinceMs, error }: Dependency): DependencyOutage | undefined {
+  #outageOf(name: SourceName, dependency: Dependency): DependencyOutage | undefined {
     const nowMs = this.deps.clock.monoMs();
-    const hasResponded =
-      name === "consul-agent" && pendingSinceMs !== undefined && this.#agentRespondedAtMs >= pendingSinceMs;
-    const isOverdue = pendingSinceMs !== undefined && !hasResponded && nowMs - pendingSinceMs > OVERDUE_MS;
-    if (error === undefined && !isOverdue) return undefined;
+    const { lastSuccess, error } = dependency;
+    if (error === undefined && !this.#isOverdue(dependency, nowMs)) return undefined;
     // The catalog is read only after the agent has answered, so its address and TLS settings are right.
     const advice = name === "consul-catalog" ? undefined : adviceOn(error);
     const detail = error instanceof Error ? withAdvice(error.message, advice?.text) : "";

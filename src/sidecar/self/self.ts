@@ -31,15 +31,25 @@ export interface SignedRecords {
   state: Verified<NodeState>;
 }
 
+/**
+ * The publisher moves the node through these states (publish/joining.ts). A node that has joined stays joined during
+ * a Consul outage. In any state, the process can also have stepped down (`Self.steppedDown`).
+ *
+ *   starting ──no agent responds──▶ standalone
+ *      │                                │
+ *      └───────an agent responds────────┴──▶ joined
+ */
+export type Membership =
+  | { state: "starting" }
+  /** The node's name and address come from the settings. It signs records, but only its own API serves them. */
+  | { state: "standalone"; node: CatalogNode }
+  /** The node is the Consul agent's. `memberAddress` is the agent's address in the gossip pool. */
+  | { state: "joined"; node: CatalogNode; memberAddress: string };
+
 export class Self {
-  /** The node comes from the Consul agent, or from the settings until an agent responds. It starts as undefined. */
-  node: CatalogNode | undefined;
-  /** The field is true once a Consul agent has told the sidecar its node name. */
-  joined = false;
+  membership: Membership = { state: "starting" };
   /** The field is true while the sidecar waits for `identity adopt` to hand over this host's former key. */
   awaitsKey = false;
-  /** The local Consul agent has this address in the gossip pool. */
-  memberAddress: string | undefined;
   /** These records were signed last. Use `records` for anything that leaves this process. */
   newest: SignedRecords | undefined;
   /** This process last wrote this state to KV, so it is the one that peers read. */
@@ -63,6 +73,20 @@ export class Self {
     this.writes = new TokenBucket(this.#cadence.writesPerS, this.#cadence.writeBurst);
   }
 
+  /** Returns the node's name, ID and address, or undefined while the sidecar is starting. */
+  get node(): CatalogNode | undefined {
+    return this.membership.state === "starting" ? undefined : this.membership.node;
+  }
+
+  get joined(): boolean {
+    return this.membership.state === "joined";
+  }
+
+  /** Returns the Consul agent's address in the gossip pool, or undefined until the node has joined. */
+  get memberAddress(): string | undefined {
+    return this.membership.state === "joined" ? this.membership.memberAddress : undefined;
+  }
+
   /** The cadence follows the size of the cluster. Setting it also changes the rate of the write budget. */
   get cadence(): Cadence {
     return this.#cadence;
@@ -79,9 +103,6 @@ export class Self {
   get steppedDown(): boolean {
     const { problems } = this;
     return this.awaitsKey || problems.has("other-host") || problems.has("other-process") || problems.has("copied");
-  }
-  set steppedDown(isSo: boolean) {
-    this.problems.set("other-process", isSo ? "" : undefined);
   }
 
   /** Returns the public key in lower-case hex. */
@@ -101,9 +122,9 @@ export class Self {
 
   /** Returns undefined until the node has joined a cluster. */
   get nodeRef(): NodeRef | undefined {
-    return this.joined && this.node !== undefined
-      ? { node: this.node.node, datacenter: this.node.datacenter }
-      : undefined;
+    if (this.membership.state !== "joined") return undefined;
+    const { node, datacenter } = this.membership.node;
+    return { node, datacenter };
   }
 
   /** Returns undefined if this process must not sign, because it has not joined a cluster or has stepped down. */

@@ -37,14 +37,14 @@ export class AttestError extends Error {
   }
 }
 
+export interface AttestorDeps {
+  self: Pick<Self, "records"> & { identity: { publicKey: Uint8Array; privateKey: KeyObject } };
+  clock: Pick<Clock, "nowMs" | "monoMs">;
+  onSigned: (type: AttestationType, elapsedMs: number) => void;
+}
+
 export class Attestor {
-  constructor(
-    private readonly deps: {
-      self: Pick<Self, "records"> & { identity: { publicKey: Uint8Array; privateKey: KeyObject } };
-      clock: Pick<Clock, "nowMs" | "monoMs">;
-      onSigned: (type: AttestationType, elapsedMs: number) => void;
-    },
-  ) {}
+  constructor(private readonly deps: AttestorDeps) {}
 
   /** Signs an attestation with the caller's nonce. Throws AttestError. */
   attest(request: AttestationQuestion): { nodeId: string; type: AttestationType; sealed: Uint8Array } {

@@ -56,6 +56,29 @@ const READ_CONCURRENCY = 8;
 /** For this long, the peers' probes can overrule Consul's report that a sidecar is down. */
 const SIDECAR_DOWN_GRACE_MS = 60_000;
 
+export interface ClusterViewDeps {
+  demand: Pick<OnDemandWatch, "keepAlive">;
+  watcher: Pick<Watcher, "current" | "nodes" | "takeChanged">;
+  peerRecords: Pick<PeerRecords, "records" | "servers">;
+  registry: Registry;
+  pins: PinStore;
+  states: StateStore;
+  clock: Clock;
+  self: Pick<Self, "node" | "joined" | "newest" | "steppedDown"> & { cadence: Pick<Cadence, "catalogReadMs"> };
+  consulHealth: Pick<ConsulHealth, "isCatalogCurrent" | "look" | "silent">;
+  reach: () => ReadonlyMap<string, PeerReach>;
+  /** The signal aborts when the sidecar stops. */
+  signal: AbortSignal;
+  /** This callback gets the error of each failed read, and undefined for each successful one. */
+  onRead: (error: unknown) => void;
+  /** This callback gets the nodes that have left Consul's catalog since the previous read. */
+  onRemoved: (nodes: readonly string[]) => void;
+  /** Returns the nodes of other clusters, which are listed after the local ones. */
+  federated?: (local: readonly NodeView[]) => NodeView[];
+  /** Returns the views with each node's reputation added. */
+  score: (views: NodeView[]) => NodeView[];
+}
+
 export class ClusterView {
   /** Users of a listing get its links and reputations from this cache instead of computing them again. */
   readonly cache = new ClusterCache();
@@ -65,34 +88,11 @@ export class ClusterView {
   /** All states were last read at this monotonic time. */
   #fullReadAtMs = Number.NEGATIVE_INFINITY;
 
-  constructor(
-    private readonly deps: {
-      audience: Pick<OnDemandWatch, "keepAlive">;
-      watcher: Pick<Watcher, "current" | "nodes" | "takeChanged">;
-      peerRecords: Pick<PeerRecords, "records" | "servers">;
-      registry: Registry;
-      pins: PinStore;
-      states: StateStore;
-      clock: Clock;
-      self: Pick<Self, "node" | "joined" | "newest" | "steppedDown"> & { cadence: Pick<Cadence, "catalogReadMs"> };
-      sources: Pick<ConsulHealth, "isCatalogCurrent" | "look" | "silent">;
-      reach: () => ReadonlyMap<string, PeerReach>;
-      /** The signal aborts when the sidecar stops. */
-      signal: AbortSignal;
-      /** This callback gets the error of each failed read, and undefined for each successful one. */
-      onRead: (error: unknown) => void;
-      /** This callback gets the nodes that have left Consul's catalog since the previous read. */
-      onRemoved: (nodes: readonly string[]) => void;
-      /** Returns the nodes of other clusters, which are listed after the local ones. */
-      federated?: (local: readonly NodeView[]) => NodeView[];
-      /** Returns the views with each node's reputation added. */
-      score: (views: NodeView[]) => NodeView[];
-    },
-  ) {}
+  constructor(private readonly deps: ClusterViewDeps) {}
 
   /** Lists all nodes, and starts the cluster watch if it is not running. Does not reject if Consul fails. */
   list(): Promise<NodeView[]> {
-    this.deps.audience.keepAlive();
+    this.deps.demand.keepAlive();
     return this.#list();
   }
 
@@ -110,7 +110,7 @@ export class ClusterView {
     const nodes =
       this.#snapshot === NO_SNAPSHOT ? peerRecords.records().map(({ record }) => record) : this.#snapshot.nodes;
     const others = joined ? nodes.filter(({ node }) => node !== self.node) : [];
-    const { isCatalogCurrent: knowsNodes } = this.deps.sources;
+    const { isCatalogCurrent: knowsNodes } = this.deps.consulHealth;
     const views = viewsOf({
       own: self.node,
       nodes: [self, ...others],
@@ -137,7 +137,7 @@ export class ClusterView {
   }
 
   silent(): DependencyOutage[] {
-    return this.deps.sources.silent();
+    return this.deps.consulHealth.silent();
   }
 
   async #refresh(datacenter: string): Promise<void> {
@@ -147,15 +147,15 @@ export class ClusterView {
       .then(() => onRead(undefined), onRead)
       .finally(() => (this.#pendingRead = undefined));
     const timer = new AbortController();
-    const { sources, signal } = this.deps;
+    const { consulHealth, signal } = this.deps;
     const waitMs =
       this.#snapshot.atMs === Number.NEGATIVE_INFINITY
         ? FIRST_READ_TIMEOUT_MS
-        : sources.isCatalogCurrent
+        : consulHealth.isCatalogCurrent
           ? REFRESH_TIMEOUT_MS
           : 0;
     // The health check runs in parallel, so that a listing that times out can name the dependency that is down.
-    void sources.look(signal);
+    void consulHealth.look(signal);
     await Promise.race([this.#pendingRead, clock.sleep(waitMs, timer.signal)]);
     timer.abort();
   }
@@ -257,28 +257,28 @@ export interface ViewInputs {
 }
 
 /** Returns one view for each Consul node, sorted by name. */
-export function viewsOf(sources: ViewInputs): NodeView[] {
-  const views = [...sources.nodes].sort((a, b) => (a.node < b.node ? -1 : 1)).map((node) => viewOfNode(node, sources));
-  believeAnswers(views, sources.clock.nowMs());
+export function viewsOf(inputs: ViewInputs): NodeView[] {
+  const views = [...inputs.nodes].sort((a, b) => (a.node < b.node ? -1 : 1)).map((node) => viewOfNode(node, inputs));
+  believeAnswers(views, inputs.clock.nowMs());
   return views;
 }
 
-function viewOfNode(node: CatalogNode, sources: ViewInputs): NodeView {
-  const state = sources.states.get(node.node);
+function viewOfNode(node: CatalogNode, inputs: ViewInputs): NodeView {
+  const state = inputs.states.get(node.node);
   const view: NodeView = {
     name: node.node,
     id: node.nodeId,
     address: node.address,
     datacenter: node.datacenter,
-    ...sources.registry.trustOf(node.node, sources.clock.monoMs(), state),
+    ...inputs.registry.trustOf(node.node, inputs.clock.monoMs(), state),
   };
   if (state?.knownUntilMs !== undefined) view.knownUntilMs = state.knownUntilMs;
-  const entry = sources.registry.byNode(node.node);
+  const entry = inputs.registry.byNode(node.node);
   const { key } = entry?.verified ?? (state?.ok === true ? state.verified : {});
-  Object.assign(view, presenceOf(node.node, key?.hex, sources), node.node === sources.own && { alive: true });
+  Object.assign(view, presenceOf(node.node, key?.hex, inputs), node.node === inputs.own && { alive: true });
   if (entry === undefined || !isShown(view.trust)) return view;
   view.beacon = entry.verified;
-  const rotations = sources.pins.rotationsOf(node.node, node.datacenter);
+  const rotations = inputs.pins.rotationsOf(node.node, node.datacenter);
   if (rotations.at(-1)?.newKey === entry.verified.key.hex) view.rotations = rotations;
   if (state?.ok === true && state.verified.key.hex === entry.verified.key.hex) view.state = state.verified;
   return view;

@@ -61,21 +61,21 @@ export class OwnDiagnosis {
   async #readIfDue(own: NodeState, signal: AbortSignal): Promise<void> {
     const { clock, self, peerRecords } = this.deps;
     const { links = [] } = own;
-    const [faulty, accusers] = [faultyPeers(own), peerRecords.faultReporters()];
+    const [faulty, reporters] = [faultyPeers(own), peerRecords.faultReporters()];
     const { findings = [], troubles = [] } = this.current ?? {};
-    if (faulty.length + accusers.length + troubles.length === 0) {
+    if (faulty.length + reporters.length + troubles.length === 0) {
       this.#peerStates = undefined;
       return;
     }
     const isSuspect =
       findings.some(({ scope }) => scope === "host") ||
       (!findings.some(isWide) &&
-        (accusers.length >= 2 || faulty.length * 2 > links.filter(({ sent }) => sent > 0).length));
+        (reporters.length >= 2 || faulty.length * 2 > links.filter(({ sent }) => sent > 0).length));
     const usualMs = Math.max(MIN_READ_INTERVAL_MS, (peerRecords.nodes?.size ?? 0) * READ_INTERVAL_PER_NODE_MS);
     const intervalMs = isSuspect ? SUSPECT_READ_INTERVAL_MS : Math.min(usualMs, self.cadence.publishIntervalMs);
     if (clock.monoMs() - this.#readAtMs < intervalMs) return;
     this.#readAtMs = clock.monoMs();
-    this.#peerStates = await peerRecords.reread([...links.map(({ peer }) => peer), ...accusers], signal);
+    this.#peerStates = await peerRecords.reread([...links.map(({ peer }) => peer), ...reporters], signal);
   }
 
   #diagnose(): OwnNetwork | undefined {

@@ -18,27 +18,27 @@ export const ALLOW_LIST_FILE = "allow-list.json";
 
 type ListSource = "disk" | "file" | "kv";
 
+export interface AllowListWatchDeps {
+  consul: Pick<ConsulApi, "kvGet">;
+  clock: Clock;
+  backoff: Backoff;
+  lists: AllowListStore;
+  /** The newest list is saved here, so that an older one is still rejected after a restart. */
+  disk: { read(): string | null; write(document: string): void };
+  /** Reads the file of --allow-list. Returns null if the flag is not set. */
+  file: () => Uint8Array | null;
+  metrics: Pick<Metrics, "allowListSerial" | "allowListExpiry">;
+  logger: HealthLogger;
+  /** This log gets the result of each KV read. */
+  health: Pick<HealthLog, "onResult">;
+  self: { nodeRef: Self["nodeRef"]; cadence: Pick<Cadence, "catalogReadMs"> };
+}
+
 export class AllowListWatch {
   /** The map holds the last logged rejection of each source, so that it is not logged again. */
   readonly #loggedRejections = new Map<ListSource, string>();
 
-  constructor(
-    private readonly deps: {
-      consul: Pick<ConsulApi, "kvGet">;
-      clock: Clock;
-      backoff: Backoff;
-      lists: AllowListStore;
-      /** The newest list is saved here, so that an older one is still rejected after a restart. */
-      disk: { read(): string | null; write(document: string): void };
-      /** Reads the file of --allow-list. Returns null if the flag is not set. */
-      file: () => Uint8Array | null;
-      metrics: Pick<Metrics, "allowListSerial" | "allowListExpiry">;
-      logger: HealthLogger;
-      /** This log gets the result of each KV read. */
-      health: Pick<HealthLog, "onResult">;
-      self: { nodeRef: Self["nodeRef"]; cadence: Pick<Cadence, "catalogReadMs"> };
-    },
-  ) {}
+  constructor(private readonly deps: AllowListWatchDeps) {}
 
   /** Watches KV until the signal aborts, and rereads the file before each query. Never rejects. */
   run(signal: AbortSignal): Promise<void> {

@@ -4,19 +4,19 @@ import type { OwnProblems } from "../self/own-problems.js";
 import type { ClockFaults, ClockWatch } from "./clock-watch.js";
 import type { Metrics } from "../../runtime/metrics.js";
 
+export interface ClockTelemetryDeps {
+  metrics: Pick<Metrics, "clockOffset" | "clockFaults">;
+  logger: Logger;
+  clocks: Pick<ClockWatch, "faults">;
+  problems: Pick<OwnProblems, "set">;
+}
+
 export class ClockTelemetry {
   /** A result is reported only if it repeats, because the first one after a stall of this process can be wrong. */
   #previousSummary = "";
   #loggedSummary = "";
 
-  constructor(
-    private readonly deps: {
-      metrics: Pick<Metrics, "clockOffset" | "clockFaults">;
-      logger: Logger;
-      clocks: Pick<ClockWatch, "faults">;
-      problems: Pick<OwnProblems, "set">;
-    },
-  ) {}
+  constructor(private readonly deps: ClockTelemetryDeps) {}
 
   check(): void {
     const { metrics, clocks } = this.deps;

@@ -12,18 +12,18 @@ import type { PeerRecords } from "./peer-records.js";
 import { verifyStoredState } from "./received-records.js";
 import { RotationReader } from "./rotation-reader.js";
 
+export interface CopiedStateDirCheckDeps {
+  consul: Pick<ConsulApi, "kvGet" | "kvList" | "kvKeys">;
+  clock: Pick<Clock, "nowMs">;
+  self: Pick<Self, "identity" | "node" | "nodeRef" | "problems">;
+  peerRecords: Pick<PeerRecords, "list" | "nodes" | "isAlive">;
+}
+
 export class CopiedStateDirCheck {
   /** The check has passed under this node name, and is repeated only if the name changes. */
   #checkedAs: string | undefined;
 
-  constructor(
-    private readonly deps: {
-      consul: Pick<ConsulApi, "kvGet" | "kvList" | "kvKeys">;
-      clock: Pick<Clock, "nowMs">;
-      self: Pick<Self, "identity" | "node" | "nodeRef" | "problems">;
-      peerRecords: Pick<PeerRecords, "list" | "nodes" | "isAlive">;
-    },
-  ) {}
+  constructor(private readonly deps: CopiedStateDirCheckDeps) {}
 
   /**
    * Returns the state of another live node that has or had this key, and makes this process step down. Returns

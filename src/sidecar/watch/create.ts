@@ -4,13 +4,11 @@
  */
 import { join } from "node:path";
 import { readUpTo, SMALL_FILE_BYTES } from "../../agents/read-file.js";
-import { EVENT_NAME } from "../../beacon/records/consul-documents.js";
 import type { Signed } from "../../beacon/records/envelope.js";
 import type { Beacon } from "../../beacon/records/record.js";
 import { AllowListStore } from "../../beacon/trust/allow-list.js";
-import { PinStore } from "../../beacon/trust/pins.js";
+import type { PinStore } from "../../beacon/trust/pins.js";
 import { Registry } from "../../beacon/trust/registry.js";
-import { TRUST_STATES, type TrustState } from "../../beacon/trust/trust-state.js";
 import { TrustPolicy } from "../../beacon/trust/trust-policy.js";
 import { type Loops, onTick } from "../../runtime/loops.js";
 import type { Reconcilers } from "../../runtime/reconcilers.js";
@@ -19,6 +17,7 @@ import { readEvidence, writeEvidence } from "../disk/evidence-file.js";
 import { PinFile } from "../disk/pin-file.js";
 import { removeObsoleteFiles } from "../earlier-releases.js";
 import type { SidecarContext } from "../inputs.js";
+import type { NodeRef } from "../self/self.js";
 import { DuplicateKeyGuard, type DuplicateKeyListener } from "./duplicate-key-guard.js";
 import { ClockTelemetry } from "./clock-telemetry.js";
 import { WatchTelemetry } from "./watch-telemetry.js";
@@ -28,13 +27,16 @@ import { OnDemandWatch } from "./on-demand-watch.js";
 import { syncPinOf } from "./catalog.js";
 import { ClockWatch } from "./clock-watch.js";
 import { CopiedStateDirCheck } from "./copied-folder.js";
-import { eventFeed, essentialEvents } from "./event-feed.js";
+import { beaconEventLoop } from "./beacon-events.js";
 import { SelfCheck } from "./self-check.js";
 import { PeerRecords } from "./peer-records.js";
 import { RecordIntake } from "./record-intake.js";
 import { RotationReader } from "./rotation-reader.js";
 import { StateStore } from "./state-store.js";
+import { SavedPins } from "./saved-pins.js";
+import { Sweeper } from "./sweeper.js";
 import { Watcher } from "./watcher.js";
+import { WatcherLoop } from "./watcher-loop.js";
 
 export interface Watch {
   registry: Registry;
@@ -56,10 +58,7 @@ export interface WatchDeps {
   signal: AbortSignal;
 }
 
-const EVENTS_MS = 1_000;
-const EVENTS_UNWATCHED_MS = 15_000;
-const SWEEP_MS = 1_000;
-const SWEEP_UNWATCHED_MS = 5_000;
+const JOIN_POLL_INTERVAL_MS = 200;
 
 /** Throws StateError. */
 export function createWatch(
@@ -68,24 +67,20 @@ export function createWatch(
 ): Watch {
   const { stateDir } = settings;
   const { clock, logger, metrics, backoff, random } = runtime;
-  const { consul, consulHealth: sources } = agents;
-  const telemetry = new WatchTelemetry(runtime, sources);
+  const { consul, consulHealth } = agents;
+  const telemetry = new WatchTelemetry(runtime, consulHealth);
 
-  const pinFile = new PinFile(stateDir);
-  const pins = new PinStore(pinFile.read(), (all) => {
-    try {
-      pinFile.write(all);
-    } catch (error) {
-      const until = "until then, a restart forgets the new ones";
-      logger.error({ err: error }, `could not write the pinned keys to disk: trying again each minute, ${until}`);
-    }
-  });
+  // These parts decide which keys are trusted.
+  const savedPins = new SavedPins(new PinFile(stateDir), logger);
+  const pins = savedPins.store;
   const lists = new AllowListStore(inputs.operatorKeys);
   if (settings.allowListFile !== "" && !lists.hasOperator)
     logger.warn({ file: settings.allowListFile }, "--allow-list has no effect without --operator-key");
   const trust = new TrustPolicy(settings.trustMode, pins, lists, () => clock.nowMs());
   metrics.setTrustMode(trust.mode);
   if (trust.mode === "open") logger.warn({}, 'trust mode is "open": all nodes are shown as unverified');
+
+  // These parts verify and hold records, and read those of the probe peers and of this node.
   const evidence = new EvidenceStore({
     kept: readEvidence(stateDir),
     write: (all) => writeEvidence(stateDir, all),
@@ -96,43 +91,44 @@ export function createWatch(
   const registry = new Registry(trust, (found) => evidence.keep(found));
   const clocks = new ClockWatch(clock, self);
   const clockTelemetry = new ClockTelemetry({ metrics, logger, clocks, problems: self.problems });
-  const timed = (beacon: Signed<Beacon>) => clocks.observe(beacon, trust.trustOf(beacon).by !== undefined);
-  const states = new StateStore(
+  const sampleClock = (beacon: Signed<Beacon>) => clocks.observe(beacon, trust.trustOf(beacon).by !== undefined);
+  const states = new StateStore(consul, clock, {
+    onRejected: (node, rejection) => telemetry.rejected("kv", node, rejection),
+    onEquivocation: (earlier, later) => registry.reportEquivocation(earlier, later),
+    onUndated: (key) =>
+      logger.warn({ key }, "a key for a known trouble has no effect: its value must be a date as YYYY-MM-DD"),
+  });
+  const rotations = new RotationReader();
+  const syncPin = async (node: NodeRef, until: AbortSignal) => {
+    const followed = await syncPinOf(consul, node, { pins, rotations }, { consistency: "stale", signal: until });
+    telemetry.watcher.followed(followed);
+  };
+  const peerRecords = new PeerRecords({ consul, clock, self, states, trust, syncPin });
+  const duplicates = new DuplicateKeyGuard({
     consul,
     clock,
-    (node, rejection) => telemetry.rejected("kv", node, rejection),
-    (earlier, later) => registry.reportEquivocation(earlier, later),
-    (key) => logger.warn({ key }, "a key for a known trouble has no effect: its value must be a date as YYYY-MM-DD"),
-  );
-  const rotations = new RotationReader();
-  const learnPin = async (of: { node: string; datacenter: string }, until: AbortSignal) =>
-    telemetry.watcher.followed(
-      await syncPinOf(consul, of, { pins, rotations }, { consistency: "stale", signal: until }),
-    );
-  const peerRecords = new PeerRecords({ consul, clock, self, states, trust, learnPin });
-  const duplicates = new DuplicateKeyGuard(
-    {
-      consul,
-      random,
-      self,
-      copied: new CopiedStateDirCheck({ consul, clock, self, peerRecords }),
-      keep: (found) => evidence.keep(found),
-      found: onDuplicateKey,
-    },
-    clock,
-  );
+    random,
+    self,
+    copied: new CopiedStateDirCheck({ consul, clock, self, peerRecords }),
+    keepEvidence: (found) => evidence.keep(found),
+    onDuplicateKey,
+  });
   const intake = new RecordIntake(registry, clock, {
-    ...telemetry.intake,
-    untimely: timed,
+    accepted: telemetry.intake.accepted,
+    rejected: telemetry.intake.rejected,
+    untimely: sampleClock,
     verified: (beacon) => {
       duplicates.observe(beacon);
-      timed(beacon);
+      sampleClock(beacon);
     },
   });
-  const ownPlace = new SelfCheck({ consul, clock, self, peerRecords, intake, learnPin });
+  const selfCheck = new SelfCheck({ consul, clock, self, peerRecords, intake, syncPin });
 
-  const audience = new OnDemandWatch(clock);
-  let hasAudience = false;
+  // These parts watch the whole cluster. They start after the node has joined, because they need its datacenter.
+  const untilJoined = async (until: AbortSignal): Promise<void> => {
+    while (!self.joined && !until.aborted) await clock.sleep(JOIN_POLL_INTERVAL_MS, until);
+  };
+  const demand = new OnDemandWatch(clock);
   const watcher = new Watcher({
     consul,
     clock,
@@ -144,33 +140,23 @@ export function createWatch(
     backoff: backoff(),
     observer: telemetry.watcher,
   });
-  const resync = () => void watcher.resync(signal).catch((error: unknown) => sources.reportRead("catalog", error));
-  const events = eventFeed(
-    {
-      consul,
-      clock,
-      backoff: backoff(),
-      choose: (events) => {
-        metrics.eventsReceived.inc(events.length);
-        return hasAudience ? events : essentialEvents(events, self.key);
-      },
-      onEvent: ({ payload }) => {
-        sources.reportRead("events", undefined);
-        // An event has no owning node to check against, because any member of the gossip pool can send one.
-        if (self.nodeRef !== undefined)
-          intake.accept(payload, { carrier: "event", datacenter: self.nodeRef.datacenter });
-      },
-      onGap: () => {
-        metrics.eventGaps.inc();
-        if (hasAudience) resync();
-      },
-      onError: (error) => sources.reportRead("events", error),
-      // Each read fetches the whole event buffer of 100 kB. Without the cluster watch, events serve only to detect
-      // wrong clocks and duplicate keys, so they are read less often.
-      intervalMs: () => (hasAudience ? EVENTS_MS : EVENTS_UNWATCHED_MS),
-    },
-    EVENT_NAME,
-  );
+  const watcherLoop = new WatcherLoop({
+    demand,
+    watcher,
+    untilJoined,
+    onResyncError: (error) => consulHealth.reportRead("catalog", error),
+    signal,
+  });
+  const events = beaconEventLoop({
+    consul,
+    consulHealth,
+    clock,
+    backoff: backoff(),
+    metrics,
+    self,
+    intake,
+    watcherLoop,
+  });
   const allowList = new AllowListWatch({
     consul,
     clock,
@@ -184,58 +170,33 @@ export function createWatch(
     file: () => (settings.allowListFile === "" ? null : readUpTo(settings.allowListFile, SMALL_FILE_BYTES)),
     metrics,
     logger,
-    health: sources.health("consul allow-list"),
+    health: consulHealth.health("consul allow-list"),
+  });
+  const sweeper = new Sweeper({
+    clock,
+    metrics,
+    trust,
+    savedPins,
+    registry,
+    states,
+    peerRecords,
+    watcherLoop,
+    clockTelemetry,
+    telemetry,
   });
 
-  const sweep = () => {
-    metrics.registrySweeps.inc();
-    trust.correctPins();
-    if (hasEditedPins()) {
-      peerRecords.forget();
-      if (hasAudience) resync();
-    }
-    clockTelemetry.check();
-    telemetry.swept(registry.sweep(clock.monoMs()));
-    if (!hasAudience) states.keepOnly(peerRecords);
-    // Without the cluster watch, the registry has only this node, so the peers are added.
-    metrics.setNodes(
-      countByTrust([
-        ...registry.nodes().map((node) => registry.trustOf(node, clock.monoMs()).trust),
-        ...(hasAudience ? [] : peerRecords.trust()),
-      ]),
-    );
-    telemetry.flush();
-  };
-  /** Waits until the node has joined, because the datacenter is unknown before that. */
-  const joined = async (until: AbortSignal): Promise<void> => {
-    while (self.nodeRef === undefined && !until.aborted) await clock.sleep(200, until);
-  };
-  const hasEditedPins = (): boolean => {
-    try {
-      const edited = pinFile.readIfEdited();
-      if (edited === undefined) return false;
-      pins.replace(edited);
-      logger.info({ pins: edited.length }, "pins were changed on disk: using them");
-      return true;
-    } catch (error) {
-      logger.error({ err: error }, "could not read the changed pins: still using the old ones");
-      return false;
-    }
-  };
   return {
     registry,
     pins,
     trust,
     states,
-    demand: audience,
+    demand,
     peerRecords,
     duplicates,
     evidence,
     watcher,
     reconcilers: {
-      "pinned keys on disk": async () => {
-        if (pinFile.needsRewrite) pinFile.write(pins.all());
-      },
+      "pinned keys on disk": async () => savedPins.reconcile(),
       "temporary files": async () => {
         removeLeftovers(stateDir, clock.nowMs());
         removeObsoleteFiles(stateDir);
@@ -244,29 +205,20 @@ export function createWatch(
     loops: {
       sources: onTick(
         clock,
-        () => sources.pollIntervalMs,
-        (until) => sources.look(until),
+        () => consulHealth.pollIntervalMs,
+        (until) => consulHealth.look(until),
       ),
-      "own place": onTick(clock, settings.measureIntervalMs, (until) => ownPlace.check(until), {
-        onResult: sources.health("consul own record").onResult,
+      "own place": onTick(clock, settings.measureIntervalMs, (until) => selfCheck.check(until), {
+        onResult: consulHealth.health("consul own record").onResult,
       }),
-      watcher: (until) =>
-        audience.serve(async (attending) => {
-          hasAudience = true;
-          await joined(attending);
-          await watcher.run(attending);
-          watcher.forget();
-          hasAudience = false;
-        }, until),
-      events: (until) => joined(until).then(() => events(until)),
-      sweep: onTick(clock, () => (hasAudience ? SWEEP_MS : SWEEP_UNWATCHED_MS), sweep),
-      "allow-list": lists.hasOperator ? (until) => joined(until).then(() => allowList.run(until)) : undefined,
+      watcher: (until) => watcherLoop.run(until),
+      events: (until) => untilJoined(until).then(() => events(until)),
+      sweep: onTick(
+        clock,
+        () => sweeper.intervalMs,
+        () => sweeper.sweep(),
+      ),
+      "allow-list": lists.hasOperator ? (until) => untilJoined(until).then(() => allowList.run(until)) : undefined,
     },
   };
-}
-
-function countByTrust(nodes: readonly TrustState[]): Record<TrustState, number> {
-  const counts = Object.fromEntries(TRUST_STATES.map((trust) => [trust, 0])) as Record<TrustState, number>;
-  for (const trust of nodes) counts[trust] += 1;
-  return counts;
 }

@@ -58,20 +58,19 @@ export async function removeDeadRecords(
   return removed;
 }
 
+export interface DeadRecordsCleanupDeps {
+  consul: ConsulKv & Pick<ConsulApi, "self">;
+  clock: Pick<Clock, "nowMs">;
+  self: Pick<Self, "nodeRef" | "problems">;
+  leader: { readonly isLeading: boolean };
+  logger: { info(fields: object, message: string): void; debug(fields: object, message: string): void };
+}
+
 /**
  * Deletes dead records if this sidecar is the placement leader. It does nothing if Consul has ACLs, because only an
  * operator's token may delete them, or if the local clock is wrong, because all records could seem old. Never rejects.
  */
-export async function removeAsLeader(
-  deps: {
-    consul: ConsulKv & Pick<ConsulApi, "self">;
-    clock: Pick<Clock, "nowMs">;
-    self: Pick<Self, "nodeRef" | "problems">;
-    leader: { readonly isLeading: boolean };
-    logger: { info(fields: object, message: string): void; debug(fields: object, message: string): void };
-  },
-  signal: AbortSignal,
-): Promise<void> {
+export async function removeAsLeader(deps: DeadRecordsCleanupDeps, signal: AbortSignal): Promise<void> {
   const { consul, clock, self, leader, logger } = deps;
   const { nodeRef: nodeRef, problems } = self;
   if (nodeRef === undefined || !leader.isLeading || problems.has("clock")) return;

@@ -16,7 +16,7 @@ import type { Verified } from "../../beacon/records/envelope.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { EpochCounter } from "../disk/epoch.js";
-import type { Self } from "../self/self.js";
+import type { OwnProblems } from "../self/own-problems.js";
 import type { CopiedStateDirCheck } from "./copied-folder.js";
 
 /** The listener learns whether this process keeps publishing, and gets a record of the other process with its key. */
@@ -27,6 +27,20 @@ const MAX_EPOCH_STEP = 16;
 /** This many beacons cover over an hour at 5 s each. The limit is a count and not an age, because clocks can step. */
 const MAX_REMEMBERED_BEACONS = 1_000;
 
+export interface DuplicateKeyGuardDeps {
+  consul: Pick<ConsulApi, "kvGet">;
+  random: () => number;
+  clock: Pick<Clock, "nowMs" | "monoMs">;
+  self: {
+    key: string;
+    epoch: Pick<EpochCounter, "epoch" | "raiseAbove">;
+    problems: Pick<OwnProblems, "set">;
+  };
+  copied: Pick<CopiedStateDirCheck, "findOriginal">;
+  keepEvidence: (found: Contradiction) => void;
+  onDuplicateKey: DuplicateKeyListener;
+}
+
 export class DuplicateKeyGuard {
   /** The map holds the beacons that this process signed last, by hash, oldest first. */
   readonly #signed = new Map<string, Verified<Beacon>>();
@@ -35,24 +49,15 @@ export class DuplicateKeyGuard {
   #otherBeacon: Verified<Beacon> | undefined;
   #reported: "stays" | "steps-down" | undefined;
 
-  constructor(
-    private readonly deps: {
-      consul: Pick<ConsulApi, "kvGet">;
-      random: () => number;
-      self: Pick<Self, "key" | "steppedDown"> & { epoch: Pick<EpochCounter, "epoch" | "raiseAbove"> };
-      copied: Pick<CopiedStateDirCheck, "findOriginal">;
-      keep: (found: Contradiction) => void;
-      found: DuplicateKeyListener;
-    },
-    private readonly clock: Pick<Clock, "nowMs" | "monoMs">,
-  ) {
-    this.#startedMs = clock.monoMs();
+  constructor(private readonly deps: DuplicateKeyGuardDeps) {
+    this.#startedMs = deps.clock.monoMs();
   }
 
   /** Checks whether another process signed this beacon with this node's key. Call it for each verified beacon. */
   observe(verified: Verified<Beacon>): void {
     const { key, record, hash } = verified;
-    const startedAtMs = this.clock.nowMs() - (this.clock.monoMs() - this.#startedMs);
+    const { clock } = this.deps;
+    const startedAtMs = clock.nowMs() - (clock.monoMs() - this.#startedMs);
     // A beacon from before the start may come from this sidecar's previous run.
     if (key.hex !== this.deps.self.key || this.#signed.has(hash) || record.issuedAtMs <= startedAtMs) return;
     if (this.#otherBeacon === undefined || compareOrder(record, this.#otherBeacon.record) > 0)
@@ -66,7 +71,7 @@ export class DuplicateKeyGuard {
   async checkOwnBeacon(beacon: Verified<Beacon>, signal: AbortSignal): Promise<boolean> {
     const original = await this.deps.copied.findOriginal(signal);
     if (original !== undefined) {
-      this.deps.found("steps-down", original);
+      this.deps.onDuplicateKey("steps-down", original);
       return false;
     }
     this.#signed.set(beacon.hash, beacon);
@@ -86,10 +91,10 @@ export class DuplicateKeyGuard {
           (own) => own.record.node === other.record.node && isInverted(own, other),
         )
       : beacon;
-    if (proof !== undefined) this.deps.keep(duplicateProcess(proof, other));
-    this.deps.self.steppedDown = stepsDown;
+    if (proof !== undefined) this.deps.keepEvidence(duplicateProcess(proof, other));
+    this.deps.self.problems.set("other-process", stepsDown ? "" : undefined);
     const outcome = stepsDown ? "steps-down" : "stays";
-    if (this.#reported !== outcome) this.deps.found(outcome, other);
+    if (this.#reported !== outcome) this.deps.onDuplicateKey(outcome, other);
     this.#reported = outcome;
     return true;
   }

@@ -11,22 +11,22 @@ const MAX_CASES = 256;
 /** This limit applies to all stored records together. A single state can have 320 KiB. */
 const MAX_BYTES = 4 * 1024 * 1024;
 
+export interface EvidenceStoreDeps {
+  /** This evidence was loaded from disk at startup. */
+  kept: readonly Evidence[];
+  /** Throws if the disk fails. */
+  write: (all: readonly Evidence[]) => void;
+  clock: Pick<Clock, "nowMs">;
+  metrics: Pick<Metrics, "evidenceKept">;
+  logger: Pick<HealthLogger, "error">;
+}
+
 export class EvidenceStore {
   readonly #cases: Evidence[];
   readonly #seenIds: Set<string>;
   #sizeBytes: number;
 
-  constructor(
-    private readonly deps: {
-      /** This evidence was loaded from disk at startup. */
-      kept: readonly Evidence[];
-      /** Throws if the disk fails. */
-      write: (all: readonly Evidence[]) => void;
-      clock: Pick<Clock, "nowMs">;
-      metrics: Pick<Metrics, "evidenceKept">;
-      logger: Pick<HealthLogger, "error">;
-    },
-  ) {
+  constructor(private readonly deps: EvidenceStoreDeps) {
     this.#cases = [...deps.kept];
     this.#seenIds = new Set(this.#cases.map(idOf));
     this.#sizeBytes = this.#cases.reduce((sum, evidence) => sum + sizeOf(evidence), 0);

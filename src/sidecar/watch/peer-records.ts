@@ -14,7 +14,7 @@ import type { TrustPolicy } from "../../beacon/trust/trust-policy.js";
 import { type ConsulApi, ConsulError, type Member } from "../../agents/consul/api.js";
 import { forEachOf } from "../../agents/for-each-of.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { Self } from "../self/self.js";
+import type { NodeRef, Self } from "../self/self.js";
 import type { StateStore } from "./state-store.js";
 
 interface PeerEntry {
@@ -37,8 +37,8 @@ export interface PeerRecordsDeps {
   self: Pick<Self, "nodeRef">;
   states: Pick<StateStore, "readNode" | "get" | "lastGood">;
   trust: Pick<TrustPolicy, "trustOf" | "firstUse">;
-  /** Compares the node's pinned key with the one in KV. Rejects with ConsulError. */
-  learnPin: (of: { node: string; datacenter: string }, signal: AbortSignal) => Promise<void>;
+  /** Updates the node's local pin from KV. Rejects with ConsulError. */
+  syncPin: (node: NodeRef, signal: AbortSignal) => Promise<void>;
 }
 
 const READ_CONCURRENCY = 4;
@@ -223,13 +223,13 @@ export class PeerRecords {
   }
 
   async #read(node: string, signal: AbortSignal): Promise<void> {
-    const { clock, self, states, trust, learnPin } = this.deps;
+    const { clock, self, states, trust, syncPin } = this.deps;
     const [digest, datacenter] = [this.#digests?.get(node), self.nodeRef?.datacenter];
     if (digest === undefined || datacenter === undefined) return;
     await states.readNode(node, datacenter, { consistency: "stale", signal });
     const state = states.get(node);
     if (state?.ok === true) {
-      await learnPin({ node, datacenter }, signal);
+      await syncPin({ node, datacenter }, signal);
       if (trust.trustOf(state.verified).trust === "first-use") trust.firstUse(state.verified);
     }
     const backoffMs = Math.min(MAX_BACKOFF_MS, 2 * (this.#entries.get(node)?.backoffMs ?? MIN_BACKOFF_MS / 2));

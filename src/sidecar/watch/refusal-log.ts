@@ -16,10 +16,15 @@ interface SuppressedWarnings {
   last: { fields: object; message: string };
 }
 
+export interface RefusalLogDeps {
+  logger: Pick<Logger, "warn">;
+  clock: Pick<Clock, "monoMs">;
+}
+
 export class RefusalLog {
   readonly #kinds = new Map<string, SuppressedWarnings>();
 
-  constructor(private readonly deps: { logger: Pick<Logger, "warn">; clock: Pick<Clock, "monoMs"> }) {}
+  constructor(private readonly deps: RefusalLogDeps) {}
 
   warn(kind: string, fields: object, message: string): void {
     const name = this.#kinds.has(kind) || this.#kinds.size < MAX_KINDS ? kind : "";

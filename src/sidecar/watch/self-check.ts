@@ -5,7 +5,7 @@
 import { META_SEALED, SERVICE_NAME } from "../../beacon/records/consul-documents.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { Self } from "../self/self.js";
+import type { NodeRef, Self } from "../self/self.js";
 import { readInstances } from "./catalog.js";
 import type { PeerRecords } from "./peer-records.js";
 import type { RecordIntake } from "./record-intake.js";
@@ -16,7 +16,7 @@ export interface SelfCheckDeps {
   self: Pick<Self, "nodeRef" | "identity" | "cadence">;
   peerRecords: Pick<PeerRecords, "nodes">;
   intake: RecordIntake;
-  learnPin: (of: { node: string; datacenter: string }, signal: AbortSignal) => Promise<void>;
+  syncPin: (node: NodeRef, signal: AbortSignal) => Promise<void>;
 }
 
 export class SelfCheck {
@@ -32,7 +32,7 @@ export class SelfCheck {
       self: { nodeRef: nodeRef, identity, cadence },
       peerRecords,
       intake,
-      learnPin,
+      syncPin,
     } = this.deps;
     if (nodeRef === undefined) return;
     const { node, datacenter } = nodeRef;
@@ -42,7 +42,7 @@ export class SelfCheck {
     if (own !== null) accept(node, own);
     if (clock.monoMs() - this.#serversReadAtMs < cadence.publishIntervalMs) return;
     this.#serversReadAtMs = clock.monoMs();
-    await learnPin(nodeRef, signal);
+    await syncPin(nodeRef, signal);
     for (const [other, { keyId }] of peerRecords.nodes ?? []) {
       if (other === node || keyId !== identity.beaconId) continue;
       const { value } = await readInstances(consul, { node: other, consistency: "stale", signal });

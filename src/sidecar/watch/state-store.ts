@@ -43,6 +43,15 @@ interface AcceptedState {
 /** `knownUntilMs` is the date until which an operator has marked the node's fault as known (see `knownKey`). */
 export type StateResult = (AcceptedState | Rejection) & { knownUntilMs?: number };
 
+export interface StateStoreObserver {
+  /** This callback runs once for each stored state that is rejected. */
+  onRejected?: (node: string, rejection: Rejection) => void;
+  /** This callback gets two different states that one key signed with the same epoch and sequence number. */
+  onEquivocation?: (earlier: Verified<NodeState>, later: Verified<NodeState>) => void;
+  /** This callback runs once when the KV key that marks a fault as known gets a value that is not a date. */
+  onUndated?: (key: string) => void;
+}
+
 export class StateStore {
   /** The map is keyed by node name. `result` is undefined if KV had no state at the last read. */
   readonly #entries = new Map<string, { result: StateResult | undefined; good: Verified<NodeState> | undefined }>();
@@ -56,10 +65,7 @@ export class StateStore {
   constructor(
     private readonly consul: Pick<ConsulApi, "kvList" | "kvKeys">,
     private readonly clock: Clock,
-    private readonly onRejected: (node: string, rejection: Rejection) => void = () => {},
-    private readonly onEquivocation: (earlier: Verified<NodeState>, later: Verified<NodeState>) => void = () => {},
-    /** This callback runs once when the KV key that marks a fault as known gets a value that is not a date. */
-    private readonly onUndated: (key: string) => void = () => {},
+    private readonly observer: StateStoreObserver = {},
   ) {}
 
   /**
@@ -142,7 +148,7 @@ export class StateStore {
       if (i % YIELD_EVERY === YIELD_EVERY - 1) await nextTurn();
       const result = withKnownUntil(this.#resultOf(node, datacenter, nodeEntries), nodeEntries.get(knownKey(node)));
       if (result.knownUntilMs === NO_DATE && this.#entries.get(node)?.result?.knownUntilMs !== NO_DATE)
-        this.onUndated(knownKey(node));
+        this.observer.onUndated?.(knownKey(node));
       this.#store(node, result);
     }
     return stored.map(([node]) => node);
@@ -158,7 +164,7 @@ export class StateStore {
       this.#verify(value, node, datacenter, stored),
     );
     const fault = result.ok ? result.fault : result;
-    if (isNew && fault !== undefined) this.onRejected(node, fault);
+    if (isNew && fault !== undefined) this.observer.onRejected?.(node, fault);
     return result;
   }
 
@@ -183,7 +189,7 @@ export class StateStore {
       this.#newest.set(nodeAndKey, { signed: verified, whole: whole.ok ? whole.verified : undefined });
       return whole;
     }
-    if (fault.reason === "equivocation") this.onEquivocation(newest.signed, verified);
+    if (fault.reason === "equivocation") this.observer.onEquivocation?.(newest.signed, verified);
     // An older state means that a Consul server is stale, or that somebody has replayed it.
     return fault.reason === "superseded" && newest.whole !== undefined
       ? { ok: true, verified: newest.whole, fault }

@@ -5,25 +5,28 @@
  */
 import type { PinStore } from "../../../beacon/trust/pins.js";
 import { verifyRotation, type Rotation, signRotation } from "../../../beacon/records/rotation.js";
-import type { Runtime } from "../../../runtime/runtime.js";
+import type { Logger } from "pino";
+import type { Clock } from "../../../runtime/clock.js";
 import type { OwnPin } from "./own-pin.js";
 import { type Identity, readIdentity } from "../../disk/identity.js";
 import { adoptNextKey, readNextKey, writeOwnRotations } from "../../disk/rotation-files.js";
 import type { NodeRef, Self } from "../../self/self.js";
 
+export interface KeyRotatorDeps {
+  clock: Pick<Clock, "nowMs">;
+  logger: Pick<Logger, "info" | "error">;
+  stateDir: string;
+  self: Self;
+  pins: PinStore;
+  pin: OwnPin;
+  /** Calls `change` when no write with the old key is in flight. */
+  rekey: (change: () => void) => Promise<void>;
+}
+
 export class KeyRotator {
   #loggedError = "";
 
-  constructor(
-    private readonly deps: Pick<Runtime, "clock" | "logger"> & {
-      stateDir: string;
-      self: Self;
-      pins: PinStore;
-      pin: OwnPin;
-      /** Calls `change` when no write with the old key is in flight. */
-      rekey: (change: () => void) => Promise<void>;
-    },
-  ) {
+  constructor(private readonly deps: KeyRotatorDeps) {
     deps.pins.follow(deps.self.rotations);
   }
 

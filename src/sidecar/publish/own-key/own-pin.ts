@@ -11,19 +11,22 @@ import { unless } from "../../../agents/agent-error.js";
 import { type CatalogNode, type ConsulApi, ConsulError } from "../../../agents/consul/api.js";
 import type { NodeRef, Self } from "../../self/self.js";
 
+/** A sidecar in a Nomad job cannot see other state directories, so an operator must hand its former key over. */
+export interface JobHandover {
+  /** Tells `identity adopt` which key to hand over. Undefined withdraws the request. */
+  awaitKey: (publicKeyHex: string | undefined) => void;
+  /** Returns true if the node's catalog entry has not changed since this Consul index. */
+  isUnchangedSince: (node: CatalogNode, index: string, signal: AbortSignal) => Promise<boolean>;
+}
+
 export interface OwnPinDeps {
   consul: Pick<ConsulApi, "kvGet" | "kvPut">;
   self: Pick<Self, "key" | "rotations" | "problems" | "isOwnKey">;
   trust: Pick<TrustPolicy, "trustOf" | "howToAccept">;
   /** Switches to this key (lower-case hex) if another state directory on this host has it. */
   recoverKey?: (publicKeyHex: string) => Promise<void>;
-  /** The field is set only in a Nomad job, which cannot see other state directories. */
-  job?: {
-    /** Tells `identity adopt` which key to hand over. Undefined withdraws the request. */
-    awaitKey: (publicKeyHex: string | undefined) => void;
-    /** Returns true if the node's catalog entry has not changed since this Consul index. */
-    isUnchangedSince: (node: CatalogNode, index: string, signal: AbortSignal) => Promise<boolean>;
-  };
+  /** The field is set only in a Nomad job. */
+  job?: JobHandover | undefined;
 }
 
 export class OwnPin {
@@ -34,10 +37,10 @@ export class OwnPin {
 
   /**
    * Tries to recover the host's former key if KV pins that one. Call it before the first record is signed. Returns true
-   * if the sidecar must wait for `identity adopt`; `waits` is the previous result. Rejects with ConsulError or
+   * if the sidecar must wait for `identity adopt`; `wasWaiting` is the previous result. Rejects with ConsulError or
    * StateError.
    */
-  async recover(node: CatalogNode, waits: boolean, signal: AbortSignal): Promise<boolean> {
+  async recover(node: CatalogNode, wasWaiting: boolean, signal: AbortSignal): Promise<boolean> {
     const { self, recoverKey, job } = this.deps;
     if (recoverKey === undefined || this.#confirmedBy(node) !== undefined) return false;
     const { key, value, found } = await this.#readPin(node, signal).catch((error: unknown) => {
@@ -48,7 +51,7 @@ export class OwnPin {
     if (!self.isOwnKey(found.publicKey)) await recoverKey(found.publicKey);
     if (job === undefined || self.isOwnKey(found.publicKey)) return false;
     this.#reportConflict(node.node, { key, pinned: found.publicKey });
-    return waits || job.isUnchangedSince(node, value.modifyIndex, signal);
+    return wasWaiting || job.isUnchangedSince(node, value.modifyIndex, signal);
   }
 
   /** Returns true if this sidecar's key is already pinned for the node, locally or in KV. Rejects with ConsulError. */

@@ -201,8 +201,10 @@ describe("StateStore: workload batches in KV", () => {
       () => [...values].map(([key, value]) => ({ key, value: Buffer.from(value), modifyIndex: "1" })),
       oversized,
     );
-    const states = new StateStore(consul, { ...systemClock, nowMs: () => clock.wallMs }, (node, { reason }) =>
-      rejected.push(`${node} ${reason}`),
+    const states = new StateStore(
+      consul,
+      { ...systemClock, nowMs: () => clock.wallMs },
+      { onRejected: (node, { reason }) => rejected.push(`${node} ${reason}`) },
     );
     return { values, oversized, clock, rejected, read: () => states.read("dc1").then(() => states.get(NODE)) };
   }

@@ -16,6 +16,7 @@ import { DuplicateKeyGuard } from "../../../../src/sidecar/watch/duplicate-key-g
 import { OwnPin } from "../../../../src/sidecar/publish/own-key/own-pin.js";
 import { Publisher } from "../../../../src/sidecar/publish/publisher.js";
 import { RecordSigner } from "../../../../src/sidecar/publish/record-signer.js";
+import { RecordWrites } from "../../../../src/sidecar/publish/record-writes.js";
 import { loadSelf } from "../../../../src/sidecar/self/self.js";
 import { SelfCheck } from "../../../../src/sidecar/watch/self-check.js";
 import { RecordIntake } from "../../../../src/sidecar/watch/record-intake.js";
@@ -58,51 +59,66 @@ class WritingNode {
     const registry = new Registry(pins);
     const found = (outcome: string) => void this.duplicates.push(outcome);
     const copied = { findOriginal: async () => undefined };
-    const duplicates = new DuplicateKeyGuard({ consul, random, self, copied, keep: nothing, found }, clock);
+    const duplicates = new DuplicateKeyGuard({
+      consul,
+      random,
+      self,
+      copied,
+      clock,
+      keepEvidence: nothing,
+      onDuplicateKey: found,
+    });
     const verified = duplicates.observe.bind(duplicates);
     const intake = new RecordIntake(registry, clock, { accepted: nothing, rejected: nothing, verified });
     const { measureIntervalMs } = DEFAULT_LIMITS;
-    const publisher = new Publisher({
-      diagnosis: { current: undefined },
+    const pin = new OwnPin({ consul, self, trust: pins });
+    const writes = new RecordWrites({
       consul,
       clock,
-      random,
       self,
-      registry,
-      pins,
-      duplicates,
+      pin,
+      random,
       backoff: () => new Backoff(random),
-      sources: new ConsulHealth({ consul, clock, logger, measureIntervalMs, onPoll: nothing, onError: nothing }),
-      peerRecords: { nodes: undefined },
-      pin: new OwnPin({ consul, self, trust: pins }),
-      reader: { read: async () => ({ capabilities: [], priceMicroUsdPerGb: 10_000 }) },
-      signer: new RecordSigner(self, clock, 1),
-      stateFields: async () => ({ links: this.links }),
+      pins,
+      diagnosis: { current: undefined },
+      grpcPort: () => 0,
       limits: DEFAULT_LIMITS,
       observer: {
-        measured: nothing,
-        joined: nothing,
-        notJoined: nothing,
         eventTooLarge: nothing,
         startupDelayed: nothing,
         wrote: (target, outcome, _, why) => {
           if (target === "kv" && outcome === "written") this.written.push(why ?? "");
         },
       },
+    });
+    const publisher = new Publisher({
+      consul,
+      clock,
+      self,
+      registry,
+      duplicates,
+      consulHealth: new ConsulHealth({ consul, clock, logger, measureIntervalMs, onPoll: nothing, onError: nothing }),
+      peerRecords: { nodes: undefined },
+      pin,
+      writes,
+      reader: { read: async () => ({ capabilities: [], priceMicroUsdPerGb: 10_000 }) },
+      signer: new RecordSigner(self, clock, 1),
+      stateFields: async () => ({ links: this.links }),
+      limits: DEFAULT_LIMITS,
+      observer: { measured: nothing, joined: nothing, notJoined: nothing },
       standalone: { node: "", address: "127.0.0.1" },
       advertiseAddr: undefined,
-      grpcPort: () => 0,
     });
-    const ownPlace = new SelfCheck({
+    const selfCheck = new SelfCheck({
       consul,
       clock,
       self,
       intake,
       peerRecords: { nodes: undefined },
-      learnPin: async () => {},
+      syncPin: async () => {},
     });
     void publisher.run(signal);
-    void every(clock, measureIntervalMs, (until) => ownPlace.check(until), { onResult: nothing })(signal);
+    void every(clock, measureIntervalMs, (until) => selfCheck.check(until), { onResult: nothing })(signal);
   }
 
   /** Consul holds writes from now on. */

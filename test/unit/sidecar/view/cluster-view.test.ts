@@ -49,7 +49,7 @@ function fixture() {
   const removed: string[] = [];
   const kv = new KvStore();
   const view = new ClusterView({
-    audience: { keepAlive: () => {} },
+    demand: { keepAlive: () => {} },
     watcher: {
       current: async () => {},
       nodes: () => state.answer(),
@@ -66,7 +66,7 @@ function fixture() {
     clock,
     states: new StateStore(kv, clock),
     self: { node: node("n1"), joined: true, newest: undefined, steppedDown: false, cadence: { catalogReadMs: 1_000 } },
-    sources: {
+    consulHealth: {
       get isCatalogCurrent() {
         return state.knowsNodes;
       },

@@ -61,7 +61,7 @@ test.each([1, 40])(
     for (const node of there) await kv.kvPut(stateKey(node), stateDocument(verifiedState({ node })));
     for (let i = 0; i < dead; i += 1) await leave(kv, `dead-${String(i)}`, 8);
     const refused: string[] = [];
-    const reader = new StateStore(kv, { nowMs: () => NOW_MS } as never, (node) => refused.push(node));
+    const reader = new StateStore(kv, { nowMs: () => NOW_MS } as never, { onRejected: (node) => refused.push(node) });
     await reader.read("dc1", { only: new Set(there) });
     expect(there.filter((node) => reader.get(node)?.ok)).toEqual(there);
     expect(Array.from({ length: dead }, (_, i) => reader.get(`dead-${String(i)}`) ?? []).flat()).toEqual([]);

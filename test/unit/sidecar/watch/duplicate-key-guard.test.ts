@@ -13,7 +13,7 @@ class Process {
   readonly kept: Contradiction[] = [];
   readonly said: ReturnType<typeof verifiedBeacon>[] = [];
   sequence = 0;
-  readonly self: ConstructorParameters<typeof DuplicateKeyGuard>[0]["self"];
+  readonly self: ConstructorParameters<typeof DuplicateKeyGuard>[0]["self"] & { steppedDown: boolean };
   readonly guard: DuplicateKeyGuard;
 
   constructor(
@@ -32,29 +32,31 @@ class Process {
         return true;
       },
     };
-    this.self = { key: keyHex(1), steppedDown: false, epoch: counter };
-    this.guard = new DuplicateKeyGuard(
-      {
-        consul: {
-          kvGet: async (key) => {
-            const modifyIndex = pins[key];
-            if (modifyIndex === "down") throw new Error("no leader");
-            return {
-              value: modifyIndex === undefined ? null : { key, value: Buffer.from(keyHex(1)), modifyIndex },
-              index: "1",
-              lastContactMs: 0,
-              knownLeader: true,
-            };
-          },
+    const problems = {
+      set: (name: string, detail: string | undefined) =>
+        void (this.self.steppedDown = name === "other-process" && detail !== undefined),
+    };
+    this.self = { key: keyHex(1), steppedDown: false, epoch: counter, problems };
+    this.guard = new DuplicateKeyGuard({
+      consul: {
+        kvGet: async (key) => {
+          const modifyIndex = pins[key];
+          if (modifyIndex === "down") throw new Error("no leader");
+          return {
+            value: modifyIndex === undefined ? null : { key, value: Buffer.from(keyHex(1)), modifyIndex },
+            index: "1",
+            lastContactMs: 0,
+            knownLeader: true,
+          };
         },
-        random: () => random,
-        self: this.self,
-        copied: { findOriginal: async () => undefined },
-        keep: (found) => this.kept.push(found),
-        found: (outcome) => void this.told.push(outcome),
       },
-      { nowMs: () => this.wallMs, monoMs: () => 0 },
-    );
+      random: () => random,
+      self: this.self,
+      copied: { findOriginal: async () => undefined },
+      keepEvidence: (found) => this.kept.push(found),
+      onDuplicateKey: (outcome) => void this.told.push(outcome),
+      clock: { nowMs: () => this.wallMs, monoMs: () => 0 },
+    });
   }
 
   async beat(atMs: number): Promise<void> {

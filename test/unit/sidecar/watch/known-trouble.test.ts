@@ -18,7 +18,7 @@ async function readTwice(value: string) {
   await new StateWriter(kv).write(state);
   await kv.kvPut(knownKey(node), value);
   const clock = { ...systemClock, nowMs: () => NOW_MS };
-  const states = new StateStore(kv, clock, undefined, undefined, (key) => reported.push(key));
+  const states = new StateStore(kv, clock, { onUndated: (key) => reported.push(key) });
   await states.read("dc1");
   await states.readNode(node, "dc1");
   return { untilMs: states.get(node)?.knownUntilMs, reported };

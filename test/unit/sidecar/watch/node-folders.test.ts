@@ -21,8 +21,10 @@ async function fill(store: KvStore, prefix: string): Promise<void> {
 test("states: who has too much is rejected as oversized, the rest are read; when it is gone, all", async () => {
   const store = new KvStore();
   const rejected: string[] = [];
-  const states = new StateStore(store, { ...systemClock, nowMs: () => NOW_MS }, (node, { reason }) =>
-    rejected.push(`${node} ${reason}`),
+  const states = new StateStore(
+    store,
+    { ...systemClock, nowMs: () => NOW_MS },
+    { onRejected: (node, { reason }) => rejected.push(`${node} ${reason}`) },
   );
   const outcomes = async () => {
     await states.read("dc1");

@@ -40,7 +40,7 @@ function cluster() {
     self: { nodeRef: { node: "n0", datacenter: "dc1" } },
     states,
     trust: pins,
-    learnPin: async (of) => void (await syncPinOf(consul, of, { pins, rotations })),
+    syncPin: async (of) => void (await syncPinOf(consul, of, { pins, rotations })),
   });
   /** As its sidecar does, with the key of this seed. */
   const write = async (node: string, seed: number, more: Partial<NodeState> = {}): Promise<void> => {
@@ -252,7 +252,7 @@ test("a token that may not read members still finds the nodes", async () => {
     self: { nodeRef: undefined },
     states: undefined as never,
     trust: undefined as never,
-    learnPin: async () => {},
+    syncPin: async () => {},
   });
   await records.list(signal);
   expect([...(records.nodes?.keys() ?? [])]).toEqual(["n1"]);

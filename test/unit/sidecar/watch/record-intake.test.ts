@@ -194,7 +194,7 @@ describe("states in KV", () => {
     const states = new StateStore(
       listing(() => entries, oversized),
       new TestClock(),
-      (node, { reason }) => rejected.push(`${node} ${reason}`),
+      { onRejected: (node, { reason }) => rejected.push(`${node} ${reason}`) },
     );
     await states.read("dc1");
     return { states, rejected };
@@ -216,7 +216,7 @@ describe("states in KV", () => {
     const states = new StateStore(
       listing(() => entries),
       clock,
-      (_, { reason }) => rejected.push(reason),
+      { onRejected: (_, { reason }) => rejected.push(reason) },
     );
     const read = () => states.read("dc1").then(() => states.get(newer.record.node));
     expect(await read()).toMatchObject({ ok: true });
@@ -235,7 +235,7 @@ describe("states in KV", () => {
     const states = new StateStore(
       listing(() => [kept, gone]),
       new TestClock(),
-      (node) => rejected.push(node),
+      { onRejected: (node) => rejected.push(node) },
     );
     for (let times = 0; times < 2; times += 1) await states.read("dc1");
     expect(rejected).toEqual(["kept", "gone"]);

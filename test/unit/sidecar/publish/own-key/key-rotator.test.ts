@@ -46,8 +46,7 @@ class Kv {
 /** One start of a sidecar on the folder: looks once for a prepared key. */
 async function start(kv: Kv, at: { announce?: () => void; before?: () => void; after?: () => void } = {}, looks = 1) {
   const self = loadSelf({ stateDir: dir, ...DEFAULT_LIMITS }, { logger: pino({ enabled: false }) });
-  self.node = { ...place, nodeId: "", address: "" };
-  self.joined = true;
+  self.membership = { state: "joined", node: { ...place, nodeId: "", address: "" }, memberAddress: "" };
   const { epoch } = self;
   const pins = new PinStore([{ ...place, publicKey: hex(self.identity), origin: "cluster" }]);
   const stop = new AbortController();
