@@ -1,7 +1,4 @@
-/**
- * A clock that was ahead for a while, or is behind: times in the future are left out where they are read, and are not
- * deleted.
- */
+/** After a clock has been wrong, each reader must ignore times in the future without deleting them. */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -24,11 +21,13 @@ const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
 const { signal } = new AbortController();
 
-test("clocks can be 10 s apart", () => {
-  expect([0, 10_000, 10_001].map((aheadMs) => isPast(NOW_MS + aheadMs, NOW_MS))).toEqual([true, true, false]);
+describe("isPast", () => {
+  test("tolerates a time up to 10 s ahead", () => {
+    expect([0, 10_000, 10_001].map((aheadMs) => isPast(NOW_MS + aheadMs, NOW_MS))).toEqual([true, true, false]);
+  });
 });
 
-describe("the history of links", () => {
+describe("LinkHistory with a wrong clock", () => {
   const AT_MS = Math.floor(NOW_MS / STEP_MS) * STEP_MS;
   const of = (p50Us: number): [string, string, LinkMoment][] => [
     ["a", "b", { p50Us, p95Us: p50Us, toLossRatio: 0, fromLossRatio: 0 }],
@@ -39,21 +38,24 @@ describe("the history of links", () => {
   beforeEach(() => (folder = mkdtempSync(join(tmpdir(), "ibrl-history-"))));
   afterEach(() => rmSync(folder, { recursive: true }));
 
-  test.each([DAY_MS, 400 * DAY_MS, 3 * HOUR_MS])("goes on after a moment that was %d ms ahead", (aheadMs) => {
-    const history = new LinkHistory();
-    for (let i = -50; i < 0; i += 1) history.add(AT_MS + i * STEP_MS, of(500));
-    history.add(AT_MS + aheadMs, of(90_000));
-    for (let i = 0; i < 20; i += 1) history.add(AT_MS + i * STEP_MS, of(500));
-    writeHistory(folder, history.all());
-    for (const one of [history, new LinkHistory(readHistory(folder))]) {
-      one.add(AT_MS + 20 * STEP_MS, of(500));
-      // At most one value is where the wrong one was written.
-      expect(known(one, AT_MS + 20 * STEP_MS)).toBeGreaterThanOrEqual(70);
-      expect(one.usualUs("a", "b")).toBeLessThan(600);
-    }
-  });
+  test.each([DAY_MS, 400 * DAY_MS, 3 * HOUR_MS])(
+    "keeps recording after a sample that was %d ms in the future",
+    (aheadMs) => {
+      const history = new LinkHistory();
+      for (let i = -50; i < 0; i += 1) history.add(AT_MS + i * STEP_MS, of(500));
+      history.add(AT_MS + aheadMs, of(90_000));
+      for (let i = 0; i < 20; i += 1) history.add(AT_MS + i * STEP_MS, of(500));
+      writeHistory(folder, history.all());
+      for (const one of [history, new LinkHistory(readHistory(folder))]) {
+        one.add(AT_MS + 20 * STEP_MS, of(500));
+        // The wrong sample displaces at most one value.
+        expect(known(one, AT_MS + 20 * STEP_MS)).toBeGreaterThanOrEqual(70);
+        expect(one.usualUs("a", "b")).toBeLessThan(600);
+      }
+    },
+  );
 
-  test("is whole again when a clock that was behind is right", () => {
+  test("has its old samples again after a slow clock is corrected", () => {
     const history = new LinkHistory();
     for (let i = -50; i <= 0; i += 1) history.add(AT_MS + i * STEP_MS, of(500));
     history.add(AT_MS - 5 * DAY_MS, of(700));
@@ -61,7 +63,7 @@ describe("the history of links", () => {
     expect(known(history, AT_MS)).toBeGreaterThanOrEqual(50);
   });
 
-  test("is read from a file of the release before", () => {
+  test("reads a file of release 0.2", () => {
     const endStep = AT_MS / STEP_MS;
     const values = new Uint8Array(STEPS * 4);
     values.set([80, 80, 0, 0], 0);
@@ -77,10 +79,10 @@ describe("the history of links", () => {
   });
 });
 
-describe("probes", () => {
+describe("probe results from the future", () => {
   const sent = (sentAtMs: number, sequence: number) => ({ outcome: "lost", sequence, sentAtMs }) as const;
 
-  test("of a time to come leave the window with those before them", () => {
+  test("ProbeWindow drops them together with the probes before them", () => {
     const window = new ProbeWindow({ windowMs: 10_000, reflector: "stateless" });
     for (let i = 0; i < 5; i += 1) window.add(sent(NOW_MS + i, i));
     for (let i = 5; i < 9; i += 1) window.add(sent(NOW_MS + DAY_MS, i));
@@ -88,7 +90,7 @@ describe("probes", () => {
     expect(window.summary(NOW_MS + 20_000).sent).toBe(3);
   });
 
-  test("that made a link bad in a time to come leave no fault", () => {
+  test("FaultLog drops faults that begin or end in the future", () => {
     const [before, ahead] = [NOW_MS - HOUR_MS, NOW_MS + DAY_MS];
     const past: LinkFault = { what: "loss", sinceMs: before, untilMs: before + 1 };
     const others: LinkFault[] = [
@@ -101,7 +103,7 @@ describe("probes", () => {
     expect(faults.of("b")).toEqual([past]);
   });
 
-  test("in a turn to come are in no record until then", () => {
+  test("Observations lists an observation only once its round has come", () => {
     const observations = new Observations([
       { peer: "b", slot: 100, scorePpm: 1 },
       { peer: "c", slot: 2_000, scorePpm: 1 },
@@ -112,7 +114,7 @@ describe("probes", () => {
   });
 });
 
-describe("bandwidth tests", () => {
+describe("bandwidth tests with a wrong clock", () => {
   const test_ = (endedAtMs: number): BandwidthTest => ({
     id: 1,
     peer: "node-2",
@@ -122,7 +124,7 @@ describe("bandwidth tests", () => {
     hasSent: false,
   });
 
-  test("of a time to come are not signed, and are there again when the clock is right", () => {
+  test("BandwidthTesting omits a test from the future until its time has come", () => {
     let nowMs = NOW_MS;
     const tests = [test_(NOW_MS - HOUR_MS), test_(NOW_MS + DAY_MS)];
     const testing = new BandwidthTesting({
@@ -135,7 +137,7 @@ describe("bandwidth tests", () => {
     expect(testing.tests()).toEqual(tests);
   });
 
-  test("are due again at once if their turn is later than any that can be drawn", () => {
+  test("TestSchedule runs a test at once if it is scheduled impossibly far ahead", () => {
     for (const [aheadMs, due] of [
       [3_650 * DAY_MS, "node-2"],
       [DAY_MS, undefined],
@@ -145,62 +147,66 @@ describe("bandwidth tests", () => {
     }
   });
 
-  test("that failed in a time to come are not tried without a pause", () => {
+  test("TestSchedule still pauses before retrying a test that failed in the future", () => {
     const schedule = new TestSchedule(() => 0, [["node-2", { dueMs: 0, triedSinceMs: NOW_MS + DAY_MS }]]);
     expect(schedule.failed("node-2", ["node-2"], NOW_MS)).toBe(0);
     expect(schedule.next(["node-2"], NOW_MS + 10_000)).toBeUndefined();
   });
 });
 
-test("traffic is reported in its own hour after one reading with a clock that was ahead, also after a restart", () => {
-  const written = new Map<string, Signed<UsageStatement>>();
-  const start = Math.floor(NOW_MS / HOUR_MS) * HOUR_MS;
-  const ledger = (last: Signed<UsageStatement> | null) =>
-    new UsageLedger({
-      signing: () => ({ node: "n1", datacenter: "dc1", epoch: 1, identity: identity(1) }),
-      price: () => 10_000,
-      periodMs: HOUR_MS,
-      last,
-      onLeftOut: (_, error) => {
-        throw error;
-      },
-      partsOf: (periodStartMs) =>
-        [...written.values()].filter(({ record }) => record.periodStartMs === periodStartMs).length,
-      write: (one) => written.set(`${String(one.record.periodStartMs)}-${String(one.record.part)}`, one),
-    });
-  const of = { allocation: { id: "a-1", job: "web", namespace: "default", endpoints: [] } };
-  const halfHour = (to: UsageLedger, endMs: number) =>
-    to.add([{ of, meteredMs: HOUR_MS / 2, bytesIn: 1, bytesOut: 0 }], endMs - HOUR_MS / 2, endMs);
-  const first = ledger(null);
-  halfHour(first, start + HOUR_MS / 2);
-  halfHour(first, start + DAY_MS + 0.75 * HOUR_MS);
-  halfHour(first, start + HOUR_MS);
-  halfHour(first, start + DAY_MS + 1.6 * HOUR_MS); // and once more before a restart
-  const last = [...written.values()].sort((a, b) => a.record.periodStartMs - b.record.periodStartMs).at(-1) ?? null;
-  const second = ledger(last);
-  for (let i = 3; i <= 6; i += 1) halfHour(second, start + (i * HOUR_MS) / 2);
-  const bytes = new Map<number, number>();
-  for (const { record } of written.values()) {
-    const hour = (record.periodStartMs - start) / HOUR_MS;
-    bytes.set(hour, (bytes.get(hour) ?? 0) + record.rows.reduce((sum, { bytesIn }) => sum + bytesIn, 0));
-  }
-  expect([...bytes].sort(([a], [b]) => a - b)).toEqual([
-    [0, 2],
-    [1, 2],
-    [2, 2],
-    [24, 1],
-    [25, 1],
-  ]);
+describe("traffic reports with a wrong clock", () => {
+  test("count traffic in the right hour after one reading from the future, also after a restart", () => {
+    const written = new Map<string, Signed<UsageStatement>>();
+    const start = Math.floor(NOW_MS / HOUR_MS) * HOUR_MS;
+    const ledger = (last: Signed<UsageStatement> | null) =>
+      new UsageLedger({
+        signing: () => ({ node: "n1", datacenter: "dc1", epoch: 1, identity: identity(1) }),
+        price: () => 10_000,
+        periodMs: HOUR_MS,
+        last,
+        onLeftOut: (_, error) => {
+          throw error;
+        },
+        partsOf: (periodStartMs) =>
+          [...written.values()].filter(({ record }) => record.periodStartMs === periodStartMs).length,
+        write: (one) => written.set(`${String(one.record.periodStartMs)}-${String(one.record.part)}`, one),
+      });
+    const of = { allocation: { id: "a-1", job: "web", namespace: "default", endpoints: [] } };
+    const halfHour = (to: UsageLedger, endMs: number) =>
+      to.add([{ of, meteredMs: HOUR_MS / 2, bytesIn: 1, bytesOut: 0 }], endMs - HOUR_MS / 2, endMs);
+    const first = ledger(null);
+    halfHour(first, start + HOUR_MS / 2);
+    halfHour(first, start + DAY_MS + 0.75 * HOUR_MS);
+    halfHour(first, start + HOUR_MS);
+    halfHour(first, start + DAY_MS + 1.6 * HOUR_MS); // The clock is ahead once more before the restart.
+    const last = [...written.values()].sort((a, b) => a.record.periodStartMs - b.record.periodStartMs).at(-1) ?? null;
+    const second = ledger(last);
+    for (let i = 3; i <= 6; i += 1) halfHour(second, start + (i * HOUR_MS) / 2);
+    const bytes = new Map<number, number>();
+    for (const { record } of written.values()) {
+      const hour = (record.periodStartMs - start) / HOUR_MS;
+      bytes.set(hour, (bytes.get(hour) ?? 0) + record.rows.reduce((sum, { bytesIn }) => sum + bytesIn, 0));
+    }
+    expect([...bytes].sort(([a], [b]) => a - b)).toEqual([
+      [0, 2],
+      [1, 2],
+      [2, 2],
+      [24, 1],
+      [25, 1],
+    ]);
+  });
 });
 
-test("a reservation of a placer that is an hour ahead takes no place, and stays for those whose clock is the same", async () => {
-  const kv = new KvStore();
-  const at = (nowMs: number) => reservationsIn({ nodes: [], kv, clock: { nowMs: () => nowMs, monoMs: () => 0 } });
-  const one = { node: "node-1", cpuMhz: 1, memoryMb: 1 };
-  await (await at(NOW_MS + HOUR_MS).read(signal)).add({ job: "ahead", ...one });
-  const reservations = await at(NOW_MS).read(signal);
-  expect(reservations.all).toEqual([]);
-  await reservations.add({ job: "now", ...one });
-  expect((await at(NOW_MS).read(signal)).all.map(({ job }) => job)).toEqual(["now"]);
-  expect((await at(NOW_MS + HOUR_MS).read(signal)).all.map(({ job }) => job)).toEqual(["ahead"]);
+describe("reservations with a wrong clock", () => {
+  test("ignores a reservation from an hour ahead, but keeps it for readers with that clock", async () => {
+    const kv = new KvStore();
+    const at = (nowMs: number) => reservationsIn({ nodes: [], kv, clock: { nowMs: () => nowMs, monoMs: () => 0 } });
+    const one = { node: "node-1", cpuMhz: 1, memoryMb: 1 };
+    await (await at(NOW_MS + HOUR_MS).read(signal)).add({ job: "ahead", ...one });
+    const reservations = await at(NOW_MS).read(signal);
+    expect(reservations.all).toEqual([]);
+    await reservations.add({ job: "now", ...one });
+    expect((await at(NOW_MS).read(signal)).all.map(({ job }) => job)).toEqual(["now"]);
+    expect((await at(NOW_MS + HOUR_MS).read(signal)).all.map(({ job }) => job)).toEqual(["ahead"]);
+  });
 });

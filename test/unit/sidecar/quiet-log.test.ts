@@ -1,4 +1,4 @@
-/** What a sidecar logs of peers and of the traffic meter: once for each thing that an operator can use. */
+/** The sidecar must log each event that matters to an operator once, and nothing else. */
 import type { Logger } from "pino";
 import { NftError } from "../../../src/features/run-records/nft-table.js";
 import { createMetrics } from "../../../src/runtime/metrics.js";
@@ -14,7 +14,7 @@ function log() {
   };
 }
 
-describe("peers", () => {
+describe("ProbeTelemetry", () => {
   const MEASURING = "measuring the network to other hosts";
   function telemetry() {
     const { lines, logger } = log();
@@ -26,14 +26,14 @@ describe("peers", () => {
     return { lines, report };
   }
 
-  test("a start has one line, when all have been found", () => {
+  test("logs one line at startup, when the number of peers has settled", () => {
     const { lines, report } = telemetry();
     for (const peers of [0, 1, 2, 5, 8]) report(peers, peers, 3);
-    report(8, 7, 700); // an hour
+    report(8, 7, 700); // These reports cover an hour.
     expect(lines).toEqual([["info", { peers: 8 }, MEASURING]]);
   });
 
-  test("a host that comes back soon has no line, one that is gone has one", () => {
+  test("logs a peer that stays away, but not one that returns soon", () => {
     const { lines, report } = telemetry();
     report(3, 3, 20);
     report(2, 2, 5);
@@ -45,13 +45,13 @@ describe("peers", () => {
     ]);
   });
 
-  test("a host that is alone says so", () => {
+  test("logs once that there is no other sidecar", () => {
     const { lines, report } = telemetry();
     report(0, 0, 50);
     expect(lines).toEqual([["info", {}, "no other sidecar to measure the network to"]]);
   });
 
-  test("if none of them answers, the operator is told what to look at", () => {
+  test("warns about the probe port if no peer replies", () => {
     const { lines, report } = telemetry();
     report(2, 0, 50);
     report(2, 1, 50);
@@ -62,14 +62,14 @@ describe("peers", () => {
   });
 });
 
-describe("a traffic meter that was asked for", () => {
+describe("trafficHealth", () => {
   function meter() {
     const { lines, logger } = log();
     const faults: unknown[] = [];
     return { lines, faults, health: trafficHealth({ up: () => {}, down: (error) => void faults.push(error) }, logger) };
   }
 
-  test("without nft or the capability: one line at info, however often it is tried, and one when it works", () => {
+  test("logs once at info level that nft or the capability is missing, and once when it works", () => {
     const { lines, faults, health } = meter();
     for (const code of ["missing", "missing", "permission", "permission"] as const)
       health.down(new NftError(code, `lacks ${code}`));
@@ -83,7 +83,7 @@ describe("a traffic meter that was asked for", () => {
     expect(faults).toEqual([]);
   });
 
-  test("any other error is a fault", () => {
+  test("reports any other error as a failure", () => {
     const { lines, faults, health } = meter();
     health.down(new NftError("timeout", "late"));
     expect([lines.length, faults.length]).toEqual([0, 1]);

@@ -1,4 +1,3 @@
-/** One sidecar for each state directory, whatever ended the one before. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
@@ -10,47 +9,49 @@ let folder: string;
 beforeEach(() => (folder = mkdtempSync(join(tmpdir(), "ibrl-lock-"))));
 afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
-test("a second sidecar is refused until the first has ended", async () => {
-  // Longer than the path of a socket can be.
-  const deep = join(folder, "a".repeat(80), "b".repeat(80));
-  const [first, second] = [new FolderLock(deep), new FolderLock(deep)];
-  await first.take();
-  await expect(second.take()).rejects.toMatchObject({
-    name: "SettingsError",
-    message: expect.stringContaining(`another sidecar uses ${deep}. Stop it`) as string,
+describe("StateDirLock", () => {
+  test("refuses a second sidecar until the first releases the lock", async () => {
+    // This path exceeds the limit for a socket's path.
+    const deep = join(folder, "a".repeat(80), "b".repeat(80));
+    const [first, second] = [new FolderLock(deep), new FolderLock(deep)];
+    await first.take();
+    await expect(second.take()).rejects.toMatchObject({
+      name: "SettingsError",
+      message: expect.stringContaining(`another sidecar uses ${deep}. Stop it`) as string,
+    });
+    first.release();
+    await second.take();
+    await expect(first.take()).rejects.toMatchObject({ name: "SettingsError" });
+    second.release();
+    expect(readdirSync(deep)).toEqual([]);
   });
-  first.release();
-  await second.take();
-  await expect(first.take()).rejects.toMatchObject({ name: "SettingsError" });
-  second.release();
-  expect(readdirSync(deep)).toEqual([]);
-});
 
-test("what a killed process left behind is no lock", async () => {
-  const path = join(folder, "sidecar.sock");
-  const program = `require("node:net").createServer().listen(${JSON.stringify(path)}, () => console.log("listening"))`;
-  const child = spawn(process.execPath, ["-e", program], { stdio: ["ignore", "pipe", "inherit"] });
-  await once(child.stdout, "data");
-  const lock = new FolderLock(folder);
-  await expect(lock.take()).rejects.toMatchObject({ name: "SettingsError" });
-  child.kill("SIGKILL");
-  await once(child, "exit");
-  expect(existsSync(path)).toBe(true);
-  await lock.take();
-  lock.release();
-});
+  test("takes over the socket that a killed process left behind", async () => {
+    const path = join(folder, "sidecar.sock");
+    const program = `require("node:net").createServer().listen(${JSON.stringify(path)}, () => console.log("listening"))`;
+    const child = spawn(process.execPath, ["-e", program], { stdio: ["ignore", "pipe", "inherit"] });
+    await once(child.stdout, "data");
+    const lock = new FolderLock(folder);
+    await expect(lock.take()).rejects.toMatchObject({ name: "SettingsError" });
+    child.kill("SIGKILL");
+    await once(child, "exit");
+    expect(existsSync(path)).toBe(true);
+    await lock.take();
+    lock.release();
+  });
 
-test("a lock that somebody deleted is taken again, or the new owner is named", async () => {
-  const [first, second] = [new FolderLock(folder), new FolderLock(folder)];
-  await first.take();
-  rmSync(join(folder, "sidecar.sock"));
-  await first.reconcile();
-  await expect(second.take()).rejects.toMatchObject({ name: "SettingsError" });
-  rmSync(join(folder, "sidecar.sock"));
-  await second.take();
-  await expect(first.reconcile()).rejects.toThrow("another sidecar uses");
-  first.release();
-  await second.reconcile();
-  await expect(first.take()).rejects.toMatchObject({ name: "SettingsError" });
-  second.release();
+  test("retakes a deleted lock, or rejects if another sidecar has taken it", async () => {
+    const [first, second] = [new FolderLock(folder), new FolderLock(folder)];
+    await first.take();
+    rmSync(join(folder, "sidecar.sock"));
+    await first.reconcile();
+    await expect(second.take()).rejects.toMatchObject({ name: "SettingsError" });
+    rmSync(join(folder, "sidecar.sock"));
+    await second.take();
+    await expect(first.reconcile()).rejects.toThrow("another sidecar uses");
+    first.release();
+    await second.reconcile();
+    await expect(first.take()).rejects.toMatchObject({ name: "SettingsError" });
+    second.release();
+  });
 });

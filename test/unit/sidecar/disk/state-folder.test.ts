@@ -53,8 +53,8 @@ function refusal(run: () => unknown): StateError {
   throw new Error("it was not refused");
 }
 
-describe("the key", () => {
-  test("is made once, 0600, and is the same at the next start", () => {
+describe("loadOrCreateIdentity", () => {
+  test("creates the key once with mode 0600, and loads it at the next start", () => {
     const first = loadOrCreateIdentity(dir);
     expect(first.created).toBe(true);
     expect(statSync(keyFile()).mode & 0o777).toBe(0o600);
@@ -64,7 +64,7 @@ describe("the key", () => {
     expect(readdirSync(dir)).toEqual([IDENTITY_FILE]);
   });
 
-  test.each([0, 1, 60, 117])("cut to %i bytes stops the start and is left as it is", (bytes) => {
+  test.each([0, 1, 60, 117])("throws for a key truncated to %i bytes, and leaves the file unchanged", (bytes) => {
     loadOrCreateIdentity(dir);
     truncateSync(keyFile(), bytes);
     const error = refusal(() => loadOrCreateIdentity(dir));
@@ -73,7 +73,7 @@ describe("the key", () => {
     expect(readFileSync(keyFile())).toHaveLength(bytes);
   });
 
-  test("readable by others stops the start and names the command that mends it", () => {
+  test("throws for a key that others can read, and names the chmod command", () => {
     loadOrCreateIdentity(dir);
     chmodSync(keyFile(), 0o644);
     const error = refusal(() => loadOrCreateIdentity(dir));
@@ -81,19 +81,19 @@ describe("the key", () => {
     expect(error.message).toContain(`chmod 600 ${keyFile()}`);
   });
 
-  test("behind a symlink stops the start, and nothing is written to the link's target", () => {
+  test("throws for a symlink, and does not write to its target", () => {
     const target = join(dir, "elsewhere");
     symlinkSync(target, keyFile());
     expect(refusal(() => loadOrCreateIdentity(dir))).toMatchObject({ code: "symlink" });
     expect(existsSync(target)).toBe(false);
   });
 
-  test("that is a folder stops the start", () => {
+  test("throws if the path is a directory", () => {
     mkdirSync(keyFile());
     expect(refusal(() => loadOrCreateIdentity(dir)).path).toBe(keyFile());
   });
 
-  test("of another kind stops the start", () => {
+  test("throws for a key that is not ed25519", () => {
     writeFileSync(keyFile(), "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n", { mode: 0o600 });
     expect(refusal(() => loadOrCreateIdentity(dir))).toMatchObject({ code: "content" });
   });
@@ -102,7 +102,7 @@ describe("the key", () => {
     ["ENOSPC", "Free space on that disk"],
     ["EROFS", "Mount it writable"],
     ["EACCES", "Run this as the user that the directory belongs to"],
-  ])("on %s stops the start: never an ephemeral key", (code, fix) => {
+  ])("throws on %s instead of using an unsaved key", (code, fix) => {
     const fs = failingAt(0, code);
     const error = refusal(() => loadOrCreateIdentity(dir, fs));
     expect(error).toMatchObject({ code: "unwritable", path: keyFile() });
@@ -110,7 +110,7 @@ describe("the key", () => {
     expect(existsSync(keyFile())).toBe(false);
   });
 
-  test("made by another start in the same moment is taken, never overwritten", () => {
+  test("uses the key of a concurrent start instead of overwriting it", () => {
     const other = loadOrCreateIdentity(mkdtempSync(join(dir, "other-")));
     const pem = other.privateKey.export({ format: "pem", type: "pkcs8" });
     const fs: FileSystem = {
@@ -124,30 +124,34 @@ describe("the key", () => {
   });
 });
 
-test("what interrupted writes left goes after a minute, and nothing else", () => {
-  const ages = {
-    "identity.pem.0123456789ab.tmp": 61,
-    "pins.json.0123456789ab.tmp": 5,
-    "epoch.json.0123456789ab.tmp": -3_600, // a clock that was ahead
-    "identity.pem": 90,
-    "notes.tmp": 90,
-  };
-  for (const [name, ageS] of Object.entries(ages)) {
-    writeFileSync(join(dir, name), "", { mode: 0o600 });
-    utimesSync(join(dir, name), NOW_MS / 1_000, NOW_MS / 1_000 - ageS);
-  }
-  removeLeftovers(dir, NOW_MS);
-  removeLeftovers(join(dir, "missing"), NOW_MS);
-  expect(readdirSync(dir).sort()).toEqual(["identity.pem", "notes.tmp", "pins.json.0123456789ab.tmp"]);
+describe("removeStaleTemporaryFiles", () => {
+  test("deletes temporary files older than a minute, and no other files", () => {
+    const ages = {
+      "identity.pem.0123456789ab.tmp": 61,
+      "pins.json.0123456789ab.tmp": 5,
+      "epoch.json.0123456789ab.tmp": -3_600, // The clock was ahead when this file was written.
+      "identity.pem": 90,
+      "notes.tmp": 90,
+    };
+    for (const [name, ageS] of Object.entries(ages)) {
+      writeFileSync(join(dir, name), "", { mode: 0o600 });
+      utimesSync(join(dir, name), NOW_MS / 1_000, NOW_MS / 1_000 - ageS);
+    }
+    removeLeftovers(dir, NOW_MS);
+    removeLeftovers(join(dir, "missing"), NOW_MS);
+    expect(readdirSync(dir).sort()).toEqual(["identity.pem", "notes.tmp", "pins.json.0123456789ab.tmp"]);
+  });
 });
 
-test("a state folder in a place that is a file is refused with the fix", () => {
-  writeFileSync(join(dir, "file"), "");
-  expect(refusal(() => makeStateFolder(join(dir, "file", "state")))).toMatchObject({ code: "unwritable" });
+describe("makeStateDir", () => {
+  test("throws with advice if a file is in the way", () => {
+    writeFileSync(join(dir, "file"), "");
+    expect(refusal(() => makeStateFolder(join(dir, "file", "state")))).toMatchObject({ code: "unwritable" });
+  });
 });
 
-describe("power cut at each step of a write", () => {
-  test("leaves the old epoch or the new one, and the next start is above both", () => {
+describe("writeAtomically with a power cut at each step", () => {
+  test("leaves the old or the new epoch, and the next start exceeds both", () => {
     for (let step = 0; step < 12; step++) {
       rmSync(dir, { recursive: true, force: true });
       mkdirSync(dir);
@@ -165,7 +169,7 @@ describe("power cut at each step of a write", () => {
     }
   });
 
-  test("leaves no key or a whole one", () => {
+  test("leaves a complete key or none", () => {
     for (let step = 0; step < 12; step++) {
       rmSync(dir, { recursive: true, force: true });
       mkdirSync(dir);
@@ -179,7 +183,7 @@ describe("power cut at each step of a write", () => {
     }
   });
 
-  test("content is on the disk before it has its name", () => {
+  test("syncs the content before the file gets its name", () => {
     const steps: string[] = [];
     const fs = new Proxy(nodeFs as FileSystem, {
       get:
@@ -198,8 +202,8 @@ describe("power cut at each step of a write", () => {
   });
 });
 
-describe("the epoch", () => {
-  test("is higher at each start, and the sequence starts again", () => {
+describe("EpochCounter", () => {
+  test("raises the epoch and resets the sequence at each start", () => {
     const first = epochIn(dir);
     expect([first.next(), first.next()]).toEqual([
       { epoch: 1, sequence: 1 },
@@ -209,7 +213,7 @@ describe("the epoch", () => {
     expect(epochIn(dir).next()).toEqual({ epoch: 2, sequence: 1 });
   });
 
-  test("rises above what the cluster remembers, once, and keeps it", () => {
+  test("rises above the cluster's epoch once, and saves the result", () => {
     const counter = epochIn(dir);
     expect(counter.raiseAbove(7)).toBe(true);
     expect(counter.next()).toEqual({ epoch: 8, sequence: 1 });
@@ -217,7 +221,7 @@ describe("the epoch", () => {
     expect(epochIn(dir).epoch).toBe(9);
   });
 
-  test("that cannot be kept counts all the same, and the disk is named as the reason", () => {
+  test("uses an epoch that it cannot save, and reports the disk error", () => {
     const disk = { ...nodeFs };
     const unkept: unknown[] = [];
     const counter = new EpochCounter(dir, (error) => unkept.push(error), disk);
@@ -229,7 +233,7 @@ describe("the epoch", () => {
   });
 
   test.each(["", "{", '{"v":1,"epoch":"9"}', '{"v":1,"epoch":1e400}', '{"v":2,"epoch":1}'])(
-    "file %j stops the start with the fix",
+    "throws with advice for the file content %j",
     (content) => {
       writeFileSync(join(dir, EPOCH_FILE), content, { mode: 0o600 });
       expect(refusal(() => epochIn(dir))).toMatchObject({ code: "content", path: join(dir, EPOCH_FILE) });
@@ -237,8 +241,8 @@ describe("the epoch", () => {
   );
 });
 
-describe("the probing key", () => {
-  test("is kept, 0600, and a damaged one stops the start with the fix", () => {
+describe("loadOrCreateProbeKeys", () => {
+  test("saves the key with mode 0600, and throws with advice if it is damaged", () => {
     const first = loadOrCreateProbeKeys(dir);
     expect(first.publicKey).toHaveLength(32);
     expect(statSync(join(dir, PROBE_KEY_FILE)).mode & 0o777).toBe(0o600);
@@ -248,15 +252,15 @@ describe("the probing key", () => {
   });
 });
 
-describe("the pins", () => {
+describe("the pin file", () => {
   const pins = [{ node: "n1", datacenter: "dc1", publicKey: "ab".repeat(32), origin: "first-use" as const }];
-  test("come back as they were kept", () => {
+  test("returns the pins that were written", () => {
     expect(readPins(dir)).toEqual([]);
     writePins(dir, pins);
     expect(readPins(dir)).toEqual(pins);
     expect(statSync(join(dir, PIN_FILE)).mode & 0o777).toBe(0o600);
   });
-  test("are known to be behind after a write that failed, and if the file is gone", () => {
+  test("needs a rewrite after a failed write or if it was deleted", () => {
     const disk = { ...nodeFs };
     const file = new PinFile(dir, disk);
     expect(file.needsRewrite).toBe(true);
@@ -274,13 +278,13 @@ describe("the pins", () => {
     expect(file.needsRewrite).toBe(true);
   });
 
-  test("that were damaged stop the start: forgetting them would be trusting anyone", () => {
+  test("throws if it is damaged, rather than forgetting the pins", () => {
     writeFileSync(join(dir, PIN_FILE), '{"v":1,"pins":[{"v":1,"node":"n1"}]}', { mode: 0o600 });
     expect(refusal(() => readPins(dir))).toMatchObject({ code: "content" });
   });
 });
 
-/** A file system whose n-th changing call fails, as a cut or a full disk would make it. */
+/** Returns a file system whose n-th modifying call fails, as in a power cut or on a full disk. */
 function failingAt(step: number, code: string): FileSystem {
   let calls = 0;
   const changing = new Set(["openSync", "writeSync", "fsyncSync", "renameSync", "linkSync"]);

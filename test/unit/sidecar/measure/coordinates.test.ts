@@ -1,4 +1,4 @@
-/** The estimate agrees with Serf's own arithmetic, and says nothing where there is nothing to say. */
+/** The estimates must match Serf's own arithmetic, and be absent if the coordinates are unusable. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
@@ -20,72 +20,78 @@ const coordinate = fc.record({
   height: fc.double({ min: 10e-6, max: 1, noNaN: true }),
 });
 
-/** A coordinate on a line, `ms` from the origin. */
+/** Returns a coordinate on one axis, `ms` from the origin. */
 function at(ms: number, change: Partial<Coordinate> = {}): Coordinate {
   return { vector: [ms / 1000, 0, 0], error: 0.2, adjustment: 0, height: 0, ...change };
 }
 const INITIAL = at(0, { error: 1.5, height: 10e-6 });
 const alive = (...names: string[]): Member[] => names.map((name) => ({ name, address: "192.0.2.1", status: "alive" }));
 
-test.each(vectors.cases.map((c, i) => ({ ...c, i })))("case $i gives Serf's own nanoseconds", ({ a, b, rttNs }) => {
-  expect(estimateRttUs(a, b)).toBe(rttNs / 1000);
-});
-
-test("the estimate is finite and not negative, and symmetric to the nanosecond, for any coordinates", () => {
-  fc.assert(
-    fc.property(coordinate, coordinate, (a, b) => {
-      const rttUs = estimateRttUs(a, b);
-      // Serf adds the heights in the order of the ends: the last digit of the sum may differ, and with it what is cut
-      // off.
-      expect(Math.abs((rttUs ?? Number.NaN) - (estimateRttUs(b, a) ?? Number.NaN))).toBeLessThan(0.0015);
-      expect(rttUs).toBeGreaterThanOrEqual(0);
-      expect(Number.isFinite(rttUs)).toBe(true);
-    }),
+describe("estimateRttUs", () => {
+  test.each(vectors.cases.map((c, i) => ({ ...c, i })))(
+    "matches Serf to the nanosecond in case $i",
+    ({ a, b, rttNs }) => {
+      expect(estimateRttUs(a, b)).toBe(rttNs / 1000);
+    },
   );
+
+  test("is finite, non-negative and symmetric to the nanosecond for any coordinates", () => {
+    fc.assert(
+      fc.property(coordinate, coordinate, (a, b) => {
+        const rttUs = estimateRttUs(a, b);
+        // Serf adds the heights in argument order, so the sum's last digit and its truncation can differ.
+        expect(Math.abs((rttUs ?? Number.NaN) - (estimateRttUs(b, a) ?? Number.NaN))).toBeLessThan(0.0015);
+        expect(rttUs).toBeGreaterThanOrEqual(0);
+        expect(Number.isFinite(rttUs)).toBe(true);
+      }),
+    );
+  });
+
+  test.each<[string, Coordinate, Coordinate, number | undefined]>([
+    ["distance", at(0), at(10), 10_000],
+    ["heights are added", at(0, { height: 0.001 }), at(10, { height: 0.002 }), 13_000],
+    ["adjustments are added", at(0, { adjustment: -0.001 }), at(10, { adjustment: -0.002 }), 7_000],
+    [
+      "adjustments that leave nothing are left out",
+      at(0, { adjustment: -0.005 }),
+      at(10, { adjustment: -0.005 }),
+      10_000,
+    ],
+    ["adjustments below zero are left out", at(0, { adjustment: -1 }), at(10), 10_000],
+    ["nanoseconds are cut, not rounded", at(0, { vector: [0, 0, 0] }), at(0, { vector: [1.9999e-9, 0, 0] }), 0.001],
+    ["a coordinate that has seen nothing", INITIAL, at(10), undefined],
+    ["the other one has seen nothing", at(10), INITIAL, undefined],
+    ["at the origin but with an error below the first", at(0), at(10), 10_000],
+    ["a high error away from the origin", at(5, { error: 1.5 }), at(10), 5_000],
+    ["other dimensions", at(0), at(10, { vector: [0.01, 0] }), undefined],
+    ["no dimensions", at(0, { vector: [] }), at(0, { vector: [] }), undefined],
+    ["NaN in a vector", at(0), at(10, { vector: [Number.NaN, 0, 0] }), undefined],
+    ["an infinite height", at(0), at(10, { height: Infinity }), undefined],
+    ["a NaN adjustment", at(0), at(10, { adjustment: Number.NaN }), undefined],
+    ["a NaN error", at(0, { error: Number.NaN }), at(10), undefined],
+    ["finite, but the distance is not", at(0, { vector: [1e200, 0, 0] }), at(0, { vector: [-1e200, 0, 0] }), undefined],
+    ["a negative length", at(0, { height: -1 }), at(10), undefined],
+  ])("%s", (_, a, b, rttUs) => {
+    if (rttUs === undefined) expect(estimateRttUs(a, b)).toBeUndefined();
+    else expect(estimateRttUs(a, b)).toBeCloseTo(rttUs, 3);
+  });
 });
 
-test.each<[string, Coordinate, Coordinate, number | undefined]>([
-  ["distance", at(0), at(10), 10_000],
-  ["heights are added", at(0, { height: 0.001 }), at(10, { height: 0.002 }), 13_000],
-  ["adjustments are added", at(0, { adjustment: -0.001 }), at(10, { adjustment: -0.002 }), 7_000],
-  [
-    "adjustments that leave nothing are left out",
-    at(0, { adjustment: -0.005 }),
-    at(10, { adjustment: -0.005 }),
-    10_000,
-  ],
-  ["adjustments below zero are left out", at(0, { adjustment: -1 }), at(10), 10_000],
-  ["nanoseconds are cut, not rounded", at(0, { vector: [0, 0, 0] }), at(0, { vector: [1.9999e-9, 0, 0] }), 0.001],
-  ["a coordinate that has seen nothing", INITIAL, at(10), undefined],
-  ["the other one has seen nothing", at(10), INITIAL, undefined],
-  ["at the origin but with an error below the first", at(0), at(10), 10_000],
-  ["a high error away from the origin", at(5, { error: 1.5 }), at(10), 5_000],
-  ["other dimensions", at(0), at(10, { vector: [0.01, 0] }), undefined],
-  ["no dimensions", at(0, { vector: [] }), at(0, { vector: [] }), undefined],
-  ["NaN in a vector", at(0), at(10, { vector: [Number.NaN, 0, 0] }), undefined],
-  ["an infinite height", at(0), at(10, { height: Infinity }), undefined],
-  ["a NaN adjustment", at(0), at(10, { adjustment: Number.NaN }), undefined],
-  ["a NaN error", at(0, { error: Number.NaN }), at(10), undefined],
-  ["finite, but the distance is not", at(0, { vector: [1e200, 0, 0] }), at(0, { vector: [-1e200, 0, 0] }), undefined],
-  ["a negative length", at(0, { height: -1 }), at(10), undefined],
-])("%s", (_, a, b, rttUs) => {
-  if (rttUs === undefined) expect(estimateRttUs(a, b)).toBeUndefined();
-  else expect(estimateRttUs(a, b)).toBeCloseTo(rttUs, 3);
+describe("isInitial", () => {
+  test("is true only at the origin with Serf's initial error", () => {
+    expect(isInitial(INITIAL)).toBe(true);
+    expect(isInitial(at(0, { error: 1.4999 }))).toBe(false);
+    expect(isInitial(at(1, { error: 1.5 }))).toBe(false);
+  });
 });
 
-test("a coordinate is initial with Serf's first error at the origin only", () => {
-  expect(isInitial(INITIAL)).toBe(true);
-  expect(isInitial(at(0, { error: 1.4999 }))).toBe(false);
-  expect(isInitial(at(1, { error: 1.5 }))).toBe(false);
-});
-
-describe("as it is signed, in nanoseconds", () => {
-  test("the estimate is the one of the seconds, to the rounding of each part", () => {
+describe("signedCoordinate", () => {
+  test("gives the same estimate as the original coordinate, apart from rounding", () => {
     fc.assert(
       fc.property(coordinate, coordinate, (a, b) => {
         const [signedA, signedB] = [signedCoordinate(a), signedCoordinate(b)];
         const rttUs = signedA === undefined || signedB === undefined ? undefined : signedDistanceUs(signedA, signedB);
-        // Where the adjustments leave almost nothing, rounding decides whether they count at all.
+        // If the adjustments cancel almost the whole distance, rounding decides whether they apply.
         const adjustedS =
           Math.hypot(...a.vector.map((x, i) => x - (b.vector[i] ?? 0))) +
           a.height +
@@ -98,7 +104,7 @@ describe("as it is signed, in nanoseconds", () => {
     );
   });
 
-  test("one that has seen nothing, or is not finite, is not signed and estimates nothing", () => {
+  test("drops an initial or non-finite coordinate, which gives no estimate", () => {
     expect(signedCoordinate(INITIAL)).toBeUndefined();
     expect(signedCoordinate(at(1, { height: Number.NaN }))).toBeUndefined();
     const initial = { vectorNs: [0, 0, 0], adjustmentNs: 0, heightNs: 10_000, errorRatio: 1.5 };
@@ -109,13 +115,13 @@ describe("as it is signed, in nanoseconds", () => {
   });
 });
 
-describe("the headline", () => {
+describe("readLatencyEstimate", () => {
   const own = { node: "me", ...at(0.001) };
   const peer = (node: string, ms: number, change?: Partial<Coordinate>): NodeCoordinate => ({
     node,
     ...at(ms + 0.001, change),
   });
-  /** As a node reads it whose Consul has these. */
+  /** Reads the estimate from a fake Consul with these coordinates. */
   async function estimate(coordinates: readonly NodeCoordinate[], members: readonly Member[], random = Math.random) {
     const asked: string[] = [];
     const consul = {
@@ -126,14 +132,14 @@ describe("the headline", () => {
     return { asked, ...(read.value === undefined ? read : await readLatencyEstimate(consul, read.value, random)) };
   }
 
-  test("is the middle peer, or the mean of the two in the middle", async () => {
+  test("returns the median over the peers", async () => {
     const three = [own, peer("a", 1), peer("b", 50), peer("c", 3)];
     expect(await estimate(three, alive("me", "a", "b", "c"))).toMatchObject({ value: { rttUs: 3_000, peers: 3 } });
     expect(await estimate(three, alive("me", "a", "c"))).toMatchObject({ value: { rttUs: 2_000, peers: 2 } });
   });
 
   test.each(["failed", "left", "leaving", "none"] as const)(
-    "counts no peer that is %s, although it has a coordinate",
+    "ignores a peer that is %s, although it has a coordinate",
     async (status) => {
       const members: Member[] = [...alive("me", "a"), { name: "b", address: "192.0.2.2", status }];
       expect(await estimate([own, peer("a", 1), peer("b", 50)], members)).toMatchObject({
@@ -142,7 +148,7 @@ describe("the headline", () => {
     },
   );
 
-  test("leaves out peers that are initial, of other dimensions or not finite", async () => {
+  test("ignores coordinates that are initial, not finite, or of another dimension", async () => {
     const peers = [
       peer("a", 7),
       { node: "b", ...INITIAL },
@@ -166,7 +172,7 @@ describe("the headline", () => {
     expect(await estimate(coordinates, alive("me", "a"))).toMatchObject({ value: undefined, reason });
   });
 
-  test("of a large cluster asks for a few members' coordinates, others each time", async () => {
+  test("samples a few members of a large cluster, and different ones each time", async () => {
     const names = Array.from({ length: 1_000 }, (_, i) => `n${String(i)}`);
     const coordinates = [own, ...names.map((name) => peer(name, 5))];
     const [first, second] = [
@@ -178,7 +184,7 @@ describe("the headline", () => {
     expect(second.asked).not.toEqual(first.asked);
   });
 
-  test("lies between the nearest and the farthest peer", async () => {
+  test("returns a value between the nearest and the farthest peer", async () => {
     const distances = fc.array(fc.integer({ min: 1, max: 1_000 }), { minLength: 1, maxLength: 8 });
     await fc.assert(
       fc.asyncProperty(distances, async (ms) => {

@@ -1,4 +1,4 @@
-/** Capabilities follow what was found; the host is tried with real sockets and files. */
+/** Host detection is tested with real sockets and files. */
 import { execFileSync } from "node:child_process";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { createServer, type Server } from "node:net";
@@ -13,50 +13,54 @@ const NO_NOMAD = unmeasured("nomad-unreachable");
 const healthy = (...names: string[]) =>
   measured({ drivers: new Map(names.map((name) => [name, { detected: true, healthy: true }])) });
 
-test.each<[string, Parameters<typeof capabilitiesOf>, string[]]>([
-  ["nothing found, nothing claimed", [NO_NOMAD, BARE, []], []],
-  ["drivers by their names", [healthy("raw_exec", "java", "exec"), BARE, []], ["exec", "java", "raw_exec"]],
-  ["docker runs containers", [healthy("docker"), BARE, []], ["container", "docker"]],
-  ["podman runs containers", [healthy("podman"), BARE, []], ["container", "podman"]],
-  ["containerd runs containers", [healthy("containerd-driver"), BARE, []], ["container", "containerd-driver"]],
-  ["qemu runs machines, with KVM or without", [healthy("qemu"), BARE, []], ["qemu", "vm"]],
-  ["an engine without Nomad", [NO_NOMAD, { ...BARE, containerEngine: true }, []], ["container"]],
-  ["KVM without Nomad", [NO_NOMAD, { ...BARE, kvm: true }, []], ["kvm", "vm"]],
-  [
-    "extras join, each name once",
-    [healthy("exec"), { ...BARE, kvm: true }, ["gpu", "vm", "arm64"]],
-    ["arm64", "exec", "gpu", "kvm", "vm"],
-  ],
-])("%s", (_, input, names) => {
-  expect(capabilitiesOf(...input)).toEqual({ names, unnameable: [] });
-});
-
-test.each([
-  { detected: true, healthy: false },
-  { detected: false, healthy: true },
-  { detected: false, healthy: false },
-])("a driver that is %j is not claimed, nor what it would bring", (driver) => {
-  const node = measured({
-    drivers: new Map([
-      ["docker", driver],
-      ["qemu", driver],
-    ]),
+describe("capabilitiesOf", () => {
+  test.each<[string, Parameters<typeof capabilitiesOf>, string[]]>([
+    ["nothing found, nothing claimed", [NO_NOMAD, BARE, []], []],
+    ["drivers by their names", [healthy("raw_exec", "java", "exec"), BARE, []], ["exec", "java", "raw_exec"]],
+    ["docker runs containers", [healthy("docker"), BARE, []], ["container", "docker"]],
+    ["podman runs containers", [healthy("podman"), BARE, []], ["container", "podman"]],
+    ["containerd runs containers", [healthy("containerd-driver"), BARE, []], ["container", "containerd-driver"]],
+    ["qemu runs machines, with KVM or without", [healthy("qemu"), BARE, []], ["qemu", "vm"]],
+    ["an engine without Nomad", [NO_NOMAD, { ...BARE, containerEngine: true }, []], ["container"]],
+    ["KVM without Nomad", [NO_NOMAD, { ...BARE, kvm: true }, []], ["kvm", "vm"]],
+    [
+      "extras join, each name once",
+      [healthy("exec"), { ...BARE, kvm: true }, ["gpu", "vm", "arm64"]],
+      ["arm64", "exec", "gpu", "kvm", "vm"],
+    ],
+  ])("%s", (_, input, names) => {
+    expect(capabilitiesOf(...input)).toEqual({ names, unnameable: [] });
   });
-  expect(capabilitiesOf(node, BARE, []).names).toEqual([]);
+
+  test.each([
+    { detected: true, healthy: false },
+    { detected: false, healthy: true },
+    { detected: false, healthy: false },
+  ])("ignores a driver that is %j, and the capabilities that it implies", (driver) => {
+    const node = measured({
+      drivers: new Map([
+        ["docker", driver],
+        ["qemu", driver],
+      ]),
+    });
+    expect(capabilitiesOf(node, BARE, []).names).toEqual([]);
+  });
+
+  test("reports a driver with an invalid name separately", () => {
+    const found = capabilitiesOf(healthy("My Driver", "exec", "__proto__"), BARE, []);
+    expect(found).toEqual({ names: ["exec"], unnameable: ["My Driver", "__proto__"] });
+  });
 });
 
-test("a driver whose name no beacon can carry is told apart, not carried", () => {
-  const found = capabilitiesOf(healthy("My Driver", "exec", "__proto__"), BARE, []);
-  expect(found).toEqual({ names: ["exec"], unnameable: ["My Driver", "__proto__"] });
+describe("capabilityProblem", () => {
+  test("explains the naming rule for an invalid name", () => {
+    expect(capabilityProblem("gpu")).toBeUndefined();
+    expect(capabilityProblem("GPU 1")).toContain("at most 32 lower-case letters");
+    expect(capabilityProblem("GPU")).toMatch(/Write it in lower case: gpu$/);
+  });
 });
 
-test("an extra that is no name is refused with the rule", () => {
-  expect(capabilityProblem("gpu")).toBeUndefined();
-  expect(capabilityProblem("GPU 1")).toContain("at most 32 lower-case letters");
-  expect(capabilityProblem("GPU")).toMatch(/Write it in lower case: gpu$/);
-});
-
-describe("the host", () => {
+describe("readHost", () => {
   let folder: string;
   const servers: Server[] = [];
 
@@ -76,12 +80,12 @@ describe("the host", () => {
     return path;
   }
 
-  test("has an engine where one of the sockets accepts", async () => {
+  test("finds a container engine if one socket accepts a connection", async () => {
     const engineSockets = [join(folder, "absent"), await listen("podman.sock")];
     expect(await readHost({ kvm: join(folder, "kvm"), engineSockets })).toEqual({ kvm: false, containerEngine: true });
   });
 
-  test("has none where the socket's file has outlived its engine, or is no socket", async () => {
+  test("finds no engine behind a stale socket or a regular file", async () => {
     const plain = join(folder, "plain");
     await writeFile(plain, "");
     // A killed process leaves its socket's file behind.
@@ -94,12 +98,12 @@ describe("the host", () => {
     });
   });
 
-  test("has no KVM where the device is absent or is a folder", async () => {
+  test("finds no KVM if the device is missing or is a directory", async () => {
     expect((await readHost({ kvm: join(folder, "absent"), engineSockets: [] })).kvm).toBe(false);
     expect((await readHost({ kvm: folder, engineSockets: [] })).kvm).toBe(false);
   });
 
-  test("looks for rootless engines only where there is a runtime folder", () => {
+  test("checks the sockets of rootless engines only if there is a runtime directory", () => {
     expect(defaultHostPaths().engineSockets).not.toContainEqual(expect.stringContaining("undefined"));
     expect(defaultHostPaths("/run/user/7").engineSockets).toContain("/run/user/7/podman/podman.sock");
   });

@@ -1,4 +1,3 @@
-/** Interface counters: the text of the kernel. */
 import { writeFileSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -14,38 +13,42 @@ wlp0s20f3:18446744073709551615 1 0 0 0 0 0 0 7 1 0 0 0 0 0 0
 eth0:1:  10 1 0 0 0 0 0 0 20 1 0 0 0 0 0 0
 `;
 
-test("octets received and sent, by interface, without loopback unless asked", () => {
-  expect(parseNetDev(NET_DEV)).toEqual([
-    { name: "eth0", receiveBytes: 1_215_645, transmitBytes: 1_782_404 },
-    { name: "wlp0s20f3", receiveBytes: 2 ** 64, transmitBytes: 7 },
-    { name: "eth0:1", receiveBytes: 10, transmitBytes: 20 },
-  ]);
-  expect(parseNetDev(NET_DEV, { loopback: true })[0]).toEqual({
-    name: "lo",
-    receiveBytes: 2_776_770,
-    transmitBytes: 2_776_770,
+describe("parseNetDev", () => {
+  test("returns each interface's received and sent bytes, and loopback only on request", () => {
+    expect(parseNetDev(NET_DEV)).toEqual([
+      { name: "eth0", receiveBytes: 1_215_645, transmitBytes: 1_782_404 },
+      { name: "wlp0s20f3", receiveBytes: 2 ** 64, transmitBytes: 7 },
+      { name: "eth0:1", receiveBytes: 10, transmitBytes: 20 },
+    ]);
+    expect(parseNetDev(NET_DEV, { loopback: true })[0]).toEqual({
+      name: "lo",
+      receiveBytes: 2_776_770,
+      transmitBytes: 2_776_770,
+    });
+  });
+
+  test("ignores incomplete lines and never returns NaN, for any text", () => {
+    expect(parseNetDev(`${HEAD}eth0: 1 2 3\neth1: a b c\n:\n`)).toEqual([]);
+    fc.assert(
+      fc.property(fc.string(), (text) => {
+        for (const { receiveBytes, transmitBytes } of parseNetDev(text))
+          expect(Number.isNaN(receiveBytes + transmitBytes)).toBe(false);
+      }),
+    );
   });
 });
 
-test("whatever the text, only whole lines count and nothing is NaN", () => {
-  expect(parseNetDev(`${HEAD}eth0: 1 2 3\neth1: a b c\n:\n`)).toEqual([]);
-  fc.assert(
-    fc.property(fc.string(), (text) => {
-      for (const { receiveBytes, transmitBytes } of parseNetDev(text))
-        expect(Number.isNaN(receiveBytes + transmitBytes)).toBe(false);
-    }),
-  );
-});
-
-test("a file that is not there is unknown, not an error; one that is there is read", async () => {
-  const folder = mkdtempSync(join(tmpdir(), "net-"));
-  expect(await readInterfaces(join(folder, "dev"))).toMatchObject({
-    value: undefined,
-    reason: "interfaces-unreadable",
+describe("readInterfaces", () => {
+  test("reads an existing file, and reports a missing one as unmeasured", async () => {
+    const folder = mkdtempSync(join(tmpdir(), "net-"));
+    expect(await readInterfaces(join(folder, "dev"))).toMatchObject({
+      value: undefined,
+      reason: "interfaces-unreadable",
+    });
+    writeFileSync(join(folder, "dev"), NET_DEV);
+    expect((await readInterfaces(join(folder, "dev"))).value).toHaveLength(3);
+    rmSync(folder, { recursive: true });
   });
-  writeFileSync(join(folder, "dev"), NET_DEV);
-  expect((await readInterfaces(join(folder, "dev"))).value).toHaveLength(3);
-  rmSync(folder, { recursive: true });
 });
 
 const run = process.platform === "linux" ? test : test.skip;

@@ -1,4 +1,4 @@
-/** Whose Nomad it is, what waits and runs on this node, and that unknown stays unknown. */
+/** These tests cover the readings that come from Nomad: the local node, its workloads and the queue depth. */
 import {
   type AllocationUsage,
   type NomadAgentSelf,
@@ -75,7 +75,7 @@ function nomad(parts: {
   };
 }
 
-describe("the local Nomad", () => {
+describe("readLocalNomad", () => {
   test.each<[string, Record<string, string>, LocalIdentity, boolean]>([
     ["names our Consul node", { "unique.consul.name": "web-1", "unique.hostname": "else" }, HERE, true],
     [
@@ -99,7 +99,7 @@ describe("the local Nomad", () => {
       { hostname: "host-1" },
       false,
     ],
-  ])("%s", async (_, attributes, identity, ours) => {
+  ])("decides whether a Nomad node is this one if it %s", async (_, attributes, identity, ours) => {
     const local = await readLocalNomad(nomad({ self: CLIENT, node: node(attributes), allocations: [] }), identity);
     expect(local.node.value?.id).toBe(ours ? "n1" : undefined);
     expect(local.node.reason).toBe(ours ? undefined : "nomad-other-node");
@@ -109,7 +109,7 @@ describe("the local Nomad", () => {
 
   const OURS = node({ "unique.consul.name": "web-1" });
 
-  test("is unmeasured where the agent is a server only", async () => {
+  test("is unmeasured if the agent is only a server", async () => {
     const local = await readLocalNomad(nomad({ self: { isClient: false, aclEnabled: false } }), HERE);
     expect([local.node.reason, local.allocations.reason]).toEqual(["nomad-not-a-client", "nomad-not-a-client"]);
   });
@@ -118,17 +118,20 @@ describe("the local Nomad", () => {
     [{}, "nomad-permission", "nomad-permission"],
     [{ self: CLIENT }, "nomad-permission", "nomad-permission"],
     [{ self: CLIENT, node: OURS }, undefined, "nomad-permission"],
-  ])("a refused call costs what depends on it and nothing else (%#)", async (parts, nodeReason, allocationsReason) => {
-    const local = await readLocalNomad(nomad(parts), HERE);
-    expect([local.node.reason, local.allocations.reason]).toEqual([nodeReason, allocationsReason]);
-  });
+  ])(
+    "leaves only the readings unmeasured that depend on a refused call (%#)",
+    async (parts, nodeReason, allocationsReason) => {
+      const local = await readLocalNomad(nomad(parts), HERE);
+      expect([local.node.reason, local.allocations.reason]).toEqual([nodeReason, allocationsReason]);
+    },
+  );
 
   test.each([
     ["with ACLs, fewer shown than held", true, 2, 1, "nomad-allocations-hidden"],
     ["with ACLs, all shown", true, 1, 1, undefined],
     ["with ACLs, more than the client still holds", true, 0, 1, undefined],
     ["without ACLs nothing is hidden: the servers have collected one already", false, 2, 1, undefined],
-  ])("%s", async (_, aclEnabled, heldAllocations, shown, reason) => {
+  ])("detects hidden allocations: %s", async (_, aclEnabled, heldAllocations, shown, reason) => {
     const allocations = Array.from({ length: shown }, (__, i) => allocation(String(i), "running"));
     const local = await readLocalNomad(
       nomad({ self: { ...CLIENT, aclEnabled, heldAllocations }, node: OURS, allocations }),
@@ -138,91 +141,95 @@ describe("the local Nomad", () => {
   });
 });
 
-test("Nomad's servers are asked again only for what is new, and at once if the client holds another number of allocations", async () => {
-  const asked: string[] = [];
-  let held = 0;
-  let waiting: NomadEvaluation[] = [];
-  let nowMs = 0;
-  const waits: ((error: Error) => void)[] = [];
-  /** The first question is answered; one that waits for a change waits for long. */
-  const answer = <T>(what: string, options: { index?: string | undefined } | undefined, value: T): Promise<T> => {
-    if (options?.index !== undefined) return new Promise((_, reject) => waits.push(reject));
-    asked.push(what);
-    return Promise.resolve(value);
-  };
-  const calls: LocalNomadApi = {
-    self: async () => ({ ...CLIENT, heldAllocations: held }),
-    node: (_, options) => answer("node", options, node({ "unique.consul.name": "web-1" })),
-    allocations: (_, options) =>
-      answer("allocations", options, {
-        value: Array.from({ length: held }, (__, i) => allocation(String(i), "running")),
-        index: "7",
-      }),
-    waitingEvaluations: () => answer("evaluations", {}, waiting),
-  };
-  const end = new AbortController();
-  const nomadOf = new CachingNomad(calls, { monoMs: () => nowMs, sleep: async () => {} });
-  const running = async () => (await readLocalNomad(nomadOf, HERE, { signal: end.signal })).allocations.value?.length;
-  for (; nowMs < 60_000; nowMs += 5_000) expect(await running()).toBe(0);
-  expect(asked.sort()).toEqual(["allocations", "evaluations", "node"]);
-  held = 2;
-  expect(await running()).toBe(2);
-  expect(asked.sort()).toEqual(["allocations", "allocations", "evaluations", "evaluations", "node"]);
+describe("CachingNomad", () => {
+  test("caches the servers' responses, and rereads allocations if the client's count changes", async () => {
+    const asked: string[] = [];
+    let held = 0;
+    let waiting: NomadEvaluation[] = [];
+    let nowMs = 0;
+    const waits: ((error: Error) => void)[] = [];
+    /** The first query gets a response, and a blocking query stays pending. */
+    const answer = <T>(what: string, options: { index?: string | undefined } | undefined, value: T): Promise<T> => {
+      if (options?.index !== undefined) return new Promise((_, reject) => waits.push(reject));
+      asked.push(what);
+      return Promise.resolve(value);
+    };
+    const calls: LocalNomadApi = {
+      self: async () => ({ ...CLIENT, heldAllocations: held }),
+      node: (_, options) => answer("node", options, node({ "unique.consul.name": "web-1" })),
+      allocations: (_, options) =>
+        answer("allocations", options, {
+          value: Array.from({ length: held }, (__, i) => allocation(String(i), "running")),
+          index: "7",
+        }),
+      waitingEvaluations: () => answer("evaluations", {}, waiting),
+    };
+    const end = new AbortController();
+    const nomadOf = new CachingNomad(calls, { monoMs: () => nowMs, sleep: async () => {} });
+    const running = async () => (await readLocalNomad(nomadOf, HERE, { signal: end.signal })).allocations.value?.length;
+    for (; nowMs < 60_000; nowMs += 5_000) expect(await running()).toBe(0);
+    expect(asked.sort()).toEqual(["allocations", "evaluations", "node"]);
+    held = 2;
+    expect(await running()).toBe(2);
+    expect(asked.sort()).toEqual(["allocations", "allocations", "evaluations", "evaluations", "node"]);
 
-  // One that waits, perhaps for a moment: what waits is read each time, until nothing does.
-  nowMs += 60_000;
-  const waitingNow = async () =>
-    (await readLocalNomad(nomadOf, HERE, { signal: end.signal })).evaluations.value?.length;
-  waiting = [{ id: "e1", jobId: "job", status: "pending" }];
-  expect(await waitingNow()).toBe(1);
-  waiting = [];
-  expect(await waitingNow()).toBe(0);
+    // While an evaluation is waiting, the list is read each time.
+    nowMs += 60_000;
+    const waitingNow = async () =>
+      (await readLocalNomad(nomadOf, HERE, { signal: end.signal })).evaluations.value?.length;
+    waiting = [{ id: "e1", jobId: "job", status: "pending" }];
+    expect(await waitingNow()).toBe(1);
+    waiting = [];
+    expect(await waitingNow()).toBe(0);
 
-  // A question that fails while it waits: the next measurement asks anew, and learns why.
-  for (const fail of waits.splice(0)) fail(new NomadError("unreachable", "node", "gone"));
-  await new Promise((resolve) => setImmediate(resolve));
-  calls.allocations = () => Promise.reject(new NomadError("no-leader", "allocations", "gone"));
-  expect((await readLocalNomad(nomadOf, HERE, { signal: end.signal })).allocations.reason).toBe("nomad-no-leader");
-  end.abort();
+    // After a blocking query fails, the next reading repeats the request and gets the error.
+    for (const fail of waits.splice(0)) fail(new NomadError("unreachable", "node", "gone"));
+    await new Promise((resolve) => setImmediate(resolve));
+    calls.allocations = () => Promise.reject(new NomadError("no-leader", "allocations", "gone"));
+    expect((await readLocalNomad(nomadOf, HERE, { signal: end.signal })).allocations.reason).toBe("nomad-no-leader");
+    end.abort();
+  });
 });
 
-test("workloads are what runs and what waits to run, by ID", () => {
-  const all = [
-    allocation("e", "running"),
-    allocation("d", "running", "stop"),
-    allocation("c", "pending"),
-    allocation("b", "pending", "stop"),
-    ...["complete", "failed", "lost", "unknown"].map((status) => allocation(`a-${status}`, status)),
-  ];
-  expect(workloadsOf(measured(all)).value?.map(({ id, status }) => [id, status])).toEqual([
-    ["c", "pending"],
-    ["d", "running"],
-    ["e", "running"],
-  ]);
-  expect(workloadsOf(measured([allocation("e", "running")])).value).toEqual([
-    {
-      id: "e",
-      job: "job",
-      namespace: "default",
-      taskGroup: "group",
-      status: "running",
-      createdAtMs: 1_700_000_000_000,
-    },
-  ]);
+describe("workloadsOf", () => {
+  test("returns the running and queued allocations, sorted by ID", () => {
+    const all = [
+      allocation("e", "running"),
+      allocation("d", "running", "stop"),
+      allocation("c", "pending"),
+      allocation("b", "pending", "stop"),
+      ...["complete", "failed", "lost", "unknown"].map((status) => allocation(`a-${status}`, status)),
+    ];
+    expect(workloadsOf(measured(all)).value?.map(({ id, status }) => [id, status])).toEqual([
+      ["c", "pending"],
+      ["d", "running"],
+      ["e", "running"],
+    ]);
+    expect(workloadsOf(measured([allocation("e", "running")])).value).toEqual([
+      {
+        id: "e",
+        job: "job",
+        namespace: "default",
+        taskGroup: "group",
+        status: "running",
+        createdAtMs: 1_700_000_000_000,
+      },
+    ]);
+  });
+
+  test("distinguishes no workloads from no Nomad", () => {
+    expect(workloadsOf(measured([]))).toEqual({ value: [] });
+    expect(workloadsOf(unmeasured("nomad-unreachable"))).toEqual({ value: undefined, reason: "nomad-unreachable" });
+  });
 });
 
-test("no workloads and no Nomad are different answers", () => {
-  expect(workloadsOf(measured([]))).toEqual({ value: [] });
-  expect(workloadsOf(unmeasured("nomad-unreachable"))).toEqual({ value: undefined, reason: "nomad-unreachable" });
-});
-
-describe("queue depth", () => {
+describe("queueDepthOf", () => {
   const EVALUATION: NomadEvaluation = { id: "e1", jobId: "job", status: "blocked" };
   const none = measured<never[]>([]);
   const gone = unmeasured("nomad-unreachable");
   const agent = measured({ serfQueues: { intent: 1, event: 20, query: 300 } });
 
-  test("is Serf's queues and what waits in Nomad", () => {
+  test("adds Nomad's waiting work to Serf's queues", () => {
     const waiting = measured([
       allocation("a", "pending"),
       allocation("b", "pending", "stop"),
@@ -241,11 +248,11 @@ describe("queue depth", () => {
     ["Nomad", gone, gone],
     ["a right to read allocations", gone, measured([EVALUATION])],
     ["a right to read evaluations", measured([allocation("a", "pending")]), gone],
-  ])("without %s is Serf's queues alone, and says so", (_, allocations, evaluations) => {
+  ])("counts only Serf's queues without %s", (_, allocations, evaluations) => {
     expect(queueDepthOf(agent, { allocations, evaluations })).toEqual({ value: { total: 321, serf: 321 } });
   });
 
-  test("is 0 where each read meets an event that is gone half a second later, and what stays where a queue stands", async () => {
+  test("counts a lasting Serf backlog, but not an event that is gone half a second later", async () => {
     const agentAt = (event: number) => ({ serfQueues: { intent: 0, event, query: 0 } }) as AgentSelf;
     const readsOf = async (eventsAt: (ms: number) => number) => {
       let nowMs = 0;
@@ -258,7 +265,7 @@ describe("queue depth", () => {
     expect(await sampleSerfBacklog(agentAt(3), gone, { sleep: async () => {} })).toMatchObject({ event: 3 });
   });
 
-  test("without Consul is unknown, whatever Nomad has queued", () => {
+  test("is unmeasured without Consul, whatever Nomad has queued", () => {
     expect(
       queueDepthOf(unmeasured("consul-unreachable"), {
         allocations: measured([allocation("a", "pending")]),
@@ -271,16 +278,16 @@ describe("queue depth", () => {
   });
 });
 
-describe("a failed call", () => {
+describe("readingOf", () => {
   test.each([
     [new ConsulError("no-leader", "x", "why"), "consul-no-leader"],
     [new NomadError("timeout", "x", "why"), "nomad-timeout"],
-  ])("becomes a reason: %s", async (error, reason) => {
+  ])("turns a failed call into a reason: %s", async (error, reason) => {
     expect(await readingOf(Promise.reject(error))).toEqual({ value: undefined, reason, detail: "why" });
   });
 
   test.each([new NomadError("aborted", "x", "why"), new ConsulError("aborted", "x", "why"), new TypeError("a bug")])(
-    "is no reading where nobody waits or nobody expected it: %s",
+    "rejects for an aborted call or an unexpected error: %s",
     async (error) => {
       await expect(readingOf(Promise.reject(error))).rejects.toBe(error);
     },

@@ -1,6 +1,4 @@
-/**
- * A price from a program: real programs for how they are run and ended, an injected clock for the minutes and the hour.
- */
+/** runProgram is tested with real programs, and PriceScript with a fake clock. */
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -30,7 +28,7 @@ async function failure(running: Promise<string>): Promise<{ code: string; messag
   return { code: error.code, message: error.message };
 }
 
-/** Neither running nor a zombie: kill(2) finds a zombie too. */
+/** Waits until the process no longer exists, not even as a zombie. */
 async function gone(pid: number): Promise<void> {
   for (;;) {
     try {
@@ -47,18 +45,18 @@ async function written(path: string): Promise<number> {
   return Number(readFileSync(path, "utf8"));
 }
 
-describe("running the program", () => {
-  test("its output is what it printed, its environment what it was given, and it has no input", async () => {
+describe("runProgram", () => {
+  test("returns stdout, passes only the given environment, and provides no input", async () => {
     expect(await run(program('cat; printf "%s %s" "$SHOWN" "${HOME-unset}"'))).toBe("yes unset");
   });
 
-  test("no shell stands in between: a path with blanks and signs is a path", async () => {
+  test("runs a path with spaces and special characters without a shell", async () => {
     const path = join(folder, "a price; $(touch x)");
     writeFileSync(path, "#!/bin/sh\necho 1\n", { mode: 0o700 });
     expect(await run(path)).toBe("1\n");
   });
 
-  test("a name without a folder is the file of this name", async () => {
+  test("runs a bare name from the working directory", async () => {
     const name = "ibrl-price-script-of-a-test";
     writeFileSync(name, "#!/bin/sh\necho 1\n", { mode: 0o700 });
     try {
@@ -75,18 +73,18 @@ describe("running the program", () => {
     ["an exit code", program("echo no luck >&2; exit 3"), "exit", "exited with 3: no luck"],
     ["a signal", program("kill -TERM $$"), "killed", "ended by SIGTERM"],
     ["endless output", program("exec yes"), "too-much-output", "more than 1024 bytes"],
-  ])("%s is a failure, by its code", async (_, path, code, message) => {
+  ])("rejects with an error code for %s", async (_, path, code, message) => {
     const failed = await failure(run(path));
     expect(failed).toEqual({ code, message: expect.stringContaining(message) });
   });
 
-  test("a file that may not be executed cannot be run", async () => {
+  test("rejects for a file that is not executable", async () => {
     const path = join(folder, "plain");
     writeFileSync(path, "0.01", { mode: 0o600 });
     expect((await failure(run(path))).code).toBe("not-started");
   });
 
-  test("at its deadline it is killed with what it started, and nothing is left", async () => {
+  test("kills the program and its children at the deadline", async () => {
     const [self, child] = [join(folder, "self-1"), join(folder, "child-1")];
     const path = program(
       `trap '' TERM INT HUP; echo $$ > ${self}; sh -c 'trap "" TERM; echo $$ > ${child}; sleep 60' & wait`,
@@ -97,7 +95,7 @@ describe("running the program", () => {
     for (const pid of pids) await gone(pid);
   });
 
-  test("it is killed when the sidecar stops, and not started any more", async () => {
+  test("kills the program on abort, and does not start it afterwards", async () => {
     const self = join(folder, "self-2");
     const stop = new AbortController();
     const ended = failure(run(program(`echo $$ > ${self}; exec sleep 60`), 60_000, stop.signal));
@@ -111,7 +109,7 @@ describe("running the program", () => {
     expect(existsSync(join(folder, "self-3"))).toBe(false);
   });
 
-  test("one that ended while another process holds its output is over at the deadline", async () => {
+  test("rejects at the deadline if the program has exited but a child holds its output open", async () => {
     const orphan = join(folder, "orphan");
     const path = program(
       `process.on("SIGHUP", () => {}); const { spawn } = require("node:child_process"); const child = spawn("sleep", ["60"], { detached: true, stdio: "inherit" }); require("node:fs").writeFileSync(${JSON.stringify(orphan)}, String(child.pid)); child.unref();`,
@@ -124,8 +122,8 @@ describe("running the program", () => {
   });
 });
 
-describe("the price that it gives", () => {
-  /** Outputs one after the other, an Error a failure; `sleep` is the passing of a minute. */
+describe("PriceScript", () => {
+  /** Plays the outputs in order, one per minute. An Error stands for a failed run. */
   async function priced(outputs: readonly (string | Error)[]) {
     const ending = new AbortController();
     const left = [...outputs];
@@ -159,7 +157,7 @@ describe("the price that it gives", () => {
   }
   const broken = Object.assign(new Error("broken"), { code: "exit" });
 
-  test("one decimal number, with blanks around it", async () => {
+  test("accepts one decimal number with surrounding whitespace", async () => {
     expect(await priced(["0.02\n", "  1 \n\n", "0"])).toEqual({
       seen: [{ value: 20_000 }, { value: 1_000_000 }, { value: 0 }],
       health: ["up", "up", "up"],
@@ -168,7 +166,7 @@ describe("the price that it gives", () => {
   });
 
   test.each(["", "\n", "free", "-1", "0x1", "0.01 0.02", "0.01\n0.02", "NaN", "1 USD"])(
-    "%j is not a price: unknown, and a failure",
+    "treats the output %j as a failure, and has no price",
     async (output) => {
       expect(await priced([output])).toEqual({
         seen: [{ value: undefined, reason: "price-script-no-value" }],
@@ -178,7 +176,7 @@ describe("the price that it gives", () => {
     },
   );
 
-  test("the last good value holds for an hour of failures and not a minute more, and comes back", async () => {
+  test("keeps the last price through exactly one hour of failures, and recovers", async () => {
     const { seen, health, failures } = await priced(["0.02", ...Array.from({ length: 62 }, () => broken), "0.03"]);
     expect(seen.slice(0, 61)).toEqual(Array.from({ length: 61 }, () => ({ value: 20_000 })));
     expect(seen[61]).toEqual({ value: undefined, reason: "price-script-stale", detail: "last good 3660 s ago" });
@@ -187,7 +185,7 @@ describe("the price that it gives", () => {
     expect({ failures, last: health.at(-1) }).toEqual({ failures: 62, last: "up" });
   });
 
-  test("a stop in the midst of a run is no failure", async () => {
+  test("does not count a run that is aborted by shutdown as a failure", async () => {
     const stop = new AbortController();
     const told: string[] = [];
     const script = new PriceScript({

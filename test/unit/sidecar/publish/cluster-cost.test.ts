@@ -1,7 +1,4 @@
-/**
- * What sidecars cost Consul's servers, by simulation (bench/simulate-cluster.ts has larger clusters, and compares with
- * real ones).
- */
+/** These tests simulate the load on Consul's servers. bench/simulate-cluster.ts does so for larger clusters. */
 import { stateKey } from "../../../../src/beacon/records/consul-documents.js";
 import { CLUSTER_WRITES_PER_S } from "../../../../src/sidecar/self/cadence.js";
 import { firstWriteDelayMs } from "../../../../src/sidecar/publish/first-write.js";
@@ -10,8 +7,8 @@ import { SimulatedCluster } from "../../../harness/simulated-cluster.js";
 import { VirtualTime } from "../../../harness/virtual-time.js";
 
 /**
- * Once all have started: bytes a second that the servers send for each node, and the most writes in ten seconds of the
- * start.
+ * Returns the bytes per second that the servers send per node in steady state, and the peak write rate over ten seconds
+ * during the start.
  */
 async function costOf(nodes: number): Promise<{ bytesPerS: number; startWritesPerS: number }> {
   const cluster = new SimulatedCluster({ nodes, reading: 5 });
@@ -25,29 +22,32 @@ async function costOf(nodes: number): Promise<{ bytesPerS: number; startWritesPe
   };
 }
 
-test("a node costs Consul's servers the same in a cluster of 15 and of 45, and a whole cluster that starts at once keeps the write limit", async () => {
-  const [small, large] = [await costOf(15), await costOf(45)];
-  expect(small.bytesPerS).toBeLessThan(400);
-  expect(large.bytesPerS).toBeLessThan(small.bytesPerS * 3 ** 0.1); // all nodes together grow with an exponent of at most 1.1
-  expect(large.startWritesPerS).toBeLessThanOrEqual(CLUSTER_WRITES_PER_S);
-}, 180_000);
+describe("a simulated cluster", () => {
+  test("causes the same load per node with 15 and 45 nodes, and keeps the write budget when all start at once", async () => {
+    const [small, large] = [await costOf(15), await costOf(45)];
+    expect(small.bytesPerS).toBeLessThan(400);
+    // The total load grows with an exponent of at most 1.1.
+    expect(large.bytesPerS).toBeLessThan(small.bytesPerS * 3 ** 0.1);
+    expect(large.startWritesPerS).toBeLessThanOrEqual(CLUSTER_WRITES_PER_S);
+  }, 180_000);
 
-test("a link that turns bad is listed within 30 s, and within 60 s that it is good again; each costs its end two writes", async () => {
-  const cluster = new SimulatedCluster({ nodes: 6, asked: 1, reading: 5 });
-  cluster.start();
-  await cluster.time.pass(120_000);
-  cluster.ask(1_000);
-  await cluster.time.pass(60_000);
-  cluster.disturb(3);
-  await cluster.time.pass(30_000);
-  expect(cluster.namedS).toHaveLength(3);
-  cluster.calm();
-  await cluster.time.pass(60_000);
-  expect(cluster.calmS).toHaveLength(3);
-  expect(cluster.faultWrites).toBe(3 * 2 * 2);
-}, 180_000);
+  test("lists a bad link within 30 s and its recovery within 60 s, at two writes each", async () => {
+    const cluster = new SimulatedCluster({ nodes: 6, asked: 1, reading: 5 });
+    cluster.start();
+    await cluster.time.pass(120_000);
+    cluster.ask(1_000);
+    await cluster.time.pass(60_000);
+    cluster.disturb(3);
+    await cluster.time.pass(30_000);
+    expect(cluster.namedS).toHaveLength(3);
+    cluster.calm();
+    await cluster.time.pass(60_000);
+    expect(cluster.calmS).toHaveLength(3);
+    expect(cluster.faultWrites).toBe(3 * 2 * 2);
+  }, 180_000);
+});
 
-describe("the first write of a sidecar", () => {
+describe("firstWriteDelayMs", () => {
   const delayIn = async (nodes: number, running: number) => {
     const time = new VirtualTime(1e12);
     const consul = new ModelConsul(time, nodes);
@@ -65,7 +65,7 @@ describe("the first write of a sidecar", () => {
     );
   };
 
-  it("waits for its turn if no other sidecar runs yet", async () => expect(await delayIn(320, 0)).toBe(40_000));
-  it("does not wait in a cluster that runs", async () => expect(await delayIn(320, 319)).toBe(0));
-  it("does not wait in a small cluster", async () => expect(await delayIn(5, 0)).toBe(0));
+  it("delays the first write if no other sidecar runs yet", async () => expect(await delayIn(320, 0)).toBe(40_000));
+  it("returns 0 if the other sidecars already run", async () => expect(await delayIn(320, 319)).toBe(0));
+  it("returns 0 in a small cluster", async () => expect(await delayIn(5, 0)).toBe(0));
 });

@@ -1,4 +1,3 @@
-/** A sidecar takes the name of its Consul agent only if that name can be its own. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join as joinPath } from "node:path";
@@ -33,30 +32,34 @@ function sidecar(advertiseAddr?: string) {
   };
 }
 
-test.each([undefined, keyHex(7)])("join refuses an agent on another host whose pin is %s", async (pinned) => {
-  const { self, meets, pinInKv } = sidecar();
-  if (pinned !== undefined) await pinInKv(pinned);
-  expect(await meets(ELSEWHERE)).toBe("other-host");
-  expect([self.joined, self.node, self.steppedDown]).toEqual([false, undefined, true]);
-  expect(self.problems.list()[0]?.detail).toMatch(/server-1 runs on another host.*CONSUL_HTTP_ADDR.*--advertise-addr/);
-});
+describe("join", () => {
+  test.each([undefined, keyHex(7)])("refuses an agent on another host whose pin is %s", async (pinned) => {
+    const { self, meets, pinInKv } = sidecar();
+    if (pinned !== undefined) await pinInKv(pinned);
+    expect(await meets(ELSEWHERE)).toBe("other-host");
+    expect([self.joined, self.node, self.steppedDown]).toEqual([false, undefined, true]);
+    expect(self.problems.list()[0]?.detail).toMatch(
+      /server-1 runs on another host.*CONSUL_HTTP_ADDR.*--advertise-addr/,
+    );
+  });
 
-test("join accepts an agent on another host if --advertise-addr is set", async () => {
-  const { self, meets } = sidecar("10.0.0.9");
-  expect(await meets(ELSEWHERE)).toBe("cluster");
-  expect(self.node).toMatchObject({ node: "server-1", address: "10.0.0.9" });
-});
+  test("accepts an agent on another host if --advertise-addr is set", async () => {
+    const { self, meets } = sidecar("10.0.0.9");
+    expect(await meets(ELSEWHERE)).toBe("cluster");
+    expect(self.node).toMatchObject({ node: "server-1", address: "10.0.0.9" });
+  });
 
-test.each(["pinInKv", "pinOnDisk"] as const)("join accepts an agent on another host with its own %s", async (where) => {
-  const one = sidecar();
-  await one[where](one.self.key);
-  expect(await one.meets(ELSEWHERE)).toBe("cluster");
-});
+  test.each(["pinInKv", "pinOnDisk"] as const)("accepts an agent on another host with its own %s", async (where) => {
+    const one = sidecar();
+    await one[where](one.self.key);
+    expect(await one.meets(ELSEWHERE)).toBe("cluster");
+  });
 
-test("join keeps the node's name if another host's agent answers at the same address", async () => {
-  const { self, meets } = sidecar();
-  expect(await meets(HERE)).toBe("cluster");
-  expect(await meets(ELSEWHERE)).toBe("other-host");
-  expect(await meets(HERE)).toBeUndefined();
-  expect([self.node?.node, self.steppedDown, self.problems.list()]).toEqual(["web-1", false, []]);
+  test("keeps the node's name if another host's agent responds at the same address", async () => {
+    const { self, meets } = sidecar();
+    expect(await meets(HERE)).toBe("cluster");
+    expect(await meets(ELSEWHERE)).toBe("other-host");
+    expect(await meets(HERE)).toBeUndefined();
+    expect([self.node?.node, self.steppedDown, self.problems.list()]).toEqual(["web-1", false, []]);
+  });
 });

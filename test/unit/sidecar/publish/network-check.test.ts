@@ -18,7 +18,7 @@ const named = (worst: LinkIssue, level: "bad" | "degraded" = "bad"): OwnNetwork 
 });
 
 describe("networkCheck", () => {
-  test("warns with the sentence, and keeps it while the finding is the same", () => {
+  test("warns with the finding's text, and keeps it while the finding is the same", () => {
     const shown = networkCheck(named(lossy(0.2)), beacon(400));
     const output = "a loses packets. Worst link at 1970-01-01 00:00 UTC: b → a, 20 % loss. Look at a first.";
     expect(shown).toMatchObject({ status: "warning", output });
@@ -46,22 +46,26 @@ describe("networkCheck", () => {
   });
 });
 
-test("networkLabels has the state and each latency limit that holds, and nothing that is unknown", () => {
-  expect(networkLabels(beacon(50_001), "degraded")).toEqual({
-    tags: ["network-degraded", "under-100ms", "under-200ms"],
-    meta: { "ibrl-network": "degraded", "ibrl-under-100ms": "true", "ibrl-under-200ms": "true" },
+describe("networkLabels", () => {
+  test("has the state and each latency limit that is met, and omits unknown values", () => {
+    expect(networkLabels(beacon(50_001), "degraded")).toEqual({
+      tags: ["network-degraded", "under-100ms", "under-200ms"],
+      meta: { "ibrl-network": "degraded", "ibrl-under-100ms": "true", "ibrl-under-200ms": "true" },
+    });
+    expect(networkLabels({} as Beacon, undefined)).toEqual({ tags: [], meta: {} });
   });
-  expect(networkLabels({} as Beacon, undefined)).toEqual({ tags: [], meta: {} });
 });
 
-test("faultsKey names the peers with a lasting fault, and digestsIn reads it beside the digest", () => {
-  const state = verifiedState({ node: "a" }, identity(1));
-  const links = [
-    { peer: "b", faults: [{ what: "new-flows", sinceMs: 1 }] },
-    { peer: "c", faults: [{ what: "loss", sinceMs: 1, untilMs: 2 }] },
-  ];
-  const key = faultsKey({ ...state.record, links } as unknown as NodeState) ?? "";
-  const digest = digestsIn([digestKey(state)]).get("a");
-  expect(digestsIn([key, digestKey(state)]).get("a")).toEqual({ ...digest, faults: [peerId("b")] });
-  expect(faultsKey(state.record)).toBeUndefined();
+describe("faultsKey", () => {
+  test("names the peers with a lasting fault, in a form that digestsIn reads", () => {
+    const state = verifiedState({ node: "a" }, identity(1));
+    const links = [
+      { peer: "b", faults: [{ what: "new-flows", sinceMs: 1 }] },
+      { peer: "c", faults: [{ what: "loss", sinceMs: 1, untilMs: 2 }] },
+    ];
+    const key = faultsKey({ ...state.record, links } as unknown as NodeState) ?? "";
+    const digest = digestsIn([digestKey(state)]).get("a");
+    expect(digestsIn([key, digestKey(state)]).get("a")).toEqual({ ...digest, faults: [peerId("b")] });
+    expect(faultsKey(state.record)).toBeUndefined();
+  });
 });

@@ -35,7 +35,7 @@ const ALL_GONE = Object.fromEntries(
   ].map((name) => [`unique.ibrl.${name}`, null]),
 );
 
-/** Runs it over the beacons, one each period; answers with what was written after each. */
+/** Offers one beacon per period, and returns what was written after each. */
 async function over(
   beacons: readonly (Beacon | undefined)[],
   { absent = false, broken = false, everyMs = 1_000, states = [] as (NetworkState | undefined)[] } = {},
@@ -72,74 +72,76 @@ async function over(
   return { metadata, written, told };
 }
 
-test("values as listings have them; what is unknown is taken away, and an estimate is not published", async () => {
-  const values = {
-    "unique.ibrl.state": null,
-    "unique.ibrl.latency_ms": "1.234",
-    "unique.ibrl.jitter_ms": null,
-    "unique.ibrl.packet_loss": "2.3",
-    "unique.ibrl.queue_depth": "0",
-    "unique.ibrl.price_per_gb": "0.01",
-    "unique.ibrl.bandwidth_mbit": "940",
-    "unique.ibrl.bandwidth_free_mbit": "739.5",
-  };
-  expect((await over([BEACON])).written).toEqual([[0, "n1", values]]);
-  expect((await over([{ ...BEACON, latency: { us: 1_234, source: "estimated" } }])).written).toEqual([
-    [0, "n1", { ...values, "unique.ibrl.latency_ms": null }],
-  ]);
-  expect(metaOf(undefined)).toEqual(ALL_GONE);
-});
-
-test("written when a value leaves its dead-band for 10 s, and at the heartbeat; a price at once", async () => {
-  const at = (second: number): Beacon => ({
-    ...BEACON,
-    latency: { us: 1_234 + (second % 2) * 400, source: "measured" },
-    ...(second >= 20 ? { latency: { us: 9_000, source: "measured" } } : {}),
-    ...(second >= 40 ? { priceMicroUsdPerGb: 1 } : {}),
+describe("NodeMetadata", () => {
+  test("writes values in the units of listings, and deletes unknown and estimated ones", async () => {
+    const values = {
+      "unique.ibrl.state": null,
+      "unique.ibrl.latency_ms": "1.234",
+      "unique.ibrl.jitter_ms": null,
+      "unique.ibrl.packet_loss": "2.3",
+      "unique.ibrl.queue_depth": "0",
+      "unique.ibrl.price_per_gb": "0.01",
+      "unique.ibrl.bandwidth_mbit": "940",
+      "unique.ibrl.bandwidth_free_mbit": "739.5",
+    };
+    expect((await over([BEACON])).written).toEqual([[0, "n1", values]]);
+    expect((await over([{ ...BEACON, latency: { us: 1_234, source: "estimated" } }])).written).toEqual([
+      [0, "n1", { ...values, "unique.ibrl.latency_ms": null }],
+    ]);
+    expect(metaOf(undefined)).toEqual(ALL_GONE);
   });
-  const { written } = await over(Array.from({ length: 145 }, (_, second) => at(second)));
-  expect(written.map(([second]) => second)).toEqual([0, 30, 40, 140]);
-});
 
-test("a value that jumps all the time spends the budget and no more", async () => {
-  const { written, told } = await over(
-    Array.from({ length: 80 }, (_, beat) => ({ ...BEACON, priceMicroUsdPerGb: beat })),
-    { everyMs: 250 },
-  );
-  expect(written.length).toBeGreaterThan(18);
-  expect(written.length).toBeLessThanOrEqual(23); // in 20 s: one a second, and three saved up
-  expect(told.filter((outcome) => outcome !== "written")).toEqual(
-    Array.from({ length: 80 - written.length }, () => "deferred"),
-  );
-});
+  test("writes after 10 s outside the deadband, at the publish interval, and at once for a new price", async () => {
+    const at = (second: number): Beacon => ({
+      ...BEACON,
+      latency: { us: 1_234 + (second % 2) * 400, source: "measured" },
+      ...(second >= 20 ? { latency: { us: 9_000, source: "measured" } } : {}),
+      ...(second >= 40 ? { priceMicroUsdPerGb: 1 } : {}),
+    });
+    const { written } = await over(Array.from({ length: 145 }, (_, second) => at(second)));
+    expect(written.map(([second]) => second)).toEqual([0, 30, 40, 140]);
+  });
 
-test("leaving takes every key away; where nothing was written, because no Nomad answers or nobody speaks for the node, nothing is", async () => {
-  const { metadata, written, told } = await over([BEACON]);
-  await metadata.remove();
-  expect(written[1]).toEqual([1, "n1", ALL_GONE]);
-  expect(told).toEqual(["written", "removed"]);
-  for (const none of [await over([BEACON], { absent: true }), await over([undefined])]) {
-    await none.metadata.remove();
-    expect(none.written).toEqual([]);
-  }
-});
+  test("stays within the write budget if a value changes constantly", async () => {
+    const { written, told } = await over(
+      Array.from({ length: 80 }, (_, beat) => ({ ...BEACON, priceMicroUsdPerGb: beat })),
+      { everyMs: 250 },
+    );
+    expect(written.length).toBeGreaterThan(18);
+    expect(written.length).toBeLessThanOrEqual(23); // The budget for 20 s is one write per second plus a burst of three.
+    expect(told.filter((outcome) => outcome !== "written")).toEqual(
+      Array.from({ length: 80 - written.length }, () => "deferred"),
+    );
+  });
 
-test("a failed write is told, tried again by its backoff, and may have arrived: leaving removes it", async () => {
-  const { metadata, told } = await over([BEACON, BEACON, BEACON], { broken: true });
-  await metadata.remove();
-  expect(told).toEqual(["failed", "failed", "failed", "failed"]);
-});
+  test("deletes all keys on removal, and does nothing if it never wrote any", async () => {
+    const { metadata, written, told } = await over([BEACON]);
+    await metadata.remove();
+    expect(written[1]).toEqual([1, "n1", ALL_GONE]);
+    expect(told).toEqual(["written", "removed"]);
+    for (const none of [await over([BEACON], { absent: true }), await over([undefined])]) {
+      await none.metadata.remove();
+      expect(none.written).toEqual([]);
+    }
+  });
 
-test("NodeMetadata writes a new state at once, although no value changed", async () => {
-  const states = [undefined, "good", "good", "bad", "bad", "good"] as const;
-  const { written } = await over(
-    states.map(() => BEACON),
-    { states: [...states] },
-  );
-  expect(written.map(([at, , meta]) => [at, meta["unique.ibrl.state"]])).toEqual([
-    [0, null],
-    [1, "good"],
-    [3, "bad"],
-    [5, "good"],
-  ]);
+  test("reports a failed write, retries after the backoff, and still deletes the keys on removal", async () => {
+    const { metadata, told } = await over([BEACON, BEACON, BEACON], { broken: true });
+    await metadata.remove();
+    expect(told).toEqual(["failed", "failed", "failed", "failed"]);
+  });
+
+  test("writes a new network state at once, although no value changed", async () => {
+    const states = [undefined, "good", "good", "bad", "bad", "good"] as const;
+    const { written } = await over(
+      states.map(() => BEACON),
+      { states: [...states] },
+    );
+    expect(written.map(([at, , meta]) => [at, meta["unique.ibrl.state"]])).toEqual([
+      [0, null],
+      [1, "good"],
+      [3, "bad"],
+      [5, "good"],
+    ]);
+  });
 });

@@ -1,7 +1,4 @@
-/**
- * What a sidecar writes to KV after an outage of Consul's servers: its own loops on a virtual clock, against a model of
- * Consul.
- */
+/** These tests run a sidecar's loops on a virtual clock, against a model of Consul, and count its writes to KV. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -36,12 +33,12 @@ afterAll(() => {
 
 class WritingNode {
   readonly time = new VirtualTime(1_795_464_000_000);
-  /** Why each write to KV was made. */
+  /** The list has the reason of each write to KV. */
   readonly written: string[] = [];
-  /** What it said of other processes with its key. */
+  /** The list has the outcome of each duplicate key that the node reported. */
   readonly duplicates: string[] = [];
   links: SignedLinkHalf[] = [observation(1), observation(2)];
-  /** The agent does not say who it is, as one without a leader may do for a minute. */
+  /** If this is true, the agent does not respond to /v1/agent/self, as can happen without a leader. */
   isAgentSilent = false;
   #leader = Promise.resolve();
   #elect = nothing;
@@ -121,7 +118,7 @@ class WritingNode {
     void every(clock, measureIntervalMs, (until) => selfCheck.check(until), { onResult: nothing })(signal);
   }
 
-  /** Consul holds writes from now on. */
+  /** Makes Consul hold all writes, as it does without a leader. */
   loseLeader(): void {
     this.#leader = new Promise((resolve) => (this.#elect = resolve));
   }
@@ -144,39 +141,41 @@ class WritingNode {
   }
 }
 
-test("an outage ends in one write, and the sidecar does not take its own record for another process's", async () => {
-  const node = new WritingNode();
-  await node.time.pass(150_000);
-  node.written.length = 0;
-  node.loseLeader();
-  await node.time.pass(90_000); // the next write is due, and held
-  node.isAgentSilent = true;
-  await node.time.pass(60_000);
-  expect(node.written).toEqual([]);
-  node.elect();
-  await node.time.pass(90_000);
-  expect(node.written).toEqual(["interval"]);
-  expect(node.duplicates).toEqual([]);
-});
+describe("Publisher", () => {
+  test("writes once after an outage, and does not mistake its own record for another process's", async () => {
+    const node = new WritingNode();
+    await node.time.pass(150_000);
+    node.written.length = 0;
+    node.loseLeader();
+    await node.time.pass(90_000); // The next write becomes due, and Consul holds it.
+    node.isAgentSilent = true;
+    await node.time.pass(60_000);
+    expect(node.written).toEqual([]);
+    node.elect();
+    await node.time.pass(90_000);
+    expect(node.written).toEqual(["interval"]);
+    expect(node.duplicates).toEqual([]);
+  });
 
-test("a peer that is lost and found again, as often as it may be, causes at most one write in a publish interval", async () => {
-  const node = new WritingNode();
-  await node.time.pass(150_000);
-  node.written.length = 0;
-  const [one, other] = node.links as [SignedLinkHalf, SignedLinkHalf];
-  for (let seconds = 0; seconds < 1_000; seconds += 20) {
-    node.links = seconds % 40 === 0 ? [one] : [other, one];
-    await node.time.pass(20_000);
-  }
-  expect(node.written.filter((why) => why === "changed").length).toBeLessThanOrEqual(10);
-  expect(node.written.length).toBeLessThanOrEqual(20);
-});
+  test("writes at most once per publish interval for a peer that keeps coming and going", async () => {
+    const node = new WritingNode();
+    await node.time.pass(150_000);
+    node.written.length = 0;
+    const [one, other] = node.links as [SignedLinkHalf, SignedLinkHalf];
+    for (let seconds = 0; seconds < 1_000; seconds += 20) {
+      node.links = seconds % 40 === 0 ? [one] : [other, one];
+      await node.time.pass(20_000);
+    }
+    expect(node.written.filter((why) => why === "changed").length).toBeLessThanOrEqual(10);
+    expect(node.written.length).toBeLessThanOrEqual(20);
+  });
 
-test("a new link is written at once", async () => {
-  const node = new WritingNode();
-  await node.time.pass(150_000);
-  node.written.length = 0;
-  node.links = [...node.links, observation(3)];
-  await node.time.pass(6_000);
-  expect(node.written).toEqual(["changed"]);
+  test("writes a new link at once", async () => {
+    const node = new WritingNode();
+    await node.time.pass(150_000);
+    node.written.length = 0;
+    node.links = [...node.links, observation(3)];
+    await node.time.pass(6_000);
+    expect(node.written).toEqual(["changed"]);
+  });
 });

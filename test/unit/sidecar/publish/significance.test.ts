@@ -4,131 +4,138 @@ import { beacon, NOW_MS, state, workload } from "../../../harness/records.js";
 
 const at = (us: number) => beacon({ latency: { us, source: "measured" } });
 
-test("a number counts once it has been outside its band for ten seconds, not before", () => {
-  const moved = beaconChangeDetector();
-  const before = at(10_000);
-  expect(moved(before, at(12_100), 0)).toBe(false);
-  expect(moved(before, at(12_100), 9_999)).toBe(false);
-  expect(moved(before, at(12_100), 10_000)).toBe(true);
+describe("beaconChangeDetector", () => {
+  test("reports a number only after ten seconds outside its deadband", () => {
+    const moved = beaconChangeDetector();
+    const before = at(10_000);
+    expect(moved(before, at(12_100), 0)).toBe(false);
+    expect(moved(before, at(12_100), 9_999)).toBe(false);
+    expect(moved(before, at(12_100), 10_000)).toBe(true);
+  });
+
+  test("ignores a latency within 20 % or half a millisecond, however long it lasts", () => {
+    const moved = beaconChangeDetector();
+    for (let s = 0; s < 100; s += 5) expect(moved(at(10_000), at(12_000), s * 1_000)).toBe(false);
+    const small = beaconChangeDetector();
+    for (let s = 0; s < 100; s += 5) expect(small(at(100), at(600), s * 1_000)).toBe(false);
+  });
+
+  test("ignores a flapping latency", () => {
+    const moved = beaconChangeDetector();
+    for (let s = 0; s < 600; s += 5)
+      expect(moved(at(10_000), at(s % 10 === 0 ? 50_000 : 1_000), s * 1_000)).toBe(false);
+  });
+
+  test("reports a value that becomes unknown, and keeps reporting until it is written", () => {
+    const moved = beaconChangeDetector();
+    const { latency: _, ...rest } = beacon();
+    expect(moved(beacon(), rest, 0)).toBe(false);
+    expect(moved(beacon(), rest, 10_000)).toBe(true);
+    expect(moved(beacon(), rest, 15_000)).toBe(true);
+    expect(moved(rest, rest, 20_000)).toBe(false);
+  });
 });
 
-test("within 20 % or half a millisecond nothing moved, however long", () => {
-  const moved = beaconChangeDetector();
-  for (let s = 0; s < 100; s += 5) expect(moved(at(10_000), at(12_000), s * 1_000)).toBe(false);
-  const small = beaconChangeDetector();
-  for (let s = 0; s < 100; s += 5) expect(small(at(100), at(600), s * 1_000)).toBe(false);
+describe("hasStateChanged", () => {
+  test("reports a link's first measurement or a new session, but not its changing values", () => {
+    const half = {
+      peerKey: "ab".repeat(32),
+      peer: "n2",
+      startMs: 0,
+      endMs: 1,
+      sent: 1,
+      received: 0,
+      duplicates: 0,
+      reordered: 0,
+      longestBurst: 1,
+    };
+    const rtt = { minUs: 1, p50Us: 2, p95Us: 3, p99Us: 4 };
+    const exchanges = { session: 1, firstChunk: 0, lastChunk: 0, chunks: new Uint8Array() };
+    const none = state();
+    const begun = state({ links: [half] });
+    const measured = state({ links: [{ ...half, rtt, received: 1 }] });
+    const slower = state({ links: [{ ...half, rtt: { ...rtt, p99Us: 900_000 }, received: 1 }] });
+    const comparable = state({ links: [{ ...half, rtt, received: 1, outgoing: exchanges }] });
+    expect(stateMoved(none, begun, 0)).toBe(true);
+    expect(stateMoved(begun, measured, 0)).toBe(true);
+    expect(stateMoved(measured, slower, 0)).toBe(false);
+    expect(stateMoved(slower, comparable, 0)).toBe(true);
+    const anew = { ...exchanges, session: 2 };
+    expect(stateMoved(comparable, state({ links: [{ ...half, rtt, received: 1, outgoing: anew }] }), 0)).toBe(true);
+    const links = Array.from({ length: 9 }, (_, i) => ({
+      ...half,
+      peer: `peer-${String(i)}`,
+      peerKey: String(i).repeat(64),
+      rtt,
+      received: 1,
+      outgoing: exchanges,
+    }));
+    expect(stateMoved(state({ links: links.slice(0, 7) }), state({ links: links.slice(0, 8) }), 0)).toBe(true);
+    // The node has all its links, so a further one waits until the last record is a minute old.
+    const full = state({ links: links.slice(0, 8) });
+    const later = (ms: number) => state({ links: links.slice(1), issuedAtMs: full.issuedAtMs + ms });
+    expect(stateMoved(full, later(59_000), 0)).toBe(false);
+    expect(stateMoved(full, later(60_000), 0)).toBe(true);
+    expect(stateMoved(full, { ...full, issuedAtMs: full.issuedAtMs + 60_000 }, 0)).toBe(false);
+  });
+
+  test("reports a link fault that begins or ends, but not one that worsens or whose link is dropped", () => {
+    const links = Array.from({ length: 9 }, (_, i) => ({
+      peerKey: String(i).repeat(64),
+      peer: `peer-${String(i)}`,
+      startMs: 0,
+      endMs: 1,
+      sent: 1,
+      received: 1,
+      duplicates: 0,
+      reordered: 0,
+      longestBurst: 0,
+      outgoing: { session: 1, firstChunk: 0, lastChunk: 0, chunks: new Uint8Array() },
+      faults: [] as LinkFault[],
+    }));
+    const withFaults = (...faults: LinkFault[]) =>
+      state({ links: links.map((half, i) => (i === 3 ? { ...half, faults } : half)) });
+    const loss: LinkFault = { what: "loss", sinceMs: 5, lossRatio: 0.1 };
+    const good = withFaults();
+    expect(stateMoved(good, withFaults(loss), 0)).toBe(true);
+    expect(stateMoved(withFaults(loss), withFaults({ ...loss, lossRatio: 0.9 }), 0)).toBe(false);
+    expect(stateMoved(withFaults(loss), withFaults({ what: "no-answer", sinceMs: 9 }, loss), 0)).toBe(true);
+    expect(stateMoved(withFaults(loss), withFaults({ ...loss, untilMs: 10 }), 0)).toBe(true);
+    expect(stateMoved(good, withFaults({ ...loss, untilMs: 10 }), 0)).toBe(false);
+    expect(stateMoved(withFaults(loss), state({ links: links.slice(4) }), 0)).toBe(false);
+  });
 });
 
-test("a flapping link writes nothing", () => {
-  const moved = beaconChangeDetector();
-  for (let s = 0; s < 600; s += 5) expect(moved(at(10_000), at(s % 10 === 0 ? 50_000 : 1_000), s * 1_000)).toBe(false);
-});
+describe("beaconChangeDetector and hasStateChanged", () => {
+  test("report at once a record that was signed with a wrong clock", () => {
+    for (const [aheadMs, isReplaced] of [
+      [3 * 3_600_000, true],
+      [1, true],
+      [-3 * 3_600_000, true],
+      [-100_000, false],
+    ] as const) {
+      const issuedAtMs = NOW_MS + aheadMs;
+      expect(stateMoved(state({ issuedAtMs }), state(), 0)).toBe(isReplaced);
+      expect(beaconChangeDetector()(beacon({ issuedAtMs }), beacon(), 0)).toBe(isReplaced);
+    }
+  });
 
-test("becoming unmeasured counts like any move, and what counted goes on counting until it is written", () => {
-  const moved = beaconChangeDetector();
-  const { latency: _, ...rest } = beacon();
-  expect(moved(beacon(), rest, 0)).toBe(false);
-  expect(moved(beacon(), rest, 10_000)).toBe(true);
-  expect(moved(beacon(), rest, 15_000)).toBe(true);
-  expect(moved(rest, rest, 20_000)).toBe(false);
-});
-
-test("a link that begins to be measured, or to be comparable, counts; its values do not", () => {
-  const half = {
-    peerKey: "ab".repeat(32),
-    peer: "n2",
-    startMs: 0,
-    endMs: 1,
-    sent: 1,
-    received: 0,
-    duplicates: 0,
-    reordered: 0,
-    longestBurst: 1,
-  };
-  const rtt = { minUs: 1, p50Us: 2, p95Us: 3, p99Us: 4 };
-  const exchanges = { session: 1, firstChunk: 0, lastChunk: 0, chunks: new Uint8Array() };
-  const none = state();
-  const begun = state({ links: [half] });
-  const measured = state({ links: [{ ...half, rtt, received: 1 }] });
-  const slower = state({ links: [{ ...half, rtt: { ...rtt, p99Us: 900_000 }, received: 1 }] });
-  const comparable = state({ links: [{ ...half, rtt, received: 1, outgoing: exchanges }] });
-  expect(stateMoved(none, begun, 0)).toBe(true);
-  expect(stateMoved(begun, measured, 0)).toBe(true);
-  expect(stateMoved(measured, slower, 0)).toBe(false);
-  expect(stateMoved(slower, comparable, 0)).toBe(true);
-  const anew = { ...exchanges, session: 2 };
-  expect(stateMoved(comparable, state({ links: [{ ...half, rtt, received: 1, outgoing: anew }] }), 0)).toBe(true);
-  const links = Array.from({ length: 9 }, (_, i) => ({
-    ...half,
-    peer: `peer-${String(i)}`,
-    peerKey: String(i).repeat(64),
-    rtt,
-    received: 1,
-    outgoing: exchanges,
-  }));
-  expect(stateMoved(state({ links: links.slice(0, 7) }), state({ links: links.slice(0, 8) }), 0)).toBe(true);
-  // It has as many as it probes: others wait until the last record is a minute old.
-  const full = state({ links: links.slice(0, 8) });
-  const later = (ms: number) => state({ links: links.slice(1), issuedAtMs: full.issuedAtMs + ms });
-  expect(stateMoved(full, later(59_000), 0)).toBe(false);
-  expect(stateMoved(full, later(60_000), 0)).toBe(true);
-  expect(stateMoved(full, { ...full, issuedAtMs: full.issuedAtMs + 60_000 }, 0)).toBe(false);
-});
-
-test("a link that turns bad, or good again, counts at once; that it gets worse, or is gone, does not", () => {
-  const links = Array.from({ length: 9 }, (_, i) => ({
-    peerKey: String(i).repeat(64),
-    peer: `peer-${String(i)}`,
-    startMs: 0,
-    endMs: 1,
-    sent: 1,
-    received: 1,
-    duplicates: 0,
-    reordered: 0,
-    longestBurst: 0,
-    outgoing: { session: 1, firstChunk: 0, lastChunk: 0, chunks: new Uint8Array() },
-    faults: [] as LinkFault[],
-  }));
-  const withFaults = (...faults: LinkFault[]) =>
-    state({ links: links.map((half, i) => (i === 3 ? { ...half, faults } : half)) });
-  const loss: LinkFault = { what: "loss", sinceMs: 5, lossRatio: 0.1 };
-  const good = withFaults();
-  expect(stateMoved(good, withFaults(loss), 0)).toBe(true);
-  expect(stateMoved(withFaults(loss), withFaults({ ...loss, lossRatio: 0.9 }), 0)).toBe(false);
-  expect(stateMoved(withFaults(loss), withFaults({ what: "no-answer", sinceMs: 9 }, loss), 0)).toBe(true);
-  expect(stateMoved(withFaults(loss), withFaults({ ...loss, untilMs: 10 }), 0)).toBe(true);
-  expect(stateMoved(good, withFaults({ ...loss, untilMs: 10 }), 0)).toBe(false);
-  expect(stateMoved(withFaults(loss), state({ links: links.slice(4) }), 0)).toBe(false);
-});
-
-test("a record that was signed with a wrong clock is replaced at once", () => {
-  for (const [aheadMs, isReplaced] of [
-    [3 * 3_600_000, true],
-    [1, true],
-    [-3 * 3_600_000, true],
-    [-100_000, false],
-  ] as const) {
-    const issuedAtMs = NOW_MS + aheadMs;
-    expect(stateMoved(state({ issuedAtMs }), state(), 0)).toBe(isReplaced);
-    expect(beaconChangeDetector()(beacon({ issuedAtMs }), beacon(), 0)).toBe(isReplaced);
-  }
-});
-
-test("what is no number counts at once", () => {
-  const moved = beaconChangeDetector();
-  expect(moved(beacon(), beacon({ priceMicroUsdPerGb: 10_001 }), 0)).toBe(true);
-  expect(moved(beacon(), beacon({ capabilities: ["vm"] }), 0)).toBe(true);
-  expect(moved(beacon(), beacon({ bandwidthPromisedKbit: 1 }), 0)).toBe(true);
-  expect(stateMoved(state(), state({ workloads: [workload(1)] }), 0)).toBe(true);
-  const proof = {
-    hash: "ab".repeat(32),
-    signature: "cd".repeat(64),
-    issuedAtMs: 1,
-    driver: "exec",
-    totals: { watchedMs: 1, gapMs: 0, restarts: 0 },
-  };
-  expect(stateMoved(state({ workloads: [workload(1)] }), state({ workloads: [{ ...workload(1), proof }] }), 0)).toBe(
-    false,
-  );
-  expect(stateMoved(state(), state({ epoch: 13, sequence: 1 }), 0)).toBe(false);
+  test("report a change of a field without a deadband at once", () => {
+    const moved = beaconChangeDetector();
+    expect(moved(beacon(), beacon({ priceMicroUsdPerGb: 10_001 }), 0)).toBe(true);
+    expect(moved(beacon(), beacon({ capabilities: ["vm"] }), 0)).toBe(true);
+    expect(moved(beacon(), beacon({ bandwidthPromisedKbit: 1 }), 0)).toBe(true);
+    expect(stateMoved(state(), state({ workloads: [workload(1)] }), 0)).toBe(true);
+    const proof = {
+      hash: "ab".repeat(32),
+      signature: "cd".repeat(64),
+      issuedAtMs: 1,
+      driver: "exec",
+      totals: { watchedMs: 1, gapMs: 0, restarts: 0 },
+    };
+    expect(stateMoved(state({ workloads: [workload(1)] }), state({ workloads: [{ ...workload(1), proof }] }), 0)).toBe(
+      false,
+    );
+    expect(stateMoved(state(), state({ epoch: 13, sequence: 1 }), 0)).toBe(false);
+  });
 });

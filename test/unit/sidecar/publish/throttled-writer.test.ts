@@ -32,48 +32,50 @@ function plane(options: { perS?: number; burst?: number } = {}) {
   };
 }
 
-test("the first value is written, an unmoved one only at the heartbeat, a moved one at once", async () => {
-  const p = plane();
-  expect(await p.offer(0, 0)).toBe("written");
-  expect(await p.offer(9, 5_000)).toBe("not-due");
-  expect(await p.offer(10, 10_000)).toBe("written");
-  expect(await p.offer(10, 109_999)).toBe("not-due");
-  expect(await p.offer(10, 110_000)).toBe("written");
-  expect(p.written).toEqual([0, 10, 10]);
-});
+describe("ThrottledWriter", () => {
+  test("writes the first and a changed value at once, and an unchanged one after the interval", async () => {
+    const p = plane();
+    expect(await p.offer(0, 0)).toBe("written");
+    expect(await p.offer(9, 5_000)).toBe("not-due");
+    expect(await p.offer(10, 10_000)).toBe("written");
+    expect(await p.offer(10, 109_999)).toBe("not-due");
+    expect(await p.offer(10, 110_000)).toBe("written");
+    expect(p.written).toEqual([0, 10, 10]);
+  });
 
-test("a value that keeps jumping spends the budget and is then deferred, not lost", async () => {
-  const p = plane({ perS: 0.01, burst: 2 });
-  const outcomes: string[] = [];
-  for (let beat = 0; beat < 30; beat++) outcomes.push(await p.offer(beat % 2 === 0 ? 0 : 100, beat * 5_000));
-  expect(outcomes.filter((o) => o === "written").length).toBeLessThanOrEqual(2 + 1.5);
-  expect(outcomes).toContain("deferred");
-});
+  test("defers a constantly changing value when the budget is spent, and writes it later", async () => {
+    const p = plane({ perS: 0.01, burst: 2 });
+    const outcomes: string[] = [];
+    for (let beat = 0; beat < 30; beat++) outcomes.push(await p.offer(beat % 2 === 0 ? 0 : 100, beat * 5_000));
+    expect(outcomes.filter((o) => o === "written").length).toBeLessThanOrEqual(2 + 1.5);
+    expect(outcomes).toContain("deferred");
+  });
 
-test("an unchanged value leaves a write for a change", async () => {
-  const p = plane({ perS: 0.001, burst: 2 });
-  expect(await p.offer(0, 0)).toBe("written");
-  expect(await p.offer(0, 200_000)).toBe("deferred");
-  expect(await p.offer(10, 205_000)).toBe("written");
-});
+  test("keeps one token for a change when it rewrites an unchanged value", async () => {
+    const p = plane({ perS: 0.001, burst: 2 });
+    expect(await p.offer(0, 0)).toBe("written");
+    expect(await p.offer(0, 200_000)).toBe("deferred");
+    expect(await p.offer(10, 205_000)).toBe("written");
+  });
 
-test("an outage ends in one write, of the newest value, and tries are spaced by the backoff", async () => {
-  const p = plane({ perS: 1, burst: 2 });
-  await p.offer(0, 0);
-  p.break(true);
-  const outcomes: string[] = [];
-  for (let beat = 1; beat <= 60; beat++) outcomes.push(await p.offer(beat * 100, beat * 1_000));
-  const tries = outcomes.filter((o) => o === "threw").length;
-  expect(tries).toBeGreaterThan(5);
-  expect(tries).toBeLessThan(15);
-  p.break(false);
-  for (let beat = 61; beat <= 80; beat++) await p.offer(6_100, beat * 1_000);
-  expect(p.written).toEqual([0, 6_100]);
-});
+  test("backs off during an outage, and then writes only the newest value", async () => {
+    const p = plane({ perS: 1, burst: 2 });
+    await p.offer(0, 0);
+    p.break(true);
+    const outcomes: string[] = [];
+    for (let beat = 1; beat <= 60; beat++) outcomes.push(await p.offer(beat * 100, beat * 1_000));
+    const tries = outcomes.filter((o) => o === "threw").length;
+    expect(tries).toBeGreaterThan(5);
+    expect(tries).toBeLessThan(15);
+    p.break(false);
+    for (let beat = 61; beat <= 80; beat++) await p.offer(6_100, beat * 1_000);
+    expect(p.written).toEqual([0, 6_100]);
+  });
 
-test("what Consul lost is written again at the next offer", async () => {
-  const p = plane();
-  await p.offer(0, 0);
-  p.forget();
-  expect(await p.offer(0, 5_000)).toBe("written");
+  test("writes at the next offer after forget()", async () => {
+    const p = plane();
+    await p.offer(0, 0);
+    p.forget();
+    expect(await p.offer(0, 5_000)).toBe("written");
+  });
 });

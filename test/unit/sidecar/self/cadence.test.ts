@@ -9,8 +9,8 @@ import { TokenBucket } from "../../../../src/runtime/token-bucket.js";
 
 const SEALED = 170;
 
-describe("periods follow the number of sidecars", () => {
-  test("members that somebody invents slow no plane, and events by their logarithm at most", () => {
+describe("cadenceFor", () => {
+  test("lets invented members slow only the events, and only logarithmically", () => {
     const { eventMs, ...planes } = cadenceFor(3, SEALED);
     for (const members of [1_000, 1_000_000]) {
       const { eventMs: slowed, ...same } = cadenceFor(3, SEALED, DEFAULT_LIMITS, members);
@@ -19,7 +19,7 @@ describe("periods follow the number of sidecars", () => {
     }
   });
 
-  test("three nodes: events every beat, planes every 100 s, valid for 300 s", () => {
+  test("gives three nodes an event on every tick, a write every 100 s and a validity of 300 s", () => {
     expect(cadenceFor(3, SEALED)).toMatchObject({
       publishIntervalMs: 100_000,
       validityMs: 300_000,
@@ -28,7 +28,7 @@ describe("periods follow the number of sidecars", () => {
     });
   });
 
-  // A quarter of the gossip capacity: four times the whole-capacity periods of reference/consul-limits.md (L = 300 B).
+  // Events use a quarter of the gossip capacity, so these periods are four times those at full capacity (300 B each).
   test.each([
     [10, 5.3],
     [50, 26.7],
@@ -37,16 +37,16 @@ describe("periods follow the number of sidecars", () => {
     expect((cadenceFor(members, SEALED).eventMs ?? 0) / 1_000).toBeCloseTo(seconds, 0);
   });
 
-  test("events stop once their period exceeds KV's, and say so by being null", () => {
+  test("turns events off when their interval exceeds the publish interval", () => {
     expect(cadenceFor(100, SEALED).eventMs).not.toBeNull();
     expect(cadenceFor(1_000, SEALED).eventMs).toBeNull();
   });
 
-  test("10,000 nodes: a heartbeat every 1,250 s, valid for three", () => {
+  test("gives 10,000 nodes a write every 1,250 s, valid for three intervals", () => {
     expect(cadenceFor(10_000, SEALED)).toMatchObject({ publishIntervalMs: 1_250_000, validityMs: 3_750_000 });
   });
 
-  test("whatever the size, the budget of design.md holds and a record outlives three heartbeats", () => {
+  test("keeps the write budget and a validity of three intervals for any cluster size", () => {
     fc.assert(
       fc.property(fc.integer({ min: 0, max: 200_000 }), fc.integer({ min: 104, max: 350 }), (members, bytes) => {
         const n = Math.max(1, members);
@@ -68,8 +68,8 @@ describe("periods follow the number of sidecars", () => {
   });
 });
 
-describe("token bucket", () => {
-  test("gives its burst at once, then its rate, and never more than the burst after a pause", () => {
+describe("TokenBucket", () => {
+  test("allows its burst at once, then its rate, and at most the burst after a pause", () => {
     const bucket = new TokenBucket(0.5, 2);
     expect([bucket.tryTake(0), bucket.tryTake(0), bucket.tryTake(0)]).toEqual([true, true, false]);
     expect(bucket.tryTake(1_999)).toBe(false);
@@ -78,7 +78,7 @@ describe("token bucket", () => {
     expect(later).toEqual([true, true, false]);
   });
 
-  test("over any run of offers it lets no more through than burst + rate × time", () => {
+  test("never allows more than burst + rate × time", () => {
     fc.assert(
       fc.property(fc.array(fc.integer({ min: 0, max: 5_000 }), { maxLength: 300 }), (gapsMs) => {
         const bucket = new TokenBucket(0.1, 2);

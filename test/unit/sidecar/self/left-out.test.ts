@@ -7,30 +7,32 @@ function create() {
   return { seen, leftOut: new LeftOut(logger, clock, (part) => void seen.counted.push(part)) };
 }
 
-test("LeftOut logs and counts an item once, and lists it with its latest reason", () => {
-  const { seen, leftOut } = create();
-  leftOut.add("nomad", "job\x1b a", new Error("first"));
-  seen.ms = 5;
-  leftOut.add("nomad", "job\x1b a", "second");
-  leftOut.add("placement", "job b", "own line", { isLogged: true });
-  expect(seen.logged).toEqual([{ part: "nomad", item: "job a", reason: "first" }]);
-  expect(seen.counted).toEqual(["nomad", "placement"]);
-  expect(leftOut.list()[0]).toEqual({ part: "nomad", item: "job a", reason: "second", sinceMs: 0, lastMs: 5 });
-});
+describe("LeftOut", () => {
+  test("logs and counts an item once, and lists it with its latest reason", () => {
+    const { seen, leftOut } = create();
+    leftOut.add("nomad", "job\x1b a", new Error("first"));
+    seen.ms = 5;
+    leftOut.add("nomad", "job\x1b a", "second");
+    leftOut.add("placement", "job b", "own line", { isLogged: true });
+    expect(seen.logged).toEqual([{ part: "nomad", item: "job a", reason: "first" }]);
+    expect(seen.counted).toEqual(["nomad", "placement"]);
+    expect(leftOut.list()[0]).toEqual({ part: "nomad", item: "job a", reason: "second", sinceMs: 0, lastMs: 5 });
+  });
 
-test("LeftOut forgets an item that works again, or has not failed for 15 minutes", () => {
-  const { seen, leftOut } = create();
-  for (const item of ["mended", "gone", "failing"]) leftOut.add("run-records", item, "why");
-  leftOut.remove("run-records", "mended");
-  seen.ms = 900_000;
-  leftOut.add("run-records", "failing", "why");
-  expect(leftOut.list().map(({ item }) => item)).toEqual(["gone", "failing"]);
-  seen.ms += 1;
-  expect(leftOut.list().map(({ item }) => item)).toEqual(["failing"]);
-});
+  test("forgets an item that works again, or has not failed for 15 minutes", () => {
+    const { seen, leftOut } = create();
+    for (const item of ["mended", "gone", "failing"]) leftOut.add("run-records", item, "why");
+    leftOut.remove("run-records", "mended");
+    seen.ms = 900_000;
+    leftOut.add("run-records", "failing", "why");
+    expect(leftOut.list().map(({ item }) => item)).toEqual(["gone", "failing"]);
+    seen.ms += 1;
+    expect(leftOut.list().map(({ item }) => item)).toEqual(["failing"]);
+  });
 
-test("LeftOut keeps and logs at most 200 items", () => {
-  const { seen, leftOut } = create();
-  for (let i = 0; i < 1_000; i += 1) leftOut.add("consul", `node-${i % 500}`, "why");
-  expect([leftOut.list().length, seen.logged.length]).toEqual([200, 200]);
+  test("keeps and logs at most 200 items", () => {
+    const { seen, leftOut } = create();
+    for (let i = 0; i < 1_000; i += 1) leftOut.add("consul", `node-${i % 500}`, "why");
+    expect([leftOut.list().length, seen.logged.length]).toEqual([200, 200]);
+  });
 });

@@ -1,4 +1,3 @@
-/** The listing while Consul's answers fail to come, and after its catalog lost a node. */
 import { stateDocument, stateKey } from "../../../../src/beacon/records/consul-documents.js";
 import type { DependencyOutage } from "../../../../src/beacon/trust/node-view.js";
 import { Registry } from "../../../../src/beacon/trust/registry.js";
@@ -31,7 +30,7 @@ function fixture() {
     aheadMs: 0,
     monoMs: () => clock.ms,
     nowMs: () => NOW_MS + clock.ms + clock.aheadMs,
-    /** What is in memory answers first; only then the time is over. */
+    /** Promises that are already resolved settle before the sleep ends. */
     sleep: async (ms: number, signal?: AbortSignal) => {
       for (let turn = 0; turn < 10; turn += 1) await new Promise(setImmediate);
       if (signal?.aborted !== true) clock.ms += ms;
@@ -88,60 +87,62 @@ function fixture() {
   return { clock, registry, state, view, shown, removed, probed, kv };
 }
 
-test("an agent that never answers costs a listing two seconds at most, and none once the source is known to be silent", async () => {
-  const { clock, state, shown } = fixture();
-  expect(await shown()).toHaveLength(2);
-  state.answer = () => new Promise(() => {});
-  clock.ms = 10_000;
-  expect(await shown()).toHaveLength(2);
-  expect(clock.ms).toBe(12_000);
-  state.knowsNodes = false;
-  expect(await shown()).toHaveLength(2);
-  expect(clock.ms).toBe(12_000);
+describe("ClusterView", () => {
+  test("waits at most two seconds for a hanging agent, and not at all during a known outage", async () => {
+    const { clock, state, shown } = fixture();
+    expect(await shown()).toHaveLength(2);
+    state.answer = () => new Promise(() => {});
+    clock.ms = 10_000;
+    expect(await shown()).toHaveLength(2);
+    expect(clock.ms).toBe(12_000);
+    state.knowsNodes = false;
+    expect(await shown()).toHaveLength(2);
+    expect(clock.ms).toBe(12_000);
+  });
+
+  test("discards a read that ends after forget()", async () => {
+    const { clock, view, kv } = fixture();
+    await view.list();
+    expect(await view.peek()).toHaveLength(2);
+    clock.ms = 10_000;
+    const read = kv.kvList.bind(kv);
+    kv.kvList = (...args) => {
+      view.forget();
+      return read(...args);
+    };
+    await view.list();
+    for (let turn = 0; turn < 20; turn += 1) await new Promise(setImmediate);
+    expect(await view.peek()).toBeUndefined();
+  });
+
+  test("lists a node for ten minutes after it left the catalog, and reports it once", async () => {
+    const { clock, state, shown, removed } = fixture();
+    await shown();
+    state.answer = async () => [node("n1")];
+    for (const atMs of [10_000, 20_000, 500_000]) {
+      clock.ms = atMs;
+      expect(await shown()).toEqual([
+        ["n1", true, undefined],
+        ["n2", false, "removed"],
+      ]);
+    }
+    expect(removed).toEqual(["n2"]);
+    clock.ms = 700_000;
+    expect(await shown()).toEqual([["n1", true, undefined]]);
+  });
+
+  test("drops a removed node in time even if the clock was a day ahead at its removal", async () => {
+    const { clock, state, shown } = fixture();
+    await shown();
+    state.answer = async () => [node("n1")];
+    [clock.ms, clock.aheadMs] = [10_000, 86_400_000];
+    expect(await shown()).toHaveLength(2);
+    [clock.ms, clock.aheadMs] = [20_000, 0];
+    expect(await shown()).toHaveLength(1);
+  });
 });
 
-test("a read that ends when nobody asks any more leaves nothing behind", async () => {
-  const { clock, view, kv } = fixture();
-  await view.list();
-  expect(await view.peek()).toHaveLength(2);
-  clock.ms = 10_000;
-  const read = kv.kvList.bind(kv);
-  kv.kvList = (...args) => {
-    view.forget();
-    return read(...args);
-  };
-  await view.list();
-  for (let turn = 0; turn < 20; turn += 1) await new Promise(setImmediate);
-  expect(await view.peek()).toBeUndefined();
-});
-
-test("a node that Consul took out of its catalog can still be found, for ten minutes, and the log hears of it once", async () => {
-  const { clock, state, shown, removed } = fixture();
-  await shown();
-  state.answer = async () => [node("n1")];
-  for (const atMs of [10_000, 20_000, 500_000]) {
-    clock.ms = atMs;
-    expect(await shown()).toEqual([
-      ["n1", true, undefined],
-      ["n2", false, "removed"],
-    ]);
-  }
-  expect(removed).toEqual(["n2"]);
-  clock.ms = 700_000;
-  expect(await shown()).toEqual([["n1", true, undefined]]);
-});
-
-test("nor does it stay longer if the clock was a day ahead when it was taken out", async () => {
-  const { clock, state, shown } = fixture();
-  await shown();
-  state.answer = async () => [node("n1")];
-  [clock.ms, clock.aheadMs] = [10_000, 86_400_000];
-  expect(await shown()).toHaveLength(2);
-  [clock.ms, clock.aheadMs] = [20_000, 0];
-  expect(await shown()).toHaveLength(1);
-});
-
-describe("a Consul server that is no longer in the catalog", () => {
+describe("ClusterView with a Consul server that has left the catalog", () => {
   const server: Member = { name: "n2", address: "192.0.2.2", status: "left", serverId: "id-n2" };
   const gone = () => {
     const made = fixture();
@@ -150,7 +151,7 @@ describe("a Consul server that is no longer in the catalog", () => {
     return made;
   };
 
-  test("is down for as long as its record is there: also for a sidecar that never saw it", async () => {
+  test("lists it as down while its state is in KV, even if this sidecar never saw it", async () => {
     const { clock, shown, kv } = gone();
     await kv.kvPut(stateKey("n2"), stateDocument(verifiedState({ node: "n2" }, identity(2))));
     for (const atMs of [0, 10_000, 80_000_000]) {
@@ -168,14 +169,14 @@ describe("a Consul server that is no longer in the catalog", () => {
   test.each<[string, Partial<CatalogNode>]>([
     ["ID", { nodeId: "id-n2", address: "192.0.2.9" }],
     ["address", { address: "192.0.2.2" }],
-  ])("is back under another name if a node has its %s", async (_, same) => {
+  ])("treats it as renamed if another node has its %s", async (_, same) => {
     const { state, shown, kv } = gone();
     await kv.kvPut(stateKey("n2"), stateDocument(verifiedState({ node: "n2" }, identity(2))));
     state.answer = async () => [node("n1"), { ...node("n3"), ...same }];
     expect((await shown()).map(([name]) => name)).toEqual(["n1", "n3"]);
   });
 
-  test("left if its record is gone, also if this sidecar had read it a moment ago", async () => {
+  test("lists it as removed if its state is gone, even if that was just read", async () => {
     const { clock, state, shown, kv } = gone();
     await kv.kvPut(stateKey("n2"), stateDocument(verifiedState({ node: "n2" }, identity(2))));
     state.answer = async () => [node("n1"), node("n2")];
@@ -187,33 +188,35 @@ describe("a Consul server that is no longer in the catalog", () => {
   });
 });
 
-test.each([
-  ["the whole node", "serfHealth", false, "node-down"],
-  ["its sidecar only", "service:ibrl-beacon", true, "sidecar-down"],
-  ["something else on it", "disk", true, "unhealthy"],
-])("Consul misses %s", async (_, check, alive, fault) => {
-  const { registry, shown } = fixture();
-  registry.sidecars = sidecarNodes([checked("n2", check)]);
-  expect(await shown()).toEqual([
-    ["n1", true, undefined],
-    ["n2", alive, fault],
-  ]);
-});
+describe("ClusterView's liveness of a node", () => {
+  test.each([
+    ["the whole node", "serfHealth", false, "node-down"],
+    ["its sidecar only", "service:ibrl-beacon", true, "sidecar-down"],
+    ["something else on it", "disk", true, "unhealthy"],
+  ])("follows a failing Consul check of %s", async (_, check, alive, fault) => {
+    const { registry, shown } = fixture();
+    registry.sidecars = sidecarNodes([checked("n2", check)]);
+    expect(await shown()).toEqual([
+      ["n1", true, undefined],
+      ["n2", alive, fault],
+    ]);
+  });
 
-test("what the own probes say counts with Consul and without; what nobody knows is never alive", async () => {
-  const { registry, state, shown, probed } = fixture();
-  const n2 = async () => (await shown())[1];
-  registry.sidecars = sidecarNodes([checked("n2", "serfHealth")]);
-  probed("n2", { answeredAtMs: NOW_MS });
-  expect(await n2()).toEqual(["n2", true, "agent-down"]);
-  state.knowsNodes = false;
-  expect(await n2()).toEqual(["n2", true, undefined]);
-  probed("n2", { answeredAtMs: NOW_MS, silentSinceMs: NOW_MS });
-  expect(await n2()).toEqual(["n2", undefined, "no-answer"]);
-  state.knowsNodes = true;
-  registry.sidecars = new Map([["n2", undefined]]);
-  expect(await n2()).toEqual(["n2", true, "no-answer"]);
-  probed("n2", {});
-  state.knowsNodes = false;
-  expect(await n2()).toEqual(["n2", undefined, undefined]);
+  test("follows the local probes with or without Consul, and is never assumed", async () => {
+    const { registry, state, shown, probed } = fixture();
+    const n2 = async () => (await shown())[1];
+    registry.sidecars = sidecarNodes([checked("n2", "serfHealth")]);
+    probed("n2", { answeredAtMs: NOW_MS });
+    expect(await n2()).toEqual(["n2", true, "agent-down"]);
+    state.knowsNodes = false;
+    expect(await n2()).toEqual(["n2", true, undefined]);
+    probed("n2", { answeredAtMs: NOW_MS, silentSinceMs: NOW_MS });
+    expect(await n2()).toEqual(["n2", undefined, "no-answer"]);
+    state.knowsNodes = true;
+    registry.sidecars = new Map([["n2", undefined]]);
+    expect(await n2()).toEqual(["n2", true, "no-answer"]);
+    probed("n2", {});
+    state.knowsNodes = false;
+    expect(await n2()).toEqual(["n2", undefined, undefined]);
+  });
 });

@@ -1,4 +1,6 @@
-/** Each host of a modelled network diagnoses itself, and is compared with a reader of the whole cluster. */
+/**
+ * Each node of a modelled network diagnoses itself, and the result is compared with the diagnosis of the whole cluster.
+ */
 import type { Verified } from "../../../../src/beacon/records/envelope.js";
 import type { NodeState } from "../../../../src/beacon/records/record.js";
 import { faultyPeers } from "../../../../src/beacon/records/record-digest.js";
@@ -14,7 +16,7 @@ const BEAT_MS = 5_000;
 const { signal } = new AbortController();
 
 class Diagnoses {
-  /** When each host first called itself bad, in virtual milliseconds. */
+  /** The map has the virtual time at which each node first diagnosed itself as bad. */
   readonly badAtMs = new Map<string, number>();
   reads = 0;
   knownUntilMs: number | undefined;
@@ -78,7 +80,7 @@ class Diagnoses {
 async function warmedUp(size: number, seed = 1) {
   const network = new SimulatedNetwork(size, seed);
   const diagnoses = new Diagnoses(network);
-  await network.time.pass(140_000); // The model has a host's own record only as it is published.
+  await network.time.pass(140_000); // The model gives a node its own record only once that is published.
   return { network, diagnoses };
 }
 
@@ -95,14 +97,14 @@ describe("OwnDiagnosis", () => {
   const faults = GRAY_FAULTS.filter(({ name }) => /a (host|link) loses 10 %|no new flows|two halves/.test(name));
   describe.each(faults)("$name", (fault) => {
     test.each(seeded([8]))(
-      "only a host that the page names calls itself bad: %i hosts, seed %i",
+      "a node diagnoses itself as bad only if the cluster's diagnosis names it: %i nodes, seed %i",
       async (size, seed) => {
         let diagnoses!: Diagnoses;
         const { network, seconds } = await runGrayFault(fault, size, seed, (made) => (diagnoses = new Diagnoses(made)));
         expect(seconds).toBeDefined();
         expect([...diagnoses.badAtMs.keys()]).toEqual(fault.scope === "host" ? ["host-3"] : []);
         if (fault.scope !== "host") return;
-        // The run ends a minute after the page named the host. One more beat passes until the check is written.
+        // The run ends a minute after the page named the node. Writing the check takes one more tick.
         const onPageMs = network.time.monoMs() - 60_000;
         expect((diagnoses.badAtMs.get("host-3") ?? Infinity) + BEAT_MS - onPageMs).toBeLessThanOrEqual(30_000);
         expect(diagnoses.of(3).current?.findings[0]).toMatchObject({ kind: fault.kind, scope: "host" });
@@ -111,7 +113,7 @@ describe("OwnDiagnosis", () => {
   });
 
   test.each(seeded([3, 14]))(
-    "a lossy host is bad and then good again, and nobody reads at rest: %i hosts, seed %i",
+    "a lossy node turns bad and good again, and no node reads without a fault: %i nodes, seed %i",
     async (size, seed) => {
       const { network, diagnoses } = await warmedUp(size, seed);
       expect([diagnoses.states(), diagnoses.reads]).toEqual([all(size, "good"), 0]);
@@ -128,7 +130,7 @@ describe("OwnDiagnosis", () => {
   );
 
   test.each(seeded([3, 14]))(
-    "if all hosts lose packets, all are degraded and none is ever bad: %i hosts, seed %i",
+    "if all nodes lose packets, all are degraded and none is ever bad: %i nodes, seed %i",
     async (size, seed) => {
       const { network, diagnoses } = await warmedUp(size, seed);
       network.impairment = lose(network, 0.15);
@@ -140,7 +142,7 @@ describe("OwnDiagnosis", () => {
     },
   );
 
-  test.each([3, 6])("a host that signs faults of all its links leaves the others good: %i hosts", async (size) => {
+  test.each([3, 6])("a node that reports faults on all its links leaves the others good: %i nodes", async (size) => {
     const { network, diagnoses } = await warmedUp(size);
     const faults = [{ what: "loss", sinceMs: network.time.nowMs(), lossRatio: 0.5 } as const];
     network.host(1).forge = (half) => ({ ...half, faults });
@@ -149,7 +151,7 @@ describe("OwnDiagnosis", () => {
     expect([diagnoses.states().slice(1), diagnoses.badAtMs.size]).toEqual([all(size - 1, "good"), 0]);
   });
 
-  test("a sidecar that returns does not call its host bad for the silence that it caused", async () => {
+  test("a restarted sidecar does not diagnose its node as bad for its own downtime", async () => {
     const { network, diagnoses } = await warmedUp(5);
     network.host(2).sidecar = "stopped";
     await network.time.pass(60_000);
@@ -159,7 +161,7 @@ describe("OwnDiagnosis", () => {
     expect([diagnoses.states(), diagnoses.badAtMs.size]).toEqual([all(5, "good"), 0]);
   });
 
-  test("a trouble that an operator marked as known leaves the state bad, until that time", async () => {
+  test("a fault that an operator marked as known keeps the state bad, and is known until that date", async () => {
     const { network, diagnoses } = await warmedUp(4);
     diagnoses.knownUntilMs = network.time.nowMs() + 70_000;
     network.impairment = lose(network, 0.2, touches(2));

@@ -1,4 +1,3 @@
-/** Whose clock is wrong: one peer's, this node's, or the fleet's; and from which records that is told. */
 import { clockFaults, ClockWatch } from "../../../../src/sidecar/watch/clock-watch.js";
 import { OwnProblems } from "../../../../src/sidecar/self/own-problems.js";
 import { ClockTelemetry } from "../../../../src/sidecar/watch/clock-telemetry.js";
@@ -9,14 +8,15 @@ const HOUR_MS = 3_600_000;
 const of = (offsets: Record<string, number>, movedMs?: number) =>
   clockFaults(new Map(Object.entries(offsets)), movedMs);
 
-describe("told apart", () => {
-  test("one peer that is ahead or behind, whoever else agrees", () => {
+describe("clockFaults", () => {
+  test("blames a single peer that is ahead or behind", () => {
     expect(of({ a: 200, b: -900, c: HOUR_MS })).toEqual({ medianMs: 0, peers: new Map([["c", HOUR_MS]]) });
     expect([...of({ a: 0, b: -HOUR_MS, c: 0 }).peers.keys()]).toEqual(["b"]);
-    expect(of({ a: 9_000, b: 0, c: -50_000 }).peers.size).toBe(0); // within what a reader accepts, or on its way
+    // These offsets are within the tolerance for skew and delay.
+    expect(of({ a: 9_000, b: 0, c: -50_000 }).peers.size).toBe(0);
   });
 
-  test("this node's own clock: all the others agree, and it has moved, or never agreed with them", () => {
+  test("blames this node if all others agree and its clock has moved or never agreed", () => {
     for (const offset of [HOUR_MS, -HOUR_MS]) {
       expect(of({ a: offset, b: offset + 100, c: offset - 300 }, -offset)).toMatchObject({
         whose: "own",
@@ -30,17 +30,17 @@ describe("told apart", () => {
     }
   });
 
-  test("the fleet's clocks: the others moved together, and this node's did not", () => {
+  test("blames the fleet if the others moved together and this node's clock did not", () => {
     expect(of({ a: HOUR_MS, b: HOUR_MS, c: HOUR_MS + 40 }, 12)).toMatchObject({ whose: "fleet", peers: new Map() });
   });
 
-  test("nothing, where too few were heard or no two agree", () => {
+  test("blames nobody if there are too few peers or no majority", () => {
     expect(of({ a: HOUR_MS })).toEqual({ peers: new Map() });
     expect(of({ a: HOUR_MS, b: 3 * HOUR_MS }).whose).toBeUndefined();
   });
 });
 
-/** Clocks that a test steps, and peers that speak once a second. */
+/** Simulates peers that each send a beacon per second, with clocks that a test can step. */
 class Fleet {
   mono = 0;
   wallMs = NOW_MS;
@@ -64,8 +64,8 @@ class Fleet {
   }
 }
 
-describe("heard", () => {
-  test("a step of this node's clock is its own, of one peer's that peer's, of all the others' the fleet's; and each heals", () => {
+describe("ClockWatch", () => {
+  test("attributes a step to this node, one peer or the fleet, and clears it after the correction", () => {
     const fleet = new Fleet(3);
     expect(fleet.beat(5)).toMatchObject({ medianMs: 0, peers: new Map() });
     for (const step of [HOUR_MS, -HOUR_MS]) {
@@ -82,7 +82,7 @@ describe("heard", () => {
     }
   });
 
-  test("records from before, all at once as at a start, say nothing of a clock", () => {
+  test("ignores old beacons that arrive in a burst", () => {
     const fleet = new Fleet(0);
     for (let peer = 0; peer < 3; peer += 1)
       for (let sequence = 1; sequence <= 20; sequence += 1)
@@ -90,7 +90,7 @@ describe("heard", () => {
     expect(fleet.watch.faults()).toEqual({ peers: new Map() });
   });
 
-  test("a replay, a key that is not the node's, and this node itself are not heard", () => {
+  test("ignores replays, untrusted keys and this node's own beacons", () => {
     const fleet = new Fleet(3);
     fleet.beat(5);
     fleet.mono += 1_000;
@@ -103,35 +103,37 @@ describe("heard", () => {
   });
 });
 
-test("each change is told once, when two checks agree, and in the metrics", () => {
-  const fleet = new Fleet(3);
-  const told: string[] = [];
-  const counts: object[] = [];
-  const log = (_: object, message: string): void => void told.push(message.split(":")[0] ?? "");
-  const telemetry = new ClockTelemetry({
-    clocks: fleet.watch,
-    logger: { error: log, warn: log, info: log } as never,
-    problems: new OwnProblems({ error: log, info: log }),
-    metrics: { clockOffset: { set: () => {} } as never, clockFaults: (now) => counts.push(now) },
+describe("ClockTelemetry", () => {
+  test("logs each change once, after two checks agree, and sets the metrics", () => {
+    const fleet = new Fleet(3);
+    const told: string[] = [];
+    const counts: object[] = [];
+    const log = (_: object, message: string): void => void told.push(message.split(":")[0] ?? "");
+    const telemetry = new ClockTelemetry({
+      clocks: fleet.watch,
+      logger: { error: log, warn: log, info: log } as never,
+      problems: new OwnProblems({ error: log, info: log }),
+      metrics: { clockOffset: { set: () => {} } as never, clockFaults: (now) => counts.push(now) },
+    });
+    const beats = (times: number): void => {
+      for (let i = 0; i < times; i += 1) {
+        fleet.beat();
+        telemetry.check();
+      }
+    };
+    beats(5);
+    fleet.wallMs += HOUR_MS;
+    beats(5);
+    fleet.wallMs -= HOUR_MS;
+    beats(5);
+    fleet.peersMs[2] = HOUR_MS;
+    beats(5);
+    expect(told).toEqual([
+      "This host is not in the cluster",
+      "This host's problem is over",
+      "all clocks are correct again",
+      "clocks of other nodes are wrong",
+    ]);
+    expect(counts.at(-1)).toEqual({ own: 0, fleet: 0, peer: 1 });
   });
-  const beats = (times: number): void => {
-    for (let i = 0; i < times; i += 1) {
-      fleet.beat();
-      telemetry.check();
-    }
-  };
-  beats(5);
-  fleet.wallMs += HOUR_MS;
-  beats(5);
-  fleet.wallMs -= HOUR_MS;
-  beats(5);
-  fleet.peersMs[2] = HOUR_MS;
-  beats(5);
-  expect(told).toEqual([
-    "This host is not in the cluster",
-    "This host's problem is over",
-    "all clocks are correct again",
-    "clocks of other nodes are wrong",
-  ]);
-  expect(counts.at(-1)).toEqual({ own: 0, fleet: 0, peer: 1 });
 });

@@ -1,6 +1,5 @@
 /**
- * A state folder that came with a machine image: the host whose key it is must not be harmed. A renamed host is no
- * copy.
+ * A state directory that came with a machine image must be detected, but a renamed node must not be taken for a copy.
  */
 import { rotationKey, stateDocument, stateKey } from "../../../../src/beacon/records/consul-documents.js";
 import { digestsIn, digestKey } from "../../../../src/beacon/records/record-digest.js";
@@ -16,7 +15,7 @@ const { signal } = new AbortController();
 const HERE = "11111111-0000-4000-8000-000000000001";
 const THERE = "22222222-0000-4000-8000-000000000002";
 
-/** This host is node-2, with the key of seed 1. */
+/** Runs the check as node-2, which has the key of seed 1. */
 async function look(
   other: { node?: string; nodeId?: string; by?: number; issuedAtMs?: number; rotated?: Rotation },
   { isAlive = true, created = false } = {},
@@ -48,22 +47,24 @@ async function look(
   return found;
 }
 
-test("another host that is alive with this key is the one whose folder it is", async () => {
-  expect(await look({})).toBe("node-1");
-});
+describe("CopiedStateDirCheck", () => {
+  test("finds another live node with this key", async () => {
+    expect(await look({})).toBe("node-1");
+  });
 
-test("so is a host that has rotated this key since the image was made", async () => {
-  expect(await look({ node: "n1", by: 2, rotated: rotation(1, 2, 13) })).toBe("n1");
-});
+  test("finds a node that has rotated away from this key since the image was made", async () => {
+    expect(await look({ node: "n1", by: 2, rotated: rotation(1, 2, 13) })).toBe("n1");
+  });
 
-test.each([
-  ["a host that has rotated another key", { node: "n1", by: 3, rotated: rotation(2, 3, 13) }, {}],
-  ["this host under its former name", { nodeId: HERE }, {}],
-  ["a host that is gone", {}, { isAlive: false }],
-  ["a host whose record has expired", { issuedAtMs: NOW_MS - 400_000 }, {}],
-  ["a host with a key of its own", { by: 2 }, {}],
-  ["this node", { node: "node-2" }, {}],
-  ["any host, if the key is new", {}, { created: true }],
-] as const)("not %s", async (_, other, more) => {
-  expect(await look(other, more)).toBeUndefined();
+  test.each([
+    ["a host that has rotated another key", { node: "n1", by: 3, rotated: rotation(2, 3, 13) }, {}],
+    ["this host under its former name", { nodeId: HERE }, {}],
+    ["a host that is gone", {}, { isAlive: false }],
+    ["a host whose record has expired", { issuedAtMs: NOW_MS - 400_000 }, {}],
+    ["a host with a key of its own", { by: 2 }, {}],
+    ["this node", { node: "node-2" }, {}],
+    ["any host, if the key is new", {}, { created: true }],
+  ] as const)("does not take %s for the original", async (_, other, more) => {
+    expect(await look(other, more)).toBeUndefined();
+  });
 });

@@ -1,4 +1,3 @@
-/** What hosts leave in KV that are gone: when it is deleted, what of it stays, and that it is not read. */
 import {
   NODES_PREFIX,
   pinKey,
@@ -22,7 +21,7 @@ const catalog = (...nodes: string[]) => ({
   }),
 });
 
-/** `days`: how long ago the record expired. */
+/** Stores the records of a node whose state expired `days` ago. */
 async function leave(kv: KvStore, node: string, days: number): Promise<void> {
   const state = verifiedState({ node, issuedAtMs: NOW_MS - days * DAY_MS - 300_000 }, identity(1));
   await kv.kvPut(stateKey(node), stateDocument(state));
@@ -33,29 +32,30 @@ async function leave(kv: KvStore, node: string, days: number): Promise<void> {
 const remove = (kv: KvStore, there: string[], dryRun = false) =>
   removeDeadRecords(Object.assign(kv, catalog(...there)), { datacenter: "dc1", nowMs: NOW_MS, dryRun });
 
-test("goes if the catalog does not have the host, and its record expired more than a week ago; its key stays", async () => {
-  const kv = new KvStore();
-  await leave(kv, "dead", 7.001);
-  await leave(kv, "away", 6.999);
-  await leave(kv, "silent", 300); // its agent is there
-  await kv.kvPut(stateKey("unsigned"), "{}");
-  expect(await remove(kv, ["silent"], true)).toEqual(["dead"]);
-  const before = [...kv.entries.keys()];
-  expect(await remove(kv, ["silent"])).toEqual(["dead"]);
-  expect([...kv.entries.keys()]).toEqual(before.filter((key) => !key.startsWith(`${NODES_PREFIX}dead/`)));
-  expect(kv.entries.has(pinKey("dc1", "dead"))).toBe(true);
+describe("removeDeadRecords", () => {
+  test("deletes a node that is not in the catalog and expired over a week ago, but keeps its pin", async () => {
+    const kv = new KvStore();
+    await leave(kv, "dead", 7.001);
+    await leave(kv, "away", 6.999);
+    await leave(kv, "silent", 300); // This node is still in the catalog.
+    await kv.kvPut(stateKey("unsigned"), "{}");
+    expect(await remove(kv, ["silent"], true)).toEqual(["dead"]);
+    const before = [...kv.entries.keys()];
+    expect(await remove(kv, ["silent"])).toEqual(["dead"]);
+    expect([...kv.entries.keys()]).toEqual(before.filter((key) => !key.startsWith(`${NODES_PREFIX}dead/`)));
+    expect(kv.entries.has(pinKey("dc1", "dead"))).toBe(true);
+  });
+
+  test("deletes at most a hundred nodes per call", async () => {
+    const kv = new KvStore();
+    for (let i = 0; i < MOST_HOSTS + 3; i += 1) await leave(kv, `dead-${String(i)}`, 8);
+    expect((await remove(kv, [])).length).toBe(100);
+    expect((await remove(kv, [])).length).toBe(3);
+  });
 });
 
-test("a hundred hosts at a time", async () => {
-  const kv = new KvStore();
-  for (let i = 0; i < MOST_HOSTS + 3; i += 1) await leave(kv, `dead-${String(i)}`, 8);
-  expect((await remove(kv, [])).length).toBe(100);
-  expect((await remove(kv, [])).length).toBe(3);
-});
-
-test.each([1, 40])(
-  "with %d dead hosts, a reader of the cluster gets the records of those that are there",
-  async (dead) => {
+describe("StateStore with dead nodes in KV", () => {
+  test.each([1, 40])("reads the states of the live nodes beside %d dead ones", async (dead) => {
     const kv = new KvStore();
     const there = Array.from({ length: 12 }, (_, i) => `node-${String(i)}`);
     for (const node of there) await kv.kvPut(stateKey(node), stateDocument(verifiedState({ node })));
@@ -66,7 +66,7 @@ test.each([1, 40])(
     expect(there.filter((node) => reader.get(node)?.ok)).toEqual(there);
     expect(Array.from({ length: dead }, (_, i) => reader.get(`dead-${String(i)}`) ?? []).flat()).toEqual([]);
     expect(refused).toEqual([]);
-    // Many are not sent at all: then each host that is there is read by itself.
+    // With many dead nodes, each live node is read on its own, so the dead ones are never transferred.
     expect(kv.lists).toBe(dead > 1 ? there.length : 1);
-  },
-);
+  });
+});

@@ -1,4 +1,4 @@
-/** One key in two processes: both notice, one goes on, whatever the order in which they were started. */
+/** If two processes share a key, both must notice it and exactly one must keep publishing. */
 import { pinKey } from "../../../../src/beacon/records/consul-documents.js";
 import { verifyEvidence, type Contradiction } from "../../../../src/beacon/trust/evidence.js";
 import { DuplicateKeyGuard } from "../../../../src/sidecar/watch/duplicate-key-guard.js";
@@ -7,7 +7,7 @@ import { keyHex } from "../../../harness/rotations.js";
 
 const { signal } = new AbortController();
 
-/** A process that signs and hears; `said` is what it published. */
+/** Simulates a sidecar process that signs beacons and receives them. */
 class Process {
   readonly told: string[] = [];
   readonly kept: Contradiction[] = [];
@@ -18,7 +18,7 @@ class Process {
 
   constructor(
     epoch: number,
-    /** Of its start. */
+    /** The process starts at this wall-clock time. */
     public wallMs: number,
     readonly node = "n1",
     random = 0.5,
@@ -77,7 +77,7 @@ class Process {
   }
 }
 
-/** Beats in turns, each hearing all that both have said, its own too. */
+/** Ticks both processes alternately. Each receives all beacons of both. */
 async function together(a: Process, b: Process, periods: number): Promise<void> {
   for (let i = 1; i <= periods; i += 1) {
     for (const [offset, one] of [a, b].entries()) {
@@ -89,61 +89,63 @@ async function together(a: Process, b: Process, periods: number): Promise<void> 
 
 const proven = (of: Process): boolean[] => [...new Set(of.kept.map((found) => verifyEvidence(found).ok))];
 
-test("started later stays, the earlier yields; both know within three periods, and hold proof", async () => {
-  const [earlier, later] = [new Process(5, NOW_MS - 60_000), new Process(6, NOW_MS)];
-  await together(earlier, later, 3);
-  expect([earlier.told, later.told]).toEqual([["steps-down"], ["stays"]]);
-  expect([earlier.self.steppedDown, later.self.steppedDown]).toEqual([true, false]);
-  expect([proven(earlier), proven(later)]).toEqual([[true], [true]]);
-  const silent = earlier.said.length;
-  await together(earlier, later, 3);
-  expect([earlier.said.length, later.told]).toEqual([silent, ["stays"]]);
-});
+describe("DuplicateKeyGuard", () => {
+  test("makes the earlier process step down within three periods, and both keep evidence", async () => {
+    const [earlier, later] = [new Process(5, NOW_MS - 60_000), new Process(6, NOW_MS)];
+    await together(earlier, later, 3);
+    expect([earlier.told, later.told]).toEqual([["steps-down"], ["stays"]]);
+    expect([earlier.self.steppedDown, later.self.steppedDown]).toEqual([true, false]);
+    expect([proven(earlier), proven(later)]).toEqual([[true], [true]]);
+    const silent = earlier.said.length;
+    await together(earlier, later, 3);
+    expect([earlier.said.length, later.told]).toEqual([silent, ["stays"]]);
+  });
 
-test("equal epochs part by a random step, and one of the two yields", async () => {
-  const [a, b] = [new Process(6, NOW_MS, "n1", 0.1), new Process(6, NOW_MS, "n1", 0.9)];
-  await together(a, b, 4);
-  expect([a.self.steppedDown, b.self.steppedDown]).toEqual([true, false]);
-  expect(a.said.filter(({ record }) => record.epoch === b.self.epoch.epoch)).toEqual([]);
-  expect([...proven(a), ...proven(b)]).not.toContain(false);
-  expect(b.kept.length).toBeGreaterThan(0);
-});
+  test("breaks a tie of epochs by a random step, so that one process steps down", async () => {
+    const [a, b] = [new Process(6, NOW_MS, "n1", 0.1), new Process(6, NOW_MS, "n1", 0.9)];
+    await together(a, b, 4);
+    expect([a.self.steppedDown, b.self.steppedDown]).toEqual([true, false]);
+    expect(a.said.filter(({ record }) => record.epoch === b.self.epoch.epoch)).toEqual([]);
+    expect([...proven(a), ...proven(b)]).not.toContain(false);
+    expect(b.kept.length).toBeGreaterThan(0);
+  });
 
-test("a key in two nodes' sidecars: the node that was pinned first goes on, whatever the epochs", async () => {
-  const pins = { [pinKey("dc1", "n1")]: "10", [pinKey("dc1", "n2")]: "99" };
-  const [first, clone] = [new Process(5, NOW_MS, "n1", 0.5, pins), new Process(50, NOW_MS, "n2", 0.5, pins)];
-  await together(first, clone, 3);
-  expect([first.told, clone.told]).toEqual([["stays"], ["steps-down"]]);
-  expect([...proven(first), ...proven(clone)]).not.toContain(false);
-});
+  test("keeps the node that was pinned first if two nodes share a key, whatever the epochs", async () => {
+    const pins = { [pinKey("dc1", "n1")]: "10", [pinKey("dc1", "n2")]: "99" };
+    const [first, clone] = [new Process(5, NOW_MS, "n1", 0.5, pins), new Process(50, NOW_MS, "n2", 0.5, pins)];
+    await together(first, clone, 3);
+    expect([first.told, clone.told]).toEqual([["stays"], ["steps-down"]]);
+    expect([...proven(first), ...proven(clone)]).not.toContain(false);
+  });
 
-test("while the pins cannot be read nobody yields, and it is asked again", async () => {
-  const pins: Record<string, string> = { [pinKey("dc1", "n1")]: "down", [pinKey("dc1", "n2")]: "99" };
-  const [first, clone] = [new Process(5, NOW_MS, "n1", 0.5, pins), new Process(50, NOW_MS, "n2", 0.5, pins)];
-  await together(first, clone, 2);
-  expect([first.told, clone.told]).toEqual([[], []]);
-  pins[pinKey("dc1", "n1")] = "10";
-  await together(first, clone, 2);
-  expect([first.told, clone.told]).toEqual([["stays"], ["steps-down"]]);
-});
+  test("lets nobody step down while the pins cannot be read, and retries", async () => {
+    const pins: Record<string, string> = { [pinKey("dc1", "n1")]: "down", [pinKey("dc1", "n2")]: "99" };
+    const [first, clone] = [new Process(5, NOW_MS, "n1", 0.5, pins), new Process(50, NOW_MS, "n2", 0.5, pins)];
+    await together(first, clone, 2);
+    expect([first.told, clone.told]).toEqual([[], []]);
+    pins[pinKey("dc1", "n1")] = "10";
+    await together(first, clone, 2);
+    expect([first.told, clone.told]).toEqual([["stays"], ["steps-down"]]);
+  });
 
-test("a clock that was ahead at the start hides no other process", async () => {
-  const [earlier, later] = [new Process(5, NOW_MS + 86_400_000), new Process(6, NOW_MS)];
-  earlier.wallMs = NOW_MS;
-  await together(earlier, later, 3);
-  expect([earlier.told, later.told]).toEqual([["steps-down"], ["stays"]]);
-});
+  test("detects a duplicate even if the clock was ahead at startup", async () => {
+    const [earlier, later] = [new Process(5, NOW_MS + 86_400_000), new Process(6, NOW_MS)];
+    earlier.wallMs = NOW_MS;
+    await together(earlier, later, 3);
+    expect([earlier.told, later.told]).toEqual([["steps-down"], ["stays"]]);
+  });
 
-test("what this process signed itself, what it said before its restart, and other keys are no twin", async () => {
-  const now = new Process(6, NOW_MS);
-  await now.beat(NOW_MS + 1_000);
-  for (const heard of [
-    ...now.said,
-    verifiedBeacon({ node: "n1", epoch: 5, issuedAtMs: NOW_MS - 1 }, identity(1)),
-    verifiedBeacon({ node: "n1", epoch: 500, issuedAtMs: NOW_MS - 1 }, identity(1)),
-    verifiedBeacon({ node: "n1", epoch: 500, issuedAtMs: NOW_MS + 9 }, identity(2)),
-  ])
-    now.guard.observe(heard);
-  await now.beat(NOW_MS + 2_000);
-  expect([now.told, now.kept, now.self.steppedDown]).toEqual([[], [], false]);
+  test("ignores its own beacons, those from before its restart, and those of other keys", async () => {
+    const now = new Process(6, NOW_MS);
+    await now.beat(NOW_MS + 1_000);
+    for (const heard of [
+      ...now.said,
+      verifiedBeacon({ node: "n1", epoch: 5, issuedAtMs: NOW_MS - 1 }, identity(1)),
+      verifiedBeacon({ node: "n1", epoch: 500, issuedAtMs: NOW_MS - 1 }, identity(1)),
+      verifiedBeacon({ node: "n1", epoch: 500, issuedAtMs: NOW_MS + 9 }, identity(2)),
+    ])
+      now.guard.observe(heard);
+    await now.beat(NOW_MS + 2_000);
+    expect([now.told, now.kept, now.self.steppedDown]).toEqual([[], [], false]);
+  });
 });

@@ -1,4 +1,6 @@
-/** Fault 10, against an agent of the test that answers over HTTP as Consul does: a ring, and a hash for an index. */
+/**
+ * These tests use a fake agent that responds over HTTP as Consul does, with a ring of events and a hash as the index.
+ */
 import { Backoff } from "../../../../src/runtime/backoff.js";
 import type { Clock } from "../../../../src/runtime/clock.js";
 import type { UserEvent } from "../../../../src/agents/consul/api.js";
@@ -11,7 +13,7 @@ interface FakeEvent {
   name?: string;
 }
 
-/** Time passes only in sleeps, at once. */
+/** This clock advances only in sleeps, which return at once. */
 class SteppedClock implements Pick<Clock, "monoMs" | "sleep"> {
   now = 0;
   readonly sleeps: number[] = [];
@@ -40,7 +42,7 @@ describe("eventFeed", () => {
   });
   afterEach(() => server.stop());
 
-  /** Plays the answers in turn, one a request; ends the feed when they are used up. */
+  /** Serves one response per request, and stops the feed after the last. */
   async function play(answers: Behaviour[], onEvent: (event: UserEvent) => void = () => {}) {
     const controller = new AbortController();
     const clock = new SteppedClock();
@@ -72,7 +74,7 @@ describe("eventFeed", () => {
     return { log, askedAt, clock, urls: server.requests.map(({ url }) => url) };
   }
 
-  it("gives each event once, in order, though the whole ring comes each time", async () => {
+  it("delivers each event once and in order, although each read returns the whole ring", async () => {
     const { log, askedAt } = await play([
       answerJson(ring(many(0, 2)), { index: "11" }),
       answerJson(ring(many(0, 3)), { index: "12" }),
@@ -82,7 +84,7 @@ describe("eventFeed", () => {
     expect(askedAt).toHaveLength(4);
   });
 
-  it("waits on the index digit for digit above 2^53, and when it goes backwards", async () => {
+  it("passes the index on unchanged, even if it is above 2^53 or decreases", async () => {
     const { urls, log } = await play([
       answerJson(ring(many(0, 1)), { index: HUGE }),
       answerJson(ring(many(0, 2)), { index: "9007199254740993" }),
@@ -93,7 +95,7 @@ describe("eventFeed", () => {
     expect(log).toEqual(["e0", "e1"]);
   });
 
-  it("asks at once, without an index, after the index 0", async () => {
+  it("sends a non-blocking request after the index 0", async () => {
     const { urls, log } = await play([
       answerJson(ring(many(0, 1)), { index: "0" }),
       answerJson(ring(many(0, 1)), { index: "0" }),
@@ -102,7 +104,7 @@ describe("eventFeed", () => {
     expect(log).toEqual(["e0"]);
   });
 
-  it("sees a gap, once, and calls for a resync when 300 events came between two reads", async () => {
+  it("reports one gap if 300 events arrive between two reads", async () => {
     const { log } = await play([
       answerJson(ring(many(0, 10)), { index: "1" }),
       answerJson(ring(many(0, 310)), { index: "2" }),
@@ -113,7 +115,7 @@ describe("eventFeed", () => {
     expect(new Set(log).size).toBe(log.length);
   });
 
-  it("sees events of other names push ours out, and gives ours only", async () => {
+  it("detects a gap caused by events of other names, and does not deliver those", async () => {
     const others = many(0, 300).map((event) => ({ ...event, name: "other" }));
     const { log } = await play([
       answerJson(ring([{ id: "ours" }]), { index: "1" }),
@@ -123,7 +125,7 @@ describe("eventFeed", () => {
     expect(log).toEqual(["ours", "gap", "later"]);
   });
 
-  it("asks at most once a second, however fast the answers come", async () => {
+  it("sends at most one request per second, however fast the responses come", async () => {
     const { askedAt } = await play(
       Array.from({ length: 20 }, (_, i) => answerJson(ring(many(0, i)), { index: `${i + 1}` })),
     );
@@ -131,7 +133,7 @@ describe("eventFeed", () => {
     expect(Math.min(...gaps)).toBeGreaterThanOrEqual(1000);
   });
 
-  it("reports each failure, backs off longer each time, and goes on without doubling an effect", async () => {
+  it("reports each failure, backs off longer each time, and resumes without duplicates", async () => {
     const { log, askedAt, urls } = await play([
       answerJson(ring(many(0, 2)), { index: "1" }),
       answerText(500, "No cluster leader"),
@@ -146,7 +148,7 @@ describe("eventFeed", () => {
     expect(urls.slice(2, 6).every((url) => url === "/v1/event/list")).toBe(true);
   });
 
-  it("goes on after a handler that throws, and does not give it the event again", async () => {
+  it("continues after a handler throws, and does not repeat that event", async () => {
     const { log } = await play(
       [answerJson(ring(many(0, 2)), { index: "1" }), answerJson(ring(many(0, 2)), { index: "2" })],
       (event) => {
@@ -156,7 +158,7 @@ describe("eventFeed", () => {
     expect(log).toEqual(["e0", "Error: boom", "e1"]);
   });
 
-  it("ends on its signal, in the middle of a read and before the first", async () => {
+  it("stops on abort, during a read or before the first", async () => {
     await expect(play([])).resolves.toMatchObject({ log: [], askedAt: [0] });
     const feed = eventFeed(
       {
@@ -175,15 +177,17 @@ describe("eventFeed", () => {
   });
 });
 
-test("without an audience, the newest event of each node counts, and each one by this node's own key", () => {
-  const by = (n: number, id: string) => ({
-    id,
-    name: "ibrl",
-    payload: verifiedBeacon({ sequence: Number(id) }, identity(n)).sealed,
+describe("essentialEvents", () => {
+  test("keeps the newest event of each other node, and all with this node's key", () => {
+    const by = (n: number, id: string) => ({
+      id,
+      name: "ibrl",
+      payload: verifiedBeacon({ sequence: Number(id) }, identity(n)).sealed,
+    });
+    const events = [by(1, "1"), by(2, "2"), by(3, "3"), by(1, "4"), by(2, "5")];
+    const chosenBy = (own: number) =>
+      essentialEvents(events, Buffer.from(identity(own).publicKey).toString("hex")).map(({ id }) => id);
+    expect(chosenBy(1)).toEqual(["1", "3", "4", "5"]);
+    expect(chosenBy(2)).toEqual(["2", "3", "4", "5"]);
   });
-  const events = [by(1, "1"), by(2, "2"), by(3, "3"), by(1, "4"), by(2, "5")];
-  const chosenBy = (own: number) =>
-    essentialEvents(events, Buffer.from(identity(own).publicKey).toString("hex")).map(({ id }) => id);
-  expect(chosenBy(1)).toEqual(["1", "3", "4", "5"]);
-  expect(chosenBy(2)).toEqual(["2", "3", "4", "5"]);
 });

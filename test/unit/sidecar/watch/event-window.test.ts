@@ -3,17 +3,17 @@ import { EventWindow, RING_SIZE } from "../../../../src/sidecar/watch/event-feed
 
 const event = (n: number) => ({ id: `id-${n}`, name: "e", payload: new Uint8Array(0) });
 const events = (from: number, to: number) => Array.from({ length: to - from }, (_, i) => event(from + i));
-/** The ring of an agent that has seen the events 0 to `seen`. */
+/** Returns the ring of an agent that has received the events 0 to `seen`. */
 const ringAfter = (seen: number) => events(Math.max(0, seen - RING_SIZE), seen);
 
 describe("EventWindow", () => {
-  it("gives what the ring holds at the start once, without a gap", () => {
+  it("returns the initial ring once, without a gap", () => {
     const window = new EventWindow();
     expect(window.take(ringAfter(300))).toMatchObject({ gap: false, fresh: { length: RING_SIZE } });
     expect(window.take(ringAfter(300))).toEqual({ gap: false, fresh: [] });
   });
 
-  it("sees no gap while one event of the last ring is left", () => {
+  it("reports no gap while one event of the last ring remains", () => {
     const window = new EventWindow();
     window.take(ringAfter(300));
     const { fresh, gap } = window.take(ringAfter(300 + RING_SIZE - 1));
@@ -23,13 +23,13 @@ describe("EventWindow", () => {
     });
   });
 
-  it.each([0, 1, 44])("sees a gap when %i events came and went", (missed) => {
+  it.each([0, 1, 44])("reports a gap if the ring was replaced and %i events were missed", (missed) => {
     const window = new EventWindow();
     window.take(ringAfter(300));
     expect(window.take(ringAfter(300 + RING_SIZE + missed))).toMatchObject({ gap: true, fresh: { length: RING_SIZE } });
   });
 
-  it("sees a gap when an empty ring is full at the next look", () => {
+  it("reports a gap if an empty ring is full at the next read", () => {
     const window = new EventWindow();
     window.take([]);
     expect(window.take(ringAfter(RING_SIZE - 1)).gap).toBe(false);
@@ -38,14 +38,14 @@ describe("EventWindow", () => {
     expect(overrun.take(ringAfter(300)).gap).toBe(true);
   });
 
-  it("sees a gap when the agent was restarted and its ring is another", () => {
+  it("reports a gap if the agent restarted with another ring", () => {
     const window = new EventWindow();
     window.take(events(0, 10));
     expect(window.take([])).toEqual({ gap: true, fresh: [] });
     expect(window.take(events(20, 21))).toEqual({ gap: false, fresh: [event(20)] });
   });
 
-  it("gives an event once that stands in the ring twice, or comes again", () => {
+  it("returns an event once even if it is in the ring twice or reappears", () => {
     const window = new EventWindow();
     expect(window.take([event(1), event(1), event(2)]).fresh).toEqual([event(1), event(2)]);
     expect(window.take([event(2), event(3), event(1)]).fresh).toEqual([event(3)]);
@@ -55,13 +55,13 @@ describe("EventWindow", () => {
     const window = new EventWindow();
     expect(window.take(events(0, 10_000)).fresh).toEqual(events(10_000 - 8 * RING_SIZE, 10_000));
     expect(window.take(events(0, 10_000)).fresh).toEqual([]);
-    window.take([event(10_000)]); // puts the oldest out
+    window.take([event(10_000)]); // This event evicts the oldest ID.
     expect(window.take(events(10_000 - 8 * RING_SIZE, 10_000 - 8 * RING_SIZE + 2)).fresh).toEqual([
       event(10_000 - 8 * RING_SIZE),
     ]);
   });
 
-  it("gives each event once and reports each overrun, for any rhythm of events and reads", () => {
+  it("returns each event once and reports each overflow, for any timing of events and reads", () => {
     const bursts = fc.array(fc.integer({ min: 0, max: 2 * RING_SIZE }), { maxLength: 40 });
     fc.assert(
       fc.property(bursts, fc.array(fc.nat({ max: RING_SIZE - 1 })), (arrivals, repeated) => {
@@ -76,7 +76,7 @@ describe("EventWindow", () => {
           const { fresh, gap } = window.take([...ring, ...doubled]);
           expect(fresh.filter(({ id }) => given.has(id))).toEqual([]);
           for (const { id } of fresh) given.add(id);
-          // Whatever came and went unseen is behind a gap; a burst that fits is whole.
+          // Each missed event must cause a gap, and a burst that fits in the ring must arrive completely.
           if (read > 0 && burst > RING_SIZE) expect(gap).toBe(true);
           if (read > 0 && burst < RING_SIZE) expect(gap).toBe(false);
           const due = gap || read === 0 ? ringAfter(seen) : events(before, seen);

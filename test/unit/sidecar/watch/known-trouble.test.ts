@@ -1,4 +1,4 @@
-/** The value of a node's `known` key, from KV to a client's listing. */
+/** These tests follow the value of a node's `known` key from KV to a client's listing. */
 import { viewOf } from "../../../../src/api/client/view-of.js";
 import { messageOf } from "../../../../src/api/messages/contract.js";
 import { knownKey } from "../../../../src/beacon/records/consul-documents.js";
@@ -24,27 +24,31 @@ async function readTwice(value: string) {
   return { untilMs: states.get(node)?.knownUntilMs, reported };
 }
 
-test.each([
-  ["2027-01-05\n", Date.UTC(2027, 0, 5)],
-  ["2027-01-05T17:30Z", Date.UTC(2027, 0, 5, 17, 30)],
-  ["Tue Jan  5 17:30:00 UTC 2027", Date.UTC(2027, 0, 5, 17, 30)],
-])("StateStore reads the date %j", async (value, untilMs) => {
-  expect(await readTwice(value)).toEqual({ untilMs, reported: [] });
+describe("StateStore with a `known` key", () => {
+  test.each([
+    ["2027-01-05\n", Date.UTC(2027, 0, 5)],
+    ["2027-01-05T17:30Z", Date.UTC(2027, 0, 5, 17, 30)],
+    ["Tue Jan  5 17:30:00 UTC 2027", Date.UTC(2027, 0, 5, 17, 30)],
+  ])("reads the date %j", async (value, untilMs) => {
+    expect(await readTwice(value)).toEqual({ untilMs, reported: [] });
+  });
+
+  test.each(["tomorrow", "05.01.2027", "5/1/2027", "ticket 12", "2027-13-01", "1799107200", ""])(
+    "reports once that %j is not a date",
+    async (value) => {
+      expect(await readTwice(value)).toEqual({ untilMs: NO_DATE, reported: [knownKey(verifiedState().record.node)] });
+    },
+  );
 });
 
-test.each(["tomorrow", "05.01.2027", "5/1/2027", "ticket 12", "2027-13-01", "1799107200", ""])(
-  "StateStore reports once that %j is not a date",
-  async (value) => {
-    expect(await readTwice(value)).toEqual({ untilMs: NO_DATE, reported: [knownKey(verifiedState().record.node)] });
-  },
-);
-
-test("a client warns of a value that is not a date, and the node stays trusted", () => {
-  const { NodeStateResponse } = cluster.services.api;
-  const sent = NodeStateResponse.encode(messageOf(fullView({ name: "node-1", view: { knownUntilMs: NO_DATE } })));
-  const view = viewOf(NodeStateResponse.decode(sent.finish()), NOW_MS);
-  expect([view.trust, view.detail]).toEqual(["pinned", undefined]);
-  expect(warnings([view])).toEqual([
-    'warning: node-1: its "known" key in Consul KV has no effect: the value must be a date as YYYY-MM-DD',
-  ]);
+describe("warnings", () => {
+  test("names a `known` key that is not a date, while the node stays trusted", () => {
+    const { NodeStateResponse } = cluster.services.api;
+    const sent = NodeStateResponse.encode(messageOf(fullView({ name: "node-1", view: { knownUntilMs: NO_DATE } })));
+    const view = viewOf(NodeStateResponse.decode(sent.finish()), NOW_MS);
+    expect([view.trust, view.detail]).toEqual(["pinned", undefined]);
+    expect(warnings([view])).toEqual([
+      'warning: node-1: its "known" key in Consul KV has no effect: the value must be a date as YYYY-MM-DD',
+    ]);
+  });
 });

@@ -1,4 +1,3 @@
-/** What a sidecar reads of its peers: each record once, and again only if something changed. */
 import { NODES_PREFIX, pinKey, stateDocument, stateKey } from "../../../../src/beacon/records/consul-documents.js";
 import type { NodeState } from "../../../../src/beacon/records/record.js";
 import { digestKey, digestPrefix, digestsIn } from "../../../../src/beacon/records/record-digest.js";
@@ -42,7 +41,7 @@ function cluster() {
     trust: pins,
     syncPin: async (of) => void (await syncPinOf(consul, of, { pins, rotations })),
   });
-  /** As its sidecar does, with the key of this seed. */
+  /** Publishes a node's records as its sidecar would, with the key of this seed. */
   const write = async (node: string, seed: number, more: Partial<NodeState> = {}): Promise<void> => {
     members.set(node, members.get(node) ?? "alive");
     const state = verifiedState(
@@ -57,7 +56,7 @@ function cluster() {
     await store.kvPut(stateKey(node), stateDocument(state));
     await store.kvTxn(await new DigestWriter(store).operationsFor(state));
   };
-  /** One look after so long, and whose records were read then. */
+  /** Advances the clock, polls once, and returns the nodes whose records were read. */
   const look = async ({ afterMs = 60_000, linked = [] as string[], silent = [] as string[] } = {}): Promise<
     string[]
   > => {
@@ -82,22 +81,24 @@ function cluster() {
   return { store, members, addresses, pins, states, clock, records, write, look, trusted };
 }
 
-test("a record is read once, however often its node writes it, and again if its key, its contact or its draws change", async () => {
-  const { write, look, trusted } = cluster();
-  await write("n1", 1);
-  await write("n2", 2);
-  expect(await look()).toEqual(["n1", "n2"]);
-  expect(trusted()).toEqual(["n1", "n2"]);
-  await write("n1", 1, { coordinate: { vectorNs: [1], adjustmentNs: 0, heightNs: 0, errorRatio: 1 } });
-  expect(await look()).toEqual([]);
-  await write("n1", 1, { probe: { ...probe, port: 9 } });
-  expect(await look()).toEqual(["n1"]);
-  await write("n2", 2, { draws: ["00112233445566ff"] });
-  expect(await look()).toEqual(["n2"]);
+describe("PeerRecords", () => {
+  test("reads a record once, and again only if its key, probe address or sampling seeds change", async () => {
+    const { write, look, trusted } = cluster();
+    await write("n1", 1);
+    await write("n2", 2);
+    expect(await look()).toEqual(["n1", "n2"]);
+    expect(trusted()).toEqual(["n1", "n2"]);
+    await write("n1", 1, { coordinate: { vectorNs: [1], adjustmentNs: 0, heightNs: 0, errorRatio: 1 } });
+    expect(await look()).toEqual([]);
+    await write("n1", 1, { probe: { ...probe, port: 9 } });
+    expect(await look()).toEqual(["n1"]);
+    await write("n2", 2, { draws: ["00112233445566ff"] });
+    expect(await look()).toEqual(["n2"]);
+  });
 });
 
-describe("the store of states, which listings feed too", () => {
-  test("what one feeder read, the other has", async () => {
+describe("StateStore shared by PeerRecords and listings", () => {
+  test("gives each caller what the other has read", async () => {
     const { write, look, states, records } = cluster();
     await write("n1", 1);
     await look();
@@ -111,7 +112,7 @@ describe("the store of states, which listings feed too", () => {
     ["has expired", "expired", ({ clock }) => (clock.ms += 3_600_000)],
     ["was overwritten", "malformed-envelope", ({ store }) => store.kvPut(stateKey("n1"), "{}")],
     ["is gone", undefined, ({ store }) => store.kvDelete(stateKey("n1"))],
-  ])("a peer whose record %s is in no listing, and is still probed", async (_, reason, happen) => {
+  ])("hides a peer whose record %s from listings, but keeps it for probing", async (_, reason, happen) => {
     const made = cluster();
     await made.write("n1", 1);
     await made.look();
@@ -121,7 +122,7 @@ describe("the store of states, which listings feed too", () => {
     expect(made.trusted()).toEqual(["n1"]);
   });
 
-  test("a state by another key that a listing reads does not end the probes of a peer, until its digest says so", async () => {
+  test("keeps probing a peer after a listing reads a state with another key, until its digest changes", async () => {
     const { write, look, store, states, records, trusted } = cluster();
     await write("n1", 1);
     await look();
@@ -135,7 +136,7 @@ describe("the store of states, which listings feed too", () => {
     expect([trusted(), records.trust()]).toEqual([[], ["pin-conflict"]]);
   });
 
-  test("a record that is gone from KV is forgotten when it has expired", async () => {
+  test("forgets a record that left KV once it has expired", async () => {
     const { write, states, store, clock } = cluster();
     await write("n1", 1);
     await states.read("dc1");
@@ -146,120 +147,122 @@ describe("the store of states, which listings feed too", () => {
   });
 });
 
-test("host ports of workloads count for nodes with a link only", async () => {
-  const { write, look } = cluster();
-  await write("n1", 1);
-  await look();
-  await write("n1", 1, {
-    workloads: placedWorkloads(1).map((each) => ({ ...each, endpoints: [{ address: "192.0.2.1", port: 80 }] })),
+describe("PeerRecords", () => {
+  test("rereads on a change of host ports only for a linked node", async () => {
+    const { write, look } = cluster();
+    await write("n1", 1);
+    await look();
+    await write("n1", 1, {
+      workloads: placedWorkloads(1).map((each) => ({ ...each, endpoints: [{ address: "192.0.2.1", port: 80 }] })),
+    });
+    expect(await look()).toEqual([]);
+    expect(await look({ linked: ["n1"] })).toEqual(["n1"]);
+    expect(await look({ linked: ["n1"] })).toEqual([]);
   });
-  expect(await look()).toEqual([]);
-  expect(await look({ linked: ["n1"] })).toEqual(["n1"]);
-  expect(await look({ linked: ["n1"] })).toEqual([]);
-});
 
-test("a silent node is looked at again ever more seldom, and is none of the peers when its record has expired", async () => {
-  const { write, look, trusted, records } = cluster();
-  await write("n1", 1);
-  await look();
-  const times: number[] = [];
-  for (let second = 0; second < 600; second += 10)
-    if ((await look({ afterMs: 10_000, silent: ["n1"] })).length > 0) times.push(second);
-  expect(times.length).toBeLessThan(12); // of 60 looks
-  expect(trusted()).toEqual([]);
-  await look({ afterMs: 900_000 });
-  await write("n1", 1, { epoch: 99 });
-  await look({ afterMs: 900_000 - 1 });
-  expect(trusted()).toEqual([]);
-  await write("n1", 1, { epoch: 100 });
-  records.retry(); // it probes this node
-  await look({ afterMs: 0 });
-  expect(trusted()).toEqual(["n1"]);
-});
-
-test("a host that was silent for long is looked at soon again if it is back, or has another address", async () => {
-  const { write, look, members, addresses } = cluster();
-  await write("n1", 1);
-  const later = () => look({ afterMs: 10_000, silent: ["n1"] });
-  const halfAnHour = async () => {
-    for (let i = 0; i < 200; i += 1) await later();
-  };
-  members.set("n1", "failed");
-  await halfAnHour();
-  expect(await later()).toEqual([]);
-  members.set("n1", "alive");
-  expect([await later(), await later(), await later()]).toEqual([["n1"], ["n1"], ["n1"]]);
-  await halfAnHour();
-  expect(await later()).toEqual([]);
-  addresses.set("n1", "192.0.2.7");
-  expect(await later()).toEqual(["n1"]);
-});
-
-test("a record by another key than the pinned one is not used, and is counted as a conflict", async () => {
-  const { write, look, trusted, records } = cluster();
-  await write("n1", 1);
-  await look();
-  await write("n1", 7);
-  expect(await look()).toEqual(["n1"]);
-  expect([trusted(), records.trust()]).toEqual([[], ["pin-conflict"]]);
-});
-
-test("if a pin that was seen is deleted, the node is not trusted any more when its record is read again", async () => {
-  const { store, write, look, trusted } = cluster();
-  await write("n1", 1);
-  await look();
-  await store.kvDelete(pinKey("dc1", "n1"));
-  await look({ silent: ["n1"] });
-  expect(trusted()).toEqual([]);
-});
-
-test("a node that has written no pin yet is looked at again soon", async () => {
-  const { store, write, look, trusted } = cluster();
-  await write("n1", 1);
-  await store.kvDelete(pinKey("dc1", "n1"));
-  await look();
-  expect(trusted()).toEqual([]);
-  await write("n1", 1);
-  await look({ afterMs: 1_100 });
-  expect(trusted()).toEqual(["n1"]);
-});
-
-test("who left the gossip pool for good is not there, whatever it left in KV; who failed is, and is not alive", async () => {
-  const { members, write, look, records } = cluster();
-  for (const [i, node] of ["n1", "n2", "n3"].entries()) await write(node, i + 1);
-  members.delete("n1");
-  members.set("n2", "failed");
-  await look();
-  expect([...(records.nodes?.keys() ?? [])]).toEqual(["n2", "n3"]);
-  expect(["n2", "n3", "unknown"].map((node) => records.isAlive(node))).toEqual([false, true, true]);
-});
-
-test("a node that fills its folder with keys costs itself: the others are found and read as before", async () => {
-  const { store, write, look, trusted } = cluster();
-  for (const [i, node] of ["n1", "n2"].entries()) await write(node, i + 1);
-  for (let i = 0; i < 1_000; i += 1) await store.kvPut(`${digestPrefix("n1")}${"x".repeat(100)}${String(i)}`, "");
-  await look();
-  expect(trusted()).toEqual(["n1", "n2"]);
-});
-
-test("a token that may not read members still finds the nodes", async () => {
-  const { store, write } = cluster();
-  await write("n1", 1);
-  const refused = () => Promise.reject(new ConsulError("permission", "agent.members", "lacks node:read"));
-  const records = new PeerRecords({
-    consul: { kvKeys: store.kvKeys.bind(store), members: refused },
-    clock: { monoMs: () => 0 },
-    self: { nodeRef: undefined },
-    states: undefined as never,
-    trust: undefined as never,
-    syncPin: async () => {},
+  test("rereads an unresponsive node with backoff, and drops it when its record expires", async () => {
+    const { write, look, trusted, records } = cluster();
+    await write("n1", 1);
+    await look();
+    const times: number[] = [];
+    for (let second = 0; second < 600; second += 10)
+      if ((await look({ afterMs: 10_000, silent: ["n1"] })).length > 0) times.push(second);
+    expect(times.length).toBeLessThan(12); // There were 60 polls.
+    expect(trusted()).toEqual([]);
+    await look({ afterMs: 900_000 });
+    await write("n1", 1, { epoch: 99 });
+    await look({ afterMs: 900_000 - 1 });
+    expect(trusted()).toEqual([]);
+    await write("n1", 1, { epoch: 100 });
+    records.retry(); // The node has sent a probe.
+    await look({ afterMs: 0 });
+    expect(trusted()).toEqual(["n1"]);
   });
-  await records.list(signal);
-  expect([...(records.nodes?.keys() ?? [])]).toEqual(["n1"]);
+
+  test("resets the backoff of a node that comes back or changes its address", async () => {
+    const { write, look, members, addresses } = cluster();
+    await write("n1", 1);
+    const later = () => look({ afterMs: 10_000, silent: ["n1"] });
+    const halfAnHour = async () => {
+      for (let i = 0; i < 200; i += 1) await later();
+    };
+    members.set("n1", "failed");
+    await halfAnHour();
+    expect(await later()).toEqual([]);
+    members.set("n1", "alive");
+    expect([await later(), await later(), await later()]).toEqual([["n1"], ["n1"], ["n1"]]);
+    await halfAnHour();
+    expect(await later()).toEqual([]);
+    addresses.set("n1", "192.0.2.7");
+    expect(await later()).toEqual(["n1"]);
+  });
+
+  test("does not use a record that conflicts with the pin, and counts the conflict", async () => {
+    const { write, look, trusted, records } = cluster();
+    await write("n1", 1);
+    await look();
+    await write("n1", 7);
+    expect(await look()).toEqual(["n1"]);
+    expect([trusted(), records.trust()]).toEqual([[], ["pin-conflict"]]);
+  });
+
+  test("stops trusting a node at the next read after its pin was deleted", async () => {
+    const { store, write, look, trusted } = cluster();
+    await write("n1", 1);
+    await look();
+    await store.kvDelete(pinKey("dc1", "n1"));
+    await look({ silent: ["n1"] });
+    expect(trusted()).toEqual([]);
+  });
+
+  test("soon rereads a node that has no pin yet", async () => {
+    const { store, write, look, trusted } = cluster();
+    await write("n1", 1);
+    await store.kvDelete(pinKey("dc1", "n1"));
+    await look();
+    expect(trusted()).toEqual([]);
+    await write("n1", 1);
+    await look({ afterMs: 1_100 });
+    expect(trusted()).toEqual(["n1"]);
+  });
+
+  test("omits a node that left the gossip pool, and lists a failed one as not alive", async () => {
+    const { members, write, look, records } = cluster();
+    for (const [i, node] of ["n1", "n2", "n3"].entries()) await write(node, i + 1);
+    members.delete("n1");
+    members.set("n2", "failed");
+    await look();
+    expect([...(records.nodes?.keys() ?? [])]).toEqual(["n2", "n3"]);
+    expect(["n2", "n3", "unknown"].map((node) => records.isAlive(node))).toEqual([false, true, true]);
+  });
+
+  test("still finds and reads the other nodes if one floods its prefix with keys", async () => {
+    const { store, write, look, trusted } = cluster();
+    for (const [i, node] of ["n1", "n2"].entries()) await write(node, i + 1);
+    for (let i = 0; i < 1_000; i += 1) await store.kvPut(`${digestPrefix("n1")}${"x".repeat(100)}${String(i)}`, "");
+    await look();
+    expect(trusted()).toEqual(["n1", "n2"]);
+  });
+
+  test("finds the nodes even if the token may not read the members", async () => {
+    const { store, write } = cluster();
+    await write("n1", 1);
+    const refused = () => Promise.reject(new ConsulError("permission", "agent.members", "lacks node:read"));
+    const records = new PeerRecords({
+      consul: { kvKeys: store.kvKeys.bind(store), members: refused },
+      clock: { monoMs: () => 0 },
+      self: { nodeRef: undefined },
+      states: undefined as never,
+      trust: undefined as never,
+      syncPin: async () => {},
+    });
+    await records.list(signal);
+    expect([...(records.nodes?.keys() ?? [])]).toEqual(["n1"]);
+  });
 });
 
-describe("a digest key", () => {
-  test("says what the record has, and others are ignored", () => {
+describe("digestsIn and DigestWriter", () => {
+  test("parses a digest key and ignores other keys", () => {
     const state = verifiedState({ node: "n1", probe, draws: ["0011223344556677", "8899aabbccddeeff"] });
     const digests = digestsIn([
       digestKey(state),
@@ -281,7 +284,7 @@ describe("a digest key", () => {
     expect(digestKey(state).length - NODES_PREFIX.length).toBeLessThan(100);
   });
 
-  test("is written if it changed or is gone, and what was there before goes with it", async () => {
+  test("writes a changed or missing digest key, and deletes outdated ones", async () => {
     const store = new KvStore();
     const digests = new DigestWriter(store);
     await store.kvPut(`${digestPrefix("n1")}of-an-earlier-process`, "");

@@ -42,147 +42,149 @@ function reader() {
 const meta: RecordOrigin = { carrier: "meta", datacenter: "dc1", node: beacon().node };
 const event: RecordOrigin = { carrier: "event", datacenter: "dc1" };
 
-test("the same bytes at the same place are opened once, at another place again", () => {
-  const { intake, counts } = reader();
-  const sealed = signRecord(BEACON, beacon(), identity(1));
-  expect(intake.accept(sealed, meta)).toMatchObject({ ok: true, change: "new" });
-  expect(intake.accept(sealed, meta)).toBeUndefined();
-  expect(intake.accept(sealed, event)).toMatchObject({ ok: true, change: "duplicate" });
-  expect(intake.accept(sealed, { ...meta, node: "another" })).toMatchObject({ ok: false, reason: "wrong-node" });
-  expect(counts).toEqual({ "meta new": 1, "meta wrong-node": 1 });
-});
+describe("RecordIntake", () => {
+  test("verifies the same bytes once per origin", () => {
+    const { intake, counts } = reader();
+    const sealed = signRecord(BEACON, beacon(), identity(1));
+    expect(intake.accept(sealed, meta)).toMatchObject({ ok: true, change: "new" });
+    expect(intake.accept(sealed, meta)).toBeUndefined();
+    expect(intake.accept(sealed, event)).toMatchObject({ ok: true, change: "duplicate" });
+    expect(intake.accept(sealed, { ...meta, node: "another" })).toMatchObject({ ok: false, reason: "wrong-node" });
+    expect(counts).toEqual({ "meta new": 1, "meta wrong-node": 1 });
+  });
 
-test("an old record replayed by each carrier is rejected and counted once for each", () => {
-  const { intake, counts } = reader();
-  const old = signRecord(BEACON, beacon({ sequence: 1 }), identity(1));
-  intake.accept(signRecord(BEACON, beacon({ sequence: 2 }), identity(1)), event);
-  for (let again = 0; again < 3; again++) {
-    expect(intake.accept(old, meta)).toMatchObject({ reason: "superseded" });
-    expect(intake.accept(old, event)).toMatchObject({ reason: "superseded" });
-  }
-  expect(counts).toMatchObject({ "meta superseded": 1, "event superseded": 1 });
-});
+  test("rejects a replayed beacon, and counts it once per carrier", () => {
+    const { intake, counts } = reader();
+    const old = signRecord(BEACON, beacon({ sequence: 1 }), identity(1));
+    intake.accept(signRecord(BEACON, beacon({ sequence: 2 }), identity(1)), event);
+    for (let again = 0; again < 3; again++) {
+      expect(intake.accept(old, meta)).toMatchObject({ reason: "superseded" });
+      expect(intake.accept(old, event)).toMatchObject({ reason: "superseded" });
+    }
+    expect(counts).toMatchObject({ "meta superseded": 1, "event superseded": 1 });
+  });
 
-test("a record that an event was ahead of counts once the newer one is forgotten", () => {
-  const { intake, registry } = reader();
-  const { node } = beacon();
-  const catalog = signRecord(BEACON, beacon({ sequence: 1 }), identity(1));
-  intake.accept(signRecord(BEACON, beacon({ sequence: 2 }), identity(1)), event);
-  expect(intake.accept(catalog, meta)).toMatchObject({ reason: "superseded" });
-  registry.forget();
-  registry.sidecars = new Map([[node, undefined]]);
-  expect(intake.accept(catalog, meta)).toMatchObject({ ok: true, change: "new" });
-  expect(trustedNodes(registry, 0)).toEqual([node]);
-});
+  test("accepts a superseded beacon after the registry has forgotten the newer one", () => {
+    const { intake, registry } = reader();
+    const { node } = beacon();
+    const catalog = signRecord(BEACON, beacon({ sequence: 1 }), identity(1));
+    intake.accept(signRecord(BEACON, beacon({ sequence: 2 }), identity(1)), event);
+    expect(intake.accept(catalog, meta)).toMatchObject({ reason: "superseded" });
+    registry.forget();
+    registry.sidecars = new Map([[node, undefined]]);
+    expect(intake.accept(catalog, meta)).toMatchObject({ ok: true, change: "new" });
+    expect(trustedNodes(registry, 0)).toEqual([node]);
+  });
 
-test("a flood of events with invented keys costs no record of the catalog its result", () => {
-  const { intake } = reader();
-  const sealed = signRecord(BEACON, beacon(), identity(1));
-  intake.accept(sealed, meta);
-  for (let i = 0; i < 20_001; i++) {
-    const [public_key, payload, signature] = [Buffer.from(String(i)), Buffer.alloc(4), Buffer.alloc(64)];
-    const invented = ibrl.v1.Envelope.encode({ public_key, payload_type: 1, payload, signature }).finish();
-    expect(intake.accept(invented, event)?.ok).toBe(false);
-  }
-  expect(intake.accept(sealed, meta)).toBeUndefined(); // the result of before
-});
+  test("keeps the catalog's cached results during a flood of events with invented keys", () => {
+    const { intake } = reader();
+    const sealed = signRecord(BEACON, beacon(), identity(1));
+    intake.accept(sealed, meta);
+    for (let i = 0; i < 20_001; i++) {
+      const [public_key, payload, signature] = [Buffer.from(String(i)), Buffer.alloc(4), Buffer.alloc(64)];
+      const invented = ibrl.v1.Envelope.encode({ public_key, payload_type: 1, payload, signature }).finish();
+      expect(intake.accept(invented, event)?.ok).toBe(false);
+    }
+    expect(intake.accept(sealed, meta)).toBeUndefined(); // The earlier result is still cached.
+  });
 
-test("a record from ahead of our clock is looked at again once the clock came up to it", () => {
-  const { intake, clock } = reader();
-  const early = signRecord(BEACON, beacon({ issuedAtMs: NOW_MS + 60_000 }), identity(1));
-  expect(intake.accept(early, event)).toMatchObject({ reason: "issued-in-future" });
-  clock.wallMs += 60_000;
-  expect(intake.accept(early, event)).toMatchObject({ ok: true });
-});
+  test("verifies a beacon from the future again once the clock has caught up", () => {
+    const { intake, clock } = reader();
+    const early = signRecord(BEACON, beacon({ issuedAtMs: NOW_MS + 60_000 }), identity(1));
+    expect(intake.accept(early, event)).toMatchObject({ reason: "issued-in-future" });
+    clock.wallMs += 60_000;
+    expect(intake.accept(early, event)).toMatchObject({ ok: true });
+  });
 
-test("a record that the registry forgot is looked at again: it may have expired since", () => {
-  const { intake, registry, clock } = reader();
-  const sealed = signRecord(BEACON, beacon(), identity(1));
-  const forget = () => {
-    const { sidecars = new Map() } = registry;
-    registry.sidecars = new Map();
-    registry.sweep(Number.POSITIVE_INFINITY);
-    registry.sidecars = sidecars;
-  };
-  intake.accept(sealed, meta);
-  forget();
-  intake.accept(sealed, meta);
-  expect(trustedNodes(registry, 0)).toEqual([beacon().node]);
-  forget();
-  clock.wallMs += beacon().validityMs + 1;
-  expect(intake.accept(sealed, meta)).toMatchObject({ reason: "expired" });
-  expect(registry.trustOf(beacon().node, 0)).toMatchObject({ trust: "expired" });
-});
+  test("verifies a beacon again after the registry forgot it, because it may have expired", () => {
+    const { intake, registry, clock } = reader();
+    const sealed = signRecord(BEACON, beacon(), identity(1));
+    const forget = () => {
+      const { sidecars = new Map() } = registry;
+      registry.sidecars = new Map();
+      registry.sweep(Number.POSITIVE_INFINITY);
+      registry.sidecars = sidecars;
+    };
+    intake.accept(sealed, meta);
+    forget();
+    intake.accept(sealed, meta);
+    expect(trustedNodes(registry, 0)).toEqual([beacon().node]);
+    forget();
+    clock.wallMs += beacon().validityMs + 1;
+    expect(intake.accept(sealed, meta)).toMatchObject({ reason: "expired" });
+    expect(registry.trustOf(beacon().node, 0)).toMatchObject({ trust: "expired" });
+  });
 
-test("readable meta that says anything else than the sealed record is tampering", () => {
-  const verified = verifiedBeacon();
-  const honest = serviceMeta(verified);
-  const tampered: Record<string, string>[] = [
-    { ...honest, "ibrl-latency-us": "1" },
-    { ...honest, "ibrl-class": "latency-1ms" },
-    { ...honest, "ibrl-v": "2" },
-    Object.fromEntries(Object.entries(honest).filter(([key]) => key !== "ibrl-price-microusd")),
-  ];
-  for (const changed of tampered) {
-    expect(reader().intake.accept(verified.sealed, { ...meta, meta: changed })).toMatchObject({
+  test("rejects readable metadata that differs from the signed beacon", () => {
+    const verified = verifiedBeacon();
+    const honest = serviceMeta(verified);
+    const tampered: Record<string, string>[] = [
+      { ...honest, "ibrl-latency-us": "1" },
+      { ...honest, "ibrl-class": "latency-1ms" },
+      { ...honest, "ibrl-v": "2" },
+      Object.fromEntries(Object.entries(honest).filter(([key]) => key !== "ibrl-price-microusd")),
+    ];
+    for (const changed of tampered) {
+      expect(reader().intake.accept(verified.sealed, { ...meta, meta: changed })).toMatchObject({
+        reason: "readable-mismatch",
+      });
+    }
+    expect(
+      reader().intake.accept(verified.sealed, {
+        ...meta,
+        meta: { ...honest, team: "others may add keys", "ibrl-bonus": "and later releases" },
+      }),
+    ).toMatchObject({ ok: true });
+  });
+
+  test("rejects a metadata key for a value that the beacon does not have", () => {
+    const { latency: _, ...rest } = beacon();
+    const verified = verifiedBeacon({ ...rest, latency: undefined } as never);
+    expect(serviceMeta(verified)).not.toHaveProperty("ibrl-latency-us");
+    const claimed = { ...serviceMeta(verified), "ibrl-latency-us": "0" };
+    expect(reader().intake.accept(verified.sealed, { ...meta, meta: claimed })).toMatchObject({
       reason: "readable-mismatch",
     });
-  }
-  expect(
-    reader().intake.accept(verified.sealed, {
-      ...meta,
-      meta: { ...honest, team: "others may add keys", "ibrl-bonus": "and later releases" },
-    }),
-  ).toMatchObject({ ok: true });
-});
+  });
 
-test("unknown values have no meta key, and a key for one is tampering", () => {
-  const { latency: _, ...rest } = beacon();
-  const verified = verifiedBeacon({ ...rest, latency: undefined } as never);
-  expect(serviceMeta(verified)).not.toHaveProperty("ibrl-latency-us");
-  const claimed = { ...serviceMeta(verified), "ibrl-latency-us": "0" };
-  expect(reader().intake.accept(verified.sealed, { ...meta, meta: claimed })).toMatchObject({
-    reason: "readable-mismatch",
+  test("rejects a beacon with any single byte flipped, from the catalog or an event", async () => {
+    const verified = verifiedBeacon();
+    const { intake, registry } = reader();
+    for (let at = 0; at < verified.sealed.length; at++) {
+      const flipped = Uint8Array.from(verified.sealed);
+      flipped[at] = (flipped[at] ?? 0) ^ 0x55;
+      const carried = { ...serviceMeta(verified), "ibrl-beacon": Buffer.from(flipped).toString("base64") };
+      await takeIn([instance(verified.record.node, carried)], "dc1", registry, intake, NOW_MS);
+      expect(intake.accept(flipped, event)?.ok).toBe(false);
+    }
+    expect(registry.size).toBe(0);
+  });
+
+  test("accepts the other instances if one is foreign or malformed", async () => {
+    const { intake, registry } = reader();
+    const verified = verifiedBeacon({ node: "good" }, identity(3));
+    await takeIn(
+      [
+        instance("empty", {}),
+        instance("foreign", { "ibrl-beacon": "x".repeat(512) }),
+        instance("good", serviceMeta(verified)),
+        instance("thief", serviceMeta(verified)),
+      ],
+      "dc1",
+      registry,
+      intake,
+      NOW_MS,
+    );
+    expect(trustedNodes(registry, 0)).toEqual(["good"]);
+    expect(registry.sidecars?.has("good")).toBe(true);
+    expect(registry.trustOf("thief", 0)).toMatchObject({
+      trust: "unverified",
+      detail: expect.stringMatching(/^wrong-node: /),
+    });
   });
 });
 
-test("every byte of a beacon flipped in turn is rejected in the catalog and in an event", async () => {
-  const verified = verifiedBeacon();
-  const { intake, registry } = reader();
-  for (let at = 0; at < verified.sealed.length; at++) {
-    const flipped = Uint8Array.from(verified.sealed);
-    flipped[at] = (flipped[at] ?? 0) ^ 0x55;
-    const carried = { ...serviceMeta(verified), "ibrl-beacon": Buffer.from(flipped).toString("base64") };
-    await takeIn([instance(verified.record.node, carried)], "dc1", registry, intake, NOW_MS);
-    expect(intake.accept(flipped, event)?.ok).toBe(false);
-  }
-  expect(registry.size).toBe(0);
-});
-
-test("one foreign or broken instance does not cost the others", async () => {
-  const { intake, registry } = reader();
-  const verified = verifiedBeacon({ node: "good" }, identity(3));
-  await takeIn(
-    [
-      instance("empty", {}),
-      instance("foreign", { "ibrl-beacon": "x".repeat(512) }),
-      instance("good", serviceMeta(verified)),
-      instance("thief", serviceMeta(verified)),
-    ],
-    "dc1",
-    registry,
-    intake,
-    NOW_MS,
-  );
-  expect(trustedNodes(registry, 0)).toEqual(["good"]);
-  expect(registry.sidecars?.has("good")).toBe(true);
-  expect(registry.trustOf("thief", 0)).toMatchObject({
-    trust: "unverified",
-    detail: expect.stringMatching(/^wrong-node: /),
-  });
-});
-
-describe("states in KV", () => {
+describe("StateStore", () => {
   const honest = verifiedState();
   const entry = (node: string, value: string | Uint8Array): KvEntry => ({
     key: stateKey(node),
@@ -200,7 +202,7 @@ describe("states in KV", () => {
     return { states, rejected };
   };
 
-  test("an honest document opens; under another node's path it does not", async () => {
+  test("accepts a valid state, but not under another node's key in KV", async () => {
     const document = stateDocument(honest);
     const { states, rejected } = await read([entry(honest.record.node, document), entry("other", document)]);
     expect(states.get(honest.record.node)).toMatchObject({ ok: true });
@@ -208,7 +210,7 @@ describe("states in KV", () => {
     expect(rejected).toEqual(["other wrong-node"]);
   });
 
-  test("an older state, of a server that lags or put back by somebody, is counted, and the newer one that was read before answers while it is valid", async () => {
+  test("reports an older state in KV, and serves the newer one while that is valid", async () => {
     const [older, newer] = [verifiedState({ sequence: 7 }), verifiedState({ sequence: 8 })];
     let entries = [entry(newer.record.node, stateDocument(newer))];
     const clock = new TestClock();
@@ -228,7 +230,7 @@ describe("states in KV", () => {
     expect(await read()).toMatchObject({ ok: false });
   });
 
-  test("of nodes that nobody needs any more nothing is kept: their states are verified anew", async () => {
+  test("verifies a state again after keepOnly has dropped its node", async () => {
     const kept = entry("kept", "no state");
     const gone = entry("gone", "no state either");
     const rejected: string[] = [];
@@ -244,19 +246,19 @@ describe("states in KV", () => {
     expect(rejected).toEqual(["kept", "gone", "gone"]);
   });
 
-  test("every byte of a state document flipped in turn is rejected, and nothing is thrown", async () => {
+  test("rejects a state with any single byte flipped, without throwing", async () => {
     const document = Buffer.from(stateDocument(honest));
     for (let at = 0; at < document.length; at++) {
       const flipped = Buffer.from(document);
       flipped[at] = (flipped[at] ?? 0) ^ 0x04;
       const { states } = await read([entry(honest.record.node, flipped)]);
       const verdict = states.get(honest.record.node);
-      // White space between JSON tokens carries no meaning; whatever still opens must be exactly what was signed.
+      // Whitespace between JSON tokens has no meaning. Any document that is still accepted must equal the signed state.
       if (verdict?.ok === true) expect(verdict.verified.hash).toBe(honest.hash);
     }
   });
 
-  test("what is only of use to programs is in the sealed bytes of a state alone", () => {
+  test("accepts a document that has machine-only fields only in its signed bytes", () => {
     const proof = {
       hash: "ab".repeat(32),
       signature: "cd".repeat(64),
@@ -295,14 +297,14 @@ describe("states in KV", () => {
     expect(readable.workloads).toEqual([workload]);
   });
 
-  test("a readable copy that was edited is tampering", async () => {
+  test("rejects a state whose readable copy was edited", async () => {
     const edited = stateDocument(honest).replace("192.0.2.17", "192.0.2.18");
     expect((await read([entry(honest.record.node, edited)])).states.get(honest.record.node)).toMatchObject({
       reason: "readable-mismatch",
     });
   });
 
-  test("foreign values under the prefix are skipped, named where they stand in a node's place, and the others are read", async () => {
+  test("skips foreign values, reports those stored as a node's state, and reads the rest", async () => {
     const huge = stateKey("huge");
     const { states } = await read(
       [

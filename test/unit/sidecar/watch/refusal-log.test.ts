@@ -1,38 +1,40 @@
 import { RefusalLog } from "../../../../src/sidecar/watch/refusal-log.js";
 
-test("a flood is one line at once and one a minute with its count; another kind is told at once; after it there is silence", () => {
-  const clock = { elapsedMs: 0, monoMs: () => clock.elapsedMs };
-  const lines: [object, string][] = [];
-  const log = new RefusalLog({
-    clock,
-    logger: { warn: (fields: object, message: string) => void lines.push([fields, message]) } as never,
+describe("RefusalLog", () => {
+  test("logs each kind at once, then once a minute with a count, until it stops", () => {
+    const clock = { elapsedMs: 0, monoMs: () => clock.elapsedMs };
+    const lines: [object, string][] = [];
+    const log = new RefusalLog({
+      clock,
+      logger: { warn: (fields: object, message: string) => void lines.push([fields, message]) } as never,
+    });
+    const flood = (count: number) => {
+      for (let i = 0; i < count; i += 1) log.warn("event pin-conflict", { detail: String(i) }, "record rejected");
+      log.flush();
+    };
+    flood(256);
+    expect(lines.splice(0)).toEqual([[{ detail: "0" }, "record rejected"]]);
+    log.warn("meta wrong-node n2", { node: "n2" }, "record rejected");
+    expect(lines.splice(0)).toHaveLength(1);
+    clock.elapsedMs = 60_000;
+    flood(10);
+    expect(lines.splice(0)).toEqual([[{ detail: "9", count: 265, seconds: 60 }, "record rejected"]]);
+    for (let minute = 2; minute < 5; minute += 1) {
+      clock.elapsedMs = minute * 60_000;
+      log.flush();
+    }
+    expect(lines).toEqual([]);
+    flood(1);
+    expect(lines).toHaveLength(1);
   });
-  const flood = (count: number) => {
-    for (let i = 0; i < count; i += 1) log.warn("event pin-conflict", { detail: String(i) }, "record rejected");
-    log.flush();
-  };
-  flood(256);
-  expect(lines.splice(0)).toEqual([[{ detail: "0" }, "record rejected"]]);
-  log.warn("meta wrong-node n2", { node: "n2" }, "record rejected");
-  expect(lines.splice(0)).toHaveLength(1);
-  clock.elapsedMs = 60_000;
-  flood(10);
-  expect(lines.splice(0)).toEqual([[{ detail: "9", count: 265, seconds: 60 }, "record rejected"]]);
-  for (let minute = 2; minute < 5; minute += 1) {
-    clock.elapsedMs = minute * 60_000;
-    log.flush();
-  }
-  expect(lines).toEqual([]);
-  flood(1);
-  expect(lines).toHaveLength(1);
-});
 
-test("kinds that somebody invents are not told apart without end", () => {
-  const lines: string[] = [];
-  const log = new RefusalLog({
-    clock: { monoMs: () => 0 },
-    logger: { warn: (_: object, message: string) => void lines.push(message) } as never,
+  test("limits the number of kinds that it distinguishes", () => {
+    const lines: string[] = [];
+    const log = new RefusalLog({
+      clock: { monoMs: () => 0 },
+      logger: { warn: (_: object, message: string) => void lines.push(message) } as never,
+    });
+    for (let i = 0; i < 10_000; i += 1) log.warn(`kind ${String(i)}`, {}, "record rejected");
+    expect(lines).toHaveLength(1_001);
   });
-  for (let i = 0; i < 10_000; i += 1) log.warn(`kind ${String(i)}`, {}, "record rejected");
-  expect(lines).toHaveLength(1_001);
 });

@@ -1,4 +1,4 @@
-/** Where pins, lists and operator keys come from: KV with a lagging server, the disk that somebody edits, files. */
+/** These tests cover how pins, allow-lists and operator keys are read from KV and from files. */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -41,13 +41,13 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
-describe("pins in KV", () => {
+describe("syncPins", () => {
   const entry = (p: Pin, value = formatPin(p)): KvEntry => ({
     key: pinKey("dc1", p.node),
     value: Buffer.from(value),
     modifyIndex: "1",
   });
-  /** What stale and consistent reads answer. */
+  /** Returns a fake Consul with separate results for stale and consistent reads. */
   function consul(stale: KvEntry[], consistent = stale, filteredByAcl?: true) {
     const asked: (string | undefined)[] = [];
     const kvList = async (prefix: string, options: ReadOptions = {}) => {
@@ -72,7 +72,7 @@ describe("pins in KV", () => {
     return pins.dispute("n1", "dc1");
   };
 
-  test("a server that has not heard of a pin yet does not make it missing", async () => {
+  test("keeps a pin that only a stale server lacks", async () => {
     const lagging = consul([], [entry(pin("n1", 1))]);
     expect(await read(book(), lagging)).toBeUndefined();
     expect(lagging.asked).toEqual(["stale", "consistent"]);
@@ -81,21 +81,21 @@ describe("pins in KV", () => {
     expect(whole.asked).toEqual(["stale"]);
   });
 
-  test("gone where the leader says so, or written over with what is no pin: a conflict", async () => {
+  test("reports a conflict if the leader has no pin, or an invalid one", async () => {
     expect(await read(book(), consul([]))).toMatch(/gone from KV/);
     expect(await read(book(), consul([entry(pin("n1", 1), "rubbish")]))).toMatch(/gone from KV/);
     expect(await read(book(), consul([entry(pin("n1", 2))]))).toMatch(/KV has key/);
   });
 
-  test("what the token may not read is not gone", async () => {
+  test("keeps a pin that the token may not read", async () => {
     expect(await read(book(), consul([], [], true))).toBeUndefined();
   });
 });
 
-describe("pins on disk", () => {
+describe("PinFile", () => {
   const state = () => join(folder, "state");
 
-  test("what somebody else wrote is taken over once, what the sidecar wrote is not", () => {
+  test("returns another process's edit once, and never its own write", () => {
     const file = new PinFile(state());
     expect(file.read()).toEqual([]);
     file.write([pin("n1", 1), pin("n2", 2)]);
@@ -105,7 +105,7 @@ describe("pins on disk", () => {
     expect(file.readIfEdited()).toBeUndefined();
   });
 
-  test("a file that is taken away forgets nothing, and a broken one is said once", () => {
+  test("ignores a deleted file, and throws once for a damaged one", () => {
     const file = new PinFile(state());
     file.write([pin("n1", 1)]);
     rmSync(join(state(), "pins.json"));
@@ -116,7 +116,7 @@ describe("pins on disk", () => {
   });
 });
 
-describe("allow-lists", () => {
+describe("AllowListWatch", () => {
   function document(serial: number): string {
     const record: AllowList = { datacenter: "dc1", serial, issuedAtMs: NOW_MS, nodes: [] };
     const opened = verifyStatement(ALLOW_LIST, signRecord(ALLOW_LIST, record, operator));
@@ -124,7 +124,7 @@ describe("allow-lists", () => {
     return allowListDocument(opened.signed);
   }
 
-  /** Runs until KV has been read as often as it has answers; a string is a document, an Error a failed read. */
+  /** Runs the watch until it has read all responses. A string is a document, and an Error is a failed read. */
   async function watch(
     answers: (string | null | Error)[],
     { disk = null as string | null, file = null as string | null } = {},
@@ -160,7 +160,7 @@ describe("allow-lists", () => {
     return { seen, serial: lists.held?.record.serial, kept: kept.document };
   }
 
-  test("the newest of disk, file and KV counts, and is kept on disk", async () => {
+  test("uses the newest list from disk, file or KV, and saves it", async () => {
     expect(await watch([document(2), document(5)], { disk: document(3), file: document(4) })).toEqual({
       seen: ["disk 3", "file 4", "kv superseded", "kv 5"],
       serial: 5,
@@ -168,7 +168,7 @@ describe("allow-lists", () => {
     });
   });
 
-  test("an older list replayed in KV, or a deleted one, changes nothing for who has seen the newer", async () => {
+  test("keeps the newer list if KV has an older one or none", async () => {
     expect(await watch([document(2), null, null], { disk: document(3) })).toMatchObject({
       seen: ["disk 3", "kv superseded"],
       serial: 3,
@@ -176,16 +176,16 @@ describe("allow-lists", () => {
     });
   });
 
-  test("a failed read is told, and the next one counts", async () => {
+  test("reports a failed read, and uses the next one", async () => {
     const down = new ConsulError("unreachable", "kv.get", "down");
     expect(await watch([down, document(1)])).toMatchObject({ seen: ["unreachable", "kv 1"], serial: 1 });
   });
 });
 
-describe("operator keys", () => {
+describe("readOperatorKeys", () => {
   const key = hex(operator.publicKey);
 
-  test("hex, or files with one a line", () => {
+  test("accepts keys in hex, and files with one key per line", () => {
     const path = join(folder, "operators");
     writeFileSync(path, `${key.toUpperCase()}\n\n${hex(identity(201).publicKey)}\n`);
     expect([...readOperatorKeys([path, key])]).toEqual([key, hex(identity(201).publicKey)]);
@@ -200,7 +200,7 @@ describe("operator keys", () => {
     expect(() => readOperatorKeys([given])).toThrow(message);
   });
 
-  test("allow-list mode needs one", () => {
+  test("the settings require an operator key in allow-list mode", () => {
     const resolve = (flags: Record<string, string | string[]>) =>
       resolveSettings({ flags, env: {}, hostname: "h", isRoot: false });
     expect(() => resolve({ "trust-mode": "allow-list" })).toThrow(/--trust-mode: allow-list needs --operator-key/);

@@ -1,4 +1,4 @@
-/** The watch loop against a Consul in memory: when a first key counts, and what one node's excess costs the others. */
+/** These tests run the Watcher against a Consul in memory. */
 import { pinKey, pinsPrefix, SERVICE_NAME, serviceMeta } from "../../../../src/beacon/records/consul-documents.js";
 import { formatPin, PinStore } from "../../../../src/beacon/trust/pins.js";
 import { Registry } from "../../../../src/beacon/trust/registry.js";
@@ -35,17 +35,17 @@ function instance(node: string, seed: number, more: Partial<ServiceInstance> = {
   };
 }
 
-/** As Consul answers: filtered, and `too-large` over the limit. */
+/** This fake Consul filters instances and rejects with `too-large` above the size limit, as the real client does. */
 class Cluster extends KvStore {
   instances: ServiceInstance[] = [];
-  /** What a read of the pins fails with. */
+  /** Reads of the pins fail with this code. */
   pinsFail: ConsulErrorCode | undefined;
   withholds = false;
-  /** Of the next reads of the catalog, those that fail. */
+  /** This many of the next catalog reads fail. */
   fails: boolean[] = [];
-  /** Called if Consul is to answer as soon as it has news: there is none. */
+  /** This callback runs for a blocking query, which gets no change. */
   onWait: (() => void) | undefined;
-  /** Of each read of the catalog. Without one, the servers send all of it. */
+  /** The list has the index of each catalog read. A read without one makes the servers send the whole catalog. */
   indexes: (string | undefined)[] = [];
 
   async serviceInstances(
@@ -122,7 +122,7 @@ function watching(cluster: Cluster) {
       followed: () => {},
     },
   });
-  /** Reads the catalog so often, and returns what this reader says of the node then. */
+  /** Reads the catalog several times, and returns the node's trust state after that. */
   const after = async (reads: number, node = "n1") => {
     const ending = new AbortController();
     let left = reads;
@@ -133,13 +133,13 @@ function watching(cluster: Cluster) {
   return { watcher, registry, pins, told, after, clock };
 }
 
-describe("a node's first key", () => {
+describe("Watcher with a node's first key", () => {
   test.each<ConsulErrorCode>(["timeout", "unreachable", "no-leader", "permission"])(
-    "is not trusted while the pins cannot be read (%s); once they are, the pinned one is",
+    "does not trust it while the pins cannot be read (%s), and then trusts the pinned key",
     async (code) => {
       const cluster = new Cluster();
       cluster.instances = [instance("n1", 2)];
-      cluster.pinsFail = code; // a refusal that names no right is a token that Consul does not know
+      cluster.pinsFail = code; // A refusal that names no permission means an unknown token.
       await cluster.pin("n1", 1);
       const { after, pins, told } = watching(cluster);
       expect(await after(1)).toEqual({ trust: "unverified", detail: "unpinned: the pins in KV were not read yet" });
@@ -151,7 +151,7 @@ describe("a node's first key", () => {
     },
   );
 
-  test("waits for the node's pin, which is looked for again soon", async () => {
+  test("waits for the node's pin, and soon rereads the pins", async () => {
     const cluster = new Cluster();
     cluster.instances = [instance("n1", 1)];
     const { after, clock } = watching(cluster);
@@ -164,7 +164,7 @@ describe("a node's first key", () => {
     expect(clock.monoMs()).toBeLessThan(10_000);
   });
 
-  test("is trusted where the token may not read the pins, and that is said", async () => {
+  test("trusts it if the token may not read the pins, and reports that", async () => {
     const cluster = new Cluster();
     cluster.instances = [instance("n1", 1)];
     cluster.withholds = true;
@@ -173,7 +173,7 @@ describe("a node's first key", () => {
     expect(told).toEqual(["permission"]);
   });
 
-  test("is held against the pins after a gap in the events too", async () => {
+  test("checks it against the pins in a resync too", async () => {
     const cluster = new Cluster();
     cluster.instances = [instance("n1", 2)];
     await cluster.pin("n1", 1);
@@ -184,72 +184,74 @@ describe("a node's first key", () => {
   });
 });
 
-test("in a large cluster the catalog is read again when somebody asks, at most once a second", async () => {
-  const cluster = new Cluster();
-  cluster.withholds = true;
-  cluster.instances = Array.from({ length: 200 }, (_, i) => instance(`n${String(i)}`, 1));
-  const { after, watcher, registry, clock } = watching(cluster);
-  await after(2);
-  expect(clock.monoMs()).toBe(6_000);
-  cluster.instances.pop();
-  for (const [ms, nodes] of [
-    [999, 200],
-    [1, 199],
-  ] as const) {
-    clock.elapsedMs += ms;
-    await watcher.current();
-    expect(registry.sidecars?.size).toBe(nodes);
-  }
-  expect(cluster.indexes).toEqual([undefined, "5", "1"]);
-});
-
-test("in a large cluster a failed read of the catalog is followed by another one soon", async () => {
-  const cluster = new Cluster();
-  cluster.withholds = true;
-  cluster.instances = Array.from({ length: 200 }, (_, i) => instance(`n${String(i)}`, 1));
-  cluster.fails = [false, true];
-  const { after, told, clock } = watching(cluster);
-  await after(2);
-  expect([clock.monoMs(), told]).toEqual([7_000, ["permission", "catalog"]]);
-});
-
-test("who asks just after a rest gets no old catalog, and Consul's silence after that means no news", async () => {
-  const cluster = new Cluster();
-  cluster.withholds = true;
-  cluster.instances = Array.from({ length: 200 }, (_, i) => instance(`n${String(i)}`, 1));
-  const { watcher, registry, told, clock } = watching(cluster);
-  await new Promise<void>((resolve) => {
-    cluster.onWait = resolve;
-    void watcher.run(new AbortController().signal);
-  });
-  expect(clock.monoMs()).toBe(6_000);
-  cluster.fails = [true];
-  await watcher.current();
-  expect(told).toEqual(["permission", "catalog"]);
-  for (const [ms, nodes] of [
-    [0, 199],
-    [999, 199],
-    [60_000, 199],
-  ] as const) {
+describe("Watcher", () => {
+  test("rereads a large catalog on request, at most once a second", async () => {
+    const cluster = new Cluster();
+    cluster.withholds = true;
+    cluster.instances = Array.from({ length: 200 }, (_, i) => instance(`n${String(i)}`, 1));
+    const { after, watcher, registry, clock } = watching(cluster);
+    await after(2);
+    expect(clock.monoMs()).toBe(6_000);
     cluster.instances.pop();
-    clock.elapsedMs += ms;
+    for (const [ms, nodes] of [
+      [999, 200],
+      [1, 199],
+    ] as const) {
+      clock.elapsedMs += ms;
+      await watcher.current();
+      expect(registry.sidecars?.size).toBe(nodes);
+    }
+    expect(cluster.indexes).toEqual([undefined, "5", "1"]);
+  });
+
+  test("retries a failed read of a large catalog without the pause", async () => {
+    const cluster = new Cluster();
+    cluster.withholds = true;
+    cluster.instances = Array.from({ length: 200 }, (_, i) => instance(`n${String(i)}`, 1));
+    cluster.fails = [false, true];
+    const { after, told, clock } = watching(cluster);
+    await after(2);
+    expect([clock.monoMs(), told]).toEqual([7_000, ["permission", "catalog"]]);
+  });
+
+  test("rereads the catalog for a request just after a pause, but not once the query has blocked for a while", async () => {
+    const cluster = new Cluster();
+    cluster.withholds = true;
+    cluster.instances = Array.from({ length: 200 }, (_, i) => instance(`n${String(i)}`, 1));
+    const { watcher, registry, told, clock } = watching(cluster);
+    await new Promise<void>((resolve) => {
+      cluster.onWait = resolve;
+      void watcher.run(new AbortController().signal);
+    });
+    expect(clock.monoMs()).toBe(6_000);
+    cluster.fails = [true];
     await watcher.current();
-    expect(registry.sidecars?.size).toBe(nodes);
-  }
+    expect(told).toEqual(["permission", "catalog"]);
+    for (const [ms, nodes] of [
+      [0, 199],
+      [999, 199],
+      [60_000, 199],
+    ] as const) {
+      cluster.instances.pop();
+      clock.elapsedMs += ms;
+      await watcher.current();
+      expect(registry.sidecars?.size).toBe(nodes);
+    }
+  });
+
+  test("trusts a known beacon at once after the watch was stopped and restarted", async () => {
+    const cluster = new Cluster();
+    cluster.instances = [instance("n1", 1), instance("n2", 2)];
+    for (const [i, node] of ["n1", "n2"].entries()) await cluster.pin(node, i + 1);
+    const { watcher, after } = watching(cluster);
+    expect(await after(1)).toEqual({ trust: "pinned" });
+    watcher.forget();
+    cluster.instances[1] = instance("n2", 1);
+    expect([await after(1), await after(1, "n2")]).toMatchObject([{ trust: "pinned" }, { trust: "pin-conflict" }]);
+  });
 });
 
-test("after a while in which nobody asked, a node is trusted at once by the record that was read before", async () => {
-  const cluster = new Cluster();
-  cluster.instances = [instance("n1", 1), instance("n2", 2)];
-  for (const [i, node] of ["n1", "n2"].entries()) await cluster.pin(node, i + 1);
-  const { watcher, after } = watching(cluster);
-  expect(await after(1)).toEqual({ trust: "pinned" });
-  watcher.forget();
-  cluster.instances[1] = instance("n2", 1);
-  expect([await after(1), await after(1, "n2")]).toMatchObject([{ trust: "pinned" }, { trust: "pin-conflict" }]);
-});
-
-describe("a node that fills the catalog", () => {
+describe("Watcher with a node that floods the catalog", () => {
   const NODES = ["n1", "n2", "n3"];
   async function full(extra: (node: string) => Partial<ServiceInstance>[]): Promise<Cluster> {
     const cluster = new Cluster();
@@ -261,7 +263,7 @@ describe("a node that fills the catalog", () => {
     return cluster;
   }
 
-  test("with more instances under other IDs: they are not read", async () => {
+  test("does not read instances under other service IDs", async () => {
     const meta = { junk: "x".repeat(200_000) };
     const { after, registry, told } = watching(
       await full((node) =>
@@ -273,7 +275,7 @@ describe("a node that fills the catalog", () => {
     expect(told).toEqual([]);
   });
 
-  test("with its own instance is alone without a record", async () => {
+  test("rejects only that node if its own instance is too large", async () => {
     const cluster = await full(() => []);
     cluster.instances[1]?.tags.push("x".repeat(33 * 1024 * 1024));
     const { after, registry } = watching(cluster);

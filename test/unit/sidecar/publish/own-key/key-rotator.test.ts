@@ -26,7 +26,7 @@ afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
 class Crash extends Error {}
 
-/** KV as Consul has it: cas=0 creates only, another cas compares. */
+/** This fake KV implements Consul's check-and-set: cas=0 only creates, and any other value must match the index. */
 class Kv {
   readonly values = new Map<string, { value: string; index: number }>();
   #index = 0;
@@ -43,7 +43,7 @@ class Kv {
   };
 }
 
-/** One start of a sidecar on the folder: looks once for a prepared key. */
+/** Simulates one start of a sidecar in the state directory, and polls for a prepared key. */
 async function start(kv: Kv, at: { announce?: () => void; before?: () => void; after?: () => void } = {}, looks = 1) {
   const self = loadSelf({ stateDir: dir, ...DEFAULT_LIMITS }, { logger: pino({ enabled: false }) });
   self.membership = { state: "joined", node: { ...place, nodeId: "", address: "" }, memberAddress: "" };
@@ -80,97 +80,103 @@ const crash = () => {
   throw new Crash("the power went");
 };
 
-test.each([
-  ["after it was prepared", undefined],
-  ["after it was signed", { announce: crash }],
-  ["after it was published", { before: crash }],
-  ["after it was adopted", { after: crash }],
-])("a rotation cut off %s is gone on with at the next start, signed once", async (_, cut) => {
-  const kv = new Kv();
-  const old = await start(kv);
-  expect(await old.pin.publish(place, AbortSignal.abort())).toBeDefined();
-  const next = prepareNextKey(dir);
-  if (cut !== undefined) expect((await start(kv, cut)).problems).toEqual(["the power went"]);
-  const now = await start(kv);
-  expect(hex(now.identity)).toBe(hex(next));
-  expect(hex(loadOrCreateIdentity(dir))).toBe(hex(next));
-  expect(existsSync(join(dir, NEXT_KEY_FILE))).toBe(false);
-  expect(now.self.rotations).toHaveLength(1);
-  expect(now.self.isOwnKey(hex(old.identity)) && now.self.isOwnKey(hex(next))).toBe(true);
-  const [rotation] = now.self.rotations;
-  expect(now.epoch.epoch).toBeGreaterThanOrEqual(rotation?.epoch ?? Number.NaN);
-  expect(await now.pin.publish(place, AbortSignal.abort())).toMatchObject({ publicKey: hex(next) });
-  expect([...kv.values.keys()]).toEqual([pinKey("dc1", "n1"), rotationKey(rotation as never)]);
-  expect(kv.values.get(pinKey("dc1", "n1"))?.value).toContain(hex(next));
-  expect(await now.pin.publish(place, AbortSignal.abort())).toBeUndefined();
-  expect(now.self.problems.list()).toEqual([]);
+describe("KeyRotator", () => {
+  test.each([
+    ["after it was prepared", undefined],
+    ["after it was signed", { announce: crash }],
+    ["after it was published", { before: crash }],
+    ["after it was adopted", { after: crash }],
+  ])("resumes a rotation that crashed %s, and signs it only once", async (_, cut) => {
+    const kv = new Kv();
+    const old = await start(kv);
+    expect(await old.pin.publish(place, AbortSignal.abort())).toBeDefined();
+    const next = prepareNextKey(dir);
+    if (cut !== undefined) expect((await start(kv, cut)).problems).toEqual(["the power went"]);
+    const now = await start(kv);
+    expect(hex(now.identity)).toBe(hex(next));
+    expect(hex(loadOrCreateIdentity(dir))).toBe(hex(next));
+    expect(existsSync(join(dir, NEXT_KEY_FILE))).toBe(false);
+    expect(now.self.rotations).toHaveLength(1);
+    expect(now.self.isOwnKey(hex(old.identity)) && now.self.isOwnKey(hex(next))).toBe(true);
+    const [rotation] = now.self.rotations;
+    expect(now.epoch.epoch).toBeGreaterThanOrEqual(rotation?.epoch ?? Number.NaN);
+    expect(await now.pin.publish(place, AbortSignal.abort())).toMatchObject({ publicKey: hex(next) });
+    expect([...kv.values.keys()]).toEqual([pinKey("dc1", "n1"), rotationKey(rotation as never)]);
+    expect(kv.values.get(pinKey("dc1", "n1"))?.value).toContain(hex(next));
+    expect(await now.pin.publish(place, AbortSignal.abort())).toBeUndefined();
+    expect(now.self.problems.list()).toEqual([]);
+  });
+
+  test("switches at the next poll to a key that was installed before a disk failure", async () => {
+    const kv = new Kv();
+    await start(kv);
+    const next = prepareNextKey(dir);
+    // The rename succeeds and the next step fails, so the process keeps the old key.
+    const now = await start(kv, { before: () => (adoptNextKey(dir), crash()) }, 2);
+    expect(now.problems).toEqual(["the power went"]);
+    expect([hex(now.identity), hex(loadOrCreateIdentity(dir))]).toEqual([hex(next), hex(next)]);
+    expect(now.self.rotations).toHaveLength(1);
+  });
+
+  test("moves the node's local pin at once, and again at the next start", async () => {
+    const kv = new Kv();
+    const old = await start(kv);
+    const next = prepareNextKey(dir);
+    const now = await start(kv);
+    expect(now.pins.trustOf({ record: place, key: { hex: hex(next) } })).toMatchObject({ trust: "pinned" });
+    expect(now.pins.rotationsOf("n1", "dc1")).toMatchObject([{ oldKey: hex(old.identity), newKey: hex(next) }]);
+  });
+
+  test("refuses to sign a second rotation if the prepared key was swapped", async () => {
+    const kv = new Kv();
+    await start(kv);
+    const signed = prepareNextKey(dir);
+    await start(kv, { announce: crash });
+    rmSync(join(dir, NEXT_KEY_FILE));
+    prepareNextKey(dir);
+    const now = await start(kv);
+    expect(now.problems).toEqual([expect.stringContaining(`a rotation to key ${hex(signed)} was signed already`)]);
+    expect(now.self.rotations).toHaveLength(1);
+    expect(hex(now.identity)).not.toBe(hex(signed));
+  });
 });
 
-test("a new key that took its place on disk before the disk failed is used from the next look on", async () => {
-  const kv = new Kv();
-  await start(kv);
-  const next = prepareNextKey(dir);
-  // The rename is done, and what follows fails. The process goes on with the old key.
-  const now = await start(kv, { before: () => (adoptNextKey(dir), crash()) }, 2);
-  expect(now.problems).toEqual(["the power went"]);
-  expect([hex(now.identity), hex(loadOrCreateIdentity(dir))]).toEqual([hex(next), hex(next)]);
-  expect(now.self.rotations).toHaveLength(1);
+describe("the rotation files", () => {
+  test("prepareNextKey keeps a key that is already prepared", () => {
+    loadOrCreateIdentity(dir);
+    expect(prepareNextKey(dir).created).toBe(true);
+    expect(prepareNextKey(dir).created).toBe(false);
+  });
+
+  test("readOwnRotations throws for a chain that fails verification", async () => {
+    const kv = new Kv();
+    await start(kv);
+    prepareNextKey(dir);
+    await start(kv);
+    const [rotation] = readOwnRotations(dir);
+    const forged = {
+      v: 1,
+      rotations: [{ v: 1, byOld: Buffer.from(rotation?.sealed.byNew ?? []).toString("base64"), byNew: "" }],
+    };
+    writeFileSync(join(dir, ROTATIONS_FILE), JSON.stringify(forged), { mode: 0o600 });
+    expect(() => readOwnRotations(dir)).toThrow("is not a file of valid key rotations");
+  });
+
+  test("adoptNextKey fails without a prepared key, and leaves the old key in place", () => {
+    const before = hex(loadOrCreateIdentity(dir));
+    expect(() => adoptNextKey(dir)).toThrow("cannot be written");
+    expect(hex(loadOrCreateIdentity(dir))).toBe(before);
+  });
 });
 
-test("the node's own pin follows at once, and again at the next start", async () => {
-  const kv = new Kv();
-  const old = await start(kv);
-  const next = prepareNextKey(dir);
-  const now = await start(kv);
-  expect(now.pins.trustOf({ record: place, key: { hex: hex(next) } })).toMatchObject({ trust: "pinned" });
-  expect(now.pins.rotationsOf("n1", "dc1")).toMatchObject([{ oldKey: hex(old.identity), newKey: hex(next) }]);
-});
-
-test("another key in the prepared one's place, after its rotation was signed, is no second rotation", async () => {
-  const kv = new Kv();
-  await start(kv);
-  const signed = prepareNextKey(dir);
-  await start(kv, { announce: crash });
-  rmSync(join(dir, NEXT_KEY_FILE));
-  prepareNextKey(dir);
-  const now = await start(kv);
-  expect(now.problems).toEqual([expect.stringContaining(`a rotation to key ${hex(signed)} was signed already`)]);
-  expect(now.self.rotations).toHaveLength(1);
-  expect(hex(now.identity)).not.toBe(hex(signed));
-});
-
-test("a prepared key is kept when it is prepared again", () => {
-  loadOrCreateIdentity(dir);
-  expect(prepareNextKey(dir).created).toBe(true);
-  expect(prepareNextKey(dir).created).toBe(false);
-});
-
-test("a chain on the disk that does not verify stops the start", async () => {
-  const kv = new Kv();
-  await start(kv);
-  prepareNextKey(dir);
-  await start(kv);
-  const [rotation] = readOwnRotations(dir);
-  const forged = {
-    v: 1,
-    rotations: [{ v: 1, byOld: Buffer.from(rotation?.sealed.byNew ?? []).toString("base64"), byNew: "" }],
-  };
-  writeFileSync(join(dir, ROTATIONS_FILE), JSON.stringify(forged), { mode: 0o600 });
-  expect(() => readOwnRotations(dir)).toThrow("is not a file of valid key rotations");
-});
-
-test("without a prepared key there is nothing to adopt, and the old one is left as it is", () => {
-  const before = hex(loadOrCreateIdentity(dir));
-  expect(() => adoptNextKey(dir)).toThrow("cannot be written");
-  expect(hex(loadOrCreateIdentity(dir))).toBe(before);
-});
-
-test("a pin in KV that names a key which was never this node's is left, and told", async () => {
-  const kv = new Kv();
-  const { pin, self } = await start(kv);
-  const stranger = JSON.stringify({ v: 1, ...place, publicKey: "ab".repeat(32) });
-  await kv.kvPut(pinKey("dc1", "n1"), stranger);
-  expect(await pin.publish(place, AbortSignal.abort())).toBeUndefined();
-  expect(self.problems.has("other-key")).toBe(true);
-  expect(kv.values.get(pinKey("dc1", "n1"))?.value).toBe(stranger);
+describe("OwnPin", () => {
+  test("reports a pin in KV with a foreign key, and does not overwrite it", async () => {
+    const kv = new Kv();
+    const { pin, self } = await start(kv);
+    const stranger = JSON.stringify({ v: 1, ...place, publicKey: "ab".repeat(32) });
+    await kv.kvPut(pinKey("dc1", "n1"), stranger);
+    expect(await pin.publish(place, AbortSignal.abort())).toBeUndefined();
+    expect(self.problems.has("other-key")).toBe(true);
+    expect(kv.values.get(pinKey("dc1", "n1"))?.value).toBe(stranger);
+  });
 });

@@ -1,4 +1,4 @@
-/** A name whose key is gone: an operator says once which key it has now, and nothing else frees it. */
+/** If a node has lost its key, only an operator's approval may give its name to a new key. */
 import { pinKey } from "../../../../../src/beacon/records/consul-documents.js";
 import { ALLOW_LIST, AllowListStore, allowListDocument } from "../../../../../src/beacon/trust/allow-list.js";
 import { signRecord, verifyStatement } from "../../../../../src/beacon/records/envelope.js";
@@ -16,7 +16,7 @@ const place = { node: "n1", datacenter: "dc1" };
 const { signal } = new AbortController();
 const pin = (seed: number, node = "n1"): Pin => ({ ...place, node, publicKey: keyHex(seed), origin: "cluster" });
 
-/** A sidecar in the default mode that knows n1 by key 1 and n2 by key 5. */
+/** Creates a reader in the default trust mode that has pinned key 1 for n1 and key 5 for n2. */
 function reader(operators = [keyHex(OPERATOR)]) {
   const written: (readonly Pin[])[] = [];
   const pins = new PinStore([pin(1), pin(5, "n2")], (all) => written.push(all));
@@ -35,47 +35,49 @@ function reader(operators = [keyHex(OPERATOR)]) {
   return { written, pins, trust, registry, allow, admits };
 }
 
-test("one entry is enough for it, and changes nothing for the hosts that are not on the list", () => {
-  const { written, allow, admits } = reader();
-  expect(admits(2)).toMatchObject({ ok: false, reason: "pin-conflict" });
-  allow(2);
-  expect([admits(2).ok, admits(5, "n2").ok]).toEqual([true, true]);
-  expect(admits(1)).toMatchObject({ reason: "pin-conflict" });
-  expect(admits(6, "n2")).toMatchObject({ reason: "pin-conflict" });
-  expect(written.at(-1)).toEqual([pin(2), pin(5, "n2")]);
-});
+describe("TrustPolicy with a reinstalled node", () => {
+  test("accepts the new key by one allow-list entry, and leaves unlisted nodes as they were", () => {
+    const { written, allow, admits } = reader();
+    expect(admits(2)).toMatchObject({ ok: false, reason: "pin-conflict" });
+    allow(2);
+    expect([admits(2).ok, admits(5, "n2").ok]).toEqual([true, true]);
+    expect(admits(1)).toMatchObject({ reason: "pin-conflict" });
+    expect(admits(6, "n2")).toMatchObject({ reason: "pin-conflict" });
+    expect(written.at(-1)).toEqual([pin(2), pin(5, "n2")]);
+  });
 
-test("an entry that another key signed frees no name", () => {
-  const { written, allow, admits } = reader();
-  allow(2, 1, 7);
-  expect(admits(2)).toMatchObject({ reason: "pin-conflict" });
-  expect(written).toEqual([]);
-});
+  test("ignores an entry that is not signed by an operator", () => {
+    const { written, allow, admits } = reader();
+    allow(2, 1, 7);
+    expect(admits(2)).toMatchObject({ reason: "pin-conflict" });
+    expect(written).toEqual([]);
+  });
 
-test("its later rotations are followed from the new key, and an older entry does not bring that key back", () => {
-  const { pins, allow, admits } = reader();
-  allow(2);
-  pins.follow([rotation(2, 3, 13)]);
-  allow(2, 2);
-  expect(admits(3, "n1", 13).ok).toBe(true);
-  expect(admits(2, "n1", 14)).toMatchObject({ reason: "superseded-key" });
-});
+  test("follows rotations from the new key, and an older entry does not restore that key", () => {
+    const { pins, allow, admits } = reader();
+    allow(2);
+    pins.follow([rotation(2, 3, 13)]);
+    allow(2, 2);
+    expect(admits(3, "n1", 13).ok).toBe(true);
+    expect(admits(2, "n1", 14)).toMatchObject({ reason: "superseded-key" });
+  });
 
-test.each([
-  [[keyHex(OPERATOR)], `\`hypercore trust allow n1=${keyHex(2)}\``],
-  [[], `\`sudo hypercore trust pin n1 ${keyHex(2)} --replace\` on each host`],
-])("until then, what is said of it ends with the command that accepts its key", (operators, command) => {
-  expect(reader(operators).admits(2)).toMatchObject({
-    detail: expect.stringMatching(new RegExp(`${command.replaceAll(/[$`]/g, ".")}$`)) as string,
+  test.each([
+    [[keyHex(OPERATOR)], `\`hypercore trust allow n1=${keyHex(2)}\``],
+    [[], `\`sudo hypercore trust pin n1 ${keyHex(2)} --replace\` on each host`],
+  ])("rejects the new key until it is approved, and names the command that approves it", (operators, command) => {
+    expect(reader(operators).admits(2)).toMatchObject({
+      detail: expect.stringMatching(new RegExp(`${command.replaceAll(/[$`]/g, ".")}$`)) as string,
+    });
   });
 });
 
-describe("its own pin in KV", () => {
+describe("OwnPin", () => {
   const own = (trust: TrustPolicy, kv: KvStore, problems = new OwnProblems()) =>
     new OwnPin({ consul: kv, self: { key: keyHex(2), rotations: [], problems, isOwnKey: () => false }, trust });
   const stored = (kv: KvStore) => Buffer.from(kv.entries.get(pinKey("dc1", "n1"))?.value ?? "").toString();
 
-  test("is replaced when an operator names its key, not before", async () => {
+  test("replaces the pin only after an operator has approved the node's key", async () => {
     const [{ trust, allow }, kv, problems] = [reader(), new KvStore(), new OwnProblems()];
     await kv.kvPut(pinKey("dc1", "n1"), formatPin(pin(1)));
     const ownPin = own(trust, kv, problems);
@@ -89,31 +91,34 @@ describe("its own pin in KV", () => {
     expect([stored(kv), problems.list()]).toEqual([formatPin(pin(2)), []]);
   });
 
-  test.each([true, false])("in a job, is waited for if this is the machine that wrote it: %s", async (isSame) => {
-    const [{ trust, allow }, kv, problems] = [reader(), new KvStore(), new OwnProblems()];
-    await kv.kvPut(pinKey("dc1", "n1"), formatPin(pin(1)));
-    const awaited: (string | undefined)[] = [];
-    const ownPin = new OwnPin({
-      consul: kv,
-      self: { key: keyHex(2), rotations: [], problems, isOwnKey: () => false },
-      trust,
-      recoverKey: async () => {},
-      job: { awaitKey: (key) => awaited.push(key), isUnchangedSince: async () => isSame },
-    });
-    const node = { ...place, nodeId: "", address: "" };
-    expect(await ownPin.recover(node, false, signal)).toBe(isSame);
-    expect(problems.list()).toMatchObject([
-      { detail: expect.stringMatching(/^(?!.*Stop).*identity adopt`/) as string },
-    ]);
-    // Its agent may join anew meanwhile.
-    expect(await ownPin.recover(node, true, signal)).toBe(true);
-    allow(2);
-    expect(await ownPin.recover(node, true, signal)).toBe(false);
-    await ownPin.publish(place, signal);
-    expect([awaited, problems.list()]).toEqual([[keyHex(1), keyHex(1), undefined], []]);
-  });
+  test.each([true, false])(
+    "in a Nomad job, waits for the former key only if the machine is unchanged: %s",
+    async (isSame) => {
+      const [{ trust, allow }, kv, problems] = [reader(), new KvStore(), new OwnProblems()];
+      await kv.kvPut(pinKey("dc1", "n1"), formatPin(pin(1)));
+      const awaited: (string | undefined)[] = [];
+      const ownPin = new OwnPin({
+        consul: kv,
+        self: { key: keyHex(2), rotations: [], problems, isOwnKey: () => false },
+        trust,
+        recoverKey: async () => {},
+        job: { awaitKey: (key) => awaited.push(key), isUnchangedSince: async () => isSame },
+      });
+      const node = { ...place, nodeId: "", address: "" };
+      expect(await ownPin.recover(node, false, signal)).toBe(isSame);
+      expect(problems.list()).toMatchObject([
+        { detail: expect.stringMatching(/^(?!.*Stop).*identity adopt`/) as string },
+      ]);
+      // The wait continues even if the agent rejoins the cluster.
+      expect(await ownPin.recover(node, true, signal)).toBe(true);
+      allow(2);
+      expect(await ownPin.recover(node, true, signal)).toBe(false);
+      await ownPin.publish(place, signal);
+      expect([awaited, problems.list()]).toEqual([[keyHex(1), keyHex(1), undefined], []]);
+    },
+  );
 
-  test("is written again if it is gone, and costs no write while it is there", async () => {
+  test("restores a deleted pin, and writes nothing while it exists", async () => {
     const [{ trust }, kv] = [reader(), new KvStore()];
     const ownPin = own(trust, kv);
     await ownPin.publish(place, signal);
