@@ -82,13 +82,13 @@ async function doSmallProbesPass(
 export default class Probe extends PlainCommand {
   static override summary = "Measure latency, jitter and packet loss to a host, like ping.";
   static override description =
-    "Is it the network between this host and web-17? Name the host as Consul does, or give its address. " +
-    `The sidecar of this host sends the probes, at most ${ASKED_LIMITS.count.max} at a time, ` +
-    "because a sidecar answers only nodes of its own cluster.\n\n" +
-    "Any other host must run a STAMP reflector (RFC 8762). The time that the reflector holds a probe is subtracted.\n\n" +
-    "If no probe is answered, nothing is measured. The command then says why, and exits with code 1.\n\n" +
-    "With --scan, the sidecar runs all its tests to a host of the cluster now, within 15 s. " +
-    "The exit code is 0 if all of them passed, and 1 if one failed or could not run.";
+    "To probe a node of the cluster, give its Consul node name or its address. " +
+    `A sidecar replies only to nodes of its own cluster, so the local sidecar sends the probes, at most ${ASKED_LIMITS.count.max} per run.\n\n` +
+    "A host outside the cluster must run a STAMP reflector (RFC 8762). " +
+    "The reflector's processing time is subtracted from the round-trip time.\n\n" +
+    "If no probe gets a reply, the command explains why and exits with code 1.\n\n" +
+    "With --scan, the sidecar immediately runs all of its tests on the link to a node, which takes at most 15 s. " +
+    "The exit code is 0 if all tests passed, and 1 if a test failed or could not run.";
   static override examples = this.usedWith(
     "web-17",
     "web-17 --scan",
@@ -100,31 +100,34 @@ export default class Probe extends PlainCommand {
     host: Args.string({
       required: true,
       description:
-        "Host of the cluster, or host name or address of a reflector, with a port if it is not " +
-        `UDP port ${DEFAULT_PROBE_PORT}: HOST, HOST:PORT or [IPv6]:PORT.`,
+        "Node name, or host name or address of a STAMP reflector: HOST, HOST:PORT or [IPv6]:PORT. " +
+        `The default is UDP port ${DEFAULT_PROBE_PORT}.`,
     }),
   };
   static override flags = {
     count: Flags.integer({
       char: "c",
-      summary: `Number of probes. Default: until Ctrl-C, or ${MAX_UNANSWERED_PROBES} if none is answered.`,
+      summary:
+        "Number of probes. " +
+        `By default, the command runs until Ctrl-C, or stops after ${MAX_UNANSWERED_PROBES} probes if none gets a reply.`,
       min: 1,
       max: 1_000_000,
     }),
     interval: Flags.string({
       char: "i",
-      summary: "Time between two probes, such as 200ms or 1s. A number alone is seconds.",
+      summary: "Time between two probes, such as 200ms or 1s. A number without a unit means seconds.",
       default: "1s",
       helpValue: "TIME",
     }),
     timeout: Flags.string({
       char: "W",
-      summary: "Time after which a probe without an answer is lost. A number alone is seconds.",
+      summary: "Time after which a probe without a reply counts as lost. A number without a unit means seconds.",
       default: "1s",
       helpValue: "TIME",
     }),
     scan: Flags.boolean({
-      summary: "Test reply, loss, new flows, paths, large packets and TCP, and print a checklist.",
+      summary:
+        "Test the link for reachability, loss, new flows, multiple paths, large packets and TCP, and print a checklist.",
       exclusive: ["count", "interval", "timeout", "size", "key-file", "ipv4", "ipv6"],
     }),
     // oclif's type for `char` excludes digits, although its parser accepts them.
@@ -132,14 +135,16 @@ export default class Probe extends PlainCommand {
     ipv6: Flags.boolean({ char: "6" as "a", summary: "Use IPv6." }),
     size: Flags.integer({
       summary:
-        `Size of a probe in bytes, at most ${MAX_PACKET_BYTES}. Default and minimum: ${UNAUTHENTICATED.baseBytes}, ` +
-        `with a key or by the sidecar ${AUTHENTICATED.baseBytes}.`,
+        `Size of a probe in bytes, at most ${MAX_PACKET_BYTES}. ` +
+        `The default and minimum is ${UNAUTHENTICATED.baseBytes}, or ${AUTHENTICATED.baseBytes} if you use --key-file or the sidecar sends the probes.`,
       max: MAX_PACKET_BYTES,
       helpValue: "BYTES",
     }),
     "key-file": Flags.string({
       summary:
-        "File with the reflector's key for authenticated mode (HMAC-SHA-256): raw bytes, or hex: and hex digits. No sidecar is used.",
+        "File with the reflector's key for authenticated mode (HMAC-SHA-256). " +
+        "It contains raw bytes, or `hex:` followed by hex digits. " +
+        "With this flag, the command sends the probes itself.",
       helpValue: "FILE",
     }),
     ...sidecarFlags,

@@ -11,8 +11,11 @@ import { settingsAt } from "../runtime/setting-values.js";
 export default class Sidecar extends BaseCommand {
   static override summary = "Run the sidecar next to this host's Consul agent.";
   static override description =
-    "Measures this node's network, publishes the signed values through Consul and verifies those of other nodes. Serves gRPC, HTTP and Prometheus metrics. Stops on SIGTERM or Ctrl-C.\n\n" +
-    "Each setting can be a flag, an environment variable or a key in the JSON file of --config, in this order of precedence. docs/reference/settings.md lists all settings.";
+    "The sidecar measures this node's network and publishes the signed measurements through Consul. " +
+    "It also verifies the records of the other nodes. " +
+    "It serves a gRPC API, an HTTP API, the web UI and Prometheus metrics. It stops on SIGTERM or Ctrl-C.\n\n" +
+    "Each setting can be a flag, an environment variable or a key in the JSON file of --config, in this order of precedence. " +
+    "docs/reference/settings.md lists all settings.";
   static override examples = [
     "<%= config.bin %> sidecar",
     "<%= config.bin %> sidecar --beacon-price 0.02 --capability gpu",
@@ -33,7 +36,7 @@ export default class Sidecar extends BaseCommand {
   ];
   static override flags: Interfaces.FlagInput = {
     config: Flags.string({
-      summary: "JSON file with settings. Its keys are the flag names without dashes in front.",
+      summary: "JSON file with settings. Its keys are the flag names without the leading dashes.",
       env: "IBRL_CONFIG",
       helpValue: "FILE",
       helpGroup: "Node",

@@ -10,7 +10,8 @@ export const stateDirFlag = (summary: string) => Flags.string({ summary, env: "I
 
 const stateFlags = {
   "state-dir": stateDirFlag(
-    "State directory of the sidecar. Default: ~/.local/state/hypercore-ibrl if you ran one, otherwise /var/lib/hypercore-ibrl.",
+    "State directory of the sidecar. Default: " +
+      "~/.local/state/hypercore-ibrl if you have run a sidecar yourself, otherwise /var/lib/hypercore-ibrl.",
   ),
 };
 

@@ -13,13 +13,19 @@ import { PlainCommand } from "./plain-command.js";
 import { stateDirFlag } from "./state-command.js";
 
 export const consulFlags = {
-  datacenter: Flags.string({ summary: "Datacenter to write to. Default: the agent's.", helpValue: "NAME" }),
+  datacenter: Flags.string({
+    summary: "Datacenter to write to. Default: the Consul agent's datacenter.",
+    helpValue: "NAME",
+  }),
 };
 /** Of the commands that change an expected key. */
 export const pinFlags = {
-  "only-here": Flags.boolean({ summary: "Change only this host, not Consul KV." }),
+  "only-here": Flags.boolean({
+    summary: "Change the pinned key only in this host's state directory, and not in Consul KV.",
+  }),
   "state-dir": stateDirFlag(
-    "State directory of this host's sidecar, which is changed too. Default: as for `identity show`.",
+    "State directory of this host's sidecar, where the pinned key is also changed. Default: " +
+      "the same as for `identity show`.",
   ),
   ...consulFlags,
 };

@@ -10,7 +10,7 @@ const workloadFlags = {
   ...sidecarFlags,
   ...callerFlags,
   timeout: Flags.custom<number>({
-    summary: "Time to wait for the answer, such as 90s or 5m. A number alone is seconds.",
+    summary: "Timeout for the sidecar's response, such as 90s or 5m. A number without a unit means seconds.",
     helpGroup: "SIDECAR",
     parse: async (text) => {
       const seconds = Math.ceil(parseDuration(text, "s") / 1_000);

@@ -17,13 +17,19 @@ const consulGroup = { helpGroup: "CONSUL", dependsOn: ["consul"] };
 const consulFlags = {
   consul: Flags.boolean({
     summary:
-      "Read from Consul (CONSUL_HTTP_ADDR and other CONSUL_* variables) instead of a sidecar. The other flags of this group need it.",
+      "Read from Consul instead of a sidecar, using CONSUL_HTTP_ADDR and the other CONSUL_* variables. " +
+      "The other flags in this group require this flag.",
     helpGroup: "CONSUL",
   }),
-  datacenter: Flags.string({ summary: "Datacenter to read. Default: the agent's.", helpValue: "NAME", ...consulGroup }),
+  datacenter: Flags.string({
+    summary: "Datacenter to read. Default: the Consul agent's datacenter.",
+    helpValue: "NAME",
+    ...consulGroup,
+  }),
   "trust-mode": Flags.option({
     summary:
-      "Which keys to trust: first-use (the ones stored in Consul KV), allow-list, or open (none). Default: first-use.",
+      "Which node keys to trust: first-use (the pinned keys in Consul KV), allow-list, or open (no keys). Default: " +
+      "first-use.",
     options: TRUST_MODES,
     ...consulGroup,
   })(),
@@ -34,7 +40,7 @@ const consulFlags = {
     ...consulGroup,
   }),
   "allow-list": Flags.file({
-    summary: "File with a signed allow-list. An older one in Consul KV is then ignored.",
+    summary: "File with a signed allow-list. If Consul KV has an older list, that list is ignored.",
     helpValue: "FILE",
     ...consulGroup,
   }),
@@ -45,9 +51,11 @@ export const sourceFlags = { ...sidecarFlags, ...consulFlags };
 export type SourceFlags = SidecarFlags & Partial<Interfaces.InferredFlags<typeof consulFlags>>;
 
 export const watchFlags = {
-  watch: Flags.boolean({ summary: "Repeat until Ctrl-C. With --json, each result is one line." }),
+  watch: Flags.boolean({
+    summary: "Repeat the command until Ctrl-C. With --json, each result is printed on one line.",
+  }),
   interval: Flags.string({
-    summary: "Time between two reads, such as 500ms or 2s. A number alone is seconds. Default: 5s.",
+    summary: "Refresh interval, such as 500ms or 2s. A number without a unit means seconds. Default: 5s.",
     helpValue: "TIME",
     dependsOn: ["watch"],
   }),
@@ -59,7 +67,8 @@ const selectionGroup = { helpGroup: "SELECTION" };
 export const failOnFlag = {
   "fail-on": Flags.option({
     summary:
-      "Exit with code 3 if the first sentence is bad, or with `degraded` also if it is degraded. It is about the whole cluster, whatever is selected.",
+      "Exit with code 3 if the status line reports this level or a worse one. " +
+      "The status line covers the whole cluster, even if you select nodes.",
     options: LEVELS,
   })(),
 };
@@ -69,7 +78,8 @@ export const readingFlags = {
   ...watchFlags,
   strict: Flags.boolean({
     summary:
-      "Exit with code 3 if a record fails verification, or if the values may be out of date. A slow or lossy host does not count: see --fail-on.",
+      "Exit with code 3 if a record fails verification, or if the values may be out of date. " +
+      "To fail on a slow or lossy node, use --fail-on.",
   }),
   ...failOnFlag,
   node: Flags.string({
@@ -80,13 +90,14 @@ export const readingFlags = {
   }),
   filter: Flags.string({
     summary:
-      "Show only nodes with this property, such as latency<=20, loss<1%, capability=vm or jitter=unknown. Repeatable: all must be true.",
+      "Show only nodes that match this expression, such as latency<=20, loss<1%, capability=vm or jitter=unknown. " +
+      "If you repeat the flag, a node must match all expressions.",
     helpValue: "EXPR",
     ...repeatable,
     ...selectionGroup,
   }),
   sort: Flags.option({
-    summary: "Sort by this value: the best first, unknown last.",
+    summary: "Field to sort by. The best value comes first, and unknown values come last.",
     options: SORT_KEYS,
     default: "name" as const,
     ...selectionGroup,
@@ -133,7 +144,7 @@ const FORMATS = ["listing", "table", "wide"] as const;
 
 export const formatFlag = {
   format: Flags.option({
-    summary: "Output format. Default: a table in a terminal, else a listing. `wide` is a table with every column.",
+    summary: "Output format. `wide` is a table with all columns. Default: table in a terminal, otherwise listing.",
     options: FORMATS,
   })(),
 };

@@ -22,7 +22,7 @@ export const sidecarFlags = {
   }),
   "tls-ca": fileFlag(
     "IBRL_TLS_CA",
-    "CA certificates (PEM) to check the sidecar's certificate with, if the sidecar has mTLS.",
+    "CA certificates (PEM) for verifying the sidecar's certificate, if the sidecar uses mTLS.",
   ),
   "tls-cert": fileFlag("IBRL_TLS_CERT", "Client certificate (PEM) for mTLS."),
   "tls-key": fileFlag("IBRL_TLS_KEY", "Private key (PEM) of the client certificate."),
@@ -39,7 +39,8 @@ export type SidecarFlags = Interfaces.InferredFlags<typeof sidecarFlags>;
 export const callerFlags = {
   "api-token-file": fileFlag(
     "IBRL_API_TOKEN_FILE",
-    "File with the sidecar's API token: api.token in its state directory. You can use a Nomad token instead, in NOMAD_TOKEN.",
+    "File with the sidecar's API token (api.token in its state directory). " +
+      "Alternatively, set NOMAD_TOKEN to a Nomad token.",
   ),
 };
 export interface CallerFlags {

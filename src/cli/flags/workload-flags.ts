@@ -32,16 +32,18 @@ export const workloadFlags = {
     helpValue: "REF",
   }),
   name: Flags.string({
-    summary: "Name that lists show. Commands that take a workload ID take it too, if only one workload has it.",
+    summary:
+      "Name of the workload in listings. " +
+      "If the name is unique, other commands accept it in place of the workload ID.",
     helpValue: "web",
   }),
   ports: Flags.string({
-    summary: "Host port and workload port, several separated by commas. With auto:3000 Nomad chooses the host port.",
+    summary: "Port mappings as HOST:WORKLOAD, separated by commas. With auto:3000, Nomad chooses the host port.",
     ...repeatable,
     helpValue: "443:3000",
   }),
   cpu: Flags.string({
-    summary: "CPU cores. Parts of a core are possible, such as 0.25.",
+    summary: "Number of CPU cores. Fractions such as 0.25 are allowed.",
     default: "1",
     helpValue: "N",
   }),
@@ -53,7 +55,9 @@ export const workloadFlags = {
     "Mbit/s",
     "100, 100Mbit or 1Gbit",
   )({
-    summary: "Outgoing bandwidth (Mbit/s) to keep for it on its node. It may send more: nothing is limited.",
+    summary:
+      "Outgoing bandwidth (Mbit/s) to reserve for the workload on its node. " +
+      "The reservation does not limit what the workload can send.",
     helpValue: "N",
   }),
   env: Flags.string({
@@ -64,7 +68,7 @@ export const workloadFlags = {
   policy: Flags.string(policyFlag),
   "request-id": Flags.string({
     summary:
-      "ID that makes this command safe to repeat: the same ID never starts a second workload. Default: a new one.",
+      "ID that makes this command safe to repeat: the same ID never starts a second workload. Default: a random ID.",
     helpValue: "ID",
   }),
 };

@@ -21,7 +21,8 @@ export const policyFlag = {
   helpValue: "FILE|NAME",
 };
 export const clusterPolicyFlag = Flags.string({
-  summary: "Policy of the cluster, which applies too. Default: the one of the sidecar; with --consul none.",
+  summary:
+    "Cluster-wide policy that applies in addition. Default: the sidecar's cluster policy, or none with --consul.",
   helpValue: "FILE|NAME",
 });
 export const liveFlags = {

@@ -19,16 +19,22 @@ export const ACL_ROLES = Object.keys(TEMPLATES) as AclRole[];
 export default class AclRender extends BaseCommand {
   static override summary = "Print a Consul ACL policy.";
   static override description =
-    "Create one policy and one token for each node. A node's token can write only that node's data. SECURITY.md explains what a stolen token can do.\n\n" +
-    "Roles: sidecar for each node. placer for a node whose sidecar has placement enabled. reader for commands with --consul. " +
-    "operator for `trust allow`, `trust pin` and `trust unpin`. network for `beacon serve`.";
+    "Create one ACL policy and one token for each node. A node's token can write only that node's data. " +
+    "SECURITY.md explains what a stolen token can do.\n\n" +
+    "Use the role `sidecar` for each node, or `placer` if the node's sidecar has placement enabled. " +
+    "Use `reader` for commands with --consul. Use `operator` for `trust allow`, `trust pin` and `trust unpin`. " +
+    "Use `network` for `beacon serve`.";
   static override examples = [
     "<%= config.bin %> <%= command.id %> --node node-1 | consul acl policy create -name ibrl-sidecar-node-1 -rules -",
     "<%= config.bin %> <%= command.id %> --role reader | consul acl policy create -name ibrl-reader -rules -",
     "<%= config.bin %> <%= command.id %> --role operator --datacenter dc1 | consul acl policy create -name ibrl-operator -rules -",
   ];
   static override flags = {
-    role: Flags.option({ summary: "What the policy is for.", options: ACL_ROLES, default: "sidecar" as const })(),
+    role: Flags.option({
+      summary: "Role to print the ACL policy for.",
+      options: ACL_ROLES,
+      default: "sidecar" as const,
+    })(),
     node: Flags.string({ summary: "Consul node name. Required for the roles sidecar and placer.", helpValue: "NAME" }),
     datacenter: Flags.string({ summary: "Consul datacenter.", default: "dc1", helpValue: "NAME" }),
   };

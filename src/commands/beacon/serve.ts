@@ -18,10 +18,14 @@ const SHARED_SETTING_NAMES: ReadonlySet<string> = new Set([
 ]);
 
 export default class BeaconServe extends BaseCommand {
-  static override summary = "Run a server of a federation, where clusters see each other's nodes.";
+  static override summary = "Run a federation server, through which clusters see each other's nodes.";
   static override description =
-    "Stores its data in the local Consul cluster. Its Consul token needs the policy of `<%= config.bin %> acl render --role network`. Stops on SIGTERM or Ctrl-C.\n\n" +
-    "Each member cluster is admitted by its signed allow-list, the FILE.list that `<%= config.bin %> trust allow` writes. If a list file changes, the change applies within seconds. Steps: docs/how-to/connect-clusters.md.";
+    "The server stores its data in the local Consul cluster. " +
+    "Its Consul token needs the ACL policy from `<%= config.bin %> acl render --role network`. " +
+    "The server stops on SIGTERM or Ctrl-C.\n\n" +
+    "To admit a cluster, pass its signed allow-list to --admit. " +
+    "`<%= config.bin %> trust allow` writes that list as FILE.list. " +
+    "The server applies changes to these files within seconds. See docs/how-to/connect-clusters.md for the steps.";
   static override examples = [
     "<%= config.bin %> <%= command.id %> --admit dc1.pem.list --admit dc2.pem.list --operator-key dc1.pem.pub --operator-key dc2.pem.pub",
   ];
@@ -44,7 +48,7 @@ export default class BeaconServe extends BaseCommand {
       helpValue: "HOST:PORT",
     }),
     "http-bind-addr": Flags.string({
-      summary: "Address of the HTTP server: /list, /metrics, /healthz, /readyz.",
+      summary: "Address of the HTTP server, which serves /list, /metrics, /healthz and /readyz.",
       default: "127.0.0.1:8011",
       helpValue: "HOST:PORT",
     }),

@@ -9,9 +9,10 @@ import { explanationText, decisionDocument, decisionDetailsText } from "../../cl
 export default class ClusterExplain extends PlainCommand {
   static override summary = "Explain why a workload runs on its node.";
   static override description =
-    "Names the other nodes and what they lack. The decision's signature is verified, and the decision is recomputed from its own data. " +
+    "The output also shows why the other nodes were not chosen. " +
+    "The command verifies the decision's signature, and recomputes the decision from the inputs that are stored with it. " +
     "`policy replay` accepts the output of --json.\n\n" +
-    "Exits with code 1 also if the decision fails verification, or if the result is not the same.";
+    "The exit code is 1 if the decision fails verification, or if the recomputed result is different.";
   static override examples = this.usedWith(
     "3f2a6c0e91d84b7795e0c1a2b3d4e5f6",
     "ibrl-82f3e9c695dc6b8d1b11",
@@ -25,7 +26,7 @@ export default class ClusterExplain extends PlainCommand {
   };
   static override flags = {
     ...sourceFlags,
-    verbose: Flags.boolean({ summary: "Show each node with its rules, scores and the records that were used." }),
+    verbose: Flags.boolean({ summary: "Show the rules, scores and input records of each node." }),
   };
 
   async run() {

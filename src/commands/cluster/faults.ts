@@ -15,23 +15,25 @@ import { clockText } from "../../beacon/time-text.js";
 import { parseTimeFlag } from "../../cli/flags/time-flag.js";
 
 export default class ClusterFaults extends ReadingCommand {
-  static override summary = "List the network faults of the last day.";
+  static override summary = "List the network faults of the last 24 hours.";
   static override description =
-    "Faults that last come first, then those that are over, the newest first. Each has its place, its times in UTC, and the figures of its worst link.\n\n" +
-    "LEVEL is bad (an alarm), degraded (worth a look) or info (a single interruption of a few seconds).\n\n" +
-    "If --nomad-eligibility has acted on a host, a second table lists its actions.\n\n" +
-    "The list is made from what the hosts signed, so every sidecar has it. A host's faults stay in it after that host has died or left the cluster.";
+    "Ongoing faults come first, followed by past faults from newest to oldest. " +
+    "Each row shows where the fault is, when it began and ended (UTC), and the measurements of its worst link.\n\n" +
+    "LEVEL is bad (raises an alert), degraded (worth checking) or info (a single interruption of a few seconds).\n\n" +
+    "If --nomad-eligibility has changed a node's eligibility in Nomad, a second table lists these actions.\n\n" +
+    "The list is built from the nodes' signed records, so you can ask any sidecar. " +
+    "A node's faults stay in the list after the node has failed or left the cluster.";
   static override examples = this.usedWith("", "node-3", "--since 2h", "--watch", "--json");
   static override args = {
     node: Args.string({
-      description: "Show only the faults of this host and its links, also if it has left the cluster.",
+      description: "Show only the faults of this node and its links, even if the node has left the cluster.",
     }),
   };
   // The flags that select and sort nodes are omitted because they do not apply to faults.
   static override baseFlags = { ...sourceFlags, ...watchFlags, ...failOnFlag } as typeof readingFlags;
   static override flags = {
     since: Flags.string({
-      summary: "Only faults that lasted at or after this time: 2026-11-29T03:00Z, or how long ago (90m, 6h).",
+      summary: "Show only faults that were active at or after this time: 2026-11-29T03:00Z, or how long ago (90m, 6h).",
       helpValue: "TIME",
     }),
   };

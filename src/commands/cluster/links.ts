@@ -15,12 +15,17 @@ const MAX_NODES_FOR_ALL_PAIRS = 100;
 export default class ClusterLinks extends ReadingCommand {
   static override summary = "Show latency and packet loss between nodes.";
   static override description =
-    "Each value is the worse of what both hosts measured. LOSS counts round trips, LOSS → packets from NODE to PEER, LOSS ← packets from PEER to NODE.\n\n" +
-    "Latency and jitter are of the last 24 s, and loss is of the probes since its last change. In JSON these values are in `present`, and the other fields are of the last 5 minutes.\n\n" +
-    "STATE is agreed (both hosts counted the same packets), unconfirmed (measured by one host, or nothing to compare yet), disputed (one host signed packets that the other did not see) or estimated (not probed, calculated from Consul's coordinates).\n\n" +
-    "A terminal shows the links that are measured, the worst first. In a pipe and with --json, links that are not " +
-    `probed are there too, in clusters of up to ${MAX_NODES_FOR_ALL_PAIRS} nodes.\n\n` +
-    "--node and --filter select nodes. Links between these nodes are shown.";
+    "Both nodes measure a link, and the worse of their two values is shown. LOSS is the round-trip loss. " +
+    "LOSS → is the loss from NODE to PEER, and LOSS ← is the loss from PEER to NODE.\n\n" +
+    "Latency and jitter cover the last 24 s. Loss covers all probes since the loss rate last changed. " +
+    "In JSON, these values are in `present`, and the other fields cover the last 5 minutes.\n\n" +
+    "STATE is `agreed` if both nodes recorded the same packets. " +
+    "It is `unconfirmed` if only one node has measured the link, or if there is nothing to compare yet. " +
+    "It is `disputed` if one node signed packets that the other did not see. " +
+    "It is `estimated` if the link is not probed, and its latency comes from Consul's network coordinates.\n\n" +
+    "In a terminal, the command shows the measured links, worst first. " +
+    `In a pipe or with --json, it also shows links that are not probed, if the cluster has at most ${MAX_NODES_FOR_ALL_PAIRS} nodes.\n\n` +
+    "If you select nodes with --node or --filter, the command shows the links between these nodes.";
   static override examples = this.usedWith("", "node-1 --watch --interval 2s", "--matrix --consul", "--json --strict");
   static override args = {
     node: Args.string({
@@ -28,8 +33,8 @@ export default class ClusterLinks extends ReadingCommand {
     }),
   };
   static override flags = {
-    all: Flags.boolean({ summary: "Show every pair of nodes, also those that are not probed." }),
-    matrix: Flags.boolean({ summary: "Show a matrix of all nodes with the median latency (ms)." }),
+    all: Flags.boolean({ summary: "Show every pair of nodes, including pairs that are not probed." }),
+    matrix: Flags.boolean({ summary: "Show the median latency (ms) between all nodes as a matrix." }),
   };
 
   async run() {

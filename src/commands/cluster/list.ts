@@ -9,9 +9,9 @@ import { type NotRunningWorkloads, workloadListing } from "../../cli/views/nodes
 export default class ClusterList extends ReadingCommand {
   static override summary = "List the nodes and their workloads.";
   static override description =
-    "Workloads that failed, that were lost with their node, or that wait are listed last, with the reason. " +
-    "If a node is not trusted or has no Nomad, its workloads are unknown.\n\n" +
-    `${FILTER_HELP} A node with an unknown value is shown only for FIELD=unknown.`;
+    "Workloads that have failed, were lost with their node, or are waiting to start are listed last, with the reason. " +
+    "If a node is not trusted or does not run Nomad, its workloads are unknown.\n\n" +
+    `${FILTER_HELP} An unknown value matches only the filter FIELD=unknown.`;
   static override examples = this.usedWith("", "node-1 --json", "--filter 'workloads>=1' --consul");
   static override args = nodesArgument.args;
   static override flags = { ...nodesArgument.flags, ...formatFlag };

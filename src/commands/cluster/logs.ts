@@ -7,13 +7,20 @@ import { WorkloadCommand, workloadId } from "../../cli/command/workload-command.
 export default class ClusterLogs extends WorkloadCommand {
   static override summary = "Print the output of a workload.";
   static override description =
-    "Prints at most the last 256 KiB each of stdout and stderr, to this command's stdout and stderr. On a terminal, control characters are shown as escapes.";
+    "The command prints the workload's stdout to stdout and its stderr to stderr, at most the last 256 KiB of each. " +
+    "In a terminal, control characters are shown as escape sequences.";
   static override examples = this.usedWith("ibrl-1f2e3d4c5b6a79880011 -f", "3f2a9c11 --stream stderr");
   static override args = workloadId.args;
   static override flags = {
     ...workloadId.flags,
-    follow: Flags.boolean({ char: "f", summary: "Continue until the workload ends, or Ctrl-C." }),
-    task: Flags.string({ summary: "Nomad task, if there are several. Default: the first.", helpValue: "NAME" }),
+    follow: Flags.boolean({
+      char: "f",
+      summary: "Keep printing new output until the workload ends or you press Ctrl-C.",
+    }),
+    task: Flags.string({
+      summary: "Nomad task to print, if the workload has several. Default: the first task.",
+      helpValue: "NAME",
+    }),
     stream: Flags.option({ summary: "Print only this stream.", options: ["stdout", "stderr"] as const })(),
   };
 

@@ -8,10 +8,11 @@ import { table } from "../../cli/terminal/table.js";
 export default class ClusterMetrics extends ReadingCommand {
   static override summary = "Show latency, jitter, packet loss and price of each node.";
   static override description =
-    "The values are the present ones, each the median of the node's links: latency and jitter of the last 24 s, loss since its last change.\n\n" +
-    "In the table, ~ is an estimate, * is declared by the node, and - is unknown. " +
-    "Columns that do not fit the terminal are left out: --format wide has them.\n\n" +
-    `${FILTER_HELP} A node with an unknown value is shown only for FIELD=unknown.`;
+    "A node's latency, jitter and loss are the medians over its links. Latency and jitter cover the last 24 s. " +
+    "Loss covers all probes since the loss rate last changed.\n\n" +
+    "In the table, ~ marks an estimate, * marks a self-reported value, and - means unknown. " +
+    "Columns that do not fit in the terminal are omitted. Use --format wide to see all columns.\n\n" +
+    `${FILTER_HELP} An unknown value matches only the filter FIELD=unknown.`;
   static override examples = this.usedWith(
     "",
     "--consul --datacenter dc2 --format table --sort latency",

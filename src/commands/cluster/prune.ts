@@ -5,14 +5,14 @@ import { pluralize } from "../../cli/terminal/wording.js";
 import { GONE_DAYS, MOST_HOSTS, removeDeadRecords } from "../../sidecar/watch/dead-records.js";
 
 export default class ClusterPrune extends TrustCommand {
-  static override summary = "Delete the records of hosts that are gone from Consul.";
+  static override summary = "Delete the records of nodes that have left the cluster.";
   static override description =
-    "Deletes what a host stored below ibrl/v1/nodes/ in Consul KV, if Consul's catalog does not have the host " +
-    `and its record expired more than ${GONE_DAYS} days ago. ` +
-    `One call deletes the records of at most ${MOST_HOSTS} hosts. The expected keys stay: nobody else can take a host's name.`;
+    `The command deletes a node's data under ibrl/v1/nodes/ in Consul KV if the node is not in Consul's catalog and its record expired more than ${GONE_DAYS} days ago. ` +
+    `One run deletes the records of at most ${MOST_HOSTS} nodes. ` +
+    "Pinned keys are kept, so another host cannot take over a node's name.";
   static override examples = this.usedWith("--dry-run", "");
   static override flags = {
-    "dry-run": Flags.boolean({ summary: "Show what would be deleted. Delete nothing." }),
+    "dry-run": Flags.boolean({ summary: "Show what would be deleted, without deleting it." }),
     ...consulFlags,
   };
 

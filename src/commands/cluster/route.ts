@@ -14,10 +14,13 @@ import { routeDocument, routeLine } from "../../cli/views/work/ranking.js";
 export default class ClusterRoute extends PlainCommand {
   static override summary = "Print the addresses of a Consul service, best node first.";
   static override description =
-    "Prints one line with HOST:PORT of each live instance. Instances on nodes that the policy excludes are left out. " +
-    "So are those on hosts that are bad, or were in the last 2 minutes, unless no other instance is left. " +
-    "With --watch, prints a new line when the order changes. The line is empty if no instance is left.\n\n" +
-    "The instances are always read from Consul (CONSUL_HTTP_ADDR and other CONSUL_* variables). The token needs service:read for SERVICE.";
+    "The command prints one line with the HOST:PORT of each live instance. " +
+    "It omits instances on nodes that the policy excludes. " +
+    "It also omits instances on nodes that were bad within the last 2 minutes, unless no other instance remains. " +
+    "With --watch, it prints a new line whenever the order changes. " +
+    "That line is empty if no instance remains.\n\n" +
+    "The instances are always read from Consul, using CONSUL_HTTP_ADDR and the other CONSUL_* variables. " +
+    "The Consul token needs service:read for SERVICE.";
   static override examples = this.usedWith(
     "web",
     "web --policy nomad/policies/low-latency.json",
@@ -30,7 +33,7 @@ export default class ClusterRoute extends PlainCommand {
     ...sourceFlags,
     policy: Flags.string({
       ...policyFlag,
-      summary: `${policyFlag.summary} Default: as for spawn, the cluster's policy or equal weights.`,
+      summary: `${policyFlag.summary} Default: the cluster policy, or equal weights if there is none.`,
     }),
     "cluster-policy": clusterPolicyFlag,
     ...watchFlags,

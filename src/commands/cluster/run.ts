@@ -19,9 +19,11 @@ const EXIT_CODE_INTERRUPTED = 130;
 export default class ClusterRun extends WorkloadCommand {
   static override summary = "Run a program once on the best node, and wait until it ends.";
   static override description =
-    "Prints the program's output, and exits with its exit code. The program is a Nomad batch job. It is not started again if it fails, but it begins anew on another node if its node fails. " +
-    "After Ctrl-C it continues.\n\n" +
-    "For a service, use `cluster spawn`. docs/how-to/place-jobs.md lists the formats of --image-ref.";
+    "The command prints the program's output and exits with the program's exit code. " +
+    "The program runs as a Nomad batch job, and is not restarted if it fails. " +
+    "If its node fails, the program starts from the beginning on another node. " +
+    "Ctrl-C stops this command, but the program keeps running.\n\n" +
+    "To run a service, use `cluster spawn`. docs/how-to/place-jobs.md lists the formats of --image-ref.";
   static override examples = this.usedWith(
     "--image-ref 'exec:///usr/bin/env?arg=date' --mem 64",
     "--image-ref backup:2 --policy nomad/policies/cost-optimized.json --request-id backup-monday",

@@ -7,18 +7,23 @@ import { spawnDocument, spawnLines } from "../../cli/views/work/spawn-view.js";
 export default class ClusterSpawn extends WorkloadCommand {
   static override summary = "Run a workload on the best node, as a Nomad job.";
   static override description =
-    "The policy decides the order of the nodes. If the workload does not start on the best node, the next one is tried. If it starts on none, nothing is left running. " +
-    "For a program that ends, use `cluster run`. docs/how-to/place-jobs.md lists the formats of --image-ref.";
+    "The policy ranks the nodes. " +
+    "If the workload does not start on the best node, the sidecar tries the next one. " +
+    "If the workload starts on no node, nothing is left running. To run a program once, use `cluster run`. " +
+    "docs/how-to/place-jobs.md lists the formats of --image-ref.";
   static override examples = this.usedWith(
     "--image-ref nginx:1.27 --ports 8080:80 --policy policy.json",
     "--image-ref 'exec:///usr/bin/python3?arg=-m&arg=http.server&arg=8080' --ports 8080:8080 --dry-run",
   );
   static override flags = {
     ...workloadFlags,
-    "dry-run": Flags.boolean({ summary: "Show the decision and Nomad's plan. Start nothing." }),
+    "dry-run": Flags.boolean({
+      summary: "Show the placement decision and Nomad's plan, without starting the workload.",
+    }),
     "allow-overlap": Flags.boolean({
       summary:
-        "If the node fails, restart the workload after about 8 s, not 45 s or more. Two copies can then run for a short time.",
+        "If the node fails, restart the workload after about 8 s instead of 45 s or more. " +
+        "The old and the new allocation can then both run for a short time.",
     }),
   };
 

@@ -22,21 +22,24 @@ import {
 import { explanationText } from "../../cli/views/work/kept-decision.js";
 
 export default class ClusterTop extends PlainCommand {
-  static override summary = "Watch the cluster on the whole terminal: is it the network?";
+  static override summary = "Show a live, full-screen view of the cluster's network.";
   static override description =
-    "The first line says what is wrong, with which host or link, and since when. Below are the nodes, the links, the workloads, or the faults of the last day.\n\n" +
-    "Arrow keys select, and Enter shows a node's links or why a workload is on its node. With --fail-on, or if the output is not a terminal, the command prints everything once.";
+    "The status line at the top shows what is wrong, which node or link is affected, and since when. " +
+    "Below it are the nodes, the links, the workloads, or the faults of the last 24 hours.\n\n" +
+    "Select a row with the arrow keys. Press Enter to see a node's links, or why a workload runs on its node. " +
+    "With --fail-on, or if the output is not a terminal, the command prints everything once and exits.";
   static override examples = this.usedWith("", "--interval 2s", "| head -1", "--strict --json");
   static override flags = {
     ...sourceFlags,
     interval: Flags.string({
-      summary: "Time between two reads, such as 500ms or 2s. A number alone is seconds.",
+      summary: "Refresh interval, such as 500ms or 2s. A number without a unit means seconds.",
       helpValue: "TIME",
       default: "5s",
     }),
     strict: Flags.boolean({
       summary:
-        "Print everything once. Exit with code 3 if Consul is silent, or if a host or link is bad. The same as --fail-on bad.",
+        "Print everything once, and exit with code 3 if Consul does not respond or if a node or link is bad. " +
+        "This is the same as --fail-on bad.",
     }),
     ...failOnFlag,
   };

@@ -26,11 +26,14 @@ import {
 export default class ClusterUsage extends PlainCommand {
   static override summary = "Show network traffic and its cost for each workload.";
   static override description =
-    "IN and OUT are the bytes of IP packets to and from the workload, counted by the kernel of its node. AMOUNT is the cost of both at the node's price of that time. " +
-    "CONFIRMED is the part that another node counted too. No money is moved.\n\n" +
-    "A cluster stores its latest periods (24 in a small cluster). Each node keeps one month in its state directory (--state-dir).\n\n" +
-    "With --json, the output contains the signed traffic reports. --from verifies and sums up such a file offline.\n\n" +
-    "Exits with code 3 if a report fails verification. The report is then left out and named.";
+    "IN and OUT are the bytes of the IP packets to and from the workload, as counted by its node's kernel. " +
+    "AMOUNT is the cost of this traffic at the price that the node had at the time. " +
+    "CONFIRMED is the part of the traffic that another node also counted. IBRL does not make any payments.\n\n" +
+    "The cluster stores the traffic reports of the latest periods (24 periods in a small cluster). " +
+    "Each node also keeps one month of its own reports, which you can read with --state-dir.\n\n" +
+    "With --json, the output contains the signed traffic reports. " +
+    "Use --from to verify and total such a file offline.\n\n" +
+    "If a report fails verification, the command names it, leaves it out of the totals, and exits with code 3.";
   static override examples = this.usedWith(
     "",
     "ibrl-1f2e3d4c5b6a79880011 --since 7d",
@@ -41,44 +44,45 @@ export default class ClusterUsage extends PlainCommand {
   );
   static override args = {
     workload: Args.string({
-      description: "Only these workloads: name, Nomad job ID, or at least 8 characters of an allocation ID.",
+      description: "Show only these workloads: name, Nomad job ID, or at least 8 characters of an allocation ID.",
       multiple: true,
     }),
   };
   static override flags = {
     ...sourceFlags,
     by: Flags.string({
-      summary: `Print one row for each of these, separated by commas: ${DIMENSIONS.join(", ")}.`,
+      summary: `Fields to group the rows by, separated by commas: ${DIMENSIONS.join(", ")}.`,
       default: "period,node,workload",
       helpValue: "LIST",
     }),
     since: Flags.string({
       summary:
-        "Only periods that begin at or after this time: 2026-11-29, 2026-11-29T10:00Z, or how long ago (90m, 24h, 7d).",
+        "Show only periods that begin at or after this time: " +
+        "2026-11-29, 2026-11-29T10:00Z, or how long ago (90m, 24h, 7d).",
       helpValue: "TIME",
     }),
-    until: Flags.string({ summary: "Only periods that begin before this time.", helpValue: "TIME" }),
-    node: Flags.string({ summary: "Only this Consul node.", helpValue: "NAME" }),
+    until: Flags.string({ summary: "Show only periods that begin before this time.", helpValue: "TIME" }),
+    node: Flags.string({ summary: "Show only the traffic of this node.", helpValue: "NAME" }),
     workload: Flags.string({
-      summary: "Only this workload: name, Nomad job ID, or at least 8 characters of an allocation ID. Repeatable.",
+      summary: "Show only this workload: name, Nomad job ID, or at least 8 characters of an allocation ID. Repeatable.",
       helpValue: "ID",
       ...repeatable,
     }),
-    csv: Flags.boolean({ summary: "Print CSV, in bytes and US dollars.", exclusive: ["json"] }),
+    csv: Flags.boolean({ summary: "Print CSV, with traffic in bytes and amounts in US dollars.", exclusive: ["json"] }),
     output: Flags.string({ char: "o", summary: "Write to this file instead of standard output.", helpValue: "FILE" }),
     from: Flags.string({
-      summary: "Read a file that was written with --json, instead of the cluster.",
+      summary: "Read the traffic reports from a file that was written with --json, instead of from the cluster.",
       helpValue: "FILE",
       dependsOn: ["trust"],
       exclusive: ["consul"],
     }),
     "state-dir": Flags.string({
-      summary: "Read the reports in the state directory of this host's sidecar, instead of the cluster.",
+      summary: "Read the traffic reports from this state directory of a sidecar, instead of from the cluster.",
       helpValue: "DIR",
       exclusive: ["consul", "from", "node"],
     }),
     trust: Flags.string({
-      summary: "With --from: public key of a node that you trust, 64 hex digits or a file. Repeatable.",
+      summary: "Public key of a node that you trust, for use with --from: 64 hex digits or a file. Repeatable.",
       helpValue: "KEYS",
       ...repeatable,
       dependsOn: ["from"],

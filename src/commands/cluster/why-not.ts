@@ -17,8 +17,10 @@ import { whyNotDocument, whyNotText } from "../../cli/views/work/ranking.js";
 export default class ClusterWhyNot extends PlainCommand {
   static override summary = "Explain why a node is not the first choice, and what would change that.";
   static override description =
-    "Uses a policy and the present values, or a stored decision and the values of that time. " +
-    "Each value that would make the node the first choice is exact, if all other values stay the same.";
+    "With --policy, the command uses the current measurements. " +
+    "With DECISION, it uses the measurements that are stored with that decision. " +
+    "It shows the values that would make the node the first choice. " +
+    "Each of these values is exact, provided that all other values stay the same.";
   static override examples = this.usedWith(
     "node-3 --policy nomad/policies/low-latency.json",
     "node-3 3f2a6c0e91d84b7795e0c1a2b3d4e5f6",
@@ -26,7 +28,7 @@ export default class ClusterWhyNot extends PlainCommand {
   static override args = {
     node: Args.string({ description: "Consul node name.", required: true }),
     decision: Args.string({
-      description: "Decision ID, or the ID or name of a workload. Not together with --policy.",
+      description: "Decision ID, or the ID or name of a workload. You cannot combine it with --policy.",
     }),
   };
   static override flags = { ...liveFlags, policy: Flags.string(policyFlag) };

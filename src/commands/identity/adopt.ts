@@ -24,11 +24,11 @@ import { adoptionDocument, adoptionText } from "../../cli/views/trust/identity.j
 const SERVICE_USER = "hypercore-ibrl";
 
 export default class IdentityAdopt extends PlainCommand {
-  static override summary = "Give the key and the known keys of a trial to this host's service.";
+  static override summary = "Move the key and pinned keys from a manual run to this host's service.";
   static override description =
-    "If you ran `hypercore sidecar` by hand before, the service would start with a new key, which the other hosts reject. " +
-    "This command moves the trial's state directory to the service. Stop both sidecars first; a Nomad job can keep running. " +
-    "If the command is interrupted, run it again.";
+    "If you have run `hypercore sidecar` manually, the service would start with a new key, which the other nodes reject. " +
+    "This command moves the state directory from your manual run to the service. Stop both sidecars first. " +
+    "A sidecar that runs as a Nomad job does not have to be stopped. If the command is interrupted, run it again.";
   static override examples = [
     "$ sudo <%= config.bin %> <%= command.id %>",
     "$ sudo <%= config.bin %> <%= command.id %> --replace",
@@ -36,15 +36,18 @@ export default class IdentityAdopt extends PlainCommand {
   static override args = {
     folder: Args.string({
       name: "FOLDER",
-      description: "State directory of the trial. Default: the one in your home directory, or in another user's.",
+      description:
+        "State directory of the manual run. Default: the state directory in your or another user's home directory.",
     }),
   };
   static override flags = {
     replace: Flags.boolean({
-      summary: "Replace another key that the service has. The other one is kept in a subdirectory.",
+      summary: "Replace the service's key if it already has a different one. The old key is kept in a subdirectory.",
     }),
     create: Flags.boolean({
-      summary: "Create an empty state directory if there was no trial. Takes another user's trial only if you name it.",
+      summary:
+        "Create an empty state directory if there was no manual run. " +
+        "With this flag, another user's key is adopted only if you pass its directory as FOLDER.",
     }),
     "state-dir": stateDirFlag("State directory of the service. Default: /var/lib/hypercore-ibrl."),
   };

@@ -5,7 +5,8 @@ import { publicKeyFormats } from "../../cli/views/trust/identity.js";
 export default class IdentityExport extends StateCommand {
   static override summary = "Print this node's public key (PEM).";
   static override description =
-    "Use it for an allow-list, or to compare keys. --json prints the key in all formats. The private key is never printed.";
+    "Use the public key to build an allow-list or to compare keys. " +
+    "With --json, the command prints the key in all formats. The private key is never printed.";
   static override examples = [
     "<%= config.bin %> identity export > node-1.pub.pem",
     "<%= config.bin %> identity export --json",

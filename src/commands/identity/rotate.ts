@@ -5,8 +5,11 @@ import { publicKeyFormats } from "../../cli/views/trust/identity.js";
 export default class IdentityRotate extends StateCommand {
   static override summary = "Replace this node's key with a new one.";
   static override description =
-    "Creates the new key in the state directory. The sidecar signs the change with both keys and publishes it in Consul KV. A running sidecar switches within seconds, " +
-    "a stopped one at its next start. Other nodes follow automatically, and the node keeps its reputation. If a new key is already prepared, the command keeps it. Steps: docs/how-to/manage-keys.md.";
+    "The command creates the new key in the state directory. " +
+    "The sidecar signs the key change with both keys and publishes it in Consul KV. " +
+    "A running sidecar switches within seconds, and a stopped sidecar switches at its next start. " +
+    "The other nodes accept the new key automatically, and the node keeps its reputation. " +
+    "If a new key is already prepared, the command keeps that key. See docs/how-to/manage-keys.md for the steps.";
   static override examples = ["<%= config.bin %> identity rotate", "$ sudo <%= config.bin %> identity rotate"];
 
   async run() {

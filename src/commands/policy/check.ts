@@ -8,12 +8,14 @@ import { printable } from "../../cli/terminal/printable.js";
 export default class PolicyCheck extends PlainCommand {
   static override summary = "Check a policy file or WebAssembly module.";
   static override description =
-    "Prints each wrong field and what is right. docs/reference/policy-fields.md lists the fields. A file without `version` has the format of Vistara Hypercore: its unknown fields are only warnings. " +
-    "A WebAssembly module is also started once (docs/reference/wasm-policies.md).";
+    "The command prints each invalid field and what it expects there. " +
+    "docs/reference/policy-fields.md lists the fields. " +
+    "A file without `version` is read in Vistara Hypercore's format, in which unknown fields only cause warnings. " +
+    "The command also starts a WebAssembly module once, to test it (docs/reference/wasm-policies.md).";
   static override examples = this.usedWith("policy.json", "policies/*.json", "nomad/policies/low-latency.json --json");
   static override args = {
     file: Args.string({
-      description: "Policy files or WebAssembly modules. - is standard input.",
+      description: "Policy files or WebAssembly modules. Use - for standard input.",
       required: true,
       multiple: true,
     }),

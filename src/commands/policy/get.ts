@@ -11,9 +11,13 @@ import { storedPolicyDocument } from "../../cli/views/work/stored-policies.js";
 
 export default class PolicyGet extends PlainCommand {
   static override summary = "Print or save a stored policy.";
-  static override description = "Verifies the policy's hash and signature. A WebAssembly module needs --output.";
+  static override description =
+    "The command verifies the policy's hash and signature. " +
+    "If the policy is a WebAssembly module, you must save it with --output.";
   static override examples = this.usedWith("low-latency", "short-queue --output module.wasm");
-  static override args = { policy: Args.string({ description: "Name or SHA-256.", required: true }) };
+  static override args = {
+    policy: Args.string({ description: "Name or SHA-256 of the stored policy.", required: true }),
+  };
   static override flags = {
     ...sourceFlags,
     output: Flags.string({ summary: "Save the policy to this file. The file must not exist.", helpValue: "FILE" }),

@@ -9,7 +9,8 @@ import { type ListedPolicy, listedPolicyDocument, policyTable } from "../../cli/
 
 export default class PolicyList extends PlainCommand {
   static override summary = "List the policies that are stored in the cluster.";
-  static override description = "SIGNED BY is the node that stored the policy, if its key is trusted.";
+  static override description =
+    "The column SIGNED BY shows the node that stored the policy, if that node's key is trusted.";
   static override examples = this.usedWith("", "--consul --json");
   static override flags = sourceFlags;
 

@@ -12,8 +12,11 @@ import { storedPolicyDocument, storedPolicyText } from "../../cli/views/work/sto
 export default class PolicyPut extends PlainCommand {
   static override summary = "Store a policy in the cluster.";
   static override description =
-    "The sidecar checks, signs and stores the policy. Its Consul token needs the role placer (docs/how-to/secure-consul.md). You need the sidecar's API token or a Nomad token (docs/reference/api.md).\n\n" +
-    "If the name exists, it gets the new policy. The old one can still be read by its SHA-256. The limit is 512 KiB.";
+    "The sidecar checks, signs and stores the policy. " +
+    "Its Consul token needs the role `placer` (docs/how-to/secure-consul.md). " +
+    "You need the sidecar's API token or a Nomad token (docs/reference/api.md).\n\n" +
+    "If the name is already in use, the new policy replaces the old one under that name. " +
+    "You can still read the old policy by its SHA-256. A stored policy can be at most 512 KiB.";
   static override examples = this.usedWith(
     "nomad/policies/low-latency.json",
     "module.wasm --name short-queue --api-token-file api.token",
@@ -23,7 +26,7 @@ export default class PolicyPut extends PlainCommand {
   };
   static override flags = {
     name: Flags.string({
-      summary: "Name to store it under. Default: the name in the policy, or the file name of a module.",
+      summary: "Name to store the policy under. Default: the name in the policy, or the file name of a module.",
       helpValue: "NAME",
     }),
     ...sidecarFlags,

@@ -8,10 +8,11 @@ import { decisionDocument, decisionDetailsText } from "../../cli/views/work/kept
 import { rankingDocument, rankingTable } from "../../cli/views/work/ranking.js";
 
 export default class PolicyRank extends PlainCommand {
-  static override summary = "Rank the nodes by a policy. Nothing is started.";
+  static override summary = "Rank the nodes by a policy, without starting a workload.";
   static override description =
-    "Shows each node's score and values, or the rules that exclude it.\n\n" +
-    "With --record, the sidecar makes the decision, signs it and stores it for `cluster explain`. This needs its API token or a Nomad token (docs/reference/api.md).";
+    "The command shows each node's score and values, or the rules that exclude the node.\n\n" +
+    "With --record, the sidecar makes the decision, signs it and stores it for `cluster explain`. " +
+    "For that, you need the sidecar's API token or a Nomad token (docs/reference/api.md).";
   static override examples = this.usedWith(
     "nomad/policies/balanced.json",
     "policy.json --consul --json",
@@ -21,7 +22,7 @@ export default class PolicyRank extends PlainCommand {
   static override flags = {
     ...liveFlags,
     record: Flags.boolean({
-      summary: "Let the sidecar decide, sign and store the decision.",
+      summary: "Have the sidecar make, sign and store the decision.",
       exclusive: ["consul", "cluster-policy"],
     }),
     ...callerFlags,

@@ -9,8 +9,10 @@ import { decisionDocument, decisionDetailsText } from "../../cli/views/work/kept
 export default class PolicyReplay extends PlainCommand {
   static override summary = "Recompute a placement decision offline and check that it is the same.";
   static override description =
-    "FILE is the value of a key below ibrl/v1/decisions/ in Consul KV, or the output of `cluster explain --json`. The signature is verified. Compare the printed key with the node's key yourself.\n\n" +
-    "Exits with code 1 also if the decision fails verification, or if the result is not the same.";
+    "FILE contains the value of a key under ibrl/v1/decisions/ in Consul KV, or the output of `cluster explain --json`. " +
+    "The command verifies the signature and prints the signer's key. " +
+    "You must check yourself that this key belongs to the node.\n\n" +
+    "The exit code is 1 if the decision fails verification, or if the recomputed result is different.";
   static override examples = [
     ...this.usedWith("decision.json"),
     "consul kv get ibrl/v1/decisions/3f2a6c0e91d84b7795e0c1a2b3d4e5f6 > decision.json",

@@ -11,8 +11,9 @@ import { pluralize } from "../../cli/terminal/wording.js";
 export default class ProofExport extends StateCommand {
   static override summary = "Save the run records of a workload that ran on this node.";
   static override description =
-    "`proof verify` checks the file on any machine. The file contains no secrets: of the Nomad job only a hash. " +
-    "The sidecar is asked only for the ID of a name.";
+    "You can check the file on any machine with `proof verify`. " +
+    "The file contains no secrets, because it includes only a hash of the Nomad job. " +
+    "The command contacts the sidecar only to look up the ID for a workload name.";
   static override examples = this.usedWith("ibrl-0123456789abcdef0123 -o proof.json");
   static override enableJsonFlag = false; // The output is always JSON.
   static override args = {

@@ -9,7 +9,8 @@ import { mergedDocument, mergedText } from "../../cli/views/work/proofs.js";
 export default class ProofExtract extends PlainCommand {
   static override summary = "Extract the run records of one allocation from a merged file.";
   static override description =
-    "The result is small, however many allocations the merged file has. `proof verify --root` checks that it belongs to the merged file.";
+    "The output file is small, even if the merged file has many allocations. " +
+    "`proof verify --root` checks that the output file was extracted from the merged file.";
   static override examples = this.usedWith("merged.json 0a9b4c8d -o one.json");
   static override args = {
     merged: Args.string({ description: "File from `proof merge`.", required: true }),

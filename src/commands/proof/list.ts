@@ -3,9 +3,11 @@ import { StateCommand } from "../../cli/command/state-command.js";
 import { proofListDocument, proofListText } from "../../cli/views/work/proofs.js";
 
 export default class ProofList extends StateCommand {
-  static override summary = "List the run records of this node: signed entries about what ran here.";
+  static override summary = "List the run records of this node's Nomad allocations.";
   static override description =
-    "Reads the state directory of this host's sidecar, which can be running or stopped. docs/reference/run-records.md explains what is recorded and for how long.";
+    "A run record is a node's signed log of one Nomad allocation. " +
+    "The command reads the state directory of this host's sidecar, which can be running or stopped. " +
+    "docs/reference/run-records.md explains what is recorded and for how long.";
   static override examples = this.usedWith("", "--json");
 
   async run() {

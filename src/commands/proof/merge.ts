@@ -11,8 +11,11 @@ import { mergedDocument, mergedText } from "../../cli/views/work/proofs.js";
 export default class ProofMerge extends PlainCommand {
   static override summary = "Merge exported run records into one file with one hash.";
   static override description =
-    "Verifies each file first. The hash (a Merkle root) is the same for the same files in any order. It is not signed: keep it, to check files against it later. `proof extract` takes one allocation out again.\n\n" +
-    "Exits with code 3 if a file fails verification.";
+    "The command verifies each file first. " +
+    "The hash is a Merkle root, and does not depend on the order of the files. " +
+    "The hash is not signed, so keep a copy to check files against later. " +
+    "`proof extract` extracts one allocation from the merged file.\n\n" +
+    "The exit code is 3 if a file fails verification.";
   static override examples = this.usedWith("node-1.json node-2.json --trust keys.txt -o merged.json");
   static override strict = false;
   static override args = {

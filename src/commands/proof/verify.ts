@@ -18,9 +18,10 @@ const NO_ROOT_FAILURE = {
 export default class ProofVerify extends PlainCommand {
   static override summary = "Verify run records offline.";
   static override description =
-    "Checks a file from `proof export`, `proof merge` or `proof extract` with the public keys that you trust. Prints what the file proves and what it does not prove, or the first error. " +
-    "If a node changed its key, one of its keys is enough.\n\n" +
-    "Exits with code 3 if the file fails verification.";
+    "The command checks a file from `proof export`, `proof merge` or `proof extract` against the public keys that you trust. " +
+    "It prints what the file does and does not prove, or the first error. " +
+    "If a node has changed its key, you need to trust only one of its keys.\n\n" +
+    "The exit code is 3 if the file fails verification.";
   static override examples = this.usedWith(
     "proof.json --trust node-1.pub.pem",
     "one.json --trust node-1.pub.pem --root 9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08",
@@ -34,7 +35,8 @@ export default class ProofVerify extends PlainCommand {
   static override flags = {
     ...trustedKeysFlag,
     root: Flags.string({
-      summary: "Root that `proof merge` printed, to check a merged or extracted file against: 64 hex digits.",
+      summary:
+        "Merkle root (64 hex digits) that `proof merge` printed. A merged or extracted file must match this root.",
       helpValue: "HEX",
     }),
   };

@@ -23,13 +23,16 @@ import { allowDocument, allowListChangeText } from "../../cli/views/trust/allow-
 const DAY_MS = 86_400_000;
 
 export default class TrustAllow extends TrustCommand {
-  static override summary = "Say which key a node has: for example, after it was reinstalled.";
+  static override summary = "Approve a node's key cluster-wide, for example after a reinstall.";
   static override description =
-    "Signs the allow-list and stores it in Consul KV. Sidecars that were started with --operator-key then expect this key. In their default trust mode, nodes that are not on the list stay as they are. " +
-    "The first call creates the operator's key.\n\n" +
-    "Without KEY, NODE is added with the key that Consul KV has for it. " +
-    "Compare the printed key ID with `hypercore identity show` on the node.\n\n" +
-    "The signed list is also saved next to the operator's key, as FILE.list. New sidecars can start with it (--allow-list). Steps: docs/how-to/manage-keys.md.";
+    "The command signs the allow-list and stores it in Consul KV. " +
+    "Sidecars that were started with --operator-key then require the listed key for that node. " +
+    "In the default trust mode, nodes that are not on the list are not affected. " +
+    "The first run creates the operator key.\n\n" +
+    "Give each node as NODE=KEY or as NODE. Without KEY, the node is added with its pinned key from Consul KV. " +
+    "Compare the printed key ID with the output of `hypercore identity show` on the node.\n\n" +
+    "The signed list is also saved next to the operator key, as FILE.list. " +
+    "You can pass this file to new sidecars with --allow-list. See docs/how-to/manage-keys.md for the steps.";
   static override examples = this.usedWith(
     "node-3=817f01133a197f3304801662e6f3ac0d22e77de3ed008f792568a5a96d7476cc",
     "--new-key --key-file operator.pem",
@@ -38,34 +41,36 @@ export default class TrustAllow extends TrustCommand {
     "--expires-days 90 --key-file operator.pem",
   );
   static override strict = false;
-  static override args = { nodes: Args.string({ description: "Nodes to add." }) };
+  static override args = { nodes: Args.string({ description: "Nodes to add, each as NODE or NODE=KEY." }) };
   static override flags = {
     "key-file": Flags.string({
-      summary: "Private key of the operator (PEM). Default: hypercore-ibrl/operator.pem in ~/.config.",
+      summary: "File with the private operator key (PEM). Default: hypercore-ibrl/operator.pem in ~/.config.",
       helpValue: "FILE",
     }),
     "new-key": Flags.boolean({
-      summary: "Create this key and the public key FILE.pub. Do nothing else.",
+      summary: "Only create the operator key in --key-file, and its public key in FILE.pub.",
       exclusive: ["pinned", "remove", "dry-run"],
     }),
-    pinned: Flags.boolean({ summary: "Add all nodes that have a key in Consul KV." }),
+    pinned: Flags.boolean({ summary: "Add all nodes that have a pinned key in Consul KV." }),
     remove: Flags.string({
-      summary: "Remove this node. Repeatable.",
+      summary: "Node to remove from the allow-list. Repeatable.",
       ...repeatable,
       helpValue: "NODE",
     }),
     "expires-days": Flags.integer({
-      summary: "Days until the list expires. No node is trusted after that. 0: never. Default: no change.",
+      summary:
+        "Days until the allow-list expires, or 0 for never. After it expires, no node is trusted. Default: " +
+        "keep the current expiry date.",
       min: 0,
       max: 36_500,
     }),
     "operator-key": Flags.string({
-      summary: "Public key of another operator whose list can be edited. Repeatable.",
+      summary: "Public key of another operator whose allow-list you want to edit. Repeatable.",
       ...repeatable,
       helpValue: "HEX|FILE",
     }),
-    replace: Flags.boolean({ summary: "Replace the list of an unknown operator." }),
-    "dry-run": Flags.boolean({ summary: "Show what would change. Write nothing." }),
+    replace: Flags.boolean({ summary: "Replace the stored allow-list even if an unknown operator signed it." }),
+    "dry-run": Flags.boolean({ summary: "Show what would change, without writing anything." }),
     ...consulFlags,
   };
 

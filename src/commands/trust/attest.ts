@@ -15,9 +15,11 @@ const verificationError = (code: string, detail: string) =>
   new CommandError(code, `the signed answer fails verification: ${code}: ${detail}`);
 
 export default class TrustAttest extends PlainCommand {
-  static override summary = "Get a fresh signed answer from a sidecar, and verify it.";
+  static override summary = "Request a fresh signed attestation from a sidecar, and verify it.";
   static override description =
-    "The sidecar signs a random number, so that an old answer cannot be replayed. The answer proves that the sidecar has the node's key now, and which workloads it reports. docs/how-to/verify.md explains how to use it.";
+    "The sidecar signs a random number (a nonce), so that an old attestation cannot be replayed. " +
+    "The attestation proves that the sidecar currently has the node's key, and which workloads it reports. " +
+    "docs/how-to/verify.md explains how to use it.";
   static override examples = this.usedWith("", "--type STATE_HASH --json", "ibrl-82f3e9c695dc6b8d1b11");
   static override args = {
     workload: Args.string({ description: "Nomad job ID or allocation ID of a workload on the node." }),
@@ -25,12 +27,14 @@ export default class TrustAttest extends PlainCommand {
   static override flags = {
     ...sidecarFlags,
     type: Flags.option({
-      summary: "What the sidecar confirms. Default: NODE_IDENTITY, or WORKLOAD with --workload.",
+      summary: "What the sidecar attests. Default: NODE_IDENTITY, or WORKLOAD if you name a workload.",
       options: ATTESTATION_TYPES,
     })(),
     workload: Flags.string({ summary: "Nomad job ID or allocation ID of a workload on the node.", helpValue: "ID" }),
     nonce: Flags.string({
-      summary: `Number to sign: ${2 * NONCE_BYTES.min} to ${2 * NONCE_BYTES.max} hex digits. Default: random.`,
+      summary:
+        `Nonce for the sidecar to sign: ${2 * NONCE_BYTES.min} to ${2 * NONCE_BYTES.max} hex digits. Default: ` +
+        "random.",
       helpValue: "HEX",
     }),
   };

@@ -7,10 +7,12 @@ import { evidenceDocumentOf, evidenceText } from "../../cli/views/trust/evidence
 export default class TrustEvidence extends StateCommand {
   static override summary = "Show conflicting signed records that this node's sidecar has stored.";
   static override description =
-    "Reads the state directory of this host's sidecar, which can be running or stopped. --json contains the original records, which anyone can verify. docs/explain/trust.md explains the kinds of conflicts.\n\n" +
-    "Exits with code 3 if a stored conflict fails verification.";
+    "The command reads the state directory of this host's sidecar, which can be running or stopped. " +
+    "With --json, the output contains the original records, which anyone can verify. " +
+    "docs/explain/trust.md explains the kinds of conflicts.\n\n" +
+    "The exit code is 3 if a stored conflict fails verification.";
   static override examples = this.usedWith("", "node-2 --json");
-  static override args = { node: Args.string({ description: "Consul node name. Default: all." }) };
+  static override args = { node: Args.string({ description: "Consul node name. Default: all nodes." }) };
 
   async run() {
     const { args, flags } = await this.parse(TrustEvidence);

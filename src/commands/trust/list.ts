@@ -4,10 +4,12 @@ import { ReadingCommand } from "../../cli/command/reading-command.js";
 import { trustTable, trustListDocument } from "../../cli/views/trust/trust-list.js";
 
 export default class TrustList extends ReadingCommand {
-  static override summary = "Show the trust state of each node, and why.";
+  static override summary = "Show each node's trust state and the reason for it.";
   static override description =
-    "By default, shows how the sidecar judges the nodes. With --consul, this command judges them itself and does not know earlier keys. docs/reference/trust-states.md explains the states.\n\n" +
-    FILTER_HELP;
+    "By default, the command shows the trust states that the sidecar has determined. " +
+    "With --consul, the command verifies the nodes itself, and does not know which keys they had earlier. " +
+    "docs/reference/trust-states.md explains the states.\n\n" +
+    `${FILTER_HELP}`;
   static override examples = this.usedWith(
     "",
     "--filter trust=pin-conflict",

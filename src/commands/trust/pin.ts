@@ -5,10 +5,12 @@ import { nodeName, pinFlags, TrustCommand, wholeKey } from "../../cli/command/tr
 import { changeLocalPin } from "../../cli/local/trust-files.js";
 
 export default class TrustPin extends TrustCommand {
-  static override summary = "Set the expected key of a node, in Consul KV and on this host.";
+  static override summary = "Set a node's pinned key, in Consul KV and on this host.";
   static override description =
-    "Use it before the node's first start, or after its key was replaced. Sidecars that know another key do not accept the change in KV: run this command with --only-here on their hosts. " +
-    "To see a node's key, run `hypercore identity show` there.";
+    "Use this command before the node's first start, or after its key was replaced. " +
+    "A sidecar that has already pinned a different key ignores the change in Consul KV. " +
+    "Run this command with --only-here on the host of each such sidecar. " +
+    "To see a node's key, run `hypercore identity show` on that node.";
   static override examples = this.usedWith(
     "node-3 817f01133a197f3304801662e6f3ac0d22e77de3ed008f792568a5a96d7476cc",
     "node-3 817f01133a197f3304801662e6f3ac0d22e77de3ed008f792568a5a96d7476cc --replace",
@@ -17,7 +19,10 @@ export default class TrustPin extends TrustCommand {
     node: Args.string({ required: true, description: "Consul node name." }),
     key: Args.string({ required: true, description: "Public key, all 64 hex digits." }),
   };
-  static override flags = { replace: Flags.boolean({ summary: "Replace another key." }), ...pinFlags };
+  static override flags = {
+    replace: Flags.boolean({ summary: "Replace the pinned key if the node already has a different one." }),
+    ...pinFlags,
+  };
 
   async run() {
     const { args, flags } = await this.parse(TrustPin);

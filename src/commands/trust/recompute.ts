@@ -12,13 +12,17 @@ import { recomputeDocument, recomputeLines } from "../../cli/views/trust/recompu
 export default class TrustRecompute extends PlainCommand {
   static override summary = "Recompute all reputation scores, and compare them with the sidecar's.";
   static override description =
-    "Reads the signed records from FILE (offline), from a sidecar or from Consul, and verifies them. The same records give the same result on any machine. docs/explain/reputation.md explains the scores.\n\n" +
-    "Exits with code 3 if the sidecar's scores are different.";
+    "The command reads the signed records from FILE (offline), from a sidecar or from Consul, and verifies them. " +
+    "The same records give the same scores on any machine. docs/explain/reputation.md explains the scores.\n\n" +
+    "The exit code is 3 if the sidecar's scores differ from the recomputed ones.";
   static override examples = this.usedWith("", "records.json", "records.json --raw | sha256sum");
   static override args = { file: Args.string({ description: "File from `trust export`." }) };
   static override flags = {
     ...sourceFlags,
-    raw: Flags.boolean({ summary: "Print only the data that is hashed.", exclusive: ["json"] }),
+    raw: Flags.boolean({
+      summary: "Print only the exact bytes from which the hash of the scores is computed.",
+      exclusive: ["json"],
+    }),
   };
 
   async run() {

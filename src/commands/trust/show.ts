@@ -8,7 +8,7 @@ import { TrustCommand } from "../../cli/command/trust-command.js";
 import { type TrustRecords, trustShowText, trustShowDocument } from "../../cli/views/trust/trust-list.js";
 
 export default class TrustShow extends TrustCommand {
-  static override summary = "Show the trust state and the keys of one node, and what to do.";
+  static override summary = "Show a node's trust state and keys, and how to fix any problem.";
   static override examples = this.usedWith("node-3", "node-3 --consul --json");
   static override args = {
     node: Args.string({

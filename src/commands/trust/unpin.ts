@@ -5,9 +5,12 @@ import { nodeName, pinFlags, TrustCommand } from "../../cli/command/trust-comman
 import { changeLocalPin } from "../../cli/local/trust-files.js";
 
 export default class TrustUnpin extends TrustCommand {
-  static override summary = "Delete the expected key of a node, in Consul KV and on this host.";
+  static override summary = "Delete a node's pinned key, in Consul KV and on this host.";
   static override description =
-    "The next key that the node publishes is then trusted. Use it for a node that was removed or that lost its key. Other hosts still know the old key: run this command with --only-here on each of them, or use an allow-list.";
+    "The next key that the node publishes is then trusted. " +
+    "Use this command for a node that was removed or has lost its key. " +
+    "The other nodes still have the old pinned key. " +
+    "Run this command with --only-here on each of them, or use an allow-list.";
   static override examples = this.usedWith("node-3", "node-3 --only-here");
   static override args = { node: Args.string({ required: true, description: "Consul node name." }) };
   static override flags = pinFlags;
