@@ -1,4 +1,7 @@
-/** Cases for `promtool test rules` on nomad/monitoring/alerts.yml. In each case, all alerts that it does not name are quiet. */
+/**
+ * Defines test cases for `promtool test rules` on nomad/monitoring/alerts.yml. Alerts that a case does not list must
+ * not fire.
+ */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { projectRoot } from "../../src/dev/project-root.js";
@@ -6,17 +9,17 @@ import { projectRoot } from "../../src/dev/project-root.js";
 type Labels = Record<string, string>;
 interface Series {
   series: string;
-  /** In promtool's notation, one value every 30 s. */
+  /** The values are in promtool's expanding notation, with one sample every 30 s. */
   values: string;
 }
 export interface AlertCase {
   title: string;
   input: Series[];
-  /** The time of the check. Default: "10m". */
+  /** The rules are evaluated at this time, which defaults to "10m". */
   at?: string;
-  /** The severity is "warning" unless the labels have another one. */
+  /** These alerts must fire. Their severity is "warning" unless the labels override it. */
   fires: [alert: string, labels: Labels, summary: string][];
-  /** The label sets that the dashboard's panel of findings shows. */
+  /** The dashboard's Findings panel must show these label sets. */
   panel?: Labels[];
 }
 
@@ -35,14 +38,14 @@ const metric = (name: string, instance: string, labels: Labels = {}, values = AL
   series: selector(`hypercore_ibrl_${name}`, of(instance, labels)),
   values,
 });
-/** Sidecars that answer and measure. */
+/** Returns the series of sidecars that are up and report a measured latency. */
 const running = (...instances: string[]): Series[] =>
   instances.flatMap((instance) => [up(instance), metric("latency_seconds", instance, { source: "measured" })]);
 const link = (instance: string, peer: string, fault: string, values = ALWAYS): Series =>
   metric("link_fault", instance, { peer, fault }, values);
 const finding = (instance: string, node: string, scope: string, kind: string, level = "bad", values = ALWAYS) =>
   metric("finding", instance, { node, scope, kind, level }, values);
-/** Each link of host d has this fault, at both ends. */
+/** Returns series in which both ends of every link of node d report this fault. */
 const linksOfD = (fault: string): Series[] =>
   ["a", "b", "c"].flatMap((other) => [link(other, "d", fault), link("d", other, fault)]);
 
@@ -223,7 +226,7 @@ export const ALERT_CASES: AlertCase[] = [
   },
 ];
 
-/** The content of a file for `promtool test rules`. */
+/** Returns the content of a test file for `promtool test rules`. */
 export function promtoolTest({ input, at = "10m", fires, panel }: AlertCase): object {
   const [rules, dashboard] = ["alerts.yml", "dashboard.json"].map((name) =>
     join(projectRoot(), "nomad/monitoring", name),

@@ -1,4 +1,7 @@
-/** A gRPC client as the ancestor's users have it: made from a proto that knows the old fields alone. */
+/**
+ * Implements a gRPC client whose proto has only the fields of Vistara Hypercore (the "ancestor"), as its users' clients
+ * do.
+ */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -11,7 +14,7 @@ import {
 } from "@grpc/grpc-js";
 import { loadSync } from "@grpc/proto-loader";
 
-/** The part of the contract that List needs; from the field table of the ancestor's messages. */
+/** This proto contains only the messages that the List call needs, with the ancestor's field numbers. */
 const PROTO = `syntax = "proto3"; package cluster.services.api;
 message BeaconMetadata { string beacon_node_id = 1; bytes node_signature = 2; int64 timestamp = 3; string reputation_score = 4;
   repeated string node_capabilities = 5; double latency_ms = 6; double jitter_ms = 7; double packet_loss = 8; uint32 queue_depth = 9; double price_per_gb = 10; }
@@ -40,7 +43,7 @@ export interface AncestorState {
   state_signature: string;
 }
 
-/** What the ancestor's `List` reads at HOST:PORT; absent scalars come as its zero values. Rejects with ServiceError. */
+/** Calls `List` at HOST:PORT as the ancestor would. Absent scalars decode as zero values. Rejects with ServiceError. */
 export async function ancestorList(address: string): Promise<AncestorState[]> {
   const client = clientAt(address);
   try {

@@ -1,6 +1,7 @@
 /**
- * A client of the ancestor, written from the field table of its contract alone: it knows the old fields, reads what is
- * absent as zero, and skips what it does not know. Shares no code with src/proto. Bytes come out as hex.
+ * Decodes protobuf messages as a client of Vistara Hypercore (the "ancestor") would, and shares no code with src/proto.
+ * It knows only the ancestor's fields, reads absent fields as zero, and skips unknown fields. Bytes are returned as
+ * hex.
  */
 export const ANCESTOR_TABLE: Record<string, Record<number, string>> = {
   ClusterMessage: { 1: "event varint", 2: "wrappedMessage Any" },
@@ -72,7 +73,7 @@ export function ancestorDecode(name: string, bytes: Uint8Array): Message {
   }
   eachField(bytes, (number, wireType, value) => {
     const [key = "", type = ""] = (table[number] ?? "").split(" ");
-    if (key === "") return; // unknown: skipped
+    if (key === "") return; // Unknown fields are skipped.
     const element = type.replace("*", "");
     if (wireType !== (WIRE_TYPE[element] ?? 2)) throw new Error(`${name}.${key} has wire type ${String(wireType)}`);
     if (type.startsWith("map:")) {

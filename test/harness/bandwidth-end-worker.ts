@@ -1,5 +1,5 @@
 /**
- * One end of bandwidth tests, as a program for a network namespace:
+ * This program runs one end of a bandwidth test inside a network namespace:
  *
  *   bandwidth-end-worker.js send ADDRESS PORT       answers tests until it is stopped, and prints what it signs
  *   bandwidth-end-worker.js receive ADDRESS PORT N  makes N tests, and prints each result with its CPU time
@@ -39,7 +39,7 @@ export async function main([role, host = "", port = "", rounds = "1"]: readonly 
       new AbortController().signal,
     );
     print({ ...result, ms: Math.round(performance.now() - beganMs), cpuMs: cpuMsSince(before) });
-    await sleep(500); // what is left in the buffers
+    await sleep(500); // The buffers drain before the next test starts.
   }
 }
 

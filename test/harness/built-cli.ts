@@ -1,4 +1,4 @@
-/** The program as a user runs it: bin/run.js over dist/, in a process of its own, without a terminal. */
+/** Runs the built CLI (bin/run.js and dist/) as a user would, in a separate process without a terminal. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync } from "node:fs";
@@ -12,7 +12,7 @@ export interface Finished {
   stderr: string;
 }
 
-/** Fails with what to do where the project is not built. */
+/** Returns the project's root directory. Throws if the project has not been built. */
 export function builtProject(): string {
   const root = projectRoot();
   if (!existsSync(join(root, "dist/program/js/program.js"))) {
@@ -22,8 +22,8 @@ export function builtProject(): string {
 }
 
 /**
- * Variables of the caller that would change what a command prints or reads are left out; which Consul and Nomad to run
- * stays.
+ * Returns the caller's environment without the variables that would change a command's input or output. The variables
+ * that select the Consul and Nomad binaries are kept.
  */
 export function plainEnvironment(more: Readonly<Record<string, string>> = {}): NodeJS.ProcessEnv {
   const left = /^((CONSUL|NOMAD)_(?!BIN$)|IBRL_(?!AGENTS)|NODE_ENV$|NODE_OPTIONS$|FORCE_COLOR$|NO_COLOR$|JEST_)/;
@@ -42,7 +42,7 @@ export function startCli(
   });
 }
 
-/** `project`: the folder of another version. */
+/** Runs a command until it exits. Pass `project` to run another release from its directory. */
 export async function runCli(
   args: readonly string[],
   env: Readonly<Record<string, string>> = {},

@@ -1,4 +1,4 @@
-/** Candidates and policies for tests of the evaluation: plain facts, every value known unless it is taken out. */
+/** Builds placement candidates and policies for tests of policy evaluation. */
 import type { Candidate } from "../../src/policy/evaluate/candidate.js";
 import { CandidateTable } from "../../src/policy/evaluate/candidate-table.js";
 import { type Decision, decideAmong, type PlacementRequest, type Policies } from "../../src/policy/decide.js";
@@ -8,7 +8,7 @@ import type { Policy } from "../../src/policy/file/policy.js";
 import { type PolicyFile, readPolicy } from "../../src/policy/file/policy-file.js";
 import { NOW_MS } from "./records.js";
 
-/** `n` gives name and key: candidate 1 is node-1 with key 01 01 …. */
+/** Returns a healthy candidate. `n` determines its name and key: candidate 1 is node-1 with the key 0101…. */
 export function candidate(n: number, facts: Partial<Candidate> = {}): Candidate {
   return {
     node: `node-${String(n)}`,
@@ -41,7 +41,7 @@ export function candidate(n: number, facts: Partial<Candidate> = {}): Candidate 
   };
 }
 
-/** In Consul's catalog, and nothing more. */
+/** Returns a candidate that is in Consul's catalog but has no sidecar, so all of its values are unknown. */
 export function bareCandidate(n: number): Candidate {
   return candidate(n, {
     trust: "no-sidecar",
@@ -62,19 +62,22 @@ export function bareCandidate(n: number): Candidate {
   });
 }
 
-/** A file as somebody writes it. Throws with the problems of a wrong one. */
+/** Parses `content` as a policy file. Throws with the validation problems if it is invalid. */
 export function policyFile(content: object): PolicyFile {
   const read = readPolicy(Buffer.from(JSON.stringify(content)));
   if (!read.ok) throw new Error(JSON.stringify(read.problems));
   return read.file;
 }
 
-/** Version 2, enforce, named test, unless the content says otherwise. */
+/** Returns an evaluator for a policy that defaults to version 2, mode "enforce" and the name "test". */
 export function evaluator(content: object = {}): JsonEvaluator {
   return new JsonEvaluator(policyFile({ version: 2, name: "test", mode: "enforce", ...content }));
 }
 
-/** `links` and `copies` of the candidates must stand in the order that the policies ask for them. */
+/**
+ * Makes a placement decision. Each candidate's `links` and `copies` must be in the order in which the policies use
+ * them.
+ */
 export function decideOver(
   candidates: readonly Candidate[],
   policies: Policies,

@@ -1,4 +1,4 @@
-/** A CA and certificates of its own, by the openssl program: what an operator would make. P-256, ten years. */
+/** Creates a test CA and its certificates (P-256, valid for ten years) with openssl, as an operator would. */
 import { execFileSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -44,7 +44,7 @@ export class TestCa {
     return readFileSync(this.caFile);
   }
 
-  /** `names` such as DNS:node-1.example, IP:127.0.0.1 or URI:spiffe://… */
+  /** Issues a certificate for subject alternative names such as DNS:node-1.example, IP:127.0.0.1 or URI:spiffe://…. */
   issue(...names: string[]): Certificate {
     const path = join(this.folder, `${this.name}-${String((this.#made += 1))}`);
     const [certFile, keyFile, request, extensions] = [`${path}.pem`, `${path}-key.pem`, `${path}.csr`, `${path}.ext`];

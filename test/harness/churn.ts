@@ -1,7 +1,7 @@
 /**
- * A hard life for some nodes of a local cluster, from a seed: they die, are cut off, stand still, restart and fill up,
- * each on its own, so that any number of them is away at once. The same seed gives the same troubles in the same order;
- * when each of them is over depends on how fast the machine is.
+ * Injects random disruptions into nodes of a local cluster: crashes, partitions, pauses, restarts and exhausted CPU.
+ * Each node is disrupted independently, so any number of them can be down at once. The same seed gives the same
+ * disruptions in the same order, but their exact timing depends on the machine's speed.
  */
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -15,7 +15,7 @@ const KINDS = ["dies", "is cut off", "stands still", "restarts its sidecar", "re
 
 export interface Trouble {
   kind: (typeof KINDS)[number];
-  /** Before it begins. */
+  /** The node runs undisturbed for this long before the disruption begins. */
   restMs: number;
   forMs: number;
 }
@@ -23,11 +23,12 @@ export interface Trouble {
 const REST_MS = { from: 1_000, to: 10_000 };
 const TROUBLE_MS = { from: 3_000, to: 40_000 };
 /**
- * If Nomad's agent stands still for longer, nothing stops exclusive copies (docs/explain/failover.md).
+ * Pauses are limited because nothing stops an exclusive allocation if Nomad's agent is paused for longer
+ * (docs/explain/failover.md).
  */
 const STILL_MS = 8_000;
 
-/** The troubles of one node, one after the other, for this long. */
+/** Returns a sequence of disruptions for one node that lasts at most `lengthMs`. */
 export function troublesOf(seed: number, node: number, lengthMs: number): Trouble[] {
   const random = seededRandom(seed * 31 + node);
   const between = ({ from, to }: { from: number; to: number }) => Math.round(from * (to / from) ** random());
@@ -47,13 +48,13 @@ export function troublesOf(seed: number, node: number, lengthMs: number): Troubl
 export interface ChurnedNode {
   node: LocalNode;
   namespace: Namespace;
-  /** Nomad's servers are there. */
+  /** This node runs the Nomad server. */
   servers: LocalNode;
-  /** Of the cluster. */
+  /** This is the cluster's run directory. */
   folder: string;
 }
 
-/** The node has its troubles, and is well again at the end. `tell` is called at the beginning and the end of each. */
+/** Applies the disruptions in order and leaves the node healthy. `log` is called when each one begins and ends. */
 export async function suffer(
   churned: ChurnedNode,
   troubles: readonly Trouble[],
@@ -73,7 +74,7 @@ export function die({ node, folder }: Pick<ChurnedNode, "node" | "folder">): voi
   killNode(join(folder, node.name), TEST_FOLDER_PREFIX);
 }
 
-/** Resolves with what ends it. */
+/** Starts a disruption, and resolves with a function that ends it. */
 async function begin(churned: ChurnedNode, kind: Trouble["kind"]): Promise<() => Promise<void>> {
   const {
     node: { consul, nomad, sidecar },
@@ -98,14 +99,14 @@ async function begin(churned: ChurnedNode, kind: Trouble["kind"]): Promise<() =>
       await sidecar?.stop();
       return async () => sidecar?.restart();
     case "restarts Nomad":
-      nomad?.kill(); // its tasks go on, and the next one takes them over
+      nomad?.kill(); // Its tasks keep running, and the restarted agent reattaches to them.
       return async () => nomad?.restart();
     case "is full":
       return fill(churned);
   }
 }
 
-/** Somebody else's job takes what is free of the node's CPU. */
+/** Starts an unrelated Nomad job that uses up the node's free CPU. Resolves with a function that removes the job. */
 async function fill({ node: { name }, servers }: ChurnedNode): Promise<() => Promise<void>> {
   const { nomad } = servers;
   if (nomad === null) throw new Error("the cluster has no Nomad");

@@ -1,7 +1,7 @@
 /**
- * The local cluster for tests: the same one as `hypercore dev`, on a set of ports away from a developer's, quiet, and
- * checked at the end to have left nothing. Also `eventually`, the one way in which a test waits.
- * With HYPERCORE_TEST_SECURED=1 its Consul has ACLs, TLS and the policies of nomad/acl/ (scripts/test-long.mjs).
+ * Starts the local cluster of `hypercore dev` for tests, on other ports and without progress output, and checks that it
+ * leaves nothing behind. Tests wait for conditions with `eventually`.
+ * With HYPERCORE_TEST_SECURED=1, Consul runs with TLS and the ACL policies of nomad/acl/ (scripts/test-long.mjs).
  */
 import { existsSync } from "node:fs";
 import { aclPolicy, type AclRole } from "../../src/commands/acl/render.js";
@@ -11,7 +11,7 @@ import type { Progress } from "../../src/dev/progress.js";
 import { RunFolder } from "../../src/dev/run-folder.js";
 import { waitFor } from "../../src/dev/agents/readiness.js";
 
-/** `hypercore dev` starts its search for free ports at 0. */
+/** Tests search for free ports from this offset, which keeps them clear of `hypercore dev` at offset 0. */
 export const TEST_FIRST_SHIFT = 5;
 export const TEST_FOLDER_PREFIX = "hypercore-test";
 
@@ -20,27 +20,26 @@ export const quiet: Progress = {
   step: () => ({ update: () => {}, done: () => {}, fail: () => {} }),
 };
 
-/** The policy that `hypercore acl render` prints. */
+/** Returns the ACL policy that `hypercore acl render` prints. */
 export function policyOf(role: AclRole, node?: string, datacenter = "dc1"): string {
   return aclPolicy(role, { node, datacenter });
 }
 
-/** The rules that are shipped, for `secured`. */
+/** Pass these rules as the `secured` option to run a cluster with the shipped ACL policies. */
 export const SHIPPED_RULES: ConsulRules = {
   sidecar: (node, datacenter) => policyOf("sidecar", node, datacenter),
   reader: policyOf("reader"),
 };
 
-/** Where there is Nomad every sidecar places (src/dev). */
+/** In a local cluster with Nomad, every sidecar has placement enabled and therefore needs the placer role. */
 const PLACER_RULES: ConsulRules = {
   ...SHIPPED_RULES,
   sidecar: (node, datacenter) => policyOf("placer", node, datacenter),
 };
 
-/** Whether this run is the one on a secured Consul. */
 export const runsSecured = process.env["HYPERCORE_TEST_SECURED"] === "1";
 
-/** Three nodes with a sidecar each unless told otherwise. */
+/** Starts a cluster, by default of three nodes with one sidecar each. */
 export function startTestCluster(options: Partial<LocalClusterOptions> = {}): Promise<LocalCluster> {
   return startLocalCluster({
     nodes: 3,
@@ -53,7 +52,10 @@ export function startTestCluster(options: Partial<LocalClusterOptions> = {}): Pr
   });
 }
 
-/** Undefined (it failed to start, which beforeAll has told) is fine. Throws where a process or the folder is left. */
+/**
+ * Stops the cluster, and throws if a process or its directory remains. Accepts undefined, for a cluster that failed to
+ * start.
+ */
 export async function stopTestCluster(cluster: LocalCluster | undefined): Promise<void> {
   if (!cluster) return;
   await cluster.stop();
@@ -62,17 +64,20 @@ export async function stopTestCluster(cluster: LocalCluster | undefined): Promis
   if (existsSync(cluster.folder)) throw new Error(`${cluster.folder} is left`);
 }
 
-/** A folder for the processes and files of one test file; `remove()` it in afterAll. */
+/** Creates a directory for the processes and files of one test file. Call its `remove()` in afterAll. */
 export function testRunFolder(): RunFolder {
   return RunFolder.create(TEST_FOLDER_PREFIX);
 }
 
-/** What they return is added to the message of a wait that fails: logs are gone when the test file ends. */
+/**
+ * If `eventually` times out, it appends the output of these callbacks to its error, because logs are deleted when the
+ * test file ends.
+ */
 export const witnesses = new Set<() => Promise<string>>();
 
 /**
- * Calls `attempt` until it neither throws (so `expect` may stand in it) nor returns false; resolves with what it
- * returns. Rejects with the last reason after `timeoutMs`.
+ * Retries `attempt` until it neither throws nor returns false, so `attempt` can contain `expect`. Resolves with its
+ * result, or rejects with the last error after `timeoutMs`.
  */
 export function eventually<T>(
   attempt: (signal: AbortSignal) => Promise<T> | T,

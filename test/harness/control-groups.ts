@@ -1,6 +1,4 @@
-/**
- * Control groups of what a test boots or runs in containers, in version 2 or the hierarchies of version 1. Root's only.
- */
+/** Manages the control groups (cgroup v1 or v2) of the systems and containers that tests start. This requires root. */
 import { execFile } from "node:child_process";
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
@@ -8,7 +6,10 @@ import { promisify } from "node:util";
 import { CGROUP_ROOT, removeGroup } from "../../src/dev/agents/nomad-leftovers.js";
 import { waitFor } from "../../src/dev/agents/readiness.js";
 
-/** In many containers root may neither mount nor make groups. */
+/**
+ * Returns why control groups cannot be used, or null if they can. In many containers, even root cannot mount or create
+ * them.
+ */
 export async function whyNoControlGroups(): Promise<string | null> {
   try {
     await promisify(execFile)("unshare", ["--mount", "--pid", "--fork", "mount", "-t", "tmpfs", "run", "/run"]);
@@ -24,7 +25,7 @@ export async function whyNoControlGroups(): Promise<string | null> {
   }
 }
 
-/** Their roots: one in version 2. */
+/** Returns the root directory of each cgroup hierarchy. cgroup v2 has only one. */
 export function hierarchies(): string[] {
   if (existsSync(join(CGROUP_ROOT, "cgroup.procs"))) return [CGROUP_ROOT];
   return readdirSync(CGROUP_ROOT)
@@ -32,7 +33,10 @@ export function hierarchies(): string[] {
     .filter((path) => existsSync(join(path, "cgroup.procs")));
 }
 
-/** Those of this name, with all below. The kernel refuses while a process is dying in one. */
+/**
+ * Removes the named group and its children from every hierarchy. It retries because the kernel refuses while a process
+ * is exiting.
+ */
 export async function removeGroups(name: string): Promise<void> {
   for (const path of hierarchies().map((hierarchy) => join(hierarchy, name))) {
     await waitFor(

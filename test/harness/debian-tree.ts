@@ -1,6 +1,6 @@
 /**
- * Debian's file system of its packages, made by debootstrap, with Node.js from the npm registry in it: what stands for
- * a base image of a registry that cannot be reached, and for a host. Root's only; takes a minute.
+ * Builds a Debian root file system with debootstrap and adds Node.js from the npm registry. Tests use it as a host, and
+ * as a base image that needs no container registry. This requires root and takes about a minute.
  */
 import { execFile } from "node:child_process";
 import { chmodSync, copyFileSync, cpSync, existsSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
@@ -10,14 +10,14 @@ import { promisify } from "node:util";
 const run = promisify(execFile);
 const MAX_OUTPUT = 1 << 26;
 
-/** Null where one may be made. */
+/** Returns why the file system cannot be built, or null if it can. */
 export async function whyNoDebianTree(): Promise<string | null> {
   if (process.geteuid?.() !== 0) return "debootstrap needs root";
   const found = await run("sh", ["-c", "command -v debootstrap"]).catch(() => null);
   return found === null ? "there is no program debootstrap: apt-get install debootstrap" : null;
 }
 
-/** `packages`: beside those that Debian calls required, and what Node.js is linked with. */
+/** Installs `packages` in addition to Debian's required packages and the libraries that Node.js needs. */
 export async function makeDebianTree(
   root: string,
   packages: readonly string[] = [],
@@ -28,8 +28,8 @@ export async function makeDebianTree(
 }
 
 /**
- * As the image `node` has it: in /usr/local, with npm, and the user of that name. Answers with its version. `scratch`:
- * a folder to be made.
+ * Installs Node.js and npm in /usr/local and adds the user `node`, as in the official `node` image. Creates the
+ * directory `scratch` for downloads, and returns the Node.js version.
  */
 export async function addNode(root: string, scratch: string, majors: { node: number; npm: number }): Promise<string> {
   mkdirSync(scratch);
@@ -60,7 +60,7 @@ export async function addNode(root: string, scratch: string, majors: { node: num
   return (await run("chroot", [root, "node", "--version"])).stdout.trim();
 }
 
-/** The registry and the certificates by which this machine reaches one, where they are not npm's own. */
+/** Copies this machine's npm registry URL and CA file into the tree, since they can differ from npm's defaults. */
 async function addNpmSettings(root: string, scratch: string): Promise<void> {
   const setting = async (name: string) => (await npm(scratch, "config", "get", name)).trim();
   const lines = [`registry=${await setting("registry")}`];

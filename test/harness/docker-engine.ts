@@ -1,10 +1,10 @@
 /**
- * A Docker engine of a node's own, in the node's network namespace: dockerd with containerd, runc and the bridge
- * `docker0`, away from the machine's own Docker, interfaces and firewall. Root's only.
+ * Runs a separate Docker engine (dockerd, containerd, runc and the bridge `docker0`) in a node's network namespace,
+ * isolated from the machine's Docker, interfaces and firewall. This requires root.
  *
  *   node's network namespace ─ mounts: `prefix`, where the node's Nomad runs ─ mounts and processes: dockerd and all containers
  *
- * dockerd is the first process of its namespace: whatever kills it ends every container, and the mounts go with them.
+ * dockerd is PID 1 of its namespace, so killing it ends every container and removes their mounts.
  */
 import { execFile } from "node:child_process";
 import { cpSync, mkdirSync, readlinkSync } from "node:fs";
@@ -20,7 +20,7 @@ import { type Namespace, whyNoNamespaces } from "./netns.js";
 const run = promisify(execFile);
 const PATH = `${process.env["PATH"] ?? ""}:/usr/sbin:/sbin`;
 
-/** Null where one may be started. */
+/** Returns why a Docker engine cannot be started, or null if it can. */
 export async function whyNoDocker(): Promise<string | null> {
   if (process.platform !== "linux" || process.geteuid?.() !== 0) return "Docker's engine needs root on Linux";
   for (const program of ["dockerd", "docker", "containerd", "runc"]) {
@@ -30,7 +30,7 @@ export async function whyNoDocker(): Promise<string | null> {
   return (await whyNoControlGroups()) ?? whyNoNamespaces("iptables");
 }
 
-/** Without a bridge an image is built by it, or run, on the network that it is in itself (`--network host`). */
+/** With these flags dockerd creates no bridge, so builds and containers must use `--network host`. */
 const WITHOUT_BRIDGE = [
   "--bridge=none",
   "--iptables=false",
@@ -41,16 +41,16 @@ const WITHOUT_BRIDGE = [
 
 export class DockerEngine {
   private constructor(
-    /** Put before the node's programs: what they mount, dockerd sees. */
+    /** This command prefix runs a program in the node's mount namespace, whose mounts dockerd can see. */
     readonly prefix: readonly string[],
-    /** "unix:///…", for Nomad's driver. */
+    /** Nomad's Docker driver connects to this "unix:///…" address. */
     readonly endpoint: string,
     private readonly own: string,
     private readonly daemon: ManagedProcess,
     private readonly group: string,
   ) {}
 
-  /** `namespace`: null for the machine's own network, where it makes no bridge and touches no firewall. */
+  /** Starts dockerd. If `namespace` is null, it runs in the machine's network, without a bridge or firewall rules. */
   static async start(namespace: Namespace | null, folder: RunFolder): Promise<DockerEngine> {
     const name = `docker-${namespace?.address ?? "host"}`;
     const own = join(folder.path, name);
@@ -66,7 +66,7 @@ export class DockerEngine {
       `--cgroup-parent=/${group}`,
       ...(namespace === null ? WITHOUT_BRIDGE : []),
     ];
-    // Its sockets in /run/containerd are nobody else's.
+    // A private /run keeps its sockets in /run/containerd apart from those of other engines.
     const inside = `mount -t tmpfs run /run && exec dockerd ${flags.join(" ")}`;
     const [command = "", ...args]: readonly string[] = [
       ...prefix,
@@ -100,9 +100,9 @@ export class DockerEngine {
     return engine;
   }
 
-  /** stdout of `docker …`. Rejects with its stderr. */
+  /** Runs a `docker` command and resolves with its stdout. Rejects with its stderr. */
   async docker(...args: string[]): Promise<string> {
-    // The older builder is the one that every release has: Debian's package brings no other.
+    // The legacy builder is used because Debian's package does not include BuildKit.
     const { stdout } = await run("docker", ["--host", this.endpoint, ...args], {
       maxBuffer: 1 << 26,
       env: { ...process.env, PATH, DOCKER_BUILDKIT: "0" },
@@ -110,7 +110,7 @@ export class DockerEngine {
     return stdout;
   }
 
-  /** An image FROM scratch with these programs and their libraries. `changes`: instructions of a Dockerfile. */
+  /** Creates an image from scratch with these programs and their libraries. `changes` are Dockerfile instructions. */
   async makeImage(image: string, programs: readonly string[], changes: readonly string[]): Promise<void> {
     const root = join(this.own, "image");
     for (const [from, to] of Object.entries(execChroot(programs))) {
@@ -122,7 +122,7 @@ export class DockerEngine {
     await this.docker("import", ...changes.flatMap((change) => ["--change", change]), archive, image);
   }
 
-  /** Ends every container with it. */
+  /** Kills dockerd, which also ends all of its containers. */
   async stop(): Promise<void> {
     this.daemon.kill("SIGKILL");
     await this.daemon.exited;

@@ -1,6 +1,6 @@
 /**
- * Placement leaders with --nomad-eligibility in virtual time, on a model of Nomad's clients and allocations. The model
- * behaves as test/integration/nomad-secured.test.ts shows it of the real Nomad.
+ * Runs placement leaders with --nomad-eligibility in virtual time, against a model of Nomad's clients and allocations.
+ * test/integration/nomad-secured.test.ts checks that the real Nomad behaves like this model.
  */
 import { ConsulError } from "../../src/agents/consul/api.js";
 import { NomadError } from "../../src/agents/nomad/api.js";
@@ -18,19 +18,19 @@ interface ModelJob {
   allocations: GroupAllocation[];
 }
 
-/** Host `n` is the Consul node `node-n` with the Nomad client `client-n`. */
+/** Models a cluster in which node `n` is the Consul node `node-n` with the Nomad client `client-n`. */
 export class EligibilityModel {
   readonly time = new VirtualTime(1_795_464_000_000);
   readonly kv = new KvStore();
   readonly hosts = new Map<string, HostCondition>();
   readonly clients = new Map<string, NomadClient>();
   readonly jobs = new Map<string, ModelJob>();
-  /** The calls that changed something in Nomad. */
+  /** The model logs each call that changed something in Nomad here. */
   readonly calls: string[] = [];
   readonly log: string[] = [];
   readonly errors: unknown[] = [];
   readonly answers = { consul: true, view: true, nomad: true };
-  /** Runs before a change reaches Nomad, and after it. What it throws is the call's result. */
+  /** These hooks run before and after each change in Nomad. If a hook throws, the call fails with that error. */
   beforeCall: () => void = () => {};
   afterCall: () => void = () => {};
   #leader: object | undefined;
@@ -68,19 +68,19 @@ export class EligibilityModel {
     return this.time.pass(seconds * 1_000);
   }
 
-  /** As in Nomad, setting the value that the client has leaves no trace. */
+  /** Changes a client's eligibility. As in Nomad, setting the current value again records no change. */
   setEligible(client: NomadClient, isEligible: boolean): void {
     if (client.isEligible === isEligible) return;
     Object.assign(client, { isEligible, index: ++this.#index });
     client.changes = [...client.changes, { isEligible, index: client.index, atMs: this.time.nowMs() }];
   }
 
-  /** A drain that is over at once. It leaves the client ineligible. */
+  /** Drains a client instantly, which leaves it ineligible. */
   drain(n: number): void {
     Object.assign(this.client(n), { isEligible: false, lastDrain: String(this.time.nowMs()), index: ++this.#index });
   }
 
-  /** A job of one group with a healthy copy on each of these hosts. */
+  /** Adds a job with one task group and a healthy allocation on each of the given nodes. */
   addJob(id: string, on: readonly number[], options: Partial<ModelJob> = {}): ModelJob {
     const allocations = on.map((n, i) => copyOf(`${id}-${i}`, n));
     const job = { hasMeta: true, hasRoom: true, count: on.length, allocations, ...options };
@@ -88,12 +88,12 @@ export class EligibilityModel {
     return job;
   }
 
-  /** The leader is killed. It does nothing more. */
+  /** Simulates a crash of the leader, which then takes no further action. */
   killLeader(): void {
     this.#leader = undefined;
   }
 
-  /** A new sidecar takes the lock. Returns the function that shuts it down in order. */
+  /** Makes a new sidecar the leader. Returns a function that shuts it down gracefully. */
   startLeader(mode: KeeperDeps["mode"] = "on", more: Partial<KeeperDeps> = {}): () => Promise<void> {
     const self = (this.#leader = {});
     const consul = <T>(call: () => Promise<T>) =>

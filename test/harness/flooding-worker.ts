@@ -1,6 +1,6 @@
 /**
- * Sends packets to one place as fast as the kernel takes them, from an address of its own, and tells how many it sent
- * and how many came back. Bounded in number and time, whichever comes first.
+ * This worker thread sends UDP packets to one endpoint as fast as the kernel accepts them, until it reaches a packet or
+ * time limit. It reports how many packets it sent and how many replies it received.
  */
 import { createSocket } from "node:dgram";
 import { parentPort, workerData } from "node:worker_threads";
@@ -9,7 +9,7 @@ import type { ProbeEndpoint } from "../../src/sidecar/probe/probe-settings.js";
 export interface Flood {
   from: string;
   to: ProbeEndpoint;
-  /** In turn. */
+  /** The worker sends these packets round-robin. */
   packets: Uint8Array[];
   mostPackets: number;
   mostMs: number;
@@ -20,12 +20,12 @@ export interface FloodResult {
   answers: number;
 }
 
-/** Handed to the kernel before the loop may turn and answers may be read. */
+/** The worker sends this many packets before it yields to the event loop to read replies. */
 const BATCH = 64;
 
 const { from, to, packets, mostPackets, mostMs } = workerData as Flood;
 const socket = createSocket({ type: "udp4", lookup: (host, _options, done) => done(null, host, 4) });
-// Look-up is at once, so "listening" may be over before anyone could wait for it.
+// The lookup is synchronous, so the "listening" event could fire before a listener is attached.
 await new Promise<void>((resolve) => socket.bind(0, from, resolve));
 let [offered, sent, answers] = [0, 0, 0];
 socket.on("message", () => (answers += 1));
@@ -43,7 +43,7 @@ while (offered < mostPackets && performance.now() < endMs) {
   await Promise.all(batch);
 }
 parentPort?.postMessage({ type: "sent", sent });
-// Answers that are on their way are counted until the test, having drained the reflector, asks.
+// Replies in flight are still counted, until the test has drained the reflector and requests the result.
 parentPort?.once("message", () => {
   setImmediate(() => {
     parentPort?.postMessage({ type: "result", sent, answers });

@@ -1,6 +1,7 @@
 /**
- * Mutated records through the decoders and through `verifyRecord()`. The decoders of records throw RecordError, which
- * `verifyRecord` turns into a rejection; any other throw, and any record that opens and was not sealed, is a finding.
+ * Feeds mutated records to the decoders and to `verifyRecord()`. A decoder may throw only RecordError, which
+ * `verifyRecord` turns into a rejection. Any other exception is a finding, and so is a mutated record that passes
+ * verification.
  */
 import { decodeBeacon, encodeBeacon } from "../../src/beacon/records/beacon-codec.js";
 import { RecordError } from "../../src/beacon/records/fields.js";
@@ -20,7 +21,7 @@ import { mutated, seededIntegers } from "./mutations.js";
 import { beacon, context, identity, placedWorkloads, state, workload } from "./records.js";
 
 export interface FuzzResult {
-  /** By outcome: "decoded", "opened", a reject reason, or the name of an error. */
+  /** The counts are keyed by outcome: "decoded", "opened", a rejection reason or an error name. */
   outcomes: Record<string, number>;
   findings: string[];
 }
@@ -29,10 +30,13 @@ const richState = state({
   workloads: [workload(1), workload(2)],
   probe: { address: "192.0.2.17", port: 8862, publicKey: "ab".repeat(32) },
 });
-/** A broken decoder would have millions to tell. */
+/** The list is capped because a broken decoder would produce millions of findings. */
 const MOST_FINDINGS = 100;
 
-/** `count` inputs, in turns to the decoders of envelope, beacon, state, a state that names batches, and a batch. */
+/**
+ * Feeds `count` mutated inputs round-robin to the decoders for an envelope, a beacon, a state, a state with batches,
+ * and a batch.
+ */
 export function fuzzDecoders(count: number, seed: number): FuzzResult {
   const workloads = placedWorkloads(11);
   const payloads = [
@@ -64,7 +68,7 @@ export function fuzzDecoders(count: number, seed: number): FuzzResult {
   return result;
 }
 
-/** `count` inputs, in turns as beacons and as states, by honest readers that judge keys in place. */
+/** Feeds `count` mutated records to `verifyRecord`, alternating between beacons and states. */
 export function fuzzOpen(count: number, seed: number): FuzzResult {
   const sealed = [signRecord(BEACON, beacon(), identity(1)), signRecord(STATE, richState, identity(1))];
   const purposes = [BEACON, STATE] as unknown as readonly Purpose<RecordHeader>[];

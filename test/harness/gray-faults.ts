@@ -1,35 +1,41 @@
-/** The faults that must be named: how each is made in the simulation, its finding, and the seconds that it may take. */
+/**
+ * Lists the gray failures that IBRL must detect, each with its simulation, its expected finding and its detection
+ * deadline.
+ */
 import type { Finding } from "../../src/beacon/diagnosis/findings.js";
 import { findingText } from "../../src/beacon/diagnosis/wording.js";
 import { hostName, type Impairment, type Packet, SimulatedNetwork } from "./simulated-network.js";
 
 export interface Expected extends Pick<Finding, "kind" | "scope"> {
-  /** The least level that counts. */
+  /** The finding must have at least this level. */
   level: Finding["level"];
-  /** With 8 hosts. Other clusters may take twice as long. */
+  /** This deadline applies to a cluster of 8 nodes. Other sizes get twice as long. */
   withinS: number;
 }
 
 export interface GrayFault extends Expected {
   name: string;
-  /** It is there before the sidecars start. */
+  /** If set, the fault exists before the sidecars start. */
   isFromStart?: true;
-  /** Makes the fault. Its seconds count from when this resolves. */
+  /** Injects the fault. The detection time is measured from when this resolves. */
   make(network: SimulatedNetwork, at: Site): void | Promise<void>;
 }
 
-/** Where a fault of each scope is made. */
+/** Describes where in the simulated network a fault is injected. */
 interface Site {
-  /** Whether the packet crosses the place of the fault. */
+  /** Returns true if the packet passes through the faulty part of the network. */
   crosses(packet: Packet): boolean;
   host: number;
 }
 
-/** The host at fault. A faulty link is one of its own. */
+/** Faults are injected at this node, or on one of its links. */
 const HOST = 3;
 const WARM_UP_S = 180;
 
-/** The packets that cross the site get what `fate` says. */
+/**
+ * Applies `fate` to each packet that crosses the site. `fate` returns an extra delay in ms, or undefined to drop the
+ * packet.
+ */
 const impaired =
   (fate: (packet: Packet, network: SimulatedNetwork) => number | undefined): GrayFault["make"] =>
   (network, { crosses }) => {
@@ -40,13 +46,13 @@ const dropped = (test: (packet: Packet, network: SimulatedNetwork) => boolean) =
   impaired((packet, network) => (test(packet, network) ? undefined : 0));
 const lossy = (percent: number) => dropped((_, { random }) => random() * 100 < percent);
 const delayed = (ms: number) => impaired(() => ms);
-/** One of so many paths, chosen by a hash of the flow, has this loss. */
+/** Spreads flows over `paths` ECMP paths by hash, and drops `percent` of the packets on one path. */
 const onePath = (paths: number, percent: number) =>
   dropped(({ from, to, sourcePort }, { random }) => {
     const hash = Math.imul(sourcePort + 65_536 * (from * 131 + to), 0x9e3779b1) >>> 16;
     return hash % paths === 0 && random() * 100 < percent;
   });
-/** Resolves when the second interruption is over. */
+/** Drops all packets for `deadS` out of every `everyS` seconds. Resolves after the second interruption. */
 const flapping =
   (deadS: number, everyS: number): GrayFault["make"] =>
   async (network, site) => {
@@ -62,7 +68,7 @@ const frozen =
     network.host(host).sidecar = "running";
     network.host(host).says.stalledAtMs = network.time.nowMs();
   };
-/** The sidecar runs for this share of each 100 ms, and signs that it stalls. */
+/** Simulates CPU throttling: the sidecar runs for only `share` of each 100 ms, and reports that it stalls. */
 const starved =
   (share: number): GrayFault["make"] =>
   (network, { host }) => {
@@ -133,7 +139,7 @@ export const GRAY_FAULTS: readonly GrayFault[] = [
   row("a sidecar gets 40 % of each 100 ms", ["host-stalled", "host", "degraded", 60], starved(0.4)),
 ];
 
-/** The same kinds with other values and places. */
+/** These faults have the same kinds as GRAY_FAULTS, but other magnitudes and locations. */
 export const OTHER_FAULTS: readonly GrayFault[] = [
   row("a link loses 2 %", ["loss", "link", "bad", 120], lossy(2)),
   row("a host loses 40 %", ["loss", "host", "bad", 30], lossy(40)),
@@ -156,13 +162,16 @@ export const OTHER_FAULTS: readonly GrayFault[] = [
 ];
 
 export interface Outcome {
-  /** When the expected finding became the only one. Absent if it did not in time. */
+  /**
+   * The expected finding became the only finding after this many seconds. The field is absent if the deadline passed
+   * first.
+   */
   seconds?: number;
-  /** Whether it was still the only one, with the same beginning, at each look of the following minute. */
+  /** This is true if it remained the only finding during the next minute, and its start time never moved later. */
   isSteady: boolean;
-  /** Other findings on the way. A link that is part of the fault's place and has its kind is not wrong. */
+  /** These unexpected findings appeared in the meantime. A link finding of the expected kind does not count. */
   wrong: string[];
-  /** Hosts that a finding blamed although they were not at fault. */
+  /** These findings blamed a node that was not at fault. */
   blamed: string[];
   network: SimulatedNetwork;
 }
@@ -170,7 +179,7 @@ export interface Outcome {
 const LOOK_S = 2;
 const STEADY_S = 60;
 
-/** `prepare`: called before the sidecars start. */
+/** Injects a fault into a simulated cluster and watches the findings. `prepare` is called before the sidecars start. */
 export async function runGrayFault(
   fault: GrayFault,
   size: number,
@@ -237,7 +246,7 @@ function siteOf(scope: Finding["scope"], network: SimulatedNetwork): { site: Sit
   }[scope];
 }
 
-/** All links have always had this loss and this jitter. */
+/** Returns an impairment that gives all links a constant background loss and jitter. */
 export function usuallyRough(network: SimulatedNetwork, percent = 0.3, jitterMs = 5): Impairment {
   return () => (network.random() * 100 < percent ? undefined : 2 * jitterMs * network.random());
 }

@@ -1,4 +1,7 @@
-/** The manual's recipe: Debian's HAProxy in front of a service `web`, fed by nomad/routing/haproxy-backend.sh. */
+/**
+ * Runs the manual's HAProxy setup: HAProxy balances the service `web`, and nomad/routing/haproxy-backend.sh writes its
+ * backend.
+ */
 import { once } from "node:events";
 import { existsSync, writeFileSync } from "node:fs";
 import { createServer, get } from "node:http";
@@ -18,7 +21,7 @@ export async function registerWeb(consul: ConsulAgent, service: { Address?: stri
   if (!response.ok) throw new Error(`Consul refused the service: ${await response.text()}`);
 }
 
-/** Runs an instance of `web` that answers with its node's name. Returns the function that ends it. */
+/** Runs an instance of `web` that responds with its node's name. Returns a function that stops it. */
 export async function serveName({ name, consul }: { name: string; consul: ConsulAgent }): Promise<() => Promise<void>> {
   const server = createServer((_, response) => response.end(name)).listen(0, "127.0.0.1");
   await once(server, "listening");
@@ -31,12 +34,15 @@ export async function serveName({ name, consul }: { name: string; consul: Consul
 
 export class Haproxy {
   readonly #run = testRunFolder();
-  /** The frontend is a Unix socket, which callers in every network namespace reach. */
+  /** The frontend listens on a Unix socket, so that clients in any network namespace can reach it. */
   readonly #socketPath = join(this.#run.path, "front.sock");
   #script: ManagedProcess | undefined;
   readonly backendFile = join(this.#run.path, "web.cfg");
 
-  /** `env`: how the script reaches Consul. `prefix`: the command that enters a host's namespace. */
+  /**
+   * Starts the script and HAProxy. `env` tells the script how to reach Consul, and `prefix` is a command that enters a
+   * namespace.
+   */
   static async start(env: Readonly<Record<string, string>>, prefix: readonly string[] = []): Promise<Haproxy> {
     const proxy = new Haproxy();
     const { path: cwd } = proxy.#run;
@@ -72,19 +78,19 @@ export class Haproxy {
     }
   }
 
-  /** One request on a new connection. Resolves with the body. */
+  /** Sends one request on a new connection, and resolves with the response body. */
   ask(): Promise<string> {
     return new Promise((resolve, reject) => {
       get({ socketPath: this.#socketPath, agent: false }, (response) => resolve(text(response))).on("error", reject);
     });
   }
 
-  /** The different answers to a dozen requests, sorted. */
+  /** Sends 12 requests and returns the distinct responses, sorted. */
   async answering(): Promise<string[]> {
     return [...new Set(await Promise.all(Array.from({ length: 12 }, () => this.ask())))].sort();
   }
 
-  /** HAProxy keeps the backend that it has. */
+  /** Stops the backend script. HAProxy keeps running with its current backend. */
   async stopFeeding(): Promise<void> {
     await this.#script?.stop();
   }

@@ -1,4 +1,4 @@
-/** Bytes on this thread's heap that something still holds, after a collection. */
+/** Measures how many bytes of this thread's heap are still in use after a forced garbage collection. */
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 

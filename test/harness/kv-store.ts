@@ -1,5 +1,6 @@
 /**
- * Consul's KV in memory, as far as writers of states and their readers go: held to the same contract as the real one.
+ * Implements the parts of Consul KV that record writers and readers use, in memory. It passes the same contract tests
+ * as Consul.
  */
 import { type ConsulApi, ConsulError, type KvEntry, type KvOperation, type Read } from "../../src/agents/consul/api.js";
 
@@ -7,10 +8,10 @@ type Kv = Pick<ConsulApi, "kvGet" | "kvList" | "kvKeys" | "kvPut" | "kvDelete" |
 
 export class KvStore implements Kv {
   readonly entries = new Map<string, KvEntry>();
-  /** Each Raft write, as the keys that it set and deleted. */
+  /** Each entry is one Raft write, with the keys that it set and deleted. */
   readonly writes: { set: string[]; deleted: string[] }[] = [];
   lists = 0;
-  /** Called after each Raft write; what it throws is the answer, though the write stands. */
+  /** This hook runs after each Raft write. If it throws, the call fails although the write has been applied. */
   afterWrite: () => void = () => {};
   #index = 0;
 
@@ -101,7 +102,7 @@ export class KvStore implements Kv {
   }
 }
 
-/** One answer to every list. */
+/** Returns a fake KV that responds to every list request with `entries()`, whatever the prefix. */
 export function listing(entries: () => KvEntry[], oversized: string[] = []): Pick<ConsulApi, "kvList" | "kvKeys"> {
   const read = { index: "1", lastContactMs: 0, knownLeader: true };
   return {

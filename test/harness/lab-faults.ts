@@ -1,17 +1,17 @@
 /**
- * Faults of real networks, for the hosts of lab.ts. They need nftables. Packets are dropped where they arrive, so that
- * the sender gets no error. Faults add up, and `repair` removes those that drop packets.
+ * Injects network faults between the hosts of lab.ts, using nftables. Packets are dropped at the receiver, so the
+ * sender gets no error. Faults accumulate, and `repair` removes all faults that drop packets.
  */
 import { randomInt } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Host } from "./lab.js";
 
-/** The packets between each host of one group and each host of the other, in both directions. */
+/** Selects the traffic between two groups of hosts, in both directions. */
 export type Crossing = readonly [readonly Host[], readonly Host[]];
 
 export const PROBE_PORT = 8862;
 const GOSSIP_PORT = 8301;
-/** `whole` sees packets before the kernel reassembles fragments. */
+/** The chain `whole` sees packets before the kernel reassembles fragments. */
 const TABLE = [
   "add table inet faults",
   "add chain inet faults in { type filter hook input priority -10; }",
@@ -22,7 +22,7 @@ async function addRule(host: Host, rule: string, chain = "in"): Promise<void> {
   await host.space.exec("nft", `${TABLE}; add rule inet faults ${chain} iif eth0 ${rule}`);
 }
 
-/** Drops the packets that this nftables expression matches. Without one, all are dropped. */
+/** Drops the packets that match the nftables expression `match`, or all packets if it is empty. */
 export async function drop([left, right]: Crossing, match = "", chain = "in"): Promise<void> {
   const rules = [...new Set([...left, ...right])].map((host) => {
     const senders = new Set([...(left.includes(host) ? right : []), ...(right.includes(host) ? left : [])]);
@@ -35,7 +35,7 @@ export async function repair(hosts: readonly Host[]): Promise<void> {
   await Promise.all(hosts.map(({ space }) => space.exec("nft", `${TABLE}; delete table inet faults`)));
 }
 
-/** Matches so many packets of each direction that this percentage of the round trips is lost. */
+/** Returns an nftables match that, applied in both directions, drops `percent` of the round trips. */
 export function roundTripLoss(percent: number): string {
   return chance(1 - Math.sqrt(1 - percent / 100));
 }
@@ -44,7 +44,7 @@ function chance(share: number): string {
   return share === 1 ? "" : `numgen random mod 1000000 < ${String(Math.round(share * 1e6))}`;
 }
 
-/** A tunnel with this MTU, behind a firewall that drops ICMP. */
+/** Simulates an MTU black hole: packets larger than `bytes` are dropped without an ICMP error. */
 export async function dropAbove(crossing: Crossing, bytes: number): Promise<void> {
   // With segmentation offload, a veth would pass 64 kB of TCP as one packet.
   for (const { space } of crossing.flat())
@@ -52,7 +52,7 @@ export async function dropAbove(crossing: Crossing, bytes: number): Promise<void
   await drop(crossing, `meta length > ${String(bytes)}`, "whole");
 }
 
-/** A router with this MTU is between the groups, and reports it by ICMP. */
+/** Routes the traffic between the groups through a router with this MTU, which reports oversized packets by ICMP. */
 export async function routeWithMtu([left, right]: Crossing, bytes: number): Promise<void> {
   const { router } = left[0] as Host;
   const noRedirects = ["all", "eth0"].map((device) => `net.ipv4.conf.${device}.send_redirects=0`);
@@ -64,7 +64,7 @@ export async function routeWithMtu([left, right]: Crossing, bytes: number): Prom
   }
 }
 
-/** One of so many equal paths loses this percentage. Each packet's path is a hash of its flow, as in a switch. */
+/** Drops `percent` of the packets on one of `paths` ECMP paths. As in a switch, a hash of the flow selects the path. */
 export async function breakOnePath(crossing: Crossing, paths: number, percent: number): Promise<void> {
   const isOnPath = `mod ${String(paths)} seed ${String(randomInt(1, 2 ** 31))} == 0 ${chance(percent / 100)}`;
   await drop(crossing, `meta l4proto { tcp, udp } jhash ip saddr . ip daddr . th sport . th dport ${isOnPath}`);
@@ -82,12 +82,14 @@ export function blockGossip(crossing: Crossing): Promise<void> {
 /** Imitates a full connection table, because the real limit is shared by the whole machine. */
 export async function refuseNewFlows(host: Host): Promise<void> {
   await addRule(host, "ct state established accept");
-  // The kernel tracks flows only from the first such rule on, and must see each existing one in both directions.
+  // Connection tracking starts with the first such rule, and needs time to see each existing flow in both directions.
   await sleep(5_000);
   await addRule(host, "ct state new drop");
 }
 
-/** The host is behind a gateway that gives incoming packets its own source address. Before the host's start. */
+/**
+ * Puts the host behind a gateway that rewrites the source address of incoming packets. Call it before the host starts.
+ */
 export async function rewriteSources(host: Host): Promise<void> {
   await host.goBehindNat();
   const inside = String(host.consul["bind_addr"]);
@@ -95,7 +97,7 @@ export async function rewriteSources(host: Host): Promise<void> {
   await host.router.exec("iptables", "-t", "nat", "-A", "POSTROUTING", "-d", inside, ...source);
 }
 
-/** Gives the host and its switch port this MTU. Before the host's start. */
+/** Sets the MTU of the host and of its switch port. Call it before the host starts. */
 export async function setMtu(host: Host, bytes: number): Promise<void> {
   await host.space.setMtu(bytes);
   // The sidecar reads its MTU in /sys, which shows the network namespace that mounted it.

@@ -1,4 +1,4 @@
-/** The numbers of each output of a host in miniature, read at one moment and compared with each other. */
+/** Reads latency and loss from every output of a lab host at the same time, and checks that the outputs agree. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { VerdictJson } from "../../src/cli/views/nodes/faults.js";
 import type { ListedFault } from "../../src/cli/views/nodes/fault-list.js";
@@ -9,9 +9,9 @@ import type { LiveState } from "../../src/sidecar/view/live-state.js";
 import type { Host } from "./lab.js";
 import { pageOf } from "./lab-outputs.js";
 
-/** A service that `registerService` puts on a host. */
+/** `registerService` registers a Consul service with this name. */
 const SERVICE = "web";
-/** The page has a new state this often. */
+/** The web UI receives a new state at this interval. */
 const PAGE_MS = 2_000;
 
 export interface Figures {
@@ -19,15 +19,15 @@ export interface Figures {
   lossRatio: number | undefined;
 }
 
-/** What all outputs agree on. */
+/** Holds the values on which all outputs agree. */
 export interface Look {
   verdict: VerdictJson;
   hosts: Record<string, Figures & { state: string }>;
-  /** By both names in their order, such as "host-1 host-2". */
+  /** The key is the two node names in sorted order, such as "host-1 host-2". */
   links: Record<string, Figures>;
-  /** The hosts that `cluster route` sends requests to. */
+  /** `cluster route` returns instances on these nodes. */
   routed: string[];
-  /** The hosts that pass the filter. */
+  /** These nodes match the filter. */
   filtered: string[];
 }
 
@@ -41,8 +41,8 @@ export async function putToConsul(host: Host, path: string, body = ""): Promise<
 }
 
 /**
- * Rejects if an output has a figure that the page did not have. Hosts publish while the commands run, so each state of
- * the page in that time counts.
+ * Reads all outputs, and rejects if one shows a value that the web UI did not show. Nodes keep publishing while the
+ * commands run, so a value can match any state of the web UI during that time.
  */
 export async function lookAt(host: Host, filter: string): Promise<Look> {
   type Document<F extends (...args: never[]) => object> = ReturnType<F> & { verdict: VerdictJson };
@@ -95,7 +95,7 @@ export async function lookAt(host: Host, filter: string): Promise<Look> {
   return look;
 }
 
-/** The first of the figures that the text has. Throws if it has none of them. */
+/** Returns the first candidate whose values all appear in the text. Throws if there is none. */
 function printedIn(text: string, candidates: readonly Figures[]): Figures {
   const found = candidates.find((figures) => textsOf(figures).every((figure) => text.includes(figure)));
   if (text === "" || found === undefined) throw new Error(`the page had ${JSON.stringify(candidates)}, not: ${text}`);

@@ -1,6 +1,4 @@
-/**
- * What a host in miniature says of the cluster, in every output that has the verdict: is it the network, and with whom?
- */
+/** Reads the cluster's health from each output of a lab host: the web UI, the commands and /metrics. */
 import type { VerdictJson } from "../../src/cli/views/nodes/faults.js";
 import type { LiveState } from "../../src/sidecar/view/live-state.js";
 import { sentenceOf } from "../../src/cli/views/nodes/verdict.js";
@@ -9,7 +7,7 @@ import { metric } from "./observe.js";
 
 const DOCUMENTS = ["top", "links", "metrics", "list"] as const;
 
-/** The page's state: the first one that it gets. */
+/** Returns the first state that the sidecar streams to the web UI. */
 export async function pageOf(host: { sidecar: Pick<Host["sidecar"], "request"> }): Promise<LiveState> {
   const closing = new AbortController();
   const response = await host.sidecar.request("/page/live", { signal: closing.signal });
@@ -25,7 +23,7 @@ export async function pageOf(host: { sidecar: Pick<Host["sidecar"], "request"> }
   }
 }
 
-/** Each state that an open page gets, until the signal aborts. Throws if the stream breaks. */
+/** Yields each state that the sidecar streams to the web UI, until the signal aborts. Throws if the stream breaks. */
 export async function* pagesOf(host: Host, signal: AbortSignal): AsyncGenerator<LiveState> {
   try {
     const response = await host.sidecar.request("/page/live", { signal });
@@ -46,7 +44,7 @@ export async function pageSays(host: Host): Promise<string> {
   return sentenceOf(verdict, atMs).suspect;
 }
 
-/** The suspect, by output. */
+/** Returns the status line's first sentence, which names the suspect, keyed by the output that printed it. */
 export async function suspectIn(host: Host): Promise<Record<string, string>> {
   const said = await Promise.all(
     DOCUMENTS.map(async (name): Promise<[string, string]> => {
@@ -58,7 +56,7 @@ export async function suspectIn(host: Host): Promise<Record<string, string>> {
   return { page: await pageSays(host), top: stdout.slice(0, stdout.indexOf(".") + 1), ...Object.fromEntries(said) };
 }
 
-/** How many are bad by /metrics: what the alerts go by. */
+/** Returns the counts of down nodes, bad nodes and bad links from /metrics, on which the alerts are based. */
 export async function countedIn(host: Host): Promise<Record<string, number | undefined>> {
   const kinds = ["hosts-down", "hosts-bad", "links-bad"];
   const counts = kinds.map((kind) => metric(host.sidecar, "hypercore_ibrl_faults", { kind }));
@@ -77,10 +75,13 @@ export interface LinksDocument {
   }[];
 }
 
-/** What both ends signed so long after a change is not of the time before it. */
+/** A measurement that ends this long after a change contains no probes from before the change. */
 const NOTICED_MS = 20_000;
 
-/** All links between these hosts are agreed by what both ends measured since then, and no link is bad now. */
+/**
+ * Asserts that no link is bad, and that both ends of each link among `hosts` agree on measurements made after
+ * `sinceMs`.
+ */
 export async function areMeasured(by: Host, sinceMs: number, ...hosts: string[]): Promise<void> {
   const { links, verdict } = await by.json<LinksDocument>("cluster", "links");
   const found = links.flatMap(({ a, b, state, fromA, fromB }) => {

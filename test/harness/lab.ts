@@ -1,15 +1,15 @@
 /**
- * Hosts in miniature: each has a network of its own (netns.ts) with an address, a Consul agent at 127.0.0.1:8500, and
- * `hypercore sidecar` with its default settings. A test makes the network bad, moves a host or sets its clock, and
- * types the commands that a user would type there:
+ * Runs a lab of simulated hosts. Each has its own network namespace (netns.ts), a Consul agent at 127.0.0.1:8500, and
+ * `hypercore sidecar` with default settings. A test degrades the network, changes a host's address or shifts its clock,
+ * and then runs the commands that a user would run:
  *
  *   const lab = await Lab.start(3);
  *   const [one, two] = lab.hosts as [Host, Host];
- *   await two.lose(0.1);                                       // a tenth of the packets that reach host-2
+ *   await two.lose(0.1);                                       // Drops 10 % of the packets to host-2.
  *   await eventually(async () => expect((await one.run("cluster", "links")).stdout).toContain("host-2"));
  *   await lab.end();
  *
- * Labs do not see each other. What a killed run leaves is removed by the next one, as with any other test cluster.
+ * Labs are isolated from each other. If a run is killed, the next run removes what it left behind.
  */
 import { spawn } from "node:child_process";
 import { chownSync, existsSync, mkdirSync, renameSync, writeFileSync } from "node:fs";
@@ -28,23 +28,23 @@ import { missing, notRoot } from "./needs.js";
 import { type Namespace, NamespaceNetwork, whyNoNamespaces } from "./netns.js";
 
 const DEFAULT_PORTS = nodeEndpoints(1, "addresses")[0]!.ports;
-/** The user and the group of a sidecar that is not root. */
+/** An unprivileged sidecar runs with this user ID and group ID. */
 export const NOBODY = 65_534;
 
-/** For `testUnless`: null if hosts in miniature can be had here. */
+/** Holds the reason why the lab cannot run on this machine, or null if it can. Pass it to `testUnless`. */
 export const whyNoLab: string | null =
   notRoot ?? missing("cc", "/usr/include/stdio.h", "sysctl", "faketime") ?? (await whyNoNamespaces("iptables"));
 
 export interface LabOptions {
-  /** How many of the hosts, the first ones, have a Consul server. Default 1. */
+  /** This many of the first hosts run a Consul server. The default is 1. */
   servers?: number;
-  /** So many more hosts are there, with nothing running on them until `start()`. */
+  /** This many extra hosts are created, but run nothing until their `start()` is called. */
   spare?: number;
-  /** So many, the first ones, also have a Nomad agent, and their sidecars place work. Default 0. */
+  /** This many of the first hosts also run Nomad and have placement enabled. The default is 0. */
   nomad?: number;
-  /** Merged over the configuration of each Consul agent. */
+  /** These settings override the configuration of each Consul agent. */
   consul?: Readonly<Record<string, unknown>>;
-  /** Of each host, before anything runs on it: for flags, a clock or another version. */
+  /** This hook is called for each host before it starts, for example to set its flags, clock or release. */
   before?: (host: Host) => void;
 }
 
@@ -56,7 +56,9 @@ export class Lab {
     witnesses.add(this.#logs);
   }
 
-  /** Resolves when all agents are in the catalog and all sidecars are ready: they have not measured each other yet. */
+  /**
+   * Resolves when all agents are in the catalog and all sidecars are ready, but before they have measured each other.
+   */
   static async start(
     hosts: number,
     { servers = 1, spare = 0, nomad = 0, consul = {}, before }: LabOptions = {},
@@ -66,7 +68,7 @@ export class Lab {
     const nomadBinary = nomad > 0 ? await findBinary("nomad", options) : undefined;
     await RunFolder.cleanStale(TEST_FOLDER_PREFIX);
     const folder = testRunFolder();
-    // The last one is the router, for hosts that are slow or behind NAT.
+    // The last namespace is the router for hosts that are delayed or behind NAT.
     const network = await NamespaceNetwork.create(hosts + spare + 1, folder);
     const lab = new Lab(
       network.nodes.slice(0, -1).map(
@@ -94,7 +96,7 @@ export class Lab {
     await this.network.remove();
   }
 
-  /** Of each sidecar, and of each agent that has ended. */
+  /** Returns the last log lines of each sidecar, and of each Consul agent that has exited. */
   readonly #logs = async (): Promise<string> => {
     const programs = this.hosts
       .flatMap(({ sidecar, agent }) => (agent.running ? [sidecar] : [sidecar, agent]))
@@ -112,14 +114,14 @@ export class Host {
   readonly agent: ConsulAgent;
   readonly sidecar: Sidecar;
   nomad: NomadAgent | undefined;
-  /** Over its agent's configuration, from the next start on. */
+  /** These settings override the Consul agent's configuration from its next start. */
   readonly consul: Record<string, unknown>;
-  /** Further flags and variables of its sidecar, from the next start on. */
+  /** The sidecar gets these extra flags and environment variables at its next start. */
   flags: string[] = [];
   readonly env: NodeJS.ProcessEnv;
-  /** Put before its sidecar's command, from the next start on. It must end in exec, such as `setpriv …`. */
+  /** This prefix wraps the sidecar's command at its next start. It must exec the command, as `setpriv …` does. */
   launcher: string[] = [];
-  /** Whose program it runs: the folder of another version, built. */
+  /** The host runs the built project in this directory, which can hold another release. */
   project = builtProject();
   readonly #folder: string;
   readonly #clockFile: string;
@@ -162,12 +164,12 @@ export class Host {
     this.sidecar = new Sidecar(this, join(this.#folder, "sidecar"), host);
   }
 
-  /** Where other hosts reach it. */
+  /** Returns the address at which other hosts reach this host. */
   get address(): string {
     return String(this.consul["advertise_addr"] ?? this.consul["bind_addr"]);
   }
 
-  /** Nomad from the next start on: the first host has its server. */
+  /** Adds a Nomad agent and enables placement from the next start. The first host runs the Nomad server. */
   placeWith(binary: string): void {
     const [server = ""] = this.#servers;
     this.nomad = new NomadAgent({
@@ -183,13 +185,13 @@ export class Host {
       binary,
       folder: join(this.#folder, "nomad"),
       host: this.#host,
-      // Its sidecar asks it at 127.0.0.1, as it does by default.
+      // By default, the sidecar connects to Nomad at 127.0.0.1.
       extraConfig: { bind_addr: "0.0.0.0" },
     });
     this.flags.push("--enable-placement", "--job-drivers=raw_exec");
   }
 
-  /** Its sidecar runs as `nobody`, without any right over the network. Before its start. */
+  /** Makes the sidecar run as `nobody`, without network capabilities. Call it before the host starts. */
   dropRoot(): void {
     const home = dirname(this.sidecar.stateFolder);
     mkdirSync(this.sidecar.stateFolder, { recursive: true, mode: 0o700 });
@@ -200,7 +202,7 @@ export class Host {
     this.launcher = ["env", `HOME=${home}`, "setpriv", ...user, ...reading];
   }
 
-  /** Its agents, then the sidecar; resolves when all are ready. */
+  /** Starts the agents and then the sidecar, and resolves when all are ready. */
   async start(): Promise<void> {
     for (const service of [this.agent, ...(this.nomad === undefined ? [] : [this.nomad]), this.sidecar]) {
       await service.start();
@@ -208,26 +210,26 @@ export class Host {
     }
   }
 
-  /** `hypercore …`, typed on this host by who may place work there. */
+  /** Runs a `hypercore` command on this host, with the sidecar's API token. */
   run(...args: string[]): Promise<Finished> {
     const token = `IBRL_API_TOKEN_FILE=${join(this.sidecar.stateFolder, "api.token")}`;
     return this.exec("env", token, process.execPath, join(this.project, "bin/run.js"), ...args);
   }
 
-  /** What a command prints with --json. Also if it ends with an exit code of its own. */
+  /** Runs a command with --json and parses its output, even if the exit code is not 0. */
   async json<T>(...args: string[]): Promise<T> {
     const { stdout, stderr } = await this.run(...args, "--json");
     if (stdout === "") throw new Error(`${this.name}: ${args.join(" ")}: ${stderr}`);
     return JSON.parse(stdout) as T;
   }
 
-  /** Any program. */
+  /** Runs any program in this host's network namespace. */
   exec(...command: [string, ...string[]]): Promise<Finished> {
     const [program = "", ...args] = [...this.space.prefix, ...command];
     return finished(spawn(program, args, { env: this.env, stdio: ["ignore", "pipe", "pipe"] }));
   }
 
-  /** The cable is out. */
+  /** Disconnects the host from the network. */
   cut(): Promise<void> {
     return this.space.cut();
   }
@@ -236,7 +238,10 @@ export class Host {
     return this.space.heal();
   }
 
-  /** This share (0..1) of the packets that come from these hosts, or from all, does not arrive. 0 ends it. */
+  /**
+   * Drops this share (0..1) of the packets that arrive from the given hosts, or from all hosts. A share of 0 ends the
+   * loss.
+   */
   async lose(share: number, ...from: Host[]): Promise<void> {
     await this.space.exec("iptables", "-F", "INPUT");
     if (share === 0) return;
@@ -245,12 +250,12 @@ export class Host {
       await this.space.exec("iptables", "-A", "INPUT", "-i", "eth0", ...source, ...dropped);
   }
 
-  /** What it sends to these hosts takes so much longer, and so does each round trip, whoever began it. 0 ends it. */
+  /** Delays the packets to the given hosts, which lengthens round trips from either side. A delay of 0 ends it. */
   delay(ms: number, ...to: Host[]): Promise<void> {
     return this.delaySome(1, ms, ...to);
   }
 
-  /** The same for this share (0..1) of the packets. */
+  /** Delays only this share (0..1) of the packets to the given hosts. */
   async delaySome(share: number, ms: number, ...to: Host[]): Promise<void> {
     await this.#late?.stop();
     this.#late = undefined;
@@ -270,7 +275,10 @@ export class Host {
       );
   }
 
-  /** Another address, as DHCP gives it: `10.77.0.N`, or `fd77::N`. Its agent takes it at its next start. */
+  /**
+   * Changes the host's address to `10.77.0.N` or `fd77::N`, as DHCP would. The Consul agent uses it from its next
+   * start.
+   */
   async moveTo(address: string): Promise<void> {
     await this.space.exec("ip", "addr", "flush", "dev", "eth0", "scope", "global");
     // Without `nodad`, an IPv6 address cannot be used for a second.
@@ -279,7 +287,10 @@ export class Host {
     this.consul["bind_addr"] = address;
   }
 
-  /** 1:1 NAT: its own address is 10.78.0.N, and others reach it at the one that it had. Before its start. */
+  /**
+   * Puts the host behind 1:1 NAT, with the private address 10.78.0.N and its previous address as the public one. Call
+   * it before the host starts.
+   */
   async goBehindNat(): Promise<void> {
     const [outside, inside, gateway] = [this.address, `10.78.0.${String(this.number)}`, "10.78.0.254"];
     await this.moveTo(inside);
@@ -296,11 +307,11 @@ export class Host {
   }
 
   /**
-   * The wall clock of its sidecar and commands: "+3h", "-2d", "+0". The first call counts from their next start on,
-   * later ones at once.
+   * Shifts the wall clock of the sidecar and of commands by an offset such as "+3h", "-2d" or "+0". The first call
+   * takes effect at their next start, and later calls take effect immediately.
    */
   setClock(offset: string): void {
-    // Whoever reads it finds the old or the new one, never half of it.
+    // The rename is atomic, so libfaketime never reads a partial file.
     writeFileSync(`${this.#clockFile}.new`, offset);
     renameSync(`${this.#clockFile}.new`, this.#clockFile);
     Object.assign(this.env, {
@@ -332,7 +343,7 @@ class Sidecar extends ManagedService {
     });
   }
 
-  /** Its key, epoch, pins and what else it keeps. */
+  /** Returns the sidecar's state directory, which holds its key, epoch and pins. */
   get stateFolder(): string {
     return this.dataFolder;
   }

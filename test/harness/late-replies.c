@@ -1,10 +1,11 @@
 /*
- * Holds up the packets of one direction, for kernels without netem. A round trip then takes DELAY_MS longer, and the other direction costs nothing:
+ * Delays the packets of one direction by DELAY_MS, for kernels without netem. The other direction is not affected.
  *
  *   late-replies FROM_PID TO_PID DEVICE DELAY_MS [SHARE]
  *
- * Makes DEVICE in the network namespaces of both processes. What is routed into it in the first one comes out in the second one, in order.
- * With SHARE (0..1), only that share of the packets is late, and the others overtake them.
+ * The program creates the TUN device DEVICE in the network namespaces of both processes. Packets that are routed into
+ * it in the first namespace come out in the second, in order. With SHARE (0..1), only that share of the packets is
+ * delayed, and the others overtake them.
  */
 #define _GNU_SOURCE
 #include <fcntl.h>
@@ -33,7 +34,7 @@ static double now_ms(void) {
   return (double)t.tv_sec * 1e3 + (double)t.tv_nsec / 1e6;
 }
 
-/* The device stays in the namespace in which it was made. */
+/* Creates a TUN device in the network namespace of a process. The device stays there when this program leaves it. */
 static int tun(const char *pid, const char *name) {
   char path[64];
   struct ifreq request;
@@ -68,7 +69,7 @@ int main(int argc, char **argv) {
     while (first != next && (left_ms = waiting[first % MAX_WAITING].due_ms - now_ms()) <= 0) {
       struct packet *due = &waiting[first++ % MAX_WAITING];
       if (write(to, due->bytes, (size_t)due->size) < 0) {
-        /* The device is full, or not up: lost, as on any wire. */
+        /* The device is full or down, so the packet is dropped. */
       }
     }
     struct pollfd end = {from, POLLIN, 0};
@@ -79,7 +80,7 @@ int main(int argc, char **argv) {
       if ((read_into->size = read(from, read_into->bytes, PACKET_BYTES)) <= 0) break;
       if (drand48() >= share) {
         if (write(to, read_into->bytes, (size_t)read_into->size) < 0) {
-          /* It is lost, as above. */
+          /* The device is full or down, so the packet is dropped. */
         }
         continue;
       }

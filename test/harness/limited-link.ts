@@ -1,4 +1,4 @@
-/** Two hosts with a limited link between them, for tests of bandwidth. */
+/** Connects network namespaces by a rate-limited link, for tests of bandwidth measurement. */
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { ManagedProcess } from "../../src/dev/agents/managed-process.js";
@@ -11,9 +11,9 @@ const PORT = "8862";
 
 export interface Limit {
   mbit: number;
-  /** Octets that pass at once, as clouds and shapers let them. */
+  /** This is the token bucket's burst size in tc's notation. Clouds and traffic shapers allow such bursts too. */
   burst?: string;
-  /** How long the buffer before the limit is. */
+  /** A packet waits in the shaper's queue for at most this long. */
   bufferMs?: number;
   roundTripMs?: number;
 }
@@ -28,7 +28,7 @@ export interface EndResult {
   cpuMs: number;
 }
 
-/** What IP packets can use of tc's rate, which counts Ethernet headers. */
+/** Returns the rate that is available to IP packets. tc's rate also counts Ethernet headers. */
 export function ipKbit({ mbit }: Limit): number {
   return (mbit * 1_000 * 1_500) / 1_514;
 }
@@ -79,7 +79,7 @@ export class LimitedLink {
     this.#delay = await tester.delay(node, roundTripMs);
   }
 
-  /** As the tester measures it. */
+  /** Runs bandwidth tests, and returns the results that the tester measured. */
   async test(rounds: number): Promise<EndResult[]> {
     const printed = await this.tester.exec(
       process.execPath,
@@ -93,8 +93,8 @@ export class LimitedLink {
   }
 
   /**
-   * What a third host feels meanwhile that exchanges small packets with the node: the delay that is added at worst, and
-   * for how long it is 10 ms or more.
+   * Measures how `test` affects a third host that pings the node. Returns the largest added delay, and for how long the
+   * added delay was at least 10 ms.
    */
   async felt(duringMs: number, test: () => Promise<unknown>): Promise<{ worstMs: number; forMs: number }> {
     const ping = (ms: number) =>
@@ -114,7 +114,7 @@ export class LimitedLink {
     };
   }
 
-  /** As the node signs it, all until now. */
+  /** Returns the results of all tests so far, as the tested node recorded them. */
   sent(): EndResult[] {
     return linesOf(this.#sender?.tail(10_000) ?? "").filter((line) => "octets" in line);
   }

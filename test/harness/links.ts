@@ -1,6 +1,6 @@
 /**
- * Two ends of a link for tests: probes with a fate each, kept by a real ExchangeLog on either end, and the halves that
- * the ends sign of them.
+ * Builds test data for both ends of a link: probe exchanges in a real ExchangeLog, and the link reports that the ends
+ * sign.
  */
 import { CHUNK_PROBES, ExchangeLog, type ExchangeRecord } from "../../src/beacon/quality/exchange.js";
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
@@ -8,7 +8,7 @@ import type { NodeState, SignedLinkHalf } from "../../src/beacon/records/record.
 import { fullView } from "./node-views.js";
 import { identity, NOW_MS, verifiedState } from "./records.js";
 
-/** `forward`: lost on the way to the reflector; `backward`: its answer was lost. */
+/** A probe is `back` if its reply arrived, `forward` if the probe was lost, and `backward` if its reply was lost. */
 export type Fate = "back" | "forward" | "backward";
 export interface Exchange {
   sequence: number;
@@ -22,7 +22,10 @@ export const exchange = (sequence: number): Exchange => ({
   answered: BigInt(sequence) * 1_000n + 400n,
 });
 
-/** What honest ends see of the same probes: the sender the answers in time, the reflector what it answered. */
+/**
+ * Returns what two honest ends record. The sender records the replies it received, and the reflector the probes it
+ * replied to.
+ */
 export function bothEnds(fates: readonly Fate[]): { sender: Exchange[]; reflector: Exchange[] } {
   const seen = (passes: (fate: Fate) => boolean): Exchange[] =>
     fates.flatMap((fate, sequence) => (passes(fate) ? [exchange(sequence)] : []));
@@ -41,9 +44,7 @@ export function recordOf(exchanges: readonly Exchange[], probes: number, session
 
 export const keyOf = (seed: number): string => Buffer.from(identity(seed).publicKey).toString("hex");
 
-/**
- * A half about the peer with that key: 64 probes over the last minute, all answered at 10 ms, unless said otherwise.
- */
+/** Returns a link report about a peer. By default, it has 64 probes in the last minute, no loss and an RTT of 10 ms. */
 export function halfAbout(peerSeed: number, parts: Partial<SignedLinkHalf> = {}): SignedLinkHalf {
   const { received = parts.sent ?? 64 } = parts;
   return {
@@ -67,7 +68,7 @@ export function halfAbout(peerSeed: number, parts: Partial<SignedLinkHalf> = {})
   };
 }
 
-/** What an end signs that only reflects. */
+/** Returns the link report of a node that replies to the peer's probes but sends none itself. */
 export const reflecting = (
   peerSeed: number,
   incoming?: ExchangeRecord,
@@ -75,7 +76,7 @@ export const reflecting = (
 ): SignedLinkHalf =>
   halfAbout(peerSeed, { sent: 0, received: 0, ...(incoming === undefined ? {} : { incoming }), ...parts });
 
-/** A believed node whose state, sealed with its key and opened again, holds these halves. */
+/** Returns the view of a trusted node whose signed and verified state contains these link reports. */
 export function linkedView(
   seed: number,
   links: readonly SignedLinkHalf[],
@@ -91,7 +92,7 @@ export function linkedView(
   return fullView({ name, key: seed, issuedAtMs, view: { state: signed, ...view } });
 }
 
-/** A coordinate on a line, so many milliseconds from the origin. */
+/** Returns a Consul network coordinate on one axis, `ms` milliseconds from the origin. */
 export const coordinateAt = (ms: number): NonNullable<NodeState["coordinate"]> => ({
   vectorNs: [ms * 1_000_000, 0],
   adjustmentNs: 0,

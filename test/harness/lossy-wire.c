@@ -1,10 +1,10 @@
 /*
- * A wire between two TAP devices that loses and delays Ethernet frames at random, for kernels without netem:
+ * Connects two TAP devices, and randomly drops and delays the Ethernet frames between them, for kernels without netem:
  *
  *   lossy-wire TAP TAP LOSS_PERCENT JITTER_MS
  *
- * Clean at first; SIGUSR1 makes it bad, SIGUSR2 clean again. Each frame has a delay of its own, up to JITTER_MS, so that they
- * also overtake each other. The devices are made here and go with the process.
+ * SIGUSR1 turns loss and delay on, and SIGUSR2 turns them off. They are off at the start. Each frame gets its own
+ * delay of up to JITTER_MS, so frames are also reordered. The devices exist only while the program runs.
  */
 #include <fcntl.h>
 #include <linux/if.h>
@@ -31,7 +31,7 @@ static struct frame waiting[MAX_WAITING];
 static int count = 0;
 static volatile sig_atomic_t bad = 0;
 
-static void turn(int signal_number) { bad = signal_number == SIGUSR1; }
+static void set_impaired(int signal_number) { bad = signal_number == SIGUSR1; }
 
 static double now_ms(void) {
   struct timespec t;
@@ -52,7 +52,7 @@ static int tap(const char *name) {
   return fd;
 }
 
-/* Frames that are due leave in the order of their times; the wait until the next, in milliseconds, or -1. */
+/* Sends the due frames, earliest first. Returns the milliseconds until the next one is due, or -1 if none waits. */
 static int deliver(void) {
   for (;;) {
     int first = -1;
@@ -62,7 +62,7 @@ static int deliver(void) {
     double left_ms = waiting[first].due_ms - now_ms();
     if (left_ms > 0) return (int)left_ms + 1;
     if (write(waiting[first].to, waiting[first].bytes, (size_t)waiting[first].size) < 0) {
-      /* The device is full, or not up: lost, as on any wire. */
+      /* The device is full or down, so the frame is dropped. */
     }
     waiting[first] = waiting[--count];
   }
@@ -74,7 +74,7 @@ int main(int argc, char **argv) {
   struct pollfd ends[2] = {{tap(argv[1]), POLLIN, 0}, {tap(argv[2]), POLLIN, 0}};
   struct sigaction action;
   memset(&action, 0, sizeof action);
-  action.sa_handler = turn;
+  action.sa_handler = set_impaired;
   sigaction(SIGUSR1, &action, NULL);
   sigaction(SIGUSR2, &action, NULL);
   srandom(7);
@@ -82,7 +82,7 @@ int main(int argc, char **argv) {
   fflush(stdout);
   for (;;) {
     int timeout_ms = deliver();
-    if (poll(ends, 2, timeout_ms) <= 0) continue; /* a signal, or frames are due */
+    if (poll(ends, 2, timeout_ms) <= 0) continue; /* A signal arrived, or frames are due. */
     for (int side = 0; side < 2; side++) {
       struct frame *next = &waiting[count];
       while (count < MAX_WAITING && (next->size = read(ends[side].fd, next->bytes, FRAME_BYTES)) > 0) {

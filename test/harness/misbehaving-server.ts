@@ -1,4 +1,4 @@
-/** An HTTP server that answers each request as the test says, on a port of its own; counts what it is asked. */
+/** Implements an HTTP server whose responses a test scripts. It listens on a free port and records all requests. */
 import { type IncomingMessage, type ServerResponse, createServer } from "node:http";
 import type { AddressInfo, Socket } from "node:net";
 import { type ConnectOptions, type ConsulConnection, connectConsul } from "../../src/agents/consul/connect.js";
@@ -9,7 +9,7 @@ export type Behaviour = (request: IncomingMessage, response: ServerResponse, soc
 export class MisbehavingServer {
   behave: Behaviour = (_request, response) => response.end();
   requests: { method: string; url: string; headers: IncomingMessage["headers"] }[] = [];
-  /** Bytes that were handed to the sockets. */
+  /** This counts the bytes that were written to connections that have since closed. */
   sentBytes = 0;
   readonly #connections: ConsulConnection[] = [];
   readonly #sockets = new Set<Socket>();
@@ -25,7 +25,7 @@ export class MisbehavingServer {
         this.sentBytes += socket.bytesWritten;
         this.#sockets.delete(socket);
       });
-      // A client that goes away is what these tests are about.
+      // Socket errors are expected, because these tests make clients disconnect.
       socket.on("error", () => {});
     });
     await new Promise<void>((resolve) => this.#server.listen(0, host, resolve));
@@ -60,7 +60,7 @@ export class MisbehavingServer {
   }
 }
 
-/** Answers with JSON as Consul does, its headers of a read included. */
+/** Returns a behaviour that responds with JSON and the headers of a Consul read. */
 export function answerJson(
   body: string,
   { status = 200, index = "7" }: { status?: number; index?: string } = {},

@@ -1,7 +1,7 @@
 /**
- * Consul as thousands of sidecars see it, on a clock that a program moves: one Raft log, blocking queries, streaming to
- * local agents, gossip. It counts what the real servers would write and send. It has no ACLs, and nothing fails in it.
- * The sizes of answers were measured on Consul 1.16.1; bench/simulate-cluster.ts compares the whole with real clusters.
+ * Models a Consul cluster for thousands of sidecars in virtual time: one Raft log, blocking queries, streaming to local
+ * agents, and gossip. It counts the writes and bytes of the servers, and has no ACLs or server failures.
+ * The response sizes were measured on Consul 1.16.1. bench/simulate-cluster.ts compares the model with real clusters.
  */
 import {
   type BlockingOptions,
@@ -19,22 +19,22 @@ import { childController } from "../../src/runtime/child-signal.js";
 import type { VirtualTime } from "./virtual-time.js";
 
 /**
- * Beside the body of an answer, and of that to a write: RPC and query headers, TCP/IP, and the acknowledgement of the
- * request.
+ * These are the overheads of the response to a read and to a write: RPC and query headers, TCP/IP headers, and the ACK
+ * of the request.
  */
 const ANSWER_BYTES = 324;
 const WRITTEN_BYTES = 210;
-/** Of an entry of KV, beside its key and value. */
+/** A KV entry takes this many bytes in addition to its key and value. */
 const ENTRY_BYTES = 80;
 /**
- * Of an instance with its node and checks, beside the service's tags and metadata: in an answer, and in the stream of
- * changes.
+ * A service instance with its node and checks takes this many bytes in a response and in a streamed event, in addition
+ * to its tags and metadata.
  */
 const INSTANCE_BYTES = 2_000;
 const STREAMED_BYTES = 790;
 const NODE_BYTES = 280;
 const COORDINATE_BYTES = 180;
-/** The agent's cache follows a service for so long after somebody asked last (agent/submatview/store.go). */
+/** An agent stays subscribed to a service for this long after the last request (Consul's agent/submatview/store.go). */
 const STREAM_IDLE_MS = 20 * 60_000;
 const RING = 256;
 const MAX_ANSWER_BYTES = 32 * 1024 * 1024;
@@ -46,7 +46,7 @@ interface Entry {
 
 interface Instance extends ServiceInstance {
   serviceName: string;
-  /** Of its tags and metadata. */
+  /** This is the size of the instance's tags and metadata. */
   bytes: number;
 }
 
@@ -55,26 +55,29 @@ interface Agent {
   nodeId: string;
   address: string;
   isServer: boolean;
-  /** Until when the servers stream the service's changes to this agent. */
+  /** The servers stream the service's changes to this agent until this time. */
   followsUntilMs: number;
-  /** Until when it does not run, and is a failed member. */
+  /** The agent is down, and listed as a failed member, until this time. */
   awayUntilMs: number;
 }
 
 export class ModelConsul {
-  /** What the servers sent to other agents over RPC. */
+  /** This counts the RPC bytes that the servers sent to client agents. */
   sentBytes = 0;
-  /** Raft writes in each second since the start. */
+  /** Each element counts the Raft writes in one second of the simulation. */
   readonly writes: number[] = [];
   readonly agents: readonly Agent[];
   #index = 10;
   #kvIndex = 10;
   #serviceIndex = 10;
-  /** By the first four parts of the key, which are a node's folder, then by key. */
+  /**
+   * The outer map is keyed by the first four segments of a key, which are a node's prefix. The inner map is keyed by
+   * the full key.
+   */
   readonly #kv = new Map<string, Map<string, Entry>>();
-  /** Of the one service that sidecars register, by node. */
+  /** The map holds the instances of the sidecars' service, keyed by node name. */
   readonly #instances = new Map<string, Instance>();
-  /** Blocking queries, by the key or prefix in KV; the service has none. */
+  /** The map holds the waiting blocking queries, keyed by KV key or prefix. Queries for the service use the key "". */
   readonly #waiting = new Map<string, Set<() => void>>();
   readonly #events: UserEvent[] = [];
 
@@ -97,7 +100,7 @@ export class ModelConsul {
     return this.writes.reduce((sum, each) => sum + each, 0);
   }
 
-  /** The most in `seconds` on end, as an average of one. */
+  /** Returns the highest average write rate in any window of `seconds`. */
   peakWritesPerS(seconds: number): number {
     const sums = Array.from({ length: this.writes.length }, (_, at) =>
       Array.from({ length: seconds }, (__, i) => this.writes[at + i] ?? 0).reduce((a, b) => a + b),
@@ -105,7 +108,7 @@ export class ModelConsul {
     return Math.max(0, ...sums) / seconds;
   }
 
-  /** What the agent beside a sidecar answers. `weight`: for how many sidecars the answers count. */
+  /** Returns the API of one agent. Its read traffic is counted `weight` times, so one sidecar can represent several. */
   api(agent: Agent, weight = 1): ConsulApi {
     const sent = (bytes: number) => void (this.sentBytes += agent.isServer ? 0 : weight * (ANSWER_BYTES + bytes));
     const written = () => void (this.sentBytes += agent.isServer ? 0 : WRITTEN_BYTES);
@@ -171,14 +174,14 @@ export class ModelConsul {
           refuseOver(maxAnswerBytes, answered, "health.service");
           return read(now, this.#serviceIndex);
         }
-        // The agent answers from its own copy, which the servers stream to it.
+        // The agent responds from its local copy, which the servers keep up to date by streaming.
         if (agent.followsUntilMs < this.time.monoMs())
           sent(found().reduce((sum, { bytes }) => sum + STREAMED_BYTES + bytes, 0));
         agent.followsUntilMs = this.time.monoMs() + waitMs + STREAM_IDLE_MS;
         if (this.#serviceIndex <= Number(index)) await this.#change("", waitMs, signal);
         return read(found(), this.#serviceIndex);
       },
-      // Nodes do not change here.
+      // The model's list of nodes never changes.
       nodes: async ({ index, waitMs = 60_000, signal } = {}) => {
         if (index !== undefined) await this.time.sleep(waitMs, signal);
         sent(this.agents.length * NODE_BYTES);
@@ -219,7 +222,7 @@ export class ModelConsul {
         if (index !== undefined && indexBelow(prefix) <= Number(index)) await this.#change(prefix, waitMs, signal);
         const found = entries(prefix);
         sent(bytesOf(found));
-        refuseOver(maxAnswerBytes, (4 / 3) * bytesOf(found), "kv.list"); // in JSON, values are base64
+        refuseOver(maxAnswerBytes, (4 / 3) * bytesOf(found), "kv.list"); // Values are base64-encoded in JSON.
         const value = found.filter(({ key }) => only(key));
         return {
           ...read(
@@ -239,7 +242,7 @@ export class ModelConsul {
         return read(keys, indexBelow(prefix));
       },
       kvPut: async (key, value, { cas } = {}) => {
-        const index = this.#write(); // also one that loses is an entry of the log
+        const index = this.#write(); // A failed check-and-set is also a Raft write.
         written();
         if (cas !== undefined && cas !== String(this.#get(key)?.index ?? 0)) return false;
         this.#put(key, value, index);
@@ -262,7 +265,7 @@ export class ModelConsul {
         sent(0);
         this.#events.push({ id: String(this.#events.length), name, payload });
       },
-      // The ring of this agent, as if gossip were at once.
+      // Every agent has the same event buffer, because gossip is instant in this model.
       events: async (_name, { index, waitMs = 60_000, signal }: BlockingOptions = {}) => {
         if (index !== undefined && Number(index) >= this.#events.length + 1)
           await this.#change("event", waitMs, signal);
@@ -284,12 +287,12 @@ export class ModelConsul {
     return entries.filter(([key]) => key.startsWith(prefix)).sort(([a], [b]) => (a < b ? -1 : 1));
   }
 
-  /** The agent writes what differs from what the catalog has of it. */
+  /** Registers a service. Like a real agent, it writes to the catalog only if the registration has changed. */
   #register(agent: Agent, { id, name, address, port, tags, meta, check }: ServiceRegistration): void {
     const before = this.#instances.get(agent.name);
     const bytes = JSON.stringify([tags, meta]).length;
     if (before !== undefined && JSON.stringify([before.tags, before.meta]) === JSON.stringify([tags, meta])) return;
-    if (before === undefined) this.#write(); // a new check is critical until it is passed
+    if (before === undefined) this.#write(); // A new check takes an extra write, because it starts as critical.
     const index = this.#write();
     if (!agent.isServer) this.sentBytes += WRITTEN_BYTES;
     this.#instances.set(agent.name, {
@@ -349,7 +352,7 @@ export class ModelConsul {
     for (const wake of all ?? []) wake();
   }
 
-  /** Until it changes, the time is over or the signal aborts. */
+  /** Resolves when the key changes, `waitMs` has passed or the signal aborts. */
   #change(what: string, waitMs: number, signal: AbortSignal | undefined): Promise<void> {
     const over = childController(signal);
     return new Promise((resolve) => {

@@ -1,6 +1,6 @@
-/** Bytes that are almost right: what a fuzzer offers to decoders. The same seed gives the same bytes on any machine. */
+/** Mutates valid inputs for fuzzing the decoders. The same seed gives the same bytes on any machine. */
 
-/** xorshift32: whole numbers from 0 up to, and not with, `below`. */
+/** Returns a seeded xorshift32 generator of integers in the range [0, below). */
 export function seededIntegers(seed: number): (below: number) => number {
   let state = seed >>> 0 || 1;
   return (below) => {
@@ -11,7 +11,10 @@ export function seededIntegers(seed: number): (below: number) => number {
   };
 }
 
-/** One to three changes: a bit, a byte, a stretch cut out, doubled, filled in, or taken from another input. */
+/**
+ * Returns a copy with one to three mutations. Each changes a bit or a byte, or deletes, duplicates or fills a range, or
+ * splices in bytes from another input.
+ */
 export function mutated(
   original: Uint8Array,
   others: readonly Uint8Array[],

@@ -1,12 +1,11 @@
 /**
- * What tests use beyond Node.js, Consul and Nomad, and Debian's package that has it. `npm test` installs what is
- * missing (scripts/needs.mjs). Where it may not, the tests that need it are skipped, with the reason as the title above
- * them.
+ * Lists the tools that tests need besides Node.js, Consul and Nomad, with their Debian packages. `npm test` installs
+ * missing packages (scripts/needs.mjs). If it cannot, the affected tests are skipped, and their title gives the reason.
  */
 import { existsSync } from "node:fs";
 import { delimiter, isAbsolute, join } from "node:path";
 
-/** A program, or the path of what is not one. */
+/** Maps each program name or required file to the Debian package that provides it. */
 const PACKAGES = {
   ip: "iproute2",
   tc: "iproute2",
@@ -28,15 +27,15 @@ const PACKAGES = {
   "/usr/lib/python3/dist-packages/scapy": "python3-scapy",
   faketime: "faketime",
   "systemd-analyze": "systemd",
-  // Allocations with a network of their own.
+  // Allocations with their own network namespace need the CNI plugins.
   "/usr/lib/cni/bridge": "containernetworking-plugins",
 };
 type Need = keyof typeof PACKAGES;
 
-/** Begins the title by which scripts/test.mjs knows the reason. */
+/** scripts/test.mjs finds the reasons for skipped tests by this title prefix. */
 const SKIPPED = "not run: ";
 
-/** Administrators' folders are not on everybody's PATH. */
+/** Returns PATH with the sbin directories added, because ordinary users often lack them. */
 export const toolPath = (): string => [process.env["PATH"], "/usr/sbin", "/sbin"].filter(Boolean).join(delimiter);
 
 export function missingPackages(needs = Object.keys(PACKAGES) as Need[]): string[] {
@@ -47,19 +46,19 @@ export function missingPackages(needs = Object.keys(PACKAGES) as Need[]): string
   return [...new Set(needs.filter(isMissing).map((need) => PACKAGES[need]))];
 }
 
-/** For `testUnless`: null if all of it is here. */
+/** Returns a skip reason for `testUnless` that names the missing packages, or null if all are installed. */
 export function missing(...needs: Need[]): string | null {
   const packages = missingPackages(needs);
   return packages.length === 0 ? null : `needs the Debian package ${packages.join(" and ")}`;
 }
 
-/** For `testUnless`. */
+/** These skip reasons for `testUnless` are null if the requirement is met. */
 export const notLinux = process.platform === "linux" ? null : "needs Linux";
 export const notRoot = process.platform === "linux" && process.geteuid?.() === 0 ? null : "needs root on Linux";
 
 /**
- * `test`, or, if there is a reason not to run, one that skips below a title that says so. If it skips all tests of a
- * file, their `beforeAll` does not run either.
+ * Returns `test` if `why` is null, and otherwise a variant that skips the test under a title with that reason. If all
+ * tests of a file are skipped, its `beforeAll` does not run either.
  */
 export function testUnless(why: string | null): jest.It {
   if (why === null) return test;

@@ -1,6 +1,6 @@
 /**
- * Lets a test reach TCP ports inside a namespace. A child in the namespace listens on a unix socket (files, unlike
- * addresses, are shared) and connects each caller to the target that the caller's first line names.
+ * Lets a test reach TCP ports inside a network namespace. A child process in the namespace listens on a Unix socket,
+ * which is reachable through the shared file system. It connects each client to the target in the client's first line.
  */
 import { once } from "node:events";
 import { existsSync, mkdirSync } from "node:fs";
@@ -22,7 +22,7 @@ export class NamespaceRelay {
     private readonly run: RunFolder,
   ) {}
 
-  /** host:port outside for host:port inside; the same for the same target. */
+  /** Returns a loopback host:port that forwards to `target` inside the namespace. Repeated calls reuse the listener. */
   forward(target: string): Promise<string> {
     const known = this.#forwards.get(target);
     if (known) return known;
@@ -103,7 +103,10 @@ function serveInside(socketPath: string): void {
   }).listen(socketPath);
 }
 
-/** A broken end breaks the other: the caller sees a reset, as without a relay. */
+/**
+ * Pipes two sockets together. If one fails, the other is destroyed, so the client sees a reset as it would without a
+ * relay.
+ */
 function joinSockets(a: Socket, b: Socket): void {
   for (const [from, to] of [
     [a, b],

@@ -1,12 +1,12 @@
 /**
- * A network of namespaces for fault tests: a hub with a bridge, and one namespace for each node, where links can be
- * cut, packets dropped (iptables) or held up (a wire of our own), and rates limited (tc tbf). By root, or by anybody in
- * a user namespace (`unshare -Urn`).
+ * Builds a virtual network for fault tests, with one namespace per node and a hub namespace that bridges them. Tests
+ * can cut links, drop packets (iptables), delay them (small C programs) and limit rates (tc tbf). Users other than root
+ * get a user namespace (`unshare -Urn`).
  *
  *   node 1 (10.77.0.1, eth0) ──┐
- *   node 2 (10.77.0.2, eth0) ──┤ br0 in the hub; none of it is seen by, or reaches, the machine's own network
+ *   node 2 (10.77.0.2, eth0) ──┤ br0 in the hub, isolated from the machine's own network
  *
- * Namespaces have no names: each lives as long as the process that holds it, so killing the run removes the network.
+ * The namespaces are anonymous and exist only while a process holds them, so killing the run removes the network.
  */
 import { execFile } from "node:child_process";
 import { readlinkSync } from "node:fs";
@@ -21,10 +21,10 @@ import { NamespaceRelay } from "./netns-relay.js";
 
 const run = promisify(execFile);
 const isRoot = process.getuid?.() === 0;
-/** As root the user namespace stays: mounts and control groups go on working for Nomad. */
+/** Root needs no user namespace, and without one Nomad can still use mounts and control groups. */
 const UNSHARE = isRoot ? ["unshare", "-n"] : ["unshare", "-Urn"];
 
-/** Why namespaces cannot be used here; null if they can. `tools` are programs that the test needs besides `ip`. */
+/** Returns why network namespaces cannot be used, or null if they can. `tools` lists programs needed besides `ip`. */
 export async function whyNoNamespaces(...tools: ("iptables" | "tc")[]): Promise<string | null> {
   if (process.platform !== "linux") return `network namespaces are Linux's; this is ${process.platform}`;
   const absent = missing("ip", ...tools);
@@ -47,24 +47,24 @@ export class Namespace {
 
   constructor(
     readonly address: string,
-    /** Its end in the hub. */
+    /** This is the name of the namespace's bridge port in the hub. */
     private readonly port: string,
     private readonly hub: readonly string[],
-    /** Put before a command, runs it inside. */
+    /** This command prefix runs a program inside the namespace. */
     readonly prefix: readonly string[],
-    /** Of the process that holds it. */
+    /** The process with this ID keeps the namespace alive. */
     private readonly pid: number,
     private readonly folder: RunFolder,
   ) {
     this.#relay = new NamespaceRelay(prefix, join(folder.path, `relay-${port}`), folder);
   }
 
-  /** For `startLocalCluster({ placement })`. */
+  /** Returns the `placement` option that makes `startLocalCluster` run a node in this namespace. */
   get placement(): Placement {
     return { address: this.address, prefix: this.prefix, forward: (address) => this.#relay.forward(address) };
   }
 
-  /** A program that runs inside until it is stopped, or with the run. */
+  /** Starts a program inside the namespace. It runs until it is stopped or the run directory is removed. */
   async start(name: string, command: string, ...args: string[]): Promise<ManagedProcess> {
     const [program = command, ...rest] = [...this.prefix, command, ...args];
     const { folder } = this;
@@ -81,17 +81,17 @@ export class Namespace {
     return started;
   }
 
-  /** A loopback address (host:port) outside that leads to a TCP port inside; for gRPC clients and the CLI. */
+  /** Returns a loopback host:port that forwards to a TCP port inside the namespace, for gRPC clients and the CLI. */
   forward(port: number, address: string = this.address): Promise<string> {
     return this.#relay.forward(`${address}:${port}`);
   }
 
-  /** stdout of a program run inside. Rejects with its stderr. */
+  /** Runs a program inside the namespace and resolves with its stdout. Rejects with its stderr. */
   async exec(command: string, ...args: string[]): Promise<string> {
     return execIn(this.prefix, [command, ...args], this.folder);
   }
 
-  /** Partition: the link is down on the hub's side, so that the node keeps its address and routes. */
+  /** Partitions the node. The link goes down on the hub's side, so the node keeps its address and routes. */
   async cut(): Promise<void> {
     await execIn(this.hub, ["ip", "link", "set", this.port, "down"], this.folder);
   }
@@ -100,13 +100,13 @@ export class Namespace {
     await execIn(this.hub, ["ip", "link", "set", this.port, "up"], this.folder);
   }
 
-  /** Sets the MTU of its interface and of its port in the hub. */
+  /** Sets the MTU of the namespace's interface and of its bridge port. */
   async setMtu(bytes: number): Promise<void> {
     await execIn(this.hub, ["ip", "link", "set", this.port, "mtu", String(bytes)], this.folder);
     await this.exec("ip", "link", "set", "eth0", "mtu", String(bytes));
   }
 
-  /** Drops this share (0..1) of the packets that arrive, at random; 0 ends it. Needs iptables. */
+  /** Randomly drops this share (0..1) of the incoming packets. A share of 0 ends the loss. This needs iptables. */
   async loseIncoming(lossRatio: number): Promise<void> {
     await this.exec("iptables", "-F", "INPUT");
     if (lossRatio === 0) return;
@@ -125,7 +125,7 @@ export class Namespace {
     await this.exec("iptables", "-A", "INPUT", ...rule);
   }
 
-  /** Limits what it sends (tc tbf); null ends it. Needs tc. */
+  /** Limits the outgoing rate with `tc tbf`. Passing null removes the limit. */
   async limitOutgoing(bitsPerSecond: number | null): Promise<void> {
     if (bitsPerSecond === null) await this.exec("tc", "qdisc", "del", "dev", "eth0", "root");
     else
@@ -147,8 +147,9 @@ export class Namespace {
   }
 
   /**
-   * Puts a wire into its link that, when told so, loses this share (0..1) of all frames and holds up each for up to
-   * `jitterMs`, both ways; clean at first. It stays as long as the network. Needs a C compiler and /dev/net/tun.
+   * Inserts lossy-wire.c into the namespace's link until the network is removed. Between `bad()` and `clean()`, it
+   * drops `lossRatio` of the frames in both directions and delays each by up to `jitterMs`. This needs a C compiler and
+   * /dev/net/tun.
    */
   async lossyWire({
     lossRatio,
@@ -192,14 +193,14 @@ export class Namespace {
     return { bad: () => wire.kill("SIGUSR1"), clean: () => wire.kill("SIGUSR2") };
   }
 
-  /** What is routed into it is late: see `delay`. */
+  /** Returns the name of the TUN device through which `delay` routes the delayed packets. */
   get lateDevice(): string {
     return `late-${this.port}`;
   }
 
   /**
-   * What it sends to `other` arrives `delayMs` later, until the program is stopped. `share` (0..1) of the
-   * packets are late. Needs a C compiler and /dev/net/tun.
+   * Delays `share` (0..1) of the packets to `other` by `delayMs`, until the returned process is stopped. This needs a C
+   * compiler and /dev/net/tun.
    */
   async delay(other: Namespace, delayMs: number, share = 1): Promise<ManagedProcess> {
     const { folder, hub, lateDevice } = this;
@@ -237,7 +238,7 @@ export class Namespace {
     return late;
   }
 
-  /** Ends the forwarding; called by NamespaceNetwork. */
+  /** Closes the port forwards. NamespaceNetwork calls this. */
   close(): void {
     this.#relay.close();
   }
@@ -249,7 +250,7 @@ export class NamespaceNetwork {
     private readonly folder: RunFolder,
   ) {}
 
-  /** Processes and files go to `folder`, whose removal ends the rest. Takes 1 to 50 nodes. */
+  /** Creates a network of 1 to 50 nodes. Its processes and files belong to `folder`, and are removed with it. */
   static async create(nodes: number, folder: RunFolder): Promise<NamespaceNetwork> {
     const hub = await holdNamespace("hub", UNSHARE, folder);
     await execIn(hub.prefix, ["ip", "link", "add", "br0", "type", "bridge"], folder);
@@ -259,7 +260,7 @@ export class NamespaceNetwork {
     return new NamespaceNetwork(made, folder);
   }
 
-  /** Ends every process of the folder, with which the namespaces go, and removes it. */
+  /** Ends all processes of the run directory, which destroys the namespaces, and removes the directory. */
   async remove(): Promise<void> {
     for (const node of this.nodes) node.close();
     await this.folder.remove();
@@ -269,7 +270,7 @@ export class NamespaceNetwork {
 async function addNode(i: number, hub: readonly string[], folder: RunFolder): Promise<Namespace> {
   const address = `10.77.0.${i}`;
   const port = `port${i}`;
-  // Inside the hub's user namespace, so no -U of its own.
+  // The node shares the hub's user namespace, so `unshare` needs no -U.
   const { pid, prefix } = await holdNamespace(`node${i}`, [...hub, "unshare", "-n"], folder);
   await execIn(hub, ["ip", "link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", String(pid)], folder);
   await execIn(hub, ["ip", "link", "set", port, "master", "br0", "up"], folder);
@@ -279,7 +280,10 @@ async function addNode(i: number, hub: readonly string[], folder: RunFolder): Pr
   return new Namespace(address, port, hub, prefix, pid, folder);
 }
 
-/** A sleeping process in a new namespace, and what enters it. */
+/**
+ * Starts a sleeping process that keeps a new namespace alive. Returns its PID and the command prefix that enters the
+ * namespace.
+ */
 async function holdNamespace(
   name: string,
   unshare: readonly string[],
@@ -298,8 +302,7 @@ async function holdNamespace(
   await holder.start();
   const pid = holder.pid as number;
   const enter = ["nsenter", "-t", String(pid), ...(isRoot ? [] : ["-U", "--preserve-credentials"]), "-n", "--"];
-  // nsenter(1) and unshare(1) replace themselves, in the end by `sleep`: only then are the namespace and its user map
-  // complete.
+  // The namespace and its user map are complete only after nsenter(1) and unshare(1) have exec'd `sleep`.
   const sleeps = (): true | undefined =>
     /\/(unshare|nsenter)$/.test(readlinkSync(`/proc/${pid}/exe`)) ? undefined : true;
   await waitFor(`namespace ${name}`, sleeps, { timeoutMs: 10_000, everyMs: 10, process: holder });
@@ -312,7 +315,10 @@ async function execIn(prefix: readonly string[], command: readonly string[], fol
   return stdout;
 }
 
-/** iptables' lock is root's unless it is told another. */
+/**
+ * Returns the environment for network tools. It moves the iptables lock file, because only root can use the default
+ * one.
+ */
 function toolEnvironment(folder: string): NodeJS.ProcessEnv {
   return { ...process.env, PATH: toolPath(), XTABLES_LOCKFILE: join(folder, "xtables.lock") };
 }

@@ -1,28 +1,28 @@
 /**
- * A seeded model of one direction of a network path: what happens to each packet in turn. Pure.
- * Loss follows Gilbert and Elliott (a good and a bad state, each with its own loss), jitter is normal
- * noise cut at zero delay, bursty jitter adds a raised delay for a run of packets.
+ * Models what happens to each packet on one direction of a network path, reproducibly from a seed. Loss follows the
+ * two-state Gilbert-Elliott model. Jitter is Gaussian noise, clipped at zero delay, and a burst adds delay to
+ * consecutive packets.
  */
 import type { Random } from "./seeded-random.js";
 
 export interface DirectionModel {
   delayMs: number;
   jitterSigmaMs?: number;
-  /** With `chance` a run of `packets` is held for `extraMs` more. */
+  /** With probability `chance`, the next `packets` packets are delayed by an extra `extraMs`. */
   burst?: { chance: number; packets: number; extraMs: number };
-  /** Chances for each packet: to change state, and to be lost in either state. */
+  /** These are the per-packet probabilities of a state change, and of loss in each state. */
   loss?: { goodToBad: number; badToGood: number; lossInGood: number; lossInBad: number };
-  /** With `chance` a packet is held for `extraMs` more while later ones overtake it. */
+  /** With probability `chance`, a packet is delayed by an extra `extraMs`, and later packets can overtake it. */
   reorder?: { chance: number; extraMs: number };
-  /** With `chance` a second copy follows `afterMs` later. */
+  /** With probability `chance`, a duplicate follows the packet after `afterMs`. */
   duplicate?: { chance: number; afterMs: number };
 }
 
 export interface PacketFate {
   lost: boolean;
-  /** Held for so long; none for a lost packet, two for a duplicated one. */
+  /** The array holds the delay of each delivered copy: none for a lost packet, and two for a duplicated one. */
   holdMs: number[];
-  /** May be overtaken. */
+  /** If true, later packets can overtake this one. */
   reordered: boolean;
 }
 
@@ -70,7 +70,7 @@ export class DirectionFates {
     return chance !== undefined && this.random() < chance;
   }
 
-  /** Box and Muller; 1 − random keeps the logarithm finite. */
+  /** Samples a standard normal value with the Box-Muller transform. Using 1 − random keeps the logarithm finite. */
   private normal(): number {
     return Math.sqrt(-2 * Math.log(1 - this.random())) * Math.cos(2 * Math.PI * this.random());
   }

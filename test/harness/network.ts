@@ -1,6 +1,6 @@
 /**
- * Statements to a federation as nodes make them: a sealed beacon and an attestation of the same sequence over a
- * nonce.
+ * Builds the statements that nodes send to a federation server: a sealed beacon, and an attestation of a nonce with the
+ * same sequence number.
  */
 import { ATTESTATION } from "../../src/beacon/trust/attestation.js";
 import type { AllowList } from "../../src/beacon/trust/allow-list.js";
@@ -13,7 +13,7 @@ import { beacon, identity, NOW_MS, type TestIdentity } from "./records.js";
 
 export const NETWORK_IDENTITY = identity(99);
 
-/** dc1 with node-1 by key 1, dc2 with node-1 by key 2. */
+/** These allow-lists admit node-1 of dc1 with test key 1, and node-1 of dc2 with test key 2. */
 export const MEMBER_LISTS: AllowList[] = [1, 2].map((n) => ({
   datacenter: `dc${String(n)}`,
   serial: 1,
@@ -47,7 +47,7 @@ export function statement(
   };
 }
 
-/** With a clock that a test moves. */
+/** Returns a federation server's member store and nonces, with a clock that the test advances through `at`. */
 export function someNetwork(lists: AllowList[] = MEMBER_LISTS) {
   const at = { nowMs: NOW_MS, monoMs: 1_000 };
   const clock = { nowMs: () => at.nowMs, monoMs: () => at.monoMs };

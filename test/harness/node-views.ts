@@ -1,10 +1,10 @@
-/** NodeViews for tests of what shows them: of records that were sealed and opened, like any other. */
+/** Builds NodeViews from properly signed and verified records, for tests of the output. */
 import type { Verified } from "../../src/beacon/records/envelope.js";
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
 import type { Beacon, NodeState } from "../../src/beacon/records/record.js";
 import { identity, NOW_MS, verifiedBeacon, verifiedState, workload } from "./records.js";
 
-/** The sample node of the ancestor's listing: every value measured, known and believed. */
+/** These values match the sample node in Vistara Hypercore's listing. Every value is known and measured. */
 export const FULL: Partial<Beacon> = {
   node: "node-1",
   latency: { us: 12_350, source: "measured" },
@@ -14,20 +14,20 @@ export const FULL: Partial<Beacon> = {
   priceMicroUsdPerGb: 10_000,
   capabilities: ["vm", "container"],
 };
-/** A beacon of which nothing is known but that it is one. */
+/** A beacon can omit these fields. */
 export type Known = "latency" | "jitterUs" | "lossRatio" | "queueDepth" | "priceMicroUsdPerGb" | "declaredReputation";
 
 export interface ViewSpec {
   name?: string;
-  /** Seed of the node's key. */
+  /** The node's key is derived from this seed. */
   key?: number;
   beacon?: Partial<Beacon>;
-  /** Taken out of the sample. */
+  /** These fields are removed from the sample beacon. */
   without?: readonly Known[];
-  /** Number of them; null: the node has no Nomad. */
+  /** The node has this many workloads. Null means that it does not run Nomad. */
   workloads?: number | null;
   view?: Partial<NodeView>;
-  /** Of beacon and state; readers with a real clock need a recent one. */
+  /** The beacon and the state get this timestamp. Readers that use the real clock need a recent one. */
   issuedAtMs?: number;
 }
 
@@ -41,7 +41,7 @@ export function fullView({
   issuedAtMs = NOW_MS,
 }: ViewSpec = {}): NodeView {
   const by = identity(key);
-  // verifiedBeacon has values of its own for what is left out here, so that absence must be said.
+  // verifiedBeacon fills in defaults, so omitted fields must be set to undefined explicitly.
   const absent = Object.fromEntries(without.map((field) => [field, undefined]));
   const record = { ...FULL, node: name, issuedAtMs, ...beacon, ...absent } as Partial<Beacon>;
   return {
@@ -58,7 +58,7 @@ export function fullView({
   };
 }
 
-/** In Consul's catalog, and nothing more. */
+/** Returns the view of a node that is in Consul's catalog but has no sidecar. */
 export function bareView(name: string, view: Partial<NodeView> = {}): NodeView {
   return {
     name,
@@ -70,7 +70,7 @@ export function bareView(name: string, view: Partial<NodeView> = {}): NodeView {
   };
 }
 
-/** Without its reputation: what nobody has observed yet. */
+/** Returns the view without a reputation, as for a node that no peer has observed yet. */
 export function unobserved(view: NodeView): NodeView {
   const { reputation: _, ...rest } = view;
   return rest;

@@ -1,4 +1,4 @@
-/** A certificate authority of Nomad's own making, with one certificate for its agents and one for who asks them. */
+/** Uses `nomad tls` to create a CA, a certificate for the Nomad agents and a certificate for their API clients. */
 import { execFile } from "node:child_process";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -6,14 +6,14 @@ import { promisify } from "node:util";
 import type { HttpsAccess } from "../../src/dev/agents/https-access.js";
 
 export interface NomadTls {
-  /** `tls` of every agent's configuration: both ways, on HTTP and between agents. */
+  /** This is the `tls` block for each agent. It enables mTLS for both HTTP and RPC. */
   config: Readonly<Record<string, unknown>>;
-  /** NOMAD_* of a caller, its address aside. */
+  /** An API client needs these NOMAD_* variables in addition to NOMAD_ADDR. */
   env: Readonly<Record<string, string>>;
   access: HttpsAccess;
 }
 
-/** Writes into `folder`, which must be there. The agents may have these addresses. */
+/** Writes the certificates into `folder`, which must exist. The agents' certificate is valid for `addresses`. */
 export async function nomadTls(binary: string, folder: string, addresses: readonly string[]): Promise<NomadTls> {
   const pem = (name: string): string => join(folder, `${name}.pem`);
   for (const args of [

@@ -1,4 +1,4 @@
-/** What integration tests see of a running cluster: Consul's word, a sidecar's listing, its metrics. */
+/** Reads a running cluster for integration tests: Consul's catalog, and a sidecar's node list and metrics. */
 import { BEACON, verifyRecord } from "../../src/beacon/records/envelope.js";
 import type { LocalNode } from "../../src/dev/local-cluster.js";
 import type { ConsulAgent } from "../../src/dev/agents/consul-agent.js";
@@ -32,12 +32,12 @@ export interface Instance {
   Checks: { CheckID: string; Status: string; Output: string }[];
 }
 
-/** The service entries of the sidecars, as the agent answers. */
+/** Returns the sidecars' service instances from the agent's health endpoint. */
 export function instances(consul: ConsulAgent): Promise<Instance[]> {
   return consul.getJson<Instance[]>("/v1/health/service/ibrl-beacon");
 }
 
-/** The beacon of a service entry, verified as of its node in dc1. Throws where it does not open. */
+/** Verifies the beacon of a service instance for its node in dc1. Throws if verification fails. */
 export function beaconIn({ Node, Service }: Instance): { key: string; epoch: number; capabilities: readonly string[] } {
   const opened = verifyRecord(BEACON, Buffer.from(Service.Meta["ibrl-beacon"] ?? "", "base64"), {
     node: Node.Node,
@@ -50,13 +50,13 @@ export function beaconIn({ Node, Service }: Instance): { key: string; epoch: num
   return { key: key.hex, epoch: record.epoch, capabilities: record.capabilities };
 }
 
-/** The check of the node's sidecar; undefined where the catalog has none. */
+/** Returns the status of the health check of the node's sidecar, or undefined if the catalog has no such check. */
 export async function sidecarCheck(consul: ConsulAgent, node: string): Promise<string | undefined> {
   const instance = (await instances(consul)).find(({ Node }) => Node.Node === node);
   return instance?.Checks.find(({ CheckID }) => CheckID.includes("ibrl-beacon"))?.Status;
 }
 
-/** The sum of a metric's samples whose labels contain all of these; undefined without a sample. */
+/** Returns the sum of the metric's samples that have all of these labels, or undefined if there is no such sample. */
 export async function metric(
   sidecar: Pick<SidecarProcess, "getText">,
   name: string,

@@ -1,5 +1,5 @@
 /**
- * Clusters of signed states for tests of reputation: who probed whom with what success, and what both ends show of it.
+ * Builds the signed states of whole clusters for reputation tests, with each node's probe counts and exchange records.
  */
 import { verifyRecord, signRecord, STATE, type Verified } from "../../src/beacon/records/envelope.js";
 import type { NodeState, SignedLinkHalf } from "../../src/beacon/records/record.js";
@@ -7,7 +7,9 @@ import { bothEnds, type Fate, halfAbout, recordOf } from "./links.js";
 import { context, identity, NOW_MS, state } from "./records.js";
 
 const clean = bothEnds(Array.from<Fate>({ length: 64 }).fill("back"));
-/** What the two ends of one direction of probing sign, and what a liar signs in their place: times of its own. */
+/**
+ * SENDER and REFLECTOR are the matching records of two honest ends. FORGED has invented timestamps that match neither.
+ */
 const SENDER = recordOf(clean.sender, 64);
 const REFLECTOR = recordOf(clean.reflector, 64);
 const FORGED = recordOf(
@@ -16,14 +18,14 @@ const FORGED = recordOf(
 );
 
 export interface Observed {
-  /** Of 64 probes. */
+  /** This many probes got a reply. By default, 64 probes are sent and all get a reply. */
   received?: number;
   sent?: number;
-  /** What of the exchanges it signs: nothing, what it saw, or what it invented. */
+  /** The report contains no exchange records, the true ones, or forged ones. */
   exchanges?: "none" | "seen" | "forged";
 }
 
-/** The half about a peer that both probes and answers. */
+/** Returns the link report about a peer that both sends probes and replies to them. */
 export function observation(
   peer: number,
   { sent = 64, received = sent, exchanges = "seen" }: Observed = {},
@@ -36,7 +38,7 @@ export function observation(
   return halfAbout(peer, { sent, received: Math.min(received, sent), ...shown });
 }
 
-/** Really sealed and opened. `by` is the seed of its key, and of its name unless that is given. */
+/** Returns a signed and verified state. `by` is the seed of the node's key, and the number in its default name. */
 export function signedState(
   by: number,
   links: readonly SignedLinkHalf[],
@@ -52,7 +54,7 @@ export function signedState(
   return opened.verified;
 }
 
-/** A state for clusters of thousands, which nobody signed: the score asks for no more than these fields. */
+/** Returns an unsigned state with only the fields that scoring reads, which is fast enough for thousands of nodes. */
 export function unsignedState(node: string, parts: Partial<NodeState> = {}): Verified<NodeState> {
   return {
     record: state({ node, ...parts }),
@@ -62,8 +64,8 @@ export function unsignedState(node: string, parts: Partial<NodeState> = {}): Ver
 }
 
 /**
- * Nodes 1 to n, each probing every other; `seen(from, to)` says what came of it, null that it does not probe. Then it
- * still answers.
+ * Returns the states of nodes 1 to n in a full mesh. `seen(from, to)` gives the result of the probes in one direction,
+ * or null if `from` does not probe `to` and only replies to it.
  */
 export function mesh(
   n: number,

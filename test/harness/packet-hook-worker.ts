@@ -1,6 +1,6 @@
 /**
- * The thread that test/unit/dev/packet-hook.test.ts loads the hook into. It has a socket that echoes datagrams, and an open
- * STAMP reflector. It posts their endpoints, and then answers each message with the result of that ping.
+ * test/unit/dev/packet-hook.test.ts loads the packet hook into this worker thread. The thread runs a UDP echo socket
+ * and an open STAMP reflector, and posts their endpoints. It then runs a ping for each message and posts the result.
  */
 import { parentPort } from "node:worker_threads";
 import { ping, type PingOptions } from "../../src/sidecar/probe/ping.js";

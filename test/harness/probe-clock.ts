@@ -1,4 +1,4 @@
-/** A clock and timers for the prober that move only when a test says so. */
+/** Provides a clock and timers for the prober that advance only when a test advances them. */
 import type { ProbeClock, ProbeTimers } from "../../src/sidecar/probe/stamp/probe-clock.js";
 
 const NS_PER_MS = 1e6;
@@ -8,7 +8,7 @@ export class ManualProbeClock implements ProbeClock, ProbeTimers {
   private readonly pending = new Map<number, { dueNs: bigint; run: () => void }>();
   private nextId = 0;
 
-  /** `unixNs`: what the wall clock says at the start. */
+  /** The wall clock starts at `unixNs`. */
   constructor(private readonly unixNs = 1_795_464_000_000_000_000n) {}
 
   monotonicNs(): bigint {
@@ -25,7 +25,7 @@ export class ManualProbeClock implements ProbeClock, ProbeTimers {
     return () => this.pending.delete(id);
   }
 
-  /** Moves on by `ms`, running timers at their times. */
+  /** Advances the clock by `ms`, and runs each timer at its due time. */
   advance(ms: number): void {
     const endNs = this.nowNs + BigInt(Math.round(ms * NS_PER_MS));
     for (;;) {
@@ -41,7 +41,7 @@ export class ManualProbeClock implements ProbeClock, ProbeTimers {
     this.nowNs = endNs;
   }
 
-  /** The thread is busy for `ms`: time passes, no timer runs. */
+  /** Simulates a blocked thread: the clock advances by `ms`, but no timer runs. */
   block(ms: number): void {
     this.nowNs += BigInt(Math.round(ms * NS_PER_MS));
   }

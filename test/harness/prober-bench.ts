@@ -1,17 +1,17 @@
-/** A real prober on loopback whose samples and reports a test can wait for. */
+/** Runs a real prober on loopback, and lets a test wait for its samples and reports. */
 import { once, EventEmitter } from "node:events";
 import type { ProbeSample } from "../../src/beacon/quality/statistics.js";
 import { Prober } from "../../src/sidecar/probe/prober.js";
 import type { ProbeReport } from "../../src/sidecar/probe/probe-report.js";
 import { DEFAULT_PROBE_SETTINGS, type ProbeSettings } from "../../src/sidecar/probe/probe-settings.js";
 
-/** Fast enough for a test; every address is loopback. */
+/** These settings probe fast enough for a test, and use only loopback addresses. */
 export const FAST_PROBING: ProbeSettings = {
   ...DEFAULT_PROBE_SETTINGS,
   listen: [],
   source: { ipv4: "127.0.0.1", ipv6: "::1" },
   intervalMs: 10,
-  // Longer than a busy machine holds a packet back: what is lost then is really lost.
+  // The timeout exceeds the scheduling delays of a busy machine, so a probe that times out is really lost.
   timeoutMs: 1000,
   reportMs: 100,
   reflector: { answersPerSecond: 10_000, burst: 10_000, sessionsPerPeer: 4, openAnswersPerSecond: 0 },
@@ -44,18 +44,18 @@ export class ProberBench {
     );
   }
 
-  /** Waits for what is to come of itself; the test's own deadline ends it otherwise. */
+  /** Waits until the condition holds. Only the test's own timeout limits the wait. */
   async until(condition: () => boolean): Promise<void> {
     while (!condition()) await once(this.changes, "change");
   }
 
-  /** The second one from now was made after everything that the worker was told before. */
+  /** Waits for the next report. Call it twice to get a report that reflects all earlier messages to the worker. */
   async nextReport(): Promise<void> {
     const before = this.lastReport;
     await this.until(() => this.lastReport !== before);
   }
 
-  /** The probes that were counted, lost ones included. */
+  /** Returns the peer's samples, including lost probes but excluding duplicates and late replies. */
   counted(id: string): ProbeSample[] {
     return this.samples.filter(({ id: of, outcome }) => of === id && outcome !== "duplicate" && outcome !== "late");
   }

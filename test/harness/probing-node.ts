@@ -31,28 +31,28 @@ const HEALTH = { onResult: () => {} };
 const RTT_MS = 4;
 const OWN_KEY = 0;
 const COPY = 999;
-/** The Unix time at which the simulation starts. */
+/** The simulation starts at this Unix time. */
 export const STARTS_AT_MS = 1_795_464_000_000;
 const { windowMs, linkWindowMs } = DEFAULT_PROBE_SETTINGS;
 
 export class ProbingNode {
-  /** The addresses (see `peerAddress`) of the peers that do not reply. */
+  /** Peers with these addresses (see `peerAddress`) do not reply. */
   readonly unreachable = new Set<string>();
-  /** The addresses of the peers whose round trip takes 40 ms longer. */
+  /** Round trips to peers with these addresses take 40 ms longer. */
   readonly slow = new Set<string>();
-  /** The share (0..1) of the other probes that is lost at random. */
+  /** This share (0..1) of the probes to reachable peers is lost at random. */
   lossRatio = 0;
   /** If true, every read from Consul fails, as without an agent. */
   consulAway = false;
-  /** How often the node has listed the nodes in KV. */
+  /** This counts how often the node has listed the nodes in KV. */
   lists = 0;
-  /** The number of probes from unknown senders that the reflector reports. */
+  /** The reflector reports this many probes from unknown senders. */
   unknownSenderProbes = 0;
-  /** How far the node's wall clock is ahead of the true time. */
+  /** The node's wall clock is this far ahead of the true time. */
   aheadMs = 0;
-  /** The observations and faults that the node has saved to disk. */
+  /** The node has saved these observations and faults to disk. */
   kept: Observed = { observations: [], faults: [] };
-  /** The node's summary, link reports and faults. */
+  /** This provides the node's summary, link reports and faults. */
   readonly probing: SignedLinks;
   readonly port: ProbePort;
   readonly peers: KnownPeers;
@@ -93,7 +93,7 @@ export class ProbingNode {
     };
     const probing = new Probing({
       prober: this.#prober(),
-      // A copy has this node's own probing key, from which no HMAC keys can be derived.
+      // A clone has this node's own probing key, from which no HMAC keys can be derived.
       agree: (peer) => (peer === `node-${COPY}` ? undefined : { outgoing: KEY, incoming: KEY }),
       publicKey: published.publicKey,
       peerRecords: new PeerRecords({

@@ -1,4 +1,4 @@
-/** Proof chains for tests: real keys, real seals, opened like any other. */
+/** Builds properly signed and verified run record chains for tests. */
 import { verifyStatement, signRecord, type Signed } from "../../src/beacon/records/envelope.js";
 import { inclusionProof, merkleRoot } from "../../src/beacon/merkle.js";
 import { nextSegment, type NewSegment } from "../../src/beacon/proofs/proof-chain.js";
@@ -65,7 +65,7 @@ export function sealed(segment: ProofSegment, by: TestIdentity = identity(1)): S
   return opened.signed;
 }
 
-/** `count` segments, the last one of an allocation that is complete. */
+/** Returns a chain of `count` segments whose last segment marks the allocation as complete. */
 export function chainOf(
   count: number,
   { by = identity(1), keep = 100 }: { by?: TestIdentity; keep?: number } = {},
@@ -85,7 +85,7 @@ export function chainOf(
 
 export const base64 = (bytes: Uint8Array): string => Buffer.from(bytes).toString("base64");
 
-/** With the newest segment as leaf 1 of three. */
+/** Returns a signed Merkle root over three leaves, with an inclusion proof for `newest` as the middle leaf. */
 export function rootOver(newest: Signed<ProofSegment>, by: TestIdentity = identity(1), epoch = 1): RootPlace {
   const leaves = ["33".repeat(32), newest.hash, "44".repeat(32)].map((hash) => Buffer.from(hash, "hex"));
   const aggregate = {

@@ -1,4 +1,7 @@
-/** Signed records for tests: real keys (from a seed, so that vectors repeat), real seals, opened like any other. */
+/**
+ * Builds properly signed and verified records for tests. Keys are derived from a seed, so test vectors are
+ * reproducible.
+ */
 import { createPrivateKey, createPublicKey, type KeyObject } from "node:crypto";
 import {
   BEACON,
@@ -22,7 +25,10 @@ export interface TestIdentity {
   privateKey: KeyObject;
 }
 
-/** RFC 8410: PKCS #8 of an ed25519 seed is this prefix and the 32 bytes. */
+/**
+ * Derives a key pair from a number. The PKCS #8 form of an Ed25519 key is a fixed prefix and the 32-byte seed (RFC
+ * 8410).
+ */
 export function identity(number: number): TestIdentity {
   const seed = number < 256 ? number : Buffer.from(new Uint32Array([number]).buffer);
   const der = Buffer.concat([Buffer.from("302e020100300506032b657004220420", "hex"), Buffer.alloc(32, seed)]);
@@ -33,7 +39,7 @@ export function identity(number: number): TestIdentity {
 
 export function beacon(overrides: Partial<Beacon> = {}): Beacon {
   return {
-    node: "provider-fra1-rack07-12", // 23 letters, the size that design.md budgets for
+    node: "provider-fra1-rack07-12", // The beacon's size budget assumes a name of 23 characters.
     datacenter: "dc1",
     epoch: 12,
     sequence: 4_321,
@@ -78,7 +84,7 @@ export function workload(i: number): Workload {
   };
 }
 
-/** `count` of them, placed and proved: of the size that they have where sidecars place work. */
+/** Returns workloads with placement data and a run record, so they are as large as in a cluster that uses placement. */
 export function placedWorkloads(count: number, from = 0): Workload[] {
   return Array.from({ length: count }, (_, i) => {
     const n = String(from + i).padStart(20, "0");
@@ -115,7 +121,7 @@ export function context(overrides: Partial<VerifyContext> = {}): VerifyContext {
   return { nowMs: NOW_MS, skewMs: 10_000, datacenter: "dc1", ...overrides };
 }
 
-/** Sealed and opened; a test that needs an unverified record has no business here. */
+/** Signs a beacon and verifies it. Throws if verification fails. */
 export function verifiedBeacon(
   overrides: Partial<Beacon> = {},
   by = identity(1),
@@ -130,7 +136,7 @@ export function verifiedBeacon(
   return opened.verified;
 }
 
-/** With its workloads, also where they stand in batches beside it. */
+/** Signs and verifies a state, including any workloads that are stored in separate batches. */
 export function verifiedState(overrides: Partial<NodeState> = {}, by = identity(1)): Verified<NodeState> {
   const opened = verifyRecord(
     STATE,
@@ -142,14 +148,14 @@ export function verifiedState(overrides: Partial<NodeState> = {}, by = identity(
   return whole.verified;
 }
 
-/** The pins of a reader whose token may not read those in KV: a node's first key is trusted. */
+/** Returns the pin store of a reader whose token cannot read the pins in KV, so it trusts each node's first key. */
 export function firstUsePins(pins: Iterable<Pin> = [], onLearned?: (pins: readonly Pin[]) => void): PinStore {
   const book = new PinStore(pins, onLearned);
   book.compareVisible("dc1", []);
   return book;
 }
 
-/** Names of the nodes whose record is trusted and not expired. */
+/** Returns the names of the nodes whose records are trusted and have not expired. */
 export function trustedNodes(registry: Registry, monoMs: number): string[] {
   return [...registry.entries()]
     .map(({ verified }) => verified.record.node)

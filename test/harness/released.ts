@@ -1,6 +1,4 @@
-/**
- * Earlier releases, built from this repository's own history: hosts that are not updated yet run them beside today's.
- */
+/** Builds earlier releases from the Git history, for tests of clusters that run mixed versions. */
 import { execFile, execFileSync } from "node:child_process";
 import { mkdirSync, readdirSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
@@ -9,11 +7,11 @@ import { projectRoot } from "../../src/dev/project-root.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 
 const FIRST_RELEASE = "bab812383d03e9df1f17e569261726a07360758a";
-/** The last release whose sidecars do not scan. */
+/** Release 0.2 is the last release whose sidecars do not scan links. */
 export const RELEASE_0_2 = "33d0764bc9a3781d0092f2a8a7bd33485d934691";
 const run = promisify(execFile);
 
-/** For `testUnless`: a shallow clone, or an unpacked archive, does not have it. */
+/** Returns a skip reason for `testUnless` if the commit is missing, as in a shallow clone or an unpacked archive. */
 export function whyNoRelease(commit = FIRST_RELEASE): string | null {
   try {
     execFileSync("git", ["cat-file", "-e", `${commit}^{commit}`], { cwd: projectRoot(), stdio: "ignore" });
@@ -23,7 +21,7 @@ export function whyNoRelease(commit = FIRST_RELEASE): string | null {
   }
 }
 
-/** Its project folder, for `Host.project`. It takes half a minute on a busy machine. */
+/** Builds the release and returns its directory, for `Host.project`. This takes about 30 s on a busy machine. */
 export async function builtRelease(folder: RunFolder, commit = FIRST_RELEASE): Promise<string> {
   const root = projectRoot();
   const project = join(folder.path, "released");
@@ -32,7 +30,7 @@ export async function builtRelease(folder: RunFolder, commit = FIRST_RELEASE): P
   const archive = join(folder.path, "released.tar");
   await run("git", ["archive", `--output=${archive}`, commit], { cwd: root });
   await run("tar", ["-x", "-f", archive, "-C", project]);
-  // Each by itself: `.cache` has what the build of this project knows of its own outputs.
+  // Packages are linked one by one to leave out `.cache`, which holds the build state of the current checkout.
   for (const name of readdirSync(join(root, "node_modules")))
     if (name !== ".cache") symlinkSync(join(root, "node_modules", name), join(packages, name));
   await run(process.execPath, [join(project, "scripts/build.mjs")], { cwd: project });

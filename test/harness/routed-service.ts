@@ -1,6 +1,6 @@
 /**
- * A service `web` on some nodes of a network of namespaces, each instance of which answers with its node's name, and
- * nomad/routing/tcp-proxy.mjs in front of it, in the first node's namespace.
+ * Runs a service `web` in a network of namespaces, behind nomad/routing/tcp-proxy.mjs in the first node's namespace.
+ * Each instance responds with its node's name.
  */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -23,7 +23,7 @@ export class RoutedService {
     private readonly folder: RunFolder,
   ) {}
 
-  /** Runs it on the node and registers it there, passing until somebody says otherwise. */
+  /** Starts an instance on the node, and registers it in Consul with a passing TTL check. */
   async run(node: LocalNode): Promise<void> {
     const program = `require("net").createServer((s) => s.end(${JSON.stringify(node.name)})).listen(${String(WEB_PORT)}, "${node.address}")`;
     await this.#start(`web on ${node.name}`, node.index, [process.execPath, "-e", program]);
@@ -37,7 +37,7 @@ export class RoutedService {
     if (!ok) throw new Error(`${node.name} did not take the service: ${String(status)}`);
   }
 
-  /** The proxy, by this policy. */
+  /** Starts the proxy with this routing policy. */
   async route(policy: object): Promise<void> {
     const file = join(this.folder.path, "route-policy.json");
     writeFileSync(file, JSON.stringify(policy));
@@ -56,7 +56,7 @@ export class RoutedService {
     });
   }
 
-  /** The proxy's upstreams, as it said them last. */
+  /** Returns the upstreams that the proxy logged last. */
   upstreams(): string[] {
     const last = this.#proxy
       ?.tail(50)
@@ -67,13 +67,13 @@ export class RoutedService {
     return last.replace("upstreams: ", "").split(" ");
   }
 
-  /** Who answers a new connection to the proxy. */
+  /** Opens a new connection to the proxy, and returns the name of the node that responds. */
   async ask(): Promise<string> {
     const client = `require("net").connect(${String(PROXY_PORT)}, "127.0.0.1").on("error", () => {}).pipe(process.stdout)`;
     return (this.namespaces[0] as Namespace).exec(process.execPath, "-e", client);
   }
 
-  /** `hypercore cluster route`, once, in the first node's namespace. Rejects with its stderr. */
+  /** Runs `hypercore cluster route` once in the first node's namespace. Rejects with its stderr. */
   async once(service: string, policy: string): Promise<string> {
     const env = Object.entries(this.cluster.environment()).map(([name, value]) => `${name}=${value}`);
     const args = [

@@ -1,6 +1,6 @@
 /**
- * A JSON file in the forms in which people, Windows and other programs save it: those that mean the same, and the usual
- * mistakes. A form that a text does not have (a decimal comma without a decimal) is undefined.
+ * Transforms a JSON file into the forms in which people and programs save it: equivalent encodings, and common
+ * mistakes. A transform returns undefined if it does not apply, such as a decimal comma in a text without decimals.
  */
 type Form = string | Buffer | undefined;
 
@@ -8,7 +8,7 @@ const lines = (text: string) => text.trimEnd().split("\n");
 const again = (text: string, indent?: string | number) => JSON.stringify(JSON.parse(text), undefined, indent);
 const changed = (text: string, other: string): Form => (other === text ? undefined : other);
 const utf16 = (text: string) => Buffer.from(text, "utf16le");
-/** Replaces only what is outside of strings. */
+/** Replaces matches only outside of JSON strings. */
 const outside = (text: string, what: RegExp, by: string) =>
   text.replace(/("(?:[^"\\]|\\.)*")|([^"]+)/g, (_, string?: string, other = "") => string ?? other.replace(what, by));
 
@@ -19,7 +19,7 @@ function ordered(value: unknown, by: (names: string[]) => string[]): unknown {
   return Object.fromEntries(by(Object.keys(object)).map((name) => [name, ordered(object[name], by)]));
 }
 
-/** `text`: a JSON object, indented, one field on each line. */
+/** These transforms keep the file's meaning. Their input must be an indented JSON object with one field per line. */
 export const SAME: Record<string, (text: string) => Form> = {
   "with a byte order mark": (text) => `\ufeff${text}`,
   "UTF-16 of Windows": (text) => utf16(`\ufeff${text}`),
@@ -51,7 +51,7 @@ export const SAME: Record<string, (text: string) => Form> = {
   "whole numbers with an exponent": (text) => outside(text, /(?<![\d.])(\d+)(?![\d.])/g, "$1e0"),
 };
 
-/** Each with what the message must say. */
+/** Each entry pairs a transform that breaks the file with the error message that it must cause. */
 export const MISTAKES: Record<string, [form: (text: string) => Form, said: RegExp]> = {
   "a comma at the end": [(text) => text.replace(/\n\}\s*$/, ",\n}"), /line \d+: there is a comma before/],
   "a comma at the end of an inner object": [

@@ -1,9 +1,9 @@
 """
-A STAMP peer whose packets are Scapy's (scapy.contrib.stamp, Debian's python3-scapy): all fields and time stamps are
-laid out and read by that project, which has nothing from ours. Scapy knows the unauthenticated mode only.
+Implements a STAMP sender and reflector with Scapy (scapy.contrib.stamp, in Debian's python3-scapy), for
+interoperability tests. Scapy encodes and decodes all fields and timestamps, and supports only unauthenticated mode.
 
-  scapy-peer.py reflect ADDRESS PORT      stateful for one session; prints its port first
-  scapy-peer.py send ADDRESS PORT COUNT   one line a probe: "SEQ REFLECTOR_SEQ RTT_NS RESIDENCE_NS"; ends with an error
+  scapy-peer.py reflect ADDRESS PORT      prints its port, then reflects one stateful session
+  scapy-peer.py send ADDRESS PORT COUNT   prints one line per probe: "SEQ REFLECTOR_SEQ RTT_NS RESIDENCE_NS"; ends with an error
                                           at the first that is not answered
 """
 import socket
@@ -13,24 +13,24 @@ from fractions import Fraction
 
 from scapy.contrib.stamp import (
     ErrorEstimate,
-    STAMPSessionReflectorTestUnauthenticated as Answer,
+    STAMPSessionReflectorTestUnauthenticated as Reply,
     STAMPSessionSenderTestUnauthenticated as Probe,
 )
 from scapy.layers.inet import UDP
 
 STAMP_PORT = 862
 UNIX_EPOCH_NTP_S = 2_208_988_800
-# Not synchronized; 2^-32 s * 2^20 * 1, about 0.25 ms.
+# The clock is not synchronized, and its error estimate is 2^-32 s * 2^20 * 1, or about 0.25 ms.
 ESTIMATE = ErrorEstimate(S=0, Z=0, scale=20, multiplier=1)
 
 
 def ntp():
-    """Seconds, exactly; the field cuts them to 32 binary places."""
+    """Returns the NTP time in seconds as an exact fraction. The packet field truncates it to 32 binary places."""
     return Fraction(time.time_ns(), 10**9) + UNIX_EPOCH_NTP_S
 
 
 def stamp(packet, name):
-    """As it stands in the packet: what Scapy shows of it is rounded."""
+    """Returns a timestamp from the raw field, because Scapy's attribute is rounded."""
     return Fraction(packet.fields[name], 2**32)
 
 
@@ -39,7 +39,7 @@ def ns_between(start, end):
 
 
 def dissect(layer, data):
-    """By its place behind UDP, as Scapy reads a capture."""
+    """Parses the data as a UDP payload, as Scapy would in a capture. Raises if it does not re-encode identically."""
     ports = {"dport": STAMP_PORT, "sport": 1} if layer is Probe else {"dport": 1, "sport": STAMP_PORT}
     read = UDP(bytes(UDP(**ports, len=8 + len(data), chksum=1)) + data)[layer]
     if bytes(read) != data:
@@ -53,11 +53,11 @@ def reflect(sock):
         data, sender = sock.recvfrom(2048)
         received = ntp()
         probe = dissect(Probe, data)
-        answer = Answer(
+        reply = Reply(
             seq=sequence, ts=ntp(), err_estimate=ESTIMATE, ssid=probe.ssid, ts_rx=received,
             seq_sender=probe.seq, ts_sender=stamp(probe, "ts"), err_estimate_sender=probe.err_estimate, ttl_sender=64,
         )
-        sock.sendto(bytes(answer), sender)
+        sock.sendto(bytes(reply), sender)
         sequence += 1
 
 
@@ -68,10 +68,10 @@ def send(sock, count):
         sock.send(bytes(probe))
         data = sock.recv(2048)
         back = ntp()
-        answer = dissect(Answer, data)
-        if (answer.seq_sender, stamp(answer, "ts_sender"), answer.ssid) != (sequence, stamp(probe, "ts"), 77):
-            raise ValueError("not the answer to this probe: " + answer.show(dump=True))
-        print(sequence, answer.seq, ns_between(sent, back), ns_between(stamp(answer, "ts_rx"), stamp(answer, "ts")), flush=True)
+        reply = dissect(Reply, data)
+        if (reply.seq_sender, stamp(reply, "ts_sender"), reply.ssid) != (sequence, stamp(probe, "ts"), 77):
+            raise ValueError("not the answer to this probe: " + reply.show(dump=True))
+        print(sequence, reply.seq, ns_between(sent, back), ns_between(stamp(reply, "ts_rx"), stamp(reply, "ts")), flush=True)
 
 
 def main(mode, address, port, *count):

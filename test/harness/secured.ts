@@ -1,6 +1,6 @@
 /**
- * What tests on a secured cluster change and see: a node's policy rule by rule, its token, and what its sidecar says it
- * is refused.
+ * Changes a node's ACL rules and token in a secured cluster, and reads the resulting permission errors from its
+ * sidecar's log.
  */
 import { readFileSync } from "node:fs";
 import { rename, writeFile } from "node:fs/promises";
@@ -8,7 +8,7 @@ import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { policyOf } from "./cluster.js";
 import { sidecarOf } from "./observe.js";
 
-/** The shipped policy of the node's sidecar, a rule each. */
+/** Returns the rules of the shipped ACL policy for the node's sidecar, one string per rule. */
 export function rulesOf(node: string): string[] {
   return policyOf("sidecar", node)
     .split("\n")
@@ -35,7 +35,7 @@ function serverOf(cluster: LocalCluster): LocalNode {
 
 const policyName = (cluster: LocalCluster, node: LocalNode): string => cluster.security?.policyName(node.name) ?? "";
 
-/** Consul's agents hold a policy for as long as acl.policy_ttl. */
+/** Replaces the rules of the node's ACL policy. Consul agents cache the old policy for up to acl.policy_ttl. */
 export async function setRules(cluster: LocalCluster, node: LocalNode, rules: readonly string[]): Promise<void> {
   const Name = policyName(cluster, node);
   const { ID } = await manage<{ ID: string }>(cluster, "GET", `/v1/acl/policy/name/${Name}`);
@@ -47,7 +47,7 @@ interface MadeToken {
   SecretID: string;
 }
 
-/** Another token with the node's policy. `ttl` as Consul has it: a minute at least. */
+/** Creates another token with the node's ACL policy. `ttl` is a Consul duration of at least one minute. */
 export function makeToken(cluster: LocalCluster, node: LocalNode, ttl?: string): Promise<MadeToken> {
   return manage<MadeToken>(cluster, "PUT", "/v1/acl/token", {
     Policies: [{ Name: policyName(cluster, node) }],
@@ -59,7 +59,7 @@ export async function revoke(cluster: LocalCluster, { AccessorID }: MadeToken): 
   await manage(cluster, "DELETE", `/v1/acl/token/${AccessorID}`);
 }
 
-/** As an operator's tool would: the new file takes the place of the old one. */
+/** Replaces the node's token file atomically, as an operator's tooling would. */
 export async function replaceTokenFile(cluster: LocalCluster, node: LocalNode, secret: string): Promise<void> {
   const file = cluster.security?.tokenFile(node.name) ?? "";
   await writeFile(`${file}.new`, `${secret}\n`, { mode: 0o600 });
@@ -67,8 +67,8 @@ export async function replaceTokenFile(cluster: LocalCluster, node: LocalNode, s
 }
 
 /**
- * What the sidecar's log says last of each dependency that refuses it: the permission, or the reason where Consul names
- * none.
+ * Returns the dependencies whose latest log line reports a refusal. Each maps to the missing permission, or to the
+ * reason if Consul names no permission.
  */
 export function refusals(node: LocalNode): Record<string, string> {
   const last = new Map<string, { msg: string; permission?: string; reason?: string }>();

@@ -1,4 +1,6 @@
-/** Numbers in [0, 1), the same for the same 32-bit seed (mulberry32). */
+/**
+ * Returns the next number in [0, 1). `seededRandom` uses mulberry32, so the same 32-bit seed gives the same sequence.
+ */
 export type Random = () => number;
 
 export function seededRandom(seed: number): Random {

@@ -1,4 +1,6 @@
-/** The choice of a node for a workload, with Consul's KV in memory, and a Nomad that has room and runs nothing yet. */
+/**
+ * Builds a NodeSelection for tests, with an in-memory KV and a fake Nomad that has free capacity and no allocations.
+ */
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
 import { HealthLog } from "../../src/runtime/health-log.js";
 import { Decisions } from "../../src/features/placement/choose/decisions.js";
@@ -12,7 +14,7 @@ import { allMetrics } from "./all-metrics.js";
 import type { KvStore } from "./kv-store.js";
 import { identity } from "./records.js";
 
-/** Of each part, only what the test needs. */
+/** Makes all members optional, recursively, so that a test supplies only the dependencies that it needs. */
 export type Some<All> = All extends (...all: never[]) => unknown ? All : { [Name in keyof All]?: Some<All[Name]> };
 
 export function someParts<Deps>(some: NoInfer<Some<Deps>>): Deps {
@@ -39,7 +41,7 @@ export function reservationsIn({ kv, clock, logger = SILENT }: World): Reservati
   );
 }
 
-/** One sidecar's. */
+/** Returns the NodeSelection of one sidecar. Several sidecars can share a world. */
 export function selectionIn(world: World, more: Some<NodeSelectionDeps> = {}): NodeSelection {
   const { nodes, kv, clock } = world;
   return new NodeSelection(
@@ -56,7 +58,7 @@ export function selectionIn(world: World, more: Some<NodeSelectionDeps> = {}): N
         someParts({
           consul: kv,
           self: { identity: identity(1), nodeRef: { node: "node-1", datacenter: "dc1" } },
-          stateDir: "", // a selection keeps nothing
+          stateDir: "", // Selecting a node writes nothing to disk.
           clock,
           clusterPolicy: undefined,
 

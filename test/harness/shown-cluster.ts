@@ -1,5 +1,6 @@
 /**
- * A cluster of any size for the page: signed records that the sidecar's own code joins, served by its own HTTP server.
+ * Serves the web UI for a synthetic cluster of any size. The records are properly signed, and the sidecar's own code
+ * joins and serves them.
  */
 import { pino } from "pino";
 import { Registry } from "prom-client";
@@ -18,22 +19,22 @@ import { someWorkloads } from "./some-workloads.js";
 
 export interface ShownCluster {
   hosts: number;
-  /** From 1. */
+  /** Hosts are numbered from 1. */
   nameOf?: (host: number) => string;
   zoneOf?: (host: number) => string;
-  /** Of what one end signs of the link. */
+  /** Returns the fault that host `a` reports for its link to host `b`. */
   faultOf?: (a: number, b: number) => LinkFault | undefined;
-  /** Down, by Consul. */
+  /** Returns true if Consul reports the host as down. */
   isDown?: (host: number) => boolean;
   silent?: readonly DependencyOutage[];
-  /** Probes in the window of each link. */
+  /** Each link's measurement window contains this many probes. */
   sent?: number;
 }
 
 const PEERS = 8;
 const DAY_MS = STEP_MS * STEPS;
 
-/** Each host probes eight others, and is probed by as many. */
+/** Returns the cluster's node views. Each node probes about eight peers. */
 export function viewsOf(cluster: ShownCluster): NodeView[] {
   const { hosts, nameOf = defaultName, zoneOf, isDown = () => false } = cluster;
   const keys = Array.from({ length: hosts + 1 }, (_, host) => identity(host));
@@ -43,7 +44,7 @@ export function viewsOf(cluster: ShownCluster): NodeView[] {
     const host = i + 1;
     const node = nameOf(host);
     const key = keys[host] ?? identity(host);
-    // Soon after a host is down, nobody probes it.
+    // Peers stop probing a host soon after it goes down.
     const links = (peers[host] ?? [])
       .filter((peer) => !isDown(peer))
       .map((peer) => halfOf(cluster, host, peer, hexes[peer] ?? ""));
@@ -72,7 +73,7 @@ export function viewsOf(cluster: ShownCluster): NodeView[] {
 const JOBS = ["web", "cart", "mail", "search", "api", "queue", "video", "backup", "proxy", "login", "cron"];
 const defaultName = (host: number): string => `node-${String(host)}`;
 
-/** From 0; the first is nobody's. */
+/** Returns each host's peers, indexed by host number. Index 0 is unused. */
 function peersIn(hosts: number): number[][] {
   const isSmall = hosts <= PEERS + 1;
   const peerOf = (host: number, n: number): number =>
@@ -119,7 +120,7 @@ function halfOf(
   };
 }
 
-/** The page of this cluster, which can be replaced while it is open. `speed`: a state comes so many times as often. */
+/** Serves the web UI for a cluster that `show` can replace at any time. `speed` multiplies the update rate. */
 export async function servePage(first: ShownCluster, speed = 1) {
   let [shown, views] = [first, viewsOf(first)];
   const history = new LinkHistory();
@@ -139,13 +140,13 @@ export async function servePage(first: ShownCluster, speed = 1) {
   remember();
   let [states, isStill] = [0, false];
   const live = new LiveView({
-    // A sidecar has new ones each time.
+    // A real sidecar also returns new view objects on each call.
     nodes: async () => judged(views, NOW_MS),
     silent: () => [...(shown.silent ?? [])],
     history,
     self: () => views[0]?.name ?? "",
     evidence: () => [],
-    // Each state is another one, and no record gets old.
+    // The clock advances 1 ms per state, so that each state differs but no record expires.
     clock: { nowMs: () => NOW_MS + states, monoMs: () => performance.now() * speed },
   });
   const api = new HttpApi({
@@ -181,9 +182,9 @@ export async function servePage(first: ShownCluster, speed = 1) {
     show: (next: ShownCluster): void => {
       [shown, views] = [next, viewsOf(next)];
     },
-    /** How many states were sent, to all pages together. */
+    /** Returns how many states were sent to all open pages together. */
     states: (): number => states,
-    /** Until `false`, a state comes only if another cluster is shown. */
+    /** While updates are held, a new state is sent only if `show` changes the cluster. */
     hold: (still: boolean): void => {
       isStill = still;
     },

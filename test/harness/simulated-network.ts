@@ -1,6 +1,6 @@
 /**
- * Hosts on a modelled network, in virtual time. The scanner, the detectors, the fault log, the rule for writes and the
- * diagnosis are the product's own. Packets, Consul's gossip and the way of a record to its reader are a model.
+ * Simulates hosts on a network in virtual time. The scanner, the detectors, the fault log, the publishing rule and the
+ * diagnosis are the production code. Packets, Consul's gossip and the delivery of records are modelled.
  */
 import { FaultLog } from "../../src/beacon/diagnosis/fault-log.js";
 import { type Verdict, verdictOf } from "../../src/beacon/diagnosis/verdict.js";
@@ -17,7 +17,7 @@ import { stateMoved } from "../../src/sidecar/publish/significance.js";
 import { type Random, seededRandom } from "./seeded-random.js";
 import { VirtualTime } from "./virtual-time.js";
 
-/** One round trip, from the host that begins it. Hosts are numbered from 1. */
+/** Describes one round trip that host `from` initiates. Hosts are numbered from 1. */
 export interface Packet {
   from: number;
   to: number;
@@ -27,7 +27,7 @@ export interface Packet {
   bytes: number;
 }
 
-/** By how many milliseconds a round trip is longer. Undefined: it is lost. */
+/** Returns the extra delay of a round trip in milliseconds, or undefined if the packet is lost. */
 export type Impairment = (packet: Packet) => number | undefined;
 
 const PROBE_BYTES = 140;
@@ -36,7 +36,7 @@ const TIMEOUT_MS = 1_000;
 const REPORT_S = 5;
 const PUBLISH_MS = 100_000;
 const GREETING_PROBES = 30;
-/** Consul calls a host failed after so many seconds without gossip. */
+/** Consul marks a host as failed after this many seconds without gossip. */
 const FAILED_S = 10;
 
 export const hostName = (number: number): string => `host-${number}`;
@@ -65,13 +65,13 @@ export class SimulatedNetwork {
     return this.hosts[number - 1] as SimulatedHost;
   }
 
-  /** The round trip in milliseconds. Undefined: lost. */
+  /** Returns the round-trip time in milliseconds, or undefined if the packet is lost. */
   roundTrip(packet: Packet): number | undefined {
     const delayMs = this.impairment(packet);
     return delayMs === undefined ? undefined : 0.25 + 0.1 * this.random() + delayMs;
   }
 
-  /** What a reader of the published records says. */
+  /** Returns the cluster health that a reader derives from the published records. */
   verdict(): Verdict {
     return verdictOf({ nodes: this.hosts.map((host) => host.view()), silent: [], nowMs: this.time.nowMs() });
   }
@@ -80,25 +80,25 @@ export class SimulatedNetwork {
 interface Link {
   peer: number;
   sequence: number;
-  /** How many probes the peer's reflector has answered. */
+  /** The peer's reflector has replied to this many probes. */
   replies: number;
   greetings: number;
-  /** The probe that is lost at the next second. */
+  /** This probe is counted as lost at the next tick. */
   lost?: ProbeSample;
-  /** Probes that wait for a frozen peer. */
+  /** These probes are queued at a frozen peer, which replies late when it resumes. */
   waiting: ProbeSample[];
-  /** The peer's `starts` at the last reply. */
+  /** This is the peer's `starts` counter at the last reply. */
   peerStarts: number;
 }
 
 class SimulatedHost implements ScanNetwork {
   readonly name: string;
-  /** What the host signs beside its links. */
+  /** The host signs these state fields in addition to its links. */
   readonly says: Partial<NodeState> = { scanMtu: 1_500 };
   readonly sent = { steadyBytes: 0, scanBytes: 0, maxProbesPerS: 0 };
-  /** `frozen`: its processes stand still, and its kernel runs. `stopped`: its sidecar has ended. */
+  /** On a `frozen` host, all processes are paused but the kernel runs. On a `stopped` host, the sidecar has exited. */
   sidecar: "running" | "frozen" | "stopped" = "running";
-  /** Changes what the host signs of its links. */
+  /** A test can replace this function to falsify the host's link reports before they are published. */
   forge: (half: SignedLinkHalf) => SignedLinkHalf = (half) => half;
   writes = 0;
   starts = 0;
@@ -268,7 +268,7 @@ class SimulatedHost implements ScanNetwork {
     this.writes += 1;
   }
 
-  /** The model has a host's number as its port. */
+  /** Returns the scan target for a host. The model uses the host's number as its port. */
   #targetOf({ name, number: port, says, isFailed }: SimulatedHost): ScanTarget | undefined {
     if (says.scanMtu === undefined || this.says.scanMtu === undefined) return undefined;
     const at = { address: name, port };

@@ -1,4 +1,7 @@
-/** A guard of Spawn and Stop with one bearer and one Nomad token; who else asks is refused. */
+/**
+ * Builds a CallerGuard for Spawn and Stop that accepts one API token and one Nomad token, and refuses all other
+ * callers.
+ */
 import { pino } from "pino";
 import { CallerGuard, type CallerGuardOptions } from "../../src/api/guard/caller.js";
 

@@ -1,13 +1,12 @@
-/**
- * Sidecars beside some agents of a cluster that was started without: a node that Consul knows and IBRL does not yet.
- */
+/** Adds sidecars to selected nodes of a cluster that was started without any. */
 import { join } from "node:path";
 import { type LocalCluster, withoutClusterVariables } from "../../src/dev/local-cluster.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { SidecarProcess } from "../../src/dev/agents/sidecar-process.js";
 
 /**
- * Resolves when all are ready. They become their nodes' own: the cluster's stop ends them, before `folder` is removed.
+ * Starts the sidecars and resolves when all are ready. Stopping the cluster stops them too, so do that before removing
+ * `folder`.
  */
 export async function startSidecars(
   cluster: LocalCluster,

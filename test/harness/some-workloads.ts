@@ -1,4 +1,6 @@
-/** Workloads of a sidecar that does not place, for tests of the servers. What a test is about it brings itself. */
+/**
+ * Fakes the workload API of a sidecar without placement, for server tests. A test overrides the methods that it needs.
+ */
 import { PlacementError } from "../../src/features/placement/placement-error.js";
 import type { Workloads } from "../../src/features/placement/workloads.js";
 

@@ -1,10 +1,10 @@
 /*
- * A small STAMP (RFC 8762) peer, written from the RFC and sharing nothing with the TypeScript: it
- * keeps its own layout, clock, SHA-256 and HMAC, so that agreeing on the wire means something.
+ * Implements a small STAMP (RFC 8762) sender and reflector for interoperability tests. It is written from the RFC, and
+ * has its own packet layout, clock, SHA-256 and HMAC, so that it shares no bugs with the TypeScript code.
  *
- *   stamp-peer reflect ADDRESS PORT [KEYHEX]         stateful for one session; prints its port first
- *   stamp-peer send ADDRESS PORT COUNT [KEYHEX]      one line a probe: "SEQ REFLECTOR_SEQ RTT_NS RESIDENCE_NS"
- *                                                    or "SEQ lost" or "SEQ bad REASON"; exit 1 if any is not answered
+ *   stamp-peer reflect ADDRESS PORT [KEYHEX]         prints its port, then reflects one stateful session
+ *   stamp-peer send ADDRESS PORT COUNT [KEYHEX]      prints one line per probe: "SEQ REFLECTOR_SEQ RTT_NS RESIDENCE_NS"
+ *                                                    or "SEQ lost" or "SEQ bad REASON"; exits with 1 if any failed
  */
 #include <arpa/inet.h>
 #include <poll.h>
@@ -20,10 +20,10 @@ static uint32_t K[64];
 
 static uint32_t ror(uint32_t x, int n) { return x >> n | x << (32 - n); }
 
-/* FIPS 180-4: the constants are the fractions of cube and square roots of the first primes. */
+/* Computes a SHA-256 constant: the fractional part of a prime's cube or square root (FIPS 180-4). */
 static uint32_t root_fraction(uint32_t prime, int cube) {
   unsigned __int128 low = 0, high = (unsigned __int128)1 << 37;
-  while (high - low > 1) { /* largest x with (x / 2^32)^2 or ^3 <= prime */
+  while (high - low > 1) { /* Finds the largest x with (x / 2^32)^2 or ^3 <= prime */
     unsigned __int128 mid = (low + high) / 2, limit = prime;
     int fits = cube ? mid * mid * mid <= limit << 96 : mid * mid <= limit << 64;
     if (fits) low = mid; else high = mid;
@@ -77,7 +77,7 @@ static void sha_end(sha256 *s, uint8_t out[32]) {
   for (int i = 0; i < 32; i++) out[i] = s->h[i / 4] >> (24 - 8 * (i % 4));
 }
 
-/* Keys of at most 64 octets; over the first 96 octets of the packet, cut to 16. */
+/* Computes HMAC-SHA-256 over the packet's first 96 bytes, truncated to 16 bytes. The key can be at most 64 bytes. */
 static void packet_hmac(const uint8_t *key, size_t key_length, const uint8_t *packet, uint8_t out[16]) {
   uint8_t pad[64], digest[32];
   sha256 s;
@@ -102,7 +102,7 @@ static uint64_t ntp_now(void) {
 
 static uint8_t key[64];
 static size_t key_length;
-enum { ESTIMATE = 0x0f10 }; /* S 0, Z 0, scale 15, multiplier 16: 122 us */
+enum { ESTIMATE = 0x0f10 }; /* The error estimate is 122 us: S 0, Z 0, scale 15, multiplier 16. */
 
 static void reflect(int fd) {
   uint8_t in[2048], out[2048], mac[16];

@@ -1,6 +1,6 @@
 /**
- * A host that systemd runs: a Debian tree booted by systemd-nspawn in a node's network namespace, with processes,
- * mounts and control groups of its own. Root's only.
+ * Boots a Debian file system with systemd-nspawn in a node's network namespace. The host has its own processes, mounts
+ * and control groups. This requires root.
  */
 import { execFile } from "node:child_process";
 import { basename, join } from "node:path";
@@ -15,7 +15,7 @@ import { type Namespace, whyNoNamespaces } from "./netns.js";
 
 const run = promisify(execFile);
 
-/** Null where one may be booted. */
+/** Returns why a systemd host cannot be booted, or null if it can. */
 export async function whyNoSystemdHost(): Promise<string | null> {
   if (process.geteuid?.() !== 0) return "systemd-nspawn needs root";
   const found = await run("sh", ["-c", "command -v systemd-nspawn"]).catch(() => null);
@@ -30,14 +30,12 @@ export class SystemdHost {
     private readonly firstPid: number,
   ) {}
 
-  /**
-   * `root`: the tree, which keeps what is written until the next boot. Resolves when all units of the boot have
-   * started.
-   */
+  /** Boots the file system at `root`, whose changes persist across boots. Resolves when all boot units have started. */
   static async boot(root: string, namespace: Namespace, folder: RunFolder): Promise<SystemdHost> {
     const name = `host-${namespace.address}`;
     const group = `${basename(folder.path)}-${name}`;
-    // CAP_NET_ADMIN: systemd-nspawn keeps it back, and the network is this host's own.
+    // systemd-nspawn drops CAP_NET_ADMIN by default. Granting it is safe, because the host has its own network
+    // namespace.
     const flags = [
       `--directory=${root}`,
       "--boot",
@@ -49,7 +47,7 @@ export class SystemdHost {
     ];
     const script = [
       ...makeGroups(group).map((procs) => `echo $$ > ${procs}`),
-      // systemd-nspawn leaves locks in /run; the machine's own stays as it is.
+      // A private /run keeps systemd-nspawn's lock files out of the machine's /run.
       `exec unshare --pid --fork --kill-child --mount --mount-proc sh -c 'mount -t tmpfs run /run && exec systemd-nspawn ${flags.join(" ")}'`,
     ].join("\n");
     const [command = "", ...args]: readonly string[] = [...namespace.prefix, "sh", "-ec", script];
@@ -76,7 +74,7 @@ export class SystemdHost {
     return host;
   }
 
-  /** stdout of a program run inside by root. Rejects with its stderr. */
+  /** Runs a program as root inside the host and resolves with its stdout. Rejects with its stderr. */
   async exec(command: string, ...args: string[]): Promise<string> {
     const inside = [
       "-t",
@@ -100,7 +98,7 @@ export class SystemdHost {
     return stdout;
   }
 
-  /** As by pulling the plug. */
+  /** Kills the host without a shutdown, like a power failure. */
   async stop(): Promise<void> {
     this.nspawn.kill("SIGKILL");
     await this.nspawn.exited;
@@ -108,8 +106,8 @@ export class SystemdHost {
   }
 
   /**
-   * Of version 1 systemd-nspawn gives only the names; within the host's own groups there is no reason to keep these
-   * back.
+   * Makes the memory and devices controllers writable. With cgroup v1, systemd-nspawn mounts them read-only, although
+   * the host sees only its own groups.
    */
   async #takeControllers(): Promise<void> {
     const taken = ["memory", "devices"].filter((controller) => existsSync(join(CGROUP_ROOT, controller)));
@@ -118,12 +116,12 @@ export class SystemdHost {
   }
 }
 
-/** One in each hierarchy; answers with the files that take its processes. */
+/** Creates the group in each hierarchy, and returns the paths of the `cgroup.procs` files. */
 function makeGroups(group: string): string[] {
   return hierarchies().map((hierarchy) => {
     const path = join(hierarchy, group);
     mkdirSync(path);
-    // Of version 1: no process may enter before they are set.
+    // With cgroup v1, a process cannot join a cpuset until these files are set.
     for (const file of ["cpuset.cpus", "cpuset.mems"]) {
       if (basename(hierarchy) === "cpuset") writeFileSync(join(path, file), readFileSync(join(hierarchy, file)));
     }
@@ -131,7 +129,9 @@ function makeGroups(group: string): string[] {
   });
 }
 
-/** unshare → systemd-nspawn → the host's first process, which has a control group of its own once it is systemd. */
+/**
+ * Returns the PID of the host's init process (the grandchild of `unshare`), or undefined until it has become systemd.
+ */
 function firstProcess(unshare: number | undefined): number | undefined {
   const [nspawn] = childrenOf(unshare);
   const [first] = childrenOf(nspawn);

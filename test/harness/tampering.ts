@@ -1,4 +1,6 @@
-/** What somebody with an agent's HTTP port, or a token for it, can write: services, KV values and events by hand. */
+/**
+ * Writes services, KV values and events directly to a test's Consul agent, as anyone with access to its HTTP API could.
+ */
 import type { ConsulAgent } from "../../src/dev/agents/consul-agent.js";
 import type { Instance } from "./observe.js";
 
@@ -7,9 +9,7 @@ async function put(consul: ConsulAgent, path: string, body: string | Uint8Array 
   if (!response.ok) throw new Error(`${path}: ${String(response.status)} ${await response.text()}`);
 }
 
-/**
- * Registers a service `ibrl-beacon` at the agent, or puts this in the place of the one that is there; its check stays.
- */
+/** Registers the service `ibrl-beacon` at the agent, or replaces its registration. An existing health check is kept. */
 export function registerByHand(
   consul: ConsulAgent,
   { Meta, Tags = ["signed"], Address = "" }: Partial<Instance["Service"]>,
@@ -42,13 +42,13 @@ export function kvText(consul: ConsulAgent, key: string): Promise<string> {
   return consul.getText(`/v1/kv/${key}?raw`);
 }
 
-/** The payloads of the user events `ibrl` that the agent holds, oldest first. */
+/** Returns the payloads of the agent's `ibrl` user events, oldest first. */
 export async function eventPayloads(consul: ConsulAgent): Promise<Uint8Array[]> {
   const events = await consul.getJson<{ Payload: string }[]>("/v1/event/list?name=ibrl");
   return events.map(({ Payload }) => Buffer.from(Payload, "base64"));
 }
 
-/** A copy with one bit changed; `at` as in Array.prototype.at. */
+/** Returns a copy with one bit flipped in the byte at index `at`. A negative index counts from the end. */
 export function flipped(bytes: Uint8Array, at: number): Uint8Array {
   const copy = Uint8Array.from(bytes);
   const index = at < 0 ? copy.length + at : at;

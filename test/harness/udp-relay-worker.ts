@@ -1,7 +1,7 @@
 /**
- * The relay's thread. Timers of Node are good to a millisecond, so close to the next release the loop
- * spins (over setImmediate, so that packets are still read). It spins briefly, because a thread that
- * spins takes the processor from what is measured; a release that is late is recorded as it was.
+ * This worker thread runs the UDP relay. Node.js timers are accurate only to a millisecond, so the loop busy-waits
+ * shortly before a packet is due, using setImmediate to keep reading packets. The wait is brief because it takes CPU
+ * time from the code under test. The actual send time is always recorded.
  */
 import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
@@ -31,7 +31,7 @@ const fates = {
   forward: new DirectionFates(settings.forward, seededRandom(settings.seed)),
   backward: new DirectionFates(settings.backward, seededRandom(settings.seed + 1)),
 };
-/** When the last packet that keeps its place leaves: the others do not overtake it by jitter alone. */
+/** Holds the due time of the last in-order packet in each direction, so that jitter alone never reorders packets. */
 const lastDueNs = { forward: 0n, backward: 0n };
 
 function relay(
@@ -107,7 +107,7 @@ back.on("message", (bytes) => {
   const residenceNs = timestampDifferenceNs(
     bytes.readBigUInt64BE(timestamp),
     bytes.readBigUInt64BE(receiveTimestamp),
-    0, // NTP
+    0, // The timestamps are in NTP format.
   );
   relay({ direction: "backward", sequence, residenceUs: Number(residenceNs) / 1000 }, arrivedNs, () => {
     if (client !== undefined) front.send(bytes, client.port, client.address);

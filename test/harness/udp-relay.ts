@@ -1,7 +1,7 @@
 /**
- * A UDP relay between one STAMP sender and one reflector that does to packets what a seeded model
- * says and records what it really did, so that tests compare a measurement with the injected truth
- * and not with a nominal parameter. Runs in a thread of its own (udp-relay-worker.ts).
+ * Relays UDP between a STAMP sender and a reflector, and delays or drops packets according to a seeded model. It
+ * records what it actually did, so tests can compare measurements with the ground truth instead of the nominal
+ * parameters. The relay runs in a worker thread (udp-relay-worker.ts).
  */
 import { Worker } from "node:worker_threads";
 import type { ProbeEndpoint } from "../../src/sidecar/probe/probe-settings.js";
@@ -12,20 +12,20 @@ export interface RelaySettings {
   forward: DirectionModel;
   backward: DirectionModel;
   seed: number;
-  /** Decides where the sender's sequence number stands in an answer. */
+  /** The STAMP mode determines the offset of the sender's sequence number in a reply. */
   authenticated: boolean;
 }
 
 export interface RelayedPacket {
   direction: "forward" | "backward";
-  /** The sender's sequence number, in both directions. */
+  /** This is the sender's sequence number, for both probes and replies. */
   sequence: number;
   lost: boolean;
   reordered: boolean;
-  /** Monotonic: when it came, and when each copy left. */
+  /** These are the monotonic times at which the packet arrived and at which each copy left. */
   arrivedUs: number;
   leftUs: number[];
-  /** Of an answer: how long the reflector says that it had the probe. */
+  /** In a reply, this is the processing time that the reflector reported. In a probe, it is 0. */
   residenceUs: number;
 }
 
@@ -34,7 +34,7 @@ export type RelayMessage = { type: "ready"; endpoint: ProbeEndpoint } | { type: 
 export class UdpRelay {
   private constructor(
     private readonly worker: Worker,
-    /** Where the sender is to send. */
+    /** The sender must send its probes to this endpoint. */
     readonly endpoint: ProbeEndpoint,
   ) {}
 
@@ -45,7 +45,7 @@ export class UdpRelay {
     return new UdpRelay(worker, message.endpoint);
   }
 
-  /** Ends the relay and tells what it did, in order of arrival. */
+  /** Stops the relay and returns its record of all packets, in order of arrival. */
   async stop(): Promise<RelayedPacket[]> {
     const answer = nextMessage(this.worker);
     this.worker.postMessage("stop");
@@ -62,9 +62,9 @@ function nextMessage(worker: Worker): Promise<RelayMessage> {
 }
 
 /**
- * Round trips behind the relay by sequence, of the probes whose first copies came through both ways:
- * from the probe's arrival to the answer's departure, both read here, less the residence. What the
- * sender measures beyond it is the way between sender and relay.
+ * Returns the true round-trip time of each answered probe, keyed by sequence number. It runs from the probe's arrival
+ * at the relay to the reply's departure, minus the reflector's processing time. The sender's own measurement also
+ * includes the hop between sender and relay.
  */
 export function trueRoundTripsUs(packets: readonly RelayedPacket[]): Map<number, number> {
   const arrivals = new Map(
@@ -82,8 +82,8 @@ export function trueRoundTripsUs(packets: readonly RelayedPacket[]): Map<number,
 }
 
 /**
- * What the machine adds to each round trip: the way from the relay to the reflector and back, less the residence. It is
- * two wake-ups of a thread, as the way between sender and relay is. A busy virtual machine takes milliseconds for them.
+ * Returns the scheduling overhead of each round trip from the relay to the reflector and back. Like the hop between
+ * sender and relay, it consists of two thread wake-ups, which can take milliseconds on a busy virtual machine.
  */
 export function wakeUpsUs(packets: readonly RelayedPacket[]): number[] {
   const forward = packets.filter(({ direction }) => direction === "forward");

@@ -1,4 +1,4 @@
-/** Usage statements for tests: real keys, real seals, opened like any other. */
+/** Builds properly signed and verified traffic reports for tests. */
 import { verifyStatement, signRecord, type Signed } from "../../src/beacon/records/envelope.js";
 import { USAGE, type UsageRow, type UsageSeen, type UsageStatement } from "../../src/beacon/proofs/usage-record.js";
 import { identity, NOW_MS, type TestIdentity } from "./records.js";

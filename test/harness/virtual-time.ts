@@ -1,13 +1,13 @@
 /**
- * A clock for thousands of sidecars in one process, which jumps to the next moment at which something is due.
- * Deterministic as long as nothing that runs on it waits for the machine (files, sockets, threads, real timers).
+ * Provides a virtual clock that jumps to the next due timer, so that one process can simulate thousands of sidecars. It
+ * is deterministic as long as the code under test does not wait for files, sockets, threads or real timers.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { Clock } from "../../src/runtime/clock.js";
 
 interface Due {
   atMs: number;
-  /** Those of one moment run in the order in which they were asked for. */
+  /** Timers with the same due time run in this order, which is the order of their creation. */
   order: number;
   run: () => void;
 }
@@ -15,10 +15,10 @@ interface Due {
 export class VirtualTime implements Clock {
   #nowMs = 0;
   #asked = 0;
-  /** A binary heap, the next one first. */
+  /** The timers form a binary min-heap, ordered by due time. */
   readonly #due: Due[] = [];
 
-  /** `startedMs`: Unix time at the start. */
+  /** The clock starts at the Unix time `startedMs`. */
   constructor(private readonly startedMs: number) {}
 
   nowMs(): number {
@@ -51,7 +51,7 @@ export class VirtualTime implements Clock {
     this.#due[at] = due;
   }
 
-  /** Lets so much time pass. What is due within one millisecond runs together. */
+  /** Advances the clock by `ms`. Timers that are due within the same millisecond run as one batch. */
   async pass(ms: number): Promise<void> {
     const endMs = this.#nowMs + ms;
     await settled();
@@ -83,7 +83,7 @@ export class VirtualTime implements Clock {
   }
 }
 
-/** Until nobody has anything to do now: long work is done in several turns. */
+/** Waits until no setImmediate callback is pending, because long computations span several event loop iterations. */
 async function settled(): Promise<void> {
   do await nextTurn();
   while (process.getActiveResourcesInfo().includes("Immediate"));

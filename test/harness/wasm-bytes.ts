@@ -1,18 +1,19 @@
 /**
- * WebAssembly modules written byte by byte, so that tests have the ones that no compiler makes. Core 2.0, section 5.
+ * Assembles WebAssembly modules byte by byte (Core Specification 2.0, section 5), so tests can use modules that no
+ * compiler emits.
  */
 
 export interface ModuleParts {
-  /** Page limits; null leaves the memory out. */
+  /** The limits are in pages. Null omits the memory. */
   memory?: { min: number; max?: number; flags?: number } | null;
   table?: { min: number; max?: number };
   imports?: { module: string; name: string; kind?: "function" | "memory" }[];
-  /** Bodies without their end; `alloc` gives address 1024 unless told. */
+  /** Each function body excludes the final `end` opcode. By default, `alloc` returns address 1024. */
   alloc?: number[] | null;
   evaluate?: number[] | null;
   start?: number[];
   exportMemory?: boolean;
-  /** What lies in the memory from the start. */
+  /** This data segment initializes the memory. */
   data?: { at: number; bytes: Uint8Array };
 }
 
@@ -34,7 +35,7 @@ export function u32(value: number): number[] {
   const low = value & 0x7f;
   return value < 0x80 ? [low] : [low | 0x80, ...u32(Math.floor(value / 128))];
 }
-/** Signed LEB128, of any size. */
+/** Encodes an integer of any size as signed LEB128. */
 export function s64(value: bigint): number[] {
   const low = Number(value & 0x7fn);
   const rest = value >> 7n;
@@ -42,21 +43,26 @@ export function s64(value: bigint): number[] {
     ? [low]
     : [low | 0x80, ...s64(rest)];
 }
-/** What `evaluate` returns: pointer in the upper half, length in the lower. */
+/**
+ * Returns the instruction that pushes the result of `evaluate`: the pointer in the upper 32 bits, and the length in the
+ * lower.
+ */
 export const packed = (pointer: number, length: number): number[] => [
   OP.i64,
   ...s64(BigInt.asIntN(64, (BigInt(pointer) << 32n) | BigInt(length))),
 ];
 
 /**
- * `body` where the batch has more than one candidate; otherwise one that passes, with a score of 0.5 and this reason.
+ * Returns a module that passes a single candidate with a score of 0.5 and this reason. For any other batch size, it
+ * runs `body` first.
  */
 export function onlyOne(body: number[], reason = Buffer.from("fine")): ModuleParts {
   const result = Buffer.alloc(32 + reason.length);
   [1, 1, 1, 32, reason.length, 0].forEach((value, i) => result.writeUInt32LE(value, 4 * i));
   result.writeBigInt64LE(500_000n, 24);
   reason.copy(result, 32);
-  const countIsNotOne = [0x20, 0, 0x28, 2, 4, OP.i32, 1, 0x47]; // i32.load of the batch's u32 at 4
+  // The candidate count is the u32 at offset 4 of the batch.
+  const countIsNotOne = [0x20, 0, 0x28, 2, 4, OP.i32, 1, 0x47];
   return {
     evaluate: [...countIsNotOne, 0x04, EMPTY, ...body, OP.end, ...packed(8192, result.length)],
     data: { at: 8192, bytes: result },
