@@ -1,6 +1,6 @@
 /**
- * `cluster metrics` and `cluster list` as processes, against the sidecar's real gRPC server over loopback. The nodes
- * behind it are sealed here; the whole cluster is test/e2e/plugin-host.test.ts.
+ * Runs the commands that list nodes as processes, against the sidecar's real gRPC server on loopback. The test signs
+ * the node records itself. test/e2e/plugin-host.test.ts covers a real cluster.
  */
 import { once } from "node:events";
 import { createInterface } from "node:readline";
@@ -50,7 +50,7 @@ beforeEach(() => {
 
 const run = (...args: string[]): Promise<Finished> => runCli(args, { IBRL_GRPC_ADDR: address });
 
-/** Signed by another key than the one that its place is for: the client finds that out on its own. */
+/** Returns a node that carries another node's beacon, which the client must detect on its own. */
 function forged(): NodeView {
   const honest = fullView({ name: "node-4", key: 4, issuedAtMs: Date.now() });
   const { beacon: other } = fullView({ name: "node-5", key: 5, issuedAtMs: Date.now() });
@@ -71,7 +71,7 @@ const block = (key: number, jitter: string): string => `Node: 5f3a2b1c-0000-4000
 
 `;
 
-test("the default is the ancestor's listing on stdout, and nothing on stderr", async () => {
+test("cluster metrics: prints Vistara Hypercore's listing format to stdout by default, and nothing to stderr", async () => {
   expect(await run("cluster", "metrics")).toEqual({
     code: 0,
     stdout: `IBRL Cluster Metrics:\n====================\n\n${block(1, "1.00 ms")}${block(2, "unmeasured")}Node: 9e8d7c6b-0000-4000-8000-000000000000\n  Beacon: Not available\n  Workloads:       unknown\n  State:           node-3: no-sidecar\n\n`,
@@ -79,7 +79,7 @@ test("the default is the ancestor's listing on stdout, and nothing on stderr", a
   });
 });
 
-test("a silent source comes first in a listing, on stderr where something else is shown, and is exit code 3 under --strict", async () => {
+test("cluster commands: report a Consul outage before the listing or on stderr, and exit with 3 under --strict", async () => {
   silent = [{ source: "consul-servers", reason: "no-leader", sinceMs: Date.now() - 125_000, forMs: 125_000 }];
   const cause = /No Consul leader has been reachable since \d\d:\d\d:\d\d UTC \(2 min ago\)\.\n/;
   const [listing, links, strict, one] = await Promise.all([
@@ -97,7 +97,7 @@ test("a silent source comes first in a listing, on stderr where something else i
   expect(one.stderr).toMatch(cause);
 });
 
-test("in a pipe a fault is on stderr, and --fail-on is exit code 3 for each command, whatever is selected", async () => {
+test("cluster commands: print a fault to stderr in a pipe, and exit with 3 under --fail-on whichever nodes are selected", async () => {
   const commands = [["metrics", "node-1"], ["list"], ["links"], ["top"]];
   const all = () => Promise.all(commands.map((args) => run("cluster", ...args, "--fail-on", "degraded")));
   expect((await all()).map(({ code, stderr }) => [code, stderr])).toEqual(commands.map(() => [0, ""]));
@@ -110,7 +110,7 @@ test("in a pipe a fault is on stderr, and --fail-on is exit code 3 for each comm
   expect(plain.stdout).toContain("  State:           node-2: down\n");
 });
 
-test("all say the same of the cluster, whatever is selected; top --strict is 3 if somebody should look", async () => {
+test("cluster commands: report the same verdict whichever nodes are selected, and top --strict exits with 3 if a node is down", async () => {
   const [first] = nodes;
   if (first !== undefined)
     nodes[0] = { ...first, alive: false, fault: { what: "node-down", sinceMs: Date.now() - 60_000 } };
@@ -134,7 +134,7 @@ test("all say the same of the cluster, whatever is selected; top --strict is 3 i
   expect((await run("cluster", "top")).code).toBe(0);
 });
 
-test("both topic separators, sorting, filtering and choosing work together", async () => {
+test("cluster metrics: accepts the colon separator together with --sort, --filter and --node", async () => {
   const { stdout, code } = await run(
     "cluster:metrics",
     "--sort=jitter",
@@ -152,7 +152,7 @@ test("both topic separators, sorting, filtering and choosing work together", asy
 });
 
 test.each(["metrics", "list", "top", "faults"])(
-  "cluster %s --json is as its schema says, with nothing on stderr",
+  "cluster %s --json: matches its schema and prints nothing to stderr",
   async (command) => {
     nodes.push(forged());
     const { stdout, stderr, code } = await run("cluster", command, "--json");
@@ -165,7 +165,7 @@ test.each(["metrics", "list", "top", "faults"])(
   },
 );
 
-test("a record that fails verification: a warning, and 3 under --strict alone", async () => {
+test("cluster metrics and list: warn about a record that fails verification, and exit with 3 only under --strict", async () => {
   nodes.push(forged());
   const lenient = await run("cluster", "metrics");
   expect(lenient.code).toBe(0);
@@ -181,7 +181,7 @@ test("a record that fails verification: a warning, and 3 under --strict alone", 
   expect((await run("cluster", "metrics", "--strict", "--node", "node-1")).code).toBe(0);
 });
 
-test("errors say what to do, and their exit code says whose they are", async () => {
+test("cluster metrics and list: explain errors, and exit with 2 for bad usage and 1 otherwise", async () => {
   const unknown = await run("cluster", "metrics", "--node", "node-9");
   expect(unknown.code).toBe(1);
   expect(unknown.stderr).toContain('There is no node "node-9". Known: node-1, node-2');
@@ -208,13 +208,13 @@ test.each([
   [["--grpc-addr", "here"], 2, "usage"],
   [["--grpc-addr", "127.0.0.1:1"], 1, "unreachable"],
   [["--node", "node-9"], 1, "unknown-node"],
-])("with --json %j fails as JSON", async (args, exitCode, code) => {
+])("cluster metrics --json: prints the error for %j as JSON", async (args, exitCode, code) => {
   const { stdout, stderr, code: exited } = await run("cluster", "metrics", "--json", ...args);
   expect(JSON.parse(stdout)).toMatchObject({ schemaVersion: 1, error: { code, exitCode } });
   expect({ exited, stderr }).toEqual({ exited: exitCode, stderr: "" });
 });
 
-test("no escape sequence reaches a pipe, whatever a server says", async () => {
+test("cluster metrics and list: never pass control characters from the server to a pipe", async () => {
   nodes.push(bareView("evil\u001b[31m\u009b2J\u202e", { id: "\u001b]0;owned\u0007" }));
   for (const args of [
     ["metrics"],
@@ -228,11 +228,11 @@ test("no escape sequence reaches a pipe, whatever a server says", async () => {
   }
 });
 
-describe("--watch in a pipe", () => {
+describe("cluster metrics and list with --watch in a pipe", () => {
   const watching = (...args: string[]) =>
     startCli(["cluster", "metrics", "--watch", "--interval=100ms", ...args], { IBRL_GRPC_ADDR: address });
 
-  test("prints a line of JSON for each read, and Ctrl-C ends it well", async () => {
+  test("prints one line of JSON per read, and exits with 0 on Ctrl-C", async () => {
     const child = watching("--json");
     const lines: string[] = [];
     for await (const line of createInterface({ input: child.stdout as NodeJS.ReadableStream })) {
@@ -246,7 +246,7 @@ describe("--watch in a pipe", () => {
       expect(JSON.parse(line)).toMatchObject({ schemaVersion: 1, nodes: [{ node: "node-1" }, {}, {}] });
   });
 
-  test("ends when its reader does", async () => {
+  test("exits quietly with 0 when the pipe is closed", async () => {
     const child = watching();
     await once(child.stdout as NodeJS.ReadableStream, "data");
     child.stdout?.destroy();
@@ -256,14 +256,14 @@ describe("--watch in a pipe", () => {
     expect({ code, said }).toEqual({ code: 0, said: [] });
   });
 
-  test("under --strict ends with 3 at the first record that fails", async () => {
+  test("exits with 3 under --strict as soon as a record fails verification", async () => {
     const child = watching("--strict");
     await once(child.stdout as NodeJS.ReadableStream, "data");
     nodes.push(forged());
     expect((await finished(child)).code).toBe(3);
   });
 
-  test("a sidecar that goes away is said on stderr, and reading goes on", async () => {
+  test("warns on stderr while the sidecar is down, and resumes when it returns", async () => {
     const reader = { list: async () => nodes };
     const other = (port: number) =>
       new GrpcApi({

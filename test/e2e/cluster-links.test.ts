@@ -1,6 +1,6 @@
 /**
- * `cluster links` as a process, against the sidecar's real gRPC server: halves travel sealed and are joined by the
- * reader.
+ * Runs `cluster links` as a process against the sidecar's real gRPC server. The command receives signed link reports
+ * and joins them itself.
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -52,7 +52,7 @@ beforeEach(() => {
 const run = (...args: string[]): Promise<Finished> =>
   runCli(["cluster", "links", ...args], { IBRL_GRPC_ADDR: address });
 
-test("lists the links that both ends signed, and what is only estimated", async () => {
+test("cluster links: lists agreed, estimated and unmeasured links", async () => {
   const { code, stdout, stderr } = await run();
   expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
   const rows = stdout.split("\n").map((line) => line.trim().split(/ {2,}/));
@@ -62,7 +62,7 @@ test("lists the links that both ends signed, and what is only estimated", async 
   expect(rows[3]?.slice(0, 3)).toEqual(["node-2", "node-3", "unmeasured"]);
 });
 
-test("one node's links have it first, by name or by the start of its ID; a node that is none fails", async () => {
+test("cluster links NODE: selects by name or key ID prefix, puts that node first, and fails for an unknown node", async () => {
   const links = async (...args: string[]): Promise<unknown> =>
     (JSON.parse((await run("--json", ...args)).stdout) as { links: unknown }).links;
   const expected = [
@@ -78,7 +78,7 @@ test("one node's links have it first, by name or by the start of its ID; a node 
   expect((await run("--matrix", "node-3")).stdout).toContain("node-1   ~3.00\nnode-2       ?\n");
 });
 
-test("--json is as its schema says", async () => {
+test("cluster links --json: matches its schema", async () => {
   const { stdout, stderr, code } = await run("--json");
   const schema = JSON.parse(readFileSync(join(builtProject(), "schemas/cluster-links.schema.json"), "utf8")) as object;
   const validate = new Ajv2020({ strict: true, allowUnionTypes: true }).compile(schema);
@@ -86,7 +86,7 @@ test("--json is as its schema says", async () => {
   expect({ errors: validate.errors, stderr, code }).toEqual({ errors: null, stderr: "", code: 0 });
 });
 
-test("a large cluster's unprobed pairs are counted, and --all has them", async () => {
+test("cluster links: only counts the unprobed pairs of a large cluster, and lists them with --all", async () => {
   nodes = [...nodes, ...Array.from({ length: 98 }, (_, i) => linkedView(4 + i, [], { issuedAtMs: Date.now() }))];
   const documentOf = async (...args: string[]) =>
     JSON.parse((await run("--json", ...args)).stdout) as { links: object[]; unprobedPairs?: number };
@@ -98,7 +98,7 @@ test("a large cluster's unprobed pairs are counted, and --all has them", async (
   expect((await documentOf("node-1")).unprobedPairs).toBe(99);
 });
 
-test("a state signed by another key has no links, is warned of, and is 3 under --strict", async () => {
+test("cluster links --strict: omits a node whose state has another node's signature, warns, and exits with 3", async () => {
   const [first, second] = nodes as [NodeView, NodeView];
   nodes[1] = { ...second, ...(first.state === undefined ? {} : { state: first.state }) };
   const { code, stdout, stderr } = await run("--strict");

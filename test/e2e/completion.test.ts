@@ -1,4 +1,4 @@
-/** Shell completion, by the autocomplete plug-in: what bash offers after its script was sourced. */
+/** Tests shell completion by sourcing the autocomplete plugin's script in bash. */
 import { execFile } from "node:child_process";
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -17,7 +17,7 @@ beforeAll(async () => {
 });
 afterAll(() => rmSync(home, { recursive: true, force: true }));
 
-/** As bash would ask: the words typed so far, the last one unfinished. */
+/** Returns bash's completions for the words typed so far. The last word is the unfinished one. */
 async function offered(...words: string[]): Promise<string[]> {
   const script = join(home, "cache/hypercore/autocomplete/functions/bash/hypercore.bash");
   expect(existsSync(script)).toBe(true);
@@ -27,7 +27,7 @@ async function offered(...words: string[]): Promise<string[]> {
   return [...new Set(stdout.split("\n").filter((word) => word !== ""))].sort();
 }
 
-test("topics, commands and flags are offered", async () => {
+test("autocomplete bash: offers topics, commands and flags", async () => {
   expect(await offered("clu")).toEqual(["cluster"]);
   expect(await offered("trust", "")).toEqual([
     "allow",
@@ -60,7 +60,7 @@ test("topics, commands and flags are offered", async () => {
   expect(await offered("cluster", "links", "--form")).toEqual([]);
 });
 
-test("bash: values of flags and later flags are offered, and files for the rest", async () => {
+test("autocomplete bash: offers flag values and further flags, and falls back to file names", async () => {
   expect(await offered("cluster", "metrics", "--format", "")).toEqual(["listing", "table", "wide"]);
   expect(await offered("cluster", "metrics", "--consul", "--sort", "=", "l")).toEqual(["latency", "loss"]);
   expect(await offered("sidecar", "--log-level", "=")).toEqual(["debug", "error", "info", "warn"]);

@@ -1,4 +1,6 @@
-/** The way from Consul's own web page to ours, in Debian's Chromium. Consul has such links since 1.9. */
+/**
+ * Tests the link from Consul's UI to the sidecar's web UI in Chromium. Consul supports such dashboard links since 1.9.
+ */
 import { type Browser, chromium } from "playwright-core";
 import { consulPageUrl } from "../../src/dev/guide.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
@@ -20,7 +22,7 @@ afterAll(async () => {
   await stopTestCluster(cluster);
 }, 60_000);
 
-test("Consul's web page leads to it", async () => {
+test("web UI: opens from the dashboard link in Consul's UI", async () => {
   const [node] = cluster.nodes;
   const address = `http://${node?.sidecar?.httpAddr ?? ""}/`;
   const consul = await browser.newPage();

@@ -1,7 +1,4 @@
-/**
- * What somebody meets who does not know the commands yet: the short help, the long one, and the answer to a mistyped
- * command.
- */
+/** Tests what a new user sees first: the short help, the full help, and the suggestions for a mistyped command. */
 import { spawn } from "node:child_process";
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -17,13 +14,13 @@ interface Manifest {
 const { commands } = JSON.parse(readFileSync(join(projectRoot(), "oclif.manifest.json"), "utf8")) as Manifest;
 const NOWHERE = "--grpc-addr=127.0.0.1:1";
 
-/** Names in the first column of a list. */
+/** Returns the names in the first column of a help text's lists. */
 const listed = (help: string): string[] =>
   [...help.matchAll(/^ {2}([a-z-]+(?: [a-z-]+)*)(?: {2,}|$)/gm)].map(([, name = ""]) => name);
-/** The text as it was before it was broken into lines. */
+/** Undoes the line wrapping of the output. */
 const oneLine = (text: string): string => text.replace(/\s+›?\s*/g, " ").trim();
 
-test("five commands come first, then the topics, and how to see everything", async () => {
+test("--help: lists five main commands, then the topics, and points to `help all`", async () => {
   const help = await runCli(["--help"]);
   expect(help).toMatchObject({ code: 0, stderr: "" });
   const first = ["sidecar", "cluster metrics", "cluster links", "cluster top", "dev"];
@@ -32,7 +29,7 @@ test("five commands come first, then the topics, and how to see everything", asy
   for (const args of [[], ["help"], ["-h"], ["-help"]]) expect(await runCli(args)).toEqual(help);
 });
 
-test("the long help lists every command", async () => {
+test("help all: lists every command", async () => {
   const all = await runCli(["help", "all"]);
   expect(listed(all.stdout)).toEqual(expect.arrayContaining(Object.keys(commands).map((id) => id.replace(":", " "))));
   for (const args of [
@@ -42,7 +39,7 @@ test("the long help lists every command", async () => {
     expect(await runCli(args)).toEqual(all);
 });
 
-test("a sidecar's help has ten settings, and all of them with one more word", async () => {
+test("sidecar --help: lists ten settings, and `--help all` lists all of them", async () => {
   const flags = (help: string): string[] => [
     ...new Set([...help.matchAll(/^ {2}--(?:\[no-\])?([a-z-]+)/gm)].map(([, name = ""]) => name)),
   ];
@@ -69,31 +66,31 @@ test.each([
   [["cluster", "spawn", "web.nomad.hcl"], "`hypercore cluster spawn` takes no such argument."],
   [["--token=hunter2", "cluster", "list"], "Write the command first, then flags such as --token."],
   [["entirely", "else"], "`hypercore entirely else` is not a command. To list the commands, run `hypercore --help`."],
-])("%j is answered with what was probably meant", async (args, answer) => {
+])("hypercore: rejects the mistyped command %j with a hint", async (args, answer) => {
   const { code, stdout, stderr } = await runCli(args);
   expect({ code, stdout }).toEqual({ code: 2, stdout: "" });
   expect(oneLine(stderr)).toContain(answer);
 });
 
-test("version: it is asked for as Consul's is", async () => {
+test("version: accepts the same spellings as Consul", async () => {
   const version = await runCli(["--version"]);
   expect(version.stdout).toMatch(/^hypercore-ibrl\/\d/);
   for (const word of ["version", "-version", "-v"]) expect(await runCli([word])).toEqual(version);
 });
 
-test("a missing flag is named without escape codes, also with colours", async () => {
+test("cluster spawn: names a missing flag without literal escape codes when colours are on", async () => {
   const { code, stderr } = await runCli(["cluster", "spawn"], { FORCE_COLOR: "1" });
   expect({ code, stderr }).toEqual({ code: 2, stderr: expect.stringContaining("Missing required flag image-ref") });
   expect(stderr).not.toContain("\\u001b");
 });
 
-test("help: in the C locale it has ASCII only", async () => {
+test("--help: prints only ASCII in the C locale", async () => {
   const help = async (LC_ALL: string) => (await runCli(["cluster", "links", "-h"], { LC_ALL })).stdout;
   expect(await help("C.UTF-8")).toContain("→");
   expect(await help("C")).toMatch(/^[\n -~]+$/);
 });
 
-test("an ID is an argument or a flag, but not two different ones", async () => {
+test("cluster stop and logs: take the ID as an argument or as --id, and reject two different IDs", async () => {
   for (const command of ["stop", "logs"]) {
     for (const id of [["job-1"], ["--id", "job-1"], ["job-1", "--id=job-1"]]) {
       expect((await runCli(["cluster", command, ...id, NOWHERE])).stderr).toContain("no sidecar answers");
@@ -107,7 +104,7 @@ test("an ID is an argument or a flag, but not two different ones", async () => {
   }
 });
 
-/** Another oclif CLI that has this package as a plug-in. */
+/** Creates another oclif CLI that loads this package as a plugin. */
 function makeHost(folder: string, topicSeparator: string): void {
   const [project, packages] = [projectRoot(), join(folder, "node_modules")];
   mkdirSync(join(folder, "commands"), { recursive: true });
@@ -125,7 +122,7 @@ function makeHost(folder: string, topicSeparator: string): void {
   );
 }
 
-test("in another CLI, errors and advice name that program, and separate as it does", async () => {
+test("plugin: errors and hints use the host CLI's name and topic separator", async () => {
   const folder = mkdtempSync(join(tmpdir(), "ibrl-host-"));
   const said = async (...args: string[]): Promise<string> => {
     const options = { cwd: folder, env: plainEnvironment({ XDG_CACHE_HOME: folder }) };
@@ -151,7 +148,7 @@ test("in another CLI, errors and advice name that program, and separate as it do
   }
 });
 
-test("plug-in: loading a command changes neither the environment nor the streams of the other CLI", async () => {
+test("plugin: loading a command changes neither the environment nor the streams of the host CLI", async () => {
   const script = `
     const state = () => JSON.stringify([process.env, Object.hasOwn(process.stdout, "write")]);
     const before = state();
@@ -162,7 +159,7 @@ test("plug-in: loading a command changes neither the environment nor the streams
   expect(stdout).toBe("true →\n");
 });
 
-test("only what is quoted as a command is renamed", () => {
+test("inProgram: replaces the program name only in quoted commands", () => {
   const advice = "Start one with `hypercore sidecar`, or run `hypercore trust pin NODE KEY`. See hypercore.service.";
   expect(inProgram(advice, { bin: "hypercore", topicSeparator: " " })).toBe(advice);
   const there = "Start one with `host sidecar`, or run `host trust:pin NODE KEY`. See hypercore.service.";

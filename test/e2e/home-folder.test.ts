@@ -1,6 +1,5 @@
 /**
- * Commands need no home folder: one that is missing, foreign, full or no folder at all changes nothing of what they
- * print.
+ * Tests that commands print the same output if the home directory is missing, full, another user's, or not a directory.
  */
 import { spawn, spawnSync } from "node:child_process";
 import { chmodSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -10,9 +9,9 @@ import { join } from "node:path";
 import { builtProject, finished, type Finished, plainEnvironment } from "../harness/built-cli.js";
 import { testUnless } from "../harness/needs.js";
 
-/** Where nothing answers. The first reads the cluster, the second prints a file of the package. */
+/** These commands need no server. The first fails to reach a sidecar, and the second prints a file from the package. */
 const COMMANDS = [["cluster", "metrics", "--grpc-addr=127.0.0.1:1"], ["acl", "render", "--node=node-1"], ["--help"]];
-/** As a user whose ID has no name, and with mounts of its own. */
+/** These prefixes run a command as a user ID without a name, and in its own mount namespace. */
 const NAMELESS = ["unshare", "--map-user=54321", "--map-group=54321"];
 const MOUNTING = ["unshare", "--map-root-user", "--mount"];
 const WITHIN_MS = 60_000;
@@ -49,18 +48,18 @@ const hasCompileCache = "enableCompileCache" in module;
 const withCompileCache = testUnless(hasCompileCache ? null : "needs the compile cache of Node.js 22.8");
 const compileCache = home("usual/.cache/hypercore/compile-cache");
 
-test("commands print what they should with a usual home, and keep only the compile cache there", () => {
+test("hypercore: works with a normal home directory, and keeps only the compile cache there", () => {
   expect(usual.map(({ code }) => code)).toEqual([1, 0, 0]);
   expect(usual[0]?.stderr).toContain("no sidecar answers");
   expect(readdirSync(home("usual"))).toEqual(hasCompileCache ? [".cache"] : []);
 });
 
-withCompileCache("the compile cache is separate for each version of Node.js", () => {
+withCompileCache("hypercore: keeps a separate compile cache for each Node.js version", () => {
   expect(readdirSync(compileCache)).toEqual([expect.stringContaining(`${process.version}-`)]);
 });
 
 withCompileCache(
-  "a damaged compile cache changes nothing",
+  "hypercore: prints the same output with a damaged compile cache",
   async () => {
     const directory = join(compileCache, readdirSync(compileCache)[0] ?? "");
     const files = readdirSync(directory).map((name) => join(directory, name));
@@ -75,7 +74,7 @@ withCompileCache(
 );
 
 test(
-  "the compiled code that an earlier release left in the home directory changes nothing",
+  "hypercore: ignores compiled code that an earlier release left in the home directory",
   async () => {
     const leftover = home(`usual/.cache/hypercore/compiled/0123456789abcdef-${process.version}-cluster-metrics`);
     mkdirSync(leftover, { recursive: true });
@@ -86,16 +85,16 @@ test(
 );
 
 test.each([
-  ["not a folder", "/dev/null"],
+  ["not a directory", "/dev/null"],
   ["below a file", join(home("file"), "user")],
   ["missing", home("missing")],
   ["read-only", home("closed")],
-  ["where no folder can be made", "/proc/user"],
+  ["impossible to create", "/proc/user"],
   ["relative", "somewhere"],
   ["empty", ""],
   ["not set", undefined],
 ])(
-  "a home that is %s",
+  "hypercore: prints the same output if HOME is %s",
   async (_, path) => {
     expect(await printed(path)).toEqual(usual);
     expect(readdirSync(folder).sort()).toEqual(["closed", "file", "mounted", "usual"]);
@@ -107,7 +106,7 @@ const hasNamespaces = spawnSync(NAMELESS[0] ?? "", [...NAMELESS.slice(1), "true"
 const withNamespaces = testUnless(hasNamespaces ? null : "needs Linux's user namespaces");
 
 withNamespaces(
-  "a user that the system does not know, whose home is not set or another user's",
+  "hypercore: prints the same output for a user without a name, whose HOME is unset or another user's",
   async () => {
     expect(await printed(undefined, NAMELESS)).toEqual(usual);
     expect(await printed("/root", NAMELESS)).toEqual(usual);
@@ -116,7 +115,7 @@ withNamespaces(
 );
 
 withNamespaces.each(["size=16k", "ro"])(
-  "a home on a disk that is full or read-only: %s",
+  "hypercore: prints the same output if HOME is on a full or read-only file system (%s)",
   async (options) => {
     const mounted = ["sh", "-c", `mount -t tmpfs -o ${options} none "$HOME" && exec "$@"`, "sh"];
     expect(await printed(home("mounted"), [...MOUNTING, ...mounted])).toEqual(usual);

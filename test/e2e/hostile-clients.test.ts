@@ -1,6 +1,6 @@
 /**
- * Fault-test 25: clients that want to exhaust a sidecar. It refuses them, holds nothing for them, and health answers
- * meanwhile.
+ * Tests clients that try to exhaust a sidecar's resources. The sidecar must refuse them, keep its memory bounded, and
+ * still respond to health checks.
  */
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -18,7 +18,7 @@ import { builtProject, startCli } from "../harness/built-cli.js";
 import { eventually } from "../harness/cluster.js";
 
 const LIST = "/cluster.services.api.ClusterService/List";
-/** Below what 10,000 connections, or one message of a megabyte for each stream of them, would take. */
+/** This limit is less than 10,000 connections would use, or a 1 MB message on each of their streams. */
 const ROOM_BYTES = 150 * 1024 * 1024;
 const POOL = 64;
 
@@ -61,7 +61,7 @@ const status = (field: string) =>
   ) * 1024;
 const descriptors = () => readdirSync(`/proc/${String(sidecar.pid)}/fd`).length;
 
-/** Both ports' health, each over a connection of its own. */
+/** Checks the health endpoints of the gRPC and HTTP ports, each on a new connection. */
 async function expectHealthy(): Promise<void> {
   const client = new (grpc.makeGenericClientConstructor(healthService as unknown as grpc.ServiceDefinition, "Health"))(
     address.grpc,
@@ -100,7 +100,7 @@ const headers = (more = {}) => ({
   ...more,
 });
 
-/** The gRPC status that ends a call whose body these bytes are. */
+/** Sends these bytes as the body of a call, and returns the gRPC status of the response. */
 async function statusOf(bytes: Buffer, more = {}): Promise<unknown> {
   const stream = session().request(headers(more));
   stream.on("error", () => {});
@@ -116,7 +116,7 @@ const prefix = (sizeBytes: number, compressed = 0) => {
   return bytes;
 };
 
-test("a message over the limit, a prefix of 1 GB, and one that unpacks to 256 MB are refused, and nothing is made for them", async () => {
+test("sidecar: refuses an oversized message, a 1 GB length prefix and a 256 MB gzip bomb without allocating memory for them", async () => {
   await eventually(expectHealthy);
   const peakBytes = status("VmHWM");
   const bomb = gzipSync(Buffer.alloc(256 * 1024 * 1024), { level: 9 });
@@ -133,7 +133,10 @@ test("a message over the limit, a prefix of 1 GB, and one that unpacks to 256 MB
   expect(status("VmHWM") - peakBytes).toBeLessThan(ROOM_BYTES);
 }, 120_000);
 
-/** Sessions whose call announces a megabyte that never comes; the function says how many were refused by now. */
+/**
+ * Opens sessions whose call announces 1 MB but never sends it all. The returned function counts the refused calls so
+ * far.
+ */
 function slowCallers(count: number): () => number {
   let refused = 0;
   for (let i = 0; i < count; i += 1) {
@@ -149,9 +152,9 @@ function slowCallers(count: number): () => number {
   return () => refused;
 }
 
-test("clients that begin calls and never end them have their share and no more: health, and once they are gone calls, are answered", async () => {
-  // More than one client's calls (16), fewer than its connections (64), so that none makes room for another. One more
-  // for each further look, since calls of the test before may have ended only now.
+test("sidecar: limits a client's unfinished calls, still responds to health checks, and serves calls once they close", async () => {
+  // 20 exceeds the limit of 16 calls per client, but not the limit of 64 connections, so no connection is evicted. Each
+  // retry adds one more call, because calls from the previous test may have only just ended.
   const refused = [slowCallers(20)];
   await eventually(async () => {
     const list = callSidecar(ClusterServiceDefinition.List, {}, { address: address.grpc, timeoutMs: 30_000 }).then(
@@ -167,7 +170,7 @@ test("clients that begin calls and never end them have their share and no more: 
   await eventually(() => callSidecar(ClusterServiceDefinition.List, {}, { address: address.grpc }));
 }, 120_000);
 
-test("hundreds of them make room for each other: health is answered, and memory is flat", async () => {
+test("sidecar: evicts connections if hundreds have unfinished calls, stays healthy, and keeps its memory bounded", async () => {
   const peakBytes = status("VmHWM");
   slowCallers(300);
   await expectHealthy();
@@ -175,17 +178,19 @@ test("hundreds of them make room for each other: health is answered, and memory 
   expect(status("VmHWM") - peakBytes).toBeLessThan(ROOM_BYTES);
 }, 120_000);
 
-test("reflection asked without end by who reads no answer: it is given no more than it takes, and memory is flat", async () => {
+test("sidecar: applies backpressure to a reflection client that never reads responses, and keeps its memory bounded", async () => {
   const peakBytes = status("VmHWM");
-  const host = Buffer.alloc(100_000, "x"); // repeated in the answer
-  const body = Buffer.concat([Buffer.from([0x0a, 0xa0, 0x8d, 0x06]), host, Buffer.from([0x3a, 1, 0x2a])]); // host = 1, list_services = 7
+  const host = Buffer.alloc(100_000, "x"); // The response echoes this field.
+  // The request has the protobuf fields host (1) and list_services (7).
+  const body = Buffer.concat([Buffer.from([0x0a, 0xa0, 0x8d, 0x06]), host, Buffer.from([0x3a, 1, 0x2a])]);
   const stream = session().request(headers({ ":path": "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo" }));
   stream.on("error", () => {});
   let taken = 0;
   const isTaken = () =>
     new Promise<boolean>((resolve) => {
       setTimeout(() => resolve(false), 3_000).unref();
-      stream.write(Buffer.concat([prefix(body.length), body]), (error) => resolve(error == null)); // a stream that was ended takes nothing
+      // A write to an ended stream fails, and does not count as accepted.
+      stream.write(Buffer.concat([prefix(body.length), body]), (error) => resolve(error == null));
     });
   while (taken < 100 && (await isTaken())) taken += 1;
   expect(taken).toBeLessThan(30);
@@ -193,7 +198,7 @@ test("reflection asked without end by who reads no answer: it is given no more t
   expect(status("VmHWM") - peakBytes).toBeLessThan(ROOM_BYTES);
 }, 120_000);
 
-/** Opens connections to a port and holds those that are not closed; says when all were tried. */
+/** This script opens connections to a port and keeps them open. It prints a line when it has tried all of them. */
 const HOLDER = `
 const [host, port, count] = process.argv.slice(1);
 let begun = 0, settled = 0;
@@ -202,7 +207,7 @@ const next = () => {
   begun += 1;
   const socket = require("node:net").connect(Number(port), host);
   let done = false;
-  // A connection that is reset at once may never be told to have been open.
+  // A connection that is reset immediately may never emit "connect".
   const settle = () => { if (!done) { done = true; settled += 1; next(); if (settled === Number(count)) console.log("tried all"); } };
   socket.on("connect", settle);
   socket.on("error", settle);
@@ -212,9 +217,9 @@ setInterval(() => {}, 1000);
 `;
 
 test.each(["grpc", "http"] as const)(
-  "10,000 idle connections to %s: the oldest make room, a pool of them is held, and health answers",
+  "sidecar: keeps a bounded pool of 10,000 idle %s connections by closing the oldest, and stays healthy",
   async (kind) => {
-    // As many as this host's hard limit on descriptors lets one process have.
+    // The count is capped by this machine's hard limit on file descriptors.
     const limit = execFileSync("sh", ["-c", "ulimit -Hn"], { encoding: "utf8" }).trim();
     const count = limit === "unlimited" ? 10_000 : Math.min(10_000, Number(limit) - 100);
     const before = { descriptors: descriptors(), peakBytes: status("VmHWM") };
@@ -240,7 +245,7 @@ test.each(["grpc", "http"] as const)(
     const [line] = (await once(createInterface({ input: holder.stdout }), "line")) as [string];
     expect(line).toBe("tried all");
     await expectHealthy();
-    // A client's share is held, and the rest was closed.
+    // The sidecar keeps only the client's share of connections, and has closed the rest.
     await eventually(() => expect(descriptors()).toBeLessThan(before.descriptors + POOL + 20));
     expect(descriptors()).toBeGreaterThan(POOL);
     await expectHealthy();

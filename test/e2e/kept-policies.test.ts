@@ -1,6 +1,6 @@
 /**
- * Decisions and policies that a real cluster keeps: decided and signed by a sidecar, read from it and from Consul,
- * explained, replayed offline, and refused once somebody has changed them in KV.
+ * Tests stored decisions and policies on a real cluster. A sidecar signs them, and commands read them from the sidecar
+ * and from Consul, replay them offline, and reject them if they were modified in KV.
  */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -61,13 +61,13 @@ function file(name: string, content: string | object): string {
   writeFileSync(path, typeof content === "string" ? content : JSON.stringify(content));
   return path;
 }
-/** By a caller whom the sidecar knows. */
+/** Runs a command with the sidecar's API token. */
 const known = (...args: string[]): Promise<Finished> => runCli(args, cluster.environment());
 const anybody = (...args: string[]): Promise<Finished> => {
   const { IBRL_API_TOKEN_FILE: _, ...env } = cluster.environment();
   return runCli(args, env);
 };
-/** Nothing answers there. */
+/** Runs a command that can reach neither a sidecar nor Consul. */
 const offline = (...args: string[]): Promise<Finished> =>
   runCli(args, { IBRL_GRPC_ADDR: "127.0.0.1:1", CONSUL_HTTP_ADDR: "127.0.0.1:1" });
 async function json<T>(finished: Promise<Finished>): Promise<T> {
@@ -75,7 +75,7 @@ async function json<T>(finished: Promise<Finished>): Promise<T> {
   expect({ stderr, code }).toEqual({ stderr: "", code: 0 });
   return JSON.parse(stdout) as T;
 }
-/** As --json has it: on a terminal's lines it would be broken anywhere. */
+/** Returns the error message of a failing command. It uses --json, because the text output is wrapped. */
 async function refusal(...args: string[]): Promise<string> {
   const { stdout, code } = await anybody(...args, "--json");
   expect(code).toBe(1);
@@ -89,7 +89,7 @@ const kv = async (key: string, value?: string | Uint8Array): Promise<string> =>
     )
   ).text();
 
-/** The cluster's: node-3 is too dear, whatever a spawn's policy says. */
+/** This cluster policy excludes node-3 for its price, whatever a workload's own policy allows. */
 const BASE = { version: 2, name: "base", mode: "enforce", tags: ["eu"], rules: { max_price_per_gb: 0.02 } };
 const CHEAP = {
   version: 2,
@@ -107,7 +107,7 @@ interface Kept {
   document: { v: number; decision: Record<string, unknown>; sealed: string };
 }
 
-test("a decision is kept for a known caller, explained from a sidecar and from Consul, and replayed offline to the same result", async () => {
+test("policy rank --record: needs credentials, and stores a decision that `cluster explain` and `policy replay` reproduce", async () => {
   expect(await refusal("policy", "rank", file("cheap.json", CHEAP), "--record")).toContain("needs credentials");
 
   const { id, chosen } = await json<Kept>(known("policy", "rank", file("cheap.json", CHEAP), "--record", "--json"));
@@ -145,7 +145,7 @@ test("a decision is kept for a known caller, explained from a sidecar and from C
   );
 }, 60_000);
 
-test("who ranks by a policy has the cluster's too, from the sidecar that is asked, and is told where that is not at hand", async () => {
+test("policy rank: also applies the sidecar's cluster policy, and warns with --consul that it is not applied", async () => {
   const cheap = file("cheap.json", CHEAP);
   const ranked = await anybody("policy", "rank", cheap);
   expect(ranked).toMatchObject({
@@ -177,7 +177,7 @@ test("who ranks by a policy has the cluster's too, from the sidecar that is aske
   );
 }, 60_000);
 
-test("a name of version 1 that no record can carry is kept as far as it can be", async () => {
+test("policy rank --record: sanitizes and truncates a version 1 policy name that a record cannot hold", async () => {
   const { document } = await json<Kept>(
     known(
       "policy",
@@ -190,7 +190,7 @@ test("a name of version 1 that no record can carry is kept as far as it can be",
   expect(JSON.stringify(document.decision)).toContain(`"a\ufffd[31m${"b".repeat(122)}"`);
 }, 60_000);
 
-test("a decision that was changed in KV, or lies in another's place, is refused", async () => {
+test("cluster explain: rejects a decision that was modified in KV or stored under another ID", async () => {
   const { id, document } = await json<Kept>(known("policy", "rank", file("cheap.json", CHEAP), "--record", "--json"));
   await kv(
     `ibrl/v1/decisions/${id}`,
@@ -203,7 +203,7 @@ test("a decision that was changed in KV, or lies in another's place, is refused"
   expect(await refusal("cluster", "explain", "f".repeat(32))).toContain("there is no decision");
 }, 60_000);
 
-test("policies are put by known callers, listed with who signed, read back to the byte, and ranked by their name", async () => {
+test("policy put: needs credentials, and stores policies that `policy list`, `get` and `rank` read and verify", async () => {
   const module = join(builtProject(), "nomad/policies/wasm/high-trust.wasm");
   expect(await refusal("policy", "put", file("cheap.json", CHEAP))).toContain("needs credentials");
   const put = await json<{ hash: string; putBy: string }>(known("policy", "put", file("cheap.json", CHEAP), "--json"));
@@ -231,7 +231,7 @@ test("policies are put by known callers, listed with who signed, read back to th
       "Policy base (cluster's, enforce) and cheap (enforce): 2 eligible",
     );
   const { id } = await json<Kept>(known("policy", "rank", "trusted", "--record", "--json"));
-  // The record has the module's hash: the cluster has its bytes, and offline they come from a file.
+  // The decision contains only the module's hash. The module itself comes from the cluster, or offline from --module.
   expect(await json<Kept>(anybody("cluster", "explain", id, "--json"))).toMatchObject({ replay: { same: true } });
   const kept = file("module-decision.json", await kv(`ibrl/v1/decisions/${id}`));
   expect(await offline("policy", "replay", kept)).toMatchObject({
@@ -252,7 +252,7 @@ test("policies are put by known callers, listed with who signed, read back to th
   expect((await anybody("policy", "list")).stdout).toMatch(/^trusted +.*FAILS VERIFICATION: wrong-node$/m);
 }, 90_000);
 
-test("a policy places near a Consul service, whoever asks where it runs", async () => {
+test("policy rank: applies a link rule to a Consul service, through a sidecar and with --consul", async () => {
   await node(1).consul.request("/v1/agent/service/register", {
     method: "PUT",
     body: JSON.stringify({ Name: "db", Port: 5432 }),
@@ -276,7 +276,7 @@ test("a policy places near a Consul service, whoever asks where it runs", async 
   expect(await json<Kept>(known("policy", "rank", near, "--record", "--json"))).toMatchObject({ chosen: "node-2" });
 }, 60_000);
 
-test("the cluster's policy holds beside every spawn's, and every node publishes by which it decides", async () => {
+test("--cluster-policy: is published by every node, and applies in addition to a workload's policy", async () => {
   const id = `base@${policyHash(Buffer.from(JSON.stringify(BASE))).slice(0, 16)}`;
   await eventually(async () => {
     const { nodes } = await json<{ nodes: { node: string; policy: object | null }[] }>(
@@ -304,7 +304,7 @@ test("the cluster's policy holds beside every spawn's, and every node publishes 
       enforcement_level: "enforce",
     });
   }
-  // A permissive policy with no rule of its own loosens nothing.
+  // A permissive policy without rules does not relax the cluster policy.
   const { nodes } = await json<{
     nodes: { node: string; status: string; reasons: { role: string; rules: { name: string; verdict: string }[] }[] }[];
   }>(known("policy", "rank", file("any.json", { version: 2, name: "any", mode: "permissive" }), "--record", "--json"));
@@ -323,7 +323,7 @@ test("the cluster's policy holds beside every spawn's, and every node publishes 
   });
 }, 60_000);
 
-test("a module that never answers decides nothing and harms nobody: the sidecar ends it, and goes on; its metrics say all of it", async () => {
+test("policy rank --record: the sidecar kills a module that loops forever, keeps deciding, and counts it in the metrics", async () => {
   const counted = async (name: string, labels: Record<string, string> = {}): Promise<number> =>
     (await metric(sidecarOf(node(0)), `hypercore_ibrl_policy_${name}`, labels)) ?? Number.NaN;
   const all = async () => ({
@@ -336,7 +336,7 @@ test("a module that never answers decides nothing and harms nobody: the sidecar 
     tooExpensive: await counted("violations_total", { rule: "max_price_per_gb" }),
   });
   const before = await all();
-  // Of the tests before: nobody is trusted by observers yet, where there are so few.
+  // The earlier tests can also have counted "no-match", because so few nodes give no reputation yet.
   expect(before.timed).toBe(before.match + (await counted("evaluations_total", { result: "no-match" })));
   expect(before.match).toBeGreaterThan(0);
   const loops = join(folder, "loops.wasm");
@@ -357,6 +357,7 @@ test("a module that never answers decides nothing and harms nobody: the sidecar 
     deadlines: before.deadlines + 1,
     batches: before.batches + 1,
     timed: before.timed + 1,
-    tooExpensive: before.tooExpensive + 4, // all three by this one, and node-3 by the cluster's
+    // All three nodes violate this policy, and node-3 also violates the cluster policy.
+    tooExpensive: before.tooExpensive + 4,
   });
 }, 60_000);

@@ -1,6 +1,6 @@
 /**
- * What the page shows in each state, at 5 to 100 hosts, in Chromium: real records and the real server, without agents.
- * page.test.ts has those.
+ * Tests each state of the web UI in Chromium with 5 to 100 nodes, using signed records and the real server but no
+ * agents. page.test.ts tests it on a real cluster.
  */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -76,7 +76,7 @@ beforeAll(async () => {
 }, 120_000);
 afterAll(() => browser?.close());
 
-/** With the page open, until `use` ends. Nothing may be blocked or fail. */
+/** Opens the web UI, runs `use`, and then asserts that the browser logged no errors. */
 async function withPage(
   shown: ShownCluster,
   use: (page: Page, served: Awaited<ReturnType<typeof servePage>>) => Promise<void>,
@@ -99,7 +99,7 @@ async function withPage(
   }
 }
 
-/** In words: what is wrong, and with which element. */
+/** Returns the accessibility violations that axe finds, each with its element. */
 async function barriers(page: Page): Promise<string[]> {
   await page.evaluate(axe.source);
   return page.evaluate<string[]>(
@@ -109,7 +109,7 @@ async function barriers(page: Page): Promise<string[]> {
 const sizeOf = (page: Page, what: string): Promise<{ y: number; height: number; x: number; width: number }> =>
   page.locator(what).first().boundingBox() as never;
 
-test("all files together are at most 60 kB, compressed", () => {
+test("web UI: all files total less than 60 kB gzipped", () => {
   const files = readdirSync(FOLDER, { recursive: true, encoding: "utf8" }).filter((name) => /\.\w+$/.test(name));
   const sizes = files.map((name) => gzipSync(readFileSync(join(FOLDER, name))).length);
   expect(sizes.length).toBeGreaterThan(3);
@@ -117,7 +117,7 @@ test("all files together are at most 60 kB, compressed", () => {
 });
 
 for (const [name, [shown, says]] of Object.entries(STATES)) {
-  test(`${name}: the first words, all on one screen, and no barrier in either colour`, async () => {
+  test(`web UI, ${name}: shows the status line, fits on one screen, and is accessible in light and dark mode`, async () => {
     await withPage(shown, async (page) => {
       expect(await page.locator(".who").innerText()).toBe(says);
       expect(await page.title()).toBe(says);
@@ -138,7 +138,7 @@ for (const [name, [shown, says]] of Object.entries(STATES)) {
   }, 120_000);
 }
 
-test("a phone shows all of it in one column, and a finger opens what it chose", async () => {
+test("web UI: fits the width of a phone, and opens a node's details by touch", async () => {
   const [shown] = STATES["a bad host among 100 with long names"] ?? [{ hosts: 5 }];
   await withPage(
     shown,
@@ -156,12 +156,12 @@ test("a phone shows all of it in one column, and a finger opens what it chose", 
   );
 }, 120_000);
 
-test("by keyboard: the map is one Tab stop, Enter opens, and Escape returns", async () => {
+test("web UI: the map is one Tab stop, Enter opens details, and Escape goes back", async () => {
   await withPage({ hosts: 100 }, async (page) => {
     expect(await page.locator("[role=grid] [tabindex='0']").count()).toBe(1);
     await page.locator("[role=grid] [tabindex='0']").focus();
     const focused = (): Promise<string> => page.evaluate("document.activeElement.textContent");
-    await page.keyboard.press("Enter"); // the first ten hosts among themselves
+    await page.keyboard.press("Enter"); // This zooms in on the links among the first ten nodes.
     await eventually(async () => expect(await page.locator("[role=grid] tbody tr").count()).toBe(10));
     await page.locator("[role=grid] [tabindex='0']").focus();
     await page.keyboard.press("ArrowDown");
@@ -181,7 +181,7 @@ test("by keyboard: the map is one Tab stop, Enter opens, and Escape returns", as
 }, 120_000);
 
 test.each<[string, ShownCluster, red: number, pale: number]>([
-  ["of two dead hosts, which nobody probes any more", { hosts: 5, isDown: (host) => host > 3 }, 16, 0],
+  ["of two dead hosts that are not probed any more", { hosts: 5, isDown: (host) => host > 3 }, 16, 0],
   [
     "of a host with one good link",
     { hosts: 5, faultOf: (a, b) => (a * b === 3 ? undefined : ofHost(3, SLOW)(a, b)) },
@@ -189,7 +189,7 @@ test.each<[string, ShownCluster, red: number, pale: number]>([
     2,
   ],
 ])(
-  "the cross %s has no gaps",
+  "web UI: the map highlights the whole row and column %s",
   async (_, shown, red, pale) => {
     await withPage(shown, async (page) => {
       expect(await page.locator("[role=grid] td.bad").count()).toBe(red);
@@ -199,7 +199,7 @@ test.each<[string, ShownCluster, red: number, pale: number]>([
   120_000,
 );
 
-test("if a host gets bad, it has a row of its own, and no other row moves", async () => {
+test("web UI: a node that turns bad gets its own row, and no other row moves", async () => {
   const rows = async (page: Page) => {
     const names = await page.locator("[role=grid] tbody th").all();
     return Promise.all(names.map(async (name) => [await name.innerText(), (await name.boundingBox())?.y] as const));
@@ -215,7 +215,7 @@ test("if a host gets bad, it has a row of its own, and no other row moves", asyn
   });
 }, 120_000);
 
-test("the list has the day's faults, a click on one shows its time, and the axis can show the last hour", async () => {
+test("web UI: lists the day's faults, zooms the time axis to a clicked fault, and can show the last hour", async () => {
   await withPage({ hosts: 5, faultOf: ofHost(3, NIGHT) }, async (page) => {
     const time = (ms: number): string => new Date(ms).toISOString().slice(11, 16);
     const axis = (): Promise<string[]> => page.locator(".axis span").allInnerTexts();
@@ -236,7 +236,7 @@ test("the list has the day's faults, a click on one shows its time, and the axis
   });
 }, 120_000);
 
-test("new values move nothing", async () => {
+test("web UI: updated values do not shift the layout", async () => {
   const places = (page: Page): Promise<string[]> =>
     page.evaluate(
       "[...document.querySelectorAll('th, td, .days svg')].map((part) => { const { x, y } = part.getBoundingClientRect(); return x.toFixed() + ' ' + y.toFixed(); })",
@@ -250,8 +250,8 @@ test("new values move nothing", async () => {
 }, 120_000);
 
 /**
- * How many things the page's scripts keep. The browser's own are not among them: it notes how long its last frames
- * took.
+ * Counts the JavaScript objects on the page's heap. The browser's own objects are excluded, because its frame timings
+ * accumulate.
  */
 async function keptThings(session: CDPSession): Promise<number> {
   const parts: string[] = [];
@@ -268,7 +268,7 @@ async function keptThings(session: CDPSession): Promise<number> {
   return nodes.filter((value, i) => i % fields.length === fields.indexOf("type") && counted.includes(value)).length;
 }
 
-test("a page that is open for long keeps nothing of the states before", async () => {
+test("web UI: does not leak memory over hundreds of updates", async () => {
   await withPage(
     { hosts: 5 },
     async (page, { show, hold, states }) => {
@@ -281,11 +281,11 @@ test("a page that is open for long keeps nothing of the states before", async ()
         show({ hosts: 5, faultOf: ofHost(3, SLOW) });
         await says("node-3 is slow.");
         await eventually(() => expect(states()).toBeGreaterThan(enough), { timeoutMs: 120_000 });
-        // The last state: all before it have arrived.
+        // Once this last state is shown, all earlier states have arrived.
         hold(true);
         show({ hosts: 5 });
         await says("All 10 links are good.");
-        // The days of the three slowest links have been read, too.
+        // The histories of the three slowest links must have loaded too.
         await page.locator(".days li:nth-child(4) svg[aria-label^=Usually]").waitFor();
         return keptThings(session);
       };
@@ -296,7 +296,7 @@ test("a page that is open for long keeps nothing of the states before", async ()
   );
 }, 400_000);
 
-test("without news it says so, and all values are hollow", async () => {
+test("web UI: reports a lost connection, and marks all values as stale", async () => {
   await withPage({ hosts: 5 }, async (page, { close }) => {
     await close();
     await eventually(

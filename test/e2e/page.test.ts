@@ -1,6 +1,4 @@
-/**
- * The page in Debian's Chromium, by real clicks, on a real cluster. HYPERCORE_PICTURES=FOLDER keeps what it looks like.
- */
+/** Tests the web UI in Chromium on a real cluster. Set HYPERCORE_PICTURES to a directory to save screenshots there. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { type Browser, chromium, type Page } from "playwright-core";
@@ -38,7 +36,7 @@ const suspect = () => page.locator(".who").innerText();
 const picture = async (name: string): Promise<unknown> =>
   pictures === undefined ? undefined : page.screenshot({ path: join(pictures, `${name}.png`) });
 
-test("one look: all links are good, and the page needs nothing from elsewhere", async () => {
+test("web UI: shows that all links are good, and loads nothing from other hosts", async () => {
   await page.goto(`http://${node(0).sidecar?.httpAddr ?? ""}/`);
   await eventually(async () => expect(await suspect()).toBe("All 3 links are good."), {
     timeoutMs: 120_000,
@@ -48,7 +46,7 @@ test("one look: all links are good, and the page needs nothing from elsewhere", 
   await picture("good");
 }, 150_000);
 
-test("a link in detail by keyboard, with both ends' numbers; Escape closes it", async () => {
+test("web UI: opens a link's details by keyboard with the counts of both ends, and Escape closes them", async () => {
   await page.locator("[role=grid] [tabindex='0']").focus();
   await page.keyboard.press("ArrowRight");
   expect(await page.locator("#cell").innerText()).toMatch(/^node-1 → node-2: \d+\.\d\d ms$/);
@@ -67,7 +65,7 @@ test("a link in detail by keyboard, with both ends' numbers; Escape closes it", 
   await details.waitFor({ state: "hidden" });
 });
 
-test("hosts sort and filter", async () => {
+test("web UI: sorts and filters the table of nodes", async () => {
   const names = () => page.locator("[role=tabpanel] tbody tr td:first-child").allInnerTexts();
   const byName = page.getByRole("columnheader", { name: "host" }).getByRole("button");
   await byName.click();
@@ -78,7 +76,7 @@ test("hosts sort and filter", async () => {
   await page.getByRole("searchbox").fill("");
 });
 
-test("a workload says why it is where it is; a policy is tried out", async () => {
+test("web UI: explains a workload's placement, and ranks the nodes by a policy", async () => {
   const client = new WorkloadClient(node(0).sidecar?.grpcAddr ?? "", {
     apiToken: readFileSync(node(0).sidecar?.apiTokenFile ?? "", "utf8").trim(),
   });
@@ -102,7 +100,7 @@ test("a workload says why it is where it is; a policy is tried out", async () =>
   await page.getByRole("tab", { name: "Hosts" }).click();
 }, 120_000);
 
-test("a host becomes slow: the page names it within a minute, as one cross; then it is good again", async () => {
+test("web UI: names a slow node within a minute, marks its row and column, and shows its recovery", async () => {
   const ending = new AbortController();
   const slow = disturbNode(join(cluster.folder, "node-3"), "slow", TEST_FOLDER_PREFIX, ending.signal);
   try {
@@ -116,7 +114,7 @@ test("a host becomes slow: the page names it within a minute, as one cross; then
   await eventually(async () => expect(await suspect()).toMatch(/good/), { timeoutMs: 90_000, everyMs: 500 });
 }, 180_000);
 
-test("without Consul it still shows what this host measures itself, and says what is missing", async () => {
+test("web UI: keeps showing the nodes if Consul does not respond, and reports a stopped sidecar", async () => {
   node(0).consul.pause();
   try {
     await eventually(async () => expect(await suspect()).toBe("Consul does not answer."), { timeoutMs: 60_000 });
@@ -130,14 +128,14 @@ test("without Consul it still shows what this host measures itself, and says wha
   });
 }, 120_000);
 
-test("a phone, and a dark room", async () => {
+test("web UI: fits the width of a phone in dark mode", async () => {
   await page.setViewportSize({ width: 390, height: 800 });
   await page.emulateMedia({ colorScheme: "dark" });
   expect(await page.evaluate("document.documentElement.scrollWidth <= innerWidth")).toBe(true);
   await picture("phone");
 });
 
-test("nothing was blocked, and nothing failed", () => {
-  // The connection that was cut on purpose.
+test("web UI: the browser logged no errors during these tests", () => {
+  // Connection errors are expected, because an earlier test stopped the sidecar.
   expect(complaints.filter((text) => !/ERR_(CONNECTION|INCOMPLETE|SOCKET|EMPTY)_/.test(text))).toEqual([]);
 });

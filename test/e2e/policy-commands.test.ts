@@ -1,5 +1,5 @@
 /**
- * `policy check`, `policy rank` and `cluster why-not` as a user runs them, against a sidecar's gRPC with sealed
+ * Runs `policy check`, `policy rank` and `cluster why-not` as processes, against a sidecar's gRPC server with signed
  * records.
  */
 import { spawn } from "node:child_process";
@@ -59,7 +59,7 @@ const near = () =>
   });
 const run = (...args: string[]) => runCli(args, { IBRL_GRPC_ADDR: address });
 
-test("policy check: 0 and what the file is, or 2 and each problem; warnings for the ancestor's unknown fields", async () => {
+test("policy check: describes a valid file, only warns about unknown fields in version 1, and exits with 2 for an invalid file", async () => {
   expect(await run("policy", "check", near())).toMatchObject({
     code: 0,
     stderr: "",
@@ -82,7 +82,7 @@ test("policy check: 0 and what the file is, or 2 and each problem; warnings for 
   });
 });
 
-test("policy rank: the order with its terms, and for each excluded node every broken rule", async () => {
+test("policy rank: prints the ranking with its score terms, and every rule that an excluded node breaks", async () => {
   const { stdout, stderr, code } = await run("policy", "rank", near());
   expect({ stderr, code }).toEqual({ stderr: "", code: 0 });
   expect(stdout).toContain("Policy near (enforce): 1 eligible, 0 violating, 2 excluded");
@@ -100,7 +100,7 @@ test("policy rank: the order with its terms, and for each excluded node every br
   });
 });
 
-test("policy rank and cluster why-not warn of what has no effect in a policy", async () => {
+test("policy rank and cluster why-not: warn about unknown fields in a policy", async () => {
   const typo = file({ name: "near", mode: "permissive", rules: { max_latency: 1 } });
   const stderr = `warning: ${typo}: rules.max_latency: unknown field. Did you mean max_latency_ms?\n`;
   expect(await run("policy", "rank", typo)).toMatchObject({ code: 0, stderr });
@@ -109,7 +109,7 @@ test("policy rank and cluster why-not warn of what has no effect in a policy", a
 
 const lowLatency = join(projectRoot(), "nomad/policies/wasm/low-latency.wasm");
 
-test("a WebAssembly module ranks as a file does, with the reasons in its own words, and holds beside a cluster's policy", async () => {
+test("policy rank and cluster why-not: accept a WebAssembly module, also as the cluster policy, and print its reasons", async () => {
   const { stdout, stderr, code } = await run("policy", "rank", lowLatency);
   expect({ stderr, code }).toEqual({ stderr: "", code: 0 });
   expect(stdout).toContain("Policy low-latency (enforce): 0 eligible, 0 violating, 3 excluded");
@@ -126,16 +126,16 @@ test("a WebAssembly module ranks as a file does, with the reasons in its own wor
   });
 });
 
-test("cluster why-not: the broken rule, and the value at which the node would be first", async () => {
+test("cluster why-not: prints the broken rule, and the value at which the node would be first", async () => {
   const { stdout, code } = await run("cluster", "why-not", "node-2", "--policy", near());
   expect(code).toBe(0);
   expect(stdout).toMatch(/^node-2 is excluded\. node-1 is first\.\n {2}latency is 120 ms, at most 100 ms is allowed\n/);
-  // Within 0.02 the scores would be equal, and then node-1 is before node-2.
+  // Scores within 0.02 of each other are a tie, which node-1 wins over node-2.
   expect(stdout).toContain("latency is 120 ms; at 93 ms or less it would be first.");
   expect((await run("cluster", "why-not", "node-9", "--policy", near())).code).toBe(2);
 });
 
-test("policy check: it reads standard input, and continues after a file that is too large", async () => {
+test("policy check: reads standard input, and continues after a file that is too large", async () => {
   const piped = spawn(process.execPath, [join(builtProject(), "bin/run.js"), "policy", "check", "-"]);
   piped.stdin.end(readFileSync(near()));
   expect(await finished(piped)).toMatchObject({ code: 0, stdout: expect.stringMatching(/^near: version 2/) as string });

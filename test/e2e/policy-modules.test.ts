@@ -1,4 +1,4 @@
-/** WebAssembly policies as a user hands them to the commands. */
+/** Runs `policy check` as a process on valid and invalid WebAssembly policies. */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -37,7 +37,7 @@ test.each<[string, ModuleParts, RegExp]>([
   ],
   ["lacks an export", { evaluate: null }, /the file does not answer \(no-start\): exports no function `evaluate/],
   ["never answers", { evaluate: LOOP_FOREVER }, /the file does not answer \(deadline\): no answer within 1000 ms/],
-])("policy check: a module that %s is refused with the reason, and the command ends", async (_, parts, said) => {
+])("policy check: rejects a module that %s, with the reason and exit code 2", async (_, parts, said) => {
   const { code, stdout, stderr } = await check(module(parts), "--json");
   expect({ code, stderr }).toEqual({ code: 2, stderr: "" });
   expect(JSON.parse(stdout)).toMatchObject({

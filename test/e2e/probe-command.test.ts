@@ -1,4 +1,4 @@
-/** `hypercore probe` as a process, against a real reflector on loopback. */
+/** Runs `hypercore probe` as a process against a real reflector on loopback. */
 import { once } from "node:events";
 import { createSocket, type Socket } from "node:dgram";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -22,7 +22,10 @@ const keyFile = (name: string, content: string): string => {
 const running: ProbeEngine[] = [];
 const sockets: Socket[] = [];
 
-/** Answers everybody on a port of its own; `senders` replaces that by known ones. */
+/**
+ * Starts a reflector on a free port and returns its address. It replies only to `senders`, or to anyone if the list is
+ * empty.
+ */
 async function reflector(address = "127.0.0.1", senders: KnownSender[] = []): Promise<string> {
   const engine = new ProbeEngine(
     {
@@ -37,7 +40,7 @@ async function reflector(address = "127.0.0.1", senders: KnownSender[] = []): Pr
   return address.includes(":") ? `[${address}]:${String(at?.port)}` : `${address}:${String(at?.port)}`;
 }
 
-/** A UDP socket that does with each packet what it is told, or nothing. */
+/** Starts a UDP socket that replies with whatever `answer` returns, and returns its address. */
 async function listener(answer: (bytes: Buffer) => Buffer | undefined = () => undefined): Promise<string> {
   const socket = createSocket("udp4");
   socket.on("message", (bytes, from) => {
@@ -57,12 +60,12 @@ afterAll(async () => {
   rmSync(folder, { recursive: true });
 });
 
-/** No sidecar is there. */
+/** Nothing listens at this address. */
 const NO_SIDECAR = { IBRL_GRPC_ADDR: "127.0.0.1:1" };
 const probe = (...args: string[]) => runCli(["probe", ...args], NO_SIDECAR);
 const flat = (text: string): string => text.replace(/\s+(?:›\s+)?/g, " ");
 
-test("lines as they come, then the summary; it ends by itself after -c probes", async () => {
+test("probe: prints one line per probe and a summary, and exits after -c probes", async () => {
   const { code, stdout, stderr } = await probe(await reflector(), "-c", "5", "-i", "20ms", "--size", "200");
   expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
   const [head, ...lines] = stdout.trimEnd().split("\n");
@@ -71,7 +74,7 @@ test("lines as they come, then the summary; it ends by itself after -c probes", 
   expect(stdout).toContain("probes  5 sent, 5 received, 0.00% lost");
 });
 
-test("--json is a line for each probe and the summary as the last, all as the schema says", async () => {
+test("probe --json: prints one line per probe and then the summary, all matching the schema", async () => {
   const { code, stdout, stderr } = await probe(await reflector(), "-c", "4", "-i", "0.02", "--json");
   expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
   const schema = JSON.parse(readFileSync(join(builtProject(), "schemas/probe.schema.json"), "utf8")) as object;
@@ -95,7 +98,7 @@ test("--json is a line for each probe and the summary as the last, all as the sc
   });
 });
 
-test("Ctrl-C ends it with the summary", async () => {
+test("probe: prints the summary and exits with 0 on Ctrl-C", async () => {
   const child = startCli(["probe", await reflector(), "-i", "20ms"], NO_SIDECAR);
   const lines: string[] = [];
   for await (const line of createInterface({ input: child.stdout as NodeJS.ReadableStream })) {
@@ -107,7 +110,7 @@ test("Ctrl-C ends it with the summary", async () => {
   expect(lines.some((line) => /^probes {2}\d+ sent/.test(line))).toBe(true);
 });
 
-test("authenticated: with the shared key it answers, with another one nothing does", async () => {
+test("probe --key-file: succeeds with the shared key, and explains a wrong key or an unauthenticated reply", async () => {
   const address = await reflector("127.0.0.1", [{ id: "cli", address: "127.0.0.1", key: Buffer.from(KEY) }]);
   const right = await probe(address, "-c", "3", "-i", "20ms", "--key-file", keyFile("right", `${KEY}\n`));
   expect(right.stdout).toMatch(/authenticated\), 112 bytes/);
@@ -131,16 +134,19 @@ test("authenticated: with the shared key it answers, with another one nothing do
 const hasIpv6 = Object.values(networkInterfaces())
   .flat()
   .some((at) => at?.address === "::1");
-testUnless(hasIpv6 ? null : "needs the address ::1")("IPv6, by its address in brackets and by family", async () => {
-  const address = await reflector("::1");
-  expect(await probe(address, "-6", "-c", "2", "-i", "20ms")).toMatchObject({
-    code: 0,
-    stdout: expect.stringContaining("2 sent, 2 received"),
-  });
-  expect((await probe(address, "-4", "-c", "1")).stderr).toContain("::1 is an IPv6 address");
-});
+testUnless(hasIpv6 ? null : "needs the address ::1")(
+  "probe: reaches an IPv6 address in brackets, but not with -4",
+  async () => {
+    const address = await reflector("::1");
+    expect(await probe(address, "-6", "-c", "2", "-i", "20ms")).toMatchObject({
+      code: 0,
+      stdout: expect.stringContaining("2 sent, 2 received"),
+    });
+    expect((await probe(address, "-4", "-c", "1")).stderr).toContain("::1 is an IPv6 address");
+  },
+);
 
-test("a reflector that does not know us is silent: exit 1, and why that may be", async () => {
+test("probe: exits with 1 and suggests causes if the reflector ignores unknown senders", async () => {
   const address = await reflector("127.0.0.1", [{ id: "peer", address: "127.0.0.9" }]);
   const { code, stdout } = await probe(address, "-c", "2", "-i", "20ms", "-W", "50ms");
   expect(code).toBe(1);
@@ -149,7 +155,7 @@ test("a reflector that does not know us is silent: exit 1, and why that may be",
   expect(stdout).toContain("Only a sidecar can measure hosts of its cluster: no sidecar answers at 127.0.0.1:1 ");
 });
 
-test("a port on which nothing listens says so, as text and as JSON", async () => {
+test("probe: reports a closed port, as text and as JSON", async () => {
   const address = await listener();
   await new Promise<void>((resolve) => void sockets.pop()?.close(() => resolve()));
   const { code, stdout } = await probe(address, "-c", "1", "-W", "200ms");
@@ -161,13 +167,13 @@ test("a port on which nothing listens says so, as text and as JSON", async () =>
   expect(last).toMatchObject({ answered: false, loss: null, rtt: null, problem: { code: "port-unreachable" } });
 });
 
-test("something that is no reflector is told from silence", async () => {
+test("probe: reports replies that are not STAMP, instead of no reply", async () => {
   const { code, stdout } = await probe(await listener((bytes) => bytes), "-c", "1", "-W", "100ms");
   expect(code).toBe(1);
   expect(stdout).toMatch(/not STAMP answers to these probes \((unmatched|malformed) \d+\)/);
 });
 
-test("a name without an address", async () => {
+test("probe: exits with 1 for a name that does not resolve", async () => {
   const { code, stderr } = await probe("nowhere.invalid", "-c", "1");
   expect(code).toBe(1);
   expect(flat(stderr)).toMatch(/cannot resolve nowhere\.invalid: (the name has no address|no name server answers)/);
@@ -185,7 +191,7 @@ test.each([
   [["127.0.0.1", "--size", "1473"], "size"],
   [["127.0.0.1", "-4", "-6"], "ipv6"],
   [["127.0.0.1", "--key-file", join(folder, "missing")], "ENOENT"],
-])("bad usage %j: exit 2, named", async (args, named) => {
+])("probe: names the problem and exits with 2 for the arguments %j", async (args, named) => {
   const { code, stderr } = await probe(...args);
   expect(code).toBe(2);
   expect(flat(stderr)).toContain(named);

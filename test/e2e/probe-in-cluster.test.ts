@@ -1,6 +1,6 @@
 /**
- * `hypercore probe` to hosts of a cluster, on real agents in network namespaces: what it says if the network loses
- * packets, and if not. With HYPERCORE_TEST_SECURED=1, Consul and the sidecars' gRPC ports use mTLS.
+ * Runs `hypercore probe` against nodes of a real cluster in network namespaces, with and without packet loss. With
+ * HYPERCORE_TEST_SECURED=1, Consul and the sidecars' gRPC ports use mTLS.
  */
 import { type ChildProcessByStdio, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -26,12 +26,12 @@ import {
 import { missing, testUnless } from "../harness/needs.js";
 import { type Namespace, NamespaceNetwork, whyNoNamespaces } from "../harness/netns.js";
 
-/** Longer than a busy machine holds a packet back: what is lost then is really lost. */
+/** The timeout exceeds the scheduling delays of a busy machine, so a probe that times out is really lost. */
 const PATIENT = ["-W", "10s", "-i", "100ms"];
 let folder: RunFolder;
 let network: NamespaceNetwork;
 let cluster: LocalCluster;
-/** Of the command, if the sidecars ask for a certificate. */
+/** The command needs these flags if the sidecars require a client certificate. */
 let tlsFlags: string[] = [];
 
 const test = testUnless((runsSecured ? missing("openssl") : undefined) ?? (await whyNoNamespaces("iptables")));
@@ -70,7 +70,7 @@ afterAll(async () => {
 const probe = (...args: string[]): Promise<Finished> => finished(startProbe(args));
 const ownSidecar = (): string => `${node(0).address}:${String(node(0).ports.sidecarGrpc)}`;
 
-/** Typed on the first host. */
+/** Starts the command in the first node's namespace. */
 function startProbe(args: string[], sidecar = ownSidecar()): ChildProcessByStdio<null, Readable, Readable> {
   const [program = "", ...rest] = [
     ...network.nodes[0]!.prefix,
@@ -86,7 +86,7 @@ function startProbe(args: string[], sidecar = ownSidecar()): ChildProcessByStdio
   });
 }
 
-/** The last line of --json, as the schema says. */
+/** Runs the command with --json, checks its last line against the schema, and returns that line. */
 async function summary<D = SummaryDocument>(...args: string[]): Promise<D & { code: number | null }> {
   const { code, stdout } = await probe(...args, "--json");
   const document = JSON.parse(stdout.trimEnd().split("\n").at(-1) ?? "") as D;
@@ -101,7 +101,7 @@ async function summary<D = SummaryDocument>(...args: string[]): Promise<D & { co
 const node = (index: number) => cluster.nodes[index] as LocalNode;
 const flat = (text: string): string => text.replace(/\s+(?:›\s+)?/g, " ");
 
-test("a healthy neighbour, by its name and by its address, with and without the port", async () => {
+test("probe: reaches a healthy node by name or address, with or without a port", async () => {
   const { name, address, ports } = node(1);
   const port = String(ports.sidecarProbe);
   for (const host of [
@@ -137,10 +137,10 @@ test.each([
   ["there", 4, (ends: Namespace[]) => ends[1], "--dport", { forwardLost: 10, backwardLost: 0 }],
   ["back", 5, (ends: Namespace[]) => ends[0], "--sport", { forwardLost: 0, backwardLost: 8 }],
 ] as const)(
-  "the network loses packets on the way %s, one in %i: that share, and that direction",
+  "probe: reports the loss ratio and direction if the way %s drops one packet in %i",
   async (_, every, endOf, side, direction) => {
     const end = endOf(network.nodes) as Namespace;
-    // Only probes of this size, so that each that is lost is counted.
+    // The rule matches only probes of this size, so that every dropped packet belongs to this command.
     const rule = [
       "INPUT",
       "-p",
@@ -178,7 +178,7 @@ test.each([
   },
 );
 
-test("large packets are dropped: --scan finds the size that passes, and --size points to the MTU", async () => {
+test("probe: if large packets are dropped, --size points to the MTU and --scan finds the largest size that passes", async () => {
   const { name } = node(1);
   const ending = new AbortController();
   const fault = disturbNode(join(cluster.folder, name), "large-packets", TEST_FOLDER_PREFIX, ending.signal);
@@ -202,7 +202,7 @@ test("large packets are dropped: --scan finds the size that passes, and --size p
   }
 });
 
-test("a name that does not exist", async () => {
+test("probe: exits with 1 for a name that is neither a node nor resolvable", async () => {
   const { code, stdout, stderr } = await probe("web-99.invalid", "-c", "1");
   expect(code).toBe(1);
   expect(stdout).toBe("");
@@ -211,9 +211,9 @@ test("a name that does not exist", async () => {
   );
 });
 
-test("the sidecar sends for one user at a time, and never more than it may", async () => {
+test("probe: the sidecar serves one command at a time, and refuses more than 300 probes", async () => {
   const first = startProbe([node(1).name, "-c", "300", ...PATIENT]);
-  // Its first line says that the sidecar has taken its order. Until then the second user could be the first.
+  // The first line of output shows that the sidecar has accepted this request, so the second cannot overtake it.
   await once(first.stdout, "readable");
   const second = await probe(node(2).name, "-c", "1", "-W", "100ms");
   first.kill("SIGINT");
@@ -224,7 +224,7 @@ test("the sidecar sends for one user at a time, and never more than it may", asy
   expect(await probe(node(1).name, "-c", "301")).toMatchObject({ code: 2, stderr: expect.stringContaining("-c 300") });
 });
 
-test("no sidecar on this host: not measured, and what to type", async () => {
+test("probe: suggests starting a sidecar if this host has none", async () => {
   const { code, stdout } = await finished(
     startProbe([node(1).address, "-c", "2", "-W", "100ms"], `${node(0).address}:1`),
   );
@@ -234,7 +234,7 @@ test("no sidecar on this host: not measured, and what to type", async () => {
   expect(stdout).not.toContain("%");
 });
 
-test("no sidecar on the other host", async () => {
+test("probe: reports that the target node runs no sidecar", async () => {
   await node(2).sidecar?.stop();
   await eventually(
     async () => {
@@ -247,7 +247,7 @@ test("no sidecar on the other host", async () => {
   );
 });
 
-test("a host that dies: not measured from the first moment, and then that Consul reports it too", async () => {
+test("probe: reports no measurement as soon as a node dies, and later that Consul lists it as failed", async () => {
   const { name } = node(3);
   node(3).sidecar?.kill("SIGKILL");
   node(3).consul.kill("SIGKILL");

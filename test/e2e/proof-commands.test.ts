@@ -1,6 +1,6 @@
 /**
- * `proof merge`, `extract` and `verify` as processes, over files as `proof export` writes them. What the files mean:
- * test/unit/beacon/proofs/proof-merge.test.ts.
+ * Runs `proof merge`, `proof extract` and `proof verify` as processes, on files in the format of `proof export`.
+ * test/unit/beacon/proofs/proof-merge.test.ts tests the merging itself.
  */
 import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -35,7 +35,7 @@ beforeAll(() => {
 });
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-test("three nodes' files become one, of which one is taken out; both are explained, against the root that the reader holds", async () => {
+test("proof merge and extract: merge three files in any order, extract one allocation, and verify both against the root", async () => {
   const merged = await proof(
     "merge",
     ...NODES.map((which) => at(`${String(which)}.json`)),
@@ -85,7 +85,7 @@ test("three nodes' files become one, of which one is taken out; both are explain
   });
 }, 60_000);
 
-test("what does not verify ends with 3: a file to merge, another root, a root for a file that has none", async () => {
+test("proof merge and verify: exit with 3 for an untrusted key, a wrong root, or --root on a file without a root", async () => {
   const untrusted = await proof("merge", at("1.json"), at("3.json"), "--trust", hex(1), "-o", at("no.json"), "--json");
   expect({ ...untrusted, stdout: JSON.parse(untrusted.stdout) as object }).toMatchObject({
     code: 3,

@@ -1,4 +1,4 @@
-/** `hypercore sidecar` as a person starts it: what is said where it refuses, and what a restart keeps. */
+/** Runs `hypercore sidecar` as a process, to test its startup errors and the state that survives a restart. */
 import { type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import {
@@ -30,7 +30,7 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
-/** No Consul and no Nomad answer at port 1; ports of its own choice; lines are not wrapped. */
+/** Starts a sidecar on free ports, without Consul or Nomad, and with line wrapping turned off. */
 function start(args: readonly string[] = [], env: Readonly<Record<string, string>> = {}): ChildProcess {
   return startCli(["sidecar", ...args], {
     CONSUL_HTTP_ADDR: "127.0.0.1:1",
@@ -43,7 +43,7 @@ function start(args: readonly string[] = [], env: Readonly<Record<string, string
   });
 }
 
-/** A refused start ends by itself; stdout stays free, and a person is told, not shown a stack. */
+/** Starts a sidecar that must exit by itself, and asserts that it prints no stack trace and nothing to stdout. */
 async function refused(args: readonly string[] = [], env: Readonly<Record<string, string>> = {}): Promise<Finished> {
   const result = await finished(start(args, env));
   expect(result.stdout).toBe("");
@@ -58,7 +58,7 @@ interface Ready {
   grpc: string;
 }
 
-/** Starts it, waits for its first line, ends it with SIGTERM. */
+/** Starts a sidecar, waits until it is ready, and stops it with SIGTERM. */
 async function runOnce(...args: string[]): Promise<Ready> {
   const child = start(args);
   const exited = once(child, "exit") as Promise<[number | null]>;
@@ -75,7 +75,7 @@ async function runOnce(...args: string[]): Promise<Ready> {
   return ready;
 }
 
-describe("a setting that cannot be: exit 2, and it is named with where it came from", () => {
+describe("sidecar with an invalid setting", () => {
   test.each([
     [["--measure-interval=soon"], {}, "--measure-interval", "a duration"],
     [[], { IBRL_MEASURE_INTERVAL: "1ms" }, "IBRL_MEASURE_INTERVAL", "200ms to 30s"],
@@ -95,13 +95,16 @@ describe("a setting that cannot be: exit 2, and it is named with where it came f
     ],
     [["--no-such-flag"], {}, "--no-such-flag", "Nonexistent flag"],
     [["--config=/no/such/file.json"], {}, "--config", "/no/such/file.json: does not exist"],
-  ])("%j with %j", async (args, env, setting, range) => {
-    const { code, stderr } = await refused(args, env);
-    expect({ code, stderr }).toEqual({ code: 2, stderr: expect.stringContaining(setting) });
-    expect(stderr).toContain(range);
-  });
+  ])(
+    "exits with 2 and names the setting for the flags %j and the environment %j",
+    async (args, env, setting, range) => {
+      const { code, stderr } = await refused(args, env);
+      expect({ code, stderr }).toEqual({ code: 2, stderr: expect.stringContaining(setting) });
+      expect(stderr).toContain(range);
+    },
+  );
 
-  test("a key of the file: the file is named, and what was probably meant", async () => {
+  test("names the config file that has an unknown key, and suggests the right key", async () => {
     const config = join(folder, "config.json");
     writeFileSync(config, JSON.stringify({ beaconPrice: "0.02" }));
     const { code, stderr } = await refused([`--config=${config}`]);
@@ -111,43 +114,52 @@ describe("a setting that cannot be: exit 2, and it is named with where it came f
     });
   });
 
-  test("nothing was made on the disk by then", async () => {
+  test("exits before it creates the state directory", async () => {
     await refused(["--beacon-price=free"]);
     expect(() => statSync(stateDir)).toThrow("ENOENT");
   });
 });
 
-test.each(["CONSUL_NAMESPACE", "CONSUL_PARTITION"])("%s is refused by its name, with the reason", async (variable) => {
-  const { code, stderr } = await refused([], { [variable]: "team-a" });
-  expect(code).not.toBe(0);
-  expect(stderr).toContain(variable);
-  expect(stderr).toContain("Consul Enterprise");
-});
+test.each(["CONSUL_NAMESPACE", "CONSUL_PARTITION"])(
+  "sidecar: refuses %s as a Consul Enterprise feature",
+  async (variable) => {
+    const { code, stderr } = await refused([], { [variable]: "team-a" });
+    expect(code).not.toBe(0);
+    expect(stderr).toContain(variable);
+    expect(stderr).toContain("Consul Enterprise");
+  },
+);
 
-describe("an address that cannot be bound: exit 1", () => {
-  test.each(["grpc", "http"])("--%s-bind-addr whose port is taken is named, with what to do", async (server) => {
-    const holder = createServer();
-    holder.listen(0, "127.0.0.1");
-    await once(holder, "listening");
-    const address = `127.0.0.1:${String((holder.address() as AddressInfo).port)}`;
-    const { code, stderr } = await refused([`--${server}-bind-addr=${address}`]);
-    holder.close();
-    expect(code).toBe(1);
-    expect(stderr).toContain(
-      `another process uses ${address}: stop it, or choose another port with --${server}-bind-addr`,
-    );
-  });
+describe("sidecar with an address that it cannot bind", () => {
+  test.each(["grpc", "http"])(
+    "exits with 1 and suggests a fix if the port of --%s-bind-addr is in use",
+    async (server) => {
+      const holder = createServer();
+      holder.listen(0, "127.0.0.1");
+      await once(holder, "listening");
+      const address = `127.0.0.1:${String((holder.address() as AddressInfo).port)}`;
+      const { code, stderr } = await refused([`--${server}-bind-addr=${address}`]);
+      holder.close();
+      expect(code).toBe(1);
+      expect(stderr).toContain(
+        `another process uses ${address}: stop it, or choose another port with --${server}-bind-addr`,
+      );
+    },
+  );
 
-  test.each(["0.0.0.0:8000", "[::]:8000", "192.0.2.1:8000"])("%s without --insecure-bind", async (address) => {
-    const { code, stderr } = await refused([`--grpc-bind-addr=${address}`]);
-    expect(code).toBe(1);
-    expect(stderr).toContain(`--grpc-bind-addr ${address} is not a loopback address`);
-    expect(stderr).toContain("--insecure-bind");
-  });
+  test.each(["0.0.0.0:8000", "[::]:8000", "192.0.2.1:8000"])(
+    "exits with 1 for %s without --insecure-bind",
+    async (address) => {
+      const { code, stderr } = await refused([`--grpc-bind-addr=${address}`]);
+      expect(code).toBe(1);
+      expect(stderr).toContain(`--grpc-bind-addr ${address} is not a loopback address`);
+      expect(stderr).toContain("--insecure-bind");
+    },
+  );
 });
 
 testUnless(notLinux)(
-  "a state folder in a place that takes none is refused at once",
+  "sidecar: exits with 1 promptly if the state directory cannot be created",
   async () => {
     const child = start(["--state-dir=/proc/nope"]);
     const spinning = setTimeout(() => child.kill("SIGKILL"), 30_000);
@@ -166,7 +178,7 @@ test.each([
   "proof export 12345678",
   "trust evidence",
   "cluster usage",
-])("%s of a folder that no sidecar has is an error, not an empty answer", async (command) => {
+])("%s: exits with 1 for a directory that no sidecar has used", async (command) => {
   const { code, stdout, stderr } = await runCli([...command.split(" "), "--state-dir", stateDir], {
     OCLIF_COLUMNS: "1000",
   });
@@ -177,7 +189,7 @@ test.each([
   });
 });
 
-describe("a key file that cannot be used: exit 1, the file and the fix, and the file as it was", () => {
+describe("sidecar with an unusable state file", () => {
   let key: string;
   beforeEach(async () => {
     await runOnce();
@@ -190,35 +202,35 @@ describe("a key file that cannot be used: exit 1, the file and the fix, and the 
     for (const text of [key, ...texts]) expect(stderr).toContain(text);
   }
 
-  test("cut short", async () => {
+  test("refuses a truncated key file, and leaves it unchanged", async () => {
     truncateSync(key, 40);
     await refusedFor("is not an ed25519 private key", "Restore it from a backup", "pin-conflict");
     expect(statSync(key).size).toBe(40);
   });
 
-  test("readable by others", async () => {
+  test("refuses a key file that others can read, and starts after the suggested chmod", async () => {
     const before = readFileSync(key, "utf8");
     chmodSync(key, 0o644);
     await refusedFor("has mode 0644", `chmod 600 ${key}`);
     expect(statSync(key).mode & 0o777).toBe(0o644);
     expect(readFileSync(key, "utf8")).toBe(before);
-    chmodSync(key, 0o600); // the fix that was named
+    chmodSync(key, 0o600); // This is the fix that the error suggested.
     expect(await runOnce()).toMatchObject({ newKey: false });
   });
 
-  test("a symbolic link", async () => {
+  test("refuses a key file that is a symbolic link", async () => {
     renameSync(key, join(folder, "elsewhere.pem"));
     symlinkSync(join(folder, "elsewhere.pem"), key);
     await refusedFor("is a symbolic link", "Replace it with the file itself");
   });
 
-  test("a folder", async () => {
+  test("refuses a key file that is a directory", async () => {
     rmSync(key);
     mkdirSync(key);
     await refusedFor("is not a regular file", "Move it away");
   });
 
-  test("the pins, which are as dear: never forgotten silently", async () => {
+  test("refuses a corrupt pin file instead of forgetting the pins", async () => {
     const pins = join(stateDir, "pins.json");
     writeFileSync(pins, "{", { mode: 0o600 });
     const { code, stderr } = await refused();
@@ -227,16 +239,17 @@ describe("a key file that cannot be used: exit 1, the file and the fix, and the 
   });
 });
 
-test("on a terminal's log format the refusal is one sentence too", async () => {
+test("sidecar --log-format=text: reports an unusable key file in at most two lines", async () => {
   await runOnce();
   chmodSync(join(stateDir, "identity.pem"), 0o640);
   const { code, stderr } = await refused(["--log-format=text"]);
   expect(code).toBe(1);
-  expect(stderr.trimEnd().split("\n").length).toBeLessThanOrEqual(2); // the log's line, and the command's
+  // The log prints one line, and the command another.
+  expect(stderr.trimEnd().split("\n").length).toBeLessThanOrEqual(2);
   expect(stderr).toContain("has mode 0640");
 });
 
-test("two restarts keep the key and raise the epoch each time; the key is the user's alone", async () => {
+test("sidecar: keeps its key across restarts, increments the epoch, and makes its state private to the user", async () => {
   const [first, second, third] = [await runOnce(), await runOnce(), await runOnce()];
   expect(first).toMatchObject({ newKey: true, epoch: 1 });
   expect(second).toMatchObject({ newKey: false, epoch: 2, beaconId: first.beaconId });

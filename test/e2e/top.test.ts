@@ -1,4 +1,4 @@
-/** `cluster top` in a real terminal of 80 columns, and in a pipe. */
+/** Runs `cluster top` in a real terminal of 80 columns, and in a pipe. */
 import { execFile } from "node:child_process";
 import { join } from "node:path";
 import { promisify } from "node:util";
@@ -25,7 +25,7 @@ afterAll(async () => {
 }, 60_000);
 
 testUnless(missing("tmux"))(
-  "the answer is in the first line; keys work; q gives the terminal back",
+  "cluster top: shows the status line first, responds to keys, and exits on q",
   async () => {
     const address = cluster.nodes[0]?.sidecar?.grpcAddr ?? "";
     await tmux(
@@ -49,7 +49,7 @@ testUnless(missing("tmux"))(
     await eventually(async () => expect(await screen()).toMatch(/^NODE +PEER +P50/m));
     await press("n", "Down", "Enter");
     await eventually(async () => expect(await screen()).toContain("IBRL Cluster Metrics:"));
-    await press("Escape"); // with a key right after it, it would be one key
+    await press("Escape"); // A key sent right after Escape would be read as part of an escape sequence.
     await eventually(async () => expect(await screen()).not.toContain("IBRL Cluster Metrics:"));
     await press("/", "node-3", "Enter");
     await eventually(async () => expect(await screen()).not.toMatch(/^node-1 /m));
@@ -59,7 +59,7 @@ testUnless(missing("tmux"))(
   120_000,
 );
 
-test("no terminal: all of it once", async () => {
+test("cluster top: prints everything once if the output is not a terminal", async () => {
   const { stdout } = await run(process.execPath, [
     PROGRAM,
     "cluster",

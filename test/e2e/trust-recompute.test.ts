@@ -1,6 +1,6 @@
 /**
- * `trust export`, `trust recompute` and the scores in `cluster metrics` as processes, against the sidecar's real gRPC
- * server.
+ * Runs `trust export`, `trust recompute` and `cluster metrics` as processes against the sidecar's real gRPC server, to
+ * test reputation scores.
  */
 import { createHash } from "node:crypto";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -24,7 +24,7 @@ let address: string;
 let folder: string;
 let file: string;
 
-/** Five nodes that probe each other as they please; node-2 signs exchanges that never were. */
+/** Returns five nodes that all probe each other. node-2 signs forged exchanges. */
 function views(): NodeView[] {
   const now = Date.now();
   const states = mesh(5, (from) => (from === 2 ? { exchanges: "forged" } : { received: 63 }), now);
@@ -54,10 +54,10 @@ afterAll(async () => {
 });
 
 const run = (...args: string[]): Promise<Finished> => runCli(args, { IBRL_GRPC_ADDR: address });
-/** Nothing answers there. */
+/** Runs a command that cannot reach a sidecar. */
 const offline = (...args: string[]): Promise<Finished> => runCli(args, { IBRL_GRPC_ADDR: "127.0.0.1:1" });
 
-test("from the exported records, with no sidecar to ask, come the bytes that the sidecar computed", async () => {
+test("trust recompute: reproduces the sidecar's exact result offline from the file of `trust export`", async () => {
   expect(await run("trust", "export", "-o", file)).toEqual({
     code: 0,
     stdout: `Saved 5 records to ${file}\n`,
@@ -81,18 +81,19 @@ test("from the exported records, with no sidecar to ask, come the bytes that the
   });
 });
 
-test("without a file it asks the sidecar, and prints a table", async () => {
+test("trust recompute: reads from the sidecar if no file is given, and prints a table", async () => {
   const { code, stdout } = await run("trust", "recompute");
   expect(code).toBe(0);
   expect(stdout).toMatch(/^NODE +REPUTATION +OBSERVERS +PUBLIC KEY\n/);
   expect(stdout).toMatch(/^node-2 +0\.000000 +4 /m);
-  expect(stdout).toMatch(/^node-1 +0\.988281 +3 /m); // 63 of 64; the liar has lost its vote
+  // 63 of 64 probes got a reply, and node-2's forged report does not count.
+  expect(stdout).toMatch(/^node-1 +0\.988281 +3 /m);
   expect(stdout).toMatch(
     /5 nodes observe others\. A score needs at least 3 observations\.\nSHA-256 [0-9a-f]{64} \(the same as the sidecar's\)\n$/,
   );
 });
 
-test("the listing shows the score, each client its own; sorting and filtering use it", async () => {
+test("cluster metrics: shows the reputation score, and sorts and filters by it", async () => {
   const { stdout } = await run("cluster", "metrics", "--node=node-1");
   expect(stdout).toContain("  Reputation:      0.99\n");
   const json = JSON.parse(
@@ -102,7 +103,7 @@ test("the listing shows the score, each client its own; sorting and filtering us
   expect(json.nodes[0]?.reputation).toEqual({ score: 0.988281, observers: 3 });
 });
 
-test("a sidecar that computed other scores is 3; a changed record, another file and no file are 1", async () => {
+test("trust recompute: exits with 3 if the scores differ, 1 for a modified or invalid file, and 2 for a missing file", async () => {
   await run("trust", "export", "-o", file);
   const exported = JSON.parse(readFileSync(file, "utf8")) as RecordExport;
   const changed = join(folder, "changed.json");

@@ -3,8 +3,8 @@ Implements a STAMP sender and reflector with Scapy (scapy.contrib.stamp, in Debi
 interoperability tests. Scapy encodes and decodes all fields and timestamps, and supports only unauthenticated mode.
 
   scapy-peer.py reflect ADDRESS PORT      prints its port, then reflects one stateful session
-  scapy-peer.py send ADDRESS PORT COUNT   prints one line per probe: "SEQ REFLECTOR_SEQ RTT_NS RESIDENCE_NS"; ends with an error
-                                          at the first that is not answered
+  scapy-peer.py send ADDRESS PORT COUNT   prints one line per probe: "SEQ REFLECTOR_SEQ RTT_NS RESIDENCE_NS",
+                                          and fails at the first probe without a reply
 """
 import socket
 import sys

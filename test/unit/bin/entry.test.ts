@@ -6,7 +6,7 @@ import { projectRoot } from "../../../src/dev/project-root.js";
 const entry = join(projectRoot(), "bin/run.js");
 const source = readFileSync(entry, "utf8");
 
-/** Runs the entry as if Node had this version. */
+/** Runs bin/run.js with a faked Node.js version. */
 function runAs(version: string) {
   const pretend = `Object.defineProperty(process, "versions", { value: { ...process.versions, node: "${version}" } })`;
   return spawnSync(
@@ -16,7 +16,7 @@ function runAs(version: string) {
   );
 }
 
-test("an old Node is told which one is needed, before anything is loaded", () => {
+test("bin/run.js: names the required version and exits with 1 on an old Node.js", () => {
   for (const version of ["18.20.8", "20.18.3", "16.0.0"]) {
     const { status, stdout, stderr } = runAs(version);
     expect({ status, stdout }).toEqual({ status: 1, stdout: "" });
@@ -26,20 +26,20 @@ test("an old Node is told which one is needed, before anything is loaded", () =>
   }
 });
 
-test("a new enough Node is not stopped", () => {
+test("bin/run.js: accepts Node.js 20.19.0 and newer", () => {
   for (const version of ["20.19.0", "20.20.1", "22.0.0", "100.1.0"]) {
     expect(runAs(version).stderr).not.toContain("needs Node.js");
   }
 });
 
-test("the version asked for is package.json's", () => {
+test("bin/run.js: requires the same Node.js version as package.json", () => {
   const { engines } = JSON.parse(readFileSync(join(projectRoot(), "package.json"), "utf8")) as {
     engines: { node: string };
   };
   expect(engines.node).toBe(`>=${/REQUIRED = "([\d.]+)"/.exec(source)?.[1] ?? ""}`);
 });
 
-test("nothing in the entry is resolved or parsed only by a new Node", () => {
+test("bin/run.js: uses no new syntax and loads no module before the version check", () => {
   expect(source).not.toMatch(/^import |\?\?|\?\.|\bawait\b/m);
   expect(source.slice(0, source.indexOf("function start"))).not.toMatch(/\brequire\(/);
 });

@@ -1,4 +1,4 @@
-/** The KV in memory that tests use does what the contract says of the real one. */
+/** Runs the Consul KV contract tests against the in-memory KvStore. */
 import { kvTransactionsContract } from "../../contract/kv-transactions.contract.js";
 import { KvStore } from "../../harness/kv-store.js";
 

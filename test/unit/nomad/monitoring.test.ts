@@ -1,6 +1,4 @@
-/**
- * The alerts and the dashboard of nomad/monitoring ask for metrics and labels that exist.
- */
+/** Checks that the alerts and the dashboard in nomad/monitoring query only metrics and labels that exist. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { FINDING_KINDS, LEVELS } from "../../../src/beacon/diagnosis/kinds.js";
@@ -35,7 +33,7 @@ const GAUGE_LABELS: Readonly<Record<string, readonly string[]>> = {
   "hypercore_ibrl_finding level": LEVELS,
 };
 
-test.each(queries)("%s", async (query) => {
+test.each(queries)("nomad/monitoring: uses existing metrics and labels in %s", async (query) => {
   const { registry } = allMetrics({ defaults: false });
   const metrics = new Map((await registry.getMetricsAsJSON()).map((metric) => [metric.name, metric]));
   const selectors = Array.from(query.matchAll(/(hypercore_\w+)(?:\{([^}]*)\})?/g));
@@ -45,7 +43,8 @@ test.each(queries)("%s", async (query) => {
     const { labelNames } = registry.getSingleMetric(name as string) as unknown as { labelNames: string[] };
     for (const [, label, , values] of matchers.matchAll(/(\w+)(=~?|!~)"([^"]*)"/g)) {
       expect(labelNames).toContain(label);
-      // Counters show every value of their labels from the start, gauges only what is known.
+      // Counters export all of their label values from the start. Gauges do not, so their values are listed in
+      // GAUGE_LABELS.
       const counted =
         metrics
           .get(name as string)
@@ -57,7 +56,7 @@ test.each(queries)("%s", async (query) => {
   }
 });
 
-test("each alert fires in a case that promtool runs, and the manual says what to do about it", () => {
+test("alerts.yml: every alert has a promtool test case and is documented in the manual", () => {
   const names = Array.from(alerts.matchAll(/- alert: (\w+)/g), ([, name]) => name as string).sort();
   expect([...new Set(ALERT_CASES.flatMap(({ fires }) => fires.map(([name]) => name)))].sort()).toEqual(names);
   for (const name of names) expect(text("docs/how-to/monitor.md")).toContain(`\`${name}\``);

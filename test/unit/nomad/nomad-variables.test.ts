@@ -1,15 +1,15 @@
-/** The variable files in nomad/ that operators copy: every variable of their job, with its default. */
+/** Checks that each variable file in nomad/ lists every variable of its job, with the default value. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { projectRoot } from "../../../src/dev/project-root.js";
 
 const read = (file: string): string => readFileSync(join(projectRoot(), "nomad", file), "utf8");
-/** By name, as they are written. */
+/** Maps each matched variable name to its value as written in the file. */
 const byName = (rows: Iterable<RegExpMatchArray>): Record<string, string> =>
   Object.fromEntries([...rows].map(([, name = "", value = ""]) => [name, value]));
 
 test.each(["sidecar", "sidecar-docker"])(
-  "nomad/%s.vars.hcl has the variables of its job, with the same values",
+  "nomad/%s.vars.hcl: lists every variable of its job with the default value",
   (job) => {
     const declared = byName(
       read(`${job}.nomad.hcl`).matchAll(/^variable "(\w+)" \{\n(?:.+\n)*? +default +=  *(.+)\n\}$/gm),

@@ -1,4 +1,4 @@
-/** The guard of testbed/'s licences: the nearest file counts, and what is no open-source licence is named. */
+/** Tests the check that the packages built in testbed/ have open-source licences. */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -25,24 +25,28 @@ const given = (files: Record<string, string>): void => {
   for (const [name, text] of Object.entries(files)) writeFileSync(join(top, name), text);
 };
 
-test("a package has the licence that is nearest to it", () => {
+test("licenceProblem: uses the licence file that is nearest to the package", () => {
   given({ LICENSE: BUSL, "api/LICENSE": MPL });
   expect(licenceProblem(join(top, "api/watch"), top)).toBeUndefined();
   expect(licenceProblem(top, top)).toBe(`${join(top, "LICENSE")}: no open-source licence that is known here`);
 });
 
 test.each<[string, Record<string, string>, RegExp | undefined]>([
-  ["MIT", { "LICENSE.md": MIT }, undefined],
-  ["one that becomes open-source some day", { LICENSE: BUSL }, /LICENSE: no open-source licence/],
+  ["accepts the MIT licence", { "LICENSE.md": MIT }, undefined],
+  ["rejects a licence that becomes open-source only later", { LICENSE: BUSL }, /LICENSE: no open-source licence/],
   [
-    "an open-source one with a clause against selling",
+    "rejects an open-source licence with a clause against selling",
     { LICENSE: `"Commons Clause" License Condition v1.0\n${MIT}` },
     /LICENSE: no open-source licence/,
   ],
-  ["two, of which one is not", { LICENSE: MIT, "LICENSE-server": BUSL }, /LICENSE-server: no open-source licence/],
-  ["words that say nothing", { COPYING: "All rights reserved." }, /COPYING: no open-source licence/],
-  ["none", { "license.go": MIT }, /: no licence$/],
-])("%s", (_, files, problem) => {
+  [
+    "rejects two licences of which one is not open-source",
+    { LICENSE: MIT, "LICENSE-server": BUSL },
+    /LICENSE-server: no open-source licence/,
+  ],
+  ["rejects a file that grants no rights", { COPYING: "All rights reserved." }, /COPYING: no open-source licence/],
+  ["rejects a package without a licence file", { "license.go": MIT }, /: no licence$/],
+])("licenceProblem: %s", (_, files, problem) => {
   given(files);
   const found = licenceProblem(join(top, "api"), top);
   if (problem === undefined) expect(found).toBeUndefined();
