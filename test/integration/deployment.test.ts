@@ -120,7 +120,7 @@ async function install(): Promise<void> {
   );
 }
 
-/** Has the layout of the tarball of `npm run package`, with this machine's Node.js. test/long runs the real one. */
+/** Builds a tarball with the layout of `npm run package` and this machine's Node.js. test/long runs the real one. */
 async function makeTarball(): Promise<Buffer> {
   const name = "hypercore-ibrl-0.0.0+1-linux";
   cpSync(join(scratch, "node_modules", JOB), join(scratch, name), { recursive: true });

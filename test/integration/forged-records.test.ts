@@ -89,7 +89,7 @@ const contextNow = (node: string) => context({ nowMs: Date.now(), node });
 const runStrictListing = (...args: string[]): Promise<Finished> =>
   runCli(["cluster", "metrics", "--strict", ...args], cluster.environment());
 
-/** The victim's beacon in each event that the reader's agent holds, oldest first. */
+/** Returns the victim's beacons from the events that the reader's agent has, oldest first. */
 async function victimsBeacons(): Promise<Verified<Beacon>[]> {
   return (await eventPayloads(reader.consul)).flatMap((payload) => {
     const opened = verifyRecord(BEACON, payload, contextNow(victim.name));
