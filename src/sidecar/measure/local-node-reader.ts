@@ -88,7 +88,7 @@ export class LocalNodeReader implements NodeReader {
     const detected = capabilitiesOf(local.node, host, extraCapabilities);
     const zone = self?.zone ?? local.node.value?.zone;
     const all = {
-      coordinate: coordinate,
+      coordinate,
       "queue depth": queue,
       workloads,
       price: microUsd,
@@ -119,22 +119,22 @@ export class LocalNodeReader implements NodeReader {
     Readings,
     "latency" | "jitterUs" | "lossRatio" | "coordinate"
   > {
-    const headline = this.deps.probeSummary();
-    if (headline !== undefined) this.deps.logger.debug({ reading: "probes", value: headline }, "reading");
-    const us = headline === undefined ? estimate?.rttUs : headline.latencyUs;
-    const source = headline === undefined ? "estimated" : "measured";
+    const summary = this.deps.probeSummary();
+    if (summary !== undefined) this.deps.logger.debug({ reading: "probes", value: summary }, "reading");
+    const us = summary === undefined ? estimate?.rttUs : summary.latencyUs;
+    const source = summary === undefined ? "estimated" : "measured";
     return omitUndefined({
       coordinate: own && signedCoordinate(own),
       latency: us === undefined ? undefined : ({ us: Math.round(us), source } as const),
-      jitterUs: headline?.jitterUs === undefined ? undefined : Math.round(headline.jitterUs),
-      lossRatio: headline?.lossRatio,
+      jitterUs: summary?.jitterUs === undefined ? undefined : Math.round(summary.jitterUs),
+      lossRatio: summary?.lossRatio,
     });
   }
 
   async #readCoordinate(self: AgentSelf | undefined, signal: AbortSignal): Promise<Reading<CoordinateReading>> {
     if (self === undefined) return unmeasured("consul-absent");
-    const { clock, consul, random, probeSummary: headline } = this.deps;
-    const isProbing = headline() !== undefined;
+    const { clock, consul, random, probeSummary } = this.deps;
+    const isProbing = probeSummary() !== undefined;
     const cached = this.#coordinate;
     const ageMs = cached === undefined ? Infinity : clock.monoMs() - cached.atMs;
     if (

@@ -186,7 +186,7 @@ export class KnownPeers {
       [...this.#relatedNodes, ...this.#guests.keys()],
       {
         linked: (node) => this.linked.has(keys.get(node) ?? ""),
-        silent: (node) => prober.reach.of(keys.get(node) ?? "").silentSinceMs !== undefined,
+        unresponsive: (node) => prober.reach.of(keys.get(node) ?? "").silentSinceMs !== undefined,
       },
       signal,
     );

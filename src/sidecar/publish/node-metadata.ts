@@ -51,7 +51,7 @@ export class NodeMetadata {
     this.#budget = new TokenBucket(writesPerS, writeBurst);
     const beaconChanged = beaconChangeDetector();
     this.#writer = new ThrottledWriter({
-      moved: (before, now, monoMs) =>
+      hasChanged: (before, now, monoMs) =>
         beaconChanged(before, now, monoMs) || deps.diagnosis.current?.state !== this.#writtenState,
       budget: this.#budget,
       backoff: deps.backoff,

@@ -73,7 +73,7 @@ export class PublishTelemetry {
       if (target === "service" || target === "kv") metrics.stateChanges.inc();
     } else if (outcome === "not-due") {
       metrics.broadcastSkipped.inc();
-      if (target === "pin") this.#targets.pin.up(); // Consul answered: the pin is there already
+      if (target === "pin") this.#targets.pin.up(); // Checking the pin was a successful read.
     } else if (outcome === "deferred") metrics.writeDeferred.inc();
     else if (error !== undefined) {
       metrics.targetWriteFailure(target);

@@ -66,8 +66,14 @@ export class RecordWrites {
 
   constructor(private readonly deps: RecordWritesDeps) {
     const { consul, self, clock, random, backoff, limits, diagnosis } = deps;
-    const writer = <R>(moved: ChangeDetector<R>) =>
-      new ThrottledWriter({ moved, budget: self.writes, backoff: backoff(), random, monoMs: () => clock.monoMs() });
+    const writer = <R>(hasChanged: ChangeDetector<R>) =>
+      new ThrottledWriter({
+        hasChanged,
+        budget: self.writes,
+        backoff: backoff(),
+        random,
+        monoMs: () => clock.monoMs(),
+      });
     this.#registration = new Registration(consul, limits.measureIntervalMs, deps.grpcPort);
     const beaconChanged = beaconChangeDetector();
     this.#service = writer<Beacon>(

@@ -39,10 +39,11 @@ const BEACON_DEADBANDS: readonly (Deadband & { of: (beacon: Beacon) => number | 
 
 /** Creates a change detector for beacons. It keeps a hold-down timer for each number, so each writer needs its own. */
 export function beaconChangeDetector(): ChangeDetector<Beacon> {
-  const numbers = BEACON_DEADBANDS.map(({ of, ...deadband }) => ({ of, moved: deadbandDetector(deadband) }));
+  const numbers = BEACON_DEADBANDS.map(({ of, ...deadband }) => ({ of, hasChanged: deadbandDetector(deadband) }));
   return (before, now, monoMs) => {
-    const moved = numbers.filter((number) => number.moved(number.of(before), number.of(now), monoMs));
-    return moved.length > 0 || hasClockStepped(before, now) || anyFieldDiffers(before, now, BEACON_EXACT_FIELDS);
+    // Each detector must see each beacon to keep its timer right, so this does not stop at the first change.
+    const changed = numbers.filter(({ of, hasChanged }) => hasChanged(of(before), of(now), monoMs));
+    return changed.length > 0 || hasClockStepped(before, now) || anyFieldDiffers(before, now, BEACON_EXACT_FIELDS);
   };
 }
 

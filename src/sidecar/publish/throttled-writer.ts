@@ -12,7 +12,7 @@ export type WriteOutcome = "written" | "not-due" | "deferred" | "failed";
 export type WriteReason = "first" | "changed" | "hastened" | "interval";
 
 export interface ThrottledWriterDeps<R> {
-  moved: ChangeDetector<R>;
+  hasChanged: ChangeDetector<R>;
   /** Writers that write to the same Raft log share this token bucket. */
   budget: TokenBucket;
   backoff: Backoff;
@@ -51,11 +51,11 @@ export class ThrottledWriter<R> {
     write: (reason: WriteReason) => Promise<void>,
   ): Promise<WriteOutcome> {
     const nowMs = this.deps.monoMs();
-    const moved = this.#last !== undefined && this.deps.moved(this.#last, record, nowMs);
-    if (this.#last !== undefined && nowMs < this.#dueAtMs && !moved) return "not-due";
+    const isChanged = this.#last !== undefined && this.deps.hasChanged(this.#last, record, nowMs);
+    if (this.#last !== undefined && nowMs < this.#dueAtMs && !isChanged) return "not-due";
     if (nowMs < this.#notBeforeMs) return "failed";
     const reason =
-      this.#last === undefined ? "first" : moved ? "changed" : this.#dueAtMs === 0 ? "hastened" : "interval";
+      this.#last === undefined ? "first" : isChanged ? "changed" : this.#dueAtMs === 0 ? "hastened" : "interval";
     // A routine rewrite leaves one token in the bucket for a real change.
     if (!this.deps.budget.tryTake(nowMs, reason === "interval" ? 1 : 0)) return "deferred";
     try {

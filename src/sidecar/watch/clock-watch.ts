@@ -36,10 +36,7 @@ interface PeerSamples {
 
 /** All offsets are in milliseconds, and are positive if the other clock is ahead. */
 export interface ClockFaults {
-  /**
-   * How far the median of all clocks, this node's included, is ahead of this node's; undefined with fewer than two
-   * peers.
-   */
+  /** This is the median offset of all clocks, including this node's. It is absent with fewer than two peers. */
   medianMs?: number;
   /** This is the median offset of all clocks, including this node's. It is absent with fewer than two peers. */
   whose?: "own" | "fleet";
@@ -93,7 +90,7 @@ export class ClockWatch {
  */
 export function clockFaults(offsets: ReadonlyMap<string, number>, movedMs: number | undefined): ClockFaults {
   if (offsets.size < MIN_PEERS) return { peers: new Map() };
-  const medianMs = median([0, ...offsets.values()]); // 0 is this node's own clock
+  const medianMs = median([0, ...offsets.values()]); // The 0 is this node's own clock.
   const peers = new Map(
     [...offsets]
       .map(([node, offsetMs]): [string, number] => [node, offsetMs - medianMs])

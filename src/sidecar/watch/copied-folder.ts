@@ -31,7 +31,7 @@ export class CopiedStateDirCheck {
    */
   async findOriginal(signal: AbortSignal): Promise<Verified<NodeState> | undefined> {
     const { self, peerRecords } = this.deps;
-    const { nodeRef: nodeRef, identity, node: own } = self;
+    const { nodeRef, identity, node: own } = self;
     if (nodeRef === undefined || identity.created || this.#checkedAs === nodeRef.node) return undefined;
     try {
       await peerRecords.list(signal);

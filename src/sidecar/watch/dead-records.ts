@@ -72,7 +72,7 @@ export interface DeadRecordsCleanupDeps {
  */
 export async function removeAsLeader(deps: DeadRecordsCleanupDeps, signal: AbortSignal): Promise<void> {
   const { consul, clock, self, leader, logger } = deps;
-  const { nodeRef: nodeRef, problems } = self;
+  const { nodeRef, problems } = self;
   if (nodeRef === undefined || !leader.isLeading || problems.has("clock")) return;
   try {
     if ((await consul.self({ signal })).hasAcls) return;

@@ -120,7 +120,7 @@ export class PeerRecords {
    */
   async read(
     nodes: Iterable<string>,
-    { linked, silent }: Record<"linked" | "silent", (node: string) => boolean>,
+    { linked, unresponsive }: Record<"linked" | "unresponsive", (node: string) => boolean>,
     signal: AbortSignal,
   ): Promise<boolean> {
     const wanted = new Set(nodes);
@@ -138,7 +138,7 @@ export class PeerRecords {
       return (
         hasChanged ||
         (linked(node) && entry.digest.ports !== digest.ports) ||
-        ((this.#trustedState(node) === undefined || silent(node)) && this.deps.clock.monoMs() >= entry.retryAtMs)
+        ((this.#trustedState(node) === undefined || unresponsive(node)) && this.deps.clock.monoMs() >= entry.retryAtMs)
       );
     });
     await forEachOf(due, READ_CONCURRENCY, (node) => this.#read(node, signal));
@@ -162,7 +162,7 @@ export class PeerRecords {
     signal: AbortSignal,
   ): Promise<{ records: Verified<NodeState>[]; knownUntilMs: number | undefined }> {
     const { self, states } = this.deps;
-    const { nodeRef: nodeRef } = self;
+    const { nodeRef } = self;
     if (nodeRef === undefined) return { records: [], knownUntilMs: undefined };
     const read = (node: string) => states.readNode(node, nodeRef.datacenter, { consistency: "stale", signal });
     const peers = [...new Set(nodes)].filter((node) => this.#trustedState(node) !== undefined);

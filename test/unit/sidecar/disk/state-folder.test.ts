@@ -33,7 +33,7 @@ beforeEach(() => (dir = mkdtempSync(join(tmpdir(), "ibrl-state-"))));
 afterEach(() => rmSync(dir, { recursive: true, force: true }));
 const keyFile = () => join(dir, IDENTITY_FILE);
 
-function epochIn(folder: string, fs?: FileSystem): EpochCounter {
+function startEpoch(folder: string, fs?: FileSystem): EpochCounter {
   return new EpochCounter(
     folder,
     (error) => {
@@ -43,7 +43,7 @@ function epochIn(folder: string, fs?: FileSystem): EpochCounter {
   );
 }
 
-function refusal(run: () => unknown): StateError {
+function stateErrorOf(run: () => unknown): StateError {
   try {
     run();
   } catch (error) {
@@ -67,7 +67,7 @@ describe("loadOrCreateIdentity", () => {
   test.each([0, 1, 60, 117])("throws for a key truncated to %i bytes, and leaves the file unchanged", (bytes) => {
     loadOrCreateIdentity(dir);
     truncateSync(keyFile(), bytes);
-    const error = refusal(() => loadOrCreateIdentity(dir));
+    const error = stateErrorOf(() => loadOrCreateIdentity(dir));
     expect(error).toMatchObject({ code: "content", path: keyFile() });
     expect(error.message).toContain("Restore it from a backup");
     expect(readFileSync(keyFile())).toHaveLength(bytes);
@@ -76,7 +76,7 @@ describe("loadOrCreateIdentity", () => {
   test("throws for a key that others can read, and names the chmod command", () => {
     loadOrCreateIdentity(dir);
     chmodSync(keyFile(), 0o644);
-    const error = refusal(() => loadOrCreateIdentity(dir));
+    const error = stateErrorOf(() => loadOrCreateIdentity(dir));
     expect(error).toMatchObject({ code: "mode" });
     expect(error.message).toContain(`chmod 600 ${keyFile()}`);
   });
@@ -84,18 +84,18 @@ describe("loadOrCreateIdentity", () => {
   test("throws for a symlink, and does not write to its target", () => {
     const target = join(dir, "elsewhere");
     symlinkSync(target, keyFile());
-    expect(refusal(() => loadOrCreateIdentity(dir))).toMatchObject({ code: "symlink" });
+    expect(stateErrorOf(() => loadOrCreateIdentity(dir))).toMatchObject({ code: "symlink" });
     expect(existsSync(target)).toBe(false);
   });
 
   test("throws if the path is a directory", () => {
     mkdirSync(keyFile());
-    expect(refusal(() => loadOrCreateIdentity(dir)).path).toBe(keyFile());
+    expect(stateErrorOf(() => loadOrCreateIdentity(dir)).path).toBe(keyFile());
   });
 
   test("throws for a key that is not ed25519", () => {
     writeFileSync(keyFile(), "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n", { mode: 0o600 });
-    expect(refusal(() => loadOrCreateIdentity(dir))).toMatchObject({ code: "content" });
+    expect(stateErrorOf(() => loadOrCreateIdentity(dir))).toMatchObject({ code: "content" });
   });
 
   test.each([
@@ -104,7 +104,7 @@ describe("loadOrCreateIdentity", () => {
     ["EACCES", "Run this as the user that the directory belongs to"],
   ])("throws on %s instead of using an unsaved key", (code, fix) => {
     const fs = failingAt(0, code);
-    const error = refusal(() => loadOrCreateIdentity(dir, fs));
+    const error = stateErrorOf(() => loadOrCreateIdentity(dir, fs));
     expect(error).toMatchObject({ code: "unwritable", path: keyFile() });
     expect(error.message).toContain(fix);
     expect(existsSync(keyFile())).toBe(false);
@@ -146,7 +146,7 @@ describe("removeStaleTemporaryFiles", () => {
 describe("makeStateDir", () => {
   test("throws with advice if a file is in the way", () => {
     writeFileSync(join(dir, "file"), "");
-    expect(refusal(() => makeStateFolder(join(dir, "file", "state")))).toMatchObject({ code: "unwritable" });
+    expect(stateErrorOf(() => makeStateFolder(join(dir, "file", "state")))).toMatchObject({ code: "unwritable" });
   });
 });
 
@@ -155,16 +155,16 @@ describe("writeAtomically with a power cut at each step", () => {
     for (let step = 0; step < 12; step++) {
       rmSync(dir, { recursive: true, force: true });
       mkdirSync(dir);
-      const before = epochIn(dir).epoch;
+      const before = startEpoch(dir).epoch;
       let cut = false;
       try {
-        epochIn(dir, failingAt(step, "EIO"));
+        startEpoch(dir, failingAt(step, "EIO"));
       } catch {
         cut = true;
       }
       const onDisk = JSON.parse(readFileSync(join(dir, EPOCH_FILE), "utf8")) as { epoch: number };
       expect([before, before + 1]).toContain(onDisk.epoch);
-      expect(epochIn(dir).epoch).toBeGreaterThan(before);
+      expect(startEpoch(dir).epoch).toBeGreaterThan(before);
       if (!cut) expect(onDisk.epoch).toBe(before + 1);
     }
   });
@@ -204,21 +204,21 @@ describe("writeAtomically with a power cut at each step", () => {
 
 describe("EpochCounter", () => {
   test("raises the epoch and resets the sequence at each start", () => {
-    const first = epochIn(dir);
+    const first = startEpoch(dir);
     expect([first.next(), first.next()]).toEqual([
       { epoch: 1, sequence: 1 },
       { epoch: 1, sequence: 2 },
     ]);
     expect(JSON.parse(readFileSync(join(dir, EPOCH_FILE), "utf8"))).toEqual({ v: 1, epoch: 1 });
-    expect(epochIn(dir).next()).toEqual({ epoch: 2, sequence: 1 });
+    expect(startEpoch(dir).next()).toEqual({ epoch: 2, sequence: 1 });
   });
 
   test("rises above the cluster's epoch once, and saves the result", () => {
-    const counter = epochIn(dir);
+    const counter = startEpoch(dir);
     expect(counter.raiseAbove(7)).toBe(true);
     expect(counter.next()).toEqual({ epoch: 8, sequence: 1 });
     expect(counter.raiseAbove(7)).toBe(false);
-    expect(epochIn(dir).epoch).toBe(9);
+    expect(startEpoch(dir).epoch).toBe(9);
   });
 
   test("uses an epoch that it cannot save, and reports the disk error", () => {
@@ -236,7 +236,7 @@ describe("EpochCounter", () => {
     "throws with advice for the file content %j",
     (content) => {
       writeFileSync(join(dir, EPOCH_FILE), content, { mode: 0o600 });
-      expect(refusal(() => epochIn(dir))).toMatchObject({ code: "content", path: join(dir, EPOCH_FILE) });
+      expect(stateErrorOf(() => startEpoch(dir))).toMatchObject({ code: "content", path: join(dir, EPOCH_FILE) });
     },
   );
 });
@@ -248,7 +248,7 @@ describe("loadOrCreateProbeKeys", () => {
     expect(statSync(join(dir, PROBE_KEY_FILE)).mode & 0o777).toBe(0o600);
     expect(loadOrCreateProbeKeys(dir).publicKey).toEqual(first.publicKey);
     writeFileSync(join(dir, PROBE_KEY_FILE), "ab");
-    expect(refusal(() => loadOrCreateProbeKeys(dir))).toMatchObject({ code: "content" });
+    expect(stateErrorOf(() => loadOrCreateProbeKeys(dir))).toMatchObject({ code: "content" });
   });
 });
 
@@ -280,7 +280,7 @@ describe("the pin file", () => {
 
   test("throws if it is damaged, rather than forgetting the pins", () => {
     writeFileSync(join(dir, PIN_FILE), '{"v":1,"pins":[{"v":1,"node":"n1"}]}', { mode: 0o600 });
-    expect(refusal(() => readPins(dir))).toMatchObject({ code: "content" });
+    expect(stateErrorOf(() => readPins(dir))).toMatchObject({ code: "content" });
   });
 });
 

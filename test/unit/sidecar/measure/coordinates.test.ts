@@ -21,10 +21,10 @@ const coordinate = fc.record({
 });
 
 /** Returns a coordinate on one axis, `ms` from the origin. */
-function at(ms: number, change: Partial<Coordinate> = {}): Coordinate {
+function coordinateAt(ms: number, change: Partial<Coordinate> = {}): Coordinate {
   return { vector: [ms / 1000, 0, 0], error: 0.2, adjustment: 0, height: 0, ...change };
 }
-const INITIAL = at(0, { error: 1.5, height: 10e-6 });
+const INITIAL = coordinateAt(0, { error: 1.5, height: 10e-6 });
 const alive = (...names: string[]): Member[] => names.map((name) => ({ name, address: "192.0.2.1", status: "alive" }));
 
 describe("estimateRttUs", () => {
@@ -48,29 +48,39 @@ describe("estimateRttUs", () => {
   });
 
   test.each<[string, Coordinate, Coordinate, number | undefined]>([
-    ["distance", at(0), at(10), 10_000],
-    ["heights are added", at(0, { height: 0.001 }), at(10, { height: 0.002 }), 13_000],
-    ["adjustments are added", at(0, { adjustment: -0.001 }), at(10, { adjustment: -0.002 }), 7_000],
+    ["distance", coordinateAt(0), coordinateAt(10), 10_000],
+    ["heights are added", coordinateAt(0, { height: 0.001 }), coordinateAt(10, { height: 0.002 }), 13_000],
+    ["adjustments are added", coordinateAt(0, { adjustment: -0.001 }), coordinateAt(10, { adjustment: -0.002 }), 7_000],
     [
       "adjustments that leave nothing are left out",
-      at(0, { adjustment: -0.005 }),
-      at(10, { adjustment: -0.005 }),
+      coordinateAt(0, { adjustment: -0.005 }),
+      coordinateAt(10, { adjustment: -0.005 }),
       10_000,
     ],
-    ["adjustments below zero are left out", at(0, { adjustment: -1 }), at(10), 10_000],
-    ["nanoseconds are cut, not rounded", at(0, { vector: [0, 0, 0] }), at(0, { vector: [1.9999e-9, 0, 0] }), 0.001],
-    ["a coordinate that has seen nothing", INITIAL, at(10), undefined],
-    ["the other one has seen nothing", at(10), INITIAL, undefined],
-    ["at the origin but with an error below the first", at(0), at(10), 10_000],
-    ["a high error away from the origin", at(5, { error: 1.5 }), at(10), 5_000],
-    ["other dimensions", at(0), at(10, { vector: [0.01, 0] }), undefined],
-    ["no dimensions", at(0, { vector: [] }), at(0, { vector: [] }), undefined],
-    ["NaN in a vector", at(0), at(10, { vector: [Number.NaN, 0, 0] }), undefined],
-    ["an infinite height", at(0), at(10, { height: Infinity }), undefined],
-    ["a NaN adjustment", at(0), at(10, { adjustment: Number.NaN }), undefined],
-    ["a NaN error", at(0, { error: Number.NaN }), at(10), undefined],
-    ["finite, but the distance is not", at(0, { vector: [1e200, 0, 0] }), at(0, { vector: [-1e200, 0, 0] }), undefined],
-    ["a negative length", at(0, { height: -1 }), at(10), undefined],
+    ["adjustments below zero are left out", coordinateAt(0, { adjustment: -1 }), coordinateAt(10), 10_000],
+    [
+      "nanoseconds are cut, not rounded",
+      coordinateAt(0, { vector: [0, 0, 0] }),
+      coordinateAt(0, { vector: [1.9999e-9, 0, 0] }),
+      0.001,
+    ],
+    ["a coordinate that has seen nothing", INITIAL, coordinateAt(10), undefined],
+    ["the other one has seen nothing", coordinateAt(10), INITIAL, undefined],
+    ["at the origin but with an error below the first", coordinateAt(0), coordinateAt(10), 10_000],
+    ["a high error away from the origin", coordinateAt(5, { error: 1.5 }), coordinateAt(10), 5_000],
+    ["other dimensions", coordinateAt(0), coordinateAt(10, { vector: [0.01, 0] }), undefined],
+    ["no dimensions", coordinateAt(0, { vector: [] }), coordinateAt(0, { vector: [] }), undefined],
+    ["NaN in a vector", coordinateAt(0), coordinateAt(10, { vector: [Number.NaN, 0, 0] }), undefined],
+    ["an infinite height", coordinateAt(0), coordinateAt(10, { height: Infinity }), undefined],
+    ["a NaN adjustment", coordinateAt(0), coordinateAt(10, { adjustment: Number.NaN }), undefined],
+    ["a NaN error", coordinateAt(0, { error: Number.NaN }), coordinateAt(10), undefined],
+    [
+      "finite, but the distance is not",
+      coordinateAt(0, { vector: [1e200, 0, 0] }),
+      coordinateAt(0, { vector: [-1e200, 0, 0] }),
+      undefined,
+    ],
+    ["a negative length", coordinateAt(0, { height: -1 }), coordinateAt(10), undefined],
   ])("%s", (_, a, b, rttUs) => {
     if (rttUs === undefined) expect(estimateRttUs(a, b)).toBeUndefined();
     else expect(estimateRttUs(a, b)).toBeCloseTo(rttUs, 3);
@@ -80,8 +90,8 @@ describe("estimateRttUs", () => {
 describe("isInitial", () => {
   test("is true only at the origin with Serf's initial error", () => {
     expect(isInitial(INITIAL)).toBe(true);
-    expect(isInitial(at(0, { error: 1.4999 }))).toBe(false);
-    expect(isInitial(at(1, { error: 1.5 }))).toBe(false);
+    expect(isInitial(coordinateAt(0, { error: 1.4999 }))).toBe(false);
+    expect(isInitial(coordinateAt(1, { error: 1.5 }))).toBe(false);
   });
 });
 
@@ -106,7 +116,7 @@ describe("signedCoordinate", () => {
 
   test("drops an initial or non-finite coordinate, which gives no estimate", () => {
     expect(signedCoordinate(INITIAL)).toBeUndefined();
-    expect(signedCoordinate(at(1, { height: Number.NaN }))).toBeUndefined();
+    expect(signedCoordinate(coordinateAt(1, { height: Number.NaN }))).toBeUndefined();
     const initial = { vectorNs: [0, 0, 0], adjustmentNs: 0, heightNs: 10_000, errorRatio: 1.5 };
     const other = { vectorNs: [10_000_000, 0, 0], adjustmentNs: 0, heightNs: 0, errorRatio: 0.2 };
     expect(signedDistanceUs(initial, other)).toBeUndefined();
@@ -116,10 +126,10 @@ describe("signedCoordinate", () => {
 });
 
 describe("readLatencyEstimate", () => {
-  const own = { node: "me", ...at(0.001) };
+  const own = { node: "me", ...coordinateAt(0.001) };
   const peer = (node: string, ms: number, change?: Partial<Coordinate>): NodeCoordinate => ({
     node,
-    ...at(ms + 0.001, change),
+    ...coordinateAt(ms + 0.001, change),
   });
   /** Reads the estimate from a fake Consul with these coordinates. */
   async function estimate(coordinates: readonly NodeCoordinate[], members: readonly Member[], random = Math.random) {

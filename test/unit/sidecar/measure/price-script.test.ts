@@ -19,7 +19,7 @@ const never = new AbortController().signal;
 const run = (path: string, deadlineMs = 10_000, signal: AbortSignal = never): Promise<string> =>
   runProgram({ path, env: { PATH: process.env["PATH"], SHOWN: "yes" }, deadlineMs, signal });
 
-async function failure(running: Promise<string>): Promise<{ code: string; message: string }> {
+async function rejectionOf(running: Promise<string>): Promise<{ code: string; message: string }> {
   const error = await running.then(
     () => undefined,
     (reason: unknown) => reason as ProgramError,
@@ -29,7 +29,7 @@ async function failure(running: Promise<string>): Promise<{ code: string; messag
 }
 
 /** Waits until the process no longer exists, not even as a zombie. */
-async function gone(pid: number): Promise<void> {
+async function untilProcessGone(pid: number): Promise<void> {
   for (;;) {
     try {
       process.kill(pid, 0);
@@ -40,7 +40,7 @@ async function gone(pid: number): Promise<void> {
   }
 }
 
-async function written(path: string): Promise<number> {
+async function readPidWhenWritten(path: string): Promise<number> {
   while (!existsSync(path) || readFileSync(path, "utf8").trim() === "") await delay(5);
   return Number(readFileSync(path, "utf8"));
 }
@@ -74,14 +74,14 @@ describe("runProgram", () => {
     ["a signal", program("kill -TERM $$"), "killed", "ended by SIGTERM"],
     ["endless output", program("exec yes"), "too-much-output", "more than 1024 bytes"],
   ])("rejects with an error code for %s", async (_, path, code, message) => {
-    const failed = await failure(run(path));
+    const failed = await rejectionOf(run(path));
     expect(failed).toEqual({ code, message: expect.stringContaining(message) });
   });
 
   test("rejects for a file that is not executable", async () => {
     const path = join(folder, "plain");
     writeFileSync(path, "0.01", { mode: 0o600 });
-    expect((await failure(run(path))).code).toBe("not-started");
+    expect((await rejectionOf(run(path))).code).toBe("not-started");
   });
 
   test("kills the program and its children at the deadline", async () => {
@@ -89,21 +89,21 @@ describe("runProgram", () => {
     const path = program(
       `trap '' TERM INT HUP; echo $$ > ${self}; sh -c 'trap "" TERM; echo $$ > ${child}; sleep 60' & wait`,
     );
-    const ended = failure(run(path, 1_500));
-    const pids = [await written(self), await written(child)];
+    const ended = rejectionOf(run(path, 1_500));
+    const pids = [await readPidWhenWritten(self), await readPidWhenWritten(child)];
     expect(await ended).toEqual({ code: "deadline", message: "did not end within 1.5 s" });
-    for (const pid of pids) await gone(pid);
+    for (const pid of pids) await untilProcessGone(pid);
   });
 
   test("kills the program on abort, and does not start it afterwards", async () => {
     const self = join(folder, "self-2");
     const stop = new AbortController();
-    const ended = failure(run(program(`echo $$ > ${self}; exec sleep 60`), 60_000, stop.signal));
-    const pid = await written(self);
+    const ended = rejectionOf(run(program(`echo $$ > ${self}; exec sleep 60`), 60_000, stop.signal));
+    const pid = await readPidWhenWritten(self);
     stop.abort();
     expect((await ended).code).toBe("aborted");
-    await gone(pid);
-    expect((await failure(run(program(`echo $$ > ${join(folder, "self-3")}`), 60_000, stop.signal))).code).toBe(
+    await untilProcessGone(pid);
+    expect((await rejectionOf(run(program(`echo $$ > ${join(folder, "self-3")}`), 60_000, stop.signal))).code).toBe(
       "aborted",
     );
     expect(existsSync(join(folder, "self-3"))).toBe(false);
@@ -115,8 +115,8 @@ describe("runProgram", () => {
       `process.on("SIGHUP", () => {}); const { spawn } = require("node:child_process"); const child = spawn("sleep", ["60"], { detached: true, stdio: "inherit" }); require("node:fs").writeFileSync(${JSON.stringify(orphan)}, String(child.pid)); child.unref();`,
       process.execPath,
     );
-    const ended = failure(run(path, 1_500));
-    const pid = await written(orphan);
+    const ended = rejectionOf(run(path, 1_500));
+    const pid = await readPidWhenWritten(orphan);
     expect((await ended).code).toBe("deadline");
     process.kill(pid, "SIGKILL");
   });

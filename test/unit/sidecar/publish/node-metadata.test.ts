@@ -36,7 +36,7 @@ const ALL_GONE = Object.fromEntries(
 );
 
 /** Offers one beacon per period, and returns what was written after each. */
-async function over(
+async function offerEach(
   beacons: readonly (Beacon | undefined)[],
   { absent = false, broken = false, everyMs = 1_000, states = [] as (NetworkState | undefined)[] } = {},
 ) {
@@ -84,8 +84,8 @@ describe("NodeMetadata", () => {
       "unique.ibrl.bandwidth_mbit": "940",
       "unique.ibrl.bandwidth_free_mbit": "739.5",
     };
-    expect((await over([BEACON])).written).toEqual([[0, "n1", values]]);
-    expect((await over([{ ...BEACON, latency: { us: 1_234, source: "estimated" } }])).written).toEqual([
+    expect((await offerEach([BEACON])).written).toEqual([[0, "n1", values]]);
+    expect((await offerEach([{ ...BEACON, latency: { us: 1_234, source: "estimated" } }])).written).toEqual([
       [0, "n1", { ...values, "unique.ibrl.latency_ms": null }],
     ]);
     expect(metaOf(undefined)).toEqual(ALL_GONE);
@@ -98,12 +98,12 @@ describe("NodeMetadata", () => {
       ...(second >= 20 ? { latency: { us: 9_000, source: "measured" } } : {}),
       ...(second >= 40 ? { priceMicroUsdPerGb: 1 } : {}),
     });
-    const { written } = await over(Array.from({ length: 145 }, (_, second) => at(second)));
+    const { written } = await offerEach(Array.from({ length: 145 }, (_, second) => at(second)));
     expect(written.map(([second]) => second)).toEqual([0, 30, 40, 140]);
   });
 
   test("stays within the write budget if a value changes constantly", async () => {
-    const { written, told } = await over(
+    const { written, told } = await offerEach(
       Array.from({ length: 80 }, (_, beat) => ({ ...BEACON, priceMicroUsdPerGb: beat })),
       { everyMs: 250 },
     );
@@ -115,25 +115,25 @@ describe("NodeMetadata", () => {
   });
 
   test("deletes all keys on removal, and does nothing if it never wrote any", async () => {
-    const { metadata, written, told } = await over([BEACON]);
+    const { metadata, written, told } = await offerEach([BEACON]);
     await metadata.remove();
     expect(written[1]).toEqual([1, "n1", ALL_GONE]);
     expect(told).toEqual(["written", "removed"]);
-    for (const none of [await over([BEACON], { absent: true }), await over([undefined])]) {
+    for (const none of [await offerEach([BEACON], { absent: true }), await offerEach([undefined])]) {
       await none.metadata.remove();
       expect(none.written).toEqual([]);
     }
   });
 
   test("reports a failed write, retries after the backoff, and still deletes the keys on removal", async () => {
-    const { metadata, told } = await over([BEACON, BEACON, BEACON], { broken: true });
+    const { metadata, told } = await offerEach([BEACON, BEACON, BEACON], { broken: true });
     await metadata.remove();
     expect(told).toEqual(["failed", "failed", "failed", "failed"]);
   });
 
   test("writes a new network state at once, although no value changed", async () => {
     const states = [undefined, "good", "good", "bad", "bad", "good"] as const;
-    const { written } = await over(
+    const { written } = await offerEach(
       states.map(() => BEACON),
       { states: [...states] },
     );

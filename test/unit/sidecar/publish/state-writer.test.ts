@@ -12,7 +12,7 @@ const NODE: Beacon["node"] = beacon().node;
 let sequence = 0;
 const stateOf = (workloads: readonly Workload[]) => verifiedState({ sequence: (sequence += 1), workloads });
 
-function written() {
+function createWriter() {
   const store = new KvStore();
   return {
     store,
@@ -33,7 +33,7 @@ const keysOf = (state: ReturnType<typeof stateOf>) =>
 
 describe("StateWriter", () => {
   test("writes up to ten workloads as one value, and lists old batches only once", async () => {
-    const { store, writer } = written();
+    const { store, writer } = createWriter();
     for (const count of [0, 10, 3]) {
       await writer.write(stateOf(placedWorkloads(count)));
       expect(await read(store)).toHaveLength(count);
@@ -43,7 +43,7 @@ describe("StateWriter", () => {
   });
 
   test("writes more workloads in one transaction: new batches, the state, then deletions", async () => {
-    const { store, writer, batches } = written();
+    const { store, writer, batches } = createWriter();
     const first = stateOf(placedWorkloads(23));
     await writer.write(first);
     expect(store.writes.at(-1)).toEqual({
@@ -70,7 +70,7 @@ describe("StateWriter", () => {
   });
 
   test("repairs changed, deleted and extra batches at the next write", async () => {
-    const { store, writer, batches } = written();
+    const { store, writer, batches } = createWriter();
     await writer.write(stateOf(placedWorkloads(23)));
     const [first = "", second = ""] = batches();
     await store.kvPut(first, "edited");
@@ -94,7 +94,7 @@ describe("StateWriter", () => {
     async (from, to) => {
       const before = placedWorkloads(from);
       const after = placedWorkloads(to, 5_000); // The two states have no batch in common.
-      const whole = written();
+      const whole = createWriter();
       await whole.writer.write(stateOf(before));
       const already = whole.store.writes.length;
       await whole.writer.write(stateOf(after));
@@ -105,7 +105,7 @@ describe("StateWriter", () => {
       );
 
       for (let crashAt = 1; crashAt <= steps; crashAt += 1) {
-        const { store, writer, batches } = written();
+        const { store, writer, batches } = createWriter();
         await writer.write(stateOf(before));
         let step = 0;
         store.afterWrite = () => {
@@ -126,7 +126,7 @@ describe("StateWriter", () => {
   );
 
   test("removes the state before its batches, if it has any", async () => {
-    const { store, writer } = written();
+    const { store, writer } = createWriter();
     await writer.write(stateOf(placedWorkloads(23)));
     await writer.remove(NODE);
     expect([...store.entries]).toEqual([]);
@@ -138,7 +138,7 @@ describe("StateWriter", () => {
   });
 
   test("lists the batches again after forget() or a failed write", async () => {
-    const { store, writer } = written();
+    const { store, writer } = createWriter();
     await writer.write(stateOf([]));
     await store.kvPut(batchKey(NODE, "0".repeat(64)), "of another process");
     writer.forget();
@@ -155,7 +155,7 @@ describe("StateWriter", () => {
   });
 
   test("rejects with the write's missing permission if the token may not list", async () => {
-    const { store } = written();
+    const { store } = createWriter();
     const refused = (operation: string, permission: string) =>
       new ConsulError("permission", operation, `lacks ${permission}`, { permission });
     const consul = {

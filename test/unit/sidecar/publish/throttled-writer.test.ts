@@ -2,12 +2,12 @@ import { Backoff } from "../../../../src/runtime/backoff.js";
 import { TokenBucket } from "../../../../src/runtime/token-bucket.js";
 import { ThrottledWriter } from "../../../../src/sidecar/publish/throttled-writer.js";
 
-function plane(options: { perS?: number; burst?: number } = {}) {
+function createWriter(options: { perS?: number; burst?: number } = {}) {
   const written: number[] = [];
   let broken = false;
   let monoMs = 0;
   const under = new ThrottledWriter<number>({
-    moved: (before, now) => Math.abs(before - now) >= 10,
+    hasChanged: (before, now) => Math.abs(before - now) >= 10,
     budget: new TokenBucket(options.perS ?? 1, options.burst ?? 2),
     backoff: new Backoff(() => 0.5, { initialMs: 1_000, maxMs: 8_000 }),
     random: () => 0,
@@ -34,7 +34,7 @@ function plane(options: { perS?: number; burst?: number } = {}) {
 
 describe("ThrottledWriter", () => {
   test("writes the first and a changed value at once, and an unchanged one after the interval", async () => {
-    const p = plane();
+    const p = createWriter();
     expect(await p.offer(0, 0)).toBe("written");
     expect(await p.offer(9, 5_000)).toBe("not-due");
     expect(await p.offer(10, 10_000)).toBe("written");
@@ -44,7 +44,7 @@ describe("ThrottledWriter", () => {
   });
 
   test("defers a constantly changing value when the budget is spent, and writes it later", async () => {
-    const p = plane({ perS: 0.01, burst: 2 });
+    const p = createWriter({ perS: 0.01, burst: 2 });
     const outcomes: string[] = [];
     for (let beat = 0; beat < 30; beat++) outcomes.push(await p.offer(beat % 2 === 0 ? 0 : 100, beat * 5_000));
     expect(outcomes.filter((o) => o === "written").length).toBeLessThanOrEqual(2 + 1.5);
@@ -52,14 +52,14 @@ describe("ThrottledWriter", () => {
   });
 
   test("keeps one token for a change when it rewrites an unchanged value", async () => {
-    const p = plane({ perS: 0.001, burst: 2 });
+    const p = createWriter({ perS: 0.001, burst: 2 });
     expect(await p.offer(0, 0)).toBe("written");
     expect(await p.offer(0, 200_000)).toBe("deferred");
     expect(await p.offer(10, 205_000)).toBe("written");
   });
 
   test("backs off during an outage, and then writes only the newest value", async () => {
-    const p = plane({ perS: 1, burst: 2 });
+    const p = createWriter({ perS: 1, burst: 2 });
     await p.offer(0, 0);
     p.break(true);
     const outcomes: string[] = [];
@@ -73,7 +73,7 @@ describe("ThrottledWriter", () => {
   });
 
   test("writes at the next offer after forget()", async () => {
-    const p = plane();
+    const p = createWriter();
     await p.offer(0, 0);
     p.forget();
     expect(await p.offer(0, 5_000)).toBe("written");

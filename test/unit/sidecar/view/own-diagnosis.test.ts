@@ -12,7 +12,7 @@ import { type Packet, SimulatedNetwork } from "../../../harness/simulated-networ
 type SimulatedHost = ReturnType<SimulatedNetwork["host"]>;
 
 const SEEDS = Number(process.env["HYPERCORE_TEST_SEEDS"] ?? 1);
-const BEAT_MS = 5_000;
+const TICK_MS = 5_000;
 const { signal } = new AbortController();
 
 class Diagnoses {
@@ -25,7 +25,7 @@ class Diagnoses {
   constructor(private readonly network: SimulatedNetwork) {
     for (const host of network.hosts) this.restart(host);
     const beat = (host: SimulatedHost): void => {
-      network.time.after(BEAT_MS, () => beat(host));
+      network.time.after(TICK_MS, () => beat(host));
       const diagnosis = this.of(host.number);
       if (host.sidecar !== "running") return;
       void diagnosis.update(signal).then(() => {
@@ -33,7 +33,7 @@ class Diagnoses {
           this.badAtMs.set(host.name, network.time.monoMs());
       });
     };
-    for (const host of network.hosts) network.time.after((host.number * 700) % BEAT_MS, () => beat(host));
+    for (const host of network.hosts) network.time.after((host.number * 700) % TICK_MS, () => beat(host));
   }
 
   of(number: number): OwnDiagnosis {
@@ -106,7 +106,7 @@ describe("OwnDiagnosis", () => {
         if (fault.scope !== "host") return;
         // The run ends a minute after the page named the node. Writing the check takes one more tick.
         const onPageMs = network.time.monoMs() - 60_000;
-        expect((diagnoses.badAtMs.get("host-3") ?? Infinity) + BEAT_MS - onPageMs).toBeLessThanOrEqual(30_000);
+        expect((diagnoses.badAtMs.get("host-3") ?? Infinity) + TICK_MS - onPageMs).toBeLessThanOrEqual(30_000);
         expect(diagnoses.of(3).current?.findings[0]).toMatchObject({ kind: fault.kind, scope: "host" });
       },
     );

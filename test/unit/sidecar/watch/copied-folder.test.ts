@@ -16,7 +16,7 @@ const HERE = "11111111-0000-4000-8000-000000000001";
 const THERE = "22222222-0000-4000-8000-000000000002";
 
 /** Runs the check as node-2, which has the key of seed 1. */
-async function look(
+async function findOriginal(
   other: { node?: string; nodeId?: string; by?: number; issuedAtMs?: number; rotated?: Rotation },
   { isAlive = true, created = false } = {},
 ) {
@@ -49,11 +49,11 @@ async function look(
 
 describe("CopiedStateDirCheck", () => {
   test("finds another live node with this key", async () => {
-    expect(await look({})).toBe("node-1");
+    expect(await findOriginal({})).toBe("node-1");
   });
 
   test("finds a node that has rotated away from this key since the image was made", async () => {
-    expect(await look({ node: "n1", by: 2, rotated: rotation(1, 2, 13) })).toBe("n1");
+    expect(await findOriginal({ node: "n1", by: 2, rotated: rotation(1, 2, 13) })).toBe("n1");
   });
 
   test.each([
@@ -65,6 +65,6 @@ describe("CopiedStateDirCheck", () => {
     ["this node", { node: "node-2" }, {}],
     ["any host, if the key is new", {}, { created: true }],
   ] as const)("does not take %s for the original", async (_, other, more) => {
-    expect(await look(other, more)).toBeUndefined();
+    expect(await findOriginal(other, more)).toBeUndefined();
   });
 });

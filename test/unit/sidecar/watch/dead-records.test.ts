@@ -22,7 +22,7 @@ const catalog = (...nodes: string[]) => ({
 });
 
 /** Stores the records of a node whose state expired `days` ago. */
-async function leave(kv: KvStore, node: string, days: number): Promise<void> {
+async function storeExpiredNode(kv: KvStore, node: string, days: number): Promise<void> {
   const state = verifiedState({ node, issuedAtMs: NOW_MS - days * DAY_MS - 300_000 }, identity(1));
   await kv.kvPut(stateKey(node), stateDocument(state));
   await kv.kvPut(digestKey(state), "");
@@ -35,9 +35,9 @@ const remove = (kv: KvStore, there: string[], dryRun = false) =>
 describe("removeDeadRecords", () => {
   test("deletes a node that is not in the catalog and expired over a week ago, but keeps its pin", async () => {
     const kv = new KvStore();
-    await leave(kv, "dead", 7.001);
-    await leave(kv, "away", 6.999);
-    await leave(kv, "silent", 300); // This node is still in the catalog.
+    await storeExpiredNode(kv, "dead", 7.001);
+    await storeExpiredNode(kv, "away", 6.999);
+    await storeExpiredNode(kv, "silent", 300); // This node is still in the catalog.
     await kv.kvPut(stateKey("unsigned"), "{}");
     expect(await remove(kv, ["silent"], true)).toEqual(["dead"]);
     const before = [...kv.entries.keys()];
@@ -48,7 +48,7 @@ describe("removeDeadRecords", () => {
 
   test("deletes at most a hundred nodes per call", async () => {
     const kv = new KvStore();
-    for (let i = 0; i < MOST_HOSTS + 3; i += 1) await leave(kv, `dead-${String(i)}`, 8);
+    for (let i = 0; i < MOST_HOSTS + 3; i += 1) await storeExpiredNode(kv, `dead-${String(i)}`, 8);
     expect((await remove(kv, [])).length).toBe(100);
     expect((await remove(kv, [])).length).toBe(3);
   });
@@ -59,7 +59,7 @@ describe("StateStore with dead nodes in KV", () => {
     const kv = new KvStore();
     const there = Array.from({ length: 12 }, (_, i) => `node-${String(i)}`);
     for (const node of there) await kv.kvPut(stateKey(node), stateDocument(verifiedState({ node })));
-    for (let i = 0; i < dead; i += 1) await leave(kv, `dead-${String(i)}`, 8);
+    for (let i = 0; i < dead; i += 1) await storeExpiredNode(kv, `dead-${String(i)}`, 8);
     const refused: string[] = [];
     const reader = new StateStore(kv, { nowMs: () => NOW_MS } as never, { onRejected: (node) => refused.push(node) });
     await reader.read("dc1", { only: new Set(there) });

@@ -78,7 +78,7 @@ class Process {
 }
 
 /** Ticks both processes alternately. Each receives all beacons of both. */
-async function together(a: Process, b: Process, periods: number): Promise<void> {
+async function runBoth(a: Process, b: Process, periods: number): Promise<void> {
   for (let i = 1; i <= periods; i += 1) {
     for (const [offset, one] of [a, b].entries()) {
       await one.beat(NOW_MS + i * 1_000 + offset * 300);
@@ -92,18 +92,18 @@ const proven = (of: Process): boolean[] => [...new Set(of.kept.map((found) => ve
 describe("DuplicateKeyGuard", () => {
   test("makes the earlier process step down within three periods, and both keep evidence", async () => {
     const [earlier, later] = [new Process(5, NOW_MS - 60_000), new Process(6, NOW_MS)];
-    await together(earlier, later, 3);
+    await runBoth(earlier, later, 3);
     expect([earlier.told, later.told]).toEqual([["steps-down"], ["stays"]]);
     expect([earlier.self.steppedDown, later.self.steppedDown]).toEqual([true, false]);
     expect([proven(earlier), proven(later)]).toEqual([[true], [true]]);
     const silent = earlier.said.length;
-    await together(earlier, later, 3);
+    await runBoth(earlier, later, 3);
     expect([earlier.said.length, later.told]).toEqual([silent, ["stays"]]);
   });
 
   test("breaks a tie of epochs by a random step, so that one process steps down", async () => {
     const [a, b] = [new Process(6, NOW_MS, "n1", 0.1), new Process(6, NOW_MS, "n1", 0.9)];
-    await together(a, b, 4);
+    await runBoth(a, b, 4);
     expect([a.self.steppedDown, b.self.steppedDown]).toEqual([true, false]);
     expect(a.said.filter(({ record }) => record.epoch === b.self.epoch.epoch)).toEqual([]);
     expect([...proven(a), ...proven(b)]).not.toContain(false);
@@ -113,7 +113,7 @@ describe("DuplicateKeyGuard", () => {
   test("keeps the node that was pinned first if two nodes share a key, whatever the epochs", async () => {
     const pins = { [pinKey("dc1", "n1")]: "10", [pinKey("dc1", "n2")]: "99" };
     const [first, clone] = [new Process(5, NOW_MS, "n1", 0.5, pins), new Process(50, NOW_MS, "n2", 0.5, pins)];
-    await together(first, clone, 3);
+    await runBoth(first, clone, 3);
     expect([first.told, clone.told]).toEqual([["stays"], ["steps-down"]]);
     expect([...proven(first), ...proven(clone)]).not.toContain(false);
   });
@@ -121,17 +121,17 @@ describe("DuplicateKeyGuard", () => {
   test("lets nobody step down while the pins cannot be read, and retries", async () => {
     const pins: Record<string, string> = { [pinKey("dc1", "n1")]: "down", [pinKey("dc1", "n2")]: "99" };
     const [first, clone] = [new Process(5, NOW_MS, "n1", 0.5, pins), new Process(50, NOW_MS, "n2", 0.5, pins)];
-    await together(first, clone, 2);
+    await runBoth(first, clone, 2);
     expect([first.told, clone.told]).toEqual([[], []]);
     pins[pinKey("dc1", "n1")] = "10";
-    await together(first, clone, 2);
+    await runBoth(first, clone, 2);
     expect([first.told, clone.told]).toEqual([["stays"], ["steps-down"]]);
   });
 
   test("detects a duplicate even if the clock was ahead at startup", async () => {
     const [earlier, later] = [new Process(5, NOW_MS + 86_400_000), new Process(6, NOW_MS)];
     earlier.wallMs = NOW_MS;
-    await together(earlier, later, 3);
+    await runBoth(earlier, later, 3);
     expect([earlier.told, later.told]).toEqual([["steps-down"], ["stays"]]);
   });
 

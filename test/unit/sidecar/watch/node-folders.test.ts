@@ -14,7 +14,7 @@ const NODES = ["n1", "n2", "n3", "n4", "n5", "n6"];
 const VALUE = new Uint8Array(512 * 1024);
 
 /** Stores more under the prefix than a response may hold, even a response for a single node. */
-async function fill(store: KvStore, prefix: string): Promise<void> {
+async function flood(store: KvStore, prefix: string): Promise<void> {
   for (let i = 0; i < 60; i += 1) await store.kvPut(`${prefix}fill-${String(i)}`, VALUE);
 }
 
@@ -37,7 +37,7 @@ describe("nodeFolders", () => {
     for (const node of NODES) await store.kvPut(stateKey(node), stateDocument(verifiedState({ node })));
     const all = NODES.map((node) => [node, "ok"]);
     expect(await outcomes()).toEqual(all);
-    await fill(store, `${NODES_PREFIX}n3/`);
+    await flood(store, `${NODES_PREFIX}n3/`);
     expect(await outcomes()).toEqual(all.map(([node, ok]) => [node, node === "n3" ? "oversized" : ok]));
     for (const key of store.entries.keys()) if (key.includes("fill")) await store.kvDelete(key);
     expect(await outcomes()).toEqual(all);
@@ -48,7 +48,7 @@ describe("nodeFolders", () => {
     const store = new KvStore();
     const [first, third] = [rotation(1, 2, 7, "n1"), rotation(3, 4, 7, "n3")];
     for (const each of [first, third]) await store.kvPut(rotationKey(each), JSON.stringify(rotationDocument(each)));
-    await fill(store, "ibrl/v1/rotations/dc1/n3/");
+    await flood(store, "ibrl/v1/rotations/dc1/n3/");
     expect((await new RotationReader().read(store, "dc1")).map(({ node }) => node)).toEqual(["n1"]);
   });
 

@@ -57,7 +57,7 @@ function cluster() {
     await store.kvTxn(await new DigestWriter(store).operationsFor(state));
   };
   /** Advances the clock, polls once, and returns the nodes whose records were read. */
-  const look = async ({ afterMs = 60_000, linked = [] as string[], silent = [] as string[] } = {}): Promise<
+  const poll = async ({ afterMs = 60_000, linked = [] as string[], unresponsive = [] as string[] } = {}): Promise<
     string[]
   > => {
     clock.ms += afterMs;
@@ -65,7 +65,7 @@ function cluster() {
     await records.list(signal);
     await records.read(
       [...(records.nodes?.keys() ?? [])],
-      { linked: (node) => linked.includes(node), silent: (node) => silent.includes(node) },
+      { linked: (node) => linked.includes(node), unresponsive: (node) => unresponsive.includes(node) },
       signal,
     );
     return reads
@@ -78,30 +78,30 @@ function cluster() {
       .records()
       .map(({ record: { node } }) => node)
       .sort();
-  return { store, members, addresses, pins, states, clock, records, write, look, trusted };
+  return { store, members, addresses, pins, states, clock, records, write, poll, trusted };
 }
 
 describe("PeerRecords", () => {
   test("reads a record once, and again only if its key, probe address or sampling seeds change", async () => {
-    const { write, look, trusted } = cluster();
+    const { write, poll, trusted } = cluster();
     await write("n1", 1);
     await write("n2", 2);
-    expect(await look()).toEqual(["n1", "n2"]);
+    expect(await poll()).toEqual(["n1", "n2"]);
     expect(trusted()).toEqual(["n1", "n2"]);
     await write("n1", 1, { coordinate: { vectorNs: [1], adjustmentNs: 0, heightNs: 0, errorRatio: 1 } });
-    expect(await look()).toEqual([]);
+    expect(await poll()).toEqual([]);
     await write("n1", 1, { probe: { ...probe, port: 9 } });
-    expect(await look()).toEqual(["n1"]);
+    expect(await poll()).toEqual(["n1"]);
     await write("n2", 2, { draws: ["00112233445566ff"] });
-    expect(await look()).toEqual(["n2"]);
+    expect(await poll()).toEqual(["n2"]);
   });
 });
 
 describe("StateStore shared by PeerRecords and listings", () => {
   test("gives each caller what the other has read", async () => {
-    const { write, look, states, records } = cluster();
+    const { write, poll, states, records } = cluster();
     await write("n1", 1);
-    await look();
+    await poll();
     expect(states.get("n1")).toMatchObject({ ok: true, verified: records.records()[0] });
     await write("n1", 1, { zone: "west" });
     await states.read("dc1");
@@ -115,7 +115,7 @@ describe("StateStore shared by PeerRecords and listings", () => {
   ])("hides a peer whose record %s from listings, but keeps it for probing", async (_, reason, happen) => {
     const made = cluster();
     await made.write("n1", 1);
-    await made.look();
+    await made.poll();
     await happen(made);
     await made.states.read("dc1");
     expect(made.states.get("n1")).toEqual(reason && expect.objectContaining({ ok: false, reason }));
@@ -123,16 +123,16 @@ describe("StateStore shared by PeerRecords and listings", () => {
   });
 
   test("keeps probing a peer after a listing reads a state with another key, until its digest changes", async () => {
-    const { write, look, store, states, records, trusted } = cluster();
+    const { write, poll, store, states, records, trusted } = cluster();
     await write("n1", 1);
-    await look();
+    await poll();
     const forged = verifiedState({ node: "n1", probe: { ...probe, port: 9 } }, identity(2));
     await store.kvPut(stateKey("n1"), stateDocument(forged));
     await states.read("dc1");
     expect(states.get("n1")).toMatchObject({ ok: true, verified: { key: { hex: keyOf(2) } } });
     expect(records.records().map(({ key, record }) => [key.hex, record.probe])).toEqual([[keyOf(1), probe]]);
     await write("n1", 2);
-    expect(await look()).toEqual(["n1"]);
+    expect(await poll()).toEqual(["n1"]);
     expect([trusted(), records.trust()]).toEqual([[], ["pin-conflict"]]);
   });
 
@@ -149,40 +149,40 @@ describe("StateStore shared by PeerRecords and listings", () => {
 
 describe("PeerRecords", () => {
   test("rereads on a change of host ports only for a linked node", async () => {
-    const { write, look } = cluster();
+    const { write, poll } = cluster();
     await write("n1", 1);
-    await look();
+    await poll();
     await write("n1", 1, {
       workloads: placedWorkloads(1).map((each) => ({ ...each, endpoints: [{ address: "192.0.2.1", port: 80 }] })),
     });
-    expect(await look()).toEqual([]);
-    expect(await look({ linked: ["n1"] })).toEqual(["n1"]);
-    expect(await look({ linked: ["n1"] })).toEqual([]);
+    expect(await poll()).toEqual([]);
+    expect(await poll({ linked: ["n1"] })).toEqual(["n1"]);
+    expect(await poll({ linked: ["n1"] })).toEqual([]);
   });
 
   test("rereads an unresponsive node with backoff, and drops it when its record expires", async () => {
-    const { write, look, trusted, records } = cluster();
+    const { write, poll, trusted, records } = cluster();
     await write("n1", 1);
-    await look();
+    await poll();
     const times: number[] = [];
     for (let second = 0; second < 600; second += 10)
-      if ((await look({ afterMs: 10_000, silent: ["n1"] })).length > 0) times.push(second);
+      if ((await poll({ afterMs: 10_000, unresponsive: ["n1"] })).length > 0) times.push(second);
     expect(times.length).toBeLessThan(12); // There were 60 polls.
     expect(trusted()).toEqual([]);
-    await look({ afterMs: 900_000 });
+    await poll({ afterMs: 900_000 });
     await write("n1", 1, { epoch: 99 });
-    await look({ afterMs: 900_000 - 1 });
+    await poll({ afterMs: 900_000 - 1 });
     expect(trusted()).toEqual([]);
     await write("n1", 1, { epoch: 100 });
     records.retry(); // The node has sent a probe.
-    await look({ afterMs: 0 });
+    await poll({ afterMs: 0 });
     expect(trusted()).toEqual(["n1"]);
   });
 
   test("resets the backoff of a node that comes back or changes its address", async () => {
-    const { write, look, members, addresses } = cluster();
+    const { write, poll, members, addresses } = cluster();
     await write("n1", 1);
-    const later = () => look({ afterMs: 10_000, silent: ["n1"] });
+    const later = () => poll({ afterMs: 10_000, unresponsive: ["n1"] });
     const halfAnHour = async () => {
       for (let i = 0; i < 200; i += 1) await later();
     };
@@ -198,49 +198,49 @@ describe("PeerRecords", () => {
   });
 
   test("does not use a record that conflicts with the pin, and counts the conflict", async () => {
-    const { write, look, trusted, records } = cluster();
+    const { write, poll, trusted, records } = cluster();
     await write("n1", 1);
-    await look();
+    await poll();
     await write("n1", 7);
-    expect(await look()).toEqual(["n1"]);
+    expect(await poll()).toEqual(["n1"]);
     expect([trusted(), records.trust()]).toEqual([[], ["pin-conflict"]]);
   });
 
   test("stops trusting a node at the next read after its pin was deleted", async () => {
-    const { store, write, look, trusted } = cluster();
+    const { store, write, poll, trusted } = cluster();
     await write("n1", 1);
-    await look();
+    await poll();
     await store.kvDelete(pinKey("dc1", "n1"));
-    await look({ silent: ["n1"] });
+    await poll({ unresponsive: ["n1"] });
     expect(trusted()).toEqual([]);
   });
 
   test("soon rereads a node that has no pin yet", async () => {
-    const { store, write, look, trusted } = cluster();
+    const { store, write, poll, trusted } = cluster();
     await write("n1", 1);
     await store.kvDelete(pinKey("dc1", "n1"));
-    await look();
+    await poll();
     expect(trusted()).toEqual([]);
     await write("n1", 1);
-    await look({ afterMs: 1_100 });
+    await poll({ afterMs: 1_100 });
     expect(trusted()).toEqual(["n1"]);
   });
 
   test("omits a node that left the gossip pool, and lists a failed one as not alive", async () => {
-    const { members, write, look, records } = cluster();
+    const { members, write, poll, records } = cluster();
     for (const [i, node] of ["n1", "n2", "n3"].entries()) await write(node, i + 1);
     members.delete("n1");
     members.set("n2", "failed");
-    await look();
+    await poll();
     expect([...(records.nodes?.keys() ?? [])]).toEqual(["n2", "n3"]);
     expect(["n2", "n3", "unknown"].map((node) => records.isAlive(node))).toEqual([false, true, true]);
   });
 
   test("still finds and reads the other nodes if one floods its prefix with keys", async () => {
-    const { store, write, look, trusted } = cluster();
+    const { store, write, poll, trusted } = cluster();
     for (const [i, node] of ["n1", "n2"].entries()) await write(node, i + 1);
     for (let i = 0; i < 1_000; i += 1) await store.kvPut(`${digestPrefix("n1")}${"x".repeat(100)}${String(i)}`, "");
-    await look();
+    await poll();
     expect(trusted()).toEqual(["n1", "n2"]);
   });
 

@@ -94,7 +94,7 @@ class Cluster extends KvStore {
   }
 }
 
-function watching(cluster: Cluster) {
+function createWatcher(cluster: Cluster) {
   const clock = {
     elapsedMs: 0,
     nowMs: () => NOW_MS,
@@ -141,7 +141,7 @@ describe("Watcher with a node's first key", () => {
       cluster.instances = [instance("n1", 2)];
       cluster.pinsFail = code; // A refusal that names no permission means an unknown token.
       await cluster.pin("n1", 1);
-      const { after, pins, told } = watching(cluster);
+      const { after, pins, told } = createWatcher(cluster);
       expect(await after(1)).toEqual({ trust: "unverified", detail: "unpinned: the pins in KV were not read yet" });
       expect([told, pins.all()]).toEqual([[code], []]);
       cluster.pinsFail = undefined;
@@ -154,7 +154,7 @@ describe("Watcher with a node's first key", () => {
   test("waits for the node's pin, and soon rereads the pins", async () => {
     const cluster = new Cluster();
     cluster.instances = [instance("n1", 1)];
-    const { after, clock } = watching(cluster);
+    const { after, clock } = createWatcher(cluster);
     expect(await after(2)).toMatchObject({
       trust: "unverified",
       detail: expect.stringContaining("KV has no pin of n1 yet"),
@@ -168,7 +168,7 @@ describe("Watcher with a node's first key", () => {
     const cluster = new Cluster();
     cluster.instances = [instance("n1", 1)];
     cluster.withholds = true;
-    const { after, told } = watching(cluster);
+    const { after, told } = createWatcher(cluster);
     expect(await after(1)).toEqual({ trust: "first-use" });
     expect(told).toEqual(["permission"]);
   });
@@ -177,7 +177,7 @@ describe("Watcher with a node's first key", () => {
     const cluster = new Cluster();
     cluster.instances = [instance("n1", 2)];
     await cluster.pin("n1", 1);
-    const { watcher, registry, pins } = watching(cluster);
+    const { watcher, registry, pins } = createWatcher(cluster);
     await watcher.resync(new AbortController().signal);
     expect(registry.trustOf("n1", 0).trust).toBe("pin-conflict");
     expect(pins.all()).toMatchObject([{ publicKey: hexOf(1) }]);
@@ -189,7 +189,7 @@ describe("Watcher", () => {
     const cluster = new Cluster();
     cluster.withholds = true;
     cluster.instances = Array.from({ length: 200 }, (_, i) => instance(`n${String(i)}`, 1));
-    const { after, watcher, registry, clock } = watching(cluster);
+    const { after, watcher, registry, clock } = createWatcher(cluster);
     await after(2);
     expect(clock.monoMs()).toBe(6_000);
     cluster.instances.pop();
@@ -209,7 +209,7 @@ describe("Watcher", () => {
     cluster.withholds = true;
     cluster.instances = Array.from({ length: 200 }, (_, i) => instance(`n${String(i)}`, 1));
     cluster.fails = [false, true];
-    const { after, told, clock } = watching(cluster);
+    const { after, told, clock } = createWatcher(cluster);
     await after(2);
     expect([clock.monoMs(), told]).toEqual([7_000, ["permission", "catalog"]]);
   });
@@ -218,7 +218,7 @@ describe("Watcher", () => {
     const cluster = new Cluster();
     cluster.withholds = true;
     cluster.instances = Array.from({ length: 200 }, (_, i) => instance(`n${String(i)}`, 1));
-    const { watcher, registry, told, clock } = watching(cluster);
+    const { watcher, registry, told, clock } = createWatcher(cluster);
     await new Promise<void>((resolve) => {
       cluster.onWait = resolve;
       void watcher.run(new AbortController().signal);
@@ -243,7 +243,7 @@ describe("Watcher", () => {
     const cluster = new Cluster();
     cluster.instances = [instance("n1", 1), instance("n2", 2)];
     for (const [i, node] of ["n1", "n2"].entries()) await cluster.pin(node, i + 1);
-    const { watcher, after } = watching(cluster);
+    const { watcher, after } = createWatcher(cluster);
     expect(await after(1)).toEqual({ trust: "pinned" });
     watcher.forget();
     cluster.instances[1] = instance("n2", 1);
@@ -265,7 +265,7 @@ describe("Watcher with a node that floods the catalog", () => {
 
   test("does not read instances under other service IDs", async () => {
     const meta = { junk: "x".repeat(200_000) };
-    const { after, registry, told } = watching(
+    const { after, registry, told } = createWatcher(
       await full((node) =>
         node === "n2" ? Array.from({ length: 170 }, (_, i) => ({ serviceId: `other-${String(i)}`, meta })) : [],
       ),
@@ -278,7 +278,7 @@ describe("Watcher with a node that floods the catalog", () => {
   test("rejects only that node if its own instance is too large", async () => {
     const cluster = await full(() => []);
     cluster.instances[1]?.tags.push("x".repeat(33 * 1024 * 1024));
-    const { after, registry } = watching(cluster);
+    const { after, registry } = createWatcher(cluster);
     await after(1);
     expect(NODES.map((node) => registry.trustOf(node, 0))).toEqual([
       { trust: "pinned" },
