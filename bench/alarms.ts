@@ -1,7 +1,7 @@
 /**
- * How long it takes until the first sentence of the page names a fault, and until it is calm again, on real sidecars
- * with their default settings: asked at the host at one end of it, and at a third one, which only reads what the two
- * sign. The faults are made in the network.
+ * Measures how long the web UI's status line takes to report a network fault, and to clear it again. The sidecars are
+ * real and have default settings. Two nodes are polled: one end of the fault, and a third node that only reads what the
+ * two ends sign.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Host, Lab, whyNoLab } from "../test/harness/lab.js";

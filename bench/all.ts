@@ -1,6 +1,6 @@
 /**
- * The programs of bench/, one after the other: `node build/bench/all.js`. More than an hour on two quiet
- * cores; the long ones are the last.
+ * Runs the benchmarks listed below, one after the other: `node build/bench/all.js`. This takes more than an hour on two
+ * idle cores. The long ones come last.
  */
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";
@@ -36,6 +36,6 @@ for (const line of PROGRAMS) {
   });
   if (status !== 0) console.log(`${program} ended with ${String(status ?? signal)}`);
   if (status !== 0) failed += 1;
-  if (status === 130 || signal !== null) break; // Ctrl-C is for all of them
+  if (status === 130 || signal !== null) break; // Ctrl-C stops the whole series.
 }
 process.exitCode = failed === 0 ? 0 : 1;

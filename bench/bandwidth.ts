@@ -1,4 +1,7 @@
-/** Tests of bandwidth over links with a real limit, in network namespaces: error, cost, and what others feel. */
+/**
+ * Runs bandwidth tests over rate-limited links between network namespaces. It measures their error, their cost, and the
+ * delay that they add to other traffic.
+ */
 import { RunFolder } from "../src/dev/run-folder.js";
 import { ipKbit, type Limit, LimitedLink } from "../test/harness/limited-link.js";
 import { whyNoNamespaces } from "../test/harness/netns.js";

@@ -1,6 +1,6 @@
 /**
- * The C programs that our prober is compared with: the reflector of test/harness/stamp-peer.c and the paced sender
- * udp-rtt.c, compiled for one run. They share no code with the product. Needs `cc`, and Linux for the kernel's stamps.
+ * Compiles and runs the C programs that the prober is compared with: the reflector test/harness/stamp-peer.c and the
+ * paced sender udp-rtt.c. They share no code with the product. They need `cc`, and Linux for the kernel's timestamps.
  */
 import { type ChildProcess, execFile, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -11,10 +11,13 @@ import { promisify } from "node:util";
 import type { ProbeEndpoint } from "../src/sidecar/probe/probe-settings.js";
 
 export interface SenderRun {
-  /** Microseconds by probe: by the kernel's stamp, and by the clock after reading. */
+  /**
+   * Each probe has two round-trip times: one ends at the kernel's receive timestamp, the other when the program has
+   * read the reply.
+   */
   kernelUs: number[];
   readUs: number[];
-  /** Of the whole process, in microseconds. */
+  /** This is the CPU time of the whole sender process. */
   cpuUs: number;
 }
 
@@ -24,7 +27,7 @@ export class CPeers {
   private readonly sender = join(this.folder, "udp-rtt");
   private readonly running: ChildProcess[] = [];
 
-  /** Throws where there is no compiler. */
+  /** Throws if there is no C compiler. */
   constructor(private readonly signal: AbortSignal) {
     for (const [output, source] of [
       [this.reflector, "../test/harness/stamp-peer.c"],
@@ -36,7 +39,7 @@ export class CPeers {
     }
   }
 
-  /** One more reflector; with a key it answers authenticated probes only. */
+  /** Starts a reflector. If it has a key, it replies only to authenticated probes. */
   async reflect(address: string, key?: Uint8Array): Promise<ProbeEndpoint> {
     const args = ["reflect", address, "0", ...(key === undefined ? [] : [Buffer.from(key).toString("hex")])];
     const child = spawn(this.reflector, args, { stdio: ["ignore", "pipe", "inherit"] });
@@ -45,7 +48,7 @@ export class CPeers {
     return { address, port: Number(line.toString()) };
   }
 
-  /** Rejects where a probe was not answered. */
+  /** Runs the C sender. Rejects if a probe gets no reply. */
   async send({ address, port }: ProbeEndpoint, count: number, intervalMs: number): Promise<SenderRun> {
     const args = [address, String(port), String(count), String(intervalMs * 1_000)];
     const { stdout } = await promisify(execFile)(this.sender, args, { signal: this.signal });

@@ -1,7 +1,7 @@
 /**
- * What sidecars cost Consul as a cluster grows: real agents with production timings and one server, first alone, then
- * with a sidecar each. All of it runs in a network namespace of its own, where nftables counts what the server sends to
- * the other agents.
+ * Measures the load that sidecars put on Consul as a cluster grows. Real agents with production timings and one server
+ * run first alone, then with a sidecar each. Everything runs in a separate network namespace, where nftables counts
+ * what the server sends to the other agents.
  */
 import { execFileSync, spawn } from "node:child_process";
 import { mkdirSync } from "node:fs";
@@ -22,13 +22,16 @@ import { quantile, type Report, runBench } from "./report.js";
 
 const FOLDER_PREFIX = "hypercore-bench";
 const SIZES = [5, 20, 60];
-/** Shortest time over which a rate of writes is a rate: each node can save up some. */
+/** The peak write rate is averaged over this window, because each node's rate limit allows a short burst. */
 const BURST_S = 10;
-/** A sidecar looks for container engines every 15 s, at its next measurement. */
+/** This wait lets every sidecar notice a container engine. It checks for one every 15 s, at its next measurement. */
 const NOTICE_MS = 25_000;
 const ENGINE = "container";
 const INSIDE = "HYPERCORE_BENCH_NETWORK";
-/** Of the one server, node 1: answers to other agents' RPC and streams, and gossip (UDP, and TCP both ways). */
+/**
+ * These rules count what the only server (node 1) sends to other agents: RPC responses and streams, and gossip (UDP,
+ * and TCP connections that either side opened).
+ */
 const COUNTERS = `table inet bench {
   counter rpc {}
   counter gossip {}
@@ -64,7 +67,9 @@ else {
   });
 }
 
-/** Again, with the same arguments. As root without a user namespace, like the tests' networks. */
+/**
+ * Runs this program again in a new network namespace, with the same arguments. Root needs no user namespace for that.
+ */
 async function runInOwnNetwork(): Promise<void> {
   const flags = process.getuid?.() === 0 ? ["-n"] : ["-Urn"];
   const script = `ip link set lo up && nft "$COUNTERS" && exec "$0" "$@"`;
@@ -78,7 +83,7 @@ async function runInOwnNetwork(): Promise<void> {
   );
 }
 
-/** Bytes of IP packets with their headers, and entries of the Raft log, all writers' together; so far. */
+/** Returns running totals: bytes of IP packets including headers, and the Raft log entries of all writers. */
 async function countersOf(server: LocalNode): Promise<Rates> {
   const bytes = (counter: string) =>
     Number(
@@ -135,7 +140,10 @@ async function measure(
   }
 }
 
-/** Where it looks for a rootless container engine: what appears there is a change at this node. */
+/**
+ * Returns the directory where the node's sidecar checks for a rootless container engine. A socket there changes its
+ * beacon.
+ */
 function engineFolder(run: RunFolder, { name }: LocalNode): string {
   return join(run.path, name, "run");
 }
@@ -155,7 +163,7 @@ function sidecarOf(node: LocalNode, run: RunFolder): SidecarProcess {
   });
 }
 
-/** A second, after so long. */
+/** Waits for `warmUpS`, then returns the rates per second over the next `seconds`. */
 async function idle(server: LocalNode, warmUpS: number, seconds: number, signal: AbortSignal): Promise<Rates> {
   await sleep(warmUpS * 1_000, undefined, { signal });
   const [startedMs, before] = [performance.now(), await countersOf(server)];
@@ -168,7 +176,10 @@ async function idle(server: LocalNode, warmUpS: number, seconds: number, signal:
   };
 }
 
-/** Until all are ready and for `settleS` more. The peak is over any `BURST_S` seconds. */
+/**
+ * Starts all sidecars and counts Raft writes until `settleS` after all are ready. The peak is the highest rate in any
+ * window of `BURST_S` seconds.
+ */
 async function startAtOnce(
   server: LocalNode,
   sidecars: readonly SidecarProcess[],
@@ -197,9 +208,9 @@ async function startAtOnce(
 }
 
 /**
- * A container engine appears at every node but one, `rounds` times. Each time is from when the node's sidecar found it
- * until the last node's sidecar lists it, which is asked all the time; and until a blocking query at the same Consul
- * agent returns it.
+ * Makes a container engine appear on every node but the last, `rounds` times. Each delay begins when the node's sidecar
+ * finds the engine. It ends when the last node's sidecar, which is polled, lists it (`seenMs`), or when a blocking
+ * query to that node's Consul agent returns it (`byHandMs`).
  */
 async function change(
   nodes: readonly LocalNode[],
@@ -272,8 +283,8 @@ function reportOf(
   { seconds, changes }: { seconds: number; changes: number },
 ): Report {
   const number = (row: Report["rows"][number] | undefined, key: string) => Number(row?.[key]);
-  // Of the line between two sizes on logarithmic scales: 1 where each node costs the same, 2 where each node costs
-  // every other.
+  // Growth is the slope on a log-log scale: 1 means that the cost is linear in the number of nodes, 2 that it is
+  // quadratic.
   const growth = (row: Report["rows"][number], at: number) =>
     at === 0
       ? null

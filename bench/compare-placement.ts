@@ -1,7 +1,7 @@
 /**
- * The same load placed by a latency policy, and by Nomad's own binpack and spread. Of five nodes one has a slow link
- * from the start, and another one gets one later. Each workload is a server, and a sixth host asks it: so the latency
- * is what its callers see. The hosts are network namespaces of this machine.
+ * Places the same workloads with a latency policy and with Nomad's own binpack and spread. One of the five nodes has a
+ * slow link from the start, and a second node gets one later. Each workload is an echo server that a sixth host calls,
+ * so the latency is the one that callers see. The hosts are network namespaces on this machine.
  */
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -16,7 +16,7 @@ import { median, type Report, runBench } from "./report.js";
 
 const FOLDER_PREFIX = "hypercore-bench";
 const NODES = 5;
-/** The slow links hold up each packet for up to this long, both ways. */
+/** A slow link delays each packet by up to this time, in both directions. */
 const SLOW_MS = 40;
 const WAIT_MS = 120_000;
 const POLICY = Buffer.from(
@@ -31,7 +31,7 @@ const POLICY = Buffer.from(
 );
 const SERVER =
   'require("net").createServer((socket) => socket.setNoDelay().on("error", () => {}).pipe(socket)).listen(process.env.NOMAD_PORT_p80, process.env.NOMAD_IP_p80)';
-/** Prints the median round trip of one byte to each address, in milliseconds. */
+/** This script prints the median round-trip time of one byte to each address, in milliseconds. */
 const CALLER = `
 const roundTrips = (address) => new Promise((resolve, reject) => {
   const [host, port] = address.split(":");
@@ -63,7 +63,7 @@ interface Allocation {
 
 interface Seen {
   latenciesMs: number[];
-  /** Workloads on each node, node-1 first. */
+  /** The array has the number of workloads on each node, beginning with node-1. */
   onEach: number[];
   moves: number;
 }
@@ -76,7 +76,7 @@ class Comparison {
     private readonly signal: AbortSignal,
   ) {}
 
-  /** Until the policy knows which links are slow. */
+  /** Waits until the policy excludes exactly the nodes in `slow`. */
   async ready(slow: readonly string[]): Promise<void> {
     await waitFor(
       `only ${slow.join(" and ")} slow`,
@@ -136,7 +136,7 @@ class Comparison {
     };
   }
 
-  /** And nothing of them is left in Nomad's lists. */
+  /** Purges all jobs and waits until Nomad lists no allocation. */
   async removeAll(): Promise<void> {
     for (const { ID } of await this.#nomad<{ ID: string }[]>("/v1/jobs"))
       await this.#nomad(`/v1/job/${ID}?purge=true`, { method: "DELETE" });
@@ -156,7 +156,7 @@ class Comparison {
     );
   }
 
-  /** The job that a spawn registers, free to run anywhere. */
+  /** Returns the job that a spawn registers, without the constraints that tie it to a node. */
   async #model(): Promise<object> {
     const { id = "" } = await this.#spawn({});
     const {

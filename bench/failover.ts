@@ -1,7 +1,8 @@
 /**
- * How long work is away, by cause: its best node refuses, it fails there, its node breaks the policy, dies, or is cut
- * off. On Consul's and Nomad's own timings, three nodes on this machine; for the cut each in a network namespace.
- * Running is what Nomad's servers say. Each round has clusters of its own, since a node dies in it.
+ * Measures how long a workload is down, for each cause: the best node refuses it, it fails there, or its node violates
+ * the policy, dies or is partitioned. Three nodes run on this machine with the default timings of Consul and Nomad. For
+ * the partition, each node has a network namespace. A workload counts as running when Nomad's servers say so. Each
+ * round starts new clusters, because a node dies in it.
  */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -21,7 +22,7 @@ const FOLDER_PREFIX = "hypercore-bench";
 const ANCESTOR_S = 90;
 const GRACE_S = 2;
 const WAIT_MS = 120_000;
-/** Of what a client offers: once it fits, twice it does not. */
+/** A workload asks for this share of a Nomad client's memory, so that one fits and two do not. */
 const MEMORY_SHARE = 0.6;
 const PRICES = ["0.003", "0.002"];
 
@@ -37,7 +38,10 @@ const CAUSES = {
 } as const;
 type Times = Record<keyof typeof CAUSES, number[]>;
 
-/** A running cluster: node-3 is the cheapest, node-2 the next; node-1 has the servers, and places nothing. */
+/**
+ * Causes failures in a running cluster and times the failovers. The cheapest node is node-3, and node-2 is next. The
+ * servers run on node-1, which places nothing.
+ */
 class Trial {
   readonly #client: WorkloadClient;
 
@@ -70,7 +74,7 @@ class Trial {
     );
   }
 
-  /** The first takes node-3's memory. */
+  /** Spawns two workloads. The first takes node-3's memory, so that node-3 refuses the second. */
   async refused(): Promise<void> {
     const clients =
       (await this.cluster.nodes[0]?.nomad?.getJson<{ NodeResources: { Memory: { MemoryMB: number } } }[]>(
@@ -118,7 +122,7 @@ class Trial {
     await this.#moved({ [`${cause}-overlap`]: overlap, [`${cause}-exclusive`]: exclusive });
   }
 
-  /** Until each runs elsewhere, from now. */
+  /** Records the time from now until each workload runs in a new allocation. */
   async #moved(spawned: Partial<Record<keyof Times, SpawnAnswer>>): Promise<void> {
     const startedAt = performance.now();
     await Promise.all(

@@ -1,7 +1,8 @@
 /**
- * Alarms that nobody caused: clusters are started again and again while all cores are busy, and looked at from the first
- * answer on. Then workloads are placed there, and what the page says meanwhile counts too. An hour at rest:
- * `--starts 1 --seconds 3600 --placements 0 --busy 0`.
+ * Counts false alarms. Clusters are started repeatedly while all cores are busy, and their web UI is polled from its
+ * first response on. Workloads are then placed on the last cluster, and alarms during that time count too.
+ *
+ * To measure an idle hour, use `--starts 1 --seconds 3600 --placements 0 --busy 0`.
  */
 import { spawn } from "node:child_process";
 import { availableParallelism } from "node:os";
@@ -56,7 +57,7 @@ async function measure(
   };
 }
 
-/** Each is stopped at once, so that there is always room. */
+/** Each workload is stopped at once, so that the nodes always have free capacity. */
 async function place(hosts: readonly Host[], placements: number): Promise<void> {
   const placer = hosts[0] as Host;
   const next = Array.from({ length: placements }).values();
@@ -69,7 +70,7 @@ async function place(hosts: readonly Host[], placements: number): Promise<void> 
   await Promise.all(Array.from({ length: AT_ONCE }, placeNext));
 }
 
-/** What the pages of these hosts say, until `end()`. */
+/** Polls the web UI of these hosts and collects its findings, until `end()` is called. */
 class Looks {
   readonly #closing: AbortController;
   readonly #ended: Promise<unknown>;
@@ -81,7 +82,7 @@ class Looks {
     this.#ended = Promise.all(hosts.map((host) => this.#look(host, this.#closing.signal)));
   }
 
-  /** Since the last result. */
+  /** Returns the counts since the last call, and resets them. */
   result(): { looks: number; alarms: number; degraded: number; said: string } {
     const [looks, found] = [this.#looks, this.#findings.splice(0)];
     this.#looks = 0;

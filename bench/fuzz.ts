@@ -1,7 +1,9 @@
 /**
- * Mutated records by the million through the decoders and `verifyRecord()`: findings (a throw that is not expected, a
- * record that opens and was never sealed), and what the heap holds before and after. The issue's run, some ten minutes:
- * `--decoders 10000000 --opens 1000000`. Ends with 1 where there is a finding.
+ * Feeds millions of mutated records to the decoders and to `verifyRecord()`, and reports the heap size before and
+ * after. A finding is an unexpected exception, or a record that verifies although it was never signed. The exit code is
+ * 1 if there is a finding.
+ *
+ * A thorough run takes about ten minutes: `--decoders 10000000 --opens 1000000`.
  */
 import { createPublicKey, verify } from "node:crypto";
 import { fuzzDecoders, fuzzOpen, type FuzzResult } from "../test/harness/fuzzing.js";
@@ -65,7 +67,7 @@ function row(
   };
 }
 
-/** Wall time of one verification of a signature that is wrong, as a mutated one's is. */
+/** Returns the wall time of one verification. The signature is wrong, like that of a mutated record. */
 function bareVerifyUs(): number {
   const verifier = createPublicKey(identity(1).privateKey);
   const [message, signature] = [Buffer.alloc(133, 7), Buffer.alloc(64, 1)];

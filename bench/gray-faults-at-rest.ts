@@ -1,6 +1,6 @@
 /**
- * What the scans cost at rest: two labs with default settings run side by side, one with this build and one with
- * release 0.2, which does not scan. The kernel counts the bytes and the entries of the connection table.
+ * Measures what scans cost in an idle cluster. Two labs with default settings run side by side: one with this build,
+ * and one with release 0.2, which does not scan. The kernel counts the bytes and the conntrack entries.
  */
 import { readFile } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -17,7 +17,7 @@ const SAMPLE_MS = 5_000;
 /** Each link is scanned once in this time. */
 const SCAN_S = 120;
 const PORT = String(PROBE_PORT);
-/** The sidecar's handshakes get a mark by their user, because Consul uses the same port. */
+/** These nftables rules mark the sidecar's TCP handshakes by user ID, because Consul uses the same port. */
 const COUNTING = [
   "add table ip cost",
   "add counter ip cost probes",
@@ -40,7 +40,7 @@ const FIGURES = [
 ] as const;
 type Figures = Record<(typeof FIGURES)[number]["key"], number>;
 
-// V8 compiles for some minutes, and only after that does a sidecar use the processor time that it keeps.
+// The warm-up is long because CPU use only settles after V8 has compiled for some minutes.
 const DEFAULTS = { hosts: 9, "warm-up": 600, scans: 5 };
 
 async function measure({ hosts, "warm-up": warmUpS, scans }: typeof DEFAULTS, signal: AbortSignal): Promise<Report> {

@@ -1,4 +1,7 @@
-/** How often and how fast each gray fault is named, on a modelled network in virtual time. gray-faults.ts uses real hosts. */
+/**
+ * Measures how often and how fast each gray fault is diagnosed, on a simulated network in virtual time. For real
+ * sidecars, see gray-faults.ts.
+ */
 import { GRAY_FAULTS, OTHER_FAULTS, type Outcome, runGrayFault } from "../test/harness/gray-faults.js";
 import { median, type Report, runBench } from "./report.js";
 

@@ -1,6 +1,7 @@
 /**
- * Gray faults on hosts in miniature with default settings: whether each is named by kind and place, how fast, and which
- * wrong names come first. The quiet cases must have no finding. Debian's smokeping_prober runs beside each sidecar.
+ * Injects gray faults into a lab of network namespaces whose sidecars have default settings. It reports whether each
+ * fault is diagnosed with the right kind and place, how fast, and which wrong findings come first. The quiet cases must
+ * have no finding. Debian's smokeping_prober runs beside each sidecar, for comparison.
  *
  *   node build/bench/gray-faults.js --rows 1,7,15b,quiet --runs 1 --hosts 4 --labs 4 --trace 1
  *
@@ -63,7 +64,7 @@ async function measure(flags: typeof DEFAULTS, signal: AbortSignal): Promise<Rep
   };
 }
 
-/** A lab that breaks costs its run, and not the results of the others. */
+/** Turns an error into a failed run, so that one broken lab does not lose the results of the other runs. */
 function failed(error: Error): Outcome {
   const wrong = [`the run failed: ${error.message.split("\n")[0] ?? ""}`];
   return { isRight: false, wrong, pings: undefined, costs: undefined };

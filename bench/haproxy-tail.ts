@@ -1,6 +1,6 @@
 /**
- * How long callers wait behind HAProxy if one of a service's three hosts loses packets: with all instances, and with the
- * recipe of docs/how-to/route-requests.md. Needs root, iptables, haproxy and jq.
+ * Measures the latency of requests through HAProxy if one of a service's three hosts loses packets. It compares a
+ * backend of all instances with the recipe in docs/how-to/route-requests.md. It needs root, iptables, haproxy and jq.
  */
 import { readFileSync } from "node:fs";
 import { eventually } from "../test/harness/cluster.js";
@@ -23,7 +23,7 @@ await runBench({ requests: 600, "loss-percent": 10 }, async ({ requests, "loss-p
   try {
     for (const host of lab.hosts.slice(1)) {
       const server = `require("http").createServer((_, r) => r.end("${host.name}")).listen(${PORT})`;
-      void host.exec(process.execPath, "-e", server); // It ends with the lab.
+      void host.exec(process.execPath, "-e", server); // The server ends with the lab.
       await registerWeb(host.agent, { Port: PORT });
     }
     const started = async (isFed: boolean): Promise<Haproxy> => {

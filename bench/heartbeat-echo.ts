@@ -1,6 +1,6 @@
 /**
- * The empty half of a heartbeat, for network-heartbeats.ts, forked: a gRPC server that answers each statement with as
- * many bytes as a nonce has, and looks at nothing. It says its port.
+ * This gRPC server is the baseline that network-heartbeats.ts forks. It responds to each heartbeat with as many bytes
+ * as a nonce has, and verifies nothing. It sends its port to the parent process.
  */
 import { Server, ServerCredentials, type ServerDuplexStream } from "@grpc/grpc-js";
 import { BeaconNetworkDefinition } from "../src/api/messages/service-definition.js";
@@ -13,7 +13,7 @@ server.addService(
     Heartbeat: (call: ServerDuplexStream<object, object>) => {
       call.on("data", () => call.write({ nonce }));
       call.once("end", () => call.end());
-      call.on("error", () => {}); // who leaves is no news
+      call.on("error", () => {}); // A client may disconnect at any time.
     },
   },
 );

@@ -1,7 +1,7 @@
 /**
- * Synthetic members of a federation, for network-heartbeats.ts: each with a key, a connection and a Heartbeat
- * stream of its own. What a span states is sealed before it begins, over a nonce that the server gave the member just
- * then (it holds for a minute): in the span itself the client writes bytes and counts answers.
+ * Simulates the members of a federation for network-heartbeats.ts. Each has its own key, connection and Heartbeat
+ * stream. All statements of a measured span are signed before it begins, over a fresh nonce from the server that is
+ * valid for a minute. During the span, the client only writes bytes and counts responses.
  */
 import { generateKeyPairSync, type KeyObject } from "node:crypto";
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
@@ -17,20 +17,20 @@ const { NetworkAnswer, NetworkStatement } = ibrl.v1;
 const NODE_ID = "5f3c2d1e-0a9b-4c8d-8e7f-112233445566";
 const STATE_HASH = "22".repeat(32);
 const ASK = Buffer.alloc(0);
-/** What a span waits for after its end; it is not counted as answered then, only with the time that it took. */
+/** A span waits this long for outstanding responses. They count for the latency, but not for the throughput. */
 const DRAIN_MS = 10_000;
 const BATCH = 64;
 
 export interface Span<T> {
-  /** Between the two samples. */
+  /** This is the time between the samples `before` and `after`. */
   elapsedS: number;
   offered: number;
   answered: number;
-  /** From the write of a statement to its answer; of what was not answered, until the waiting ended. */
+  /** A latency runs from the write of a statement to its response or, if none came, to the end of the wait. */
   latenciesMs: readonly number[];
   before: T;
   after: T;
-  /** Of the sealing before the span, for one statement. */
+  /** This is the CPU time for signing one statement, which is spent before the span. */
   sealUs: number;
 }
 
@@ -41,7 +41,7 @@ interface Member {
   client?: Client;
   stream?: ClientDuplexStream<Buffer, Buffer>;
   answer: Buffer;
-  /** When the statements were written whose answers are to come. */
+  /** The queue has the send time of each statement that still awaits its response. */
   waiting: number[];
 }
 
@@ -79,14 +79,14 @@ export class Members {
     }));
   }
 
-  /** Why streams were ended by the server since the last `open`. */
+  /** Returns the reason for each stream that the server has ended since the last `open`. */
   get ended(): readonly string[] {
     return this.#ended;
   }
 
   /**
-   * Of those that have none. So many streams a second at most: a server has its own limit for one client. Resolves when
-   * each has a nonce.
+   * Opens a stream for each member that has none, and resolves when each has a nonce. It opens at most `perS` streams a
+   * second, because the server limits the rate of each client.
    */
   async open(address: string, perS: number, signal: AbortSignal): Promise<void> {
     const { path } = BeaconNetworkDefinition.Heartbeat;
@@ -120,7 +120,7 @@ export class Members {
     for (const member of this.#members) close(member);
   }
 
-  /** At an even pace, each member in turn; the first second is before the samples, and not counted. */
+  /** Sends `perS` statements a second, evenly paced and round-robin over the members. The first second is a warm-up. */
   async span<T>(perS: number, seconds: number, sample: () => T, signal: AbortSignal): Promise<Span<T>> {
     for (const member of this.#members) send(member, ASK);
     await this.#drained(signal);
@@ -173,7 +173,7 @@ export class Members {
   async #seal(count: number): Promise<Statement[]> {
     const statements: Statement[] = [];
     for (let i = 0; i < count; i++) {
-      if (i % BATCH === 0) await nextTurn(); // answers to pings
+      if (i % BATCH === 0) await nextTurn(); // Yielding lets the connections reply to pings.
       const member = this.#members[i % this.#members.length] as Member;
       statements.push({ member, bytes: this.#statement(member) });
     }
@@ -213,7 +213,7 @@ function send({ stream, waiting }: Member, statement: Buffer): void {
   stream.write(statement);
 }
 
-/** What was waited for is not, any more. */
+/** Closes the member's stream and forgets its outstanding statements. */
 function close(member: Member): void {
   const { stream, client } = member;
   delete member.stream;

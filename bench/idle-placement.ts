@@ -1,6 +1,6 @@
 /**
- * What the sidecar that moves workloads asks of Consul and Nomad while nothing happens, by the paths that it asks: one
- * node with real agents, whose sidecar reaches them by way of this process, which counts.
+ * Counts, by path, the requests that the placement leader sends to Consul and Nomad in an idle cluster. One node runs
+ * with real agents, and its sidecar reaches them through counting proxies in this process.
  */
 import { createServer, request, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -15,7 +15,7 @@ import { type Report, runBench } from "./report.js";
 
 const FIRST_SHIFT = 12;
 const FOLDER_PREFIX = "hypercore-bench";
-/** The first that fits. */
+/** A request counts for the first pattern that matches. */
 const PATHS: readonly [what: string, path: RegExp][] = [
   ["Nomad: list of jobs", /^\/v1\/jobs\?/],
   ["Nomad: list of allocations", /^\/v1\/allocations\?/],
@@ -84,7 +84,7 @@ async function measure(workloads: number, warmUpS: number, seconds: number, sign
   }
 }
 
-/** A job as a spawn leaves it, which sleeps. */
+/** Registers a sleeping job with the metadata that a spawn would give it. */
 async function register(node: LocalNode, i: number): Promise<void> {
   const id = `${JOB_PREFIX}${String(i).padStart(20, "0")}`;
   const source = {

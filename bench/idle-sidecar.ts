@@ -1,6 +1,6 @@
 /**
- * Memory and processor time of an idle sidecar in a cluster with the default periods, beside a Node process
- * that does nothing and the Consul agents of the same cluster, all over the same seconds. Linux only: it reads /proc.
+ * Measures the memory and CPU time of an idle sidecar with default intervals. An idle Node process and the cluster's
+ * Consul agents are measured at the same time, for comparison. It reads /proc, so it runs only on Linux.
  */
 import { spawn } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -11,10 +11,10 @@ import { metric, sidecarOf } from "../test/harness/observe.js";
 import { clockTicksPerSecond, cpuTicks, memory } from "./proc.js";
 import { median, range, type Report, runBench } from "./report.js";
 
-/** Away from the ports of `hypercore dev` (0) and of the tests (5). */
+/** This shift avoids the ports of `hypercore dev` (shift 0) and of the tests (shift 5). */
 const FIRST_SHIFT = 12;
 const SAMPLES = 12;
-/** That a sidecar probes by default. */
+/** A sidecar probes this many peers by default. */
 const PEERS = 8;
 
 interface Group {
@@ -24,12 +24,12 @@ interface Group {
 
 interface Usage {
   rssMb: number;
-  /** Absent where /proc has no smaps_rollup. */
+  /** The value is undefined if /proc has no smaps_rollup. */
   pssMb: number | undefined;
   cpuPercent: number;
 }
 
-// V8 compiles for some minutes, and only after that does the heap have the size that it keeps.
+// The warm-up is long because the heap size only settles after V8 has compiled for some minutes.
 await runBench({ nodes: 3, "warm-up": 600, seconds: 60 }, ({ nodes, "warm-up": warmUp, seconds }, signal) =>
   measure(nodes, warmUp, seconds, signal),
 );
@@ -68,8 +68,8 @@ async function measure(nodes: number, warmUpS: number, seconds: number, signal: 
 }
 
 /**
- * Idle means settled: every sidecar probes its peers, and they answer. None is asked for a listing, which it would keep
- * up to date for minutes.
+ * Waits until every sidecar gets replies from all of its peers. It reads a metric and not the node list, because a
+ * sidecar that is asked for the list keeps it up to date for minutes.
  */
 async function allAreProbed(nodes: readonly LocalNode[], signal: AbortSignal): Promise<void> {
   const peers = Math.min(nodes.length - 1, PEERS);
@@ -97,7 +97,7 @@ function groupsOf(nodes: readonly LocalNode[], barePid: number): Group[] {
   ];
 }
 
-/** Memory is the median of the samples, processor time that of the whole span. Throws where a process has gone. */
+/** Returns each process's median memory and its CPU use over the whole span. Throws if a process has ended. */
 async function observe(pids: readonly number[], seconds: number, signal: AbortSignal): Promise<Map<number, Usage>> {
   const from = performance.now();
   const before = pids.map(cpuTicks);

@@ -1,14 +1,23 @@
-/** Links as a real cluster has them: each node probes eight others, and is probed by as many. All are agreed. */
+/**
+ * Builds link reports like those of a real cluster: each node probes eight peers and is probed by eight. The two ends
+ * of every link agree.
+ */
 import type { SignedLinkHalf } from "../src/beacon/records/record.js";
 import { bothEnds, type Fate, halfAbout, keyOf, recordOf, reflecting } from "../test/harness/links.js";
 
-/** How far after a node those stand that it probes. */
+/** A node probes the nodes whose numbers are higher than its own by these offsets, wrapping around. */
 const PEERS = [1, 2, 4, 8, 16, 32, 64, 128];
-/** Five minutes of them, and those that the exchanges are about: as `publishedChunks` of sidecar/probe. */
+/**
+ * A report covers five minutes of probes. It has per-probe records for `PUBLISHED` of them, as `publishedChunks` in
+ * sidecar/probe selects.
+ */
 const PROBES = 304;
 const PUBLISHED = 224;
 
-/** What a node signs at a time. Nodes are numbered from 1: `node-1` has the key of `identity(1)`. */
+/**
+ * Returns a function that gives the link reports that a node signs at `endMs`. Nodes are numbered from 1, and `node-1`
+ * has the key of `identity(1)`.
+ */
 export function linksIn(count: number): (node: number, endMs: number) => SignedLinkHalf[] {
   const { sender, reflector } = bothEnds(Array.from<Fate>({ length: PUBLISHED }).fill("back"));
   const [outgoing, incoming] = [recordOf(sender, PUBLISHED), recordOf(reflector, PUBLISHED)];

@@ -1,7 +1,7 @@
 /**
- * A list of many nodes over gRPC, from a server whose nodes have not changed since the last call, against encoding the
- * same message once. Then the same call by many callers at once, each on a connection of its own. Last, the commands
- * that list nodes, as whole processes, for clusters of three sizes whose nodes have links with each other.
+ * Times a gRPC `List` of many nodes that have not changed since the last call. The baseline is one encoding of the same
+ * message. It then times many concurrent callers, each on its own connection. Last, it times the commands that list
+ * nodes, as whole processes, for three cluster sizes.
  */
 import { spawn } from "node:child_process";
 import { createPublicKey, verify } from "node:crypto";
@@ -29,7 +29,7 @@ import { median, quantile, type Report, runBench } from "./report.js";
 
 const { List } = ClusterServiceDefinition;
 const { NodesStateResponse } = cluster.services.api;
-/** Whatever a server would refuse of so many calls from one address. */
+/** The limits are raised because the server would otherwise refuse so many calls from one address. */
 const limits = { open: 1_000, openPerClient: 1_000, perS: 1e6, burst: 1e6 };
 const COMMANDS = ["metrics", "links", "list"];
 const SIZES = [10, 100, 1_000];
@@ -107,7 +107,7 @@ function serverOf(views: readonly NodeView[]): GrpcApi {
     bind: { host: "127.0.0.1", port: 0 },
     insecureBind: false,
     guard: someGuard(),
-    // As without Nomad.
+    // The server behaves like a sidecar without Nomad.
     calls: [
       workloadApi(someWorkloads({ status: () => Promise.reject(new PlacementError("unavailable", "no Nomad")) })),
     ],
@@ -125,11 +125,11 @@ async function commandRows(runs: number): Promise<Report["rows"]> {
       const views = linkedNodes(size);
       const api = serverOf(views);
       const { host, port } = await api.start();
-      const { NODE_EXTRA_CA_CERTS: _, ...inherited } = process.env; // Node reads it at every start
+      const { NODE_EXTRA_CA_CERTS: _, ...inherited } = process.env; // Node would read that file at every start.
       const env = { ...inherited, IBRL_GRPC_ADDR: `${host}:${String(port)}`, XDG_CACHE_HOME: cache };
       for (const command of COMMANDS) {
         const args = [join(projectRoot(), "bin/run.js"), "cluster", command];
-        await timed(args, env); // keeps what V8 compiled
+        await timed(args, env); // This run fills V8's compile cache.
         const times: number[] = [];
         const ratios: number[] = [];
         let bytes = 0;

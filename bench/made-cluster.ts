@@ -1,4 +1,6 @@
-/** Many nodes in the catalog and KV of one real Consul agent, each with a key of its own. No sidecar runs for them. */
+/**
+ * Registers many synthetic nodes in the catalog and KV of one real Consul agent. Each has its own key, but no sidecar.
+ */
 import { setTimeout as sleep } from "node:timers/promises";
 import { connectConsul } from "../src/agents/consul/connect.js";
 import { consulSettingsFrom } from "../src/agents/consul/settings.js";
@@ -17,7 +19,7 @@ export async function makeNodes(cluster: LocalCluster, count: number, hasLinks: 
   const consul = connectConsul(consulSettingsFrom(cluster.environment()));
   const address = cluster.nodes[0]?.consul.httpAddr.replace("http://", "");
   const linksOf = linksIn(count);
-  /** As a sidecar does: its state, then its beacon. */
+  /** Writes a node's state and then its beacon, in the same order as a sidecar. */
   const write = async (number: number): Promise<void> => {
     const [node, by, issuedAtMs] = [`node-${String(number)}`, identity(number), Date.now()];
     const header = { node, issuedAtMs, sequence: Math.floor(issuedAtMs / 1_000), validityMs: 3_600_000 };
@@ -34,7 +36,7 @@ export async function makeNodes(cluster: LocalCluster, count: number, hasLinks: 
     });
     if (!answer.ok) throw new Error(await answer.text());
   };
-  // The agent is node-1. Its sidecar has another key than these links name.
+  // The real agent is node-1, so that number is skipped. Its sidecar's key differs from the one in these links.
   const numbers = Array.from({ length: count }, (_, i) => i + 1).slice(1);
   await forEachOf(numbers, WRITES_AT_ONCE, async (number) => {
     const pin = { node: `node-${String(number)}`, datacenter: "dc1", publicKey: keyOf(number) };
@@ -43,7 +45,7 @@ export async function makeNodes(cluster: LocalCluster, count: number, hasLinks: 
   });
   return {
     consul,
-    /** All nodes write as often as real ones whose values do not change. */
+    /** Rewrites the nodes' records at the rate of real nodes whose values do not change. */
     async keepWriting(seconds: number): Promise<void> {
       const everyMs = cadenceFor(count, TYPICAL_BEACON_BYTES).publishIntervalMs / count;
       const beganMs = performance.now();

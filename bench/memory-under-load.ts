@@ -1,7 +1,7 @@
 /**
- * Memory of a server whose clients take all that they can get: strangers at the port of bandwidth tests, a neighbour
- * that only sends lines, pages that stop reading, and at a federation a client that reads no answer, and one that
- * asks for policies without a pause. Each row has a server process of its own.
+ * Measures a server's memory under abusive clients: unknown senders at the bandwidth test port, a peer that floods it
+ * with control lines, web UI clients that stop reading, and federation clients that read no response or query policies
+ * without a pause. Each row has its own server process.
  */
 import { type ChildProcess, fork } from "node:child_process";
 import { randomBytes } from "node:crypto";
@@ -128,7 +128,7 @@ function strangers(port: number): void {
   }
 }
 
-/** Begins the next test when one has ended. */
+/** Floods a bandwidth test with control lines, and starts the next test when the server ends one. */
 function lines(port: number): void {
   const block = Array.from({ length: 100_000 }, (_, octets) => line({ octets })).join("");
   const id = Math.floor(Math.random() * 2 ** 32);
@@ -153,7 +153,7 @@ function ask(port: number, method: "ListNodes" | "QueryPolicy", initialWindowSiz
   const message = method === "ListNodes" ? new Uint8Array() : ibrl.v1.NetworkPolicyQuery.encode({ policy }).finish();
   const head = Buffer.alloc(5);
   head.writeUInt32BE(message.length, 1);
-  // A server takes 100 calls at once on each connection.
+  // The server accepts 100 concurrent calls on each connection.
   for (let i = 0; i < CALLS / 100; i += 1) {
     const session = http2.connect(`http://${HOST}:${String(port)}`, { settings: { initialWindowSize } });
     session.on("error", () => {});
@@ -169,6 +169,6 @@ function ask(port: number, method: "ListNodes" | "QueryPolicy", initialWindowSiz
         request.on("error", () => {});
         if (initialWindowSize > 0) request.resume();
         request.end(Buffer.concat([head, message]));
-      }, call * 100); // as many as one client may begin
+      }, call * 100); // The pace stays within the server's rate limit for one client.
   }
 }

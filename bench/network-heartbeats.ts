@@ -1,8 +1,8 @@
 /**
- * How many heartbeats a second one server of a federation holds: `hypercore beacon serve` with a real Consul agent
- * as its store, and members with a key and a connection each, at a rate that grows until answers fall behind. Beside it
- * bare verifications, two of which a heartbeat takes, and a gRPC server that does nothing with the same messages.
- * Linux: /proc.
+ * Measures how many heartbeats a second one federation server sustains. `hypercore beacon serve` runs with a real
+ * Consul agent as its store. Members, each with its own key and connection, raise their rate until the responses fall
+ * behind. The baselines are bare signature verifications (a heartbeat needs two) and a gRPC server that ignores the
+ * same messages. It reads /proc, so it runs only on Linux.
  */
 import { type ChildProcess, fork } from "node:child_process";
 import { createPublicKey, sign, verify } from "node:crypto";
@@ -20,18 +20,18 @@ import { Members } from "./heartbeat-members.js";
 import { clockTicksPerSecond, cpuTicks, memory } from "./proc.js";
 import { median, type Report, runBench } from "./report.js";
 
-/** Away from the ports of `hypercore dev` (0) and of the tests (5). */
+/** This shift avoids the ports of `hypercore dev` (shift 0) and of the tests (shift 5). */
 const FIRST_SHIFT = 15;
 const OPERATOR = identity(77);
-/** A server takes 50 new calls a second of one client, after 100 at once. */
+/** The server accepts 50 new calls a second from one client, after a burst of 100. */
 const OPENED_PER_S = 45;
-/** Of one stream it takes 5 a second. */
+/** The server accepts 5 heartbeats a second on one stream. */
 const MOST_OF_ONE_PER_S = 4.5;
 const GROWTH = 1.5;
-/** Between the highest rate that was held and the lowest that was not. */
+/** The search bisects this often between the highest sustained rate and the lowest rate that failed. */
 const REFINEMENTS = 2;
 const HELD_SHARE = 0.97;
-/** No step begins later. */
+/** No step of the ramp begins after this time. */
 const RAMP_MS = 90_000;
 const INTRODUCED_PER_S = 200;
 
@@ -42,12 +42,12 @@ interface Step {
   p50Ms: number;
   p99Ms: number;
   cpuPercent: number;
-  /** Processor time of the server. */
+  /** This is the server's CPU time for one heartbeat. */
   cpuUs: number;
   rssMb: number;
   clientPercent: number;
   sealUs: number;
-  /** Streams that the server ended. */
+  /** The server ended this many streams. */
   ended: number;
   held: boolean;
 }
@@ -90,7 +90,7 @@ class Trial {
     };
   }
 
-  /** In growing steps to the first that is not held, and then between. */
+  /** Raises the rate until the server cannot sustain it, then bisects between the last two rates. */
   async ramp(address: string, from: number, most: number, pid: number): Promise<Step[]> {
     const steps: Step[] = [];
     const untilMs = performance.now() + RAMP_MS;
@@ -98,7 +98,8 @@ class Trial {
     for (let perS = from; performance.now() < untilMs && refined <= REFINEMENTS;) {
       let step = await this.#told(address, perS, pid);
       if (!step.held && performance.now() < untilMs) {
-        const again = await this.#told(address, perS, pid); // others use this machine too
+        // Another process on this machine may have caused the failure.
+        const again = await this.#told(address, perS, pid);
         if (again.held || again.p99Ms < step.p99Ms) step = again;
       }
       steps.push(step);
@@ -122,7 +123,7 @@ class Trial {
   }
 }
 
-/** What `hypercore trust allow` signs. */
+/** Writes a signed allow list of the members, as `hypercore trust allow` does. */
 function writeList(path: string, members: Members): void {
   const list = signRecord(
     ALLOW_LIST,
@@ -134,7 +135,7 @@ function writeList(path: string, members: Members): void {
   writeFileSync(path, allowListDocument(opened.signed));
 }
 
-/** On the ports of the node's sidecar, which has none. */
+/** Starts the federation server on the node's sidecar ports, which are free because the node runs no sidecar. */
 async function startNetwork(
   { folder, nodes: [node] }: LocalCluster,
   members: Members,
@@ -183,7 +184,7 @@ async function end(child: ChildProcess): Promise<void> {
   await once(child, "exit");
 }
 
-/** Processor time of one, over as many bytes as a sealed beacon or attestation signs. */
+/** Returns the CPU time of one signature verification, over about as many bytes as a beacon or an attestation has. */
 function bareVerifyUs(): number {
   const verifier = createPublicKey(OPERATOR.privateKey);
   const message = Buffer.alloc(200, 7);
@@ -215,7 +216,8 @@ await runBench(
       const { network, address } = await startNetwork(cluster, members, signal);
       try {
         await members.open(address, OPENED_PER_S, signal);
-        await members.span(INTRODUCED_PER_S, Math.ceil(count / INTRODUCED_PER_S), () => null, signal); // each key is judged once
+        // This warm-up lets the server check each key once.
+        await members.span(INTRODUCED_PER_S, Math.ceil(count / INTRODUCED_PER_S), () => null, signal);
         steps = await trial.ramp(address, from, count * MOST_OF_ONE_PER_S, network.pid ?? 0);
       } finally {
         members.close();

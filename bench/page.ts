@@ -1,6 +1,6 @@
 /**
- * The page in Chromium: size, first paint with 100 nodes, drawing and scrolling with 1,000, and what an open page costs
- * its sidecar.
+ * Measures the web UI in Chromium: its size, its paint time and scroll rate with up to 1,000 nodes, and the CPU time
+ * that an open page costs its sidecar.
  */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -11,7 +11,7 @@ import { projectRoot } from "../src/dev/project-root.js";
 import { servePage } from "../test/harness/shown-cluster.js";
 import { median, type Report, runBench } from "./report.js";
 
-/** States come so many times as often while their cost is measured. */
+/** While their cost is measured, state updates are sent this many times as often as usual. */
 const SPEED = 10;
 const COSTED = 12;
 const FOLDER = join(projectRoot(), "dist/page");
@@ -34,7 +34,7 @@ await runBench({ rounds: 5 }, async ({ rounds }, signal): Promise<Report> => {
         const page = await browser.newPage();
         await page.goto(url);
         await page.locator("[role=tabpanel] tbody tr").first().waitFor();
-        // From the request to the frame in which the verdict stands.
+        // This time runs from the request to the frame that shows the verdict.
         paints.push(
           await page.evaluate<number>(
             "new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(() => done(performance.now()))))",
@@ -87,7 +87,7 @@ await runBench({ rounds: 5 }, async ({ rounds }, signal): Promise<Report> => {
   };
 });
 
-/** Of this process, which serves the page as a sidecar does. */
+/** Returns the CPU cost of state updates in this process, which serves the page as a sidecar does. */
 async function costOf(hosts: number, browser: Browser): Promise<{ stateMs: number; percent: number }> {
   const { url, live, states, close } = await servePage({ hosts }, SPEED);
   const page = await browser.newPage();

@@ -1,6 +1,7 @@
 /**
- * Choosing the best ten of many nodes by a policy, with the whole reason for each of the ten, against a plain filter
- * and sort over the same objects. What the ancestor took was measured elsewhere, and stands beside it as a constant.
+ * Times how long a policy takes to choose the best ten of many nodes, with the full reasons for those ten. The baseline
+ * is a plain filter and sort over the same objects. The ancestor project's times are constants that were measured
+ * elsewhere.
  */
 import type { Candidate } from "../src/policy/evaluate/candidate.js";
 import { CandidateTable } from "../src/policy/evaluate/candidate-table.js";
@@ -10,10 +11,13 @@ import { NOW_MS } from "../test/harness/records.js";
 import { median, range, type Report, runBench } from "./report.js";
 
 const SIZES = [100, 1_000, 10_000, 100_000];
-/** Of the ancestor's selection, whose sort is O(n²), in microseconds (on a machine of the same kind; one run). */
+/**
+ * The ancestor project's selection, whose sort is O(n²), took these times by node count (one run, on a similar
+ * machine).
+ */
 const ANCESTOR_US: Readonly<Record<number, number>> = { 100: 36, 1_000: 1_560, 10_000: 106_000 };
 const BEST = 10;
-/** Exact scores, because the plain way has no other ones. */
+/** Scores keep their full precision, because the baseline does not round them further. */
 const DECIMALS = 6;
 const MAX_LATENCY_US = 100_000;
 const LIMIT_US = { all: MAX_LATENCY_US, half: MAX_LATENCY_US / 2, none: 0 } as const;
@@ -115,7 +119,9 @@ async function best(table: CandidateTable, spawn: ReturnType<typeof policyOf>): 
   });
 }
 
-/** What one writes without a library, in the order of the same rules and with the same formula. */
+/**
+ * Selects the best ten with plain array methods. The rules, their order and the score formula are those of the policy.
+ */
 function plain(candidates: readonly Candidate[], limitUs: number): string[] {
   return candidates
     .filter(
@@ -151,7 +157,9 @@ function plain(candidates: readonly Candidate[], limitUs: number): string[] {
     .map(({ node }) => node);
 }
 
-/** Facts that differ from node to node, the same in every run: a linear congruential generator (Numerical Recipes). */
+/**
+ * Generates varied candidates that are the same in every run, with a linear congruential generator (Numerical Recipes).
+ */
 function manyCandidates(count: number): Candidate[] {
   let seed = 1;
   const upTo = (max: number): number => {
@@ -172,11 +180,11 @@ function manyCandidates(count: number): Candidate[] {
   );
 }
 
-/** By way: microseconds of one call, round by round. */
+/** Runs the variants interleaved. Returns, for each variant, the microseconds per call in each round. */
 async function inTurns(ways: readonly (() => Promise<unknown>)[], rounds: number, calls: number): Promise<number[][]> {
   const timings: number[][] = ways.map(() => []);
   for (let round = -1; round < rounds; round++) {
-    // the one before the first compiles the code, and is not counted
+    // Round -1 is a JIT warm-up and is not counted.
     for (const [i, way] of ways.entries()) {
       const startedMs = performance.now();
       for (let call = 0; call < calls; call++) await way();

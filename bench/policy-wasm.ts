@@ -1,5 +1,6 @@
 /**
- * A policy in WebAssembly against the same policy as a JSON file, per candidate: the examples of nomad/policies/wasm.
+ * Compares the time per candidate of a WebAssembly policy with that of the same policy in JSON. The policies are the
+ * examples in nomad/policies/wasm.
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -66,7 +67,7 @@ function opened(name: string): Evaluator {
   return policy.evaluator;
 }
 
-/** Nine of ten within every limit of the examples, none with the same score in all of them. */
+/** Generates candidates with varied scores. About nine in ten are within the limits of each example. */
 function candidates(count: number): Candidate[] {
   return Array.from({ length: count }, (_, i) =>
     candidate(i, {

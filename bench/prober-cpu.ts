@@ -1,7 +1,7 @@
 /**
- * Processor time of 1,000 probes: of a process whose prober has eight peers, less what the same process takes while it
- * has none. The reflectors are other processes, so only the sender's side is in it. A sidecar runs for months: its code
- * is compiled, and its heap has settled, before anything is counted.
+ * Measures the CPU time of 1,000 probes. It is the time of a process whose prober has eight peers, minus its time with
+ * no peers. The reflectors are other processes, so only the sender counts. A sidecar runs for months, so a warm-up lets
+ * the JIT compiler and the heap settle first.
  */
 import { createSocket } from "node:dgram";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -13,7 +13,7 @@ import { median, range, type Report, runBench } from "./report.js";
 
 const PEERS = 8;
 const KEY = Buffer.alloc(32, 7);
-/** Sessions begin in it. */
+/** This wait lets the probe sessions start before the measurement does. */
 const SETTLE_MS = 500;
 
 interface Load {
@@ -88,8 +88,8 @@ async function measure(
 }
 
 /**
- * What Node takes by itself: each second a packet to every target, the next one when the one before comes back. Nothing
- * is read from them.
+ * Starts the baseline that uses only node:dgram. Each second it sends a packet to every target, each after the reply to
+ * the one before. It does not parse the replies.
  */
 function plainNode(targets: readonly ProbeTarget[], signal: AbortSignal): { isOn: boolean; answered: number } {
   const node = { isOn: true, answered: 0 };
@@ -121,8 +121,7 @@ async function targetsOf(peers: CPeers, key?: Uint8Array): Promise<ProbeTarget[]
 }
 
 /**
- * All threads of this process over some seconds in which only `load` has peers, and the probes that were counted in
- * them.
+ * Gives peers only to `load` for `seconds`. Returns the CPU time of all threads and the number of probes in that time.
  */
 async function run(
   load: Load | undefined,
@@ -137,7 +136,7 @@ async function run(
   const { user, system } = process.cpuUsage(from);
   const wallMs = Date.now() - startMs;
   if (load === undefined) return { cpuUs: user + system, probes: 0, wallMs };
-  await load.bench.nextReport(); // it brings the last samples
+  await load.bench.nextReport(); // The next report delivers the last samples.
   const samples = load.bench.samples.filter(({ sentAtMs }) => sentAtMs >= startMs && sentAtMs < startMs + wallMs);
   if (samples.some(({ outcome }) => outcome === "lost")) throw new Error("a probe was lost on loopback");
   return { cpuUs: user + system, probes: samples.length, wallMs };

@@ -1,6 +1,6 @@
 /**
- * How much our prober adds to a round trip: on loopback, where there is next to no network, beside a C program that
- * takes the kernel's own time stamps of the same path to the same reflector.
+ * Measures how much the prober adds to a round-trip time. It runs on loopback, where the network delay is almost zero.
+ * The baseline is a C program that probes the same reflector and uses the kernel's timestamps.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { percentile } from "../src/beacon/quality/statistics.js";
@@ -10,12 +10,15 @@ import { CPeers } from "./c-peers.js";
 import { median, range, type Report, runBench } from "./report.js";
 
 const INTERVAL_MS = 10;
-/** First probes of a session, until the path through the code is compiled and in the caches. Nobody's are counted. */
+/**
+ * The first probes of each session are not counted in any variant, because they warm up the JIT compiler and the
+ * caches.
+ */
 const WARM_UP = 20;
 
 interface Way {
   what: string;
-  /** Round trips in microseconds of `count` probes. */
+  /** Sends `count` probes and returns their round-trip times in microseconds. */
   probe(count: number): Promise<number[]>;
 }
 
@@ -48,7 +51,7 @@ async function measure({ rounds, probes }: { rounds: number; probes: number }, s
     const p50s = ways.map((): number[] => []);
     const p99s = ways.map((): number[] => []);
     for (let round = 0; round < rounds; round++) {
-      // Every way starts as often early as late in a round.
+      // The order rotates, so that each variant runs as often early as late in a round.
       for (let turn = 0; turn < ways.length; turn++) {
         const at = (round + turn) % ways.length;
         const rttUs = (await (ways[at] as Way).probe(WARM_UP + probes)).slice(WARM_UP).sort((a, b) => a - b);
@@ -63,7 +66,7 @@ async function measure({ rounds, probes }: { rounds: number; probes: number }, s
   }
 }
 
-/** A new session each time. A stalled reading is no round trip and is not in the answer. */
+/** Returns the round-trip times of a new session. Samples that were discarded after a stall are left out. */
 async function probeWith(
   { prober, samples }: ProberBench,
   to: ProbeEndpoint,

@@ -1,6 +1,6 @@
 /**
- * What a busy main thread does to a measurement, with the probing on that thread and with it in the prober's worker:
- * the same path of known delay, with and without a main thread that blocks for 20 ms in every 100.
+ * Measures how a busy main thread distorts round-trip times, with the prober on that thread and in its worker. Each
+ * variant probes a path of known delay, with and without a main thread that blocks for 20 ms in every 100 ms.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { percentile, type ProbeSample } from "../src/beacon/quality/statistics.js";
@@ -13,9 +13,12 @@ import { median, type Report, runBench } from "./report.js";
 
 const BLOCK_MS = 20;
 const EVERY_MS = 100;
-/** Each way, by a relay in a thread of its own: long enough for answers to come in the middle of a block. */
+/**
+ * A relay thread adds this delay in each direction. It is long enough for replies to arrive while the main thread
+ * blocks.
+ */
 const DELAY_MS = 10;
-/** No part of EVERY_MS, so that probes meet every moment of the blocks. */
+/** The probe interval does not divide `BLOCK_INTERVAL_MS`, so probes arrive at every phase of the blocking. */
 const SETTINGS: ProbeSettings = { ...FAST_PROBING, intervalMs: 23 };
 
 type Collect = (target: ProbeTarget, ms: number, signal: AbortSignal) => Promise<ProbeSample[]>;
@@ -39,7 +42,7 @@ async function measure({ rounds, seconds }: { rounds: number; seconds: number },
   const peers = new CPeers(signal);
   try {
     const reflector = await peers.reflect("127.0.0.1");
-    for (const way of WAYS) await once(way, reflector, 500, signal); // compiles the code, and is not counted
+    for (const way of WAYS) await once(way, reflector, 500, signal); // This JIT warm-up is not counted.
     const results = WAYS.map((): Result[] => []);
     for (let round = 0; round < rounds; round++) {
       for (let turn = 0; turn < WAYS.length; turn++) {
@@ -57,7 +60,7 @@ interface Result {
   probes: number;
   p50Us: number;
   p99Us: number;
-  /** Beyond what the relay itself took for the same probe. */
+  /** The error is the measured round-trip time minus the relay's actual delay for the same probe. */
   errorP99Us: number;
   discarded: number;
   lost: number;
@@ -92,7 +95,7 @@ async function once(
 
 function block(): void {
   const untilMs = performance.now() + BLOCK_MS;
-  while (performance.now() < untilMs); // what a long callback does to the loop
+  while (performance.now() < untilMs); // This blocks the event loop, as a long callback does.
 }
 
 async function onMainThread(target: ProbeTarget, ms: number, signal: AbortSignal): Promise<ProbeSample[]> {

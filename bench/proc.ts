@@ -1,13 +1,16 @@
-/** What Linux says that a process uses (proc(5)). Throws where there is no such process. MB = 10^6 bytes. */
+/**
+ * Reads a process's CPU time and memory from /proc; see proc(5). The functions throw if the process does not exist. A
+ * megabyte is 10^6 bytes.
+ */
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 
-/** The unit of times in /proc/PID/stat: 100 almost everywhere. */
+/** Returns the unit of the times in /proc/PID/stat, which is 100 on almost all systems. */
 export function clockTicksPerSecond(): number {
   return Number(execFileSync("getconf", ["CLK_TCK"], { encoding: "utf8" }));
 }
 
-/** User and system time so far, of all its threads. */
+/** Returns the user and system time that all threads of the process have used so far. */
 export function cpuTicks(pid: number): number {
   const stat = readFileSync(`/proc/${String(pid)}/stat`, "utf8");
   // The command in field 2 may hold spaces and brackets, so count from its last bracket: utime is field 14, stime 15.
@@ -21,7 +24,7 @@ export function memory(pid: number): { rssMb: number; pssMb: number | undefined 
   return { rssMb, pssMb: megabytes(readIfThere(`/proc/${String(pid)}/smaps_rollup`), "Pss") };
 }
 
-/** The kernel writes kB and means 1024 bytes. */
+/** Parses one field. The kernel's "kB" means 1024 bytes. */
 function megabytes(text: string, name: string): number | undefined {
   const found = new RegExp(`^${name}:\\s+(\\d+) kB`, "m").exec(text)?.[1];
   return found === undefined ? undefined : (Number(found) * 1_024) / 1e6;
@@ -31,6 +34,6 @@ function readIfThere(path: string): string {
   try {
     return readFileSync(path, "utf8");
   } catch {
-    return ""; // an older kernel, or another user's process
+    return ""; // The kernel is too old, or the process belongs to another user.
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Decisions a second for workloads that are promised bandwidth, and for those that are not: the sidecar's own choice,
- * with Consul's KV in memory.
+ * Measures placement decisions per second, for workloads with and without a bandwidth reservation. It runs the
+ * sidecar's own selection code against an in-memory Consul KV.
  */
 import { KvStore } from "../test/harness/kv-store.js";
 import { fullView } from "../test/harness/node-views.js";
@@ -28,7 +28,7 @@ await runBench({ rounds: 9, decisions: 200 }, async ({ rounds, decisions }, sign
     });
     const perSecond = async (promisedKbit: number): Promise<number> => {
       let nowMs = NOW_MS;
-      // So that earlier reservations end as they do at ten decisions a second.
+      // Each reading advances the clock by 100 ms, so that earlier reservations expire as at ten decisions a second.
       const selection = selectionIn({
         nodes,
         kv: new KvStore(),

@@ -1,7 +1,7 @@
 /**
- * What looking at allocations for their proofs costs a node: sidecars on one real cluster, over the same seconds, one
- * that looks often, one at the default period, and one that does not look within them. Each has a Nomad client of its
- * own with as many sleeps, registered at Nomad's API. Linux: it reads /proc.
+ * Measures what it costs a node to sample its allocations for run records. Three sidecars run at once in a real
+ * cluster: one samples often, one at the default interval, and one never. Each has its own Nomad client with the same
+ * number of sleeping allocations. It reads /proc, so it runs only on Linux.
  */
 import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
@@ -17,10 +17,13 @@ import { readRoot, RUN_LOGS, type RunLog, SeriesFolder } from "../src/features/r
 import { clockTicksPerSecond, cpuTicks } from "./proc.js";
 import { type Report, runBench } from "./report.js";
 
-/** Away from the ports of `hypercore dev` (0) and of the tests (5). */
+/** This shift avoids the ports of `hypercore dev` (shift 0) and of the tests (shift 5). */
 const FIRST_SHIFT = 16;
 const DEFAULT_S = 30;
-/** The longest that the setting takes. Its one look is the sidecar's first, when nothing runs yet. */
+/**
+ * This is the longest interval that the setting accepts. The sidecar then samples only at its start, before any
+ * allocation runs.
+ */
 const NEVER_S = 600;
 const LOOKS_OF_A_SEGMENT = 10;
 const WAIT_MS = 60_000;
@@ -30,7 +33,7 @@ interface Proofs {
   bytes: number;
 }
 
-/** One node: its sidecar, its Nomad client, and what the one wrote about the other's allocations. */
+/** Observes one node: its sidecar, its Nomad client, and the run records that the sidecar has written. */
 class Watched {
   readonly #sidecar: SidecarProcess;
   readonly #nomad: NomadAgent;
@@ -55,7 +58,7 @@ class Watched {
     return { sidecar: cpuTicks(this.#sidecar.pid ?? 0), nomad: cpuTicks(this.#nomad.pid ?? 0) };
   }
 
-  /** That Nomad's agent answered so far, by its own log. */
+  /** Returns how many requests the Nomad agent has served so far, according to its log. */
   requests(): number {
     return readFileSync(this.#nomad.logFile, "utf8").match(/request complete: method=/g)?.length ?? 0;
   }
@@ -91,7 +94,7 @@ interface Cost {
   sidecarPercent: number;
   nomadPercent: number;
   requestsPerMinute: number;
-  /** Those made as the sidecar stopped are in it. */
+  /** The count includes the segments that the sidecar signed while it stopped. */
   segments: number;
   roots: number;
   bytes: number;
@@ -164,7 +167,7 @@ async function observe(all: readonly Watched[], seconds: number, signal: AbortSi
 await runBench(
   { allocations: 20, seconds: 150, "short-s": 1 },
   async ({ allocations, seconds, "short-s": shortS }, signal): Promise<Report> => {
-    const intervals = [NEVER_S, NEVER_S, DEFAULT_S, shortS]; // node-1 has the servers, and no allocations
+    const intervals = [NEVER_S, NEVER_S, DEFAULT_S, shortS]; // The first node runs the servers and has no allocations.
     const progress = createProgress();
     const cluster = await startLocalCluster({
       nodes: intervals.length,
@@ -175,7 +178,7 @@ await runBench(
       progress,
       signal,
       sidecarArgs: (index) => ["--no-enable-placement", `--proof-interval=${String(intervals[index])}s`],
-      nomadConfig: () => ({ log_level: "DEBUG" }), // a line for each request
+      nomadConfig: () => ({ log_level: "DEBUG" }), // At this level Nomad logs each request.
     });
     try {
       const all = cluster.nodes.slice(1).map((node) => new Watched(node, intervals[node.index] as number));

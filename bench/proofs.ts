@@ -1,7 +1,8 @@
 /**
- * What a proof costs to make and to verify, for one allocation and for 1,000, as multiples of as many bare signatures
- * over as many bytes; a chain's place under a node's root over 1,000; and one of 10, 1,000 and 100,000 merged ones: its
- * way to the root alone, by bare hashes, and the whole extracted file. Processor time; the disk is not in it.
+ * Measures the CPU time to make and to verify run records, for one allocation and for 1,000. The baseline is the same
+ * number of bare signatures over the same number of bytes. It also times Merkle inclusion proofs: a chain under a
+ * node's root of 1,000, and one file among 10, 1,000 and 100,000 merged ones (the path alone, and the whole extracted
+ * file). Disk access is not included.
  */
 import { createHash, createPublicKey, sign, verify } from "node:crypto";
 import { inclusionProof, isIncluded, merkleRoot } from "../src/beacon/merkle.js";
@@ -33,7 +34,9 @@ function idOf(i: number): string {
   return `${i.toString(16).padStart(8, "0")}-0000-4000-8000-112233445566`;
 }
 
-/** 40 looks, 20 minutes: a segment for the start, one for each ten looks, one for the end. */
+/**
+ * Returns the segments of 40 samples (20 minutes): one for the start, one for every ten samples, and one for the end.
+ */
 function chainOf(i: number): readonly Uint8Array[] {
   const id = idOf(i);
   let kept: RunLog = { segments: [], beacons: [], eventsUntilNs: {} };
@@ -75,7 +78,7 @@ function fileOf(chains: readonly (readonly Uint8Array[])[]): string {
   });
 }
 
-/** The file as number `count / 2` of so many, the others being any; alone with its way to the root. */
+/** Puts `file` in the middle of a Merkle tree of `count` leaves, and returns it extracted, with its inclusion proof. */
 function extractedFrom(
   count: number,
   file: ProofFile,
@@ -112,7 +115,7 @@ function measure({ rounds }: { rounds: number }): Report {
   const [root, path] = [merkleRoot(leaves), inclusionProof(leaves, 700)];
   const bareSign = () => sign(null, message, me.privateKey).length > 0;
   const bareVerify = () => verify(null, message, verifier, signature);
-  const block = Buffer.alloc(65, 7); // an inner node of the tree: a prefix and two hashes
+  const block = Buffer.alloc(65, 7); // An inner node of the tree hashes a prefix byte and two hashes.
   const bareHash = () => createHash("sha256").update(block).digest().length > 0;
   const file = JSON.parse(one) as ProofFile;
   const merged = MERGED.map((count) => ({ count, ...extractedFrom(count, file) }));
@@ -211,7 +214,7 @@ function measure({ rounds }: { rounds: number }): Report {
   };
 }
 
-/** Microseconds of processor time a call. */
+/** Returns the CPU time of one call, in microseconds. */
 function timed(call: () => boolean, times: number): number {
   const from = process.cpuUsage();
   for (let i = 0; i < times; i++) if (!call()) throw new Error("a call failed, so its time means nothing");

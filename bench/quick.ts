@@ -1,6 +1,6 @@
 /**
- * How quick everything is that people wait for, and how little it costs: runs the programs that measure it, one after
- * the other, and prints each value that has a limit. Each is measured beside its baseline. 12 minutes on two quiet cores.
+ * Runs the benchmarks of response times and idle cost, one after the other, and prints each value that has a limit.
+ * Each value is measured together with its baseline. The run takes 12 minutes on two idle cores.
  */
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";
@@ -8,7 +8,7 @@ import { type Report, runBench } from "./report.js";
 
 type Row = Report["rows"][number];
 interface Limit {
-  /** The program, and which of its rows. Default: all. */
+  /** The limit applies to this benchmark's rows whose first cell matches `row`, or to all of its rows. */
   of: string;
   row?: RegExp;
   key: string;

@@ -1,6 +1,6 @@
 /**
- * Bytes of a node's records, sealed, on each plane that carries them, beside what the ancestor sent unsigned.
- * Nothing here is timed: the same code gives the same bytes on any machine.
+ * Prints the size of a node's signed records in each transport, next to the ancestor project's unsigned messages.
+ * Nothing is timed, so the results are the same on every machine.
  */
 import { batchDocuments, META_SEALED, serviceMeta, stateDocument } from "../src/beacon/records/consul-documents.js";
 import type { Verified } from "../src/beacon/records/envelope.js";
@@ -10,7 +10,10 @@ import { messageOf } from "../src/api/messages/contract.js";
 import { placedWorkloads, verifiedBeacon, verifiedState, workload } from "../test/harness/records.js";
 import { type Report, runBench } from "./report.js";
 
-/** Measured on the ancestor: BeaconMetadata, and NodeStateResponse with 0 and 10 workloads. None of them was signed. */
+/**
+ * These byte counts were measured on the ancestor project: BeaconMetadata, and NodeStateResponse with 0 and 10
+ * workloads. None of them was signed.
+ */
 const ANCESTOR = { beacon: 107, state: 196, stateWith10: 1_166 };
 
 const METHOD =
@@ -65,7 +68,7 @@ function row(what: string, bytes: number, ancestorBytes: number) {
   return { what, bytes, ancestorBytes, ratio: bytes / ancestorBytes };
 }
 
-/** As gRPC `List` sends it: the readable fields, and beside them both sealed records. */
+/** Returns the size of one node in a gRPC `List` response, which has the readable fields and both sealed records. */
 function responseBytes(beacon: ReturnType<typeof verifiedBeacon>, state: Verified<NodeState>): number {
   const { node, datacenter, nodeId, address } = state.record;
   const message = messageOf({

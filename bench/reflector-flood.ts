@@ -1,7 +1,7 @@
 /**
- * A reflector under a flood from an unknown address, as fast as one thread of this machine sends: how much of it was
- * counted and dropped, what the known peer got answered meanwhile, and the memory of the reflector, which has a process
- * of its own, before, in each third of the flood, and after.
+ * Floods a reflector from an unknown address, as fast as one thread can send. It reports how many packets the reflector
+ * counted and dropped, how many probes of a known peer got a reply, and the memory of the reflector's process. It
+ * measures before the flood, in each third of it, and after it.
  */
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
@@ -18,7 +18,7 @@ import { type Report, runBench } from "./report.js";
 const PEER = "127.0.0.2";
 const STRANGER = "127.0.0.77";
 const KEY = Buffer.alloc(32, 1);
-/** Right in every byte but for who sends it. */
+/** The packet is valid. Only its source address is unknown to the reflector. */
 const PACKET = encodeSenderPacket({ sequence: 1, timestamp: 1n, error: CLOCK_ERROR, ssid: 1 }, KEY);
 
 interface Span {
@@ -31,7 +31,7 @@ interface Span {
   rssMb: number;
 }
 
-/** Before and after: enough for the peer's share of answers. */
+/** The spans before and after the flood are long enough to measure the known peer's reply rate. */
 const QUIET_S = 5;
 
 await runBench({ seconds: 60 }, async ({ seconds }, signal) => {
@@ -41,7 +41,7 @@ await runBench({ seconds: 60 }, async ({ seconds }, signal) => {
     const { at: to } = await nextOf(reflector);
     await peer.prober.start();
     peer.prober.setPeers({ targets: [{ id: "r", ...to, key: KEY, reflector: "stateful" }], senders: [] });
-    await peer.untilCounted("r", 50); // compiled and in the caches
+    await peer.untilCounted("r", 50); // These probes warm up the JIT compiler and the caches.
     const spans = [
       await span("before", quiet),
       await span("flood, first third", () => flood(to, (seconds / 3) * 1_000)),
@@ -90,7 +90,9 @@ await runBench({ seconds: 60 }, async ({ seconds }, signal) => {
   }
 });
 
-/** The reflector's next report: the second one from now was made after everything that it got before. */
+/**
+ * Waits for the reflector's next report. Only the second report from now is sure to count all packets received so far.
+ */
 async function nextOf(reflector: ChildProcess): Promise<ReflectorSaid> {
   const [said] = (await once(reflector, "message")) as [ReflectorSaid];
   return said;

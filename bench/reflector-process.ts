@@ -1,6 +1,7 @@
 /**
- * A reflector in a process of its own, for reflector-flood.ts: `reflector-process.js PEER-ADDRESS KEY-HEX`, forked. It
- * says where it listens and how many packets of strangers it dropped, with every report of its prober.
+ * Runs a reflector in its own process, which reflector-flood.ts forks as `reflector-process.js PEER-ADDRESS KEY-HEX`.
+ * After each prober report, it sends the parent its endpoint and the number of packets from unknown senders that it
+ * dropped.
  */
 import type { ProbeEndpoint } from "../src/sidecar/probe/probe-settings.js";
 import { ProberBench } from "../test/harness/prober-bench.js";

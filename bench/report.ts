@@ -1,6 +1,6 @@
 /**
- * What the programs of bench/ share: flags, the machine's name, medians, and one way to print. Each program measures
- * for itself. The table goes to stdout, progress to stderr; a file is written only where `--write FILE` asks for it.
+ * Gives all benchmarks their flag parsing, statistics and output format. The table goes to stdout and progress to
+ * stderr. A file is written only with `--write FILE`.
  */
 import { writeFileSync } from "node:fs";
 import { availableParallelism, cpus, loadavg } from "node:os";
@@ -8,23 +8,23 @@ import { basename } from "node:path";
 import { parseArgs } from "node:util";
 
 export interface Column {
-  /** With the unit: the name in the JSON. */
+  /** The key names the value in each row and in the JSON output. It includes the unit. */
   key: string;
   heading: string;
-  /** Decimals in the table; the JSON has the number as it is. */
+  /** The table shows this many decimals. The JSON output is not rounded. */
   digits?: number;
 }
 
 export interface Report {
   title: string;
-  /** How it was measured, and what the ratios are ratios to. */
+  /** This text says how the values were measured and what the baseline of the ratios is. */
   method: string;
   columns: readonly Column[];
-  /** By column key; null where there is nothing to measure. */
+  /** Each row is keyed by column key. A value is null if there was nothing to measure. */
   rows: readonly Readonly<Record<string, string | number | null>>[];
 }
 
-/** Of at least one value. */
+/** Throws a RangeError if `values` is empty. */
 export function median(values: readonly number[]): number {
   const sorted = [...values].sort((a, b) => a - b);
   const middle = sorted.length / 2;
@@ -33,19 +33,20 @@ export function median(values: readonly number[]): number {
   return (low + high) / 2;
 }
 
-/** The smallest value that this share (0..1) of them does not exceed; null without values. */
+/** Returns the nearest-rank quantile for `share` (0 to 1), or null if `values` is empty. */
 export function quantile(values: readonly number[], share: number): number | null {
   return [...values].sort((a, b) => a - b)[Math.max(0, Math.ceil(share * values.length) - 1)] ?? null;
 }
 
-/** "1.93–2.11" */
+/** Formats the minimum and the maximum, as in "1.93–2.11". */
 export function range(values: readonly number[], digits: number): string {
   return `${Math.min(...values).toFixed(digits)}–${Math.max(...values).toFixed(digits)}`;
 }
 
 /**
- * Runs one program: `defaults` names its own flags, each a whole number or a text. Ctrl-C and SIGTERM abort the
- * signal, so that whatever the program started is taken down before it ends (130). Bad flags end with 2.
+ * Runs one benchmark and prints its report. `defaults` declares its flags, each a whole number or a string. Ctrl-C and
+ * SIGTERM abort the signal, so that the benchmark can stop what it started; the exit code is then 130. Invalid flags
+ * give exit code 2.
  */
 export async function runBench<F extends Record<string, number | string>>(
   defaults: F,
@@ -65,7 +66,7 @@ export async function runBench<F extends Record<string, number | string>>(
     if (!ending.signal.aborted) console.error(error);
     process.exitCode = ending.signal.aborted ? 130 : 1;
   }
-  process.exit(); // the signal listeners are no reason to stay
+  process.exit(); // The process exits even if the benchmark has left a handle open.
 }
 
 function readArguments<F extends Record<string, number | string>>(defaults: F) {
@@ -99,7 +100,7 @@ function wholeNumber(name: string, value: unknown): number {
   return number;
 }
 
-/** The load is of the moment before anything was measured: what the figures had to share the machine with. */
+/** Describes the CPU and the load average. Call it before measuring, so that the load is that of other processes. */
 function describeMachine(): string {
   const load = (loadavg()[0] ?? 0).toFixed(1);
   return `${cpus()[0]?.model ?? "unknown processor"}, ${String(availableParallelism())} cores, Node ${process.version}, load ${load} before`;
@@ -115,7 +116,7 @@ function textOf({ title, method, columns, rows }: Report, machine: string): stri
     ...rows.map((row) => columns.map((column) => cellOf(row[column.key], column))),
   ];
   const widths = columns.map((_, at) => Math.max(...cells.map((line) => (line[at] ?? "").length)));
-  // Names to the left, figures to the right.
+  // The first column is aligned left, and the others right.
   const lines = cells.map((line) =>
     line
       .map((cell, at) => (at === 0 ? cell.padEnd(widths[at] ?? 0) : cell.padStart(widths[at] ?? 0)))

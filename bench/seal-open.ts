@@ -1,5 +1,5 @@
 /**
- * What sealing and opening cost, as multiples of the bare signature: node:crypto's sign or verify over the
+ * Measures the cost of signing and verifying a record. The baseline is node:crypto's bare `sign` or `verify` over the
  * same number of bytes.
  */
 import { createPublicKey, sign, verify } from "node:crypto";
@@ -13,13 +13,16 @@ interface Pair {
   what: string;
   against: string;
   signedBytes: number;
-  /** Calls of ours in one batch: some 30 ms, short beside what else disturbs the machine. */
+  /**
+   * One batch calls `ours` this many times. That takes about 30 ms, so that few batches are disturbed by other
+   * processes.
+   */
   times: number;
   ours: (i: number) => unknown;
   bare: (i: number) => unknown;
 }
 
-/** The same for the bare call: 8 to 25 ms. */
+/** One batch makes this many bare calls, which takes 8 to 25 ms. */
 const BARE_CALLS = 200;
 
 const me = identity(1);
@@ -29,7 +32,7 @@ await runBench({ rounds: 25 }, measure);
 
 function measure({ rounds }: { rounds: number }): Report {
   const pairs = allPairs();
-  for (const pair of pairs) round(pair, 0); // compiles the code, and is not counted
+  for (const pair of pairs) round(pair, 0); // This JIT warm-up is not counted.
   const timings = Array.from({ length: rounds }, (_, index) => pairs.map((pair) => round(pair, index)));
   return {
     title: "Seal and open",
@@ -101,7 +104,9 @@ function allPairs(): Pair[] {
   ];
 }
 
-/** What the signature covers (envelope.ts): domain, type, key and payload, each after 4 bytes of length. */
+/**
+ * Returns how many bytes the signature covers (envelope.ts): domain, type, key and payload, each with a 4-byte length.
+ */
 function signedLength<R extends RecordHeader>(purpose: Purpose<R>, record: R): number {
   return [purpose.domain.length, 4, KEY_BYTES, purpose.encode(record).length].reduce(
     (sum, length) => sum + 4 + length,
@@ -120,7 +125,7 @@ function bareCalls(length: number) {
 }
 
 interface Timing {
-  /** Microseconds of processor time a call. */
+  /** Both values are microseconds of CPU time per call. */
   ours: number;
   bare: number;
 }
@@ -132,7 +137,7 @@ function round({ times, ours, bare }: Pair, index: number): Timing {
 }
 
 function batch(call: (i: number) => unknown, times: number): number {
-  // Processor time of this process: what others do on the machine is not in it.
+  // CPU time, unlike wall time, leaves out the other processes on the machine.
   const from = process.cpuUsage();
   for (let i = 0; i < times; i++) if (!call(i)) throw new Error("a call failed, so its time means nothing");
   const { user, system } = process.cpuUsage(from);

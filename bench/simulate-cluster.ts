@@ -1,7 +1,7 @@
 /**
- * What sidecars cost Consul in clusters that no machine carries: their own code on a virtual clock, against a model of
- * Consul (test/harness/simulated-cluster.ts). Sizes that cluster-size.js measured on real agents are simulated too, and
- * compared.
+ * Estimates the load that sidecars put on Consul in clusters too large for one machine. The sidecar's real code runs on
+ * a virtual clock against a model of Consul (test/harness/simulated-cluster.ts). The sizes that cluster-size.ts
+ * measured on real agents are simulated too, for comparison.
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -12,16 +12,16 @@ import { SimulatedCluster } from "../test/harness/simulated-cluster.js";
 import { quantile, type Report, runBench } from "./report.js";
 
 const SIZES = [5, 10, 20, 40, 60, 100, 1_000, 5_000, 10_000];
-/** Three that place workloads and two that are listed; in a small cluster one. */
+/** In a large cluster, this many sidecars list all nodes: three place workloads, and two serve clients. */
 const ASKED = 5;
-/** So many of the others read their peers in a large cluster, and each counts for several. */
+/** In a large cluster, only this many other sidecars read their peers' records, and each stands for several. */
 const READING = 36;
 const BURST_S = 10;
 const CHANGES = 6;
 const MOST_S = 900;
-/** In larger clusters nothing is promised of new addresses. */
+/** Address changes are simulated only up to this cluster size, because no recovery time is documented beyond it. */
 const MOST_MOVED = 1_000;
-/** The agent of a host with a new address is restarted. */
+/** A host's Consul agent is down for this time while it restarts with a new address. */
 const AWAY_MS = 20_000;
 
 type Row = Report["rows"][number];
@@ -46,20 +46,21 @@ async function simulate(nodes: number, idleS: number): Promise<Row> {
   cluster.start(nodes < 100 ? 0 : startedAfterMs);
   await time.pass(startedAfterMs + 60_000);
   const startWrites = consul.peakWritesPerS(BURST_S);
-  // Who is there is listed every 15 s, and less often in a large cluster; unchanged records are written every 100 s or
-  // less often.
+  // The idle span must cover both cycles. Nodes are listed every 15 s and unchanged records are rewritten every 100 s,
+  // and both intervals grow with the cluster.
   const idle = await during(Math.min(idleS, Math.max(220, nodes)));
   cluster.ask(10_000);
   await time.pass(60_000);
   const watched = await during(60);
   cluster.ask(nodes < 100 ? 100 : 1_000);
   for (let i = 0; i < CHANGES; i += 1) {
-    cluster.change(Math.max(1, Math.floor(cluster.reading.length / CHANGES))); // each once: it has saved up a write
+    // Each node changes only once, so its rate limit has a write to spare.
+    cluster.change(Math.max(1, Math.floor(cluster.reading.length / CHANGES)));
     await time.pass(15_000);
   }
   while (cluster.waiting > 0) await time.pass(10_000);
   cluster.ask(1_000);
-  // A fault comes at any time between two writes of unchanged values, which leave one saved-up write.
+  // A fault can come at any time between two periodic writes, when a node's rate limit has one write to spare.
   await time.pass(1.1 * cadenceFor(nodes, TYPICAL_BEACON_BYTES).publishIntervalMs);
   const troubled = cluster.reading.length;
   const untilAllAre = async (listedS: readonly number[]) => {
@@ -94,7 +95,10 @@ async function simulate(nodes: number, idleS: number): Promise<Row> {
   };
 }
 
-/** Seconds from when a host's agent runs with a new address. */
+/**
+ * Gives one host a new address. Returns the seconds from its agent's restart until the address is published, and until
+ * its links are measured.
+ */
 async function move(nodes: number): Promise<{ published: number; measured: number }> {
   const node = `node-${String(Math.ceil(nodes / 2))}`;
   const cluster = new SimulatedCluster({ nodes, around: node });

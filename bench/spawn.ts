@@ -1,6 +1,7 @@
 /**
- * Spawn on a real Consul and Nomad: to running, beside the same job registered at Nomad alone; and many spawns, each
- * asked of two sidecars at once, counted for duplicates. Three nodes on this machine, raw_exec, one sleep each.
+ * Times a spawn on real Consul and Nomad until the workload runs. The baseline is the same job registered directly with
+ * Nomad. It then sends many spawns, each to two sidecars at once, and counts duplicates. Three nodes run on this
+ * machine, and each workload is a raw_exec `sleep`.
  */
 import { execFile } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
@@ -19,7 +20,7 @@ import { type SpawnAnswer, WorkloadClient } from "../src/features/placement/api/
 import { metric } from "../test/harness/observe.js";
 import { median, type Report, runBench } from "./report.js";
 
-/** Away from the ports of `hypercore dev` (0) and of the tests (5). */
+/** This shift avoids the ports of `hypercore dev` (shift 0) and of the tests (shift 5). */
 const FIRST_SHIFT = 14;
 const SPAWN_MS = 120_000;
 const SLEEP = "raw_exec:///bin/sleep?arg=600";
@@ -35,9 +36,11 @@ interface Many {
   eachMs: number[];
   jobs: number;
   allocations: number;
-  /** Request IDs whose two answers name another job or allocation. */
+  /**
+   * This counts the request IDs whose two responses name different jobs or allocations, or whose workload did not run.
+   */
   disagreed: number;
-  /** That the two sidecars made. */
+  /** The two sidecars made this many placement decisions together. */
   decisions: number;
 }
 
@@ -59,7 +62,7 @@ class SpawnBench {
     for (const client of this.#clients) client.close();
   }
 
-  /** Every node is a candidate, as both sidecars see it. */
+  /** Waits until both sidecars see all three nodes as candidates. */
   async ready(signal: AbortSignal): Promise<void> {
     for (const at of [0, 1]) {
       await waitFor(
@@ -75,7 +78,7 @@ class SpawnBench {
     }
   }
 
-  /** The three in turns, each started first as often as the others; one round before is not counted. */
+  /** Times the three ways to start a job, in rotating order. An extra first round is a warm-up. */
   async timed(rounds: number, signal: AbortSignal): Promise<Timed> {
     const timed: Timed = { api: [], command: [], spawn: [] };
     const ways = ["spawn", "api", "command"] as const;
@@ -116,7 +119,7 @@ class SpawnBench {
       }),
     );
     const wholeMs = performance.now() - startedAt;
-    // What is counted is Nomad's own lists, not the answers; the jobs of the rounds before were purged.
+    // The counts come from Nomad's own lists and not from the responses. The jobs of the earlier rounds were purged.
     const jobs = await this.#nomad<{ ID: string }[]>("/v1/jobs?prefix=ibrl-");
     const ids = new Set(jobs.map(({ ID }) => ID));
     const allocations = (await this.#nomad<{ JobID: string }[]>("/v1/allocations")).filter(({ JobID }) =>
@@ -146,7 +149,7 @@ class SpawnBench {
     return id ?? "";
   }
 
-  /** The job that a spawn registers, without what Nomad's servers wrote into it. */
+  /** Returns the job that a spawn registers, without the fields that Nomad's servers add. */
   async #model(request_id: string): Promise<object> {
     const id = await this.#spawned(request_id);
     const {
@@ -162,7 +165,7 @@ class SpawnBench {
     return job;
   }
 
-  /** Resolves when Nomad says that its allocation runs. */
+  /** Registers the job directly with Nomad, and resolves when its allocation runs. */
   async #plain(way: "api" | "command", job: { ID: string }, signal: AbortSignal): Promise<string> {
     if (way === "api") {
       const answer = await fetch(`${this.#first.nomad?.httpUrl ?? ""}/v1/jobs`, {
@@ -191,7 +194,9 @@ class SpawnBench {
     }
   }
 
-  /** And its task has ended, so that it is no load on the next. */
+  /**
+   * Stops and purges the job. It waits until the task has ended, so that the task does not slow the next measurement.
+   */
   async #remove(id: string): Promise<void> {
     await this.#first.nomad?.request(`/v1/job/${id}`, { method: "DELETE" });
     await waitFor(

@@ -1,6 +1,6 @@
 /**
- * From `npm start`, already built, to the listing of the cluster on stdout; beside what Consul alone takes of it: the
- * same agents, started by the same code without sidecars, until the catalog has them all.
+ * Times `npm start` in a built checkout until it has printed the cluster's nodes. The baseline starts the same Consul
+ * agents without sidecars and waits until the catalog has them all.
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -12,7 +12,7 @@ import { projectRoot } from "../src/dev/project-root.js";
 import { quiet } from "../test/harness/cluster.js";
 import { median, type Report, runBench } from "./report.js";
 
-/** Away from the ports of `hypercore dev` (0) and of the tests (5). */
+/** This shift avoids the ports of `hypercore dev` (shift 0) and of the tests (shift 5). */
 const FIRST_SHIFT = 10;
 
 await runBench({ runs: 7, nodes: 3 }, measure);
@@ -22,7 +22,8 @@ async function measure({ runs, nodes }: { runs: number; nodes: number }, signal:
   const bare: number[] = [];
   const listing: number[] = [];
   const whole: number[] = [];
-  progress.note("Starting both once, not counted"); // compiles what is not compiled and fills the file cache
+  // The first start builds the project if needed and fills the file cache.
+  progress.note("Starting both once, not counted");
   await startToListing(nodes, signal);
   await bareConsul(nodes, signal);
   for (let run = 1; run <= runs; run++) {
@@ -63,18 +64,18 @@ async function measure({ runs, nodes }: { runs: number; nodes: number }, signal:
 }
 
 interface Start {
-  /** Both from the spawn. */
+  /** Both times count from the start of the process. */
   listingMs: number;
   endMs: number;
-  /** It was not "already built". */
+  /** The flag is true if the start had to install or compile something. */
   built: boolean;
 }
 
-/** Rejects where the listing lacks a node's beacon. */
+/** Runs `npm start -- --once`. Rejects if it fails or if a node's beacon is missing from its output. */
 async function startToListing(nodes: number, signal: AbortSignal): Promise<Start> {
   const args = [join(projectRoot(), "scripts/start.mjs"), "--once", "--nodes", String(nodes)];
   const startedAt = performance.now();
-  // Aborting sends SIGTERM, on which it takes its cluster down.
+  // An abort sends SIGTERM, on which the child stops its cluster.
   const child = spawn(process.execPath, args, { stdio: ["ignore", "pipe", "pipe"], signal });
   let listingMs = 0;
   child.stdout.on("data", () => (listingMs = performance.now() - startedAt));

@@ -12,7 +12,10 @@ import { median, type Report, runBench } from "./report.js";
 const PORTS = { probes: PROBE_PORT, gossip: 8301 };
 type Counter = keyof typeof PORTS;
 
-/** Gossip grows until the agents' buffers hold 512 events. Nine nodes send that many in five minutes. */
+/**
+ * The warm-up is long because gossip grows until the agents' buffers hold 512 events. Nine nodes send that many in five
+ * minutes.
+ */
 const DEFAULTS = { nodes: 9, "warm-up": 420, seconds: 240 };
 
 async function measure({ nodes, "warm-up": warmUpS, seconds }: typeof DEFAULTS, signal: AbortSignal): Promise<Report> {

@@ -1,10 +1,12 @@
 /*
- * Round trips to a STAMP reflector (RFC 8762, unauthenticated) by the kernel's clock, as ping(8) takes them: the send
- * time is read right before sendto(2), the receive time is the kernel's own stamp of the packet (SO_TIMESTAMPNS). The
- * reflector's residence is subtracted, as in our prober. Paced, one probe in flight. No product code is in here.
+ * Measures round-trip times to a STAMP reflector (RFC 8762, unauthenticated) as ping(8) does. The send time is read
+ * right before sendto(2), and the receive time is the kernel's timestamp (SO_TIMESTAMPNS). The time spent in the
+ * reflector is subtracted, as in the prober. One probe is in flight at a time. No product code is used.
  *
- *   udp-rtt ADDRESS PORT COUNT INTERVAL_US     one line a probe: "KERNEL_NS READ_NS", READ_NS by the clock after
- *                                              recvmsg(2) instead; last "cpu MICROSECONDS", this process's own
+ *   udp-rtt ADDRESS PORT COUNT INTERVAL_US
+ *
+ * It prints "KERNEL_NS READ_NS" for each probe, where READ_NS uses the clock after recvmsg(2) as the receive time.
+ * The last line is "cpu MICROSECONDS", the CPU time of this process.
  */
 #include <arpa/inet.h>
 #include <poll.h>
@@ -23,7 +25,7 @@ static int64_t ns_of(struct timespec t) { return t.tv_sec * 1000000000ll + t.tv_
 static int64_t now_ns(void) { struct timespec t; clock_gettime(CLOCK_REALTIME, &t); return ns_of(t); }
 static uint64_t get(const uint8_t *p, int n) { uint64_t v = 0; while (n--) v = v << 8 | *p++; return v; }
 
-/* Octets of the answer, or -1; `kernel_ns` stays as it is where the packet has no stamp. */
+/* Returns the length of the reply, or -1. `kernel_ns` is unchanged if the packet has no timestamp. */
 static ssize_t receive(int fd, uint8_t *in, size_t size, int64_t *kernel_ns) {
   char control[128];
   struct iovec data = {in, size};
@@ -47,7 +49,7 @@ int main(int argc, char **argv) {
   for (uint32_t sequence = 0, count = strtoul(argv[3], NULL, 10); sequence < count; sequence++) {
     usleep(atoi(argv[4]));
     uint8_t out[PACKET] = {sequence >> 24, sequence >> 16, sequence >> 8, sequence}, in[2048];
-    out[12] = 0x0f, out[13] = 0x10; /* error estimate: S 0, Z 0, scale 15, multiplier 16 */
+    out[12] = 0x0f, out[13] = 0x10; /* The error estimate is S 0, Z 0, scale 15, multiplier 16 */
     int64_t sent = now_ns(), kernel = 0;
     if (sendto(fd, out, sizeof out, 0, (struct sockaddr *)&to, sizeof to) != PACKET) return 4;
     struct pollfd ready = {.fd = fd, .events = POLLIN};

@@ -1,4 +1,4 @@
-/** The gray faults and the quiet cases, as they are made on hosts in miniature. */
+/** Defines the gray faults and the quiet cases (which must raise no alarm), and how to cause each in a lab. */
 import { spawn } from "node:child_process";
 import { availableParallelism } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -9,40 +9,46 @@ import { type Expected, GRAY_FAULTS } from "../../test/harness/gray-faults.js";
 import type { Host } from "../../test/harness/lab.js";
 import * as faults from "../../test/harness/lab-faults.js";
 
-/** Where a fault is made. */
+/** Describes the part of a lab where a fault is injected. */
 export interface Site {
   hosts: readonly Host[];
-  /** The host at fault. A faulty link is one of its own. */
+  /** This is the faulty host, or one end of the faulty link. */
   host: Host;
-  /** Its peers across the fault are the second group. */
+  /**
+   * The fault lies between these two groups of hosts. For a host or link fault, the second group has the peers of
+   * `host`.
+   */
   crossing: faults.Crossing;
-  /** Nothing runs on it yet. */
+  /** Nothing runs on this host at the start. */
   spare: Host;
-  /** Aborts at the end of the run. */
+  /** The signal aborts at the end of the run. */
   signal: AbortSignal;
 }
 
 export interface Row {
-  /** The row of the table, with a letter for each of its cases. */
+  /** The ID is the row's number in the result table, with a letter if the row has several cases. */
   id: string;
   name: string;
-  /** Absent if there must be no finding. */
+  /** The field is absent if there must be no finding. */
   expected?: Expected;
-  /** It is made before the agents start, or between their start and that of the sidecars. Default: after a warm-up. */
+  /** The fault is injected before the agents start, or before the sidecars do. By default it follows the warm-up. */
   before?: "agents" | "sidecars";
-  /** Makes the fault. Its seconds count from when this resolves, or from the start of the sidecars. */
+  /**
+   * Injects the fault. The detection time counts from when this resolves or, with `before`, from the start of the
+   * sidecars.
+   */
   make?: (site: Site) => Promise<unknown>;
-  /** Goes on until the site's signal aborts. */
+  /** Keeps disturbing the lab until the site's signal aborts. */
   keep?: (site: Site) => Promise<unknown>;
-  /** This kind is true for a while, at the same place. */
+  /** A temporary finding of this kind at the same place does not count as wrong. */
   meanwhile?: FindingKind;
-  /** What the finding must say besides its kind and place. */
+  /** Checks the details of the finding, beyond its kind and place. */
   hasFigures?: (finding: Finding) => boolean;
-  /** What a verdict without a finding must say at the end. */
+  /** Checks the last verdict of a run that must have no finding. */
   endsWith?: (verdict: Verdict, site: Site) => boolean;
 }
 
-/** A row whose name and expectation are those of the simulation. */
+/** Builds a row that expects the same finding as the simulated fault with this name. */
 function row(id: string, name: string, make: Row["make"], more: Partial<Row> = {}): Row {
   const expected = GRAY_FAULTS.find((fault) => fault.name === name);
   if (expected === undefined) throw new Error(`The simulation has no fault "${name}".`);
@@ -57,10 +63,10 @@ const delayed =
   ({ host, crossing }: Site) =>
     host.delaySome(share, ms, ...crossing[1]);
 const onePath = (percent: number) => (site: Site) => faults.breakOnePath(site.crossing, 8, percent);
-/** The path of each direction is drawn by itself, so 23 % of the round trips meet a given one of 8. */
+/** Each direction is hashed to a path independently, so 23 % of the round trips use a given one of 8 paths. */
 const hasShare = ({ shareRatio = 0 }: Finding): boolean => shareRatio > 0.08 && shareRatio < 0.45;
 
-/** Resolves when the second interruption is over. */
+/** Cuts the link twice, and resolves when the second outage is over. */
 const flapping = (deadS: number, everyS: number) => async (site: Site) => {
   for (const pauseS of [everyS - deadS, 0]) {
     await silent(site);
@@ -76,7 +82,7 @@ async function freeze({ host, signal }: Site): Promise<void> {
   for (const program of [host.agent, host.sidecar]) program.resume();
 }
 
-/** Signals imitate a CPU quota. */
+/** Imitates a CPU quota of 40 % by stopping and continuing the sidecar's process. */
 async function starve({ host: { sidecar }, signal }: Site): Promise<never> {
   for (;;) {
     sidecar.pause();
@@ -91,7 +97,7 @@ async function keepCoresBusy({ signal }: Site): Promise<void> {
   await pass(86_400, signal).finally(() => loops.forEach((loop) => loop.kill()));
 }
 
-/** The sidecars of the first and the last host are asked, so they stay. */
+/** Restarts all sidecars in rotation, except on the first and the last host, whose verdicts are being watched. */
 async function restartSidecars({ hosts, signal }: Site): Promise<never> {
   for (;;)
     for (const { sidecar } of hosts.slice(1, -1)) {
@@ -110,7 +116,9 @@ async function comeAndGo({ spare, signal }: Site): Promise<never> {
   }
 }
 
-/** A round trip crosses the wires of its two hosts twice. */
+/**
+ * Adds loss and jitter to every host. The loss is divided by 4, because a round trip crosses each host's wire twice.
+ */
 async function roughen({ hosts }: Site): Promise<void> {
   for (const { space } of hosts) (await space.lossyWire({ lossRatio: 0.003 / 4, jitterMs: 2.5 })).bad();
 }
@@ -193,7 +201,7 @@ export const ROWS: readonly Row[] = [
   { id: "quiet-f", name: "0.3 % loss and 5 ms of jitter everywhere", before: "agents", make: roughen },
 ];
 
-/** `1,4b,quiet`: a number, or `quiet`, means all of its cases. The rows come in that order. */
+/** Parses a list such as `1,4b,quiet` and keeps its order. A number, or `quiet`, selects all of its cases. */
 export function rowsOf(list: string): Row[] {
   if (list === "all") return [...ROWS];
   return list.split(",").flatMap((wanted) => {

@@ -1,4 +1,4 @@
-/** One run of one row. Each run has a new lab, because sidecars remember a link's faults and its usual loss. */
+/** Runs one gray fault once. Each run has a new lab, because sidecars remember a link's faults and its usual loss. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Finding } from "../../src/beacon/diagnosis/findings.js";
 import type { Verdict } from "../../src/beacon/diagnosis/verdict.js";
@@ -16,11 +16,11 @@ import { pingsOf, shownBetween, startSmokeping } from "./smokeping.js";
 export interface RunOptions {
   hosts: number;
   warmUpS: number;
-  /** How long a case is watched that must have no finding. */
+  /** A case that must have no finding is watched for this time. */
   quietS: number;
-  /** The path of the program. */
+  /** This is the path of the smokeping_prober executable. */
   smokeping: string;
-  /** Gets each change of a verdict. */
+  /** This callback gets a line for each change of a verdict. */
   trace: (line: string) => void;
 }
 
@@ -31,19 +31,22 @@ export interface Cost {
 
 export interface Outcome {
   isRight: boolean;
-  /** When the expected finding became the only one on each sidecar that is asked, and then stayed. */
+  /** After this time, the expected finding was the only one on both watched sidecars, and it stayed so. */
   seconds?: number;
-  /** Other findings on the way. A link that is part of the fault's place and has its kind is not wrong. */
+  /** These are the unexpected findings. A link finding of the right kind inside the faulty place does not count. */
   wrong: string[];
-  /** What smokeping's counters show. Absent if they show nothing. */
+  /** This text says what smokeping's counters show. It is undefined if they show no fault. */
   pings: string | undefined;
-  /** Measured on the second host, which has no fault of its own and is not asked. Absent if its sidecar restarted. */
+  /**
+   * The costs are measured on the second host, which is neither faulty nor watched. They are undefined if its sidecar
+   * restarted.
+   */
   costs: { sidecar: Cost; smokeping: Cost } | undefined;
 }
 
-/** A finding counts if it stays so long. */
+/** A finding counts only if it lasts for this time. */
 const STEADY_S = 20;
-/** A quiet case can be degraded in this share of the looks. */
+/** A quiet case still passes if at most this share of its verdicts is degraded. */
 const DEGRADED_LOOKS = 0.01;
 const LOOK_MS = 500;
 
@@ -111,7 +114,9 @@ function siteOf({ expected }: Row, lab: Lab, signal: AbortSignal): Site {
   return { hosts, host, crossing: crossings[expected?.scope ?? "host"], spare: lab.hosts.at(-1) as Host, signal };
 }
 
-/** The result is undefined if the program is another process by then. */
+/**
+ * Returns a function that gives the program's cost since this call, or undefined if the program has ended or restarted.
+ */
 function costFromNow(program: { pid: number | undefined; running: boolean }): () => Cost | undefined {
   const { pid } = program;
   if (pid === undefined || !program.running) return () => undefined;
@@ -123,11 +128,11 @@ function costFromNow(program: { pid: number | undefined; running: boolean }): ()
   };
 }
 
-/** The verdicts that the open pages of the first and the last host get. */
+/** Watches the verdicts that the web UI streams on the first and the last host. */
 class Looks {
   readonly asked: readonly Host[];
   readonly wrong = new Set<string>();
-  /** The seconds count from this time. */
+  /** The detection time counts from this moment. */
   fromMs = performance.now();
   readonly #latest = new Map<Host, Verdict>();
   #counts = { all: 0, bad: 0, degraded: 0 };
@@ -150,7 +155,7 @@ class Looks {
     return bad === 0 && degraded <= DEGRADED_LOOKS * all && endsWell;
   }
 
-  /** Findings of the warm-up stay in the list of wrong names, with a mark. */
+  /** Marks the wrong findings so far as belonging to the warm-up. They stay in the list. */
   reset(): void {
     const early = [...this.wrong];
     this.wrong.clear();
@@ -180,7 +185,9 @@ class Looks {
     }
   }
 
-  /** Resolves with the seconds after which the finding was there and stayed, or with undefined after the limit. */
+  /**
+   * Returns the seconds until the expected finding appeared and stayed, or undefined if it did not within `withinS`.
+   */
   async named(withinS: number): Promise<number | undefined> {
     let sinceS: number | undefined;
     while (sinceS !== undefined || this.#seconds <= withinS) {

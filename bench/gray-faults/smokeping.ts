@@ -1,4 +1,4 @@
-/** Debian's prometheus-smokeping-prober on each host of a lab, pinging all other hosts. */
+/** Runs Debian's prometheus-smokeping-prober on each host of a lab, where it pings all other hosts. */
 import { execFile } from "node:child_process";
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
@@ -9,9 +9,11 @@ import type { Host } from "../../test/harness/lab.js";
 
 const PACKAGE = "prometheus-smokeping-prober";
 const PORT = 9374;
-/** In two minutes, a sidecar sends each peer 120 steady probes and about 37 packets of a scan. */
+/**
+ * The ping rate matches a sidecar's, which sends each peer 120 steady probes and about 37 scan packets in two minutes.
+ */
 const INTERVAL_MS = Math.round(120_000 / 157);
-/** A ping is late above this bound of the default histogram. */
+/** A ping counts as late above this bucket bound of the default histogram, in seconds. */
 const LATE_BUCKET = "0.0032";
 const run = promisify(execFile);
 
@@ -21,7 +23,10 @@ export interface Pings {
   late: number;
 }
 
-/** The installed program, or that of the package, unpacked into the folder: installing it would start a service. */
+/**
+ * Returns the path of smokeping_prober. If it is not installed, the package is downloaded and unpacked into the run's
+ * directory, because installing it would start a service.
+ */
 export async function smokepingProgram({ path }: RunFolder): Promise<string> {
   const installed = join("/usr/bin", PACKAGE);
   if (existsSync(installed)) return installed;
@@ -38,7 +43,7 @@ export function startSmokeping(program: string, host: Host, hosts: readonly Host
   return host.space.start(`smokeping-${host.name}`, program, ...flags, listener, ...targets);
 }
 
-/** The counters of these hosts' probers, added up. */
+/** Returns the sum of the smokeping counters of these hosts. */
 export async function pingsOf(hosts: readonly Host[]): Promise<Pings> {
   const texts = hosts.map(async ({ space }) => {
     const response = await fetch(`http://${await space.forward(PORT, "127.0.0.1")}/metrics`);
@@ -55,8 +60,9 @@ export async function pingsOf(hosts: readonly Host[]): Promise<Pings> {
 }
 
 /**
- * What the counters gained between two readings, if it shows a fault at all: two lost pings, or a share of late ones
- * that is 3 percentage points above the earlier one and twice as high. This is far less than an alert would need.
+ * Describes the fault that the counters show between two readings, or returns undefined if they show none. A fault is
+ * two lost pings, or a share of late pings that has doubled and risen by 3 percentage points. An alert would need far
+ * more.
  */
 export function shownBetween(before: Pings, after: Pings): string | undefined {
   const [sent, lost, late] = [after.sent - before.sent, after.lost - before.lost, after.late - before.late];
