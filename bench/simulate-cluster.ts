@@ -19,7 +19,7 @@ const READING = 36;
 const BURST_S = 10;
 const CHANGES = 6;
 const MOST_S = 900;
-/** Address changes are simulated only up to this cluster size, because no recovery time is documented beyond it. */
+/** Address changes are simulated only up to this cluster size. */
 const MOST_MOVED = 1_000;
 /** A host's Consul agent is down for this time while it restarts with a new address. */
 const AWAY_MS = 20_000;

@@ -1,4 +1,4 @@
-// The guards: what a machine can tell of the code without running it. Each that has its file here runs; all are named.
+// Runs the static checks of `npm run check`. A check is skipped, with a note, if the file that it needs is missing.
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { createProgress } from "../src/dev/progress.js";
@@ -35,7 +35,9 @@ const GUARDS = [
   })),
 ];
 
-/** Runs them all, one after another: { passed: [name], failed: [name] }. Output of those that fail goes to stderr. */
+/**
+ * Runs all checks in turn, and returns their names as { passed, failed }. The output of failed checks goes to stderr.
+ */
 export async function check(progress) {
   const result = { passed: [], failed: [] };
   await build(progress);

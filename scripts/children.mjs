@@ -1,4 +1,4 @@
-// Running other programs from the scripts of this folder.
+// Runs child processes for the scripts in this directory.
 import { spawn } from "node:child_process";
 import { constants } from "node:os";
 import { join } from "node:path";
@@ -6,13 +6,15 @@ import { createInterface } from "node:readline";
 
 export const root = join(import.meta.dirname, "..");
 
-/** How a guard ends that found nothing here to look at. */
+/** A check exits with this code if it has nothing to examine on this machine. */
 export const NOT_RUN = 77;
 
-/** A tool of node_modules, as a Node program, so that it runs on this Node and on every system alike. */
+/**
+ * Returns the command line of a tool in node_modules. The tool runs on the current Node.js, without a shell wrapper.
+ */
 export const tool = (path, ...args) => [process.execPath, join(root, "node_modules", path), ...args];
 
-/** What it prints is kept and returned, not shown. */
+/** Runs a command silently, and resolves with its exit code and its combined stdout and stderr. */
 export function capture([command, ...args], { env = process.env } = {}) {
   return new Promise((resolve, reject) => {
     const child = spawn(command, args, { cwd: root, env, stdio: ["ignore", "pipe", "pipe"] });
@@ -25,8 +27,8 @@ export function capture([command, ...args], { env = process.env } = {}) {
 }
 
 /**
- * Shares this process's output. Signals are passed on and the child is waited for, so that it can end what it started.
- * Resolves with the code to exit with. `onSpawn` gets the child, `onLine` each line that it prints on stdout.
+ * Runs a command on this process's stdio, and resolves with the code to exit with. Signals are forwarded and the child
+ * is awaited, so that it can stop what it started. `onSpawn` gets the child, and `onLine` each line of its stdout.
  */
 export function passThrough([command, ...args], { env = process.env, onSpawn = () => {}, onLine } = {}) {
   return new Promise((resolve, reject) => {

@@ -12,14 +12,14 @@ const LAYERS = [
   "dev/",
   "main.ts",
   "settings.ts",
-  // The optional features, and the policy library that only they use.
+  // These are the optional features, and the policy library that only they use.
   "features/earlier-releases.ts",
   "features/federation/",
   "features/bandwidth/",
   "features/run-records/",
   "features/placement/",
   "policy/",
-  // The core. It is below the features, so it cannot import them.
+  // The core is below the features, so it cannot import them.
   "core.ts",
   "feature.ts",
   "api/",

@@ -1,5 +1,5 @@
-// Fails on a relative link of a Markdown file, or a docs/… path anywhere in the repository, that leads nowhere.
-// A link's #anchor must be a heading of that page, as GitHub spells it.
+// Fails if a relative link in a Markdown file, or a docs/… path anywhere in the repository, has no target. A link's
+// #anchor must match a heading of that page, as GitHub spells it.
 import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
@@ -38,7 +38,7 @@ for (const file of files) {
 for (const problem of problems) console.error(problem);
 process.exitCode = problems.size > 0 ? 1 : 0;
 
-/** The text with code blanked out, so that every index stays. */
+/** Replaces code with spaces, so that the offsets in the text stay valid. */
 function prose(text) {
   return text.replace(/^```[^]*?^```|`[^`\n]*`/gm, (code) => code.replace(/[^\n]/g, " "));
 }

@@ -1,4 +1,4 @@
-// Imported first by start.mjs and test.mjs: ends the process with a sentence where Node.js is too old to go on.
+// Exits with a clear message if Node.js is too old. start.mjs and test.mjs import this file before anything else.
 import { readFileSync } from "node:fs";
 
 const manifest = JSON.parse(readFileSync(new URL("../package.json", import.meta.url), "utf8"));

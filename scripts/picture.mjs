@@ -23,7 +23,7 @@ const STATUS_TIMEOUT_MS = 300_000;
 
 const executablePath = findChromium();
 if (!(await setup())) process.exit(1);
-const { chromium } = await import("playwright-core"); // setup() may have installed it a moment ago
+const { chromium } = await import("playwright-core"); // This import is late because setup() may have just installed it.
 
 const children = [];
 // Subpixel antialiasing would give the text coloured edges and make the file larger.

@@ -1,4 +1,4 @@
-// Makes src/proto/messages.{js,d.ts} of proto/, with protobufjs' static target. The build calls it.
+// Generates src/proto/messages.{js,d.ts} from proto/, with the static target of protobufjs. The build calls it.
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
@@ -16,7 +16,7 @@ const FLAGS = [
   ...["service", "delimited", "create", "verify", "convert", "typeurl"].map((part) => `--no-${part}`),
 ];
 
-/** Throws with the generator's output. */
+/** Throws an error with the generator's output if the generator fails. */
 export async function makeMessages() {
   const work = mkdtempSync(join(tmpdir(), "ibrl-proto-"));
   const [js, dts] = ["messages.js", "messages.d.ts"].map((name) => join(work, name));
@@ -28,7 +28,7 @@ export async function makeMessages() {
     await run("pbjs", ...FLAGS, "-o", js, "proto/cluster.proto", "proto/ibrl.proto");
     await run("pbts", "-o", dts, js);
     const [program, types] = [js, dts].map((file) => readFileSync(file, "utf8"));
-    mkdirSync(dirname(MESSAGES[0]), { recursive: true }); // a new clone does not have it
+    mkdirSync(dirname(MESSAGES[0]), { recursive: true }); // A new clone does not have this directory.
     writeFileSync(MESSAGES[0], madeWhenUsed(program));
     writeFileSync(MESSAGES[1], types);
   } finally {
@@ -36,7 +36,10 @@ export async function makeMessages() {
   }
 }
 
-/** A command uses a dozen of the hundred messages. Making all of them would take longer than what it does with them. */
+/**
+ * Rewrites the generated code so that each message class is defined at its first use. A command uses about a dozen of
+ * the hundred messages, and defining all of them would slow its start.
+ */
 function madeWhenUsed(generated) {
   const later = `
 const $later = (to, name, make) => Object.defineProperty(to, name, {

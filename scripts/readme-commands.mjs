@@ -1,6 +1,6 @@
-// Writes the commands into docs/reference/commands.md, between <!-- commands --> and <!-- commandsstop -->, by `oclif
-// readme` from the manifest (scripts/manifest.mjs first). Flags that several commands share are printed once. `--check`
-// fails on a difference.
+// Writes the command reference into docs/reference/commands.md, between <!-- commands --> and <!-- commandsstop -->.
+// `oclif readme` generates it from the manifest, so run scripts/manifest.mjs first. Flags that several commands share
+// are printed once. `--check` fails if the page is out of date.
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -35,7 +35,8 @@ function generated() {
       "--no-aliases",
       "--no-source-links",
     );
-    // The same text on every machine: a fixed width, built commands, and no look-up of newer versions of the tool.
+    // These variables give the same text on every machine: they fix the width, use the built commands, and skip oclif's
+    // version check.
     const env = {
       ...process.env,
       COLUMNS: "100",
@@ -51,14 +52,14 @@ function generated() {
   }
 }
 
-/** Groups of flags that three commands or more have come first. Each command names those that it takes. */
+/** Moves each group of flags that three or more commands have to the top. Each command then only names those flags. */
 function sharedOnce(whole) {
   const [before, rest] = whole.split(START);
   const [commands, after] = rest.split(END);
   const GROUP = /^([A-Z]+ FLAGS)\n((?: {2}.*\n)+)\n?/gm;
   const namesIn = (flags) => Array.from(flags.matchAll(/^ {2}--([\w-]+)/gm), ([, name]) => `\`--${name}\``);
   const groups = Array.from(commands.matchAll(GROUP), ([, title, flags]) => ({ title, flags, names: namesIn(flags) }));
-  // Of groups with the same title, the one with the most flags has those of the others.
+  // If several groups have the same title, the largest includes the flags of the others.
   const shared = groups
     .filter(({ flags }) => groups.filter((each) => each.flags === flags).length > 2)
     .sort((a, b) => b.names.length - a.names.length)
@@ -76,7 +77,7 @@ function sharedOnce(whole) {
       named.push(...namesIn(flags));
       return "";
     });
-    // The description begins with the line above it.
+    // The description repeats the summary above it, so the repetition is removed.
     const summary = /\n\n(.+)\n\n```/.exec(kept)?.[1] ?? "";
     const also = [
       ...(isSidecar ? ["Also: all [settings](settings.md)."] : []),

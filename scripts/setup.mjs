@@ -1,12 +1,12 @@
-// What `npm start` and `npm test` need first, done once: packages and compiled code. Progress on stderr.
-// Consul and Nomad come after it, by src/dev/binaries.
+// Installs the npm packages and builds the code for `npm start` and `npm test`, unless that is already done. Progress
+// goes to stderr. Consul and Nomad are provided later, by src/dev/binaries.
 import { existsSync, readFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import { createProgress } from "../src/dev/progress.js";
 import { build } from "./build.mjs";
 import { capture, root } from "./children.mjs";
 
-/** False if something failed, which has then been said. */
+/** Prints the error and returns false if a step fails. */
 export async function setup({ tests = false } = {}) {
   const progress = createProgress();
   try {
@@ -19,10 +19,7 @@ export async function setup({ tests = false } = {}) {
   }
 }
 
-/**
- * npm writes what it installed to node_modules/.package-lock.json, last of all: compare its content with the lock
- * file's.
- */
+/** Compares the lock file with node_modules/.package-lock.json, which npm writes as the last step of an install. */
 function packagesAreInstalled() {
   const installedFile = join(root, "node_modules", ".package-lock.json");
   if (!existsSync(installedFile)) return false;
@@ -31,7 +28,7 @@ function packagesAreInstalled() {
   return Object.entries(locked).every(([path, wanted]) => {
     if (path === "") return true;
     const present = installed[path];
-    // Optional ones of other systems stay away.
+    // npm does not install the optional packages of other platforms.
     return present
       ? present.version === wanted.version && present.integrity === wanted.integrity
       : wanted.optional === true;

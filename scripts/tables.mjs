@@ -1,5 +1,5 @@
-// Fills the tables of docs/ that say what the code says, between `<!-- scripts/tables.mjs: NAME -->` and `<!-- end -->`,
-// and writes schemas/policy.schema.json. `--check` fails if one differs.
+// Generates the tables in docs/ that mirror the code, between `<!-- scripts/tables.mjs: NAME -->` and `<!-- end -->`.
+// It also writes schemas/policy.schema.json. `--check` fails if a file is out of date.
 import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join, relative } from "node:path";
@@ -61,7 +61,7 @@ function fieldRows(fields, at = "") {
     const row = [`\`${path}\`${spec.required ? " (required)" : ""}`, takes, spec.help];
     if (inner === undefined) return [row];
     const rows = fieldRows(inner.fields, `${path}${spec.kind === "list" ? "[]" : ""}.`);
-    // Objects that all have the same fields: these stand once, below the first.
+    // If all nested objects have the same fields, the fields are listed only for the first object.
     const [first, ...others] = Object.values(inner.fields).map((each) => Object.keys(each.fields ?? {}).join());
     const isSame = first !== "" && others.length > 1 && others.every((each) => each === first);
     const depth = path.split(".").length + 1;
@@ -72,7 +72,7 @@ function fieldRows(fields, at = "") {
   });
 }
 
-/** The page has the headings and the order. A table row with a metric's name alone is enough for a new one. */
+/** Updates the metrics' rows and keeps the page's headings and order. To add a metric, add a row with only its name. */
 async function metricTables(before) {
   const { registry } = createMetrics({ defaults: false });
   const features = readdirSync(join(root, "src/features"), { withFileTypes: true }).filter((entry) =>

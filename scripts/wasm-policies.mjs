@@ -1,7 +1,9 @@
-// Builds nomad/policies/wasm/*.ts (AssemblyScript) and *.c (clang and lld) to the modules beside them, which are
-// committed; `--check` fails where one differs from its source's. Where there is no clang the C module is left as it
-// is, and said. `--rego` builds the Rego one too, with Open Policy Agent as testbed/opa pins it: Go takes minutes to
-// compile that, once, so test:long does it. `--opa PROGRAM` takes one that is there.
+// Compiles nomad/policies/wasm/*.ts (AssemblyScript) and *.c (clang and lld) to the committed modules beside them.
+// `--check` fails if a module differs from what its source gives. Without clang, the C module is skipped with a
+// message.
+//
+// `--rego` also builds the Rego module, with the Open Policy Agent version that testbed/opa pins. Go takes minutes to
+// compile that once, so only test:long does it. `--opa PROGRAM` uses an existing executable instead.
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -61,8 +63,7 @@ const BUILDS = [
         {
           name: "short-queue",
           program: opa,
-          // The module names its source as it was given: from its own folder, so that it is the same wherever it is
-          // built.
+          // The module contains the path of its source. A relative path keeps the bytes the same on every machine.
           args: ["build", "-t", "wasm", "-e", "ibrl/verdicts", "-o", bundle, "short-queue.rego"],
           ...(withRego
             ? {
@@ -106,7 +107,7 @@ try {
     const module = readFileSync(built(name));
     const target = join(folder, `${name}.wasm`);
     if (!check) writeFileSync(target, module);
-    // Another release of clang writes other bytes for the same policy: the test compares what it decides.
+    // The C module's bytes depend on the clang version, so a test compares its decisions instead.
     else if (compiler === undefined && Buffer.compare(module, readFileSync(target)) !== 0) {
       console.error(`${name}.wasm is not what ${name}'s source gives: node scripts/wasm-policies.mjs`);
       process.exitCode = 1;
