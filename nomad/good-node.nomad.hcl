@@ -1,10 +1,10 @@
-# An example of a Nomad job that stays off hosts with a bad network. The sidecars must run with --nomad-metadata
+# This example job stays off hosts with a bad network. The sidecars must run with --nomad-metadata
 # (docs/how-to/keep-work-off-bad-hosts.md):
 #
 #   nomad job run nomad/good-node.nomad.hcl
 #   nomad job run -var max_latency_ms=50 nomad/good-node.nomad.hcl
 #
-# The max_ variables are further limits, and -1 is none. A limit also rejects a host whose value is unknown. If no host
+# The max_ variables add limits, and -1 means no limit. A limit also rejects a host whose value is unknown. If no host
 # is left, the job waits, and Nomad tries again when a host's metadata changes.
 
 variable "driver" {
@@ -60,7 +60,7 @@ job "good-node" {
     }
   }
 
-  # An affinity is one score among others. It does not decide.
+  # An affinity is only a preference, which Nomad weighs against its other scores.
   affinity {
     attribute = "${meta.unique.ibrl.price_per_gb}"
     operator  = "<="

@@ -1,4 +1,4 @@
-# The sidecar on every host, as a Nomad job with Docker, for hosts without Node.js. nomad/Dockerfile makes the image, and
+# Runs the sidecar on every host, as a Nomad job with Docker, for hosts without Node.js. nomad/Dockerfile makes the image, and
 # docs/how-to/install-as-nomad-job.md has the steps. The state directory must belong to user 1000, and group 1000 must be able to read the config volume.
 # Traffic is not counted.
 
@@ -49,12 +49,12 @@ job "hypercore-ibrl" {
   update {
     max_parallel = 1
     stagger      = "30s"
-    # Nomad 1.11 and later waits until a sidecar was healthy for so long, in place of stagger.
+    # Nomad 1.11 and later uses this instead of stagger: it waits until a sidecar has been healthy for this time.
     min_healthy_time = "30s"
   }
 
   group "sidecar" {
-    # Nomad 2.0.1 and later warns of a service without it.
+    # Nomad 2.0.1 and later warns if a group with a service has no shutdown_delay.
     shutdown_delay = "1s"
 
     restart {

@@ -1,9 +1,9 @@
-# The sidecar on every host, as a Nomad system job:
+# Runs the sidecar on every host, as a Nomad system job:
 #
 #   nomad job run -var-file=sidecar.vars.hcl sidecar.nomad.hcl
 #
 # sidecar.vars.hcl has all variables: keep your own copy of it, since Nomad does not keep them. docs/how-to/install-as-nomad-job.md has the steps.
-# If you give it a tarball, each host needs only one volume. It has the host's key, and the host's files, such as its Consul token:
+# If you give it a tarball, each host needs only one volume. It holds the host's key and configuration files, such as its Consul token:
 #
 #   host_volume "hypercore-ibrl-state" { path = "/var/lib/hypercore-ibrl" }
 #
@@ -185,7 +185,7 @@ job "hypercore-ibrl" {
   update {
     max_parallel = 1
     stagger      = var.stagger
-    # Nomad 1.11 and later waits until a sidecar was healthy for so long, in place of stagger.
+    # Nomad 1.11 and later uses this instead of stagger: it waits until a sidecar has been healthy for this time.
     min_healthy_time  = var.stagger
     healthy_deadline  = "15m"
     progress_deadline = "20m"
@@ -203,10 +203,10 @@ job "hypercore-ibrl" {
         }
       }
 
-      # Nomad 2.0.1 and later warns of a service without it.
+      # Nomad 2.0.1 and later warns if a group with a service has no shutdown_delay.
       shutdown_delay = "1s"
 
-      # If the sidecar cannot start, its log has the reason. Nomad tries again without end.
+      # If the sidecar cannot start, its log has the reason. Nomad retries forever.
       restart {
         attempts = 5
         interval = "5m"

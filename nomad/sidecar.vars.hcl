@@ -1,63 +1,63 @@
-# The variables of nomad/sidecar.nomad.hcl, with their defaults. Nomad does not keep them from one run to the next, so keep your own
+# These are the variables of nomad/sidecar.nomad.hcl, with their defaults. Nomad does not keep them from one run to the next, so keep your own
 # copy of this file, change it there, and use it each time:
 #
 #   nomad job run -var-file=sidecar.vars.hcl sidecar.nomad.hcl
 
-# Address and checksum (from SHA256SUMS) of the tarball for x64 hosts, and of that for arm64 hosts. Hosts whose tarball is missing get
+# Set the URL and checksum (from SHA256SUMS) of the x64 tarball and of the arm64 tarball. Hosts whose tarball is missing get
 # no sidecar. Without any tarball, the job runs the package that is installed on each host.
 tarball_url          = ""
 tarball_sha256       = ""
 arm64_tarball_url    = ""
 arm64_tarball_sha256 = ""
 
-# Nomad datacenters and namespace to run in.
+# Set the Nomad datacenters and namespace to run in.
 datacenters = ["*"]
 namespace   = "default"
 
-# The node pool to run in. With Nomad 2.0.1, name one pool: see docs/reference/compatibility.md.
+# Set the node pool to run in. With Nomad 2.0.1, name one pool: see docs/reference/compatibility.md.
 node_pool = "all"
 
 # If a port or memory is not free, a system job evicts jobs whose priority is at least 10 lower. With 10, it evicts none.
 priority = 10
 
-# Without a tarball: Node.js 20.19 or newer, and the package's bin/run.js, as the task sees them.
+# Without a tarball, set the paths of Node.js 20.19 or newer and of the package's bin/run.js, as the task sees them.
 node_program = "/usr/bin/node"
 hypercore    = "/usr/lib/node_modules/hypercore-ibrl/bin/run.js"
 
-# The user that owns the state directory. Not root. "" is nobody with a tarball, otherwise hypercore-ibrl.
+# This user owns the state directory, and must not be root. "" means the user nobody with a tarball, otherwise hypercore-ibrl.
 user = ""
 
 # The host's files, which the next variables name, are in /var/lib/hypercore-ibrl with a tarball, otherwise in /etc/hypercore-ibrl.
 
-# The local Consul agent. With https://, add the CA to the host's files as ca.pem.
+# Set the address of the local Consul agent. With https://, add the CA to the host's files as ca.pem.
 consul_http_addr = "http://127.0.0.1:8500"
 
-# File with this host's Consul token. If Consul has no ACLs: "".
+# This file has the host's Consul token. Use "" if Consul has no ACLs.
 consul_token_file = "consul-token"
 
-# true: use client.pem and client-key.pem, if Consul asks for a certificate.
+# Set this to true if Consul asks for a client certificate. The sidecar then uses client.pem and client-key.pem.
 consul_client_certificate = false
 
-# The local Nomad client. "" is the task's own socket, whose path can have at most 107 bytes.
+# Set the address of the local Nomad client. "" means the task's own socket, whose path can have at most 107 bytes.
 nomad_addr = ""
 
-# Address for gRPC and HTTP. Other addresses than loopback need TLS (docs/how-to/secure-consul.md).
+# gRPC and HTTP listen on this address. An address other than loopback needs TLS (docs/how-to/secure-consul.md).
 bind_address = "127.0.0.1"
 grpc_port    = 8000
 http_port    = 8001
 
-# UDP port for probes. If you change it, also set probe-bind-addr in the settings file.
+# Probes use this UDP port. If you change it, also set probe-bind-addr in the settings file.
 probe_port = 8862
 
-# File with more settings (docs/reference/settings.md). Without one: "".
+# This optional file has more settings (docs/reference/settings.md).
 settings_file = ""
 
-# true: count the traffic of Nomad jobs (docs/how-to/report-traffic.md). Each Nomad client must allow CAP_NET_ADMIN.
+# Set this to true to count the traffic of Nomad jobs (docs/how-to/report-traffic.md). Each Nomad client must allow CAP_NET_ADMIN.
 count_traffic = false
 
-# Time between the updates of two hosts. Make it longer than a sidecar takes to start.
+# Nomad waits this time between the updates of two hosts. Make it longer than a sidecar takes to start.
 stagger = "30s"
 
-# Any text. A new text restarts the sidecars, one host after the other: change it after each update of the package,
+# This can be any text. A new text restarts the sidecars, one host after the other. Change it after each update of the package,
 # or add -var release=TEXT to the command.
 release = "1"

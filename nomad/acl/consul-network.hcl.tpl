@@ -1,2 +1,2 @@
-# For hypercore beacon serve: its stored data, and nothing else.
+# This policy lets hypercore beacon serve store its data, and allows nothing else.
 key_prefix "ibrl/v1/network/" { policy = "write" }

@@ -1,10 +1,10 @@
-# For a sidecar that places jobs (--enable-placement), or stores decisions and policies. It also needs consul-sidecar.hcl.tpl.
+# This policy is for a sidecar that places jobs (--enable-placement), or stores decisions and policies. It also needs consul-sidecar.hcl.tpl.
 
-# Locks, held with a session of the sidecar's own node, and the notes of --nomad-eligibility.
+# Hold locks with a session of the sidecar's own node, and write the records of --nomad-eligibility.
 session "{{node}}" { policy = "write" }
 key_prefix "ibrl/v1/placement/{{datacenter}}/" { policy = "write" }
 
-# Signed decisions and policies. The token can also delete them.
+# Store signed decisions and policies. The token can also delete them.
 key_prefix "ibrl/v1/decisions/" { policy = "write" }
 key_prefix "ibrl/v1/policies/" { policy = "write" }
 

@@ -1,29 +1,29 @@
-# For the IBRL sidecar on {{node}} in {{datacenter}}. Each node gets its own policy and token.
+# This policy is for the IBRL sidecar on {{node}} in {{datacenter}}. Each node gets its own policy and token.
 # The prefixes of a node end in /, so that the rules of node-1 do not apply to node-10.
 
-# The agent's node name and Serf queues (/v1/agent/self).
+# Read the agent's node name and Serf queues (/v1/agent/self).
 agent "{{node}}" { policy = "read" }
 
-# Members, nodes, coordinates and health checks.
+# Read members, nodes, coordinates and health checks.
 node_prefix "" { policy = "read" }
 
-# Its own service and check, and those of the other sidecars.
+# Register the sidecar's service and check, and read those of the other sidecars.
 service "ibrl-beacon" { policy = "write" }
 
-# Data and expected keys of all nodes. "list" allows reading all keys at once, also if Consul sets acl.enable_key_list_policy.
+# Read the records and pinned keys of all nodes. "list" allows reading all keys at once, even if Consul sets acl.enable_key_list_policy.
 key_prefix "ibrl/v1/" { policy = "list" }
 
-# Its own workloads and links.
+# Write this node's workloads and links.
 key_prefix "ibrl/v1/nodes/{{node}}/" { policy = "write" }
 
-# Its own traffic reports.
+# Write this node's traffic reports.
 key_prefix "ibrl/v1/usage/{{datacenter}}/{{node}}/" { policy = "write" }
 
-# Its own expected key, written once. Consul has no right to create only, so the token can also change it (SECURITY.md).
+# Pin this node's key, once. Consul has no create-only permission, so the token can also change it (SECURITY.md).
 key "ibrl/v1/pins/{{datacenter}}/{{node}}" { policy = "write" }
 
-# Its own key rotations.
+# Write this node's key rotations.
 key_prefix "ibrl/v1/rotations/{{datacenter}}/{{node}}/" { policy = "write" }
 
-# New values between two writes.
+# Send new values as user events, between two writes to Consul.
 event "ibrl" { policy = "write" }

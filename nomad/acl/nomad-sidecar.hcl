@@ -1,4 +1,4 @@
-# For a sidecar that does not place jobs. It reads its own node and the workloads there.
+# This policy is for a sidecar that does not place jobs. It reads its own node and the workloads there.
 # nomad acl policy apply ibrl-sidecar nomad/acl/nomad-sidecar.hcl
 
 node { policy = "read" }

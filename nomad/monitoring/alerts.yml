@@ -1,4 +1,4 @@
-# Prometheus alerts for the sidecars, scraped as job "ibrl": docs/how-to/monitor.md says what to do about each.
+# These Prometheus alerts expect the sidecars as scrape job "ibrl". docs/how-to/monitor.md says what to do about each.
 # The label `instance` must be the host's name in Consul.
 groups:
   - name: ibrl
@@ -10,7 +10,7 @@ groups:
       - record: ibrl:host_bad
         expr: max by (node) (hypercore_ibrl_finding{scope="host",level="bad"})
 
-      # The links of such a host have no alerts of their own.
+      # This rule suppresses the link alerts of a host that is bad as a whole.
       - record: ibrl:link_of_bad_host
         expr: count by (instance, peer) (hypercore_ibrl_link_fault and on (peer) label_replace(ibrl:host_bad, "peer", "$1", "node", "(.*)") or hypercore_ibrl_link_fault and on (instance) label_replace(ibrl:host_bad, "instance", "$1", "node", "(.*)"))
 
@@ -36,7 +36,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} loses {{ $value | humanizePercentage }} of its probes"
 
-      # Sidecars that do not sign faults yet have only the average of five minutes.
+      # The part after `or` is for older sidecars, which export no link faults but only the five-minute average loss.
       - alert: IbrlBadLink
         expr: hypercore_ibrl_link_fault{fault="loss"} == 1 unless on (instance, peer) ibrl:link_of_bad_host or (hypercore_ibrl_link_loss_ratio > 0.02 unless on (instance, peer) hypercore_ibrl_link_fault)
         for: 1m
@@ -58,7 +58,7 @@ groups:
         annotations:
           summary: "{{ $labels.peer }} does not answer {{ $labels.instance }}"
 
-      # The kinds that the three alerts above do not cover. It fires for both ends.
+      # This alert covers the kinds of fault that the three alerts above do not. It fires for both ends of the link.
       - alert: IbrlFaultyLink
         expr: max by (node, kind) (hypercore_ibrl_finding{scope="link",level="bad",kind!~"loss|slow|no-answer"}) unless on (node) ibrl:host_bad
         for: 1m
@@ -66,7 +66,7 @@ groups:
         annotations:
           summary: "A link of {{ $labels.node }} is bad ({{ $labels.kind }})"
 
-      # In this alert and the next, the part after `or` is for sidecars that only count hosts.
+      # In this alert and the next, the part after `or` is for sidecars that export only the number of faulty hosts.
       - alert: IbrlHostDown
         expr: ibrl:host_down or (max(hypercore_ibrl_faults{kind="hosts-down"}) > 0 unless on () ibrl:host_down)
         for: 30s
@@ -76,7 +76,7 @@ groups:
             {{ if $labels.node }}{{ $labels.node }} is down or does not answer
             {{- else }}{{ $value }} hosts are down or do not answer: `hypercore cluster top` names them{{ end }}
 
-      # The kinds are not labels, so that a host has one alert, which continues if they change.
+      # The kind of fault is not a label, so that a host has one alert, which continues if the kind changes.
       - alert: IbrlBadHost
         expr: (ibrl:host_bad unless ibrl:host_down) or (max(hypercore_ibrl_faults{kind="hosts-bad"}) > 0 unless on () hypercore_ibrl_finding{scope="host"})
         for: 30s
@@ -97,7 +97,7 @@ groups:
             The network {{ if eq $labels.scope "cluster" }}of the whole cluster{{ else }}between groups of hosts{{ end }}
             is bad ({{ $labels.kind }}): `hypercore cluster top` says more
 
-      # A value that is unknown has no sample.
+      # A sidecar exports no sample for a value that is unknown.
       - alert: IbrlNotMeasured
         expr: up{job="ibrl"} == 1 unless on (instance) hypercore_ibrl_latency_seconds{source="measured"}
         for: 5m
@@ -118,7 +118,7 @@ groups:
         annotations:
           summary: "The sidecar on {{ $labels.instance }} hears nothing new from Consul: `hypercore cluster list` says why"
 
-      # Only if sidecars place jobs.
+      # This alert and the next can fire only if sidecars place jobs.
       - alert: IbrlNoPlacementLeader
         expr: sum(hypercore_ibrl_placement_leader) == 0
         for: 1m

@@ -1,4 +1,5 @@
-# OpenTelemetry Collector: reads the metrics of every sidecar in Consul's catalog, and sends them on. Set these variables:
+# This OpenTelemetry Collector configuration scrapes every sidecar in Consul's catalog, and exports the metrics by OTLP.
+# Set these variables:
 #   CONSUL_HTTP_ADDR   such as 127.0.0.1:8500
 #   OTLP_ENDPOINT      such as http://metrics.example:4318
 # The sidecars have to listen on more than loopback: docs/how-to/monitor.md has the flags, and `tls_config` for this file.

@@ -28,7 +28,7 @@ health() {
       "$url/v1/health/service/$1"
 }
 
-# The tag of a sidecar that has stopped is out of date, so only living instances count in both lists.
+# The tag of a sidecar that has stopped is out of date, so both lists leave out instances with a critical check.
 backend() {
   bad=$(health "ibrl-beacon?stale&tag=network-bad") && instances=$(health "$service?stale") || return
   printf '%s\n' "$bad" "$instances" | jq -rs --arg service "$service" '

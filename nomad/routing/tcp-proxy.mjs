@@ -1,5 +1,6 @@
-// A TCP proxy whose upstreams are what `hypercore cluster route --watch` says: new connections are spread over those that are
-// as good as the first. If none of them answers, the next one gets it. An example of how to drive one; for nginx or HAProxy write the line into their configuration and reload them.
+// This example is a TCP proxy that takes its upstreams from `hypercore cluster route --watch`. New connections are
+// spread over the instances that are as good as the best one. If none of those accepts, the next best gets the
+// connection. For nginx or HAProxy, write each output line into their configuration and reload them.
 //
 //   node tcp-proxy.mjs 127.0.0.1:9000 web policy.json [other flags of cluster route]
 import { spawn } from "node:child_process";
@@ -27,7 +28,7 @@ createServer((client) => {
   join(client, [...best.slice(turn), ...best.slice(0, turn), ...upstreams.slice(best.length)]);
 }).listen(Number(port), host);
 
-/** To the first that takes the connection; where none does, the client's ends. */
+/** Pipes the client to the first upstream that accepts the connection. Closes the client's connection if none does. */
 function join(client, [first, ...others]) {
   if (first === undefined) return client.destroy();
   const upstream = connect(first.port, first.address);

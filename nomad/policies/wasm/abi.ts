@@ -1,7 +1,8 @@
-// The batch that a policy of profile `ibrl` reads and the verdicts that it writes, version 1 (docs/reference/wasm-policies.md), for
-// AssemblyScript. Copy this file beside your policy and write `judge(candidate)`.
+// Implements version 1 of the `ibrl` policy ABI for AssemblyScript (docs/reference/wasm-policies.md): the batch of
+// candidates that a policy reads, and the verdicts that it writes. Copy this file beside your policy and write
+// `judge(candidate)`.
 
-/** What a figure is when nobody knows it. Not zero. */
+/** A field has this value if it is unknown. It never has 0 for that. */
 export const UNKNOWN: i64 = -1;
 
 const VERSION: u32 = 1;
@@ -9,7 +10,10 @@ const HEADER_BYTES: usize = 16;
 const RESULT_HEADER_BYTES: u32 = 8;
 const RESULT_BYTES: u32 = 24;
 
-/** One node of the batch, read in place. Units: microseconds, parts per million, millionths of a dollar for 10^9 bytes. */
+/**
+ * Describes one node of the batch, and is read in place. The units are microseconds, parts per million, and millionths
+ * of a dollar per 10^9 bytes.
+ */
 @unmanaged
 export class Candidate {
   latencyUs: i64;
@@ -20,7 +24,7 @@ export class Candidate {
   reputationPpm: i64;
   declaredReputationPpm: i64;
   workloads: i64;
-  /** Bit n is the capability of that number (docs/reference/wasm-policies.md). */
+  /** Bit n is set if the node has capability number n (docs/reference/wasm-policies.md). */
   capabilities: u64;
   flags: u64;
   reserved: u64;
@@ -33,18 +37,21 @@ export class Candidate {
 export class Verdict {
   constructor(
     public pass: bool,
-    /** Millionths: the higher comes first. */
+    /** The score is in millionths. A node with a higher score ranks first. */
     public scorePpm: i64,
     public reason: string,
   ) {}
 }
 
-/** Where the host writes the batch. */
+/** The host calls this to get the memory that it writes the batch to. */
 export function alloc(length: i32): usize {
   return heap.alloc(length);
 }
 
-/** The whole of `evaluate`: one verdict of `judge` for each candidate. Pointer in the upper half, length in the lower. */
+/**
+ * Implements `evaluate` by calling `judge` for each candidate. The result has the pointer to the verdicts in its upper
+ * 32 bits, and their length in the lower 32.
+ */
 export function evaluateBatch(batch: usize, judge: (candidate: Candidate) => Verdict): u64 {
   const count = load<u32>(batch, 4);
   const recordBytes = load<u32>(batch, 8);

@@ -1,8 +1,8 @@
-/* The policy of high-trust.json in C: many speak well of it, and little is lost on the way to it.
+/* Implements high-trust.json in C: a node must be verified, and have a high reputation and low packet loss.
  *
  *   clang --target=wasm32 -O2 -nostdlib -Wl,--no-entry -Wl,--max-memory=4194304 -o high-trust.wasm high-trust.c
  *
- * The layout is docs/reference/wasm-policies.md's, version 1. */
+ * The structs follow version 1 of the ABI in docs/reference/wasm-policies.md. */
 typedef unsigned int u32;
 typedef long long i64;
 typedef unsigned long long u64;
@@ -25,7 +25,7 @@ enum { TEXT_BYTES = 12 + 21 + 20 + 15 + 14 };
 
 extern unsigned char __heap_base;
 
-/* A fresh instance serves each batch: nothing is ever freed. */
+/* Memory is never freed, because each batch gets a new instance. */
 __attribute__((export_name("alloc"))) u32 alloc(u32 bytes) {
   static u32 top;
   if (top == 0) top = (u32)&__heap_base;
@@ -53,7 +53,7 @@ __attribute__((export_name("evaluate"))) u64 evaluate(u32 at, u32 length) {
   out->version = 1;
   out->count = batch->count;
   u32 text_at[6], next = verdict_bytes;
-  for (u32 r = 0; r < 6; r++) { /* each reason once: verdicts point at it */
+  for (u32 r = 0; r < 6; r++) { /* Each reason is stored once, and the verdicts point to it. */
     text_at[r] = next;
     for (u32 b = 0; b < reasons[r].bytes; b++) ((char *)out)[next++] = reasons[r].text[b];
   }

@@ -1,4 +1,4 @@
-// The policy of low-latency.json in AssemblyScript: near, steady, and verified.
+// Implements low-latency.json in AssemblyScript: a node must be verified, and have low latency and jitter.
 import { Candidate, evaluateBatch, UNKNOWN, Verdict } from "./abi";
 export { alloc } from "./abi";
 
@@ -15,12 +15,12 @@ function judge(node: Candidate): Verdict {
   if (node.latencyUs > MAX_LATENCY_US) return refuse("latency " + node.latencyUs.toString() + " us > 50000 us");
   if (node.jitterUs == UNKNOWN) return refuse("jitter is unknown");
   if (node.jitterUs > MAX_JITTER_US) return refuse("jitter " + node.jitterUs.toString() + " us > 10000 us");
-  // Three parts of latency to one of jitter, each from 1 at nothing to 0 at its limit.
+  // Latency weighs three times as much as jitter.
   const score = (3 * share(node.latencyUs, MAX_LATENCY_US) + share(node.jitterUs, MAX_JITTER_US)) / 4;
   return new Verdict(true, score, "");
 }
 
-/** Millionths. */
+/** Returns a score in millionths, which falls from 1,000,000 at a value of 0 to 0 at the limit. */
 function share(value: i64, limit: i64): i64 {
   return ((limit - value) * 1_000_000) / limit;
 }

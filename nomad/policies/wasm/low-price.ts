@@ -1,8 +1,9 @@
-// The policy of low-price.json in AssemblyScript: containers, cheap; who names no price stands in the middle.
+// Implements low-price.json in AssemblyScript: a node must run containers and be cheap. A node without a price gets the
+// middle score.
 import { Candidate, evaluateBatch, UNKNOWN, Verdict } from "./abi";
 export { alloc } from "./abi";
 
-const MAX_PRICE: i64 = 50_000; // five cents for 10^9 bytes
+const MAX_PRICE: i64 = 50_000; // This is five cents per 10^9 bytes.
 const CONTAINER: u64 = 1;
 
 export function evaluate(batch: usize, _length: i32): u64 {
