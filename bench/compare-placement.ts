@@ -10,7 +10,7 @@ import { type LocalCluster, type LocalNode, startLocalCluster } from "../src/dev
 import { waitFor } from "../src/dev/agents/readiness.js";
 import { createProgress } from "../src/dev/progress.js";
 import { RunFolder } from "../src/dev/run-folder.js";
-import { type SpawnAnswer, WorkloadClient } from "../src/features/placement/api/workload-client.js";
+import { type SpawnResponse, WorkloadClient } from "../src/features/placement/api/workload-client.js";
 import { type Namespace, NamespaceNetwork, whyNoNamespaces } from "../test/harness/netns.js";
 import { median, type Report, runBench } from "./report.js";
 
@@ -174,7 +174,7 @@ class Comparison {
     return job;
   }
 
-  #spawn(more: { dry_run?: boolean }): Promise<SpawnAnswer> {
+  #spawn(more: { dry_run?: boolean }): Promise<SpawnResponse> {
     const image_ref = `raw_exec://${encodeURI(process.execPath)}?arg=-e&arg=${encodeURIComponent(SERVER)}`;
     return this.client.spawn(
       { image_ref, cores: 1, memory: 64, dynamic_ports: [80], policy: POLICY, ...more },

@@ -7,13 +7,17 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { Placement } from "../src/dev/cluster-nodes.js";
+import type { NamespacePlacement } from "../src/dev/cluster-nodes.js";
 import { killNode } from "../src/dev/disturb-node.js";
 import { type LocalCluster, startLocalCluster } from "../src/dev/local-cluster.js";
 import { createProgress } from "../src/dev/progress.js";
 import { waitFor } from "../src/dev/agents/readiness.js";
 import { RunFolder } from "../src/dev/run-folder.js";
-import { type SpawnAnswer, type SpawnRequest, WorkloadClient } from "../src/features/placement/api/workload-client.js";
+import {
+  type SpawnResponse,
+  type SpawnRequest,
+  WorkloadClient,
+} from "../src/features/placement/api/workload-client.js";
 import { NamespaceNetwork, whyNoNamespaces } from "../test/harness/netns.js";
 import { median, type Report, runBench } from "./report.js";
 
@@ -123,7 +127,7 @@ class Trial {
   }
 
   /** Records the time from now until each workload runs in a new allocation. */
-  async #moved(spawned: Partial<Record<keyof Times, SpawnAnswer>>): Promise<void> {
+  async #moved(spawned: Partial<Record<keyof Times, SpawnResponse>>): Promise<void> {
     const startedAt = performance.now();
     await Promise.all(
       Object.entries(spawned).map(async ([cause, { id, allocation_id: old }]) => {
@@ -144,14 +148,14 @@ class Trial {
     );
   }
 
-  async #onNode3(request: SpawnRequest): Promise<SpawnAnswer> {
+  async #onNode3(request: SpawnRequest): Promise<SpawnResponse> {
     const spawned = await this.#spawn(request);
     if (spawned.node !== "node-3" || spawned.status !== "running")
       throw new Error(`${String(spawned.status)} on ${String(spawned.node)}, not running on node-3`);
     return spawned;
   }
 
-  #spawn(request: SpawnRequest): Promise<SpawnAnswer> {
+  #spawn(request: SpawnRequest): Promise<SpawnResponse> {
     return this.#client.spawn(
       { image_ref: shell("sleep 600"), cores: 1, memory: 32, policy: policyOf({}), ...request },
       WAIT_MS,
@@ -232,7 +236,7 @@ async function cut(
     if (namespace === undefined) throw new RangeError(`no namespace ${String(index)}`);
     return namespace;
   };
-  const placement = (index: number): Placement => at(index).placement;
+  const placement = (index: number): NamespacePlacement => at(index).placement;
   try {
     const cluster = await startLocalCluster({
       ...common,

@@ -7,7 +7,7 @@
 import { spawn } from "node:child_process";
 import { availableParallelism } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Sentence, sentenceOf } from "../src/cli/views/nodes/verdict.js";
+import { type StatusLine, sentenceOf } from "../src/cli/views/nodes/verdict.js";
 import { childController } from "../src/runtime/child-signal.js";
 import { type Host, Lab, whyNoLab } from "../test/harness/lab.js";
 import { pageOf } from "../test/harness/lab-outputs.js";
@@ -75,7 +75,7 @@ class Looks {
   readonly #closing: AbortController;
   readonly #ended: Promise<unknown>;
   #looks = 0;
-  readonly #findings: Sentence[] = [];
+  readonly #findings: StatusLine[] = [];
 
   constructor(hosts: readonly Host[], signal: AbortSignal) {
     this.#closing = childController(signal);

@@ -10,7 +10,7 @@ import { createProgress } from "../src/dev/progress.js";
 import { waitFor } from "../src/dev/agents/readiness.js";
 import { RunFolder } from "../src/dev/run-folder.js";
 import { SidecarProcess } from "../src/dev/agents/sidecar-process.js";
-import { DEFAULT_KILL_MS, JOB_PREFIX, metaOf } from "../src/agents/nomad/job-meta.js";
+import { DEFAULT_KILL_TIMEOUT_MS, JOB_PREFIX, encodeJobMeta } from "../src/agents/nomad/job-meta.js";
 import { type Report, runBench } from "./report.js";
 
 const FIRST_SHIFT = 12;
@@ -97,7 +97,14 @@ async function register(node: LocalNode, i: number): Promise<void> {
     ports: [],
     allowOverlap: true,
   };
-  const placed = { node: node.name, atMs: Date.now(), moves: 0, tried: [], stopAfterMs: 0, killMs: DEFAULT_KILL_MS };
+  const placed = {
+    node: node.name,
+    atMs: Date.now(),
+    moves: 0,
+    tried: [],
+    stopAfterMs: 0,
+    killMs: DEFAULT_KILL_TIMEOUT_MS,
+  };
   const task = {
     Name: "main",
     Driver: "raw_exec",
@@ -110,7 +117,7 @@ async function register(node: LocalNode, i: number): Promise<void> {
     Name: id,
     Type: "service",
     Datacenters: ["*"],
-    Meta: metaOf({ source, orderHash: "x", placed }),
+    Meta: encodeJobMeta({ source, orderHash: "x", placed }),
     TaskGroups: [{ Name: "work", Count: 1, EphemeralDisk: { SizeMB: 10 }, Tasks: [task] }],
   };
   const answer = await node.nomad?.request("/v1/jobs", { method: "POST", body: JSON.stringify({ Job: job }) });

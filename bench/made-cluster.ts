@@ -4,7 +4,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { connectConsul } from "../src/agents/consul/connect.js";
 import { consulSettingsFrom } from "../src/agents/consul/settings.js";
-import { forEachOf } from "../src/agents/for-each-of.js";
+import { forEachConcurrently } from "../src/agents/for-each-of.js";
 import { pinKey, serviceMeta, SERVICE_NAME, stateDocument, stateKey } from "../src/beacon/records/consul-documents.js";
 import { formatPin } from "../src/beacon/trust/pins.js";
 import type { LocalCluster } from "../src/dev/local-cluster.js";
@@ -38,7 +38,7 @@ export async function makeNodes(cluster: LocalCluster, count: number, hasLinks: 
   };
   // The real agent is node-1, so that number is skipped. Its sidecar's key differs from the one in these links.
   const numbers = Array.from({ length: count }, (_, i) => i + 1).slice(1);
-  await forEachOf(numbers, WRITES_AT_ONCE, async (number) => {
+  await forEachConcurrently(numbers, WRITES_AT_ONCE, async (number) => {
     const pin = { node: `node-${String(number)}`, datacenter: "dc1", publicKey: keyOf(number) };
     await consul.kvPut(pinKey("dc1", pin.node), formatPin({ ...pin, origin: "cluster" }), { signal });
     await write(number);

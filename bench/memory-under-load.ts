@@ -10,14 +10,14 @@ import http2 from "node:http2";
 import { connect } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { pino } from "pino";
-import { BeaconNetworkDefinition, NETWORK_NAME } from "../src/api/messages/service-definition.js";
+import { BeaconNetworkDefinition, FEDERATION_SERVICE_NAME } from "../src/api/messages/service-definition.js";
 import { grpcService } from "../src/api/server/calls.js";
 import { GrpcPort } from "../src/api/server/grpc-port.js";
-import { networkCalls, NetworkCallsDefinition } from "../src/features/federation/service.js";
+import { federationCalls, FederationCallsDefinition } from "../src/features/federation/service.js";
 import { ibrl } from "../src/proto/messages.js";
 import { systemClock } from "../src/runtime/clock.js";
 import { BandwidthSender } from "../src/features/bandwidth/sender.js";
-import { line, macOf } from "../src/features/bandwidth/wire.js";
+import { encodeLine, macOf } from "../src/features/bandwidth/wire.js";
 import { NETWORK_IDENTITY, someNetwork } from "../test/harness/network.js";
 import { someGuard } from "../test/harness/some-guard.js";
 import { fullView } from "../test/harness/node-views.js";
@@ -65,11 +65,11 @@ const SERVERS = {
     const listing = { sealedRoot: randomBytes(200), members };
     const bind = { host: HOST, port: 0 };
     const options = { bind, insecureBind: false, guard: someGuard(), logger: pino({ level: "silent" }) };
-    const server = new GrpcPort(options, NETWORK_NAME);
+    const server = new GrpcPort(options, FEDERATION_SERVICE_NAME);
     server.serve(
       grpcService(
-        NetworkCallsDefinition,
-        networkCalls({
+        FederationCallsDefinition,
+        federationCalls({
           memberStore: { list: () => listing, views: () => views, admitted: new Set() } as never,
           nonces,
           identity: NETWORK_IDENTITY,
@@ -130,13 +130,13 @@ function strangers(port: number): void {
 
 /** Floods a bandwidth test with control lines, and starts the next test when the server ends one. */
 function lines(port: number): void {
-  const block = Array.from({ length: 100_000 }, (_, octets) => line({ octets })).join("");
+  const block = Array.from({ length: 100_000 }, (_, octets) => encodeLine({ octets })).join("");
   const id = Math.floor(Math.random() * 2 ** 32);
   const socket = connect(port, HOST);
   socket.on("error", () => {}).on("close", () => setTimeout(() => lines(port), 100));
   socket.once("data", (octets) => {
     const { salt } = JSON.parse(octets.toString()) as { salt: string };
-    socket.write(line({ key: TESTER, id, mac: macOf(KEY, salt, id) }) + block);
+    socket.write(encodeLine({ key: TESTER, id, mac: macOf(KEY, salt, id) }) + block);
     socket.pause();
   });
 }

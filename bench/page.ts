@@ -102,5 +102,5 @@ async function costOf(hosts: number, browser: Browser): Promise<{ stateMs: numbe
   await page.close();
   await close();
   const stateMs = (user + system) / 1_000 / COSTED;
-  return { stateMs, percent: (100 * stateMs) / live.everyMs };
+  return { stateMs, percent: (100 * stateMs) / live.refreshIntervalMs };
 }

@@ -13,7 +13,7 @@ import type { NomadAgent } from "../src/dev/agents/nomad-agent.js";
 import { createProgress } from "../src/dev/progress.js";
 import { waitFor } from "../src/dev/agents/readiness.js";
 import type { SidecarProcess } from "../src/dev/agents/sidecar-process.js";
-import { readRoot, RUN_LOGS, type RunLog, SeriesFolder } from "../src/features/run-records/signed-series.js";
+import { readRoot, RUN_LOGS, type RunLog, SeriesDirectory } from "../src/features/run-records/signed-series.js";
 import { clockTicksPerSecond, cpuTicks } from "./proc.js";
 import { type Report, runBench } from "./report.js";
 
@@ -37,7 +37,7 @@ interface Proofs {
 class Watched {
   readonly #sidecar: SidecarProcess;
   readonly #nomad: NomadAgent;
-  readonly #proofs: SeriesFolder<RunLog>;
+  readonly #proofs: SeriesDirectory<RunLog>;
   roots = 0;
   #root = "";
 
@@ -47,7 +47,7 @@ class Watched {
   ) {
     const { sidecar, nomad } = node;
     if (sidecar === null || nomad === null) throw new Error(`${node.name} has no sidecar, or no Nomad`);
-    [this.#sidecar, this.#nomad, this.#proofs] = [sidecar, nomad, new SeriesFolder(sidecar.stateFolder, RUN_LOGS)];
+    [this.#sidecar, this.#nomad, this.#proofs] = [sidecar, nomad, new SeriesDirectory(sidecar.stateFolder, RUN_LOGS)];
   }
 
   stop(): Promise<unknown> {

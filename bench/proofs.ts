@@ -5,13 +5,13 @@
  * file). Disk access is not included.
  */
 import { createHash, createPublicKey, sign, verify } from "node:crypto";
-import { inclusionProof, isIncluded, merkleRoot } from "../src/beacon/merkle.js";
+import { inclusionProof, verifyInclusion, merkleRoot } from "../src/beacon/merkle.js";
 import { type ProofFile, proofFileText, verifyProofFile } from "../src/beacon/proofs/proof-file.js";
 import { leafOf, mergedFileText, verifyMerged } from "../src/beacon/proofs/proof-merge.js";
 import { openDecision } from "../src/policy/decision/decision-document.js";
 import type { RunLog } from "../src/features/run-records/signed-series.js";
 import type { AllocationRun } from "../src/features/run-records/allocation-run.js";
-import { AllocationChain, type Signing } from "../src/features/run-records/allocation-chain.js";
+import { AllocationChain, type SignerWithBeacon } from "../src/features/run-records/allocation-chain.js";
 import { identity, NOW_MS } from "../test/harness/records.js";
 import { median, range, type Report, runBench } from "./report.js";
 
@@ -20,7 +20,7 @@ const ALLOCATIONS = 1_000;
 const MERGED = [10, 1_000, 100_000];
 const me = identity(1);
 const [hex, verifier] = [Buffer.from(me.publicKey).toString("hex"), createPublicKey(me.privateKey)];
-const signing: Signing = {
+const signing: SignerWithBeacon = {
   node: "node-1",
   datacenter: "dc1",
   epoch: 1,
@@ -54,10 +54,10 @@ function chainOf(i: number): readonly Uint8Array[] {
     tasks: [{ name: "web", startedAtMs: NOW_MS, restarts: 0, events: [started] }],
   };
   for (let look = 1; look <= 40; look++)
-    chain.see(run, { cpuPpm: 125_000, memoryBytes: 67_108_864 + look }, NOW_MS + look * LOOK_MS, signing);
+    chain.addSample(run, { cpuPpm: 125_000, memoryBytes: 67_108_864 + look }, NOW_MS + look * LOOK_MS, signing);
   const endMs = NOW_MS + 40 * LOOK_MS + 1;
   const ended = { type: "Terminated", atNs: endMs * 1e6, exitCode: 0 };
-  chain.see(
+  chain.addSample(
     {
       ...run,
       clientStatus: "complete",
@@ -157,7 +157,7 @@ function measure({ rounds }: { rounds: number }): Report {
       against: "verify",
       bareCalls: 1,
       times: 200,
-      ours: () => isIncluded(leaves[700] as Buffer, 700, ALLOCATIONS, path, root),
+      ours: () => verifyInclusion(leaves[700] as Buffer, 700, ALLOCATIONS, path, root),
       bare: bareVerify,
     },
     ...merged.map(({ count, leaf, index, path: way, root: over }) => ({
@@ -165,7 +165,7 @@ function measure({ rounds }: { rounds: number }): Report {
       against: "hash",
       bareCalls: way.length + 1,
       times: 20_000,
-      ours: () => isIncluded(leaf, index, count, way, over),
+      ours: () => verifyInclusion(leaf, index, count, way, over),
       bare: bareHash,
     })),
     ...merged.map(({ count, text, path: way }) => ({

@@ -7,7 +7,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { projectRoot } from "../src/dev/project-root.js";
 import { cadenceFor, TYPICAL_BEACON_BYTES } from "../src/sidecar/self/cadence.js";
-import { FIRST_WRITES_MS } from "../src/sidecar/publish/first-write.js";
+import { STARTUP_SPREAD_PER_NODE_MS } from "../src/sidecar/publish/first-write.js";
 import { SimulatedCluster } from "../test/harness/simulated-cluster.js";
 import { quantile, type Report, runBench } from "./report.js";
 
@@ -42,7 +42,7 @@ async function simulate(nodes: number, idleS: number): Promise<Row> {
     await time.pass(seconds * 1_000);
     return { bytes: (consul.sentBytes - bytes) / seconds, writes: (consul.writesSoFar() - writes) / seconds };
   };
-  const startedAfterMs = 10_000 + nodes * FIRST_WRITES_MS;
+  const startedAfterMs = 10_000 + nodes * STARTUP_SPREAD_PER_NODE_MS;
   cluster.start(nodes < 100 ? 0 : startedAfterMs);
   await time.pass(startedAfterMs + 60_000);
   const startWrites = consul.peakWritesPerS(BURST_S);
@@ -102,7 +102,7 @@ async function simulate(nodes: number, idleS: number): Promise<Row> {
 async function move(nodes: number): Promise<{ published: number; measured: number }> {
   const node = `node-${String(Math.ceil(nodes / 2))}`;
   const cluster = new SimulatedCluster({ nodes, around: node });
-  const startedAfterMs = 10_000 + nodes * FIRST_WRITES_MS;
+  const startedAfterMs = 10_000 + nodes * STARTUP_SPREAD_PER_NODE_MS;
   cluster.start(startedAfterMs);
   await cluster.time.pass(startedAfterMs + 120_000);
   cluster.move(node, AWAY_MS);

@@ -16,7 +16,7 @@ import {
 import { createProgress } from "../src/dev/progress.js";
 import { waitFor } from "../src/dev/agents/readiness.js";
 import type { SidecarProcess } from "../src/dev/agents/sidecar-process.js";
-import { type SpawnAnswer, WorkloadClient } from "../src/features/placement/api/workload-client.js";
+import { type SpawnResponse, WorkloadClient } from "../src/features/placement/api/workload-client.js";
 import { metric } from "../test/harness/observe.js";
 import { median, type Report, runBench } from "./report.js";
 
@@ -139,7 +139,7 @@ class SpawnBench {
     return this.#first.nomad?.getJson<T>(path) as Promise<T>;
   }
 
-  #spawn(at: number, more: { request_id?: string; dry_run?: boolean }): Promise<SpawnAnswer> {
+  #spawn(at: number, more: { request_id?: string; dry_run?: boolean }): Promise<SpawnResponse> {
     return (this.#clients[at] as WorkloadClient).spawn({ image_ref: SLEEP, cores: 1, memory: 10, ...more }, SPAWN_MS);
   }
 

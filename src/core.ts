@@ -7,7 +7,7 @@ import { runAll } from "./runtime/loops.js";
 import { reconcileLoops } from "./runtime/reconcilers.js";
 import type { Runtime } from "./runtime/runtime.js";
 import type { CoreSettings } from "./runtime/settings.js";
-import { FolderLock } from "./sidecar/disk/folder-lock.js";
+import { StateDirLock } from "./sidecar/disk/folder-lock.js";
 import { readInputs } from "./sidecar/inputs.js";
 import { createProbe } from "./sidecar/probe/create.js";
 import { createPublish } from "./sidecar/publish/create.js";
@@ -41,7 +41,7 @@ export async function createCore(
   const tls = settings.tls === undefined ? undefined : new TlsFiles(settings.tls, logger);
 
   // Nothing is written to disk before this point, so a wrong setting leaves nothing behind.
-  const lock = new FolderLock(settings.stateDir);
+  const lock = new StateDirLock(settings.stateDir);
   await lock.take();
   const self = loadSelf(settings, runtime, agents.problems);
   const context = { settings, inputs, runtime, agents, self };
@@ -72,7 +72,7 @@ export async function createCore(
       live,
       history: probe.history,
       attestor,
-      probes: probe.asked,
+      probes: probe.onDemand,
       calls: features.flatMap((feature) => feature.calls ?? []),
       featureStatus: () => Object.assign({}, ...features.map((feature) => feature.status?.())),
     });

@@ -2,7 +2,7 @@
  * Joins the settings of the core and of all features. The flags of `hypercore sidecar` and docs/reference/settings.md
  * are generated from this table.
  */
-import { nearest } from "./beacon/nearest-name.js";
+import { nearestName } from "./beacon/nearest-name.js";
 import { BANDWIDTH_SETTINGS, bandwidthSettings } from "./features/bandwidth/settings.js";
 import { FEDERATION_SETTINGS, federationSettings } from "./features/federation/settings.js";
 import { PLACEMENT_SETTINGS, placementSettings } from "./features/placement/settings.js";
@@ -42,7 +42,7 @@ export function mistypedVariables(env: SettingSources["env"]): { variable: strin
   return ours(Object.keys(env))
     .filter((name) => !known.includes(name))
     .flatMap((name) => {
-      const meant = nearest(name, known);
+      const meant = nearestName(name, known);
       return meant === undefined ? [] : [{ variable: `IBRL_${name}`, meant: `IBRL_${meant}` }];
     });
 }

@@ -4,7 +4,7 @@ import { availableParallelism } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Finding } from "../../src/beacon/diagnosis/findings.js";
 import type { FindingKind } from "../../src/beacon/diagnosis/kinds.js";
-import type { Verdict } from "../../src/beacon/diagnosis/verdict.js";
+import type { ClusterHealth } from "../../src/beacon/diagnosis/verdict.js";
 import { type Expected, GRAY_FAULTS } from "../../test/harness/gray-faults.js";
 import type { Host } from "../../test/harness/lab.js";
 import * as faults from "../../test/harness/lab-faults.js";
@@ -45,7 +45,7 @@ export interface Row {
   /** Checks the details of the finding, beyond its kind and place. */
   hasFigures?: (finding: Finding) => boolean;
   /** Checks the last verdict of a run that must have no finding. */
-  endsWith?: (verdict: Verdict, site: Site) => boolean;
+  endsWith?: (verdict: ClusterHealth, site: Site) => boolean;
 }
 
 /** Builds a row that expects the same finding as the simulated fault with this name. */

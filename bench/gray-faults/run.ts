@@ -1,8 +1,8 @@
 /** Runs one gray fault once. Each run has a new lab, because sidecars remember a link's faults and its usual loss. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Finding } from "../../src/beacon/diagnosis/findings.js";
-import type { Verdict } from "../../src/beacon/diagnosis/verdict.js";
-import { troubleText } from "../../src/beacon/diagnosis/wording.js";
+import type { ClusterHealth } from "../../src/beacon/diagnosis/verdict.js";
+import { linkIssueText } from "../../src/beacon/diagnosis/wording.js";
 import { waitFor } from "../../src/dev/agents/readiness.js";
 import { childController } from "../../src/runtime/child-signal.js";
 import { isExpected } from "../../test/harness/gray-faults.js";
@@ -134,7 +134,7 @@ class Looks {
   readonly wrong = new Set<string>();
   /** The detection time counts from this moment. */
   fromMs = performance.now();
-  readonly #latest = new Map<Host, Verdict>();
+  readonly #latest = new Map<Host, ClusterHealth>();
   #counts = { all: 0, bad: 0, degraded: 0 };
 
   constructor(
@@ -177,7 +177,7 @@ class Looks {
       const signers = troubles.map((trouble) => trouble.signers.map(({ node }) => node).join(" and "));
       const links = troubles.map(
         (one, at) =>
-          `\n    ${one.from.name} → ${one.to.name} ${one.kind}, ${troubleText(one)}, signed by ${signers[at]}`,
+          `\n    ${one.from.name} → ${one.to.name} ${one.kind}, ${linkIssueText(one)}, signed by ${signers[at]}`,
       );
       if (said + signers.join() !== last)
         this.trace(`${this.#seconds.toFixed(0)} s, ${host.name}: ${said}${links.join("")}`);
@@ -204,7 +204,7 @@ class Looks {
     return (performance.now() - this.fromMs) / 1_000;
   }
 
-  #each(test: (verdict: Verdict) => boolean): boolean {
+  #each(test: (verdict: ClusterHealth) => boolean): boolean {
     return this.#latest.size === this.asked.length && [...this.#latest.values()].every(test);
   }
 

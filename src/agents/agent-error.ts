@@ -35,7 +35,7 @@ export abstract class AgentError<Code extends AgentErrorCode = AgentErrorCode> e
 }
 
 /** Resolves with undefined if the call fails with this error code. Any other error is rethrown. */
-export async function unless<T>(code: AgentErrorCode, call: Promise<T>): Promise<T | undefined> {
+export async function undefinedOnError<T>(code: AgentErrorCode, call: Promise<T>): Promise<T | undefined> {
   try {
     return await call;
   } catch (error) {

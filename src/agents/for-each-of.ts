@@ -1,5 +1,5 @@
 /** Calls `work` for each item, with at most `concurrency` calls in progress. Rejects with the first error. */
-export async function forEachOf<T>(
+export async function forEachConcurrently<T>(
   items: Iterable<T>,
   concurrency: number,
   work: (item: T) => Promise<void>,

@@ -1,8 +1,8 @@
 /** Field codecs (see beacon/records/fields.ts) for values that are stored as JSON in job metadata and in Consul KV. */
-import { type Field, type Fields, message, type Of, RecordError } from "../beacon/records/fields.js";
+import { type Field, type Fields, message, type RecordOf, RecordError } from "../beacon/records/fields.js";
 
 /** Returns a codec that stores the field's value as a JSON string. */
-export function json<T>(field: Field<T>): Field<T> {
+export function jsonString<T>(field: Field<T>): Field<T> {
   return {
     read: (text) => rejectMissing(field).read(JSON.parse(text as string)),
     write: (value) => JSON.stringify(field.write(value)),
@@ -10,7 +10,7 @@ export function json<T>(field: Field<T>): Field<T> {
 }
 
 /** Returns a codec for a JSON object whose property names are the keys of `fields`. */
-export function named<F extends Fields>(fields: F): Field<Of<F>> {
+export function jsonObject<F extends Fields>(fields: F): Field<RecordOf<F>> {
   return message(
     Object.fromEntries(
       Object.entries(fields).map(([key, field]) => [key, { ...rejectMissing(field), wire: key }]),
@@ -31,7 +31,7 @@ function rejectMissing<T>(field: Field<T>): Field<T> {
 }
 
 /** Returns a codec that reads an invalid value as absent. It suits data that any user can write. */
-export function lax<T>(field: Field<T>): Field<T | undefined> {
+export function absentIfInvalid<T>(field: Field<T>): Field<T | undefined> {
   return {
     read(value) {
       try {

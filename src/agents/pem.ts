@@ -1,15 +1,15 @@
 /** Reads the PEM certificates and keys that settings name. Errors name the setting, the file and the problem. */
-import { readUpTo, SMALL_FILE_BYTES } from "./read-file.js";
+import { readFileUpTo, MAX_SMALL_FILE_BYTES } from "./read-file.js";
 import { SettingsError } from "./typed-text.js";
 
 /**
  * Returns the whole file, after validating its first certificate or key. OpenSSL would silently skip a CA certificate
  * that it cannot parse, and then trust no server. Throws SettingsError.
  */
-export function pemAt(where: string, path: string, kind: "certificate" | "private key"): Buffer {
+export function readPemFile(where: string, path: string, kind: "certificate" | "private key"): Buffer {
   // It is loaded late because most commands need no TLS.
   const { X509Certificate, createPrivateKey } = process.getBuiltinModule("node:crypto");
-  const content = readUpTo(path, SMALL_FILE_BYTES, where);
+  const content = readFileUpTo(path, MAX_SMALL_FILE_BYTES, where);
   let problem = `${path} has no valid ${kind} in PEM`;
   try {
     if (kind === "certificate") void new X509Certificate(content.toString());

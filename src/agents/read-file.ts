@@ -1,12 +1,12 @@
 /** Reads files that the user names, up to a size limit. Errors name the file and the problem. */
 import { closeSync, fstatSync, openSync, readSync } from "node:fs";
-import { JsonError, readJson, textOf } from "../beacon/read-json.js";
-import { pathOf, SettingsError, tokenOf } from "./typed-text.js";
+import { JsonError, readJson, decodeText } from "../beacon/read-json.js";
+import { parsePathSetting, SettingsError, parseTokenSetting } from "./typed-text.js";
 
 /** This limit applies to settings, job templates, allow-lists, keys, certificates and tokens. */
-export const SMALL_FILE_BYTES = 4_000_000;
+export const MAX_SMALL_FILE_BYTES = 4_000_000;
 /** This limit applies to exported files: run records, traffic reports, decisions and the records of all nodes. */
-export const EXPORT_BYTES = 256_000_000;
+export const MAX_EXPORT_FILE_BYTES = 256_000_000;
 
 const MESSAGES_BY_ERRNO: Partial<Record<string, string>> = {
   ENOENT: "does not exist",
@@ -18,8 +18,8 @@ const MESSAGES_BY_ERRNO: Partial<Record<string, string>> = {
  * Reads a file or a pipe, and fails if it exceeds `maxBytes`. Throws SettingsError, whose message starts with `flag`
  * (the flag or variable), if given, and the path.
  */
-export function readUpTo(given: string, maxBytes: number, flag?: string): Buffer {
-  const path = pathOf(flag ?? "FILE", given);
+export function readFileUpTo(given: string, maxBytes: number, flag?: string): Buffer {
+  const path = parsePathSetting(flag ?? "FILE", given);
   const fail = (problem: string): never => {
     throw fileError(path, flag, problem);
   };
@@ -44,26 +44,26 @@ export function readUpTo(given: string, maxBytes: number, flag?: string): Buffer
 }
 
 /** Throws SettingsError, which names the line of a syntax error. */
-export function readJsonFile(path: string, maxBytes = SMALL_FILE_BYTES, flag?: string): unknown {
+export function readJsonFile(path: string, maxBytes = MAX_SMALL_FILE_BYTES, flag?: string): unknown {
   return readAndParse(readJson, path, maxBytes, flag);
 }
 
 /** Reads a file in UTF-8 or UTF-16. Throws SettingsError, whose message never quotes the content. */
 export function readTextFile(path: string, flag: string): string {
-  return readAndParse(textOf, path, SMALL_FILE_BYTES, flag);
+  return readAndParse(decodeText, path, MAX_SMALL_FILE_BYTES, flag);
 }
 
 /**
  * Returns the token in a file, or null if the file is empty. Throws SettingsError, whose message never quotes the
  * content.
  */
-export function tokenAt(flag: string, path: string): string | null {
+export function readTokenFile(flag: string, path: string): string | null {
   const text = readTextFile(path, flag);
-  return text.trim() === "" ? null : tokenOf(`${flag}: ${path}`, text);
+  return text.trim() === "" ? null : parseTokenSetting(`${flag}: ${path}`, text);
 }
 
 function readAndParse<T>(parse: (bytes: Buffer) => T, path: string, maxBytes: number, flag: string | undefined): T {
-  const bytes = readUpTo(path, maxBytes, flag);
+  const bytes = readFileUpTo(path, maxBytes, flag);
   try {
     return parse(bytes);
   } catch (error) {

@@ -8,12 +8,19 @@
 import { existsSync } from "node:fs";
 import { isIP } from "node:net";
 import { type Proxy, proxyFromEnv } from "./proxy.js";
-import { booleanOf, hostPortIn, pathOf, SettingsError, tokenOf, typed } from "./typed-text.js";
+import {
+  parseGoBoolean,
+  parseHostAndPort,
+  parsePathSetting,
+  SettingsError,
+  parseTokenSetting,
+  trimAndUnquote,
+} from "./typed-text.js";
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 
 /** Go programs and Node.js share these variables, which set the trusted CAs and the HTTP proxy. */
-export const GENERAL_VARIABLES = [
+export const CA_AND_PROXY_VARIABLES = [
   "SSL_CERT_FILE",
   "SSL_CERT_DIR",
   "NODE_EXTRA_CA_CERTS",
@@ -45,17 +52,17 @@ export interface AgentTls {
 }
 
 export function textFromEnv(env: Environment, variable: string): string | null {
-  return typed(env[variable] ?? "") || null;
+  return trimAndUnquote(env[variable] ?? "") || null;
 }
 
 export function pathFromEnv(env: Environment, variable: string): string | null {
-  return env[variable] ? pathOf(variable, env[variable]) : null;
+  return env[variable] ? parsePathSetting(variable, env[variable]) : null;
 }
 
 /**
  * Throws SettingsError if the path looks like a token, because a later "does not exist" error would print the token.
  */
-export function tokenPathOf(where: string, path: string): string {
+export function checkTokenFilePath(where: string, path: string): string {
   if (!/^[\da-f-]{32,}$/i.test(path) || existsSync(path)) return path;
   throw new SettingsError(where, "looks like a token. Write the path of the file that contains it");
 }
@@ -67,13 +74,13 @@ export function withLocalHost(address: string): string {
 
 export function booleanFromEnv(env: Environment, variable: string): boolean | null {
   const value = textFromEnv(env, variable);
-  const found = booleanOf(value ?? "");
+  const found = parseGoBoolean(value ?? "");
   if (value !== null && found === undefined) throw new SettingsError(variable, "not a boolean: write true or false");
   return found ?? null;
 }
 
 export function tokenFromEnv(env: Environment, variable: string): string | null {
-  return env[variable] ? tokenOf(variable, env[variable]) : null;
+  return env[variable] ? parseTokenSetting(variable, env[variable]) : null;
 }
 
 /** Returns the variable's credentials in the form USER:PASSWORD, or null if it is unset. */
@@ -114,7 +121,7 @@ export function tlsFromEnv(env: Environment, prefix: "CONSUL" | "NOMAD", verify:
 function serverNameFromEnv(env: Environment, variable: string): string | null {
   const value = textFromEnv(env, variable);
   if (value === null) return null;
-  const name = hostPortIn(value)?.host;
+  const name = parseHostAndPort(value)?.host;
   if (name !== undefined) return name;
   throw new SettingsError(
     variable,
@@ -143,7 +150,7 @@ export function addressFromEnv(env: Environment, variable: string, fallback: str
   if (!["", "http", "https"].includes(scheme)) throw new SettingsError(variable, `unknown scheme: ${ADDRESS_HINT}`);
   if (rest.includes("@")) throw new SettingsError(variable, "a user name is not allowed here");
   const [, at = "", path = ""] = /^([^/]*)(\/[^?#\s]*)?$/.exec(rest) ?? [];
-  const { host, port = defaultPort } = (isIP(at) === 6 ? undefined : hostPortIn(withLocalHost(at))) ?? {};
+  const { host, port = defaultPort } = (isIP(at) === 6 ? undefined : parseHostAndPort(withLocalHost(at))) ?? {};
   if (host === undefined || port === 0) throw new SettingsError(variable, `not an address: ${ADDRESS_HINT}`);
   const pathPrefix = path.replace(/\/+$/, "").replace(/\/v1$/, ""); // Each request adds the API version itself.
   if (scheme === "" && pathPrefix !== "")

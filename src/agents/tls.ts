@@ -7,7 +7,7 @@ import type { AgentOptions } from "node:https";
 import { isIP } from "node:net";
 import { join } from "node:path";
 import { checkServerIdentity, createSecureContext, rootCertificates } from "node:tls";
-import { pemAt } from "./pem.js";
+import { readPemFile } from "./pem.js";
 import type { AgentTls } from "./settings.js";
 import { SettingsError } from "./typed-text.js";
 
@@ -19,7 +19,7 @@ export function tlsOptions(
   // The `consul` and `nomad` commands use the same precedence (go-rootcerts).
   const ca =
     caFile !== null
-      ? [pemAt(`${prefix}_CACERT`, caFile, "certificate")]
+      ? [readPemFile(`${prefix}_CACERT`, caFile, "certificate")]
       : caPath !== null
         ? readCaDirectory(`${prefix}_CAPATH`, caPath)
         : [...rootCertificates, ...systemBundle(), ...alsoTrusted.flatMap(findCertificates)];
@@ -27,8 +27,8 @@ export function tlsOptions(
     certFile === null || keyFile === null
       ? {}
       : {
-          cert: pemAt(`${prefix}_CLIENT_CERT`, certFile, "certificate"),
-          key: pemAt(`${prefix}_CLIENT_KEY`, keyFile, "private key"),
+          cert: readPemFile(`${prefix}_CLIENT_CERT`, certFile, "certificate"),
+          key: readPemFile(`${prefix}_CLIENT_KEY`, keyFile, "private key"),
         };
   return {
     rejectUnauthorized: verify,
@@ -53,7 +53,7 @@ function readCaDirectory(variable: string, directory: string): Buffer[] {
     .map((name) => join(directory, name))
     .filter((path) => statSync(path, { throwIfNoEntry: false })?.isDirectory() !== true);
   if (files.length === 0) throw new SettingsError(variable, `${directory} contains no file`);
-  return files.map((path) => pemAt(variable, path, "certificate"));
+  return files.map((path) => readPemFile(variable, path, "certificate"));
 }
 
 function orSettingsError<T>(variable: string, problem: string, attempt: () => T): T {

@@ -27,19 +27,19 @@ export class SettingsError extends Error {
  * Returns the error's message. If it starts with a flag or variable that is a key of `places`, that name is replaced by
  * the place where the value was really set.
  */
-export function messageOf(error: Error, places?: ReadonlyMap<string, string>): string {
+export function messageWithSource(error: Error, places?: ReadonlyMap<string, string>): string {
   const [named = ""] = error instanceof SettingsError ? error.where.split(": ") : [];
   return error.message.replace(named, () => places?.get(named) ?? named);
 }
 
 /** Strips the whitespace around a value, and the quotes that Docker's env files leave in place. */
-export function typed(text: string): string {
+export function trimAndUnquote(text: string): string {
   const bare = text.trim();
   return /^(["'])(.*)\1$/s.exec(bare)?.[2]?.trim() ?? bare;
 }
 
 /** Accepts the spellings of Go's strconv.ParseBool, and returns undefined for any other text. */
-export function booleanOf(text: string): boolean | undefined {
+export function parseGoBoolean(text: string): boolean | undefined {
   if (/^(1|t|true)$/i.test(text)) return true;
   return /^(0|f|false)$/i.test(text) ? false : undefined;
 }
@@ -48,9 +48,9 @@ export function booleanOf(text: string): boolean | undefined {
  * Parses a path and expands a leading `~/` that no shell has expanded. A path that exists exactly as given is used
  * unchanged, because an earlier run may have created it. Throws SettingsError.
  */
-export function pathOf(where: string, text: string, home: string = homedir()): string {
+export function parsePathSetting(where: string, text: string, home: string = homedir()): string {
   if (existsSync(text)) return text;
-  const path = typed(text);
+  const path = trimAndUnquote(text);
   if (path === "") throw new SettingsError(where, "is empty. Is a variable not set?");
   if (/^~(\/|$)/.test(path)) return join(home, path.slice(1));
   if (/^[~$]/.test(path))
@@ -62,8 +62,8 @@ export function pathOf(where: string, text: string, home: string = homedir()): s
  * Parses an ACL or API token, which must be valid in an HTTP header. Throws SettingsError, whose message never quotes
  * the text.
  */
-export function tokenOf(where: string, text: string): string {
-  const token = typed(text);
+export function parseTokenSetting(where: string, text: string): string {
+  const token = trimAndUnquote(text);
   if (/^[\x21-\x7e]+$/.test(token)) return token;
   throw new SettingsError(where, "must contain one token and nothing else, such as the SecretID of an ACL token");
 }
@@ -75,7 +75,7 @@ const NUMERIC_HOST = /^$|^(\d+|0x[\da-f]+)(\.(\d+|0x[\da-f]+))*\.?$/i;
  * Parses `HOST` or `HOST:PORT`, where an IPv6 address can have brackets. Returns undefined for anything else. A numeric
  * host is refused too, because the resolver would read 8500 as the address 0.0.33.52.
  */
-export function hostPortIn(text: string): { host: string; port?: number } | undefined {
+export function parseHostAndPort(text: string): { host: string; port?: number } | undefined {
   // The first call of isIPv6() costs 5 ms, so it is skipped unless the text has two colons.
   if (/:.*:/.test(text) && isIPv6(text)) return { host: text };
   const [, bracketed, name = "", digits] =

@@ -39,7 +39,7 @@ export function merkleTree(leaves: readonly Uint8Array[]): { root: Uint8Array; p
 }
 
 /** Verifies that `leaf` is number `index` of `count` leaves under `root` (RFC 9162, section 2.1.3.2). Never throws. */
-export function isIncluded(
+export function verifyInclusion(
   leaf: Uint8Array,
   index: number,
   count: number,

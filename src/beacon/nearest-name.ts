@@ -3,7 +3,7 @@
 /**
  * Returns the known name that was probably meant, or undefined if none is close, because a wrong suggestion misleads.
  */
-export function nearest(name: string, known: readonly string[]): string | undefined {
+export function nearestName(name: string, known: readonly string[]): string | undefined {
   const wanted = toSnakeCase(name);
   const [best] = known
     .map((candidate) => ({ candidate, distance: editDistance(wanted, toSnakeCase(candidate)) }))

@@ -30,7 +30,7 @@ export function readJson(
   input: Uint8Array | string,
   { twice = rejectDuplicate, lowerCase = false }: ReadJsonOptions = {},
 ): unknown {
-  const text = typeof input === "string" ? input : textOf(input);
+  const text = typeof input === "string" ? input : decodeText(input);
   let at = 0;
 
   /** Consumes and returns the next token if it matches `kind`. */
@@ -150,7 +150,7 @@ function syntaxErrorAt(text: string, at: number): JsonError {
 }
 
 /** Decodes UTF-8, or UTF-16 as Windows writes it, and drops the byte order mark. Throws JsonError. */
-export function textOf(bytes: Uint8Array): string {
+export function decodeText(bytes: Uint8Array): string {
   // JSON begins with an ASCII character, so in UTF-16 one of the first two bytes is zero.
   const [a, b] = bytes;
   const isLittle = (a === 0xff && b === 0xfe) || (a !== 0 && b === 0);

@@ -7,7 +7,7 @@ import { keepHeapSmall } from "../runtime/heap.js";
 import { extendCompletion } from "./command/completion.js";
 import { showHelp } from "./command/help.js";
 import { hasHelpFlag } from "./flags/go-style.js";
-import { inLocale } from "./terminal/ascii.js";
+import { withLocaleSafeOutput } from "./terminal/ascii.js";
 
 /** `root` is the package's directory. */
 export async function runProgram(argv: string[], root: string): Promise<void> {
@@ -19,7 +19,8 @@ export async function runProgram(argv: string[], root: string): Promise<void> {
   const options = { root, userPlugins: false };
   const [first = ""] = argv;
   try {
-    if (argv.length === 0 || first === "help" || hasHelpFlag(argv)) await inLocale(() => showHelp(argv, options));
+    if (argv.length === 0 || first === "help" || hasHelpFlag(argv))
+      await withLocaleSafeOutput(() => showHelp(argv, options));
     else await run(/^(-?version|-v)$/.test(first) ? ["--version"] : argv, options);
     if (first.startsWith("autocomplete")) await extendCompletion(options);
     await flush();

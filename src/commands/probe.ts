@@ -6,9 +6,9 @@ import { isIP } from "node:net";
 import { Args, Flags } from "@oclif/core";
 import type { ProbeSample } from "../beacon/quality/statistics.js";
 import { omitUndefined } from "../beacon/omit-undefined.js";
-import { ASKED_LIMITS, DEFAULT_PROBE_PORT } from "../sidecar/probe/probe-settings.js";
+import { ON_DEMAND_LIMITS, DEFAULT_PROBE_PORT } from "../sidecar/probe/probe-settings.js";
 import { AUTHENTICATED, MAX_PACKET_BYTES, UNAUTHENTICATED } from "../sidecar/probe/stamp/stamp-layout.js";
-import { durationOf } from "../runtime/setting-values.js";
+import { parseDurationInRange } from "../runtime/setting-values.js";
 import { untilEnded } from "../cli/command/daemon.js";
 import { failureOf, UsageError } from "../cli/command/failure.js";
 import { PlainCommand } from "../cli/command/plain-command.js";
@@ -68,12 +68,12 @@ async function doSmallProbesPass(
     signal,
   }: { sidecar: SidecarCallOptions | undefined; key: Uint8Array | undefined; signal: AbortSignal },
 ): Promise<boolean> {
-  const small = { port, count: QUICK_CHECK_PROBES, intervalMs: ASKED_LIMITS.intervalMs.min, timeoutMs };
+  const small = { port, count: QUICK_CHECK_PROBES, intervalMs: ON_DEMAND_LIMITS.intervalMs.min, timeoutMs };
   if (sidecar === undefined) {
     const { ping } = await import("../sidecar/probe/ping.js");
     return wasAnswered(await ping(omitUndefined({ address, key, packetBytes: 0, ...small }), () => {}, signal));
   }
-  const { askToProbe } = await import("../api/client/probe-client.js");
+  const { requestProbes: askToProbe } = await import("../api/client/probe-client.js");
   const order = { host: node, sizeBytes: 0, giveUpAfter: 0, ...small };
   const asked = await askToProbe(order, { onHost: () => {}, onSample: () => {} }, sidecar);
   return "samples" in asked && asked.samples.some(({ outcome }) => outcome !== "lost");
@@ -83,7 +83,7 @@ export default class Probe extends PlainCommand {
   static override summary = "Measure latency, jitter and packet loss to a host, like ping.";
   static override description =
     "To probe a node of the cluster, give its Consul node name or its address. " +
-    `A sidecar replies only to nodes of its own cluster, so the local sidecar sends the probes, at most ${ASKED_LIMITS.count.max} per run.\n\n` +
+    `A sidecar replies only to nodes of its own cluster, so the local sidecar sends the probes, at most ${ON_DEMAND_LIMITS.count.max} per run.\n\n` +
     "A host outside the cluster must run a STAMP reflector (RFC 8762). " +
     "The reflector's processing time is subtracted from the round-trip time.\n\n" +
     "If no probe gets a reply, the command explains why and exits with code 1.\n\n" +
@@ -168,8 +168,8 @@ export default class Probe extends PlainCommand {
     const family = flags.ipv4 ? 4 : flags.ipv6 ? 6 : undefined;
     const run: ProbeOptions = {
       count: flags.count,
-      intervalMs: durationOf("--interval", flags.interval, DURATION_LIMITS_MS, "s"),
-      timeoutMs: durationOf("--timeout", flags.timeout, DURATION_LIMITS_MS, "s"),
+      intervalMs: parseDurationInRange("--interval", flags.interval, DURATION_LIMITS_MS, "s"),
+      timeoutMs: parseDurationInRange("--timeout", flags.timeout, DURATION_LIMITS_MS, "s"),
       sizeBytes: flags.size ?? 0,
       family,
     };
@@ -203,10 +203,10 @@ export default class Probe extends PlainCommand {
 
   /** Asks the sidecar to scan, since the command cannot do so itself. `port` is 0 if the user gave none. */
   async #scan(host: string, port: number, sidecar: SidecarCallOptions) {
-    const [{ askToScan }, { scanDocument, scanHeaderLine: scanHead, scanRefusal, scanText }] = await Promise.all([
-      import("../api/client/probe-client.js"),
-      import("../cli/views/probe/scan-output.js"),
-    ]);
+    const [
+      { requestScan: askToScan },
+      { scanDocument, scanHeaderLine: scanHead, scanRefusalText: scanRefusal, scanText },
+    ] = await Promise.all([import("../api/client/probe-client.js"), import("../cli/views/probe/scan-output.js")]);
     const { address: at, signal } = sidecar;
     const onHost = (found: ProbedHost): void => {
       for (const line of [scanHead(found, at), ...(found.isGuest ? hostNotes(found) : [])]) this.log(line);
@@ -274,7 +274,7 @@ export default class Probe extends PlainCommand {
     order: ProbeOptions & { host: string; port: number },
     sidecar: SidecarCallOptions,
   ): Promise<{ sidecarReport: SidecarReport; measured?: ProbeRunResult }> {
-    const [{ askToProbe }, { measuredBy }] = await Promise.all([
+    const [{ requestProbes: askToProbe }, { summarizePing: measuredBy }] = await Promise.all([
       import("../api/client/probe-client.js"),
       import("../sidecar/probe/ping.js"),
     ]);
@@ -291,7 +291,7 @@ export default class Probe extends PlainCommand {
     const giveUpAfter = order.count === undefined ? MAX_UNANSWERED_PROBES : 0;
     try {
       const asked = await askToProbe(
-        { ...order, count: order.count ?? ASKED_LIMITS.count.max, giveUpAfter },
+        { ...order, count: order.count ?? ON_DEMAND_LIMITS.count.max, giveUpAfter },
         { onHost, onSample: (sample) => this.#printSample(sample) },
         sidecar,
       );

@@ -3,10 +3,10 @@ import { Flags, type Interfaces } from "@oclif/core";
 import { BaseCommand } from "../cli/command/base-command.js";
 import { runDaemon, settingFlags } from "../cli/command/daemon.js";
 import { copyFormerKey } from "../cli/local/former-key.js";
-import { awaitKey, withHandedOver } from "../cli/local/handed-over.js";
+import { prepareHandover, runWithHandover } from "../cli/local/handed-over.js";
 import type { RawSettings } from "../runtime/settings.js";
 import { resolveSettings, type SettingName, SETTINGS } from "../settings.js";
-import { settingsAt } from "../runtime/setting-values.js";
+import { readConfigFile } from "../runtime/setting-values.js";
 
 export default class Sidecar extends BaseCommand {
   static override summary = "Run the sidecar next to this host's Consul agent.";
@@ -53,7 +53,7 @@ export default class Sidecar extends BaseCommand {
         env: process.env,
         hostname: hostname(),
         isRoot: process.geteuid?.() === 0,
-        ...(path === undefined ? {} : { file: { path, content: settingsAt(path, "--config") } }),
+        ...(path === undefined ? {} : { file: { path, content: readConfigFile(path, "--config") } }),
       });
     await runDaemon(this, "sidecar", settingsOf, async (settings, logger, signal) => {
       const { runSidecar } = await import("../main.js");
@@ -61,7 +61,9 @@ export default class Sidecar extends BaseCommand {
         runSidecar(settings, logger, until, Sidecar.plugin?.version, { copy: copyFormerKey, ...more });
       if (process.env["NOMAD_ALLOC_ID"] === undefined) return run(signal);
       const { stateDir } = settings;
-      await withHandedOver(stateDir, signal, (until) => run(until, { awaitKey: awaitKey.bind(null, stateDir) }));
+      await runWithHandover(stateDir, signal, (until) =>
+        run(until, { awaitKey: prepareHandover.bind(null, stateDir) }),
+      );
     });
   }
 }

@@ -15,7 +15,7 @@ import { FAULT_DIRECTORY_VARIABLE, faultDirectory } from "./packet-faults.js";
 import { SidecarProcess } from "./agents/sidecar-process.js";
 
 /** Puts a node into a network namespace instead of on loopback. */
-export interface Placement extends Pick<NodeHost, "prefix" | "forward"> {
+export interface NamespacePlacement extends Pick<NodeHost, "prefix" | "forward"> {
   /** The node's IP address inside that namespace, without a port. */
   address: string;
 }
@@ -49,7 +49,7 @@ export interface NodeSettings {
   sidecarEnv?: (index: number) => Readonly<Record<string, string>>;
   /** If true, the sidecars load packet-hook.ts, so that disturbNode() can delay and drop their packets. */
   packetFaults?: boolean;
-  placement?: (index: number) => Placement;
+  placement?: (index: number) => NamespacePlacement;
 }
 
 /** The Nomad settings that all nodes of a local cluster share. */

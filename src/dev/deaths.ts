@@ -7,7 +7,7 @@ import type { LocalNode } from "./cluster-nodes.js";
 import type { ProcessExit } from "./agents/managed-process.js";
 import type { ManagedService } from "./agents/managed-service.js";
 
-export interface Death {
+export interface UnexpectedExit {
   node: LocalNode;
   /** The programs of the node that exited at about the same time. */
   ended: { service: ManagedService; exit: ProcessExit }[];
@@ -17,9 +17,9 @@ export interface Death {
 const EXIT_GROUPING_MS = 300;
 
 export class ExitWatcher {
-  readonly #ended = new Map<LocalNode, Death["ended"]>();
+  readonly #ended = new Map<LocalNode, UnexpectedExit["ended"]>();
 
-  constructor(private readonly onDeath: (death: Death) => void) {}
+  constructor(private readonly onDeath: (death: UnexpectedExit) => void) {}
 
   /** Watches a program that has been started. After a restart, it must be watched again. */
   watch(node: LocalNode, service: ManagedService): void {
@@ -36,11 +36,11 @@ export class ExitWatcher {
 }
 
 /** Whether every program of the node runs. */
-export function isWhole(node: LocalNode): boolean {
+export function isFullyRunning(node: LocalNode): boolean {
   return programsOf(node).every(({ running }) => running);
 }
 
-export function isDead(node: LocalNode): boolean {
+export function isFullyStopped(node: LocalNode): boolean {
   return programsOf(node).every(({ running }) => !running);
 }
 

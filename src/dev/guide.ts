@@ -1,7 +1,7 @@
 /** The texts that `hypercore dev` prints around the node table. Every command in them can be pasted into a shell. */
 import { join } from "node:path";
 import { isAtLeast } from "./binaries/program.js";
-import { type Death, isDead, isWhole } from "./deaths.js";
+import { type UnexpectedExit, isFullyStopped, isFullyRunning } from "./deaths.js";
 import { DevError, reasonOf } from "./dev-error.js";
 import { formatElapsed } from "./progress.js";
 import type { LocalCluster, LocalNode } from "./local-cluster.js";
@@ -110,8 +110,8 @@ export function noNomadNotice(error: unknown): string {
 }
 
 /** Reports which processes of a node exited unexpectedly, and tells the user how to reach a node that still runs. */
-export function deathNotice(cluster: LocalCluster, { node, ended }: Death): string {
-  const lines = isDead(node)
+export function deathNotice(cluster: LocalCluster, { node, ended }: UnexpectedExit): string {
+  const lines = isFullyStopped(node)
     ? [`${node.name} is dead: all its programs have ended.`]
     : ended.map(
         ({ service, exit }) => `${service.name} ended unexpectedly ${describeExit(exit)}. Log: ${service.logFile}`,
@@ -124,7 +124,7 @@ export function deathNotice(cluster: LocalCluster, { node, ended }: Death): stri
       `Only ${left.length} of ${servers.length} servers are left. They cannot elect a leader. Start ${node.name} again with \`dev --start ${node.name}\`.`,
     ].join("\n");
   }
-  const next = cluster.nodes.find(isWhole);
+  const next = cluster.nodes.find(isFullyRunning);
   // The printed commands must switch to the first node whose processes all still run.
   if (next !== undefined && next.index > node.index) {
     lines.push(

@@ -6,7 +6,7 @@
 import { join } from "node:path";
 import { readDocument, readPrivate, writeDocument } from "../sidecar/disk/atomic-file.js";
 import { BANDWIDTH_FILE } from "./bandwidth/bandwidth-file.js";
-import { SeriesFolder, TRAFFIC_REPORTS } from "./run-records/signed-series.js";
+import { SeriesDirectory, TRAFFIC_REPORTS } from "./run-records/signed-series.js";
 
 export const EARLIER_DEFAULTS_FILE = "earlier-defaults.json";
 
@@ -21,7 +21,7 @@ const EARLIER_DEFAULTS = {
   traffic: {
     setting: "traffic-meter",
     value: { countTraffic: true },
-    wasUsed: (stateDir: string) => new SeriesFolder(stateDir, TRAFFIC_REPORTS).list().length > 0,
+    wasUsed: (stateDir: string) => new SeriesDirectory(stateDir, TRAFFIC_REPORTS).list().length > 0,
     notice: "this host goes on counting traffic, which is now off by default: --traffic-meter off ends it",
   },
 } as const;

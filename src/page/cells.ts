@@ -2,9 +2,9 @@
 import { signedDistanceUs } from "../beacon/quality/coordinate.js";
 import { SETTLED_PROBES } from "../beacon/quality/judged.js";
 import { isLossy } from "../beacon/diagnosis/link-issue.js";
-import type { Level } from "../beacon/diagnosis/kinds.js";
+import type { FaultLevel } from "../beacon/diagnosis/kinds.js";
 import type { LinkIssue } from "../beacon/diagnosis/link-issue.js";
-import type { Band } from "../cli/views/nodes/fold.js";
+import type { MatrixBand } from "../cli/views/nodes/fold.js";
 import type { LiveLink, LiveState } from "../sidecar/view/live-state.js";
 import {
   faultAffectsLink,
@@ -22,7 +22,7 @@ export interface Cell {
    * This is the cell's CSS class. `wait` means too few probes so far, and `was` means bad until a moment ago. `tint`
    * marks a cell without a fault in a suspect's row or column, such as the return path of a lossy link.
    */
-  look: "self" | "none" | "wait" | "good-1" | "good-2" | "good-3" | Level | "tint" | "was";
+  look: "self" | "none" | "wait" | "good-1" | "good-2" | "good-3" | FaultLevel | "tint" | "was";
   /** The field is true if a link's values date from before the current Consul outage. */
   isOld: boolean;
   text: string;
@@ -43,7 +43,7 @@ interface CellLinks {
   links: number;
   values: number[];
   /** Each faulty link is listed with the value that makes it faulty. */
-  bad: { text: string; description: string; level: Level }[];
+  bad: { text: string; description: string; level: FaultLevel }[];
   /** This many links were bad until a moment ago. */
   recentlyBad: number;
   unanswered: number;
@@ -52,8 +52,8 @@ interface CellLinks {
 }
 
 export function cellsOf(
-  rows: readonly Band[],
-  columns: readonly Band[],
+  rows: readonly MatrixBand[],
+  columns: readonly MatrixBand[],
   state: LiveState,
   measure: LinkMetric,
 ): Cell[][] {
@@ -99,7 +99,7 @@ export function cellsOf(
     add(link.b, link.a, link, true);
   }
   return gathered.map((line, row) =>
-    line.map((cell, column) => cellOf(rows[row] as Band, columns[column] as Band, cell, measure)),
+    line.map((cell, column) => cellOf(rows[row] as MatrixBand, columns[column] as MatrixBand, cell, measure)),
   );
 }
 
@@ -112,8 +112,8 @@ function faultCellText({ kind, rttUs = 0, packetBytes }: LinkIssue, lossRatio: n
 }
 
 function cellOf(
-  row: Band,
-  column: Band,
+  row: MatrixBand,
+  column: MatrixBand,
   { links, values, bad, recentlyBad, unanswered, isOld, isSettled }: CellLinks,
   measure: LinkMetric,
 ): Cell {
@@ -151,13 +151,13 @@ function cellOf(
   return { look: median <= first ? "good-1" : median <= second ? "good-2" : "good-3", isOld, text, description };
 }
 
-function unresponsiveText({ label, members: [index = -1] }: Band): string {
+function unresponsiveText({ label, members: [index = -1] }: MatrixBand): string {
   const issue = unresponsiveHosts.value.get(nameAt(index));
   return issue === undefined || issue.kind === "no-answer" ? `${label} does not answer` : troubleText(issue);
 }
 
 /** Describes a cell without links. Two single hosts get a latency estimate if both have signed coordinates. */
-function unmeasuredText(row: Band, column: Band): string {
+function unmeasuredText(row: MatrixBand, column: MatrixBand): string {
   if (row.isGroup || column.isGroup) return "no link is measured";
   const [a, b] = [row, column].map(({ members }) => nodeAt(members[0] ?? -1)?.coordinate);
   const us = a === undefined || b === undefined ? undefined : signedDistanceUs(a, b);

@@ -4,12 +4,12 @@
  */
 import { signal } from "@preact/signals";
 import { useEffect, useRef, useState } from "preact/hooks";
-import type { Level } from "../beacon/diagnosis/kinds.js";
+import type { FaultLevel } from "../beacon/diagnosis/kinds.js";
 import { isInterruption } from "../beacon/diagnosis/past.js";
 import { isLossy, isSlow } from "../beacon/diagnosis/link-issue.js";
-import { USUAL_LINKS, type Verdict } from "../beacon/diagnosis/verdict.js";
+import { LINKS_PER_NODE, type ClusterHealth } from "../beacon/diagnosis/verdict.js";
 import type { ListedFault } from "../cli/views/nodes/fault-list.js";
-import type { LinkMoment } from "../sidecar/probe/links/link-history.js";
+import type { LinkStepStats } from "../sidecar/probe/links/link-history.js";
 import {
   fetchJson,
   badLinks,
@@ -39,7 +39,7 @@ const MAX_INITIAL_CHARTS = 5;
 /** The height is in units of the SVG view box. */
 const CHART_HEIGHT = 24;
 
-type LinkHistory = readonly (LinkMoment | null)[];
+type LinkHistory = readonly (LinkStepStats | null)[];
 interface HostPair {
   from: string;
   to: string;
@@ -80,7 +80,7 @@ function affectedLinks({ scope, nodes, sides }: ListedFault): HostPair[] {
   if (scope !== "host")
     return all.filter(({ from, to }) => (sides ?? []).every((side) => side.nodes.some((n) => n === from || n === to)));
   const linked = all.flatMap(({ from, to }) => (from === first ? [to] : to === first ? [from] : []));
-  const peers = new Set([self, ...linked, ...(hosts.length > USUAL_LINKS + 1 ? [] : hosts.map(({ name }) => name))]);
+  const peers = new Set([self, ...linked, ...(hosts.length > LINKS_PER_NODE + 1 ? [] : hosts.map(({ name }) => name))]);
   return [...peers].filter((from) => from !== first).map((from) => ({ from, to: first }));
 }
 
@@ -212,7 +212,7 @@ export function HistoryCharts() {
   );
 }
 
-function clusterText(verdict: Verdict | undefined): string {
+function clusterText(verdict: ClusterHealth | undefined): string {
   if (verdict === undefined) return "";
   const { hosts, measured, bad, degraded, state, waiting } = verdict;
   if (unresponsiveHosts.value.size > 0)
@@ -237,13 +237,13 @@ function ClusterChart({ zoom }: { zoom: TimeRange | undefined }) {
     ...pastDegraded.filter((fault) => zoom !== undefined || !isInterruption(fault)),
     ...badLinks.value.map(({ to, level, sinceMs = atMs }) => ({
       level,
-      links: unresponsiveHosts.value.has(to.name) ? Math.min(hosts - 1, USUAL_LINKS) : 1,
+      links: unresponsiveHosts.value.has(to.name) ? Math.min(hosts - 1, LINKS_PER_NODE) : 1,
       sinceMs,
       untilMs: atMs,
     })),
   ];
   const columns = zoom === undefined ? wholeDayColumns(atMs) : columnsOf(zoom);
-  const countsOf = (level: Level): number[] =>
+  const countsOf = (level: FaultLevel): number[] =>
     columns.map((column) =>
       faults.reduce((sum, fault) => sum + (fault.level === level && overlaps(fault, column) ? fault.links : 0), 0),
     );
@@ -278,7 +278,7 @@ export function LinkChart({
   // Signed faults take precedence, because their times are exact. Five-minute averages miss a short fault and outlast a
   // long one.
   const faults = faultsOf(from, to);
-  const levels = columns.map((column, i): Level | undefined => {
+  const levels = columns.map((column, i): FaultLevel | undefined => {
     const own = faults.filter((fault) => overlaps(fault, column));
     if (own.length > 0) return own.some(({ level }) => level === "bad") ? "bad" : "degraded";
     const moment = moments[i] ?? null;
@@ -296,7 +296,7 @@ export function LinkChart({
         ? 0
         : Math.max(1, high(moment.p95Us ?? 0)),
   );
-  const heightsOf = (level?: Level): number[] => heights.map((height, i) => (levels[i] === level ? height : 0));
+  const heightsOf = (level?: FaultLevel): number[] => heights.map((height, i) => (levels[i] === level ? height : 0));
   const worst = Math.max(0, ...moments.map((moment) => Math.max(moment?.toLossRatio ?? 0, moment?.fromLossRatio ?? 0)));
   const usual =
     usualUs === undefined

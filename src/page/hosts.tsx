@@ -2,7 +2,7 @@
 import { signal } from "@preact/signals";
 import { useRef } from "preact/hooks";
 import type { LiveNode } from "../sidecar/view/live-state.js";
-import { dollars } from "../cli/terminal/wording.js";
+import { formatDollars } from "../cli/terminal/wording.js";
 import { openDetails, cluster, verdictKey } from "./state.js";
 import { megabits, shortMs, shortText, hostStateText } from "./words.js";
 
@@ -65,7 +65,7 @@ const COLUMNS: readonly Column[] = [
   numberColumn({
     name: "price",
     value: ({ priceMicroUsdPerGb }) => priceMicroUsdPerGb,
-    write: (micro) => `${dollars(micro / 1e6)}/GB`,
+    write: (micro) => `${formatDollars(micro / 1e6)}/GB`,
     widthRem: 7,
     isOptional: true,
   }),

@@ -5,7 +5,7 @@
  */
 import { computed, signal } from "@preact/signals";
 import { useLayoutEffect, useRef } from "preact/hooks";
-import { type Band, folded } from "../cli/views/nodes/fold.js";
+import { type MatrixBand, foldIntoBands } from "../cli/views/nodes/fold.js";
 import { type Cell, cellsOf, SHADE_THRESHOLDS } from "./cells.js";
 import {
   openDetails,
@@ -44,8 +44,8 @@ const highlightedHosts = computed(() => {
 });
 
 interface Grid {
-  rows: Band[];
-  columns: Band[];
+  rows: MatrixBand[];
+  columns: MatrixBand[];
   cells: Cell[][];
 }
 
@@ -59,17 +59,17 @@ const grid = computed((): Grid | undefined => {
     (publicKey === undefined && !missed.has(name)) || trust === "federated" ? [] : [index],
   );
   const [rows, columns] = (drillDownStack.value.at(-1) ?? [undefined, undefined]).map((names) =>
-    folded(
+    foldIntoBands(
       hosts,
       names === undefined ? all : all.filter((index) => names.includes(hosts[index]?.name ?? "")),
       highlightedHosts.value,
       commonNamePrefix.value,
     ),
-  ) as [Band[], Band[]];
+  ) as [MatrixBand[], MatrixBand[]];
   return { rows, columns, cells: cellsOf(rows, columns, state, selectedMetric.value) };
 });
 
-const namesOf = ({ members }: Band): string[] => members.map(nameAt);
+const namesOf = ({ members }: MatrixBand): string[] => members.map(nameAt);
 
 /** Opens the details of a link or a host, or drills down into a group. */
 function openCell([row, column]: readonly [number, number]): void {
@@ -218,7 +218,7 @@ export function Matrix() {
 }
 
 const NO_CELL: Cell = { look: "none", isOld: false, text: "", description: "" };
-const nameClass = ({ isSuspect }: Band): string => (isSuspect ? "suspect" : "");
+const nameClass = ({ isSuspect }: MatrixBand): string => (isSuspect ? "suspect" : "");
 
 const canvasContext = document.createElement("canvas").getContext("2d");
 /** Measuring text is slow, so each glyph's width in rem is cached, keyed by font weight and glyph. */
@@ -263,8 +263,8 @@ const MAX_NAME_FRACTION = 0.34;
 const NARROW_MAX_NAME_FRACTION = 0.4;
 const NARROW_SCREEN_REM = 30;
 
-function layoutMatrix(rows: readonly Band[], columns: readonly Band[], allRem: number): MatrixLayout {
-  const sum = (bands: readonly Band[]): number => bands.reduce((total, { share }) => total + share, 0);
+function layoutMatrix(rows: readonly MatrixBand[], columns: readonly MatrixBand[], allRem: number): MatrixLayout {
+  const sum = (bands: readonly MatrixBand[]): number => bands.reduce((total, { share }) => total + share, 0);
   const longest = Math.max(0, ...rows.map(({ label, isSuspect }) => textWidthRem(label, isSuspect)));
   const [highRem, nameShare] = allRem < NARROW_SCREEN_REM ? [19, NARROW_MAX_NAME_FRACTION] : [25.5, MAX_NAME_FRACTION];
   const heightRem = Math.min(2.875, Math.max(1, highRem / Math.max(1, sum(rows))));

@@ -1,15 +1,24 @@
 /** Formats the page's values and host states. */
-import { age, megabits, milliseconds, percent } from "../cli/terminal/wording.js";
-import { FAULTS } from "../cli/views/nodes/silence.js";
-import { type Sentence, sentenceOf } from "../cli/views/nodes/verdict.js";
-import { KIND_WORDS, troubleText } from "../beacon/diagnosis/wording.js";
-import type { Verdict } from "../beacon/diagnosis/verdict.js";
+import { formatDuration, formatMbit, formatMs, formatPercent } from "../cli/terminal/wording.js";
+import { NODE_FAULT_TEXTS } from "../cli/views/nodes/silence.js";
+import { type StatusLine, sentenceOf } from "../cli/views/nodes/verdict.js";
+import { KIND_WORDS, linkIssueText } from "../beacon/diagnosis/wording.js";
+import type { ClusterHealth } from "../beacon/diagnosis/verdict.js";
 import { clockText, sinceText } from "../beacon/time-text.js";
 import type { LiveLink, LiveNode } from "../sidecar/view/live-state.js";
 import type { LinkMetric } from "./state.js";
 
-export { age, clockText, megabits, milliseconds, percent, sentenceOf, sinceText, troubleText };
-export type { Sentence };
+export {
+  formatDuration as age,
+  clockText,
+  formatMbit as megabits,
+  formatMs as milliseconds,
+  formatPercent as percent,
+  sentenceOf,
+  sinceText,
+  linkIssueText as troubleText,
+};
+export type { StatusLine as Sentence };
 
 /**
  * Returns the link's value from `a` to `b`, or the reverse if `isBack`: in ms, in Mbit/s, or as a loss ratio. Returns
@@ -26,7 +35,7 @@ export function linkValue(link: LiveLink | undefined, measure: LinkMetric, isBac
   return value === undefined || measure === "loss" ? value : value / 1_000;
 }
 
-const FORMATTERS = { latency: milliseconds, jitter: milliseconds, loss: percent, bandwidth: megabits };
+const FORMATTERS = { latency: formatMs, jitter: formatMs, loss: formatPercent, bandwidth: formatMbit };
 
 export function valueText(value: number | undefined, measure: LinkMetric): string {
   return value === undefined ? "not measured" : FORMATTERS[measure](value);
@@ -46,7 +55,7 @@ export function shortMs(us: number): string {
 /** Describes a host's state according to the verdict. A host without a sidecar gets its status from Consul. */
 export function hostStateText(
   { name, alive, fault, latencyUs }: LiveNode,
-  verdict: Verdict,
+  verdict: ClusterHealth,
 ): [text: string, isBad: boolean] {
   const missed = verdict.missed.find(({ node }) => node === name);
   if (missed?.cause !== undefined) return [KIND_WORDS[missed.cause.kind].short, true];
@@ -62,7 +71,7 @@ export function hostStateText(
   if (fault?.isMaintenance === true) return ["in maintenance", false];
   // If only this sidecar's probes go unanswered, the link is at fault and not the host.
   if (fault !== undefined && (fault.what !== "no-answer" || alive !== true))
-    return [FAULTS[fault.what].text, fault.what !== "removed"];
+    return [NODE_FAULT_TEXTS[fault.what].text, fault.what !== "removed"];
   if (alive !== true) return [alive === false ? "down" : "unknown", false];
   return [latencyUs === undefined || verdict.measured === 0 ? "up, not measured" : "good", false];
 }

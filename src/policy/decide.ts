@@ -14,31 +14,31 @@ import { candidatesOf, areReputationsPending, type CandidateContext } from "./ev
 import {
   type Evaluation,
   type Evaluator,
-  type Limits,
+  type LimitMode,
   type CandidateReasons,
-  ROLES,
-  STATUS,
+  POLICY_ROLES,
+  STATUS_CODES,
   type CandidateStatus,
   STATUS_NAMES,
 } from "./evaluate/evaluator.js";
 import { policyInputsOf } from "./evaluate/policy-inputs.js";
 import type { ScoreRange, TrafficPart } from "./file/policy.js";
 import { Ranking } from "./evaluate/ranking.js";
-import { warnedHosts } from "./warned.js";
+import { nodesWithWarnings } from "./warned.js";
 
-export type Role = (typeof ROLES)[number];
+export type PolicyRole = (typeof POLICY_ROLES)[number];
 /**
  * These values are computed over all candidates. A shortened record lacks some candidates, so its replay takes them
  * from the record.
  */
 export interface RecordedScales {
   /** Each policy has a map from a term's name to the values that score 1 and 0. */
-  scales: Partial<Record<Role, ReadonlyMap<string, ScoreRange> | undefined>>;
+  scales: Partial<Record<PolicyRole, ReadonlyMap<string, ScoreRange> | undefined>>;
   /** The list has the best score, followed by the best value of each preference. */
   bestValues: readonly number[];
 }
 /** A decision needs at least one policy. If both roles have one, both apply. */
-export type Policies = Partial<Record<Role, Evaluator | undefined>>;
+export type Policies = Partial<Record<PolicyRole, Evaluator | undefined>>;
 
 export interface PlacementRequest {
   /**
@@ -47,7 +47,7 @@ export interface PlacementRequest {
    */
   job?: string | undefined;
   /** The default is `hard`. Failover sets `rank`, so that most limits only order the nodes and do not exclude them. */
-  limits?: Limits | undefined;
+  limits?: LimitMode | undefined;
   /**
    * This is the measured split of the workload's traffic by destination, if any. It overrides the policies' `traffic`.
    */
@@ -55,10 +55,10 @@ export interface PlacementRequest {
   /** This says why the workload must leave its node. It is recorded, but does not affect the decision. */
   move?: MoveReason | undefined;
   /** These nodes were ruled out before the policies were applied. The list is only recorded. */
-  leftOut?: readonly LeftOut[] | undefined;
+  leftOut?: readonly LeftOutNode[] | undefined;
 }
 
-export interface LeftOut {
+export interface LeftOutNode {
   node: string;
   reason: string;
 }
@@ -102,7 +102,7 @@ export interface RankedNode {
 }
 
 export interface AppliedPolicy {
-  role: Role;
+  role: PolicyRole;
   evaluator: Evaluator;
   evaluation: Evaluation;
 }
@@ -134,7 +134,7 @@ export class Decision {
   }
 
   /** Returns the candidates that are not excluded, in rank order. */
-  able(): RankedNode[] {
+  usable(): RankedNode[] {
     return this.all().filter(({ status }) => status !== "excluded");
   }
 
@@ -149,7 +149,7 @@ export class Decision {
   }
 
   /** Returns each policy's rule and term results for the node. The list is empty if the node was not a candidate. */
-  reasonsFor(node: string): { role: Role; reasons: CandidateReasons }[] {
+  reasonsFor(node: string): { role: PolicyRole; reasons: CandidateReasons }[] {
     const index = this.indexOf(node);
     return index === undefined ? [] : this.reasonsAt(index);
   }
@@ -159,12 +159,12 @@ export class Decision {
     return this.all().find((ranked) => ranked.node === node)?.place;
   }
 
-  reasonsAt(index: number): { role: Role; reasons: CandidateReasons }[] {
+  reasonsAt(index: number): { role: PolicyRole; reasons: CandidateReasons }[] {
     return this.applied.map(({ role, evaluation }) => ({ role, reasons: evaluation.reasonsFor(index) }));
   }
 
   count(status: CandidateStatus): number {
-    return this.ranking.statuses.reduce((count, code) => count + Number(code === STATUS[status]), 0);
+    return this.ranking.statuses.reduce((count, code) => count + Number(code === STATUS_CODES[status]), 0);
   }
 
   #toRankedNodes(indices: readonly number[]): RankedNode[] {
@@ -190,7 +190,7 @@ export class Decision {
 }
 
 export async function decide(input: DecideInput): Promise<Decision> {
-  const { nodes, nowMs, request = {}, mayTake = () => true, warned = warnedHosts(nodes, nowMs) } = input;
+  const { nodes, nowMs, request = {}, mayTake = () => true, warned = nodesWithWarnings(nodes, nowMs) } = input;
   const among = [...(input.among ?? nodes.map(({ name }) => name))];
   const leftOut = among.flatMap((node) => {
     const reason = warned.get(node);
@@ -202,14 +202,14 @@ export async function decide(input: DecideInput): Promise<Decision> {
       among: new Set(among.filter((node) => !warned.has(node))),
       request: { ...request, leftOut: [...leftOut, ...(request.leftOut ?? [])] },
     });
-    if (decision.able().some(({ node }) => mayTake(node))) return decision;
+    if (decision.usable().some(({ node }) => mayTake(node))) return decision;
   }
   return decideFromViews(input);
 }
 
 async function decideFromViews(input: DecideInput): Promise<Decision> {
   const { nodes, policies, nowMs, request = {}, among } = input;
-  const filePolicies = ROLES.flatMap((role) => policies[role]?.policy ?? []);
+  const filePolicies = POLICY_ROLES.flatMap((role) => policies[role]?.policy ?? []);
   const declared = policyInputsOf(filePolicies, request.job);
   const needed = request.traffic === undefined ? declared : { ...declared, traffic: request.traffic };
   const all = candidatesOf(nodes, needed, input);
@@ -229,7 +229,7 @@ export async function decideAmong(
   const applied: AppliedPolicy[] = [];
   let statuses: Uint8Array = new Uint8Array(table.size);
   const broken = new Uint8Array(table.size);
-  for (const role of ROLES) {
+  for (const role of POLICY_ROLES) {
     const evaluator = policies[role];
     if (evaluator === undefined) continue;
     const evaluation = await evaluator.evaluate({

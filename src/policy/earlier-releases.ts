@@ -1,5 +1,5 @@
 /** Reads the policies and decision records of release 0.1, which can still be in jobs, in Consul KV and in proof files. */
-import { as, int, MAX_U32 } from "../beacon/records/fields.js";
+import { converted, int, MAX_U32 } from "../beacon/records/fields.js";
 import { readPolicyWith, type PolicyParseResult, readV1, readV2 } from "./file/policy-file.js";
 import { isObject } from "./file/read-fields.js";
 
@@ -13,7 +13,7 @@ const RULES_OF_RELEASE_0_1 = 1;
  * This codec stores the version of the decision algorithm. Records of release 0.1 have no such field, so their version
  * is written as 0, which protobuf omits. They then encode to their signed bytes again.
  */
-export const RULES_VERSION_CODEC = as(
+export const RULES_VERSION_CODEC = converted(
   int(MAX_U32),
   (version) => version || RULES_OF_RELEASE_0_1,
   (version) => (version === RULES_OF_RELEASE_0_1 ? 0 : version),

@@ -1,13 +1,13 @@
 /**
  * Builds the error for a decision in which no node satisfies the policies. It names the rules that each node breaks.
  */
-import type { Decision, LeftOut, Role } from "./decide.js";
+import type { Decision, LeftOutNode, PolicyRole } from "./decide.js";
 import { isBroken, type RuleResult } from "./evaluate/evaluator.js";
 import { failureText } from "./wording.js";
 
 /** A broken rule, with the policy that it belongs to. */
 export interface RuleFailure {
-  role: Role;
+  role: PolicyRole;
   policy: string;
   result: RuleResult;
 }
@@ -25,7 +25,7 @@ export class NoMatchError extends Error {
     }));
     const empty = excluded.length === 0 ? ": the cluster has no nodes" : "";
     const summary = `no node satisfies policy ${decision.policyNames.join(" and ")}; nothing is placed${empty}`;
-    super([summary, ...byReason(reasons), ...tooFewNodesHints(decision)].join("\n"));
+    super([summary, ...linesByReason(reasons), ...tooFewNodesHints(decision)].join("\n"));
     this.excludedNodes = excluded;
   }
 }
@@ -37,7 +37,7 @@ const MAX_LISTED_NODES = 5;
  * Groups nodes into one line per reason, such as `all 5 nodes: memory exhausted` or `node-1 and node-4: no driver
  * docker`.
  */
-export function byReason(all: readonly LeftOut[], nodes = "nodes"): string[] {
+export function linesByReason(all: readonly LeftOutNode[], nodes = "nodes"): string[] {
   const byText = new Map<string, string[]>();
   for (const { node, reason } of all) byText.set(reason, [...(byText.get(reason) ?? []), node]);
   return [...byText].map(([reason, names]) => {

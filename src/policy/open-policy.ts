@@ -5,7 +5,7 @@
 import { readEarlierPolicy } from "./earlier-releases.js";
 import { JsonEvaluator } from "./evaluate/json-evaluator.js";
 import { readPolicy } from "./file/policy-file.js";
-import type { Problem } from "./file/read-fields.js";
+import type { PolicyProblem } from "./file/read-fields.js";
 import { WasmEvaluator } from "./wasm/wasm-evaluator.js";
 import { type WasmHostOptions, WasmPolicyError } from "./wasm/wasm-host.js";
 
@@ -15,10 +15,10 @@ export type OpenedPolicy =
   | {
       ok: true;
       evaluator: JsonEvaluator | WasmEvaluator;
-      warnings: readonly Problem[];
-      ineffectiveRules: readonly Problem[];
+      warnings: readonly PolicyProblem[];
+      ineffectiveRules: readonly PolicyProblem[];
     }
-  | { ok: false; problems: readonly Problem[] };
+  | { ok: false; problems: readonly PolicyProblem[] };
 
 /**
  * Parses a policy without running it, and never throws. `name` is used for a module, which has no name of its own. If
@@ -47,7 +47,7 @@ export function openPolicy(bytes: Uint8Array, name: string, wasm: WasmHostOption
  * This policy applies if neither the cluster nor the request has one. It accepts any node whose key is not rejected,
  * and uses the default weights.
  */
-export const NO_POLICY = openPolicy(
+export const FALLBACK_POLICY = openPolicy(
   Buffer.from(JSON.stringify({ version: 2, name: "default", mode: "permissive" })),
   "default",
 );

@@ -33,7 +33,7 @@ export interface Route {
  */
 export async function route(instances: readonly Instance[], input: Omit<DecideInput, "among">): Promise<Route> {
   const decision = await decide({ ...input, among: new Set(instances.map(({ node }) => node)) });
-  const chosen = decision.able().flatMap(({ node, status, scorePpm }) =>
+  const chosen = decision.usable().flatMap(({ node, status, scorePpm }) =>
     instances
       .filter((instance) => instance.node === node)
       .sort((a, b) => (a.id < b.id ? -1 : 1))

@@ -3,7 +3,17 @@
  * hash and says who stored it. The sidecar that stored the policy signs the record.
  */
 import { createHash, type KeyObject } from "node:crypto";
-import { hex, int, matching, message, oneOf, type Of, payload, text, time } from "../beacon/records/fields.js";
+import {
+  hex,
+  int,
+  matching,
+  message,
+  numericEnum,
+  type RecordOf,
+  payload,
+  text,
+  time,
+} from "../beacon/records/fields.js";
 import {
   signedDocument,
   verifyDocument,
@@ -16,15 +26,15 @@ import { HASH_BYTES } from "../beacon/merkle.js";
 import { ibrl } from "../proto/messages.js";
 
 /** This is Consul's limit for a KV value. */
-export const MAX_STORED_BYTES = 512 * 1024;
+export const MAX_STORED_POLICY_BYTES = 512 * 1024;
 export const POLICY_NAME_RULE = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 export const POLICY_HASH_RULE = /^[0-9a-f]{64}$/;
 
 const fields = {
   name: matching(POLICY_NAME_RULE),
-  kind: oneOf(["file", "module"]),
+  kind: numericEnum(["file", "module"]),
   hash: hex(HASH_BYTES),
-  sizeBytes: int(MAX_STORED_BYTES),
+  sizeBytes: int(MAX_STORED_POLICY_BYTES),
   /** The policy was stored at this time, in Unix milliseconds by the signing sidecar's clock. */
   putAtMs: time,
   /**
@@ -32,7 +42,7 @@ const fields = {
    */
   putBy: text,
 };
-export interface StoredPolicy extends Of<typeof fields> {}
+export interface StoredPolicy extends RecordOf<typeof fields> {}
 
 export const POLICY: Purpose<StoredPolicy> = {
   domain: "ibrl/v1/policy",

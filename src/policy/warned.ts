@@ -2,8 +2,8 @@
  * Finds the nodes that the cluster's status line warns about. Recent warnings count too, because packet loss often
  * comes and goes. decide.ts chooses such a node only if no other can run the workload.
  */
-import { PAUSE_MS } from "../beacon/diagnosis/fault-log.js";
-import { verdictOf } from "../beacon/diagnosis/verdict.js";
+import { FAULT_MERGE_WINDOW_MS } from "../beacon/diagnosis/fault-log.js";
+import { clusterHealthOf } from "../beacon/diagnosis/verdict.js";
 import { isInService, type NodeView } from "../beacon/trust/node-view.js";
 import { KIND_WORDS } from "../beacon/diagnosis/wording.js";
 import { sinceText } from "../beacon/time-text.js";
@@ -12,8 +12,8 @@ import { sinceText } from "../beacon/time-text.js";
  * Maps each node with a warning to a description of its problem. Nodes that are down are omitted, because every policy
  * excludes them.
  */
-export function warnedHosts(nodes: readonly NodeView[], nowMs: number): Map<string, string> {
-  const { missed, suspects } = verdictOf({ nodes, silent: [], nowMs, badAfterMs: nowMs - PAUSE_MS });
+export function nodesWithWarnings(nodes: readonly NodeView[], nowMs: number): Map<string, string> {
+  const { missed, suspects } = clusterHealthOf({ nodes, silent: [], nowMs, badAfterMs: nowMs - FAULT_MERGE_WINDOW_MS });
   const down = new Set(nodes.filter((view) => isInService(view) === false).map(({ name }) => name));
   const since = (atMs: number | undefined): string => (atMs === undefined ? "" : ` ${sinceText(atMs, nowMs)}`);
   return new Map([

@@ -13,7 +13,7 @@ import { type RuleFailure, failuresOf } from "./no-match.js";
 /**
  * A change of one value that would make the node rank first, provided that it also satisfies the rules that it breaks.
  */
-export interface Change {
+export interface WinningChange {
   fact: string;
   unit: Unit;
   from: number | undefined;
@@ -26,7 +26,7 @@ export interface Change {
   orBetter: boolean;
 }
 
-export interface WhyNot {
+export interface WhyNotResult {
   standing: RankedNode;
   /** This is the best node, or undefined if all nodes are excluded. */
   first: RankedNode | undefined;
@@ -36,7 +36,7 @@ export interface WhyNot {
    */
   placeIfMet: number | undefined;
   /** Any one of these changes makes the node rank first, once it satisfies all rules. */
-  changes: Change[];
+  changes: WinningChange[];
   /** A WebAssembly policy returned these reasons, apart from those already in `failures`. */
   said: string[];
 }
@@ -70,7 +70,7 @@ const NODE_VALUES: readonly VariableValue[] = [
   fact("free bandwidth", "freeBandwidthKbit", 0xffff_ffff),
 ];
 
-export async function whyNot(decision: Decision, node: string): Promise<WhyNot | undefined> {
+export async function whyNot(decision: Decision, node: string): Promise<WhyNotResult | undefined> {
   const standing = decision.all().find((ranked) => ranked.node === node);
 
   if (standing === undefined) return undefined;
@@ -97,8 +97,8 @@ export async function whyNot(decision: Decision, node: string): Promise<WhyNot |
   };
 }
 
-async function changesToFirst(decision: Decision, met: Candidate, now: Candidate): Promise<Change[]> {
-  const changes: Change[] = [];
+async function changesToFirst(decision: Decision, met: Candidate, now: Candidate): Promise<WinningChange[]> {
+  const changes: WinningChange[] = [];
   const orBetter = decision.applied.every(({ evaluator }) => evaluator.policy !== undefined);
   // A lower price is not suggested if some node has only the default price, which is no real basis for comparison.
   const isSomePriceUnset = decision.table.candidates.some(({ isDefaultPrice }) => isDefaultPrice === true);

@@ -1,11 +1,11 @@
 /** Explains in plain words, with units, why one node ranks above another. */
-import type { Decision, Role } from "./decide.js";
+import type { Decision, PolicyRole } from "./decide.js";
 import type { Candidate } from "./evaluate/candidate.js";
 import type { RuleResult, TermResult } from "./evaluate/evaluator.js";
-import { kindOf, ONLY_FOR_NEW, DEFAULT_PRICE_NOTE } from "./evaluate/rules.js";
+import { ruleKindOf, NEW_WORKLOAD_RULES, DEFAULT_PRICE_NOTE } from "./evaluate/rules.js";
 import { targetName } from "./evaluate/policy-inputs.js";
 import { failuresOf } from "./no-match.js";
-import { foundText, valueText } from "./wording.js";
+import { candidateValueText, valueText } from "./wording.js";
 
 const RULE_LABELS: Readonly<Record<string, string>> = {
   max_latency_ms: "latency",
@@ -33,25 +33,27 @@ const TIE_BREAKERS: ReadonlySet<string> = new Set(["free capacity", "workloads",
 const MAX_EXPLAINED_TERMS = 3;
 
 /** The text of whyChosen() starts with these words if only one node could run the workload. */
-export const ONLY_NODE = "the only node that can run it";
+export const ONLY_NODE_TEXT = "the only node that can run it";
 
 /**
  * Explains in one line why `node` was chosen. `total` is the number of usable nodes, if the decision contains only some
  * of them.
  */
 export function whyChosen(decision: Decision, node: string, total?: number): string {
-  const able = decision.able().map((ranked) => ranked.node);
+  const able = decision.usable().map((ranked) => ranked.node);
   const at = able.indexOf(node);
   const next = able[at + 1];
   const by = `by policy ${decision.policyNames.join(" and ")}`;
   const all = Math.max(able.length, total ?? 0);
-  if (all === 1) return `${ONLY_NODE} ${by}`;
+  if (all === 1) return `${ONLY_NODE_TEXT} ${by}`;
   const place = `${at === 0 ? "the best" : `number ${at + 1}`} of ${all} nodes ${by}`;
-  return next === undefined ? place : `${place}; next is ${next}: ${whatLacks(decision, next, node).join("; ")}`;
+  return next === undefined
+    ? place
+    : `${place}; next is ${next}: ${reasonsRankedLower(decision, next, node).join("; ")}`;
 }
 
 /** Lists the reasons why `node` does not rank above `other`. The list is never empty. */
-export function whatLacks(decision: Decision, node: string, other: string | undefined): string[] {
+export function reasonsRankedLower(decision: Decision, node: string, other: string | undefined): string[] {
   // With two policies, each reason names the policy whose rule is broken.
   const broken = failuresOf(decision, node).map(
     ({ role, policy, result }) =>
@@ -66,18 +68,18 @@ export function whatLacks(decision: Decision, node: string, other: string | unde
 
   const worse = worseTerms(termsOf(node), termsOf(other)).map(
     ({ mine, others }) =>
-      `${TERM_LABELS[mine.term.name] ?? mine.term.name} ${foundText(mine.term, mine.value, own)} instead of ${foundText(others.term, others.value, better)}`,
+      `${TERM_LABELS[mine.term.name] ?? mine.term.name} ${candidateValueText(mine.term, mine.value, own)} instead of ${candidateValueText(others.term, others.value, better)}`,
   );
   const said = decision.reasonsFor(node).flatMap(({ reasons }) => reasons.said ?? []);
   return worse.length > 0 ? worse : said.length > 0 ? said : ["equally good"];
 }
 
 /** Says in one sentence under which conditions the workload will be moved off its node. */
-export function whatMoves({ applied }: Decision): string {
+export function describeMoveConditions({ applied }: Decision): string {
   const policies = applied.flatMap(({ evaluator }) => evaluator.policy ?? []);
   const rules = applied
     .flatMap(({ evaluator, evaluation }) => (evaluator.policy === undefined ? [] : evaluation.resultsFor(0)))
-    .filter(({ rule }) => RULE_LABELS[rule.name] !== undefined && !ONLY_FOR_NEW.has(kindOf(rule.name)));
+    .filter(({ rule }) => RULE_LABELS[rule.name] !== undefined && !NEW_WORKLOAD_RULES.has(ruleKindOf(rule.name)));
   const limits = [
     ...new Set(
       rules.map(
@@ -149,7 +151,7 @@ function worseTerms(mine: readonly TermResult[], others: readonly TermResult[]) 
 }
 
 /** Describes a broken rule, as in `packet loss is 2.5%, at most 0.5% is allowed`. */
-function brokenText({ rule, value, note }: RuleResult, decision: Decision, role: Role): string {
+function brokenText({ rule, value, note }: RuleResult, decision: Decision, role: PolicyRole): string {
   const [, link, field] = /^links\[(\d+)\]\.(.+)$/.exec(rule.name) ?? [];
   const target =
     link === undefined

@@ -4,7 +4,7 @@
  */
 import type { Candidate } from "./evaluate/candidate.js";
 import type { RuleResult, RuleStatement, TermStatement } from "./evaluate/evaluator.js";
-import type { Problem } from "./file/read-fields.js";
+import type { PolicyProblem } from "./file/read-fields.js";
 import { UNITS_PER_DISPLAY_UNIT, type Unit } from "./file/values.js";
 
 export function valueText(value: number | undefined, unit: Unit): string {
@@ -33,7 +33,7 @@ export function valueText(value: number | undefined, unit: Unit): string {
 const PRICE_RULES_AND_TERMS: ReadonlySet<string> = new Set(["price", "max_price_per_gb", "budget"]);
 
 /** Formats a candidate's value for a rule or term. A default price is shown as "not set". */
-export function foundText(
+export function candidateValueText(
   { name, unit }: RuleStatement | TermStatement,
   value: number | undefined,
   of: Candidate | undefined,
@@ -56,7 +56,7 @@ export function limitText({ unit, sense, limit }: RuleStatement): string {
     : `${sense === "max" ? "at most" : "at least"} ${valueText(limit, unit)}`;
 }
 
-export function problemText({ path, message }: Problem): string {
+export function problemText({ path, message }: PolicyProblem): string {
   return path === "" ? `the file ${message}` : `${path}: ${message}`;
 }
 

@@ -50,7 +50,7 @@ export class Connections {
   }
 
   /** Protects the connection from `peer` (`address:port`) against eviction until the returned function is called. */
-  working(peer: string): () => void {
+  beginRequest(peer: string): () => void {
     const connection = this.#open.get(peer);
     if (connection === undefined) return () => {};
     connection.activeRequests += 1;
@@ -66,7 +66,7 @@ export class Connections {
     this.#open.get(peer)?.socket.destroy();
   }
 
-  cutAll(): void {
+  destroyAll(): void {
     for (const { socket } of this.#open.values()) socket.destroy();
   }
 

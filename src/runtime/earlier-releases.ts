@@ -1,7 +1,7 @@
 /** This file has the metrics that remain only because dashboards written for release 0.1 query them. */
 import type { Registry } from "prom-client";
 import type { Carrier } from "../beacon/trust/registry.js";
-import { metricsIn } from "./metric-factories.js";
+import { metricFactories } from "./metric-factories.js";
 
 const HELP = "Always 0. Exported only so that dashboards and alerts that query it keep working.";
 
@@ -10,7 +10,7 @@ const HELP = "Always 0. Exported only so that dashboards and alerts that query i
  * no sample until the caller sets it to 0.
  */
 export function createAlwaysZeroMetrics(registry: Registry, carriers: readonly Carrier[]) {
-  const { countBy, gauge } = metricsIn(registry);
+  const { countBy, gauge } = metricFactories(registry);
   countBy("hypercore_ibrl_records_waiting_total", HELP, "carrier", carriers);
   countBy("hypercore_ibrl_keys_judged_total", HELP, "verdict", ["sound", "torsion"]);
   return { keysWaiting: gauge("hypercore_ibrl_keys_waiting", HELP) };

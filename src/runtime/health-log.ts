@@ -26,7 +26,7 @@ export interface HealthLogDeps {
   logger: HealthLogger;
   clock: Pick<Clock, "monoMs">;
   /** Returns true if another dependency caused the failure and logs it. This log then ignores the failure. */
-  explained?: (error: unknown) => boolean;
+  isLoggedElsewhere?: (error: unknown) => boolean;
   /**
    * Returns advice for the operator about an error. A misconfiguration is logged even if the dependency is already
    * down.
@@ -69,7 +69,7 @@ export class HealthLog {
   down(error: unknown): void {
     const { dependency, logger, clock } = this.deps;
     const { code, permission, message, transient } = errorDetails(error);
-    if (code === "aborted" || this.deps.explained?.(error) === true) return;
+    if (code === "aborted" || this.deps.isLoggedElsewhere?.(error) === true) return;
     if (this.#failures === 0) this.#downSinceMs = clock.monoMs();
     this.#failures += 1;
     const state = transient ? "down" : "refused";

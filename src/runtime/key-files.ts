@@ -6,7 +6,7 @@
 import { createPublicKey } from "node:crypto";
 import { closeSync, existsSync, openSync, readSync, statSync } from "node:fs";
 import { readTextFile } from "../agents/read-file.js";
-import { pathOf } from "../agents/typed-text.js";
+import { parsePathSetting } from "../agents/typed-text.js";
 import { namedKeyFault } from "../beacon/trust/named-key.js";
 import { SettingsError } from "./setting-values.js";
 
@@ -28,7 +28,7 @@ export function readOperatorKeys(given: readonly string[]): ReadonlySet<string> 
 export function readPublicKeys(flag: string, given: readonly string[]): ReadonlySet<string> {
   const keys = given.flatMap((text) => {
     const items = text.split(",").map((item) => item.trim());
-    return items.every((item) => HEX_KEY.test(item)) ? items : readKeysFromFile(flag, pathOf(flag, text));
+    return items.every((item) => HEX_KEY.test(item)) ? items : readKeysFromFile(flag, parsePathSetting(flag, text));
   });
   for (const key of keys) {
     const fault = namedKeyFault(Buffer.from(key, "hex"));

@@ -1,7 +1,7 @@
 /** Creates the logger, which writes to stderr. By default it writes text on a terminal and JSON lines elsewhere. */
 import { type Logger, pino } from "pino";
 import pretty from "pino-pretty";
-import { escaped, UNSAFE_BUT_NEWLINE } from "./unsafe-text.js";
+import { escapeCharacter, UNSAFE_CHARACTERS_EXCEPT_NEWLINE } from "./unsafe-text.js";
 import type { CoreSettings } from "./settings.js";
 
 /**
@@ -9,8 +9,8 @@ import type { CoreSettings } from "./settings.js";
  * parser still reads the same values. The text format parses the line again, so with `isText` the escapes are doubled
  * to stay visible, except those of newlines and tabs.
  */
-export function safeLine(json: string, isText: boolean): string {
-  const raw = json.replace(UNSAFE_BUT_NEWLINE, escaped);
+export function escapeLogLine(json: string, isText: boolean): string {
+  const raw = json.replace(UNSAFE_CHARACTERS_EXCEPT_NEWLINE, escapeCharacter);
   return isText
     ? raw.replace(/\\(?:u[0-9a-f]{4}|.)/gi, (escape) => (/^\\[ubfr]/.test(escape) ? `\\${escape}` : escape))
     : raw;
@@ -22,7 +22,7 @@ export function createLogger({ logLevel, logFormat }: Pick<CoreSettings, "logLev
     level: logLevel,
     base: null,
     timestamp: pino.stdTimeFunctions.isoTime,
-    hooks: { streamWrite: (line: string) => safeLine(line, isText) },
+    hooks: { streamWrite: (line: string) => escapeLogLine(line, isText) },
     formatters: { level: (label: string) => ({ level: label }) },
   };
   // Writes are synchronous, so that the last lines before an exit are not lost.

@@ -22,7 +22,7 @@ export class KnownGauge {
 }
 
 /** Returns functions that each create one kind of metric and register it in `registry`. */
-export function metricsIn(registry: Registry) {
+export function metricFactories(registry: Registry) {
   const registers = [registry];
   const counter = (name: string, help: string, ...labelNames: string[]) =>
     new Counter({ name, help, labelNames, registers });

@@ -15,7 +15,7 @@ import { REJECT_REASONS, type RejectReason } from "../beacon/records/rejection.j
 import { TRUST_MODES, type TrustMode } from "../beacon/trust/trust-policy.js";
 import { ConsulError, type ConsulErrorCode } from "../agents/consul/api.js";
 import { createAlwaysZeroMetrics } from "./earlier-releases.js";
-import { keysOf, metricsIn } from "./metric-factories.js";
+import { keysOf, metricFactories } from "./metric-factories.js";
 
 /**
  * The sidecar writes these to Consul: its TTL check, its service, its node record and pinned key in KV, and user
@@ -100,7 +100,7 @@ export type Metrics = ReturnType<typeof createMetrics>;
 export function createMetrics({ defaults = true, interfaces }: MetricsOptions = {}) {
   const registry = new Registry();
   if (defaults) addNodeJsMetrics(registry);
-  const { counter, countBy, gauge, gaugeBy, scraped, histogram } = metricsIn(registry);
+  const { counter, countBy, gauge, gaugeBy, scraped, histogram } = metricFactories(registry);
   /** Creates a counter that is replaced by the kernel's current values at each scrape. */
   const interfaceBytes = (name: string, help: string, field: "receiveBytes" | "transmitBytes") =>
     new Counter({
@@ -463,7 +463,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
       }
     },
     /** Sets the functions from which each scrape reads the current faults and findings. */
-    showTroubles: (sources: FaultSources) => void (faultSources = sources),
+    setFaultSources: (sources: FaultSources) => void (faultSources = sources),
     probePeers: gauge(
       "hypercore_ibrl_probe_peers",
       "Number of peers that this node probes, not counting nodes that are down.",

@@ -5,7 +5,7 @@
 import {
   type RawSetting,
   listOf,
-  lookUp,
+  lookUpSetting,
   numberOf,
   type SettingSources,
   type SettingSpec,
@@ -56,7 +56,7 @@ export function readSettingValues<Name extends string>(
   sources: SettingSources,
 ): SettingValues<Name> {
   refuseUnknownKeys(table, sources.file);
-  const all = table.map((spec) => lookUp(spec, sources));
+  const all = table.map((spec) => lookUpSetting(spec, sources));
   const byName = new Map(all.map((setting) => [setting.spec.name, setting]));
   const get = (name: Name) => byName.get(name) as RawSetting;
   const given = all.filter(({ isDefault }) => isDefault !== true);

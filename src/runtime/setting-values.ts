@@ -6,7 +6,13 @@ import { existsSync } from "node:fs";
 import { isIP } from "node:net";
 import { dirname } from "node:path";
 import { readJsonFile } from "../agents/read-file.js";
-import { booleanOf, hostPortIn, pathOf, SettingsError, typed } from "../agents/typed-text.js";
+import {
+  parseGoBoolean,
+  parseHostAndPort,
+  parsePathSetting,
+  SettingsError,
+  trimAndUnquote,
+} from "../agents/typed-text.js";
 
 export { SettingsError };
 
@@ -41,7 +47,7 @@ export interface SettingSpec {
 export type RawSettings = Partial<Record<string, string | readonly string[] | boolean | number>>;
 
 /** Reads the JSON config file at `path`. Throws SettingsError. */
-export function settingsAt(path: string, flag?: string): RawSettings {
+export function readConfigFile(path: string, flag?: string): RawSettings {
   const content = readJsonFile(path, undefined, flag);
   if (typeof content === "object" && content !== null && !Array.isArray(content)) return content as RawSettings;
   throw new SettingsError(flag ?? path, `${path} is not a JSON object with settings`);
@@ -74,15 +80,15 @@ export interface RawSetting {
  * Returns the value from the flag, the variable or the config file, in that order, or else the default, which can be
  * empty. Throws SettingsError for a path that looks mistyped.
  */
-export function lookUp(spec: SettingSpec, { flags, env, file }: SettingSources): RawSetting {
+export function lookUpSetting(spec: SettingSpec, { flags, env, file }: SettingSources): RawSetting {
   const found = (where: string, given: NonNullable<RawSettings[string]>): RawSetting => {
     const value =
       typeof given === "object" ? given : typeof given === "number" ? formatWithoutExponent(given) : String(given);
     if (typeof value !== "string" || spec.secret === true) return { spec, where, value };
-    if (spec.kind !== "path") return { spec, where, value: typed(value) };
+    if (spec.kind !== "path") return { spec, where, value: trimAndUnquote(value) };
     if (value === "" && spec.name === "state-dir" && existsSync("identity.pem"))
       throw new SettingsError(where, `is empty. The state of earlier starts is in ${process.cwd()}: write this path`);
-    return { spec, where, value: checkPathForTypos(where, pathOf(where, value, env["HOME"] || undefined)) };
+    return { spec, where, value: checkPathForTypos(where, parsePathSetting(where, value, env["HOME"] || undefined)) };
   };
   const flag = flags[spec.name];
   if (flag !== undefined) return found(`--${spec.name}`, flag);
@@ -130,8 +136,8 @@ function checkPathForTypos(where: string, path: string): string {
 }
 
 /** Parses a boolean as Go, systemd or YAML spell it. Returns undefined for any other text. */
-export function booleanSetting(text: string): boolean | undefined {
-  return /^(yes|on)$/i.test(text) || (/^(no|off)$/i.test(text) ? false : booleanOf(text));
+export function parseBoolean(text: string): boolean | undefined {
+  return /^(yes|on)$/i.test(text) || (/^(no|off)$/i.test(text) ? false : parseGoBoolean(text));
 }
 
 /** Maps Consul's and Nomad's log levels to the sidecar's names for them. */
@@ -144,7 +150,7 @@ const CHOICE_ALIASES = new Map([
 export function textOf({ spec, where, value }: RawSetting): string {
   if (typeof value !== "string") throw new SettingsError(where, "must be one value, not a list");
   if (spec.kind === "boolean") {
-    const parsed = booleanSetting(value);
+    const parsed = parseBoolean(value);
     if (parsed === undefined) throw new SettingsError(where, `${JSON.stringify(value)} is not true or false`);
     return String(parsed);
   }
@@ -159,7 +165,7 @@ export function textOf({ spec, where, value }: RawSetting): string {
 export function numberOf(found: RawSetting): number {
   const { spec, where } = found;
   const value = textOf(found);
-  if (spec.kind === "duration") return durationOf(where, value, spec);
+  if (spec.kind === "duration") return parseDurationInRange(where, value, spec);
   const { min = 0, max = Number.MAX_SAFE_INTEGER, unit } = spec;
   const ungrouped = value.replace(/[.,]/, "");
   if (/^[1-9]\d{0,2}[.,]\d{3}$/.test(value) && Number(ungrouped) <= max)
@@ -228,7 +234,7 @@ export function parseDuration(text: string, defaultUnit?: TimeUnit): number {
 }
 
 /** Parses a duration into milliseconds. Throws SettingsError if it is invalid or outside `min` and `max`. */
-export function durationOf(
+export function parseDurationInRange(
   where: string,
   text: string,
   { min = 0, max = Number.MAX_SAFE_INTEGER }: { min?: number; max?: number },
@@ -250,7 +256,7 @@ function formatDuration(ms: number): string {
 export function listOf({ value, spec }: RawSetting): readonly string[] {
   if (typeof value !== "string" && spec.items === "keys") return value;
   const items = typeof value !== "string" && spec.items === "names" ? value : [value].flat().join().split(",");
-  return items.map(typed).filter((item) => item !== "");
+  return items.map(trimAndUnquote).filter((item) => item !== "");
 }
 
 /** Returns true for any spelling of 0.0.0.0 or ::. */
@@ -275,7 +281,7 @@ export function advertiseAddressOf(found: RawSetting): string | undefined {
 
 export function hostPortOf(found: RawSetting): HostPort {
   const value = textOf(found);
-  const { host, port } = hostPortIn(value) ?? {};
+  const { host, port } = parseHostAndPort(value) ?? {};
   if (host !== undefined && port !== undefined) return { host, port };
   throw new SettingsError(found.where, `${JSON.stringify(value)} is not HOST:PORT. ${bindAdvice(value, found.spec)}`);
 }
@@ -284,7 +290,7 @@ function bindAdvice(value: string, spec: SettingSpec): string {
   const port = /^:?(\d{1,5})$/.exec(value)?.[1];
   if (port !== undefined && Number(port) <= 65_535)
     return `Write 0.0.0.0:${port} for all IPv4 addresses, [::]:${port} for IPv6, or 127.0.0.1:${port} for this host only.`;
-  const host = hostPortIn(value)?.host;
+  const host = parseHostAndPort(value)?.host;
   const defaultPort = /:(\d+)/.exec(spec.default ?? spec.help)?.[1];
   if (host !== undefined && defaultPort !== undefined)
     return `Add a port, such as ${isIP(host) === 6 ? `[${host}]` : host}:${defaultPort}.`;

@@ -5,7 +5,7 @@
 import { isIP } from "node:net";
 import { homedir } from "node:os";
 import { join } from "node:path";
-import { GENERAL_VARIABLES } from "../agents/settings.js";
+import { CA_AND_PROXY_VARIABLES } from "../agents/settings.js";
 import { TRUST_MODES, type TrustMode } from "../beacon/trust/trust-policy.js";
 import { settingGroup, type SettingValues } from "./setting-table.js";
 import {
@@ -349,7 +349,7 @@ export function coreSettings(values: SettingValues<CoreSettingName>, sources: Se
    */
   const agentEnv = (group: string, extraVariables: readonly string[] = []): Record<string, string | undefined> =>
     Object.fromEntries([
-      ...[...extraVariables, ...GENERAL_VARIABLES].map((name) => [name, sources.env[name]]),
+      ...[...extraVariables, ...CA_AND_PROXY_VARIABLES].map((name) => [name, sources.env[name]]),
       ...CORE_SETTINGS.filter((spec) => spec.group === group).map(({ name, env }) => [env, text(name)]),
     ]);
   const settings = {

@@ -17,7 +17,7 @@ export class TokenBucket {
   }
 
   /** Adds a debt that is paid from future refills. The tokens that are already in the bucket remain available. */
-  owe(tokens: number): void {
+  addDebt(tokens: number): void {
     this.#debt += tokens;
   }
 

@@ -6,7 +6,7 @@ import { accessSync, constants, existsSync, statSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { consulSettingsFrom } from "../agents/consul/settings.js";
 import { nomadSettingsFrom } from "../agents/nomad/settings.js";
-import { readUpTo, SMALL_FILE_BYTES, tokenAt } from "../agents/read-file.js";
+import { readFileUpTo, MAX_SMALL_FILE_BYTES, readTokenFile } from "../agents/read-file.js";
 import { tlsOptions } from "../agents/tls.js";
 import { verifyAllowList } from "../beacon/trust/allow-list.js";
 import { SettingsError, type CoreSettings } from "../runtime/settings.js";
@@ -15,7 +15,7 @@ import { SettingsError, type CoreSettings } from "../runtime/settings.js";
 export function checkNamedFiles(settings: CoreSettings, searchPath: string): void {
   const { consulEnv, nomadEnv, beaconPriceScript } = settings;
   const consul = consulSettingsFrom({ ...consulEnv, CONSUL_DATACENTER: undefined });
-  if (consul.tokenFile !== null) tokenAt("CONSUL_HTTP_TOKEN_FILE", consul.tokenFile);
+  if (consul.tokenFile !== null) readTokenFile("CONSUL_HTTP_TOKEN_FILE", consul.tokenFile);
   // Certificates are checked here only for a plain connection, because a TLS connection reads them anyway.
   for (const [prefix, { address, tls }] of Object.entries({ CONSUL: consul, NOMAD: nomadSettingsFrom(nomadEnv) }))
     if (!address.secure && (tls.caFile ?? tls.caPath ?? tls.certFile) !== null) tlsOptions(tls, prefix);
@@ -28,7 +28,7 @@ export function checkNamedFiles(settings: CoreSettings, searchPath: string): voi
  */
 export function checkAllowList(path: string, operatorKeys: ReadonlySet<string>): void {
   if (path === "") return;
-  const content = readUpTo(path, SMALL_FILE_BYTES, "--allow-list");
+  const content = readFileUpTo(path, MAX_SMALL_FILE_BYTES, "--allow-list");
   const result = verifyAllowList(content, undefined);
   if (!result.ok)
     throw new SettingsError(

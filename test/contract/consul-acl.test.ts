@@ -6,7 +6,7 @@ import { rename, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { ConsulApi } from "../../src/agents/consul/api.js";
 import { usageKey } from "../../src/beacon/proofs/usage-record.js";
-import { UsagePublisher } from "../../src/features/run-records/usage-publisher.js";
+import { TrafficReportPublisher } from "../../src/features/run-records/usage-publisher.js";
 import { runCli } from "../harness/built-cli.js";
 import { policyOf } from "../harness/cluster.js";
 import { PERIOD_MS, START_MS, statement } from "../harness/usage.js";
@@ -94,23 +94,23 @@ describe("connectConsul with ACLs on a real agent", () => {
     ];
     let api = withoutRule;
     const healthReports: unknown[] = [];
-    const publisher = new UsagePublisher({
+    const publisher = new TrafficReportPublisher({
       consul: {
         kvList: (...args) => api.kvList(...args),
         kvPut: (...args) => api.kvPut(...args),
         kvDelete: (...args) => api.kvDelete(...args),
       },
       clock: { monoMs: () => 0 },
-      everyMs: () => 0,
+      publishIntervalMs: () => 0,
       mayWrite: () => true,
-      keep: () => 2,
+      periodsInKv: () => 2,
       health: { up: () => healthReports.push("up"), down: (error) => healthReports.push(error) },
     });
     const of = (n: number) =>
       statement({ periodStartMs: START_MS + n * PERIOD_MS, untilMs: START_MS + (n + 1) * PERIOD_MS });
     const keys = async (): Promise<string[]> => (await withRule.kvList("ibrl/v1/usage/")).value.map(({ key }) => key);
-    const offer = () => publisher.offer({ node: "node-1", datacenter: "dc1" }, new AbortController().signal);
-    publisher.take(of(0));
+    const offer = () => publisher.publishDue({ node: "node-1", datacenter: "dc1" }, new AbortController().signal);
+    publisher.enqueue(of(0));
     await offer();
     expect(healthReports).toEqual([
       expect.objectContaining({
@@ -123,8 +123,8 @@ describe("connectConsul with ACLs on a real agent", () => {
     await offer();
     expect(healthReports.at(-1)).toBe("up");
     // The two newest periods are kept, and older ones are deleted.
-    publisher.take(of(1));
-    publisher.take(of(2));
+    publisher.enqueue(of(1));
+    publisher.enqueue(of(2));
     await offer();
     expect(await keys()).toEqual([of(1), of(2)].map(({ record }) => usageKey(record)));
   });

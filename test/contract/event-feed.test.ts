@@ -1,6 +1,6 @@
 /** Tests the event feed against a real agent's ring buffer and index, including overflow and restart. */
 import { Backoff } from "../../src/runtime/backoff.js";
-import type { ConsulApi, Read, UserEvent } from "../../src/agents/consul/api.js";
+import type { ConsulApi, ReadResult, UserEvent } from "../../src/agents/consul/api.js";
 import { eventFeed } from "../../src/sidecar/watch/event-feed.js";
 import { systemClock } from "../../src/runtime/clock.js";
 import { type OneAgent, AGENT_START_TIMEOUT_MS, startOneAgent } from "./one-agent.js";
@@ -44,7 +44,7 @@ describe("eventFeed on a real agent", () => {
     let asked: () => void = () => {};
     let pending = false;
     const consul = {
-      events: async (...args: Parameters<ConsulApi["events"]>): Promise<Read<UserEvent[]>> => {
+      events: async (...args: Parameters<ConsulApi["events"]>): Promise<ReadResult<UserEvent[]>> => {
         await gate.passed;
         pending = true;
         asked();

@@ -35,7 +35,7 @@ export async function main([role, host = "", port = "", rounds = "1"]: readonly 
     const before = process.cpuUsage();
     const beganMs = performance.now();
     const result = await receive(
-      { address: host, port: Number(port), publicKey: TESTER, key: KEY, id, mostOctets: 1e9 },
+      { address: host, port: Number(port), publicKey: TESTER, key: KEY, id, maxOctets: 1e9 },
       new AbortController().signal,
     );
     print({ ...result, ms: Math.round(performance.now() - beganMs), cpuMs: cpuMsSince(before) });

@@ -3,7 +3,7 @@ import { execFile } from "node:child_process";
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { CGROUP_ROOT, removeGroup } from "../../src/dev/agents/nomad-leftovers.js";
+import { CGROUP_ROOT, removeCgroup } from "../../src/dev/agents/nomad-leftovers.js";
 import { waitFor } from "../../src/dev/agents/readiness.js";
 
 /**
@@ -42,7 +42,7 @@ export async function removeGroups(name: string): Promise<void> {
     await waitFor(
       `end of the control group ${path}`,
       () => {
-        if (existsSync(path)) removeGroup(path);
+        if (existsSync(path)) removeCgroup(path);
         return true;
       },
       { timeoutMs: 10_000, everyMs: 50 },

@@ -5,8 +5,11 @@
 import { ConsulError } from "../../src/agents/consul/api.js";
 import { NomadError } from "../../src/agents/nomad/api.js";
 import type { GroupAllocation, NomadClient, NomadEligibility } from "../../src/agents/nomad/eligibility.js";
-import { EligibilityKeeper, type KeeperDeps } from "../../src/features/placement/eligibility/eligibility-keeper.js";
-import type { HostCondition } from "../../src/features/placement/eligibility/node-conditions.js";
+import {
+  EligibilityKeeper,
+  type EligibilityKeeperDeps,
+} from "../../src/features/placement/eligibility/eligibility-keeper.js";
+import type { NodeCondition } from "../../src/features/placement/eligibility/node-conditions.js";
 import { readLedger } from "../../src/features/placement/eligibility/ledger.js";
 import { KvStore } from "./kv-store.js";
 import { VirtualTime } from "./virtual-time.js";
@@ -22,7 +25,7 @@ interface ModelJob {
 export class EligibilityModel {
   readonly time = new VirtualTime(1_795_464_000_000);
   readonly kv = new KvStore();
-  readonly hosts = new Map<string, HostCondition>();
+  readonly hosts = new Map<string, NodeCondition>();
   readonly clients = new Map<string, NomadClient>();
   readonly jobs = new Map<string, ModelJob>();
   /** The model logs each call that changed something in Nomad here. */
@@ -44,7 +47,7 @@ export class EligibilityModel {
     }
   }
 
-  set(n: number, condition: HostCondition["condition"], clientId = `client-${n}`): void {
+  set(n: number, condition: NodeCondition["condition"], clientId = `client-${n}`): void {
     this.hosts.set(`node-${n}`, { condition, clientId, finding: `node-${n} loses packets.` });
   }
 
@@ -94,7 +97,10 @@ export class EligibilityModel {
   }
 
   /** Makes a new sidecar the leader. Returns a function that shuts it down gracefully. */
-  startLeader(mode: KeeperDeps["mode"] = "on", more: Partial<KeeperDeps> = {}): () => Promise<void> {
+  startLeader(
+    mode: EligibilityKeeperDeps["mode"] = "on",
+    more: Partial<EligibilityKeeperDeps> = {},
+  ): () => Promise<void> {
     const self = (this.#leader = {});
     const consul = <T>(call: () => Promise<T>) =>
       this.answers.consul ? call() : Promise.reject(new ConsulError("no-leader", "kv", "No cluster leader"));

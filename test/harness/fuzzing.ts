@@ -7,7 +7,7 @@ import { decodeBeacon, encodeBeacon } from "../../src/beacon/records/beacon-code
 import { RecordError } from "../../src/beacon/records/fields.js";
 import {
   BEACON,
-  keyIn,
+  unverifiedKeyOf,
   verifyRecord,
   type VerifyResult,
   type Purpose,
@@ -16,7 +16,7 @@ import {
 } from "../../src/beacon/records/envelope.js";
 import type { RecordHeader } from "../../src/beacon/records/record.js";
 import { decodeState, encodeState } from "../../src/beacon/records/state-codec.js";
-import { batchesOf, readBatches } from "../../src/beacon/records/workload-codec.js";
+import { encodeBatches, decodeBatches } from "../../src/beacon/records/workload-codec.js";
 import { mutated, seededIntegers } from "./mutations.js";
 import { beacon, context, identity, placedWorkloads, state, workload } from "./records.js";
 
@@ -44,14 +44,14 @@ export function fuzzDecoders(count: number, seed: number): FuzzResult {
     encodeBeacon(beacon()),
     encodeState(richState),
     encodeState(state({ workloads })),
-    batchesOf(workloads)[0] as Uint8Array,
+    encodeBatches(workloads)[0] as Uint8Array,
   ];
   const decoders = [
-    (bytes: Uint8Array) => keyIn(BEACON, bytes) ?? "no envelope",
+    (bytes: Uint8Array) => unverifiedKeyOf(BEACON, bytes) ?? "no envelope",
     decodeBeacon,
     decodeState,
     decodeState,
-    (bytes: Uint8Array) => readBatches([bytes], 10),
+    (bytes: Uint8Array) => decodeBatches([bytes], 10),
   ];
   const integer = seededIntegers(seed);
   const result: FuzzResult = { outcomes: {}, findings: [] };

@@ -2,7 +2,13 @@
  * Implements the parts of Consul KV that record writers and readers use, in memory. It passes the same contract tests
  * as Consul.
  */
-import { type ConsulApi, ConsulError, type KvEntry, type KvOperation, type Read } from "../../src/agents/consul/api.js";
+import {
+  type ConsulApi,
+  ConsulError,
+  type KvEntry,
+  type KvOperation,
+  type ReadResult,
+} from "../../src/agents/consul/api.js";
 
 type Kv = Pick<ConsulApi, "kvGet" | "kvList" | "kvKeys" | "kvPut" | "kvDelete" | "kvTxn">;
 
@@ -15,7 +21,7 @@ export class KvStore implements Kv {
   afterWrite: () => void = () => {};
   #index = 0;
 
-  async kvGet(key: string): Promise<Read<KvEntry | null>> {
+  async kvGet(key: string): Promise<ReadResult<KvEntry | null>> {
     return this.#read(this.entries.get(key) ?? null);
   }
 
@@ -26,7 +32,7 @@ export class KvStore implements Kv {
       maxAnswerBytes = 32 * 1024 * 1024,
       only = () => true,
     }: { maxValueBytes?: number; maxAnswerBytes?: number; only?: (key: string) => boolean } = {},
-  ): Promise<Read<KvEntry[]> & { oversized: string[] }> {
+  ): Promise<ReadResult<KvEntry[]> & { oversized: string[] }> {
     this.lists += 1;
     const found = [...this.entries.values()]
       .filter(({ key }) => key.startsWith(prefix) && only(key))
@@ -46,7 +52,7 @@ export class KvStore implements Kv {
   async kvKeys(
     prefix: string,
     { separator = "", maxAnswerBytes = Infinity }: { separator?: string; maxAnswerBytes?: number } = {},
-  ): Promise<Read<string[]>> {
+  ): Promise<ReadResult<string[]>> {
     const keys = [...this.entries.keys()]
       .filter((key) => key.startsWith(prefix))
       .map((key) => {
@@ -97,7 +103,7 @@ export class KvStore implements Kv {
     this.afterWrite();
   }
 
-  #read<T>(value: T): Read<T> {
+  #read<T>(value: T): ReadResult<T> {
     return { value, index: String(this.#index + 1), lastContactMs: 0, knownLeader: true };
   }
 }

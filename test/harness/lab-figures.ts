@@ -4,7 +4,7 @@ import type { VerdictJson } from "../../src/cli/views/nodes/faults.js";
 import type { ListedFault } from "../../src/cli/views/nodes/fault-list.js";
 import type { linksDocument } from "../../src/cli/views/nodes/link-document.js";
 import type { metricsDocument } from "../../src/cli/views/nodes/documents.js";
-import { milliseconds, percent } from "../../src/cli/terminal/wording.js";
+import { formatMs, formatPercent } from "../../src/cli/terminal/wording.js";
 import type { LiveState } from "../../src/sidecar/view/live-state.js";
 import type { Host } from "./lab.js";
 import { pageOf } from "./lab-outputs.js";
@@ -122,8 +122,8 @@ function figuresOf(latencyMs: number | undefined, lossRatio: number | undefined)
 
 function textsOf({ latencyMs, lossRatio }: Figures): string[] {
   return [
-    ...(latencyMs === undefined ? [] : [milliseconds(latencyMs)]),
-    ...(lossRatio === undefined ? [] : [percent(lossRatio)]),
+    ...(latencyMs === undefined ? [] : [formatMs(latencyMs)]),
+    ...(lossRatio === undefined ? [] : [formatPercent(lossRatio)]),
   ];
 }
 

@@ -10,7 +10,7 @@ import {
   type KvEntry,
   type KvOperation,
   type Member,
-  type Read,
+  type ReadResult,
   type ServiceInstance,
   type ServiceRegistration,
   type UserEvent,
@@ -112,7 +112,7 @@ export class ModelConsul {
   api(agent: Agent, weight = 1): ConsulApi {
     const sent = (bytes: number) => void (this.sentBytes += agent.isServer ? 0 : weight * (ANSWER_BYTES + bytes));
     const written = () => void (this.sentBytes += agent.isServer ? 0 : WRITTEN_BYTES);
-    const read = <T>(value: T, index: number): Read<T> => ({
+    const read = <T>(value: T, index: number): ReadResult<T> => ({
       value,
       index: String(index),
       lastContactMs: 0,

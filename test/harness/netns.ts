@@ -12,7 +12,7 @@ import { execFile } from "node:child_process";
 import { readlinkSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import type { Placement } from "../../src/dev/cluster-nodes.js";
+import type { NamespacePlacement } from "../../src/dev/cluster-nodes.js";
 import { ManagedProcess } from "../../src/dev/agents/managed-process.js";
 import { waitFor } from "../../src/dev/agents/readiness.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
@@ -60,7 +60,7 @@ export class Namespace {
   }
 
   /** Returns the `placement` option that makes `startLocalCluster` run a node in this namespace. */
-  get placement(): Placement {
+  get placement(): NamespacePlacement {
     return { address: this.address, prefix: this.prefix, forward: (address) => this.#relay.forward(address) };
   }
 

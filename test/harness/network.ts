@@ -5,7 +5,7 @@
 import { ATTESTATION } from "../../src/beacon/trust/attestation.js";
 import type { AllowList } from "../../src/beacon/trust/allow-list.js";
 import { BEACON, signRecord } from "../../src/beacon/records/envelope.js";
-import type { Statement } from "../../src/features/federation/record.js";
+import type { MemberStatement } from "../../src/features/federation/record.js";
 import type { Beacon } from "../../src/beacon/records/record.js";
 import { MemberStore } from "../../src/features/federation/member-store.js";
 import { Nonces } from "../../src/features/federation/nonces.js";
@@ -26,7 +26,7 @@ export function statement(
   by = 1,
   overrides: Partial<Beacon> = {},
   attestedBy: TestIdentity = identity(by),
-): Statement {
+): MemberStatement {
   const record = beacon({ node: "node-1", datacenter: `dc${String(by)}`, ...overrides });
   const { node, datacenter, epoch, sequence, issuedAtMs, validityMs } = record;
   const attestation = {

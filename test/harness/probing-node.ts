@@ -18,7 +18,7 @@ import { SessionSender } from "../../src/sidecar/probe/stamp/session-sender.js";
 import { seededRandom } from "./seeded-random.js";
 import { Probing, type ProbingDeps } from "../../src/sidecar/probe/probing.js";
 import { OwnProblems } from "../../src/sidecar/self/own-problems.js";
-import type { Observed } from "../../src/sidecar/disk/observation-file.js";
+import type { SavedObservations } from "../../src/sidecar/disk/observation-file.js";
 import { PeerRecords } from "../../src/sidecar/watch/peer-records.js";
 import { StateStore } from "../../src/sidecar/watch/state-store.js";
 import { KvStore } from "./kv-store.js";
@@ -51,7 +51,7 @@ export class ProbingNode {
   /** The node's wall clock is this far ahead of the true time. */
   aheadMs = 0;
   /** The node has saved these observations and faults to disk. */
-  kept: Observed = { observations: [], faults: [] };
+  kept: SavedObservations = { observations: [], faults: [] };
   /** This provides the node's summary, link reports and faults. */
   readonly probing: SignedLinks;
   readonly port: ProbePort;
@@ -70,7 +70,7 @@ export class ProbingNode {
   constructor(
     private readonly count: number,
     linked = count,
-    kept: Observed = { observations: [], faults: [] },
+    kept: SavedObservations = { observations: [], faults: [] },
   ) {
     for (let n = 1; n <= count; n += 1) this.publish(n);
     this.consulSays(() => true);
@@ -94,7 +94,7 @@ export class ProbingNode {
     const probing = new Probing({
       prober: this.#prober(),
       // A clone has this node's own probing key, from which no HMAC keys can be derived.
-      agree: (peer) => (peer === `node-${COPY}` ? undefined : { outgoing: KEY, incoming: KEY }),
+      deriveKeys: (peer) => (peer === `node-${COPY}` ? undefined : { outgoing: KEY, incoming: KEY }),
       publicKey: published.publicKey,
       peerRecords: new PeerRecords({
         consul: {
@@ -123,8 +123,8 @@ export class ProbingNode {
       advertiseAddr: undefined,
       intervalMs: DEFAULT_PROBE_SETTINGS.intervalMs,
       peers: linked,
-      usualUs: () => undefined,
-      kept: { ...kept, write: (all) => (this.kept = all) },
+      baselineUs: () => undefined,
+      saved: { ...kept, write: (all) => (this.kept = all) },
     });
     this.probing = probing.links;
     this.port = probing.port;

@@ -9,7 +9,7 @@ import {
   type ProofSegment,
   type ProofSubject,
 } from "../../src/beacon/proofs/proof-record.js";
-import type { ProofFile, RootPlace } from "../../src/beacon/proofs/proof-file.js";
+import type { ProofFile, RootProof } from "../../src/beacon/proofs/proof-file.js";
 import { identity, NOW_MS, type TestIdentity } from "./records.js";
 
 export const SUBJECT: ProofSubject = {
@@ -86,7 +86,7 @@ export function chainOf(
 export const base64 = (bytes: Uint8Array): string => Buffer.from(bytes).toString("base64");
 
 /** Returns a signed Merkle root over three leaves, with an inclusion proof for `newest` as the middle leaf. */
-export function rootOver(newest: Signed<ProofSegment>, by: TestIdentity = identity(1), epoch = 1): RootPlace {
+export function rootOver(newest: Signed<ProofSegment>, by: TestIdentity = identity(1), epoch = 1): RootProof {
   const leaves = ["33".repeat(32), newest.hash, "44".repeat(32)].map((hash) => Buffer.from(hash, "hex"));
   const aggregate = {
     node: newest.record.node,
@@ -105,7 +105,7 @@ export function rootOver(newest: Signed<ProofSegment>, by: TestIdentity = identi
 
 export function fileOf(
   chain: readonly Signed<ProofSegment>[],
-  more: { root?: RootPlace; rotations?: [string, string][] } = {},
+  more: { root?: RootProof; rotations?: [string, string][] } = {},
 ): ProofFile {
   return {
     v: 1,

@@ -16,7 +16,7 @@ import { type Pin, PinStore } from "../../src/beacon/trust/pins.js";
 import type { Registry } from "../../src/beacon/trust/registry.js";
 import type { Beacon, NodeState, Workload } from "../../src/beacon/records/record.js";
 import { withBatches } from "../../src/beacon/records/consul-documents.js";
-import { batchesOf } from "../../src/beacon/records/workload-codec.js";
+import { encodeBatches } from "../../src/beacon/records/workload-codec.js";
 
 export const NOW_MS = 1_795_000_000_000;
 
@@ -143,7 +143,7 @@ export function verifiedState(overrides: Partial<NodeState> = {}, by = identity(
     signRecord(STATE, state(overrides), by),
     context({ nowMs: overrides.issuedAtMs ?? NOW_MS }),
   );
-  const whole = opened.ok ? withBatches(opened.verified, batchesOf(overrides.workloads ?? [])) : opened;
+  const whole = opened.ok ? withBatches(opened.verified, encodeBatches(overrides.workloads ?? [])) : opened;
   if (!whole.ok) throw new Error(`${whole.reason}: ${whole.detail}`);
   return whole.verified;
 }

@@ -5,12 +5,12 @@
 import { pino } from "pino";
 import { Registry } from "prom-client";
 import { HttpApi } from "../../src/api/server/http-server.js";
-import { judged } from "../../src/beacon/quality/judged.js";
+import { withPeerMeasurements } from "../../src/beacon/quality/judged.js";
 import type { LinkFault, SignedLinkHalf } from "../../src/beacon/records/record.js";
 import type { NodeView, DependencyOutage } from "../../src/beacon/trust/node-view.js";
 import { workloadApi } from "../../src/features/placement/api/calls.js";
 import { pageRoutes } from "../../src/features/placement/api/page-routes.js";
-import { LinkHistory, STEP_MS, STEPS } from "../../src/sidecar/probe/links/link-history.js";
+import { LinkHistory, HISTORY_STEP_MS, STEPS_PER_DAY } from "../../src/sidecar/probe/links/link-history.js";
 import { LiveView } from "../../src/sidecar/view/live-state.js";
 import { fullView } from "./node-views.js";
 import { identity, NOW_MS, verifiedState, workload } from "./records.js";
@@ -32,7 +32,7 @@ export interface ShownCluster {
 }
 
 const PEERS = 8;
-const DAY_MS = STEP_MS * STEPS;
+const DAY_MS = HISTORY_STEP_MS * STEPS_PER_DAY;
 
 /** Returns the cluster's node views. Each node probes about eight peers. */
 export function viewsOf(cluster: ShownCluster): NodeView[] {
@@ -67,7 +67,7 @@ export function viewsOf(cluster: ShownCluster): NodeView[] {
       },
     });
   });
-  return judged(views, NOW_MS);
+  return withPeerMeasurements(views, NOW_MS);
 }
 
 const JOBS = ["web", "cart", "mail", "search", "api", "queue", "video", "backup", "proxy", "login", "cron"];
@@ -127,22 +127,22 @@ export async function servePage(first: ShownCluster, speed = 1) {
   const remember = (): void => {
     const names = views.map(({ name }) => name);
     const peers = peersIn(shown.hosts);
-    for (let atMs = NOW_MS - DAY_MS + STEP_MS; atMs < NOW_MS; atMs += STEP_MS * 3) {
+    for (let atMs = NOW_MS - DAY_MS + HISTORY_STEP_MS; atMs < NOW_MS; atMs += HISTORY_STEP_MS * 3) {
       const moments = names.slice(0, 40).flatMap((a, i) =>
         (peers[i + 1] ?? []).map((peer) => {
-          const p50Us = 400 + ((atMs / STEP_MS) % 7) * 20;
+          const p50Us = 400 + ((atMs / HISTORY_STEP_MS) % 7) * 20;
           return [a, names[peer - 1] ?? "", { p50Us, p95Us: p50Us * 1.6, toLossRatio: 0, fromLossRatio: 0 }] as const;
         }),
       );
-      for (const step of [0, 1, 2]) history.add(atMs + step * STEP_MS, moments);
+      for (const step of [0, 1, 2]) history.add(atMs + step * HISTORY_STEP_MS, moments);
     }
   };
   remember();
   let [states, isStill] = [0, false];
   const live = new LiveView({
     // A real sidecar also returns new view objects on each call.
-    nodes: async () => judged(views, NOW_MS),
-    silent: () => [...(shown.silent ?? [])],
+    nodes: async () => withPeerMeasurements(views, NOW_MS),
+    outages: () => [...(shown.silent ?? [])],
     history,
     self: () => views[0]?.name ?? "",
     evidence: () => [],
@@ -167,8 +167,8 @@ export async function servePage(first: ShownCluster, speed = 1) {
           if (!isStill) states += 1;
           return live.state();
         },
-        get everyMs() {
-          return live.everyMs / speed;
+        get refreshIntervalMs() {
+          return live.refreshIntervalMs / speed;
         },
       } as LiveView,
       history,

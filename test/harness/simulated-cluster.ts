@@ -4,7 +4,7 @@
  * same options give the same bytes.
  */
 import { createPrivateKey, createPublicKey } from "node:crypto";
-import { ownDraws } from "../../src/beacon/quality/draw.js";
+import { observerSeeds } from "../../src/beacon/quality/draw.js";
 import { CHUNK_BYTES } from "../../src/beacon/quality/exchange.js";
 import type { LinkSummary } from "../../src/beacon/quality/statistics.js";
 import { ProbeWindow } from "../../src/beacon/quality/window.js";
@@ -32,7 +32,7 @@ import { seededRandom } from "./seeded-random.js";
 import { DEFAULT_LIMITS } from "../../src/sidecar/self/cadence.js";
 import { CopiedStateDirCheck } from "../../src/sidecar/watch/copied-folder.js";
 import { DuplicateKeyGuard } from "../../src/sidecar/watch/duplicate-key-guard.js";
-import { FIRST_WRITES_MS } from "../../src/sidecar/publish/first-write.js";
+import { STARTUP_SPREAD_PER_NODE_MS } from "../../src/sidecar/publish/first-write.js";
 import { OwnPin } from "../../src/sidecar/publish/own-key/own-pin.js";
 import { Publisher } from "../../src/sidecar/publish/publisher.js";
 import { RecordSigner } from "../../src/sidecar/publish/record-signer.js";
@@ -172,7 +172,7 @@ export class SimulatedCluster {
     for (const name of this.reading.slice(-nodes)) {
       const peerKey = this.#probing
         .get(name)
-        ?.links.halves()
+        ?.links.linkReports()
         .find(({ sent }) => sent > 0)?.peerKey;
       this.#troubled.set(name, { sinceMs, untilMs: Infinity, isNamed: false, peerKey });
     }
@@ -217,7 +217,7 @@ export class SimulatedCluster {
   #endsAt(name: string): { node: string; peer: string }[] {
     return [...this.#probing].flatMap(([node, probing]) =>
       probing.links
-        .halves()
+        .linkReports()
         .filter(({ peer, sent }) => sent > 0 && (node === name || peer === name))
         .map(({ peer }) => ({ node, peer })),
     );
@@ -268,7 +268,7 @@ export class SimulatedCluster {
     const random = this.#random;
     // Real ones have their links a minute after their first write. These would all have them when the first of those
     // that read has.
-    const linksFromMs = (1 + (at % 100) / 100) * FIRST_WRITES_MS * this.options.nodes;
+    const linksFromMs = (1 + (at % 100) / 100) * STARTUP_SPREAD_PER_NODE_MS * this.options.nodes;
     const limits =
       weight > 0 ? DEFAULT_LIMITS : { ...DEFAULT_LIMITS, measureIntervalMs: WRITERS_MEASURE_MS * (1 + random()) };
     let priceMicroUsdPerGb = this.#price;
@@ -277,7 +277,7 @@ export class SimulatedCluster {
     const backoff = () => new Backoff(random);
     const { signal } = new AbortController(); // never aborted; one for all would have a listener for each sleep
     const identity = identityOf(at);
-    const draws = ownDraws(identity.publicKey, clock.nowMs());
+    const draws = observerSeeds(identity.publicKey, clock.nowMs());
     const self = new Self(identity, new EpochCounter("", nothing, noDisk), [], limits);
     const pins = new PinStore([]);
     const registry = new Registry(pins);
@@ -307,7 +307,7 @@ export class SimulatedCluster {
           key === trouble.peerKey && trouble.sinceMs <= atMs && atMs < trouble.untilMs ? "late" : undefined;
       }),
       publicKey: Buffer.from(identity.publicKey).toString("hex"),
-      agree: () => ({ outgoing: identity.publicKey, incoming: identity.publicKey }),
+      deriveKeys: () => ({ outgoing: identity.publicKey, incoming: identity.publicKey }),
       peerRecords,
       clock,
       self,
@@ -315,12 +315,12 @@ export class SimulatedCluster {
       recordsHealth: { onResult: nothing },
       diskHealth: { onResult: nothing },
       logger: { debug: nothing },
-      kept: { observations: [], faults: [], write: nothing },
+      saved: { observations: [], faults: [], write: nothing },
       bind: undefined,
       advertiseAddr: undefined,
       intervalMs,
       peers: DEFAULT_PEER_COUNT,
-      usualUs: () => undefined,
+      baselineUs: () => undefined,
     });
     this.#names.set(self.key, agent.name);
     if (weight > 0) this.#probing.set(agent.name, probing);
@@ -386,7 +386,7 @@ export class SimulatedCluster {
       stateFields: async () => {
         await probing.port.bind();
         const links =
-          weight > 0 ? (this.#links = probing.links.halves()) : clock.monoMs() < linksFromMs ? [] : this.#links;
+          weight > 0 ? (this.#links = probing.links.linkReports()) : clock.monoMs() < linksFromMs ? [] : this.#links;
         return {
           ...(probing.port.contact && { probe: probing.port.contact }),
           draws,
@@ -442,7 +442,7 @@ export class SimulatedCluster {
           every(
             clock,
             () => consulHealth.pollIntervalMs,
-            (until) => consulHealth.look(until),
+            (until) => consulHealth.poll(until),
           )(signal),
           clock
             .sleep(readAfterMs)

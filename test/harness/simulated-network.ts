@@ -3,7 +3,7 @@
  * diagnosis are the production code. Packets, Consul's gossip and the delivery of records are modelled.
  */
 import { FaultLog } from "../../src/beacon/diagnosis/fault-log.js";
-import { type Verdict, verdictOf } from "../../src/beacon/diagnosis/verdict.js";
+import { type ClusterHealth, clusterHealthOf } from "../../src/beacon/diagnosis/verdict.js";
 import { median } from "../../src/beacon/quality/statistics.js";
 import type { ProbeSample } from "../../src/beacon/quality/statistics.js";
 import type { NodeState, SignedLinkHalf } from "../../src/beacon/records/record.js";
@@ -13,7 +13,7 @@ import { choosePeers } from "../../src/sidecar/probe/choose-peers.js";
 import { ReachHistory } from "../../src/sidecar/probe/links/reach-history.js";
 import { NEW_FLOWS, type ScanNetwork, type ScanTarget } from "../../src/sidecar/probe/scan/scan-network.js";
 import { Scanner } from "../../src/sidecar/probe/scan/scanner.js";
-import { stateMoved } from "../../src/sidecar/publish/significance.js";
+import { hasStateChanged } from "../../src/sidecar/publish/significance.js";
 import { type Random, seededRandom } from "./seeded-random.js";
 import { VirtualTime } from "./virtual-time.js";
 
@@ -72,8 +72,8 @@ export class SimulatedNetwork {
   }
 
   /** Returns the cluster health that a reader derives from the published records. */
-  verdict(): Verdict {
-    return verdictOf({ nodes: this.hosts.map((host) => host.view()), silent: [], nowMs: this.time.nowMs() });
+  verdict(): ClusterHealth {
+    return clusterHealthOf({ nodes: this.hosts.map((host) => host.view()), silent: [], nowMs: this.time.nowMs() });
   }
 }
 
@@ -164,7 +164,7 @@ class SimulatedHost implements ScanNetwork {
     const waits = times.map((ms) => ms ?? TIMEOUT_MS);
     const started = network.time.sleep(Math.min(...waits));
     if (askRounds > 0 && times.some((ms) => ms !== undefined))
-      void started.then(() => peer.#scanner.asked(this.name, askRounds));
+      void started.then(() => peer.#scanner.onScanRequest(this.name, askRounds));
     return { started, replies: network.time.sleep(Math.max(...waits)).then(() => times.map((ms) => ms !== undefined)) };
   }
 
@@ -202,7 +202,7 @@ class SimulatedHost implements ScanNetwork {
     const peer = this.network.host(link.peer);
     const count = (sample: ProbeSample): void => {
       this.#reach.add([{ id: peer.name, sample }]);
-      this.#scanner.sampled(peer.name, sample);
+      this.#scanner.onSample(peer.name, sample);
     };
     if (link.lost !== undefined) count(link.lost);
     delete link.lost;
@@ -262,7 +262,7 @@ class SimulatedHost implements ScanNetwork {
     });
     const state = { node: this.name, issuedAtMs: nowMs, validityMs: 300_000, links: halves, ...this.says } as NodeState;
     const before = this.#published;
-    const isDue = before === undefined || nowMs - before.issuedAtMs >= PUBLISH_MS || stateMoved(before, state, 0);
+    const isDue = before === undefined || nowMs - before.issuedAtMs >= PUBLISH_MS || hasStateChanged(before, state, 0);
     if (!isDue || this.isFailed) return;
     this.#published = state;
     this.writes += 1;

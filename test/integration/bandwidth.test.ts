@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { WorkloadClient } from "../../src/features/placement/api/workload-client.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
-import { table } from "../../src/cli/terminal/table.js";
+import { metricsTable } from "../../src/cli/terminal/table.js";
 import { listCluster } from "../../src/api/client/client.js";
 import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
 import { testUnless } from "../harness/needs.js";
@@ -64,7 +64,7 @@ const spawn = (mbit: number, at = 0) =>
   );
 const views = async (at = 0) => (await listCluster({ address: addresses[at] ?? "" })).views;
 const rowOf = async (name: string, at = 0) =>
-  table(await views(at), { columns: Infinity, color: false })
+  metricsTable(await views(at), { columns: Infinity, color: false })
     .split("\n")
     .find((line) => line.startsWith(name));
 

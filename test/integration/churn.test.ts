@@ -8,8 +8,8 @@
 import { mkdirSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { workloadStatuses } from "../../src/features/placement/api/status-client.js";
-import { storedAt } from "../../src/features/placement/api/policy-client.js";
+import { fetchWorkloadStatuses } from "../../src/features/placement/api/status-client.js";
+import { storedRecordsViaSidecar } from "../../src/features/placement/api/policy-client.js";
 import { WorkloadClient } from "../../src/features/placement/api/workload-client.js";
 import { findDecision } from "../../src/cli/sources/kept-decision.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
@@ -177,7 +177,7 @@ async function expectExplained({ name, id }: Workload, at: string): Promise<void
     workload,
   } = await findDecision(
     id,
-    { stored: storedAt({ address }), workloads: (job) => workloadStatuses(job, { address }) },
+    { stored: storedRecordsViaSidecar({ address }), workloads: (job) => fetchWorkloadStatuses(job, { address }) },
     [],
   );
   expect({ ...workload, name }).toMatchObject({ name, status: "running", node: at });
@@ -265,13 +265,13 @@ test(
         },
         { timeoutMs: 5 * MINUTE_MS, everyMs: 1_000 },
       ).catch(async (error: unknown) => {
-        note(`wrong: ${JSON.stringify(await workloadStatuses(undefined, { address }))}`);
+        note(`wrong: ${JSON.stringify(await fetchWorkloadStatuses(undefined, { address }))}`);
         throw error;
       });
       note("every workload runs once");
       for (const workload of workloads) await expectExplained(workload, await expectRunsOnce(workload));
       await eventually(async () =>
-        expect(await workloadStatuses(undefined, { address })).toMatchObject([
+        expect(await fetchWorkloadStatuses(undefined, { address })).toMatchObject([
           { id: bound.id, status: "lost", reason: expect.stringMatching(/ It does not move: ./) as string },
         ]),
       );

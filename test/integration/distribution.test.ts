@@ -1,7 +1,7 @@
 /** Tests how equal workloads spread over five equal nodes with a real Nomad, spawned concurrently and in sequence. */
 import { readFileSync } from "node:fs";
 import {
-  type SpawnAnswer,
+  type SpawnResponse,
   type SpawnRequest,
   WorkloadClient,
 } from "../../src/features/placement/api/workload-client.js";
@@ -56,7 +56,7 @@ afterAll(async () => {
   await stopTestCluster(cluster);
 }, TEST_TIMEOUT_MS);
 
-const spawn = (more: SpawnRequest, at: number): Promise<SpawnAnswer> =>
+const spawn = (more: SpawnRequest, at: number): Promise<SpawnResponse> =>
   (clients[at] as WorkloadClient).spawn(
     { image_ref: "raw_exec:///bin/sleep?arg=600", cores: 1, cpu_mhz: 20, memory: 10, policy: byPrice, ...more },
     SPAWN_MS,

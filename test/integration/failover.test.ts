@@ -8,7 +8,7 @@ import { killNode } from "../../src/dev/disturb-node.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { listNodes } from "../../src/api/client/client.js";
 import {
-  type SpawnAnswer,
+  type SpawnResponse,
   type SpawnRequest,
   WorkloadClient,
 } from "../../src/features/placement/api/workload-client.js";
@@ -45,7 +45,7 @@ interface Allocation {
 
 let cluster: LocalCluster;
 /** Only node-3 is cheap enough for this workload. */
-let node3OnlyWorkload: SpawnAnswer;
+let node3OnlyWorkload: SpawnResponse;
 let clients: WorkloadClient[] = [];
 
 beforeAll(async () => {
@@ -87,7 +87,7 @@ const running = async (jobId: string) =>
     ({ ClientStatus, DesiredStatus }) => ClientStatus === "running" && DesiredStatus === "run",
   );
 
-async function spawn(request: SpawnRequest): Promise<SpawnAnswer & { decisionOrder: number }> {
+async function spawn(request: SpawnRequest): Promise<SpawnResponse & { decisionOrder: number }> {
   const answer = await (clients[1] as WorkloadClient).spawn(
     { image_ref: shell("sleep 600"), cores: 1, cpu_mhz: 100, memory: 32, policy, ...request },
     60_000,
@@ -484,7 +484,7 @@ test("failover: if the leader's node is killed, each workload moves once, with o
   const killedAtMs = Date.now();
   killNode(join(cluster.folder, "node-3"), TEST_FOLDER_PREFIX);
 
-  const replaced = async ({ id = "", allocation_id: old }: SpawnAnswer) => {
+  const replaced = async ({ id = "", allocation_id: old }: SpawnResponse) => {
     expect((await running(id ?? "")).filter(({ ID }) => ID !== old)).toMatchObject([{ NodeName: "node-2" }]);
     return Date.now() - killedAtMs;
   };

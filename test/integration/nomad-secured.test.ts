@@ -16,10 +16,10 @@ import { withoutClusterVariables } from "../../src/dev/local-cluster.js";
 import { projectRoot } from "../../src/dev/project-root.js";
 import { connectNomad } from "../../src/agents/nomad/connect.js";
 import { nomadSettingsFrom } from "../../src/agents/nomad/settings.js";
-import { metaOf } from "../../src/sidecar/publish/node-metadata.js";
+import { toNodeMeta } from "../../src/sidecar/publish/node-metadata.js";
 import { nomadTls } from "../harness/nomad-tls.js";
 import { NomadError } from "../../src/agents/nomad/api.js";
-import { stopClause } from "../../src/features/placement/job/client-stops.js";
+import { stopTimeoutFields } from "../../src/features/placement/job/client-stops.js";
 import { type LocalNomad, readLocalNomad } from "../../src/sidecar/measure/local-nomad.js";
 import { workloadsOf } from "../../src/sidecar/measure/workloads.js";
 
@@ -213,7 +213,7 @@ test(
     const [refused, allowed] = tokens.map((token) => connectNomad(nomadSettingsFrom({ ...tls, NOMAD_TOKEN: token })));
     const local = await read({ NOMAD_TOKEN: tokens[0] ?? "" });
     const id = local.node.value?.id ?? "";
-    const meta = metaOf({ latency: { us: 1_234, source: "measured" } });
+    const meta = toNodeMeta({ latency: { us: 1_234, source: "measured" } });
     await expect(refused?.setNodeMeta(id, meta)).rejects.toMatchObject({
       code: "permission",
       fields: { permission: "node:write" },
@@ -227,7 +227,7 @@ test(
       return Object.fromEntries(Object.entries(Dynamic).filter(([, value]) => value !== null));
     };
     expect(await dynamic()).toEqual({ "unique.ibrl.latency_ms": "1.234" });
-    await allowed?.setNodeMeta(id, metaOf(undefined));
+    await allowed?.setNodeMeta(id, toNodeMeta(undefined));
     expect(await dynamic()).toEqual({});
   },
   2 * WAIT_TIMEOUT_MS,
@@ -246,7 +246,7 @@ test(
     const [apps, elsewhere] = ["apps", "default"].map((name) =>
       connectNomad(nomadSettingsFrom({ ...env, NOMAD_NAMESPACE: name })),
     );
-    const clause = stopClause((await apps?.serverVersions()) ?? [], 30_000);
+    const clause = stopTimeoutFields((await apps?.serverVersions()) ?? [], 30_000);
     expect(clause).toBeDefined();
     const job = {
       ID: "ibrl-secured",

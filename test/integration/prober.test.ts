@@ -2,7 +2,7 @@ import { jest } from "@jest/globals";
 import { randomBytes } from "node:crypto";
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
-import { joinHalves, type LinkHalf } from "../../src/beacon/quality/join.js";
+import { joinReports, type LinkReport } from "../../src/beacon/quality/join.js";
 import { agreeProbeKeys, probeKeysFromPrivate } from "../../src/sidecar/probe/probe-keys.js";
 import type { ProbePeers } from "../../src/sidecar/probe/probe-engine.js";
 import type { KnownSender, ProbeTarget } from "../../src/sidecar/probe/probe-settings.js";
@@ -54,7 +54,7 @@ async function pair({ address, keys = false }: Pairing): Promise<[ProberBench, P
   return benches;
 }
 
-const linkReportOf = ({ lastReport }: ProberBench): LinkHalf => {
+const linkReportOf = ({ lastReport }: ProberBench): LinkReport => {
   const [outgoing] = lastReport?.outgoing ?? [];
   const [incoming] = lastReport?.incoming ?? [];
   return {
@@ -76,7 +76,7 @@ test.each<Pairing>([
   const [a, b] = await pair(pairing);
   await Promise.all([a, b].map((end) => end.untilCounted("peer", 100)));
   await Promise.all([a.prober.stop(), b.prober.stop()]);
-  const link = joinHalves(linkReportOf(a), linkReportOf(b));
+  const link = joinReports(linkReportOf(a), linkReportOf(b));
   expect(link.state).toBe("agreed");
   expect(link.fromA?.compared).toBeGreaterThanOrEqual(32);
   expect(link.fromB?.compared).toBeGreaterThanOrEqual(32);

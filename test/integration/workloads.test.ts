@@ -26,17 +26,17 @@ import { callSidecar } from "../../src/api/client/client.js";
 import { EventsDefinition } from "../../src/api/messages/service-definition.js";
 import {
   type LogChunk,
-  type SpawnAnswer,
+  type SpawnResponse,
   type SpawnRequest,
   WorkloadClient,
 } from "../../src/features/placement/api/workload-client.js";
 import { connectNomad } from "../../src/agents/nomad/connect.js";
 import { nomadSettingsFrom } from "../../src/agents/nomad/settings.js";
-import { stopClause } from "../../src/features/placement/job/client-stops.js";
-import { jobOf } from "../../src/features/placement/job/job.js";
+import { stopTimeoutFields } from "../../src/features/placement/job/client-stops.js";
+import { buildJob } from "../../src/features/placement/job/job.js";
 import { type JsonObject, loadTemplates } from "../../src/features/placement/job/job-template.js";
-import { readReference } from "../../src/features/placement/job/reference.js";
-import { readSpawn } from "../../src/features/placement/spawn-order.js";
+import { parseImageReference } from "../../src/features/placement/job/reference.js";
+import { parseSpawnRequest } from "../../src/features/placement/spawn-order.js";
 import { plainEnvironment, runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 import { notRoot, testUnless } from "../harness/needs.js";
@@ -137,7 +137,7 @@ const shell = (source: string, driver = "raw_exec"): string =>
   `${driver}:///bin/sh?arg=-c&arg=${encodeURIComponent(source)}`;
 const SLEEP = shell("sleep 600");
 
-function spawn(request: SpawnRequest, at = 0, timeoutMs = 60_000): Promise<SpawnAnswer> {
+function spawn(request: SpawnRequest, at = 0, timeoutMs = 60_000): Promise<SpawnResponse> {
   return client(at).spawn({ image_ref: SLEEP, cores: 1, memory: 32, policy, ...request }, timeoutMs);
 }
 
@@ -194,7 +194,7 @@ test(
     expect(await nomad(`/v1/job/${answer.id}`)).toMatchObject({
       Constraints: [{ LTarget: "${node.unique.id}", RTarget: await nomadIdOf("node-1"), Operand: "=" }],
       Meta: { ibrl_decision_id: decisionId, ibrl_generation: "1" },
-      TaskGroups: [stopClause([cluster.nomadBinary?.version ?? ""], 30_000)],
+      TaskGroups: [stopTimeoutFields([cluster.nomadBinary?.version ?? ""], 30_000)],
     });
     const kept = await node(0).consul.getText(`/v1/kv/${decisionKey(decisionId)}?raw`);
     expect(verifyDecision(decisionId, Buffer.from(kept))).toMatchObject({
@@ -663,8 +663,8 @@ test(
       Name: "second",
       Config: { command: "/bin/sh", args: ["-c", "echo second out; echo second err >&2; sleep 600"] },
     };
-    const reference = readReference(shell("echo main out; sleep 600"));
-    const order = readSpawn({ image_ref: "x", cores: 1, memory: 32 }, () => "two-tasks");
+    const reference = parseImageReference(shell("echo main out; sleep 600"));
+    const order = parseSpawnRequest({ image_ref: "x", cores: 1, memory: 32 }, () => "two-tasks");
     const source = {
       requestId: order.requestId,
       decisionId: "0".repeat(32),
@@ -675,7 +675,7 @@ test(
       ports: [],
       allowOverlap: true,
     };
-    const job = jobOf({
+    const job = buildJob({
       template: { ...packaged, TaskGroups: [{ ...group, Tasks: [main, second] }] },
       reference,
       order,
@@ -888,14 +888,14 @@ testUnless(notRoot)(
 test.each(["docker", "podman", "java", "qemu"] as const)(
   "job template for %s: is valid for Nomad, and its plan fails at most for the missing driver",
   async (driver) => {
-    const reference = readReference(
+    const reference = parseImageReference(
       driver === "docker"
         ? "nginx:1.27?arg=-g"
         : driver === "podman"
           ? "podman://docker.io/library/nginx:1.27"
           : `${driver}:///opt/thing`,
     );
-    const order = readSpawn(
+    const order = parseSpawnRequest(
       { image_ref: "x", cores: 1, memory: 64, ports: { 8080: 80 }, dynamic_ports: [81], env: ["A=b"] },
       () => `plan-${driver}`,
     );
@@ -910,7 +910,7 @@ test.each(["docker", "podman", "java", "qemu"] as const)(
       allowOverlap: false,
     };
     const template = loadTemplates(join(projectRoot(), "nomad/templates")).get(driver) as JsonObject;
-    const job = jobOf({
+    const job = buildJob({
       template,
       reference,
       order,

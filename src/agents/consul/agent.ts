@@ -2,8 +2,8 @@
  * Implements the calls that the local Consul agent serves: its identity, gossip members, service registration, user
  * events and sessions.
  */
-import { recordable } from "../../beacon/records/fields.js";
-import { unless } from "../agent-error.js";
+import { sanitizeText } from "../../beacon/records/fields.js";
+import { undefinedOnError } from "../agent-error.js";
 import { array, base64, finite, object, optionalObject, ShapeError, stringMap, text } from "../json.js";
 import {
   type AgentSelf,
@@ -82,7 +82,7 @@ export function agentCalls(transport: Transport): AgentCalls {
       );
     },
     deregisterService: (id, options) =>
-      unless(
+      undefinedOnError(
         "not-found",
         transport.call(
           {
@@ -239,8 +239,8 @@ function decodeAgentSelf(raw: unknown): AgentSelf {
     version: text(config, "Version"),
     isServer: Server,
     ...(ACLsEnabled === true && { hasAcls: true }),
-    ...(typeof zone === "string" && zone !== "" && { zone: recordable(zone) }),
-    ...(typeof rack === "string" && rack !== "" && { rack: recordable(rack) }),
+    ...(typeof zone === "string" && zone !== "" && { zone: sanitizeText(zone) }),
+    ...(typeof rack === "string" && rack !== "" && { rack: sanitizeText(rack) }),
     ...(typeof DNSDomain === "string" && { dnsDomain: DNSDomain.replace(/\.$/, "") }),
     serfQueues: { intent: count("intent_queue"), event: count("event_queue"), query: count("query_queue") },
     // Serf remembers members that left for a day, so they are subtracted. Failed members count, because Serf still

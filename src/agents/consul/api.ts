@@ -26,7 +26,7 @@ export interface BlockingOptions extends ReadOptions {
   waitMs?: number;
 }
 
-export interface Read<T> {
+export interface ReadResult<T> {
   value: T;
   index: string;
   /** This is the time since the responding server last heard from the leader, or null if Consul does not report it. */
@@ -173,16 +173,16 @@ export interface ConsulApi {
   serviceInstances(
     name: string,
     options?: BlockingOptions & { serviceId?: string; node?: string; maxAnswerBytes?: number },
-  ): Promise<Read<ServiceInstance[]>>;
-  nodes(options?: BlockingOptions): Promise<Read<CatalogNode[]>>;
+  ): Promise<ReadResult<ServiceInstance[]>>;
+  nodes(options?: BlockingOptions): Promise<ReadResult<CatalogNode[]>>;
   /** Returns a node with the Raft index of its last change, or null if the node is not in the catalog. */
   nodeEntry(node: string, options?: ReadOptions): Promise<(CatalogNode & { modifyIndex: number }) | null>;
   /** Returns the names of the nodes whose serfHealth check is critical. */
-  failedNodes(options?: BlockingOptions): Promise<Read<string[]>>;
+  failedNodes(options?: BlockingOptions): Promise<ReadResult<string[]>>;
   /** Returns null if the node has no network coordinate yet, as in its first seconds. */
   coordinate(node: string, options?: ReadOptions): Promise<NodeCoordinate | null>;
 
-  kvGet(key: string, options?: BlockingOptions): Promise<Read<KvEntry | null>>;
+  kvGet(key: string, options?: BlockingOptions): Promise<ReadResult<KvEntry | null>>;
   /**
    * Lists the entries under a prefix, except those for which `only` returns false. An entry over `maxValueBytes` has an
    * empty `value`, and its key is listed in `oversized`. Rejects with `too-large` if the response exceeds
@@ -191,7 +191,7 @@ export interface ConsulApi {
   kvList(
     prefix: string,
     options?: BlockingOptions & { maxValueBytes?: number; maxAnswerBytes?: number; only?: (key: string) => boolean },
-  ): Promise<Read<KvEntry[]> & { oversized: string[] }>;
+  ): Promise<ReadResult<KvEntry[]> & { oversized: string[] }>;
   /**
    * Lists the keys under a prefix, sorted and without values. Each key is cut after the first `separator` that follows
    * the prefix, and duplicates are merged. Rejects with `too-large` if the response exceeds `maxAnswerBytes`.
@@ -199,7 +199,7 @@ export interface ConsulApi {
   kvKeys(
     prefix: string,
     options?: ReadOptions & { separator?: string; maxAnswerBytes?: number },
-  ): Promise<Read<string[]>>;
+  ): Promise<ReadResult<string[]>>;
   /**
    * Returns false if the check-and-set (`cas`) failed. With `cas: "0"`, the key is written only if it does not exist.
    */
@@ -216,7 +216,7 @@ export interface ConsulApi {
    * Returns the events of this name in the agent's ring buffer, oldest first. The buffer holds 256 events of all names.
    * An empty name returns all of them, so that the caller can tell whether the buffer overflowed between two reads.
    */
-  events(name: string, options?: BlockingOptions): Promise<Read<UserEvent[]>>;
+  events(name: string, options?: BlockingOptions): Promise<ReadResult<UserEvent[]>>;
 }
 
 export interface SessionSpec {

@@ -18,7 +18,7 @@ import type {
   CheckStatus,
   ConsulApi,
   NodeCoordinate,
-  Read,
+  ReadResult,
   ServiceInstance,
 } from "./api.js";
 import { type CallSpec, MAX_LIST_RESPONSE_BYTES, type Transport } from "./transport.js";
@@ -32,7 +32,7 @@ export function catalogCalls(transport: Transport): CatalogCalls {
     entry: (raw: unknown) => T,
     options: BlockingOptions & { maxAnswerBytes?: number } = {},
     filter = "",
-  ): Promise<Read<T[]>> =>
+  ): Promise<ReadResult<T[]>> =>
     transport.call(
       {
         ...spec,

@@ -2,13 +2,13 @@
  * Reads lists that cover all nodes, and never omits data silently. If one node has written so much that the response is
  * too large, the list is read node by node. Then only that node's part is missing, and the result names the node.
  */
-import { unless } from "../agent-error.js";
+import { undefinedOnError } from "../agent-error.js";
 import {
   type BlockingOptions,
   type ConsulApi,
   ConsulError,
   type KvEntry,
-  type Read,
+  type ReadResult,
   type ReadOptions,
   type ServiceInstance,
 } from "./api.js";
@@ -46,15 +46,15 @@ type InstanceOptions = BlockingOptions & { serviceId?: string; node?: string };
  * Lists the instances of a service with their nodes' checks. A node whose data is too large to read is returned as one
  * placeholder instance that is marked `excessive`.
  */
-export async function nodeInstances(
+export async function readServiceInstances(
   consul: Pick<ConsulApi, "serviceInstances" | "nodes">,
   service: string,
   permission: string,
   options: InstanceOptions = {},
-): Promise<Read<ServiceInstance[]>> {
+): Promise<ReadResult<ServiceInstance[]>> {
   const read = (more: InstanceOptions & { maxAnswerBytes?: number }) =>
     requireComplete(consul.serviceInstances(service, more), "health.service", permission);
-  const all = await unless("too-large", read(options));
+  const all = await undefinedOnError("too-large", read(options));
   if (all !== undefined) return all;
   const { index: _, waitMs: __, ...plain } = options;
   const { value: nodes, ...head } = await requireComplete(consul.nodes(plain), "catalog.nodes", "node:read");
@@ -63,8 +63,12 @@ export async function nodeInstances(
   for (let i = 0; i < wanted.length; i += MAX_CONCURRENT_READS) {
     const parts = wanted.slice(i, i + MAX_CONCURRENT_READS).map(
       async ({ address, ...node }): Promise<ServiceInstance[]> =>
-        (await unless("too-large", read({ ...plain, node: node.node, maxAnswerBytes: MAX_NODE_CATALOG_BYTES })))
-          ?.value ?? [
+        (
+          await undefinedOnError(
+            "too-large",
+            read({ ...plain, node: node.node, maxAnswerBytes: MAX_NODE_CATALOG_BYTES }),
+          )
+        )?.value ?? [
           {
             ...node,
             nodeAddress: address,
@@ -84,7 +88,7 @@ export async function nodeInstances(
 }
 
 /** The KV entries of all nodes, or of one node. `excessive` names a node whose entries were too large to read. */
-export type NodeFolders = Pick<Read<KvEntry[]>, "value" | "filteredByAcl"> & {
+export type NodeKvEntries = Pick<ReadResult<KvEntry[]>, "value" | "filteredByAcl"> & {
   oversized: readonly string[];
   excessive?: string;
 };
@@ -96,34 +100,34 @@ const MAX_UNWANTED_SHARE = 0.1;
  * Reads the KV entries under `PREFIX/NODE/` for every node. `only` limits the read to these nodes, because Consul keeps
  * the entries of dead nodes. Rejects with ConsulError.
  */
-export async function* nodeFolders(
+export async function* readNodePrefixes(
   consul: Pick<ConsulApi, "kvList" | "kvKeys">,
   prefix: string,
   {
     only,
     ...options
   }: Omit<BlockingOptions, "index" | "waitMs"> & { maxValueBytes?: number; only?: ReadonlySet<string> },
-): AsyncGenerator<NodeFolders, void> {
+): AsyncGenerator<NodeKvEntries, void> {
   const isWanted = (key: string): boolean => only?.has(key.slice(prefix.length).split("/", 1)[0] ?? "") !== false;
-  const folders = only === undefined ? [] : await folderNames(consul, prefix, options);
+  const folders = only === undefined ? [] : await listSubPrefixes(consul, prefix, options);
   const others = folders.filter((node) => only?.has(node) === false).length;
   if (others <= folders.length * MAX_UNWANTED_SHARE) {
-    const all = await unless("too-large", consul.kvList(prefix, { ...options, only: isWanted }));
+    const all = await undefinedOnError("too-large", consul.kvList(prefix, { ...options, only: isWanted }));
     if (all !== undefined) {
       yield all;
       return;
     }
   }
-  const nodes = (await folderNames(consul, prefix, options)).filter((node) => only?.has(node) !== false);
+  const nodes = (await listSubPrefixes(consul, prefix, options)).filter((node) => only?.has(node) !== false);
   for (let i = 0; i < nodes.length; i += MAX_CONCURRENT_READS) {
     yield* await Promise.all(
-      nodes.slice(i, i + MAX_CONCURRENT_READS).map((node) => readFolder(consul, prefix, node, options)),
+      nodes.slice(i, i + MAX_CONCURRENT_READS).map((node) => readNodePrefix(consul, prefix, node, options)),
     );
   }
 }
 
 /** Returns the names of the sub-prefixes directly under `prefix`. Plain keys at that level are ignored. */
-export async function folderNames(
+export async function listSubPrefixes(
   consul: Pick<ConsulApi, "kvKeys">,
   prefix: string,
   options: ReadOptions = {},
@@ -133,14 +137,14 @@ export async function folderNames(
 }
 
 /** Reads the KV entries under one node's prefix. If they are too large, the result is empty and marked `excessive`. */
-export async function readFolder(
+export async function readNodePrefix(
   consul: Pick<ConsulApi, "kvList">,
   prefix: string,
   node: string,
   options: Omit<BlockingOptions, "index" | "waitMs"> & { maxValueBytes?: number },
-): Promise<NodeFolders> {
+): Promise<NodeKvEntries> {
   return (
-    (await unless(
+    (await undefinedOnError(
       "too-large",
       consul.kvList(`${prefix}${node}/`, { ...options, maxAnswerBytes: MAX_NODE_PREFIX_BYTES }),
     )) ?? {

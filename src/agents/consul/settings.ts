@@ -13,7 +13,7 @@ import {
   textFromEnv,
   tlsFromEnv,
   tokenFromEnv,
-  tokenPathOf,
+  checkTokenFilePath,
 } from "../settings.js";
 import { SettingsError } from "../typed-text.js";
 
@@ -47,7 +47,7 @@ export function consulSettingsFrom(env: Environment): ConsulSettings {
     address: addressFromEnv(env, "CONSUL_HTTP_ADDR", "127.0.0.1:8500", booleanFromEnv(env, "CONSUL_HTTP_SSL") ?? false),
     tls: tlsFromEnv(env, "CONSUL", booleanFromEnv(env, "CONSUL_HTTP_SSL_VERIFY") ?? true),
     token: tokenFromEnv(env, "CONSUL_HTTP_TOKEN"),
-    tokenFile: tokenFile && tokenPathOf("CONSUL_HTTP_TOKEN_FILE", tokenFile),
+    tokenFile: tokenFile && checkTokenFilePath("CONSUL_HTTP_TOKEN_FILE", tokenFile),
     basicAuth: basicAuthFromEnv(env, "CONSUL_HTTP_AUTH"),
     datacenter,
   };

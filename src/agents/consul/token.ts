@@ -3,7 +3,7 @@
  * restart. If Consul refuses a call, the file is always read again, because its timestamp can miss a change.
  */
 import { stat } from "node:fs/promises";
-import { tokenAt } from "../read-file.js";
+import { readTokenFile } from "../read-file.js";
 
 const TOKEN_FILE_VARIABLE = "CONSUL_HTTP_TOKEN_FILE";
 
@@ -25,7 +25,7 @@ export class TokenSource {
     const fingerprint = `${ino}:${size}:${mtimeNs}`;
     try {
       if (this.#cached?.fingerprint !== fingerprint)
-        this.#cached = { fingerprint, token: tokenAt(TOKEN_FILE_VARIABLE, this.file) };
+        this.#cached = { fingerprint, token: readTokenFile(TOKEN_FILE_VARIABLE, this.file) };
     } catch (error) {
       if (this.#cached === null) throw error; // The previous token stays in use while the file is being replaced.
     }

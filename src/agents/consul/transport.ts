@@ -7,7 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import Consul from "consul";
 import { AgentHttp, type HttpResponse } from "../http.js";
 import { decodeEntries, type OnSkipped, parseJsonBody, ShapeError, type SkippedEntry } from "../json.js";
-import { type BlockingOptions, ConsulError, type Read } from "./api.js";
+import { type BlockingOptions, ConsulError, type ReadResult } from "./api.js";
 import type { ConsulSettings } from "./settings.js";
 import { TokenSource } from "./token.js";
 
@@ -220,7 +220,7 @@ export class ConsulResponse {
    * number would be rounded above 2^53. `agentLocal` means that no server was involved, so the response has no leader
    * header.
    */
-  read<T>(value: T, agentLocal = false): Read<T> {
+  read<T>(value: T, agentLocal = false): ReadResult<T> {
     const {
       "x-consul-index": index,
       "x-consul-lastcontact": lastContact,

@@ -39,7 +39,7 @@ export interface Indexed<T> {
 export type JobDocument = Readonly<Record<string, unknown>> & { readonly ID: string };
 
 /** Returns true if the error concerns only the requested job or allocation, so that others can still be read. */
-export function isFaultOfItem(error: unknown): error is NomadError {
+export function isItemError(error: unknown): error is NomadError {
   return error instanceof NomadError && ["too-large", "protocol", "not-found"].includes(error.code);
 }
 

@@ -1,12 +1,12 @@
 /** The client for the parts of Nomad's HTTP API that this project uses. It is tested with Nomad 1.6.1 and 1.10.5. */
-import { unless } from "../agent-error.js";
+import { undefinedOnError } from "../agent-error.js";
 import { AgentHttp } from "../http.js";
-import { forEachOf } from "../for-each-of.js";
+import { forEachConcurrently } from "../for-each-of.js";
 import { object, type OnSkipped, parseJsonBody } from "../json.js";
 import {
   type BlockingCallOptions,
   type Indexed,
-  isFaultOfItem,
+  isItemError,
   type JobDocument,
   type NodeMeta,
   type NomadCall,
@@ -31,7 +31,7 @@ import {
   decodeReservedWork,
   decodeSelf,
   decodeServerVersions,
-  decodeStopsOnClient,
+  decodeDisconnectStops,
   decodeToken,
   decodeUsage,
   decodeWaitingEvaluations,
@@ -174,11 +174,11 @@ export function connectNomad(
     const maxBytes = Math.floor(limits.maxBytes * Math.max(MIN_ALLOCATION_SHARE, 1 / listed.length));
     const decode = (value: unknown) => decodeNodeAllocation(object(value, "allocation"));
     const found = new Map<string, NodeAllocation>();
-    await forEachOf(listed, MAX_CONCURRENT_READS, async ({ id }) => {
+    await forEachConcurrently(listed, MAX_CONCURRENT_READS, async ({ id }) => {
       try {
         found.set(id, await get({ ...allocationCall(id), stale: true, maxBytes }, decode, options));
       } catch (error) {
-        if (!isFaultOfItem(error)) throw error;
+        if (!isItemError(error)) throw error;
         skip({ item: id, reason: error.message });
       }
     });
@@ -194,7 +194,7 @@ export function connectNomad(
    * job.
    */
   const document = async (jobId: string, options?: NomadCallOptions) =>
-    (await unless("not-found", readDocument(jobId, options))) ?? null;
+    (await undefinedOnError("not-found", readDocument(jobId, options))) ?? null;
   /**
    * Registers the job and returns its new modify index. Rejects with `conflict` if the current index is not
    * `expectedIndex`. An index of 0 requires that the job does not exist.
@@ -240,7 +240,8 @@ export function connectNomad(
       const decode = indexed((value) => decodeNodeAllocations(value, skip));
       const { index: _, waitMs: __, ...plain } = options;
       const read =
-        (await unless("too-large", get(call, decode, options))) ?? (await readAllocationsSingly(nodeId, skip, plain));
+        (await undefinedOnError("too-large", get(call, decode, options))) ??
+        (await readAllocationsSingly(nodeId, skip, plain));
       return skipped === 0 ? read : { skipped, ...read };
     },
     /** Reads the current CPU and memory use of an allocation. */
@@ -307,7 +308,7 @@ export function connectNomad(
         needs: READ_JOB_PERMISSION,
         path: `${nodePath(nodeId)}/allocations`,
       }),
-      decodeStopsOnClient,
+      decodeDisconnectStops,
     ),
     /** Sets dynamic metadata of a Nomad client. Null removes a key, and keys that are not listed stay unchanged. */
     setNodeMeta: async (nodeId: string, meta: NodeMeta, options?: NomadCallOptions): Promise<void> => {

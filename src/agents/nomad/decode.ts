@@ -5,7 +5,7 @@
  * Nomad accepts names and numbers that a signed record cannot contain. Only this file bounds the values that go into
  * records: see decodeNodeAllocation(), decodeUsage() and a node's zone.
  */
-import { MAX_U32, recordable } from "../../beacon/records/fields.js";
+import { MAX_U32, sanitizeText } from "../../beacon/records/fields.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import {
   array,
@@ -22,7 +22,7 @@ import {
   string,
   text,
 } from "../json.js";
-import { promisedKbit } from "./job-meta.js";
+import { reservedBandwidthKbit } from "./job-meta.js";
 
 /** A list decoder calls this for each malformed entry that it skips. */
 export type SkipHandler = (skipped: SkippedEntry) => void;
@@ -84,7 +84,7 @@ export function decodeNode(value: unknown, index: string | undefined) {
     attributes,
     /** The node's operator sets this metadata. */
     meta,
-    ...(zone !== undefined && { zone: recordable(zone) }),
+    ...(zone !== undefined && { zone: sanitizeText(zone) }),
     eligible: isSchedulable(node),
     /** The time comes from the servers' clock and has a resolution of one second. */
     statusChangedAtMs: count(node, "StatusUpdatedAt") * 1_000,
@@ -137,7 +137,7 @@ export function decodeBandwidthReservations(value: unknown, skip: SkipHandler) {
   const decode = (job: Json) => ({
     namespace: text(job, "Namespace"),
     jobId: text(job, "ID"),
-    kbit: promisedKbit(decodeMeta(job["Meta"])),
+    kbit: reservedBandwidthKbit(decodeMeta(job["Meta"])),
   });
   return decodeEach(value, "jobs", decode, skip);
 }
@@ -181,7 +181,7 @@ function resourcesOf(value: unknown, path: string): Resources {
  * Decodes `GET /v1/node/ID/allocations`. Only allocations that the client stops when it is disconnected from the
  * servers count.
  */
-export function decodeStopsOnClient(value: unknown) {
+export function decodeDisconnectStops(value: unknown) {
   const stops = objects(value, "allocations").flatMap((entry) => {
     const group =
       list(optionalObject(entry, "Job"), "TaskGroups").find(({ Name }) => Name === entry["TaskGroup"]) ?? {};
@@ -342,15 +342,15 @@ export function decodeNodeAllocation(entry: Json) {
   const job = object(entry["Job"], "Job");
   const own = optionalObject(entry, "NetworkStatus")["Address"];
   const given = decodeJobAllocation({ ...entry, JobVersion: job["Version"] });
-  if (recordable(given.id) !== given.id) throw new ShapeError("ID is not an allocation ID");
+  if (sanitizeText(given.id) !== given.id) throw new ShapeError("ID is not an allocation ID");
   const drivers = tasksOf(job, given.taskGroup).map((task) =>
-    recordable(string(task, "Driver"), MAX_DRIVER_NAME_LENGTH),
+    sanitizeText(string(task, "Driver"), MAX_DRIVER_NAME_LENGTH),
   );
   return {
     ...given,
-    jobId: recordable(given.jobId),
-    namespace: recordable(given.namespace),
-    taskGroup: recordable(given.taskGroup),
+    jobId: sanitizeText(given.jobId),
+    namespace: sanitizeText(given.namespace),
+    taskGroup: sanitizeText(given.taskGroup),
     tasks: withRecordableNames(given.tasks),
     /** This is the job's unmodified JSON. */
     job,
@@ -372,9 +372,9 @@ export function decodeNodeAllocation(entry: Json) {
 function withRecordableNames<T>(tasks: ReadonlyMap<string, T>): Map<string, T> {
   const named = new Map<string, T>();
   for (const [given, task] of tasks) {
-    let name = recordable(given);
+    let name = sanitizeText(given);
     for (let number = 2; name !== given && (named.has(name) || tasks.has(name)); number += 1)
-      name = recordable(`${number}:${given}`);
+      name = sanitizeText(`${number}:${given}`);
     named.set(name, task);
   }
   return named;
@@ -409,7 +409,7 @@ const MAX_SIGNAL = 255;
 export function decodeEvent(entry: Json) {
   const { DisplayMessage, ExitCode, Signal } = entry;
   /** Examples of types are `Received`, `Driver Failure` and `Started`. */
-  const type = recordable(string(entry, "Type"));
+  const type = sanitizeText(string(entry, "Type"));
   const hasEnded = type === "Terminated";
   return omitUndefined({
     type,
@@ -434,7 +434,7 @@ export function decodePorts(value: unknown) {
       : [
           {
             label: string(port, "Label"),
-            address: recordable(text(port, "HostIP"), MAX_ADDRESS_LENGTH),
+            address: sanitizeText(text(port, "HostIP"), MAX_ADDRESS_LENGTH),
             port: port["Value"],
           },
         ],

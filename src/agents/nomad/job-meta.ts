@@ -6,7 +6,7 @@
  * it can contain secrets.
  */
 import {
-  as,
+  converted,
   type Field,
   int,
   list,
@@ -14,12 +14,12 @@ import {
   MAX_U32,
   message,
   name,
-  type Of,
+  type RecordOf,
   optional,
 } from "../../beacon/records/fields.js";
 import { NAME_RULE } from "../../beacon/records/record.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
-import { json, lax, named } from "../json-fields.js";
+import { jsonString, absentIfInvalid, jsonObject } from "../json-fields.js";
 
 /** The ID of every job that the sidecar places starts with this prefix. The rest is derived from the request ID. */
 export const JOB_PREFIX = "ibrl-";
@@ -27,17 +27,17 @@ export const JOB_PREFIX = "ibrl-";
 const META_PREFIX = "ibrl_";
 
 /** This is the default `kill_timeout` of Nomad and of the job templates. */
-export const DEFAULT_KILL_MS = 5_000;
+export const DEFAULT_KILL_TIMEOUT_MS = 5_000;
 
 /** This `meta` key holds the request's policy file, in base64. */
-export const POLICY_META = "ibrl_policy";
+export const POLICY_META_KEY = "ibrl_policy";
 
 /** This `meta` key reserves outgoing bandwidth, in Mbit/s, for each allocation of a job. Any Nomad job can set it. */
 export const BANDWIDTH_META_KEY = "ibrl_bandwidth_mbit";
 export const MAX_BANDWIDTH_MBIT = 1_000_000;
 
 /** Returns the bandwidth that the job's `meta` reserves, in kbit/s. Returns 0 if the key is absent or invalid. */
-export function promisedKbit(meta: ReadonlyMap<string, string>): number {
+export function reservedBandwidthKbit(meta: ReadonlyMap<string, string>): number {
   return parseMbitAsKbit(meta.get(BANDWIDTH_META_KEY));
 }
 
@@ -60,7 +60,7 @@ const MAX_TRIED_NODES = 64;
 const MAX_PASSED_OVER_NODES = 10;
 const MAX_REASON_LENGTH = 300;
 
-export interface PassedOver {
+export interface PassedOverNode {
   node: string;
   reason: string;
 }
@@ -84,31 +84,31 @@ const placedFields = {
   /** After that stop, the tasks have this time to exit before they are killed. */
   killMs: count,
   /** If Nomad restarts the job on the same node, the new allocation has this job version and this stop delay. */
-  again: lax(named({ version: count, stopAfterMs: count })),
+  again: absentIfInvalid(jsonObject({ version: count, stopAfterMs: count })),
   /** These nodes ranked higher but could not run the job. The field is absent if there were none. */
   passedOver: {
-    read: (value: unknown) => passedOverIn(value).passedOver,
-    write: (value: readonly PassedOver[]) => value,
-  } as Field<readonly PassedOver[] | undefined>,
+    read: (value: unknown) => parsePassedOver(value).passedOver,
+    write: (value: readonly PassedOverNode[]) => value,
+  } as Field<readonly PassedOverNode[] | undefined>,
 };
 /** Records the node on which a job is placed, and the moves that led there. */
-export interface Placed extends Of<typeof placedFields> {}
+export interface PlacementMeta extends RecordOf<typeof placedFields> {}
 
-const orderCodec = named({
+const orderCodec = jsonObject({
   imageRef: matching(IMAGE_REF),
   cores: count,
   memoryMb: count,
-  ports: list(named({ host: port, workload: port }), MAX_PORTS),
+  ports: list(jsonObject({ host: port, workload: port }), MAX_PORTS),
 });
 /** This codec reads and writes the request as the WorkloadSource that signed records contain. */
-const source = as(
+const source = converted(
   message(
     {
       requestId: matching(REQUEST_ID),
-      name: lax(matching(WORKLOAD_NAME)),
+      name: absentIfInvalid(matching(WORKLOAD_NAME)),
       decisionId: matching(DECISION_ID),
-      generation: json(int(MAX_U32, 1)),
-      order: json(orderCodec),
+      generation: jsonString(int(MAX_U32, 1)),
+      order: jsonString(orderCodec),
       allowOverlap: { read: (text: unknown) => text === "true", write: String } as Field<boolean>,
     },
     undefined,
@@ -122,7 +122,7 @@ const fields = {
   source: { ...source, wire: "" },
   orderHash: matching(/^\w+$/),
   /** The job reserves this much CPU. If the field is absent, the job reserves 1,000 MHz per core. */
-  cpuMhz: lax(json(count)),
+  cpuMhz: absentIfInvalid(jsonString(count)),
   /** The field is absent or 0 if the job reserves no bandwidth. */
   bandwidthMbit: {
     read: (text) => parseMbitAsKbit(text as string | undefined) / 1_000 || undefined,
@@ -139,12 +139,12 @@ const fields = {
     write: (bytes) => Buffer.from(bytes).toString("base64"),
   }),
   /** The field is absent in jobs that other programs wrote. The sidecar does not move those jobs. */
-  placed: lax(json(named(placedFields))),
+  placed: absentIfInvalid(jsonString(jsonObject(placedFields))),
 };
-export interface JobMeta extends Of<typeof fields> {}
+export interface JobMeta extends RecordOf<typeof fields> {}
 const META_CODEC = message(fields, undefined, META_PREFIX);
 
-export function metaOf(meta: JobMeta): Record<string, string> {
+export function encodeJobMeta(meta: JobMeta): Record<string, string> {
   return omitUndefined(META_CODEC.write(meta) as Record<string, string>);
 }
 
@@ -152,15 +152,15 @@ export function metaOf(meta: JobMeta): Record<string, string> {
  * Returns undefined if the `meta` is not that of a placed job. The result is untrusted: anyone who may submit jobs can
  * write it.
  */
-export function readMeta(meta: ReadonlyMap<string, string>): JobMeta | undefined {
-  return lax(META_CODEC).read(Object.fromEntries(meta));
+export function decodeJobMeta(meta: ReadonlyMap<string, string>): JobMeta | undefined {
+  return absentIfInvalid(META_CODEC).read(Object.fromEntries(meta));
 }
 
 /**
  * Validates and truncates the list of skipped nodes. It must be short, because Nomad passes `meta` to the task as
  * environment variables.
  */
-export function passedOverIn(value: unknown): { passedOver?: readonly PassedOver[] } {
+export function parsePassedOver(value: unknown): { passedOver?: readonly PassedOverNode[] } {
   const all = (Array.isArray(value) ? value : []).flatMap((each: unknown) => {
     const { node, reason } = (each ?? {}) as Record<string, unknown>;
     return typeof node === "string" && NAME_RULE.test(node) && typeof reason === "string"

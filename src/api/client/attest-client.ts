@@ -1,5 +1,5 @@
 /** Requests a signed attestation from a sidecar with the event BEACON_ATTEST. */
-import type { Asked } from "../../beacon/trust/attestation.js";
+import type { ExpectedAttestation } from "../../beacon/trust/attestation.js";
 import { cluster, ibrl } from "../../proto/messages.js";
 import { ApiError } from "../messages/api-error.js";
 import { callSidecar } from "./client.js";
@@ -10,8 +10,8 @@ const { BeaconAttestation, ClusterEvent } = cluster.services.api;
 const ATTESTATION_TYPE_URL = "type.googleapis.com/cluster.services.api.BeaconAttestation";
 
 /** Resolves with the sealed attestation, which the caller must verify. Rejects with ApiError. */
-export async function askToAttest(
-  { type, nonce, workload = "" }: Asked,
+export async function requestAttestation(
+  { type, nonce, workload = "" }: ExpectedAttestation,
   options: CallOptions,
 ): Promise<{ nodeId: string; sealed: Uint8Array }> {
   const attestation_data = ibrl.v1.AttestationRequest.encode({ nonce: Buffer.from(nonce, "hex"), workload }).finish();

@@ -5,7 +5,7 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { MethodDefinition } from "@grpc/grpc-js";
 import type { NodeView, DependencyOutage } from "../../beacon/trust/node-view.js";
-import { judged } from "../../beacon/quality/judged.js";
+import { withPeerMeasurements } from "../../beacon/quality/judged.js";
 import type { cluster } from "../../proto/messages.js";
 import { ApiError } from "../messages/api-error.js";
 import { ClusterServiceDefinition } from "../messages/service-definition.js";
@@ -50,7 +50,7 @@ export async function listCluster(options: ListOptions): Promise<Listing> {
     if (signal?.aborted === true) throw new ApiError("cancelled", address, `the listing from ${address} was cancelled`);
     views.push(viewOf(message, nowMs()));
   }
-  const listing = { views: judged(views, nowMs()), silent: dependencyOutagesOf(answer) };
+  const listing = { views: withPeerMeasurements(views, nowMs()), silent: dependencyOutagesOf(answer) };
   return served === undefined || served === null || served === ""
     ? listing
     : { ...listing, servedReputationSha256: served };

@@ -4,7 +4,7 @@
  */
 import type { ProbeSample } from "../../beacon/quality/statistics.js";
 import type { ibrl } from "../../proto/messages.js";
-import type { ProbeOrder } from "../../sidecar/probe/asked-probes.js";
+import type { OnDemandProbeRequest } from "../../sidecar/probe/asked-probes.js";
 import type { ScanFigures } from "../../sidecar/probe/scan/asked-scan.js";
 import { ProbesDefinition } from "../messages/service-definition.js";
 import { PROBE_ORDER, PROBED_HOST, type ProbedHost, SCAN_FIGURES } from "../messages/tables.js";
@@ -31,8 +31,8 @@ const OUTCOMES = [
 /**
  * Resolves when all probes are done or the signal aborts. Rejects with ApiError, or with an error that `onHost` throws.
  */
-export async function askToProbe(
-  request: ProbeOrder,
+export async function requestProbes(
+  request: OnDemandProbeRequest,
   { onHost, onSample }: { onHost: (host: ProbedHost) => void; onSample: (sample: ProbeSample) => void },
   options: CallOptions,
 ): Promise<ProbeRunResult> {
@@ -62,7 +62,7 @@ export async function askToProbe(
 /**
  * Resolves with an empty refusal if the signal aborts. Rejects with ApiError, or with an error that `onHost` throws.
  */
-export async function askToScan(
+export async function requestScan(
   request: { host: string; port: number },
   onHost: (host: ProbedHost) => void,
   options: CallOptions,

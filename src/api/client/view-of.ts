@@ -15,16 +15,16 @@ import {
 import {
   federatedName,
   isTrusted,
-  isShown,
+  hasVisibleValues,
   NODE_FAULTS,
   type NodeFault,
   type NodeView,
-  SILENCE_REASONS,
+  OUTAGE_REASONS,
   NO_DATE,
   type DependencyOutage,
   SOURCE_NAMES,
 } from "../../beacon/trust/node-view.js";
-import { recordable } from "../../beacon/records/fields.js";
+import { sanitizeText } from "../../beacon/records/fields.js";
 import { decodeState, policyMessage } from "../../beacon/records/state-codec.js";
 import type { Beacon, NodeState } from "../../beacon/records/record.js";
 import { TRUST_STATES, type TrustState } from "../../beacon/trust/trust-state.js";
@@ -89,7 +89,7 @@ export function viewOf(message: NodeStateMessage, nowMs: number): NodeView {
   if (detail !== undefined) view.detail = printable(detail);
   if (!isTrusted(trust)) {
     // An untrusted node keeps its records only if they verify and the sidecar itself shows them, as in trust mode open.
-    if (!records.ok || !isShown(trust) || message.trust !== trust) return view;
+    if (!records.ok || !hasVisibleValues(trust) || message.trust !== trust) return view;
   }
   if (records.ok && records.beacon !== undefined) view.beacon = records.beacon;
   if (records.ok && records.state !== undefined) view.state = records.state;
@@ -119,7 +119,7 @@ function faultOf({ fault, fault_since_ms: since, in_maintenance }: NodeStateMess
 export function dependencyOutagesOf({ silent_sources: outages }: NodesStateMessage): DependencyOutage[] {
   return (outages ?? []).flatMap(({ source, reason, detail, since_ms: sinceMs, for_ms: forMs }) => {
     const name = SOURCE_NAMES.find((known) => known === source);
-    const knownReason = SILENCE_REASONS.find((known) => known === reason) ?? "no-answer";
+    const knownReason = OUTAGE_REASONS.find((known) => known === reason) ?? "no-answer";
     if (name === undefined) return [];
     return [
       {
@@ -284,5 +284,5 @@ function comparable(value: BeaconMessage[keyof BeaconMessage]): string {
 
 /** Sanitizes and truncates a text from the server, because it will be printed on a terminal. */
 function printable(text: string): string {
-  return recordable(text, 512);
+  return sanitizeText(text, 512);
 }

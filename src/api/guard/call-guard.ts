@@ -116,7 +116,7 @@ export class CallGuard {
             deliverPendingRequest();
           },
           onReceiveHalfClose: (next) => {
-            if (!isStream) endRequest = connections.working(peer);
+            if (!isStream) endRequest = connections.beginRequest(peer);
             restartTimeout();
             next();
           },

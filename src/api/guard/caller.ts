@@ -65,7 +65,7 @@ export class CallerGuard {
    * any client with a verified certificate. Other clients need the same credentials as for a change. `address` is the
    * client's IP address. Rejects with CallerError.
    */
-  async admitReader(credentials: Credentials, address: string, signal?: AbortSignal): Promise<void> {
+  async admitLocal(credentials: Credentials, address: string, signal?: AbortSignal): Promise<void> {
     if (credentials.identities.length === 0 && !isLocalAddress(address)) await this.admit(credentials, signal);
   }
 

@@ -7,7 +7,7 @@ import { X509Certificate } from "node:crypto";
 import { statSync } from "node:fs";
 import { createSecureContext, type Server, type TlsOptions } from "node:tls";
 import type { Logger } from "pino";
-import { pemAt } from "../../agents/pem.js";
+import { readPemFile } from "../../agents/pem.js";
 import type { Clock } from "../../runtime/clock.js";
 import { every } from "../../runtime/loops.js";
 import { SettingsError } from "../../runtime/settings.js";
@@ -124,9 +124,9 @@ function fileStampOf({ certFile, keyFile, clientCaFile }: TlsPaths): string {
 /** Throws SettingsError if a file cannot be read or the key does not match the certificate. */
 function readPemFiles({ certFile, keyFile, clientCaFile }: TlsPaths): PemFiles {
   const pem = {
-    cert: pemAt("--tls-cert-file", certFile, "certificate"),
-    key: pemAt("--tls-key-file", keyFile, "private key"),
-    ca: pemAt("--tls-client-ca-file", clientCaFile, "certificate"),
+    cert: readPemFile("--tls-cert-file", certFile, "certificate"),
+    key: readPemFile("--tls-key-file", keyFile, "private key"),
+    ca: readPemFile("--tls-client-ca-file", clientCaFile, "certificate"),
   };
   try {
     createSecureContext(pem);

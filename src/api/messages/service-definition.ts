@@ -42,7 +42,7 @@ interface Codec<P> {
 }
 
 export const SERVICE_NAME = "cluster.services.api.ClusterService";
-export const NETWORK_NAME = "ibrl.v1.BeaconNetwork";
+export const FEDERATION_SERVICE_NAME = "ibrl.v1.BeaconNetwork";
 
 export const ClusterServiceDefinition = defineService(SERVICE_NAME, cluster.services.api, {
   Spawn: ["VmSpawnRequest", "VmSpawnResponse", "authenticated"],
@@ -69,7 +69,7 @@ export const ProbesDefinition = defineService("ibrl.v1.Probes", ibrl.v1, {
   Scan: ["ScanRequest", "stream ProbeAnswer", "local"],
 });
 
-export const BeaconNetworkDefinition = defineService(NETWORK_NAME, ibrl.v1, {
+export const BeaconNetworkDefinition = defineService(FEDERATION_SERVICE_NAME, ibrl.v1, {
   Attest: ["NetworkStatement", "NetworkAnswer", "public"],
   Heartbeat: ["stream NetworkStatement", "stream NetworkAnswer", "public"],
   ListNodes: ["NetworkQuery", "NetworkNodes", "public"],
@@ -79,7 +79,7 @@ export const BeaconNetworkDefinition = defineService(NETWORK_NAME, ibrl.v1, {
 
 const identity = (bytes: Buffer) => bytes;
 /** A method with these serializers sends bytes that its handler has already encoded, so the handler can cache them. */
-export const AS_BYTES = { responseSerialize: identity, responseDeserialize: identity };
+export const PRE_ENCODED_RESPONSE = { responseSerialize: identity, responseDeserialize: identity };
 
 function defineService<M, const T extends Readonly<Record<string, MethodRow<M>>>>(
   name: string,

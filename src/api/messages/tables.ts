@@ -4,22 +4,23 @@
  */
 import { type Field, type Fields, flag, list, message, optional } from "../../beacon/records/fields.js";
 import type { ibrl } from "../../proto/messages.js";
-import type { AskedHost, ProbeOrder } from "../../sidecar/probe/asked-probes.js";
+import type { ProbedNode, OnDemandProbeRequest } from "../../sidecar/probe/asked-probes.js";
 import type { ScanFigures } from "../../sidecar/probe/scan/asked-scan.js";
 
 /** `consulStatus` is any string here, because a sidecar of a later release can send new values. */
-export type ProbedHost = Omit<AskedHost, "consulStatus"> & { consulStatus: string };
+export type ProbedHost = Omit<ProbedNode, "consulStatus"> & { consulStatus: string };
 
 export interface MessageCodec<M, T> {
   read(message: M): T;
   write(value: T): M;
 }
-export const table = <M, T>(fields: Fields): MessageCodec<M, T> => message(fields) as unknown as MessageCodec<M, T>;
+export const messageCodec = <M, T>(fields: Fields): MessageCodec<M, T> =>
+  message(fields) as unknown as MessageCodec<M, T>;
 
 export const text: Field<string> = { read: (value) => (value ?? "") as string, write: (value) => value };
 export const number: Field<number> = { read: (value) => Number(value ?? 0), write: (value) => value };
 
-export const PROBE_ORDER = table<ibrl.v1.ProbeRequest.$Properties, ProbeOrder>({
+export const PROBE_ORDER = messageCodec<ibrl.v1.ProbeRequest.$Properties, OnDemandProbeRequest>({
   host: text,
   port: number,
   count: number,
@@ -29,7 +30,7 @@ export const PROBE_ORDER = table<ibrl.v1.ProbeRequest.$Properties, ProbeOrder>({
   giveUpAfter: number,
 });
 
-export const PROBED_HOST = table<ibrl.v1.ProbedHost.$Properties, ProbedHost>({
+export const PROBED_HOST = messageCodec<ibrl.v1.ProbedHost.$Properties, ProbedHost>({
   node: text,
   address: text,
   port: number,
@@ -39,7 +40,7 @@ export const PROBED_HOST = table<ibrl.v1.ProbedHost.$Properties, ProbedHost>({
   isGuest: flag,
 });
 
-export const SCAN_FIGURES = table<ibrl.v1.ScanFigures.$Properties, ScanFigures>({
+export const SCAN_FIGURES = messageCodec<ibrl.v1.ScanFigures.$Properties, ScanFigures>({
   rounds: number,
   replies: list(number, Infinity),
   rttUs: optional(number),

@@ -30,7 +30,7 @@ export interface ServerDeps {
   live: LiveView;
   history: LinkHistory;
   attestor: Attestor;
-  probes: Probe["asked"];
+  probes: Probe["onDemand"];
   calls: readonly FeatureCalls[];
   /** Returns the fields that features add to the response of /readyz. */
   featureStatus: () => Partial<ReadyStatus>;
@@ -115,7 +115,7 @@ function ownHostNames({ node }: Self, { consulHealth }: Agents): string[] {
  * is not ready if it has stopped publishing because another process uses its key.
  */
 function readyStatus(self: Self, { consulHealth, leftOut }: Agents): ReadyStatus {
-  const silent = consulHealth.silent();
+  const silent = consulHealth.outages();
   const items = leftOut.list();
   return {
     ready: self.newest !== undefined && !self.steppedDown && (self.joined || silent.length > 0),

@@ -161,7 +161,7 @@ export class GrpcPort {
   async #admit(access: AccessLevel, call: AnyServerCall, signal: AbortSignal): Promise<Caller | void> {
     const { guard } = this.options;
     if (access === "authenticated") return guard.admit(credentialsOf(call), signal);
-    if (access === "local") return guard.admitReader(credentialsOf(call), call.getPeer().replace(/:\d+$/, ""), signal);
+    if (access === "local") return guard.admitLocal(credentialsOf(call), call.getPeer().replace(/:\d+$/, ""), signal);
   }
 
   /**
@@ -218,7 +218,7 @@ export class GrpcPort {
     this.#closing.abort();
     if (!grace.signal.aborted) await clock.sleep(STATUS_FLUSH_MS, grace.signal);
     this.server.forceShutdown();
-    this.#connections.cutAll();
+    this.#connections.destroyAll();
   }
 }
 

@@ -2,7 +2,7 @@
  * The sidecar's gRPC server. It serves ClusterService, which clients of Vistara Hypercore also use, IBRL's own
  * services, and reflection.
  */
-import type { AskedProbes } from "../../sidecar/probe/asked-probes.js";
+import type { OnDemandProbes } from "../../sidecar/probe/asked-probes.js";
 import { EventsDefinition, ProbesDefinition, SERVICE_NAME } from "../messages/service-definition.js";
 import { grpcService } from "./calls.js";
 import { listCall, ListDefinition } from "./list-call.js";
@@ -17,7 +17,7 @@ import { reflectionService } from "./reflection.js";
 export interface GrpcApiOptions extends GrpcPortOptions {
   reader: ClusterReader;
   /** If the field is absent, the server does not offer the service Probes. */
-  probes?: Pick<AskedProbes, "run">;
+  probes?: Pick<OnDemandProbes, "run">;
   /** Each entry handles one event of the gRPC call Dispatch. */
   events?: readonly EventEntry[];
   calls?: readonly FeatureCalls[];

@@ -2,7 +2,7 @@
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { type HttpResponse, jsonResponse } from "./http-response.js";
-import { type HttpRequest, NO_PAGE, type ReadHandler, type RouteContext } from "./http-route.js";
+import { type HttpRequest, WEB_UI_NOT_FOUND, type ReadHandler, type RouteContext } from "./http-route.js";
 
 /**
  * These headers forbid the web UI to load anything from another origin, and forbid other sites to embed it in a frame.
@@ -19,7 +19,7 @@ const ICON_VARIANTS = ["good", "wait", "over", "degraded", "bad", "lost"];
 
 export function pageFile(name: string, contentType: string): ReadHandler {
   return async ({ page }, { query }) => {
-    if (page === undefined) return NO_PAGE;
+    if (page === undefined) return WEB_UI_NOT_FOUND;
     const variant = ICON_VARIANTS.find((each) => each === query.get("look"));
     const file = variant === undefined ? name : name.replace("any", variant);
     return { status: 200, body: await readFile(join(PAGE_DIRECTORY, file)), contentType, headers: SECURITY_HEADERS };
@@ -28,7 +28,7 @@ export function pageFile(name: string, contentType: string): ReadHandler {
 
 /** Streams the cluster's state as server-sent events for as long as the web UI is open. */
 export function streamLiveState({ page }: RouteContext): HttpResponse {
-  if (page === undefined) return NO_PAGE;
+  if (page === undefined) return WEB_UI_NOT_FOUND;
   const stream: HttpResponse["stream"] = async (send, sleep) => {
     let last = "";
     do {
@@ -36,17 +36,17 @@ export function streamLiveState({ page }: RouteContext): HttpResponse {
       // An unchanged state is sent as an SSE comment, which keeps the connection open and detects a closed client.
       await send(state === last ? ":\n\n" : `data: ${state}\n\n`);
       last = state;
-    } while (await sleep(page.live.everyMs));
+    } while (await sleep(page.live.refreshIntervalMs));
   };
   return { status: 200, body: "", contentType: "text/event-stream", stream };
 }
 
 /** Responds with the last 24 hours of the link that the query names, as in `?a=node-1&b=node-2`. */
 export function serveLinkHistory({ page }: RouteContext, { query }: HttpRequest): HttpResponse {
-  if (page === undefined) return NO_PAGE;
+  if (page === undefined) return WEB_UI_NOT_FOUND;
   return jsonResponse(200, {
     moments: page.history
-      .band(query.get("a") ?? "", query.get("b") ?? "", page.nowMs())
+      .daySeries(query.get("a") ?? "", query.get("b") ?? "", page.nowMs())
       .map((moment) => moment ?? null),
   });
 }

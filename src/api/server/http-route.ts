@@ -40,7 +40,7 @@ export type HttpMethod = "GET" | "HEAD" | "POST";
 export type Route = {
   methods: readonly HttpMethod[];
   /** A 405 response gives this reason, because clients of Vistara Hypercore expect other methods to work. */
-  whyNot?: string;
+  methodNotAllowedReason?: string;
   /** The response stays open for as long as the client wants. */
   isStream?: true;
 } & ({ read: ReadHandler } | { change: ChangeHandler });
@@ -49,4 +49,4 @@ export type Route = {
 export type Routes = Readonly<Record<string, Route>>;
 
 export const READ_METHODS: readonly HttpMethod[] = ["GET", "HEAD"];
-export const NO_PAGE = errorResponse(404, "this server has no page. /list has the nodes");
+export const WEB_UI_NOT_FOUND = errorResponse(404, "this server has no page. /list has the nodes");

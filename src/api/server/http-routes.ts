@@ -38,7 +38,7 @@ export function routeFor(
     return { refusal: errorResponse(404, `unknown path. Paths: ${[...routes.keys()].join(", ")}`) };
   if (route.methods.some((allowed) => allowed === method)) return { route };
   const allow = route.methods.join(", ");
-  const reason = route.whyNot === undefined ? "" : `: ${route.whyNot}`;
+  const reason = route.methodNotAllowedReason === undefined ? "" : `: ${route.methodNotAllowedReason}`;
   return { refusal: { ...errorResponse(405, `${path} needs ${allow}${reason}`), allow } };
 }
 

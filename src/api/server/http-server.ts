@@ -125,7 +125,7 @@ export class HttpApi {
     await (this.options.clock ?? systemClock).sleep(graceMs, grace.signal);
     this.#closing.abort();
     this.#server.closeAllConnections();
-    this.#connections.cutAll();
+    this.#connections.destroyAll();
     await closed;
   }
 
@@ -191,7 +191,7 @@ export class HttpApi {
     if (body === undefined) return errorResponse(413, `the body is longer than ${this.#limits.maxBodyBytes} bytes`);
     if (typeof result !== "function") return result;
     const { remoteAddress, remotePort } = request.socket;
-    const endRequest = this.#connections.working(`${remoteAddress}:${remotePort}`);
+    const endRequest = this.#connections.beginRequest(`${remoteAddress}:${remotePort}`);
     try {
       return await runHandler(() => result(body));
     } finally {

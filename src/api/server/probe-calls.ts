@@ -4,16 +4,22 @@
  */
 import { status } from "@grpc/grpc-js";
 import type { ibrl } from "../../proto/messages.js";
-import type { AskedEvent, AskedHost, AskedProbes, ProbeOrder, ScanOrder } from "../../sidecar/probe/asked-probes.js";
+import type {
+  OnDemandEvent,
+  ProbedNode,
+  OnDemandProbes,
+  OnDemandProbeRequest,
+  OnDemandScanRequest,
+} from "../../sidecar/probe/asked-probes.js";
 import type { ProbesDefinition } from "../messages/service-definition.js";
 import { PROBE_ORDER, PROBED_HOST, SCAN_FIGURES } from "../messages/tables.js";
 import { CallError, type Handlers } from "./calls.js";
 
 type ProbeResponse = ibrl.v1.ProbeAnswer.$Properties;
 
-export function probeCalls(probes: Pick<AskedProbes, "run">): Handlers<typeof ProbesDefinition> {
+export function probeCalls(probes: Pick<OnDemandProbes, "run">): Handlers<typeof ProbesDefinition> {
   const run = async (
-    request: ProbeOrder | ScanOrder,
+    request: OnDemandProbeRequest | OnDemandScanRequest,
     send: (response: ProbeResponse) => unknown,
     signal: AbortSignal,
   ) => {
@@ -29,7 +35,7 @@ export function probeCalls(probes: Pick<AskedProbes, "run">): Handlers<typeof Pr
   };
 }
 
-function responseOf(event: AskedEvent): ProbeResponse {
+function responseOf(event: OnDemandEvent): ProbeResponse {
   if ("refusal" in event)
     return {
       refusal: { reason: event.refusal, ...(event.host === undefined ? {} : { host: probedHostMessage(event.host) }) },
@@ -49,6 +55,6 @@ function responseOf(event: AskedEvent): ProbeResponse {
   };
 }
 
-function probedHostMessage(host: AskedHost): ibrl.v1.ProbedHost.$Properties {
+function probedHostMessage(host: ProbedNode): ibrl.v1.ProbedHost.$Properties {
   return PROBED_HOST.write({ ...host, consulStatus: host.consulStatus ?? "" });
 }

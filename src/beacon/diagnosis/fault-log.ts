@@ -6,9 +6,9 @@
  * faults are held back for a minute unless a scan confirms them, and their links are undecided meanwhile. If the node
  * is the cause, its peers report the fault without waiting.
  */
-import { SILENT_PROBES } from "../quality/node-summary.js";
+import { UNRESPONSIVE_AFTER_PROBES } from "../quality/node-summary.js";
 import { MAX_FAULTS, MAX_OTHER_FAULTS } from "../records/link-codec.js";
-import { type FaultCode, isPast, type LinkFault, type PeerFault, type ScanCoverage } from "../records/record.js";
+import { type FaultCode, isNotInFuture, type LinkFault, type PeerFault, type ScanCoverage } from "../records/record.js";
 import {
   type CountedProbe,
   type Interruption,
@@ -27,7 +27,7 @@ import {
   slownessEnd,
   detectSlowness,
 } from "./detectors.js";
-import { MEANINGS } from "./kinds.js";
+import { FAULT_CLASSIFICATION } from "./kinds.js";
 import { cutShort } from "./signed-faults.js";
 
 export type { CountedProbe };
@@ -70,7 +70,7 @@ interface LinkState {
 
 const COMMON_FAULT_HOLD_DOWN_MS = 60_000;
 /** A fault that returns within this time counts as the same fault. */
-export const PAUSE_MS = 120_000;
+export const FAULT_MERGE_WINDOW_MS = 120_000;
 const DAY_MS = 86_400_000;
 /**
  * A link flaps if interruptions begin within this time of each other. One longer than MAX_INTERRUPTION_MS is an outage
@@ -134,7 +134,7 @@ export class FaultLog {
    * normal.
    */
   isDelayed(peer: string): boolean {
-    return this.of(peer).some((fault) => isActive(fault) && MEANINGS[fault.what].kind === "slow");
+    return this.of(peer).some((fault) => isActive(fault) && FAULT_CLASSIFICATION[fault.what].kind === "slow");
   }
 
   /**
@@ -143,7 +143,8 @@ export class FaultLog {
    */
   judge(links: readonly ProbedLink[], nowMs: number, canJudge: boolean): void {
     const judged = links.map((link) => this.#evaluateLink(link, nowMs));
-    const isAlarm = ({ what, untilMs }: LinkFault): boolean => untilMs === undefined && MEANINGS[what].level === "bad";
+    const isAlarm = ({ what, untilMs }: LinkFault): boolean =>
+      untilMs === undefined && FAULT_CLASSIFICATION[what].level === "bad";
     const bad = judged.filter(({ followed, begun }) => [...followed, ...begun].some(isAlarm)).length;
     const isCommon = bad > 1 && bad * 2 > links.length;
     for (const { link, memory: state, followed, begun, badAtMs, interruption } of judged) {
@@ -197,9 +198,9 @@ export class FaultLog {
   #recentFaults(peer: string, nowMs: number): LinkFault[] {
     const { judgedMs = nowMs } = this.#links.get(peer) ?? {};
     const isUsual = (fault: LinkFault): boolean =>
-      isActive(fault) && MEANINGS[fault.what].kind === "slow" && nowMs - fault.sinceMs >= DAY_MS;
+      isActive(fault) && FAULT_CLASSIFICATION[fault.what].kind === "slow" && nowMs - fault.sinceMs >= DAY_MS;
     return (this.#faults.get(peer) ?? [])
-      .map((fault) => (nowMs - judgedMs < PAUSE_MS ? fault : cutShort(fault, judgedMs)))
+      .map((fault) => (nowMs - judgedMs < FAULT_MERGE_WINDOW_MS ? fault : cutShort(fault, judgedMs)))
       .map((fault): LinkFault => (isUsual(fault) ? { ...fault, untilMs: nowMs, becameUsual: true } : fault))
       .filter((fault) => isOfLastDay(fault, nowMs));
   }
@@ -283,7 +284,7 @@ function detectFlapping(series: readonly Interruption[], nowMs: number): LinkFau
   const [first, last] = [series[0], series.at(-1)];
   if (first === undefined || last === undefined || first === last) return undefined;
   const periodMs = series.reduce((max, { sinceMs }, i) => Math.max(max, sinceMs - (series[i - 1] ?? first).sinceMs), 0);
-  if (nowMs - last.untilMs > Math.max(PAUSE_MS, FLAP_PERIODS * periodMs)) return undefined;
+  if (nowMs - last.untilMs > Math.max(FAULT_MERGE_WINDOW_MS, FLAP_PERIODS * periodMs)) return undefined;
   const deadMs = series.reduce((sum, { sinceMs, untilMs }) => sum + untilMs - sinceMs, 0);
   const lossRatio = deadMs / (last.untilMs - first.sinceMs);
   return { what: "flapping", sinceMs: first.sinceMs, interruptions: series.length, lossRatio };
@@ -292,7 +293,7 @@ function detectFlapping(series: readonly Interruption[], nowMs: number): LinkFau
 /** Reports a stall for a while after it ended, because only the late replies at its end reveal it. */
 function detectStall(series: readonly Interruption[], nowMs: number): LinkFault | undefined {
   const last = series.at(-1);
-  if (last?.isStall !== true || nowMs - last.untilMs > PAUSE_MS) return undefined;
+  if (last?.isStall !== true || nowMs - last.untilMs > FAULT_MERGE_WINDOW_MS) return undefined;
   return { what: "host-stalled", sinceMs: last.sinceMs, rttUs: (last.untilMs - last.sinceMs) * 1_000 };
 }
 
@@ -317,24 +318,25 @@ function endOf({ untilMs }: LinkFault): number {
 }
 
 function isOfLastDay({ sinceMs, untilMs }: LinkFault, nowMs: number): boolean {
-  return isPast(untilMs ?? sinceMs, nowMs) && nowMs - (untilMs ?? nowMs) < DAY_MS;
+  return isNotInFuture(untilMs ?? sinceMs, nowMs) && nowMs - (untilMs ?? nowMs) < DAY_MS;
 }
 
 /** Sorts faults by their priority for being kept: active, bad, degraded, then interruptions. The newest wins a tie. */
 function comparePriority(a: LinkFault, b: LinkFault): number {
   const rank = (fault: LinkFault): number =>
-    isActive(fault) ? 0 : MEANINGS[fault.what].level === "bad" ? 1 : fault.what === "interruption" ? 3 : 2;
+    isActive(fault) ? 0 : FAULT_CLASSIFICATION[fault.what].level === "bad" ? 1 : fault.what === "interruption" ? 3 : 2;
   return rank(a) - rank(b) || endOf(b) - endOf(a);
 }
 
 function coversInterruption(fault: LinkFault, { sinceMs, untilMs }: Interruption): boolean {
-  const { kind, level } = MEANINGS[fault.what];
+  const { kind, level } = FAULT_CLASSIFICATION[fault.what];
   return level === "bad" && kind !== "slow" && fault.sinceMs <= untilMs && endOf(fault) >= sinceMs;
 }
 
 function addOrReopen(known: readonly LinkFault[], begun: LinkFault): LinkFault[] {
   const same = known.find(
-    ({ what, untilMs = 0, becameUsual }) => what === begun.what && !becameUsual && begun.sinceMs - untilMs < PAUSE_MS,
+    ({ what, untilMs = 0, becameUsual }) =>
+      what === begun.what && !becameUsual && begun.sinceMs - untilMs < FAULT_MERGE_WINDOW_MS,
   );
   if (same === undefined) return [...known, begun];
   const { untilMs: _, isCutShort: __, ...before } = same;
@@ -365,7 +367,7 @@ function updateFault(
     return { ...fault, untilMs: last?.untilMs ?? untilMs };
   }
   // The loss is not updated from probes to a node that has just died, because they would overstate it.
-  const isOutageBeginning = fault.what === "loss" && link.probes.slice(-SILENT_PROBES).every(isLost);
+  const isOutageBeginning = fault.what === "loss" && link.probes.slice(-UNRESPONSIVE_AFTER_PROBES).every(isLost);
   return now === undefined || isOutageBeginning ? fault : withFigures(fault, now);
 }
 

@@ -7,7 +7,7 @@ import type { LinkView } from "../quality/links.js";
 import { median } from "../quality/statistics.js";
 import type { NodeView } from "../trust/node-view.js";
 import { omitUndefined } from "../omit-undefined.js";
-import { compareKinds, type FindingKind, type Level, MEANINGS } from "./kinds.js";
+import { compareKinds, type FindingKind, type FaultLevel, FAULT_CLASSIFICATION } from "./kinds.js";
 import { beginningOf } from "./episodes.js";
 import {
   type LinkEndNames,
@@ -18,11 +18,11 @@ import {
   locateFaults,
   SCOPES,
 } from "./places.js";
-import { compareTrouble, linkKeyOf, type LinkIssue } from "./link-issue.js";
+import { compareIssues, linkKeyOf, type LinkIssue } from "./link-issue.js";
 
 export interface Finding extends Omit<FaultLocation, "issues"> {
   kind: FindingKind;
-  level: Level;
+  level: FaultLevel;
   /** The fault began at this time, in Unix milliseconds. */
   sinceMs?: number;
   /**
@@ -109,7 +109,7 @@ export function compareFindings(a: Finding, b: Finding): number {
     Number(a.level !== "bad") - Number(b.level !== "bad") ||
     rank(a) - rank(b) ||
     b.links - a.links ||
-    (a.worst && b.worst ? compareTrouble(a.worst, b.worst) : compareKinds(a, b))
+    (a.worst && b.worst ? compareIssues(a.worst, b.worst) : compareKinds(a, b))
   );
 }
 
@@ -141,7 +141,7 @@ function evidenceFor(
     [fromA?.half, fromB?.half].some((half) =>
       half?.faults?.some(
         ({ what, untilMs = 0 }) =>
-          kinds.has(MEANINGS[what].kind) && untilMs > Math.max(sinceMs, half.endMs - RECOVERY_SPREAD_MS),
+          kinds.has(FAULT_CLASSIFICATION[what].kind) && untilMs > Math.max(sinceMs, half.endMs - RECOVERY_SPREAD_MS),
       ),
     );
   const isGood = (link: LinkView): boolean => isDecided(link) && !hasJustRecovered(link);
@@ -179,7 +179,7 @@ function worstPerNode(places: readonly FaultLocation[], issues: readonly LinkIss
 
 /** Builds the finding for a location. Its kind is that of the location's first link issue. */
 function findingOf({ issues, ...place }: FaultLocation, inputs: DiagnosisInputs): Finding {
-  const alike = issues.filter(({ kind }) => kind === issues[0]?.kind).sort(compareTrouble);
+  const alike = issues.filter(({ kind }) => kind === issues[0]?.kind).sort(compareIssues);
   const worst = alike[0] as LinkIssue;
   const [node = ""] = place.nodes;
   // A single node's report cannot make another node bad.

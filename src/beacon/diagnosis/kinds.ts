@@ -23,10 +23,10 @@ export const FINDING_KINDS = [
 export type FindingKind = (typeof FINDING_KINDS)[number];
 
 /** `bad` raises an alarm. `degraded` is a warning, and no workload is moved for it. */
-export const LEVELS = ["bad", "degraded"] as const;
-export type Level = (typeof LEVELS)[number];
+export const FAULT_LEVELS = ["bad", "degraded"] as const;
+export type FaultLevel = (typeof FAULT_LEVELS)[number];
 
-export const MEANINGS: Readonly<Record<FaultCode, { kind: FindingKind; level: Level }>> = {
+export const FAULT_CLASSIFICATION: Readonly<Record<FaultCode, { kind: FindingKind; level: FaultLevel }>> = {
   "no-answer": { kind: "no-answer", level: "bad" },
   loss: { kind: "loss", level: "bad" },
   slow: { kind: "slow", level: "bad" },
@@ -45,8 +45,12 @@ export const MEANINGS: Readonly<Record<FaultCode, { kind: FindingKind; level: Le
 };
 
 /** Sorts the worst first: by level, and then by kind. */
-export function compareKinds(a: { kind: FindingKind; level: Level }, b: { kind: FindingKind; level: Level }): number {
+export function compareKinds(
+  a: { kind: FindingKind; level: FaultLevel },
+  b: { kind: FindingKind; level: FaultLevel },
+): number {
   return (
-    LEVELS.indexOf(a.level) - LEVELS.indexOf(b.level) || FINDING_KINDS.indexOf(a.kind) - FINDING_KINDS.indexOf(b.kind)
+    FAULT_LEVELS.indexOf(a.level) - FAULT_LEVELS.indexOf(b.level) ||
+    FINDING_KINDS.indexOf(a.kind) - FINDING_KINDS.indexOf(b.kind)
   );
 }

@@ -5,12 +5,12 @@
 import { provesFalseReport } from "../quality/join.js";
 import type { LinkEnd, LinkNode, LinkView } from "../quality/links.js";
 import type { LinkFault } from "../records/record.js";
-import { compareKinds, type FindingKind, type Level, MEANINGS } from "./kinds.js";
+import { compareKinds, type FindingKind, type FaultLevel, FAULT_CLASSIFICATION } from "./kinds.js";
 import { type CoarseKind, coarseKindOf } from "../earlier-releases.js";
 
 export interface LinkIssue extends Omit<LinkFault, "what" | "sinceMs"> {
   kind: FindingKind;
-  level: Level;
+  level: FaultLevel;
   what: CoarseKind;
   /** `from` and `to` give the worse direction. If that is unknown, `from` is an end that sends probes. */
   from: LinkNode;
@@ -20,7 +20,7 @@ export interface LinkIssue extends Omit<LinkFault, "what" | "sinceMs"> {
   /** The fault began at this time, in Unix milliseconds. The field is absent if neither end signed a start. */
   sinceMs?: number;
   /** The list names the ends that signed a fault of the link, each with the level of its worst fault. */
-  signers: readonly { node: string; level: Level }[];
+  signers: readonly { node: string; level: FaultLevel }[];
 }
 
 /** A claim is a fault as one end of the link reports it. */
@@ -91,14 +91,14 @@ export function linkIssueOf(link: LinkView, options: LinkIssueOptions = {}): Lin
 
 /** Converts a fault that `from` signed for its link with `to` into a link issue. */
 export function issueFromFault({ what, ...fault }: LinkFault, from: LinkNode, to: LinkNode): LinkIssue {
-  const { kind, level } = MEANINGS[what];
+  const { kind, level } = FAULT_CLASSIFICATION[what];
   const signers = [{ node: from.name, level }];
   return { kind, level, what: coarseKindOf(kind), from, to, lossRatio: 0, ...fault, signers };
 }
 
 /** Drops outages and losses that overlap a bad-path fault. They only mean that the regular probes took the bad path. */
 export function withoutPathSymptoms(faults: readonly LinkFault[]): LinkFault[] {
-  const paths = faults.filter(({ what }) => MEANINGS[what].kind === "some-paths");
+  const paths = faults.filter(({ what }) => FAULT_CLASSIFICATION[what].kind === "some-paths");
   const isExplained = ({ what, sinceMs, untilMs = Infinity }: LinkFault): boolean =>
     (what === "no-answer" || what === "loss") &&
     paths.some(({ untilMs: endMs = Infinity, ...path }) => endMs > sinceMs && path.sinceMs < untilMs);
@@ -117,16 +117,18 @@ function worstClaim(
   if (active.length === 0) return undefined;
   const claims = withoutPathSymptoms(active).map(({ what, ...fault }): ReportedFault => {
     const isBlocked = fault.tcpPasses === true && hasRunSince?.(peer.name, fault.sinceMs) === true;
-    return { ...fault, ...MEANINGS[what], ...(isBlocked && { kind: "probe-port" }) };
+    return { ...fault, ...FAULT_CLASSIFICATION[what], ...(isBlocked && { kind: "probe-port" }) };
   });
   return claims.sort(compareKinds)[0];
 }
 
 /** Judges a link by its values. This is needed only if both ends run release 0.1, which signs no faults. */
 function claimByValues({ rtt, lossRatio = 0 }: LinkView, usualUs: number | undefined): ReportedFault | undefined {
-  if (rtt === undefined && lossRatio === 1) return MEANINGS["no-answer"];
-  if (isLossy(lossRatio)) return MEANINGS.loss;
-  return rtt && usualUs !== undefined && isSlow(rtt.p50Us, usualUs) ? { ...MEANINGS.slow, usualUs } : undefined;
+  if (rtt === undefined && lossRatio === 1) return FAULT_CLASSIFICATION["no-answer"];
+  if (isLossy(lossRatio)) return FAULT_CLASSIFICATION.loss;
+  return rtt && usualUs !== undefined && isSlow(rtt.p50Us, usualUs)
+    ? { ...FAULT_CLASSIFICATION.slow, usualUs }
+    : undefined;
 }
 
 function disputeOf({ reason }: LinkView): ReportedFault | undefined {
@@ -134,7 +136,7 @@ function disputeOf({ reason }: LinkView): ReportedFault | undefined {
 }
 
 /** Sorts the worst issue first. */
-export function compareTrouble(a: LinkIssue, b: LinkIssue): number {
+export function compareIssues(a: LinkIssue, b: LinkIssue): number {
   return (
     compareKinds(a, b) ||
     (a.packetBytes ?? 0) - (b.packetBytes ?? 0) ||

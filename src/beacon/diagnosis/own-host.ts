@@ -11,7 +11,7 @@ import type { Finding } from "./findings.js";
 import type { FindingKind } from "./kinds.js";
 import { endsOf } from "./places.js";
 import type { LinkIssue } from "./link-issue.js";
-import { verdictOf } from "./verdict.js";
+import { clusterHealthOf } from "./verdict.js";
 
 export interface HostDiagnosis {
   /** The state is absent while none of the node's links has enough probes. */
@@ -45,7 +45,7 @@ export function diagnoseHost({ own, peers, isMember, isEnding, nowMs }: HostInpu
     trust: "first-use",
   }));
   const links = [...measuredLinks(read, nowMs), ...outer];
-  const verdict = verdictOf({ nodes: [...read, ...unread], links, silent: [], nowMs });
+  const verdict = clusterHealthOf({ nodes: [...read, ...unread], links, silent: [], nowMs });
   const troubles = [...verdict.bad, ...verdict.degraded].filter((issue) => endsOf(issue).includes(own.name));
   const signed = troubles.filter(({ signers }) => signers.some(({ node }) => node === own.name));
   const findings = verdict.findings.filter(({ kind, scope, nodes }) =>

@@ -6,8 +6,8 @@
  */
 import { omitUndefined } from "../omit-undefined.js";
 import { beginningOf, type Episode, episodeOf, groupBy, mergeEpisodes, overlapMs } from "./episodes.js";
-import { compareKinds, LEVELS } from "./kinds.js";
-import { compareTrouble, type LinkIssue } from "./link-issue.js";
+import { compareKinds, FAULT_LEVELS } from "./kinds.js";
+import { compareIssues, type LinkIssue } from "./link-issue.js";
 import { endsOf, type FaultLocation } from "./places.js";
 import type { SignedFault, SignedFaults } from "./signed-faults.js";
 import { findWideEpisodes } from "./wide-episodes.js";
@@ -62,7 +62,7 @@ function episodesOf(signed: SignedFaults): readonly Episode[] {
     return unexplained;
   }
 
-  for (const level of LEVELS) {
+  for (const level of FAULT_LEVELS) {
     const ofLevel = worstFirst.filter((fault) => fault.level === level);
     let remaining = groupByKind(ofLevel).flatMap(addWideEpisodes);
     // One node's links can also be bad in different ways, such as some dead and some lossy.
@@ -103,7 +103,7 @@ function linkEpisodeOf(fault: SignedFault): Episode {
 
 /** The past fault has the figures of the episode's worst link, and is cut short if its last signed fault was. */
 function pastFaultOf({ place, faults, pairs, sinceMs, untilMs }: Episode): PastFault {
-  const [worst] = [...faults].sort(compareTrouble) as [SignedFault];
+  const [worst] = [...faults].sort(compareIssues) as [SignedFault];
   const { from, to, signers: _signers, pair: _pair, isLasting: _isLasting, isCutShort: _cutShort, ...figures } = worst;
   const last = faults.reduce((latest, fault) => (fault.untilMs > latest.untilMs ? fault : latest));
   return {

@@ -9,7 +9,7 @@
  *
  * An undecided link is not evidence: it neither blames nor clears its ends.
  */
-import type { Level } from "./kinds.js";
+import type { FaultLevel } from "./kinds.js";
 import type { LinkIssue } from "./link-issue.js";
 
 export const SCOPES = ["link", "host", "boundary", "cluster"] as const;
@@ -76,13 +76,13 @@ export function locateFaults(evidence: LinkEvidence): FaultLocation[] {
 /**
  * Returns the other nodes that signed a fault of their link with `node`. If `level` is given, only that level counts.
  */
-export function witnessesOf(node: string, issues: readonly LinkIssue[], level?: Level): string[] {
+export function witnessesOf(node: string, issues: readonly LinkIssue[], level?: FaultLevel): string[] {
   const signers = issues.flatMap((issue) => (endsOf(issue).includes(node) ? issue.signers : []));
   const others = signers.filter((signer) => signer.node !== node && signer.level === (level ?? signer.level));
   return [...new Set(others.map((signer) => signer.node))];
 }
 
-export function isWitnessed(node: string, issues: readonly LinkIssue[], level: Level): boolean {
+export function isWitnessed(node: string, issues: readonly LinkIssue[], level: FaultLevel): boolean {
   return witnessesOf(node, issues, level).length >= MIN_WITNESSES;
 }
 

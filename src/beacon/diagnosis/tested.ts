@@ -2,7 +2,7 @@
 import type { LinkView } from "../quality/links.js";
 import { omitUndefined } from "../omit-undefined.js";
 
-export interface Tested {
+export interface TestCoverage {
   /** No link loses more than this, with 95 % confidence. */
   maxLossRatio: number;
   /** This counts the links without a successful scan, such as those to nodes with release 0.1 or 0.2. */
@@ -16,9 +16,9 @@ export interface Tested {
 }
 
 /** Returns undefined if there is no link. */
-export function testCoverageOf(links: readonly LinkView[]): Tested | undefined {
+export function testCoverageOf(links: readonly LinkView[]): TestCoverage | undefined {
   if (links.length === 0) return undefined;
-  const tested: Tested = { maxLossRatio: 0, unscanned: 0, tcp: true };
+  const tested: TestCoverage = { maxLossRatio: 0, unscanned: 0, tcp: true };
   let packetBytes = Infinity;
   let paths = Infinity;
   for (const { a, b, fromA, fromB, rtt } of links) {

@@ -5,9 +5,9 @@
 import { linksOfNode, type LinkView, measuredLinks } from "../quality/links.js";
 import type { NodeView } from "../trust/node-view.js";
 import { linkKeyOf } from "./link-issue.js";
-import type { Verdict } from "./verdict.js";
+import type { ClusterHealth } from "./verdict.js";
 
-type DownNodes = Pick<Verdict, "missed" | "known">;
+type DownNodes = Pick<ClusterHealth, "missed" | "known">;
 
 /** Gives each link of an unresponsive node total loss and no round-trip time. */
 export function withUnanswered(links: readonly LinkView[], nodes: readonly NodeView[], verdict: DownNodes): LinkView[] {

@@ -9,17 +9,17 @@ import type { TrustState } from "../trust/trust-state.js";
 import { isSettled, settlesInMs } from "../quality/judged.js";
 import { type LinkView, measuredLinks } from "../quality/links.js";
 import { compareFindings, type Finding, findingsOf, isDecided, isFailedInConsul } from "./findings.js";
-import type { FindingKind, Level } from "./kinds.js";
+import type { FindingKind, FaultLevel } from "./kinds.js";
 import { type PastFault, pastFaults, outageStartOf } from "./past.js";
 import { type LinkEndNames, endsOf } from "./places.js";
 import { signedFaultsOf } from "./signed-faults.js";
-import { type Tested, testCoverageOf } from "./tested.js";
-import { compareTrouble, linkKeyOf, type LinkIssue, linkIssueOf } from "./link-issue.js";
+import { type TestCoverage, testCoverageOf } from "./tested.js";
+import { compareIssues, linkKeyOf, type LinkIssue, linkIssueOf } from "./link-issue.js";
 
 export type { PastFault };
 
 /** The cluster's state is the first one in this list that applies. */
-export const VERDICTS = [
+export const CLUSTER_STATES = [
   "consul-silent",
   "hosts-down",
   "hosts-bad",
@@ -34,12 +34,12 @@ export const VERDICTS = [
 /** A node in one of these categories is counted, but does not affect the cluster's health. */
 export const EXCLUSION_REASONS = ["left", "maintenance", "no-sidecar", "other-cluster", "not-trusted"] as const;
 
-export interface Verdict {
-  state: (typeof VERDICTS)[number];
+export interface ClusterHealth {
+  state: (typeof CLUSTER_STATES)[number];
   /** The field is true if an operator should investigate. */
   isBad: boolean;
   /** `degraded` lies between good and bad. `unknown` means that too little has been measured. */
-  level: Level | "good" | "unknown";
+  level: FaultLevel | "good" | "unknown";
   /** The findings are sorted with the worst first. */
   findings: readonly Finding[];
   /** This counts the trusted nodes with a sidecar, including unresponsive ones. */
@@ -48,7 +48,7 @@ export interface Verdict {
   reached: number;
   silent: readonly DependencyOutage[];
   /** These nodes had a sidecar and are unresponsive. */
-  missed: readonly MissedHost[];
+  missed: readonly UnresponsiveHost[];
   /** These nodes are responsive, but a bad finding names them. The worst is first. */
   suspects: readonly SuspectHost[];
   /** The list has all bad links, worst first, except those of unresponsive nodes. */
@@ -56,7 +56,7 @@ export interface Verdict {
   /** The list has all degraded links, worst first, except those of unresponsive nodes. */
   degraded: readonly LinkIssue[];
   /** This says what the measured links were tested for. It is absent if no link is measured. */
-  tested?: Tested;
+  tested?: TestCoverage;
   /** These nodes have a pin conflict or an ID collision, or have equivocated. */
   refused: readonly { node: string; trust: TrustState }[];
   /**
@@ -89,7 +89,7 @@ interface HostDetails {
   workloads: readonly string[];
 }
 
-export interface MissedHost extends HostDetails {
+export interface UnresponsiveHost extends HostDetails {
   node: string;
   what: NodeFault["what"];
   /** The field is true if Consul reports the node as down. Otherwise the node is only unresponsive. */
@@ -137,21 +137,21 @@ const RECOVERY_SHOWN_MS = 300_000;
  */
 const MIN_UPTIME_MS = 20_000;
 /** Each node has links to this many peers, or to all peers in a smaller cluster. */
-export const USUAL_LINKS = 8;
+export const LINKS_PER_NODE = 8;
 
-export function verdictOf({
+export function clusterHealthOf({
   nodes,
   silent,
   nowMs,
   links = measuredLinks(nodes, nowMs),
   badAfterMs,
-}: ClusterHealthInputs): Verdict {
+}: ClusterHealthInputs): ClusterHealth {
   const outages = silent.filter((one) => one.source === "this-host" || hidesNodes(one, silent));
   const byName = new Map(nodes.map((view) => [view.name, view]));
   const aside = { left: 0, maintenance: 0, "no-sidecar": 0, "other-cluster": 0, "not-trusted": 0 };
   const known = new Map<string, AcknowledgedFault>();
-  const missed: MissedHost[] = [];
-  const refused: Verdict["refused"][number][] = [];
+  const missed: UnresponsiveHost[] = [];
+  const refused: ClusterHealth["refused"][number][] = [];
   /** Only the links between these nodes are diagnosed. */
   const present = new Map<string, NodeView>();
   for (const view of nodes) {
@@ -174,7 +174,7 @@ export function verdictOf({
   const signed = counted
     .filter(isSettled)
     .flatMap((link) => withCurrentValue(linkIssueOf(link, { usualUs: link.estimateUs, badAfterMs, hasRunSince }), link))
-    .sort(compareTrouble);
+    .sort(compareIssues);
   const issues = signed.filter((issue) => {
     const ends = endsOf(issue).flatMap((node) => {
       const untilMs = knownUntilMs(byName.get(node), nowMs);
@@ -216,7 +216,7 @@ export function verdictOf({
     measuring: waiting.waiting > 0,
     over: past[0] !== undefined && past[0].isCutShort !== true && past[0].untilMs > nowMs - RECOVERY_SHOWN_MS,
   });
-  const isBad = VERDICTS.indexOf(state) < VERDICTS.indexOf("measuring");
+  const isBad = CLUSTER_STATES.indexOf(state) < CLUSTER_STATES.indexOf("measuring");
   const isKnown = state === "good" || state === "over";
   return {
     state,
@@ -251,10 +251,10 @@ function withCurrentValue(issue: LinkIssue | undefined, { rtt, lossRatio = 1 }: 
 }
 
 /** Returns a function that looks up a link's bad or degraded issue. */
-export function troubledLinks({
+export function linkIssueLookup({
   bad,
   degraded,
-}: Pick<Verdict, "bad" | "degraded">): (link: Pick<LinkView, "a" | "b">) => LinkIssue | undefined {
+}: Pick<ClusterHealth, "bad" | "degraded">): (link: Pick<LinkView, "a" | "b">) => LinkIssue | undefined {
   const issues = new Map([...bad, ...degraded].map((issue) => [linkKeyOf(issue), issue]));
   return ({ a, b }) => issues.get(linkKeyOf({ from: a, to: b }));
 }
@@ -268,9 +268,9 @@ export function hidesNodes({ source, reason }: DependencyOutage, all: readonly D
   return source !== "this-host" && (source !== "consul-agent" || reason === "no-answer" || ofConsul.length > 1);
 }
 
-function stateOf(applies: Partial<Record<Verdict["state"], boolean>>): Verdict["state"] {
+function stateOf(applies: Partial<Record<ClusterHealth["state"], boolean>>): ClusterHealth["state"] {
   // With fewer than two nodes there is no link to wait for.
-  const order = VERDICTS.filter((state) => state !== "measuring" || applies["nothing-measured"] !== true);
+  const order = CLUSTER_STATES.filter((state) => state !== "measuring" || applies["nothing-measured"] !== true);
   return order.find((state) => applies[state]) ?? "good";
 }
 
@@ -294,7 +294,7 @@ function isUnresponsive({ alive, fault }: NodeView): boolean {
   return fault?.what === "agent-down" || fault?.what === "sidecar-down" || (fault?.what === "no-answer" && !alive);
 }
 
-function unresponsiveHostOf(view: NodeView, nodes: readonly NodeView[]): MissedHost {
+function unresponsiveHostOf(view: NodeView, nodes: readonly NodeView[]): UnresponsiveHost {
   const { name, alive, fault } = view;
   const reports = nodes.flatMap((other) =>
     other === view || isUnresponsive(other) || !isTrusted(other.trust)
@@ -331,7 +331,7 @@ function hasRun(view: NodeView | undefined, sinceMs: number, nowMs: number): boo
  * Sets `host.cause` if Consul's gossip fails because of the node's network or a blocked port, although the node is
  * running.
  */
-function attachNetworkCause(host: MissedHost, findings: readonly Finding[], issues: readonly LinkIssue[]): void {
+function attachNetworkCause(host: UnresponsiveHost, findings: readonly Finding[], issues: readonly LinkIssue[]): void {
   const cause = findings.find(({ scope, nodes }) => scope === "host" && nodes[0] === host.node);
   if (cause === undefined || cause.kind === "no-answer" || cause.kind === "disputed") return;
   // Only some faults prove that the node is running. The others may be from before it died.
@@ -344,7 +344,7 @@ function attachNetworkCause(host: MissedHost, findings: readonly Finding[], issu
  * Returns the finding for an unresponsive node. There is none if only its Consul agent is down, which is not a network
  * fault.
  */
-function findingOfUnresponsive({ node, what, sinceMs, witnesses, cause }: MissedHost): Finding[] {
+function findingOfUnresponsive({ node, what, sinceMs, witnesses, cause }: UnresponsiveHost): Finding[] {
   if (cause !== undefined) return [cause];
   if (what === "agent-down") return [];
   const since = sinceMs === undefined ? {} : { sinceMs };
@@ -372,8 +372,8 @@ function waitingLinks(
   hosts: readonly string[],
   links: readonly LinkView[],
   settled: ReadonlySet<LinkView>,
-): Pick<Verdict, "waiting" | "readyInMs" | "unlinked"> {
-  const isSmall = hosts.length <= USUAL_LINKS + 1;
+): Pick<ClusterHealth, "waiting" | "readyInMs" | "unlinked"> {
+  const isSmall = hosts.length <= LINKS_PER_NODE + 1;
   const counts = new Map(hosts.map((name) => [name, { settled: 0, new: 0 }]));
   for (const link of links)
     for (const { name } of [link.a, link.b]) {
@@ -390,7 +390,7 @@ function waitingLinks(
   // In a small cluster, each unlinked node will get a link to every other node. Each pair counts once.
   const expectedLinks = isSmall
     ? unlinkedCount * (hosts.length - unlinkedCount) + (unlinkedCount * (unlinkedCount - 1)) / 2
-    : unlinkedCount * USUAL_LINKS;
+    : unlinkedCount * LINKS_PER_NODE;
   const readyInMs = unsettled.reduce((longest, link) => Math.max(longest, settlesInMs(link)), 0);
   // A very long estimate is dropped, because one or two probes do not show the probe rate.
   const isKnown = expectedLinks === 0 && readyInMs > 0 && readyInMs < 60_000;

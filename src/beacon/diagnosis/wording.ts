@@ -38,7 +38,7 @@ export const KIND_WORDS: Readonly<Record<FindingKind, KindWords>> = {
 const MAX_LISTED_NODES = 3;
 
 /** Returns a text such as `node-3`, `node-1 → node-4`, `The line between zone a and zone b` or `The whole network`. */
-export function placeText({ scope, nodes, sides }: Pick<FaultLocation, "scope" | "nodes" | "sides">): string {
+export function locationText({ scope, nodes, sides }: Pick<FaultLocation, "scope" | "nodes" | "sides">): string {
   if (sides !== undefined) return `The line between ${sides.map(sideText).join(" and ")}`;
   return scope === "cluster" ? "The whole network" : nodes.join(" → ");
 }
@@ -50,11 +50,11 @@ export function findingText(finding: Finding): string {
   // A stall is a fault of a node, so the text names the stalled end instead of the link.
   const stalled =
     kind === "host-stalled" && scope === "link" ? (hint?.type === "stalled" ? hint.node : worst?.to.name) : undefined;
-  return `${stalled ?? placeText(finding)} ${KIND_WORDS[kind].verbs[0]}.`;
+  return `${stalled ?? locationText(finding)} ${KIND_WORDS[kind].verbs[0]}.`;
 }
 
 /** Returns the figures of a link issue, such as `12 % loss` or `41 ms (usually 0.5 ms)`. */
-export function troubleText(issue: Omit<LinkIssue, "from" | "to" | "signers" | "what" | "level">): string {
+export function linkIssueText(issue: Omit<LinkIssue, "from" | "to" | "signers" | "what" | "level">): string {
   const { kind, lossRatio, rttUs = 0, usualUs = 0, shareRatio = 0, packetBytes = 0, interruptions = 0 } = issue;
   switch (kind) {
     case "no-answer":

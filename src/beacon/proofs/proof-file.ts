@@ -6,9 +6,9 @@
  */
 import { isDeepStrictEqual } from "node:util";
 import { omitUndefined } from "../omit-undefined.js";
-import { BEACON, keyIn, type Purpose, verifyStatement, type Signed } from "../records/envelope.js";
-import { type Field, int, list, matching, message, type Of, optional, RecordError } from "../records/fields.js";
-import { isIncluded } from "../merkle.js";
+import { BEACON, unverifiedKeyOf, type Purpose, verifyStatement, type Signed } from "../records/envelope.js";
+import { type Field, int, list, matching, message, type RecordOf, optional, RecordError } from "../records/fields.js";
+import { verifyInclusion } from "../merkle.js";
 import { checkChain } from "./proof-chain.js";
 import { PROOF, PROOF_AGGREGATE, type ProofAggregate, type ProofSegment } from "./proof-record.js";
 import type { Beacon } from "../records/record.js";
@@ -34,7 +34,7 @@ const rootProofFields = {
   /** The path has the sibling hashes from the leaf to the root. */
   path: list(hash),
 };
-export interface RootPlace extends Of<typeof rootProofFields> {}
+export interface RootProof extends RecordOf<typeof rootProofFields> {}
 
 const chain = {
   segments: list(base64),
@@ -51,7 +51,7 @@ const fields = {
   /** Each rotation is a pair of envelopes, signed by the old key and by the new key. */
   rotations: list(list(base64, 2)),
 };
-export interface ProofFile extends Of<typeof fields> {}
+export interface ProofFile extends RecordOf<typeof fields> {}
 export const PROOF_FILE = message(fields);
 
 /**
@@ -85,12 +85,12 @@ export interface ProvedDecision {
 }
 
 /** Verifies a signed decision (src/policy) and returns how it ranks the given node, or why it is invalid. */
-export type DecisionOpener = (
+export type DecisionVerifier = (
   sealed: Uint8Array,
   node: string,
 ) => { ok: true; decision: ProvedDecision } | { ok: false; detail: string };
 
-export type ProofFileVerdict = { ok: true; chains: VerifiedChain[] } | VerificationFailure;
+export type ProofFileResult = { ok: true; chains: VerifiedChain[] } | VerificationFailure;
 
 /** This describes the first verification failure. `chain` and `position` count from 1. */
 export interface VerificationFailure {
@@ -148,8 +148,8 @@ export function proofFileText(file: ProofFile): string {
 export function verifyProofFile(
   content: unknown,
   trusted: ReadonlySet<string>,
-  verifyDecision: DecisionOpener,
-): ProofFileVerdict {
+  verifyDecision: DecisionVerifier,
+): ProofFileResult {
   return catchFailure(() => ({ chains: verifiedChainsOf(content, trusted, verifyDecision) }));
 }
 
@@ -157,7 +157,7 @@ export function verifyProofFile(
 export function verifiedChainsOf(
   content: unknown,
   trusted: ReadonlySet<string>,
-  verifyDecision: DecisionOpener,
+  verifyDecision: DecisionVerifier,
 ): VerifiedChain[] {
   const file = parseStrictly(PROOF_FILE, content);
   if (file === undefined) throw new VerificationError("file", "is not a proof file");
@@ -192,7 +192,7 @@ function verifyRotations(
   const waiting = new Map<number, { byOld: Buffer; byNew: Buffer; ends: string[] }>();
   for (const [i, [old = "", next = ""]] of sealed.entries()) {
     const [byOld, byNew] = [Buffer.from(old, "base64"), Buffer.from(next, "base64")];
-    const ends = [byOld, byNew].map((seal) => Buffer.from(keyIn(ROTATION, seal) ?? "").toString("hex"));
+    const ends = [byOld, byNew].map((seal) => Buffer.from(unverifiedKeyOf(ROTATION, seal) ?? "").toString("hex"));
     if (ends.includes("") || ends[0] === ends[1])
       throw new VerificationError("rotations", "it is not sealed by an old and a new key", i + 1);
     waiting.set(i + 1, { byOld, byNew, ends });
@@ -217,7 +217,7 @@ export interface KeyTrust {
 }
 
 interface ChainTrust extends KeyTrust {
-  verifyDecision: DecisionOpener;
+  verifyDecision: DecisionVerifier;
 }
 
 /** These fields say for which node and in which epoch a record was signed. */
@@ -235,12 +235,12 @@ function verifyNodeRecord<R extends SignedFor>(
 ): Signed<R> {
   const one = verifyStatement(purpose, Buffer.from(sealed, "base64"));
   if (!one.ok) throw new VerificationError(steps[0], `${one.reason}: ${one.detail}`, position);
-  const fault = keyFaultOf(one.signed, trust);
+  const fault = untrustedKeyReason(one.signed, trust);
   if (fault !== undefined) throw new VerificationError(steps[1], fault, position);
   return one.signed;
 }
 
-function verifyChain({ segments, beacons, decision, root }: Of<typeof chain>, trust: ChainTrust) {
+function verifyChain({ segments, beacons, decision, root }: RecordOf<typeof chain>, trust: ChainTrust) {
   const verifiedRecords = segments.map((sealed, i) =>
     verifyNodeRecord(PROOF, sealed, trust, ["signature", "key"], i + 1),
   );
@@ -299,7 +299,7 @@ function verifyBeacons(
 
 /** Checks that the signed Merkle root includes one of the segments, which was the newest when the root was signed. */
 function verifyRoot(
-  { sealed, index, path: hashes }: RootPlace,
+  { sealed, index, path: hashes }: RootProof,
   verifiedRecords: readonly Signed<ProofSegment>[],
   trust: KeyTrust,
 ): { aggregate: ProofAggregate; position: number } {
@@ -308,7 +308,7 @@ function verifyRoot(
     throw new VerificationError("root", `a root of ${record.datacenter}/${record.node}`);
   const path = hashes.map((hash) => Buffer.from(hash, "hex"));
   const at = verifiedRecords.findLastIndex(({ hash }) =>
-    isIncluded(Buffer.from(hash, "hex"), index, record.count, path, Buffer.from(record.root, "hex")),
+    verifyInclusion(Buffer.from(hash, "hex"), index, record.count, path, Buffer.from(record.root, "hex")),
   );
   if (at === -1) throw new VerificationError("root", "it holds none of the chain's segments");
   return { aggregate: record, position: at + 1 };
@@ -322,7 +322,10 @@ function isSameNode(a: SignedFor, b: SignedFor | undefined): boolean {
  * Returns why the record's key is not trusted, or undefined if it is. A key is valid only in its own epochs, so that
  * the holder of a replaced key cannot add later records.
  */
-export function keyFaultOf({ record, key }: Signed<SignedFor>, { trusted, rotations }: KeyTrust): string | undefined {
+export function untrustedKeyReason(
+  { record, key }: Signed<SignedFor>,
+  { trusted, rotations }: KeyTrust,
+): string | undefined {
   const own = rotations.filter(({ node, datacenter }) => node === record.node && datacenter === record.datacenter);
   for (const start of trusted) {
     const before = keysBefore(start, own);

@@ -8,12 +8,12 @@
  * trees of several sizes.
  */
 import { createHash } from "node:crypto";
-import { int, list, message, type Of, text } from "../records/fields.js";
-import { isIncluded, merkleTree } from "../merkle.js";
+import { int, list, message, type RecordOf, text } from "../records/fields.js";
+import { verifyInclusion, merkleTree } from "../merkle.js";
 import {
   type VerificationFailure,
   verifiedChainsOf,
-  type DecisionOpener,
+  type DecisionVerifier,
   verifyEachChain,
   VerificationError,
   parseStrictly,
@@ -42,10 +42,10 @@ const fields = {
   /** A merged file has all `count` proofs, and an extracted file has one. */
   proofs: list(message(proof)),
 };
-export interface MergedProofs extends Of<typeof fields> {}
+export interface MergedProofs extends RecordOf<typeof fields> {}
 
 /** In a failure, `chain` is the position of the allocation in the merged file, counted from 1. */
-export type MergedVerdict =
+export type MergedProofsResult =
   | { ok: true; aggregate: MergedProofs["aggregate"]; chains: VerifiedChain[] }
   | VerificationFailure;
 
@@ -83,7 +83,7 @@ export interface MergeInput {
 export function mergeProofs(
   inputs: readonly MergeInput[],
   trusted: ReadonlySet<string>,
-  verifyDecision: DecisionOpener,
+  verifyDecision: DecisionVerifier,
 ): MergedProofs {
   const found = new Map<string, { file: ProofFile; name: string }>();
   for (const { name, content } of inputs) {
@@ -146,8 +146,8 @@ export function verifyMerged(
   content: unknown,
   root: string | undefined,
   trusted: ReadonlySet<string>,
-  verifyDecision: DecisionOpener,
-): MergedVerdict {
+  verifyDecision: DecisionVerifier,
+): MergedProofsResult {
   return catchFailure(() => {
     const merged = parseMerged(content);
     if (merged === undefined) throw new VerificationError("file", "is not a file of proofs under a root");
@@ -181,7 +181,7 @@ function isUnderRoot(
   { count, root }: MergedProofs["aggregate"],
 ): boolean {
   const bytes = (hex: string) => Buffer.from(hex, "hex");
-  return isIncluded(leafOf(file, index, count), index, count, path.map(bytes), bytes(root));
+  return verifyInclusion(leafOf(file, index, count), index, count, path.map(bytes), bytes(root));
 }
 
 function parseMerged(content: unknown): MergedProofs | undefined {

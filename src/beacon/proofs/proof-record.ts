@@ -8,14 +8,14 @@ import { ibrl } from "../../proto/messages.js";
 import { omitUndefined } from "../omit-undefined.js";
 import type { Purpose, Signed } from "../records/envelope.js";
 import {
-  filled,
+  nonEmpty,
   hex,
   int,
   list,
   MAX_U32,
   message,
   name,
-  type Of,
+  type RecordOf,
   optional,
   payload,
   RecordError,
@@ -38,7 +38,7 @@ const span = {
    * If the allocation was not sampled for more than a period, this gives the reason. It is absent if the span ends with
    * a sample.
    */
-  gap: filled(text),
+  gap: nonEmpty(text),
   /**
    * This is the CPU use of all tasks at the span's end, in millionths of a core. It is absent if Nomad does not report
    * it.
@@ -52,7 +52,7 @@ const span = {
   traffic,
 };
 /** A span lasts from the end of the previous span to `endMs`. */
-export interface ProofSpan extends Of<typeof span> {}
+export interface ProofSpan extends RecordOf<typeof span> {}
 
 const event = {
   task: text,
@@ -62,7 +62,7 @@ const event = {
   signal: optional(int(MAX_U32)),
 };
 /** This is a task event as Nomad reports it. */
-export interface ProofEvent extends Of<typeof event> {}
+export interface ProofEvent extends RecordOf<typeof event> {}
 
 const subject = {
   node: name,
@@ -78,10 +78,10 @@ const subject = {
   jobHash: hash,
   driver: text,
   /** This decision placed the job. The field is absent if no sidecar placed it. */
-  decisionId: { ...filled(text), wire: "decision" },
+  decisionId: { ...nonEmpty(text), wire: "decision" },
 };
 /** The subject identifies the allocation that a chain describes. Nomad can update its job in place to a new version. */
-export interface ProofSubject extends Of<typeof subject> {}
+export interface ProofSubject extends RecordOf<typeof subject> {}
 
 const segment = {
   ...subject,
@@ -91,7 +91,7 @@ const segment = {
   beaconHash: { ...hash, wire: "beacon" },
   index: int(MAX_U32),
   /** This is the hash of the previous signed segment. It is absent at index 0. */
-  previousHash: { ...filled(hash), wire: "previous" },
+  previousHash: { ...nonEmpty(hash), wire: "previous" },
   fromMs: time,
   spans: list(
     message(span, ({ gap, cpuPpm, memoryBytes }) => {
@@ -107,7 +107,7 @@ const segment = {
   /** This is the index of the oldest segment that the node had not pruned. */
   keptFrom: int(MAX_U32),
 };
-export interface ProofSegment extends Of<typeof segment> {}
+export interface ProofSegment extends RecordOf<typeof segment> {}
 
 export const PROOF: Purpose<ProofSegment> = {
   domain: "ibrl/v1/proof",
@@ -137,7 +137,7 @@ const aggregate = {
   /** This is the Merkle root over the hashes of each chain's newest segment, in lower-case hex. */
   root: hash,
 };
-export interface ProofAggregate extends Of<typeof aggregate> {}
+export interface ProofAggregate extends RecordOf<typeof aggregate> {}
 
 export const PROOF_AGGREGATE: Purpose<ProofAggregate> = {
   domain: "ibrl/v1/proof-aggregate",

@@ -9,15 +9,15 @@ import { ibrl } from "../../proto/messages.js";
 import { parseSignedDocument, usagePrefix } from "../records/consul-documents.js";
 import type { Purpose, Signed } from "../records/envelope.js";
 import {
-  filled,
+  nonEmpty,
   hex,
   int,
   list,
-  mark,
+  trueOrAbsent,
   MAX_U32,
   message,
   name,
-  type Of,
+  type RecordOf,
   optional,
   payload,
   RecordError,
@@ -34,7 +34,7 @@ const MAX_ENTRIES = 10_000;
 const MAX_PERIOD_MS = 86_400_000;
 
 const carried = { bytesIn: int(), bytesOut: int() };
-export interface Carried extends Of<typeof carried> {}
+export interface ByteCounts extends RecordOf<typeof carried> {}
 const price = { ...optional(int()), wire: "price_microusd_per_gb" };
 
 const peer = {
@@ -48,7 +48,7 @@ const pricedPeer = {
   /** The price is present only if the traffic with this peer has another price than the row. */
   priceMicroUsdPerGb: price,
 };
-export interface UsagePeer extends Of<typeof pricedPeer> {}
+export interface UsagePeer extends RecordOf<typeof pricedPeer> {}
 
 const row = {
   allocation: text,
@@ -62,7 +62,7 @@ const row = {
   /** The list has the part of the row's bytes that was exchanged with each peer, sorted by key. */
   peers: list(message(pricedPeer), MAX_ENTRIES, (a, b) => comparePeers(a, b) < 0),
 };
-export interface UsageRow extends Of<typeof row> {}
+export interface UsageRow extends RecordOf<typeof row> {}
 
 const seen = {
   ...peer,
@@ -71,7 +71,7 @@ const seen = {
   meteredMs: int(),
 };
 /** This is the traffic that the signer exchanged with a workload on a peer. `key` and `node` identify that peer. */
-export interface UsageSeen extends Of<typeof seen> {}
+export interface UsageSeen extends RecordOf<typeof seen> {}
 
 const ENTRY_FIELDS = { rows: message(row), seen: message(seen) };
 
@@ -92,13 +92,13 @@ const statement = {
   /** The figures cover the period up to this time. */
   untilMs: int(),
   /** This is the SHA-256 of the node's previous signed report in lower-case hex. It is absent in the first one. */
-  previousHash: { ...filled(hex(HASH_BYTES)), wire: "previous" },
+  previousHash: { ...nonEmpty(hex(HASH_BYTES)), wire: "previous" },
   rows: list(message(row), MAX_ENTRIES, (a, b) => compareRows(a, b) < 0),
   /** The field is true if the operator set no price, so that the rows have the default price. */
-  isDefaultPrice: { ...mark, wire: "default_price" },
+  isDefaultPrice: { ...trueOrAbsent, wire: "default_price" },
   seen: list(message(seen), MAX_ENTRIES, (a, b) => compareSeen(a, b) < 0),
 };
-export interface UsageStatement extends Of<typeof statement> {}
+export interface UsageStatement extends RecordOf<typeof statement> {}
 
 /** The size limit keeps a report, in base64 inside a JSON document, below Consul's 512 KiB for a KV value. */
 export const USAGE: Purpose<UsageStatement> = {
@@ -164,7 +164,7 @@ export function usageKey(record: Pick<UsageStatement, "node" | "datacenter" | "p
 }
 
 /** Parses a traffic report's KV key into its node and period start. Returns undefined for any other key. */
-export function placeOfUsage(key: string): { node: string; periodStartMs: number } | undefined {
+export function parseUsageKey(key: string): { node: string; periodStartMs: number } | undefined {
   const [, node, start] = /([^/]+)\/(\d{1,16})-\d{1,6}$/.exec(key) ?? [];
   return node === undefined || start === undefined ? undefined : { node, periodStartMs: Number(start) };
 }
@@ -177,7 +177,7 @@ export interface UsageQuery {
   toMs: number;
 }
 
-export function isAskedFor(
+export function matchesUsageQuery(
   { node, fromMs, toMs }: UsageQuery,
   place: { node: string; periodStartMs: number },
 ): boolean {

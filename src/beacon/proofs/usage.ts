@@ -4,7 +4,7 @@
  */
 import type { Signed } from "../records/envelope.js";
 import {
-  type Carried,
+  type ByteCounts,
   compareStatements,
   isClosed,
   compareStrings,
@@ -28,7 +28,7 @@ const TOLERANCE_BYTES = 64 * 1024;
  */
 export type PeerVerdict = "agreed" | "differs" | "unconfirmed" | "open";
 
-interface PeerCount extends Carried {
+interface PeerCount extends ByteCounts {
   meteredMs: number;
 }
 
@@ -58,7 +58,7 @@ export function usageOf(statements: readonly Signed<UsageStatement>[]) {
   }
   const usages = [...found.values()].map((parts) => {
     const usage = sumOf(parts);
-    const sums = new Map<string, Carried & Pick<UsagePeer, "key" | "node">>();
+    const sums = new Map<string, ByteCounts & Pick<UsagePeer, "key" | "node">>();
     for (const { key, node, ...more } of parts.flatMap(({ row }) => row.peers))
       sums.set(key, { key, node, ...addBytes(sums.get(key), more) });
     const peers = [...sums.values()].map((peer) => {
@@ -122,7 +122,7 @@ function sumOf(parts: readonly ReportRow[]) {
     namespace,
     allocation,
     meteredMs: rows.reduce((ms, { meteredMs }) => ms + meteredMs, 0),
-    ...rows.reduce<Carried>(addBytes, NO_BYTES),
+    ...rows.reduce<ByteCounts>(addBytes, NO_BYTES),
     /** The list has each price that applied during the period, without duplicates. */
     pricesMicroUsdPerGb: [...new Set(prices)],
     /** The list has the hashes of the reports that were summed. */
@@ -173,7 +173,7 @@ function witnessesIn(statements: readonly Signed<UsageStatement>[]): Map<string,
  * Compares the node's count of its traffic with a peer (`peer`) with that peer's own count (`seen`) for a finished
  * period.
  */
-function compareCounts(peer: Carried, seen: PeerCount | undefined, meteredMs: number): PeerVerdict {
+function compareCounts(peer: ByteCounts, seen: PeerCount | undefined, meteredMs: number): PeerVerdict {
   if (seen === undefined) return "unconfirmed";
   if (isWithinTolerance(peer.bytesIn, seen.bytesIn) && isWithinTolerance(peer.bytesOut, seen.bytesOut)) return "agreed";
   // The peer misses traffic from before it learned of the workload, but it cannot have counted more than the node did.
@@ -204,12 +204,12 @@ function costFemtoUsd({ priceMicroUsdPerGb: price, peers, ...carried }: UsageRow
   );
 }
 
-function bytesOf({ bytesIn, bytesOut }: Carried): bigint {
+function bytesOf({ bytesIn, bytesOut }: ByteCounts): bigint {
   return BigInt(bytesIn) + BigInt(bytesOut);
 }
 
-const NO_BYTES: Carried = { bytesIn: 0, bytesOut: 0 };
+const NO_BYTES: ByteCounts = { bytesIn: 0, bytesOut: 0 };
 
-function addBytes(a: Carried | undefined, b: Carried): Carried {
+function addBytes(a: ByteCounts | undefined, b: ByteCounts): ByteCounts {
   return { bytesIn: (a?.bytesIn ?? 0) + b.bytesIn, bytesOut: (a?.bytesOut ?? 0) + b.bytesOut };
 }

@@ -11,7 +11,7 @@
 import { type BandwidthTest, DEFAULT_SKEW_MS, type NodeState } from "../records/record.js";
 import { type Capacity, isTrusted, type NodeView } from "../trust/node-view.js";
 
-export const TESTS_KEPT_MS = 7 * 86_400_000;
+export const TEST_RETENTION_MS = 7 * 86_400_000;
 /** Two rates count as equal if they differ by at most this share. */
 const RATE_TOLERANCE = 0.05;
 
@@ -99,7 +99,7 @@ export function ownCapacityOf(own: TestParticipant): Capacity | undefined {
 
 function recentTests({ bandwidthTests = [], issuedAtMs }: TestParticipant): BandwidthTest[] {
   return bandwidthTests.filter(
-    ({ endedAtMs }) => issuedAtMs - endedAtMs <= TESTS_KEPT_MS && endedAtMs - issuedAtMs <= DEFAULT_SKEW_MS,
+    ({ endedAtMs }) => issuedAtMs - endedAtMs <= TEST_RETENTION_MS && endedAtMs - issuedAtMs <= DEFAULT_SKEW_MS,
   );
 }
 

@@ -6,19 +6,19 @@
  */
 import { createHmac, hash } from "node:crypto";
 
-export const OBSERVERS = 100;
+export const OBSERVERS_PER_NODE = 100;
 
 const DAY_MS = 86_400_000;
 /** The next seed is published this long before it takes effect, so that the new observers can start probing. */
 const SEED_LEAD_TIME_MS = 7_200_000;
 
 /** Returns whether `observer` is sampled for `subject`, given the subject's seed and the number of nodes. */
-export function isDrawn(observer: string, subject: string, seed: string | undefined, nodes: number): boolean {
-  if (nodes <= OBSERVERS + 1) return true;
+export function isSampledObserver(observer: string, subject: string, seed: string | undefined, nodes: number): boolean {
+  if (nodes <= OBSERVERS_PER_NODE + 1) return true;
   return (
     seed !== undefined &&
     Number.parseInt(hash("sha256", `${seed} ${subject} ${observer}`).slice(0, 8), 16) * (nodes - 1) <
-      OBSERVERS * 2 ** 32
+      OBSERVERS_PER_NODE * 2 ** 32
   );
 }
 
@@ -26,7 +26,7 @@ export function isDrawn(observer: string, subject: string, seed: string | undefi
  * Returns the seeds for a node's state: the current one, and shortly before it ends also the next one. They derive from
  * the secret, so they survive a restart, and each node changes its seed at a different time of day.
  */
-export function ownDraws(secret: Uint8Array, nowMs: number): string[] {
+export function observerSeeds(secret: Uint8Array, nowMs: number): string[] {
   const derive = (what: string): string =>
     createHmac("sha256", secret).update(`hypercore-ibrl draw ${what}`).digest("hex").slice(0, 16);
   const sinceMs = nowMs + (Number.parseInt(derive("hour").slice(0, 8), 16) % DAY_MS);

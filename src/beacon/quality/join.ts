@@ -14,7 +14,7 @@ export type { JoinedLoss };
 /**
  * `outgoing` has the exchanges in which this end was the sender, and `incoming` those in which it was the reflector.
  */
-export type LinkHalf = Pick<SignedLinkHalf, "startMs" | "endMs" | "received" | "rtt" | "outgoing" | "incoming">;
+export type LinkReport = Pick<SignedLinkHalf, "startMs" | "endMs" | "received" | "rtt" | "outgoing" | "incoming">;
 
 export type DisputeReason =
   /** The ends have different hashes for the same probes, so one of them shifted times or invented exchanges. */
@@ -49,7 +49,7 @@ const RTT_TOLERANCE_RATIO = 0.2;
 const MIN_REPLIES = 20;
 
 /** Compares both ends' reports. `areApart` decides whether their median round-trip times differ too much. */
-export function joinHalves(a: LinkHalf, b: LinkHalf, areApart = rttsApart): JoinedLink {
+export function joinReports(a: LinkReport, b: LinkReport, areApart = rttsApart): JoinedLink {
   const fromA = compareExchanges(a.outgoing, b.incoming);
   const fromB = compareExchanges(b.outgoing, a.incoming);
   const reason = fromA?.dispute ?? fromB?.dispute ?? (areApart(a, b) ? "rtt-apart" : undefined);
@@ -62,8 +62,8 @@ export function joinHalves(a: LinkHalf, b: LinkHalf, areApart = rttsApart): Join
 }
 
 export function rttsApart(
-  a: LinkHalf,
-  b: LinkHalf,
+  a: LinkReport,
+  b: LinkReport,
   { toleranceUs = RTT_TOLERANCE_US, minReplies = MIN_REPLIES } = {},
 ): boolean {
   if (a.rtt === undefined || b.rtt === undefined || Math.min(a.received, b.received) < minReplies) return false;

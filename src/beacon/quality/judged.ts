@@ -38,17 +38,17 @@ export function settlesInMs({ fromA, fromB }: Pick<LinkView, "fromA" | "fromB">)
  * Returns copies of the views with each node's reputation, measured capacity and network values. A caller that does this
  * repeatedly passes its cache, which then also has the links of the returned views.
  */
-export function judged(views: readonly NodeView[], nowMs: number, cache?: ClusterCache): NodeView[] {
+export function withPeerMeasurements(views: readonly NodeView[], nowMs: number, cache?: ClusterCache): NodeView[] {
   const records = trustedRecords(views);
   const reputations = cache?.reputations(records) ?? reputationsFrom(records);
   const links = measuredLinks(views, nowMs);
-  const result = withNetworks(withCapacities(withReputations(views, reputations)), nowMs, links);
+  const result = withNetworkValues(withCapacities(withReputations(views, reputations)), nowMs, links);
   cache?.storeLinks(result, links);
   return result;
 }
 
 /** Returns copies of the views with latency, jitter and loss computed from the links. Earlier values are discarded. */
-export function withNetworks(
+export function withNetworkValues(
   views: readonly NodeView[],
   nowMs: number,
   links: readonly LinkView[] = measuredLinks(views, nowMs),

@@ -13,7 +13,7 @@
  */
 import { type TestedLink, lastTestOf } from "./capacity.js";
 import { signedDistanceUs } from "./coordinate.js";
-import { type DisputeReason, provesFalseReport, type JoinedLink, type JoinedLoss, joinHalves } from "./join.js";
+import { type DisputeReason, provesFalseReport, type JoinedLink, type JoinedLoss, joinReports } from "./join.js";
 import { isCurrent, isTrusted, type NodeView } from "../trust/node-view.js";
 import { omitUndefined } from "../omit-undefined.js";
 import { type Coordinate, DEFAULT_SKEW_MS, type LinkPresent, type SignedLinkHalf } from "../records/record.js";
@@ -212,7 +212,7 @@ function linkOf(a: Reporter, b: Reporter): LinkView {
   const ofA = reportAbout(b, a);
   const ofB = reportAbout(a, b);
   const joined: JoinedLink =
-    ofA === undefined || ofB === undefined ? { state: "unconfirmed" } : joinHalves(ofA.half, ofB.half);
+    ofA === undefined || ofB === undefined ? { state: "unconfirmed" } : joinReports(ofA.half, ofB.half);
   if (ofA !== undefined) link.fromA = withLoss(ofA, joined.fromA);
   if (ofB !== undefined) link.fromB = withLoss(ofB, joined.fromB);
   const estimateUs =

@@ -27,24 +27,24 @@ export interface NodeSummary {
 /**
  * A peer is unresponsive after this many lost probes in a row. At 10 % loss, chance causes that once in 1,000 probes.
  */
-export const SILENT_PROBES = 3;
+export const UNRESPONSIVE_AFTER_PROBES = 3;
 
 /** If a link's loss is less likely than this at the node's loss rate, it is blamed on the link rather than the node. */
 const OUTLIER_P_VALUE = 0.001;
 
-export function isSilent({ bursts }: Pick<LinkSummary, "bursts">): boolean {
-  return bursts.open >= SILENT_PROBES;
+export function isPeerUnresponsive({ bursts }: Pick<LinkSummary, "bursts">): boolean {
+  return bursts.open >= UNRESPONSIVE_AFTER_PROBES;
 }
 
 /** Summarizes a node's links. `links` has one entry for each probed peer that is not known to be dead. */
-export function headlineOf(links: readonly LinkSummary[]): NodeSummary {
+export function summarizeNode(links: readonly LinkSummary[]): NodeSummary {
   const probed = links.filter((link) => link.sent > 0);
-  const unresponsive = probed.filter(isSilent);
-  const responsive = probed.filter((link) => link.received > 0 && !isSilent(link));
+  const unresponsive = probed.filter(isPeerUnresponsive);
+  const responsive = probed.filter((link) => link.received > 0 && !isPeerUnresponsive(link));
   const summary: NodeSummary = { peersProbed: probed.length, peersAnswering: responsive.length };
   if (responsive.length === 0) return unresponsive.length < 2 ? summary : { ...summary, lossRatio: 1 };
   if (responsive.length < unresponsive.length) return summary;
-  const steady = responsive.filter(({ bursts }) => bursts.longest < SILENT_PROBES);
+  const steady = responsive.filter(({ bursts }) => bursts.longest < UNRESPONSIVE_AFTER_PROBES);
   return omitUndefined({
     ...summary,
     latencyUs: median(responsive.map((link) => link.rtt?.p50Us)),

@@ -31,7 +31,7 @@ const PATH_LOSS_FAULTS: ReadonlySet<FaultCode> = new Set(["dead-paths", "lossy-p
  * Computes a link's current values from its regular probes, oldest first, and its signed faults. Returns undefined
  * without probes.
  */
-export function presentOf(
+export function currentValuesOf(
   probes: readonly CountedProbe[],
   faults: readonly LinkFault[],
   scan?: Pick<ScanResult, "faults" | "counts">,
@@ -50,7 +50,10 @@ export function presentOf(
 }
 
 /** Returns whether an active loss or delay has become much worse or much better than its published value. */
-export function hasPresentMoved(before: readonly SignedLinkHalf[] = [], now: readonly SignedLinkHalf[] = []): boolean {
+export function hasFaultValueMoved(
+  before: readonly SignedLinkHalf[] = [],
+  now: readonly SignedLinkHalf[] = [],
+): boolean {
   const areApart = (a = 0, b = 0): boolean => Math.max(a, b) > REPUBLISH_FACTOR * Math.min(a, b);
   return now.some(({ peerKey, faults = [], present }) => {
     const [isDelayed, isLossy] = [findActiveFault(faults, "slow"), findActiveFault(faults, "loss")];

@@ -67,7 +67,7 @@ export class ExportError extends Error {
 }
 
 /** Checks that parsed JSON has the shape of an export. Throws ExportError if it does not. */
-export function exportIn(content: unknown): RecordExport {
+export function parseExport(content: unknown): RecordExport {
   if (!isExport(content)) throw new ExportError("it is not a file of `trust export`");
   return content;
 }

@@ -10,9 +10,9 @@
  * The caller decides which records are trusted. docs/explain/reputation.md says what colluding nodes can achieve.
  */
 import type { Verified } from "../records/envelope.js";
-import { isDrawn, OBSERVERS } from "./draw.js";
+import { isSampledObserver, OBSERVERS_PER_NODE } from "./draw.js";
 import { countNonEmptyChunks } from "./exchange.js";
-import { joinHalves, rttsApart } from "./join.js";
+import { joinReports, rttsApart } from "./join.js";
 import { compareOrder, DEFAULT_SKEW_MS, type NodeState, type SignedLinkHalf } from "../records/record.js";
 import { isTrusted, type NodeView } from "../trust/node-view.js";
 import type { Rotation } from "../records/rotation.js";
@@ -91,12 +91,12 @@ export function reputationsOf(states: readonly Verified<NodeState>[], options: R
     const votes = votesBy(observer, byIdentity, byName, areApart);
     if (votes.size > 0) observing += 1;
     for (const [{ identity, state }, vote] of votes) {
-      if (isDrawn(observer.state.record.node, state.record.node, state.record.draws?.[0], reporters.length))
+      if (isSampledObserver(observer.state.record.node, state.record.node, state.record.draws?.[0], reporters.length))
         votesOn.get(identity)?.set(observer.identity, vote);
     }
   }
-  const isSmall = reporters.length <= OBSERVERS + 1;
-  const quorum = isSmall ? Math.max(MIN_OBSERVERS, 2 * Math.floor(observing / 3) + 1) : OBSERVERS / 2;
+  const isSmall = reporters.length <= OBSERVERS_PER_NODE + 1;
+  const quorum = isSmall ? Math.max(MIN_OBSERVERS, 2 * Math.floor(observing / 3) + 1) : OBSERVERS_PER_NODE / 2;
   const first = new Map([...votesOn].map(([subject, votes]) => [subject, median(votes, quorum)]));
   const nodes = reporters.map(({ identity, state }): ScoredNode => {
     const all: Votes = votesOn.get(identity) ?? new Map<string, number>();
@@ -174,7 +174,7 @@ function votesBy(
     if (!hasEnoughProbes(report)) return;
     const subject = byIdentity.get(peer);
     const peerReport = subject?.reports.get(observer.identity);
-    const state = peerReport === undefined ? "unconfirmed" : joinHalves(report, peerReport, areApart).state;
+    const state = peerReport === undefined ? "unconfirmed" : joinReports(report, peerReport, areApart).state;
     if (state !== "unconfirmed") vote(subject, state === "agreed" ? linkScorePpm(report) : 0);
   });
   for (const [peer, work] of observer.workSuccessPpm) {

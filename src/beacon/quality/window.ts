@@ -5,7 +5,7 @@
  */
 import { jitterAfter, type LinkSummary, type ProbeSample, summarizeProbes, type WindowCarry } from "./statistics.js";
 import type { ReflectorMode } from "./direction.js";
-import { isPast } from "../records/record.js";
+import { isNotInFuture } from "../records/record.js";
 
 export interface ProbeWindowSettings {
   windowMs: number;
@@ -32,7 +32,7 @@ export class ProbeWindow {
   summary(nowMs: number): LinkSummary {
     const startMs = nowMs - this.settings.windowMs;
     // If the clock was set back, leading samples with a future time are dropped together with the old ones.
-    const firstInside = this.samples.findIndex(({ sentAtMs }) => sentAtMs >= startMs && isPast(sentAtMs, nowMs));
+    const firstInside = this.samples.findIndex(({ sentAtMs }) => sentAtMs >= startMs && isNotInFuture(sentAtMs, nowMs));
     this.drop(firstInside === -1 ? this.samples.length : firstInside);
     const bounds = { startMs, endMs: nowMs, reflector: this.settings.reflector };
     return summarizeProbes(this.samples, bounds, this.carry);

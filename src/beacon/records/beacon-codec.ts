@@ -2,16 +2,16 @@
 import { ibrl } from "../../proto/messages.js";
 import { CAPABILITY_NAME_RULE, fromBits, toBits } from "./capabilities.js";
 import {
-  as,
+  converted,
   int,
   list,
-  mark,
+  trueOrAbsent,
   matching,
   MAX_U32,
   message,
   name,
-  type Of,
-  oneOf,
+  type RecordOf,
+  numericEnum,
   optional,
   payload,
   PPM,
@@ -43,11 +43,11 @@ export const header = {
   validityMs: seconds("validity_s", MAX_VALIDITY_MS),
 };
 /** Every record that a node signs begins with these fields. */
-export interface RecordHeader extends Of<typeof header> {}
+export interface RecordHeader extends RecordOf<typeof header> {}
 
 const optionalKbit = optional(int(MAX_U32));
 /** On the wire, known capabilities are bits and all others are names. */
-const capabilities = as(
+const capabilities = converted(
   message({
     capabilityBits: int(MAX_U32),
     capabilityNames: list(matching(CAPABILITY_NAME_RULE), MAX_CAPABILITIES),
@@ -63,7 +63,7 @@ export const beaconFields = {
   ...header,
   capabilities: { ...capabilities, wire: "" },
   /** The round-trip time is either measured by the node's probes or estimated from Consul's network coordinates. */
-  latency: allOrNone({ us: int(MAX_RTT_US), source: oneOf(["measured", "estimated"]) }, "latency_"),
+  latency: allOrNone({ us: int(MAX_RTT_US), source: numericEnum(["measured", "estimated"]) }, "latency_"),
   jitterUs: { ...optional(int(MAX_RTT_US)), copy: "ibrl-jitter-us" },
   /** The ratio is between 0 and 1, in steps of 1e-6. */
   lossRatio: { ...optional(ratio("loss_ppm")), copy: "ibrl-loss-ppm" },
@@ -74,7 +74,7 @@ export const beaconFields = {
    * The field is true if the operator set no price. Policies and JSON use the default price, but tables do not show it.
    * Release 0.1 never sets the field.
    */
-  isDefaultPrice: { ...mark, wire: "default_price" },
+  isDefaultPrice: { ...trueOrAbsent, wire: "default_price" },
   /** The node reports this reputation itself. It is between 0 and 1. */
   declaredReputation: optional(ratio("declared_reputation_ppm")),
   /** These three fields describe outgoing bandwidth: the declared limit, the use, and the workloads' reservations. */
@@ -87,12 +87,12 @@ export const beaconFields = {
    */
   bandwidthMeasuredKbit: optionalKbit,
 };
-export interface Beacon extends Of<typeof beaconFields> {}
+export interface Beacon extends RecordOf<typeof beaconFields> {}
 
 export const { encode: encodeBeacon, decode: decodeBeacon } = payload(() => ibrl.v1.Beacon, message(beaconFields));
 
 /** Returns the beacon without its header fields. */
-export function valuesOf(beacon: Beacon): Omit<Beacon, keyof RecordHeader> {
+export function withoutHeader(beacon: Beacon): Omit<Beacon, keyof RecordHeader> {
   return Object.fromEntries(Object.entries(beacon).filter(([key]) => !(key in header))) as Omit<
     Beacon,
     keyof RecordHeader

@@ -13,11 +13,11 @@ import {
   verifyStatement,
 } from "./envelope.js";
 import { readableCopiesOf } from "./fields.js";
-import { readJson, textOf } from "../read-json.js";
+import { readJson, decodeText } from "../read-json.js";
 import { bandwidthKbit, type Beacon, freeBandwidthKbit, type NodeState, type Workload } from "./record.js";
 import { reject } from "./rejection.js";
 import type { KeyRotation } from "./rotation.js";
-import { BATCH_SIZE, batchHash, readBatches } from "./workload-codec.js";
+import { BATCH_SIZE, batchHash, decodeBatches } from "./workload-codec.js";
 
 export const SERVICE_NAME = "ibrl-beacon";
 /** The sidecar renews this TTL check at each measurement. */
@@ -52,7 +52,7 @@ export function stateKey(node: string): string {
  * An operator acknowledges a node's fault by writing an end date to this key: `2026-01-05`, optionally with a UTC time.
  * The value is not signed, so only Consul's ACLs protect it.
  */
-export function knownKey(node: string): string {
+export function acknowledgementKey(node: string): string {
   return `${NODES_PREFIX}${node}/known`;
 }
 export function batchesPrefix(node: string): string {
@@ -219,7 +219,7 @@ function jsonErrorText(value: Uint8Array): string {
 /** Returns the properties of a JSON document, or an empty object if it is not JSON or its version is not 1. */
 export function documentFields(value: Uint8Array): Record<string, unknown> {
   try {
-    const fields = JSON.parse(textOf(value)) as Record<string, unknown>;
+    const fields = JSON.parse(decodeText(value)) as Record<string, unknown>;
     return fields["v"] === 1 ? fields : {};
   } catch {
     return {};
@@ -237,7 +237,7 @@ export function parseSignedDocument(value: Uint8Array): SignedDocument | null {
   return typeof fields["sealed"] === "string" ? { sealed: Buffer.from(fields["sealed"], "base64"), fields } : null;
 }
 
-export function stateAgrees({ fields }: SignedDocument, verified: Verified<NodeState>): boolean {
+export function stateMatchesCopy({ fields }: SignedDocument, verified: Verified<NodeState>): boolean {
   return isCopyOf(fields["state"], readableState(verified));
 }
 
@@ -273,7 +273,7 @@ function readableWorkload({ id, job, namespace, taskGroup, status, createdAtMs, 
 const MAX_BATCH_BYTES = 128 * 1024;
 
 /** A value that was read from KV is `oversized` if it exceeds Consul's size limit. */
-export type Stored = Uint8Array | "oversized";
+export type StoredValue = Uint8Array | "oversized";
 
 /**
  * Adds the workloads from the given batches to the state. The state's signature covers the batches' hashes, so the
@@ -297,7 +297,7 @@ export function withBatches(state: Verified<NodeState>, received: readonly Uint8
       return reject("incomplete", `${name} has other bytes than those that were signed`);
   }
   try {
-    const workloads = readBatches(bytes, batches.count);
+    const workloads = decodeBatches(bytes, batches.count);
     return { ok: true, verified: { ...state, record: { ...state.record, workloads, batches: { ...batches, bytes } } } };
   } catch (error) {
     return reject("malformed-payload", error instanceof Error ? error.message : String(error));
@@ -307,7 +307,7 @@ export function withBatches(state: Verified<NodeState>, received: readonly Uint8
 /** Adds the workloads from the state's batches in KV, and also checks the batches' readable copies. */
 export function withStoredBatches(
   state: Verified<NodeState>,
-  at: (key: string) => Stored | undefined,
+  at: (key: string) => StoredValue | undefined,
 ): VerifyResult<NodeState> {
   const documents: { key: string; readable: unknown; bytes: Uint8Array }[] = [];
   for (const key of batchKeys(state.record)) {

@@ -184,20 +184,20 @@ export function verifyRecord<R extends RecordHeader>(
   }
   const ageMs = nowMs - record.issuedAtMs;
   if (ageMs < -skewMs) return reject("issued-in-future", `${-ageMs} ms ahead of this clock; at most ${skewMs}`);
-  const expired = expiry(record, nowMs);
+  const expired = rejectIfExpired(record, nowMs);
   if (expired !== undefined) return expired;
   const result: Omit<Verified<R>, typeof verified> = { ageMs, ...statement.signed };
   return { ok: true, verified: result as Verified<R> };
 }
 
 /** Returns a rejection if the record has expired, and undefined while it is valid. */
-export function expiry({ issuedAtMs, validityMs }: RecordHeader, nowMs: number): Rejection | undefined {
+export function rejectIfExpired({ issuedAtMs, validityMs }: RecordHeader, nowMs: number): Rejection | undefined {
   const ageMs = nowMs - issuedAtMs;
   return ageMs > validityMs ? reject("expired", `${ageMs} ms old; valid for ${validityMs}`) : undefined;
 }
 
 /** Returns a rejection if `next` is older than the stored record, or has the same sequence but other bytes. */
-export function orderFault(stored: Signed<RecordHeader>, next: Signed<RecordHeader>): Rejection | undefined {
+export function rejectIfOutOfOrder(stored: Signed<RecordHeader>, next: Signed<RecordHeader>): Rejection | undefined {
   const order = compareOrder(next.record, stored.record);
   if (order < 0)
     return reject("superseded", `${orderText(next)} is older than ${orderText(stored)}, which was read before`);
@@ -213,7 +213,7 @@ function orderText({ record: { epoch, sequence } }: Signed<RecordHeader>): strin
 }
 
 /** Returns the envelope's public key without verifying it, or null if its size, encoding or payload type is wrong. */
-export function keyIn(purpose: PurposeWithoutCodec, bytes: Uint8Array): Uint8Array | null {
+export function unverifiedKeyOf(purpose: PurposeWithoutCodec, bytes: Uint8Array): Uint8Array | null {
   const envelope = bytes.length > purpose.maxBytes ? null : parseEnvelope(bytes);
   return envelope?.payload_type === purpose.type ? envelope.public_key : null;
 }

@@ -49,7 +49,7 @@ export interface Field<T> {
 export type Fields = Readonly<Record<string, Field<unknown>>>;
 type Value<F extends Field<unknown>> = ReturnType<F["read"]>;
 /** This is the type of the record that a table of fields describes. */
-export type Of<F extends Fields> = {
+export type RecordOf<F extends Fields> = {
   [K in keyof F as undefined extends Value<F[K]> ? never : K]: Value<F[K]>;
 } & { [K in keyof F as undefined extends Value<F[K]> ? K : never]?: Exclude<Value<F[K]>, undefined> };
 
@@ -89,7 +89,11 @@ export function rounded(max: number): Field<number> {
 }
 
 /** Wraps a field with conversions between its value on the wire and its value in the record. */
-export function as<W, T>(field: Field<W>, read: (value: W) => T, write: (value: Exclude<T, undefined>) => W): Field<T> {
+export function converted<W, T>(
+  field: Field<W>,
+  read: (value: W) => T,
+  write: (value: Exclude<T, undefined>) => W,
+): Field<T> {
   return {
     ...field,
     read: (value) => read(field.read(value)),
@@ -101,7 +105,7 @@ export function as<W, T>(field: Field<W>, read: (value: W) => T, write: (value: 
 export function ratio(wire: string, maxPpm = PPM): Field<number> {
   return {
     wire,
-    ...as(
+    ...converted(
       int(maxPpm),
       (ppm) => ppm / PPM,
       (value) => Math.round(value * PPM),
@@ -113,7 +117,7 @@ export function ratio(wire: string, maxPpm = PPM): Field<number> {
 export function seconds(wire: string, maxMs: number): Field<number> {
   return {
     wire,
-    ...as(
+    ...converted(
       int(maxMs / 1_000, 1),
       (s) => s * 1_000,
       (ms) => ms / 1_000,
@@ -123,7 +127,7 @@ export function seconds(wire: string, maxMs: number): Field<number> {
 
 export const flag: Field<boolean> = { read: (value) => value === true, write: (value) => value };
 /** This boolean field is absent from the record instead of being false. */
-export const mark: Field<true | undefined> = {
+export const trueOrAbsent: Field<true | undefined> = {
   read: (value) => (value === true ? value : undefined),
   write: () => true,
 };
@@ -151,7 +155,7 @@ export const text: Field<string> = {
 };
 
 /** Truncates untrusted text and replaces its control characters, so that it is safe to sign and to print. */
-export function recordable(given: string, maxLength = MAX_TEXT_LENGTH): string {
+export function sanitizeText(given: string, maxLength = MAX_TEXT_LENGTH): string {
   // Truncation can split a surrogate pair.
   return given.slice(0, maxLength).toWellFormed().replace(new RegExp(CONTROL_CHARACTERS, "g"), "\ufffd");
 }
@@ -170,7 +174,7 @@ export function bytes(length: number, max = length): Field<Uint8Array> {
 
 /** Declares a bytes field whose value in the record is lower-case hex. */
 export function hex(length: number, max = length): Field<string> {
-  return as(
+  return converted(
     bytes(length, max),
     (found) => Buffer.from(found.buffer, found.byteOffset, found.length).toString("hex"),
     (value) => Buffer.from(value, "hex"),
@@ -178,7 +182,7 @@ export function hex(length: number, max = length): Field<string> {
 }
 
 /** Declares a string field that must have one of the given values. */
-export function word<const T extends string>(all: readonly T[]): Field<T> {
+export function stringEnum<const T extends string>(all: readonly T[]): Field<T> {
   return {
     read(value) {
       const found = all.find((known) => known === value);
@@ -190,7 +194,7 @@ export function word<const T extends string>(all: readonly T[]): Field<T> {
 }
 
 /** Declares an enum field. On the wire it is the value's index in the list plus `first`. */
-export function oneOf<const T extends string>(all: readonly T[], first = 1): Field<T> {
+export function numericEnum<const T extends string>(all: readonly T[], first = 1): Field<T> {
   return {
     read(value) {
       const found = all[((value ?? 0) as number) - first];
@@ -206,7 +210,7 @@ export function optional<T>(field: Field<T>): Field<T | undefined> {
 }
 
 /** Makes a string, bytes or list field optional, and treats an empty value as absent. */
-export function filled<T>(field: Field<T>): Field<T | undefined> {
+export function nonEmpty<T>(field: Field<T>): Field<T | undefined> {
   const isEmpty = (value: unknown): boolean => isAbsent(value) || (value as ArrayLike<unknown>).length === 0;
   return { ...field, read: (value) => (isEmpty(value) ? undefined : field.read(value)) } as Field<T | undefined>;
 }
@@ -230,7 +234,11 @@ export function list<T>(
 }
 
 /** Declares a message from a table of fields. `check` throws RecordError if the fields contradict each other. */
-export function message<F extends Fields>(fields: F, check?: (record: Of<F>) => void, prefix = ""): Field<Of<F>> {
+export function message<F extends Fields>(
+  fields: F,
+  check?: (record: RecordOf<F>) => void,
+  prefix = "",
+): Field<RecordOf<F>> {
   const entries = entriesOf(fields, prefix);
   return {
     read(value) {
@@ -244,9 +252,9 @@ export function message<F extends Fields>(fields: F, check?: (record: Of<F>) => 
           throw error instanceof RecordError ? error.inside(wire) : error;
         }
       }
-      check?.(record as Of<F>);
+      check?.(record as RecordOf<F>);
       // V8 stores an object in slow dictionary mode if many properties are added one by one. A copy is fast again.
-      return (entries.length > MAX_FAST_PROPERTIES ? { ...record } : record) as Of<F>;
+      return (entries.length > MAX_FAST_PROPERTIES ? { ...record } : record) as RecordOf<F>;
     },
     write(record, to = {}) {
       for (const { key, field, wire } of entries) {
@@ -267,8 +275,8 @@ export function message<F extends Fields>(fields: F, check?: (record: Of<F>) => 
 export function allOrNone<F extends Fields>(
   fields: F,
   prefix = "",
-  check?: (record: Of<F>) => void,
-): Field<Of<F> | undefined> {
+  check?: (record: RecordOf<F>) => void,
+): Field<RecordOf<F> | undefined> {
   const all = message(fields, check, prefix);
   const names = entriesOf(fields, prefix).map(({ wire }) => wire);
   return {
@@ -280,11 +288,11 @@ export function allOrNone<F extends Fields>(
       if (names.every(has)) return all.read(value);
       throw new RecordError(names.find((wire) => !has(wire)) ?? "", `is missing beside ${names.join(", ")}`);
     },
-  } as Field<Of<F> | undefined>;
+  } as Field<RecordOf<F> | undefined>;
 }
 
 /** Returns the fields' readable copies for the service metadata. The copy of an absent field is undefined. */
-export function readableCopiesOf<F extends Fields>(fields: F, record: Of<F>): Record<string, string | undefined> {
+export function readableCopiesOf<F extends Fields>(fields: F, record: RecordOf<F>): Record<string, string | undefined> {
   const copies: Record<string, string | undefined> = {};
   for (const key in fields) {
     const field = fields[key];
@@ -295,7 +303,7 @@ export function readableCopiesOf<F extends Fields>(fields: F, record: Of<F>): Re
 }
 
 /** Returns whether a parsed JSON object has a valid value for each field of the table. */
-export function hasFields<F extends Fields>(fields: F, value: unknown): value is Of<F> {
+export function hasFields<F extends Fields>(fields: F, value: unknown): value is RecordOf<F> {
   try {
     return Object.entries(fields).every(([key, field]) => {
       const found = (value as Message)[key];

@@ -2,15 +2,15 @@
 import { MAX_RTT_US } from "./beacon-codec.js";
 import { exchanges } from "./exchange-codec.js";
 import {
-  as,
+  converted,
   hex,
   int,
   list,
-  mark,
+  trueOrAbsent,
   MAX_U32,
   message,
   name,
-  type Of,
+  type RecordOf,
   optional,
   ratio,
   RecordError,
@@ -40,7 +40,7 @@ const contactFields = {
   /** This is the node's X25519 key for probes, in lower-case hex. */
   publicKey: { ...hex(KEY_BYTES), wire: "probe_key" },
 };
-export interface ProbeContact extends Of<typeof contactFields> {}
+export interface ProbeContact extends RecordOf<typeof contactFields> {}
 export const probe = allOrNone(contactFields, "probe_", ({ address }) => {
   if (address === "") throw new RecordError("probe_address", "is empty");
 });
@@ -53,12 +53,12 @@ const coordinateFields = {
   errorRatio: ratio("error_ppm", MAX_U32),
 };
 /** This is a Consul network coordinate (Vivaldi, as Serf computes it) in integer nanoseconds. */
-export interface Coordinate extends Of<typeof coordinateFields> {}
+export interface Coordinate extends RecordOf<typeof coordinateFields> {}
 export const coordinate = message(coordinateFields);
 
 const fault = {
   /** A fault code that a later release adds is decoded as undefined. */
-  what: as(
+  what: converted(
     count,
     (number) => FAULT_CODES[number - 1],
     (what) => FAULT_CODES.indexOf(what) + 1,
@@ -78,18 +78,18 @@ const fault = {
   /** This is the number of interruptions of a flapping link. */
   interruptions: optional(count),
   /** The field is true if a TCP handshake succeeds although no probe gets a reply. */
-  tcpPasses: mark,
+  tcpPasses: trueOrAbsent,
   /** The field is true if a delay ended because it had lasted for a day and became the usual round-trip time. */
-  becameUsual: mark,
+  becameUsual: trueOrAbsent,
   /** The field is true if the fault was still active when probing stopped, so its end is not a recovery. */
-  isCutShort: { ...mark, wire: "cut_short" },
+  isCutShort: { ...trueOrAbsent, wire: "cut_short" },
 };
 /** One end of a link signs this fault. Its times are Unix milliseconds on that end's clock. */
-export interface LinkFault extends Of<typeof fault> {
+export interface LinkFault extends RecordOf<typeof fault> {
   what: FaultCode;
 }
-const faultList = as(
-  message({ isJudged: { ...mark, wire: "judged" }, faults: list(message(fault), MAX_FAULTS) }),
+const faultList = converted(
+  message({ isJudged: { ...trueOrAbsent, wire: "judged" }, faults: list(message(fault), MAX_FAULTS) }),
   ({ isJudged, faults }): readonly LinkFault[] | undefined =>
     isJudged ? faults.filter((each): each is LinkFault => each.what !== undefined) : undefined,
   (faults) => ({ isJudged: true as const, faults }),
@@ -101,7 +101,7 @@ export interface PeerFault {
   fault: LinkFault;
 }
 export const peerFault = message({ peer: name, fault: message(fault) });
-export const otherFaults = as(
+export const otherFaults = converted(
   // The limit is generous because later releases can sign more faults than this one.
   list(peerFault, 8 * MAX_OTHER_FAULTS),
   (all): readonly PeerFault[] | undefined => {
@@ -117,10 +117,10 @@ const coverageFields = {
   /** This is the size of the largest IP packet that passed. */
   packetBytes: optional(packetBytes),
   /** The field is true if a TCP handshake with the peer's gossip port succeeded. */
-  tcp: mark,
+  tcp: trueOrAbsent,
 };
 /** The last scan of a link tested these things successfully. */
-export interface ScanCoverage extends Of<typeof coverageFields> {}
+export interface ScanCoverage extends RecordOf<typeof coverageFields> {}
 
 const present = {
   lossRatio: ratio("loss_ppm"),
@@ -131,7 +131,7 @@ const present = {
   direction: allOrNone({ forwardLost: count, backwardLost: count }),
 };
 /** One end of a link reports these current values (quality/present.ts). */
-export interface CurrentLinkValues extends Of<typeof present> {}
+export interface CurrentLinkValues extends RecordOf<typeof present> {}
 
 const reportFields = {
   /** `peerKey` is the peer's whole public key in lower-case hex, and `peer` is its node name. */
@@ -160,14 +160,14 @@ const reportFields = {
   /** The last day's faults are listed newest first, unless the signer does not probe or runs release 0.1. */
   faults: { ...faultList, wire: "" },
   /** The field is true if the signer suspects a fault but has not confirmed it, so the link is neither good nor bad. */
-  isUndecided: { ...mark, wire: "undecided" },
+  isUndecided: { ...trueOrAbsent, wire: "undecided" },
   /**
    * The signer has measured the link since this time. It mistakes a delay that began earlier for the usual round-trip
    * time.
    */
   watchedSinceMs: optional(time),
   /** The field is true if the peer's probes reach the signer. */
-  isReceiving: { ...mark, wire: "receiving" },
+  isReceiving: { ...trueOrAbsent, wire: "receiving" },
   scanned: optional(message(coverageFields)),
   /** The current values are absent if the signer does not probe the peer, or runs release 0.2 or older. */
   present: optional(message(present)),
@@ -175,7 +175,7 @@ const reportFields = {
 /**
  * A link report has one node's measurements of a link over a time window. quality/statistics.ts explains each value.
  */
-export interface SignedLinkReport extends Of<typeof reportFields> {}
+export interface SignedLinkReport extends RecordOf<typeof reportFields> {}
 export const linkReport = message(reportFields, ({ sent, received, startMs, endMs, rtt }) => {
   if (received > sent) throw new RecordError("received", `${received} of ${sent} sent`);
   if (endMs < startMs) throw new RecordError("end_ms", "before start_ms");

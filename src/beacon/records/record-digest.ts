@@ -29,14 +29,14 @@ export interface RecordDigest {
 }
 
 /** Digest keys have their own prefix under a node, so that listing them does not list the many workload batches. */
-export const DIGEST_FOLDER = "/digest/";
+export const DIGEST_SUBPREFIX = "/digest/";
 const DIGEST_NAME_PATTERN = /^([0-9a-f]{16})\.([0-9a-f]{16})\.([0-9a-f]{8})((?:\.[0-9a-f]{16}){0,2})$/;
 const FAULTS_NAME_PATTERN = /^faults((?:\.[0-9a-f]{8})+)$/;
 /** This limit keeps a node's digest keys within the size that readers allow for them. */
 const MAX_FAULTY_PEERS = 32;
 
 export function digestPrefix(node: string): string {
-  return `${NODES_PREFIX}${node}${DIGEST_FOLDER}`;
+  return `${NODES_PREFIX}${node}${DIGEST_SUBPREFIX}`;
 }
 
 function shortHash(value: unknown, length: number): string {
@@ -69,13 +69,13 @@ export function digestKey({ record, beaconId }: Verified<NodeState>): string {
  * Parses the KV keys under NODES_PREFIX into a digest for each node name. If a crash left a node with several digest
  * keys, the last one wins. If only a node's digest prefix was listed, its digest has empty fields.
  */
-export function digestsIn(keys: readonly string[]): Map<string, RecordDigest> {
+export function parseDigests(keys: readonly string[]): Map<string, RecordDigest> {
   const digests = new Map<string, RecordDigest>();
   const faults = new Map<string, string[]>();
   for (const key of keys) {
-    const at = key.indexOf(DIGEST_FOLDER, NODES_PREFIX.length);
+    const at = key.indexOf(DIGEST_SUBPREFIX, NODES_PREFIX.length);
     if (at < 0) continue;
-    const [name, node] = [key.slice(at + DIGEST_FOLDER.length), key.slice(NODES_PREFIX.length, at)];
+    const [name, node] = [key.slice(at + DIGEST_SUBPREFIX.length), key.slice(NODES_PREFIX.length, at)];
     const [, keyId, contact, ports, draws] = DIGEST_NAME_PATTERN.exec(name) ?? [];
     if (keyId !== undefined && contact !== undefined && ports !== undefined)
       digests.set(node, { keyId, contact, ports, draws: (draws ?? "").split(".").slice(1) });

@@ -30,7 +30,7 @@ export const DEFAULT_SKEW_MS = 10_000;
  * Returns whether a stored or received wall-clock time is not in the future, allowing for clock skew. Callers ignore
  * data with a future time but do not delete it, because the local clock may be the wrong one.
  */
-export function isPast(atMs: number, nowMs: number): boolean {
+export function isNotInFuture(atMs: number, nowMs: number): boolean {
   return atMs <= nowMs + DEFAULT_SKEW_MS;
 }
 

@@ -5,7 +5,7 @@
  */
 import type { KeyObject } from "node:crypto";
 import { ibrl } from "../../proto/messages.js";
-import { hex, int, message, name, type Of, payload, RecordError, time } from "./fields.js";
+import { hex, int, message, name, type RecordOf, payload, RecordError, time } from "./fields.js";
 import { verifyStatement, type Purpose, signRecord } from "./envelope.js";
 import { KEY_BYTES } from "./keys.js";
 import { reject, type Rejection } from "./rejection.js";
@@ -22,7 +22,7 @@ const fields = {
   epoch: int(Number.MAX_SAFE_INTEGER, 2),
   issuedAtMs: time,
 };
-export interface KeyRotation extends Of<typeof fields> {}
+export interface KeyRotation extends RecordOf<typeof fields> {}
 
 export const ROTATION: Purpose<KeyRotation> = {
   domain: "ibrl/v1/key-rotation",

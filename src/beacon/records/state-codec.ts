@@ -2,8 +2,8 @@
 import { ibrl } from "../../proto/messages.js";
 import { header, MAX_PRICE } from "./beacon-codec.js";
 import {
-  as,
-  filled,
+  converted,
+  nonEmpty,
   flag,
   hex,
   int,
@@ -12,26 +12,26 @@ import {
   MAX_U32,
   message,
   name,
-  type Of,
+  type RecordOf,
   optional,
   payload,
   PPM,
   RecordError,
   text,
   time,
-  word,
+  stringEnum,
 } from "./fields.js";
 import { KEY_BYTES } from "./keys.js";
 import { coordinate, linkReport, otherFaults, packetBytes, probe } from "./link-codec.js";
 import { DESTINATIONS, type Prices } from "./prices.js";
 import { MAX_BANDWIDTH_TESTS, MAX_LINKS, MAX_WORK_OUTCOMES } from "./limits.js";
-import { batchesOf, batchNames, MAX_WORKLOADS, workload, workloadBatches } from "./workload-codec.js";
+import { encodeBatches, batchReferences, MAX_WORKLOADS, workload, workloadBatches } from "./workload-codec.js";
 
 const MAX_TAGS = 16;
 const count = int(MAX_U32);
 
 /** The count on the wire distinguishes an empty list of workloads from an unknown one. */
-const workloads = as(
+const workloads = converted(
   message({ workloadCount: optional(int(MAX_WORKLOADS)), workloads: list(workload, MAX_WORKLOADS) }, (counted) => {
     if (counted.workloads.length !== (counted.workloadCount ?? 0))
       throw new RecordError("workload_count", `is not that of the ${counted.workloads.length} workloads`);
@@ -44,9 +44,9 @@ const policyFields = {
   /** The ID is `name@` and the first 16 hex digits of the policy's SHA-256, so equal IDs mean equal policies. */
   id: { ...text, wire: "policy_id" },
   tags: list(text, MAX_TAGS),
-  enforcement: { ...word(["enforce", "permissive"]), wire: "enforcement_level" },
+  enforcement: { ...stringEnum(["enforce", "permissive"]), wire: "enforcement_level" },
 };
-export interface PolicyContext extends Of<typeof policyFields> {}
+export interface PolicyContext extends RecordOf<typeof policyFields> {}
 const policy = message(policyFields);
 
 const outcome = {
@@ -60,7 +60,7 @@ const outcome = {
   failed: count,
 };
 /** The node that placed workloads on a peer reports how many of them ran or failed there. */
-export interface WorkOutcome extends Of<typeof outcome> {}
+export interface WorkOutcome extends RecordOf<typeof outcome> {}
 
 const observation = {
   /** The peer is identified by its node name. */
@@ -71,7 +71,7 @@ const observation = {
  * An observation is the reputation score that a node last measured for a peer that it has stopped probing
  * (quality/reputation.ts).
  */
-export interface Observation extends Of<typeof observation> {}
+export interface Observation extends RecordOf<typeof observation> {}
 
 export const bandwidthTest = {
   /** Both nodes record the test under the same ID. */
@@ -87,9 +87,9 @@ export const bandwidthTest = {
   hasSent: { ...flag, wire: "sent" },
 };
 /** In a bandwidth test, one node sends to another as fast as it can for about a second. Both sign the result. */
-export interface BandwidthTest extends Of<typeof bandwidthTest> {}
+export interface BandwidthTest extends RecordOf<typeof bandwidthTest> {}
 
-const prices = as(
+const prices = converted(
   message(Object.fromEntries(DESTINATIONS.map((destination) => [destination, optional(int(MAX_PRICE))]))),
   (all): Prices | undefined => (Object.keys(all).length === 0 ? undefined : all),
   (all) => all,
@@ -101,14 +101,14 @@ const fields = {
   nodeId: text,
   address: text,
   /** This is the UUID of the node's Nomad client. It is absent if no Nomad client responds. */
-  nomadNodeId: filled(text),
+  nomadNodeId: nonEmpty(text),
   /** The list is absent if Nomad does not respond, or if the batches were not added yet (consul-documents.ts). */
   workloads: { ...workloads, wire: "" },
   /** The field is present only if the node has more than ten workloads. */
   batches: workloadBatches,
   /** Peers send their probes to this address. It is absent if the node does not reply to probes. */
   probe,
-  links: filled(list(linkReport, MAX_LINKS)),
+  links: nonEmpty(list(linkReport, MAX_LINKS)),
   coordinate: optional(coordinate),
   /** The node applies this cluster policy. The field is absent if it has none. */
   policy: optional(policy),
@@ -116,7 +116,7 @@ const fields = {
    * The list has the results of the workloads that this node placed, sorted by peer key. It is absent rather than
    * empty.
    */
-  workOutcomes: filled(
+  workOutcomes: nonEmpty(
     list(
       message(outcome, ({ ran, failed }) => {
         if (ran + failed === 0) throw new RecordError("ran", "there is no outcome");
@@ -126,15 +126,15 @@ const fields = {
     ),
   ),
   /** The list covers peers that have no link report in `links`, sorted by name. It is absent rather than empty. */
-  observations: filled(list(message(observation), MAX_LINKS, (a, b) => a.peer < b.peer)),
+  observations: nonEmpty(list(message(observation), MAX_LINKS, (a, b) => a.peer < b.peer)),
   /**
    * These random seeds select the node's observers (quality/draw.ts). The current seed comes first, then the next one.
    */
-  draws: filled(list(hex(8), 2)),
+  draws: nonEmpty(list(hex(8), 2)),
   /** The tests are sorted by their end. The list is absent rather than empty. */
-  bandwidthTests: filled(list(message(bandwidthTest), MAX_BANDWIDTH_TESTS, (a, b) => a.endedAtMs <= b.endedAtMs)),
+  bandwidthTests: nonEmpty(list(message(bandwidthTest), MAX_BANDWIDTH_TESTS, (a, b) => a.endedAtMs <= b.endedAtMs)),
   /** The zone comes from the node's metadata in Consul or Nomad. */
-  zone: filled(text),
+  zone: nonEmpty(text),
   /** The field is absent if no destination has a price of its own. */
   prices: optional(prices),
   /** This is the signing sidecar's version, such as 0.2.0. Release 0.1 does not set it. */
@@ -144,18 +144,18 @@ const fields = {
    */
   scanMtu: optional(packetBytes),
   /** The rack comes from the node's metadata in Consul. */
-  rack: filled(text),
+  rack: nonEmpty(text),
   /** At this time the sidecar last detected that it had stalled or got too little CPU time. */
   stalledAtMs: optional(time),
   /** The node receives probes from this address, which belongs to no node of the cluster. */
-  unknownSender: filled(text),
+  unknownSender: nonEmpty(text),
   /**
    * The list has the last day's faults that are not in `links`, such as those of departed peers. It is absent rather
    * than empty.
    */
   otherFaults,
 };
-export interface NodeState extends Of<typeof fields> {}
+export interface NodeState extends RecordOf<typeof fields> {}
 
 const codec = payload(
   () => ibrl.v1.NodeState,
@@ -170,7 +170,7 @@ export const decodeState = codec.decode;
 export function encodeState({ workloads: all, ...state }: NodeState): Uint8Array {
   if (all === undefined) return codec.encode(state);
   const { batches: _, ...rest } = state;
-  const named = batchNames(batchesOf(all), all.length);
+  const named = batchReferences(encodeBatches(all), all.length);
   return codec.encode(named === undefined ? { ...rest, workloads: all } : { ...rest, batches: named });
 }
 

@@ -6,14 +6,14 @@ import { createHash } from "node:crypto";
 import { ibrl } from "../../proto/messages.js";
 import {
   type Field,
-  filled,
+  nonEmpty,
   flag,
   hex,
   int,
   list,
   MAX_U32,
   message,
-  type Of,
+  type RecordOf,
   optional,
   payload,
   RecordError,
@@ -33,7 +33,7 @@ const port = int(65_535);
 
 const trafficFields = { bytesIn: int(), bytesOut: int(), meteredMs: int() };
 /** This counts an allocation's IP bytes in and out, including headers, and how long they were metered. */
-export interface Traffic extends Of<typeof trafficFields> {}
+export interface Traffic extends RecordOf<typeof trafficFields> {}
 export const traffic = allOrNone(trafficFields);
 
 const totalsFields = {
@@ -45,7 +45,7 @@ const totalsFields = {
   traffic,
 };
 /** These totals cover all of a workload's run records since it started. */
-export interface ProofTotals extends Of<typeof totalsFields> {}
+export interface ProofTotals extends RecordOf<typeof totalsFields> {}
 export const totals = message(totalsFields);
 
 const reference = {
@@ -62,7 +62,7 @@ const reference = {
 /**
  * This refers to a signed run record (proofs/proof-record.ts), and repeats its totals for readers that lack the record.
  */
-export interface ProofReference extends Of<typeof reference> {}
+export interface ProofReference extends RecordOf<typeof reference> {}
 
 const source = {
   requestId: text,
@@ -75,17 +75,17 @@ const source = {
   ports: list(message({ host: port, workload: port }), MAX_PORTS),
   allowOverlap: flag,
   /** This is a display name, which need not be unique. */
-  name: filled(text),
+  name: nonEmpty(text),
 };
 /**
  * This is the request that started a workload, as read from its Nomad job. It has no environment variables, because
  * anybody can read a signed state.
  */
-export interface WorkloadSource extends Of<typeof source> {}
+export interface WorkloadSource extends RecordOf<typeof source> {}
 
 const endpoint = { address: text, port };
 /** Clients reach a workload at this address and port. */
-export interface Endpoint extends Of<typeof endpoint> {}
+export interface Endpoint extends RecordOf<typeof endpoint> {}
 
 const fields = {
   id: text,
@@ -99,10 +99,10 @@ const fields = {
   /** This refers to the workload's newest run record. It is absent until the first one is signed. */
   proof: optional(message(reference)),
   /** The list has the workload's host ports. It is absent if there are none. */
-  endpoints: filled(list(message(endpoint), MAX_PORTS)),
+  endpoints: nonEmpty(list(message(endpoint), MAX_PORTS)),
 };
 /** A workload is one Nomad allocation on the node. */
-export interface Workload extends Of<typeof fields> {}
+export interface Workload extends RecordOf<typeof fields> {}
 export const workload = message(fields);
 const batchFields = {
   /** This is the total number of workloads in all batches. */
@@ -111,7 +111,7 @@ const batchFields = {
   hashes: { ...list(hex(HASH_BYTES), MAX_WORKLOADS / BATCH_SIZE), wire: "workload_batches" },
 };
 /** If a node has more than ten workloads, they are stored outside the state in batches of ten. */
-export interface WorkloadBatches extends Of<typeof batchFields> {
+export interface WorkloadBatches extends RecordOf<typeof batchFields> {
   /** These are the encoded batches. The field is absent until they were fetched and added to the state. */
   bytes?: readonly Uint8Array[];
 }
@@ -127,7 +127,7 @@ const batch = payload(() => ibrl.v1.WorkloadBatch, message({ workloads: list(wor
  * Encodes the workloads in batches. Returns no batch if they fit into the state. Throws RecordError if a field is out
  * of range or the workloads are not sorted by ID.
  */
-export function batchesOf(workloads: readonly Workload[]): Uint8Array[] {
+export function encodeBatches(workloads: readonly Workload[]): Uint8Array[] {
   if (workloads.length <= BATCH_SIZE) return [];
   requireSortedById(workloads);
   return Array.from({ length: Math.ceil(workloads.length / BATCH_SIZE) }, (_, i) =>
@@ -136,7 +136,7 @@ export function batchesOf(workloads: readonly Workload[]): Uint8Array[] {
 }
 
 /** Decodes the batches, which must contain `count` workloads in total. Throws only RecordError. */
-export function readBatches(batches: readonly Uint8Array[], count: number): Workload[] {
+export function decodeBatches(batches: readonly Uint8Array[], count: number): Workload[] {
   const read = batches.map((bytes, i) => {
     const { workloads } = batch.decode(bytes);
     const expected = Math.min(BATCH_SIZE, count - i * BATCH_SIZE);
@@ -156,7 +156,7 @@ export function batchHash(bytes: Uint8Array): string {
 }
 
 /** Returns the count and hashes that a state signs for its batches, or undefined if there is no batch. */
-export function batchNames(batches: readonly Uint8Array[], count: number): WorkloadBatches | undefined {
+export function batchReferences(batches: readonly Uint8Array[], count: number): WorkloadBatches | undefined {
   return batches.length === 0 ? undefined : { count, hashes: batches.map(batchHash) };
 }
 

@@ -4,7 +4,18 @@
  * older one to bring back a removed node. This file does no I/O: the caller stores the lists.
  */
 import { ibrl } from "../../proto/messages.js";
-import { hex, int, list, message, name, type Of, optional, payload, RecordError, time } from "../records/fields.js";
+import {
+  hex,
+  int,
+  list,
+  message,
+  name,
+  type RecordOf,
+  optional,
+  payload,
+  RecordError,
+  time,
+} from "../records/fields.js";
 import { signedDocument, verifyDocument } from "../records/consul-documents.js";
 import type { Purpose, Signed, VerifiedStatement } from "../records/envelope.js";
 import { KEY_BYTES } from "../records/keys.js";
@@ -18,7 +29,7 @@ const allowedNodeFields = {
   /** This is the whole public key in lower-case hex. */
   publicKey: hex(KEY_BYTES),
 };
-export interface AllowedNode extends Of<typeof allowedNodeFields> {}
+export interface AllowedNode extends RecordOf<typeof allowedNodeFields> {}
 
 const fields = {
   datacenter: name,
@@ -30,7 +41,7 @@ const fields = {
   expiresAtMs: optional(time),
   nodes: list(message(allowedNodeFields), Infinity, (a, b) => a.node < b.node),
 };
-export interface AllowList extends Of<typeof fields> {}
+export interface AllowList extends RecordOf<typeof fields> {}
 
 /** The size limit allows about 5,000 nodes, and keeps the list's document below Consul's 512 KiB for a KV value. */
 export const ALLOW_LIST: Purpose<AllowList> = {

@@ -4,7 +4,17 @@
  */
 import { ibrl } from "../../proto/messages.js";
 import { header } from "../records/beacon-codec.js";
-import { as, filled, hex, message, oneOf, type Of, payload, RecordError, text } from "../records/fields.js";
+import {
+  converted,
+  nonEmpty,
+  hex,
+  message,
+  numericEnum,
+  type RecordOf,
+  payload,
+  RecordError,
+  text,
+} from "../records/fields.js";
 import { verifyRecord, type VerifyContext, type Purpose, type Verified } from "../records/envelope.js";
 import { compareOrder, type NodeState, type RecordHeader } from "../records/record.js";
 import { HASH_BYTES } from "../merkle.js";
@@ -23,11 +33,11 @@ const workload = {
   /** This is Nomad's client status of the allocation in the attested state. */
   status: text,
 };
-export interface AttestedWorkload extends Of<typeof workload> {}
+export interface AttestedWorkload extends RecordOf<typeof workload> {}
 
 const fields = {
   ...header,
-  type: oneOf(ATTESTATION_TYPES),
+  type: numericEnum(ATTESTATION_TYPES),
   /** The caller chooses the nonce. It is in lower-case hex. */
   nonce: hex(NONCE_BYTES.min, NONCE_BYTES.max),
   /** This is the Consul node ID (a UUID). */
@@ -35,11 +45,11 @@ const fields = {
   /** This is the SHA-256 of the signed state in lower-case hex. */
   stateHash: hex(HASH_BYTES),
   /** This is the SHA-256 of the client certificate that the node saw, in hex. It is absent if the caller had none. */
-  audience: filled(hex(HASH_BYTES)),
+  audience: nonEmpty(hex(HASH_BYTES)),
   /** The field is present only in an attestation of type WORKLOAD. */
   workload: {
     wire: "",
-    ...as(
+    ...converted(
       message(workload),
       (attested): AttestedWorkload | undefined => (attested.allocation === "" ? undefined : attested),
       (attested) => attested,
@@ -47,7 +57,7 @@ const fields = {
   },
 };
 /** An attestation has the epoch and sequence of the state that it attests to. */
-export interface Attestation extends Of<typeof fields> {}
+export interface Attestation extends RecordOf<typeof fields> {}
 
 export const ATTESTATION: Purpose<Attestation> = {
   domain: "ibrl/v1/attestation",
@@ -66,7 +76,7 @@ export function isNonce(bytes: Uint8Array): boolean {
   return bytes.length >= NONCE_BYTES.min && bytes.length <= NONCE_BYTES.max;
 }
 
-export interface Asked {
+export interface ExpectedAttestation {
   type: AttestationType;
   nonce: string;
   /** A request of type WORKLOAD names an allocation ID or a job ID here. */
@@ -94,7 +104,7 @@ export type CheckedAttestation =
  */
 export function checkAttestation(
   bytes: Uint8Array,
-  request: Asked,
+  request: ExpectedAttestation,
   context: VerifyContext,
   state: Verified<NodeState>,
 ): CheckedAttestation {

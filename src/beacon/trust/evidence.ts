@@ -8,7 +8,7 @@
  * can be sure, because a clock that was set back looks the same to others.
  */
 import { BEACON, verifyStatement, STATE, type Signed } from "../records/envelope.js";
-import { hasFields, int, matching, name, optional, word } from "../records/fields.js";
+import { hasFields, int, matching, name, optional, stringEnum } from "../records/fields.js";
 import { beaconId } from "../records/keys.js";
 import { type Beacon, compareOrder, type NodeState } from "../records/record.js";
 import { omitUndefined } from "../omit-undefined.js";
@@ -62,7 +62,7 @@ export function duplicateProcess(own: Signed<Beacon>, other: Signed<Beacon>): Co
  * Returns whether the records' times contradict their (epoch, sequence) order, or two different records share a
  * sequence.
  */
-export function isInverted(a: SignedRecord, b: SignedRecord): boolean {
+export function isOutOfOrder(a: SignedRecord, b: SignedRecord): boolean {
   const order = compareOrder(a.record, b.record);
   return order === 0
     ? a.hash !== b.hash
@@ -89,7 +89,7 @@ export function verifyEvidence(evidence: Contradiction): EvidenceResult {
   if (first === undefined || second === undefined || records.length > 2)
     return { ok: false, reason: "it must have two records" };
   if (first.key.hex !== second.key.hex) return { ok: false, reason: "two keys signed the records" };
-  const isDuplicateProcess = first.record.node !== second.record.node || isInverted(first, second);
+  const isDuplicateProcess = first.record.node !== second.record.node || isOutOfOrder(first, second);
   const contradicts =
     evidence.kind === "duplicate-process" ? isDuplicateProcess : isEquivocation(evidence, first, second);
   return contradicts ? { ok: true, records } : { ok: false, reason: "one process may have signed both records" };
@@ -139,12 +139,12 @@ export function evidenceDocument({
 
 const document = {
   v: int(1, 1),
-  kind: word(CONTRADICTIONS),
+  kind: stringEnum(CONTRADICTIONS),
   node: name,
   datacenter: name,
   pinnedKey: optional(matching(/^[0-9a-f]{64}$/)),
 };
-const row = { purpose: word(["beacon", "state"]), sealed: matching(/^[\w+/=-]*$/) };
+const row = { purpose: stringEnum(["beacon", "state"]), sealed: matching(/^[\w+/=-]*$/) };
 
 /** Parses an evidence document without verifying it. Returns null if the value is not one. */
 export function readEvidenceDocument(value: unknown): Evidence | null {

@@ -29,13 +29,13 @@ export interface Capacity {
 export const SOURCE_NAMES = ["consul-agent", "consul-servers", "consul-catalog", "this-host"] as const;
 export type SourceName = (typeof SOURCE_NAMES)[number];
 /** `no-leader` means that the responding Consul server has lost its leader. `refused` needs action by an operator. */
-export const SILENCE_REASONS = ["no-answer", "no-leader", "refused"] as const;
-export type SilenceReason = (typeof SILENCE_REASONS)[number];
+export const OUTAGE_REASONS = ["no-answer", "no-leader", "refused"] as const;
+export type OutageReason = (typeof OUTAGE_REASONS)[number];
 
 /** During an outage, the reader gets no new information from this source. */
 export interface DependencyOutage {
   source: SourceName;
-  reason: SilenceReason;
+  reason: OutageReason;
   /** This is the message of the last failure. */
   detail?: string;
   /** The last good response came at `sinceMs` (Unix milliseconds), which was `forMs` ago. */
@@ -156,7 +156,7 @@ export function isTrusted(trust: TrustState): boolean {
  * Returns whether a node's values are displayed. Untrusted values from open mode and other clusters are shown with a
  * label.
  */
-export function isShown(trust: TrustState): boolean {
+export function hasVisibleValues(trust: TrustState): boolean {
   return isTrusted(trust) || trust === "unverified" || trust === "federated";
 }
 

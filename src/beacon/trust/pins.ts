@@ -12,7 +12,7 @@ import { hasFields, int, matching, name } from "../records/fields.js";
 import { beaconId } from "../records/keys.js";
 import type { Rotation } from "../records/rotation.js";
 import type { RejectReason } from "../records/rejection.js";
-import { type TrustDecision, trustAfter } from "./trust-state.js";
+import { type TrustDecision, trustStateForRejection } from "./trust-state.js";
 import { rotationsByNode, followRotations, forkAt, keysBefore } from "./rotation-chain.js";
 
 /** A `cluster` pin was read from KV. A `first-use` pin was taken from the first verified record of the node. */
@@ -28,7 +28,7 @@ export interface Pin {
   formerKeys?: readonly string[];
 }
 
-export interface Followed {
+export interface RotationResult {
   /** These pins moved to a new key. */
   moved: Pin[];
   /** Each pair is a fork: two rotations of the same key to different keys. */
@@ -36,7 +36,7 @@ export interface Followed {
 }
 
 /** This is a reader's decision on whether to trust a key for a node. */
-export interface KeyStanding extends TrustDecision {
+export interface KeyTrustDecision extends TrustDecision {
   /** New records by this key are rejected for this reason. The field is absent if they are accepted. */
   refused?: RejectReason;
   /** This source confirms that the key belongs to the node: a pin, or an operator's allow-list. */
@@ -54,13 +54,13 @@ export interface KeyClaim {
 }
 
 /** Returns the decision for a key that is not the expected one. `accept` is the command that would approve the key. */
-export function pinConflict(expected: string, accept: string): KeyStanding {
+export function pinConflict(expected: string, accept: string): KeyTrustDecision {
   const detail = `it has another key than ${expected.slice(0, 16)}, which is expected. If you reinstalled it, run ${accept}`;
   return { ...rejectedStanding("pin-conflict", detail), expected };
 }
 
-function rejectedStanding(refused: RejectReason, detail: string): KeyStanding {
-  return { trust: trustAfter(refused), detail, refused };
+function rejectedStanding(refused: RejectReason, detail: string): KeyTrustDecision {
+  return { trust: trustStateForRejection(refused), detail, refused };
 }
 
 interface PinEntry {
@@ -100,7 +100,7 @@ export class PinStore {
   }
 
   /** Decides by the pins alone. TrustPolicy adds the allow-list and the trust mode. */
-  trustOf({ record, key }: KeyClaim, accept = this.howToAccept(record.node, key.hex)): KeyStanding {
+  trustOf({ record, key }: KeyClaim, accept = this.howToAccept(record.node, key.hex)): KeyTrustDecision {
     const { node, datacenter } = record;
     const { pin, fork, rotations = [] } = this.#entryOf(record) ?? {};
     if (pin?.formerKeys?.includes(key.hex) === true) {
@@ -194,8 +194,8 @@ export class PinStore {
   }
 
   /** Moves each pin along its node's rotations, up to the last one or to a key that was rotated twice. */
-  follow(rotations: readonly Rotation[]): Followed {
-    const followed: Followed = { moved: [], forks: [] };
+  follow(rotations: readonly Rotation[]): RotationResult {
+    const followed: RotationResult = { moved: [], forks: [] };
     let changed = false;
     for (const [at, own] of rotationsByNode(rotations)) {
       const entry = this.#nodes.get(at);
@@ -256,7 +256,7 @@ export class PinStore {
   compare(datacenter: string, inCluster: readonly Pin[]): void {
     this.#noteRead(datacenter, true);
     this.learn(inCluster);
-    for (const { node } of this.gone(datacenter, inCluster)) this.compareOne(node, datacenter, null);
+    for (const { node } of this.deletedPins(datacenter, inCluster)) this.compareOne(node, datacenter, null);
   }
 
   /** Reconciles one node's pin with KV. `inCluster` is null if KV has no pin for the node. */
@@ -273,12 +273,12 @@ export class PinStore {
   }
 
   /** Returns whether the node has no pin yet and another read of KV could find one. */
-  awaits(node: string, datacenter: string): boolean {
+  isAwaitingPin(node: string, datacenter: string): boolean {
     return this.#entryOf({ node, datacenter }) === undefined && this.#canReadAll.get(datacenter) !== false;
   }
 
   /** Returns the pins that were read from KV earlier and are missing from `inCluster`. */
-  gone(datacenter: string, inCluster: readonly Pin[]): Pin[] {
+  deletedPins(datacenter: string, inCluster: readonly Pin[]): Pin[] {
     const present = new Set(inCluster.map(({ node }) => node));
     return this.all().filter(
       (pin) => pin.datacenter === datacenter && pin.origin === "cluster" && !present.has(pin.node),

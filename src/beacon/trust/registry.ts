@@ -9,13 +9,13 @@
  *
  * These states are not stored: `trustOf` derives them from the time and from the current pins and allow-list.
  */
-import { orderFault, type Signed, type Verified } from "../records/envelope.js";
+import { rejectIfOutOfOrder, type Signed, type Verified } from "../records/envelope.js";
 import { type Contradiction, equivocation, idCollision } from "./evidence.js";
-import { isShown, type NodeFault } from "./node-view.js";
-import type { KeyClaim, KeyStanding } from "./pins.js";
-import { type Beacon, isPast, type NodeState } from "../records/record.js";
+import { hasVisibleValues, type NodeFault } from "./node-view.js";
+import type { KeyClaim, KeyTrustDecision } from "./pins.js";
+import { type Beacon, isNotInFuture, type NodeState } from "../records/record.js";
 import { reject, type Rejection } from "../records/rejection.js";
-import { type TrustDecision, trustAfter } from "./trust-state.js";
+import { type TrustDecision, trustStateForRejection } from "./trust-state.js";
 
 /** A beacon comes from service metadata, KV, a user event, or the local sidecar itself. */
 export type Carrier = "meta" | "kv" | "event" | "self";
@@ -41,7 +41,7 @@ const ROTATION_GRACE_MS = 60_000;
 
 /** The registry asks this source whether to trust a key. TrustPolicy implements it, and PinStore does for pins alone. */
 export interface KeyTrustSource {
-  trustOf(claim: KeyClaim): KeyStanding;
+  trustOf(claim: KeyClaim): KeyTrustDecision;
   firstUse(claim: KeyClaim): void;
   claimId(node: string, publicKeyHex: string): void;
   /** The version changes whenever a result of `trustOf` can change. */
@@ -61,7 +61,7 @@ export class Registry {
   /** `sweep` last ran at this time on the monotonic clock. */
   #lastSweepMs = Number.NEGATIVE_INFINITY;
   /** The trust decision for each beacon is cached until the version of the pins and allow-list changes. */
-  #standingCache = { version: "", of: new WeakMap<Verified<Beacon>, KeyStanding>() };
+  #standingCache = { version: "", of: new WeakMap<Verified<Beacon>, KeyTrustDecision>() };
 
   constructor(
     private readonly trust: KeyTrustSource,
@@ -92,7 +92,7 @@ export class Registry {
     const stored = entryOfNode?.verified.key.hex === key.hex ? entryOfNode : undefined;
     if (stored !== undefined) {
       if (verified.hash === stored.verified.hash) return { ok: true, change: "duplicate", entry: stored };
-      const fault = orderFault(stored.verified, verified);
+      const fault = rejectIfOutOfOrder(stored.verified, verified);
       if (fault?.reason === "equivocation") {
         stored.evidence = verified;
         this.onContradiction(equivocation("beacon", stored.verified, verified));
@@ -218,7 +218,7 @@ export class Registry {
         detail: `its last record is of ${new Date(verified.record.issuedAtMs).toISOString()}`,
       };
     const detail =
-      (isShown(trust) ? describeStateProblem(state, verified) : undefined) ??
+      (hasVisibleValues(trust) ? describeStateProblem(state, verified) : undefined) ??
       // After a rotation, the new key may not have signed a record yet.
       (refused === "superseded-key" ? undefined : ofKey) ??
       (refusal === undefined || refusal.reason === "superseded-key"
@@ -231,7 +231,7 @@ export class Registry {
     return this.#entries.size;
   }
 
-  #keyStanding(verified: Verified<Beacon>, carrier: Carrier): KeyStanding {
+  #keyStanding(verified: Verified<Beacon>, carrier: Carrier): KeyTrustDecision {
     const { version } = this.trust;
     if (this.#standingCache.version !== version) this.#standingCache = { version, of: new WeakMap() };
     const standing = this.#standingCache.of.get(verified) ?? this.trust.trustOf(verified);
@@ -246,20 +246,20 @@ export class Registry {
    * Returns whether a record by a key that was just rotated is still accepted, so that a newly started reader has a
    * record until the new key signs one.
    */
-  #isInRotationGrace({ record, ageMs }: Verified<Beacon>, { refused, rotatedAtMs }: KeyStanding): boolean {
+  #isInRotationGrace({ record, ageMs }: Verified<Beacon>, { refused, rotatedAtMs }: KeyTrustDecision): boolean {
     const nowMs = record.issuedAtMs + ageMs;
     return (
       refused === "superseded-key" &&
       rotatedAtMs !== undefined &&
       nowMs - rotatedAtMs < ROTATION_GRACE_MS &&
-      isPast(rotatedAtMs, nowMs) &&
+      isNotInFuture(rotatedAtMs, nowMs) &&
       !this.#entries.has(record.node)
     );
   }
 }
 
 function standingOf(refusal: Rejection): TrustDecision {
-  const trust = trustAfter(refusal.reason);
+  const trust = trustStateForRejection(refusal.reason);
   return { trust, detail: trust === "unverified" || trust === "expired" ? describeRejection(refusal) : refusal.detail };
 }
 

@@ -8,7 +8,7 @@
  * The clock is used only to check whether the allow-list has expired.
  */
 import type { AllowListStore } from "./allow-list.js";
-import { type KeyClaim, type KeyStanding, pinConflict, type PinStore } from "./pins.js";
+import { type KeyClaim, type KeyTrustDecision, pinConflict, type PinStore } from "./pins.js";
 
 export const TRUST_MODES = ["first-use", "allow-list", "open"] as const;
 export type TrustMode = (typeof TRUST_MODES)[number];
@@ -23,7 +23,7 @@ export class TrustPolicy {
   ) {}
 
   /** Decides whether the key is trusted for the node. All trust in keys goes through this method. */
-  trustOf(claim: KeyClaim): KeyStanding {
+  trustOf(claim: KeyClaim): KeyTrustDecision {
     const { record, key } = claim;
     const { node, datacenter } = record;
     if (this.mode === "open")

@@ -19,7 +19,7 @@ export type TrustState = (typeof TRUST_STATES)[number];
 /**
  * Returns the trust state of a node whose record was rejected: the state with the reason's name, or else `unverified`.
  */
-export function trustAfter(reason: RejectReason): TrustState {
+export function trustStateForRejection(reason: RejectReason): TrustState {
   return TRUST_STATES.find((trust) => trust === reason) ?? "unverified";
 }
 

@@ -5,8 +5,8 @@
 import { stripVTControlCharacters } from "node:util";
 import { Command, type Interfaces, loadHelpClass } from "@oclif/core";
 import type { UsageError } from "./failure.js";
-import { type FlagShape, hasHelpFlag, standardArgv } from "../flags/go-style.js";
-import { inLocale } from "../terminal/ascii.js";
+import { type FlagShape, hasHelpFlag, normalizeArgv } from "../flags/go-style.js";
+import { withLocaleSafeOutput } from "../terminal/ascii.js";
 import { printableLines } from "../terminal/printable.js";
 
 export type FlagValues = Interfaces.OutputFlags<Interfaces.FlagInput>;
@@ -18,13 +18,13 @@ export abstract class BaseCommand extends Command {
     if (hasHelpFlag(this.argv)) return (await this.#showHelp()) as T;
     const { baseFlags, flags, args, strict, enableJsonFlag } = this.ctor;
     const all = { ...(enableJsonFlag && { json: { type: "boolean" } }), ...baseFlags, ...flags };
-    const { argv, problem } = standardArgv(this.argv, {
+    const { argv, problem } = normalizeArgv(this.argv, {
       flags: new Map(Object.entries(all as Record<string, FlagShape>)),
       hasArgs: !strict || Object.keys(args).length > 0,
     });
     this.argv = argv;
     this.#problem = problem;
-    return this.jsonEnabled() ? super._run<T>() : inLocale(() => super._run<T>());
+    return this.jsonEnabled() ? super._run<T>() : withLocaleSafeOutput(() => super._run<T>());
   }
 
   protected override async parse<

@@ -1,7 +1,7 @@
 /** What the commands that run until they are stopped share: a flag for each setting, and how they start and stop. */
 import { type Command, Flags } from "@oclif/core";
 import type { Logger } from "pino";
-import { messageOf } from "../../agents/typed-text.js";
+import { messageWithSource } from "../../agents/typed-text.js";
 import { childController } from "../../runtime/child-signal.js";
 import { systemClock } from "../../runtime/clock.js";
 import { every } from "../../runtime/loops.js";
@@ -43,7 +43,7 @@ export async function runDaemon<S extends CoreSettings>(
     await untilStopped(logger, run.bind(null, settings, logger));
   } catch (error) {
     if (!(error instanceof Error) || !NAMED.has(error.name)) throw error;
-    const reason = messageOf(error, settings?.places);
+    const reason = messageWithSource(error, settings?.places);
     if (error.name !== "LoopError") logger?.error({ reason }, `the ${name} does not start`); // a LoopError is in the log
     command.error(inProgram(reason, command.config), { exit: error.name === "SettingsError" ? 2 : 1 });
   }

@@ -3,7 +3,7 @@
  * oclif.hooks): names the command that was probably meant, in the form in which it was typed.
  */
 import type { Hook } from "@oclif/core";
-import { didYouMean, similar } from "../flags/guess.js";
+import { didYouMean, similarNames } from "../flags/guess.js";
 import { printable } from "../terminal/printable.js";
 
 /** Words of Consul, Nomad and other tools, and the commands that do the same here. */
@@ -52,7 +52,7 @@ export function suggestions(id: string, commands: readonly string[], topics: rea
     );
     // In `job stop` and `alloc logs`, the second word says more.
     const others = (at === 0 ? [words[1] ?? "", word] : [word]).map((one) => elsewhere(one, commands));
-    const near = names.includes(word) ? [word] : similar(word, names);
+    const near = names.includes(word) ? [word] : similarNames(word, names);
     const [only = ""] = near;
     const exact = others.at(-1) ?? [];
     const isExactFirst = !names.includes(word) && exact.length > 0 && (at === 0 || near.length === 0);

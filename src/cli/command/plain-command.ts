@@ -5,7 +5,7 @@
 import { writeFileSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
 import type { Interfaces } from "@oclif/core";
-import { messageOf, pathOf, SettingsError } from "../../agents/typed-text.js";
+import { messageWithSource, parsePathSetting, SettingsError } from "../../agents/typed-text.js";
 import { safeJson } from "../terminal/printable.js";
 import { BaseCommand, type FlagValues } from "./base-command.js";
 import { failureOf, UsageError } from "./failure.js";
@@ -48,7 +48,7 @@ export abstract class PlainCommand extends BaseCommand {
   }
 
   override async catch(error: Error): Promise<void> {
-    if (error instanceof SettingsError) error.message = messageOf(error, this.#places);
+    if (error instanceof SettingsError) error.message = messageWithSource(error, this.#places);
     const failure = failureOf(error, this.ctor);
     failure.message = inProgram(failure.message, this.config);
     process.exitCode = failure.exitCode;
@@ -79,7 +79,7 @@ export abstract class PlainCommand extends BaseCommand {
     for (const [name, flag] of Object.entries({ ...baseFlags, ...flags })) {
       if (flag.env !== undefined && process.env[flag.env] && !typed.has(name)) this.#places.set(`--${name}`, flag.env);
       if ("helpValue" in flag && /^(FILE|DIR)$/.test(String(flag.helpValue)) && typeof others[name] === "string")
-        others[name] = pathOf(`--${name}`, others[name]);
+        others[name] = parsePathSetting(`--${name}`, others[name]);
     }
     for (const [name, { required, description = "" }] of given) {
       const [value, other] = [values?.[name], others[name]];

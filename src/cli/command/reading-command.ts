@@ -10,20 +10,20 @@ import {
   type NodeView,
   type DependencyOutage,
 } from "../../beacon/trust/node-view.js";
-import type { Level } from "../../beacon/diagnosis/kinds.js";
-import { type Verdict, verdictOf } from "../../beacon/diagnosis/verdict.js";
-import { type TableOptions, textOptions } from "../terminal/columns.js";
+import type { FaultLevel } from "../../beacon/diagnosis/kinds.js";
+import { type ClusterHealth, clusterHealthOf } from "../../beacon/diagnosis/verdict.js";
+import { type TableOptions, stdoutTableOptions } from "../terminal/columns.js";
 import { printable, safeJson } from "../terminal/printable.js";
 import { progressLine } from "../terminal/progress.js";
 import { Screen } from "../terminal/screen.js";
-import { iso } from "../terminal/wording.js";
+import { formatIsoTime } from "../terminal/wording.js";
 import { verdictJson } from "../views/nodes/faults.js";
-import { awayLines, silenceLines, warnings } from "../views/nodes/silence.js";
-import { headLines, verdictText } from "../views/nodes/verdict.js";
+import { nodeFaultLines, outageLines, nodeWarnings } from "../views/nodes/silence.js";
+import { statusHeaderLines, verdictText } from "../views/nodes/verdict.js";
 import { untilEnded, watch } from "./daemon.js";
 import { EXIT, failureOf } from "./failure.js";
 import { parseFilters, selectNodes, sortNodes } from "../flags/choose-nodes.js";
-import { intervalMs, type ReadingFlags, readingFlags } from "../flags/flags.js";
+import { parseIntervalMs, type ReadingFlags, readingFlags } from "../flags/flags.js";
 import { PlainCommand } from "./plain-command.js";
 import { type Source, withSource } from "../sources/source.js";
 
@@ -33,9 +33,9 @@ interface Presentation<D> {
   /** Throws if these nodes cannot be shown as asked; that is a failed read. */
   check?: (nodes: readonly NodeView[]) => void;
   /** Without the last newline. */
-  text: (nodes: readonly NodeView[], options: TableOptions & { verdict: Verdict }) => string;
+  text: (nodes: readonly NodeView[], options: TableOptions & { verdict: ClusterHealth }) => string;
   /** `silent`: what does not answer the sidecar. */
-  document: (nodes: readonly NodeView[], silent: readonly DependencyOutage[], verdict: Verdict) => D;
+  document: (nodes: readonly NodeView[], silent: readonly DependencyOutage[], verdict: ClusterHealth) => D;
 }
 
 /** What was read at one time. */
@@ -44,7 +44,7 @@ interface Snapshot {
   /** Those that were asked for. */
   nodes: readonly NodeView[];
   silent: readonly DependencyOutage[];
-  verdict: Verdict;
+  verdict: ClusterHealth;
 }
 
 export abstract class ReadingCommand extends PlainCommand {
@@ -53,14 +53,14 @@ export abstract class ReadingCommand extends PlainCommand {
   /** The document, which oclif prints under --json; undefined if `--watch` has printed already. */
   protected present<D>(flags: ReadingFlags, { text, document, check, also }: Presentation<D>) {
     const passes = parseFilters(flags.filter ?? []);
-    const everyMs = intervalMs(flags.interval);
+    const everyMs = parseIntervalMs(flags.interval);
     return withSource(flags, async (source) => {
       const read = async (signal: AbortSignal): Promise<Snapshot> => {
         const [{ views: all, silent }] = await Promise.all([readWithProgress(source, signal), also?.(source, signal)]);
         const nodes = sortNodes(selectNodes(all, flags.node ?? []).filter(passes), flags.sort);
         if (nodes.length === 0 && !flags.watch) for (const hint of passes.hints?.(all) ?? []) this.logToStderr(hint);
         check?.(nodes);
-        return { all, nodes, silent, verdict: verdictOf({ nodes: all, silent, nowMs: Date.now() }) };
+        return { all, nodes, silent, verdict: clusterHealthOf({ nodes: all, silent, nowMs: Date.now() }) };
       };
       const documentOf = ({ nodes, silent, verdict }: Snapshot) => ({
         ...document(nodes, silent, verdict),
@@ -68,11 +68,11 @@ export abstract class ReadingCommand extends PlainCommand {
       });
       const textOf = (snapshot: Snapshot): string => {
         const { nodes, silent, verdict } = snapshot;
-        const [nowMs, options] = [Date.now(), textOptions()];
+        const [nowMs, options] = [Date.now(), stdoutTableOptions()];
         const head =
           options.columns === Infinity
-            ? [...silenceLines(silent, nowMs), ...awayLines(nodes, nowMs)]
-            : [...headLines({ ...snapshot, nodes: snapshot.all, nowMs }, options), ""];
+            ? [...outageLines(silent, nowMs), ...nodeFaultLines(nodes, nowMs)]
+            : [...statusHeaderLines({ ...snapshot, nodes: snapshot.all, nowMs }, options), ""];
         return [...head, text(nodes, { ...options, verdict })].join("\n");
       };
       const print = (snapshot: Snapshot): void => {
@@ -81,7 +81,7 @@ export abstract class ReadingCommand extends PlainCommand {
         if (!process.stdout.isTTY && (process.stderr.isTTY || failsOn("degraded", verdict)))
           this.logToStderr(verdictText(verdict, Date.now()));
         this.log(textOf(snapshot));
-        for (const line of warnings(nodes)) this.logToStderr(line);
+        for (const line of nodeWarnings(nodes)) this.logToStderr(line);
         if (nodes.length === 0) this.logToStderr("No nodes to show.");
       };
       const faultsOf = (snapshot: Snapshot): string[] => [
@@ -97,7 +97,9 @@ export abstract class ReadingCommand extends PlainCommand {
         const screen = process.stdout.isTTY && !this.jsonEnabled() ? new Screen(process.stdout) : undefined;
         const leave = (): void => screen?.leave();
         const draw = (...notes: string[]): void =>
-          screen?.draw(() => (last === undefined ? "" : [textOf(last), ...warnings(last.nodes), ...notes].join("\n")));
+          screen?.draw(() =>
+            last === undefined ? "" : [textOf(last), ...nodeWarnings(last.nodes), ...notes].join("\n"),
+          );
         const show = (next: Snapshot): boolean => {
           last = next;
           if (screen !== undefined) draw();
@@ -106,7 +108,7 @@ export abstract class ReadingCommand extends PlainCommand {
           return faultsOf(next).length > 0;
         };
         const failed = (error: unknown): void => {
-          const note = `the read at ${iso(Date.now())} failed, trying again: ${failureOf(error, this.ctor).message}`;
+          const note = `the read at ${formatIsoTime(Date.now())} failed, trying again: ${failureOf(error, this.ctor).message}`;
           if (screen !== undefined) draw(`These are the last values; ${note}`);
           else process.stderr.write(`warning: ${note}\n`);
         };
@@ -129,7 +131,7 @@ export abstract class ReadingCommand extends PlainCommand {
 }
 
 /** Whether the verdict is of that level, or worse. */
-export function failsOn(level: Level | undefined, verdict: Pick<Verdict, "level">): boolean {
+export function failsOn(level: FaultLevel | undefined, verdict: Pick<ClusterHealth, "level">): boolean {
   return level !== undefined && (verdict.level === "bad" || verdict.level === level);
 }
 
@@ -154,7 +156,7 @@ function strictFaults({ nodes, silent }: Snapshot): string[] {
       ({ trust, detail }) => isRejected(trust) || (isTrusted(trust) && detail !== undefined),
     ),
     ...named("the values are not current", (view) => view.beacon !== undefined && !isCurrent(view)),
-    ...silenceLines(silent, Date.now())
+    ...outageLines(silent, Date.now())
       .slice(0, 1)
       .map((cause) => `the values may be out of date. ${cause}`),
   ];

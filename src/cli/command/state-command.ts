@@ -1,8 +1,8 @@
 /** What commands share that read the state directory of this host's sidecar. The sidecar may be running or not. */
 import { Flags, type Interfaces } from "@oclif/core";
-import { hostFolder } from "../local/host-folder.js";
+import { findStateDir } from "../local/host-folder.js";
 import { asOwnerOf } from "../local/host-users.js";
-import { sidecarFolder } from "../local/state-folder.js";
+import { requireStateDir } from "../local/state-folder.js";
 import { PlainCommand } from "./plain-command.js";
 
 /** Of a sidecar on this host. */
@@ -27,8 +27,8 @@ export abstract class StateCommand extends PlainCommand {
     act: (stateDir: string) => T,
     file?: string,
   ): T {
-    const { path, note } = hostFolder(flags["state-dir"]);
+    const { path, note } = findStateDir(flags["state-dir"]);
     if (note !== undefined) this.logToStderr(note);
-    return asOwnerOf(path, () => act(sidecarFolder(path, file)));
+    return asOwnerOf(path, () => act(requireStateDir(path, file)));
   }
 }

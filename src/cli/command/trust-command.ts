@@ -1,13 +1,13 @@
 /** What the commands that change trust share: Consul, and the arguments for nodes and keys. */
 import { Flags, type Interfaces } from "@oclif/core";
-import { typed } from "../../agents/typed-text.js";
+import { trimAndUnquote } from "../../agents/typed-text.js";
 import { namedKeyFault } from "../../beacon/trust/named-key.js";
 import { NAME_RULE } from "../../beacon/records/record.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
-import type { HostFolder } from "../local/host-folder.js";
-import { pinFolder } from "../local/trust-files.js";
+import type { HostStateDir } from "../local/host-folder.js";
+import { stateDirForPins } from "../local/trust-files.js";
 import { openConsul } from "../sources/source.js";
-import { pinChange, type PinChangeDocument } from "../views/trust/pin-change.js";
+import { pinChangeText, type PinChangeDocument } from "../views/trust/pin-change.js";
 import { UsageError } from "./failure.js";
 import { PlainCommand } from "./plain-command.js";
 import { stateDirFlag } from "./state-command.js";
@@ -47,28 +47,28 @@ export abstract class TrustCommand extends PlainCommand {
   /** Prints what `change` did. A host whose files could not be changed is an error. */
   protected async changePin(
     flags: Interfaces.InferredFlags<typeof pinFlags>,
-    change: (consul: ConsulApi, datacenter: string, folder: HostFolder) => Promise<PinChangeDocument>,
+    change: (consul: ConsulApi, datacenter: string, folder: HostStateDir) => Promise<PinChangeDocument>,
   ): Promise<PinChangeDocument> {
-    const folder = pinFolder(flags["state-dir"], flags["only-here"]);
+    const folder = stateDirForPins(flags["state-dir"], flags["only-here"]);
     if (folder.note !== undefined) this.logToStderr(folder.note);
     const document = await this.withConsul(flags.datacenter, (consul, datacenter) =>
       change(consul, datacenter, folder),
     );
     if (typeof document.host?.error === "string") process.exitCode = 1;
-    return this.show(document, () => pinChange(document, folder));
+    return this.show(document, () => pinChangeText(document, folder));
   }
 }
 
 /** Throws UsageError. */
 export function nodeName(given: string): string {
-  const text = typed(given);
+  const text = trimAndUnquote(given);
   if (!NAME_RULE.test(text)) throw new UsageError(`${JSON.stringify(text)} is not a valid Consul node name`);
   return text;
 }
 
 /** Lower-case hex of a whole key that can be trusted. Throws UsageError. */
 export function wholeKey(given: string): string {
-  const text = typed(given);
+  const text = trimAndUnquote(given);
   if (!/^[0-9a-fA-F]{64}$/.test(text))
     throw new UsageError(
       `${JSON.stringify(text.slice(0, 80))} is not a public key. Write all 64 hex digits; the key ID is only the first 16.`,

@@ -2,7 +2,7 @@
 import { Args, Flags, type Interfaces } from "@oclif/core";
 import type { WorkloadClient } from "../../features/placement/api/workload-client.js";
 import { parseDuration } from "../../runtime/setting-values.js";
-import { callerFlags, callerTokens, sidecarAt, sidecarFlags } from "../flags/sidecar-flags.js";
+import { callerFlags, callerTokens, sidecarFromFlags, sidecarFlags } from "../flags/sidecar-flags.js";
 import { UsageError } from "./failure.js";
 import { PlainCommand } from "./plain-command.js";
 
@@ -38,7 +38,7 @@ export abstract class WorkloadCommand extends PlainCommand {
     flags: Interfaces.InferredFlags<typeof workloadFlags>,
     act: (client: WorkloadClient, timeoutMs: number) => Promise<T>,
   ): Promise<T> {
-    const { address, tls } = sidecarAt(flags);
+    const { address, tls } = sidecarFromFlags(flags);
     const tokens = callerTokens(flags);
     const [{ WorkloadClient }, { silenceGrpcLog }] = await Promise.all([
       import("../../features/placement/api/workload-client.js"),

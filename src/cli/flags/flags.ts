@@ -1,9 +1,9 @@
 /** Defines the flags shared by the commands that read the cluster: data source, node selection, watching and output. */
 import { Args, Flags, type Interfaces } from "@oclif/core";
-import { LEVELS } from "../../beacon/diagnosis/kinds.js";
+import { FAULT_LEVELS } from "../../beacon/diagnosis/kinds.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { TRUST_MODES } from "../../beacon/trust/trust-policy.js";
-import { durationOf } from "../../runtime/setting-values.js";
+import { parseDurationInRange } from "../../runtime/setting-values.js";
 import { UNLIMITED_WIDTH } from "../terminal/columns.js";
 import type { NodeTableOptions } from "../views/nodes/node-state.js";
 import { type SidecarFlags, sidecarFlags } from "./sidecar-flags.js";
@@ -69,7 +69,7 @@ export const failOnFlag = {
     summary:
       "Exit with code 3 if the status line reports this level or a worse one. " +
       "The status line covers the whole cluster, even if you select nodes.",
-    options: LEVELS,
+    options: FAULT_LEVELS,
   })(),
 };
 
@@ -136,8 +136,8 @@ export type ReadingFlags = Interfaces.InferredFlags<typeof readingFlags>;
  * Parses --interval into milliseconds. The default is the sidecar's measurement interval, because nothing changes
  * faster than that. Throws SettingsError.
  */
-export function intervalMs(text = "5s"): number {
-  return durationOf("--interval", text, { min: 100, max: 86_400_000 }, "s");
+export function parseIntervalMs(text = "5s"): number {
+  return parseDurationInRange("--interval", text, { min: 100, max: 86_400_000 }, "s");
 }
 
 const FORMATS = ["listing", "table", "wide"] as const;

@@ -3,7 +3,7 @@
  * boolean. It rewrites them to the spelling that oclif parses. Unknown flags are rejected here, because oclif would
  * print their values, which could be secrets.
  */
-import { booleanSetting } from "../../runtime/setting-values.js";
+import { parseBoolean } from "../../runtime/setting-values.js";
 import { UsageError } from "../command/failure.js";
 import { unknownFlagText } from "./guess.js";
 
@@ -43,7 +43,7 @@ export function isHelpFlag(word: string): boolean {
  * Rewrites the arguments for oclif. `problem` reports the first invalid flag. Parsing continues after it, because a
  * later `-json` decides how the error is printed.
  */
-export function standardArgv(
+export function normalizeArgv(
   typed: readonly string[],
   grammar: CommandSyntax,
 ): { argv: string[]; problem?: UsageError } {
@@ -94,8 +94,8 @@ function takeNextItem(rest: string[], { flags, hasArgs }: CommandSyntax): ArgvIt
   const boolean = flag === undefined ? name.replace(/^no-/, "") : name;
   const canNegate = flags.get(boolean)?.allowNo === true;
   if (flag !== undefined || canNegate) {
-    const isNext = !hasArgs && booleanSetting(rest[0] ?? "") !== undefined;
-    const value = booleanSetting(attached ?? (isNext ? rest.shift() : undefined) ?? "true");
+    const isNext = !hasArgs && parseBoolean(rest[0] ?? "") !== undefined;
+    const value = parseBoolean(attached ?? (isNext ? rest.shift() : undefined) ?? "true");
     if (value === undefined) throw new UsageError(`--${name} takes no value other than true or false.`);
     const isOn = value === (boolean === name);
     return { words: isOn ? [`--${boolean}`] : canNegate ? [`--no-${boolean}`] : [], booleanName: boolean };

@@ -1,12 +1,12 @@
 /** Suggests what a mistyped command or flag means. No message repeats a flag's value, because it could be a secret. */
-import { nearest } from "../../beacon/nearest-name.js";
+import { nearestName } from "../../beacon/nearest-name.js";
 
 type KnownFlags = ReadonlyMap<string, { hidden?: boolean | undefined }>;
 
 /** Returns the known name that `word` is a typo of, or else all known names that begin with `word`. */
-export function similar(word: string, known: readonly string[]): string[] {
+export function similarNames(word: string, known: readonly string[]): string[] {
   const letters = (text: string): string => text.split("").sort().join("");
-  const near = known.find((name) => letters(name) === letters(word)) ?? nearest(word, known);
+  const near = known.find((name) => letters(name) === letters(word)) ?? nearestName(word, known);
   if (near !== undefined) return [near];
   return word.length < 3 ? [] : known.filter((name) => name.startsWith(word));
 }
@@ -65,7 +65,7 @@ function flagAdvice(name: string, flags: KnownFlags): string {
   const meant = [
     (equivalents?.flags ?? []).filter((flag) => known.includes(flag)),
     known.filter((flag) => `-${flag}-`.includes(`-${name}-`)),
-    similar(name, known),
+    similarNames(name, known),
   ].find(({ length }) => length > 0 && length <= MAX_GUESSES);
   // A command with --datacenter can talk to Consul itself.
   const variable = flags.has("datacenter") ? equivalents?.consulVariable : undefined;

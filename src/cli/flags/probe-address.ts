@@ -1,7 +1,7 @@
 /** Parses the HOST[:PORT] argument of `probe` and resolves it to the IP address that the prober needs. */
 import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
-import { hostPortIn, typed } from "../../agents/typed-text.js";
+import { parseHostAndPort, trimAndUnquote } from "../../agents/typed-text.js";
 import { CommandError } from "../command/command-error.js";
 
 export interface ProbeAddress {
@@ -13,7 +13,7 @@ export interface ProbeAddress {
 /** Parses `HOST[:PORT]`, `[IPv6]:PORT` or a bare IPv6 address with an optional zone. Returns undefined if invalid. */
 export function parseProbeAddress(text: string, defaultPort: number): ProbeAddress | undefined {
   if (/^\d+$/.test(text)) return { host: text, port: defaultPort }; // A node name can consist of digits only.
-  const at = { port: defaultPort, ...hostPortIn(typed(text)) };
+  const at = { port: defaultPort, ...parseHostAndPort(trimAndUnquote(text)) };
   return at.host === undefined || at.port === 0 ? undefined : { host: at.host, port: at.port };
 }
 
@@ -28,7 +28,7 @@ export async function resolveProbeAddress(host: string, family?: 4 | 6): Promise
       throw new CommandError("wrong-family", `${host} is an IPv${numeric} address`);
     return host;
   }
-  if (hostPortIn(host) === undefined)
+  if (parseHostAndPort(host) === undefined)
     throw new CommandError("unresolvable", `${host} is neither a host name nor a whole address`);
   try {
     const { address } = await lookup(host, { family: family ?? 0 });

@@ -1,9 +1,9 @@
 /** Defines and reads the flags for connecting to a sidecar: address, TLS and API token (docs/reference/api.md). */
 import { Flags, type Interfaces } from "@oclif/core";
-import { pemAt } from "../../agents/pem.js";
-import { tokenAt } from "../../agents/read-file.js";
-import { tokenPathOf, withLocalHost } from "../../agents/settings.js";
-import { hostPortIn, tokenOf, typed } from "../../agents/typed-text.js";
+import { readPemFile } from "../../agents/pem.js";
+import { readTokenFile } from "../../agents/read-file.js";
+import { checkTokenFilePath, withLocalHost } from "../../agents/settings.js";
+import { parseHostAndPort, parseTokenSetting, trimAndUnquote } from "../../agents/typed-text.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { ClientTls } from "../../api/client/client-tls.js";
 import { UsageError } from "../command/failure.js";
@@ -55,9 +55,9 @@ export interface SidecarAddress {
 }
 
 /** Returns the sidecar's address and TLS settings. Throws UsageError if the flags are invalid. */
-export function sidecarAt(flags: SidecarFlags): SidecarAddress {
-  const address = withLocalHost(typed(flags["grpc-addr"]));
-  if (!hostPortIn(address)?.port) {
+export function sidecarFromFlags(flags: SidecarFlags): SidecarAddress {
+  const address = withLocalHost(trimAndUnquote(flags["grpc-addr"]));
+  if (!parseHostAndPort(address)?.port) {
     throw new UsageError(
       `--grpc-addr (IBRL_GRPC_ADDR): ${JSON.stringify(address)} is not HOST:PORT, such as 127.0.0.1:8000 or [::1]:8000`,
     );
@@ -67,7 +67,7 @@ export function sidecarAt(flags: SidecarFlags): SidecarAddress {
 
 /** Returns the sidecar's address, TLS settings and authentication headers. Throws UsageError or SettingsError. */
 export function callOptionsFromFlags(flags: SidecarFlags & CallerFlags) {
-  return { ...sidecarAt(flags), headers: callerHeaders(flags) };
+  return { ...sidecarFromFlags(flags), headers: callerHeaders(flags) };
 }
 
 function tlsFromFlags(flags: SidecarFlags): ClientTls | undefined {
@@ -75,8 +75,8 @@ function tlsFromFlags(flags: SidecarFlags): ClientTls | undefined {
   if (![ca, cert, key, serverName].some(Boolean)) return undefined;
   if ((cert === undefined) !== (key === undefined))
     throw new UsageError("--tls-cert and --tls-key must be used together");
-  const pem = (name: "tls-ca" | "tls-cert" | "tls-key", what: Parameters<typeof pemAt>[2]) =>
-    flags[name] === undefined ? undefined : pemAt(`--${name}`, flags[name], what);
+  const pem = (name: "tls-ca" | "tls-cert" | "tls-key", what: Parameters<typeof readPemFile>[2]) =>
+    flags[name] === undefined ? undefined : readPemFile(`--${name}`, flags[name], what);
   const tls: ClientTls = omitUndefined({
     ca: pem("tls-ca", "certificate"),
     cert: pem("tls-cert", "certificate"),
@@ -103,9 +103,11 @@ export function callerTokens(
   const nomadToken = env["NOMAD_TOKEN"];
   return {
     ...(path && {
-      apiToken: tokenAt("--api-token-file", tokenPathOf("--api-token-file", path)) ?? tokenOf("--api-token-file", ""),
+      apiToken:
+        readTokenFile("--api-token-file", checkTokenFilePath("--api-token-file", path)) ??
+        parseTokenSetting("--api-token-file", ""),
     }),
-    ...(nomadToken && { nomadToken: tokenOf("NOMAD_TOKEN", nomadToken) }),
+    ...(nomadToken && { nomadToken: parseTokenSetting("NOMAD_TOKEN", nomadToken) }),
   };
 }
 

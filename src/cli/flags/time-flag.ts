@@ -1,5 +1,5 @@
 /** Parses flags that take a point in time, such as --since and --until. */
-import { typed } from "../../agents/typed-text.js";
+import { trimAndUnquote } from "../../agents/typed-text.js";
 import { parseDuration } from "../../runtime/setting-values.js";
 import { UsageError } from "../command/failure.js";
 
@@ -10,7 +10,7 @@ const TIME_PATTERN =
 /** Parses a date, a time (UTC by default) or a duration before now into Unix milliseconds. Throws UsageError. */
 export function parseTimeFlag(flag: string, text: string | undefined, nowMs: number): number | undefined {
   if (text === undefined) return undefined;
-  const given = typed(text);
+  const given = trimAndUnquote(text);
   const agoMs = parseDuration(given.replace(/ ago$/, ""));
   if (!Number.isNaN(agoMs)) return nowMs - agoMs;
   const [, date = "", time = "00:00", zone = "Z"] = TIME_PATTERN.exec(given) ?? [];

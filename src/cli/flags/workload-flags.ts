@@ -2,12 +2,12 @@
 import { randomUUID } from "node:crypto";
 import { Flags, type Interfaces } from "@oclif/core";
 import type { SpawnRequest } from "../../features/placement/api/workload-client.js";
-import { typed } from "../../agents/typed-text.js";
+import { trimAndUnquote } from "../../agents/typed-text.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { parseQuantity, type QuantityUnit } from "../../runtime/setting-values.js";
 import { PlacementError } from "../../features/placement/placement-error.js";
-import { readReference } from "../../features/placement/job/reference.js";
-import { MHZ_PER_CORE, readSpawn } from "../../features/placement/spawn-order.js";
+import { parseImageReference } from "../../features/placement/job/reference.js";
+import { MHZ_PER_CORE, parseSpawnRequest } from "../../features/placement/spawn-order.js";
 import { UsageError } from "../command/failure.js";
 import { policyFlag } from "../sources/live-decision.js";
 import { loadPolicy } from "../sources/policy-source.js";
@@ -19,7 +19,7 @@ import type { SidecarFlags } from "./sidecar-flags.js";
 const quantityFlag = (unit: QuantityUnit, examples: string) =>
   Flags.custom<number>({
     parse: async (text) => {
-      const number = /^-\d+$/.test(text) ? Number(text) : parseQuantity(typed(text), unit);
+      const number = /^-\d+$/.test(text) ? Number(text) : parseQuantity(trimAndUnquote(text), unit);
       if (Number.isInteger(number)) return number;
       throw new UsageError(`${JSON.stringify(text)} is not an amount such as ${examples}.`);
     },
@@ -105,7 +105,7 @@ export async function spawnRequest(
  * Parses --cpu. `cores` is an integer field, so a fraction is rounded up there and sent in `cpu_mhz`. Throws UsageError.
  */
 function parseCpu(text: string): { cores: number; cpu_mhz?: number } {
-  const cores = /^-?(\d{1,6}\.?|\d{0,6}\.\d{1,3})$/.test(typed(text)) ? Number(typed(text)) : NaN;
+  const cores = /^-?(\d{1,6}\.?|\d{0,6}\.\d{1,3})$/.test(trimAndUnquote(text)) ? Number(trimAndUnquote(text)) : NaN;
   if (Number.isNaN(cores))
     throw new UsageError(`--cpu: ${JSON.stringify(text)} is not a number of cores, such as 2 or 0.25`);
   return Number.isInteger(cores) ? { cores } : { cores: Math.ceil(cores), cpu_mhz: Math.round(cores * MHZ_PER_CORE) };
@@ -130,10 +130,10 @@ function parsePorts(flags: readonly string[]): { ports: Record<string, number>; 
  * Validates the request before it is sent, because a negative number would wrap around on the wire. Returns the image
  * reference in the normalized form that every sidecar understands. Throws UsageError.
  */
-function validateAndGetImageRef(request: Parameters<typeof readSpawn>[0]): string {
+function validateAndGetImageRef(request: Parameters<typeof parseSpawnRequest>[0]): string {
   try {
-    const { imageRef } = readSpawn(request, randomUUID);
-    readReference(imageRef);
+    const { imageRef } = parseSpawnRequest(request, randomUUID);
+    parseImageReference(imageRef);
     return imageRef;
   } catch (error) {
     throw error instanceof PlacementError ? new UsageError(error.message) : error;

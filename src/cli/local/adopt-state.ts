@@ -16,7 +16,7 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { API_TOKEN_FILE } from "../../sidecar/disk/api-token.js";
-import { makeStateFolder, readPrivate, writeAtomically } from "../../sidecar/disk/atomic-file.js";
+import { makeStateDir, readPrivate, writeAtomically } from "../../sidecar/disk/atomic-file.js";
 import { BANDWIDTH_FILE } from "../../features/bandwidth/bandwidth-file.js";
 import { DECISION_LIST_FILE } from "../../features/placement/choose/decision-list.js";
 import { EARLIER_DEFAULTS_FILE } from "../../features/earlier-releases.js";
@@ -50,8 +50,8 @@ const STATE_ENTRIES = [
   HISTORY_FILE,
   DECISION_LIST_FILE,
   LAST_POLICY_HASH_FILE,
-  RUN_LOGS.folder,
-  TRAFFIC_REPORTS.folder,
+  RUN_LOGS.directory,
+  TRAFFIC_REPORTS.directory,
   IDENTITY_FILE,
 ];
 
@@ -69,7 +69,7 @@ export interface StateMove {
  * Throws StateError, or CommandError if the move is refused.
  */
 export function moveState({ from, to, owner, replace }: StateMove): string | undefined {
-  makeStateFolder(to);
+  makeStateDir(to);
   if (process.geteuid?.() === 0) chownSync(to, owner.uid, owner.gid);
   const [sourceKey, targetKey] = [readKeyInfo(from), readKeyInfo(to)];
   const hasOtherKey = targetKey !== undefined && targetKey.key !== sourceKey?.key;
@@ -135,7 +135,7 @@ export function readKeyInfo(dir: string): { key: string; id: string; epoch: numb
 }
 
 function moveStateAside(dir: string, aside: string): void {
-  makeStateFolder(aside);
+  makeStateDir(aside);
   for (const entry of STATE_ENTRIES)
     if (statOf(join(dir, entry)) !== undefined) renameSync(join(dir, entry), join(aside, entry));
 }
@@ -146,7 +146,7 @@ function copyEntry(from: string, to: string, entry: string, owner: StateMove["ow
   const stat = statOf(source);
   if (stat === undefined) return;
   if (stat.isDirectory()) {
-    asUser(owner, () => makeStateFolder(target));
+    asUser(owner, () => makeStateDir(target));
     for (const name of readdirSync(source)) copyEntry(source, target, name, owner);
   } else {
     const content = asUser(stat, () => readPrivate(source));

@@ -5,7 +5,7 @@
 import { join } from "node:path";
 import { defaultStateDir } from "../../runtime/settings.js";
 import { readPrivate, writeAtomically } from "../../sidecar/disk/atomic-file.js";
-import { FolderLock } from "../../sidecar/disk/folder-lock.js";
+import { StateDirLock } from "../../sidecar/disk/folder-lock.js";
 import { IDENTITY_FILE } from "../../sidecar/disk/identity.js";
 import { ROTATIONS_FILE } from "../../sidecar/disk/rotation-files.js";
 import { readKeyInfo } from "./adopt-state.js";
@@ -39,7 +39,7 @@ async function readKeyFilesIfUnlocked(
   dir: string,
   publicKey: string,
 ): Promise<{ epoch: number; files: [string, string | null][] } | undefined> {
-  const lock = new FolderLock(dir);
+  const lock = new StateDirLock(dir);
   try {
     const found = readKeyInfo(dir);
     if (found?.key !== publicKey) return undefined;

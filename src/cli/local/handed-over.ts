@@ -11,8 +11,8 @@ import { join } from "node:path";
 import { childController } from "../../runtime/child-signal.js";
 import { systemClock } from "../../runtime/clock.js";
 import { every } from "../../runtime/loops.js";
-import { makeStateFolder, namesIn } from "../../sidecar/disk/atomic-file.js";
-import { FolderLock } from "../../sidecar/disk/folder-lock.js";
+import { makeStateDir, listDirectory } from "../../sidecar/disk/atomic-file.js";
+import { StateDirLock } from "../../sidecar/disk/folder-lock.js";
 import { IDENTITY_FILE } from "../../sidecar/disk/identity.js";
 import { copyState, readKeyInfo, moveState, refuseIfTargetKeyIsPinned, removeState } from "./adopt-state.js";
 
@@ -20,10 +20,10 @@ const HANDOVER_DIR_PREFIX = "awaited-";
 const HANDOVER_POLL_INTERVAL_MS = 5_000;
 
 /** Creates the handover directory for this key (lower-case hex) and removes other empty ones. Throws StateError. */
-export function awaitKey(stateDir: string, publicKey: string | undefined): void {
+export function prepareHandover(stateDir: string, publicKey: string | undefined): void {
   const wanted = publicKey && join(stateDir, HANDOVER_DIR_PREFIX + publicKey.slice(0, 16));
-  for (const dir of handoverDirs(stateDir)) if (dir !== wanted && namesIn(dir).length === 0) rmdirSync(dir);
-  if (wanted !== undefined) makeStateFolder(wanted);
+  for (const dir of handoverDirs(stateDir)) if (dir !== wanted && listDirectory(dir).length === 0) rmdirSync(dir);
+  if (wanted !== undefined) makeStateDir(wanted);
 }
 
 /**
@@ -41,14 +41,14 @@ export function handOver(from: string, to: string): number | undefined {
 }
 
 /** Runs a sidecar until the signal aborts, and restarts it whenever a key is handed over. Rejects if `run` does. */
-export async function withHandedOver(
+export async function runWithHandover(
   stateDir: string,
   signal: AbortSignal,
   run: (signal: AbortSignal) => Promise<void>,
 ): Promise<void> {
   const arrived = () => handoverDirs(stateDir).find((dir) => existsSync(join(dir, IDENTITY_FILE)));
   while (!signal.aborted) {
-    const lock = new FolderLock(stateDir);
+    const lock = new StateDirLock(stateDir);
     try {
       await lock.take();
       const from = arrived();
@@ -61,10 +61,10 @@ export async function withHandedOver(
       onResult: () => {},
     });
     await Promise.all([poll(running.signal), run(running.signal).finally(() => running.abort())]);
-    awaitKey(stateDir, undefined);
+    prepareHandover(stateDir, undefined);
   }
 }
 
 function handoverDirs(stateDir: string): string[] {
-  return namesIn(stateDir).flatMap((name) => (name.startsWith(HANDOVER_DIR_PREFIX) ? join(stateDir, name) : []));
+  return listDirectory(stateDir).flatMap((name) => (name.startsWith(HANDOVER_DIR_PREFIX) ? join(stateDir, name) : []));
 }

@@ -2,7 +2,7 @@
 import { accessSync, constants, statSync } from "node:fs";
 import { homedir } from "node:os";
 import { dirname, join, relative } from "node:path";
-import { lookUp, type RawSettings, settingsAt, type SettingSpec } from "../../runtime/setting-values.js";
+import { lookUpSetting, type RawSettings, readConfigFile, type SettingSpec } from "../../runtime/setting-values.js";
 import { CORE_SETTINGS, defaultStateDir } from "../../runtime/settings.js";
 import { IDENTITY_FILE } from "../../sidecar/disk/identity.js";
 import { PIN_FILE } from "../../sidecar/disk/pin-file.js";
@@ -13,7 +13,7 @@ export const SERVICE_STATE_DIR = defaultStateDir(true);
 const SETTINGS_FILE = "/etc/hypercore-ibrl.json";
 const STATE_DIR_SETTING = CORE_SETTINGS.find(({ name }) => name === "state-dir") as SettingSpec;
 
-export interface HostFolder {
+export interface HostStateDir {
   path: string;
   /** The field is true if the directory contains a sidecar's state. */
   hasState: boolean;
@@ -26,11 +26,11 @@ export interface HostFolder {
  * first of these that has state: this user's, the service's, the sudo caller's, or the directory of IBRL_API_TOKEN_FILE
  * (as in a local cluster). Throws SettingsError if the settings file is invalid.
  */
-export function hostFolder(
+export function findStateDir(
   given: string | undefined,
   env: NodeJS.ProcessEnv = process.env,
   places = defaultStateDirs(),
-): HostFolder {
+): HostStateDir {
   const named = configuredStateDir(given, env);
   if (named !== undefined) return { path: named, hasState: hasState(named) };
   const all = new Set([...places, ...sudoCallerStateDirs(env)]);
@@ -67,7 +67,7 @@ function configuredStateDir(given: string | undefined, env: NodeJS.ProcessEnv): 
   const path = env["IBRL_CONFIG"] ?? SETTINGS_FILE;
   const flags = given === undefined ? {} : { "state-dir": given };
   const file = { path, content: readSettingsIfReadable(path) };
-  const found = lookUp(STATE_DIR_SETTING, { flags, env, file, hostname: "", isRoot: false });
+  const found = lookUpSetting(STATE_DIR_SETTING, { flags, env, file, hostname: "", isRoot: false });
   return found.isDefault === true ? undefined : String(found.value);
 }
 
@@ -98,5 +98,5 @@ function readSettingsIfReadable(path: string): RawSettings {
   } catch {
     return {};
   }
-  return settingsAt(path);
+  return readConfigFile(path);
 }

@@ -3,9 +3,9 @@ import { verifyStatement, type Signed } from "../../beacon/records/envelope.js";
 import { inclusionProof } from "../../beacon/merkle.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { PROOF, type ProofSegment } from "../../beacon/proofs/proof-record.js";
-import type { ProofFile, RootPlace } from "../../beacon/proofs/proof-file.js";
+import type { ProofFile, RootProof } from "../../beacon/proofs/proof-file.js";
 import { StateError } from "../../sidecar/disk/atomic-file.js";
-import { readRoot, RUN_LOGS, type RunLog, SeriesFolder } from "../../features/run-records/signed-series.js";
+import { readRoot, RUN_LOGS, type RunLog, SeriesDirectory } from "../../features/run-records/signed-series.js";
 import { readOwnRotations } from "../../sidecar/disk/rotation-files.js";
 import { CommandError } from "../command/command-error.js";
 import { printable } from "../terminal/printable.js";
@@ -22,8 +22,8 @@ export interface StoredRunLog {
  * Returns the run records of each allocation, sorted by allocation ID. A damaged log is skipped with a warning on
  * stderr. Throws StateError or CommandError if all logs are damaged, or one whose allocation ID begins with `needed`.
  */
-export function keptProofs(stateDir: string, needed?: string): StoredRunLog[] {
-  const series = new SeriesFolder(stateDir, RUN_LOGS);
+export function readRunLogs(stateDir: string, needed?: string): StoredRunLog[] {
+  const series = new SeriesDirectory(stateDir, RUN_LOGS);
   const damaged: Error[] = [];
   const allocations = series.list().sort();
   const kept = allocations.flatMap((allocation) => {
@@ -41,7 +41,7 @@ export function keptProofs(stateDir: string, needed?: string): StoredRunLog[] {
   return kept;
 }
 
-function readRunLog(series: SeriesFolder<RunLog>, allocation: string): StoredRunLog | undefined {
+function readRunLog(series: SeriesDirectory<RunLog>, allocation: string): StoredRunLog | undefined {
   const { segments = [], beacons = [], decision } = series.read(allocation) ?? {};
   const last = segments.at(-1);
   if (last === undefined) return undefined;
@@ -59,7 +59,7 @@ function readRunLog(series: SeriesFolder<RunLog>, allocation: string): StoredRun
 export function exportProofs(stateDir: string, workload: string): { file: ProofFile; found: StoredRunLog[] } {
   // The Merkle root is read first, because a chain may be newer than the root but must not be older.
   const root = readRoot(stateDir);
-  const kept = keptProofs(stateDir, workload.length >= 8 ? workload : undefined);
+  const kept = readRunLogs(stateDir, workload.length >= 8 ? workload : undefined);
   const byJob = kept.filter(({ newest }) => newest.record.job === workload);
   const found =
     byJob.length > 0 ? byJob : kept.filter(({ allocation }) => workload.length >= 8 && allocation.startsWith(workload));
@@ -94,7 +94,7 @@ export function exportProofs(stateDir: string, workload: string): { file: ProofF
 function inclusionUnderRoot(
   root: { sealed: Uint8Array; leaves: readonly string[] },
   segments: readonly Signed<ProofSegment>[],
-): RootPlace | undefined {
+): RootProof | undefined {
   const index = root.leaves.findIndex((leaf) => segments.some(({ hash }) => hash === leaf));
   if (index === -1) return undefined;
   const path = inclusionProof(

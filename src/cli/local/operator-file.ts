@@ -5,7 +5,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { homedir } from "node:os";
 import { basename, dirname, join } from "node:path";
-import { makeStateFolder, StateError, writeAtomically } from "../../sidecar/disk/atomic-file.js";
+import { makeStateDir, StateError, writeAtomically } from "../../sidecar/disk/atomic-file.js";
 import { type Identity, loadOrCreateIdentity, readIdentity } from "../../sidecar/disk/identity.js";
 
 /** Returns the default key path in the current user's configuration directory. */
@@ -15,7 +15,7 @@ export function defaultOperatorFile(): string {
 
 /** Creates the key and its .pub file. Throws StateError if the key file already exists. */
 export function createOperatorKey(path: string): Identity {
-  makeStateFolder(dirname(path));
+  makeStateDir(dirname(path));
   const key = loadOrCreateIdentity(dirname(path), undefined, basename(path));
   if (!key.created) {
     const fix = "Choose another file name. This command does not overwrite a key.";

@@ -32,7 +32,7 @@ export function noIdentityError(stateDir: string): CommandError {
 }
 
 /** Returns the directory if it contains a sidecar's key or `file`. Otherwise throws CommandError or StateError. */
-export function sidecarFolder(stateDir: string, file?: string): string {
+export function requireStateDir(stateDir: string, file?: string): string {
   if (readIdentity(stateDir) === null && (file === undefined || !existsSync(join(stateDir, file))))
     throw noIdentityError(stateDir);
   return stateDir;

@@ -4,7 +4,7 @@ import type { Pin } from "../../beacon/trust/pins.js";
 import { readPins, writePins } from "../../sidecar/disk/pin-file.js";
 import { StateError } from "../../sidecar/disk/atomic-file.js";
 import { UsageError } from "../command/failure.js";
-import { type HostFolder, hostFolder } from "./host-folder.js";
+import { type HostStateDir, findStateDir } from "./host-folder.js";
 import { asOwnerOf } from "./host-users.js";
 import { noIdentityError } from "./state-folder.js";
 
@@ -12,9 +12,9 @@ import { noIdentityError } from "./state-folder.js";
  * Finds the state directory whose pins are edited. Throws UsageError if the given directory does not exist. If
  * `onlyHere` is set (KV is not changed), it throws CommandError for a directory without state, as nothing would change.
  */
-export function pinFolder(given: string | undefined, onlyHere = false): HostFolder {
+export function stateDirForPins(given: string | undefined, onlyHere = false): HostStateDir {
   if (given !== undefined && !existsSync(given)) throw new UsageError(`--state-dir: ${given} does not exist`);
-  const stateDir = hostFolder(given);
+  const stateDir = findStateDir(given);
   if (onlyHere && !stateDir.hasState) throw noIdentityError(stateDir.path);
   return stateDir;
 }
@@ -32,7 +32,7 @@ export type LocalPinChange = {
  * is returned in the result, so that the command can report both outcomes. Otherwise it is thrown.
  */
 export function changeLocalPin(
-  stateDir: HostFolder,
+  stateDir: HostStateDir,
   at: { node: string; datacenter: string },
   pin: Pin | undefined,
   kvChanged: boolean,
@@ -59,7 +59,7 @@ export function catchStateError(write: () => void): string | null {
 
 /** Returns the previously pinned key. A running sidecar picks up the change within a second. Throws StateError. */
 function writePin(
-  stateDir: HostFolder,
+  stateDir: HostStateDir,
   at: { node: string; datacenter: string },
   pin: Pin | undefined,
 ): string | undefined {

@@ -4,13 +4,13 @@
  */
 import { type VerifiedStatement, verifyStatement, type Signed } from "../../beacon/records/envelope.js";
 import { isTrusted } from "../../beacon/trust/node-view.js";
-import { keyFaultOf, type KeyTrust } from "../../beacon/proofs/proof-file.js";
+import { untrustedKeyReason, type KeyTrust } from "../../beacon/proofs/proof-file.js";
 import { verifyRotation, type Rotation } from "../../beacon/records/rotation.js";
 import { lineageOf } from "../../beacon/trust/rotation-chain.js";
 import { newestOf } from "../../beacon/proofs/usage.js";
 import {
   compareStatements,
-  isAskedFor,
+  matchesUsageQuery,
   periodStartIn,
   sealedUsageIn,
   USAGE,
@@ -20,8 +20,8 @@ import {
 } from "../../beacon/proofs/usage-record.js";
 import type { PlacementSource } from "../sources/placement-source.js";
 import { readNodes } from "../sources/source.js";
-import { EXPORT_BYTES, readJsonFile } from "../../agents/read-file.js";
-import { SeriesFolder, TRAFFIC_REPORTS } from "../../features/run-records/signed-series.js";
+import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../agents/read-file.js";
+import { SeriesDirectory, TRAFFIC_REPORTS } from "../../features/run-records/signed-series.js";
 import { asOwnerOf } from "./host-users.js";
 import { readOwnIdentity } from "./state-folder.js";
 import { UsageError } from "../command/failure.js";
@@ -66,11 +66,11 @@ export function readStatementsFromStateDir(stateDir: string, query: UsageQuery):
     const { publicKey, rotations } = readOwnIdentity(stateDir);
     const trust = { trusted: new Set([Buffer.from(publicKey).toString("hex")]), rotations };
     const read: CheckedStatements = { statements: [], rejected: [], rotations };
-    const series = new SeriesFolder(stateDir, TRAFFIC_REPORTS);
+    const series = new SeriesDirectory(stateDir, TRAFFIC_REPORTS);
     for (const name of series.list()) {
       const place = { node: "", periodStartMs: periodStartIn(name) };
       // Only the period is checked, because all reports here belong to this node.
-      if (!isAskedFor({ fromMs: query.fromMs, toMs: query.toMs }, place)) continue;
+      if (!matchesUsageQuery({ fromMs: query.fromMs, toMs: query.toMs }, place)) continue;
       const opened = verifyStatement(USAGE, series.read(name) ?? new Uint8Array());
       acceptOrReject(read, `${stateDir}/usage/${name}`, opened, () => trust);
     }
@@ -96,7 +96,7 @@ export async function readStatementsFromFile(
   const read: CheckedStatements = { statements: [], rejected: [], rotations };
   for (const [i, { sealed }] of statements.entries()) {
     const opened = verifyStatement(USAGE, Buffer.from(sealed, "base64"));
-    if (opened.ok && !isAskedFor(query, opened.signed.record)) continue;
+    if (opened.ok && !matchesUsageQuery(query, opened.signed.record)) continue;
     acceptOrReject(read, opened.ok ? usageKey(opened.signed.record) : `statement ${i + 1} of ${path}`, opened, () => ({
       trusted,
       rotations,
@@ -154,7 +154,7 @@ function acceptOrReject(
 ): void {
   if (!opened.ok) return void read.rejected.push({ name, reason: `${opened.reason}: ${opened.detail}` });
   const trust = trustOf(opened.signed);
-  const reason = typeof trust === "string" ? trust : keyFaultOf(opened.signed, trust);
+  const reason = typeof trust === "string" ? trust : untrustedKeyReason(opened.signed, trust);
   if (reason === undefined) read.statements.push(opened.signed);
   else read.rejected.push({ name, reason });
 }
@@ -164,7 +164,7 @@ function sortStatements(read: CheckedStatements): CheckedStatements {
 }
 
 function parseUsageFile(path: string): { statements: { sealed: string }[]; rotations: [string, string][] } {
-  const { statements, rotations } = (readJsonFile(path, EXPORT_BYTES) ?? {}) as Record<string, unknown>;
+  const { statements, rotations } = (readJsonFile(path, MAX_EXPORT_FILE_BYTES) ?? {}) as Record<string, unknown>;
   const isText = (value: unknown): value is string => typeof value === "string";
   if (
     !Array.isArray(statements) ||

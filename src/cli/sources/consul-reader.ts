@@ -7,9 +7,9 @@ import type { NodeView } from "../../beacon/trust/node-view.js";
 import { PinStore } from "../../beacon/trust/pins.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { Registry } from "../../beacon/trust/registry.js";
-import { judged } from "../../beacon/quality/judged.js";
+import { withPeerMeasurements } from "../../beacon/quality/judged.js";
 import { type TrustMode, TrustPolicy } from "../../beacon/trust/trust-policy.js";
-import { learnPins, readInstances, takeIn } from "../../sidecar/watch/catalog.js";
+import { syncPins, readInstances, ingestInstances } from "../../sidecar/watch/catalog.js";
 import { systemClock } from "../../runtime/clock.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
 import { RecordIntake } from "../../sidecar/watch/record-intake.js";
@@ -55,7 +55,7 @@ export async function readCluster(
   const readRecords = async () => {
     const read = await readInstances(consul, call);
     // The pins are read after the records, because a node writes its pin or rotation before it first uses the key.
-    await learnPins(consul, datacenter, { pins, rotations: new RotationReader() }, call);
+    await syncPins(consul, datacenter, { pins, rotations: new RotationReader() }, call);
     return read;
   };
   const nodes = await requireComplete(consul.nodes(call), "catalog.nodes", "node:read");
@@ -68,14 +68,14 @@ export async function readCluster(
   ]);
   for (const document of [trust.file, list?.document]) if (document !== undefined) lists.offer(document, datacenter);
   onProgress(`verifying ${instances.value.length} beacons`);
-  await takeIn(instances.value, datacenter, registry, intake, systemClock.nowMs());
+  await ingestInstances(instances.value, datacenter, registry, intake, systemClock.nowMs());
   const views = viewsOf({
     nodes: nodes.value,
-    knowsNodes: true,
+    isCatalogCurrent: true,
     registry,
     pins,
     states,
     clock: systemClock,
   });
-  return judged(views, systemClock.nowMs());
+  return withPeerMeasurements(views, systemClock.nowMs());
 }

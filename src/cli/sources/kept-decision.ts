@@ -7,9 +7,9 @@ import type { DecisionRecord, RecordedPolicy } from "../../policy/decision/decis
 import { policyHash } from "../../policy/stored-policy.js";
 import type { Evaluator } from "../../policy/evaluate/evaluator.js";
 import { openPolicy } from "../../policy/open-policy.js";
-import { replay, type Replay } from "../../policy/decision/replay.js";
-import type { SpawnAnswer } from "../../features/placement/api/workload-client.js";
-import { EXPORT_BYTES, readJsonFile } from "../../agents/read-file.js";
+import { replay, type ReplayResult } from "../../policy/decision/replay.js";
+import type { SpawnResponse } from "../../features/placement/api/workload-client.js";
+import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../agents/read-file.js";
 import type { StoredRecords } from "../../features/placement/choose/stored-records.js";
 import type { WorkloadStatus } from "../../features/placement/workload-status.js";
 import { CommandError } from "../command/command-error.js";
@@ -37,7 +37,7 @@ export async function recordDecision(
   policyRef: string,
   options: LiveOptions & CallerFlags,
 ): Promise<{ kept: VerifiedDecision; policy: RawPolicy }> {
-  const { askToDecide } = await import("../../features/placement/api/policy-client.js");
+  const { requestDecision: askToDecide } = await import("../../features/placement/api/policy-client.js");
   const call = { ...callOptionsFromFlags(options), quiet: true };
   const policy = await withPlacementSource(options, ({ stored }) => loadPolicy(policyRef, stored));
   const order = omitUndefined({ policy: policy.bytes, name: policy.name, job: await resolveJobFlag(options) });
@@ -93,7 +93,7 @@ export async function withFoundDecision<T>(
   decisionOrWorkload: string,
   source: PlacementSource,
   nodes: readonly NodeView[],
-  use: (found: DecisionWithWorkload, replayed: Replay, signer: NodeView | undefined) => Promise<T> | T,
+  use: (found: DecisionWithWorkload, replayed: ReplayResult, signer: NodeView | undefined) => Promise<T> | T,
 ): Promise<T> {
   const found = await findDecision(decisionOrWorkload, source, nodes);
   const { record } = found.kept.signed;
@@ -140,7 +140,7 @@ function latestDecisionIdOf(workload: string, nodes: readonly NodeView[]): strin
  * UsageError.
  */
 export async function readDecisionFile(path: string): Promise<VerifiedDecision> {
-  const content = readJsonFile(path, EXPORT_BYTES) as { document?: unknown };
+  const content = readJsonFile(path, MAX_EXPORT_FILE_BYTES) as { document?: unknown };
   try {
     const document = (content.document ?? content) as { decision?: { id?: unknown } };
     if (typeof document.decision?.id !== "string")
@@ -169,7 +169,7 @@ export function verifyDecisionOrThrow(id: string, value: Uint8Array): VerifiedDe
  * not an error, because the workload runs regardless.
  */
 export async function explainSpawn(
-  { decision, decision_id: id, node }: SpawnAnswer,
+  { decision, decision_id: id, node }: SpawnResponse,
   policy: Uint8Array | undefined,
 ): Promise<string | undefined> {
   if ((decision?.length ?? 0) === 0 || !node) return undefined; // The workload has not been placed yet.
@@ -195,7 +195,7 @@ export function policyLookupByHash(policies: readonly Uint8Array[]) {
 export async function withReplay<T>(
   record: DecisionRecord,
   bytesOf: (hash: string) => Promise<Uint8Array | undefined>,
-  use: (replayed: Replay) => Promise<T> | T,
+  use: (replayed: ReplayResult) => Promise<T> | T,
 ): Promise<T> {
   const modules: Evaluator[] = [];
   const moduleOf = async ({ hash, name }: RecordedPolicy): Promise<Evaluator | undefined> => {

@@ -7,7 +7,7 @@ import type { ConsulApi } from "../../agents/consul/api.js";
 import type { CallOptions } from "../../api/client/grpc-call.js";
 import type { StoredDocument, StoredRecords } from "../../features/placement/choose/stored-records.js";
 import type { WorkloadStatus } from "../../features/placement/workload-status.js";
-import type { NodeRoom, ServiceNodes } from "../../policy/evaluate/candidates.js";
+import type { NodeAvailability, ServiceNodes } from "../../policy/evaluate/candidates.js";
 import type { SourceFlags } from "../flags/flags.js";
 import { type Source, withSource } from "./source.js";
 
@@ -21,7 +21,7 @@ export interface PlacementReader {
    */
   workloads(id?: string, signal?: AbortSignal): Promise<WorkloadStatus[] | undefined>;
   /** Returns each node's free capacity. The list is empty with --consul, or if the sidecar cannot reach Nomad. */
-  freeCapacity(): Promise<NodeRoom[]>;
+  freeCapacity(): Promise<NodeAvailability[]>;
   /** Reads decisions, policies and traffic reports from Consul KV. The caller must verify them. */
   readonly stored: StoredRecords;
   /** Returns the nodes that run each of these Consul services. Rejects with ApiError or ConsulError. */
@@ -45,7 +45,10 @@ export async function addPlacement(source: Source): Promise<PlacementSource> {
 }
 
 async function sidecarReader(sidecar: CallOptions): Promise<PlacementReader> {
-  const [{ nodeRooms, workloadStatuses }, { askForClusterPolicy, findServices, storedAt }] = await Promise.all([
+  const [
+    { fetchFreeCapacity: nodeRooms, fetchWorkloadStatuses: workloadStatuses },
+    { fetchClusterPolicy: askForClusterPolicy, findServices, storedRecordsViaSidecar: storedAt },
+  ] = await Promise.all([
     import("../../features/placement/api/status-client.js"),
     import("../../features/placement/api/policy-client.js"),
   ]);
@@ -60,7 +63,7 @@ async function sidecarReader(sidecar: CallOptions): Promise<PlacementReader> {
 }
 
 async function consulReader(consul: ConsulApi): Promise<PlacementReader> {
-  const [{ storedIn }, { serviceNodes }] = await Promise.all([
+  const [{ storedRecordsInConsul: storedIn }, { findServiceNodes: serviceNodes }] = await Promise.all([
     import("../../features/placement/choose/stored-records.js"),
     import("../../features/placement/choose/service-nodes.js"),
   ]);

@@ -6,7 +6,7 @@ import { CandidateTable } from "../../policy/evaluate/candidate-table.js";
 import type { Evaluator } from "../../policy/evaluate/evaluator.js";
 import { openPolicy, type OpenedPolicy } from "../../policy/open-policy.js";
 import { MAX_POLICY_BYTES } from "../../policy/file/policy-file.js";
-import type { Problem } from "../../policy/file/read-fields.js";
+import type { PolicyProblem } from "../../policy/file/read-fields.js";
 import {
   verifyStoredPolicy,
   POLICY_HASH_RULE,
@@ -17,14 +17,14 @@ import {
 import { WasmPolicyError } from "../../policy/wasm/wasm-host.js";
 import { WASM_LIMITS } from "../../policy/wasm/wasm-module.js";
 import { problemText } from "../../policy/wording.js";
-import { readUpTo } from "../../agents/read-file.js";
-import { pathOf } from "../../agents/typed-text.js";
+import { readFileUpTo } from "../../agents/read-file.js";
+import { parsePathSetting } from "../../agents/typed-text.js";
 import type { StoredRecords } from "../../features/placement/choose/stored-records.js";
 import { UsageError } from "../command/failure.js";
 import { printable } from "../terminal/printable.js";
 
 /** Builds the error for an invalid policy, with one line per problem. */
-export function invalidPolicyError(path: string, problems: readonly Problem[]): UsageError {
+export function invalidPolicyError(path: string, problems: readonly PolicyProblem[]): UsageError {
   const texts = problems.map((problem) => `  ${printable(problemText(problem))}`);
   return new UsageError([`${path} is not a valid policy:`, ...texts].join("\n"));
 }
@@ -43,7 +43,7 @@ export type LoadedPolicy = Extract<OpenedPolicy, { ok: true }> & RawPolicy;
  * policy's warnings to stderr. Rejects with SettingsError, UsageError or the errors of `stored`.
  */
 export async function loadPolicy(given: string, stored: StoredRecords): Promise<LoadedPolicy> {
-  const what = pathOf("policy", given);
+  const what = parsePathSetting("policy", given);
   const loaded = openOrThrow(what, existsSync(what) ? readPolicyFile(what) : await fetchStoredPolicy(what, stored));
   for (const warning of loaded.warnings)
     process.stderr.write(`warning: ${printable(`${what}: ${problemText(warning)}`)}\n`);
@@ -81,7 +81,7 @@ const TOO_LARGE_MESSAGE = `is too large. The limit is ${MAX_POLICY_BYTES / 1_024
 function readPolicyFile(path: string): RawPolicy {
   if (existsSync(path) && statSync(path).size > WASM_LIMITS.moduleBytes)
     throw singleProblemError(path, TOO_LARGE_MESSAGE);
-  return { bytes: readUpTo(path, WASM_LIMITS.moduleBytes), name: basename(path, ".wasm") };
+  return { bytes: readFileUpTo(path, WASM_LIMITS.moduleBytes), name: basename(path, ".wasm") };
 }
 
 /** Reads a policy from standard input. Rejects with UsageError if it exceeds the size limit. */

@@ -7,10 +7,10 @@ import type { Listing } from "../../api/client/client.js";
 import type { CallOptions } from "../../api/client/grpc-call.js";
 import type { ReaderTrust } from "./consul-reader.js";
 import type { ConsulConnection } from "../../agents/consul/connect.js";
-import { silenceLines } from "../views/nodes/silence.js";
+import { outageLines } from "../views/nodes/silence.js";
 import { UsageError } from "../command/failure.js";
 import type { SourceFlags } from "../flags/flags.js";
-import { type SidecarAddress, sidecarAt } from "../flags/sidecar-flags.js";
+import { type SidecarAddress, sidecarFromFlags } from "../flags/sidecar-flags.js";
 
 export interface Source {
   /** Names the source in messages, for example "the sidecar at 127.0.0.1:8000". */
@@ -34,7 +34,7 @@ export async function readListing(
   signal: AbortSignal = new AbortController().signal,
 ): Promise<Listing> {
   const listing = await source.read(signal, () => {});
-  for (const line of silenceLines(listing.silent, Date.now()))
+  for (const line of outageLines(listing.silent, Date.now()))
     if (line !== "") process.stderr.write(`warning: ${line}\n`);
   return listing;
 }
@@ -49,7 +49,7 @@ export async function readNodes(source: Source, signal?: AbortSignal): Promise<N
  * SettingsError if a CONSUL_* variable is invalid, and with the errors of `use`.
  */
 export async function withSource<T>(flags: SourceFlags, use: (source: Source) => Promise<T>): Promise<T> {
-  const source = await (flags.consul === true ? consulSource(flags) : sidecarSource(sidecarAt(flags)));
+  const source = await (flags.consul === true ? consulSource(flags) : sidecarSource(sidecarFromFlags(flags)));
   try {
     return await use(source);
   } finally {
@@ -117,7 +117,7 @@ async function readerTrustFromFlags(flags: SourceFlags): Promise<ReaderTrust> {
  * Reads the --allow-list file. An unusable file is an error, because ignoring it would let an older list in KV apply.
  */
 async function readAllowListFile(path: string, operators: ReadonlySet<string>): Promise<Uint8Array> {
-  const [{ readUpTo, SMALL_FILE_BYTES }, { verifyAllowList }] = await Promise.all([
+  const [{ readFileUpTo: readUpTo, MAX_SMALL_FILE_BYTES: SMALL_FILE_BYTES }, { verifyAllowList }] = await Promise.all([
     import("../../agents/read-file.js"),
     import("../../beacon/trust/allow-list.js"),
   ]);

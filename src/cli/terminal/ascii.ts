@@ -23,7 +23,7 @@ function toAscii(text: string): string {
  * Calls `run`. In the C locale, it replaces non-ASCII symbols in the output and in any error thrown. The streams are
  * restored afterwards, because this CLI can run as a plug-in of another program.
  */
-export async function inLocale<T>(run: () => Promise<T>): Promise<T> {
+export async function withLocaleSafeOutput<T>(run: () => Promise<T>): Promise<T> {
   if (!isAsciiLocale()) return run();
   const restores = [process.stdout, process.stderr].map((stream) => {
     const write = stream.write.bind(stream) as (...given: unknown[]) => boolean;

@@ -12,7 +12,7 @@ export interface TableOptions {
 }
 
 /** Returns the width and colour support of standard output. Node's hasColors honours NO_COLOR and TERM=dumb. */
-export function textOptions(): TableOptions {
+export function stdoutTableOptions(): TableOptions {
   const { stdout } = process;
   return stdout.isTTY
     ? { columns: stdout.columns || 80, color: stdout.hasColors() }

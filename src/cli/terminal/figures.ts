@@ -2,14 +2,14 @@
  * Converts a node's values to display units (ms, dollars) for views, sorting and filters. An unknown value is
  * undefined, never 0. An untrusted node has no values, except in open mode, where all nodes are shown as unverified.
  */
-import { bandwidthOf, isShown, networkOf, type NodeView } from "../../beacon/trust/node-view.js";
+import { bandwidthOf, hasVisibleValues, networkOf, type NodeView } from "../../beacon/trust/node-view.js";
 import { bandwidthKbit, freeBandwidthKbit, type LatencySource } from "../../beacon/records/record.js";
 import { VERSION_OF_RELEASE_0_1 } from "../earlier-releases.js";
 
 export type NodeFigures = ReturnType<typeof figuresOf>;
 
 export function figuresOf(view: NodeView) {
-  const seen: Partial<NodeView> = isShown(view.trust) ? view : {};
+  const seen: Partial<NodeView> = hasVisibleValues(view.trust) ? view : {};
   const { beacon, capacity } = seen;
   const [record, state] = [beacon?.record, seen.state?.record];
   const { source, ...network } = networkOf(seen);

@@ -5,26 +5,28 @@
  */
 import { once } from "node:events";
 import { StringDecoder } from "node:string_decoder";
-import { escaped, UNSAFE, UNSAFE_BUT_NEWLINE } from "../../runtime/unsafe-text.js";
+import { escapeCharacter, UNSAFE_CHARACTERS, UNSAFE_CHARACTERS_EXCEPT_NEWLINE } from "../../runtime/unsafe-text.js";
 
 /** Most lines are printable ASCII, and this test is faster than a search for unsafe characters. */
 const PRINTABLE_ASCII = /^[ -~]*$/;
 
 /** Escapes all unsafe characters, including line breaks, so that the result is one line. */
 export function printable(text: string): string {
-  return PRINTABLE_ASCII.test(text) ? text : text.replace(UNSAFE, escaped);
+  return PRINTABLE_ASCII.test(text) ? text : text.replace(UNSAFE_CHARACTERS, escapeCharacter);
 }
 
 /** Escapes unsafe characters but keeps line breaks, for example in an error message. */
 export function printableLines(text: string): string {
-  return text.replace(UNSAFE_BUT_NEWLINE, escaped);
+  return text.replace(UNSAFE_CHARACTERS_EXCEPT_NEWLINE, escapeCharacter);
 }
 
 /** Escapes unsafe characters in a program's output but keeps its tabs and line breaks. */
 export function printableLog(text: string): string {
   return text
     .replace(/\r\n/g, "\n")
-    .replace(UNSAFE_BUT_NEWLINE, (character) => (character === "\t" ? character : escaped(character)));
+    .replace(UNSAFE_CHARACTERS_EXCEPT_NEWLINE, (character) =>
+      character === "\t" ? character : escapeCharacter(character),
+    );
 }
 
 /** Writes a workload's output: unchanged to a file or pipe, and escaped to a terminal. */
@@ -69,7 +71,7 @@ export class ResumableLogPrinter {
 
 /** Serializes to JSON and also escapes the unsafe characters that JSON.stringify leaves. The value is unchanged. */
 export function safeJson(value: unknown, indent?: number): string {
-  return JSON.stringify(value, undefined, indent).replace(UNSAFE_BUT_NEWLINE, escaped);
+  return JSON.stringify(value, undefined, indent).replace(UNSAFE_CHARACTERS_EXCEPT_NEWLINE, escapeCharacter);
 }
 
 type Line = string | undefined | null | false;

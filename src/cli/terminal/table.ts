@@ -10,7 +10,15 @@ import { type NodeTableOptions, nodeStates, STATE_COLUMN, type StateText } from 
 import { trustText } from "../views/nodes/silence.js";
 import { type Columns, layOutTable, warningMarkColor, withNotes } from "./columns.js";
 import { type NodeFigures, figuresOf } from "./figures.js";
-import { age, dollars, megabits, milliseconds, percent, formatScore, formatOrDash } from "./wording.js";
+import {
+  formatDuration,
+  formatDollars,
+  formatMbit,
+  formatMs,
+  formatPercent,
+  formatScore,
+  formatOrDash,
+} from "./wording.js";
 
 interface Row extends NodeFigures {
   view: NodeView;
@@ -24,16 +32,13 @@ export const NODE_COLUMNS: Columns<Row> = {
   state: STATE_COLUMN,
   latency: {
     cell: (row) =>
-      formatMeasurement(
-        row,
-        row.latencyMs,
-        (ms) => `${row.latencySource === "estimated" ? "~" : ""}${milliseconds(ms)}`,
-      ),
+      formatMeasurement(row, row.latencyMs, (ms) => `${row.latencySource === "estimated" ? "~" : ""}${formatMs(ms)}`),
     dropOrder: 12,
   },
-  jitter: { cell: (row) => formatMeasurement(row, row.jitterMs, milliseconds), dropOrder: 10 },
+  jitter: { cell: (row) => formatMeasurement(row, row.jitterMs, formatMs), dropOrder: 10 },
   loss: {
-    cell: (row) => formatMeasurement(row, row.lossRatio, (ratio) => `${isLossy(ratio) ? "!" : ""}${percent(ratio)}`),
+    cell: (row) =>
+      formatMeasurement(row, row.lossRatio, (ratio) => `${isLossy(ratio) ? "!" : ""}${formatPercent(ratio)}`),
     dropOrder: 11,
     color: warningMarkColor,
   },
@@ -41,7 +46,7 @@ export const NODE_COLUMNS: Columns<Row> = {
   bandwidth: { cell: bandwidthText, dropOrder: 2 },
   price: {
     heading: "PRICE/GB",
-    cell: ({ setPricePerGb }) => formatOrDash(setPricePerGb, dollars),
+    cell: ({ setPricePerGb }) => formatOrDash(setPricePerGb, formatDollars),
     dropOrder: 4,
     uninformativeValue: "-",
   },
@@ -58,12 +63,12 @@ export const NODE_COLUMNS: Columns<Row> = {
     dropOrder: 3,
     uninformativeValue: "pinned",
   },
-  age: { cell: ({ ageMs }) => formatOrDash(ageMs, age), dropOrder: 6 },
+  age: { cell: ({ ageMs }) => formatOrDash(ageMs, formatDuration), dropOrder: 6 },
   version: { isLeftAligned: true, dropOrder: 8, hideIfUniform: true },
 };
 
 /** Renders the table without a trailing newline. */
-export function table(nodes: readonly NodeView[], options: NodeTableOptions, nowMs = Date.now()): string {
+export function metricsTable(nodes: readonly NodeView[], options: NodeTableOptions, nowMs = Date.now()): string {
   const isTerminal = options.columns !== Infinity;
   const states = isTerminal ? nodeStates(nodes, nowMs, options.verdict) : [];
   const rows = nodes.map((view, i) => ({ view, nowMs, state: states[i], ...figuresOf(view) }));
@@ -96,7 +101,7 @@ function formatMeasurement(row: Row, value: number | undefined, write: (value: n
 function bandwidthText({
   bandwidth: { limitMbit, usedMbit, freeMbit, limitSource, atLeast },
 }: NodeFigures): string | undefined {
-  if (limitMbit === undefined) return formatOrDash(usedMbit, (mbit) => `uses ${megabits(mbit)}`);
-  const limit = `of ${atLeast ? "at least " : ""}${megabits(limitMbit)}${limitSource === "declared" ? "*" : ""}`;
-  return freeMbit === undefined ? limit : `free ${megabits(freeMbit).replace(" Mbit/s", "")} ${limit}`;
+  if (limitMbit === undefined) return formatOrDash(usedMbit, (mbit) => `uses ${formatMbit(mbit)}`);
+  const limit = `of ${atLeast ? "at least " : ""}${formatMbit(limitMbit)}${limitSource === "declared" ? "*" : ""}`;
+  return freeMbit === undefined ? limit : `free ${formatMbit(freeMbit).replace(" Mbit/s", "")} ${limit}`;
 }

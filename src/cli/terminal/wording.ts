@@ -8,26 +8,26 @@ export function formatScore(ratio: number): string {
 }
 
 /** Formats milliseconds with two decimals, as Vistara Hypercore does. */
-export function milliseconds(ms: number): string {
+export function formatMs(ms: number): string {
   return `${ms.toFixed(2)} ms`;
 }
 
 /** Formats a ratio from 0 to 1 as a percentage with two decimals. */
-export function percent(ratio: number): string {
+export function formatPercent(ratio: number): string {
   return `${(ratio * 100).toFixed(2)}%`;
 }
 
-export function dollars(usd: number): string {
+export function formatDollars(usd: number): string {
   return `$${usd.toFixed(4)}`;
 }
 
 /** Formats a rate in whole Mbit/s, or with two significant digits below 10: `4.3 Mbit/s`, `0.034 Mbit/s`. */
-export function megabits(mbit: number): string {
+export function formatMbit(mbit: number): string {
   return `${mbit < 10 ? Number(mbit.toPrecision(2)) : Math.round(mbit)} Mbit/s`;
 }
 
 /** Formats a Unix time in milliseconds as ISO 8601 in UTC. */
-export function iso(ms: number): string {
+export function formatIsoTime(ms: number): string {
   return new Date(ms).toISOString();
 }
 
@@ -49,14 +49,14 @@ const DURATION_UNITS: readonly (readonly [unit: string, ms: number])[] = [
 ];
 
 /** Formats a duration in its largest whole unit: `12 s`, `5 min`, `3 h`. A negative duration gives `0 s`. */
-export function age(ms: number): string {
+export function formatDuration(ms: number): string {
   const [unit, size] = DURATION_UNITS.find(([, size]) => ms >= size) ?? ["s", 1_000];
   return `${Math.max(0, Math.floor(ms / size))} ${unit}`;
 }
 
 /** Returns the suffix ` (last, 2 min ago)` if the node's values are stale, and an empty string otherwise. */
 export function staleSuffix(view: NodeView): string {
-  return view.beacon === undefined || isCurrent(view) ? "" : ` (last, ${age(view.beacon.ageMs)} ago)`;
+  return view.beacon === undefined || isCurrent(view) ? "" : ` (last, ${formatDuration(view.beacon.ageMs)} ago)`;
 }
 
 /** Formats a size in decimal units, as prices use them: `512 B`, `1.50 kB`, `12.3 GB`. */

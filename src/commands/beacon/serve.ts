@@ -69,7 +69,7 @@ export default class BeaconServe extends BaseCommand {
       admit,
     });
     await runDaemon(this, "federation", settingsOf, async (...running) =>
-      (await import("../../features/federation/main.js")).runBeaconNetwork(...running),
+      (await import("../../features/federation/main.js")).runFederationServer(...running),
     );
   }
 }

@@ -1,5 +1,5 @@
 import { Args, Flags } from "@oclif/core";
-import { type Verdict, verdictOf } from "../../beacon/diagnosis/verdict.js";
+import { type ClusterHealth, clusterHealthOf } from "../../beacon/diagnosis/verdict.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { ReadingCommand } from "../../cli/command/reading-command.js";
 import { selectNodes } from "../../cli/flags/choose-nodes.js";
@@ -7,7 +7,7 @@ import { failOnFlag, type readingFlags, sourceFlags, watchFlags } from "../../cl
 import { addPlacement } from "../../cli/sources/placement-source.js";
 import { type Columns, layOutTable, type TableOptions, withNotes } from "../../cli/terminal/columns.js";
 import { printable } from "../../cli/terminal/printable.js";
-import { iso } from "../../cli/terminal/wording.js";
+import { formatIsoTime } from "../../cli/terminal/wording.js";
 import { involvesNode, faultListOf, type ListedFault } from "../../cli/views/nodes/fault-list.js";
 import { documentHeader } from "../../cli/views/nodes/silence.js";
 import { EligibilityActions, actionTable } from "../../cli/views/work/eligibility-actions.js";
@@ -43,7 +43,7 @@ export default class ClusterFaults extends ReadingCommand {
     const sinceMs = parseTimeFlag("--since", flags.since, Date.now());
     if (sinceMs !== undefined && Date.now() - sinceMs > DAY_MS + 60_000)
       this.logToStderr("Faults are kept for 24 hours. Older ones are in the sidecars' logs.");
-    const selectedFaults = (nodes: readonly NodeView[], verdict: Verdict): ListedFault[] => {
+    const selectedFaults = (nodes: readonly NodeView[], verdict: ClusterHealth): ListedFault[] => {
       const all = faultListOf(verdict);
       const node = args.node === undefined ? undefined : resolveNodeName(args.node, nodes, all);
       return all.filter(
@@ -61,7 +61,11 @@ export default class ClusterFaults extends ReadingCommand {
     const selectedActions = (nodes: readonly NodeView[]) => {
       const all = actions.since(sinceMs ?? Date.now() - DAY_MS);
       if (args.node === undefined || all === null) return all;
-      const name = resolveNodeName(args.node, nodes, faultListOf(verdictOf({ nodes, silent: [], nowMs: Date.now() })));
+      const name = resolveNodeName(
+        args.node,
+        nodes,
+        faultListOf(clusterHealthOf({ nodes, silent: [], nowMs: Date.now() })),
+      );
       return all.filter(({ node }) => node === name);
     };
     return this.present(
@@ -69,7 +73,7 @@ export default class ClusterFaults extends ReadingCommand {
       {
         also: async (source) => actions.read((await addPlacement(source)).stored),
         check: (nodes) =>
-          args.node !== undefined && selectedFaults(nodes, verdictOf({ nodes, silent: [], nowMs: Date.now() })),
+          args.node !== undefined && selectedFaults(nodes, clusterHealthOf({ nodes, silent: [], nowMs: Date.now() })),
         text: (nodes, options) => {
           const faults = selectedFaults(nodes, options.verdict);
           const first = faults.length === 0 ? none.filter(Boolean).join(" ") : faultTable(faults, options);
@@ -100,7 +104,7 @@ function resolveNodeName(given: string, nodes: readonly NodeView[], faults: read
 
 /** Returns the time formatter. A pipe gets full ISO timestamps, which suit tickets and log searches. */
 function timeTextFor({ columns }: TableOptions): (ms: number) => string {
-  return (ms) => (columns === Infinity ? iso(ms) : clockText(ms, Date.now()));
+  return (ms) => (columns === Infinity ? formatIsoTime(ms) : clockText(ms, Date.now()));
 }
 
 function faultTable(faults: readonly ListedFault[], options: TableOptions): string {

@@ -1,6 +1,6 @@
 import { Args, Flags } from "@oclif/core";
 import { listedLinks, withUnanswered } from "../../beacon/diagnosis/unanswered.js";
-import type { Verdict } from "../../beacon/diagnosis/verdict.js";
+import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
 import { countPairs, linksOf, linksOfNode, type LinkView } from "../../beacon/quality/links.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { ReadingCommand } from "../../cli/command/reading-command.js";
@@ -42,7 +42,7 @@ export default class ClusterLinks extends ReadingCommand {
     const isSorted = metadata.flags["sort"]?.setFromDefault !== true;
     const named = (nodes: readonly NodeView[]): NodeView | undefined =>
       args.node === undefined ? undefined : selectNodes(nodes, [args.node])[0];
-    const linksAmong = (nodes: readonly NodeView[], verdict: Verdict, withUnprobed: boolean) => {
+    const linksAmong = (nodes: readonly NodeView[], verdict: ClusterHealth, withUnprobed: boolean) => {
       const [node, nowMs, isAll] = [named(nodes), Date.now(), withUnprobed || flags.all];
       const links: readonly LinkView[] =
         node !== undefined

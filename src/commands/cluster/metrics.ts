@@ -3,7 +3,7 @@ import { formatFlag, rendererForFormat, nodesArgument } from "../../cli/flags/fl
 import { ReadingCommand } from "../../cli/command/reading-command.js";
 import { metricsDocument } from "../../cli/views/nodes/documents.js";
 import { metricsListing } from "../../cli/views/nodes/listing.js";
-import { table } from "../../cli/terminal/table.js";
+import { metricsTable } from "../../cli/terminal/table.js";
 
 export default class ClusterMetrics extends ReadingCommand {
   static override summary = "Show latency, jitter, packet loss and price of each node.";
@@ -25,7 +25,7 @@ export default class ClusterMetrics extends ReadingCommand {
   async run() {
     const { flags } = await this.parse(ClusterMetrics);
     return this.present(flags, {
-      text: rendererForFormat(flags.format, { table, listing: metricsListing }),
+      text: rendererForFormat(flags.format, { table: metricsTable, listing: metricsListing }),
       document: metricsDocument,
     });
   }

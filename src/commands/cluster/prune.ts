@@ -2,13 +2,13 @@ import { Flags } from "@oclif/core";
 import { consulFlags, TrustCommand } from "../../cli/command/trust-command.js";
 import { printable } from "../../cli/terminal/printable.js";
 import { pluralize } from "../../cli/terminal/wording.js";
-import { GONE_DAYS, MOST_HOSTS, removeDeadRecords } from "../../sidecar/watch/dead-records.js";
+import { DEAD_AFTER_DAYS, MAX_NODES_PER_CLEANUP, removeDeadRecords } from "../../sidecar/watch/dead-records.js";
 
 export default class ClusterPrune extends TrustCommand {
   static override summary = "Delete the records of nodes that have left the cluster.";
   static override description =
-    `The command deletes a node's data under ibrl/v1/nodes/ in Consul KV if the node is not in Consul's catalog and its record expired more than ${GONE_DAYS} days ago. ` +
-    `One run deletes the records of at most ${MOST_HOSTS} nodes. ` +
+    `The command deletes a node's data under ibrl/v1/nodes/ in Consul KV if the node is not in Consul's catalog and its record expired more than ${DEAD_AFTER_DAYS} days ago. ` +
+    `One run deletes the records of at most ${MAX_NODES_PER_CLEANUP} nodes. ` +
     "Pinned keys are kept, so another host cannot take over a node's name.";
   static override examples = this.usedWith("--dry-run", "");
   static override flags = {

@@ -5,7 +5,7 @@ import { untilEnded, watch } from "../../cli/command/daemon.js";
 import { CommandError } from "../../cli/command/command-error.js";
 import { failureOf } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { intervalMs, sourceFlags, watchFlags } from "../../cli/flags/flags.js";
+import { parseIntervalMs, sourceFlags, watchFlags } from "../../cli/flags/flags.js";
 import { openInstances } from "../../cli/sources/instances.js";
 import { clusterPolicyFlag, policyFlag, withLiveCluster } from "../../cli/sources/live-decision.js";
 import { safeJson } from "../../cli/terminal/printable.js";
@@ -44,7 +44,7 @@ export default class ClusterRoute extends PlainCommand {
       args: { service },
       flags,
     } = await this.parse(ClusterRoute);
-    const refreshIntervalMs = intervalMs(flags.interval);
+    const refreshIntervalMs = parseIntervalMs(flags.interval);
     const live = await openInstances(service, flags.datacenter);
     try {
       return await withLiveCluster(flags.policy, flags, async ({ policies, read }) => {

@@ -1,11 +1,11 @@
 import { Flags } from "@oclif/core";
 import { emitKeypressEvents } from "node:readline";
-import { verdictOf } from "../../beacon/diagnosis/verdict.js";
+import { clusterHealthOf } from "../../beacon/diagnosis/verdict.js";
 import { untilEnded, watch } from "../../cli/command/daemon.js";
 import { EXIT, failureOf } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { failsOn } from "../../cli/command/reading-command.js";
-import { failOnFlag, intervalMs, sourceFlags } from "../../cli/flags/flags.js";
+import { failOnFlag, parseIntervalMs, sourceFlags } from "../../cli/flags/flags.js";
 import { withFoundDecision } from "../../cli/sources/kept-decision.js";
 import { addPlacement } from "../../cli/sources/placement-source.js";
 import { type Source, withSource } from "../../cli/sources/source.js";
@@ -46,7 +46,7 @@ export default class ClusterTop extends PlainCommand {
 
   async run() {
     const { flags } = await this.parse(ClusterTop);
-    const refreshIntervalMs = intervalMs(flags.interval);
+    const refreshIntervalMs = parseIntervalMs(flags.interval);
     const failOn = flags["fail-on"] ?? (flags.strict ? "bad" : undefined);
     return withSource(flags, async (source) => {
       if (process.stdin.isTTY && process.stdout.isTTY && failOn === undefined && !this.jsonEnabled()) {
@@ -122,5 +122,5 @@ export default class ClusterTop extends PlainCommand {
 async function readWithVerdict(source: Source, signal: AbortSignal): Promise<ClusterSnapshot> {
   const { views: nodes, silent } = await source.read(signal, () => {});
   const nowMs = Date.now();
-  return { nodes, silent, nowMs, verdict: verdictOf({ nodes, silent, nowMs }) };
+  return { nodes, silent, nowMs, verdict: clusterHealthOf({ nodes, silent, nowMs }) };
 }

@@ -3,7 +3,7 @@ import { Args, Flags } from "@oclif/core";
 import { readPublicKeys } from "../../runtime/key-files.js";
 import { EXIT, UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { textOptions } from "../../cli/terminal/columns.js";
+import { stdoutTableOptions } from "../../cli/terminal/columns.js";
 import { repeatable, sourceFlags } from "../../cli/flags/flags.js";
 import { parseTimeFlag } from "../../cli/flags/time-flag.js";
 import { withPlacementSource } from "../../cli/sources/placement-source.js";
@@ -117,7 +117,7 @@ export default class ClusterUsage extends PlainCommand {
       ? `${safeJson(document, 2)}\n`
       : flags.csv
         ? `${usageCsv(document)}\r\n`
-        : `${usageTable(document, textOptions())}\n`;
+        : `${usageTable(document, stdoutTableOptions())}\n`;
     if (flags.output !== undefined) await writeFile(flags.output, text);
     else if (!this.jsonEnabled()) process.stdout.write(text);
     if (flags.csv || flags.output !== undefined)

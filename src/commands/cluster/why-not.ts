@@ -1,5 +1,5 @@
 import { Args, Flags } from "@oclif/core";
-import type { PassedOver } from "../../agents/nomad/job-meta.js";
+import type { PassedOverNode } from "../../agents/nomad/job-meta.js";
 import type { Decision } from "../../policy/decide.js";
 import { DECISION_ID_RULE } from "../../policy/decision/decision-document.js";
 import { whyNot } from "../../policy/why-not.js";
@@ -38,9 +38,9 @@ export default class ClusterWhyNot extends PlainCommand {
     const { policy } = flags;
     if ((args.decision === undefined) === (policy === undefined))
       throw new UsageError("name either a decision or a policy (--policy)");
-    const show = async (decision: Decision, passedOver: readonly PassedOver[] = []): Promise<object> => {
+    const show = async (decision: Decision, passedOver: readonly PassedOverNode[] = []): Promise<object> => {
       const answer = await whyNot(decision, args.node);
-      const reasonIn = (all: readonly PassedOver[] = []) => all.find(({ node }) => node === args.node)?.reason;
+      const reasonIn = (all: readonly PassedOverNode[] = []) => all.find(({ node }) => node === args.node)?.reason;
       const failure = reasonIn(passedOver);
       const refusal = failure ?? reasonIn(decision.request.leftOut) ?? null;
       if (answer === undefined && refusal === null)
@@ -61,7 +61,7 @@ export default class ClusterWhyNot extends PlainCommand {
 function showStoredDecision(
   id: string,
   options: SourceFlags,
-  show: (decision: Decision, passedOver?: readonly PassedOver[]) => Promise<object>,
+  show: (decision: Decision, passedOver?: readonly PassedOverNode[]) => Promise<object>,
 ): Promise<object> {
   return withPlacementSource(options, async (source) => {
     const nodes = DECISION_ID_RULE.test(id) ? [] : await readNodes(source);

@@ -15,8 +15,8 @@ import {
 } from "../../cli/local/host-folder.js";
 import { asOwnerOf, type HostUser, hostUsers, userName } from "../../cli/local/host-users.js";
 import { SettingsError } from "../../runtime/settings.js";
-import { makeStateFolder } from "../../sidecar/disk/atomic-file.js";
-import { FolderLock } from "../../sidecar/disk/folder-lock.js";
+import { makeStateDir } from "../../sidecar/disk/atomic-file.js";
+import { StateDirLock } from "../../sidecar/disk/folder-lock.js";
 import { IDENTITY_FILE } from "../../sidecar/disk/identity.js";
 import { noIdentityError, type OwnIdentity, readOwnIdentity } from "../../cli/local/state-folder.js";
 import { adoptionDocument, adoptionText } from "../../cli/views/trust/identity.js";
@@ -72,7 +72,7 @@ export default class IdentityAdopt extends PlainCommand {
 
   #createEmptyDir(serviceDir: string) {
     const owner = intendedOwnerOf(serviceDir);
-    makeStateFolder(serviceDir);
+    makeStateDir(serviceDir);
     chownState(serviceDir, owner);
     const user = userName(owner.uid);
     return this.show(
@@ -166,7 +166,7 @@ function sidecarRunningError(dir: string): CommandError {
 /** A running sidecar holds the lock of its state directory, so this tries to take the lock. */
 async function isSidecarRunning(dir: string): Promise<boolean> {
   if (!existsSync(dir)) return false;
-  const lock = new FolderLock(dir);
+  const lock = new StateDirLock(dir);
   try {
     await lock.take();
     return false;

@@ -2,7 +2,7 @@ import { isTrusted } from "../../beacon/trust/node-view.js";
 import { verifyStoredPolicy } from "../../policy/stored-policy.js";
 import { sourceFlags } from "../../cli/flags/flags.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { textOptions } from "../../cli/terminal/columns.js";
+import { stdoutTableOptions } from "../../cli/terminal/columns.js";
 import { withPlacementSource } from "../../cli/sources/placement-source.js";
 import { readNodes } from "../../cli/sources/source.js";
 import { type ListedPolicy, listedPolicyDocument, policyTable } from "../../cli/views/work/stored-policies.js";
@@ -27,7 +27,7 @@ export default class PolicyList extends PlainCommand {
         const opened = verifyStoredPolicy(name, value);
         return { name, opened, node: opened.ok ? trusted.get(opened.signed.key.hex) : undefined };
       });
-      this.log(policyTable(policies, { ...textOptions(), color: false }));
+      this.log(policyTable(policies, { ...stdoutTableOptions(), color: false }));
       return { schemaVersion: 1, policies: policies.map(listedPolicyDocument) };
     });
   }

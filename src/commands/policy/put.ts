@@ -41,7 +41,7 @@ export default class PolicyPut extends PlainCommand {
       throw new UsageError(
         `${JSON.stringify(name)} is not a valid policy name. Choose one with --name: letters, digits, dots, dashes and underscores.`,
       );
-    const { askToPut } = await import("../../features/placement/api/policy-client.js");
+    const { putPolicy: askToPut } = await import("../../features/placement/api/policy-client.js");
     const { value } = await askToPut(name, bytes, callOptionsFromFlags(flags));
     const opened = verifyStoredPolicy(name, value);
     if (!opened.ok || opened.signed.record.hash !== policyHash(bytes))

@@ -3,7 +3,7 @@ import { callerFlags } from "../../cli/flags/sidecar-flags.js";
 import { policyLookupByHash, recordDecision, withReplay } from "../../cli/sources/kept-decision.js";
 import { liveFlags, policyFlag, withLiveDecision } from "../../cli/sources/live-decision.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { textOptions } from "../../cli/terminal/columns.js";
+import { stdoutTableOptions } from "../../cli/terminal/columns.js";
 import { decisionDocument, decisionDetailsText } from "../../cli/views/work/kept-decision.js";
 import { rankingDocument, rankingTable } from "../../cli/views/work/ranking.js";
 
@@ -30,7 +30,7 @@ export default class PolicyRank extends PlainCommand {
 
   async run() {
     const { args, flags } = await this.parse(PolicyRank);
-    const options = { ...textOptions(), color: false };
+    const options = { ...stdoutTableOptions(), color: false };
     if (!flags.record) {
       return withLiveDecision(args.policy, flags, (decision) => {
         this.log(rankingTable(decision, options));

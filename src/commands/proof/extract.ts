@@ -3,7 +3,7 @@ import { Args } from "@oclif/core";
 import { extractProof, mergedFileText } from "../../beacon/proofs/proof-merge.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { outputFlag } from "../../cli/flags/flags.js";
-import { EXPORT_BYTES, readJsonFile } from "../../agents/read-file.js";
+import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../agents/read-file.js";
 import { mergedDocument, mergedText } from "../../cli/views/work/proofs.js";
 
 export default class ProofExtract extends PlainCommand {
@@ -23,7 +23,7 @@ export default class ProofExtract extends PlainCommand {
 
   async run() {
     const { args, flags } = await this.parse(ProofExtract);
-    const extracted = extractProof(readJsonFile(args.merged, EXPORT_BYTES), args.allocation);
+    const extracted = extractProof(readJsonFile(args.merged, MAX_EXPORT_FILE_BYTES), args.allocation);
     await writeFile(flags.output, mergedFileText(extracted));
     return this.show(mergedDocument(extracted), (document) => mergedText(flags.output, document));
   }

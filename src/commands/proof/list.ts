@@ -1,4 +1,4 @@
-import { keptProofs } from "../../cli/local/kept-proofs.js";
+import { readRunLogs } from "../../cli/local/kept-proofs.js";
 import { StateCommand } from "../../cli/command/state-command.js";
 import { proofListDocument, proofListText } from "../../cli/views/work/proofs.js";
 
@@ -12,6 +12,6 @@ export default class ProofList extends StateCommand {
 
   async run() {
     const { flags } = await this.parse(ProofList);
-    return this.show(proofListDocument(this.withFolder(flags, keptProofs)), proofListText);
+    return this.show(proofListDocument(this.withFolder(flags, readRunLogs)), proofListText);
   }
 }

@@ -5,7 +5,7 @@ import { openDecision } from "../../policy/decision/decision-document.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { outputFlag, trustedKeysFlag } from "../../cli/flags/flags.js";
 import { readPublicKeys } from "../../runtime/key-files.js";
-import { EXPORT_BYTES, readJsonFile } from "../../agents/read-file.js";
+import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../agents/read-file.js";
 import { mergedDocument, mergedText } from "../../cli/views/work/proofs.js";
 
 export default class ProofMerge extends PlainCommand {
@@ -26,7 +26,7 @@ export default class ProofMerge extends PlainCommand {
   async run() {
     const { argv, flags } = await this.parse(ProofMerge);
     const trusted = readPublicKeys("--trust", flags.trust);
-    const inputs = (argv as string[]).map((name) => ({ name, content: readJsonFile(name, EXPORT_BYTES) }));
+    const inputs = (argv as string[]).map((name) => ({ name, content: readJsonFile(name, MAX_EXPORT_FILE_BYTES) }));
     const merged = mergeProofs(inputs, trusted, openDecision);
     await writeFile(flags.output, mergedFileText(merged));
     return this.show(mergedDocument(merged), (document) => mergedText(flags.output, document));

@@ -6,7 +6,7 @@ import { EXIT, UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { trustedKeysFlag } from "../../cli/flags/flags.js";
 import { readPublicKeys } from "../../runtime/key-files.js";
-import { EXPORT_BYTES, readJsonFile } from "../../agents/read-file.js";
+import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../agents/read-file.js";
 import { verifiedDocument, verifiedText } from "../../cli/views/work/proofs.js";
 
 const NO_ROOT_FAILURE = {
@@ -46,7 +46,7 @@ export default class ProofVerify extends PlainCommand {
     const [trusted, root] = [readPublicKeys("--trust", flags.trust), flags.root?.toLowerCase()];
     if (root !== undefined && !/^[0-9a-f]{64}$/.test(root))
       throw new UsageError("--root must be the 64 hex digits that `proof merge` printed");
-    const content = readJsonFile(args.file, EXPORT_BYTES);
+    const content = readJsonFile(args.file, MAX_EXPORT_FILE_BYTES);
     const verdict = isMerged(content)
       ? verifyMerged(content, root, trusted, openDecision)
       : root === undefined

@@ -1,10 +1,15 @@
 import { randomBytes } from "node:crypto";
 import { Args, Flags } from "@oclif/core";
-import { type Asked, ATTESTATION_TYPES, checkAttestation, NONCE_BYTES } from "../../beacon/trust/attestation.js";
+import {
+  type ExpectedAttestation,
+  ATTESTATION_TYPES,
+  checkAttestation,
+  NONCE_BYTES,
+} from "../../beacon/trust/attestation.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { CommandError } from "../../cli/command/command-error.js";
 import { UsageError } from "../../cli/command/failure.js";
-import { sidecarAt, sidecarFlags } from "../../cli/flags/sidecar-flags.js";
+import { sidecarFromFlags, sidecarFlags } from "../../cli/flags/sidecar-flags.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { attestationDocument, attestationText } from "../../cli/views/trust/attestation.js";
 
@@ -41,15 +46,19 @@ export default class TrustAttest extends PlainCommand {
 
   async run() {
     const { flags } = await this.parse(TrustAttest);
-    const at = sidecarAt(flags);
-    const [{ askToAttest }, { certificateHash }, { listNodes }, { silenceGrpcLog }] = await Promise.all([
-      import("../../api/client/attest-client.js"),
-      import("../../api/guard/certificate-identity.js"),
-      import("../../api/client/client.js"),
-      import("../../api/client/grpc-log.js"),
-    ]);
+    const at = sidecarFromFlags(flags);
+    const [{ requestAttestation: askToAttest }, { certificateHash }, { listNodes }, { silenceGrpcLog }] =
+      await Promise.all([
+        import("../../api/client/attest-client.js"),
+        import("../../api/guard/certificate-identity.js"),
+        import("../../api/client/client.js"),
+        import("../../api/client/grpc-log.js"),
+      ]);
     silenceGrpcLog();
-    const asked: Asked = omitUndefined({ ...requestFromFlags(flags), audience: certificateHash(at.tls?.cert) });
+    const asked: ExpectedAttestation = omitUndefined({
+      ...requestFromFlags(flags),
+      audience: certificateHash(at.tls?.cert),
+    });
     for (let attempt = 1; ; attempt += 1) {
       const { nodeId, sealed } = await askToAttest(asked, at);
       const view = (await listNodes(at)).find(({ id }) => id === nodeId);
@@ -77,7 +86,7 @@ function requestFromFlags({
   workload,
   nonce = randomBytes(32).toString("hex"),
 }: {
-  [name in "type" | "workload" | "nonce"]?: Asked[name] | undefined;
+  [name in "type" | "workload" | "nonce"]?: ExpectedAttestation[name] | undefined;
 }) {
   const digits = nonce.length;
   if (!/^(?:[0-9a-f]{2})+$/i.test(nonce) || digits < 2 * NONCE_BYTES.min || digits > 2 * NONCE_BYTES.max)

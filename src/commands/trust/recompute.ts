@@ -1,12 +1,12 @@
 import { Args, Flags } from "@oclif/core";
 import { DEFAULT_SKEW_MS } from "../../beacon/records/record.js";
-import { ExportError, exportIn, verifyExport, reputationBytes } from "../../beacon/quality/reputation-document.js";
+import { ExportError, parseExport, verifyExport, reputationBytes } from "../../beacon/quality/reputation-document.js";
 import { reputationsFrom } from "../../beacon/quality/reputation.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { EXIT } from "../../cli/command/failure.js";
 import { sourceFlags } from "../../cli/flags/flags.js";
 import { readReputationInput, type ReputationInput } from "../../cli/sources/records.js";
-import { EXPORT_BYTES, readJsonFile } from "../../agents/read-file.js";
+import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../agents/read-file.js";
 import { recomputeDocument, recomputeLines } from "../../cli/views/trust/recompute.js";
 
 export default class TrustRecompute extends PlainCommand {
@@ -44,9 +44,9 @@ export default class TrustRecompute extends PlainCommand {
 }
 
 async function readExportFile(path: string): Promise<ReputationInput> {
-  const content = readJsonFile(path, EXPORT_BYTES);
+  const content = readJsonFile(path, MAX_EXPORT_FILE_BYTES);
   try {
-    const records = exportIn(content);
+    const records = parseExport(content);
     const { datacenter, readAtMs, servedSha256 } = records;
     return {
       ...verifyExport(records, DEFAULT_SKEW_MS),

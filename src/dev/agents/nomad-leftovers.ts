@@ -31,7 +31,7 @@ export function removeNomadLeftovers(folder: string): void {
       (path) => [join(path, "nomad"), (entry: string) => allocations.some((id) => entry.startsWith(id))] as const,
     ),
   ] as const) {
-    for (const entry of entriesOf(parent).filter(isOurs)) removeGroup(join(parent, entry));
+    for (const entry of entriesOf(parent).filter(isOurs)) removeCgroup(join(parent, entry));
   }
 }
 
@@ -80,9 +80,9 @@ function entriesOf(folder: string): string[] {
 }
 
 /** Removes a cgroup, children first. It throws while a process is in it. */
-export function removeGroup(group: string): void {
+export function removeCgroup(group: string): void {
   for (const entry of readdirSync(group, { withFileTypes: true })) {
-    if (entry.isDirectory()) removeGroup(join(group, entry.name));
+    if (entry.isDirectory()) removeCgroup(join(group, entry.name));
   }
   rmdirSync(group);
 }

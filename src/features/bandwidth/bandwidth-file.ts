@@ -2,7 +2,7 @@
  * Stores this node's bandwidth test results and schedule, so that a restart neither loses results nor repeats tests.
  */
 import { join } from "node:path";
-import { hasFields, int, type Of } from "../../beacon/records/fields.js";
+import { hasFields, int, type RecordOf } from "../../beacon/records/fields.js";
 import { type BandwidthTest, NAME_RULE } from "../../beacon/records/record.js";
 import { bandwidthTest } from "../../beacon/records/state-codec.js";
 import type { ScheduledTest } from "./schedule.js";
@@ -11,7 +11,7 @@ import { readDocument, writeDocument } from "../../sidecar/disk/atomic-file.js";
 export const BANDWIDTH_FILE = "bandwidth-tests.json";
 
 const transfer = { atMs: int(), octets: int() };
-export interface Transfer extends Of<typeof transfer> {}
+export interface Transfer extends RecordOf<typeof transfer> {}
 
 export interface StoredTests {
   tests: readonly BandwidthTest[];

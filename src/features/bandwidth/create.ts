@@ -6,7 +6,7 @@ import type { Core, Feature } from "../../feature.js";
 import { readInterfaces } from "../../sidecar/measure/interfaces.js";
 import type { ExtraReader } from "../../sidecar/measure/local-node-reader.js";
 import { unmeasured } from "../../sidecar/measure/reading.js";
-import { promisesOf } from "../../sidecar/measure/workloads.js";
+import { reservationsOf } from "../../sidecar/measure/workloads.js";
 import { readBandwidthTests, writeBandwidthTests } from "./bandwidth-file.js";
 import { createBandwidthMetrics } from "./metrics.js";
 import { receive } from "./receive.js";
@@ -42,7 +42,7 @@ export function createBandwidth(core: Core, settings: BandwidthSettings, traffic
     capacityKbit,
     sender: (deps) => new BandwidthSender(deps),
     contact: () => port.listening,
-    observed: () => peers.observed(),
+    observed: () => peers.observedPeers(),
     known: (key) => peers.get(key),
     takesPart: (name) =>
       probe
@@ -56,7 +56,7 @@ export function createBandwidth(core: Core, settings: BandwidthSettings, traffic
     disk: health("bandwidth tests on disk"),
   });
   const read: ExtraReader = async (agent, allocations, signal) => {
-    const reserved = promisesOf(allocations).value;
+    const reserved = reservationsOf(allocations).value;
     const used =
       agent === undefined
         ? unmeasured("consul-absent")

@@ -1,11 +1,11 @@
 /** Declares the metrics of bandwidth. They exist even while the feature is off. */
 import type { Registry } from "prom-client";
-import { metricsIn } from "../../runtime/metric-factories.js";
+import { metricFactories } from "../../runtime/metric-factories.js";
 
 export type BandwidthMetrics = ReturnType<typeof createBandwidthMetrics>;
 
 export function createBandwidthMetrics(registry: Registry) {
-  const { countBy, gauge } = metricsIn(registry);
+  const { countBy, gauge } = metricFactories(registry);
   return {
     bandwidthLimit: gauge(
       "hypercore_ibrl_bandwidth_limit_bits_per_second",

@@ -1,7 +1,7 @@
 /** Runs the tester's end of a bandwidth test: receives as much as the peer can send, until the rate is steady. */
 import { connect, type Socket } from "node:net";
 import { type MeasuredRate, RateMeter } from "./rate-meter.js";
-import { CONNECTIONS_PER_TEST, line, LineReader, macOf, type Message, TEST_TIMEOUT_MS } from "./wire.js";
+import { CONNECTIONS_PER_TEST, encodeLine, LineReader, macOf, type Message, TEST_TIMEOUT_MS } from "./wire.js";
 
 export interface TestRequest {
   address: string;
@@ -13,7 +13,7 @@ export interface TestRequest {
   /** The test's ID is a random 32-bit number. */
   id: number;
   /** The test ends early once this much has arrived. */
-  mostOctets: number;
+  maxOctets: number;
 }
 
 export type TestResult = ({ ok: true; octets: number } & MeasuredRate) | { ok: false; octets: number; reason: string };
@@ -39,16 +39,16 @@ export function receive(request: TestRequest, signal: AbortSignal): Promise<Test
     const count = (length: number): void => {
       octets += length;
       if (result !== undefined || !meter.count(performance.now(), octets)) return;
-      sockets[0]?.write(line({ octets }));
-      const span = meter.result() ?? (octets >= request.mostOctets ? meter.secondHalfRate() : undefined);
+      sockets[0]?.write(encodeLine({ octets }));
+      const span = meter.result() ?? (octets >= request.maxOctets ? meter.secondHalfRate() : undefined);
       if (span === undefined) return;
       result = { ok: true, octets, ...span };
-      sockets[0]?.write(line({ ...span })); // the sender closes the connections when it reads this line
+      sockets[0]?.write(encodeLine({ ...span })); // the sender closes the connections when it reads this line
     };
     const handleMessage = (socket: Socket, message: Message): boolean => {
       if (typeof message["salt"] === "string")
         socket.write(
-          line({ key: request.publicKey, id: request.id, mac: macOf(request.key, message["salt"], request.id) }),
+          encodeLine({ key: request.publicKey, id: request.id, mac: macOf(request.key, message["salt"], request.id) }),
         );
       else if (message["go"] === true) return true;
       else end(typeof message["no"] === "string" ? message["no"] : "malformed");

@@ -3,7 +3,7 @@
  * average, a node is tested three times a day, and a new node three times within its first minutes.
  */
 
-import { isPast } from "../../beacon/records/record.js";
+import { isNotInFuture } from "../../beacon/records/record.js";
 
 const TESTS_PER_DAY = 3;
 export const DAY_MS = 86_400_000;
@@ -42,7 +42,7 @@ export class TestSchedule {
     const latestMs = nowMs + this.#maxDaysBetweenTests(names) * DAY_MS;
     const due = names.filter((name) => {
       const { dueMs = Infinity } = this.#scheduled.get(name) ?? {};
-      return dueMs <= nowMs || !isPast(dueMs, latestMs);
+      return dueMs <= nowMs || !isNotInFuture(dueMs, latestMs);
     });
     return due[Math.floor(this.random() * due.length)];
   }
@@ -59,7 +59,7 @@ export class TestSchedule {
   /** Schedules a retry, or gives up until the next regular test after a day. Returns how long it has failed, in ms. */
   failed(name: string, names: readonly string[], nowMs: number): number {
     const { triedSinceMs: before = nowMs } = this.#scheduled.get(name) ?? {};
-    const triedSinceMs = isPast(before, nowMs) ? Math.min(before, nowMs) : nowMs;
+    const triedSinceMs = isNotInFuture(before, nowMs) ? Math.min(before, nowMs) : nowMs;
     const forMs = nowMs - triedSinceMs;
     const waitMs = Math.min(MAX_RETRY_DELAY_MS, MIN_RETRY_DELAY_MS + forMs / 2);
     if (forMs >= DAY_MS) this.tested(name, names, nowMs);

@@ -13,7 +13,7 @@ import {
   CONNECTIONS_PER_TEST,
   isNonNegativeInteger,
   verifyMac,
-  line,
+  encodeLine,
   HANDSHAKE_TIMEOUT_MS,
   LineReader,
   type Message,
@@ -73,7 +73,7 @@ export class BandwidthSender {
 
   async close(): Promise<void> {
     this.#end(this.#running, undefined);
-    this.#connections.cutAll();
+    this.#connections.destroyAll();
     await new Promise((resolve) => this.#server.close(resolve));
   }
 
@@ -99,7 +99,7 @@ export class BandwidthSender {
         socket.destroy();
       }
     });
-    socket.write(line({ salt }));
+    socket.write(encodeLine({ salt }));
   }
 
   #admit(socket: Socket, salt: string, { key: tester, id, mac }: Message): RunningTest | undefined {
@@ -110,22 +110,22 @@ export class BandwidthSender {
       !isNonNegativeInteger(id) ||
       !verifyMac(mac, key, salt, id)
     ) {
-      socket.end(line({ no: "unknown" }));
+      socket.end(encodeLine({ no: "unknown" }));
       return undefined;
     }
     const running = this.#running;
     const isSame = running?.tester === tester && running.id === id && running.sockets.size < CONNECTIONS_PER_TEST;
     const reason = running === undefined ? this.deps.refuse(tester) : isSame ? undefined : "busy";
     if (reason !== undefined) {
-      socket.end(line({ no: reason }));
+      socket.end(encodeLine({ no: reason }));
       return undefined;
     }
     const test = running ?? this.#begin(tester, id);
     test.sockets.add(socket);
     // the connection counts as busy until it closes
-    this.#connections.working(`${socket.remoteAddress ?? ""}:${socket.remotePort}`);
+    this.#connections.beginRequest(`${socket.remoteAddress ?? ""}:${socket.remotePort}`);
     socket.on("close", () => this.#end(test, undefined));
-    socket.write(line({ go: true }));
+    socket.write(encodeLine({ go: true }));
     const octets = randomBytes(WRITE_CHUNK_OCTETS);
     // Each event loop iteration does one write. Otherwise a link that never blocks would starve all other work.
     const send = (): void => void socket.write(octets, (error) => error ?? setImmediate(send));

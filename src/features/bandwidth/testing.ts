@@ -4,8 +4,8 @@
  * schedule.ts decides when each peer is tested.
  */
 import type { Logger } from "pino";
-import { TESTS_KEPT_MS } from "../../beacon/quality/capacity.js";
-import { type BandwidthTest, isPast, MAX_BANDWIDTH_TESTS } from "../../beacon/records/record.js";
+import { TEST_RETENTION_MS } from "../../beacon/quality/capacity.js";
+import { type BandwidthTest, isNotInFuture, MAX_BANDWIDTH_TESTS } from "../../beacon/records/record.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { HealthLog } from "../../runtime/health-log.js";
 import { isLoopback } from "../../runtime/loopback.js";
@@ -21,7 +21,7 @@ import { DAY_MS, TestSchedule } from "./schedule.js";
 import type { BandwidthSender, BandwidthSenderDeps, SentTest } from "./sender.js";
 import { TEST_TIMEOUT_MS } from "./wire.js";
 
-export interface TestingDeps {
+export interface BandwidthTestingDeps {
   clock: Clock;
   random: () => number;
   logger: Pick<Logger, "debug">;
@@ -73,10 +73,10 @@ export class BandwidthTesting {
   readonly #schedule: TestSchedule;
   #tests: readonly BandwidthTest[];
   #transfers: readonly Transfer[];
-  #listening: { at: HostPort; sender: ReturnType<TestingDeps["sender"]> } | undefined;
+  #listening: { at: HostPort; sender: ReturnType<BandwidthTestingDeps["sender"]> } | undefined;
   #isBusy = false;
 
-  constructor(private readonly deps: TestingDeps) {
+  constructor(private readonly deps: BandwidthTestingDeps) {
     const { kept, random } = deps;
     this.#schedule = new TestSchedule(random, kept.turns);
     this.#tests = kept.tests;
@@ -87,7 +87,7 @@ export class BandwidthTesting {
   tests(): readonly BandwidthTest[] {
     const nowMs = this.deps.clock.nowMs();
     return this.#tests
-      .filter(({ endedAtMs }) => nowMs - endedAtMs < TESTS_KEPT_MS && isPast(endedAtMs, nowMs))
+      .filter(({ endedAtMs }) => nowMs - endedAtMs < TEST_RETENTION_MS && isNotInFuture(endedAtMs, nowMs))
       .sort((a, b) => a.endedAtMs - b.endedAtMs);
   }
 
@@ -140,7 +140,7 @@ export class BandwidthTesting {
     const id = Math.floor(random() * 2 ** 32);
     this.#beginTest();
     const result = await this.deps.receive(
-      { ...peer.contact, publicKey: self.key, key, id, mostOctets: this.#budgetLeft() },
+      { ...peer.contact, publicKey: self.key, key, id, maxOctets: this.#budgetLeft() },
       signal,
     );
     this.#endTest(result.octets);
@@ -203,13 +203,13 @@ export class BandwidthTesting {
 
   #budgetLeft(): number {
     const nowMs = this.deps.clock.nowMs();
-    const recent = this.#transfers.filter(({ atMs }) => nowMs - atMs < DAY_MS && isPast(atMs, nowMs));
+    const recent = this.#transfers.filter(({ atMs }) => nowMs - atMs < DAY_MS && isNotInFuture(atMs, nowMs));
     return recent.reduce((left, { octets }) => left - octets, this.deps.budgetOctets);
   }
 
   #addResult(test: BandwidthTest): void {
     // Results dated in the future come from a wrong clock. They go first in the list, so they are dropped first.
-    const later = this.#tests.filter(({ endedAtMs }) => !isPast(endedAtMs, this.deps.clock.nowMs()));
+    const later = this.#tests.filter(({ endedAtMs }) => !isNotInFuture(endedAtMs, this.deps.clock.nowMs()));
     this.#tests = [...later, ...this.tests(), test].slice(-MAX_BANDWIDTH_TESTS);
     this.#save();
   }

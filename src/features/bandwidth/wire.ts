@@ -64,7 +64,7 @@ function parseMessage(line: string): Message {
   }
 }
 
-export function line(message: Message): string {
+export function encodeLine(message: Message): string {
   return `${JSON.stringify(message)}\n`;
 }
 

@@ -1,9 +1,9 @@
 /** Connects a member to a federation server: it streams statements and fetches the node list, unverified. */
 import { type ClientDuplexStream, Metadata, type ServiceError, status } from "@grpc/grpc-js";
-import { pemAt } from "../../agents/pem.js";
+import { readPemFile } from "../../agents/pem.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { ibrl } from "../../proto/messages.js";
-import type { Statement } from "./record.js";
+import type { MemberStatement } from "./record.js";
 import type { ClientTls } from "../../api/client/client-tls.js";
 import { GrpcConnection } from "../../api/client/grpc-call.js";
 import { BeaconNetworkDefinition } from "../../api/messages/service-definition.js";
@@ -42,8 +42,8 @@ export function connectFederation(
   { caFile, certFile, keyFile }: { caFile: string; certFile: string; keyFile: string },
   signal: AbortSignal,
 ): FederationClient {
-  const file = (flag: string, path: string, kind: Parameters<typeof pemAt>[2]) =>
-    path === "" ? undefined : pemAt(flag, path, kind);
+  const file = (flag: string, path: string, kind: Parameters<typeof readPemFile>[2]) =>
+    path === "" ? undefined : readPemFile(flag, path, kind);
   const ca = file("--beacon-ca-file", caFile, "certificate");
   const cert = file("--beacon-cert-file", certFile, "certificate");
   const key = file("--beacon-key-file", keyFile, "private key");
@@ -53,7 +53,7 @@ export function connectFederation(
 
 export interface FederationListing {
   sealedRoot: Uint8Array;
-  nodes: readonly (Statement & { index: number; proof: readonly Uint8Array[] })[];
+  nodes: readonly (MemberStatement & { index: number; proof: readonly Uint8Array[] })[];
 }
 
 /** The client is one gRPC connection with one Heartbeat stream. Once the stream has ended, send() always rejects. */

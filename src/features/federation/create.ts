@@ -2,7 +2,7 @@
  * The federation feature makes this sidecar a member of a federation of clusters. The connection is opened again after
  * a failure, and never delays local work.
  */
-import { pemAt } from "../../agents/pem.js";
+import { readPemFile } from "../../agents/pem.js";
 import type { Core, Feature } from "../../feature.js";
 import { readPublicKeys } from "../../runtime/key-files.js";
 import { every } from "../../runtime/loops.js";
@@ -25,9 +25,9 @@ export function readFederationInputs({
   beaconNetworkKeys,
 }: FederationSettings): FederationInputs {
   const url = parseBeaconEndpoint(beaconEndpoint);
-  if (beaconTls.caFile !== "") pemAt("--beacon-ca-file", beaconTls.caFile, "certificate");
-  if (beaconTls.certFile !== "") pemAt("--beacon-cert-file", beaconTls.certFile, "certificate");
-  if (beaconTls.keyFile !== "") pemAt("--beacon-key-file", beaconTls.keyFile, "private key");
+  if (beaconTls.caFile !== "") readPemFile("--beacon-ca-file", beaconTls.caFile, "certificate");
+  if (beaconTls.certFile !== "") readPemFile("--beacon-cert-file", beaconTls.certFile, "certificate");
+  if (beaconTls.keyFile !== "") readPemFile("--beacon-key-file", beaconTls.keyFile, "private key");
   return { url, tlsFiles: beaconTls, serverKeys: readPublicKeys("--beacon-network-key", beaconNetworkKeys) };
 }
 

@@ -10,18 +10,18 @@ import { every, runAll } from "../../runtime/loops.js";
 import { formatHostPort } from "../../api/guard/bind-address.js";
 import { CallerGuard } from "../../api/guard/caller.js";
 import { workloadApi } from "../placement/api/calls.js";
-import { networkCalls, NetworkCallsDefinition } from "./service.js";
+import { federationCalls, FederationCallsDefinition } from "./service.js";
 import { connectionState } from "./endpoint.js";
 import { GrpcPort } from "../../api/server/grpc-port.js";
 import { HttpApi } from "../../api/server/http-server.js";
-import { NETWORK_NAME } from "../../api/messages/service-definition.js";
+import { FEDERATION_SERVICE_NAME } from "../../api/messages/service-definition.js";
 import { TlsFiles } from "../../api/guard/tls-files.js";
 import { Backoff } from "../../runtime/backoff.js";
 import { systemClock } from "../../runtime/clock.js";
 import { connectConsul } from "../../agents/consul/connect.js";
 import { consulSettingsFrom } from "../../agents/consul/settings.js";
 import { HealthLog } from "../../runtime/health-log.js";
-import { metricsIn } from "../../runtime/metric-factories.js";
+import { metricFactories } from "../../runtime/metric-factories.js";
 import { MemberLists } from "./member-lists.js";
 import { MemberStore, FEDERATION_REFUSALS } from "./member-store.js";
 import { FederationKvStore } from "./store.js";
@@ -30,7 +30,7 @@ import { readOperatorKeys } from "../../runtime/key-files.js";
 import { PlacementError } from "../placement/placement-error.js";
 import type { CoreSettings } from "../../runtime/settings.js";
 import { loadOrCreateApiToken } from "../../sidecar/disk/api-token.js";
-import { makeStateFolder } from "../../sidecar/disk/atomic-file.js";
+import { makeStateDir } from "../../sidecar/disk/atomic-file.js";
 import { loadOrCreateIdentity } from "../../sidecar/disk/identity.js";
 import type { Workloads } from "../placement/workloads.js";
 
@@ -56,7 +56,7 @@ export type FederationServerSettings = CoreSettings & {
  * Serves until the signal aborts. Rejects with SettingsError, StateError or BindError, and with
  * LoopError if a loop failed.
  */
-export async function runBeaconNetwork(
+export async function runFederationServer(
   settings: FederationServerSettings,
   logger: Logger,
   signal: AbortSignal,
@@ -70,12 +70,12 @@ export async function runBeaconNetwork(
   });
   const consul = connectConsul(consulSettingsFrom(settings.consulEnv));
   const tls = settings.tls === undefined ? undefined : new TlsFiles(settings.tls, logger);
-  makeStateFolder(settings.stateDir);
+  makeStateDir(settings.stateDir);
   const identity = loadOrCreateIdentity(settings.stateDir);
   const nonces = new Nonces(() => clock.monoMs());
   const memberStore = new MemberStore({ lists: members.current, nonces, identity, clock });
   const registry = new Registry();
-  const { counter, countBy, scraped } = metricsIn(registry);
+  const { counter, countBy, scraped } = metricFactories(registry);
   const accepted = counter(
     "hypercore_ibrl_network_statements_total",
     "Signed messages from nodes that this federation server accepted.",
@@ -120,12 +120,12 @@ export async function runBeaconNetwork(
       onResponse: (path, code) =>
         calls.inc({ method: path.slice(path.lastIndexOf("/") + 1), code: status[code] ?? String(code) }),
     },
-    NETWORK_NAME,
+    FEDERATION_SERVICE_NAME,
   );
   grpc.serve(
     grpcService(
-      NetworkCallsDefinition,
-      networkCalls({
+      FederationCallsDefinition,
+      federationCalls({
         memberStore,
         nonces,
         identity,

@@ -3,7 +3,7 @@
  * newer list replaces its predecessor. If a file is unusable, the previous list stays in force until it expires, and
  * the reason is logged once.
  */
-import { readUpTo, SMALL_FILE_BYTES } from "../../agents/read-file.js";
+import { readFileUpTo, MAX_SMALL_FILE_BYTES } from "../../agents/read-file.js";
 import { type AllowList, verifyAllowList } from "../../beacon/trust/allow-list.js";
 import type { Clock } from "../../runtime/clock.js";
 import { SettingsError } from "../../runtime/settings.js";
@@ -63,7 +63,7 @@ export class MemberLists {
 
   #read(path: string): AllowList {
     const { operators } = this.deps;
-    const result = verifyAllowList(readUpTo(path, SMALL_FILE_BYTES, "--admit"), undefined);
+    const result = verifyAllowList(readFileUpTo(path, MAX_SMALL_FILE_BYTES, "--admit"), undefined);
     if (!result.ok) throw this.#listError(path, `is not a signed allow-list: ${result.reason}: ${result.detail}`);
     const { record, key } = result.signed;
     if (!operators.has(key.hex)) throw this.#listError(path, `is signed by ${key.hex}, which is not an --operator-key`);

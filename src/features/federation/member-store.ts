@@ -5,15 +5,21 @@
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { ATTESTATION } from "../../beacon/trust/attestation.js";
 import type { AllowList } from "../../beacon/trust/allow-list.js";
-import { BEACON, expiry, keyIn, orderFault, signRecord } from "../../beacon/records/envelope.js";
+import {
+  BEACON,
+  rejectIfExpired,
+  unverifiedKeyOf,
+  rejectIfOutOfOrder,
+  signRecord,
+} from "../../beacon/records/envelope.js";
 import { merkleTree } from "../../beacon/merkle.js";
 import {
   type KeyPair,
   merkleLeafOf,
   type VerifiedMember,
-  NETWORK_ROOT,
+  FEDERATION_ROOT,
   verifyMember,
-  type Statement,
+  type MemberStatement,
   remoteNodeView,
 } from "./record.js";
 import { compareOrder } from "../../beacon/records/record.js";
@@ -91,7 +97,7 @@ export class MemberStore {
   }
 
   /** Verifies and stores a member's statement, which must contain a fresh nonce of this server. Never throws. */
-  accept(statement: Statement): AcceptResult {
+  accept(statement: MemberStatement): AcceptResult {
     const result = this.#verify(statement);
     if (!result.ok) return result;
     const { member } = result;
@@ -100,7 +106,7 @@ export class MemberStore {
     const previous = this.#members.get(member.beacon.key.hex);
     if (previous !== undefined) {
       if (member.beacon.hash === previous.beacon.hash) return refuse("replay", "this record was sent before");
-      const fault = orderFault(previous.beacon, member.beacon);
+      const fault = rejectIfOutOfOrder(previous.beacon, member.beacon);
       if (fault !== undefined) return refuse(fault.reason as FederationRefusal, fault.detail);
     }
     this.#members.set(member.beacon.key.hex, member);
@@ -108,7 +114,7 @@ export class MemberStore {
   }
 
   /** Stores a statement read from KV if it is valid and newer, and returns whether it did. Its nonce is not checked. */
-  adopt(statement: Statement): boolean {
+  adopt(statement: MemberStatement): boolean {
     const result = this.#verify(statement);
     if (!result.ok) return false;
     const { beacon } = result.member;
@@ -126,11 +132,11 @@ export class MemberStore {
       return this.#cachedList.listing;
     const nowMs = clock.nowMs();
     const live = [...this.#members.values()]
-      .filter(({ beacon: { record } }) => expiry(record, nowMs) === undefined)
+      .filter(({ beacon: { record } }) => rejectIfExpired(record, nowMs) === undefined)
       .sort((a, b) => (sortKey(a.beacon.record) < sortKey(b.beacon.record) ? -1 : 1));
     const { root, proofs } = merkleTree(live.map(merkleLeafOf));
     const listing = {
-      sealedRoot: signRecord(NETWORK_ROOT, { issuedAtMs: nowMs, count: live.length, root }, identity),
+      sealedRoot: signRecord(FEDERATION_ROOT, { issuedAtMs: nowMs, count: live.length, root }, identity),
       members: live.map((member, i) => ({ member, proof: proofs[i] ?? [] })),
     };
     this.#cachedList = { atMs: monoMs, listing };
@@ -142,7 +148,7 @@ export class MemberStore {
   }
 
   /** Checks the allow-lists before the signatures, so that an unknown key costs no verification. */
-  #verify(statement: Statement): AcceptResult {
+  #verify(statement: MemberStatement): AcceptResult {
     const { sealedBeacon, sealedAttestation } = statement;
     if (sealedBeacon.length > BEACON.maxBytes || sealedAttestation.length > ATTESTATION.maxBytes) {
       return refuse(
@@ -150,7 +156,7 @@ export class MemberStore {
         `${sealedBeacon.length} and ${sealedAttestation.length} bytes; at most ${BEACON.maxBytes} and ${ATTESTATION.maxBytes}`,
       );
     }
-    const key = keyIn(BEACON, sealedBeacon);
+    const key = unverifiedKeyOf(BEACON, sealedBeacon);
     if (key === null) return refuse("malformed-envelope", "not a signed beacon");
     const admitted = this.#nodeByKey.get(Buffer.from(key).toString("hex"));
     if (admitted === undefined) return refuse("unknown-node", "the key is on no allow-list of this network");

@@ -5,15 +5,15 @@
  */
 import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 import type { Logger } from "pino";
-import { expiry, type Verified, verifyStatement } from "../../beacon/records/envelope.js";
-import { isIncluded } from "../../beacon/merkle.js";
+import { rejectIfExpired, type Verified, verifyStatement } from "../../beacon/records/envelope.js";
+import { verifyInclusion } from "../../beacon/merkle.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Self } from "../../sidecar/self/self.js";
 import { connectFederation, type FederationListing } from "./client.js";
 import type { FederationMetrics } from "./metrics.js";
-import { merkleLeafOf, NETWORK_ROOT, verifyMember, remoteNodeView } from "./record.js";
+import { merkleLeafOf, FEDERATION_ROOT, verifyMember, remoteNodeView } from "./record.js";
 import { federatedName, type NodeView } from "../../beacon/trust/node-view.js";
-import { type Beacon, isPast } from "../../beacon/records/record.js";
+import { type Beacon, isNotInFuture } from "../../beacon/records/record.js";
 import type { Attestor } from "../../sidecar/view/attestor.js";
 import type { FederationSettings } from "./settings.js";
 
@@ -70,7 +70,7 @@ export class FederationMember {
   /** Verifies the list and replaces the known remote nodes. Rejects, and uses none of it, if its root is invalid. */
   async applyListing({ sealedRoot, nodes }: FederationListing, ownDatacenter: string): Promise<void> {
     const { clock, metrics, logger, serverKeys, onListed } = this.deps;
-    const result = verifyStatement(NETWORK_ROOT, sealedRoot);
+    const result = verifyStatement(FEDERATION_ROOT, sealedRoot);
     if (!result.ok) throw new Error(`the federation's root is not valid: ${result.reason}: ${result.detail}`);
     const { record, key } = result.signed;
     if (serverKeys.size > 0 ? !serverKeys.has(key.hex) : key.hex !== (this.#serverKey ?? key.hex)) {
@@ -83,7 +83,10 @@ export class FederationMember {
     for (const [at, node] of nodes.entries()) {
       if (at % VERIFY_BATCH_SIZE === 0) await yieldToEventLoop();
       const member = verifyMember(node, { nowMs: clock.nowMs(), datacenter: undefined });
-      if (!member.ok || !isIncluded(merkleLeafOf(member.member), node.index, record.count, node.proof, record.root))
+      if (
+        !member.ok ||
+        !verifyInclusion(merkleLeafOf(member.member), node.index, record.count, node.proof, record.root)
+      )
         refused += 1;
       else if (member.member.beacon.record.datacenter !== ownDatacenter) accepted.push(member.member.beacon);
     }
@@ -99,7 +102,9 @@ export class FederationMember {
     return this.#remoteNodes
       .filter(
         ({ record }) =>
-          expiry(record, nowMs) === undefined && isPast(record.issuedAtMs, nowMs) && !names.has(federatedName(record)),
+          rejectIfExpired(record, nowMs) === undefined &&
+          isNotInFuture(record.issuedAtMs, nowMs) &&
+          !names.has(federatedName(record)),
       )
       .map((beacon) => remoteNodeView(beacon, "federated"));
   }

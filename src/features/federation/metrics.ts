@@ -1,11 +1,11 @@
 /** Declares the metrics of a sidecar's membership in a federation. They exist even while the feature is off. */
 import type { Registry } from "prom-client";
-import { metricsIn } from "../../runtime/metric-factories.js";
+import { metricFactories } from "../../runtime/metric-factories.js";
 
 export type FederationMetrics = ReturnType<typeof createFederationMetrics>;
 
 export function createFederationMetrics(registry: Registry) {
-  const { counter, gauge } = metricsIn(registry);
+  const { counter, gauge } = metricFactories(registry);
   return {
     beaconConnected: gauge(
       "hypercore_ibrl_beacon_connected",

@@ -6,7 +6,7 @@
 import { createHash, type KeyObject } from "node:crypto";
 import { ibrl } from "../../proto/messages.js";
 import { ATTESTATION, type Attestation } from "../../beacon/trust/attestation.js";
-import { bytes, int, MAX_U32, message, type Of, payload, time } from "../../beacon/records/fields.js";
+import { bytes, int, MAX_U32, message, type RecordOf, payload, time } from "../../beacon/records/fields.js";
 import {
   BEACON,
   verifyRecord,
@@ -24,9 +24,9 @@ import { reject, type Rejection } from "../../beacon/records/rejection.js";
 const wire = ibrl.v1;
 
 const root = { issuedAtMs: time, count: int(MAX_U32), root: bytes(HASH_BYTES) };
-export interface FederationRoot extends Of<typeof root> {}
+export interface FederationRoot extends RecordOf<typeof root> {}
 
-export const NETWORK_ROOT: Purpose<FederationRoot> = {
+export const FEDERATION_ROOT: Purpose<FederationRoot> = {
   domain: "ibrl/v1/network-root",
   type: wire.PayloadType.NETWORK_ROOT,
   maxBytes: 256,
@@ -39,7 +39,7 @@ export interface KeyPair {
   privateKey: KeyObject;
 }
 
-export interface Statement {
+export interface MemberStatement {
   sealedBeacon: Uint8Array;
   sealedAttestation: Uint8Array;
 }
@@ -52,7 +52,7 @@ export interface VerifiedMember {
 
 /** Verifies both signatures and the beacon's age. The nonce is left to the server that issued it. Never throws. */
 export function verifyMember(
-  { sealedBeacon, sealedAttestation }: Statement,
+  { sealedBeacon, sealedAttestation }: MemberStatement,
   context: VerifyContext,
 ): { ok: true; member: VerifiedMember } | Rejection {
   const beacon = verifyRecord(BEACON, sealedBeacon, context);

@@ -3,7 +3,7 @@
  * that sends too fast. GrpcPort limits the connections and calls.
  */
 import { status } from "@grpc/grpc-js";
-import { AS_BYTES, BeaconNetworkDefinition } from "../../api/messages/service-definition.js";
+import { PRE_ENCODED_RESPONSE, BeaconNetworkDefinition } from "../../api/messages/service-definition.js";
 import { CallError, type Handlers } from "../../api/server/calls.js";
 import type { ibrl } from "../../proto/messages.js";
 import type { Clock } from "../../runtime/clock.js";
@@ -18,9 +18,9 @@ const MAX_STATEMENTS_PER_S = 5;
 const STATEMENT_BURST = 10;
 
 /** The server's ListNodes handler returns encoded bytes, so that all callers can share one encoding. */
-export const NetworkCallsDefinition = {
+export const FederationCallsDefinition = {
   ...BeaconNetworkDefinition,
-  ListNodes: { ...BeaconNetworkDefinition.ListNodes, ...AS_BYTES },
+  ListNodes: { ...BeaconNetworkDefinition.ListNodes, ...PRE_ENCODED_RESPONSE },
 };
 
 export interface FederationCallsDeps {
@@ -32,7 +32,7 @@ export interface FederationCallsDeps {
   onRefused: (reason: FederationRefusal) => void;
 }
 
-export function networkCalls(deps: FederationCallsDeps): Handlers<typeof NetworkCallsDefinition> {
+export function federationCalls(deps: FederationCallsDeps): Handlers<typeof FederationCallsDefinition> {
   const { memberStore, nonces, clock, onAccepted, onRefused } = deps;
   /** The encoded list is cached until the list changes. */
   let listed: { listing: ListedMembers; bytes: Buffer } | undefined;

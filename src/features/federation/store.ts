@@ -9,7 +9,7 @@ import type { VerifiedMember } from "./record.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
 import { requireComplete } from "../../agents/consul/complete-read.js";
-import { ReceivedRecords } from "../../sidecar/watch/received-records.js";
+import { VerificationCache } from "../../sidecar/watch/received-records.js";
 import type { MemberStore } from "./member-store.js";
 
 const READ_INTERVAL_MS = 5_000;
@@ -30,7 +30,7 @@ export class FederationKvStore {
   readonly #unwritten = new Map<string, VerifiedMember>();
   /** The map records the last write of each KV key. */
   readonly #lastWrites = new Map<string, { epoch: number; atMs: number }>();
-  #seenDocuments = new ReceivedRecords<{ ok: true }>();
+  #seenDocuments = new VerificationCache<{ ok: true }>();
   #nextReadMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly deps: FederationKvStoreDeps) {}
@@ -41,7 +41,7 @@ export class FederationKvStore {
 
   /** Makes the next read verify all documents again, because a new allow-list can admit nodes that were refused. */
   invalidateReadCache(): void {
-    this.#seenDocuments = new ReceivedRecords();
+    this.#seenDocuments = new VerificationCache();
   }
 
   /**

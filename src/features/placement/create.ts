@@ -3,16 +3,16 @@ import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { Logger } from "pino";
 import type { NomadJobs } from "../../agents/nomad/api.js";
-import { verdictOf } from "../../beacon/diagnosis/verdict.js";
+import { clusterHealthOf } from "../../beacon/diagnosis/verdict.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import type { Core, Feature } from "../../feature.js";
 import type { WasmHostOptions } from "../../policy/wasm/wasm-host.js";
 import { every, type Loops } from "../../runtime/loops.js";
 import { SettingsError } from "../../runtime/settings.js";
-import { removeAsLeader } from "../../sidecar/watch/dead-records.js";
+import { removeDeadRecordsIfLeader } from "../../sidecar/watch/dead-records.js";
 import { policyApi, workloadApi } from "./api/calls.js";
-import { peerCall } from "./api/peer-call.js";
+import { createPeerCheck } from "./api/peer-call.js";
 import { createPolicies } from "./choose/create.js";
 import { NodeSelection } from "./choose/node-selection.js";
 import { Recheck } from "./choose/recheck.js";
@@ -60,7 +60,7 @@ export function createPlacement(core: Core, inputs: PlacementInputs): Feature {
 
   const locks = new JobLocks({ consul, clock, self });
   const selection = new NodeSelection({ nodes, nomad, reservations, decisions, stored, clock });
-  const checkPeer = tls && peerCall({ tls: () => tls.client, clock });
+  const checkPeer = tls && createPeerCheck({ tls: () => tls.client, clock });
   const recheck = new Recheck({ consul, nomad, clock, settings, checkPeer });
   const placement = new JobPlacement({ nomad, selection, recheck, decisions, reservations, locks, wasm, logger });
   const outcomes = new PlacementOutcomes({
@@ -150,14 +150,14 @@ function createLeaderLoops(
       const views = await nodes();
       const nowMs = clock.nowMs();
       const links = view.cache.links(views, nowMs);
-      return classifyNodes(views, verdictOf({ nodes: views, silent: view.silent(), nowMs, links }));
+      return classifyNodes(views, clusterHealthOf({ nodes: views, silent: view.outages(), nowMs, links }));
     },
   });
   return {
     placement: (signal) => leader.run(signal),
     eligibility: (signal) => eligibility.run(signal),
     "dead records": every(clock, DEAD_RECORD_CLEANUP_INTERVAL_MS, (signal) =>
-      removeAsLeader({ consul, clock, self, leader, logger }, signal),
+      removeDeadRecordsIfLeader({ consul, clock, self, leader, logger }, signal),
     ),
   };
 }

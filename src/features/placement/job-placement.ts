@@ -9,9 +9,9 @@
  * Only choose/node-selection.ts decides which node is the best.
  */
 import type { Logger } from "pino";
-import { unless } from "../../agents/agent-error.js";
+import { undefinedOnError } from "../../agents/agent-error.js";
 import type { JobDocument, NomadJobs } from "../../agents/nomad/api.js";
-import type { PassedOver } from "../../agents/nomad/job-meta.js";
+import type { PassedOverNode } from "../../agents/nomad/job-meta.js";
 import type { WasmHostOptions } from "../../policy/wasm/wasm-host.js";
 import type { Decisions } from "./choose/decisions.js";
 import type { NodeChoice, SelectionRequest, NodeSelection } from "./choose/node-selection.js";
@@ -32,7 +32,7 @@ export interface JobToPlace extends SelectionRequest {
    */
   allowOverlap: boolean;
   /** These nodes cannot run the job and are not chosen. The list grows during the search. */
-  rejected: PassedOver[];
+  rejected: PassedOverNode[];
 }
 
 export interface JobPlacementDeps {
@@ -123,7 +123,7 @@ export class JobPlacement {
     const { nomad, locks } = this.deps;
     const index = await locks.hold(document.ID, deadline, async (lockedDeadline) => {
       if (((await nomad.job(document.ID, lockedDeadline))?.modifyIndex ?? 0) !== expectedIndex) return undefined;
-      return unless("conflict", nomad.register(document, expectedIndex, lockedDeadline));
+      return undefinedOnError("conflict", nomad.register(document, expectedIndex, lockedDeadline));
     });
     choice.isRegistered = index !== undefined;
     return index;

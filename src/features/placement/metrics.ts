@@ -2,7 +2,7 @@
 import type { Registry } from "prom-client";
 import { RULE_KINDS } from "../../policy/evaluate/rules.js";
 import type { WasmFault } from "../../policy/wasm/wasm-host.js";
-import { keysOf, metricsIn } from "../../runtime/metric-factories.js";
+import { keysOf, metricFactories } from "../../runtime/metric-factories.js";
 
 /** A workload moves for one of these causes. */
 const MOVE_CAUSES = ["failed", "stopped", "unplaced", "node-left", "node-failed", "policy", "rebalance"] as const;
@@ -21,7 +21,7 @@ const WASM_FAULTS = keysOf<WasmFault>({ refused: 0, "no-start": 0, deadline: 0, 
 export type PlacementMetrics = ReturnType<typeof createPlacementMetrics>;
 
 export function createPlacementMetrics(registry: Registry) {
-  const { counter, countBy, gauge, gaugeBy, histogram } = metricsIn(registry);
+  const { counter, countBy, gauge, gaugeBy, histogram } = metricFactories(registry);
   const stuck = gaugeBy(
     "hypercore_ibrl_workloads_stuck",
     "Number of workloads that need to move but cannot, by state. With moved-too-often, the workload keeps " +

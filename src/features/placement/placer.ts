@@ -3,7 +3,7 @@
  * client can repeat a request at any time, on any sidecar with placement, without starting the workload twice.
  */
 import type { Logger } from "pino";
-import { passedOverIn, type PassedOver, readMeta } from "../../agents/nomad/job-meta.js";
+import { parsePassedOver, type PassedOverNode, decodeJobMeta } from "../../agents/nomad/job-meta.js";
 import type { JobAllocation, JobDocument, NomadJob, NomadJobs } from "../../agents/nomad/api.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { JobPlacement } from "./job-placement.js";
@@ -16,12 +16,12 @@ import { maxFailoverMs } from "./move/move-rules.js";
 import type { SpawnResult } from "./workloads.js";
 import type { Deadline } from "./deadline.js";
 import { readLogs } from "./log-reading.js";
-import { byReason } from "../../policy/no-match.js";
+import { linesByReason } from "../../policy/no-match.js";
 import type { NodeChoice } from "./choose/node-selection.js";
-import { jobIdOf, jobOf, shutdownTimeoutMs, portLabel } from "./job/job.js";
+import { jobIdOf, buildJob, shutdownTimeoutMs, portLabel } from "./job/job.js";
 import { type StartState, type StartResult, waitForStart } from "./job/job-start.js";
 import type { JsonObject } from "./job/job-template.js";
-import { type Driver, readReference, type ImageReference } from "./job/reference.js";
+import { type Driver, parseImageReference, type ImageReference } from "./job/reference.js";
 
 const MAX_NODES_TRIED = 5;
 const KBIT_PER_MBIT = 1_000;
@@ -42,7 +42,7 @@ interface EarlierAttempt {
   /** The field is present if the workload is running or may still start. */
   started?: Pick<SpawnResult, "url" | "node" | "status" | "allocationId" | "decisionId">;
   /** The list names the node on which the earlier attempt failed, if it did. */
-  rejected: PassedOver[];
+  rejected: PassedOverNode[];
 }
 
 /** A batch program that ran and exited with an error has started successfully: the caller gets its exit code. */
@@ -67,7 +67,7 @@ export class Placer {
   async spawn(order: SpawnSpec, deadline: Deadline): Promise<SpawnResult> {
     const { nomad, placement, outcomes, settings, logger } = this.deps;
     const { requestId, dryRun } = order;
-    const reference = readReference(order.imageRef);
+    const reference = parseImageReference(order.imageRef);
     const { driver } = reference;
     if (!settings.jobDrivers.includes(driver))
       throw invalidFieldError(
@@ -141,7 +141,7 @@ export class Placer {
   async #readEarlierAttempt(job: NomadJob, order: SpawnSpec, deadline: Deadline): Promise<EarlierAttempt> {
     const { nomad } = this.deps;
     const { requestId } = order;
-    const meta = readMeta(job.meta);
+    const meta = decodeJobMeta(job.meta);
     if (meta === undefined)
       throw new PlacementError("conflict", `Nomad has another job with the ID ${job.id}, which was not placed here`);
     const { source, placed } = meta;
@@ -176,7 +176,7 @@ export class Placer {
   async #giveUp(
     jobId: string,
     index: number,
-    rejected: readonly PassedOver[],
+    rejected: readonly PassedOverNode[],
     ended: JobAllocation | undefined,
     deadline: Deadline,
   ): Promise<never> {
@@ -188,7 +188,7 @@ export class Placer {
         if ((await nomad.job(jobId, lockedDeadline))?.modifyIndex === index)
           await nomad.stop(jobId, { ...lockedDeadline, purge: !hasFailed });
       });
-    const reasons = byReason(rejected, rejected.length < MAX_NODES_TRIED ? "nodes" : "nodes that were tried").join(
+    const reasons = linesByReason(rejected, rejected.length < MAX_NODES_TRIED ? "nodes" : "nodes that were tried").join(
       "; ",
     );
     throw new PlacementError(
@@ -230,11 +230,11 @@ export class Placer {
       tried: [],
       stopAfterMs: stop?.afterMs ?? 0,
       killMs: shutdownTimeoutMs(template),
-      ...passedOverIn(rejected),
+      ...parsePassedOver(rejected),
     };
     const source = { ...order, decisionId: sealed.id, generation };
     const meta = { ...order, source, orderHash: orderHash(order), placed };
-    return jobOf({ template, reference, order, meta, nomadNodeId, stop: stop?.clause });
+    return buildJob({ template, reference, order, meta, nomadNodeId, stop: stop?.clause });
   }
 
   async #describeStart(

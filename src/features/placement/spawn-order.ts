@@ -3,14 +3,14 @@
  */
 import { createHash } from "node:crypto";
 import { IMAGE_REF, MAX_BANDWIDTH_MBIT, MAX_PORTS, REQUEST_ID, WORKLOAD_NAME } from "../../agents/nomad/job-meta.js";
-import { typed } from "../../agents/typed-text.js";
+import { trimAndUnquote } from "../../agents/typed-text.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
-import { MAX_STORED_BYTES } from "../../policy/stored-policy.js";
+import { MAX_STORED_POLICY_BYTES } from "../../policy/stored-policy.js";
 import { normalizeReference } from "./job/reference.js";
 import { invalidFieldError } from "./placement-error.js";
 
 /** A spawn request after validation, with defaults filled in. */
-export interface SpawnSpec extends ReturnType<typeof readSpawn> {}
+export interface SpawnSpec extends ReturnType<typeof parseSpawnRequest> {}
 
 const SPAWN_FIELDS = [
   "image_ref",
@@ -36,7 +36,7 @@ export const SPAWN_LIMITS = {
   ports: MAX_PORTS,
   env: 256,
   envBytes: 32_768,
-  policyBytes: MAX_STORED_BYTES,
+  policyBytes: MAX_STORED_POLICY_BYTES,
 } as const;
 /** Nomad reserves CPU in MHz, and a core counts as this many on every machine. A template can use {{cores}} instead. */
 export const MHZ_PER_CORE = 1_000;
@@ -65,7 +65,7 @@ export function checkJsonFields(raw: Readonly<Record<string, unknown>>): void {
  * Validates the request and fills in defaults. It calls `newId` if the request has no ID. Throws PlacementError
  * `invalid`.
  */
-export function readSpawn(raw: RawSpawnRequest, newId: () => string) {
+export function parseSpawnRequest(raw: RawSpawnRequest, newId: () => string) {
   const imageRef = parseImageRef(raw.image_ref);
   const cores = parseInteger("cores", raw.cores, 1, SPAWN_LIMITS.cores);
   const order = {
@@ -148,7 +148,7 @@ function parseImageRef(value: unknown): string {
       "image_ref",
       "is missing. Use an image such as nginx:1.27, or a program such as exec:///usr/bin/python3?arg=-V",
     );
-  const reference = normalizeReference(typed(value));
+  const reference = normalizeReference(trimAndUnquote(value));
   if (/\s/.test(reference))
     throw invalidFieldError(
       "image_ref",

@@ -3,7 +3,7 @@
  */
 import type { ConsulApi } from "../../agents/consul/api.js";
 import { isTrusted, isInService, type NodeView } from "../../beacon/trust/node-view.js";
-import { JOB_PREFIX, readMeta, WORKLOAD_NAME } from "../../agents/nomad/job-meta.js";
+import { JOB_PREFIX, decodeJobMeta, WORKLOAD_NAME } from "../../agents/nomad/job-meta.js";
 import type { JobAllocation, NomadJob, NomadJobs } from "../../agents/nomad/api.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { LeftOut } from "../../sidecar/self/left-out.js";
@@ -11,11 +11,11 @@ import type { Self } from "../../sidecar/self/self.js";
 import type { NodeSelection } from "./choose/node-selection.js";
 import type { JobLocks } from "./job/job-locks.js";
 import { PlacementError, toPlacementError } from "./placement-error.js";
-import type { NodeRoom } from "../../policy/evaluate/candidates.js";
+import type { NodeAvailability } from "../../policy/evaluate/candidates.js";
 import { SharedReadQueue } from "./choose/stored-records.js";
 import type { SpawnSpec } from "./spawn-order.js";
 import { needsAttention, listNotRunning, workloadStatusOf, type WorkloadStatus } from "./workload-status.js";
-import type { LogPart, LogQuery, SpawnResult, WorkloadCall, WorkloadNode, Workloads } from "./workloads.js";
+import type { LogPart, LogQuery, SpawnResult, WorkloadCallOptions, WorkloadNode, Workloads } from "./workloads.js";
 import { followLogs, readLogs } from "./log-reading.js";
 import type { Placer } from "./placer.js";
 import { type Deadline, withDeadline } from "./deadline.js";
@@ -47,15 +47,15 @@ export interface WorkloadCallsDeps {
 
 export class WorkloadCalls implements Workloads {
   readonly #statusReads = new SharedReadQueue<WorkloadStatus[]>();
-  readonly #capacityReads = new SharedReadQueue<NodeRoom[]>();
+  readonly #capacityReads = new SharedReadQueue<NodeAvailability[]>();
 
   constructor(private readonly deps: WorkloadCallsDeps) {}
 
-  spawn(order: SpawnSpec, call: WorkloadCall): Promise<SpawnResult> {
+  spawn(order: SpawnSpec, call: WorkloadCallOptions): Promise<SpawnResult> {
     return this.#withCallDeadline(call, async (deadline) => (await this.#requirePlacer()).spawn(order, deadline));
   }
 
-  stop(id: string, call: WorkloadCall): Promise<WorkloadNode> {
+  stop(id: string, call: WorkloadCallOptions): Promise<WorkloadNode> {
     const { nomad, locks } = this.deps;
     return this.#withCallDeadline(call, async (deadline) => {
       await this.#requirePlacer();
@@ -63,17 +63,17 @@ export class WorkloadCalls implements Workloads {
       if (!job.stopped) await locks.hold(job.id, deadline, (lockedDeadline) => nomad.stop(job.id, lockedDeadline));
       return allocation === undefined
         ? { id: "", address: "", name: "" }
-        : this.#describeNode(readMeta(job.meta)?.placed?.node ?? allocation.nodeName);
+        : this.#describeNode(decodeJobMeta(job.meta)?.placed?.node ?? allocation.nodeName);
     });
   }
 
-  logs(query: LogQuery, call: WorkloadCall): Promise<LogPart[]> {
+  logs(query: LogQuery, call: WorkloadCallOptions): Promise<LogPart[]> {
     return this.#withCallDeadline(call, async (deadline) =>
       readLogs(this.deps.nomad, await this.#findAllocation(query.id, deadline), query, deadline),
     );
   }
 
-  async *follow(query: LogQuery, call: WorkloadCall): AsyncGenerator<LogPart> {
+  async *follow(query: LogQuery, call: WorkloadCallOptions): AsyncGenerator<LogPart> {
     const allocation = await this.#withCallDeadline(call, (deadline) => this.#findAllocation(query.id, deadline));
     const { signal = new AbortController().signal, nomadToken: token } = call;
     try {
@@ -83,7 +83,7 @@ export class WorkloadCalls implements Workloads {
     }
   }
 
-  status(id: string | undefined, call: WorkloadCall): Promise<WorkloadStatus[]> {
+  status(id: string | undefined, call: WorkloadCallOptions): Promise<WorkloadStatus[]> {
     const { consul, nomad, self, leftOut } = this.deps;
     const withReasons = async (all: WorkloadStatus[]): Promise<WorkloadStatus[]> => {
       if (all.every(({ status }) => status === "running")) return all;
@@ -114,14 +114,14 @@ export class WorkloadCalls implements Workloads {
   }
 
   /** Concurrent callers share one read, because it is expensive and anybody can request it. */
-  rooms(call: WorkloadCall): Promise<NodeRoom[]> {
+  rooms(call: WorkloadCallOptions): Promise<NodeAvailability[]> {
     const read = () => this.deps.selection.freeCapacity(AbortSignal.timeout(LIST_TIMEOUT_MS));
     return this.#withCallDeadline(call, ({ signal }) => this.#capacityReads.read("", read, signal));
   }
 
   /** Runs `act` within the call's deadline, and converts errors of Nomad and Consul to PlacementError. */
   #withCallDeadline<T>(
-    { signal, deadlineMs, nomadToken: token }: WorkloadCall,
+    { signal, deadlineMs, nomadToken: token }: WorkloadCallOptions,
     act: (deadline: Deadline) => Promise<T>,
   ) {
     const nowMs = () => this.deps.clock.nowMs();
@@ -171,7 +171,7 @@ export class WorkloadCalls implements Workloads {
     const [only] = matching;
     const jobId = only?.jobId ?? (WORKLOAD_NAME.test(id) ? await this.#findJobIdByName(id, deadline) : id);
     const job = jobId.startsWith(JOB_PREFIX) ? await nomad.job(jobId, deadline) : null;
-    if (job === null || readMeta(job.meta) === undefined)
+    if (job === null || decodeJobMeta(job.meta) === undefined)
       throw new PlacementError("not-found", `no workload ${JSON.stringify(id)} was placed here`);
     const { value: allocations } = await nomad.jobAllocations(job.id, deadline);
     const found = only === undefined ? allocations[0] : allocations.find(({ id: each }) => each === only.id);

@@ -2,16 +2,16 @@
  * Reads the status of IBRL's workloads from Nomad. A node's signed record lists only workloads that run or start there.
  * This file also covers those that failed, were lost with their node or wait for a node, and gives the reason.
  */
-import { JOB_PREFIX, type PassedOver, readMeta } from "../../agents/nomad/job-meta.js";
+import { JOB_PREFIX, type PassedOverNode, decodeJobMeta } from "../../agents/nomad/job-meta.js";
 import { workloadName } from "../../beacon/records/workload-name.js";
 import {
-  isFaultOfItem,
+  isItemError,
   type JobAllocation,
   type NomadJob,
   type TaskEvent,
   type NomadJobs,
 } from "../../agents/nomad/api.js";
-import { forEachOf } from "../../agents/for-each-of.js";
+import { forEachConcurrently } from "../../agents/for-each-of.js";
 import type { LeftOut } from "../../sidecar/self/left-out.js";
 import type { Deadline } from "./deadline.js";
 
@@ -35,7 +35,7 @@ export interface WorkloadStatus {
    */
   exitCode: number | undefined;
   decisionId: string;
-  passedOver: readonly PassedOver[];
+  passedOver: readonly PassedOverNode[];
 }
 
 const MAX_LISTED_WORKLOADS = 200;
@@ -43,7 +43,7 @@ const MAX_CONCURRENT_READS = 8;
 
 /** Returns undefined if IBRL did not place the job. `allocations` must be sorted newest first. */
 export function workloadStatusOf(job: NomadJob, allocations: readonly JobAllocation[]): WorkloadStatus | undefined {
-  const meta = readMeta(job.meta);
+  const meta = decodeJobMeta(job.meta);
   if (meta === undefined) return undefined;
   const [newest] = allocationsOfNewestVersion(allocations);
   const { placed, source } = meta;
@@ -108,7 +108,7 @@ export async function listNotRunning(
     .filter(({ id, stopped }) => !stopped && newest.get(id)?.clientStatus !== "running")
     .slice(0, MAX_LISTED_WORKLOADS);
   const found: WorkloadStatus[] = [];
-  await forEachOf(notRunningJobs, MAX_CONCURRENT_READS, async ({ id }) => {
+  await forEachConcurrently(notRunningJobs, MAX_CONCURRENT_READS, async ({ id }) => {
     try {
       const [job, { value: allocations }] = await Promise.all([
         nomad.job(id, deadline),
@@ -117,7 +117,7 @@ export async function listNotRunning(
       const status = job === null ? undefined : workloadStatusOf(job, allocations);
       if (status !== undefined && needsAttention(status)) found.push(status);
     } catch (error) {
-      if (!isFaultOfItem(error)) throw error;
+      if (!isItemError(error)) throw error;
       leftOut.add("placement", `job ${id}`, error);
     }
   });

@@ -2,12 +2,12 @@
  * Declares Spawn, Stop, Logs and Workloads as the gRPC and HTTP servers offer them. Each call rejects with
  * PlacementError.
  */
-import type { PassedOver } from "../../agents/nomad/job-meta.js";
-import type { NodeRoom } from "../../policy/evaluate/candidates.js";
+import type { PassedOverNode } from "../../agents/nomad/job-meta.js";
+import type { NodeAvailability } from "../../policy/evaluate/candidates.js";
 import type { SpawnSpec } from "./spawn-order.js";
 import type { WorkloadStatus } from "./workload-status.js";
 
-export interface WorkloadCall {
+export interface WorkloadCallOptions {
   /** The caller's Nomad token is used instead of the sidecar's. */
   nomadToken?: string;
   /** The call must end by this Unix time in milliseconds. */
@@ -39,7 +39,7 @@ export interface SpawnResult {
   /** A dry run returns Nomad's plan here. */
   plan?: unknown;
   /** These nodes ranked higher but were rejected, each for the given reason. */
-  passedOver: readonly PassedOver[];
+  passedOver: readonly PassedOverNode[];
   /** Each sentence names a part of the request's policy that has no effect. */
   policyWarnings: readonly string[];
 }
@@ -70,15 +70,15 @@ export interface LogPart {
 }
 
 export interface Workloads {
-  spawn(order: SpawnSpec, call: WorkloadCall): Promise<SpawnResult>;
+  spawn(order: SpawnSpec, call: WorkloadCallOptions): Promise<SpawnResult>;
   /** Stops the workload and resolves with the node that it ran on, even if it was already stopped. */
-  stop(id: string, call: WorkloadCall): Promise<WorkloadNode>;
+  stop(id: string, call: WorkloadCallOptions): Promise<WorkloadNode>;
   /** Returns the tail of the log. */
-  logs(query: LogQuery, call: WorkloadCall): Promise<LogPart[]>;
+  logs(query: LogQuery, call: WorkloadCallOptions): Promise<LogPart[]>;
   /** Streams the log until the workload ends or the signal aborts. A slow reader causes backpressure. */
-  follow(query: LogQuery, call: WorkloadCall): AsyncIterable<LogPart>;
+  follow(query: LogQuery, call: WorkloadCallOptions): AsyncIterable<LogPart>;
   /** Returns the status of one workload or, without an ID, of all workloads that should be running but are not. */
-  status(id: string | undefined, call: WorkloadCall): Promise<WorkloadStatus[]>;
+  status(id: string | undefined, call: WorkloadCallOptions): Promise<WorkloadStatus[]>;
   /** Returns each node's free capacity for another workload. A server that places nothing lacks this method. */
-  rooms?(call: WorkloadCall): Promise<NodeRoom[]>;
+  rooms?(call: WorkloadCallOptions): Promise<NodeAvailability[]>;
 }

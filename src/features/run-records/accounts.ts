@@ -4,14 +4,14 @@
  */
 import { addTraffic } from "../../beacon/proofs/proof-record.js";
 import type { Traffic } from "../../beacon/records/record.js";
-import type { Carried } from "../../beacon/proofs/usage-record.js";
+import type { ByteCounts } from "../../beacon/proofs/usage-record.js";
 import { type CounterGroup, type Counter, counterId } from "./counters.js";
 
 /** The totals of this many ended allocations stay in memory. */
 const MAX_ENDED_TOTALS = 1_000;
 
 /** A delta is the traffic that one counter group saw between two reads of the kernel's counters. */
-export interface TrafficDelta extends Carried {
+export interface TrafficDelta extends ByteCounts {
   of: CounterGroup["of"];
   /** The counters ran for this long. The time is 0 at their first read, because their start is unknown. */
   meteredMs: number;

@@ -32,7 +32,7 @@ const GAP_NOT_WATCHED = "not-watched";
 const GAP_NO_ANSWER = "no-answer";
 const TERMINAL_STATUSES: ReadonlySet<string> = new Set(["complete", "failed"]);
 
-export interface Signing extends Signer {
+export interface SignerWithBeacon extends Signer {
   /** This is the node's current beacon, which each new segment references by its hash. */
   beacon: { hash: string; sealed: Uint8Array };
 }
@@ -85,11 +85,11 @@ export class AllocationChain {
    * Adds one sample, and signs a segment if one is due. Throws what `write` throws. `usage` is undefined if Nomad
    * reports none. `traffic` covers the time since the last sample, and is undefined if traffic is not counted.
    */
-  see(
+  addSample(
     run: AllocationRun,
     usage: AllocationUsage | undefined,
     nowMs: number,
-    signing: Signing,
+    signing: SignerWithBeacon,
     traffic?: Traffic,
   ): void {
     if (this.ended) return;
@@ -106,7 +106,7 @@ export class AllocationChain {
   }
 
   /** Signs the samples that are not in a segment yet. */
-  flush(nowMs: number, signing: Signing): void {
+  flush(nowMs: number, signing: SignerWithBeacon): void {
     if (this.#run !== undefined && !this.ended && this.#unsignedSpans.length > 0)
       this.#signSegments(this.#run, nowMs, signing);
   }
@@ -136,7 +136,7 @@ export class AllocationChain {
     });
   }
 
-  #signSegments(run: AllocationRun, nowMs: number, signing: Signing): void {
+  #signSegments(run: AllocationRun, nowMs: number, signing: SignerWithBeacon): void {
     const { node, datacenter, epoch, beacon } = signing;
     const { clientStatus, tasks, ...subject } = run;
     const ended = TERMINAL_STATUSES.has(clientStatus) ? clientStatus : "";

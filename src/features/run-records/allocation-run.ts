@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto";
 import type { ProofSubject } from "../../beacon/proofs/proof-record.js";
 import type { NodeAllocation, TaskState } from "../../agents/nomad/api.js";
-import { readMeta } from "../../agents/nomad/job-meta.js";
+import { decodeJobMeta } from "../../agents/nomad/job-meta.js";
 
 /** An allocation that has started. `driver` lists its tasks' distinct drivers, separated by commas. */
 export interface AllocationRun extends Omit<ProofSubject, "node" | "datacenter">, Pick<NodeAllocation, "clientStatus"> {
@@ -26,7 +26,7 @@ export function toAllocationRun({
 }: NodeAllocation): AllocationRun | undefined {
   if (![...tasks.values()].some(({ startedAtMs }) => startedAtMs !== undefined)) return undefined;
   const { namespace, taskGroup, jobVersion, clientStatus } = more;
-  const decisionId = readMeta(meta)?.source.decisionId;
+  const decisionId = decodeJobMeta(meta)?.source.decisionId;
   return {
     allocation: id,
     job: jobId,

@@ -6,19 +6,19 @@ import { destinationOf, priceTo } from "../../beacon/records/prices.js";
 import type { Traffic } from "../../beacon/records/record.js";
 import type { Core, Feature } from "../../feature.js";
 import { reconcileLoops } from "../../runtime/reconcilers.js";
-import { removeLeftovers } from "../../sidecar/disk/atomic-file.js";
+import { removeStaleTemporaryFiles } from "../../sidecar/disk/atomic-file.js";
 import { runRecordCalls } from "./calls.js";
 import { createRunRecordMetrics, type RunRecordMetrics } from "./metrics.js";
-import { ProofChecks } from "./proof-checks.js";
+import { RunRecordChecker } from "./proof-checks.js";
 import type { RunRecordSettings } from "./settings.js";
-import { verifyOwnRecord, RUN_LOGS, SeriesFolder, TRAFFIC_REPORTS } from "./signed-series.js";
+import { verifyOwnRecord, RUN_LOGS, SeriesDirectory, TRAFFIC_REPORTS } from "./signed-series.js";
 import { peerAddresses, type PeerNode } from "./counters.js";
 import { RunRecorder } from "./recorder.js";
 import { RootPublisher } from "./root-publisher.js";
 import { TrafficMeter } from "./traffic-meter.js";
 import { trafficHealth } from "./traffic-telemetry.js";
-import { UsageLedger } from "./usage-ledger.js";
-import { UsagePublisher } from "./usage-publisher.js";
+import { TrafficLedger } from "./usage-ledger.js";
+import { TrafficReportPublisher } from "./usage-publisher.js";
 
 export interface RunRecords extends Feature {
   /** Returns each allocation's traffic since this process started. The map is empty if traffic is not counted. */
@@ -34,8 +34,8 @@ export function createRunRecords(core: Core, settings: RunRecordSettings): RunRe
   const traffic: RunRecords["traffic"] = async (signal) => (await meter?.totals(signal)) ?? new Map();
   const recorder = settings.runRecords ? createRecorder(core, settings, metrics, traffic) : undefined;
   const removeTemporaryFiles = async () => {
-    for (const { folder } of [RUN_LOGS, TRAFFIC_REPORTS])
-      removeLeftovers(join(stateDir, folder), runtime.clock.nowMs());
+    for (const { directory: folder } of [RUN_LOGS, TRAFFIC_REPORTS])
+      removeStaleTemporaryFiles(join(stateDir, folder), runtime.clock.nowMs());
   };
   const reconcilers = recorder || meter ? { "temporary files of run records": removeTemporaryFiles } : {};
   return {
@@ -44,7 +44,7 @@ export function createRunRecords(core: Core, settings: RunRecordSettings): RunRe
       ...(meter && { "traffic meter": (signal) => meter.run(signal) }),
       ...reconcileLoops(reconcilers, runtime.clock, agents.consulHealth.health),
     },
-    calls: [runRecordCalls(new ProofChecks(() => view.list(), runtime.clock, metrics.proofVerified))],
+    calls: [runRecordCalls(new RunRecordChecker(() => view.list(), runtime.clock, metrics.proofVerified))],
     publishes: { proofOf: (allocationId) => recorder?.newestRecordOf(allocationId) },
     traffic,
   };
@@ -60,7 +60,7 @@ function createRecorder(
   const { stateDir } = core.settings;
   const { clock, logger } = core.runtime;
   const { consul, nomad, consulHealth, leftOut } = core.agents;
-  const runLogs = new SeriesFolder(stateDir, RUN_LOGS);
+  const runLogs = new SeriesDirectory(stateDir, RUN_LOGS);
   const health = consulHealth.health("proof root");
   return new RunRecorder({
     sampleIntervalMs: settings.proofIntervalMs,
@@ -81,21 +81,21 @@ function createTrafficMeter(core: Core, settings: RunRecordSettings, metrics: Ru
   const { runtime, agents, self, watch, probe } = core;
   const { clock, logger } = runtime;
   const periodsInKv = () => self.cadence.usagePeriods;
-  const publisher = new UsagePublisher({
+  const publisher = new TrafficReportPublisher({
     consul: agents.consul,
     clock,
-    everyMs: () => self.cadence.publishIntervalMs,
-    mayWrite: () => self.writes.tryTake(clock.monoMs()),
-    keep: periodsInKv,
+    publishIntervalMs: () => self.cadence.publishIntervalMs,
+    mayWrite: () => self.writeBudget.tryTake(clock.monoMs()),
+    periodsInKv: periodsInKv,
     health: agents.consulHealth.health("usage statements"),
   });
-  const directory = new SeriesFolder(core.settings.stateDir, TRAFFIC_REPORTS);
+  const directory = new SeriesDirectory(core.settings.stateDir, TRAFFIC_REPORTS);
   let last: Signed<UsageStatement> | null = null;
   try {
     for (const name of directory.list().slice(-periodsInKv())) {
       try {
         last = verifyOwnRecord(TRAFFIC_REPORTS, directory.read(name) ?? new Uint8Array(), self);
-        publisher.take(last);
+        publisher.enqueue(last);
       } catch (error) {
         agents.leftOut.add("traffic-reports", `report ${name} on disk`, error);
       }
@@ -103,7 +103,7 @@ function createTrafficMeter(core: Core, settings: RunRecordSettings, metrics: Ru
   } catch (error) {
     logger.error({ err: error }, "could not read the traffic reports on disk");
   }
-  const ledger = new UsageLedger({
+  const ledger = new TrafficLedger({
     signing: () => self.signing,
     price: (peer) => {
       const own = self.newest;
@@ -120,7 +120,7 @@ function createTrafficMeter(core: Core, settings: RunRecordSettings, metrics: Ru
     last,
     onLeftOut: (item, error) => agents.leftOut.add("traffic-reports", item, error),
     write: (report) => {
-      publisher.take(report);
+      publisher.enqueue(report);
       directory.write(statementName(report.record), report.sealed);
       directory.prune();
     },

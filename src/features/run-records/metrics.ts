@@ -1,13 +1,13 @@
 /** Declares the metrics of run records and traffic reports. They exist even while the feature is off. */
 import type { Registry } from "prom-client";
-import { metricsIn } from "../../runtime/metric-factories.js";
+import { metricFactories } from "../../runtime/metric-factories.js";
 
 const VERIFICATION_RESULTS = ["newest", "not-newest", "not-found"] as const;
 
 export type RunRecordMetrics = ReturnType<typeof createRunRecordMetrics>;
 
 export function createRunRecordMetrics(registry: Registry) {
-  const { countBy, gauge, histogram } = metricsIn(registry);
+  const { countBy, gauge, histogram } = metricFactories(registry);
   const proofVerifications = countBy(
     "hypercore_ibrl_proof_verifications_total",
     "Requests to verify the hash of a workload's run record (PROOF_VERIFY), by result. The hash is either " +

@@ -17,7 +17,7 @@ export class ProofCheckError extends Error {
 
 type CheckOutcome = "newest" | "not-newest" | "not-found";
 
-export class ProofChecks {
+export class RunRecordChecker {
   constructor(
     private readonly nodes: () => Promise<NodeView[]>,
     private readonly clock: { monoMs(): number },

@@ -7,21 +7,21 @@ import { referenceTo } from "../../beacon/proofs/proof-record.js";
 import type { ProofReference, Traffic } from "../../beacon/records/record.js";
 import type { NodeAllocation, NomadApi } from "../../agents/nomad/api.js";
 import { every } from "../../runtime/loops.js";
-import { sealedDecisionIn } from "../../policy/decision/decision-document.js";
-import { storedIn } from "../placement/choose/stored-records.js";
+import { extractSealedDecision } from "../../policy/decision/decision-document.js";
+import { storedRecordsInConsul } from "../placement/choose/stored-records.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
 import type { Self } from "../../sidecar/self/self.js";
 import type { LeftOut } from "../../sidecar/self/left-out.js";
 import type { RunRecordMetrics } from "./metrics.js";
-import type { RunLog, SeriesFolder } from "./signed-series.js";
-import { AllocationChain, type Signing } from "./allocation-chain.js";
+import type { RunLog, SeriesDirectory } from "./signed-series.js";
+import { AllocationChain, type SignerWithBeacon } from "./allocation-chain.js";
 import { toAllocationRun } from "./allocation-run.js";
 import type { RootPublisher } from "./root-publisher.js";
 
 export interface RunRecorderDeps {
   sampleIntervalMs: number;
-  runLogs: SeriesFolder<RunLog>;
+  runLogs: SeriesDirectory<RunLog>;
   rootPublisher: Pick<RootPublisher, "setNewest" | "remove" | "publishIfDue">;
   /**
    * Returns the traffic since this process started, keyed by allocation ID. The map is empty if traffic is not counted.
@@ -63,7 +63,7 @@ export class RunRecorder {
         );
   }
 
-  get #signing(): Signing | undefined {
+  get #signing(): SignerWithBeacon | undefined {
     const { signing, newest } = this.deps.self;
     return signing && newest && { ...signing, beacon: newest.beacon };
   }
@@ -102,17 +102,17 @@ export class RunRecorder {
       run.clientStatus === "running" ? await nomad.usage(allocation, { signal }).catch(() => undefined) : undefined;
     if (run.decisionId !== undefined && !chain.hasDecision) {
       // If Consul does not respond, the next sample tries again.
-      const stored = await storedIn(consul)
+      const stored = await storedRecordsInConsul(consul)
         .decision(run.decisionId, { signal })
         .catch(() => undefined);
-      const decision = stored && sealedDecisionIn(stored);
+      const decision = stored && extractSealedDecision(stored);
       if (decision !== undefined) chain.setDecision(decision);
     }
     const signing = this.#signing; // the key can have changed during the requests above
     if (signing === undefined || signal.aborted) return;
     const traffic = trafficSince(this.#sampledTraffic.get(allocation), counted);
     if (counted !== undefined) this.#sampledTraffic.set(allocation, counted);
-    this.#updateChain(allocation, chain, () => chain.see(run, usage, this.deps.clock.nowMs(), signing, traffic));
+    this.#updateChain(allocation, chain, () => chain.addSample(run, usage, this.deps.clock.nowMs(), signing, traffic));
   }
 
   /** Returns the allocation's chain, loading it on first use. Throws if the log on disk cannot be continued. */

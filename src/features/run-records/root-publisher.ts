@@ -11,12 +11,12 @@ import type { HealthLog } from "../../runtime/health-log.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
 import type { Self } from "../../sidecar/self/self.js";
-import { type RunLog, type SeriesFolder, type Signer, writeRoot } from "./signed-series.js";
+import { type RunLog, type SeriesDirectory, type Signer, writeRoot } from "./signed-series.js";
 
 export interface RootPublisherDeps {
   stateDir: string;
-  runLogs: SeriesFolder<RunLog>;
-  self: Pick<Self, "cadence" | "writes">;
+  runLogs: SeriesDirectory<RunLog>;
+  self: Pick<Self, "cadence" | "writeBudget">;
   consul: Pick<ConsulApi, "kvPut">;
   clock: Pick<Clock, "nowMs" | "monoMs">;
   health: Pick<HealthLog, "up" | "down">;
@@ -52,7 +52,7 @@ export class RootPublisher {
     const { stateDir, self, consul, clock, health } = this.deps;
     const monoMs = clock.monoMs();
     const isDue = this.#changed && monoMs - this.#writtenAtMs >= self.cadence.publishIntervalMs;
-    if (!isDue || !self.writes.tryTake(monoMs)) return;
+    if (!isDue || !self.writeBudget.tryTake(monoMs)) return;
     const leaves = [...this.#newestHashes].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, hash]) => hash);
     const root = Buffer.from(merkleRoot(leaves.map((hash) => Buffer.from(hash, "hex")))).toString("hex");
     const count = leaves.length;
@@ -73,7 +73,7 @@ export class RootPublisher {
 }
 
 /** Returns the allocation's map entry, or none if its file is unreadable. The recorder reports such a file. */
-function readNewestHash(logs: SeriesFolder<RunLog>, allocation: string): [string, string][] {
+function readNewestHash(logs: SeriesDirectory<RunLog>, allocation: string): [string, string][] {
   try {
     const last = logs.read(allocation)?.segments.at(-1);
     return last === undefined ? [] : [[allocation, createHash("sha256").update(last).digest("hex")]];

@@ -10,8 +10,8 @@ import { PROOF, type ProofSegment } from "../../beacon/proofs/proof-record.js";
 import { USAGE, type UsageStatement } from "../../beacon/proofs/usage-record.js";
 import { type Purpose, type Signed, signRecord, verifyStatement } from "../../beacon/records/envelope.js";
 import {
-  makeStateFolder,
-  namesIn,
+  makeStateDir,
+  listDirectory,
   readDocument,
   readPrivate,
   StateError,
@@ -24,7 +24,7 @@ interface RecordSeries<R, F> {
   title: string;
   purpose: Purpose<R>;
   /** The files are in this subdirectory of the state directory. */
-  folder: string;
+  directory: string;
   /** A file's name without its extension must match this pattern. */
   namePattern: RegExp;
   extension: string;
@@ -52,7 +52,7 @@ export interface RunLog {
 export const RUN_LOGS: RecordSeries<ProofSegment, RunLog> = {
   title: "run record",
   purpose: PROOF,
-  folder: "proofs",
+  directory: "proofs",
   namePattern: /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/,
   extension: ".json",
   sort: (names, mtimeMs) => {
@@ -87,7 +87,7 @@ export const RUN_LOGS: RecordSeries<ProofSegment, RunLog> = {
 export const TRAFFIC_REPORTS: RecordSeries<UsageStatement, Uint8Array> = {
   title: "traffic report",
   purpose: USAGE,
-  folder: "usage",
+  directory: "usage",
   namePattern: /^\d{1,16}-\d{1,6}$/,
   extension: "",
   sort: (names) => names.sort(new Intl.Collator("en", { numeric: true }).compare),
@@ -101,20 +101,20 @@ export const TRAFFIC_REPORTS: RecordSeries<UsageStatement, Uint8Array> = {
 };
 
 /** Lists, reads, writes and prunes the files of one series in the state directory. */
-export class SeriesFolder<F> {
+export class SeriesDirectory<F> {
   readonly #path: string;
 
   constructor(
     stateDir: string,
     private readonly series: Omit<RecordSeries<never, F>, "purpose">,
   ) {
-    this.#path = join(stateDir, series.folder);
+    this.#path = join(stateDir, series.directory);
   }
 
   /** Returns the names without their extension, oldest first. Throws StateError. */
   list(): string[] {
     const { namePattern, extension, sort } = this.series;
-    const names = namesIn(this.#path)
+    const names = listDirectory(this.#path)
       .filter((file) => file.endsWith(extension))
       .map((file) => file.slice(0, file.length - extension.length));
     return sort(
@@ -130,7 +130,7 @@ export class SeriesFolder<F> {
 
   /** Returns when the file is on disk. Throws StateError. */
   write(name: string, content: F): void {
-    makeStateFolder(this.#path);
+    makeStateDir(this.#path);
     writeAtomically(this.#file(name), this.series.serialize(content));
   }
 
@@ -190,7 +190,7 @@ export interface StoredRoot {
   /** The leaves are the hex hashes of the segments, in tree order. */
   leaves: readonly string[];
 }
-const ROOT_FILE = join(RUN_LOGS.folder, "root.json");
+const ROOT_FILE = join(RUN_LOGS.directory, "root.json");
 
 /** Returns null if no root was published or the file is invalid. Throws StateError if it cannot be read. */
 export function readRoot(stateDir: string): StoredRoot | null {
@@ -203,7 +203,7 @@ export function readRoot(stateDir: string): StoredRoot | null {
 
 /** Throws StateError if the file cannot be written. */
 export function writeRoot(stateDir: string, { sealed, leaves }: StoredRoot): void {
-  makeStateFolder(join(stateDir, RUN_LOGS.folder));
+  makeStateDir(join(stateDir, RUN_LOGS.directory));
   writeAtomically(join(stateDir, ROOT_FILE), documentText({ sealed: base64(sealed), leaves }));
 }
 

@@ -15,8 +15,8 @@ import type { LeftOut } from "../../sidecar/self/left-out.js";
 import type { RunRecordMetrics } from "./metrics.js";
 import { type Counter, counterId, countersFor, type LocalAllocation, type PeerNode } from "./counters.js";
 import { NftTable } from "./nft-table.js";
-import type { UsageLedger } from "./usage-ledger.js";
-import type { UsagePublisher } from "./usage-publisher.js";
+import type { TrafficLedger } from "./usage-ledger.js";
+import type { TrafficReportPublisher } from "./usage-publisher.js";
 
 /** Two attempts to create the nftables table are at least this far apart. */
 const TABLE_RETRY_INTERVAL_MS = 60_000;
@@ -29,8 +29,8 @@ export interface TrafficMeterDeps {
   sampleIntervalMs: number;
   reportPeriodMs: number;
   peers: () => readonly PeerNode[];
-  ledger: UsageLedger;
-  publisher: UsagePublisher;
+  ledger: TrafficLedger;
+  publisher: TrafficReportPublisher;
   self: Pick<Self, "identity" | "node" | "nomadNode" | "signing">;
   nomad: Pick<NomadApi, "allocations">;
   leftOut: Pick<LeftOut, "add" | "remove">;
@@ -81,7 +81,7 @@ export class TrafficMeter {
         await this.#read(signal); // metered time starts at a counter's first read
       }
       this.deps.metrics.trafficMetered.set(this.#table.isOpen);
-      if (self.signing !== undefined) await this.deps.publisher.offer(self.signing, signal);
+      if (self.signing !== undefined) await this.deps.publisher.publishDue(self.signing, signal);
     })(signal);
   }
 

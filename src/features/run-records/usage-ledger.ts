@@ -4,9 +4,9 @@
  */
 import type { Signed } from "../../beacon/records/envelope.js";
 import { RecordError } from "../../beacon/records/fields.js";
-import { isPast } from "../../beacon/records/record.js";
+import { isNotInFuture } from "../../beacon/records/record.js";
 import {
-  type Carried,
+  type ByteCounts,
   checkEntry,
   comparePeers,
   compareRows,
@@ -59,7 +59,7 @@ interface OpenReport extends Pick<UsageStatement, "periodStartMs" | "part" | "un
   seen: Map<string, UsageSeen>;
 }
 
-export class UsageLedger {
+export class TrafficLedger {
   #open: OpenReport | undefined;
   /** The next part references this most recently signed report by its hash. */
   #lastSigned: Signed<UsageStatement> | null;
@@ -86,7 +86,7 @@ export class UsageLedger {
       if (fromMs <= endMs) this.#open.untilMs = endMs; // counting covered the period up to its end
       this.#close();
       // the clock had been ahead
-    } else if (this.#open !== undefined && !isPast(this.#open.periodStartMs, toMs)) this.#close();
+    } else if (this.#open !== undefined && !isNotInFuture(this.#open.periodStartMs, toMs)) this.#close();
     if (this.#open === undefined && deltas.length === 0) return this.#writePending();
     const report = (this.#open ??= this.#newPart(start, this.deps.partsOf?.(start) ?? 0));
     report.untilMs = Math.min(report.periodStartMs + this.deps.periodMs, Math.max(report.untilMs, toMs));
@@ -226,7 +226,7 @@ function describeDelta({ of }: TrafficDelta): string {
   return `allocation ${of.allocation.id} of job ${of.allocation.job}${peer}`;
 }
 
-function addBytes(to: Carried, { bytesIn, bytesOut }: Carried): void {
+function addBytes(to: ByteCounts, { bytesIn, bytesOut }: ByteCounts): void {
   [to.bytesIn, to.bytesOut] = [to.bytesIn + bytesIn, to.bytesOut + bytesOut];
 }
 

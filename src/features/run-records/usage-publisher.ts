@@ -19,15 +19,15 @@ export interface TrafficReportPublisherDeps {
   consul: Pick<ConsulApi, "kvList" | "kvPut" | "kvDelete">;
   clock: Pick<Clock, "monoMs">;
   /** Returns the publish interval. */
-  everyMs: () => number;
+  publishIntervalMs: () => number;
   /** Takes a token from the node's budget of Raft writes. Returns false if none is left. */
   mayWrite: () => boolean;
   health: Pick<HealthLog, "up" | "down">;
   /** Returns how many periods stay in KV. */
-  keep: () => number;
+  periodsInKv: () => number;
 }
 
-export class UsagePublisher {
+export class TrafficReportPublisher {
   readonly #reports = new Map<string, { record: UsageStatement; document: string }>();
   /** The map mirrors the documents in KV, keyed by report name. It is undefined until KV has been listed. */
   #documentsInKv: Map<string, string> | undefined;
@@ -35,7 +35,7 @@ export class UsagePublisher {
 
   constructor(private readonly deps: TrafficReportPublisherDeps) {}
 
-  take(report: Signed<UsageStatement>): void {
+  enqueue(report: Signed<UsageStatement>): void {
     this.#reports.set(statementName(report.record), {
       record: report.record,
       document: usageDocument(report),
@@ -43,8 +43,8 @@ export class UsagePublisher {
   }
 
   /** Writes the reports that are due and deletes expired ones. Never rejects: the next call retries what failed. */
-  async offer({ node, datacenter }: { node: string; datacenter: string }, signal: AbortSignal): Promise<void> {
-    const { consul, mayWrite, health, keep } = this.deps;
+  async publishDue({ node, datacenter }: { node: string; datacenter: string }, signal: AbortSignal): Promise<void> {
+    const { consul, mayWrite, health, periodsInKv: keep } = this.deps;
     const prefix = usagePrefix(datacenter, node);
     try {
       if (this.#documentsInKv === undefined) {
@@ -83,7 +83,7 @@ export class UsagePublisher {
   #isDue(record: UsageStatement): boolean {
     return (
       isClosed(record) ||
-      (hasTraffic(record) && this.deps.clock.monoMs() - this.#openWrittenAtMs >= this.deps.everyMs())
+      (hasTraffic(record) && this.deps.clock.monoMs() - this.#openWrittenAtMs >= this.deps.publishIntervalMs())
     );
   }
 }

@@ -4,7 +4,16 @@
  */
 import { createHash } from "node:crypto";
 import type { Purpose } from "../../beacon/records/envelope.js";
-import { bytes, filled, hex, message, oneOf, optional, payload, RecordError } from "../../beacon/records/fields.js";
+import {
+  bytes,
+  nonEmpty,
+  hex,
+  message,
+  numericEnum,
+  optional,
+  payload,
+  RecordError,
+} from "../../beacon/records/fields.js";
 import { HASH_BYTES } from "../../beacon/merkle.js";
 import { ibrl } from "../../proto/messages.js";
 import { isBroken, STATUS_NAMES } from "../evaluate/evaluator.js";
@@ -28,7 +37,7 @@ const BEACON_ID_BYTES = 8;
 const decisionCodec = message({
   ...DECISION_FIELDS,
   rest: optional(bytes(0, MAX_DECISION_BYTES)),
-  restHash: filled(hex(HASH_BYTES)),
+  restHash: nonEmpty(hex(HASH_BYTES)),
 });
 
 export const DECISION: Purpose<DecisionRecord> = {
@@ -130,8 +139,8 @@ function readBrief(bytes: Uint8Array, rules: readonly string[]): BriefCandidate[
     const rule = entry[BEACON_ID_BYTES + 1] ?? 0;
     return {
       beaconId: entry.toString("hex", 0, BEACON_ID_BYTES),
-      status: oneOf(STATUS_NAMES, 0).read(entry[BEACON_ID_BYTES]),
-      broken: rule === 0 ? undefined : oneOf(rules).read(rule),
+      status: numericEnum(STATUS_NAMES, 0).read(entry[BEACON_ID_BYTES]),
+      broken: rule === 0 ? undefined : numericEnum(rules).read(rule),
     };
   });
 }

@@ -11,11 +11,11 @@ import {
   verifyDocument,
 } from "../../beacon/records/consul-documents.js";
 import { verifyStatement, signRecord, type Signed } from "../../beacon/records/envelope.js";
-import type { DecisionOpener } from "../../beacon/proofs/proof-file.js";
+import type { DecisionVerifier } from "../../beacon/proofs/proof-file.js";
 import { reject, type Rejection } from "../../beacon/records/rejection.js";
 import type { Decision } from "../decide.js";
 import { DECISION, fitRecord } from "./decision-codec.js";
-import { chosenOf, type Decider, type DecisionRecord, buildDecisionRecord } from "./decision-record.js";
+import { chosenCandidate, type Decider, type DecisionRecord, buildDecisionRecord } from "./decision-record.js";
 
 /** An ID has 32 hex digits, half of a SHA-256 hash. That makes it impractical to find two decisions with one ID. */
 const DECISION_ID_LENGTH = 32;
@@ -68,7 +68,7 @@ export function verifyDecision(id: string, value: Uint8Array): VerifiedDecision 
  * Verifies and summarizes the decision in a proof file: who decided, by which policies, and the rank of the node that
  * ran the work.
  */
-export const openDecision: DecisionOpener = (sealed, node) => {
+export const openDecision: DecisionVerifier = (sealed, node) => {
   const opened = verifyStatement(DECISION, sealed);
   if (!opened.ok) return { ok: false, detail: `${opened.reason}: ${opened.detail}` };
   const { record, key } = opened.signed;
@@ -92,7 +92,7 @@ export const openDecision: DecisionOpener = (sealed, node) => {
 };
 
 /** Extracts the signed record from a document without verifying it. Returns undefined if there is none. */
-export function sealedDecisionIn(document: Uint8Array): Uint8Array | undefined {
+export function extractSealedDecision(document: Uint8Array): Uint8Array | undefined {
   return parseSignedDocument(document)?.sealed;
 }
 
@@ -122,7 +122,7 @@ function readableCopy(signed: Signed<DecisionRecord>) {
     beaconId,
     job: record.job ?? null,
     policies: record.policies.map(({ role, name, mode, hash }) => ({ role, name, mode, hash })),
-    chosen: chosenOf(record)?.facts.node ?? null,
+    chosen: chosenCandidate(record)?.facts.node ?? null,
     ...record.counts,
   };
 }

@@ -5,29 +5,35 @@
 import { type Candidate, CANDIDATE_CODEC } from "../evaluate/candidate.js";
 import type { Decision } from "../decide.js";
 import { RULES_VERSION_CODEC } from "../earlier-releases.js";
-import { type Limits, ROLES, type CandidateStatus, STATUS_NAMES, RULE_OUTCOMES } from "../evaluate/evaluator.js";
+import {
+  type LimitMode,
+  POLICY_ROLES,
+  type CandidateStatus,
+  STATUS_NAMES,
+  RULE_OUTCOMES,
+} from "../evaluate/evaluator.js";
 import type { PolicyInputs } from "../evaluate/policy-inputs.js";
 import type { LinkTarget } from "../file/policy.js";
 import {
-  as,
+  converted,
   bytes,
   type Field,
-  filled,
+  nonEmpty,
   flag,
   hex,
   int,
   list,
-  mark,
+  trueOrAbsent,
   message,
   name,
-  type Of,
-  oneOf,
+  type RecordOf,
+  numericEnum,
   optional,
   PPM,
   ratio,
   text,
   time,
-  word,
+  stringEnum,
 } from "../../beacon/records/fields.js";
 import { HASH_BYTES } from "../../beacon/merkle.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
@@ -67,7 +73,7 @@ const texts = list(text);
 function booleanChoice<const A, const B extends string>(no: A, yes: B, field: string): Field<A | B> {
   return {
     wire: field,
-    ...as(
+    ...converted(
       flag,
       (isSet): A | B => (isSet ? yes : no),
       (value) => value === yes,
@@ -77,14 +83,14 @@ function booleanChoice<const A, const B extends string>(no: A, yes: B, field: st
 
 const rule = message({
   name: text,
-  unit: word(UNITS),
+  unit: stringEnum(UNITS),
   sense: booleanChoice("max", "min", "minimum"),
   limit: int(),
   unknown: booleanChoice("reject", "neutral", "unknown_passes"),
 });
 const term = message({
   name: text,
-  unit: word(UNITS),
+  unit: stringEnum(UNITS),
   weight: ratio("weight_ppm", Number.MAX_SAFE_INTEGER),
   unknown: booleanChoice("reject", "neutral", "unknown_neutral"),
   /** The term scores 1 at the value `best`, and 0 at the value `worst`. */
@@ -92,33 +98,33 @@ const term = message({
   worst: optionalInt,
 });
 const policy = message({
-  role: oneOf(ROLES),
+  role: numericEnum(POLICY_ROLES),
   name: text,
   mode: booleanChoice("enforce", "permissive", "permissive"),
   hash: hex(HASH_BYTES),
   /** These are the policy file's bytes. They are absent for a WebAssembly module, which is too large to record. */
-  file: filled(bytes(0, MAX_DECISION_BYTES)),
+  file: nonEmpty(bytes(0, MAX_DECISION_BYTES)),
   rules: list(rule),
   terms: list(term),
 });
 
 const inputs: Field<PolicyInputs> = message({
   targets: list(
-    as(
-      message({ node: filled(text), service: text }),
+    converted(
+      message({ node: nonEmpty(text), service: text }),
       ({ node, service }): LinkTarget => (node === undefined ? { service } : { node }),
       (target) => ({ service: "", ...target }),
     ),
   ),
-  copies: list(message({ by: word(["node", "datacenter", "link"]), jobs: texts, nearerThanUs: optionalInt })),
+  copies: list(message({ by: stringEnum(["node", "datacenter", "link"]), jobs: texts, nearerThanUs: optionalInt })),
   disputedLinks: flag,
-  unrated: mark,
+  unrated: trueOrAbsent,
 });
 
-const verdicts = list(oneOf(RULE_OUTCOMES, 0));
+const verdicts = list(numericEnum(RULE_OUTCOMES, 0));
 export const RECORDED_CANDIDATE = message({
   facts: { ...CANDIDATE_CODEC, wire: "" },
-  status: oneOf(STATUS_NAMES, 0),
+  status: numericEnum(STATUS_NAMES, 0),
   scorePpm: int(MAX_RECORDED_SCORE_PPM),
   /** The list has one outcome for each rule of each policy. On the wire, each takes one byte. */
   verdicts: {
@@ -137,8 +143,8 @@ export const DECISION_FIELDS = {
   node: name,
   datacenter: name,
   decidedAtMs: time,
-  job: filled(text),
-  limits: booleanChoice(undefined, "rank", "limits_rank") as Field<Limits | undefined>,
+  job: nonEmpty(text),
+  limits: booleanChoice(undefined, "rank", "limits_rank") as Field<LimitMode | undefined>,
   move: optional(message({ from: name, cause: text, broken: texts, brokenForMs: optionalInt })),
   leftOut: list(message({ node: name, reason: text })),
   policies: list(policy, 2),
@@ -148,7 +154,7 @@ export const DECISION_FIELDS = {
   /** The list has the best score, followed by the best value of each preference. */
   bestValues: list(int()),
 };
-export interface DecisionRecord extends Of<typeof DECISION_FIELDS> {
+export interface DecisionRecord extends RecordOf<typeof DECISION_FIELDS> {
   /** Only a shortened record has this field. It summarizes and hashes the dropped candidates (decision-codec.ts). */
   rest?: { brief: readonly BriefCandidate[]; hash: string };
 }
@@ -204,7 +210,7 @@ export function buildDecisionRecord(decision: Decision, decider: Decider): Decis
 }
 
 /** Returns the best candidate, or undefined if all were excluded. */
-export function chosenOf({ candidates }: DecisionRecord): RecordedCandidate | undefined {
+export function chosenCandidate({ candidates }: DecisionRecord): RecordedCandidate | undefined {
   const [first] = candidates;
   return first === undefined || first.status === "excluded" ? undefined : first;
 }

@@ -16,7 +16,7 @@ import type { Evaluator } from "../evaluate/evaluator.js";
 import { JsonEvaluator } from "../evaluate/json-evaluator.js";
 import { readPolicy } from "../file/policy-file.js";
 
-export type Replay =
+export type ReplayResult =
   | { ok: true; decision: Decision; same: boolean; differences: readonly string[] }
   /** The replay fails if a policy of the record is missing or invalid, or if the record is from a newer algorithm. */
   | { ok: false; reason: string };
@@ -28,7 +28,10 @@ type ModuleLookup = (policy: RecordedPolicy) => Promise<Evaluator | undefined>;
  * Replays a decision. If the result differs, it also tries the policy parser of release 0.1, which may have made
  * the record.
  */
-export async function replay(record: DecisionRecord, moduleOf: ModuleLookup = async () => undefined): Promise<Replay> {
+export async function replay(
+  record: DecisionRecord,
+  moduleOf: ModuleLookup = async () => undefined,
+): Promise<ReplayResult> {
   const current = await replayWithParser(readPolicy, record, moduleOf);
   if (current.ok && current.same) return current;
   const earlier = await replayWithParser(readEarlierPolicy, record, moduleOf);
@@ -39,7 +42,7 @@ async function replayWithParser(
   read: typeof readPolicy,
   record: DecisionRecord,
   moduleOf: ModuleLookup,
-): Promise<Replay> {
+): Promise<ReplayResult> {
   if (record.rules > DECISION_RULES_VERSION)
     return {
       ok: false,

@@ -4,7 +4,7 @@
  */
 import type { Candidate } from "./candidate.js";
 import { type CandidateTable, type Column, UNKNOWN } from "./candidate-table.js";
-import { type AppliedRules, type RuleResult, type RuleStatement, STATUS } from "./evaluator.js";
+import { type AppliedRules, type RuleResult, type RuleStatement, STATUS_CODES } from "./evaluator.js";
 import type { PolicyMode } from "../file/policy.js";
 import type { Rule } from "./rules.js";
 
@@ -19,7 +19,7 @@ export function applyRules(
   const broken = new Uint8Array(table.size);
   const violations = new Map<string, number>();
   for (const { rule, values } of applied) {
-    const status = rule.hard === true || mode === "enforce" ? STATUS.excluded : STATUS.violating;
+    const status = rule.hard === true || mode === "enforce" ? STATUS_CODES.excluded : STATUS_CODES.violating;
     violations.set(rule.statement.name, markViolations(rule, values, { statuses, broken }, status));
   }
   return {
@@ -46,7 +46,7 @@ export function worseStatuses(a: Uint8Array, b: Uint8Array): Uint8Array {
  * Returns the indices of the eligible candidates. If there are none, it returns those that violate a permissive policy.
  */
 export function indicesWithBestStatus(statuses: Uint8Array): Uint32Array {
-  const status = statuses.includes(STATUS.eligible) ? STATUS.eligible : STATUS.violating;
+  const status = statuses.includes(STATUS_CODES.eligible) ? STATUS_CODES.eligible : STATUS_CODES.violating;
   const indices = new Uint32Array(statuses.length);
   let count = 0;
   for (let i = 0; i < statuses.length; i++) {

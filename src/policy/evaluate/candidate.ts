@@ -7,18 +7,18 @@
 import { HASH_BYTES } from "../../beacon/merkle.js";
 import { fromBits, toBits } from "../../beacon/records/capabilities.js";
 import {
-  as,
+  converted,
   type Field,
-  filled,
+  nonEmpty,
   flag,
   hex,
   int,
   list,
-  mark,
+  trueOrAbsent,
   MAX_U32,
   message,
   name,
-  oneOf,
+  numericEnum,
   optional,
   text,
 } from "../../beacon/records/fields.js";
@@ -32,11 +32,11 @@ import { isTrusted } from "../../beacon/trust/node-view.js";
 export const LINK_FACT_STATES = ["unknown", "here", "agreed", "disputed", "unconfirmed", "estimated"] as const;
 
 const optionalInt = optional(int());
-const hash = filled(hex(HASH_BYTES));
+const hash = nonEmpty(hex(HASH_BYTES));
 
 /** These fields describe the link from the candidate to the target of a link rule. */
 const link = {
-  state: oneOf(LINK_FACT_STATES, 0),
+  state: numericEnum(LINK_FACT_STATES, 0),
   /** This is the median round-trip time. It is 0 if the target is the node itself. */
   latencyUs: optionalInt,
   /** This is the share of round trips that were lost. */
@@ -47,8 +47,8 @@ export interface LinkFact extends DecodedFields<typeof link> {}
 const facts = {
   node: name,
   /** On the wire, an empty string stands for the datacenter of the decision. */
-  datacenter: filled(name) as Field<string>,
-  trust: oneOf(TRUST_STATES),
+  datacenter: nonEmpty(name) as Field<string>,
+  trust: numericEnum(TRUST_STATES),
   /** The value is undefined for a node without a sidecar. */
   alive: optional(flag),
   /**
@@ -83,10 +83,10 @@ const facts = {
   /**
    * This is set if the operator configured no price. Policies use the default price, but explanations do not quote it.
    */
-  isDefaultPrice: { ...mark, wire: "default_price" },
+  isDefaultPrice: { ...trueOrAbsent, wire: "default_price" },
   capabilities: {
     wire: "",
-    ...as(
+    ...converted(
       message({ capabilityBits: optional(int(MAX_U32)), capabilityNames: list(text) }),
       ({ capabilityBits: bits, capabilityNames }): readonly string[] | undefined =>
         bits === undefined ? undefined : fromBits(bits, capabilityNames),

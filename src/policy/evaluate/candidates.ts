@@ -3,7 +3,7 @@
  * its links show it, and the further values that the policies need (PolicyInputs).
  */
 import { disputedLinks, type LinkView, linksOfNode, plainState } from "../../beacon/quality/links.js";
-import { OBSERVERS } from "../../beacon/quality/draw.js";
+import { OBSERVERS_PER_NODE } from "../../beacon/quality/draw.js";
 import { bandwidthOf, isTrusted, isInService, networkOf, type NodeView } from "../../beacon/trust/node-view.js";
 import { type Destination, destinationOf, type Location, priceTo } from "../../beacon/records/prices.js";
 import { bandwidthKbit, type Beacon, freeBandwidthKbit } from "../../beacon/records/record.js";
@@ -24,7 +24,7 @@ export interface NodeLoad extends Partial<
 /** The map is keyed by Consul node name. */
 export type NodeLoads = ReadonlyMap<string, NodeLoad>;
 
-export interface NodeRoom {
+export interface NodeAvailability {
   node: string;
   /** This says why the node cannot run any workload at present. It is undefined if the node is usable. */
   problem: string | undefined;
@@ -96,7 +96,7 @@ export function areReputationsPending(nodes: readonly NodeView[]): boolean {
       up.every(
         ({ beacon }) =>
           (beacon?.record.sequence ?? 0) <=
-          Math.max(WARM_UP_RECORDS, WARM_UP_RECORDS_PER_NODE * Math.min(up.length, OBSERVERS)),
+          Math.max(WARM_UP_RECORDS, WARM_UP_RECORDS_PER_NODE * Math.min(up.length, OBSERVERS_PER_NODE)),
       ))
   );
 }

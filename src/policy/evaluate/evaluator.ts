@@ -2,7 +2,7 @@
  * An Evaluator applies one policy to candidates. The policy is a JSON file (json-evaluator.ts) or a WebAssembly module
  * (wasm-evaluator.ts). Statuses and scores are computed for all candidates, and explanations only on request.
  */
-import { recordable } from "../../beacon/records/fields.js";
+import { sanitizeText } from "../../beacon/records/fields.js";
 import type { Candidate } from "./candidate.js";
 import type { CandidateTable } from "./candidate-table.js";
 import type { UnknownHandling, PolicyMode, Policy, ScoreRange } from "../file/policy.js";
@@ -12,16 +12,16 @@ import type { Unit } from "../file/values.js";
  * A policy belongs to the cluster or to a spawn request. Policies are applied in this order, and decision records store
  * the index.
  */
-export const ROLES = ["cluster", "spawn"] as const;
+export const POLICY_ROLES = ["cluster", "spawn"] as const;
 
 /** A ranking sorts by this code first, and lower is better. If two policies apply, the higher code counts. */
-export const STATUS = { eligible: 0, violating: 1, excluded: 2 } as const;
-export type CandidateStatus = keyof typeof STATUS;
+export const STATUS_CODES = { eligible: 0, violating: 1, excluded: 2 } as const;
+export type CandidateStatus = keyof typeof STATUS_CODES;
 export const STATUS_NAMES = ["eligible", "violating", "excluded"] as const satisfies readonly CandidateStatus[];
 
 /** The two `unknown-` outcomes mean that the node's value is unknown, and the policy's `unknown` setting decided. */
 export const RULE_OUTCOMES = ["pass", "fail", "unknown-passes", "unknown-fails"] as const;
-export type Verdict = (typeof RULE_OUTCOMES)[number];
+export type RuleOutcome = (typeof RULE_OUTCOMES)[number];
 
 /** Describes a rule as it was applied. The description is the same for every candidate. */
 export interface RuleStatement {
@@ -47,7 +47,7 @@ export interface TermStatement {
 export interface RuleResult {
   rule: RuleStatement;
   value: number | undefined;
-  verdict: Verdict;
+  verdict: RuleOutcome;
   /** The note adds what the value cannot say, such as the names of the missing capabilities. */
   note?: string | undefined;
 }
@@ -116,14 +116,14 @@ export interface PolicyIdentity {
   hash: string;
 }
 
-export type Limits = "hard" | "rank";
+export type LimitMode = "hard" | "rank";
 
 export interface EvaluationInput {
   table: CandidateTable;
   /** This is the workload's Nomad job ID, or undefined if it has no job yet. */
   job: string | undefined;
   /** The default is `hard`. With `rank`, most rules of a policy file only order the nodes, as in permissive mode. */
-  limits?: Limits | undefined;
+  limits?: LimitMode | undefined;
   /** These statuses come from the policy that was applied before. Terms are scaled over the candidates that remain. */
   prior: Uint8Array;
   /** A replay passes each term's recorded scale. Without it, the scale is computed over the candidates. */
@@ -146,5 +146,5 @@ export interface Evaluator {
 const MAX_RECORDED_NAME_LENGTH = 128;
 
 export function recordableName(name: string): string {
-  return recordable(name, MAX_RECORDED_NAME_LENGTH);
+  return sanitizeText(name, MAX_RECORDED_NAME_LENGTH);
 }

@@ -10,7 +10,7 @@
 import { indicesWithBestStatus, boundsOf } from "./apply-rules.js";
 import type { Candidate } from "./candidate.js";
 import type { CandidateTable } from "./candidate-table.js";
-import { type SortCriterion, type Evaluation, STATUS } from "./evaluator.js";
+import { type SortCriterion, type Evaluation, STATUS_CODES } from "./evaluator.js";
 
 /** Free capacity is compared in steps of 10 %. */
 const FREE_STEP_PPM = 100_000;
@@ -90,7 +90,7 @@ export class Ranking {
     for (let i = 0; i < statuses.length; i++) {
       if (
         (values[i] as number) < minScore ||
-        statuses[i] === STATUS.excluded ||
+        statuses[i] === STATUS_CODES.excluded ||
         (keys !== undefined && this.#isAfter(i, keys))
       )
         continue;
@@ -101,7 +101,7 @@ export class Ranking {
       const last = selected[count - 1];
       if (last === undefined) continue;
       keys = this.#levels.map(({ key }) => key(last));
-      if (statuses[last] === STATUS.eligible) minScore = (values[last] as number) - Math.max(1, equalWithin);
+      if (statuses[last] === STATUS_CODES.eligible) minScore = (values[last] as number) - Math.max(1, equalWithin);
     }
     return selected;
   }
@@ -129,7 +129,7 @@ export class Ranking {
   }
 
   #compare(a: number, b: number): number {
-    if (this.statuses[a] !== STATUS.excluded || this.statuses[b] !== STATUS.excluded) {
+    if (this.statuses[a] !== STATUS_CODES.excluded || this.statuses[b] !== STATUS_CODES.excluded) {
       for (const { key } of this.#levels) {
         const difference = key(a) - key(b);
         if (difference !== 0) return difference;

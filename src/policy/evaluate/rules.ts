@@ -41,7 +41,7 @@ export const RULE_KINDS = [
 export type RuleKind = (typeof RULE_KINDS)[number];
 
 /** Strips the index from a rule's name, so that `links[0].max_latency_ms` becomes `links.max_latency_ms`. */
-export function kindOf(rule: string): RuleKind {
+export function ruleKindOf(rule: string): RuleKind {
   const kind = RULE_KINDS.find((each) => each === rule.replace(/\[\d+\]/, ""));
   if (kind === undefined) throw new RangeError(`${rule} is not a rule`);
   return kind;
@@ -51,7 +51,12 @@ export function kindOf(rule: string): RuleKind {
  * These rules do not apply to a workload that is already running. Failover handles dead nodes, the workload's own
  * traffic lowers the free bandwidth, and the other two rules concern additional copies.
  */
-export const ONLY_FOR_NEW: ReadonlySet<RuleKind> = new Set(["alive", "min_bandwidth_mbit", "anti_affinity", "spread"]);
+export const NEW_WORKLOAD_RULES: ReadonlySet<RuleKind> = new Set([
+  "alive",
+  "min_bandwidth_mbit",
+  "anti_affinity",
+  "spread",
+]);
 
 /** Builds the policy's rules. `unrated` is true if the cluster is too small or too young for reputations. */
 export function rulesOf(policy: Policy, unrated = false): Rule[] {

@@ -3,11 +3,11 @@
  * Hypercore, in which unknown fields are warnings. In version 2 they are errors.
  */
 import { createHash } from "node:crypto";
-import { JsonError, readJson, textOf } from "../../beacon/read-json.js";
+import { JsonError, readJson, decodeText } from "../../beacon/read-json.js";
 import { isCapabilityName } from "../../beacon/records/capabilities.js";
 import { findFieldConflicts, type Policy, policyOfV1, policyOfV2 } from "./policy.js";
 import { type FileV1, type FileV2, VERSION_1, VERSION_2 } from "./policy-fields.js";
-import { type ValidationResult, isObject, type Problem, readFields } from "./read-fields.js";
+import { type ValidationResult, isObject, type PolicyProblem, readFields } from "./read-fields.js";
 import { isDecidingField, isStrayRule } from "./stray-rules.js";
 
 /** The size is limited because every decision record contains the file. */
@@ -18,12 +18,12 @@ export interface PolicyFile {
   /** These are the file's original bytes, which are hashed, stored and copied into decision records. */
   bytes: Uint8Array;
   hash: string;
-  warnings: readonly Problem[];
+  warnings: readonly PolicyProblem[];
   /** These warnings concern a rule or a weight that has no effect. A cluster policy must have none. */
-  ineffectiveRules: readonly Problem[];
+  ineffectiveRules: readonly PolicyProblem[];
 }
 
-export type PolicyParseResult = { ok: true; file: PolicyFile } | { ok: false; problems: readonly Problem[] };
+export type PolicyParseResult = { ok: true; file: PolicyFile } | { ok: false; problems: readonly PolicyProblem[] };
 
 /** At most this many problems are listed, and the rest are only counted. */
 const MAX_PROBLEMS = 20;
@@ -32,14 +32,14 @@ export function readPolicy(bytes: Uint8Array): PolicyParseResult {
   return readPolicyWith(bytes, readAnyVersion);
 }
 
-type ValidatedFile = ValidationResult & { ineffectiveRules: Problem[]; policy: () => Policy };
+type ValidatedFile = ValidationResult & { ineffectiveRules: PolicyProblem[]; policy: () => Policy };
 
 /** Applies the size limit, runs `read` on the text, and turns syntax errors into problems. */
 export function readPolicyWith(bytes: Uint8Array, read: (text: string) => ValidatedFile): PolicyParseResult {
   if (bytes.length > MAX_POLICY_BYTES)
     return failed("", `is too large: ${bytes.length} bytes, limit ${MAX_POLICY_BYTES}`);
   try {
-    const { problems, unknown, ineffectiveRules, policy } = read(textOf(bytes));
+    const { problems, unknown, ineffectiveRules, policy } = read(decodeText(bytes));
     if (problems.length > 0) return { ok: false, problems: truncateProblems(problems) };
     const hash = createHash("sha256").update(bytes).digest("hex");
     const found = { warnings: truncateProblems(unknown), ineffectiveRules: truncateProblems(ineffectiveRules) };
@@ -52,8 +52,8 @@ export function readPolicyWith(bytes: Uint8Array, read: (text: string) => Valida
 }
 
 function readAnyVersion(text: string): ValidatedFile {
-  const repeated: Problem[] = [];
-  const overridden: Problem[] = [];
+  const repeated: PolicyProblem[] = [];
+  const overridden: PolicyProblem[] = [];
   const value = readJson(text, {
     lowerCase: true,
     twice: (path, earlier, later, where) => {
@@ -88,7 +88,7 @@ export function readV1(value: unknown): ValidatedFile {
     })),
     ...(problems.length === 0 ? impossibleCapabilities(file as FileV1) : []),
   ];
-  const isAboutRule = ({ path }: Problem): boolean =>
+  const isAboutRule = ({ path }: PolicyProblem): boolean =>
     /^(?:rules|scoring)\./.test(path) || (isObject(file) && isStrayRule(path, file[path]));
   return {
     problems,
@@ -99,7 +99,7 @@ export function readV1(value: unknown): ValidatedFile {
 }
 
 /** Warns of required capabilities that no node can publish. Version 1 accepts any text as a capability. */
-function impossibleCapabilities({ rules }: FileV1): Problem[] {
+function impossibleCapabilities({ rules }: FileV1): PolicyProblem[] {
   return (rules?.required_capabilities ?? []).flatMap((name, i) =>
     isCapabilityName(name)
       ? []
@@ -155,7 +155,7 @@ function overrides(earlier: unknown, later: unknown): boolean {
   return Object.entries(later).some(([key, item]) => Object.hasOwn(earlier, key) && overrides(earlier[key], item));
 }
 
-function truncateProblems(problems: readonly Problem[]): readonly Problem[] {
+function truncateProblems(problems: readonly PolicyProblem[]): readonly PolicyProblem[] {
   const more = problems.length - MAX_PROBLEMS;
   return more <= 0
     ? problems

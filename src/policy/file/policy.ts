@@ -3,7 +3,7 @@
  * in and uses the units of the signed records. Limits are rounded to those units: 1 µs, 1 ppm, a millionth of a dollar.
  */
 import { type FileV1, type FileV2, type UnknownValueKind, VERSION_1, VERSION_2 } from "./policy-fields.js";
-import type { Problem } from "./read-fields.js";
+import type { PolicyProblem } from "./read-fields.js";
 import {
   LIMIT_NAMES,
   type LimitName,
@@ -144,8 +144,8 @@ export function policyOfV2(file: FileV2) {
 }
 
 /** Finds conflicts between fields, which the table of fields cannot express. */
-export function findFieldConflicts(file: FileV2): Problem[] {
-  const problems: Problem[] = [];
+export function findFieldConflicts(file: FileV2): PolicyProblem[] {
+  const problems: PolicyProblem[] = [];
   const { spread, links = [], budget } = file.rules ?? {};
   const { link_weight: linkWeight = 0, spread_weight: spreadWeight = 0, prefer = [], ranges = {} } = file.scoring ?? {};
   const check = (isWrong: boolean, path: string, message: string) => void (isWrong && problems.push({ path, message }));

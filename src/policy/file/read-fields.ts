@@ -2,25 +2,25 @@
  * Validates a parsed JSON value against a table of fields. It reports all problems at once, each with its path and the
  * valid values.
  */
-import { nearest } from "../../beacon/nearest-name.js";
+import { nearestName } from "../../beacon/nearest-name.js";
 import { describeValidValues, type FieldSpec, requiresUniqueItems, object, type ObjectSpec } from "./field-spec.js";
 
-export interface Problem {
+export interface PolicyProblem {
   /** The path looks like `rules.links[0].node`. It is empty if the problem concerns the whole file. */
   path: string;
   message: string;
 }
 
 export interface ValidationResult {
-  problems: Problem[];
+  problems: PolicyProblem[];
   /** Unknown fields are listed separately, because they are errors in version 2 but warnings in version 1. */
-  unknown: Problem[];
+  unknown: PolicyProblem[];
 }
 
 /** Validates the file. If there are no problems, the caller can cast it to the `FieldsOf` type of these fields. */
 export function readFields(fields: ObjectSpec["fields"], file: unknown): ValidationResult {
-  const problems: Problem[] = [];
-  const unknown: Problem[] = [];
+  const problems: PolicyProblem[] = [];
+  const unknown: PolicyProblem[] = [];
 
   function read(spec: FieldSpec, value: unknown, path: string): void {
     const wrong = (found: string) =>
@@ -65,7 +65,7 @@ export function isObject(value: unknown): value is Record<string, unknown> {
 }
 
 function unknownField(key: string, known: readonly string[]): string {
-  const meant = nearest(key, known);
+  const meant = nearestName(key, known);
   return `unknown field. ${meant === undefined ? `Use one of ${known.join(", ")}` : `Did you mean ${meant}?`}`;
 }
 

@@ -3,7 +3,7 @@
  * stray rules: they are meant to choose nodes, but have no effect because they are misspelled or misplaced.
  */
 import { VERSION_1, VERSION_2 } from "./policy-fields.js";
-import { nearest } from "../../beacon/nearest-name.js";
+import { nearestName } from "../../beacon/nearest-name.js";
 import { isObject } from "./read-fields.js";
 
 const DESCRIPTIVE_FIELDS = ["$schema", "name", "description", "tags"];
@@ -23,7 +23,7 @@ export function isDecidingField(name: string): boolean {
 
 /** Returns true if an unknown top-level field, or any field nested in it, looks like a rule, a weight or a setting. */
 export function isStrayRule(name: string, value: unknown): boolean {
-  if (nearest(name, DECIDING_FIELDS) === "version" && Number(value) === 2) return true;
+  if (nearestName(name, DECIDING_FIELDS) === "version" && Number(value) === 2) return true;
   return looksLikeRule(name, value);
 }
 
@@ -32,7 +32,7 @@ function looksLikeRule(name: string, value: unknown): boolean {
   // field's.
   if (typeof value === "string" && Number.isNaN(Number.parseFloat(value)))
     return name !== "version" && isDecidingField(name);
-  const meant = nearest(name, DECIDING_FIELDS);
+  const meant = nearestName(name, DECIDING_FIELDS);
   return (meant !== undefined && meant !== "version") || RULE_WORDS.test(name) || containsRule(value);
 }
 

@@ -3,7 +3,7 @@
  * whatever the module returns. A module always counts as `enforce`, even during failover; to be lenient, it passes a
  * node with a low score. If the module fails with WasmPolicyError, no node is chosen.
  */
-import { recordable } from "../../beacon/records/fields.js";
+import { sanitizeText } from "../../beacon/records/fields.js";
 import { applyRules } from "../evaluate/apply-rules.js";
 import { type Candidate, isVerified } from "../evaluate/candidate.js";
 import {
@@ -59,7 +59,7 @@ export class WasmEvaluator implements Evaluator {
   async evaluate({ table, job }: EvaluationInput): Promise<Evaluation> {
     const verdicts = (await this.#host.evaluate(table.candidates.map(wasmCandidateOf))).map((verdict) => ({
       ...verdict,
-      reason: recordable(verdict.reason),
+      reason: sanitizeText(verdict.reason),
     }));
     const verdictAt = (index: number): WasmVerdict => verdicts[index] as WasmVerdict;
     const passes: Rule = {

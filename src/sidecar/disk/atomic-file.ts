@@ -5,7 +5,7 @@
 import { randomBytes } from "node:crypto";
 import * as nodeFs from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import { isPast } from "../../beacon/records/record.js";
+import { isNotInFuture } from "../../beacon/records/record.js";
 
 /** Tests replace these functions to make each step of a write fail. */
 export type FileSystem = Pick<
@@ -72,11 +72,11 @@ const STALE_TEMPORARY_MS = 60_000;
  * Deletes the temporary files that a crash left behind, because they can contain a private key. `nowMs` is Unix time.
  * Throws StateError and errors of node:fs.
  */
-export function removeLeftovers(directory: string, nowMs: number): void {
-  for (const name of namesIn(directory)) {
+export function removeStaleTemporaryFiles(directory: string, nowMs: number): void {
+  for (const name of listDirectory(directory)) {
     const path = join(directory, name);
     const stat = /\.[0-9a-f]{12}\.tmp$/.test(name) ? nodeFs.lstatSync(path, { throwIfNoEntry: false }) : undefined;
-    if (stat?.isFile() === true && (nowMs - stat.mtimeMs > STALE_TEMPORARY_MS || !isPast(stat.mtimeMs, nowMs)))
+    if (stat?.isFile() === true && (nowMs - stat.mtimeMs > STALE_TEMPORARY_MS || !isNotInFuture(stat.mtimeMs, nowMs)))
       nodeFs.rmSync(path, { force: true });
   }
 }
@@ -197,7 +197,7 @@ export function readDocument<T>(
 }
 
 /** Returns the sorted names in a directory, or none if it does not exist. Throws StateError. */
-export function namesIn(directory: string): string[] {
+export function listDirectory(directory: string): string[] {
   try {
     return nodeFs.readdirSync(directory).sort();
   } catch (error) {
@@ -208,7 +208,7 @@ export function namesIn(directory: string): string[] {
 }
 
 /** Creates the state directory (mode 0700). Throws StateError. */
-export function makeStateFolder(path: string): void {
+export function makeStateDir(path: string): void {
   try {
     makeDirectory(resolve(path));
   } catch (error) {

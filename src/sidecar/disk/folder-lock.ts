@@ -6,13 +6,13 @@ import { closeSync, openSync, rmSync, statSync } from "node:fs";
 import { connect, createServer, type Server } from "node:net";
 import { join } from "node:path";
 import { SettingsError } from "../../runtime/setting-values.js";
-import { makeStateFolder } from "./atomic-file.js";
+import { makeStateDir } from "./atomic-file.js";
 
 const SOCKET_NAME = "sidecar.sock";
 /** An attempt is repeated only after removing a stale socket, so a few are enough. */
 const MAX_ATTEMPTS = 5;
 
-export class FolderLock {
+export class StateDirLock {
   #server: Server | undefined;
   #inode: bigint | undefined;
 
@@ -23,7 +23,7 @@ export class FolderLock {
    * StateError. On a file system without sockets, it resolves without a lock.
    */
   async take(): Promise<void> {
-    makeStateFolder(this.directory);
+    makeStateDir(this.directory);
     let fd: number;
     try {
       fd = openSync(this.directory, "r");

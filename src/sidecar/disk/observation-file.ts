@@ -1,6 +1,6 @@
 /** Stores this node's scores of its peers and the last day's link faults, so that they survive a restart. */
 import { join } from "node:path";
-import { hasFields, int, name, type Of, PPM, RecordError } from "../../beacon/records/fields.js";
+import { hasFields, int, name, type RecordOf, PPM, RecordError } from "../../beacon/records/fields.js";
 import { peerFault } from "../../beacon/records/link-codec.js";
 import type { PeerFault } from "../../beacon/records/record.js";
 import { faultsInRows, withFaultsInRows } from "../earlier-releases.js";
@@ -15,9 +15,9 @@ const observation = {
   /** The observation was made at this Unix time. */
   atMs: int(),
 };
-export interface SavedObservation extends Of<typeof observation> {}
+export interface SavedObservation extends RecordOf<typeof observation> {}
 
-export interface Observed {
+export interface SavedObservations {
   observations: readonly SavedObservation[];
   /** Only faults that have ended are stored. */
   faults: readonly PeerFault[];
@@ -27,8 +27,8 @@ export interface Observed {
  * Returns the stored observations. An invalid file counts as empty, because peers are soon observed again. Throws
  * StateError if the file cannot be read.
  */
-export function readObservations(stateDir: string): Observed {
-  const read = ({ observations, faults }: Record<string, unknown>): Observed => {
+export function readObservations(stateDir: string): SavedObservations {
+  const read = ({ observations, faults }: Record<string, unknown>): SavedObservations => {
     const rows = (observations as unknown[]).filter((row) => hasFields(observation, row));
     return {
       observations: rows.map(({ peer, scorePpm, atMs }) => ({ peer, scorePpm, atMs })),
@@ -39,7 +39,7 @@ export function readObservations(stateDir: string): Observed {
 }
 
 /** Throws StateError. */
-export function writeObservations(stateDir: string, { observations, faults }: Observed): void {
+export function writeObservations(stateDir: string, { observations, faults }: SavedObservations): void {
   const rows = withFaultsInRows(observations, faults);
   writeDocument(join(stateDir, OBSERVATION_FILE), { observations: rows, ...(faults.length > 0 && { faults }) });
 }

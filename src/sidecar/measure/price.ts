@@ -1,5 +1,5 @@
 /** Parses prices in dollars per GB (10^9 bytes) into whole micro-dollars. */
-import { SettingsError, typed } from "../../agents/typed-text.js";
+import { SettingsError, trimAndUnquote } from "../../agents/typed-text.js";
 import type { Reading } from "./reading.js";
 
 /** A price source is a constant, a schedule or a script. */
@@ -20,7 +20,7 @@ export const MAX_PRICE_MICRO_USD_PER_GB = 1_000_000 * 1_000_000;
  */
 export function parsePrice(where: string, text: string, { shown = text, isComputed = false } = {}): number {
   const refuse = (problem: string) => new SettingsError(where, `${JSON.stringify(shown)} ${problem}`);
-  const price = typed(text).replace(/^\$\s*|\s*\/\s*GB$/gi, ""); // Listings print prices as $0.02/GB.
+  const price = trimAndUnquote(text).replace(/^\$\s*|\s*\/\s*GB$/gi, ""); // Listings print prices as $0.02/GB.
   if (/^\d+,\d+$/.test(price)) throw refuse(`has a comma in the price. Write ${price.replace(",", ".")}`);
   if (!/^(\d+\.?\d*|\.\d+)(e[+-]?\d+)?$/i.test(price) || (!isComputed && /e/i.test(price)))
     throw refuse("has no valid price. Write dollars per GB in plain digits, such as 0.01");

@@ -1,6 +1,6 @@
 /** Derives this node's workloads and queue depth from Nomad's allocations and Serf's queues. */
 import type { Workload } from "../../beacon/records/record.js";
-import { promisedKbit, readMeta } from "../../agents/nomad/job-meta.js";
+import { reservedBandwidthKbit, decodeJobMeta } from "../../agents/nomad/job-meta.js";
 import type { NodeAllocation } from "../../agents/nomad/api.js";
 import { measured, type Reading } from "./reading.js";
 import type { Clock } from "../../runtime/clock.js";
@@ -20,13 +20,13 @@ export function workloadsOf(allocations: Reading<readonly NodeAllocation[]>): Re
 }
 
 /** Returns the reserved bandwidth in kbit/s by allocation ID, for the allocations that have a reservation. */
-export function promisesOf(allocations: Reading<readonly NodeAllocation[]>): Reading<Map<string, number>> {
+export function reservationsOf(allocations: Reading<readonly NodeAllocation[]>): Reading<Map<string, number>> {
   if (allocations.value === undefined) return allocations;
   return measured(
     new Map(
       allocations.value
         .filter(isRunningOrQueued)
-        .map(({ id, meta }) => [id, promisedKbit(meta)] as const)
+        .map(({ id, meta }) => [id, reservedBandwidthKbit(meta)] as const)
         .filter(([, kbit]) => kbit > 0),
     ),
   );
@@ -45,7 +45,7 @@ function workloadOf(a: NodeAllocation): Workload {
     status: a.clientStatus,
     createdAtMs: a.createdAtMs,
   };
-  const source = readMeta(a.meta)?.source;
+  const source = decodeJobMeta(a.meta)?.source;
   if (source !== undefined) workload.source = source;
   if (a.endpoints.length > 0) workload.endpoints = a.endpoints.slice(0, MAX_ENDPOINTS);
   return workload;

@@ -16,14 +16,14 @@ import type { KnownPeers, ProbePeer } from "./known-peers.js";
 import type { PingOptions, PingResult } from "./ping.js";
 import type { AgreedKeys } from "./probe-keys.js";
 import type { ProbePort } from "./probe-port.js";
-import { ASKED_LIMITS, DEFAULT_PROBE_PORT } from "./probe-settings.js";
+import { ON_DEMAND_LIMITS, DEFAULT_PROBE_PORT } from "./probe-settings.js";
 import { type Prober, ProberError } from "./prober.js";
 import type { Probing } from "./probing.js";
 import type { ScanFigures } from "./scan/asked-scan.js";
 import { AUTHENTICATED } from "./stamp/stamp-layout.js";
 import { canonicalAddress } from "./stamp/udp-socket.js";
 
-export interface ProbeOrder {
+export interface OnDemandProbeRequest {
   /** A node's name or a numeric address. */
   host: string;
   /** The UDP port, or 0 for the port that the node's sidecar has published. */
@@ -38,12 +38,12 @@ export interface ProbeOrder {
 }
 
 /** Requests a full scan of one node (scan/on-demand-scan.ts). */
-export interface ScanOrder extends Pick<ProbeOrder, "host" | "port"> {
+export interface OnDemandScanRequest extends Pick<OnDemandProbeRequest, "host" | "port"> {
   isScan: true;
 }
 
 /** Describes the node that an on-demand probe or scan was resolved to. */
-export interface AskedHost {
+export interface ProbedNode {
   node: string;
   /** The address is empty, and the port is 0, if they are not known. */
   address: string;
@@ -69,9 +69,9 @@ export type RefusalReason =
   | "peer-takes-no-scans"
   | "busy"; // Another run is in progress.
 
-export type AskedEvent =
-  | { host: AskedHost }
-  | { refusal: RefusalReason; host?: AskedHost }
+export type OnDemandEvent =
+  | { host: ProbedNode }
+  | { refusal: RefusalReason; host?: ProbedNode }
   | { sample: ProbeSample }
   | { scan: ScanFigures }
   | { end: Pick<PingResult, "refused" | "unreachable"> };
@@ -99,7 +99,7 @@ export interface OnDemandProbesDeps {
   scanTargetOf: Probing["scanTargetOf"];
 }
 
-export class AskedProbes {
+export class OnDemandProbes {
   #isBusy = false;
   /**
    * An address of no cluster node that has sent probes, and when it was last seen. `isSteady` means that two lookups in
@@ -111,7 +111,11 @@ export class AskedProbes {
   constructor(private readonly deps: OnDemandProbesDeps) {}
 
   /** Resolves when the run is complete or the signal aborts. Rejects with ProberError or ConsulError. */
-  async run(order: ProbeOrder | ScanOrder, emit: (event: AskedEvent) => void, signal: AbortSignal): Promise<void> {
+  async run(
+    order: OnDemandProbeRequest | OnDemandScanRequest,
+    emit: (event: OnDemandEvent) => void,
+    signal: AbortSignal,
+  ): Promise<void> {
     const found = await this.#resolveTarget(order, signal);
     if ("refusal" in found) return emit(found);
     const { peer, host } = found;
@@ -133,7 +137,7 @@ export class AskedProbes {
     }
   }
 
-  #refusalOf(order: ProbeOrder | ScanOrder, peer: ProbePeer): RefusalReason | undefined {
+  #refusalOf(order: OnDemandProbeRequest | OnDemandScanRequest, peer: ProbePeer): RefusalReason | undefined {
     if ("isScan" in order) {
       if (this.deps.port.scanMtu === undefined) return "scans-off";
       if (peer.scanMtu === undefined) return "peer-takes-no-scans";
@@ -141,7 +145,7 @@ export class AskedProbes {
     return this.#isBusy ? "busy" : undefined;
   }
 
-  async #scan(peer: ProbePeer & { keys: AgreedKeys }, host: AskedHost, signal: AbortSignal): Promise<ScanFigures> {
+  async #scan(peer: ProbePeer & { keys: AgreedKeys }, host: ProbedNode, signal: AbortSignal): Promise<ScanFigures> {
     const { prober, scanTargetOf } = this.deps;
     const target = scanTargetOf(peer);
     if (target === undefined) throw new ProberError("NO-SCANS", "one of the two hosts takes no scans");
@@ -155,7 +159,7 @@ export class AskedProbes {
    * Handles the addresses from which unknown senders have probed this node. A cluster node at such an address becomes a
    * guest, so that its record is read. It never rejects.
    */
-  async called(addresses: readonly string[]): Promise<void> {
+  async onUnknownSenders(addresses: readonly string[]): Promise<void> {
     const { clock, peers } = this.deps;
     if (addresses.length === 0 || clock.monoMs() - this.#lookedUpAtMs < SENDER_LOOKUP_INTERVAL_MS) return;
     this.#lookedUpAtMs = clock.monoMs();
@@ -186,7 +190,7 @@ export class AskedProbes {
   async #resolveTarget(
     { host, port, sizeBytes }: { host: string; port: number; sizeBytes?: number },
     signal: AbortSignal,
-  ): Promise<{ peer: ProbePeer; host: AskedHost } | { refusal: RefusalReason; host?: AskedHost }> {
+  ): Promise<{ peer: ProbePeer; host: ProbedNode } | { refusal: RefusalReason; host?: ProbedNode }> {
     const { self, peerRecords, port: own, peers, prober } = this.deps;
     const sidecars = peerRecords.nodes;
     if (own.listening === undefined || sidecars === undefined) return { refusal: "not-ready" };
@@ -200,7 +204,7 @@ export class AskedProbes {
     const node = names.find((name) => peerOf(name)?.contact.port === (port || DEFAULT_PROBE_PORT)) ?? names[0];
     if (node === undefined) return { refusal: "unknown-host" };
     const member = members.get(node);
-    const describeNode = (peer = peerOf(node)): AskedHost => ({
+    const describeNode = (peer = peerOf(node)): ProbedNode => ({
       node,
       address: peer?.contact.address ?? member?.address ?? "",
       port: peer?.contact.port ?? 0,
@@ -243,8 +247,8 @@ export class AskedProbes {
 }
 
 function pingOptions(
-  { count, intervalMs, timeoutMs, giveUpAfter }: Omit<ProbeOrder, "host" | "port" | "sizeBytes">,
-  { address, port, sizeBytes: packetBytes, isKnown, consulStatus = "alive" }: AskedHost,
+  { count, intervalMs, timeoutMs, giveUpAfter }: Omit<OnDemandProbeRequest, "host" | "port" | "sizeBytes">,
+  { address, port, sizeBytes: packetBytes, isKnown, consulStatus = "alive" }: ProbedNode,
   { outgoing: key }: AgreedKeys,
 ): PingOptions {
   const needsWarmUp = !isKnown && consulStatus === "alive";
@@ -262,9 +266,9 @@ function pingOptions(
   };
 }
 
-function isWithinLimits(order: ProbeOrder): boolean {
-  const isWithin = (name: keyof typeof ASKED_LIMITS): boolean =>
-    order[name] >= ASKED_LIMITS[name].min && order[name] <= ASKED_LIMITS[name].max;
+function isWithinLimits(order: OnDemandProbeRequest): boolean {
+  const isWithin = (name: keyof typeof ON_DEMAND_LIMITS): boolean =>
+    order[name] >= ON_DEMAND_LIMITS[name].min && order[name] <= ON_DEMAND_LIMITS[name].max;
   return (
     isWithin("count") &&
     isWithin("intervalMs") &&

@@ -1,5 +1,5 @@
 /** Builds the parts that probe this node's links to a few peers and reply to their probes. */
-import { ownDraws } from "../../beacon/quality/draw.js";
+import { observerSeeds } from "../../beacon/quality/draw.js";
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
@@ -13,7 +13,7 @@ import { FaultTelemetry } from "./links/fault-telemetry.js";
 import { ProbeTelemetry } from "./probe-telemetry.js";
 import { SkippedPeers } from "./skipped-peers.js";
 import { LinkHistory } from "./links/link-history.js";
-import { AskedProbes } from "./asked-probes.js";
+import { OnDemandProbes } from "./asked-probes.js";
 import type { SignedLinks } from "./links/signed-links.js";
 import { agreeProbeKeys, loadOrCreateProbeKeys } from "./probe-keys.js";
 import { DEFAULT_PROBE_SETTINGS, windowsFor } from "./probe-settings.js";
@@ -21,9 +21,9 @@ import { Prober } from "./prober.js";
 import { Probing } from "./probing.js";
 import { hostMtu } from "./scan/host-mtu.js";
 
-export interface Probe extends Pick<SignedLinks, "headline" | "reach" | "halves"> {
+export interface Probe extends Pick<SignedLinks, "summary" | "reach" | "linkReports"> {
   /** Runs the probes that `hypercore probe` requests. */
-  asked: Pick<AskedProbes, "run">;
+  onDemand: Pick<OnDemandProbes, "run">;
   /** Bandwidth tests use these parts, because they share the probes' peers, addresses and keys. */
   pairs: Pick<Probing, "port" | "peers"> & { prober: Pick<Prober, "pause"> };
   /**
@@ -70,16 +70,16 @@ export function createProbe(
       reflector: reflectorSettings(settings),
     },
     {
-      onSamples: (samples) => telemetry.sampled(samples),
+      onSamples: (samples) => telemetry.onSamples(samples),
       onReport: ({ reflector, callers, scans, skipped }) => {
         // The faults must include this report's samples before the next state is signed.
-        if (port.isPublished) links.judge();
-        telemetry.reported(links.headline(), links.linked(), reflector);
-        telemetry.scanned(scans);
-        skippedPeers.reported(skipped);
-        void asked.called(callers);
+        if (port.isPublished) links.updateFaults();
+        telemetry.onReport(links.summary(), links.linked(), reflector);
+        telemetry.onScanTotals(scans);
+        skippedPeers.update(skipped);
+        void asked.onUnknownSenders(callers);
       },
-      onCrash: (error, respawnMs) => telemetry.crashed(error, respawnMs),
+      onCrash: (error, respawnMs) => telemetry.onCrash(error, respawnMs),
     },
   );
   const history = new LinkHistory(readHistory(stateDir));
@@ -89,7 +89,7 @@ export function createProbe(
     self,
     intervalMs,
     publicKey: Buffer.from(keys.publicKey).toString("hex"),
-    agree: (node, publicKey) => {
+    deriveKeys: (node, publicKey) => {
       const agreement = agreeProbeKeys(keys, Buffer.from(publicKey, "hex"), inputs.probeKey);
       if (agreement.ok) return agreement.keys;
       logger.warn({ node, reason: agreement.reason }, "a node's probing key is not valid: not probing this node");
@@ -100,9 +100,9 @@ export function createProbe(
     advertiseAddr: settings.advertiseAddr,
     readMtu: settings.probeScans ? hostMtu : undefined,
     peers: settings.probePeers,
-    usualUs: (peer) => history.usualUs(self.nodeRef?.node ?? "", peer),
-    kept: { ...readObservations(stateDir), write: (all) => writeObservations(stateDir, all) },
-    onJudged: (faults, nowMs) => faultTelemetry.judged(faults, nowMs),
+    baselineUs: (peer) => history.usualUs(self.nodeRef?.node ?? "", peer),
+    saved: { ...readObservations(stateDir), write: (all) => writeObservations(stateDir, all) },
+    onJudged: (faults, nowMs) => faultTelemetry.logChanges(faults, nowMs),
     portHealth: health("STAMP reflector"),
     recordsHealth: health("consul records of peers"),
     diskHealth: health("observations on disk"),
@@ -110,7 +110,7 @@ export function createProbe(
   });
   const { links, port, peers } = probing;
   const skippedPeers = new SkippedPeers(agents.leftOut, (id) => peers.get(id)?.name);
-  const asked = new AskedProbes({
+  const asked = new OnDemandProbes({
     consul: agents.consul,
     clock,
     self,
@@ -121,18 +121,18 @@ export function createProbe(
     scanTargetOf: (peer) => probing.scanTargetOf(peer),
   });
   return {
-    asked,
+    onDemand: asked,
     history,
     pairs: { port, peers, prober },
-    headline: () => links.headline(),
+    summary: () => links.summary(),
     reach: () => links.reach(),
-    halves: () => links.halves(),
+    linkReports: () => links.linkReports(),
     stateFields: async () => {
       if (isOn) await port.bind();
-      const [halves, observations] = [links.halves(), links.observations()];
+      const [halves, observations] = [links.linkReports(), links.observations()];
       const otherFaults = links.otherFaults(halves);
       return {
-        ...(port.contact && { probe: port.contact, draws: ownDraws(secret, clock.nowMs()) }),
+        ...(port.contact && { probe: port.contact, draws: observerSeeds(secret, clock.nowMs()) }),
         ...omitUndefined({
           scanMtu: port.contact && port.scanMtu,
           stalledAtMs: links.stalledAtMs(),
@@ -144,7 +144,7 @@ export function createProbe(
       };
     },
     peers: () => peerRecords.records(),
-    linked: () => new Set(links.halves().map(({ peerKey }) => peerKey)),
+    linked: () => new Set(links.linkReports().map(({ peerKey }) => peerKey)),
     loops: { probing: isOn ? (until) => probing.run(until) : undefined },
   };
 }

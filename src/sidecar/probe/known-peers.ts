@@ -6,7 +6,7 @@
  * A known peer is linked while the sample selects it. A linked peer that is unresponsive, and that Consul reports as
  * dead, moves to `dead` and is still probed. It returns when it replies or Consul reports it alive.
  */
-import { isDrawn, OBSERVERS } from "../../beacon/quality/draw.js";
+import { isSampledObserver, OBSERVERS_PER_NODE } from "../../beacon/quality/draw.js";
 import { signedDistanceUs } from "../../beacon/quality/coordinate.js";
 import type { NodeState, ProbeContact } from "../../beacon/records/record.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
@@ -44,7 +44,7 @@ export interface KnownPeersDeps {
    * Derives the HMAC keys shared with `node` from its X25519 public key (hex). Returns undefined if that key is
    * invalid.
    */
-  agree: (node: string, publicKey: string) => AgreedKeys | undefined;
+  deriveKeys: (node: string, publicKey: string) => AgreedKeys | undefined;
   /** How many peers this node probes continuously (--probe-peers). */
   peers: number;
 }
@@ -96,7 +96,7 @@ export class KnownPeers {
   }
 
   /** Returns the live peers for whose reputation this node is an observer. */
-  observed(): ProbePeer[] {
+  observedPeers(): ProbePeer[] {
     return this.all().filter((peer) => this.deps.peerRecords.isAlive(peer.name) && this.observes(peer));
   }
 
@@ -109,7 +109,7 @@ export class KnownPeers {
     observer = this.deps.self.nodeRef?.node ?? "",
   ): boolean {
     const size = this.deps.peerRecords.nodes?.size ?? 0;
-    return [undefined, ...draws].some((draw) => isDrawn(observer, name, draw, size));
+    return [undefined, ...draws].some((draw) => isSampledObserver(observer, name, draw, size));
   }
 
   /**
@@ -138,7 +138,7 @@ export class KnownPeers {
     return this.#guests.has(node);
   }
 
-  get draw(): SamplingInput {
+  get samplingInput(): SamplingInput {
     const { clock, self, peers: count, peerRecords } = this.deps;
     return {
       self: self.nodeRef?.node ?? "",
@@ -217,7 +217,7 @@ export class KnownPeers {
       key,
       name: node,
       contact: probe,
-      keys: before?.contact.publicKey === probe.publicKey ? before.keys : this.deps.agree(node, probe.publicKey),
+      keys: before?.contact.publicKey === probe.publicKey ? before.keys : this.deps.deriveKeys(node, probe.publicKey),
       estimateUs: own && coordinate && signedDistanceUs(own, coordinate),
       draws,
       scanMtu,
@@ -229,7 +229,7 @@ export class KnownPeers {
     const { self, peerRecords } = this.deps;
     const own = self.nodeRef?.node ?? "";
     const others = [...(peerRecords.nodes ?? [])].filter(([name]) => name !== own);
-    const drawn = others.length <= OBSERVERS ? undefined : possiblePeers(this.draw);
+    const drawn = others.length <= OBSERVERS_PER_NODE ? undefined : possiblePeers(this.samplingInput);
     const me = { name: own, draws: self.published?.draws };
     const servers = peerRecords.servers.map(({ name }) => name);
     const receiving = this.deps.prober.report?.receiving ?? [];

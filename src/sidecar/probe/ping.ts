@@ -105,14 +105,14 @@ export async function ping(
   }
 
   return {
-    ...measuredBy(samples, { startMs, endMs: Date.now() }, await unreachableCheck),
+    ...summarizePing(samples, { startMs, endMs: Date.now() }, await unreachableCheck),
     leftOut,
     refused: engine.report().sender.refused,
   };
 }
 
 /** Summarizes the samples. The error code `unreachable` is included only if no reply was received. */
-export function measuredBy(
+export function summarizePing(
   samples: readonly ProbeSample[],
   window: WindowBounds,
   unreachable?: string,

@@ -3,7 +3,7 @@
  * sidecar runs it in a worker, while `hypercore probe` and tests run it directly. It emits samples as they arrive, and
  * reports every `reportMs`.
  */
-import { isSilent } from "../../beacon/quality/node-summary.js";
+import { isPeerUnresponsive } from "../../beacon/quality/node-summary.js";
 import type { LinkSummary } from "../../beacon/quality/statistics.js";
 import { ProbeWindow } from "../../beacon/quality/window.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
@@ -84,7 +84,7 @@ export class ProbeEngine {
     });
     // The microtask lets the reply leave before the requested scan begins.
     this.reflector = new Reflector(settings.reflector, this.clock, (id, rounds) =>
-      queueMicrotask(() => this.scanner.asked(id, rounds)),
+      queueMicrotask(() => this.scanner.onScanRequest(id, rounds)),
     );
     this.sender = new SessionSender(settings, {
       clock: this.clock,
@@ -95,7 +95,7 @@ export class ProbeEngine {
         const windows = this.windows.get(target.id);
         windows?.window.add(sample);
         windows?.link.add(sample);
-        this.scanner.sampled(target.id, sample);
+        this.scanner.onSample(target.id, sample);
         this.events.onSample({ id: target.id, sample });
       },
     });
@@ -245,7 +245,7 @@ export class ProbeEngine {
    */
   private restartLinksAfterOutage({ outgoing }: ProbeReport): void {
     const wasCutOff = this.isCutOff;
-    this.isCutOff = outgoing.length > 1 && outgoing.every(({ summary }) => isSilent(summary));
+    this.isCutOff = outgoing.length > 1 && outgoing.every(({ summary }) => isPeerUnresponsive(summary));
     if (!wasCutOff || this.isCutOff) return;
     for (const known of this.windows.values()) {
       known.link = windowOf(known.target, this.settings.linkWindowMs);

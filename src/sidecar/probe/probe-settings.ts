@@ -89,7 +89,7 @@ export const DEFAULT_PROBE_PORT = 8862;
  * These limits apply to probes that a user requests. They keep such a run and the regular probes together within the
  * peer's `answersPerSecond`.
  */
-export const ASKED_LIMITS = {
+export const ON_DEMAND_LIMITS = {
   count: { min: 1, max: 300 },
   intervalMs: { min: 100, max: 60_000 },
   timeoutMs: { min: 10, max: 60_000 },

@@ -35,7 +35,7 @@ export class ProbeTelemetry {
 
   constructor(private readonly deps: ProbeTelemetryDeps) {}
 
-  sampled(samples: readonly TargetSample[]): void {
+  onSamples(samples: readonly TargetSample[]): void {
     const { metrics } = this.deps;
     for (const { sample } of samples) {
       if (sample.outcome !== "duplicate" && sample.outcome !== "late") metrics.probesSent.inc();
@@ -50,7 +50,7 @@ export class ProbeTelemetry {
   /**
    * Updates the metrics from a report. The node's summary is the signed one, and is undefined while nothing is probed.
    */
-  reported(
+  onReport(
     nodeSummary: NodeSummary | undefined,
     links: ReturnType<SignedLinks["linked"]>,
     totals: ReflectorTotals,
@@ -84,7 +84,7 @@ export class ProbeTelemetry {
     }
   }
 
-  scanned({ bytes = 0, error }: Partial<ProbeReport["scans"]> = {}): void {
+  onScanTotals({ bytes = 0, error }: Partial<ProbeReport["scans"]> = {}): void {
     const { metrics, logger } = this.deps;
     metrics.scanBytes.inc(Math.max(0, bytes - this.#scanBytes));
     this.#scanBytes = bytes;
@@ -111,7 +111,7 @@ export class ProbeTelemetry {
     else logger.info({ peers }, "measuring the network to other hosts");
   }
 
-  crashed(error: Error, respawnMs: number): void {
+  onCrash(error: Error, respawnMs: number): void {
     this.deps.metrics.proberRestarts.inc();
     this.#totals = { answered: 0, dropped: {} };
     this.#scanBytes = 0;

@@ -40,9 +40,9 @@ export interface ProbingDeps {
   advertiseAddr: ProbePortDeps["advertiseAddr"];
   readMtu?: ProbePortDeps["readMtu"];
   publicKey: ProbePortDeps["publicKey"];
-  agree: KnownPeersDeps["agree"];
-  usualUs: SignedLinksDeps["usualUs"];
-  kept: SignedLinksDeps["kept"];
+  deriveKeys: KnownPeersDeps["deriveKeys"];
+  baselineUs: SignedLinksDeps["baselineUs"];
+  saved: SignedLinksDeps["saved"];
   onJudged?: SignedLinksDeps["onJudged"];
   /** Logs when binding the reflector's port starts or stops failing. */
   portHealth: Pick<HealthLog, "onResult">;
@@ -97,7 +97,7 @@ export class Probing {
       if (!signal.aborted) recordsHealth.onResult(error);
     }
     if (hasNews || this.links.isSlotOver) this.#choosePeers();
-    this.links.judge();
+    this.links.updateFaults();
   }
 
   #choosePeers(): void {
@@ -122,7 +122,7 @@ export class Probing {
     peers.dead = keysOf(
       known.filter((peer) => !members.includes(peer) && (before.has(peer.key) || peers.dead.has(peer.key))),
     );
-    const chosen = choosePeers(peers.draw, new Map(members.map(({ name, estimateUs }) => [name, estimateUs])));
+    const chosen = choosePeers(peers.samplingInput, new Map(members.map(({ name, estimateUs }) => [name, estimateUs])));
     // A delayed link is kept, because a new link to a slow node would take the delay as its baseline.
     const delayed = members
       .filter(({ key, name }) => before.has(key) && links.isDelayed(name))

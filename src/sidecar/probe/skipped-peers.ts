@@ -11,7 +11,7 @@ export class SkippedPeers {
     private readonly nameOf: (id: string) => string | undefined,
   ) {}
 
-  reported({ ids, error }: ProbeReport["skipped"] = { ids: [], error: "" }): void {
+  update({ ids, error }: ProbeReport["skipped"] = { ids: [], error: "" }): void {
     const items = ids.flatMap((id) => this.nameOf(id) ?? []).map((name) => `node ${name}`);
     for (const item of this.#items) if (!items.includes(item)) this.leftOut.remove("probes", item);
     for (const item of items) this.leftOut.add("probes", item, `cannot send to its address: ${error}`);

@@ -62,7 +62,7 @@ export function createPublish({ settings, inputs, runtime, agents, self }: Sidec
     hostname: hostname(),
     hostPaths: defaultHostPaths(process.env["XDG_RUNTIME_DIR"]),
     extraCapabilities: [...settings.capabilities, ...contributions.flatMap(({ capabilities }) => capabilities ?? [])],
-    probeSummary: probe.headline,
+    probeSummary: probe.summary,
     extraReaders: contributions.flatMap(({ read }) => read ?? []),
   });
   const recovery = new KeyRecovery({

@@ -4,7 +4,7 @@
  */
 import type { ConsulApi } from "../../agents/consul/api.js";
 import { documentFields, stateKey } from "../../beacon/records/consul-documents.js";
-import { isPast } from "../../beacon/records/record.js";
+import { isNotInFuture } from "../../beacon/records/record.js";
 import type { Clock } from "../../runtime/clock.js";
 import { CLUSTER_WRITES_PER_S } from "../self/cadence.js";
 
@@ -16,7 +16,7 @@ export const FIRST_WRITES = 4;
 /** Random start times form bursts, so the writes are spread over twice the time that the budget requires. */
 const SPREAD_FACTOR = 2;
 /** Each node adds this much to the period over which a cluster's first writes are spread. */
-export const FIRST_WRITES_MS = (FIRST_WRITES * SPREAD_FACTOR * 1_000) / CLUSTER_WRITES_PER_S;
+export const STARTUP_SPREAD_PER_NODE_MS = (FIRST_WRITES * SPREAD_FACTOR * 1_000) / CLUSTER_WRITES_PER_S;
 /** The member count is capped because anyone with the gossip key can invent members. */
 const MAX_NODES = 10_000;
 const SAMPLE_SIZE = 8;
@@ -35,14 +35,14 @@ export async function firstWriteDelayMs(
   signal: AbortSignal,
 ): Promise<number> {
   const others = (await consul.members({ signal })).filter(({ name, status }) => name !== own && status === "alive");
-  const spreadMs = Math.min(MAX_NODES, others.length + 1) * FIRST_WRITES_MS;
+  const spreadMs = Math.min(MAX_NODES, others.length + 1) * STARTUP_SPREAD_PER_NODE_MS;
   if (spreadMs <= 2_000) return 0;
   const isCurrent = async (node: string): Promise<boolean> => {
     const { value } = await consul.kvGet(stateKey(node), { consistency: "stale", signal });
     const { issuedAt } = (documentFields(value?.value ?? new Uint8Array())["state"] ?? {}) as { issuedAt?: string };
     // The signature is not checked, because the state only affects timing. The factor 1.2 allows for write jitter.
     const [issuedAtMs, nowMs] = [Date.parse(issuedAt ?? ""), clock.nowMs()];
-    return nowMs - issuedAtMs < 1.2 * publishIntervalMs && isPast(issuedAtMs, nowMs);
+    return nowMs - issuedAtMs < 1.2 * publishIntervalMs && isNotInFuture(issuedAtMs, nowMs);
   };
   const sample = Array.from({ length: SAMPLE_SIZE }, () =>
     isCurrent(others[Math.floor(random() * others.length)]?.name ?? ""),

@@ -1,7 +1,7 @@
 /** Computes the status and output of "Network", the Consul check that shows this node's network diagnosis. */
 import { isWide } from "../../beacon/diagnosis/own-host.js";
 import type { LinkIssue } from "../../beacon/diagnosis/link-issue.js";
-import { adviceText, findingText, percentText, timeText, troubleText } from "../../beacon/diagnosis/wording.js";
+import { adviceText, findingText, percentText, timeText, linkIssueText } from "../../beacon/diagnosis/wording.js";
 import type { NetworkState } from "../../beacon/records/consul-documents.js";
 import type { Beacon } from "../../beacon/records/record.js";
 import type { TtlUpdate } from "../../agents/consul/api.js";
@@ -57,7 +57,7 @@ function buildCheck(network: OwnNetwork | undefined, { latency, lossRatio }: Bea
 }
 
 function linkText(trouble: LinkIssue): string {
-  return `${trouble.from.name} → ${trouble.to.name}, ${troubleText(trouble)}`;
+  return `${trouble.from.name} → ${trouble.to.name}, ${linkIssueText(trouble)}`;
 }
 
 /** Applies a deadband to latency and loss. A drop of the loss to zero always counts as a change. */

@@ -63,7 +63,7 @@ export class NodeMetadata {
   /** Deletes the metadata. Call it after the last `offer` has ended. Never rejects. */
   async remove(): Promise<void> {
     if (this.#nodeId === undefined) return;
-    const none = Object.fromEntries(Object.keys(metaOf(undefined)).map((key) => [key, null]));
+    const none = Object.fromEntries(Object.keys(toNodeMeta(undefined)).map((key) => [key, null]));
     await this.deps.set(this.#nodeId, none, { timeoutMs: WRITE_TIMEOUT_MS }).then(
       () => this.deps.observer("removed"),
       (error: unknown) => this.deps.observer("failed", error),
@@ -86,7 +86,7 @@ export class NodeMetadata {
           this.#nodeId = nodeId;
           const state = diagnosis.current?.state;
           // The signal does not abort this write, because an aborted write could still arrive after the removal.
-          await set(nodeId, metaOf(beacon, state), { timeoutMs: WRITE_TIMEOUT_MS });
+          await set(nodeId, toNodeMeta(beacon, state), { timeoutMs: WRITE_TIMEOUT_MS });
           this.#writtenState = state;
         }),
       );
@@ -104,7 +104,7 @@ function measuredOnly(beacon: Beacon): Beacon {
 }
 
 /** Returns all metadata keys. An unknown value is null, which makes Nomad delete the key. */
-export function metaOf(beacon: Partial<Beacon> | undefined, state?: NetworkState): NodeMeta {
+export function toNodeMeta(beacon: Partial<Beacon> | undefined, state?: NetworkState): NodeMeta {
   const { latency, jitterUs, lossRatio, queueDepth, priceMicroUsdPerGb } = beacon ?? {};
   return {
     "unique.ibrl.state": state ?? null,

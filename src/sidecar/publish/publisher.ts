@@ -22,7 +22,7 @@ import type { RecordWrites } from "./record-writes.js";
 export interface PublisherDeps {
   clock: Clock;
   consul: JoiningDeps["consul"];
-  consulHealth: Pick<ConsulHealth, "look" | "refused">;
+  consulHealth: Pick<ConsulHealth, "poll" | "refused">;
   self: Self;
   pin: Pick<OwnPin, "recover" | "isOwn">;
   reader: NodeReader;
@@ -76,7 +76,7 @@ export class Publisher {
   /** Returns the agent if the node has joined its cluster. Otherwise a node that is starting becomes standalone. */
   async #askAgent(signal: AbortSignal): Promise<AgentSelf | undefined> {
     const { self, consulHealth, observer, standalone } = this.deps;
-    const agent = await consulHealth.look(signal);
+    const agent = await consulHealth.poll(signal);
     try {
       if (agent !== undefined && (await this.#join(agent, signal))) return agent;
     } catch (error) {

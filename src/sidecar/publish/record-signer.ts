@@ -5,7 +5,7 @@
 import { BEACON, verifyRecord, type Purpose, signRecord, STATE, type Verified } from "../../beacon/records/envelope.js";
 import type { NodeState, ProofReference, RecordHeader } from "../../beacon/records/record.js";
 import { withBatches } from "../../beacon/records/consul-documents.js";
-import { batchesOf, batchNames } from "../../beacon/records/workload-codec.js";
+import { encodeBatches, batchReferences } from "../../beacon/records/workload-codec.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { CatalogNode } from "../../agents/consul/api.js";
@@ -64,8 +64,8 @@ export class RecordSigner {
       const proof = this.proofOf(workload.id);
       return proof === undefined ? workload : { ...workload, proof };
     });
-    const batches = batchesOf(withRunRecords ?? []);
-    const names = batchNames(batches, withRunRecords?.length ?? 0);
+    const batches = encodeBatches(withRunRecords ?? []);
+    const names = batchReferences(batches, withRunRecords?.length ?? 0);
     if (names !== undefined) state.batches = names;
     else if (withRunRecords !== undefined) state.workloads = withRunRecords;
     return {

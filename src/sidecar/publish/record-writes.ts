@@ -19,7 +19,7 @@ import { DigestWriter } from "./digest-writer.js";
 import { FIRST_WRITES, firstWriteDelayMs } from "./first-write.js";
 import type { OwnPin } from "./own-key/own-pin.js";
 import { Registration } from "./registration.js";
-import { beaconChangeDetector, type ChangeDetector, stateMoved } from "./significance.js";
+import { beaconChangeDetector, type ChangeDetector, hasStateChanged } from "./significance.js";
 import { StateWriter } from "./state-writer.js";
 import { ThrottledWriter, type WriteOutcome, type WriteReason } from "./throttled-writer.js";
 
@@ -69,7 +69,7 @@ export class RecordWrites {
     const writer = <R>(hasChanged: ChangeDetector<R>) =>
       new ThrottledWriter({
         hasChanged,
-        budget: self.writes,
+        budget: self.writeBudget,
         backoff: backoff(),
         random,
         monoMs: () => clock.monoMs(),
@@ -80,7 +80,7 @@ export class RecordWrites {
       (before, now, monoMs) =>
         beaconChanged(before, now, monoMs) || this.#registration.isNetworkCheckStale(diagnosis.current, now),
     );
-    this.#kv = writer(stateMoved);
+    this.#kv = writer(hasStateChanged);
     this.#states = new StateWriter(consul);
     this.#digests = new DigestWriter(consul);
     this.#nextEventMs = clock.monoMs();
@@ -162,7 +162,8 @@ export class RecordWrites {
         const { beacon } = await newest();
         await this.#write("service", this.#service, beacon, BEACON_INTERVAL_FACTOR, signal, async () => {
           const address = self.node?.address ?? "";
-          if (await this.#registration.register(beacon, diagnosis.current, address, signal)) self.writes.owe(1);
+          if (await this.#registration.register(beacon, diagnosis.current, address, signal))
+            self.writeBudget.addDebt(1);
         });
       });
     this.#startWrite("kv", async () => {
@@ -197,7 +198,7 @@ export class RecordWrites {
     const waitMs = await firstWriteDelayMs({ consul, clock, random }, node, publishIntervalMs, signal).catch(() => 0);
     if (waitMs === 0) return;
     observer.startupDelayed(waitMs);
-    self.writes.owe(FIRST_WRITES); // The debt keeps this node's later writes from adding to the first writes of others.
+    self.writeBudget.addDebt(FIRST_WRITES); // The debt keeps this node's later writes from adding to the first writes of others.
     await clock.sleep(waitMs, signal);
   }
 

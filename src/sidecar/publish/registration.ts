@@ -15,7 +15,7 @@ import {
 } from "../../beacon/records/consul-documents.js";
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { Beacon } from "../../beacon/records/record.js";
-import { unless } from "../../agents/agent-error.js";
+import { undefinedOnError } from "../../agents/agent-error.js";
 import { type ConsulApi, ConsulError, type ServiceRegistration, type TtlCheck } from "../../agents/consul/api.js";
 import type { OwnNetwork } from "../view/own-diagnosis.js";
 import { type NetworkCheck, networkCheck } from "./network-check.js";
@@ -83,7 +83,7 @@ export class Registration {
     const show = () => this.consul.updateTtl(NETWORK_CHECK_ID, shown, { signal });
     // The agent delays syncing a new output for minutes if the status is unchanged, but a registration syncs it. So the
     // output is set first.
-    if (isChanged) await unless("not-found", show());
+    if (isChanged) await undefinedOnError("not-found", show());
     await this.consul.registerService(service, { signal });
     this.#registeredBeacon = service.meta[META_SEALED];
     await this.consul.passTtl(CHECK_ID, { signal });

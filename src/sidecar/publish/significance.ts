@@ -3,7 +3,7 @@
  * with hold-down, so that noise and flapping links cause no Raft writes. Other changes, such as capabilities, workloads
  * or the probe address, count at once.
  */
-import { hasPresentMoved } from "../../beacon/quality/present.js";
+import { hasFaultValueMoved } from "../../beacon/quality/present.js";
 import type {
   Beacon,
   LinkFault,
@@ -112,12 +112,12 @@ function anyFieldDiffers<R>(before: R, now: R, fields: readonly (keyof R)[]): bo
  * first minute. After that it counts a minute after the last write. A link that ends does not count. Link measurements
  * and the coordinate change constantly, so they wait for the next write.
  */
-export const stateMoved: ChangeDetector<NodeState> = (before, now) =>
+export const hasStateChanged: ChangeDetector<NodeState> = (before, now) =>
   hasClockStepped(before, now) ||
   ((!hasEnoughLinks(before) || now.issuedAtMs - before.issuedAtMs >= NEW_LINK_DELAY_MS) && hasNewLink(before, now)) ||
   haveLinkFaultsChanged(before, now) ||
   havePeerFaultsChanged(before, now) ||
-  hasPresentMoved(before.links, now.links) ||
+  hasFaultValueMoved(before.links, now.links) ||
   before.bandwidthTests?.at(-1)?.id !== now.bandwidthTests?.at(-1)?.id ||
   anyFieldDiffers(before, now, STATE_EXACT_FIELDS) ||
   serializeWorkloads(before) !== serializeWorkloads(now);

@@ -4,7 +4,7 @@
  *
  * Each dependency needs the one before it. An outage is reported only for the first that fails, so it is logged once.
  */
-import type { SilenceReason, DependencyOutage, SourceName } from "../../beacon/trust/node-view.js";
+import type { OutageReason, DependencyOutage, SourceName } from "../../beacon/trust/node-view.js";
 import type { Clock } from "../../runtime/clock.js";
 import { type ConnectionAdvice, connectionAdvice, withAdvice } from "../../agents/consul/advice.js";
 import { type AgentSelf, type CallOptions, type ConsulApi, ConsulError } from "../../agents/consul/api.js";
@@ -87,7 +87,7 @@ export class ConsulHealth {
    */
   readonly health = (dependency: string): HealthLog => {
     const { logger, clock } = this.deps;
-    return new HealthLog({ dependency, logger, clock, explained: (error) => this.#isCausedByOutage(error) });
+    return new HealthLog({ dependency, logger, clock, isLoggedElsewhere: (error) => this.#isCausedByOutage(error) });
   };
 
   get state(): AgentState {
@@ -106,7 +106,7 @@ export class ConsulHealth {
   }
 
   /** Returns this node's own problems and the current Consul outages, root cause first. It is empty if all is well. */
-  silent(): DependencyOutage[] {
+  outages(): DependencyOutage[] {
     return [...(this.deps.problems?.list() ?? []), ...this.#consulOutages()];
   }
 
@@ -142,7 +142,7 @@ export class ConsulHealth {
    * Checks Consul's health and returns the agent's description of itself, or undefined if that request failed. While
    * Consul is healthy, the result is cached for half a measure interval. Never rejects.
    */
-  async look(signal: AbortSignal): Promise<AgentSelf | undefined> {
+  async poll(signal: AbortSignal): Promise<AgentSelf | undefined> {
     const { clock, measureIntervalMs } = this.deps;
     if (this.#consulOutages().length > 0 || clock.monoMs() - this.#polledAtMs >= measureIntervalMs / 2) {
       this.#pendingPoll ??= this.#poll(signal).finally(() => (this.#pendingPoll = undefined));
@@ -273,7 +273,7 @@ function isRefusal(error: unknown): boolean {
   return error instanceof ConsulError && !error.transient && error.code !== "aborted";
 }
 
-function reasonOf(error: unknown): SilenceReason {
+function reasonOf(error: unknown): OutageReason {
   if (!(error instanceof ConsulError)) return "no-answer";
   if (error.code === "no-leader") return "no-leader";
   return error.transient ? "no-answer" : "refused";

@@ -6,7 +6,7 @@ import type { CatalogNode } from "../../agents/consul/api.js";
 import type { Runtime } from "../../runtime/runtime.js";
 import type { CoreSettings } from "../../runtime/settings.js";
 import { TokenBucket } from "../../runtime/token-bucket.js";
-import { makeStateFolder } from "../disk/atomic-file.js";
+import { makeStateDir } from "../disk/atomic-file.js";
 import { EpochCounter } from "../disk/epoch.js";
 import { type Identity, loadOrCreateIdentity } from "../disk/identity.js";
 import { readOwnRotations } from "../disk/rotation-files.js";
@@ -57,7 +57,7 @@ export class Self {
   /** This chain of rotations leads from the node's first key to its current one. */
   rotations: readonly Rotation[];
   /** This token bucket limits the Raft writes that the node causes in Consul. */
-  readonly writes: TokenBucket;
+  readonly writeBudget: TokenBucket;
   #cadence: Cadence;
 
   constructor(
@@ -70,7 +70,7 @@ export class Self {
   ) {
     this.rotations = rotations;
     this.#cadence = cadenceFor(1, TYPICAL_BEACON_BYTES, limits);
-    this.writes = new TokenBucket(this.#cadence.writesPerS, this.#cadence.writeBurst);
+    this.writeBudget = new TokenBucket(this.#cadence.writesPerS, this.#cadence.writeBurst);
   }
 
   /** Returns the node's name, ID and address, or undefined while the sidecar is starting. */
@@ -93,7 +93,7 @@ export class Self {
   }
   set cadence(cadence: Cadence) {
     this.#cadence = cadence;
-    this.writes.setRate(cadence.writesPerS, cadence.writeBurst);
+    this.writeBudget.setRate(cadence.writesPerS, cadence.writeBurst);
   }
 
   /**
@@ -147,7 +147,7 @@ export function loadSelf(
   problems?: OwnProblems,
 ): Self {
   const { stateDir } = settings;
-  makeStateFolder(stateDir);
+  makeStateDir(stateDir);
   const identity = loadOrCreateIdentity(stateDir);
   const epoch = new EpochCounter(stateDir, (error) =>
     logger.error({ err: error }, "could not write the epoch to disk: the next start reads it from Consul"),

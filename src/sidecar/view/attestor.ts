@@ -16,7 +16,7 @@ import type { Self } from "../self/self.js";
 /** An attestation only needs to stay valid until it reaches the caller. */
 const VALIDITY_MS = 60_000;
 
-export interface AttestationQuestion {
+export interface AttestationRequest {
   /** The caller expects this Consul node ID. An empty string accepts any. */
   nodeId: string;
   type: string;
@@ -47,7 +47,7 @@ export class Attestor {
   constructor(private readonly deps: AttestorDeps) {}
 
   /** Signs an attestation with the caller's nonce. Throws AttestError. */
-  attest(request: AttestationQuestion): { nodeId: string; type: AttestationType; sealed: Uint8Array } {
+  attest(request: AttestationRequest): { nodeId: string; type: AttestationType; sealed: Uint8Array } {
     const { self, clock, onSigned } = this.deps;
     const startedMs = clock.monoMs();
     const type = ATTESTATION_TYPES.find((known) => known === request.type);

@@ -7,8 +7,13 @@
  */
 import { ClusterCache } from "../../beacon/quality/cluster-cache.js";
 import { type LinkView, measuredLinks } from "../../beacon/quality/links.js";
-import { isPast } from "../../beacon/records/record.js";
-import { isShown, type NodeFault, type NodeView, type DependencyOutage } from "../../beacon/trust/node-view.js";
+import { isNotInFuture } from "../../beacon/records/record.js";
+import {
+  hasVisibleValues,
+  type NodeFault,
+  type NodeView,
+  type DependencyOutage,
+} from "../../beacon/trust/node-view.js";
 import type { PinStore } from "../../beacon/trust/pins.js";
 import type { Registry, SidecarNodes } from "../../beacon/trust/registry.js";
 import type { OnDemandWatch } from "../watch/on-demand-watch.js";
@@ -20,7 +25,7 @@ import { isLoopback } from "../../runtime/loopback.js";
 import type { Cadence } from "../self/cadence.js";
 import type { Self } from "../self/self.js";
 import type { CatalogNode } from "../../agents/consul/api.js";
-import { forEachOf } from "../../agents/for-each-of.js";
+import { forEachConcurrently } from "../../agents/for-each-of.js";
 import type { StateStore, StateResult } from "../watch/state-store.js";
 import type { PeerReach } from "../probe/links/reach-history.js";
 import type { ConsulHealth } from "../self/consul-health.js";
@@ -65,7 +70,7 @@ export interface ClusterViewDeps {
   states: StateStore;
   clock: Clock;
   self: Pick<Self, "node" | "joined" | "newest" | "steppedDown"> & { cadence: Pick<Cadence, "catalogReadMs"> };
-  consulHealth: Pick<ConsulHealth, "isCatalogCurrent" | "look" | "silent">;
+  consulHealth: Pick<ConsulHealth, "isCatalogCurrent" | "poll" | "outages">;
   reach: () => ReadonlyMap<string, PeerReach>;
   /** The signal aborts when the sidecar stops. */
   signal: AbortSignal;
@@ -115,7 +120,7 @@ export class ClusterView {
       own: self.node,
       nodes: [self, ...others],
       removed,
-      knowsNodes,
+      isCatalogCurrent: knowsNodes,
       reach: reach(),
       registry,
       pins,
@@ -136,8 +141,8 @@ export class ClusterView {
     this.#fullReadAtMs = Number.NEGATIVE_INFINITY;
   }
 
-  silent(): DependencyOutage[] {
-    return this.deps.consulHealth.silent();
+  outages(): DependencyOutage[] {
+    return this.deps.consulHealth.outages();
   }
 
   async #refresh(datacenter: string): Promise<void> {
@@ -155,7 +160,7 @@ export class ClusterView {
           ? REFRESH_TIMEOUT_MS
           : 0;
     // The health check runs in parallel, so that a listing that times out can name the dependency that is down.
-    void consulHealth.look(signal);
+    void consulHealth.poll(signal);
     await Promise.race([this.#pendingRead, clock.sleep(waitMs, timer.signal)]);
     timer.abort();
   }
@@ -186,7 +191,8 @@ export class ClusterView {
       clock.monoMs() - fullReadAtMs <
         Math.max(MIN_FULL_READ_INTERVAL_MS, nodes.length * FULL_READ_INTERVAL_PER_NODE_MS) &&
       changed.size <= Math.max(1, nodes.length * MAX_CHANGED_SHARE);
-    if (isIncremental) await forEachOf(changed, READ_CONCURRENCY, (node) => states.readNode(node, datacenter, options));
+    if (isIncremental)
+      await forEachConcurrently(changed, READ_CONCURRENCY, (node) => states.readNode(node, datacenter, options));
     else await states.read(datacenter, { ...options, only: new Set(nodes.map(({ node }) => node)) });
     if (this.#snapshot !== before) return; // `forget` was called during the read.
     this.#fullReadAtMs = isIncremental ? fullReadAtMs : clock.monoMs();
@@ -233,7 +239,7 @@ export class ClusterView {
     if (newlyRemoved.length > 0) this.deps.onRemoved(newlyRemoved.map(({ node }) => node));
     const shown = left.filter(({ node }) => {
       const { sinceMs = 0 } = removed.get(node) ?? {};
-      return nowMs - sinceMs < REMOVED_NODE_TTL_MS && isPast(sinceMs, nowMs);
+      return nowMs - sinceMs < REMOVED_NODE_TTL_MS && isNotInFuture(sinceMs, nowMs);
     });
     return { nodes: [...listed, ...dead, ...shown], removed };
   }
@@ -247,7 +253,7 @@ export interface ViewInputs {
   /** The map has those of `nodes` that have left Consul's catalog, each with the reason. */
   removed?: ReadonlyMap<string, NodeFault>;
   /** The field is true if Consul's health data on the nodes is current. */
-  knowsNodes: boolean;
+  isCatalogCurrent: boolean;
   /** The map has the results of the local node's probes, keyed by the peer's public key. */
   reach?: ReadonlyMap<string, PeerReach>;
   registry: Registry;
@@ -259,7 +265,7 @@ export interface ViewInputs {
 /** Returns one view for each Consul node, sorted by name. */
 export function viewsOf(inputs: ViewInputs): NodeView[] {
   const views = [...inputs.nodes].sort((a, b) => (a.node < b.node ? -1 : 1)).map((node) => viewOfNode(node, inputs));
-  believeAnswers(views, inputs.clock.nowMs());
+  preferProbeReplies(views, inputs.clock.nowMs());
   return views;
 }
 
@@ -276,7 +282,7 @@ function viewOfNode(node: CatalogNode, inputs: ViewInputs): NodeView {
   const entry = inputs.registry.byNode(node.node);
   const { key } = entry?.verified ?? (state?.ok === true ? state.verified : {});
   Object.assign(view, presenceOf(node.node, key?.hex, inputs), node.node === inputs.own && { alive: true });
-  if (entry === undefined || !isShown(view.trust)) return view;
+  if (entry === undefined || !hasVisibleValues(view.trust)) return view;
   view.beacon = entry.verified;
   const rotations = inputs.pins.rotationsOf(node.node, node.datacenter);
   if (rotations.at(-1)?.newKey === entry.verified.key.hex) view.rotations = rotations;
@@ -288,7 +294,7 @@ function viewOfNode(node: CatalogNode, inputs: ViewInputs): NodeView {
 function presenceOf(
   node: string,
   key: string | undefined,
-  { own, registry: { sidecars }, removed, knowsNodes, reach }: ViewInputs,
+  { own, registry: { sidecars }, removed, isCatalogCurrent: knowsNodes, reach }: ViewInputs,
 ): Pick<NodeView, "alive" | "fault"> {
   const { answeredAtMs, silentSinceMs } = reach?.get(key ?? "") ?? {};
   const found = sidecars?.get(node);
@@ -313,7 +319,7 @@ function presenceOf(
  * Downgrades "sidecar-down" to "unhealthy" in its first minute if the sidecar still replies to all peers' probes. A
  * Consul agent that has stalled needs a moment to see its sidecar's TTL pass again.
  */
-export function believeAnswers(views: readonly NodeView[], nowMs: number): void {
+export function preferProbeReplies(views: readonly NodeView[], nowMs: number): void {
   let links: readonly LinkView[] | undefined;
   for (const view of views) {
     const { name, fault } = view;

@@ -1,5 +1,5 @@
 /** Builds the parts that show the cluster: the list of nodes, the web page's state, and this node's diagnosis. */
-import { judged } from "../../beacon/quality/judged.js";
+import { withPeerMeasurements } from "../../beacon/quality/judged.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { type Loops, onTick } from "../../runtime/loops.js";
 import { writeHistory } from "../probe/links/history-file.js";
@@ -7,7 +7,7 @@ import type { SidecarContext } from "../inputs.js";
 import type { Probe } from "../probe/create.js";
 import type { Watch } from "../watch/create.js";
 import { ClusterView } from "./cluster-view.js";
-import { type HistoryKeeperDeps, keepHistory } from "../probe/links/link-history.js";
+import { type HistoryKeeperDeps, recordHistory } from "../probe/links/link-history.js";
 import { HealthMetrics } from "./health-metrics.js";
 import { LiveView } from "./live-state.js";
 import { OwnDiagnosis } from "./own-diagnosis.js";
@@ -60,7 +60,7 @@ export function createView(
     onRemoved: (nodes) =>
       logger.warn({ nodes }, "nodes are no longer in Consul's catalog: they left, or Consul removed them as dead"),
     score: (views) => {
-      const scored = judged(views, clock.nowMs(), view.cache);
+      const scored = withPeerMeasurements(views, clock.nowMs(), view.cache);
       reportOwnReputation(scored.find(({ state }) => state?.key.hex === self.key)?.reputation);
       return scored;
     },
@@ -74,19 +74,19 @@ export function createView(
   const historyDeps: HistoryKeeperDeps = {
     history,
     clock,
-    own: () => ({ node: self.nodeRef?.node ?? "", halves: probe.halves() }),
+    own: () => ({ node: self.nodeRef?.node ?? "", halves: probe.linkReports() }),
     nodes: async () => (keepsAllLinks() ? view.list() : []),
     keep: (all) => writeHistory(settings.stateDir, all),
     onKept: consulHealth.health("link history on disk").onResult,
   };
   const diagnosis = new OwnDiagnosis({ clock, self, peerRecords: watch.peerRecords });
-  metrics.showTroubles(new HealthMetrics({ clock, probe, view, diagnosis }));
+  metrics.setFaultSources(new HealthMetrics({ clock, probe, view, diagnosis }));
   return {
     view,
     diagnosis,
     live: new LiveView({
       nodes: () => view.list(),
-      silent: () => view.silent(),
+      outages: () => view.outages(),
       cache: view.cache,
       history,
       clock,
@@ -99,7 +99,7 @@ export function createView(
       "own diagnosis": onTick(clock, settings.measureIntervalMs, (until) => diagnosis.update(until), {
         onResult: consulHealth.health("consul records for the diagnosis").onResult,
       }),
-      "link history": (until) => keepHistory(historyDeps, until),
+      "link history": (until) => recordHistory(historyDeps, until),
     },
   };
 }

@@ -1,5 +1,5 @@
 /** Computes the metrics on link faults and on the cluster's health when Prometheus scrapes them. */
-import { type Verdict, verdictOf } from "../../beacon/diagnosis/verdict.js";
+import { type ClusterHealth, clusterHealthOf } from "../../beacon/diagnosis/verdict.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Probe } from "../probe/create.js";
 import type { ClusterView } from "./cluster-view.js";
@@ -10,19 +10,19 @@ const CACHE_TTL_PER_NODE_MS = 30;
 
 export interface HealthMetricsDeps {
   clock: Pick<Clock, "nowMs" | "monoMs">;
-  probe: Pick<Probe, "halves">;
-  view: Pick<ClusterView, "peek" | "silent" | "cache">;
+  probe: Pick<Probe, "linkReports">;
+  view: Pick<ClusterView, "peek" | "outages" | "cache">;
   diagnosis: Pick<OwnDiagnosis, "current">;
 }
 
 export class HealthMetrics {
-  #cached: { untilMs: number; verdict: Verdict } | undefined;
+  #cached: { untilMs: number; verdict: ClusterHealth } | undefined;
 
   constructor(private readonly deps: HealthMetricsDeps) {}
 
   /** Returns the open faults of each link of this node that has been checked for faults. */
   links() {
-    return this.deps.probe.halves().flatMap(({ peer, faults }) => {
+    return this.deps.probe.linkReports().flatMap(({ peer, faults }) => {
       if (faults === undefined) return [];
       return [{ peer, found: faults.filter(({ untilMs }) => untilMs === undefined).map(({ what }) => what) }];
     });
@@ -48,13 +48,13 @@ export class HealthMetrics {
   }
 
   /** A scrape does not start the cluster watch, or else every scraped sidecar would watch all the time. */
-  async #clusterVerdict(): Promise<Verdict | undefined> {
+  async #clusterVerdict(): Promise<ClusterHealth | undefined> {
     const { clock, view } = this.deps;
     if (this.#cached !== undefined && clock.monoMs() < this.#cached.untilMs) return this.#cached.verdict;
     const nodes = await view.peek();
     if (nodes === undefined) return undefined;
     const nowMs = clock.nowMs();
-    const verdict = verdictOf({ nodes, silent: view.silent(), nowMs, links: view.cache.links(nodes, nowMs) });
+    const verdict = clusterHealthOf({ nodes, silent: view.outages(), nowMs, links: view.cache.links(nodes, nowMs) });
     this.#cached = { untilMs: clock.monoMs() + nodes.length * CACHE_TTL_PER_NODE_MS, verdict };
     return verdict;
   }

@@ -5,11 +5,11 @@
 import { ClusterCache } from "../../beacon/quality/cluster-cache.js";
 import { type LinkView, plainState } from "../../beacon/quality/links.js";
 import { listedLinks } from "../../beacon/diagnosis/unanswered.js";
-import { type Verdict, verdictOf } from "../../beacon/diagnosis/verdict.js";
+import { type ClusterHealth, clusterHealthOf } from "../../beacon/diagnosis/verdict.js";
 import {
   bandwidthOf,
   isCurrent,
-  isShown,
+  hasVisibleValues,
   networkOf,
   NO_DATE,
   type NodeFault,
@@ -23,7 +23,7 @@ import { workloadName } from "../../beacon/records/workload-name.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { LinkHistory } from "../probe/links/link-history.js";
-import { momentOf } from "../probe/links/link-history.js";
+import { stepStatsOf } from "../probe/links/link-history.js";
 
 /**
  * The web page gets these values for one node. Unknown values are absent, and units are those of the signed records.
@@ -71,7 +71,7 @@ export interface LiveState {
   atMs: number;
   /** This is the name of the node that serves the page. */
   self: string;
-  verdict: Verdict;
+  verdict: ClusterHealth;
   silent: DependencyOutage[];
   nodes: LiveNode[];
   links: LiveLink[];
@@ -79,7 +79,7 @@ export interface LiveState {
 
 export interface LiveViewDeps {
   nodes: () => Promise<NodeView[]>;
-  silent: () => DependencyOutage[];
+  outages: () => DependencyOutage[];
   cache?: ClusterCache;
   history: LinkHistory;
   clock: Pick<Clock, "nowMs" | "monoMs">;
@@ -99,13 +99,13 @@ export class LiveView {
   constructor(private readonly deps: LiveViewDeps) {}
 
   /** Returns how long a state is cached. The time grows with the cluster, as does the cost of building one. */
-  get everyMs(): number {
+  get refreshIntervalMs(): number {
     return Math.max(MIN_CACHE_TTL_MS, this.#nodeCount * CACHE_TTL_PER_NODE_MS);
   }
 
   state(): Promise<LiveState> {
     const atMs = this.deps.clock.monoMs();
-    const isDue = this.deps.signal?.aborted !== true && atMs - (this.#latest?.atMs ?? 0) >= this.everyMs;
+    const isDue = this.deps.signal?.aborted !== true && atMs - (this.#latest?.atMs ?? 0) >= this.refreshIntervalMs;
     if (this.#latest === undefined || isDue) {
       this.#latest = { atMs, state: this.#build() };
       this.#latest.state.catch(() => (this.#latest = undefined));
@@ -119,14 +119,14 @@ export class LiveView {
     this.#nodeCount = views.length;
     const nowMs = clock.nowMs();
     const indexes = new Map(views.map(({ name }, index) => [name, index]));
-    const [silent, contradictions, measured] = [this.deps.silent(), evidence(), cache.links(views, nowMs)];
+    const [silent, contradictions, measured] = [this.deps.outages(), evidence(), cache.links(views, nowMs)];
     // Unless a feature reads the whole cluster, the history of other nodes' links is recorded only while a page is
     // open.
     history.add(
       nowMs,
-      measured.map((link) => [link.a.name, link.b.name, momentOf(link)]),
+      measured.map((link) => [link.a.name, link.b.name, stepStatsOf(link)]),
     );
-    const verdict = verdictOf({ nodes: views, silent, nowMs, links: measured });
+    const verdict = clusterHealthOf({ nodes: views, silent, nowMs, links: measured });
     return {
       atMs: nowMs,
       self: self(),
@@ -163,7 +163,7 @@ function liveLink(link: LinkView, indexes: ReadonlyMap<string, number>): LiveLin
 
 function liveNode(view: NodeView, evidence: readonly Evidence[]): LiveNode {
   const { name, datacenter, address, trust, detail, alive, fault, reputation, capacity } = view;
-  const shown = isShown(trust);
+  const shown = hasVisibleValues(trust);
   const beacon = shown ? view.beacon : undefined;
   const { record } = beacon ?? {};
   const state = shown ? view.state?.record : undefined;

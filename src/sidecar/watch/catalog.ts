@@ -3,7 +3,7 @@
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { CHECK_ID, META_SEALED, pinKey, pinsPrefix, SERVICE_NAME } from "../../beacon/records/consul-documents.js";
-import { type Followed, parsePin, type Pin, type PinStore } from "../../beacon/trust/pins.js";
+import { type RotationResult, parsePin, type Pin, type PinStore } from "../../beacon/trust/pins.js";
 import type { NodeFault } from "../../beacon/trust/node-view.js";
 import type { Registry, SidecarNodes } from "../../beacon/trust/registry.js";
 import { reject } from "../../beacon/records/rejection.js";
@@ -12,12 +12,12 @@ import {
   type Consistency,
   type ConsulApi,
   ConsulError,
-  type Read,
+  type ReadResult,
   type ReadOptions,
   type ServiceInstance,
 } from "../../agents/consul/api.js";
 import type { RecordIntake } from "./record-intake.js";
-import { nodeInstances } from "../../agents/consul/complete-read.js";
+import { readServiceInstances } from "../../agents/consul/complete-read.js";
 import type { RotationReader } from "./rotation-reader.js";
 
 /** A pin has about 200 bytes; a larger value is not one. */
@@ -30,8 +30,8 @@ const MAX_PIN_BYTES = 4_096;
 export function readInstances(
   consul: Pick<ConsulApi, "serviceInstances" | "nodes">,
   options: BlockingOptions & { node?: string } = {},
-): Promise<Read<ServiceInstance[]>> {
-  return nodeInstances(consul, SERVICE_NAME, `node:read, or service:read on "${SERVICE_NAME}"`, {
+): Promise<ReadResult<ServiceInstance[]>> {
+  return readServiceInstances(consul, SERVICE_NAME, `node:read, or service:read on "${SERVICE_NAME}"`, {
     ...options,
     serviceId: SERVICE_NAME,
   });
@@ -79,7 +79,7 @@ const YIELD_EVERY = 32;
  * Passes the instances' health to the registry and their beacons to the intake. Invalid metadata affects only its own
  * node. `nowMs` is Unix time.
  */
-export async function takeIn(
+export async function ingestInstances(
   instances: readonly ServiceInstance[],
   datacenter: string,
   registry: Registry,
@@ -101,14 +101,14 @@ export async function takeIn(
  * Updates the local pins from KV and applies key rotations. `lacks` is set if the token may not read all pins, which is
  * the only case in which a node's key is trusted on first use. Rejects with ConsulError.
  */
-export async function learnPins(
+export async function syncPins(
   consul: Pick<ConsulApi, "kvList" | "kvKeys">,
   datacenter: string,
   { pins, rotations }: { pins: PinStore; rotations: RotationReader },
   options: ReadOptions = {},
-): Promise<{ followed: Followed; lacks?: ConsulError }> {
+): Promise<{ followed: RotationResult; lacks?: ConsulError }> {
   let read = await unlessForbidden(readPins(consul, datacenter, options), (lacks) => ({ pins: [], lacks }));
-  if (read.lacks === undefined && pins.gone(datacenter, read.pins).length > 0) {
+  if (read.lacks === undefined && pins.deletedPins(datacenter, read.pins).length > 0) {
     // A stale server may lack a new pin, so only the leader can confirm that a pin is gone.
     read = await readPins(consul, datacenter, { ...options, consistency: "consistent" });
   }
@@ -129,7 +129,7 @@ export async function syncPinOf(
   { node, datacenter }: { node: string; datacenter: string },
   { pins, rotations }: { pins: PinStore; rotations: RotationReader },
   options: ReadOptions = {},
-): Promise<Followed> {
+): Promise<RotationResult> {
   const read = async (consistency: Consistency): Promise<Pin | null> => {
     const { value } = await consul.kvGet(pinKey(datacenter, node), { ...options, consistency });
     const pin = value === null ? null : parsePin(Buffer.from(value.value).toString("utf8"), { node, datacenter });

@@ -3,7 +3,7 @@
  * peers (peer-records.ts). It reads the whole cluster only on demand (on-demand-watch.ts).
  */
 import { join } from "node:path";
-import { readUpTo, SMALL_FILE_BYTES } from "../../agents/read-file.js";
+import { readFileUpTo, MAX_SMALL_FILE_BYTES } from "../../agents/read-file.js";
 import type { Signed } from "../../beacon/records/envelope.js";
 import type { Beacon } from "../../beacon/records/record.js";
 import { AllowListStore } from "../../beacon/trust/allow-list.js";
@@ -12,7 +12,7 @@ import { Registry } from "../../beacon/trust/registry.js";
 import { TrustPolicy } from "../../beacon/trust/trust-policy.js";
 import { type Loops, onTick } from "../../runtime/loops.js";
 import type { Reconcilers } from "../../runtime/reconcilers.js";
-import { readPrivate, removeLeftovers, writeAtomically } from "../disk/atomic-file.js";
+import { readPrivate, removeStaleTemporaryFiles, writeAtomically } from "../disk/atomic-file.js";
 import { readEvidence, writeEvidence } from "../disk/evidence-file.js";
 import { PinFile } from "../disk/pin-file.js";
 import { removeObsoleteFiles } from "../earlier-releases.js";
@@ -167,7 +167,7 @@ export function createWatch(
       read: () => readPrivate(join(stateDir, ALLOW_LIST_FILE)),
       write: (document) => void writeAtomically(join(stateDir, ALLOW_LIST_FILE), document),
     },
-    file: () => (settings.allowListFile === "" ? null : readUpTo(settings.allowListFile, SMALL_FILE_BYTES)),
+    file: () => (settings.allowListFile === "" ? null : readFileUpTo(settings.allowListFile, MAX_SMALL_FILE_BYTES)),
     metrics,
     logger,
     health: consulHealth.health("consul allow-list"),
@@ -198,7 +198,7 @@ export function createWatch(
     reconcilers: {
       "pinned keys on disk": async () => savedPins.reconcile(),
       "temporary files": async () => {
-        removeLeftovers(stateDir, clock.nowMs());
+        removeStaleTemporaryFiles(stateDir, clock.nowMs());
         removeObsoleteFiles(stateDir);
       },
     },
@@ -206,7 +206,7 @@ export function createWatch(
       sources: onTick(
         clock,
         () => consulHealth.pollIntervalMs,
-        (until) => consulHealth.look(until),
+        (until) => consulHealth.poll(until),
       ),
       "own place": onTick(clock, settings.measureIntervalMs, (until) => selfCheck.check(until), {
         onResult: consulHealth.health("consul own record").onResult,

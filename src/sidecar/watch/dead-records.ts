@@ -3,16 +3,16 @@
  * take over their names. Traffic reports, decisions and policies also stay.
  */
 import type { ConsulApi, ReadOptions } from "../../agents/consul/api.js";
-import { folderNames, requireComplete } from "../../agents/consul/complete-read.js";
+import { listSubPrefixes, requireComplete } from "../../agents/consul/complete-read.js";
 import { applyInOrder } from "../../agents/consul/kv-transactions.js";
 import { NODES_PREFIX, stateKey } from "../../beacon/records/consul-documents.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Self } from "../self/self.js";
 import { verifyStoredState } from "./received-records.js";
 
-export const GONE_DAYS = 7;
+export const DEAD_AFTER_DAYS = 7;
 /** One call deletes the records of at most this many nodes. */
-export const MOST_HOSTS = 100;
+export const MAX_NODES_PER_CLEANUP = 100;
 
 type ConsulKv = Pick<ConsulApi, "nodes" | "kvGet" | "kvKeys" | "kvPut" | "kvDelete" | "kvTxn">;
 
@@ -32,17 +32,17 @@ export async function removeDeadRecords(
   { nowMs, dryRun = false, ...options }: DeadRecordsOptions,
 ): Promise<string[]> {
   const consistent = { ...options, consistency: "consistent" } as const;
-  const storedNodes = await folderNames(consul, NODES_PREFIX, consistent);
+  const storedNodes = await listSubPrefixes(consul, NODES_PREFIX, consistent);
   const { value: nodes } = await requireComplete(consul.nodes(consistent), "catalog.nodes", "node:read");
   const inCatalog = new Set(nodes.map(({ node }) => node));
   const removed: string[] = [];
   for (const node of storedNodes.filter((name) => !inCatalog.has(name))) {
-    if (removed.length === MOST_HOSTS) break;
+    if (removed.length === MAX_NODES_PER_CLEANUP) break;
     const { value } = await consul.kvGet(stateKey(node), options);
     const opened = verifyStoredState(value, { node, datacenter: options.datacenter });
     if (!opened.ok) continue;
     const { issuedAtMs, validityMs } = opened.verified.record;
-    if (nowMs - issuedAtMs - validityMs <= GONE_DAYS * 86_400_000) continue;
+    if (nowMs - issuedAtMs - validityMs <= DEAD_AFTER_DAYS * 86_400_000) continue;
     if (!dryRun) {
       const { value: stored } = await consul.kvKeys(`${NODES_PREFIX}${node}/`, options);
       // The state is deleted last, so that the next call finishes the job after a failure.
@@ -70,7 +70,7 @@ export interface DeadRecordsCleanupDeps {
  * Deletes dead records if this sidecar is the placement leader. It does nothing if Consul has ACLs, because only an
  * operator's token may delete them, or if the local clock is wrong, because all records could seem old. Never rejects.
  */
-export async function removeAsLeader(deps: DeadRecordsCleanupDeps, signal: AbortSignal): Promise<void> {
+export async function removeDeadRecordsIfLeader(deps: DeadRecordsCleanupDeps, signal: AbortSignal): Promise<void> {
   const { consul, clock, self, leader, logger } = deps;
   const { nodeRef, problems } = self;
   if (nodeRef === undefined || !leader.isLeading || problems.has("clock")) return;

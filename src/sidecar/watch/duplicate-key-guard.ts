@@ -10,7 +10,7 @@
  * even publish the last record.
  */
 import { compareOrder, type Beacon, type RecordHeader } from "../../beacon/records/record.js";
-import { type Contradiction, duplicateProcess, isInverted } from "../../beacon/trust/evidence.js";
+import { type Contradiction, duplicateProcess, isOutOfOrder } from "../../beacon/trust/evidence.js";
 import { pinKey } from "../../beacon/records/consul-documents.js";
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
@@ -88,7 +88,7 @@ export class DuplicateKeyGuard {
     this.#otherBeacon = undefined;
     const proof = isSameNode
       ? [beacon, ...this.#signed.values()].find(
-          (own) => own.record.node === other.record.node && isInverted(own, other),
+          (own) => own.record.node === other.record.node && isOutOfOrder(own, other),
         )
       : beacon;
     if (proof !== undefined) this.deps.keepEvidence(duplicateProcess(proof, other));

@@ -7,12 +7,12 @@
 import { NODES_PREFIX } from "../../beacon/records/consul-documents.js";
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
-import { DIGEST_FOLDER, digestsIn, peerId, type RecordDigest } from "../../beacon/records/record-digest.js";
-import { isShown } from "../../beacon/trust/node-view.js";
-import { trustAfter, type TrustState } from "../../beacon/trust/trust-state.js";
+import { DIGEST_SUBPREFIX, parseDigests, peerId, type RecordDigest } from "../../beacon/records/record-digest.js";
+import { hasVisibleValues } from "../../beacon/trust/node-view.js";
+import { trustStateForRejection, type TrustState } from "../../beacon/trust/trust-state.js";
 import type { TrustPolicy } from "../../beacon/trust/trust-policy.js";
 import { type ConsulApi, ConsulError, type Member } from "../../agents/consul/api.js";
-import { forEachOf } from "../../agents/for-each-of.js";
+import { forEachConcurrently } from "../../agents/for-each-of.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { NodeRef, Self } from "../self/self.js";
 import type { StateStore } from "./state-store.js";
@@ -106,11 +106,11 @@ export class PeerRecords {
       .catch((error: unknown) => {
         // A node has flooded its prefix with keys, so the digest keys are left out of the list.
         if (error instanceof ConsulError && error.code === "too-large")
-          return this.deps.consul.kvKeys(NODES_PREFIX, { ...options, separator: DIGEST_FOLDER });
+          return this.deps.consul.kvKeys(NODES_PREFIX, { ...options, separator: DIGEST_SUBPREFIX });
         throw error;
       });
     // A node that was removed for good may have left its record in KV.
-    this.#digests = new Map([...digestsIn(keys)].filter(([node]) => this.#members?.has(node) !== false));
+    this.#digests = new Map([...parseDigests(keys)].filter(([node]) => this.#members?.has(node) !== false));
   }
 
   /**
@@ -141,7 +141,7 @@ export class PeerRecords {
         ((this.#trustedState(node) === undefined || unresponsive(node)) && this.deps.clock.monoMs() >= entry.retryAtMs)
       );
     });
-    await forEachOf(due, READ_CONCURRENCY, (node) => this.#read(node, signal));
+    await forEachConcurrently(due, READ_CONCURRENCY, (node) => this.#read(node, signal));
     return hasChanges || due.length > 0;
   }
 
@@ -166,7 +166,7 @@ export class PeerRecords {
     if (nodeRef === undefined) return { records: [], knownUntilMs: undefined };
     const read = (node: string) => states.readNode(node, nodeRef.datacenter, { consistency: "stale", signal });
     const peers = [...new Set(nodes)].filter((node) => this.#trustedState(node) !== undefined);
-    await forEachOf(peers, READ_CONCURRENCY, read);
+    await forEachConcurrently(peers, READ_CONCURRENCY, read);
     await read(nodeRef.node);
     return {
       records: peers.flatMap((node) => (states.get(node)?.ok === true ? (this.#trustedState(node) ?? []) : [])),
@@ -233,7 +233,7 @@ export class PeerRecords {
       if (trust.trustOf(state.verified).trust === "first-use") trust.firstUse(state.verified);
     }
     const backoffMs = Math.min(MAX_BACKOFF_MS, 2 * (this.#entries.get(node)?.backoffMs ?? MIN_BACKOFF_MS / 2));
-    const refused = state === undefined ? "unverified" : state.ok ? undefined : trustAfter(state.reason);
+    const refused = state === undefined ? "unverified" : state.ok ? undefined : trustStateForRejection(state.reason);
     this.#entries.set(node, { digest, refused, retryAtMs: clock.monoMs() + backoffMs, backoffMs });
   }
 
@@ -241,6 +241,6 @@ export class PeerRecords {
     const state = this.deps.states.lastGood(node);
     if (state === undefined || this.#entries.get(node)?.refused !== undefined) return undefined;
     const { trust, refused } = this.deps.trust.trustOf(state);
-    return isShown(trust) && refused !== "unpinned" ? state : undefined;
+    return hasVisibleValues(trust) && refused !== "unpinned" ? state : undefined;
   }
 }

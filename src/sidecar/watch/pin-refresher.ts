@@ -3,7 +3,7 @@ import { type ConsulApi, ConsulError, type ServiceInstance } from "../../agents/
 import type { PinStore } from "../../beacon/trust/pins.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Cadence } from "../self/cadence.js";
-import { learnPins } from "./catalog.js";
+import { syncPins } from "./catalog.js";
 import type { RotationReader } from "./rotation-reader.js";
 import type { WatchTelemetry } from "./watch-telemetry.js";
 
@@ -53,8 +53,8 @@ export class PinRefresher {
     const retryMs = Math.min(self.cadence.publishIntervalMs, backoffMs);
     try {
       const options = { consistency: "stale", signal } as const;
-      const { followed, lacks } = await learnPins(consul, datacenter, { pins, rotations }, options);
-      const isPinMissing = instances.some(({ node }) => pins.awaits(node, datacenter));
+      const { followed, lacks } = await syncPins(consul, datacenter, { pins, rotations }, options);
+      const isPinMissing = instances.some(({ node }) => pins.isAwaitingPin(node, datacenter));
       this.#intervalMs = isPinMissing ? retryMs : self.cadence.publishIntervalMs;
       observer.pinsRead(lacks);
       observer.followed(followed);

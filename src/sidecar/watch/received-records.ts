@@ -23,7 +23,7 @@ const TRUST_DEPENDENT: ReadonlySet<RejectReason> = new Set([
 ]);
 
 /** Caches the verification results of one kind of record, by the location from which each was read. */
-export class ReceivedRecords<T extends { ok: true }> {
+export class VerificationCache<T extends { ok: true }> {
   /** The map is keyed by location, with the most recently read one last. */
   readonly #results = new Map<string, { contents: string; trust: string; result: T | Rejection }>();
 

@@ -2,7 +2,7 @@
 import { metaMismatch } from "../../beacon/records/consul-documents.js";
 import {
   BEACON,
-  keyIn,
+  unverifiedKeyOf,
   type Signed,
   type Verified,
   verifyRecord,
@@ -12,7 +12,7 @@ import type { Beacon } from "../../beacon/records/record.js";
 import { reject, type Rejection } from "../../beacon/records/rejection.js";
 import type { Admission, Carrier, Registry } from "../../beacon/trust/registry.js";
 import type { Clock } from "../../runtime/clock.js";
-import { ReceivedRecords } from "./received-records.js";
+import { VerificationCache } from "./received-records.js";
 
 export interface RecordIntakeObserver {
   accepted(carrier: Carrier, node: string, change: "new" | "newer"): void;
@@ -39,7 +39,7 @@ const MAX_CACHE_ENTRIES = 10_000;
 
 export class RecordIntake {
   /** Events have their own cache, so that a flood of invented keys cannot evict the catalog's results. */
-  readonly #caches: Record<"catalog" | "events", ReceivedRecords<Accepted>>;
+  readonly #caches: Record<"catalog" | "events", VerificationCache<Accepted>>;
 
   constructor(
     private readonly registry: Registry,
@@ -47,7 +47,7 @@ export class RecordIntake {
     private readonly observer: RecordIntakeObserver,
   ) {
     const isHeld = ({ entry }: Accepted) => registry.byNode(entry.verified.record.node) !== undefined;
-    const records = () => new ReceivedRecords(MAX_CACHE_ENTRIES, () => registry.trustVersion, isHeld);
+    const records = () => new VerificationCache(MAX_CACHE_ENTRIES, () => registry.trustVersion, isHeld);
     this.#caches = { catalog: records(), events: records() };
   }
 
@@ -56,7 +56,7 @@ export class RecordIntake {
     const { carrier, node, meta } = origin;
     const [records, at] =
       node === undefined
-        ? [this.#caches.events, Buffer.from(keyIn(BEACON, bytes) ?? "").toString("hex")]
+        ? [this.#caches.events, Buffer.from(unverifiedKeyOf(BEACON, bytes) ?? "").toString("hex")]
         : [this.#caches.catalog, node];
     const { result, isNew } = records.read(at, [bytes, JSON.stringify(meta ?? {})], () => this.#verify(bytes, origin));
     if (result.ok && !isNew) return undefined;

@@ -4,11 +4,11 @@
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { ConsulApi, ReadOptions } from "../../agents/consul/api.js";
-import { nodeFolders, readFolder } from "../../agents/consul/complete-read.js";
+import { readNodePrefixes, readNodePrefix } from "../../agents/consul/complete-read.js";
 import { documentFields, rotationsPrefix } from "../../beacon/records/consul-documents.js";
 import { readRotationDocument, type Rotation, verifyRotation } from "../../beacon/records/rotation.js";
 import { reject } from "../../beacon/records/rejection.js";
-import { ReceivedRecords } from "./received-records.js";
+import { VerificationCache } from "./received-records.js";
 
 /** A rotation has about 1,200 bytes; a larger value is not one. */
 const MAX_DOCUMENT_BYTES = 4_096;
@@ -18,7 +18,7 @@ const MAX_ROTATIONS_PER_NODE = 256;
 const YIELD_EVERY = 16;
 
 export class RotationReader {
-  readonly #records = new ReceivedRecords<{ ok: true; rotation: Rotation }>();
+  readonly #records = new VerificationCache<{ ok: true; rotation: Rotation }>();
 
   /** Returns the valid rotations of all nodes, or only those of `onlyNode`. Rejects with ConsulError. */
   async read(
@@ -33,8 +33,8 @@ export class RotationReader {
     const read = new Map<string, Rotation | null>();
     const countByNode = new Map<string, number>();
     for await (const { value: entries } of onlyNode === undefined
-      ? nodeFolders(consul, prefix, limited)
-      : [await readFolder(consul, prefix, onlyNode, limited)]) {
+      ? readNodePrefixes(consul, prefix, limited)
+      : [await readNodePrefix(consul, prefix, onlyNode, limited)]) {
       for (const { key, value } of entries) {
         const node = key.slice(prefix.length, key.indexOf("/", prefix.length));
         const count = (countByNode.get(node) ?? 0) + 1;

@@ -10,24 +10,35 @@
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { ConsulApi, ReadOptions } from "../../agents/consul/api.js";
-import { type NodeFolders, nodeFolders, readFolder, requireComplete } from "../../agents/consul/complete-read.js";
+import {
+  type NodeKvEntries,
+  readNodePrefixes,
+  readNodePrefix,
+  requireComplete,
+} from "../../agents/consul/complete-read.js";
 import {
   batchesPrefix,
-  knownKey,
+  acknowledgementKey,
   NODES_PREFIX,
   parseSignedDocument,
-  stateAgrees,
+  stateMatchesCopy,
   stateKey,
-  type Stored,
+  type StoredValue,
   withStoredBatches,
 } from "../../beacon/records/consul-documents.js";
-import { expiry, orderFault, STATE, type Verified, verifyRecord } from "../../beacon/records/envelope.js";
+import {
+  rejectIfExpired,
+  rejectIfOutOfOrder,
+  STATE,
+  type Verified,
+  verifyRecord,
+} from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
 import { reject, type Rejection } from "../../beacon/records/rejection.js";
 import { NO_DATE } from "../../beacon/trust/node-view.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
-import { ReceivedRecords } from "./received-records.js";
+import { VerificationCache } from "./received-records.js";
 
 /** The limit is Consul's default for a KV value, so no sidecar writes a larger one. */
 const VALUE_LIMIT = { maxValueBytes: 512 * 1024 };
@@ -55,7 +66,7 @@ export interface StateStoreObserver {
 export class StateStore {
   /** The map is keyed by node name. `result` is undefined if KV had no state at the last read. */
   readonly #entries = new Map<string, { result: StateResult | undefined; good: Verified<NodeState> | undefined }>();
-  readonly #records = new ReceivedRecords<AcceptedState>();
+  readonly #records = new VerificationCache<AcceptedState>();
   /**
    * The map holds the newest accepted state of each node and key until it expires, to detect replays. `whole` is that
    * state with its workloads, or undefined if its batches were missing.
@@ -74,7 +85,7 @@ export class StateStore {
    */
   get(node: string): StateResult | undefined {
     const result = this.#entries.get(node)?.result;
-    const expired = result?.ok === true ? expiry(result.verified.record, this.clock.nowMs()) : undefined;
+    const expired = result?.ok === true ? rejectIfExpired(result.verified.record, this.clock.nowMs()) : undefined;
     if (expired === undefined || result?.ok !== true) return result;
     return omitUndefined({ ...(result.fault ?? expired), knownUntilMs: result.knownUntilMs });
   }
@@ -89,12 +100,12 @@ export class StateStore {
   /** Reads the states of all nodes, or of those in `only`. Rejects with ConsulError. */
   async read(datacenter: string, options: ReadOptions & { only?: ReadonlySet<string> } = {}): Promise<void> {
     const found = new Set<string>();
-    for await (const response of nodeFolders(this.consul, NODES_PREFIX, { ...options, ...VALUE_LIMIT }))
+    for await (const response of readNodePrefixes(this.consul, NODES_PREFIX, { ...options, ...VALUE_LIMIT }))
       for (const node of await this.#ingest(response, datacenter)) found.add(node);
     for (const [node, { good }] of this.#entries) {
       if (found.has(node)) continue;
       this.#store(node, undefined);
-      if (good !== undefined && expiry(good.record, this.clock.nowMs()) === undefined) found.add(node);
+      if (good !== undefined && rejectIfExpired(good.record, this.clock.nowMs()) === undefined) found.add(node);
     }
     this.keepOnly(found);
   }
@@ -104,7 +115,7 @@ export class StateStore {
    * ConsulError.
    */
   async readNode(node: string, datacenter: string, options: ReadOptions = {}): Promise<void> {
-    const nodeEntries = await readFolder(this.consul, NODES_PREFIX, node, { ...options, ...VALUE_LIMIT });
+    const nodeEntries = await readNodePrefix(this.consul, NODES_PREFIX, node, { ...options, ...VALUE_LIMIT });
     const hasState = (await this.#ingest(nodeEntries, datacenter)).includes(node);
     const result = hasState ? this.#entries.get(node)?.result : undefined;
     this.#entries.set(node, { result, good: result?.ok === true ? result.verified : this.lastGood(node) });
@@ -115,7 +126,7 @@ export class StateStore {
     this.#records.keepOnly(nodes);
     for (const node of this.#entries.keys()) if (!nodes.has(node)) this.#entries.delete(node);
     for (const [nodeAndKey, { signed }] of this.#newest)
-      if (expiry(signed.record, this.clock.nowMs()) !== undefined) this.#newest.delete(nodeAndKey);
+      if (rejectIfExpired(signed.record, this.clock.nowMs()) !== undefined) this.#newest.delete(nodeAndKey);
   }
 
   #store(node: string, result: StateResult | undefined): void {
@@ -124,7 +135,7 @@ export class StateStore {
   }
 
   /** Verifies and stores the states in one KV response, and returns the names of their nodes. */
-  async #ingest(response: NodeFolders, datacenter: string): Promise<string[]> {
+  async #ingest(response: NodeKvEntries, datacenter: string): Promise<string[]> {
     const { excessive } = response;
     if (excessive !== undefined) {
       const detail = `more is stored below ${NODES_PREFIX}${excessive}/ than is read for one node`;
@@ -136,26 +147,29 @@ export class StateStore {
       "kv.list",
       `key:read below "${NODES_PREFIX}"`,
     );
-    const entriesByNode = new Map<string, Map<string, Stored>>();
-    const put = (key: string, value: Stored) => {
+    const entriesByNode = new Map<string, Map<string, StoredValue>>();
+    const put = (key: string, value: StoredValue) => {
       const node = key.slice(NODES_PREFIX.length).split("/", 1)[0] ?? "";
-      entriesByNode.set(node, (entriesByNode.get(node) ?? new Map<string, Stored>()).set(key, value));
+      entriesByNode.set(node, (entriesByNode.get(node) ?? new Map<string, StoredValue>()).set(key, value));
     };
     for (const { key, value } of entries) put(key, value);
     for (const key of oversized) put(key, "oversized");
     const stored = [...entriesByNode].filter(([node, nodeEntries]) => node !== "" && nodeEntries.has(stateKey(node)));
     for (const [i, [node, nodeEntries]] of stored.entries()) {
       if (i % YIELD_EVERY === YIELD_EVERY - 1) await nextTurn();
-      const result = withKnownUntil(this.#resultOf(node, datacenter, nodeEntries), nodeEntries.get(knownKey(node)));
+      const result = withKnownUntil(
+        this.#resultOf(node, datacenter, nodeEntries),
+        nodeEntries.get(acknowledgementKey(node)),
+      );
       if (result.knownUntilMs === NO_DATE && this.#entries.get(node)?.result?.knownUntilMs !== NO_DATE)
-        this.observer.onUndated?.(knownKey(node));
+        this.observer.onUndated?.(acknowledgementKey(node));
       this.#store(node, result);
     }
     return stored.map(([node]) => node);
   }
 
   /** Verifies a node's state, or returns the cached result. `stored` has the KV entries under the node's prefix. */
-  #resultOf(node: string, datacenter: string, stored: ReadonlyMap<string, Stored>): StateResult {
+  #resultOf(node: string, datacenter: string, stored: ReadonlyMap<string, StoredValue>): StateResult {
     const value = stored.get(stateKey(node));
     if (value === undefined || value === "oversized")
       return reject("oversized", `${stateKey(node)} has more than ${VALUE_LIMIT.maxValueBytes} bytes`);
@@ -172,18 +186,18 @@ export class StateStore {
     value: Uint8Array,
     node: string,
     datacenter: string,
-    stored: ReadonlyMap<string, Stored>,
+    stored: ReadonlyMap<string, StoredValue>,
   ): AcceptedState | Rejection {
     const document = parseSignedDocument(value);
     if (document === null) return reject("malformed-envelope", "the KV value is not a state document");
     const checked = verifyRecord(STATE, document.sealed, { nowMs: this.clock.nowMs(), datacenter, node });
     if (!checked.ok) return checked;
     const { verified } = checked;
-    if (!stateAgrees(document, verified))
+    if (!stateMatchesCopy(document, verified))
       return reject("readable-mismatch", "the readable state in KV differs from the signed one");
     const nodeAndKey = `${node} ${verified.key.hex}`;
     const newest = this.#newest.get(nodeAndKey);
-    const fault = newest === undefined ? undefined : orderFault(newest.signed, verified);
+    const fault = newest === undefined ? undefined : rejectIfOutOfOrder(newest.signed, verified);
     if (newest === undefined || fault === undefined) {
       const whole = withStoredBatches(verified, (key) => stored.get(key));
       this.#newest.set(nodeAndKey, { signed: verified, whole: whole.ok ? whole.verified : undefined });
@@ -197,7 +211,7 @@ export class StateStore {
   }
 }
 
-function withKnownUntil(result: StateResult, note: Stored | undefined): StateResult {
+function withKnownUntil(result: StateResult, note: StoredValue | undefined): StateResult {
   if (note === undefined) return result;
   return { ...result, knownUntilMs: note === "oversized" ? NO_DATE : parseDate(Buffer.from(note).toString().trim()) };
 }

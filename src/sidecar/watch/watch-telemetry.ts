@@ -1,5 +1,5 @@
 /** Turns events about other nodes' records and keys into metrics and log lines. */
-import type { Followed } from "../../beacon/trust/pins.js";
+import type { RotationResult } from "../../beacon/trust/pins.js";
 import type { Carrier, Registry } from "../../beacon/trust/registry.js";
 import type { Rejection, RejectReason } from "../../beacon/records/rejection.js";
 import type { Runtime } from "../../runtime/runtime.js";
@@ -47,7 +47,7 @@ export class WatchTelemetry {
     catalogRead: (error: unknown): void => this.consulHealth.reportRead("catalog", error),
     pinsRead: (error: unknown): void => this.consulHealth.reportRead("pins", error),
     /** Logs the pins that moved to a new key, and the keys that were rotated twice. */
-    followed: ({ moved, forks }: Followed): void => {
+    followed: ({ moved, forks }: RotationResult): void => {
       const { metrics, logger } = this.runtime;
       for (const { node, publicKey, formerKeys } of moved) {
         metrics.rotationsFollowed.inc();

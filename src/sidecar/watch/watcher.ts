@@ -3,17 +3,17 @@
  * keeps the pins up to date, and passes all beacons to the intake.
  */
 import { META_SEALED } from "../../beacon/records/consul-documents.js";
-import { BEACON, keyIn } from "../../beacon/records/envelope.js";
+import { BEACON, unverifiedKeyOf } from "../../beacon/records/envelope.js";
 import type { PinStore } from "../../beacon/trust/pins.js";
 import type { Registry } from "../../beacon/trust/registry.js";
 import type { Backoff } from "../../runtime/backoff.js";
-import { readInstances, takeIn } from "./catalog.js";
+import { readInstances, ingestInstances } from "./catalog.js";
 import type { Clock } from "../../runtime/clock.js";
 import { watchBlocking, type BlockingQueryOptions } from "../../runtime/loops.js";
 import type { Cadence } from "../self/cadence.js";
 import type { Self } from "../self/self.js";
 import type { WatchTelemetry } from "./watch-telemetry.js";
-import { type CatalogNode, type ConsulApi, type Read, type ServiceInstance } from "../../agents/consul/api.js";
+import { type CatalogNode, type ConsulApi, type ReadResult, type ServiceInstance } from "../../agents/consul/api.js";
 import { NO_INDEX, requireComplete } from "../../agents/consul/complete-read.js";
 import { type BlockingQuery, WatchedList } from "../../runtime/watched-list.js";
 import { PinRefresher } from "./pin-refresher.js";
@@ -139,13 +139,13 @@ export class Watcher {
     return Math.max(this.#minIntervalMs, pauseMs);
   }
 
-  #query(options: BlockingQueryOptions): Promise<Read<ServiceInstance[]>> {
+  #query(options: BlockingQueryOptions): Promise<ReadResult<ServiceInstance[]>> {
     if (this.#state.name !== "loading")
       this.#state = { name: "blocking", readAtMs: this.#state.readAtMs, sinceMs: this.deps.clock.monoMs() };
     return this.#readCatalog(options);
   }
 
-  async #onResponse({ value, index }: Read<ServiceInstance[]>, signal: AbortSignal): Promise<void> {
+  async #onResponse({ value, index }: ReadResult<ServiceInstance[]>, signal: AbortSignal): Promise<void> {
     const { clock, registry } = this.deps;
     this.#isReadNodeByNode = index === NO_INDEX;
     await this.#ingest(value, signal);
@@ -179,10 +179,10 @@ export class Watcher {
     let hasNewKey = false;
     for (const instance of instances) if (this.#noteBeacon(instance, datacenter)) hasNewKey = true;
     await this.#pinRefresher.refresh(datacenter, instances, hasNewKey, signal);
-    await takeIn(instances, datacenter, registry, intake, clock.nowMs());
+    await ingestInstances(instances, datacenter, registry, intake, clock.nowMs());
   }
 
-  async #readCatalog({ signal, index, waitMs = 0 }: BlockingQueryOptions): Promise<Read<ServiceInstance[]>> {
+  async #readCatalog({ signal, index, waitMs = 0 }: BlockingQueryOptions): Promise<ReadResult<ServiceInstance[]>> {
     const plain = { consistency: "stale", signal } as const;
     if (index === undefined) return readInstances(this.deps.consul, plain);
     const read = await readInstances(this.deps.consul, {
@@ -208,7 +208,7 @@ export class Watcher {
     this.#lastBeacons.set(node, text);
     this.#changed.add(node);
     if (this.deps.registry.sidecars?.has(node) !== true) return true;
-    const key = keyIn(BEACON, Buffer.from(text, "base64"));
+    const key = unverifiedKeyOf(BEACON, Buffer.from(text, "base64"));
     if (key === null) return false;
     const claim = { record: { node, datacenter }, key: { hex: Buffer.from(key).toString("hex") } };
     return this.deps.pins.trustOf(claim).refused === "pin-conflict";

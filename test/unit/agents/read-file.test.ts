@@ -3,10 +3,10 @@ import { execFileSync, spawn } from "node:child_process";
 import { mkdtempSync, rmSync, truncateSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { pemAt } from "../../../src/agents/pem.js";
-import { readJsonFile, readUpTo, tokenAt } from "../../../src/agents/read-file.js";
+import { readPemFile } from "../../../src/agents/pem.js";
+import { readJsonFile, readFileUpTo, readTokenFile } from "../../../src/agents/read-file.js";
 import { readPublicKeys } from "../../../src/runtime/key-files.js";
-import { settingsAt } from "../../../src/runtime/setting-values.js";
+import { readConfigFile } from "../../../src/runtime/setting-values.js";
 
 const folder = mkdtempSync(join(tmpdir(), "ibrl-read-file-"));
 afterAll(() => rmSync(folder, { recursive: true }));
@@ -19,20 +19,20 @@ const file = (content: string | Uint8Array): string => {
 describe("readFileUpTo", () => {
   test("reads a file of up to the limit, and rejects a larger one without reading it", () => {
     const path = file("x".repeat(200_000));
-    expect(readUpTo(path, 200_000).toString()).toBe("x".repeat(200_000));
-    expect(readUpTo(file(""), 10)).toEqual(Buffer.alloc(0));
+    expect(readFileUpTo(path, 200_000).toString()).toBe("x".repeat(200_000));
+    expect(readFileUpTo(file(""), 10)).toEqual(Buffer.alloc(0));
     truncateSync(path, 2 ** 40); // The file is larger than the machine's memory.
-    expect(() => readUpTo(path, 200_000)).toThrow(`${path}: is too large. The limit is 0.2 MB`);
+    expect(() => readFileUpTo(path, 200_000)).toThrow(`${path}: is too large. The limit is 0.2 MB`);
   });
 
   test("limits the size of token, key, certificate and settings files", () => {
     const path = file("");
     truncateSync(path, 2 ** 40);
     for (const read of [
-      () => tokenAt("--f", path),
-      () => pemAt("--f", path, "certificate"),
+      () => readTokenFile("--f", path),
+      () => readPemFile("--f", path, "certificate"),
       () => readPublicKeys("--f", [path]),
-      () => settingsAt(path, "--f"),
+      () => readConfigFile(path, "--f"),
     ])
       expect(read).toThrow(`--f: ${path}: is too large. The limit is 4 MB`);
   });
@@ -43,9 +43,9 @@ describe("readFileUpTo", () => {
     const from = (bytes: number) =>
       spawn("sh", ["-c", `head -c ${String(bytes)} /dev/zero > '${pipe}'`], { stdio: "ignore" });
     from(150_000);
-    expect(readUpTo(pipe, 200_000)).toHaveLength(150_000);
+    expect(readFileUpTo(pipe, 200_000)).toHaveLength(150_000);
     from(1_000_000_000);
-    expect(() => readUpTo(pipe, 200_000)).toThrow("is too large");
+    expect(() => readFileUpTo(pipe, 200_000)).toThrow("is too large");
   });
 });
 

@@ -1,7 +1,7 @@
 /** Tests the Merkle trees of RFC 6962, including the vectors that Certificate Transparency's implementations share. */
 import { createHash } from "node:crypto";
 import fc from "fast-check";
-import { inclusionProof, isIncluded, merkleRoot } from "../../../src/beacon/merkle.js";
+import { inclusionProof, verifyInclusion, merkleRoot } from "../../../src/beacon/merkle.js";
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
 /** These inputs come from the Merkle tree tests of certificate-transparency. */
@@ -41,7 +41,8 @@ describe("verifyInclusion", () => {
         all.every((leaf, i) => {
           const proof = inclusionProof(all, i);
           return (
-            proof.length <= Math.ceil(Math.log2(all.length)) && isIncluded(leaf, i, all.length, proof, merkleRoot(all))
+            proof.length <= Math.ceil(Math.log2(all.length)) &&
+            verifyInclusion(leaf, i, all.length, proof, merkleRoot(all))
           );
         }),
       ),
@@ -56,11 +57,11 @@ describe("verifyInclusion", () => {
         const [leaf, proof, root] = [all[index] as Uint8Array, inclusionProof(all, index), merkleRoot(all)];
         const flip = (bytes: Uint8Array): Uint8Array =>
           bytes.map((byte, i) => (i === bit % 32 ? byte ^ (1 << (bit % 8)) : byte));
-        expect(isIncluded(flip(leaf), index, all.length, proof, root)).toBe(false);
-        expect(isIncluded(leaf, index, all.length, proof, flip(root))).toBe(false);
+        expect(verifyInclusion(flip(leaf), index, all.length, proof, root)).toBe(false);
+        expect(verifyInclusion(leaf, index, all.length, proof, flip(root))).toBe(false);
         proof.forEach((_, i) =>
           expect(
-            isIncluded(
+            verifyInclusion(
               leaf,
               index,
               all.length,
@@ -69,15 +70,15 @@ describe("verifyInclusion", () => {
             ),
           ).toBe(false),
         );
-        expect(isIncluded(leaf, index, all.length, [...proof, root], root)).toBe(false);
-        if (proof.length > 0) expect(isIncluded(leaf, index, all.length, proof.slice(1), root)).toBe(false);
+        expect(verifyInclusion(leaf, index, all.length, [...proof, root], root)).toBe(false);
+        if (proof.length > 0) expect(verifyInclusion(leaf, index, all.length, proof.slice(1), root)).toBe(false);
         for (const [at, count] of [
           [-1, all.length],
           [all.length, all.length],
           [0.5, all.length],
           [Number.NaN, 1],
         ] as const)
-          expect(isIncluded(leaf, at, count, proof, root)).toBe(false);
+          expect(verifyInclusion(leaf, at, count, proof, root)).toBe(false);
       }),
       { numRuns: 100 },
     );
@@ -87,6 +88,6 @@ describe("verifyInclusion", () => {
     const all = INPUTS.slice(0, 4).map((input) => createHash("sha256").update(input).digest());
     const [a, b] = all as [Buffer, Buffer];
     const inner = Buffer.concat([a, b]);
-    expect(isIncluded(inner, 0, 2, [merkleRoot(all.slice(2))], merkleRoot(all))).toBe(false);
+    expect(verifyInclusion(inner, 0, 2, [merkleRoot(all.slice(2))], merkleRoot(all))).toBe(false);
   });
 });

@@ -1,9 +1,9 @@
 /** Checks that the alerts and the dashboard in nomad/monitoring query only metrics and labels that exist. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { FINDING_KINDS, LEVELS } from "../../../src/beacon/diagnosis/kinds.js";
+import { FINDING_KINDS, FAULT_LEVELS } from "../../../src/beacon/diagnosis/kinds.js";
 import { SCOPES } from "../../../src/beacon/diagnosis/places.js";
-import { VERDICTS } from "../../../src/beacon/diagnosis/verdict.js";
+import { CLUSTER_STATES } from "../../../src/beacon/diagnosis/verdict.js";
 import { LINK_FAULTS } from "../../../src/beacon/earlier-releases.js";
 import { TRUST_STATES } from "../../../src/beacon/trust/trust-state.js";
 import { projectRoot } from "../../../src/dev/project-root.js";
@@ -27,10 +27,10 @@ const GAUGE_LABELS: Readonly<Record<string, readonly string[]>> = {
   "hypercore_ibrl_workloads_stuck state": STUCK_STATES,
   "hypercore_ibrl_latency_seconds source": ["measured", "estimated"],
   "hypercore_ibrl_link_fault fault": LINK_FAULTS,
-  "hypercore_ibrl_faults kind": VERDICTS,
+  "hypercore_ibrl_faults kind": CLUSTER_STATES,
   "hypercore_ibrl_finding kind": FINDING_KINDS,
   "hypercore_ibrl_finding scope": SCOPES,
-  "hypercore_ibrl_finding level": LEVELS,
+  "hypercore_ibrl_finding level": FAULT_LEVELS,
 };
 
 test.each(queries)("nomad/monitoring: uses existing metrics and labels in %s", async (query) => {

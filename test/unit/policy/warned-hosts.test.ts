@@ -1,14 +1,14 @@
 /**
  * Tests that workloads avoid nodes that the status line warns about, and that the reason uses the status line's words.
  */
-import { withNetworks } from "../../../src/beacon/quality/judged.js";
-import { verdictOf } from "../../../src/beacon/diagnosis/verdict.js";
+import { withNetworkValues } from "../../../src/beacon/quality/judged.js";
+import { clusterHealthOf } from "../../../src/beacon/diagnosis/verdict.js";
 import type { LinkFault } from "../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../src/beacon/trust/node-view.js";
 import { sentenceOf } from "../../../src/cli/views/nodes/verdict.js";
 import { decide, type DecideInput } from "../../../src/policy/decide.js";
 import { route } from "../../../src/policy/route.js";
-import { warnedHosts } from "../../../src/policy/warned.js";
+import { nodesWithWarnings } from "../../../src/policy/warned.js";
 import { evaluator } from "../../harness/candidates.js";
 import { halfAbout, linkedView } from "../../harness/links.js";
 import { NOW_MS } from "../../harness/records.js";
@@ -40,7 +40,7 @@ function cluster(
       ),
     ),
   );
-  return withNetworks(views, NOW_MS);
+  return withNetworkValues(views, NOW_MS);
 }
 const first = async (nodes: NodeView[], more: Partial<DecideInput> = {}) => {
   const decision = await decide({ nodes, policies: { spawn: evaluator() }, nowMs: NOW_MS, ...more });
@@ -52,8 +52,8 @@ describe("nodesWithWarnings", () => {
     "describes a node with the fault %s in the words of the status line",
     (what) => {
       const nodes = cluster(3, what);
-      const { suspect } = sentenceOf(verdictOf({ nodes, silent: [], nowMs: NOW_MS }), NOW_MS);
-      const [[node = "", reason = ""] = []] = warnedHosts(nodes, NOW_MS);
+      const { suspect } = sentenceOf(clusterHealthOf({ nodes, silent: [], nowMs: NOW_MS }), NOW_MS);
+      const [[node = "", reason = ""] = []] = nodesWithWarnings(nodes, NOW_MS);
       expect(`${node} ${reason}`).toContain(suspect.slice(0, -1));
       expect(reason).toContain(new Date(SINCE_MS).toISOString().slice(11, 19));
     },

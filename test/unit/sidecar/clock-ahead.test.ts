@@ -3,16 +3,21 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Signed } from "../../../src/beacon/records/envelope.js";
-import { type BandwidthTest, isPast, type LinkFault } from "../../../src/beacon/records/record.js";
+import { type BandwidthTest, isNotInFuture, type LinkFault } from "../../../src/beacon/records/record.js";
 import type { UsageStatement } from "../../../src/beacon/proofs/usage-record.js";
 import { FaultLog } from "../../../src/beacon/diagnosis/fault-log.js";
 import { ProbeWindow } from "../../../src/beacon/quality/window.js";
 import { Observations } from "../../../src/sidecar/probe/links/observations.js";
-import { BandwidthTesting, type TestingDeps } from "../../../src/features/bandwidth/testing.js";
+import { BandwidthTesting, type BandwidthTestingDeps } from "../../../src/features/bandwidth/testing.js";
 import { TestSchedule } from "../../../src/features/bandwidth/schedule.js";
 import { readHistory, writeHistory } from "../../../src/sidecar/probe/links/history-file.js";
-import { UsageLedger } from "../../../src/features/run-records/usage-ledger.js";
-import { LinkHistory, type LinkMoment, STEP_MS, STEPS } from "../../../src/sidecar/probe/links/link-history.js";
+import { TrafficLedger } from "../../../src/features/run-records/usage-ledger.js";
+import {
+  LinkHistory,
+  type LinkStepStats,
+  HISTORY_STEP_MS,
+  STEPS_PER_DAY,
+} from "../../../src/sidecar/probe/links/link-history.js";
 import { KvStore } from "../../harness/kv-store.js";
 import { identity, NOW_MS } from "../../harness/records.js";
 import { reservationsIn } from "../../harness/selection.js";
@@ -23,17 +28,17 @@ const { signal } = new AbortController();
 
 describe("isPast", () => {
   test("tolerates a time up to 10 s ahead", () => {
-    expect([0, 10_000, 10_001].map((aheadMs) => isPast(NOW_MS + aheadMs, NOW_MS))).toEqual([true, true, false]);
+    expect([0, 10_000, 10_001].map((aheadMs) => isNotInFuture(NOW_MS + aheadMs, NOW_MS))).toEqual([true, true, false]);
   });
 });
 
 describe("LinkHistory with a wrong clock", () => {
-  const AT_MS = Math.floor(NOW_MS / STEP_MS) * STEP_MS;
-  const of = (p50Us: number): [string, string, LinkMoment][] => [
+  const AT_MS = Math.floor(NOW_MS / HISTORY_STEP_MS) * HISTORY_STEP_MS;
+  const of = (p50Us: number): [string, string, LinkStepStats][] => [
     ["a", "b", { p50Us, p95Us: p50Us, toLossRatio: 0, fromLossRatio: 0 }],
   ];
   const known = (history: LinkHistory, atMs: number) =>
-    history.band("a", "b", atMs).filter((moment) => moment !== undefined).length;
+    history.daySeries("a", "b", atMs).filter((moment) => moment !== undefined).length;
   let folder: string;
   beforeEach(() => (folder = mkdtempSync(join(tmpdir(), "ibrl-history-"))));
   afterEach(() => rmSync(folder, { recursive: true }));
@@ -42,14 +47,14 @@ describe("LinkHistory with a wrong clock", () => {
     "keeps recording after a sample that was %d ms in the future",
     (aheadMs) => {
       const history = new LinkHistory();
-      for (let i = -50; i < 0; i += 1) history.add(AT_MS + i * STEP_MS, of(500));
+      for (let i = -50; i < 0; i += 1) history.add(AT_MS + i * HISTORY_STEP_MS, of(500));
       history.add(AT_MS + aheadMs, of(90_000));
-      for (let i = 0; i < 20; i += 1) history.add(AT_MS + i * STEP_MS, of(500));
+      for (let i = 0; i < 20; i += 1) history.add(AT_MS + i * HISTORY_STEP_MS, of(500));
       writeHistory(folder, history.all());
       for (const one of [history, new LinkHistory(readHistory(folder))]) {
-        one.add(AT_MS + 20 * STEP_MS, of(500));
+        one.add(AT_MS + 20 * HISTORY_STEP_MS, of(500));
         // The wrong sample displaces at most one value.
-        expect(known(one, AT_MS + 20 * STEP_MS)).toBeGreaterThanOrEqual(70);
+        expect(known(one, AT_MS + 20 * HISTORY_STEP_MS)).toBeGreaterThanOrEqual(70);
         expect(one.usualUs("a", "b")).toBeLessThan(600);
       }
     },
@@ -57,23 +62,23 @@ describe("LinkHistory with a wrong clock", () => {
 
   test("has its old samples again after a slow clock is corrected", () => {
     const history = new LinkHistory();
-    for (let i = -50; i <= 0; i += 1) history.add(AT_MS + i * STEP_MS, of(500));
+    for (let i = -50; i <= 0; i += 1) history.add(AT_MS + i * HISTORY_STEP_MS, of(500));
     history.add(AT_MS - 5 * DAY_MS, of(700));
     expect(known(history, AT_MS - 5 * DAY_MS)).toBe(1);
     expect(known(history, AT_MS)).toBeGreaterThanOrEqual(50);
   });
 
   test("reads a file of release 0.2", () => {
-    const endStep = AT_MS / STEP_MS;
-    const values = new Uint8Array(STEPS * 4);
+    const endStep = AT_MS / HISTORY_STEP_MS;
+    const values = new Uint8Array(STEPS_PER_DAY * 4);
     values.set([80, 80, 0, 0], 0);
     values.set([90, 90, 0, 0], values.length - 4);
     const links = { "a b": Buffer.from(values).toString("base64") };
     writeFileSync(join(folder, "link-history.json"), JSON.stringify({ v: 1, endStep, links }), { mode: 0o600 });
-    const band = new LinkHistory(readHistory(folder)).band("a", "b", AT_MS);
+    const band = new LinkHistory(readHistory(folder)).daySeries("a", "b", AT_MS);
     expect(band.map((moment) => moment !== undefined).flatMap((isThere, i) => (isThere ? [i] : []))).toEqual([
       0,
-      STEPS - 1,
+      STEPS_PER_DAY - 1,
     ]);
     expect(band[0]?.p50Us).toBeLessThan(band.at(-1)?.p50Us ?? 0);
   });
@@ -131,7 +136,7 @@ describe("bandwidth tests with a wrong clock", () => {
       clock: { nowMs: () => nowMs },
       kept: { tests, turns: [], transfers: [] },
       random: Math.random,
-    } as unknown as TestingDeps);
+    } as unknown as BandwidthTestingDeps);
     expect(testing.tests()).toEqual(tests.slice(0, 1));
     nowMs += DAY_MS;
     expect(testing.tests()).toEqual(tests);
@@ -159,7 +164,7 @@ describe("traffic reports with a wrong clock", () => {
     const written = new Map<string, Signed<UsageStatement>>();
     const start = Math.floor(NOW_MS / HOUR_MS) * HOUR_MS;
     const ledger = (last: Signed<UsageStatement> | null) =>
-      new UsageLedger({
+      new TrafficLedger({
         signing: () => ({ node: "n1", datacenter: "dc1", epoch: 1, identity: identity(1) }),
         price: () => 10_000,
         periodMs: HOUR_MS,
@@ -172,7 +177,7 @@ describe("traffic reports with a wrong clock", () => {
         write: (one) => written.set(`${String(one.record.periodStartMs)}-${String(one.record.part)}`, one),
       });
     const of = { allocation: { id: "a-1", job: "web", namespace: "default", endpoints: [] } };
-    const halfHour = (to: UsageLedger, endMs: number) =>
+    const halfHour = (to: TrafficLedger, endMs: number) =>
       to.add([{ of, meteredMs: HOUR_MS / 2, bytesIn: 1, bytesOut: 0 }], endMs - HOUR_MS / 2, endMs);
     const first = ledger(null);
     halfHour(first, start + HOUR_MS / 2);

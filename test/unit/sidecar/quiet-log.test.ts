@@ -21,7 +21,7 @@ describe("ProbeTelemetry", () => {
     const probes = new ProbeTelemetry({ metrics: createMetrics({ defaults: false }), logger });
     const report = (peersProbed: number, peersAnswering: number, times: number) => {
       const headline = peersProbed === 0 ? undefined : { peersProbed, peersAnswering };
-      for (let i = 0; i < times; i += 1) probes.reported(headline, [], { answered: 0, dropped: {} });
+      for (let i = 0; i < times; i += 1) probes.onReport(headline, [], { answered: 0, dropped: {} });
     };
     return { lines, report };
   }

@@ -6,11 +6,11 @@
 import {
   isTrusted,
   isCurrent,
-  isShown,
+  hasVisibleValues,
   type NodeView,
   type DependencyOutage,
 } from "../../../beacon/trust/node-view.js";
-import { valuesOf } from "../../../beacon/records/beacon-codec.js";
+import { withoutHeader } from "../../../beacon/records/beacon-codec.js";
 import { figuresOf } from "../../terminal/figures.js";
 import { undefinedToNull } from "../../terminal/printable.js";
 import { documentHeader } from "./silence.js";
@@ -41,7 +41,7 @@ function metricsNodeJson(view: NodeView) {
     capabilities: figures.capabilities,
     workloads: figures.workloads?.length,
     /** Holds the raw values of the node's signed beacon. Later releases can add fields. */
-    signed: view.beacon === undefined || !isShown(view.trust) ? undefined : valuesOf(view.beacon.record),
+    signed: view.beacon === undefined || !hasVisibleValues(view.trust) ? undefined : withoutHeader(view.beacon.record),
   });
 }
 

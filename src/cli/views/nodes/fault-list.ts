@@ -3,10 +3,10 @@
  * (schemas/cluster-faults.schema.json).
  */
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
-import type { Level } from "../../../beacon/diagnosis/kinds.js";
+import type { FaultLevel } from "../../../beacon/diagnosis/kinds.js";
 import { isInterruption } from "../../../beacon/diagnosis/past.js";
-import type { MissedHost, PastFault, Verdict } from "../../../beacon/diagnosis/verdict.js";
-import { findingText, troubleText } from "../../../beacon/diagnosis/wording.js";
+import type { UnresponsiveHost, PastFault, ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
+import { findingText, linkIssueText } from "../../../beacon/diagnosis/wording.js";
 import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { printable } from "../../terminal/printable.js";
 import { endedFaults, figuresJson, sidesJson } from "./faults.js";
@@ -16,7 +16,7 @@ import { unresponsiveNodeText, endedFaultText, outageText } from "./verdict.js";
 export interface ListedFault extends Pick<Finding, "scope" | "nodes" | "links"> {
   kind: string;
   /** The level is `info` for a brief interruption that needed no action. */
-  level: Level | "info";
+  level: FaultLevel | "info";
   sides: ReturnType<typeof sidesJson>;
   sinceMs: number | null;
   /** The end time is null while the fault is ongoing. */
@@ -30,7 +30,7 @@ export interface ListedFault extends Pick<Finding, "scope" | "nodes" | "links"> 
 }
 
 /** Returns the ongoing faults, worst first, followed by the ended faults, newest first. */
-export function faultListOf(verdict: Verdict): ListedFault[] {
+export function faultListOf(verdict: ClusterHealth): ListedFault[] {
   const { silent, missed, findings } = verdict;
   const isMissed = ({ scope, nodes }: Finding): boolean =>
     scope === "host" && missed.some(({ node }) => node === nodes[0]);
@@ -68,7 +68,7 @@ function faultFromOutage(one: DependencyOutage): ListedFault {
   };
 }
 
-function faultFromUnresponsiveNode(host: MissedHost): ListedFault {
+function faultFromUnresponsiveNode(host: UnresponsiveHost): ListedFault {
   const { node, what, cause, witnesses, silentSinceMs, sinceMs } = host;
   if (cause !== undefined) return faultFromFinding(cause);
   return {
@@ -118,6 +118,6 @@ function faultFromHistory(past: PastFault): ListedFault {
   };
 }
 
-function worstLinkText(worst: Parameters<typeof troubleText>[0]): string {
-  return worst.kind === "no-answer" ? "" : troubleText(worst);
+function worstLinkText(worst: Parameters<typeof linkIssueText>[0]): string {
+  return worst.kind === "no-answer" ? "" : linkIssueText(worst);
 }

@@ -4,9 +4,9 @@
  */
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
 import { coarseKindOf } from "../../../beacon/earlier-releases.js";
-import type { Tested } from "../../../beacon/diagnosis/tested.js";
+import type { TestCoverage } from "../../../beacon/diagnosis/tested.js";
 import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
-import type { PastFault, Verdict } from "../../../beacon/diagnosis/verdict.js";
+import type { PastFault, ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import { adviceText, findingText } from "../../../beacon/diagnosis/wording.js";
 import { clockText } from "../../../beacon/time-text.js";
 import { printable } from "../../terminal/printable.js";
@@ -14,7 +14,7 @@ import { unresponsiveNodeText, endedFaultText, sentenceOf, outageText } from "./
 
 export type VerdictJson = ReturnType<typeof verdictJson>;
 
-export function verdictJson(verdict: Verdict, nowMs: number) {
+export function verdictJson(verdict: ClusterHealth, nowMs: number) {
   const { state, isBad, level, findings, tested, measured, bad, degraded, waiting } = verdict;
   const { suspect, proof, advice, basis } = sentenceOf(verdict, nowMs);
   return {
@@ -70,7 +70,7 @@ export function figuresJson(worst?: Omit<LinkIssue, "from" | "to" | "signers">, 
   };
 }
 
-function testedJson({ maxLossRatio, unscanned, packetBytes, paths, tcp, slowest }: Tested) {
+function testedJson({ maxLossRatio, unscanned, packetBytes, paths, tcp, slowest }: TestCoverage) {
   return {
     maxLossPercent: ratioToPercent(maxLossRatio),
     packetBytes: packetBytes ?? null,
@@ -90,7 +90,7 @@ function usToMs(us: number | undefined): number | null {
 }
 
 /** Returns the ongoing faults, then those that ended in the last 24 hours, newest first. `level` filters them. */
-export function faultsOf(verdict: Verdict, level?: "bad") {
+export function faultsOf(verdict: ClusterHealth, level?: "bad") {
   const { silent, missed, findings } = verdict;
   const past = level === undefined ? endedFaults(verdict) : verdict.past;
   const isMissed = ({ scope, nodes }: Finding): boolean =>
@@ -118,12 +118,12 @@ export function faultsOf(verdict: Verdict, level?: "bad") {
 }
 
 /** Returns the ended faults of both levels (bad and degraded), newest first. */
-export function endedFaults({ past, pastDegraded }: Verdict): PastFault[] {
+export function endedFaults({ past, pastDegraded }: ClusterHealth): PastFault[] {
   return [...past, ...pastDegraded].sort((a, b) => b.untilMs - a.untilMs);
 }
 
 /** Returns one line per fault, without the heading. */
-export function faultLines(verdict: Verdict, nowMs: number): string[] {
+export function faultLines(verdict: ClusterHealth, nowMs: number): string[] {
   return faultsOf(verdict).map(({ sinceMs, untilMs, text }) => {
     const since = sinceMs === null ? "unknown" : clockText(sinceMs, nowMs);
     const until = untilMs === null ? "now" : clockText(untilMs, nowMs);

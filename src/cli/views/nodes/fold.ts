@@ -11,7 +11,7 @@ export interface MatrixNode {
 }
 
 /** A band is one row of the matrix together with the column for the same nodes. */
-export interface Band {
+export interface MatrixBand {
   /** The key is stable as long as the band contains the same nodes. */
   key: string;
   /** The label omits the prefix that all node names share. */
@@ -49,16 +49,16 @@ interface Group {
 }
 
 /** Returns the rows of the matrix. `shown` holds the indexes into `hosts` of the nodes to display. */
-export function folded(
+export function foldIntoBands(
   hosts: readonly MatrixNode[],
   shown: readonly number[],
   { suspects, ends }: HighlightedNodes,
   shared = sharedBeginning(hosts),
-): Band[] {
+): MatrixBand[] {
   const nameOf = (place: number): string => hosts[place]?.name ?? "";
   const labelOf = (place: number): string => nameOf(place).slice(shared.length);
   const inOrder = [...shown].sort((a, b) => compareNames(nameOf(a), nameOf(b)));
-  const single = (place: number, share: number): Band => ({
+  const single = (place: number, share: number): MatrixBand => ({
     key: nameOf(place),
     label: labelOf(place),
     members: [place],
@@ -75,7 +75,7 @@ export function folded(
     groups.filter((group) => !hasManySuspects(group)).map(({ members }) => members.map(nameOf)),
     [...suspects, ...ends],
   );
-  return groups.flatMap((group): Band[] => {
+  return groups.flatMap((group): MatrixBand[] => {
     const alone = group.members.filter((place) => out.has(nameOf(place)));
     const rest = group.members.filter((place) => !out.has(nameOf(place)));
     const share = alone.length > 1 ? 1 / (alone.length + 1) : SUSPECT_ROW_HEIGHT;

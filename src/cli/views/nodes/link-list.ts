@@ -4,13 +4,20 @@
  */
 import type { TestedLink } from "../../../beacon/quality/capacity.js";
 import { type LinkState, type LinkView, plainState } from "../../../beacon/quality/links.js";
-import { compareTrouble, type LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
-import { troubledLinks, type Verdict } from "../../../beacon/diagnosis/verdict.js";
+import { compareIssues, type LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
+import { linkIssueLookup, type ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import { KIND_WORDS } from "../../../beacon/diagnosis/wording.js";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import { type Columns, layOutTable, warningMarkColor, type TableOptions, withNotes } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
-import { age, pluralize, megabits, milliseconds, percent, formatOrDash } from "../../terminal/wording.js";
+import {
+  formatDuration,
+  pluralize,
+  formatMbit,
+  formatMs,
+  formatPercent,
+  formatOrDash,
+} from "../../terminal/wording.js";
 
 /** A link is green if both ends agree, red if they contradict each other, and yellow if only one end reported. */
 const STATE_COLORS: Partial<Record<LinkState, number>> = { agreed: 32, disputed: 31, unconfirmed: 33 };
@@ -22,7 +29,7 @@ const KINDS_SHOWN_IN_OTHER_COLUMNS: ReadonlySet<string | undefined> = new Set([
   "slow",
   "disputed",
 ]);
-const microsecondsCell = (us: number | undefined): string => formatOrDash(us, (known) => milliseconds(known / 1_000));
+const microsecondsCell = (us: number | undefined): string => formatOrDash(us, (known) => formatMs(known / 1_000));
 
 type LinkRow = LinkView & { trouble: LinkIssue["kind"] | undefined };
 
@@ -33,7 +40,7 @@ export const LINK_COLUMNS: Columns<LinkRow> = {
     cell: ({ trouble, ...link }) => {
       const latency = linkLatency(link);
       if (latency === undefined) return hasNoAnswer(link) ? KIND_WORDS["no-answer"].short : "unmeasured";
-      return `${trouble === "slow" ? "!" : ""}${latency.source === "estimated" ? "~" : ""}${milliseconds(latency.ms)}`;
+      return `${trouble === "slow" ? "!" : ""}${latency.source === "estimated" ? "~" : ""}${formatMs(latency.ms)}`;
     },
     color: warningMarkColor,
   },
@@ -44,13 +51,13 @@ export const LINK_COLUMNS: Columns<LinkRow> = {
       formatOrDash(
         lossRatio,
         (ratio) =>
-          `${isUnanswered || trouble === "loss" || trouble === "no-answer" || trouble === "probe-port" ? "!" : ""}${percent(ratio)}`,
+          `${isUnanswered || trouble === "loss" || trouble === "no-answer" || trouble === "probe-port" ? "!" : ""}${formatPercent(ratio)}`,
       ),
     dropOrder: 8,
     color: warningMarkColor,
   },
-  to: { heading: "LOSS →", cell: ({ aToBLossRatio }) => formatOrDash(aToBLossRatio, percent), dropOrder: 7 },
-  from: { heading: "LOSS ←", cell: ({ bToALossRatio }) => formatOrDash(bToALossRatio, percent), dropOrder: 6 },
+  to: { heading: "LOSS →", cell: ({ aToBLossRatio }) => formatOrDash(aToBLossRatio, formatPercent), dropOrder: 7 },
+  from: { heading: "LOSS ←", cell: ({ bToALossRatio }) => formatOrDash(bToALossRatio, formatPercent), dropOrder: 6 },
   /** The cell `→ 940 ← 310 Mbit/s` gives the throughput from the first node to the second, then the reverse. */
   bandwidth: {
     cell: ({ aToBTest, bToATest }) => {
@@ -77,13 +84,13 @@ export const LINK_COLUMNS: Columns<LinkRow> = {
     isLeftAligned: true,
     color: () => 31,
   },
-  age: { cell: ({ ageMs }) => formatOrDash(ageMs, age), dropOrder: 1 },
+  age: { cell: ({ ageMs }) => formatOrDash(ageMs, formatDuration), dropOrder: 1 },
 };
 
 function directionBandwidthText(arrow: string, test: TestedLink | undefined): string[] {
   if (test === undefined) return [];
   if (test.kbit === undefined) return [`${arrow} refused`];
-  const value = `${arrow} ${test.isSteady ? "" : "at least "}${megabits(test.kbit / 1_000).replace(" Mbit/s", "")}`;
+  const value = `${arrow} ${test.isSteady ? "" : "at least "}${formatMbit(test.kbit / 1_000).replace(" Mbit/s", "")}`;
   return [test.state === "agreed" ? value : `${value} (${test.state})`];
 }
 
@@ -93,14 +100,14 @@ function directionBandwidthText(arrow: string, test: TestedLink | undefined): st
  */
 export function linkList(
   links: readonly LinkView[],
-  options: TableOptions & { verdict: Pick<Verdict, "bad" | "degraded">; unprobed?: number },
+  options: TableOptions & { verdict: Pick<ClusterHealth, "bad" | "degraded">; unprobed?: number },
   onlyNode?: NodeView,
 ): string {
   const { unprobed = 0 } = options;
   const unprobedNote = `${pluralize(unprobed, "other pair")} not probed: --all shows all`;
   if (links.length === 0)
     return unprobed === 0 ? noLinksMessage(onlyNode) : `No link is measured yet.\n${unprobedNote}`;
-  const troubleOf = troubledLinks(options.verdict);
+  const troubleOf = linkIssueLookup(options.verdict);
   // The bandwidth column is hidden if no link was tested, as in a local development cluster.
   const isTested = links.some(({ aToBTest, bToATest }) => aToBTest !== undefined || bToATest !== undefined);
   // The FAULT column is never added in a pipe, where programs read the columns by position.
@@ -126,11 +133,11 @@ export function linkList(
 }
 
 /** Sorts the links: first those of dead nodes, then the faulty ones by severity, then the rest by falling latency. */
-export function worstFirst(links: readonly LinkView[], verdict: Pick<Verdict, "bad" | "degraded">): LinkView[] {
-  const troubleOf = troubledLinks(verdict);
+export function worstFirst(links: readonly LinkView[], verdict: Pick<ClusterHealth, "bad" | "degraded">): LinkView[] {
+  const troubleOf = linkIssueLookup(verdict);
   const found = links.map((link) => ({ link, trouble: troubleOf(link) }));
   const worse = (x: LinkIssue | undefined, y: LinkIssue | undefined): number =>
-    x === undefined || y === undefined ? Number(x === undefined) - Number(y === undefined) : compareTrouble(x, y);
+    x === undefined || y === undefined ? Number(x === undefined) - Number(y === undefined) : compareIssues(x, y);
   const silence = ({ isUnanswered }: LinkView): number => Number(isUnanswered === true);
   return found
     .sort(

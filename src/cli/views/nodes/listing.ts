@@ -10,7 +10,7 @@ import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import { figuresOf } from "../../terminal/figures.js";
 import { keyIdLabel } from "../../terminal/columns.js";
 import { labelledLines, joinLines } from "../../terminal/printable.js";
-import { dollars, staleSuffix, milliseconds, percent, formatScore } from "../../terminal/wording.js";
+import { formatDollars, staleSuffix, formatMs, formatPercent, formatScore } from "../../terminal/wording.js";
 import { type NodeTableOptions, nodeStates } from "./node-state.js";
 
 /** Renders the listing without a trailing newline. */
@@ -55,11 +55,11 @@ function nodeBlock(view: NodeView, isTerminal: boolean, state: string | undefine
     ...(beaconId === undefined
       ? []
       : labelledLines(19, {
-          "  Latency:": text(figures.latencyMs, milliseconds, estimated + measured),
-          "  Jitter:": text(figures.jitterMs, milliseconds, measured),
-          "  Packet Loss:": text(figures.lossRatio, percent, measured),
+          "  Latency:": text(figures.latencyMs, formatMs, estimated + measured),
+          "  Jitter:": text(figures.jitterMs, formatMs, measured),
+          "  Packet Loss:": text(figures.lossRatio, formatPercent, measured),
           "  Queue Depth:": text(figures.queueDepth, String, last),
-          "  Price/GB:": text(price, dollars, "", "unknown"),
+          "  Price/GB:": text(price, formatDollars, "", "unknown"),
           "  Reputation:": text(figures.reputation, formatScore, "", `unknown${declaredSuffix}`),
           "  Capabilities:": `[${(figures.capabilities ?? []).join(" ")}]`,
         })),

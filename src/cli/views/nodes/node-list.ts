@@ -4,7 +4,7 @@ import { isCurrent, type NodeView } from "../../../beacon/trust/node-view.js";
 import { type Columns, keyIdLabel, layOutTable, type TableOptions, withNotes } from "../../terminal/columns.js";
 import { type NodeFigures, figuresOf } from "../../terminal/figures.js";
 import { printable } from "../../terminal/printable.js";
-import { age } from "../../terminal/wording.js";
+import { formatDuration } from "../../terminal/wording.js";
 import { type NodeTableOptions, nodeStates, STATE_COLUMN, type StateText } from "./node-state.js";
 import { taskGroupName, type NotRunningWorkloads } from "./workload-listing.js";
 
@@ -109,7 +109,7 @@ export function workloadTable(workloads: readonly ListedWorkload[], options: Tab
     id: { isLeftAligned: true },
     node: { isLeftAligned: true, shrinkOrder: 2 },
     status: { isLeftAligned: true },
-    age: { cell: ({ sinceMs }) => age(nowMs - sinceMs) },
+    age: { cell: ({ sinceMs }) => formatDuration(nowMs - sinceMs) },
   };
   return layOutTable(columns, workloads, options).lines;
 }

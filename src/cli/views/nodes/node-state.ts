@@ -1,16 +1,16 @@
 /** Computes the STATE column of node tables: "good", or what is wrong. It agrees with the verdict above the table. */
 import { endsOf } from "../../../beacon/diagnosis/places.js";
-import { type Verdict, verdictOf } from "../../../beacon/diagnosis/verdict.js";
+import { type ClusterHealth, clusterHealthOf } from "../../../beacon/diagnosis/verdict.js";
 import { isCurrent, isRejected, isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import { KIND_WORDS } from "../../../beacon/diagnosis/wording.js";
 import type { Column, TableOptions } from "../../terminal/columns.js";
 import { figuresOf } from "../../terminal/figures.js";
-import { age, pluralize } from "../../terminal/wording.js";
+import { formatDuration, pluralize } from "../../terminal/wording.js";
 import { shortFault, trustText } from "./silence.js";
 
 export interface NodeTableOptions extends TableOptions {
   /** The verdict should cover the whole cluster. By default it is computed from the displayed nodes only. */
-  verdict?: Verdict;
+  verdict?: ClusterHealth;
 }
 
 export interface StateText {
@@ -31,7 +31,7 @@ export const STATE_COLUMN: Column<{ state: StateText | undefined }> = {
 export function nodeStates(
   nodes: readonly NodeView[],
   nowMs: number,
-  { findings, bad, degraded, known, waiting }: Verdict = verdictOf({ nodes, silent: [], nowMs }),
+  { findings, bad, degraded, known, waiting }: ClusterHealth = clusterHealthOf({ nodes, silent: [], nowMs }),
 ): StateText[] {
   const byNode = new Map(findings.flatMap((one) => (one.scope === "host" && one.worst ? [[one.nodes[0], one]] : [])));
   const others = [...bad, ...degraded].filter((trouble) => !endsOf(trouble).some((end) => byNode.has(end)));
@@ -46,7 +46,7 @@ export function nodeStates(
     if (fault !== undefined && (finding === undefined || finding.kind === "no-answer"))
       return { text: fault, look: isCurrent(view) ? "wait" : "bad" };
     if (finding !== undefined) {
-      const since = finding.sinceMs === undefined ? "" : ` ${age(nowMs - finding.sinceMs)}`;
+      const since = finding.sinceMs === undefined ? "" : ` ${formatDuration(nowMs - finding.sinceMs)}`;
       return { text: `${KIND_WORDS[finding.kind].short}${since}`, look: finding.level };
     }
     const links = others.filter((trouble) => endsOf(trouble).includes(view.name));

@@ -11,7 +11,7 @@ import {
 import { hidesNodes } from "../../../beacon/diagnosis/verdict.js";
 import { sinceText } from "../../../beacon/time-text.js";
 import { undefinedToNull, pick, printable } from "../../terminal/printable.js";
-import { age } from "../../terminal/wording.js";
+import { formatDuration } from "../../terminal/wording.js";
 
 /** Returns the first fields of every JSON document that lists nodes. `silentSources` lists Consul's outages. */
 export function documentHeader(silent: readonly DependencyOutage[]) {
@@ -22,7 +22,7 @@ export function documentHeader(silent: readonly DependencyOutage[]) {
 }
 
 /** Returns the lines above a listing that describe each outage and how stale the values are. It can be empty. */
-export function silenceLines(silent: readonly DependencyOutage[], nowMs: number): string[] {
+export function outageLines(silent: readonly DependencyOutage[], nowMs: number): string[] {
   if (silent.length === 0) return [];
   const staleForMs = silent.filter((one) => hidesNodes(one, silent)).map(({ forMs }) => forMs);
   return [
@@ -33,7 +33,9 @@ export function silenceLines(silent: readonly DependencyOutage[], nowMs: number)
     }),
     ...(staleForMs.length === 0
       ? []
-      : [`Consul cannot say which nodes are alive. Values below are up to ${age(Math.max(...staleForMs))} old.`]),
+      : [
+          `Consul cannot say which nodes are alive. Values below are up to ${formatDuration(Math.max(...staleForMs))} old.`,
+        ]),
     "",
   ];
 }
@@ -52,7 +54,7 @@ export function consulAdvice({ source, reason, detail = "" }: DependencyOutage):
 const MAX_NODES_NAMED = 5;
 
 /** Returns the lines above a listing that name the nodes that are down or have a key conflict. It can be empty. */
-export function awayLines(nodes: readonly NodeView[], nowMs: number): string[] {
+export function nodeFaultLines(nodes: readonly NodeView[], nowMs: number): string[] {
   const away = nodes.flatMap((view) => {
     const isConflict = view.trust === "pin-conflict" && view.detail !== undefined;
     const fault = isConflict ? view.detail : faultText(view, nowMs);
@@ -70,7 +72,7 @@ export function awayLines(nodes: readonly NodeView[], nowMs: number): string[] {
  * Returns the warnings for stderr: why a node is not trusted, what is wrong with a trusted one, and which "known" keys
  * in Consul KV have an invalid date. Nodes without a sidecar get no warning.
  */
-export function warnings(nodes: readonly NodeView[]): string[] {
+export function nodeWarnings(nodes: readonly NodeView[]): string[] {
   const untrusted = nodes.flatMap(({ name, trust, detail }) => {
     if (trust === "no-sidecar" || trust === "federated") return [];
     // nodeFaultLines already prints the detail of a pin conflict.
@@ -82,12 +84,12 @@ export function warnings(nodes: readonly NodeView[]): string[] {
   return [...untrusted, ...invalidKnownDateWarnings(nodes)];
 }
 
-export const UNDATED = `its "known" key in Consul KV has no effect: the value must be a date as YYYY-MM-DD`;
+export const INVALID_KNOWN_DATE_WARNING = `its "known" key in Consul KV has no effect: the value must be a date as YYYY-MM-DD`;
 
 export function invalidKnownDateWarnings(nodes: readonly NodeView[]): string[] {
   return nodes
     .filter(({ knownUntilMs }) => knownUntilMs === NO_DATE)
-    .map(({ name }) => printable(`warning: ${name}: ${UNDATED}`));
+    .map(({ name }) => printable(`warning: ${name}: ${INVALID_KNOWN_DATE_WARNING}`));
 }
 
 function outageSentence({ source, reason, detail = "" }: DependencyOutage, when: string): string {
@@ -101,7 +103,7 @@ function outageSentence({ source, reason, detail = "" }: DependencyOutage, when:
 }
 
 /** Holds the text for each node fault. "since …" can follow `text`, and `short` replaces it in table columns. */
-export const FAULTS: Readonly<Record<NodeFault["what"], { text: string; short?: string }>> = {
+export const NODE_FAULT_TEXTS: Readonly<Record<NodeFault["what"], { text: string; short?: string }>> = {
   "node-down": { text: "down" },
   "agent-down": { text: "Consul agent down", short: "agent down" },
   "sidecar-down": { text: "sidecar down" },
@@ -113,7 +115,7 @@ export const FAULTS: Readonly<Record<NodeFault["what"], { text: string; short?: 
 /** Returns a text such as "down since 09:12:40 UTC (2 min ago)", or undefined if no fault is known. */
 function faultText({ fault, alive }: NodeView, nowMs: number): string | undefined {
   if (fault === undefined) return alive === false ? "down" : undefined;
-  const { text } = FAULTS[fault.what];
+  const { text } = NODE_FAULT_TEXTS[fault.what];
   return fault.sinceMs === undefined ? text : `${text} ${sinceWithAge(fault.sinceMs, nowMs)}`;
 }
 
@@ -121,8 +123,8 @@ function faultText({ fault, alive }: NodeView, nowMs: number): string | undefine
 export function shortFault({ fault, alive, beacon }: NodeView, nowMs: number): string | undefined {
   if (fault === undefined)
     return alive === false ? "down" : alive === undefined && beacon !== undefined ? "alive unknown" : undefined;
-  const { text, short = text } = FAULTS[fault.what];
-  return fault.sinceMs === undefined ? short : `${short} ${age(nowMs - fault.sinceMs)}`;
+  const { text, short = text } = NODE_FAULT_TEXTS[fault.what];
+  return fault.sinceMs === undefined ? short : `${short} ${formatDuration(nowMs - fault.sinceMs)}`;
 }
 
 /** Returns a table cell with the node's trust state, followed by its fault if it has one. */
@@ -140,5 +142,5 @@ export function aliveText(view: NodeView, nowMs: number): string {
 
 /** Gives both the time of day and the age, so that the reader need not look at a clock. */
 function sinceWithAge(atMs: number, nowMs: number): string {
-  return `${sinceText(atMs, nowMs)} (${age(nowMs - atMs)} ago)`;
+  return `${sinceText(atMs, nowMs)} (${formatDuration(nowMs - atMs)} ago)`;
 }

@@ -2,19 +2,19 @@
 import { stripVTControlCharacters } from "node:util";
 import { listedLinks, withUnanswered } from "../../../beacon/diagnosis/unanswered.js";
 import { type LinkView, linksOfNode } from "../../../beacon/quality/links.js";
-import type { Verdict } from "../../../beacon/diagnosis/verdict.js";
+import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import type { NodeView, DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { SORT_KEYS, type SortKey, sortNodes } from "../../flags/choose-nodes.js";
 import { UNLIMITED_WIDTH } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
-import { table } from "../../terminal/table.js";
+import { metricsTable } from "../../terminal/table.js";
 import { displayWidth, padTo, truncate } from "../../terminal/width.js";
 import { faultLines, faultsOf, FAULTS_HEADING, verdictJson } from "./faults.js";
 import { linkList, worstFirst } from "./link-list.js";
 import { metricsListing } from "./listing.js";
 import type { NodeTableOptions } from "./node-state.js";
 import { documentHeader, invalidKnownDateWarnings } from "./silence.js";
-import { headLines } from "./verdict.js";
+import { statusHeaderLines } from "./verdict.js";
 import { listedWorkloads, workloadTable } from "./node-list.js";
 
 export interface TopState {
@@ -39,18 +39,18 @@ export const INITIAL_TOP_STATE: TopState = {
 export interface ClusterSnapshot {
   nodes: readonly NodeView[];
   silent: readonly DependencyOutage[];
-  verdict: Verdict;
+  verdict: ClusterHealth;
   nowMs: number;
 }
 
 /** A tab renders a table and gives the node or job that Enter opens for each row. Its first letter selects it. */
 interface Tab {
-  text: (cluster: ClusterSnapshot, options: NodeTableOptions & { verdict: Verdict }, sort: SortKey) => string;
+  text: (cluster: ClusterSnapshot, options: NodeTableOptions & { verdict: ClusterHealth }, sort: SortKey) => string;
   ids: (cluster: ClusterSnapshot, sort: SortKey) => string[];
 }
 const TABS = {
   nodes: {
-    text: ({ nodes, nowMs }, options, sort) => table(sortNodes(nodes, sort), options, nowMs),
+    text: ({ nodes, nowMs }, options, sort) => metricsTable(sortNodes(nodes, sort), options, nowMs),
     ids: ({ nodes }, sort) => sortNodes(nodes, sort).map(({ name }) => name),
   },
   links: {
@@ -117,8 +117,8 @@ function nextInCycle<T>(all: readonly T[], one: T): T {
 export function topText(cluster: ClusterSnapshot): string {
   const options = { columns: Infinity, color: false, verdict: cluster.verdict };
   return [
-    headLines(cluster, options).join("\n"),
-    table(cluster.nodes, options, cluster.nowMs),
+    statusHeaderLines(cluster, options).join("\n"),
+    metricsTable(cluster.nodes, options, cluster.nowMs),
     TABS.links.text(cluster, options),
     TABS.faults.text(cluster, options),
   ].join("\n\n");
@@ -137,7 +137,7 @@ export function topFrame(
 ): string {
   const inverted = (text: string): string => (color ? `\u001b[7m${text}\u001b[0m` : text);
   const head = [
-    ...headLines(cluster, { columns, color }),
+    ...statusHeaderLines(cluster, { columns, color }),
     ...invalidKnownDateWarnings(cluster.nodes),
     "",
     TAB_NAMES.map((tab) => (tab === top.tab ? inverted(` ${tab} `) : ` ${tab} `)).join(" "),

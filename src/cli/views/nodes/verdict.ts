@@ -3,38 +3,38 @@
  * and what to do. This file only chooses the words, and the diagnosis is made elsewhere.
  */
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
-import type { Level } from "../../../beacon/diagnosis/kinds.js";
+import type { FaultLevel } from "../../../beacon/diagnosis/kinds.js";
 import { isInterruption } from "../../../beacon/diagnosis/past.js";
-import { compareTrouble, type LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
+import { compareIssues, type LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import {
   adviceText,
   findingText,
   KIND_WORDS,
-  placeText,
+  locationText,
   timeText,
-  troubleText,
+  linkIssueText,
 } from "../../../beacon/diagnosis/wording.js";
-import type { MissedHost, PastFault, Verdict } from "../../../beacon/diagnosis/verdict.js";
+import type { UnresponsiveHost, PastFault, ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import type { NodeView, DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { clockText, sinceText } from "../../../beacon/time-text.js";
 import type { TableOptions } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
 import { displayWidth } from "../../terminal/width.js";
-import { age, pluralize, iso } from "../../terminal/wording.js";
-import { awayLines, consulAdvice, silenceLines } from "./silence.js";
+import { formatDuration, pluralize, formatIsoTime } from "../../terminal/wording.js";
+import { nodeFaultLines, consulAdvice, outageLines } from "./silence.js";
 import { basisText, adviceWhenHealthy } from "./basis.js";
 
-export interface Sentence {
+export interface StatusLine {
   suspect: string;
   proof: string;
   advice: string;
   /** If all is good, this text says what was tested. Otherwise it is empty. */
   basis: string;
   /** Selects the colour. `over` means that a recent fault has ended. */
-  look: "good" | "wait" | "over" | Level;
+  look: "good" | "wait" | "over" | FaultLevel;
 }
 
-export function sentenceOf(verdict: Verdict, nowMs: number): Sentence {
+export function sentenceOf(verdict: ClusterHealth, nowMs: number): StatusLine {
   const { state, level, tested } = verdict;
   const [suspect, proof, ...advice] =
     level === "degraded" ? findingStatusLine(verdict, level, nowMs) : STATUS_LINE_BY_STATE[state](verdict, nowMs);
@@ -48,22 +48,22 @@ export function sentenceOf(verdict: Verdict, nowMs: number): Sentence {
   };
 }
 
-const COLORS: Partial<Record<Sentence["look"], number>> = { bad: 31, degraded: 33, good: 32 };
+const COLORS: Partial<Record<StatusLine["look"], number>> = { bad: 31, degraded: 33, good: 32 };
 
 /** Returns the suspected cause and the evidence as one line. */
-export function verdictText(verdict: Verdict, nowMs: number): string {
+export function verdictText(verdict: ClusterHealth, nowMs: number): string {
   const { suspect, proof } = sentenceOf(verdict, nowMs);
   return `${suspect} ${proof}`.trimEnd();
 }
 
 /** Returns the top lines of a screen, wrapped to its width: the status line, the advice, and any other outages. */
-export function headLines(
+export function statusHeaderLines(
   {
     nodes,
     silent,
     verdict,
     nowMs,
-  }: { nodes: readonly NodeView[]; silent: readonly DependencyOutage[]; verdict: Verdict; nowMs: number },
+  }: { nodes: readonly NodeView[]; silent: readonly DependencyOutage[]; verdict: ClusterHealth; nowMs: number },
   { columns, color }: TableOptions,
 ): string[] {
   const { look, advice, basis } = sentenceOf(verdict, nowMs);
@@ -72,11 +72,11 @@ export function headLines(
   const more = [
     advice,
     basis,
-    ...silenceLines(
+    ...outageLines(
       silent.filter((one) => !verdict.silent.includes(one)),
       nowMs,
     ),
-    ...awayLines(
+    ...nodeFaultLines(
       nodes.filter(({ name }) => !named.has(name)),
       nowMs,
     ),
@@ -101,147 +101,150 @@ function wrapWords(text: string, columns: number): string[] {
 
 type OptionalText = string | undefined;
 type StatusLineParts = readonly [suspect: string, proof: readonly OptionalText[], ...advice: OptionalText[]];
-const STATUS_LINE_BY_STATE: Record<Verdict["state"], (verdict: Verdict, nowMs: number) => StatusLineParts> = {
-  "consul-silent": (verdict, nowMs) => {
-    const { missed, reached, hosts } = verdict;
-    const [cause] = verdict.silent;
-    if (cause === undefined) return ["Consul does not answer.", []];
-    const { reason } = cause;
-    const sinceWhen = sinceText(cause.sinceMs, nowMs);
-    if (cause.source === "this-host") {
-      const [suspect = "", ...more] = outageText(cause).split(/(?<=:) /);
-      return [suspect.replace(/:$/, "."), [otherFaultsText(verdict)], capitalize(more.join(" "))];
-    }
-    if (missed.length > 0) {
-      const isAll = hosts > 2 && missed.length === hosts - 1;
-      const isOne = missed.length === 1;
-      const who = isOne ? namesOf(missed) : capitalize(`${NUMBER_WORDS[missed.length] ?? missed.length} hosts`);
+const STATUS_LINE_BY_STATE: Record<ClusterHealth["state"], (verdict: ClusterHealth, nowMs: number) => StatusLineParts> =
+  {
+    "consul-silent": (verdict, nowMs) => {
+      const { missed, reached, hosts } = verdict;
+      const [cause] = verdict.silent;
+      if (cause === undefined) return ["Consul does not answer.", []];
+      const { reason } = cause;
+      const sinceWhen = sinceText(cause.sinceMs, nowMs);
+      if (cause.source === "this-host") {
+        const [suspect = "", ...more] = outageText(cause).split(/(?<=:) /);
+        return [suspect.replace(/:$/, "."), [otherFaultsText(verdict)], capitalize(more.join(" "))];
+      }
+      if (missed.length > 0) {
+        const isAll = hosts > 2 && missed.length === hosts - 1;
+        const isOne = missed.length === 1;
+        const who = isOne ? namesOf(missed) : capitalize(`${NUMBER_WORDS[missed.length] ?? missed.length} hosts`);
+        return [
+          `${who} and Consul do not answer.`,
+          [
+            unresponsiveSinceText(missed, nowMs),
+            `Consul ${OUTAGE_PHRASES[reason].since} ${sinceWhen}, and cannot say if ${isOne ? "it is" : "they are"} down.`,
+            reachedText(verdict),
+            otherFaultsText(verdict),
+          ],
+          ...(isAll
+            ? ["No other host answers: look at this host's own network first."]
+            : [
+                `Look at ${isOne ? who : "these hosts"} first, then at Consul's servers.`,
+                affectedWorkloadsText(missed, "ran"),
+              ]),
+        ];
+      }
+      const oldestMs = Math.max(...verdict.silent.map(({ forMs }) => forMs));
       return [
-        `${who} and Consul do not answer.`,
+        outageText(cause),
         [
-          unresponsiveSinceText(missed, nowMs),
-          `Consul ${OUTAGE_PHRASES[reason].since} ${sinceWhen}, and cannot say if ${isOne ? "it is" : "they are"} down.`,
+          `${capitalize(sinceWhen)}.`,
           reachedText(verdict),
+          reached > 0 ? `Other values are up to ${formatDuration(oldestMs)} old.` : undefined,
           otherFaultsText(verdict),
         ],
-        ...(isAll
-          ? ["No other host answers: look at this host's own network first."]
-          : [
-              `Look at ${isOne ? who : "these hosts"} first, then at Consul's servers.`,
-              affectedWorkloadsText(missed, "ran"),
-            ]),
+        consulAdvice(cause),
       ];
-    }
-    const oldestMs = Math.max(...verdict.silent.map(({ forMs }) => forMs));
-    return [
-      outageText(cause),
-      [
-        `${capitalize(sinceWhen)}.`,
-        reachedText(verdict),
-        reached > 0 ? `Other values are up to ${age(oldestMs)} old.` : undefined,
-        otherFaultsText(verdict),
-      ],
-      consulAdvice(cause),
-    ];
-  },
-  "hosts-down": (verdict, nowMs) => {
-    const { cause } = verdict.missed[0] ?? {};
-    if (cause !== undefined && verdict.missed.every((host) => host.cause?.kind === cause.kind))
+    },
+    "hosts-down": (verdict, nowMs) => {
+      const { cause } = verdict.missed[0] ?? {};
+      if (cause !== undefined && verdict.missed.every((host) => host.cause?.kind === cause.kind))
+        return [
+          `${namesOf(verdict.missed)} ${KIND_WORDS[cause.kind].verbs[verdict.missed.length === 1 ? 0 : 1]}.`,
+          [
+            `That is why Consul calls ${verdict.missed.length === 1 ? "it" : "them"} failed.`,
+            worstLinkText(cause.worst && [cause.worst], nowMs),
+            otherFaultsText(verdict),
+          ],
+          adviceText(cause),
+        ];
+      const [suspect, advice] = unresponsiveNodesTexts(verdict.missed);
       return [
-        `${namesOf(verdict.missed)} ${KIND_WORDS[cause.kind].verbs[verdict.missed.length === 1 ? 0 : 1]}.`,
+        suspect,
+        [witnessText(verdict.missed, nowMs), otherFaultsText(verdict)],
+        advice,
+        affectedWorkloadsText(verdict.missed, "ran"),
+      ];
+    },
+    "hosts-bad": ({ suspects, findings, bad, measured }, nowMs) => {
+      const [first] = findings;
+      const isAlike = suspects.every(({ kind }) => kind === first?.kind);
+      const isPlain = first?.hint === undefined && KINDS_WITHOUT_ADVICE.has(first?.kind);
+      const wider = findings.find(
+        ({ scope, level }) => level === "bad" && (scope === "boundary" || scope === "cluster"),
+      );
+      const names = suspects.map(({ node }) => node);
+      const own = bad.filter(({ from, to }) => names.includes(from.name) || names.includes(to.name));
+      const isMany = suspects.length > 2;
+      const share = own.length === bad.length ? "all" : "most";
+      return [
+        suspectText(suspects),
         [
-          `That is why Consul calls ${verdict.missed.length === 1 ? "it" : "them"} failed.`,
-          worstLinkText(cause.worst && [cause.worst], nowMs),
-          otherFaultsText(verdict),
+          `${bad.length} of ${pluralize(measured, "link")} are bad, ` +
+            `${share} with ${isMany ? "one of these hosts" : names.join(" or ")} at one end.`,
+          worstLinkText(suspects.map(({ worst }) => worst).sort(compareIssues), nowMs),
+          wider && findingText(wider),
         ],
-        adviceText(cause),
+        first !== undefined && isAlike && !isPlain
+          ? adviceText(first)
+          : `Look at ${isMany ? "these hosts" : namesOf(suspects)} first.`,
+        affectedWorkloadsText(suspects, "run"),
       ];
-    const [suspect, advice] = unresponsiveNodesTexts(verdict.missed);
-    return [
-      suspect,
-      [witnessText(verdict.missed, nowMs), otherFaultsText(verdict)],
-      advice,
-      affectedWorkloadsText(verdict.missed, "ran"),
-    ];
-  },
-  "hosts-bad": ({ suspects, findings, bad, measured }, nowMs) => {
-    const [first] = findings;
-    const isAlike = suspects.every(({ kind }) => kind === first?.kind);
-    const isPlain = first?.hint === undefined && KINDS_WITHOUT_ADVICE.has(first?.kind);
-    const wider = findings.find(({ scope, level }) => level === "bad" && (scope === "boundary" || scope === "cluster"));
-    const names = suspects.map(({ node }) => node);
-    const own = bad.filter(({ from, to }) => names.includes(from.name) || names.includes(to.name));
-    const isMany = suspects.length > 2;
-    const share = own.length === bad.length ? "all" : "most";
-    return [
-      suspectText(suspects),
-      [
-        `${bad.length} of ${pluralize(measured, "link")} are bad, ` +
-          `${share} with ${isMany ? "one of these hosts" : names.join(" or ")} at one end.`,
-        worstLinkText(suspects.map(({ worst }) => worst).sort(compareTrouble), nowMs),
-        wider && findingText(wider),
-      ],
-      first !== undefined && isAlike && !isPlain
-        ? adviceText(first)
-        : `Look at ${isMany ? "these hosts" : namesOf(suspects)} first.`,
-      affectedWorkloadsText(suspects, "run"),
-    ];
-  },
-  "links-bad": (verdict, nowMs) => findingStatusLine(verdict, "bad", nowMs),
-  "hosts-refused": (verdict) => {
-    const { refused } = verdict;
-    const [is, them] = refused.length === 1 ? ["is", "it"] : ["are", "them"];
-    const reasons = [...new Set(refused.map(({ trust }) => trust))].join(", ");
-    return [
-      `${namesOf(refused)} ${is} not trusted.`,
-      [`What Consul has of ${them} is refused: ${reasons}.`, otherFaultsText(verdict)],
-      TRUST_LIST_ADVICE,
-    ];
-  },
-  measuring: ({ measured, waiting, readyInMs, unlinked }) => [
-    `Still measuring: ${measured} of ${pluralize(measured + waiting, "link")} ${measured === 1 ? "is" : "are"} known.`,
-    [
-      measured === 0 ? undefined : measured === 1 ? "It is good." : `All ${measured} are good.`,
-      measured > 0 && unlinked.length > 0
-        ? `${namesOf(unlinked.map((node) => ({ node })))} ${unlinked.length === 1 ? "has" : "have"} no link yet.`
-        : undefined,
-      `${measured === 0 ? "They" : "The others"} need 20 probes each${readyInMs === undefined ? "" : `: about ${age(readyInMs + 999)} more`}.`,
-    ],
-    "Nothing to do yet.",
-  ],
-  over: ({ past: [last] }, nowMs) => {
-    if (last === undefined) return ["All is good again.", []];
-    const { kind, sinceMs, untilMs, becameUsual, rttUs = 0 } = last;
-    if (becameUsual === true)
+    },
+    "links-bad": (verdict, nowMs) => findingStatusLine(verdict, "bad", nowMs),
+    "hosts-refused": (verdict) => {
+      const { refused } = verdict;
+      const [is, them] = refused.length === 1 ? ["is", "it"] : ["are", "them"];
+      const reasons = [...new Set(refused.map(({ trust }) => trust))].join(", ");
       return [
-        `${placeText(last)} has been slow for a day.`,
-        [`From now on, ${timeText(rttUs)} counts as its usual round trip.`],
-        "Nothing to do if that change was meant.",
+        `${namesOf(refused)} ${is} not trusted.`,
+        [`What Consul has of ${them} is refused: ${reasons}.`, otherFaultsText(verdict)],
+        TRUST_LIST_ADVICE,
       ];
-    const [since, until] = [sinceMs, untilMs].map((ms) => clockText(ms, nowMs));
-    return [
-      `${placeText(last)} is good again.`,
-      [`It ${KIND_WORDS[kind].past} for ${age(untilMs - sinceMs)}, ${since} to ${until} UTC.`],
-      "Nothing to do now.",
-    ];
-  },
-  good: ({ measured, hosts, known, past, tested }, nowMs) => [
-    measured === 1 ? "The only link is good." : `All ${measured} links are good.`,
-    [
-      hosts - known.length < 2 ? undefined : `${hosts - known.length} hosts reach each other as usual.`,
-      lastFaultText(past, nowMs),
+    },
+    measuring: ({ measured, waiting, readyInMs, unlinked }) => [
+      `Still measuring: ${measured} of ${pluralize(measured + waiting, "link")} ${measured === 1 ? "is" : "are"} known.`,
+      [
+        measured === 0 ? undefined : measured === 1 ? "It is good." : `All ${measured} are good.`,
+        measured > 0 && unlinked.length > 0
+          ? `${namesOf(unlinked.map((node) => ({ node })))} ${unlinked.length === 1 ? "has" : "have"} no link yet.`
+          : undefined,
+        `${measured === 0 ? "They" : "The others"} need 20 probes each${readyInMs === undefined ? "" : `: about ${formatDuration(readyInMs + 999)} more`}.`,
+      ],
+      "Nothing to do yet.",
     ],
-    tested && adviceWhenHealthy(tested),
-  ],
-  "nothing-measured": ({ hosts, aside }) => {
-    const isOpen = hosts === 0 && aside["not-trusted"] > 0;
-    return [
-      isOpen ? "No host is trusted." : "No link is measured yet.",
-      [hosts === 1 ? "There is one host with a sidecar." : undefined],
-      isOpen ? TRUST_LIST_ADVICE : "Start a sidecar on a second host.",
-    ];
-  },
-};
+    over: ({ past: [last] }, nowMs) => {
+      if (last === undefined) return ["All is good again.", []];
+      const { kind, sinceMs, untilMs, becameUsual, rttUs = 0 } = last;
+      if (becameUsual === true)
+        return [
+          `${locationText(last)} has been slow for a day.`,
+          [`From now on, ${timeText(rttUs)} counts as its usual round trip.`],
+          "Nothing to do if that change was meant.",
+        ];
+      const [since, until] = [sinceMs, untilMs].map((ms) => clockText(ms, nowMs));
+      return [
+        `${locationText(last)} is good again.`,
+        [`It ${KIND_WORDS[kind].past} for ${formatDuration(untilMs - sinceMs)}, ${since} to ${until} UTC.`],
+        "Nothing to do now.",
+      ];
+    },
+    good: ({ measured, hosts, known, past, tested }, nowMs) => [
+      measured === 1 ? "The only link is good." : `All ${measured} links are good.`,
+      [
+        hosts - known.length < 2 ? undefined : `${hosts - known.length} hosts reach each other as usual.`,
+        lastFaultText(past, nowMs),
+      ],
+      tested && adviceWhenHealthy(tested),
+    ],
+    "nothing-measured": ({ hosts, aside }) => {
+      const isOpen = hosts === 0 && aside["not-trusted"] > 0;
+      return [
+        isOpen ? "No host is trusted." : "No link is measured yet.",
+        [hosts === 1 ? "There is one host with a sidecar." : undefined],
+        isOpen ? TRUST_LIST_ADVICE : "Start a sidecar on a second host.",
+      ];
+    },
+  };
 /** These kinds of fault have no specific advice, so the advice only says where to look. */
 const KINDS_WITHOUT_ADVICE: ReadonlySet<Finding["kind"] | undefined> = new Set([
   "no-answer",
@@ -253,8 +256,8 @@ const KINDS_WITHOUT_ADVICE: ReadonlySet<Finding["kind"] | undefined> = new Set([
 
 /** Builds the status line from the worst finding of this level. Several unrelated links are reported as a count. */
 function findingStatusLine(
-  { findings, bad, degraded, measured }: Verdict,
-  level: Level,
+  { findings, bad, degraded, measured }: ClusterHealth,
+  level: FaultLevel,
   nowMs: number,
 ): StatusLineParts {
   const [first, ...others] = findings.filter((finding) => finding.level === level);
@@ -283,7 +286,7 @@ function findingStatusLine(
   return [
     findingText(first),
     [
-      `${capitalize(troubleText(worst))}${sinceSuffix(worst, nowMs)}.`,
+      `${capitalize(linkIssueText(worst))}${sinceSuffix(worst, nowMs)}.`,
       good > 0 && good === measured - 1 ? rest : undefined,
     ],
     adviceText(first),
@@ -300,7 +303,7 @@ const OUTAGE_PHRASES = {
 };
 
 /** Describes what is wrong with the unresponsive nodes, and what to do about it. */
-function unresponsiveNodesTexts(missed: readonly MissedHost[]): [suspect: string, advice: string] {
+function unresponsiveNodesTexts(missed: readonly UnresponsiveHost[]): [suspect: string, advice: string] {
   const names = namesOf(missed);
   const [s, is, does, runs] = missed.length === 1 ? ["", "is", "does", "it runs"] : ["s", "are", "do", "they run"];
   // The advice repeats the names, because the evidence printed before it can mention other nodes.
@@ -329,7 +332,7 @@ function unresponsiveNodesTexts(missed: readonly MissedHost[]): [suspect: string
 }
 
 /** Returns a sentence such as `node-2 is down.` */
-export function unresponsiveNodeText(host: MissedHost): string {
+export function unresponsiveNodeText(host: UnresponsiveHost): string {
   return host.cause === undefined ? unresponsiveNodesTexts([host])[0] : findingText(host.cause);
 }
 
@@ -339,7 +342,7 @@ export function outageText({ source, reason, detail }: DependencyOutage): string
 }
 
 /** Returns a sentence such as `node-3 is slow.` */
-function suspectText(suspects: Verdict["suspects"]): string {
+function suspectText(suspects: ClusterHealth["suspects"]): string {
   const isOne = suspects.length === 1;
   const [kind, ...others] = new Set(suspects.map((suspect) => suspect.kind));
   const verbs =
@@ -358,27 +361,27 @@ function commonEndText(bad: readonly LinkIssue[]): OptionalText {
 }
 
 function worstLinkText([worst]: readonly LinkIssue[] = [], nowMs: number): OptionalText {
-  return worst && `Worst: ${directionText(worst)}, ${troubleText(worst)}${sinceSuffix(worst, nowMs)}.`;
+  return worst && `Worst: ${directionText(worst)}, ${linkIssueText(worst)}${sinceSuffix(worst, nowMs)}.`;
 }
 
 /** Describes an ended fault, for example `node-3 was slow for 14 min`. */
 export function endedFaultText(past: PastFault): string {
   const { kind, scope, to, sinceMs, untilMs, isCutShort, becameUsual } = past;
   // A stall is a fault of one node, so the text names that end instead of the link.
-  const place = kind === "host-stalled" && scope === "link" ? to : placeText(past);
+  const place = kind === "host-stalled" && scope === "link" ? to : locationText(past);
   const verb = isInterruption(past) ? "was interrupted" : KIND_WORDS[kind].past;
-  const time = `${isCutShort ? "at least " : ""}${age(untilMs - sinceMs)}`;
+  const time = `${isCutShort ? "at least " : ""}${formatDuration(untilMs - sinceMs)}`;
   return `${place} ${verb} for ${time}${becameUsual ? ", which is usual now" : ""}`;
 }
 
 function lastFaultText([last]: readonly PastFault[], nowMs: number): OptionalText {
   if (last === undefined) return undefined;
-  const day = (ms: number): string => iso(ms).slice(0, 10);
+  const day = (ms: number): string => formatIsoTime(ms).slice(0, 10);
   const when = day(last.untilMs) < day(nowMs) ? "yesterday at" : "at";
   return `The last fault ended ${when} ${clockText(last.untilMs, nowMs)} UTC: ${endedFaultText(last)}.`;
 }
 
-function witnessText(missed: readonly MissedHost[], nowMs: number): string {
+function witnessText(missed: readonly UnresponsiveHost[], nowMs: number): string {
   const observers = Math.min(...missed.map((host) => host.observers));
   const witnesses = Math.min(...missed.map((host) => host.witnesses));
   const who = [
@@ -393,7 +396,7 @@ function witnessText(missed: readonly MissedHost[], nowMs: number): string {
   return capitalize(`${[...said, ...(times.length === 0 ? [] : [`${when} UTC`])].join(", ")}.`);
 }
 
-function unresponsiveSinceText(missed: readonly MissedHost[], nowMs: number): OptionalText {
+function unresponsiveSinceText(missed: readonly UnresponsiveHost[], nowMs: number): OptionalText {
   const known = missed.flatMap(({ node, sinceMs }) =>
     sinceMs === undefined ? [] : [`${node} ${sinceText(sinceMs, nowMs)}`],
   );
@@ -402,7 +405,7 @@ function unresponsiveSinceText(missed: readonly MissedHost[], nowMs: number): Op
 }
 
 /** Says how many other nodes this sidecar's probes reach, which is all that is known during a Consul outage. */
-function reachedText({ reached, hosts, missed }: Verdict): OptionalText {
+function reachedText({ reached, hosts, missed }: ClusterHealth): OptionalText {
   const others = reached - 1;
   if (others <= 0) return undefined;
   const all = others === 1 ? "the other host" : others === 2 ? "both other hosts" : `all ${others} other hosts`;
@@ -410,7 +413,7 @@ function reachedText({ reached, hosts, missed }: Verdict): OptionalText {
 }
 
 /** Describes the remaining faults, or says that the other links are good. */
-function otherFaultsText({ measured, suspects, findings, bad, missed, refused }: Verdict): OptionalText {
+function otherFaultsText({ measured, suspects, findings, bad, missed, refused }: ClusterHealth): OptionalText {
   const [worst, ...more] = findings.filter(
     ({ nodes, scope }) => scope !== "host" || !missed.some(({ node }) => node === nodes[0]),
   );
@@ -424,11 +427,11 @@ function otherFaultsText({ measured, suspects, findings, bad, missed, refused }:
     : `${isAll ? "All" : "The other"} ${measured} links are good.`;
 }
 
-function knownIssuesText({ known }: Verdict): OptionalText {
+function knownIssuesText({ known }: ClusterHealth): OptionalText {
   if (known.length > 2) return `${known.length} other hosts have a known trouble.`;
   return joinSentences(
     known.map(({ node, untilMs, what }) => {
-      const [day = "", time = ""] = iso(untilMs).split("T");
+      const [day = "", time = ""] = formatIsoTime(untilMs).split("T");
       const until = time === "00:00:00.000Z" ? day : `${day} ${time.slice(0, 5)} UTC`;
       const verb = what === "down" ? "is down" : KIND_WORDS[what].verbs[0];
       return `${node} ${verb}, as is known until ${until}.`;
@@ -436,7 +439,7 @@ function knownIssuesText({ known }: Verdict): OptionalText {
   );
 }
 
-const EXCLUSION_PHRASES: Record<keyof Verdict["aside"], string> = {
+const EXCLUSION_PHRASES: Record<keyof ClusterHealth["aside"], string> = {
   left: "left the cluster",
   maintenance: "in maintenance",
   "no-sidecar": "without a sidecar",
@@ -444,7 +447,7 @@ const EXCLUSION_PHRASES: Record<keyof Verdict["aside"], string> = {
   "not-trusted": "not trusted",
 };
 
-function excludedNodesText({ aside }: Verdict): OptionalText {
+function excludedNodesText({ aside }: ClusterHealth): OptionalText {
   const counts = (Object.keys(EXCLUSION_PHRASES) as (keyof typeof EXCLUSION_PHRASES)[]).filter(
     (reason) => aside[reason] > 0,
   );

@@ -7,7 +7,7 @@ import { labelledLines, joinLines, printable } from "../../terminal/printable.js
 import { beaconLine } from "./listing.js";
 import { aliveText } from "./silence.js";
 import { padTo, displayWidth } from "../../terminal/width.js";
-import { age, staleSuffix } from "../../terminal/wording.js";
+import { formatDuration, staleSuffix } from "../../terminal/wording.js";
 
 /**
  * Lists the workloads that should be running but are not. A string explains why the list is unavailable, and undefined
@@ -29,7 +29,7 @@ export function workloadListing(
     id,
     status,
     node,
-    age(nowMs - sinceMs),
+    formatDuration(nowMs - sinceMs),
     reason,
   ]);
   return joinLines(
@@ -49,7 +49,7 @@ function nodeBlock(view: NodeView, nowMs: number): string[] {
     workload.id.slice(0, 8), // Nomad's CLI shortens allocation IDs in the same way.
     taskGroupName(workload),
     isNow ? workload.status : `was ${workload.status}`,
-    age(nowMs - workload.createdAtMs),
+    formatDuration(nowMs - workload.createdAtMs),
   ]);
   return [
     `Node: ${view.id || view.name}`,

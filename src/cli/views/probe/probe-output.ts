@@ -6,7 +6,7 @@
 import type { LinkSummary, ProbeSample } from "../../../beacon/quality/statistics.js";
 import { labelledLines, undefinedToNull, joinLines, pick, printable } from "../../terminal/printable.js";
 import { type ProbedTarget, type ProbeFindings, probeProblem, wasAnswered } from "./probe-problem.js";
-import { pluralize, percent } from "../../terminal/wording.js";
+import { pluralize, formatPercent } from "../../terminal/wording.js";
 
 export function probeHeaderLine(target: ProbedTarget): string {
   const mode = target.authenticated ? "authenticated" : "unauthenticated";
@@ -57,7 +57,7 @@ function countsText({ sent, received, lossRatio, discarded, late, duplicates, re
   return [
     `${sent} sent`,
     `${received} received`,
-    ...(lossRatio === undefined ? [] : [`${percent(lossRatio)} lost`]),
+    ...(lossRatio === undefined ? [] : [`${formatPercent(lossRatio)} lost`]),
     ...more.map(([name, count]) => `${count} ${name}`),
   ].join(", ");
 }

@@ -1,7 +1,7 @@
 /** Explains why a probe run measured nothing, as far as this host and its sidecar can tell, and what to do. */
 import type { ProbedHost } from "../../../api/messages/tables.js";
 import type { PingResult } from "../../../sidecar/probe/ping.js";
-import { ASKED_LIMITS } from "../../../sidecar/probe/probe-settings.js";
+import { ON_DEMAND_LIMITS } from "../../../sidecar/probe/probe-settings.js";
 import { printable } from "../../terminal/printable.js";
 import { pluralize } from "../../terminal/wording.js";
 import { LARGE_CLUSTER_PROBE_HINT } from "../../earlier-releases.js";
@@ -175,7 +175,7 @@ export function hostNotes({ node, consulStatus, isKnown }: ProbedHost): string[]
 
 /** Returns the error message for options that exceed the sidecar's limits for probing a cluster node. */
 export function overLimitsText(host: string): string {
-  const { count, intervalMs, sizeBytes } = ASKED_LIMITS;
+  const { count, intervalMs, sizeBytes } = ON_DEMAND_LIMITS;
   const limits = `-c ${count.max} or fewer, -i ${intervalMs.min}ms or longer, and --size ${sizeBytes.min} or more`;
   return `${printable(host)} is a host of the cluster: use ${limits}`;
 }

@@ -94,7 +94,7 @@ export function scanText({ checks, result, target }: ScanDocument): string {
 }
 
 /** Explains why the sidecar refused to scan. */
-export function scanRefusal(given: string, report: SidecarReport): string {
+export function scanRefusalText(given: string, report: SidecarReport): string {
   const { at, refusal, node = given } = report;
   const instead = `\`hypercore probe ${given}\` measures round trip and loss without a scan.`;
   if (refusal === "unimplemented") return `${sidecarCannotScanText(at)} ${instead}`;

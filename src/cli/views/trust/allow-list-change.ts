@@ -2,7 +2,7 @@
 import { beaconId } from "../../../beacon/records/keys.js";
 import type { EditedList } from "../../../beacon/trust/allow-list.js";
 import { undefinedToNull, joinLines } from "../../terminal/printable.js";
-import { pluralize, iso } from "../../terminal/wording.js";
+import { pluralize, formatIsoTime } from "../../terminal/wording.js";
 
 const keyIdOf = (publicKey: string): string => beaconId(Buffer.from(publicKey, "hex"));
 
@@ -30,7 +30,7 @@ export function allowDocument(
 /** Renders the changes without a trailing newline. `destination` names where the list was written. */
 export function allowListChangeText(document: ReturnType<typeof allowDocument>, destination: string): string {
   const { datacenter, operatorKey, serial, expiresAtMs, written, changes, nodes } = document;
-  const end = expiresAtMs === null ? "does not expire" : `expires ${iso(expiresAtMs)}`;
+  const end = expiresAtMs === null ? "does not expire" : `expires ${formatIsoTime(expiresAtMs)}`;
   return joinLines(
     `Allow-list of ${datacenter}, serial ${serial}, ${end}, signed by ${operatorKey}`,
     changes.map(({ node, before, after }) => {

@@ -3,7 +3,7 @@ import type { Attestation } from "../../../beacon/trust/attestation.js";
 import type { Verified } from "../../../beacon/records/envelope.js";
 import type { TrustState } from "../../../beacon/trust/trust-state.js";
 import { labelledLines, joinLines, pick } from "../../terminal/printable.js";
-import { iso } from "../../terminal/wording.js";
+import { formatIsoTime } from "../../terminal/wording.js";
 
 /** Builds the JSON output. `trust` is the node's trust state according to the sidecar. */
 export function attestationDocument(
@@ -18,7 +18,7 @@ export function attestationDocument(
     ...pick(record, "type", "nonce"),
     ageMs,
     publicKey: key.hex,
-    issuedAt: iso(record.issuedAtMs),
+    issuedAt: formatIsoTime(record.issuedAtMs),
     /** Identifies the node's state record that the attestation refers to. This command has verified that record. */
     state: { epoch: record.epoch, sequence: record.sequence, sha256: record.stateHash },
     workload: record.workload ?? null,

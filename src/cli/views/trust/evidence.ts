@@ -3,7 +3,7 @@
  */
 import { type Evidence, verifyEvidence } from "../../../beacon/trust/evidence.js";
 import { undefinedToNull, joinLines } from "../../terminal/printable.js";
-import { iso } from "../../terminal/wording.js";
+import { formatIsoTime } from "../../terminal/wording.js";
 
 export function evidenceDocumentOf(kept: readonly Evidence[]) {
   return { schemaVersion: 1, evidence: kept.map(evidenceJson) };
@@ -16,7 +16,7 @@ function evidenceJson(evidence: Evidence) {
     kind,
     node,
     datacenter,
-    seenAt: iso(seenAtMs),
+    seenAt: formatIsoTime(seenAtMs),
     verified: verdict.ok,
     /** Says why the evidence fails verification, if it does. */
     reason: verdict.ok ? undefined : verdict.reason,
@@ -31,7 +31,7 @@ function evidenceJson(evidence: Evidence) {
         publicKey: key?.hex,
         epoch: record?.epoch,
         sequence: record?.sequence,
-        issuedAt: record && iso(record.issuedAtMs),
+        issuedAt: record && formatIsoTime(record.issuedAtMs),
       };
     }),
   });

@@ -4,7 +4,7 @@ import { beaconId, publicKeyPem } from "../../../beacon/records/keys.js";
 import type { OwnIdentity } from "../../local/state-folder.js";
 import { keyIdLabel } from "../../terminal/columns.js";
 import { labelledLines, undefinedToNull, joinLines, pick } from "../../terminal/printable.js";
-import { pluralize, iso } from "../../terminal/wording.js";
+import { pluralize, formatIsoTime } from "../../terminal/wording.js";
 
 export function publicKeyFormats(key: Uint8Array) {
   return {
@@ -27,7 +27,7 @@ export function identityDocument({ stateDir, publicKey, epoch, ownPins, otherPin
     pinsOfOthers: otherPins,
     rotations: rotations.map((rotation) => ({
       ...pick(rotation, "node", "datacenter", "oldKey", "newKey", "epoch"),
-      issuedAt: iso(rotation.issuedAtMs),
+      issuedAt: formatIsoTime(rotation.issuedAtMs),
     })),
     prepared: nextKey && publicKeyFormats(nextKey),
   });

@@ -1,7 +1,7 @@
 /** Formats what `trust pin` and `trust unpin` changed in Consul KV and on this host. */
 import { beaconId } from "../../../beacon/records/keys.js";
 import type { PinChange } from "../../sources/trust-records.js";
-import type { HostFolder } from "../../local/host-folder.js";
+import type { HostStateDir } from "../../local/host-folder.js";
 import type { LocalPinChange } from "../../local/trust-files.js";
 import { joinLines } from "../../terminal/printable.js";
 
@@ -17,7 +17,10 @@ export interface PinChangeDocument {
 }
 
 /** Renders the change without a trailing newline. */
-export function pinChange({ node, datacenter, publicKey, kv, host }: PinChangeDocument, stateDir: HostFolder): string {
+export function pinChangeText(
+  { node, datacenter, publicKey, kv, host }: PinChangeDocument,
+  stateDir: HostStateDir,
+): string {
   const was = (before: string | null): string => (before === null ? "" : `, was ${before}`);
   const [set, which, more] =
     publicKey === null

@@ -1,5 +1,10 @@
 /** Reads and formats the actions that --nomad-eligibility took, for `cluster faults`. */
-import { type Action, isLedgerKey, type Ledger, parseLedger } from "../../../features/placement/eligibility/ledger.js";
+import {
+  type LedgerAction,
+  isLedgerKey,
+  type Ledger,
+  parseLedger,
+} from "../../../features/placement/eligibility/ledger.js";
 import type { StoredRecords } from "../../../features/placement/choose/stored-records.js";
 import { type Columns, layOutTable, type TableOptions, withNotes } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
@@ -39,7 +44,7 @@ export class EligibilityActions {
    * Returns the actions since `sinceMs`, newest first, or null if they could not be read. The action that made a node
    * ineligible is included regardless of its age while the node is still ineligible.
    */
-  since(sinceMs: number): Action[] | null {
+  since(sinceMs: number): LedgerAction[] | null {
     const listed = this.#ledgers?.flatMap(({ notes, actions }) => {
       const stillInEffect = notes
         .filter(({ phase }) => phase === "ineligible")
@@ -50,8 +55,8 @@ export class EligibilityActions {
   }
 }
 
-export function actionTable(actions: readonly Action[], timeText: (ms: number) => string, options: TableOptions) {
-  const columns: Columns<Action> = {
+export function actionTable(actions: readonly LedgerAction[], timeText: (ms: number) => string, options: TableOptions) {
+  const columns: Columns<LedgerAction> = {
     at: { heading: "AT (UTC)", isLeftAligned: true, cell: ({ atMs }) => timeText(atMs) },
     node: { isLeftAligned: true, cell: ({ node }) => printable(node) },
     what: {

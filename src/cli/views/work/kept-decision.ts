@@ -4,20 +4,20 @@
  */
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import type { Decision, MoveReason } from "../../../policy/decide.js";
-import { chosenOf, type DecisionRecord } from "../../../policy/decision/decision-record.js";
+import { chosenCandidate, type DecisionRecord } from "../../../policy/decision/decision-record.js";
 import type { Candidate } from "../../../policy/evaluate/candidate.js";
-import type { RuleResult, TermResult, Verdict } from "../../../policy/evaluate/evaluator.js";
-import type { Replay } from "../../../policy/decision/replay.js";
-import { failureText, limitText, foundText, valueText } from "../../../policy/wording.js";
+import type { RuleResult, TermResult, RuleOutcome } from "../../../policy/evaluate/evaluator.js";
+import type { ReplayResult } from "../../../policy/decision/replay.js";
+import { failureText, limitText, candidateValueText, valueText } from "../../../policy/wording.js";
 import type { MoveCause } from "../../../features/placement/metrics.js";
 import type { WorkloadStatus } from "../../../features/placement/workload-status.js";
 import type { DecisionWithWorkload, VerifiedDecision } from "../../sources/kept-decision.js";
 import { labelledLines, undefinedToNull, joinLines, pick } from "../../terminal/printable.js";
-import { iso } from "../../terminal/wording.js";
+import { formatIsoTime } from "../../terminal/wording.js";
 import { rankedNodes } from "./ranking.js";
-import { whatLacks, whyChosen } from "../../../policy/why.js";
+import { reasonsRankedLower, whyChosen } from "../../../policy/why.js";
 
-const RULE_RESULT_TEXTS: Readonly<Record<Verdict, string>> = {
+const RULE_RESULT_TEXTS: Readonly<Record<RuleOutcome, string>> = {
   pass: "passes",
   fail: "BROKEN",
   "unknown-passes": "unknown, passes",
@@ -29,7 +29,7 @@ const MAX_OTHER_NODES_NAMED = 12;
 /** Summarizes why a workload is on its node. decisionDetailsText gives the full version and explains `signer`. */
 export function explanationText(
   { kept, workload }: DecisionWithWorkload,
-  replayed: Replay,
+  replayed: ReplayResult,
   signer: NodeView | undefined,
 ): string {
   const { record } = kept.signed;
@@ -42,7 +42,7 @@ export function explanationText(
     decision
       .all()
       .filter(isOther)
-      .map(({ node }) => `  ${node}: ${whatLacks(decision, node, chosenNode).join("; ")}`);
+      .map(({ node }) => `  ${node}: ${reasonsRankedLower(decision, node, chosenNode).join("; ")}`);
   const others = [
     ...(replayed.ok ? lacks(replayed.decision) : []),
     ...record.leftOut.filter(isOther).map(({ node, reason }) => `  ${node}: ${reason}`),
@@ -60,7 +60,7 @@ export function explanationText(
     passedOver.map(({ node, reason }) => `Could not run on ${node}: ${reason}`),
     others.length > 0 && ["Other nodes:", ...others.slice(0, MAX_OTHER_NODES_NAMED)],
     more > 0 && `  and ${more} more`,
-    `Decision ${kept.id}, made by ${record.node} at ${iso(record.decidedAtMs)}. --verbose shows all of it.`,
+    `Decision ${kept.id}, made by ${record.node} at ${formatIsoTime(record.decidedAtMs)}. --verbose shows all of it.`,
     !isVerified && [
       `It is signed with ${signerText(kept, signer)}.`,
       ...replayLines(replayed).map((line) => `Computed again: ${line}`),
@@ -87,16 +87,16 @@ export function workloadStatusText({ status, node, reason }: WorkloadStatus): st
  * Renders a decision in full. `signer` is the node that the record names as its signer. It is undefined if the cluster
  * was not queried or has no such node.
  */
-export function decisionDetailsText(kept: VerifiedDecision, replayed: Replay, signer?: NodeView): string {
+export function decisionDetailsText(kept: VerifiedDecision, replayed: ReplayResult, signer?: NodeView): string {
   const { record, key } = kept.signed;
   const { eligible, violating, excluded } = record.counts;
   const [replay, ...differences] = replayLines(replayed);
   const ofJob = record.job === undefined ? "" : `, for job ${record.job}`;
-  const first = chosenOf(record)?.facts.node ?? "no node";
+  const first = chosenCandidate(record)?.facts.node ?? "no node";
   return joinLines(
     `Decision ${kept.id}`,
     labelledLines(12, {
-      "  decided": `${iso(record.decidedAtMs)} by ${record.node} in ${record.datacenter}${ofJob}`,
+      "  decided": `${formatIsoTime(record.decidedAtMs)} by ${record.node} in ${record.datacenter}${ofJob}`,
       "  moved": record.move && moveText(record.move),
       "  signed": `by key ${key.hex}: ${signerText(kept, signer)}`,
       "  policy": record.policies.map(({ role, name, mode, hash }) => `${name} (${role}'s, ${mode}), sha256 ${hash}`),
@@ -129,7 +129,7 @@ function moveText({ from, cause, broken, brokenForMs }: MoveReason): string {
 }
 
 /** Builds the JSON output. Its `document` field holds the KV value, so that `policy replay` can read this output. */
-export function decisionDocument(kept: VerifiedDecision, replayed: Replay, signer?: NodeView): object {
+export function decisionDocument(kept: VerifiedDecision, replayed: ReplayResult, signer?: NodeView): object {
   const { record, key, beaconId } = kept.signed;
   const { move, rest } = record;
   return {
@@ -146,7 +146,7 @@ export function decisionDocument(kept: VerifiedDecision, replayed: Replay, signe
       move: move && pick(move, "from", "cause", "broken", "brokenForMs"),
       policies: record.policies.map((policy) => pick(policy, "role", "name", "mode", "hash")),
       counts: record.counts,
-      chosen: chosenOf(record)?.facts.node,
+      chosen: chosenCandidate(record)?.facts.node,
       replay: {
         same: replayed.ok ? replayed.same : undefined,
         differences: replayed.ok ? replayed.differences : [],
@@ -166,7 +166,7 @@ export function decisionDocument(kept: VerifiedDecision, replayed: Replay, signe
   };
 }
 
-function replayLines(replayed: Replay): string[] {
+function replayLines(replayed: ReplayResult): string[] {
   if (!replayed.ok) return [`not possible: ${replayed.reason}`];
   return replayed.same
     ? ["the same result"]
@@ -215,7 +215,9 @@ function statusText({ node }: Candidate, status: string, scorePpm: number): stri
 function ruleText(result: RuleResult, of: Candidate): string {
   const { rule, value, verdict } = result;
   const found =
-    verdict === "fail" ? failureText(result) : `${rule.name}: ${foundText(rule, value, of)} (${limitText(rule)})`;
+    verdict === "fail"
+      ? failureText(result)
+      : `${rule.name}: ${candidateValueText(rule, value, of)} (${limitText(rule)})`;
   return `${found}: ${RULE_RESULT_TEXTS[verdict]}`;
 }
 
@@ -225,7 +227,7 @@ function termText({ term, value, score }: TermResult, of: Candidate): string {
     best === undefined || worst === undefined
       ? ""
       : `, 1 at ${valueText(best, unit)} and 0 at ${valueText(worst, unit)}`;
-  return `${name}: ${foundText(term, value, of)} scores ${score.toFixed(6)}, weight ${weight}${scale}`;
+  return `${name}: ${candidateValueText(term, value, of)} scores ${score.toFixed(6)}, weight ${weight}${scale}`;
 }
 
 /** Lists only the recorded result of each rule. It is the fallback if the decision cannot be replayed. */

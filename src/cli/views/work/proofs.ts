@@ -1,10 +1,10 @@
 /** Formats the output of the `proof` commands, including what a run record does not prove. Unknown is null in JSON. */
-import type { ProofFileVerdict, VerifiedChain } from "../../../beacon/proofs/proof-file.js";
-import type { MergedProofs, MergedVerdict } from "../../../beacon/proofs/proof-merge.js";
+import type { ProofFileResult, VerifiedChain } from "../../../beacon/proofs/proof-file.js";
+import type { MergedProofs, MergedProofsResult } from "../../../beacon/proofs/proof-merge.js";
 import { endOf } from "../../../beacon/proofs/proof-record.js";
 import type { StoredRunLog } from "../../local/kept-proofs.js";
 import { labelledLines, undefinedToNull, joinLines, pick } from "../../terminal/printable.js";
-import { bytesText, pluralize, dollars, iso, milliseconds } from "../../terminal/wording.js";
+import { bytesText, pluralize, formatDollars, formatIsoTime, formatMs } from "../../terminal/wording.js";
 
 type VerifiedDocument = ReturnType<typeof verifiedDocument>;
 type Chain = VerifiedDocument["chains"][number];
@@ -26,7 +26,7 @@ export function proofListDocument(kept: readonly StoredRunLog[]) {
       allocation,
       ...pick(record, "job", "node", "driver"),
       segments: segments.length,
-      until: iso(endOf(record)),
+      until: formatIsoTime(endOf(record)),
       ended: record.ended || null,
       restarts: record.totals.restarts,
     })),
@@ -76,7 +76,7 @@ export function mergedText(path: string, { root, count, places }: ReturnType<typ
 
 /** Builds the JSON output of `proof verify`. `trusted` holds the keys in hex, and `isCompared` is true with --root. */
 export function verifiedDocument(
-  verdict: ProofFileVerdict | MergedVerdict,
+  verdict: ProofFileResult | MergedProofsResult,
   trusted: ReadonlySet<string>,
   isCompared = false,
 ) {
@@ -116,7 +116,7 @@ function chainDocument(chain: VerifiedChain, trusted: ReadonlySet<string>) {
     decisionId: record.decisionId,
     decision: decision && {
       ...decision,
-      decidedAt: iso(decision.decidedAtMs),
+      decidedAt: formatIsoTime(decision.decidedAtMs),
       trusted: trusted.has(decision.deciderKey) || signers.includes(decision.deciderKey),
     },
     beaconSha256: record.beaconHash,
@@ -124,7 +124,7 @@ function chainDocument(chain: VerifiedChain, trusted: ReadonlySet<string>) {
       count: beacons?.length ?? 0,
       latest: {
         ...pick(latest, "epoch", "sequence"),
-        issuedAt: iso(latest.issuedAtMs),
+        issuedAt: formatIsoTime(latest.issuedAtMs),
         latencyUs: latest.latency?.us,
         priceMicroUsdPerGb: latest.priceMicroUsdPerGb,
         isDefaultPrice: latest.isDefaultPrice === true,
@@ -133,8 +133,8 @@ function chainDocument(chain: VerifiedChain, trusted: ReadonlySet<string>) {
     segments: chain.segments,
     prunedSegments: verdict.prunedSegments,
     signers,
-    from: iso(verdict.startedMs),
-    until: iso(verdict.endedMs),
+    from: formatIsoTime(verdict.startedMs),
+    until: formatIsoTime(verdict.endedMs),
     ended: record.ended || undefined,
     ...pick(totals, "watchedMs", "gapMs", "restarts"),
     gaps: verdict.gaps,
@@ -143,14 +143,14 @@ function chainDocument(chain: VerifiedChain, trusted: ReadonlySet<string>) {
     traffic: totals.traffic,
     events: chain.events.map((event) => ({
       ...pick(event, "task", "type"),
-      at: iso(event.atMs),
+      at: formatIsoTime(event.atMs),
       exitCode: event.exitCode,
       signal: event.signal,
     })),
     root: root && {
       sha256: root.aggregate.root,
       chains: root.aggregate.count,
-      issuedAt: iso(root.aggregate.issuedAtMs),
+      issuedAt: formatIsoTime(root.aggregate.issuedAtMs),
       entry: root.position,
     },
   });
@@ -229,8 +229,8 @@ function chainLines(chain: Chain): string[] {
 function beaconText({ beacons, beaconSha256 }: Chain): string {
   if (beacons === null) return `sha256 ${beaconSha256}, not in the file`;
   const { sequence, epoch, latencyUs, priceMicroUsdPerGb: price, isDefaultPrice } = beacons.latest;
-  const latency = latencyUs === null ? "latency unmeasured" : milliseconds(latencyUs / 1_000);
-  const priced = price === null ? ", price unknown" : isDefaultPrice ? "" : `, ${dollars(price / 1e6)}/GB`;
+  const latency = latencyUs === null ? "latency unmeasured" : formatMs(latencyUs / 1_000);
+  const priced = price === null ? ", price unknown" : isDefaultPrice ? "" : `, ${formatDollars(price / 1e6)}/GB`;
   return `${pluralize(beacons.count, "record")} of the node, the last of epoch ${epoch}, sequence ${sequence}: ${latency}${priced}`;
 }
 

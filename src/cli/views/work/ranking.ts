@@ -8,9 +8,9 @@ import { isBroken, type RuleResult, STATUS_NAMES } from "../../../policy/evaluat
 import { formatHostPort } from "../../../api/guard/bind-address.js";
 import { excludedNodes } from "../../../policy/no-match.js";
 import type { Route } from "../../../policy/route.js";
-import type { Change, WhyNot } from "../../../policy/why-not.js";
-import { failureText, foundText, valueText } from "../../../policy/wording.js";
-import { areEquallyGood, whatLacks } from "../../../policy/why.js";
+import type { WinningChange, WhyNotResult } from "../../../policy/why-not.js";
+import { failureText, candidateValueText, valueText } from "../../../policy/wording.js";
+import { areEquallyGood, reasonsRankedLower } from "../../../policy/why.js";
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
 import { undefinedToNull, joinLines, pick, printable } from "../../terminal/printable.js";
 
@@ -114,7 +114,7 @@ function ruleJson({ rule, value, verdict, note }: RuleResult): object {
   return { ...rule, ...undefinedToNull({ value, verdict, note }) };
 }
 
-export function whyNotDocument({ standing, first, failures, placeIfMet, changes, said }: WhyNot): object {
+export function whyNotDocument({ standing, first, failures, placeIfMet, changes, said }: WhyNotResult): object {
   const { candidate, place, status, scorePpm } = standing;
   return undefinedToNull({
     schemaVersion: 1,
@@ -132,7 +132,10 @@ export function whyNotDocument({ standing, first, failures, placeIfMet, changes,
 }
 
 /** Explains what would have to change for the node to rank first. */
-export function whyNotText({ standing, first, failures, placeIfMet, changes }: WhyNot, decision: Decision): string {
+export function whyNotText(
+  { standing, first, failures, placeIfMet, changes }: WhyNotResult,
+  decision: Decision,
+): string {
   const { place, node } = standing;
   const leader = first?.node;
   const isFirst = place === 1;
@@ -142,7 +145,7 @@ export function whyNotText({ standing, first, failures, placeIfMet, changes }: W
       : place === undefined
         ? `${node} is excluded. ${leader === undefined ? "So are all other nodes" : `${leader} is first`}.`
         : `${node} is number ${place}. ${leader ?? "no node"} is first.`,
-    !isFirst && whatLacks(decision, node, leader).map((line) => `  ${line}`),
+    !isFirst && reasonsRankedLower(decision, node, leader).map((line) => `  ${line}`),
     failures.length > 0 &&
       (placeIfMet === undefined
         ? "Even if it met these rules, it would break another one."
@@ -155,7 +158,7 @@ export function whyNotText({ standing, first, failures, placeIfMet, changes }: W
   );
 }
 
-function changeText({ fact, unit, from, to, higherIsBetter, orBetter }: Change): string {
+function changeText({ fact, unit, from, to, higherIsBetter, orBetter }: WinningChange): string {
   const limit =
     from !== undefined && Math.abs(from - to) === 1
       ? `${higherIsBetter ? "above" : "below"} that`
@@ -168,7 +171,7 @@ function reasonsText(decision: Decision, candidate: Candidate): string {
   const reasons = decision.reasonsFor(candidate.node);
   const broken = reasons.flatMap(({ reasons: { rules } }) => rules.filter(isBroken).map(failureText));
   const terms = (reasons.at(-1)?.reasons.terms ?? []).map(
-    ({ term, value, score }) => `${term.name} ${foundText(term, value, candidate)} (${score.toFixed(2)})`,
+    ({ term, value, score }) => `${term.name} ${candidateValueText(term, value, candidate)} (${score.toFixed(2)})`,
   );
   return (broken.length > 0 ? broken : [...terms, ...freeCapacityText(candidate)]).join("; ");
 }

@@ -1,12 +1,12 @@
 /** Formats the output of `cluster spawn`: where the workload runs or would run, and which nodes were rejected. */
-import type { SpawnAnswer } from "../../../features/placement/api/workload-client.js";
-import { ONLY_NODE } from "../../../policy/why.js";
+import type { SpawnResponse } from "../../../features/placement/api/workload-client.js";
+import { ONLY_NODE_TEXT } from "../../../policy/why.js";
 import { labelledLines, joinLines } from "../../terminal/printable.js";
 
 export type SpawnDocument = ReturnType<typeof spawnDocument>;
 
 /** Builds the JSON output. `why` explains the choice of node, unless an earlier call placed it or the replay failed. */
-export function spawnDocument(response: SpawnAnswer, why?: string) {
+export function spawnDocument(response: SpawnResponse, why?: string) {
   return {
     schemaVersion: 1,
     id: response.id ?? "",
@@ -29,7 +29,7 @@ export function spawnDocument(response: SpawnAnswer, why?: string) {
 export function spawnLines(document: SpawnDocument): string {
   const { status, node, failoverSeconds } = document;
   const isPlanned = status === "planned";
-  const failover = document.why?.startsWith(ONLY_NODE)
+  const failover = document.why?.startsWith(ONLY_NODE_TEXT)
     ? "it waits until another node can run it"
     : `it runs on another node after about ${failoverSeconds} s`;
   return joinLines(

@@ -3,7 +3,7 @@ import type { Signed } from "../../../beacon/records/envelope.js";
 import type { verifyStoredPolicy, StoredPolicy } from "../../../policy/stored-policy.js";
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
-import { iso } from "../../terminal/wording.js";
+import { formatIsoTime } from "../../terminal/wording.js";
 
 export interface ListedPolicy {
   name: string;
@@ -21,7 +21,11 @@ const COLUMNS: Columns<ListedPolicy> = {
   kind: { cell: cellOf(({ kind }) => kind), isLeftAligned: true },
   bytes: { cell: cellOf(({ sizeBytes }) => `${sizeBytes}`) },
   sha256: { cell: cellOf(({ hash }) => hash), isLeftAligned: true, shrinkOrder: 1 },
-  put: { cell: cellOf(({ putAtMs }) => iso(putAtMs).replace(/\.\d+Z$/, "Z")), isLeftAligned: true, dropOrder: 2 },
+  put: {
+    cell: cellOf(({ putAtMs }) => formatIsoTime(putAtMs).replace(/\.\d+Z$/, "Z")),
+    isLeftAligned: true,
+    dropOrder: 2,
+  },
   by: { cell: cellOf(({ putBy }) => putBy), isLeftAligned: true, dropOrder: 1 },
   signed: {
     heading: "SIGNED BY",

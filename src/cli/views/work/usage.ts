@@ -4,7 +4,7 @@ import { isClosed } from "../../../beacon/proofs/usage-record.js";
 import { hashChainBreaks, type CheckedStatements } from "../../local/usage-statements.js";
 import { type Columns, layOutTable, type TableOptions, withNotes } from "../../terminal/columns.js";
 import { pick, printable } from "../../terminal/printable.js";
-import { bytesText, iso } from "../../terminal/wording.js";
+import { bytesText, formatIsoTime } from "../../terminal/wording.js";
 
 /** The --by flag can group the rows by these columns. */
 export const DIMENSIONS = ["period", "node", "workload", "allocation"] as const;
@@ -37,7 +37,7 @@ export function usageDocument(read: CheckedStatements, by: readonly Dimension[],
     /** For each workload and peer node, this lists the bytes that each of the two sides counted. */
     pairs: used.flatMap((usage) =>
       usage.peers.map(({ node: peer, key: peerKey, seen, ...counted }) => ({
-        period: iso(usage.periodStartMs),
+        period: formatIsoTime(usage.periodStartMs),
         node: usage.node,
         workload: usage.job,
         allocation: usage.allocation,
@@ -51,10 +51,10 @@ export function usageDocument(read: CheckedStatements, by: readonly Dimension[],
     /** The signed reports are included so that `cluster usage --from FILE --trust KEYS` can verify them. */
     statements: read.statements.map(({ record, key, hash, sealed }) => ({
       ...pick(record, "node", "datacenter"),
-      period: iso(record.periodStartMs),
+      period: formatIsoTime(record.periodStartMs),
       periodS: record.periodMs / 1_000,
       part: record.part,
-      until: iso(record.untilMs),
+      until: formatIsoTime(record.untilMs),
       ended: isClosed(record),
       sha256: hash,
       publicKey: key.hex,
@@ -65,7 +65,7 @@ export function usageDocument(read: CheckedStatements, by: readonly Dimension[],
     /** Lists the reports whose hash link to the preceding report is broken. */
     broken: hashChainBreaks(read.statements).map(({ periodStartMs, ...place }) => ({
       ...place,
-      period: iso(periodStartMs),
+      period: formatIsoTime(periodStartMs),
     })),
   };
 }
@@ -75,7 +75,7 @@ function groupKeyOf(usage: AllocationUsage, by: readonly Dimension[]) {
   const [hasNode, hasAllocation] = [by.includes("node"), by.includes("allocation")];
   const hasWorkload = by.includes("workload") || hasAllocation;
   return {
-    period: by.includes("period") ? iso(usage.periodStartMs) : null,
+    period: by.includes("period") ? formatIsoTime(usage.periodStartMs) : null,
     node: hasNode ? usage.node : null,
     datacenter: hasNode ? usage.datacenter : null,
     workload: hasWorkload ? usage.job : null,

@@ -33,8 +33,8 @@ export function workloadApi(workloads: Workloads): FeatureCalls {
   return {
     services: [grpcService(WorkloadsDefinition, handlers)],
     routes: {
-      "/spawn": { methods: ["POST"], whyNot: POST_ONLY_REASON, change: overHttp("Spawn") },
-      "/stop": { methods: ["POST"], whyNot: POST_ONLY_REASON, change: overHttp("Stop") },
+      "/spawn": { methods: ["POST"], methodNotAllowedReason: POST_ONLY_REASON, change: overHttp("Spawn") },
+      "/stop": { methods: ["POST"], methodNotAllowedReason: POST_ONLY_REASON, change: overHttp("Stop") },
       // Logs can contain secrets, so they need an authenticated caller, as changes do.
       "/logs": { methods: ["GET", "POST"], change: overHttp("Logs") },
       [WorkloadsDefinition.Workloads.path]: protobufRoute(WorkloadsDefinition.Workloads, handlers.Workloads),

@@ -2,7 +2,7 @@
 import { errorResponse, type HttpResponse, jsonResponse } from "../../../api/server/http-response.js";
 import {
   type HttpRequest,
-  NO_PAGE,
+  WEB_UI_NOT_FOUND,
   READ_METHODS,
   type RouteContext,
   type Routes,
@@ -13,9 +13,9 @@ import { replay } from "../../../policy/decision/replay.js";
 import type { ServiceNodes } from "../../../policy/evaluate/candidates.js";
 import { JsonEvaluator } from "../../../policy/evaluate/json-evaluator.js";
 import { readPolicy } from "../../../policy/file/policy-file.js";
-import { whatLacks, whatMoves, whyChosen } from "../../../policy/why.js";
+import { reasonsRankedLower, describeMoveConditions, whyChosen } from "../../../policy/why.js";
 import { problemText } from "../../../policy/wording.js";
-import { servicesIn } from "../choose/service-nodes.js";
+import { servicesNamedIn } from "../choose/service-nodes.js";
 import type { StoredRecords } from "../choose/stored-records.js";
 
 export interface PageRouteDeps {
@@ -36,7 +36,7 @@ async function explainPlacement(
   { page }: RouteContext,
   { query, signal }: HttpRequest,
 ): Promise<HttpResponse> {
-  if (page === undefined) return NO_PAGE;
+  if (page === undefined) return WEB_UI_NOT_FOUND;
   const id = query.get("decision") ?? "";
   const value = /^[0-9a-f]{32}$/.test(id) ? await deps.stored.decision(id, { signal }) : undefined;
   if (value === undefined) return errorResponse(404, "this decision is not stored any more");
@@ -50,10 +50,13 @@ async function explainPlacement(
   const others = decision
     .all()
     .filter(({ candidate }) => candidate.node !== node)
-    .map(({ candidate }) => ({ node: candidate.node, lacks: whatLacks(decision, candidate.node, node).join("; ") }));
+    .map(({ candidate }) => ({
+      node: candidate.node,
+      lacks: reasonsRankedLower(decision, candidate.node, node).join("; "),
+    }));
   return jsonResponse(200, {
     why: whyChosen(decision, node, record.counts.eligible + record.counts.violating),
-    moves: whatMoves(decision),
+    moves: describeMoveConditions(decision),
     others: [...others, ...record.leftOut.map(({ node: other, reason }) => ({ node: other, lacks: reason }))],
     decidedAtMs: record.decidedAtMs,
     decidedBy: record.node,
@@ -66,11 +69,11 @@ async function rankNodes(
   { page, reader }: RouteContext,
   { body, signal }: HttpRequest,
 ): Promise<HttpResponse> {
-  if (page === undefined) return NO_PAGE;
+  if (page === undefined) return WEB_UI_NOT_FOUND;
   const read = readPolicy(body);
   if (!read.ok) return jsonResponse(200, { problems: read.problems.map(problemText), nodes: [] });
   const policies = { spawn: new JsonEvaluator(read.file) };
-  const names = servicesIn(policies);
+  const names = servicesNamedIn(policies);
   const [nodes, services] = await Promise.all([
     reader.list({ signal }),
     names.length === 0 ? undefined : deps.services(names, { signal }),
@@ -86,7 +89,7 @@ async function rankNodes(
         place: place ?? null,
         status,
         score: status === "excluded" ? null : scorePpm / 1_000_000,
-        lacks: node === first && place === 1 ? "" : whatLacks(decision, node, first).join("; "),
+        lacks: node === first && place === 1 ? "" : reasonsRankedLower(decision, node, first).join("; "),
       })),
       ...(decision.request.leftOut ?? []).map(({ node, reason }) => ({
         node,

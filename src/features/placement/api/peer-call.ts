@@ -1,12 +1,12 @@
 /** Asks a candidate's sidecar over mTLS to prove its identity, just before a workload is placed on its node. */
 import { randomBytes } from "node:crypto";
-import { askToAttest } from "../../../api/client/attest-client.js";
+import { requestAttestation } from "../../../api/client/attest-client.js";
 import type { ClientTls } from "../../../api/client/client-tls.js";
 import { formatHostPort } from "../../../api/guard/bind-address.js";
 import { certificateHash } from "../../../api/guard/certificate-identity.js";
 import { ApiError, type ApiErrorCode } from "../../../api/messages/api-error.js";
 import { verifyRecord } from "../../../beacon/records/envelope.js";
-import { type Asked, ATTESTATION } from "../../../beacon/trust/attestation.js";
+import { type ExpectedAttestation, ATTESTATION } from "../../../beacon/trust/attestation.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { PeerCheck } from "../choose/recheck.js";
 
@@ -17,13 +17,13 @@ const PEER_FAULT_CODES: ReadonlySet<ApiErrorCode> = new Set(["unreachable", "dea
 const NONCE_BYTES = 32;
 
 /** Returns the peer check for Recheck. `tls` returns this sidecar's certificate and the CA to verify the peer with. */
-export function peerCall({ tls, clock }: { tls: () => ClientTls; clock: Pick<Clock, "nowMs"> }): PeerCheck {
+export function createPeerCheck({ tls, clock }: { tls: () => ClientTls; clock: Pick<Clock, "nowMs"> }): PeerCheck {
   return async (at, state, signal) => {
     const address = formatHostPort(at);
-    const challenge: Asked = { type: "NODE_IDENTITY", nonce: randomBytes(NONCE_BYTES).toString("hex") };
+    const challenge: ExpectedAttestation = { type: "NODE_IDENTITY", nonce: randomBytes(NONCE_BYTES).toString("hex") };
     try {
       const credentials = tls();
-      const { sealed } = await askToAttest(challenge, {
+      const { sealed } = await requestAttestation(challenge, {
         address,
         tls: credentials,
         timeoutMs: ATTESTATION_TIMEOUT_MS,

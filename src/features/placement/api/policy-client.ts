@@ -10,7 +10,7 @@ import type { CallOptions } from "../../../api/client/grpc-call.js";
 import { PoliciesDefinition } from "../../../api/messages/service-definition.js";
 
 /** Asks the sidecar to rank the nodes by the policy, and to sign and store the decision. */
-export async function askToDecide(
+export async function requestDecision(
   order: { policy: Uint8Array; name: string; job?: string },
   options: CallOptions,
 ): Promise<StoredDocument> {
@@ -23,7 +23,7 @@ export async function askToDecide(
   );
 }
 
-export async function askToPut(name: string, policy: Uint8Array, options: CallOptions): Promise<StoredDocument> {
+export async function putPolicy(name: string, policy: Uint8Array, options: CallOptions): Promise<StoredDocument> {
   return documentOf(await callSidecar(PoliciesDefinition.PutPolicy, { name, policy }, options));
 }
 
@@ -33,7 +33,7 @@ export async function findServices(names: readonly string[], options: CallOption
 }
 
 /** Returns the policy from the sidecar's --cluster-policy, or undefined if it has none. */
-export async function askForClusterPolicy(options: CallOptions): Promise<StoredDocument | undefined> {
+export async function fetchClusterPolicy(options: CallOptions): Promise<StoredDocument | undefined> {
   try {
     const [document] =
       (await callSidecar(PoliciesDefinition.GetStored, { cluster_policy: true }, options)).documents ?? [];
@@ -46,7 +46,7 @@ export async function askForClusterPolicy(options: CallOptions): Promise<StoredD
 }
 
 /** Returns a reader of stored documents that asks a sidecar instead of Consul. */
-export function storedAt(options: CallOptions): StoredRecords {
+export function storedRecordsViaSidecar(options: CallOptions): StoredRecords {
   const ask = async (query: ibrl.v1.StoredQuery.$Properties, limit: Pick<CallOptions, "timeoutMs"> = {}) =>
     ((await callSidecar(PoliciesDefinition.GetStored, query, { ...options, ...limit })).documents ?? []).map(
       documentOf,

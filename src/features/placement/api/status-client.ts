@@ -3,7 +3,7 @@ import { callSidecar } from "../../../api/client/client.js";
 import type { CallOptions } from "../../../api/client/grpc-call.js";
 import { ApiError } from "../../../api/messages/api-error.js";
 import { ClusterServiceDefinition } from "../../../api/messages/service-definition.js";
-import type { NodeRoom } from "../../../policy/evaluate/candidates.js";
+import type { NodeAvailability } from "../../../policy/evaluate/candidates.js";
 import type { WorkloadStatus } from "../workload-status.js";
 import { WORKLOAD_STATUSES_CODEC } from "./status-messages.js";
 
@@ -11,7 +11,7 @@ import { WORKLOAD_STATUSES_CODEC } from "./status-messages.js";
  * Returns the status of one workload or, without an ID, of all that should be running but are not. The sidecar's
  * response is not signed. Rejects with ApiError, also during a Nomad outage.
  */
-export async function workloadStatuses(id: string | undefined, options: CallOptions): Promise<WorkloadStatus[]> {
+export async function fetchWorkloadStatuses(id: string | undefined, options: CallOptions): Promise<WorkloadStatus[]> {
   return (await callWorkloads({ id: id ?? "" }, options)).workloads;
 }
 
@@ -19,7 +19,7 @@ export async function workloadStatuses(id: string | undefined, options: CallOpti
  * Returns each node's free capacity as a spawn would see it now. A sidecar of release 0.1 returns an empty list.
  * Rejects with ApiError.
  */
-export async function nodeRooms(options: CallOptions): Promise<NodeRoom[]> {
+export async function fetchFreeCapacity(options: CallOptions): Promise<NodeAvailability[]> {
   return (await callWorkloads({ rooms: true }, options)).rooms;
 }
 

@@ -1,7 +1,7 @@
 /** Converts the response of the call Workloads to and from its protobuf message. */
-import { number, table, text } from "../../../api/messages/tables.js";
-import { filled, list, message, optional } from "../../../beacon/records/fields.js";
-import type { NodeRoom } from "../../../policy/evaluate/candidates.js";
+import { number, messageCodec, text } from "../../../api/messages/tables.js";
+import { nonEmpty, list, message, optional } from "../../../beacon/records/fields.js";
+import type { NodeAvailability } from "../../../policy/evaluate/candidates.js";
 import type { cluster } from "../../../proto/messages.js";
 import { WORKLOAD_STATES, type WorkloadStatus } from "../workload-status.js";
 
@@ -10,8 +10,8 @@ const share = optional(number);
 
 const status = message({
   id: text,
-  name: filled(text),
-  allocationId: filled(text),
+  name: nonEmpty(text),
+  allocationId: nonEmpty(text),
   node: text,
   // A status that this release does not know is read as `waiting`.
   status: { ...text, read: (value) => WORKLOAD_STATES.find((known) => known === value) ?? "waiting" },
@@ -23,13 +23,13 @@ const status = message({
 });
 const room = message({
   node: text,
-  problem: filled(text),
+  problem: nonEmpty(text),
   load: {
     ...message({ jobs: texts, freeCpuPpm: share, freeMemoryPpm: share, freeBandwidthKbit: share }),
     wire: "",
   },
 });
-export const WORKLOAD_STATUSES_CODEC = table<
+export const WORKLOAD_STATUSES_CODEC = messageCodec<
   cluster.services.api.WorkloadStatuses.$Properties,
-  { workloads: WorkloadStatus[]; rooms: NodeRoom[] }
+  { workloads: WorkloadStatus[]; rooms: NodeAvailability[] }
 >({ workloads: list(status, Infinity), rooms: list(room, Infinity) });

@@ -13,7 +13,7 @@ import type { ClientTls } from "../../../api/client/client-tls.js";
 import { GrpcConnection } from "../../../api/client/grpc-call.js";
 
 const { Spawn, Stop, Logs, Workloads, FollowLogs } = ClusterServiceDefinition;
-export type SpawnAnswer = cluster.services.api.VmSpawnResponse.$Properties;
+export type SpawnResponse = cluster.services.api.VmSpawnResponse.$Properties;
 export type SpawnRequest = cluster.services.api.VmSpawnRequest.$Properties;
 export type StopResponse = cluster.services.api.Node.$Properties;
 export type LogsRequest = cluster.services.api.VmLogsRequest.$Properties;
@@ -43,7 +43,7 @@ export class WorkloadClient extends GrpcConnection {
     super({ address, tls, headers }, MAX_ANSWER_BYTES);
   }
 
-  spawn(request: SpawnRequest, timeoutMs: number): Promise<SpawnAnswer> {
+  spawn(request: SpawnRequest, timeoutMs: number): Promise<SpawnResponse> {
     return this.#callWithRetry(Spawn, request, timeoutMs);
   }
 

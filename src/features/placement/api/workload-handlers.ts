@@ -4,7 +4,7 @@ import { ClusterServiceDefinition } from "../../../api/messages/service-definiti
 import type { Handlers } from "../../../api/server/calls.js";
 import type { cluster } from "../../../proto/messages.js";
 import { invalidFieldError, PlacementError } from "../placement-error.js";
-import { readSpawn } from "../spawn-order.js";
+import { parseSpawnRequest } from "../spawn-order.js";
 import type { LogPart, LogQuery, SpawnResult, Workloads } from "../workloads.js";
 import { WORKLOAD_STATUSES_CODEC } from "./status-messages.js";
 
@@ -16,7 +16,7 @@ export type WorkloadHandlers = Handlers<typeof WorkloadsDefinition>;
 export function workloadHandlers(workloads: Workloads): WorkloadHandlers {
   return {
     Spawn: async (request, call) => {
-      return spawnedMessage(await workloads.spawn(readSpawn(request, randomUUID), call));
+      return spawnedMessage(await workloads.spawn(parseSpawnRequest(request, randomUUID), call));
     },
     Stop: async ({ id: request }, call) => {
       const { id, address: ip, name } = await workloads.stop(parseWorkloadId(request), call);

@@ -5,14 +5,14 @@
  */
 import { basename } from "node:path";
 import type { PolicyContext } from "../../../beacon/records/record.js";
-import { recordable } from "../../../beacon/records/fields.js";
+import { sanitizeText } from "../../../beacon/records/fields.js";
 import type { Evaluator, PolicyIdentity } from "../../../policy/evaluate/evaluator.js";
 import { openPolicy } from "../../../policy/open-policy.js";
 import type { WasmHostObserver } from "../../../policy/wasm/wasm-host.js";
 import { WASM_LIMITS } from "../../../policy/wasm/wasm-module.js";
 import { policyHash } from "../../../policy/stored-policy.js";
 import { problemText } from "../../../policy/wording.js";
-import { readUpTo } from "../../../agents/read-file.js";
+import { readFileUpTo } from "../../../agents/read-file.js";
 import { SettingsError } from "../../../runtime/settings.js";
 import type { StoredDocument } from "./stored-records.js";
 
@@ -40,7 +40,7 @@ export function readClusterPolicy(
   if (path === "") return undefined;
   const document = {
     name: basename(path, ".wasm"),
-    value: readUpTo(path, WASM_LIMITS.moduleBytes, "--cluster-policy"),
+    value: readFileUpTo(path, WASM_LIMITS.moduleBytes, "--cluster-policy"),
   };
   const now = openPolicy(document.value, document.name, { observer });
   const wrong = now.ok ? now.ineffectiveRules : now.problems;
@@ -59,5 +59,5 @@ export function readClusterPolicy(
 }
 
 export function policyContext({ name, hash, mode }: PolicyIdentity, tags: readonly string[]): PolicyContext {
-  return { id: `${name}@${hash.slice(0, 16)}`, tags: tags.map((tag) => recordable(tag)), enforcement: mode };
+  return { id: `${name}@${hash.slice(0, 16)}`, tags: tags.map((tag) => sanitizeText(tag)), enforcement: mode };
 }

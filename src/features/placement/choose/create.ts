@@ -8,8 +8,8 @@ import { wasmObserver } from "./policy-telemetry.js";
 import { Decisions } from "./decisions.js";
 import { PolicyQueries } from "./policy-queries.js";
 import { PolicyRequests } from "./policy-requests.js";
-import { serviceNodes } from "./service-nodes.js";
-import { storedIn, type StoredRecords } from "./stored-records.js";
+import { findServiceNodes } from "./service-nodes.js";
+import { storedRecordsInConsul, type StoredRecords } from "./stored-records.js";
 
 /** The parts that evaluate and store policies. They also run on a sidecar without --enable-placement. */
 export interface PolicyParts {
@@ -35,7 +35,7 @@ export function createPolicies({ settings, runtime, agents, self, view }: Core, 
   }
   const nodes = () => view.list();
   const wasm = { observer: wasmObserver(metrics) };
-  const stored = storedIn(consul);
+  const stored = storedRecordsInConsul(consul);
   const decisions = new Decisions({ consul, nomad, self, stateDir, clusterPolicy, clock, metrics, logger });
   return {
     decisions,
@@ -44,7 +44,7 @@ export function createPolicies({ settings, runtime, agents, self, view }: Core, 
     service: {
       requests: new PolicyRequests({ consul, decisions, self, nodes, clock, wasm }),
       stored,
-      services: (names, options) => serviceNodes(consul, names, options),
+      services: (names, options) => findServiceNodes(consul, names, options),
       maySubmit: (token, signal) => nomad.maySubmit(token, inputs.settings.jobDrivers, signal),
       clusterPolicy: () => clusterPolicy?.document,
     },

@@ -1,6 +1,6 @@
 /** Lists on disk the decisions that this node has stored in Consul KV, oldest first, so that it can delete old ones. */
 import { join } from "node:path";
-import { hasFields, matching, type Of, optional, text } from "../../../beacon/records/fields.js";
+import { hasFields, matching, type RecordOf, optional, text } from "../../../beacon/records/fields.js";
 import { readDocument, writeDocument } from "../../../sidecar/disk/atomic-file.js";
 
 export const DECISION_LIST_FILE = "decisions.json";
@@ -10,7 +10,7 @@ const listedDecisionFields = {
   /** The decision placed this Nomad job. The field is absent if it placed nothing. */
   job: optional(text),
 };
-export interface ListedDecision extends Of<typeof listedDecisionFields> {}
+export interface ListedDecision extends RecordOf<typeof listedDecisionFields> {}
 
 /**
  * Returns an empty list if the file is malformed, which leaves its decisions in KV. Throws StateError if the file

@@ -10,8 +10,8 @@ import type { Logger } from "pino";
 import type { NomadJobs } from "../../../agents/nomad/api.js";
 import { decide, type DecideInput, type Decision } from "../../../policy/decide.js";
 import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
-import { kindOf } from "../../../policy/evaluate/rules.js";
-import { NO_POLICY } from "../../../policy/open-policy.js";
+import { ruleKindOf } from "../../../policy/evaluate/rules.js";
+import { FALLBACK_POLICY } from "../../../policy/open-policy.js";
 import { decisionKey, signDecision, type SealedDecision } from "../../../policy/decision/decision-document.js";
 import type { CallOptions, ConsulApi } from "../../../agents/consul/api.js";
 import type { Clock } from "../../../runtime/clock.js";
@@ -20,8 +20,8 @@ import type { PlacementMetrics } from "../metrics.js";
 import type { ClusterPolicy } from "./cluster-policy.js";
 import { type ListedDecision, readDecisionList, writeDecisionList } from "./decision-list.js";
 import { PlacementError } from "../placement-error.js";
-import { serviceNodes, servicesIn } from "./service-nodes.js";
-import { readMeta } from "../../../agents/nomad/job-meta.js";
+import { findServiceNodes, servicesNamedIn } from "./service-nodes.js";
+import { decodeJobMeta } from "../../../agents/nomad/job-meta.js";
 
 /**
  * A node keeps this many of its newest decisions in KV, plus older ones that a job still refers to. Each takes about 2
@@ -73,9 +73,9 @@ export class Decisions {
     const cluster = clusterPolicy?.evaluator;
     const policies = {
       cluster,
-      spawn: spawn ?? (cluster === undefined && NO_POLICY.ok ? NO_POLICY.evaluator : undefined),
+      spawn: spawn ?? (cluster === undefined && FALLBACK_POLICY.ok ? FALLBACK_POLICY.evaluator : undefined),
     };
-    const services = await serviceNodes(consul, servicesIn(policies), options);
+    const services = await findServiceNodes(consul, servicesNamedIn(policies), options);
     const startedMs = clock.monoMs();
     let decision: Decision;
     try {
@@ -95,7 +95,7 @@ export class Decisions {
     const [first] = decision.best(1);
     metrics.policyEvaluation(first === undefined ? "no-match" : "match");
     for (const { evaluation } of decision.applied)
-      for (const [rule, count] of evaluation.violations) metrics.policyViolation(kindOf(rule), count);
+      for (const [rule, count] of evaluation.violations) metrics.policyViolation(ruleKindOf(rule), count);
     const logFields = { policies: decision.policyNames, job: decision.request.job };
     if (first === undefined)
       logger.warn({ ...logFields, nodes: decision.table.size }, "no node satisfies the policy: no node was chosen");
@@ -120,7 +120,7 @@ export class Decisions {
   async #pruneOld(options: CallOptions): Promise<void> {
     const { consul, nomad, stateDir } = this.deps;
     const decisionOf = async (job: string) =>
-      readMeta((await nomad.job(job, options))?.meta ?? new Map())?.source.decisionId;
+      decodeJobMeta((await nomad.job(job, options))?.meta ?? new Map())?.source.decisionId;
     for (const old of readDecisionList(stateDir).slice(0, -MAX_RECENT_DECISIONS).slice(0, PRUNE_BATCH_SIZE)) {
       // A job that cannot be read may still refer to the decision. One such entry must not block the others.
       const isReferenced = old.job !== undefined && (await decisionOf(old.job).catch(() => old.id)) === old.id;

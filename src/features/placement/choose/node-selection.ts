@@ -8,12 +8,12 @@
  */
 import { NAME_RULE } from "../../../beacon/records/record.js";
 import { isTrusted, isInService, type NodeView } from "../../../beacon/trust/node-view.js";
-import type { NodeRoom } from "../../../policy/evaluate/candidates.js";
-import type { Decision, LeftOut, MoveReason } from "../../../policy/decide.js";
+import type { NodeAvailability } from "../../../policy/evaluate/candidates.js";
+import type { Decision, LeftOutNode, MoveReason } from "../../../policy/decide.js";
 import type { SealedDecision } from "../../../policy/decision/decision-document.js";
-import type { Evaluator, Limits } from "../../../policy/evaluate/evaluator.js";
-import { byReason, NoMatchError, requireMatch } from "../../../policy/no-match.js";
-import { warnedHosts } from "../../../policy/warned.js";
+import type { Evaluator, LimitMode } from "../../../policy/evaluate/evaluator.js";
+import { linesByReason, NoMatchError, requireMatch } from "../../../policy/no-match.js";
+import { nodesWithWarnings } from "../../../policy/warned.js";
 import { valueText } from "../../../policy/wording.js";
 import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";
 import type { Clock } from "../../../runtime/clock.js";
@@ -36,7 +36,7 @@ export interface SelectionRequest extends Resources {
   /** A dry run reserves nothing, because the job will not be placed. */
   dryRun: boolean;
   /** A failover passes `rank`, which turns the policies' limits into preferences. */
-  limits?: Limits;
+  limits?: LimitMode;
   move?: MoveReason;
   driver: Driver;
   /**
@@ -121,7 +121,7 @@ export class NodeSelection {
     // In a failover the bandwidth requirement is waived if no node meets it: running slowly is better than not running.
     const isWaived = limits === "rank" && views.every((view) => (unable(view) ?? full(view)) !== undefined);
     const among = new Set<string>();
-    const leftOut: LeftOut[] = [];
+    const leftOut: LeftOutNode[] = [];
     for (const view of views) {
       const reason = unable(view) ?? (isWaived ? undefined : full(view));
       if (reason === undefined) among.add(view.name);
@@ -130,7 +130,7 @@ export class NodeSelection {
     if (among.size === 0)
       throw new PlacementError(
         "no-match",
-        `no node can run it: ${views.length === 0 ? "this sidecar knows no node yet" : byReason(leftOut).join("; ")}`,
+        `no node can run it: ${views.length === 0 ? "this sidecar knows no node yet" : linesByReason(leftOut).join("; ")}`,
       );
     const from = views.find(({ name }) => name === move?.from)?.beacon;
     const { stored, clock } = this.deps;
@@ -160,7 +160,7 @@ export class NodeSelection {
       await request.policy?.close?.();
     }
     const { decision, sealed } = made;
-    const best = decision.able().find(({ node }) => mayTake(node));
+    const best = decision.usable().find(({ node }) => mayTake(node));
     const node = views.find(({ name }) => name === best?.node);
     const nomadNodeId = node?.state?.record.nomadNodeId;
     if (node === undefined || nomadNodeId === undefined) return undefined;
@@ -199,12 +199,12 @@ export class NodeSelection {
   #faultyNodes(nodes: readonly NodeView[]): ReadonlyMap<string, string> {
     const { clock } = this.deps;
     if (this.#faultyNodesCache === undefined || clock.monoMs() - this.#faultyNodesCache.atMs >= CACHE_TTL_MS)
-      this.#faultyNodesCache = { atMs: clock.monoMs(), hosts: warnedHosts(nodes, clock.nowMs()) };
+      this.#faultyNodesCache = { atMs: clock.monoMs(), hosts: nodesWithWarnings(nodes, clock.nowMs()) };
     return this.#faultyNodesCache.hosts;
   }
 
   /** Returns each node's load and availability as a spawn would see them now. Rejects with NomadError. */
-  async freeCapacity(signal: AbortSignal): Promise<NodeRoom[]> {
+  async freeCapacity(signal: AbortSignal): Promise<NodeAvailability[]> {
     const { views, nomad, loads } = await this.#readLoads({ job: "", promisedKbit: 0 }, signal);
     return views.map((view) => ({
       node: view.name,

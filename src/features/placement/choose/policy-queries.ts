@@ -5,7 +5,7 @@
  */
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import type { PolicyContext } from "../../../beacon/records/record.js";
-import type { Role } from "../../../policy/decide.js";
+import type { PolicyRole } from "../../../policy/decide.js";
 import { verifyDecision } from "../../../policy/decision/decision-document.js";
 import { readPolicy } from "../../../policy/file/policy-file.js";
 import { policyContext, type ClusterPolicy } from "./cluster-policy.js";
@@ -17,7 +17,7 @@ export interface PolicyQuery {
   /** The ID is that of a Nomad job or an allocation. The workload's latest decision is used. */
   workload?: string;
   /** The role selects the cluster's or the request's policy. The default is the one that scored the nodes. */
-  role?: Role;
+  role?: PolicyRole;
 }
 
 export class PolicyQueryError extends Error {
@@ -52,7 +52,11 @@ export class PolicyQueries {
     return requireFound(view.state?.record.policy, `the node record of ${node} names no cluster policy`);
   }
 
-  async #policyOfWorkload(workload: string, role: Role | undefined, options: CallOptions): Promise<PolicyContext> {
+  async #policyOfWorkload(
+    workload: string,
+    role: PolicyRole | undefined,
+    options: CallOptions,
+  ): Promise<PolicyContext> {
     const all = (await this.deps.nodes()).flatMap(({ trust, state }) =>
       isTrusted(trust) ? (state?.record.workloads ?? []) : [],
     );

@@ -7,7 +7,7 @@ import type { SealedDecision } from "../../../policy/decision/decision-document.
 import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
 import { openPolicy } from "../../../policy/open-policy.js";
 import {
-  MAX_STORED_BYTES,
+  MAX_STORED_POLICY_BYTES,
   POLICY_NAME_RULE,
   policyBytesKey,
   policyHash,
@@ -79,8 +79,11 @@ export class PolicyRequests {
         "invalid",
         `${JSON.stringify(name)} is not a valid policy name. Use 1 to 64 letters, digits, . _ -, and begin with a letter or digit`,
       );
-    if (bytes.length > MAX_STORED_BYTES)
-      throw new PlacementError("invalid", `the policy is too large: ${bytes.length} bytes, limit ${MAX_STORED_BYTES}`);
+    if (bytes.length > MAX_STORED_POLICY_BYTES)
+      throw new PlacementError(
+        "invalid",
+        `the policy is too large: ${bytes.length} bytes, limit ${MAX_STORED_POLICY_BYTES}`,
+      );
     const { evaluator, warnings } = requireValidPolicy(bytes, name, wasm);
     const hash = policyHash(bytes);
     const kind = evaluator.file === undefined ? "module" : "file";

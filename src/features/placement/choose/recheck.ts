@@ -12,7 +12,7 @@ import type { NodeView } from "../../../beacon/trust/node-view.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { readInstances } from "../../../sidecar/watch/catalog.js";
 import type { HostPort } from "../../../runtime/settings.js";
-import { unless } from "../../../agents/agent-error.js";
+import { undefinedOnError } from "../../../agents/agent-error.js";
 import type { Deadline } from "../deadline.js";
 import { planClientStop } from "../job/client-stops.js";
 import type { Driver } from "../job/reference.js";
@@ -50,7 +50,7 @@ export class Recheck {
     const { node, nomadNodeId } = choice;
     const problem = await this.findNodeProblem(node, deadline.signal);
     if (problem !== undefined) return problem;
-    const client = await unless("not-found", nomad.node(nomadNodeId, deadline));
+    const client = await undefinedOnError("not-found", nomad.node(nomadNodeId, deadline));
     if (client === undefined) return `Nomad no longer has its client ${nomadNodeId}`;
     // The node has signed this client's ID, and the client must name the node in return. The client's claim alone is
     // never enough, because any client can claim to run beside this Consul node.

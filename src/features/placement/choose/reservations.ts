@@ -6,9 +6,9 @@
  */
 import type { ConsulApi } from "../../../agents/consul/api.js";
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
-import { int, list, type Of, optional, text } from "../../../beacon/records/fields.js";
-import { isPast } from "../../../beacon/records/record.js";
-import { json, lax, named } from "../../../agents/json-fields.js";
+import { int, list, type RecordOf, optional, text } from "../../../beacon/records/fields.js";
+import { isNotInFuture } from "../../../beacon/records/record.js";
+import { jsonString, absentIfInvalid, jsonObject } from "../../../agents/json-fields.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { HealthLog } from "../../../runtime/health-log.js";
 import type { Self } from "../../../sidecar/self/self.js";
@@ -23,9 +23,9 @@ const reservationFields = {
   promisedKbit: optional(int()),
   atMs: int(),
 };
-export interface Reservation extends Of<typeof reservationFields> {}
+export interface Reservation extends RecordOf<typeof reservationFields> {}
 /** The codec reads the KV document, and yields undefined for each malformed row. */
-const RESERVATIONS_CODEC = lax(json(list(lax(named(reservationFields)))));
+const RESERVATIONS_CODEC = absentIfInvalid(jsonString(list(absentIfInvalid(jsonObject(reservationFields)))));
 
 /** The reservations as they were read from KV. `add` and `remove` succeed only if nobody has written since. */
 export interface ReservationSnapshot {
@@ -67,7 +67,7 @@ export class ReservationStore {
       const nowMs = clock.nowMs();
       const rows = RESERVATIONS_CODEC.read(value === null ? "[]" : Buffer.from(value.value).toString()) ?? [];
       const stored = rows.filter((row) => row !== undefined).filter(({ atMs }) => atMs >= nowMs - RESERVATION_TTL_MS);
-      const all = stored.filter(({ atMs }) => isPast(atMs, nowMs));
+      const all = stored.filter(({ atMs }) => isNotInFuture(atMs, nowMs));
       health.up();
       const write = (next: readonly Reservation[]) =>
         consul

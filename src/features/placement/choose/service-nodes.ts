@@ -2,9 +2,9 @@
 import type { ServiceNodes } from "../../../policy/evaluate/candidates.js";
 import type { Policies } from "../../../policy/decide.js";
 import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
-import { nodeInstances } from "../../../agents/consul/complete-read.js";
+import { readServiceInstances } from "../../../agents/consul/complete-read.js";
 
-export function servicesIn(policies: Policies): string[] {
+export function servicesNamedIn(policies: Policies): string[] {
   const named = [policies.cluster, policies.spawn].flatMap((evaluator) => evaluator?.policy ?? []);
   const targets = named.flatMap(({ links, traffic }) => [
     ...links.map(({ target }) => target),
@@ -20,14 +20,14 @@ export function servicesIn(policies: Policies): string[] {
 /**
  * Rejects with ConsulError, also if the token may not read a service, so that a hidden service is not taken as absent.
  */
-export async function serviceNodes(
+export async function findServiceNodes(
   consul: Pick<ConsulApi, "serviceInstances" | "nodes">,
   names: readonly string[],
   options?: ReadOptions,
 ): Promise<ServiceNodes> {
   const places = await Promise.all(
     names.map(async (name) => {
-      const { value } = await nodeInstances(consul, name, `service:read on "${name}"`, options);
+      const { value } = await readServiceInstances(consul, name, `service:read on "${name}"`, options);
       const running = value.filter(
         ({ checks, excessive }) => excessive !== true && !checks.some(({ status }) => status === "critical"),
       );

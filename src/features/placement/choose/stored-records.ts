@@ -3,9 +3,9 @@
  * it to serve them, and the command line uses it with --consul.
  */
 import { DECISIONS_PREFIX, POLICY_NAMES_PREFIX, USAGE_PREFIX } from "../../../beacon/records/consul-documents.js";
-import { isAskedFor, placeOfUsage, type UsageQuery } from "../../../beacon/proofs/usage-record.js";
+import { matchesUsageQuery, parseUsageKey, type UsageQuery } from "../../../beacon/proofs/usage-record.js";
 import { decisionKey, readableDecision } from "../../../policy/decision/decision-document.js";
-import { MAX_STORED_BYTES, policyBytesKey, policyNameKey } from "../../../policy/stored-policy.js";
+import { MAX_STORED_POLICY_BYTES, policyBytesKey, policyNameKey } from "../../../policy/stored-policy.js";
 import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
 import { requireComplete } from "../../../agents/consul/complete-read.js";
 import { isLedgerKey, LEDGERS_PREFIX } from "../eligibility/ledger.js";
@@ -33,7 +33,10 @@ export interface StoredRecords {
 }
 
 /** Every method rejects with ConsulError. The options in `defaults` apply to all reads. */
-export function storedIn(consul: Pick<ConsulApi, "kvGet" | "kvList">, defaults: ReadOptions = {}): StoredRecords {
+export function storedRecordsInConsul(
+  consul: Pick<ConsulApi, "kvGet" | "kvList">,
+  defaults: ReadOptions = {},
+): StoredRecords {
   const get = async (key: string, options?: ReadOptions) =>
     (await consul.kvGet(key, { ...defaults, ...options })).value?.value;
   const lists = new SharedReadQueue<StoredDocument[]>();
@@ -47,7 +50,7 @@ export function storedIn(consul: Pick<ConsulApi, "kvGet" | "kvList">, defaults: 
       `${prefix} ${query}`,
       async () => {
         const { value } = await requireComplete(
-          consul.kvList(prefix, { ...defaults, ...options, maxValueBytes: MAX_STORED_BYTES, only }),
+          consul.kvList(prefix, { ...defaults, ...options, maxValueBytes: MAX_STORED_POLICY_BYTES, only }),
           "kv.list",
           `key:read below "${prefix}"`,
         );
@@ -72,8 +75,8 @@ export function storedIn(consul: Pick<ConsulApi, "kvGet" | "kvList">, defaults: 
     policyBytes: (hash, options) => get(policyBytesKey(hash), options),
     usage: (query, options) => {
       const isWanted = (key: string) => {
-        const place = placeOfUsage(key);
-        return place !== undefined && isAskedFor(query, place);
+        const place = parseUsageKey(key);
+        return place !== undefined && matchesUsageQuery(query, place);
       };
       return list(USAGE_PREFIX, options, JSON.stringify(query), isWanted);
     },

@@ -2,17 +2,17 @@
  * Finds the next allocation to move off an ineligible node, and tracks the move that is in progress. It only reads from
  * Nomad: eligibility-keeper.ts writes the ledger and stops the allocation.
  */
-import { unless } from "../../../agents/agent-error.js";
+import { undefinedOnError } from "../../../agents/agent-error.js";
 import { NomadError } from "../../../agents/nomad/api.js";
 import type { JobName, NomadEligibility } from "../../../agents/nomad/eligibility.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { moveProgress, reasonToStay } from "./allocation-rules.js";
-import type { Action, AllocationMove, LedgerEntry } from "./ledger.js";
+import type { LedgerAction, AllocationMove, LedgerEntry } from "./ledger.js";
 
 export interface MoveStep {
   /** This value replaces the ledger's `move`. It is absent if no move is in progress. */
   move?: AllocationMove;
-  actions?: Action[];
+  actions?: LedgerAction[];
   /** If this is set, the caller stops the allocation of `move` after it has written the ledger. */
   shouldStop?: true;
 }
@@ -40,7 +40,7 @@ export class AllocationMoves {
   /** Checks how far the move has come, and returns what to write to the ledger. Rejects with NomadError. */
   async checkProgress(move: AllocationMove, signal: AbortSignal): Promise<MoveStep> {
     const { nomad, clock } = this.deps;
-    const job = await unless("not-found", nomad.job(move, { signal }));
+    const job = await undefinedOnError("not-found", nomad.job(move, { signal }));
     if (job === undefined) return {};
     const all = await nomad.allocations(move, { signal });
     const progress = moveProgress(move, all, job.counts.get(move.group) ?? 0, clock.nowMs());
@@ -115,7 +115,10 @@ function noCapacityReason(obstacles: readonly string[]): string | undefined {
   return obstacles.length === 0 ? undefined : `No host has room for another copy: ${obstacles.join(", ")}.`;
 }
 
-function movedAction({ node, namespace, jobId, group, allocationId, atMs }: AllocationMove, isDryRun: boolean): Action {
+function movedAction(
+  { node, namespace, jobId, group, allocationId, atMs }: AllocationMove,
+  isDryRun: boolean,
+): LedgerAction {
   const job = namespace === "default" ? jobId : `${namespace}/${jobId}`;
   const reason = `Allocation ${allocationId.slice(0, 8)} of job ${job}, group ${group}.`;
   return { atMs, node, what: "moved", reason, isDryRun };

@@ -4,17 +4,17 @@
  * the round does nothing.
  */
 import type { Logger } from "pino";
-import { unless } from "../../../agents/agent-error.js";
+import { undefinedOnError } from "../../../agents/agent-error.js";
 import type { ConsulApi } from "../../../agents/consul/api.js";
-import { forEachOf } from "../../../agents/for-each-of.js";
+import { forEachConcurrently } from "../../../agents/for-each-of.js";
 import type { NomadClient, NomadEligibility } from "../../../agents/nomad/eligibility.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { every } from "../../../runtime/loops.js";
 import { AllocationMoves, type MoveStep } from "./allocation-moves.js";
 import { clientsToRead, decideEligibility, type EligibilityMode } from "./eligibility-rules.js";
-import { type HostCondition, NO_CONDITIONS, addObservation } from "./node-conditions.js";
+import { type NodeCondition, NO_CONDITIONS, addObservation } from "./node-conditions.js";
 import {
-  type Action,
+  type LedgerAction,
   CALL_LOST_AFTER_MS,
   encodeLedger,
   type Ledger,
@@ -23,7 +23,7 @@ import {
   withActions,
 } from "./ledger.js";
 
-export interface KeeperDeps {
+export interface EligibilityKeeperDeps {
   mode: Exclude<EligibilityMode, "stopping">;
   consul: Pick<ConsulApi, "kvGet" | "kvPut">;
   nomad: NomadEligibility;
@@ -36,7 +36,7 @@ export interface KeeperDeps {
   /** Asks Consul whether this sidecar still holds the leader lock. */
   stillLeads: (signal: AbortSignal) => Promise<boolean>;
   /** Resolves with each node's condition by name, or with undefined during a Consul outage. */
-  conditions: () => Promise<ReadonlyMap<string, HostCondition> | undefined>;
+  conditions: () => Promise<ReadonlyMap<string, NodeCondition> | undefined>;
 }
 
 /** The ledger as it was read from KV, with the index for a check-and-set. */
@@ -73,7 +73,7 @@ export class EligibilityKeeper {
   readonly #loggedWarnings = new Set<string>();
   readonly #moves: AllocationMoves;
 
-  constructor(private readonly deps: KeeperDeps) {
+  constructor(private readonly deps: EligibilityKeeperDeps) {
     const onStay = (fields: object) => this.#warnOnce(fields, "an allocation stays on a bad host");
     this.#moves = new AllocationMoves({ nomad: deps.nomad, clock: deps.clock, onStay });
   }
@@ -135,8 +135,8 @@ export class EligibilityKeeper {
     const clients = new Map<string, NomadClient>();
     // A node can sign any text as its client's ID, so only IDs that Nomad lists are requested.
     const existing = listed.filter(({ id }) => ids.includes(id));
-    await forEachOf(existing, MAX_CONCURRENT_READS, async ({ id }) => {
-      const client = await unless("not-found", nomad.client(id, { signal }));
+    await forEachConcurrently(existing, MAX_CONCURRENT_READS, async ({ id }) => {
+      const client = await undefinedOnError("not-found", nomad.client(id, { signal }));
       if (client !== undefined) clients.set(id, client);
     });
     const { notes, actions, calls, skipped } = decideEligibility({ ...known, listed, clients, nowMs: clock.nowMs() });
@@ -144,7 +144,9 @@ export class EligibilityKeeper {
     const ledger = withActions({ ...stored.ledger, notes }, actions);
     if (calls.length === 0 && encodeLedger(ledger) === encodeLedger(stored.ledger)) return false;
     if (!(await this.#writeLedger(mode, stored, ledger, actions, signal))) return true;
-    await forEachOf(calls, 1, ({ clientId, isEligible }) => nomad.setEligible(clientId, isEligible, { signal }));
+    await forEachConcurrently(calls, 1, ({ clientId, isEligible }) =>
+      nomad.setEligible(clientId, isEligible, { signal }),
+    );
     this.#nextRoundDelayMs = CONFIRM_DELAY_MS;
     return true;
   }
@@ -181,7 +183,7 @@ export class EligibilityKeeper {
     mode: EligibilityMode,
     stored: StoredLedger,
     ledger: Ledger,
-    actions: readonly Action[],
+    actions: readonly LedgerAction[],
     signal: AbortSignal,
   ) {
     const { consul, logger, stillLeads } = this.deps;

@@ -10,7 +10,7 @@
  */
 import type { ListedClient, NomadClient } from "../../../agents/nomad/eligibility.js";
 import type { TimedNodeCondition } from "./node-conditions.js";
-import { type Action, CALL_LOST_AFTER_MS, type Ledger, type LedgerEntry } from "./ledger.js";
+import { type LedgerAction, CALL_LOST_AFTER_MS, type Ledger, type LedgerEntry } from "./ledger.js";
 
 /**
  * The mode is the value of --nomad-eligibility, or `stopping` while the leader's sidecar shuts down and cannot know
@@ -36,7 +36,7 @@ export interface EligibilityDecision {
   /** These entries replace those in the ledger. They must be written to KV before any of the `calls` is made. */
   notes: LedgerEntry[];
   /** These actions are appended to the ledger's history. */
-  actions: Action[];
+  actions: LedgerAction[];
   calls: { clientId: string; isEligible: boolean }[];
   /** These bad nodes stay eligible, each for the given reason. */
   skipped: { node: string; reason: string }[];
@@ -109,7 +109,7 @@ export function decideEligibility(input: EligibilityInput): EligibilityDecision 
 /** One step in the life of a ledger entry. If `note` is absent, the entry is deleted. */
 interface EntryTransition {
   note?: LedgerEntry;
-  action?: Pick<Action, "what" | "reason">;
+  action?: Pick<LedgerAction, "what" | "reason">;
   call?: "disable" | "enable";
 }
 

@@ -46,7 +46,7 @@ export interface AllocationMove {
 }
 
 /** One line of the history that the ledger keeps for the operator. */
-export interface Action {
+export interface LedgerAction {
   atMs: number;
   node: string;
   /** The value is `ineligible`, `eligible`, `left-to-operator` or `moved`. Later releases can add others. */
@@ -60,7 +60,7 @@ export interface Ledger {
   notes: readonly LedgerEntry[];
   move?: AllocationMove | undefined;
   /** The oldest action comes first. */
-  actions: readonly Action[];
+  actions: readonly LedgerAction[];
 }
 
 /** A call to Nomad that shows no effect after this time is assumed to be lost. */
@@ -85,7 +85,7 @@ export function isLedgerKey(key: string): boolean {
   return key === ledgerKey(key.slice(LEDGERS_PREFIX.length).split("/")[0] ?? "");
 }
 
-export function withActions(ledger: Ledger, actions: readonly Action[]): Ledger {
+export function withActions(ledger: Ledger, actions: readonly LedgerAction[]): Ledger {
   return { ...ledger, actions: [...ledger.actions, ...actions].slice(-MAX_ACTIONS) };
 }
 

@@ -1,9 +1,9 @@
 /** Classifies each node by the cluster's diagnosis, and tracks how long it has been in that condition. It does no I/O. */
-import { hidesNodes, type Verdict } from "../../../beacon/diagnosis/verdict.js";
+import { hidesNodes, type ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import { findingText } from "../../../beacon/diagnosis/wording.js";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 
-export interface HostCondition {
+export interface NodeCondition {
   /**
    * `bad`: the diagnosis blames the node itself for a bad fault. `good`: the node is measured and the diagnosis blames
    * it for nothing. `unclear`: the node is degraded, not measured or in maintenance. `unresponsive`: its sidecar does
@@ -17,7 +17,7 @@ export interface HostCondition {
 }
 
 /** `forMs` is how long the placement leader has seen the node in this condition without interruption. */
-export type TimedNodeCondition = HostCondition & { forMs: number };
+export type TimedNodeCondition = NodeCondition & { forMs: number };
 
 /** What the placement leader knows about the nodes. `hosts` is keyed by node name, and `atMs` is monotonic time. */
 export type ObservedConditions =
@@ -38,12 +38,15 @@ const FAULTS_THAT_STILL_PUBLISH: ReadonlySet<string | undefined> = new Set([unde
 /**
  * Returns each node's condition by name, or undefined during a Consul outage, because the node views are stale then.
  */
-export function classifyNodes(nodes: readonly NodeView[], verdict: Verdict): Map<string, HostCondition> | undefined {
+export function classifyNodes(
+  nodes: readonly NodeView[],
+  verdict: ClusterHealth,
+): Map<string, NodeCondition> | undefined {
   if (verdict.silent.some((source) => hidesNodes(source, verdict.silent))) return undefined;
   const nodeFindings = verdict.findings.filter(({ scope }) => scope === "host");
   // The diagnosis reports nothing about these nodes, however bad their network is.
   const unjudged = new Set([...verdict.unlinked, ...verdict.known.map(({ node }) => node)]);
-  const conditionOf = ({ name, trust, alive, fault, state }: NodeView): HostCondition => {
+  const conditionOf = ({ name, trust, alive, fault, state }: NodeView): NodeCondition => {
     const clientId = state?.record.nomadNodeId;
     if (!isTrusted(trust) || alive !== true || !FAULTS_THAT_STILL_PUBLISH.has(fault?.what) || state === undefined)
       return { condition: "unresponsive", clientId };
@@ -63,7 +66,7 @@ export function classifyNodes(nodes: readonly NodeView[], verdict: Verdict): Map
  */
 export function addObservation(
   before: ObservedConditions,
-  seen: ReadonlyMap<string, HostCondition> | undefined,
+  seen: ReadonlyMap<string, NodeCondition> | undefined,
   inLedger: readonly string[],
   monoMs: number,
 ): ObservedConditions {

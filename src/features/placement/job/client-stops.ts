@@ -11,7 +11,7 @@
  *
  * Nomad ignores a setting that it does not know without an error, and the old and the new allocation would both run.
  */
-import { unless } from "../../../agents/agent-error.js";
+import { undefinedOnError } from "../../../agents/agent-error.js";
 import type { NomadCallOptions, NomadJobs, NomadNode } from "../../../agents/nomad/api.js";
 import type { JsonObject } from "./job-template.js";
 
@@ -45,12 +45,12 @@ export async function planClientStop(
   const version = attributes.get("nomad.version") ?? "";
   const others = hasSimultaneousStopFix(version)
     ? { timesMs: [] }
-    : await unless("too-large", nomad.stopsOnClient(id, options));
+    : await undefinedOnError("too-large", nomad.stopsOnClient(id, options));
   if (others === undefined)
     return "its Nomad client has too many allocations to know when it would stop the workload if the node is cut off";
   const { timesMs } = others;
   const afterMs = hasSimultaneousStopFix(version) ? minMs : uniqueStopTimeoutMs(minMs, timesMs);
-  const clause = servers.length === 0 ? undefined : stopClause([version, ...servers], afterMs);
+  const clause = servers.length === 0 ? undefined : stopTimeoutFields([version, ...servers], afterMs);
   if (clause !== undefined)
     return { afterMs, withinMs: maxStopDelayMs(version, afterMs, [...timesMs, afterMs]), clause };
   return `nothing would stop the workload there if the node is cut off: its Nomad client is ${version || "of an unknown version"}, the servers are ${servers.join(", ") || "of an unknown version"}. Use --allow-overlap, or one version of Nomad`;
@@ -59,7 +59,7 @@ export async function planClientStop(
 /**
  * Returns the task group fields for a stop timeout that all these Nomad versions know, or undefined if there are none.
  */
-export function stopClause(versions: readonly string[], afterMs: number): JsonObject | undefined {
+export function stopTimeoutFields(versions: readonly string[], afterMs: number): JsonObject | undefined {
   if (versions.length === 0 || !versions.every((version) => isVersionAtLeast(version, "1.0.0"))) return undefined;
   if (versions.every((version) => isVersionAtLeast(version, "1.8.0")))
     return { Disconnect: { StopOnClientAfter: afterMs * NS_PER_MS, Replace: false } };

@@ -3,7 +3,13 @@
  * the constraint that pins it to the chosen node, and the stop timeout for when that node is cut off.
  */
 import { createHash } from "node:crypto";
-import { DEFAULT_KILL_MS, type JobMeta, JOB_PREFIX, metaOf, type Placed } from "../../../agents/nomad/job-meta.js";
+import {
+  DEFAULT_KILL_TIMEOUT_MS,
+  type JobMeta,
+  JOB_PREFIX,
+  encodeJobMeta,
+  type PlacementMeta,
+} from "../../../agents/nomad/job-meta.js";
 import type { JobDocument } from "../../../agents/nomad/api.js";
 import type { SpawnSpec } from "../spawn-order.js";
 import { fillTemplate, type Json, type JsonObject, type TemplateValues } from "./job-template.js";
@@ -44,7 +50,7 @@ export function portLabel(workloadPort: number): string {
   return `p${workloadPort}`;
 }
 
-export function jobOf({ template, reference, order, meta, nomadNodeId, stop = {} }: JobSpec): JobDocument {
+export function buildJob({ template, reference, order, meta, nomadNodeId, stop = {} }: JobSpec): JobDocument {
   const job = fillTemplate(template, templateValues(reference, order));
   const [group] = job["TaskGroups"] as readonly JsonObject[];
   const id = jobIdOf(order.requestId);
@@ -52,7 +58,7 @@ export function jobOf({ template, reference, order, meta, nomadNodeId, stop = {}
     ...job,
     ID: id,
     Name: order.name ?? id,
-    Meta: { ...(job["Meta"] as JsonObject | undefined), ...metaOf(meta) },
+    Meta: { ...(job["Meta"] as JsonObject | undefined), ...encodeJobMeta(meta) },
     Constraints: [...((job["Constraints"] as Json[] | undefined) ?? []), nodeConstraint(nomadNodeId)],
     ...(order.batch ? { Type: "batch" } : {}),
     TaskGroups: [{ ...group, Name: groupName(meta), ...(order.batch ? RUN_ONCE_POLICIES : {}), ...stop }],
@@ -65,7 +71,7 @@ export function jobOf({ template, reference, order, meta, nomadNodeId, stop = {}
  */
 export function buildMovedJob(
   current: JobDocument,
-  meta: JobMeta & { placed: Placed },
+  meta: JobMeta & { placed: PlacementMeta },
   nomadNodeId: string,
   atOnce: boolean,
   stop?: JsonObject,
@@ -74,7 +80,7 @@ export function buildMovedJob(
   const [{ Disconnect, StopAfterClientDisconnect, ...group } = {}] = current["TaskGroups"] as readonly JsonObject[];
   return {
     ...current,
-    Meta: { ...(current["Meta"] as JsonObject | null), ...metaOf(meta) },
+    Meta: { ...(current["Meta"] as JsonObject | null), ...encodeJobMeta(meta) },
     Constraints: [...constraints.filter(({ LTarget }) => LTarget !== NODE_ID_ATTRIBUTE), nodeConstraint(nomadNodeId)],
     TaskGroups: [
       {
@@ -94,7 +100,7 @@ export function shutdownTimeoutMs(template: JsonObject): number {
   const tasks = (group["Tasks"] as readonly JsonObject[] | undefined) ?? [];
   const longestNs = Math.max(
     0,
-    ...tasks.map((task) => ns(task["ShutdownDelay"], 0) + ns(task["KillTimeout"], DEFAULT_KILL_MS)),
+    ...tasks.map((task) => ns(task["ShutdownDelay"], 0) + ns(task["KillTimeout"], DEFAULT_KILL_TIMEOUT_MS)),
   );
   return Math.ceil((ns(group["ShutdownDelay"], 0) + longestNs) / NS_PER_MS);
 }

@@ -3,7 +3,7 @@
  * limits to 128 KiB each. A larger policy, such as a WebAssembly module, is therefore stored in Consul KV under its
  * hash, and the meta has only the hash.
  */
-import { POLICY_META } from "../../../agents/nomad/job-meta.js";
+import { POLICY_META_KEY } from "../../../agents/nomad/job-meta.js";
 import type { JobDocument, NomadJob, NomadJobs } from "../../../agents/nomad/api.js";
 import type { CallOptions, ConsulApi } from "../../../agents/consul/api.js";
 import { policyBytesKey, policyHash } from "../../../policy/stored-policy.js";
@@ -35,7 +35,7 @@ export function withLargePolicies(nomad: NomadJobs, consul: Pick<ConsulApi, "kvG
     const hash = job?.meta.get(POLICY_HASH_META);
     if (job === null || hash === undefined) return job;
     const policy = cached.get(hash) ?? (await read(hash, { signal }));
-    return { ...job, meta: new Map([...job.meta, [POLICY_META, policy]]) };
+    return { ...job, meta: new Map([...job.meta, [POLICY_META_KEY, policy]]) };
   };
   return {
     ...nomad,
@@ -61,7 +61,7 @@ export function withLargePolicies(nomad: NomadJobs, consul: Pick<ConsulApi, "kvG
  * Replaces a large policy in the job's meta by its hash. `policy` has the removed bytes, and is absent for a small one.
  */
 function extractLargePolicy(job: JobDocument): { job: JobDocument; policy?: Uint8Array } {
-  const { [POLICY_META]: text = "", ...meta } = (job["Meta"] ?? {}) as Record<string, string>;
+  const { [POLICY_META_KEY]: text = "", ...meta } = (job["Meta"] ?? {}) as Record<string, string>;
   if (text.length <= MAX_POLICY_META_LENGTH) return { job };
   const policy = Buffer.from(text, "base64");
   return { job: { ...job, Meta: { ...meta, [POLICY_HASH_META]: policyHash(policy) } }, policy };

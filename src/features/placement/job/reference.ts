@@ -35,7 +35,7 @@ export function normalizeReference(text: string): string {
 }
 
 /** Throws PlacementError `invalid` if the reference is malformed. */
-export function readReference(imageRef: string): ImageReference {
+export function parseImageReference(imageRef: string): ImageReference {
   const [, scheme = "docker", rest = imageRef] = /^([a-z][a-z0-9_+.-]*):\/\/(.*)$/.exec(imageRef) ?? [];
   const driver = DRIVERS.find((name) => name === scheme);
   if (driver === undefined)

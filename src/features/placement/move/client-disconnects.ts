@@ -8,7 +8,7 @@
 import type { NomadJobs } from "../../../agents/nomad/api.js";
 import { childController } from "../../../runtime/child-signal.js";
 import type { Clock } from "../../../runtime/clock.js";
-import { unless } from "../../../agents/agent-error.js";
+import { undefinedOnError } from "../../../agents/agent-error.js";
 import type { Deadline } from "../deadline.js";
 import { uniqueStopTimeoutMs } from "../job/client-stops.js";
 import type { PlacementSettings } from "../settings.js";
@@ -73,7 +73,7 @@ export class ClientDisconnects {
 
   async #read(nodeId: string, deadline: Deadline): Promise<Disconnect | undefined> {
     const { nomad, clock, settings } = this.deps;
-    const client = await unless("not-found", nomad.node(nodeId, deadline));
+    const client = await undefinedOnError("not-found", nomad.node(nodeId, deadline));
     // What was known about a removed client still holds: if it had reconnected since, Nomad would list it again.
     if (client === undefined) {
       const known = this.#disconnected.get(nodeId) ?? {
@@ -98,7 +98,7 @@ export class ClientDisconnects {
     if (known?.statusChangedAtMs !== statusChangedAtMs) {
       const firstSeenAtMs = clock.monoMs();
       // If the node has more allocations than can be read, the worst case is assumed.
-      const { newestAtMs = -Infinity, timesMs } = (await unless(
+      const { newestAtMs = -Infinity, timesMs } = (await undefinedOnError(
         "too-large",
         nomad.stopsOnClient(nodeId, deadline),
       )) ?? {

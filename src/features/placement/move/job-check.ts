@@ -3,7 +3,7 @@
  * allocations in Nomad, and whether the node still satisfies its policies.
  */
 import type { Logger } from "pino";
-import { type JobMeta, type Placed, readMeta } from "../../../agents/nomad/job-meta.js";
+import { type JobMeta, type PlacementMeta, decodeJobMeta } from "../../../agents/nomad/job-meta.js";
 import type { JobAllocation, NomadJob, NomadJobs } from "../../../agents/nomad/api.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { NodeSelection } from "../choose/node-selection.js";
@@ -16,7 +16,7 @@ import type { PolicyWatch } from "./policy-watch.js";
 /** A job that IBRL has placed and that has not been stopped. */
 export interface PlacedJob {
   id: string;
-  meta: JobMeta & { placed: Placed };
+  meta: JobMeta & { placed: PlacementMeta };
   /** The list has the allocations of the job's current version, newest first. */
   allocations: readonly JobAllocation[];
 }
@@ -36,7 +36,7 @@ export function toPlacedJob(
   { id, stopped, meta: rawMeta }: NomadJob,
   allocations: readonly JobAllocation[],
 ): PlacedJob | undefined {
-  const meta = stopped ? undefined : readMeta(rawMeta);
+  const meta = stopped ? undefined : decodeJobMeta(rawMeta);
   return meta?.placed === undefined ? undefined : { id, meta: { ...meta, placed: meta.placed }, allocations };
 }
 
@@ -122,7 +122,7 @@ export class JobChecks {
    */
   async #hasBatchRun(
     job: string,
-    { moves }: Placed,
+    { moves }: PlacementMeta,
     { id, clientStatus, desiredStatus }: JobAllocation,
     deadline: Deadline,
   ): Promise<boolean> {

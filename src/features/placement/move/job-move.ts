@@ -5,13 +5,13 @@
  */
 import type { Logger } from "pino";
 import type { NomadJobs } from "../../../agents/nomad/api.js";
-import { type PassedOver, passedOverIn, promisedKbit } from "../../../agents/nomad/job-meta.js";
+import { type PassedOverNode, parsePassedOver, reservedBandwidthKbit } from "../../../agents/nomad/job-meta.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { Deadline } from "../deadline.js";
 import type { JobPlacement } from "../job-placement.js";
-import { stopClause } from "../job/client-stops.js";
+import { stopTimeoutFields } from "../job/client-stops.js";
 import { buildMovedJob } from "../job/job.js";
-import { readReference } from "../job/reference.js";
+import { parseImageReference } from "../job/reference.js";
 import type { PlacementMetrics } from "../metrics.js";
 import { PlacementError } from "../placement-error.js";
 import { MHZ_PER_CORE } from "../spawn-order.js";
@@ -88,7 +88,7 @@ export class JobMoves {
     const better = cause === "rebalance" ? targets?.targetFor(placed.node)?.to : undefined;
     const move = { from: placed.node, cause, broken: [], ...steady?.violationOf(placed.node) };
     const generation = source.generation + 1;
-    const rejected: PassedOver[] = [];
+    const rejected: PassedOverNode[] = [];
     let noMatch: string | undefined;
     try {
       const wanted = {
@@ -96,14 +96,14 @@ export class JobMoves {
         move,
         // A workload that is down must run again anywhere. A running one can wait for a node that satisfies its policy.
         limits: cause === "policy" || cause === "rebalance" ? ("hard" as const) : ("rank" as const),
-        driver: readReference(source.imageRef).driver,
+        driver: parseImageReference(source.imageRef).driver,
         policy: placement.openRequestPolicy(file, true).policy,
         allowOverlap: source.allowOverlap,
         maxNodes: MAX_NODES_TRIED,
         dryRun: false,
         cpuMhz: meta.cpuMhz ?? source.cores * MHZ_PER_CORE,
         memoryMb: source.memoryMb,
-        promisedKbit: promisedKbit(current.job.meta),
+        promisedKbit: reservedBandwidthKbit(current.job.meta),
         rejected,
         mayTake: (node: string) =>
           !tried.includes(node) &&
@@ -121,7 +121,7 @@ export class JobMoves {
           tried,
           stopAfterMs: choice.stop?.afterMs ?? 0,
           killMs: placed.killMs,
-          ...passedOverIn([
+          ...parsePassedOver([
             ...tried.map((failed) => ({ node: failed, reason: "the workload failed there" })),
             ...rejected,
           ]),
@@ -170,7 +170,7 @@ export class JobMoves {
     const { nomad, lock } = this.deps;
     const [{ attributes }, servers] = await Promise.all([nomad.node(nodeId, deadline), nomad.serverVersions(deadline)]);
     const stopAfterMs = this.deps.disconnects.claimStopTimeoutMs(nodeId, meta.placed.stopAfterMs);
-    const clause = stopClause([attributes.get("nomad.version") ?? "", ...servers], stopAfterMs);
+    const clause = stopTimeoutFields([attributes.get("nomad.version") ?? "", ...servers], stopAfterMs);
     if (clause === undefined || !(await lock.stillHeld(signal))) return;
     const placed = { ...meta.placed, again: { version: version + 1, stopAfterMs } };
     await nomad.register(

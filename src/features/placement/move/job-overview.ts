@@ -7,7 +7,7 @@ import type { ConsulApi } from "../../../agents/consul/api.js";
 import { JOB_PREFIX } from "../../../agents/nomad/job-meta.js";
 import type { JobAllocation, ListedJob, NomadJob, NomadJobs } from "../../../agents/nomad/api.js";
 import { requireComplete } from "../../../agents/consul/complete-read.js";
-import { forEachOf } from "../../../agents/for-each-of.js";
+import { forEachConcurrently } from "../../../agents/for-each-of.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { type BlockingQuery, WatchedList } from "../../../runtime/watched-list.js";
 import type { PlacementSettings } from "../settings.js";
@@ -101,7 +101,7 @@ export class JobOverview {
 
   async #readChangedJobs(active: readonly ListedJob[], signal: AbortSignal): Promise<void> {
     const changed = active.filter(({ id, modifyIndex }) => (this.#jobs.get(id)?.modifyIndex ?? -1) < modifyIndex);
-    await forEachOf(changed, MAX_CONCURRENT_READS, async ({ id }) => {
+    await forEachConcurrently(changed, MAX_CONCURRENT_READS, async ({ id }) => {
       try {
         const job = await this.deps.nomad.job(id, { signal });
         if (job !== null) this.#jobs.set(id, job);

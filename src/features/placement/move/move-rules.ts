@@ -14,8 +14,8 @@
  * An unresponsive sidecar does not mean that its node failed, and an unresponsive Nomad agent does not mean that the
  * workload stopped. Neither moves anything.
  */
-import { isPast } from "../../../beacon/records/record.js";
-import type { Placed } from "../../../agents/nomad/job-meta.js";
+import { isNotInFuture } from "../../../beacon/records/record.js";
+import type { PlacementMeta } from "../../../agents/nomad/job-meta.js";
 import type { JobAllocation } from "../../../agents/nomad/api.js";
 import type { MoveCause } from "../metrics.js";
 import { hasSimultaneousStopFix, maxStopDelayMs } from "../job/client-stops.js";
@@ -28,7 +28,7 @@ import type { Disconnect } from "./client-disconnects.js";
 export type NodeLiveness = "alive" | "failed" | "left";
 
 export interface MoveInput {
-  placed: Placed;
+  placed: PlacementMeta;
   allowOverlap: boolean;
   /** The field is undefined for a service. `hasRun` is true if the batch program has exited, with any exit code. */
   batch: { hasRun: boolean } | undefined;
@@ -66,7 +66,7 @@ export type MoveDecision =
   | { state: "fine" }
   | { state: "stuck"; cause: MoveCause }
   | { state: "wait"; cause: MoveCause; forMs?: number; needsNewStopTimeout?: true }
-  | ({ state: "move"; cause: MoveCause; atOnce: boolean } & Pick<Placed, "moves" | "tried">);
+  | ({ state: "move"; cause: MoveCause; atOnce: boolean } & Pick<PlacementMeta, "moves" | "tried">);
 
 export function needsNewStopTimeout(decision: MoveDecision): boolean {
   return decision.state === "wait" && decision.needsNewStopTimeout === true;
@@ -152,8 +152,8 @@ export function maxFailoverMs(stopWithinMs: number | undefined, killMs: number):
 }
 
 /** Returns the time since the job was placed, or Infinity if the placing sidecar's clock was ahead of this one. */
-function timeSincePlacedMs({ atMs }: Placed, nowMs: number): number {
-  return isPast(atMs, nowMs) ? nowMs - atMs : Infinity;
+function timeSincePlacedMs({ atMs }: PlacementMeta, nowMs: number): number {
+  return isNotInFuture(atMs, nowMs) ? nowMs - atMs : Infinity;
 }
 
 /** Returns true if the workload itself caused the move, and not its node or an operator. */
@@ -166,7 +166,7 @@ function isWorkloadAtFault(cause: MoveCause, { allocations: [newest], isReplaced
 }
 
 function certainlyStoppedAfterMs(
-  placed: Placed,
+  placed: PlacementMeta,
   newest: JobAllocation | undefined,
   { version, stopTimeoutsMs }: Disconnect,
 ): number {
@@ -176,9 +176,9 @@ function certainlyStoppedAfterMs(
 
 /** Returns true if Nomad has restarted the job on the same node, in the version that has the new stop timeout. */
 function isRestartedInPlace(
-  placed: Placed,
+  placed: PlacementMeta,
   newest: JobAllocation | undefined,
-): placed is Placed & Required<Pick<Placed, "again">> {
+): placed is PlacementMeta & Required<Pick<PlacementMeta, "again">> {
   return placed.again !== undefined && (newest?.jobVersion ?? 0) >= placed.again.version;
 }
 

@@ -5,10 +5,10 @@
  */
 import { isRejected } from "../../../beacon/trust/node-view.js";
 import { type Candidate, isVerifiedAndUp } from "../../../policy/evaluate/candidate.js";
-import type { Decision, Role } from "../../../policy/decide.js";
-import { ROLES, type RuleResult, STATUS } from "../../../policy/evaluate/evaluator.js";
+import type { Decision, PolicyRole } from "../../../policy/decide.js";
+import { POLICY_ROLES, type RuleResult, STATUS_CODES } from "../../../policy/evaluate/evaluator.js";
 import { DEFAULT_GRACE_MS } from "../../../policy/file/policy.js";
-import { kindOf, ONLY_FOR_NEW, type RuleKind } from "../../../policy/evaluate/rules.js";
+import { ruleKindOf, NEW_WORKLOAD_RULES, type RuleKind } from "../../../policy/evaluate/rules.js";
 import { failureText } from "../../../policy/wording.js";
 
 export interface PolicyViolation {
@@ -37,7 +37,7 @@ export class PolicyViolations {
     this.#longestGraceMs = Math.max(...decision.applied.map(gracePeriodMs));
     const seen = new Set<string>();
     for (const [index, { node }] of decision.table.candidates.entries()) {
-      if (decision.ranking.statuses[index] === STATUS.excluded) this.#excludedAtMs.set(node, monoMs);
+      if (decision.ranking.statuses[index] === STATUS_CODES.excluded) this.#excludedAtMs.set(node, monoMs);
       for (const { role, broken, graceMs } of violationsAt(decision, index)) {
         const key = `${role} ${node}`;
         seen.add(key);
@@ -49,7 +49,7 @@ export class PolicyViolations {
 
   /** Returns the node's violation, or undefined if it has none that has outlasted the grace period. */
   violationOf(node: string): PolicyViolation | undefined {
-    for (const role of ROLES) {
+    for (const role of POLICY_ROLES) {
       const found = this.#violations.get(`${role} ${node}`);
       if (found === undefined) continue;
       const brokenForMs = this.#updatedAtMs - found.sinceMs;
@@ -70,14 +70,14 @@ function gracePeriodMs({ evaluator }: Decision["applied"][number]): number {
   return evaluator.policy?.graceMs ?? DEFAULT_GRACE_MS;
 }
 
-function violationsAt(decision: Decision, index: number): { role: Role; graceMs: number; broken: string[] }[] {
+function violationsAt(decision: Decision, index: number): { role: PolicyRole; graceMs: number; broken: string[] }[] {
   const candidate = decision.table.candidates[index] as Candidate;
   const isKnown = isVerifiedAndUp(candidate); // An unresponsive sidecar must not cause a move.
   const hasRejectedKey = isRejected(candidate.trust) && candidate.trust !== "unverified";
   if (!isKnown && !hasRejectedKey) return [];
   return decision.applied.flatMap((applied) => {
     const { role, evaluator, evaluation } = applied;
-    if (evaluator.identity.mode !== "enforce" || evaluation.statuses[index] !== STATUS.excluded) return [];
+    if (evaluator.identity.mode !== "enforce" || evaluation.statuses[index] !== STATUS_CODES.excluded) return [];
     const results = evaluation.resultsFor(index).filter((result) => isReasonToMove(result, isKnown));
     const broken = results.map(failureText);
     return broken.length === 0 ? [] : [{ role, graceMs: gracePeriodMs(applied), broken }];
@@ -88,6 +88,6 @@ function violationsAt(decision: Decision, index: number): { role: Role; graceMs:
  * Returns true if this failed rule is a reason to move. For a node with a rejected key, only the trust rules are known.
  */
 function isReasonToMove({ rule, verdict }: RuleResult, isKnown: boolean): boolean {
-  const kind = kindOf(rule.name);
-  return verdict === "fail" && !ONLY_FOR_NEW.has(kind) && (isKnown || TRUST_RULES.has(kind));
+  const kind = ruleKindOf(rule.name);
+  return verdict === "fail" && !NEW_WORKLOAD_RULES.has(kind) && (isKnown || TRUST_RULES.has(kind));
 }

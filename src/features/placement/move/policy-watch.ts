@@ -8,11 +8,11 @@ import type { NodeView } from "../../../beacon/trust/node-view.js";
 import { decide, type Policies } from "../../../policy/decide.js";
 import { openPolicy } from "../../../policy/open-policy.js";
 import { policyHash } from "../../../policy/stored-policy.js";
-import { warnedHosts } from "../../../policy/warned.js";
+import { nodesWithWarnings } from "../../../policy/warned.js";
 import type { WasmHostOptions } from "../../../policy/wasm/wasm-host.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { ClusterPolicy } from "../choose/cluster-policy.js";
-import { serviceNodes, servicesIn } from "../choose/service-nodes.js";
+import { findServiceNodes, servicesNamedIn } from "../choose/service-nodes.js";
 import { PolicyViolations } from "./policy-violations.js";
 import { RebalanceTargets } from "./rebalance-targets.js";
 
@@ -58,10 +58,10 @@ export class PolicyWatch {
     );
     if (watched.length === 0) return;
     const views = await nodes();
-    const warned = warnedHosts(views, clock.nowMs());
+    const warned = nodesWithWarnings(views, clock.nowMs());
     for (const { policies, violations, targets } of watched) {
       try {
-        const services = await serviceNodes(consul, servicesIn(policies), { signal });
+        const services = await findServiceNodes(consul, servicesNamedIn(policies), { signal });
         const decision = await decide({ nodes: views, policies, nowMs: clock.nowMs(), services, warned: new Map() });
         violations.update(decision, { monoMs, maxGapMs: MAX_CHECK_GAP_MS });
         targets.update(decision, { monoMs, maxGapMs: MAX_CHECK_GAP_MS, warned });

@@ -6,7 +6,7 @@
  */
 import { type Candidate, isVerifiedAndUp } from "../../../policy/evaluate/candidate.js";
 import type { Decision } from "../../../policy/decide.js";
-import { STATUS } from "../../../policy/evaluate/evaluator.js";
+import { STATUS_CODES } from "../../../policy/evaluate/evaluator.js";
 import type { Rebalance } from "../../../policy/file/policy.js";
 
 export interface RebalanceTarget {
@@ -79,7 +79,7 @@ function improvementOf(
 ): Improvement | undefined {
   const [a, b] = [table.candidates[from] as Candidate, table.candidates[to] as Candidate];
   const statuses = [ranking.statuses[from] as number, ranking.statuses[to] as number] as const;
-  if (from === to || statuses[0] === STATUS.excluded || statuses[1] > statuses[0]) return undefined;
+  if (from === to || statuses[0] === STATUS_CODES.excluded || statuses[1] > statuses[0]) return undefined;
   const gainPpm = ranking.scorePpm(to) - ranking.scorePpm(from);
   if (gainPpm <= 0 || gainPpm < minGainPpm || ![a, b].every(isVerifiedAndUp)) return undefined;
   if (

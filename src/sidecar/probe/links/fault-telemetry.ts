@@ -3,7 +3,7 @@
  * line. The end of a recurring fault is logged only after a hold-down time.
  */
 import type { Logger } from "pino";
-import { MEANINGS } from "../../../beacon/diagnosis/kinds.js";
+import { FAULT_CLASSIFICATION } from "../../../beacon/diagnosis/kinds.js";
 import type { LinkFault, PeerFault } from "../../../beacon/records/record.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 
@@ -35,7 +35,7 @@ export class FaultTelemetry {
   ) {}
 
   /** Logs the faults that began or ended. `faults` lists all of the last day, with each peer's newest first. */
-  judged(faults: readonly PeerFault[], nowMs: number): void {
+  logChanges(faults: readonly PeerFault[], nowMs: number): void {
     const seen = new Set<string>();
     for (const { peer, fault } of faults) {
       const key = `${peer} ${fault.what}`;
@@ -92,9 +92,9 @@ function logFieldsOf(entries: readonly FaultEntry[]) {
   const untilMs = Math.max(...faults.map((fault) => fault.untilMs ?? Infinity));
   const isInterruption = what === "interruption";
   return omitUndefined({
-    kind: isInterruption ? what : MEANINGS[what].kind,
+    kind: isInterruption ? what : FAULT_CLASSIFICATION[what].kind,
     // pino has a field `level` of its own.
-    severity: isInterruption ? "info" : MEANINGS[what].level,
+    severity: isInterruption ? "info" : FAULT_CLASSIFICATION[what].level,
     peers: entries.slice(0, MAX_PEER_NAMES).map(({ peer }) => peer),
     links: entries.length,
     since: new Date(sinceMs).toISOString(),

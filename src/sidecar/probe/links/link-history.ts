@@ -10,14 +10,14 @@ import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { every } from "../../../runtime/loops.js";
 
-export const STEP_MS = 300_000;
-export const STEPS = 288;
+export const HISTORY_STEP_MS = 300_000;
+export const STEPS_PER_DAY = 288;
 const BYTES_PER_STEP = 4;
 /** A cluster of 1,000 nodes has this many links, which take about 9 MB. */
 const MAX_LINKS = 8_000;
 
 /** The latency and loss of one link during one five-minute step. */
-export interface LinkMoment {
+export interface LinkStepStats {
   /** The median round-trip time. It is absent if no probe got a reply. */
   p50Us?: number;
   p95Us?: number;
@@ -44,8 +44,8 @@ export class LinkHistory {
   #step: number;
 
   constructor(kept: SavedHistory = { steps: [], links: new Map() }) {
-    this.#links = new Map([...kept.links].filter(([, values]) => values.length === STEPS * BYTES_PER_STEP));
-    this.#steps = Array.from({ length: STEPS }, (_, place) => kept.steps[place] ?? 0);
+    this.#links = new Map([...kept.links].filter(([, values]) => values.length === STEPS_PER_DAY * BYTES_PER_STEP));
+    this.#steps = Array.from({ length: STEPS_PER_DAY }, (_, place) => kept.steps[place] ?? 0);
     this.#step = Math.max(...this.#steps);
   }
 
@@ -53,12 +53,12 @@ export class LinkHistory {
    * Stores link values in the step that contains `atMs`. A later value for the same link and step replaces the earlier
    * one.
    */
-  add(atMs: number, moments: Iterable<readonly [a: string, b: string, LinkMoment]>): void {
+  add(atMs: number, moments: Iterable<readonly [a: string, b: string, LinkStepStats]>): void {
     const place = this.#beginStep(stepOf(atMs));
     for (const [a, b, moment] of moments) {
       const isBack = a > b;
       const key = keyOf(a, b);
-      const values = this.#links.get(key) ?? new Uint8Array(STEPS * BYTES_PER_STEP);
+      const values = this.#links.get(key) ?? new Uint8Array(STEPS_PER_DAY * BYTES_PER_STEP);
       const [to, from] = isBack
         ? [moment.fromLossRatio, moment.toLossRatio]
         : [moment.toLossRatio, moment.fromLossRatio];
@@ -74,11 +74,11 @@ export class LinkHistory {
    * Returns the day up to `atMs` for the link from `a` to `b`, oldest step first. A step without a measurement is
    * undefined.
    */
-  band(a: string, b: string, atMs: number): (LinkMoment | undefined)[] {
+  daySeries(a: string, b: string, atMs: number): (LinkStepStats | undefined)[] {
     const values = this.#links.get(keyOf(a, b)) ?? new Uint8Array();
-    return Array.from({ length: STEPS }, (_, i) => {
-      const step = stepOf(atMs) - STEPS + 1 + i;
-      const place = step % STEPS;
+    return Array.from({ length: STEPS_PER_DAY }, (_, i) => {
+      const step = stepOf(atMs) - STEPS_PER_DAY + 1 + i;
+      const place = step % STEPS_PER_DAY;
       return this.#steps[place] === step
         ? decodeStepStats(values.subarray(place * BYTES_PER_STEP, (place + 1) * BYTES_PER_STEP), a > b)
         : undefined;
@@ -93,7 +93,7 @@ export class LinkHistory {
     if (values === undefined) return undefined;
     const times = this.#steps
       .map((step, place) =>
-        step > this.#step - STEPS && step <= this.#step ? (values[place * BYTES_PER_STEP] ?? 0) : 0,
+        step > this.#step - STEPS_PER_DAY && step <= this.#step ? (values[place * BYTES_PER_STEP] ?? 0) : 0,
       )
       .filter((byte) => byte > 0)
       .sort((x, y) => x - y);
@@ -108,7 +108,7 @@ export class LinkHistory {
    * Returns the step's ring position, and clears it if it held another step. Links left without any value are removed.
    */
   #beginStep(step: number): number {
-    const place = step % STEPS;
+    const place = step % STEPS_PER_DAY;
     this.#step = step;
     if (this.#steps[place] === step) return place;
     this.#steps[place] = step;
@@ -134,18 +134,18 @@ export interface HistoryKeeperDeps {
 }
 
 /** Adds a value to each link in each step and saves the history, until the signal aborts. It never rejects. */
-export function keepHistory(
+export function recordHistory(
   { history, clock, own, nodes, keep, onKept }: HistoryKeeperDeps,
   signal: AbortSignal,
 ): Promise<void> {
   const recordStep = async (): Promise<void> => {
     // The values cover the last five minutes, so they are taken just before the step ends.
-    await clock.sleep(STEP_MS - (clock.nowMs() % STEP_MS) - 1_000, signal);
+    await clock.sleep(HISTORY_STEP_MS - (clock.nowMs() % HISTORY_STEP_MS) - 1_000, signal);
     const nowMs = clock.nowMs();
     const all = (await nodes?.().catch(() => undefined)) ?? [];
     const { node, halves } = own();
     history.add(nowMs, [
-      ...measuredLinks(all, nowMs).map((link) => [link.a.name, link.b.name, momentOf(link)] as const),
+      ...measuredLinks(all, nowMs).map((link) => [link.a.name, link.b.name, stepStatsOf(link)] as const),
       ...halves.filter(({ sent }) => sent > 0).map((report) => [node, report.peer, stepStatsOfReport(report)] as const),
     ]);
     keep(history.all());
@@ -153,7 +153,7 @@ export function keepHistory(
   return every(clock, 2_000, recordStep, { onResult: onKept })(signal);
 }
 
-export function momentOf({ fiveMinutes = {} }: LinkView): LinkMoment {
+export function stepStatsOf({ fiveMinutes = {} }: LinkView): LinkStepStats {
   const { rtt, lossRatio = 0, aToBLossRatio, bToALossRatio } = fiveMinutes;
   return omitUndefined({
     p50Us: rtt?.p50Us,
@@ -163,7 +163,7 @@ export function momentOf({ fiveMinutes = {} }: LinkView): LinkMoment {
   });
 }
 
-function stepStatsOfReport({ rtt, sent, received, direction }: SignedLinkHalf): LinkMoment {
+function stepStatsOfReport({ rtt, sent, received, direction }: SignedLinkHalf): LinkStepStats {
   const lost = sent - received;
   return omitUndefined({
     p50Us: rtt?.p50Us,
@@ -174,7 +174,7 @@ function stepStatsOfReport({ rtt, sent, received, direction }: SignedLinkHalf): 
 }
 
 function stepOf(atMs: number): number {
-  return Math.floor(atMs / STEP_MS);
+  return Math.floor(atMs / HISTORY_STEP_MS);
 }
 
 function keyOf(a: string, b: string): string {
@@ -216,7 +216,7 @@ function decodeLoss(byte: number): number {
   return byte === 0 ? 0 : MIN_LOSS_RATIO ** (1 - (byte - 1) / (MAX_LOSS_BYTE - 1));
 }
 
-function decodeStepStats([p50 = 0, p95 = 0, to = 0, from = 0]: Uint8Array, isBack: boolean): LinkMoment | undefined {
+function decodeStepStats([p50 = 0, p95 = 0, to = 0, from = 0]: Uint8Array, isBack: boolean): LinkStepStats | undefined {
   if (p50 === 0) return undefined;
   return omitUndefined({
     p50Us: decodeTime(p50),

@@ -3,7 +3,7 @@
  * a report covers half a minute, during which a dead peer would still seem to reply.
  */
 import type { CountedProbe } from "../../../beacon/diagnosis/fault-log.js";
-import { SILENT_PROBES } from "../../../beacon/quality/node-summary.js";
+import { UNRESPONSIVE_AFTER_PROBES } from "../../../beacon/quality/node-summary.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { TargetSample } from "../probe-report.js";
 
@@ -67,7 +67,10 @@ export class ReachHistory {
   /** Returns an empty object if the target is not probed. */
   of(id: string): PeerReach {
     const { answeredAtMs, unansweredSinceMs, unanswered = 0 } = this.#byTarget.get(id) ?? {};
-    return omitUndefined({ answeredAtMs, silentSinceMs: unanswered < SILENT_PROBES ? undefined : unansweredSinceMs });
+    return omitUndefined({
+      answeredAtMs,
+      silentSinceMs: unanswered < UNRESPONSIVE_AFTER_PROBES ? undefined : unansweredSinceMs,
+    });
   }
 
   /** Returns the reachability of all targets, keyed by target ID. */

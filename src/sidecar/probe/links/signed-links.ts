@@ -2,8 +2,8 @@
 import { CHUNK_PROBES, type ExchangeRecord, newestChunks } from "../../../beacon/quality/exchange.js";
 import { FaultLog } from "../../../beacon/diagnosis/fault-log.js";
 import { cutShort } from "../../../beacon/diagnosis/signed-faults.js";
-import { type NodeSummary, headlineOf, isSilent } from "../../../beacon/quality/node-summary.js";
-import { presentOf } from "../../../beacon/quality/present.js";
+import { type NodeSummary, summarizeNode, isPeerUnresponsive } from "../../../beacon/quality/node-summary.js";
+import { currentValuesOf } from "../../../beacon/quality/present.js";
 import { observationOf } from "../../../beacon/quality/reputation.js";
 import {
   type LinkFault,
@@ -15,7 +15,7 @@ import {
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { HealthLog } from "../../../runtime/health-log.js";
-import type { Observed } from "../../disk/observation-file.js";
+import type { SavedObservations } from "../../disk/observation-file.js";
 import type { Cadence } from "../../self/cadence.js";
 import type { PeerRecords } from "../../watch/peer-records.js";
 import type { KnownPeers, ProbePeer } from "../known-peers.js";
@@ -35,11 +35,11 @@ export interface SignedLinksDeps {
   /** How many peers this node probes continuously (--probe-peers). */
   peers: number;
   /** Returns the baseline round-trip time to the named node, or undefined if there is too little history. */
-  usualUs: (peer: string) => number | undefined;
+  baselineUs: (peer: string) => number | undefined;
   /**
    * The observations and faults read from disk at startup, and the function that saves them, which throws StateError.
    */
-  kept: Observed & { write: (observed: Observed) => void };
+  saved: SavedObservations & { write: (observed: SavedObservations) => void };
   /** Receives the last day's faults after each evaluation of the links. */
   onJudged?: ((faults: readonly PeerFault[], nowMs: number) => void) | undefined;
   diskHealth: Pick<HealthLog, "onResult">;
@@ -75,7 +75,7 @@ export class SignedLinks {
     private readonly deps: SignedLinksDeps,
     private readonly known: KnownPeers,
   ) {
-    const { observations, faults } = deps.kept;
+    const { observations, faults } = deps.saved;
     const byPeer = new Map<string, LinkFault[]>();
     for (const { peer, fault } of faults) byPeer.set(peer, [...(byPeer.get(peer) ?? []), fault]);
     this.#faults = new FaultLog(byPeer);
@@ -111,15 +111,15 @@ export class SignedLinks {
    * Returns this node's latency, jitter and loss over all its links, or only the peer counts after a long stall.
    * Returns undefined while nothing is probed, the only case in which the caller may use an estimate.
    */
-  headline(): NodeSummary | undefined {
+  summary(): NodeSummary | undefined {
     const links = this.linked();
     if (links.every(({ measured }) => measured.summary.sent === 0)) return undefined;
     // A peer is ignored only if it is unresponsive and Consul also reports it dead.
     const alive = links.filter(
-      ({ peer, measured }) => !isSilent(measured.summary) || this.deps.peerRecords.isAlive(peer.name),
+      ({ peer, measured }) => !isPeerUnresponsive(measured.summary) || this.deps.peerRecords.isAlive(peer.name),
     );
     // If all seem dead, it may be this node that is cut off.
-    const summary = headlineOf((alive.length > 0 ? alive : links).map(({ measured }) => measured.summary));
+    const summary = summarizeNode((alive.length > 0 ? alive : links).map(({ measured }) => measured.summary));
     const monoMs = this.deps.clock.monoMs();
     const { peersProbed, peersAnswering } = summary;
     if (this.stallMonitor.hasLongStall(monoMs)) return { peersProbed, peersAnswering };
@@ -152,7 +152,7 @@ export class SignedLinks {
   }
 
   /** Returns this node's report on each of its links, whether it probes the peer or only answers the peer's probes. */
-  halves(): SignedLinkHalf[] {
+  linkReports(): SignedLinkHalf[] {
     const { report } = this.deps.prober;
     if (report === undefined) return [];
     const chunks = this.#publishedChunks();
@@ -171,7 +171,7 @@ export class SignedLinks {
         watchedSinceMs: this.#faults.watchedSinceMs(name),
         isReceiving: report.receiving?.includes(key) || undefined,
         scanned: measured.scan?.coverage,
-        present: presentOf(this.deps.prober.reach.probes(key), this.#faults.of(name), measured.scan),
+        present: currentValuesOf(this.deps.prober.reach.probes(key), this.#faults.of(name), measured.scan),
       }),
     );
     // If this node only answers a peer, it reports the probes that it saw, which confirms the peer's own report.
@@ -196,8 +196,8 @@ export class SignedLinks {
    * Updates the faults of all links if there are new probes. Links to dead peers are included, so that their faults are
    * known when they return.
    */
-  judge(): void {
-    const { clock, prober, usualUs } = this.deps;
+  updateFaults(): void {
+    const { clock, prober, baselineUs: usualUs } = this.deps;
     const { linked, dead } = this.known;
     const newestMs = Math.max(...[...linked, ...dead].map((key) => prober.reach.probes(key).at(-1)?.sentAtMs ?? 0));
     const judged = `${newestMs} ${prober.report?.atMs}`;
@@ -238,7 +238,7 @@ export class SignedLinks {
   /** Records nothing if most peers are unresponsive, because this node may then be the one that is cut off. */
   #recordScores(): void {
     const links = (this.deps.prober.report?.outgoing ?? []).filter(({ id }) => !this.known.dead.has(id));
-    if (links.filter(({ summary }) => isSilent(summary)).length * 2 > links.length) return;
+    if (links.filter(({ summary }) => isPeerUnresponsive(summary)).length * 2 > links.length) return;
     for (const link of links) {
       const name = this.known.get(link.id)?.name;
       const scorePpm = name === undefined ? undefined : observationOf(linkReportOf(link, name));
@@ -252,7 +252,7 @@ export class SignedLinks {
    * is saved as ending at this moment, and resumes after a restart if it persists.
    */
   #save(): void {
-    const { clock, kept, diskHealth, intervalMs } = this.deps;
+    const { clock, saved: kept, diskHealth, intervalMs } = this.deps;
     const untilMs = clock.nowMs();
     try {
       kept.write({

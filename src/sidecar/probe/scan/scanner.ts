@@ -95,7 +95,7 @@ export class Scanner {
   }
 
   /** Counts the outcome of a steady probe, and starts a check or a burst if it calls for one. */
-  sampled(id: string, { outcome, sequence, sentAtMs }: ProbeSample): void {
+  onSample(id: string, { outcome, sequence, sentAtMs }: ProbeSample): void {
     const link = this.#links.get(id);
     if (link === undefined || outcome === "late" || outcome === "duplicate") return;
     const { scan, lostInRow } = link;
@@ -111,7 +111,7 @@ export class Scanner {
   /**
    * Handles a peer's request to scan back. It runs a check and, with more than one round, a loss trial of that length.
    */
-  asked(id: string, rounds: number): void {
+  onScanRequest(id: string, rounds: number): void {
     const link = this.#links.get(id);
     const nowMs = this.deps.clock.monoMs();
     if (link === undefined || nowMs - link.askedAtMs < SWEEP_INTERVAL_MS) return;

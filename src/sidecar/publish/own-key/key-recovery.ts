@@ -1,6 +1,6 @@
 /** Lets a sidecar continue with the key of an earlier sidecar on this host, which its peers have pinned. */
 import type { Logger } from "pino";
-import { unless } from "../../../agents/agent-error.js";
+import { undefinedOnError } from "../../../agents/agent-error.js";
 import type { CatalogNode, ConsulApi } from "../../../agents/consul/api.js";
 import type { CoreSettings } from "../../../runtime/settings.js";
 import { readIdentity } from "../../disk/identity.js";
@@ -55,7 +55,7 @@ export class KeyRecovery {
   async #isUnchangedSince({ node, nodeId }: CatalogNode, index: string, signal: AbortSignal): Promise<boolean> {
     // In open mode, peers expect no particular key.
     if (this.deps.trustMode === "open") return false;
-    const entry = await unless("permission", this.deps.consul.nodeEntry(node, { signal }));
+    const entry = await undefinedOnError("permission", this.deps.consul.nodeEntry(node, { signal }));
     return entry?.nodeId === nodeId && entry.modifyIndex < Number(index);
   }
 }

@@ -4,10 +4,10 @@
  * the new pin can verify it. If KV pins another key, the sidecar reports that and continues.
  */
 import { pinKey, rotationKey } from "../../../beacon/records/consul-documents.js";
-import { formatPin, type KeyStanding, parsePin, type Pin } from "../../../beacon/trust/pins.js";
+import { formatPin, type KeyTrustDecision, parsePin, type Pin } from "../../../beacon/trust/pins.js";
 import type { TrustPolicy } from "../../../beacon/trust/trust-policy.js";
 import { type Rotation, rotationDocument } from "../../../beacon/records/rotation.js";
-import { unless } from "../../../agents/agent-error.js";
+import { undefinedOnError } from "../../../agents/agent-error.js";
 import { type CatalogNode, type ConsulApi, ConsulError } from "../../../agents/consul/api.js";
 import type { NodeRef, Self } from "../../self/self.js";
 
@@ -57,7 +57,7 @@ export class OwnPin {
   /** Returns true if this sidecar's key is already pinned for the node, locally or in KV. Rejects with ConsulError. */
   async isOwn(node: NodeRef, signal: AbortSignal): Promise<boolean> {
     if (this.#confirmedBy(node) !== undefined) return true;
-    const pinned = (await unless("permission", this.#readPin(node, signal)))?.found?.publicKey;
+    const pinned = (await undefinedOnError("permission", this.#readPin(node, signal)))?.found?.publicKey;
     return pinned !== undefined && this.deps.self.isOwnKey(pinned);
   }
 
@@ -92,7 +92,7 @@ export class OwnPin {
   /**
    * Returns what confirms this sidecar's key for the node, such as a pin or the operator, or undefined if nothing does.
    */
-  #confirmedBy(record: NodeRef): KeyStanding["by"] {
+  #confirmedBy(record: NodeRef): KeyTrustDecision["by"] {
     const { self, trust } = this.deps;
     return trust.trustOf({ record, key: { hex: self.key } }).by;
   }

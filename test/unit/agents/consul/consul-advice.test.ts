@@ -9,9 +9,9 @@ import { join } from "node:path";
 import { ConsulError } from "../../../../src/agents/consul/api.js";
 import { connectConsul } from "../../../../src/agents/consul/connect.js";
 import { consulSettingsFrom } from "../../../../src/agents/consul/settings.js";
-import { verdictOf } from "../../../../src/beacon/diagnosis/verdict.js";
+import { clusterHealthOf } from "../../../../src/beacon/diagnosis/verdict.js";
 import { failureOf } from "../../../../src/cli/command/failure.js";
-import { silenceLines } from "../../../../src/cli/views/nodes/silence.js";
+import { outageLines } from "../../../../src/cli/views/nodes/silence.js";
 import { sentenceOf } from "../../../../src/cli/views/nodes/verdict.js";
 import { systemClock } from "../../../../src/runtime/clock.js";
 import { ConsulHealth, type ConsulHealthDeps } from "../../../../src/sidecar/self/consul-health.js";
@@ -88,14 +88,14 @@ describe("connectionAdvice", () => {
   ])("names the variable to set in every output, given %s", async (_, env, advice) => {
     const consul = connectConsul(consulSettingsFrom(env()));
     const { sources, logged } = sourcesOf(consul);
-    await sources.look(signal);
+    await sources.poll(signal);
     const error = await consul.self().catch((thrown: unknown) => thrown);
     consul.close();
-    const [silent, nowMs] = [sources.silent(), Date.now()];
+    const [silent, nowMs] = [sources.outages(), Date.now()];
     expect(logged[0]).toMatch(advice);
     expect(silent[0]?.detail).toMatch(advice);
-    expect(sentenceOf(verdictOf({ nodes: [], silent, nowMs }), nowMs).advice).toMatch(advice);
-    expect(silenceLines(silent, nowMs)[0]).toMatch(advice);
+    expect(sentenceOf(clusterHealthOf({ nodes: [], silent, nowMs }), nowMs).advice).toMatch(advice);
+    expect(outageLines(silent, nowMs)[0]).toMatch(advice);
     expect(failureOf(error, { flags: {}, baseFlags: {} }).message).toMatch(advice);
   });
 
@@ -104,7 +104,7 @@ describe("connectionAdvice", () => {
     const fail = () => Promise.reject(new ConsulError("unreachable", "agent.self", "failed", { errno }));
     const { sources, logged } = sourcesOf({ self: fail, serviceInstances: fail });
     const untrusted = "SELF_SIGNED_CERT_IN_CHAIN";
-    for (errno of ["ECONNREFUSED", "ECONNRESET", untrusted, "ECONNRESET", untrusted]) await sources.look(signal);
+    for (errno of ["ECONNREFUSED", "ECONNRESET", untrusted, "ECONNRESET", untrusted]) await sources.poll(signal);
     expect(logged).toEqual([expect.stringContaining("Nothing listens"), expect.stringContaining("CONSUL_CACERT")]);
   });
 });

@@ -14,7 +14,7 @@ import type { ClientTls } from "../../../../src/api/client/client-tls.js";
 import { callSidecar, listNodes } from "../../../../src/api/client/client.js";
 import { beaconAttestEvent } from "../../../../src/api/server/event-calls.js";
 import { workloadApi } from "../../../../src/features/placement/api/calls.js";
-import { peerCall } from "../../../../src/features/placement/api/peer-call.js";
+import { createPeerCheck } from "../../../../src/features/placement/api/peer-call.js";
 import { Attestor } from "../../../../src/sidecar/view/attestor.js";
 import { eventually } from "../../../harness/cluster.js";
 import { identity, NOW_MS, verifiedBeacon, verifiedState } from "../../../harness/records.js";
@@ -131,7 +131,7 @@ describe("peerCall", () => {
       onSigned: () => {},
     });
   const peerCheckWith = (certificate: Certificate, authority = ca) =>
-    peerCall({
+    createPeerCheck({
       tls: () => ({ ca: authority.ca, cert: certificate.cert, key: certificate.key }),
       clock: { nowMs: () => NOW_MS },
     });

@@ -6,7 +6,7 @@ import { ConsulError } from "../../../../src/agents/consul/api.js";
 import { NomadError } from "../../../../src/agents/nomad/api.js";
 import { callSidecar } from "../../../../src/api/client/client.js";
 import { policyApi, workloadApi } from "../../../../src/features/placement/api/calls.js";
-import { nodeRooms, workloadStatuses } from "../../../../src/features/placement/api/status-client.js";
+import { fetchFreeCapacity, fetchWorkloadStatuses } from "../../../../src/features/placement/api/status-client.js";
 import { formatHostPort } from "../../../../src/api/guard/bind-address.js";
 import {
   ClusterServiceDefinition,
@@ -18,13 +18,13 @@ import { type CallOptions, streamOverGrpc } from "../../../../src/api/client/grp
 import { GrpcApi, type GrpcApiOptions } from "../../../../src/api/server/grpc-server.js";
 import { HttpApi } from "../../../../src/api/server/http-server.js";
 import { runRecordCalls } from "../../../../src/features/run-records/calls.js";
-import type { NodeRoom } from "../../../../src/policy/evaluate/candidates.js";
+import type { NodeAvailability } from "../../../../src/policy/evaluate/candidates.js";
 import type { WorkloadStatus } from "../../../../src/features/placement/workload-status.js";
 import { WasmPolicyError } from "../../../../src/policy/wasm/wasm-host.js";
 import { cluster } from "../../../../src/proto/messages.js";
 import { PolicyQueryError } from "../../../../src/features/placement/choose/policy-queries.js";
 import { PlacementError, type PlacementErrorCode } from "../../../../src/features/placement/placement-error.js";
-import type { WorkloadCall, Workloads } from "../../../../src/features/placement/workloads.js";
+import type { WorkloadCallOptions, Workloads } from "../../../../src/features/placement/workloads.js";
 import { AttestError } from "../../../../src/sidecar/view/attestor.js";
 import { ProofCheckError } from "../../../../src/features/run-records/proof-checks.js";
 import { BEARER, NOMAD_TOKEN, someGuard } from "../../../harness/some-guard.js";
@@ -67,7 +67,7 @@ describe("HttpApi: workload calls", () => {
   const order = { image_ref: "nginx", cores: 1, memory: 64 };
 
   test("/spawn passes on the body's fields and the caller's Nomad token, and ignores the query", async () => {
-    const calls: WorkloadCall[] = [];
+    const calls: WorkloadCallOptions[] = [];
     const spawn: Workloads["spawn"] = async ({ requestId, imageRef }, call) => {
       calls.push(call);
       const answer = { id: "ibrl-1", requestId, url: "", node: imageRef, status: "running", decisionId: "d" } as const;
@@ -255,15 +255,19 @@ describe("GrpcApi: statuses and responses", () => {
     };
     const ended: WorkloadStatus = { ...base, id: "b", allocationId: undefined, status: "ended", exitCode: 0 };
     const later = { ...ended, status: "moving" as never, exitCode: undefined };
-    const rooms: NodeRoom[] = [
+    const rooms: NodeAvailability[] = [
       { node: "node-1", problem: undefined, load: { jobs: ["a"], freeCpuPpm: 0, freeBandwidthKbit: 5_000_000_000 } },
       { node: "node-2", problem: "full", load: { jobs: [] } },
     ];
     const { address } = await serve({
       calls: [workloadApi(someWorkloads({ status: async () => [failed, ended, later], rooms: async () => rooms }))],
     });
-    expect(await workloadStatuses(undefined, { address })).toEqual([failed, ended, { ...later, status: "waiting" }]);
-    expect(await nodeRooms({ address })).toEqual(rooms);
+    expect(await fetchWorkloadStatuses(undefined, { address })).toEqual([
+      failed,
+      ended,
+      { ...later, status: "waiting" },
+    ]);
+    expect(await fetchFreeCapacity({ address })).toEqual(rooms);
   });
 
   test("reports a Nomad outage inside an OK response, and as UNAVAILABLE to clients of earlier releases", async () => {
@@ -271,8 +275,8 @@ describe("GrpcApi: statuses and responses", () => {
     const answer = () => Promise.reject(new PlacementError("unavailable", "no Nomad"));
     const workloads = someWorkloads({ status: answer, rooms: answer });
     const options = await serve({ calls: [workloadApi(workloads)], onResponse: (_, code) => calls.push(code) });
-    await expect(workloadStatuses(undefined, { address: options.address })).rejects.toThrow(/^no Nomad$/);
-    await expect(nodeRooms({ address: options.address })).rejects.toThrow(/^no Nomad$/);
+    await expect(fetchWorkloadStatuses(undefined, { address: options.address })).rejects.toThrow(/^no Nomad$/);
+    await expect(fetchFreeCapacity({ address: options.address })).rejects.toThrow(/^no Nomad$/);
     expect(calls).toEqual([status.OK, status.OK]);
     expect(await statusOfCall(callSidecar(ClusterServiceDefinition.Workloads, {}, options))).toEqual([
       "UNAVAILABLE",

@@ -48,7 +48,7 @@ beforeEach(async () => {
   live = new LiveView({
     nodes: async () => (shutdown.signal.aborted ? [] : views),
     signal: shutdown.signal,
-    silent: () => [],
+    outages: () => [],
     history,
     self: () => "node-1",
     evidence: () => [{ kind: "equivocation", node: "node-2", datacenter: "dc1", records: [], seenAtMs: 7 }],

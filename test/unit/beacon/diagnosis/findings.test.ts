@@ -1,10 +1,10 @@
 /** Tests the location and level of findings, and what self-reported values can change about them. */
 import fc from "fast-check";
-import { verdictOf } from "../../../../src/beacon/diagnosis/verdict.js";
+import { clusterHealthOf } from "../../../../src/beacon/diagnosis/verdict.js";
 import type { LinkFault, NodeState, SignedLinkHalf } from "../../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { verdictJson } from "../../../../src/cli/views/nodes/faults.js";
-import { warnedHosts } from "../../../../src/policy/warned.js";
+import { nodesWithWarnings } from "../../../../src/policy/warned.js";
 
 const NOW_MS = 1_795_464_000_000;
 const SINCE_MS = NOW_MS - 60_000;
@@ -43,7 +43,7 @@ function cluster(
     return { name: `h${from}`, trust: "pinned", alive: true, beacon: signed, state: signed } as unknown as NodeView;
   });
 }
-const json = (nodes: NodeView[]) => verdictJson(verdictOf({ nodes, silent: [], nowMs: NOW_MS }), NOW_MS);
+const json = (nodes: NodeView[]) => verdictJson(clusterHealthOf({ nodes, silent: [], nowMs: NOW_MS }), NOW_MS);
 const found = (nodes: NodeView[]) => json(nodes).findings.map(({ level, scope, text }) => `${level} ${scope}: ${text}`);
 const ofHost = (host: number, half: ReportOverrides) => (from: number, to: number) =>
   from === host || to === host ? half : undefined;
@@ -59,7 +59,7 @@ describe("findingsOf: boundaries", () => {
   ])("names the two sides of a boundary with %s, and warns placement of no node", (_, stateOf, sides) => {
     const nodes = cluster(8, across(2), stateOf);
     expect(found(nodes)).toEqual([`bad boundary: The line between ${sides} loses packets.`]);
-    expect(warnedHosts(nodes, NOW_MS).size).toBe(0);
+    expect(nodesWithWarnings(nodes, NOW_MS).size).toBe(0);
   });
 
   test("finds the boundary between two of three zones and leaves the third out", () => {
@@ -93,7 +93,7 @@ describe("findingsOf: faulty nodes", () => {
       fc.property(fc.integer({ min: 3, max: 8 }), fc.array(half, { minLength: 9, maxLength: 9 }), (size, lies) => {
         const nodes = cluster(size, (from, to) => (from === 1 ? lies[to] : undefined));
         expect(json(nodes).findings.filter(({ scope }) => scope !== "link")).toEqual([]);
-        expect(warnedHosts(nodes, NOW_MS).size).toBe(0);
+        expect(nodesWithWarnings(nodes, NOW_MS).size).toBe(0);
       }),
       { seed: 1, numRuns: 300 },
     );
@@ -106,7 +106,7 @@ describe("findingsOf: faulty nodes", () => {
   test("keeps a node degraded if only one peer signs a bad fault", () => {
     const nodes = cluster(5, (from, to) => (to !== 2 ? undefined : from === 1 ? LOSS : signs("slight-loss")));
     expect(found(nodes)).toEqual(["bad link: h1 → h2 loses packets.", "degraded host: h2 loses packets."]);
-    expect(warnedHosts(nodes, NOW_MS).size).toBe(0);
+    expect(nodesWithWarnings(nodes, NOW_MS).size).toBe(0);
   });
 
   test("counts undecided links neither as good nor as evidence against a node", () => {
@@ -186,7 +186,7 @@ describe("verdictJson: compatibility with release 0.2", () => {
       basis: "",
       findings: [{ kind: "loss", scope: "host", nodes: ["h2"], sinceMs: SINCE_MS, figures: { lossPercent: 0.5 } }],
     });
-    expect(warnedHosts(nodes, NOW_MS).size).toBe(0);
+    expect(nodesWithWarnings(nodes, NOW_MS).size).toBe(0);
   });
 
   test.each(["large-packets", "dead-paths", "new-flows", "tcp", "flapping"] as const)(
@@ -194,7 +194,7 @@ describe("verdictJson: compatibility with release 0.2", () => {
     (what) => {
       const nodes = cluster(4, ofHost(2, signs(what)));
       expect(json(nodes)).toMatchObject({ state: "hosts-bad", bad: true, faults: [{ what: "loss", hosts: ["h2"] }] });
-      expect([...warnedHosts(nodes, NOW_MS).keys()]).toEqual(["h2"]);
+      expect([...nodesWithWarnings(nodes, NOW_MS).keys()]).toEqual(["h2"]);
     },
   );
 });

@@ -1,5 +1,5 @@
 import type { LinkView } from "../../../../src/beacon/quality/links.js";
-import { compareTrouble, type LinkIssue, linkIssueOf } from "../../../../src/beacon/diagnosis/link-issue.js";
+import { compareIssues, type LinkIssue, linkIssueOf } from "../../../../src/beacon/diagnosis/link-issue.js";
 
 const end = (name: string) => ({ name, publicKey: name });
 const link = (a: string, b: string, more: Partial<LinkView> = {}): LinkView => ({
@@ -74,7 +74,7 @@ describe("compareIssues", () => {
       { ...loss("a", "b"), kind: "slow" },
       { ...loss("a", "d"), kind: "no-answer" },
     ];
-    expect(all.sort(compareTrouble).map(({ kind, lossRatio }) => `${kind} ${String(lossRatio)}`)).toEqual([
+    expect(all.sort(compareIssues).map(({ kind, lossRatio }) => `${kind} ${String(lossRatio)}`)).toEqual([
       "no-answer 0.12",
       "loss 0.5",
       "loss 0.05",

@@ -7,7 +7,7 @@ import { Ajv2020 } from "ajv/dist/2020.js";
 import { viewOf } from "../../../../src/api/client/view-of.js";
 import { messageOf } from "../../../../src/api/messages/contract.js";
 import { type CountedProbe, FaultLog } from "../../../../src/beacon/diagnosis/fault-log.js";
-import { verdictOf } from "../../../../src/beacon/diagnosis/verdict.js";
+import { clusterHealthOf } from "../../../../src/beacon/diagnosis/verdict.js";
 import { MAX_FAULTS, MAX_OTHER_FAULTS } from "../../../../src/beacon/records/link-codec.js";
 import type { LinkFault, NodeState, PeerFault } from "../../../../src/beacon/records/record.js";
 import { decodeState, encodeState } from "../../../../src/beacon/records/state-codec.js";
@@ -15,7 +15,7 @@ import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { faultListOf } from "../../../../src/cli/views/nodes/fault-list.js";
 import { verdictJson } from "../../../../src/cli/views/nodes/faults.js";
 import { readObservations, writeObservations } from "../../../../src/sidecar/disk/observation-file.js";
-import { stateMoved } from "../../../../src/sidecar/publish/significance.js";
+import { hasStateChanged } from "../../../../src/sidecar/publish/significance.js";
 import { FaultTelemetry } from "../../../../src/sidecar/probe/links/fault-telemetry.js";
 import { FormerStates } from "../../../../src/sidecar/view/former-states.js";
 import { fullView } from "../../../harness/node-views.js";
@@ -75,7 +75,7 @@ function viewsOf({ hosts, faults, unlinked = [], down, watchedSinceMs = () => 0 
   });
 }
 
-const verdictFor = (nodes: readonly NodeView[]) => verdictOf({ nodes, silent: [], nowMs: NOW_MS });
+const verdictFor = (nodes: readonly NodeView[]) => clusterHealthOf({ nodes, silent: [], nowMs: NOW_MS });
 const listOf = (cluster: Cluster) => faultListOf(verdictFor(viewsOf(cluster)));
 const textsOf = (cluster: Cluster): string[] => listOf(cluster).map(({ text }) => text);
 const ofHost =
@@ -209,7 +209,7 @@ function probed(seconds: number, peers: readonly string[], rttOf: (s: number, pe
     }
     if (s % 5 !== 0) continue;
     log.judge(links, at(s), true);
-    telemetry.judged(log.all(new Set(peers), at(s)), at(s));
+    telemetry.logChanges(log.all(new Set(peers), at(s)), at(s));
   }
   return { log, lines };
 }
@@ -246,7 +246,7 @@ describe("FaultLog", () => {
     ]);
     expect(lines).toMatchObject([["links were interrupted briefly", { peers: ["b"], durationMs: 4_000 }]]);
     const [without, within] = [verifiedState({}).record, verifiedState({ otherFaults }).record];
-    const isDue = (before: NodeState, now: NodeState): boolean => stateMoved(before, now, 0);
+    const isDue = (before: NodeState, now: NodeState): boolean => hasStateChanged(before, now, 0);
     expect([isDue(without, within), isDue(within, within), isDue(within, without)]).toEqual([true, false, false]);
   });
 

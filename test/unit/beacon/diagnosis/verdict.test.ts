@@ -1,6 +1,6 @@
 /** Tests the assessment of the cluster's health and the status line that describes it. */
 import type { LinkView } from "../../../../src/beacon/quality/links.js";
-import { type ClusterHealthInputs, verdictOf } from "../../../../src/beacon/diagnosis/verdict.js";
+import { type ClusterHealthInputs, clusterHealthOf } from "../../../../src/beacon/diagnosis/verdict.js";
 import type { LinkFault } from "../../../../src/beacon/records/record.js";
 import type { NodeView, DependencyOutage } from "../../../../src/beacon/trust/node-view.js";
 import { verdictJson } from "../../../../src/cli/views/nodes/faults.js";
@@ -83,7 +83,7 @@ function cluster({
 }
 const statusLineOf = (of: Cluster | ClusterHealthInputs) => {
   const inputs = "nowMs" in of ? of : cluster(of);
-  return sentenceOf(verdictOf(inputs), inputs.nowMs);
+  return sentenceOf(clusterHealthOf(inputs), inputs.nowMs);
 };
 const all = (fault: Partial<LinkFault>, ...pairs: string[]) => Object.fromEntries(pairs.map((pair) => [pair, fault]));
 const noLeader = (time: string): DependencyOutage => ({
@@ -111,7 +111,7 @@ describe("clusterHealthOf", () => {
     ["half of a host's links: it may be their other ends", 5, ["1-2", "1-3"], []],
   ])("names the right suspects if the slow links are those of %s", (_name, hosts, bad, expected) => {
     const inputs = cluster({ hosts, faults: all(slow, ...bad) });
-    expect(verdictOf(inputs).suspects.map(({ node }) => node)).toEqual(expected);
+    expect(clusterHealthOf(inputs).suspects.map(({ node }) => node)).toEqual(expected);
   });
 
   test.each(["loss", "no-answer"] as const)(
@@ -121,7 +121,9 @@ describe("clusterHealthOf", () => {
         ...all({ what, lossRatio: 0.15, sinceMs: at("03:00:00") }, "1-4", "2-4", "3-4"),
         "4-5": { ...slow, sinceMs: at("02:41:07") },
       };
-      expect(verdictOf(cluster({ faults })).suspects).toMatchObject([{ node: "node-4", sinceMs: at("03:00:00") }]);
+      expect(clusterHealthOf(cluster({ faults })).suspects).toMatchObject([
+        { node: "node-4", sinceMs: at("03:00:00") },
+      ]);
     },
   );
 });
@@ -324,7 +326,7 @@ describe("verdictJson", () => {
         "4-5": { what: "loss", lossRatio: 0.2 },
       },
     });
-    expect(verdictJson(verdictOf(inputs), NOW_MS).faults).toEqual([
+    expect(verdictJson(clusterHealthOf(inputs), NOW_MS).faults).toEqual([
       {
         what: "loss",
         hosts: ["node-4", "node-5"],

@@ -7,7 +7,7 @@ import { BEACON, signRecord, type Signed } from "../../../../src/beacon/records/
 import { PROOF, type ProofSegment } from "../../../../src/beacon/proofs/proof-record.js";
 import {
   type ProofFile,
-  type ProofFileVerdict,
+  type ProofFileResult,
   proofFileText,
   verifyProofFile,
 } from "../../../../src/beacon/proofs/proof-file.js";
@@ -22,7 +22,7 @@ import { fullView } from "../../../harness/node-views.js";
 import { beacon, identity, NOW_MS } from "../../../harness/records.js";
 
 const hex = (which: number): string => Buffer.from(identity(which).publicKey).toString("hex");
-const verify = (file: ProofFile, ...trusted: number[]): ProofFileVerdict =>
+const verify = (file: ProofFile, ...trusted: number[]): ProofFileResult =>
   verifyProofFile(
     readJson(proofFileText(file)),
     new Set((trusted.length === 0 ? [1] : trusted).map(hex)),

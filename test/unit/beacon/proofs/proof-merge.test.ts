@@ -9,7 +9,7 @@ import {
   leafOf,
   mergedFileText,
   type MergedProofs,
-  type MergedVerdict,
+  type MergedProofsResult,
   mergeProofs,
   verifyMerged,
 } from "../../../../src/beacon/proofs/proof-merge.js";
@@ -48,7 +48,7 @@ const merge = (files: readonly ProofFile[], trusted: ReadonlySet<string> = TRUST
     trusted,
     openDecision,
   );
-const verify = (file: unknown, root?: string): MergedVerdict => verifyMerged(file, root, TRUSTED, openDecision);
+const verify = (file: unknown, root?: string): MergedProofsResult => verifyMerged(file, root, TRUSTED, openDecision);
 
 const merged = merge(FILES);
 const { root } = merged.aggregate;

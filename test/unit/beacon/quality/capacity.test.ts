@@ -3,7 +3,7 @@ import {
   capacityOf,
   ownCapacityOf,
   lastTestOf,
-  TESTS_KEPT_MS,
+  TEST_RETENTION_MS,
   withCapacities,
 } from "../../../../src/beacon/quality/capacity.js";
 import type { BandwidthTest, NodeState } from "../../../../src/beacon/records/record.js";
@@ -80,7 +80,7 @@ describe("lastTestOf", () => {
       bandwidthTest(2, "t", { kbit: 200, hasSent: true }),
     );
     expect(lastTestOf(subject, tester)).toMatchObject({ state: "agreed", kbit: 200 });
-    expect(lastTestOf(subject, { ...tester, issuedAtMs: NOW_MS + TESTS_KEPT_MS })).toBeUndefined();
+    expect(lastTestOf(subject, { ...tester, issuedAtMs: NOW_MS + TEST_RETENTION_MS })).toBeUndefined();
     // This state was signed before the test took place.
     expect(lastTestOf(subject, { ...tester, issuedAtMs: NOW_MS - DAY_MS })).toBeUndefined();
   });

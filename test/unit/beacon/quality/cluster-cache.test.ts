@@ -1,5 +1,5 @@
 import { ClusterCache } from "../../../../src/beacon/quality/cluster-cache.js";
-import { judged } from "../../../../src/beacon/quality/judged.js";
+import { withPeerMeasurements } from "../../../../src/beacon/quality/judged.js";
 import { measuredLinks } from "../../../../src/beacon/quality/links.js";
 import { reputationHash } from "../../../../src/beacon/quality/reputation-document.js";
 import { reputationsOf } from "../../../../src/beacon/quality/reputation.js";
@@ -11,8 +11,8 @@ describe("ClusterCache", () => {
   test("keeps the links of a listing, and computes those of any other list of views", () => {
     const cache = new ClusterCache();
     const views = [linkedView(1, [halfAbout(2), halfAbout(3)]), linkedView(2, []), linkedView(3, [])];
-    const listing = judged(views, NOW_MS, cache);
-    expect(listing).toEqual(judged(views, NOW_MS));
+    const listing = withPeerMeasurements(views, NOW_MS, cache);
+    expect(listing).toEqual(withPeerMeasurements(views, NOW_MS));
     expect(cache.links(listing, NOW_MS)).toEqual(measuredLinks(views, NOW_MS));
     expect(cache.links([...listing], NOW_MS)).toBe(cache.links(listing, NOW_MS));
     expect(cache.links(listing.slice(0, 2), NOW_MS)).toHaveLength(1);

@@ -27,7 +27,9 @@ describe("Probing", () => {
     node.slow.add(peerAddress(Number(slow.slice("node-".length))));
     await node.pass(30_000);
     // This is the sample of four hours later, in which all peers have changed.
-    Object.defineProperty(node.peers, "draw", { value: { ...node.peers.draw, epoch: node.peers.draw.epoch + 8 } });
+    Object.defineProperty(node.peers, "draw", {
+      value: { ...node.peers.samplingInput, epoch: node.peers.samplingInput.epoch + 8 },
+    });
     await node.pass(20_000);
     expect([linked().includes(slow), linked().includes(other), linked().length]).toEqual([true, false, 3]);
     node.slow.clear();

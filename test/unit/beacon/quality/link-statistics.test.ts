@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { headlineOf } from "../../../../src/beacon/quality/node-summary.js";
+import { summarizeNode } from "../../../../src/beacon/quality/node-summary.js";
 import { ProbeWindow } from "../../../../src/beacon/quality/window.js";
 import { seededRandom } from "../../../harness/seeded-random.js";
 import { percentile, summarizeProbes, type ProbeSample } from "../../../../src/beacon/quality/statistics.js";
@@ -162,18 +162,18 @@ describe("summarizeNode", () => {
       link([900, null, 900]),
       link([null, null, null]),
     ];
-    expect(headlineOf([near, middle, far])).toMatchObject({ latencyUs: 300, jitterUs: 0, lossRatio: 0 });
-    expect(headlineOf([near, far, far])).toMatchObject({ lossRatio: 2 / 8 });
-    expect(headlineOf([far])).toMatchObject({ lossRatio: 1 / 3 });
-    expect(headlineOf([near, middle, dead, dead])).toMatchObject({
+    expect(summarizeNode([near, middle, far])).toMatchObject({ latencyUs: 300, jitterUs: 0, lossRatio: 0 });
+    expect(summarizeNode([near, far, far])).toMatchObject({ lossRatio: 2 / 8 });
+    expect(summarizeNode([far])).toMatchObject({ lossRatio: 1 / 3 });
+    expect(summarizeNode([near, middle, dead, dead])).toMatchObject({
       peersProbed: 4,
       peersAnswering: 2,
       latencyUs: 100,
       lossRatio: 0,
     });
-    expect(headlineOf([near, dead, dead])).toEqual({ peersProbed: 3, peersAnswering: 1 });
-    expect(headlineOf([dead, dead])).toEqual({ peersProbed: 2, peersAnswering: 0, lossRatio: 1 });
-    expect(headlineOf([link([]), link([])])).toEqual({ peersProbed: 0, peersAnswering: 0 });
+    expect(summarizeNode([near, dead, dead])).toEqual({ peersProbed: 3, peersAnswering: 1 });
+    expect(summarizeNode([dead, dead])).toEqual({ peersProbed: 2, peersAnswering: 0, lossRatio: 1 });
+    expect(summarizeNode([link([]), link([])])).toEqual({ peersProbed: 0, peersAnswering: 0 });
   });
 
   test.each([
@@ -186,7 +186,7 @@ describe("summarizeNode", () => {
     const ratios = Array.from(
       { length: 200 },
       () =>
-        headlineOf(
+        summarizeNode(
           Array.from({ length: paths }, (_, path) =>
             summarizeProbes(
               series(Array.from({ length: 30 }, () => (path < bad && random() < share ? null : 100))),
@@ -207,7 +207,7 @@ describe("summarizeNode", () => {
         const peers = Array.from({ length: 7 }, () =>
           series(Array.from({ length: 30 }, () => (random() < share ? null : 100))),
         );
-        return headlineOf([...peers, dead].map((samples) => summarizeProbes(samples, bounds))).lossRatio;
+        return summarizeNode([...peers, dead].map((samples) => summarizeProbes(samples, bounds))).lossRatio;
       }).filter((ratio) => ratio !== undefined);
       expect(ratios.length).toBeGreaterThan(190);
       const mean = ratios.reduce((sum, ratio) => sum + ratio, 0) / ratios.length;

@@ -2,10 +2,10 @@
 import type { CountedProbe } from "../../../../src/beacon/diagnosis/detectors.js";
 import { FaultLog } from "../../../../src/beacon/diagnosis/fault-log.js";
 import { listedLinks } from "../../../../src/beacon/diagnosis/unanswered.js";
-import { verdictOf } from "../../../../src/beacon/diagnosis/verdict.js";
-import { withNetworks } from "../../../../src/beacon/quality/judged.js";
+import { clusterHealthOf } from "../../../../src/beacon/diagnosis/verdict.js";
+import { withNetworkValues } from "../../../../src/beacon/quality/judged.js";
 import { linksOf } from "../../../../src/beacon/quality/links.js";
-import { hasPresentMoved, presentOf } from "../../../../src/beacon/quality/present.js";
+import { hasFaultValueMoved, currentValuesOf } from "../../../../src/beacon/quality/present.js";
 import type { LinkFault, LinkPresent, SignedLinkHalf } from "../../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { linksDocument } from "../../../../src/cli/views/nodes/link-document.js";
@@ -33,7 +33,7 @@ function signedOver(seconds: number, fateAt: (second: number) => Fate) {
     log.judge([{ peer: "peer", probes, usualUs: undefined }], head.sentAtMs, true);
     const faults = log.of("peer");
     const lasting = faults.find(({ untilMs }) => untilMs === undefined)?.what;
-    return { lasting, faults, present: presentOf(probes, faults) as LinkPresent };
+    return { lasting, faults, present: currentValuesOf(probes, faults) as LinkPresent };
   });
 }
 const usual = (second: number): number => 500 + (second % 2) * 20;
@@ -84,11 +84,11 @@ describe("currentValuesOf", () => {
       if (sequence === 90) return { outcome: "lost", ...head };
       return { outcome: "received", rttUs: 500, reflectorSequence: sequence, reordered: false, ...head };
     });
-    expect(presentOf(probes, [], { faults: [], counts: { sent: 4_000, events: 2 } })?.lossRatio).toBe(0.0005);
+    expect(currentValuesOf(probes, [], { faults: [], counts: { sent: 4_000, events: 2 } })?.lossRatio).toBe(0.0005);
     const fault: LinkFault = { what: "loss", sinceMs: NOW_MS + 90_000, lossRatio: 0.03 };
-    expect(presentOf(probes, [fault], { faults: [{ ...fault, lossRatio: 0.012 }] })?.lossRatio).toBe(0.012);
+    expect(currentValuesOf(probes, [fault], { faults: [{ ...fault, lossRatio: 0.012 }] })?.lossRatio).toBe(0.012);
     const paths: LinkFault = { what: "dead-paths", sinceMs: NOW_MS, lossRatio: 1, shareRatio: 0.25 };
-    expect(presentOf(probes, [paths])?.lossRatio).toBe(0.25);
+    expect(currentValuesOf(probes, [paths])?.lossRatio).toBe(0.25);
   });
 });
 
@@ -99,7 +99,7 @@ const now = (p50Us: number, lossRatio = 0): LinkPresent => ({ lossRatio, rtt: { 
 describe("hasFaultValueMoved", () => {
   test("returns true only if the value of an active fault has doubled or halved", () => {
     const moved = (faults: LinkFault[], present: LinkPresent): boolean =>
-      hasPresentMoved([halfAbout(2, { faults, present: now(40_000, 0.1) })], [halfAbout(2, { faults, present })]);
+      hasFaultValueMoved([halfAbout(2, { faults, present: now(40_000, 0.1) })], [halfAbout(2, { faults, present })]);
     const loss: LinkFault = { what: "loss", sinceMs: SINCE_MS };
     expect([moved([SLOW], now(90_000)), moved([SLOW], now(15_000)), moved([loss], now(1, 0.3))]).not.toContain(false);
     expect([moved([SLOW], now(60_000)), moved([loss], now(1, 0.15)), moved([], now(1, 0.9))]).not.toContain(true);
@@ -114,8 +114,10 @@ describe("linksOf: current values", () => {
 
   test("gives the link, its nodes and the status line the same figure, and keeps the five-minute value in JSON", () => {
     const nodes = pair({ faults: [SLOW], present: now(40_000) }, { present: now(41_000) });
-    expect(withNetworks(nodes, NOW_MS)[0]?.network).toEqual({ latencyUs: 41_000, jitterUs: 50, lossRatio: 0 });
-    expect(sentenceOf(verdictOf({ nodes, silent: [], nowMs: NOW_MS }), NOW_MS).proof).toContain("41 ms (usually 10");
+    expect(withNetworkValues(nodes, NOW_MS)[0]?.network).toEqual({ latencyUs: 41_000, jitterUs: 50, lossRatio: 0 });
+    expect(sentenceOf(clusterHealthOf({ nodes, silent: [], nowMs: NOW_MS }), NOW_MS).proof).toContain(
+      "41 ms (usually 10",
+    );
     expect(linksDocument(linksOf(nodes, NOW_MS)).links).toMatchObject([
       { latency: { ms: 10 }, present: { latency: { ms: 41 }, noAnswer: false } },
     ]);
@@ -144,7 +146,7 @@ describe("linksOf: current values", () => {
         linkedView(2, [halfAbout(1, { faults: [] })]),
         linkedView(3, [halfAbout(1), halfAbout(2)], {}, dead),
       ];
-      const verdict = verdictOf({ nodes, silent: [], nowMs: NOW_MS });
+      const verdict = clusterHealthOf({ nodes, silent: [], nowMs: NOW_MS });
       const lines = linkList(listedLinks(nodes, verdict, NOW_MS), { columns: 200, color: false, verdict }).split("\n");
       const ofDead = lines.filter((line) => line.includes("node-3"));
       expect(ofDead).toEqual([expect.stringContaining("no answer"), expect.stringContaining("no answer")]);

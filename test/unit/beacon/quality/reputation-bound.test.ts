@@ -27,7 +27,7 @@
  */
 import * as fc from "fast-check";
 import { createHash } from "node:crypto";
-import { isDrawn, OBSERVERS } from "../../../../src/beacon/quality/draw.js";
+import { isSampledObserver, OBSERVERS_PER_NODE } from "../../../../src/beacon/quality/draw.js";
 import { reputationHash } from "../../../../src/beacon/quality/reputation-document.js";
 import { reputationsOf } from "../../../../src/beacon/quality/reputation.js";
 import type { Observation } from "../../../../src/beacon/records/record.js";
@@ -192,7 +192,8 @@ describe("reputationsOf: sampled observers", () => {
     const observations = new Map(members.map(({ name }): [string, Observation[]] => [name, []]));
     for (const { name: peer, draw } of subjects) {
       for (const { name } of members) {
-        const scorePpm = name === peer || !isDrawn(name, peer, draw, members.length) ? null : seen(name, peer);
+        const scorePpm =
+          name === peer || !isSampledObserver(name, peer, draw, members.length) ? null : seen(name, peer);
         if (scorePpm !== null) observations.get(name)?.push({ peer, scorePpm });
       }
     }
@@ -222,7 +223,7 @@ describe("reputationsOf: sampled observers", () => {
     const reputations = reputationsOf(states);
     const scored = reputations.nodes.filter(({ node }) => subjects.some(({ name }) => name === node));
     expect(scored.map(({ scorePpm }) => scorePpm)).toEqual(Array(30).fill(900_000));
-    for (const { observers } of scored) expect(Math.abs(observers - OBSERVERS)).toBeLessThan(50);
+    for (const { observers } of scored) expect(Math.abs(observers - OBSERVERS_PER_NODE)).toBeLessThan(50);
     expect(reputationHash(reputationsOf([...states].reverse()))).toBe(reputationHash(reputations));
   });
 
@@ -230,7 +231,7 @@ describe("reputationsOf: sampled observers", () => {
   const preparedNames = (subject: Member, count: number, nodes: number): string[] => {
     const names: string[] = [];
     for (let i = 0; names.length < count; i += 1)
-      if (isDrawn(`liar-${String(i)}`, subject.name, subject.draw, nodes)) names.push(`liar-${String(i)}`);
+      if (isSampledObserver(`liar-${String(i)}`, subject.name, subject.draw, nodes)) names.push(`liar-${String(i)}`);
     return names;
   };
   const isLiar = (name: string): boolean => name.startsWith("liar");
@@ -253,7 +254,8 @@ describe("reputationsOf: sampled observers", () => {
   test("resists 35 colluders who chose their names and a seed to praise one of their own", () => {
     const [nodes, liars] = [400, 35];
     const members = honest(nodes - liars);
-    const criticsBy = (draw: string): number => members.filter(({ name }) => isDrawn(name, "liar", draw, nodes)).length;
+    const criticsBy = (draw: string): number =>
+      members.filter(({ name }) => isSampledObserver(name, "liar", draw, nodes)).length;
     const numbers = Array.from({ length: 200 }, (_, i) => seedOf("liar", String(i))).map((draw) => ({
       draw,
       critics: criticsBy(draw),
@@ -271,7 +273,7 @@ describe("reputationsOf: sampled observers", () => {
     const members = honest(300);
     const victim = members[0] ?? member("");
     const states = clusterOf(members, () => 1_000_000).map(({ record }) =>
-      !isDrawn(record.node, victim.name, victim.draw, 300)
+      !isSampledObserver(record.node, victim.name, victim.draw, 300)
         ? unsignedState(record.node, {
             draws: record.draws ?? [],
             observations: [{ peer: victim.name, scorePpm: 0 }],
@@ -297,7 +299,7 @@ describe("reputationsOf: sampled observers", () => {
         );
   /** Returns the probability that at least half of an honest node's observers are colluders. */
   function probability(nodes: number, colluders: number): number {
-    const q = Math.min(1, OBSERVERS / (nodes - 1));
+    const q = Math.min(1, OBSERVERS_PER_NODE / (nodes - 1));
     const others = nodes - 1 - colluders;
     let sum = 0;
     let honestUpTo = 0;
@@ -326,7 +328,7 @@ describe("reputationsOf: sampled observers", () => {
   test.each([102, 500, 5_000])(
     "with %i nodes, makes 38 colluders try 10^12 seeds to outnumber a member's honest observers",
     (nodes) => {
-      const critics = Array.from({ length: 38 }, (_, h) => binomial(nodes - 38, OBSERVERS / (nodes - 1), h));
+      const critics = Array.from({ length: 38 }, (_, h) => binomial(nodes - 38, OBSERVERS_PER_NODE / (nodes - 1), h));
       expect(critics.reduce((a, b) => a + b)).toBeLessThan(1e-12);
     },
   );
@@ -337,7 +339,7 @@ describe("reputationsOf: sampled observers", () => {
       .slice(1)
       .map(({ name }) => name);
     const captured = Array.from({ length: draws }, (_, day) => {
-      const observers = names.filter((name) => isDrawn(name, "node-0", seedOf("node-0", String(day)), nodes));
+      const observers = names.filter((name) => isSampledObserver(name, "node-0", seedOf("node-0", String(day)), nodes));
       return observers.filter((name) => names.indexOf(name) < colluders).length * 2 >= observers.length;
     }).filter(Boolean).length;
     const expected = probability(nodes, colluders);

@@ -10,7 +10,7 @@ import {
   ExportError,
   exportOf,
   verifyExport,
-  exportIn,
+  parseExport,
   reputationBytes,
   reputationHash,
 } from "../../../../src/beacon/quality/reputation-document.js";
@@ -204,7 +204,7 @@ describe("reputationBytes and verifyExport", () => {
 
   test("give the same hash after an export and import", () => {
     const text = JSON.stringify(exportOf({ states, rotations: [] }, { datacenter: "dc1", readAtMs: NOW_MS }));
-    const again = verifyExport(exportIn(JSON.parse(text)), 10_000);
+    const again = verifyExport(parseExport(JSON.parse(text)), 10_000);
     expect(reputationHash(reputationsFrom(again))).toBe(reputationHash(reputationsOf(states)));
   });
 
@@ -217,7 +217,7 @@ describe("reputationBytes and verifyExport", () => {
       { datacenter: "dc1", readAtMs: NOW_MS },
     );
     const scoreOf = (text: string) =>
-      scoredNode(reputationsFrom(verifyExport(exportIn(JSON.parse(text)), 10_000)), 1)?.scorePpm;
+      scoredNode(reputationsFrom(verifyExport(parseExport(JSON.parse(text)), 10_000)), 1)?.scorePpm;
     expect(scoreOf(JSON.stringify(apart))).toBe(1_000_000);
     expect(scoreOf(JSON.stringify({ ...apart, rules: undefined }))).toBe(0);
   });
@@ -226,14 +226,14 @@ describe("reputationBytes and verifyExport", () => {
     const rotated = [signedState(9, states[0]?.record.links ?? [], { node: "node-1", epoch: 13 }), ...states.slice(1)];
     const rotations = [rotation(1, 9, 13, "node-1")];
     const text = JSON.stringify(exportOf({ states: rotated, rotations }, { datacenter: "dc1", readAtMs: NOW_MS }));
-    const again = reputationsFrom(verifyExport(exportIn(JSON.parse(text)), 10_000));
+    const again = reputationsFrom(verifyExport(parseExport(JSON.parse(text)), 10_000));
     expect(scoredNode(again, 9)).toMatchObject({ identity: keyOf(1), observers: 5 });
     expect(scoredNode(reputationsFrom({ states: rotated, rotations: [] }), 9)).toMatchObject({
       identity: keyOf(9),
       observers: 0,
     });
     for (const forged of [{ node: "node-2" }, { byNew: "" }]) {
-      const changed = exportIn(JSON.parse(text));
+      const changed = parseExport(JSON.parse(text));
       changed.rotations = changed.rotations.map((row) => ({ ...row, ...forged }));
       expect(() => verifyExport(changed, 10_000)).toThrow(/rotation of "node-[12]" does not verify/);
     }
@@ -255,7 +255,7 @@ describe("reputationBytes and verifyExport", () => {
     expect(() => verifyExport({ ...exported, readAtMs: NOW_MS + 300_001 }, 10_000)).toThrow(/expired/);
     const others = ["", null, [], {}, { ...exported, records: [{}] }, { ...exported, servedSha256: "x" }];
     for (const content of others) {
-      expect(() => exportIn(content)).toThrow(ExportError);
+      expect(() => parseExport(content)).toThrow(ExportError);
     }
   });
 });

@@ -1,4 +1,4 @@
-import { judged } from "../../../../src/beacon/quality/judged.js";
+import { withPeerMeasurements } from "../../../../src/beacon/quality/judged.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { bareView, fullView } from "../../../harness/node-views.js";
 import { mesh, signedState } from "../../../harness/observers.js";
@@ -9,7 +9,7 @@ const views = (n: number, received = 64): NodeView[] =>
     fullView({ name: `node-${String(i + 1)}`, key: i + 1, view: { state, reputation: { score: 0.1, observers: 99 } } }),
   );
 
-const scoredOf = (all: readonly NodeView[]): NodeView[] => judged(all, 0);
+const scoredOf = (all: readonly NodeView[]): NodeView[] => withPeerMeasurements(all, 0);
 
 describe("withPeerMeasurements", () => {
   test("replaces earlier scores with computed ones, and gives untrusted nodes none", () => {

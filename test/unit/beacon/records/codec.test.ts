@@ -5,7 +5,7 @@ import { decodeState, encodeState } from "../../../../src/beacon/records/state-c
 import { ibrl } from "../../../../src/proto/messages.js";
 import { ALLOW_LIST } from "../../../../src/beacon/trust/allow-list.js";
 import { BEACON, STATE } from "../../../../src/beacon/records/envelope.js";
-import { NETWORK_ROOT } from "../../../../src/features/federation/record.js";
+import { FEDERATION_ROOT } from "../../../../src/features/federation/record.js";
 import { PROOF_AGGREGATE } from "../../../../src/beacon/proofs/proof-record.js";
 import { ROTATION } from "../../../../src/beacon/records/rotation.js";
 import { USAGE } from "../../../../src/beacon/proofs/usage-record.js";
@@ -144,7 +144,7 @@ describe("beacon and state codecs", () => {
       () => ALLOW_LIST.encode({ datacenter: "dc1", serial: 1, issuedAtMs: NOW_MS, expiresAtMs: far, nodes: [] }),
       () => ROTATION.encode({ ...place, oldKey: key, newKey: "cd".repeat(32), issuedAtMs: far }),
       () => PROOF_AGGREGATE.encode({ ...place, issuedAtMs: far, count: 1, root: key }),
-      () => NETWORK_ROOT.decode(NETWORK_ROOT.encode({ issuedAtMs: far, count: 1, root: Buffer.alloc(32) })),
+      () => FEDERATION_ROOT.decode(FEDERATION_ROOT.encode({ issuedAtMs: far, count: 1, root: Buffer.alloc(32) })),
     ];
     for (const sign of signing) expect(sign).toThrow(/_ms: 864\d+ is not an integer from 0 to 253402300799999/);
   });

@@ -4,7 +4,7 @@ import {
   metaMismatch,
   parseSignedDocument,
   serviceMeta,
-  stateAgrees,
+  stateMatchesCopy,
   stateDocument,
 } from "../../../../src/beacon/records/consul-documents.js";
 import { verifiedBeacon, verifiedState } from "../../../harness/records.js";
@@ -34,7 +34,7 @@ describe("stateMatchesCopy", () => {
   const agrees = (change: (readable: Readable) => unknown): boolean => {
     const document = JSON.parse(stateDocument(state)) as { state: Readable };
     change(document.state);
-    return stateAgrees(parseSignedDocument(Buffer.from(JSON.stringify(document))) as never, state);
+    return stateMatchesCopy(parseSignedDocument(Buffer.from(JSON.stringify(document))) as never, state);
   };
 
   test("ignores unknown fields at any depth", () => {

@@ -8,7 +8,7 @@ import { BEACON, type Purpose, STATE } from "../../../../src/beacon/records/enve
 import { ROTATION } from "../../../../src/beacon/records/rotation.js";
 import { ALLOW_LIST } from "../../../../src/beacon/trust/allow-list.js";
 import { ATTESTATION } from "../../../../src/beacon/trust/attestation.js";
-import { NETWORK_ROOT } from "../../../../src/features/federation/record.js";
+import { FEDERATION_ROOT } from "../../../../src/features/federation/record.js";
 import { DECISION } from "../../../../src/policy/decision/decision-codec.js";
 import { POLICY } from "../../../../src/policy/stored-policy.js";
 
@@ -23,7 +23,7 @@ const PURPOSES = [
   PROOF,
   PROOF_AGGREGATE,
   USAGE,
-  NETWORK_ROOT,
+  FEDERATION_ROOT,
 ] as readonly Purpose<unknown>[];
 
 interface Vector {

@@ -10,7 +10,7 @@ import {
 import { verifyRecord, signRecord, STATE } from "../../../../src/beacon/records/envelope.js";
 import type { NodeState, Workload } from "../../../../src/beacon/records/record.js";
 import { decodeState, encodeState } from "../../../../src/beacon/records/state-codec.js";
-import { batchHash, batchesOf } from "../../../../src/beacon/records/workload-codec.js";
+import { batchHash, encodeBatches } from "../../../../src/beacon/records/workload-codec.js";
 import { ibrl } from "../../../../src/proto/messages.js";
 import { systemClock } from "../../../../src/runtime/clock.js";
 import { RecordSigner } from "../../../../src/sidecar/publish/record-signer.js";
@@ -151,7 +151,11 @@ describe("withBatches", () => {
     ["one more", "incomplete", [first, second, third, third]],
     ["in another order", "incomplete", [second, first, third]],
     ["one twice", "incomplete", [first, second, second]],
-    ["another node's or an older one", "incomplete", [first, second, ...batchesOf(placedWorkloads(23, 1)).slice(2)]],
+    [
+      "another node's or an older one",
+      "incomplete",
+      [first, second, ...encodeBatches(placedWorkloads(23, 1)).slice(2)],
+    ],
     ["one that is too large to be honest", "oversized", [first, new Uint8Array(128 * 1024 + 1), third]],
   ])("rejects wrong batches (%s) as %s", (_, reason, received) => {
     expect(withBatches(alone, received)).toMatchObject({ ok: false, reason });

@@ -1,5 +1,5 @@
 /** Tests a workload's display name, and its way from the Nomad job's metadata into the signed state. */
-import { metaOf, readMeta } from "../../../../src/agents/nomad/job-meta.js";
+import { encodeJobMeta, decodeJobMeta } from "../../../../src/agents/nomad/job-meta.js";
 import type { Workload, WorkloadSource } from "../../../../src/beacon/records/record.js";
 import { workload as table } from "../../../../src/beacon/records/workload-codec.js";
 import { workloadName } from "../../../../src/beacon/records/workload-name.js";
@@ -35,7 +35,7 @@ describe("workloadName", () => {
 describe("readMeta", () => {
   test("carries the name from the job's metadata into the signed record, and none if there is none", () => {
     for (const source of [{ ...SOURCE, name: "web" }, SOURCE]) {
-      const meta = readMeta(new Map(Object.entries(metaOf({ source, orderHash: "h" }))));
+      const meta = decodeJobMeta(new Map(Object.entries(encodeJobMeta({ source, orderHash: "h" }))));
       expect(meta?.source).toEqual(source);
       const workload: Workload = {
         id: "a",
@@ -51,7 +51,7 @@ describe("readMeta", () => {
   });
 
   test("leaves out an invalid name in the job's metadata", () => {
-    const meta = { ...metaOf({ source: SOURCE, orderHash: "h" }), ibrl_name: "\u001b[2J" };
-    expect(readMeta(new Map(Object.entries(meta)))?.source).toEqual(SOURCE);
+    const meta = { ...encodeJobMeta({ source: SOURCE, orderHash: "h" }), ibrl_name: "\u001b[2J" };
+    expect(decodeJobMeta(new Map(Object.entries(meta)))?.source).toEqual(SOURCE);
   });
 });

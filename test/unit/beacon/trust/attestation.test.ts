@@ -1,11 +1,11 @@
 import {
-  type Asked,
+  type ExpectedAttestation,
   ATTESTATION,
   type Attestation,
   checkAttestation,
 } from "../../../../src/beacon/trust/attestation.js";
 import { BEACON, verifyStatement, signRecord, STATE } from "../../../../src/beacon/records/envelope.js";
-import { AttestError, Attestor, type AttestationQuestion } from "../../../../src/sidecar/view/attestor.js";
+import { AttestError, Attestor, type AttestationRequest } from "../../../../src/sidecar/view/attestor.js";
 import type { SignedRecords } from "../../../../src/sidecar/self/self.js";
 import { context, identity, NOW_MS, state, verifiedBeacon, verifiedState, workload } from "../../../harness/records.js";
 
@@ -28,14 +28,14 @@ function attestor(
     onSigned: (...told) => void signed.push(told),
   });
 }
-const question = (overrides: Partial<AttestationQuestion> = {}): AttestationQuestion => ({
+const question = (overrides: Partial<AttestationRequest> = {}): AttestationRequest => ({
   nodeId: "",
   type: "NODE_IDENTITY",
   nonce: Buffer.from(NONCE, "hex"),
   workload: "",
   ...overrides,
 });
-const check = (sealed: Uint8Array, asked: Partial<Asked> = {}, overrides = {}, against = held) =>
+const check = (sealed: Uint8Array, asked: Partial<ExpectedAttestation> = {}, overrides = {}, against = held) =>
   checkAttestation(
     sealed,
     { type: "NODE_IDENTITY", nonce: NONCE, ...asked },
@@ -44,7 +44,7 @@ const check = (sealed: Uint8Array, asked: Partial<Asked> = {}, overrides = {}, a
   );
 
 describe("Attestor", () => {
-  test.each<[Asked["type"], string | undefined]>([
+  test.each<[ExpectedAttestation["type"], string | undefined]>([
     ["NODE_IDENTITY", undefined],
     ["STATE_HASH", undefined],
     ["WORKLOAD", "web"],
@@ -70,7 +70,7 @@ describe("Attestor", () => {
     expect(signed).toEqual([[type, 0]]);
   });
 
-  test.each<[string, Partial<AttestationQuestion>, AttestError["code"], RegExp]>([
+  test.each<[string, Partial<AttestationRequest>, AttestError["code"], RegExp]>([
     ["another type", { type: "TEE" }, "invalid", /none of NODE_IDENTITY, STATE_HASH, WORKLOAD/],
     ["a short nonce", { nonce: new Uint8Array(15) }, "invalid", /15 bytes; it takes 16 to 64/],
     ["a long nonce", { nonce: new Uint8Array(65) }, "invalid", /65 bytes/],
@@ -97,7 +97,7 @@ describe("Attestor", () => {
 
 describe("checkAttestation", () => {
   const { sealed } = attestor().attest(question({ type: "WORKLOAD", workload: "web" }));
-  const asked: Partial<Asked> = { type: "WORKLOAD", workload: "web" };
+  const asked: Partial<ExpectedAttestation> = { type: "WORKLOAD", workload: "web" };
   const opened = verifyStatement(ATTESTATION, sealed);
   if (!opened.ok) throw new Error(opened.detail);
   const by = (changes: Partial<Attestation>, seed = 1) =>

@@ -138,7 +138,7 @@ describe("TrustPolicy: open mode", () => {
     registry.sidecars = new Map([["n1", undefined]]);
     const [view] = viewsOf({
       nodes,
-      knowsNodes: true,
+      isCatalogCurrent: true,
       registry,
       pins: pinStore,
       states: new Map(),

@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { BaseCommand } from "../../../../src/cli/command/base-command.js";
 import { suggestions } from "../../../../src/cli/command/not-found.js";
-import { type FlagShape, standardArgv } from "../../../../src/cli/flags/go-style.js";
+import { type FlagShape, normalizeArgv } from "../../../../src/cli/flags/go-style.js";
 import { projectRoot } from "../../../../src/dev/project-root.js";
 
 const { commands } = JSON.parse(readFileSync(join(projectRoot(), "oclif.manifest.json"), "utf8")) as {
@@ -13,7 +13,7 @@ const { commands } = JSON.parse(readFileSync(join(projectRoot(), "oclif.manifest
 function read(line: string) {
   const [id = "", ...argv] = line.split(" ");
   const { flags = {}, args = {} } = commands[id] ?? {};
-  return standardArgv(argv, { flags: new Map(Object.entries(flags)), hasArgs: Object.keys(args).length > 0 });
+  return normalizeArgv(argv, { flags: new Map(Object.entries(flags)), hasArgs: Object.keys(args).length > 0 });
 }
 
 describe("BaseCommand", () => {

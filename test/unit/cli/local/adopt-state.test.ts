@@ -22,8 +22,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { moveState, chownState } from "../../../../src/cli/local/adopt-state.js";
 import { copyFormerKey } from "../../../../src/cli/local/former-key.js";
-import { awaitKey, handOver, withHandedOver } from "../../../../src/cli/local/handed-over.js";
-import { FolderLock } from "../../../../src/sidecar/disk/folder-lock.js";
+import { prepareHandover, handOver, runWithHandover } from "../../../../src/cli/local/handed-over.js";
+import { StateDirLock } from "../../../../src/sidecar/disk/folder-lock.js";
 import { EpochCounter, EPOCH_FILE, readEpoch } from "../../../../src/sidecar/disk/epoch.js";
 import { IDENTITY_FILE, loadOrCreateIdentity, readIdentity } from "../../../../src/sidecar/disk/identity.js";
 import { PIN_FILE, readPins, writePins } from "../../../../src/sidecar/disk/pin-file.js";
@@ -193,7 +193,7 @@ describe("copyFormerKey", () => {
   test("copies nothing if the directory has a different key or is locked", async () => {
     const own = filesOf(to);
     expect(await copy("ab".repeat(32))).toBeUndefined();
-    const lock = new FolderLock(from);
+    const lock = new StateDirLock(from);
     await lock.take();
     expect(await copy(keyOf(from))).toBeUndefined();
     lock.release();
@@ -207,10 +207,10 @@ describe("handOver and runWithHandover", () => {
 
   test("hand over nothing unless the sidecar is currently waiting for that key", () => {
     const [files, names] = [filesOf(from), namesIn(to)];
-    awaitKey(to, "ab".repeat(32));
+    prepareHandover(to, "ab".repeat(32));
     expect(handOver(from, to)).toBeUndefined();
-    awaitKey(to, keyOf(from));
-    awaitKey(to, undefined);
+    prepareHandover(to, keyOf(from));
+    prepareHandover(to, undefined);
     expect(handOver(from, to)).toBeUndefined();
     expect([filesOf(from), namesIn(to)]).toEqual([files, names]);
   });
@@ -218,7 +218,7 @@ describe("handOver and runWithHandover", () => {
   test("refuse a key if the cluster has pinned the sidecar's own key", () => {
     writePins(from, [{ ...pins[0]!, publicKey: keyOf(to) }]);
     chownTree(from, MANUAL_RUN_UID);
-    awaitKey(to, keyOf(from));
+    prepareHandover(to, keyOf(from));
     expect(() => handOver(from, to)).toThrow("The other hosts expect the key of");
     expect(existsSync(join(from, IDENTITY_FILE))).toBe(true);
   });
@@ -227,9 +227,9 @@ describe("handOver and runWithHandover", () => {
     const [files, own, stop] = [filesOf(from), keyOf(to), new AbortController()];
     const keys: string[] = [];
     const tried = keyOf(from);
-    await withHandedOver(to, stop.signal, async () => {
+    await runWithHandover(to, stop.signal, async () => {
       if (keys.push(keyOf(to)) === 2) return stop.abort();
-      awaitKey(to, tried);
+      prepareHandover(to, tried);
       handOver(from, to);
     });
     expect([keys, existsSync(from)]).toEqual([[own, tried], false]);

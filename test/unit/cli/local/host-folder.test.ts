@@ -2,10 +2,10 @@
 import { chmodSync, chownSync, mkdirSync, mkdtempSync, realpathSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { hostFolder } from "../../../../src/cli/local/host-folder.js";
+import { findStateDir } from "../../../../src/cli/local/host-folder.js";
 import { asOwnerOf } from "../../../../src/cli/local/host-users.js";
 import { prepareRotation, readOwnIdentity } from "../../../../src/cli/local/state-folder.js";
-import { changeLocalPin, pinFolder } from "../../../../src/cli/local/trust-files.js";
+import { changeLocalPin, stateDirForPins } from "../../../../src/cli/local/trust-files.js";
 import { NEXT_KEY_FILE } from "../../../../src/sidecar/disk/rotation-files.js";
 import { IDENTITY_FILE, loadOrCreateIdentity } from "../../../../src/sidecar/disk/identity.js";
 import { PIN_FILE } from "../../../../src/sidecar/disk/pin-file.js";
@@ -26,11 +26,11 @@ afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
 describe("findStateDir", () => {
   test("prefers this user's directory to the service's, and adds a note if both have state", () => {
-    expect(hostFolder(undefined, NO_FILE, [own, service])).toEqual({ path: own, hasState: false });
+    expect(findStateDir(undefined, NO_FILE, [own, service])).toEqual({ path: own, hasState: false });
     loadOrCreateIdentity(service);
-    expect(hostFolder(undefined, NO_FILE, [own, service])).toEqual({ path: service, hasState: true });
+    expect(findStateDir(undefined, NO_FILE, [own, service])).toEqual({ path: service, hasState: true });
     loadOrCreateIdentity(own);
-    expect(hostFolder(undefined, NO_FILE, [own, service])).toEqual({
+    expect(findStateDir(undefined, NO_FILE, [own, service])).toEqual({
       path: own,
       hasState: true,
       note: `Using ${own}, not ${service}. To choose, add --state-dir.`,
@@ -39,21 +39,21 @@ describe("findStateDir", () => {
 
   test("uses the API token file's directory only if no default directory has state", () => {
     const env = { ...NO_FILE, IBRL_API_TOKEN_FILE: join(dir, "api.token") };
-    expect(hostFolder(undefined, env, [own, service])).toEqual({ path: own, hasState: false });
+    expect(findStateDir(undefined, env, [own, service])).toEqual({ path: own, hasState: false });
     loadOrCreateIdentity(dir);
-    expect(hostFolder(undefined, env, [own, service])).toEqual({ path: dir, hasState: true });
+    expect(findStateDir(undefined, env, [own, service])).toEqual({ path: dir, hasState: true });
     loadOrCreateIdentity(service);
-    expect(hostFolder(undefined, env, [own, service])).toEqual({ path: service, hasState: true });
+    expect(findStateDir(undefined, env, [own, service])).toEqual({ path: service, hasState: true });
   });
 
   test("prefers the flag to the settings file, and the settings file to the defaults", () => {
     loadOrCreateIdentity(own);
     const file = join(dir, "settings.json");
     writeFileSync(file, JSON.stringify({ "state-dir": service, "log-level": "warn" }));
-    expect(hostFolder(undefined, { IBRL_CONFIG: file }, [own, service])).toEqual({ path: service, hasState: false });
-    expect(hostFolder(dir, { IBRL_CONFIG: file }, [own, service])).toEqual({ path: dir, hasState: false });
+    expect(findStateDir(undefined, { IBRL_CONFIG: file }, [own, service])).toEqual({ path: service, hasState: false });
+    expect(findStateDir(dir, { IBRL_CONFIG: file }, [own, service])).toEqual({ path: dir, hasState: false });
     writeFileSync(file, "{");
-    expect(() => hostFolder(undefined, { IBRL_CONFIG: file }, [own, service])).toThrow(`${file}: line 1: `);
+    expect(() => findStateDir(undefined, { IBRL_CONFIG: file }, [own, service])).toThrow(`${file}: line 1: `);
   });
 });
 
@@ -76,7 +76,7 @@ describe("asOwnerOf", () => {
       publicKey: Buffer.from(publicKey).toString("hex"),
       origin: "cluster" as const,
     };
-    expect(changeLocalPin(pinFolder(service), pin, pin, false)).toMatchObject({ before: null, error: null });
+    expect(changeLocalPin(stateDirForPins(service), pin, pin, false)).toMatchObject({ before: null, error: null });
     for (const file of [IDENTITY_FILE, NEXT_KEY_FILE, PIN_FILE])
       expect(statSync(join(service, file))).toMatchObject({ uid: SERVICE, gid: SERVICE });
     expect([process.geteuid?.(), process.getegid?.()]).toEqual([0, 0]);
@@ -93,7 +93,7 @@ describe("asOwnerOf", () => {
     process.seteuid?.(SERVICE + 1);
     try {
       expect(() => asOwnerOf(service, () => readOwnIdentity(service))).toThrow(/belongs to uid 54321\. Use sudo\.$/);
-      expect(hostFolder(undefined, NO_FILE, [own, service])).toMatchObject({ path: own, hasState: true });
+      expect(findStateDir(undefined, NO_FILE, [own, service])).toMatchObject({ path: own, hasState: true });
     } finally {
       process.seteuid?.(0);
     }
@@ -102,9 +102,9 @@ describe("asOwnerOf", () => {
 
 describe("stateDirForPins", () => {
   test("requires a directory with state for --only-here, since nothing else would change", () => {
-    expect(() => pinFolder(own, true)).toThrow(`${own} has no ${IDENTITY_FILE}`);
-    expect(pinFolder(own)).toEqual({ path: own, hasState: false });
+    expect(() => stateDirForPins(own, true)).toThrow(`${own} has no ${IDENTITY_FILE}`);
+    expect(stateDirForPins(own)).toEqual({ path: own, hasState: false });
     loadOrCreateIdentity(own);
-    expect(pinFolder(own, true)).toMatchObject({ hasState: true });
+    expect(stateDirForPins(own, true)).toMatchObject({ hasState: true });
   });
 });

@@ -6,9 +6,9 @@ import { AllowListStore } from "../../../../src/beacon/trust/allow-list.js";
 import { pinKey } from "../../../../src/beacon/records/consul-documents.js";
 import { formatPin, type Pin } from "../../../../src/beacon/trust/pins.js";
 import { nodesToAllow, signAllowList, type SigningInput } from "../../../../src/cli/local/allow-list-signing.js";
-import { changeLocalPin, pinFolder } from "../../../../src/cli/local/trust-files.js";
+import { changeLocalPin, stateDirForPins } from "../../../../src/cli/local/trust-files.js";
 import { allowDocument, allowListChangeText } from "../../../../src/cli/views/trust/allow-list-change.js";
-import { pinChange } from "../../../../src/cli/views/trust/pin-change.js";
+import { pinChangeText } from "../../../../src/cli/views/trust/pin-change.js";
 import {
   TRUST_MEANING,
   trustTable,
@@ -247,7 +247,7 @@ describe("the output of the trust commands", () => {
       kv: { change: "replaced" as const, before: keyOf(2) },
       host: null,
     };
-    expect(pinChange(change, { path: "/var/lib/x", hasState: false })).toMatch(
+    expect(pinChangeText(change, { path: "/var/lib/x", hasState: false })).toMatch(
       /expected key set to .* \(key ID .*\)\n {2}KV: replaced, was .*\n {2}This host: \/var\/lib\/x has no keys.*\n {2}Other hosts: /,
     );
     const gone = {
@@ -256,7 +256,7 @@ describe("the output of the trust commands", () => {
       kv: null,
       host: { folder: "/var/lib/x", before: keyOf(1), error: null },
     };
-    expect(pinChange(gone, { path: "/var/lib/x", hasState: true })).not.toContain("KV:");
+    expect(pinChangeText(gone, { path: "/var/lib/x", hasState: true })).not.toContain("KV:");
   });
 
   test("changeLocalPin reports a disk error if KV was changed, and throws it otherwise", () => {
@@ -264,11 +264,11 @@ describe("the output of the trust commands", () => {
     try {
       writePins(path, []);
       chmodSync(join(path, PIN_FILE), 0o644); // The wrong mode makes the change fail for any user, root included.
-      const folder = pinFolder(path);
+      const folder = stateDirForPins(path);
       const added = pin("n1", 1);
       expect(() => changeLocalPin(folder, added, added, false)).toThrow("has mode 0644");
       const host = changeLocalPin(folder, added, added, true);
-      const text = pinChange(
+      const text = pinChangeText(
         {
           schemaVersion: 1,
           node: "n1",
@@ -283,6 +283,6 @@ describe("the output of the trust commands", () => {
     } finally {
       rmSync(path, { recursive: true });
     }
-    expect(() => pinFolder(path)).toThrow(`--state-dir: ${path} does not exist`);
+    expect(() => stateDirForPins(path)).toThrow(`--state-dir: ${path} does not exist`);
   });
 });

@@ -2,9 +2,9 @@ import fc from "fast-check";
 import stringWidth from "string-width";
 import type { Beacon } from "../../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
-import { withNetworks } from "../../../../src/beacon/quality/judged.js";
+import { withNetworkValues } from "../../../../src/beacon/quality/judged.js";
 import { UNLIMITED_WIDTH } from "../../../../src/cli/terminal/columns.js";
-import { NODE_COLUMNS, table } from "../../../../src/cli/terminal/table.js";
+import { NODE_COLUMNS, metricsTable } from "../../../../src/cli/terminal/table.js";
 import { displayWidth, padTo, truncate } from "../../../../src/cli/terminal/width.js";
 import { halfAbout, linkedView } from "../../../harness/links.js";
 import { bareView, fullView, unobserved } from "../../../harness/node-views.js";
@@ -36,7 +36,7 @@ const DROP_ORDER = Object.entries(NODE_COLUMNS)
 
 describe("metricsTable", () => {
   test("shows all columns in a pipe, aligned by display width", () => {
-    expect(table(nodes, pipe)).toBe(
+    expect(metricsTable(nodes, pipe)).toBe(
       [
         "NODE        LATENCY   JITTER   LOSS  QUEUE               BANDWIDTH  PRICE/GB  REPUTATION  CAPABILITIES  WORKLOADS  TRUST         AGE",
         "node-1     12.35 ms  1.00 ms  0.00%      3  free 740 of 940 Mbit/s   $0.0100         1.0  container vm          2  pinned        0 s",
@@ -51,14 +51,14 @@ describe("metricsTable", () => {
 
   test("shows a default price as unknown", () => {
     const set = fullView({ name: "node-2", key: 2, beacon: { priceMicroUsdPerGb: 20_000 } });
-    const rows = table([fullView({ beacon: { isDefaultPrice: true } }), set], pipe).split("\n");
+    const rows = metricsTable([fullView({ beacon: { isDefaultPrice: true } }), set], pipe).split("\n");
     const at = rows[0]?.indexOf("PRICE/GB") ?? 0;
     expect(rows.map((row) => row.slice(at, at + 8))).toEqual(["PRICE/GB", "       -", " $0.0200"]);
   });
 
   test("distinguishes measured bandwidth, a lower bound and a declared limit", () => {
     const shown = (beacon: Partial<Beacon>, capacity?: NodeView["capacity"]) =>
-      table(
+      metricsTable(
         [
           fullView({
             beacon: { bandwidthUsedKbit: 60_000, ...beacon },
@@ -82,20 +82,20 @@ describe("metricsTable", () => {
       fullView({ beacon: { lossRatio: 0.12 } }),
       fullView({ name: "node-2", key: 2, beacon: { lossRatio: 0.01 } }),
     ];
-    expect(table(lossy, pipe)).toMatch(/ !12\.00% .*\n.* 1\.00% .*\n! too much loss/);
-    expect(table(lossy, { columns: Infinity, color: true })).toContain("\u001b[31m!12.00%\u001b[39m");
+    expect(metricsTable(lossy, pipe)).toMatch(/ !12\.00% .*\n.* 1\.00% .*\n! too much loss/);
+    expect(metricsTable(lossy, { columns: Infinity, color: true })).toContain("\u001b[31m!12.00%\u001b[39m");
   });
 
   const links = [1, 2, 3].map((seed) => [1, 2, 3].filter((peer) => peer !== seed).map((peer) => halfAbout(peer)));
   /** These three nodes have measured each other. */
-  const measured = withNetworks(
+  const measured = withNetworkValues(
     links.map((halves, i) => linkedView(i + 1, halves, { version: "0.2.0" })),
     NOW_MS,
   );
   const at = (columns: number) => ({ columns, color: false });
 
   test("on a terminal shows name and state first, then as many columns as fit", () => {
-    expect(table(measured, at(80), NOW_MS)).toBe(
+    expect(metricsTable(measured, at(80), NOW_MS)).toBe(
       [
         "NODE    STATE   LATENCY   JITTER   LOSS  QUEUE  REPUTATION  WORKLOADS  AGE",
         "node-1  good   10.00 ms  0.50 ms  0.00%      3         1.0          0  0 s",
@@ -107,26 +107,26 @@ describe("metricsTable", () => {
   });
 
   test("drops the trust column first if all nodes are pinned", () => {
-    const width = (table(measured, at(240), NOW_MS).split("\n")[1] ?? "").length;
-    expect(table(measured, at(width - 1), NOW_MS)).toMatch(/ CAPABILITIES .*\ntoo narrow for: trust \(/s);
+    const width = (metricsTable(measured, at(240), NOW_MS).split("\n")[1] ?? "").length;
+    expect(metricsTable(measured, at(width - 1), NOW_MS)).toMatch(/ CAPABILITIES .*\ntoo narrow for: trust \(/s);
   });
 
   test("marks self-reported values on a terminal until other nodes have measured them", () => {
     const alone = [fullView()];
-    const lines = table(alone, at(100)).split("\n");
+    const lines = metricsTable(alone, at(100)).split("\n");
     expect(lines[1]).toMatch(/^node-1 {2}not measured {2}12\.35 ms\* {2}1\.00 ms\* {2}0\.00%\* /);
     expect(lines[2]).toBe("* declared, not measured by others");
-    expect(table(alone, pipe)).not.toContain("*");
-    expect(table(measured, at(240), NOW_MS)).not.toContain("*");
+    expect(metricsTable(alone, pipe)).not.toContain("*");
+    expect(metricsTable(measured, at(240), NOW_MS)).not.toContain("*");
   });
 
   test("shows the version column only if versions differ or the format is wide", () => {
     const [first, ...others] = measured as [NodeView, ...NodeView[]];
     const earlier = linkedView(4, []);
-    expect(table([first, ...others], at(240), NOW_MS)).not.toContain("VERSION");
-    expect(table([first, ...others], at(UNLIMITED_WIDTH), NOW_MS)).toMatch(/ VERSION\n.* 0\.2\.0\n/);
-    expect(table([first, earlier], at(240), NOW_MS)).toMatch(/ VERSION\n.* 0\.2\.0\n.* earlier\n/);
-    expect(table([first, earlier], pipe, NOW_MS)).not.toContain("VERSION");
+    expect(metricsTable([first, ...others], at(240), NOW_MS)).not.toContain("VERSION");
+    expect(metricsTable([first, ...others], at(UNLIMITED_WIDTH), NOW_MS)).toMatch(/ VERSION\n.* 0\.2\.0\n/);
+    expect(metricsTable([first, earlier], at(240), NOW_MS)).toMatch(/ VERSION\n.* 0\.2\.0\n.* earlier\n/);
+    expect(metricsTable([first, earlier], pipe, NOW_MS)).not.toContain("VERSION");
   });
 
   describe.each([60, 80, 100, 160, 240])("at %i columns", (columns) => {
@@ -136,7 +136,7 @@ describe("metricsTable", () => {
       ["wide characters", "集群的第九个节点"],
     ])("with names of %s fits the width, keeps name and state, and drops columns in order", (_, name) => {
       const all = [...nodes, fullView({ key: 3, view: { name, fault: { what: "sidecar-down", sinceMs: 0 } } })];
-      const lines = table(all, at(columns), 720_000).split("\n");
+      const lines = metricsTable(all, at(columns), 720_000).split("\n");
       const rows = lines.slice(0, all.length + 1);
       for (const row of rows) expect(stringWidth(row)).toBeLessThanOrEqual(columns);
       expect(rows[0]).toMatch(/^NODE +STATE /);
@@ -155,7 +155,7 @@ describe("metricsTable", () => {
         fc.array(fc.string({ unit: "grapheme", minLength: 1, maxLength: 40 }), { maxLength: 4 }),
         (columns, names) => {
           const shown = [...nodes, ...names.map((name) => bareView(name))];
-          const rows = table(shown, at(columns))
+          const rows = metricsTable(shown, at(columns))
             .split("\n")
             .slice(0, shown.length + 1);
           for (const row of rows) expect(stringWidth(row)).toBeLessThanOrEqual(columns);
@@ -165,11 +165,11 @@ describe("metricsTable", () => {
   });
 
   test("prints the same text with and without colour", () => {
-    const colored = table(nodes, { columns: 80, color: true });
+    const colored = metricsTable(nodes, { columns: 80, color: true });
     // oxlint-disable-next-line no-control-regex -- escape sequences are what is looked for
-    expect(colored.replace(/\u001b\[\d+m/g, "")).toBe(table(nodes, at(80)));
+    expect(colored.replace(/\u001b\[\d+m/g, "")).toBe(metricsTable(nodes, at(80)));
     expect(colored).toContain("\u001b[31mpin-conflict");
-    expect(table(nodes, pipe)).not.toContain("\u001b");
+    expect(metricsTable(nodes, pipe)).not.toContain("\u001b");
   });
 });
 

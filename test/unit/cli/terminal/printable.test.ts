@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { LogWriter, printable, printableLines, safeJson } from "../../../../src/cli/terminal/printable.js";
-import { safeLine } from "../../../../src/runtime/log.js";
+import { escapeLogLine } from "../../../../src/runtime/log.js";
 
 const UNSAFE = /[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}]/u;
 const anything = fc.string({ unit: "binary" });
@@ -38,13 +38,13 @@ describe("safeLine", () => {
     fc.assert(
       fc.property(anything, (text) => {
         const line = `${JSON.stringify({ text })}\n`;
-        const [json, terminal] = [safeLine(line, false), safeLine(line, true)];
+        const [json, terminal] = [escapeLogLine(line, false), escapeLogLine(line, true)];
         expect(json.trimEnd()).not.toMatch(UNSAFE);
         expect(JSON.parse(json)).toEqual(JSON.parse(line));
         expect((JSON.parse(terminal) as { text: string }).text.replace(/[\n\t]/g, "")).not.toMatch(UNSAFE);
       }),
     );
-    expect(JSON.parse(safeLine('{"text":"a\\u001b[2J\\\\b\\n"}', true))).toEqual({ text: "a\\u001b[2J\\b\n" });
+    expect(JSON.parse(escapeLogLine('{"text":"a\\u001b[2J\\\\b\\n"}', true))).toEqual({ text: "a\\u001b[2J\\b\n" });
   });
 });
 

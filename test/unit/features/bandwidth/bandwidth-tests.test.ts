@@ -7,9 +7,9 @@ import { CONNECTION_LIMITS } from "../../../../src/runtime/connections.js";
 import type { BandwidthTest } from "../../../../src/beacon/records/record.js";
 import { receive, type TestRequest, type TestResult } from "../../../../src/features/bandwidth/receive.js";
 import { BandwidthSender, type BandwidthSenderDeps, type SentTest } from "../../../../src/features/bandwidth/sender.js";
-import { BandwidthTesting, type TestingDeps } from "../../../../src/features/bandwidth/testing.js";
+import { BandwidthTesting, type BandwidthTestingDeps } from "../../../../src/features/bandwidth/testing.js";
 import { QuietHours } from "../../../../src/features/bandwidth/quiet-hours.js";
-import { line, HANDSHAKE_TIMEOUT_MS, macOf, TEST_TIMEOUT_MS } from "../../../../src/features/bandwidth/wire.js";
+import { encodeLine, HANDSHAKE_TIMEOUT_MS, macOf, TEST_TIMEOUT_MS } from "../../../../src/features/bandwidth/wire.js";
 import { allMetrics } from "../../../harness/all-metrics.js";
 import { NOW_MS } from "../../../harness/records.js";
 import { VirtualTime } from "../../../harness/virtual-time.js";
@@ -62,7 +62,7 @@ describe("BandwidthSender and receive", () => {
     publicKey: TESTER_PUBLIC_KEY,
     key: SHARED_KEY,
     id: 5,
-    mostOctets: 3e8,
+    maxOctets: 3e8,
     ...more,
   });
 
@@ -104,7 +104,7 @@ describe("BandwidthSender and receive", () => {
     socket.on("error", () => {});
     const [salt] = (await once(socket, "data")) as [Buffer];
     const { salt: text } = JSON.parse(salt.toString()) as { salt: string };
-    socket.write(line({ key: TESTER_PUBLIC_KEY, id: 9, mac: macOf(SHARED_KEY, text, 9) }));
+    socket.write(encodeLine({ key: TESTER_PUBLIC_KEY, id: 9, mac: macOf(SHARED_KEY, text, 9) }));
     await once(socket, "data");
     socket.on("data", () => {});
     return socket;
@@ -113,9 +113,9 @@ describe("BandwidthSender and receive", () => {
   /** Acknowledges 60,000 octets in 100 ms, then sends the given final message. */
   async function claimResult(message: Record<string, unknown>): Promise<void> {
     const socket = await startTest();
-    socket.write(line({ octets: 10_000 }));
+    socket.write(encodeLine({ octets: 10_000 }));
     await new Promise((resolve) => setTimeout(resolve, 100));
-    socket.write(line({ octets: 60_000 }) + line(message));
+    socket.write(encodeLine({ octets: 60_000 }) + encodeLine(message));
     if (!socket.destroyed) await new Promise((resolve) => socket.once("close", resolve)); // `once` rejects if the sender resets it
   }
 
@@ -129,7 +129,7 @@ describe("BandwidthSender and receive", () => {
     const socket = await startTest();
     do await new Promise((resolve) => setTimeout(resolve, 200));
     while (socket.bytesRead < to);
-    socket.write([{ octets: 1_000 }, { octets: to }, { from: 1_000, to, kbit }].map(line).join(""));
+    socket.write([{ octets: 1_000 }, { octets: to }, { from: 1_000, to, kbit }].map(encodeLine).join(""));
     await new Promise((resolve) => socket.once("close", resolve));
     return ended[0]?.kbit;
   }
@@ -224,7 +224,7 @@ describe("BandwidthSender and receive", () => {
     ["acknowledgements", (i: number) => ({ octets: i })],
     ["other messages", () => ({ x: 1 })],
   ])("ends the test if the tester sends too many lines: %s", async (_, message) => {
-    const lines = (count: number) => Array.from({ length: count }, (__, i) => line(message(i))).join("");
+    const lines = (count: number) => Array.from({ length: count }, (__, i) => encodeLine(message(i))).join("");
     const few = await startTest();
     few.write(lines(400));
     await new Promise((resolve) => setTimeout(resolve, 50));
@@ -249,7 +249,7 @@ const SIMULATION_TIMEOUT_MS = 60_000;
 describe("BandwidthTesting", () => {
   const contact = { address: "192.0.2.2", port: 1, publicKey: "00" };
   const peer = { key: "cd".repeat(32), name: "node-2", contact, keys: { outgoing: SHARED_KEY, incoming: SHARED_KEY } };
-  function startTesting(more: Partial<TestingDeps> = {}) {
+  function startTesting(more: Partial<BandwidthTestingDeps> = {}) {
     const time = new VirtualTime(NOW_MS);
     const seen = {
       asked: 0,
@@ -336,7 +336,7 @@ describe("BandwidthTesting", () => {
 
   test("stores the bytes sent in an aborted test, so that they count against the budget after a restart", async () => {
     const ends: BandwidthSenderDeps[] = [];
-    let kept: TestingDeps["kept"] | undefined;
+    let kept: BandwidthTestingDeps["kept"] | undefined;
     const { pass, stop } = startTesting({
       observed: () => [],
       sender: (end) => (ends.push(end), { listen: async () => {}, close: async () => {} }),
@@ -350,7 +350,7 @@ describe("BandwidthTesting", () => {
   });
 
   test("stores the bytes received in a test that the sidecar's shutdown interrupted", async () => {
-    let kept: TestingDeps["kept"] | undefined;
+    let kept: BandwidthTestingDeps["kept"] | undefined;
     const { pass, stop } = startTesting({
       receive: (_, until) => once(until, "abort").then(() => ({ ok: false, octets: 9e7, reason: "stopped" })),
       keep: (all) => (kept = all),

@@ -9,13 +9,13 @@ import { jest } from "@jest/globals";
 import { pino } from "pino";
 import { grpcService } from "../../../../src/api/server/calls.js";
 import { verifyDecision } from "../../../../src/policy/decision/decision-document.js";
-import { inclusionProof, isIncluded, merkleRoot, merkleTree } from "../../../../src/beacon/merkle.js";
-import type { Statement } from "../../../../src/features/federation/record.js";
+import { inclusionProof, verifyInclusion, merkleRoot, merkleTree } from "../../../../src/beacon/merkle.js";
+import type { MemberStatement } from "../../../../src/features/federation/record.js";
 import { callSidecar } from "../../../../src/api/client/client.js";
-import { networkCalls, NetworkCallsDefinition } from "../../../../src/features/federation/service.js";
+import { federationCalls, FederationCallsDefinition } from "../../../../src/features/federation/service.js";
 import { GrpcPort } from "../../../../src/api/server/grpc-port.js";
 import { connectFederation, type FederationListing } from "../../../../src/features/federation/client.js";
-import { BeaconNetworkDefinition, NETWORK_NAME } from "../../../../src/api/messages/service-definition.js";
+import { BeaconNetworkDefinition, FEDERATION_SERVICE_NAME } from "../../../../src/api/messages/service-definition.js";
 import { systemClock } from "../../../../src/runtime/clock.js";
 import type { ConsulApi, KvEntry } from "../../../../src/agents/consul/api.js";
 import { FederationMember } from "../../../../src/features/federation/member.js";
@@ -44,7 +44,7 @@ describe("MemberStore", () => {
     expect(members.map(({ member }) => member.beacon.record.datacenter)).toEqual(["dc1", "dc2"]);
   });
 
-  test.each<[string, (nonce: Uint8Array) => Statement]>([
+  test.each<[string, (nonce: Uint8Array) => MemberStatement]>([
     ["unknown-node", (nonce) => statement(nonce, 3)],
     ["wrong-node", (nonce) => statement(nonce, 1, { datacenter: "dc2" })],
     ["wrong-node", (nonce) => statement(nonce, 1, { node: "node-2" })],
@@ -109,7 +109,8 @@ describe("merkleTree", () => {
       const { root, proofs } = merkleTree(leaves);
       expect(root).toEqual(merkleRoot(leaves));
       expect(proofs).toEqual(leaves.map((_, i) => inclusionProof(leaves, i)));
-      for (const [i, leaf] of leaves.entries()) expect(isIncluded(leaf, i, count, proofs[i] ?? [], root)).toBe(true);
+      for (const [i, leaf] of leaves.entries())
+        expect(verifyInclusion(leaf, i, count, proofs[i] ?? [], root)).toBe(true);
     }
   });
 });
@@ -272,7 +273,7 @@ describe("federationCalls", () => {
   async function serve() {
     const server = someNetwork();
     const refused: string[] = [];
-    const calls = networkCalls({
+    const calls = federationCalls({
       ...server,
       identity: NETWORK_IDENTITY,
       onAccepted: () => {},
@@ -288,9 +289,9 @@ describe("federationCalls", () => {
         limits: { open: 2 },
         streams: { open: 5, openPerClient: 5 },
       },
-      NETWORK_NAME,
+      FEDERATION_SERVICE_NAME,
     );
-    port.serve(grpcService(NetworkCallsDefinition, calls));
+    port.serve(grpcService(FederationCallsDefinition, calls));
     const at = await port.start();
     cleanups.push(() => port.close(0));
     const url = new URL(`grpc://127.0.0.1:${String(at.port)}`);
@@ -301,7 +302,7 @@ describe("federationCalls", () => {
     };
     return { ...server, refused, connect, calls, address: url.host };
   }
-  const message = ({ sealedBeacon, sealedAttestation }: Statement) => ({
+  const message = ({ sealedBeacon, sealedAttestation }: MemberStatement) => ({
     sealed_beacon: sealedBeacon,
     sealed_attestation: sealedAttestation,
   });
@@ -421,7 +422,7 @@ describe("federationCalls", () => {
     const client = new Client(address, credentials.createInsecure());
     cleanups.push(() => client.close());
     const { path, requestSerialize, responseDeserialize } = BeaconNetworkDefinition.Attest;
-    const attest = (given: Statement) =>
+    const attest = (given: MemberStatement) =>
       new Promise<string>((resolve) => {
         client.makeUnaryRequest(
           path,

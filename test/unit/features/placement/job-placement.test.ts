@@ -1,7 +1,7 @@
 /** Tests which nodes spawn and failover try for a job, why they reject others, and what stays reserved. */
 import type { Logger } from "pino";
 import { type JobDocument, NomadError, type NomadJob, type NomadJobs } from "../../../../src/agents/nomad/api.js";
-import type { PassedOver } from "../../../../src/agents/nomad/job-meta.js";
+import type { PassedOverNode } from "../../../../src/agents/nomad/job-meta.js";
 import type { NodeChoice } from "../../../../src/features/placement/choose/node-selection.js";
 import type { JobLocks } from "../../../../src/features/placement/job/job-locks.js";
 import { JobPlacement, type JobToPlace } from "../../../../src/features/placement/job-placement.js";
@@ -11,7 +11,7 @@ const deadline = { signal: new AbortController().signal, remainingMs: () => 1_00
 let done: string[];
 /** The job has this modify index in Nomad. */
 let index: number;
-let rejected: PassedOver[];
+let rejected: PassedOverNode[];
 let register: () => Promise<number>;
 
 beforeEach(() => {

@@ -3,14 +3,14 @@
  * covers the same with a real Nomad.
  */
 import type { Logger } from "pino";
-import { readMeta } from "../../../../src/agents/nomad/job-meta.js";
+import { decodeJobMeta } from "../../../../src/agents/nomad/job-meta.js";
 import type { JobAllocation, JobDocument, NomadJobs, TaskEvent } from "../../../../src/agents/nomad/api.js";
 import { JobPlacement } from "../../../../src/features/placement/job-placement.js";
 import { jobIdOf } from "../../../../src/features/placement/job/job.js";
 import type { JobLocks } from "../../../../src/features/placement/job/job-locks.js";
 import type { Deadline } from "../../../../src/features/placement/deadline.js";
 import { Placer } from "../../../../src/features/placement/placer.js";
-import { type RawSpawnRequest, readSpawn } from "../../../../src/features/placement/spawn-order.js";
+import { type RawSpawnRequest, parseSpawnRequest } from "../../../../src/features/placement/spawn-order.js";
 import { KvStore } from "../../../harness/kv-store.js";
 import { fullView } from "../../../harness/node-views.js";
 import { identity, NOW_MS, verifiedState } from "../../../harness/records.js";
@@ -135,10 +135,10 @@ function run(document: JobDocument): number {
 
 const spawn = (more: RawSpawnRequest = {}) =>
   placer.spawn(
-    readSpawn({ ...ORDER, ...more }, () => "new"),
+    parseSpawnRequest({ ...ORDER, ...more }, () => "new"),
     deadline,
   );
-const metaNow = () => readMeta(new Map(Object.entries((job?.document["Meta"] ?? {}) as Record<string, string>)));
+const metaNow = () => decodeJobMeta(new Map(Object.entries((job?.document["Meta"] ?? {}) as Record<string, string>)));
 
 describe("Placer.spawn", () => {
   test("places the job on the best node that Nomad's plan accepts, and reports the decision and the rejected nodes", async () => {

@@ -6,11 +6,11 @@ import {
   checkJsonFields,
   orderHash,
   type RawSpawnRequest,
-  readSpawn,
+  parseSpawnRequest,
 } from "../../../../src/features/placement/spawn-order.js";
 
 const GOOD: RawSpawnRequest = { image_ref: "nginx", cores: 1, memory: 64 };
-const read = (raw: RawSpawnRequest) => readSpawn(raw, () => "made");
+const read = (raw: RawSpawnRequest) => parseSpawnRequest(raw, () => "made");
 
 function problemOf(raw: RawSpawnRequest): string {
   try {

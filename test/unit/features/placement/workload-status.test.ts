@@ -1,5 +1,5 @@
 /** Tests how a workload's status is derived from Nomad's job and allocations. */
-import { metaOf } from "../../../../src/agents/nomad/job-meta.js";
+import { encodeJobMeta } from "../../../../src/agents/nomad/job-meta.js";
 import {
   type JobAllocation,
   NomadError,
@@ -34,7 +34,7 @@ const job = (more: Partial<NomadJob> = {}): NomadJob => ({
   name: "ibrl-1",
   stopped: false,
   modifyIndex: 1,
-  meta: new Map(Object.entries(metaOf({ source, orderHash: "h", placed }))),
+  meta: new Map(Object.entries(encodeJobMeta({ source, orderHash: "h", placed }))),
   tasks: ["main"],
   ...more,
 });

@@ -11,9 +11,9 @@ import type { AllocationRun } from "../../../../src/features/run-records/allocat
 import {
   AllocationChain,
   MAX_STORED_SEGMENTS,
-  type Signing,
+  type SignerWithBeacon,
 } from "../../../../src/features/run-records/allocation-chain.js";
-import { RUN_LOGS, type RunLog, SeriesFolder } from "../../../../src/features/run-records/signed-series.js";
+import { RUN_LOGS, type RunLog, SeriesDirectory } from "../../../../src/features/run-records/signed-series.js";
 import { STARTED_MS, SUBJECT } from "../../../harness/proofs.js";
 import { beacon, identity } from "../../../harness/records.js";
 
@@ -21,14 +21,14 @@ const SAMPLE_MS = 1_000;
 const own = Buffer.from(identity(1).publicKey).toString("hex");
 const trust = { isOwnKey: (key: string) => key === own };
 let dir: string;
-let folder: SeriesFolder<RunLog>;
+let folder: SeriesDirectory<RunLog>;
 beforeEach(() => {
   dir = mkdtempSync(join(tmpdir(), "ibrl-proofs-"));
-  folder = new SeriesFolder(dir, RUN_LOGS);
+  folder = new SeriesDirectory(dir, RUN_LOGS);
 });
 afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
-const signing = (epoch = 1): Signing => ({
+const signing = (epoch = 1): SignerWithBeacon => ({
   node: "node-1",
   datacenter: "dc1",
   epoch,
@@ -67,15 +67,15 @@ describe("AllocationChain", () => {
   test("records the samples, a task restart and the exit code, and ignores samples after the end", () => {
     const chain = loadChain();
     const restarted = [started, { type: "Restarting", atNs: started.atNs + 2e9 }];
-    chain.see(run(), { cpuPpm: 10, memoryBytes: 20 }, STARTED_MS + 1_000, signing());
-    chain.see(
+    chain.addSample(run(), { cpuPpm: 10, memoryBytes: 20 }, STARTED_MS + 1_000, signing());
+    chain.addSample(
       run({ tasks: [{ name: "web", startedAtMs: STARTED_MS + 2_000, restarts: 1, events: restarted }] }),
       { memoryBytes: 21 },
       STARTED_MS + 3_000,
       signing(),
     );
     const ended = [...restarted, { type: "Terminated", atNs: started.atNs + 3.5e9, exitCode: 3 }];
-    chain.see(
+    chain.addSample(
       run({
         clientStatus: "failed",
         tasks: [
@@ -93,7 +93,7 @@ describe("AllocationChain", () => {
       signing(),
     );
     expect(chain.ended).toBe(true);
-    chain.see(run(), {}, STARTED_MS + 5_000, signing());
+    chain.addSample(run(), {}, STARTED_MS + 5_000, signing());
     expect(checkChain(segments())).toMatchObject({
       ok: true,
       startedMs: STARTED_MS,
@@ -119,15 +119,15 @@ describe("AllocationChain", () => {
       const sealed = signRecord(BEACON, beacon({ sequence }), identity(1));
       return { hash: createHash("sha256").update(sealed).digest("hex"), sealed };
     };
-    const by = (sequence: number): Signing => ({ ...signing(), beacon: sealedBeacon(sequence) });
+    const by = (sequence: number): SignerWithBeacon => ({ ...signing(), beacon: sealedBeacon(sequence) });
     const chain = loadChain();
     expect(chain.hasDecision).toBe(false);
     chain.setDecision(Buffer.from("a decision"));
-    chain.see(run(), {}, STARTED_MS + 1_000, by(1));
-    chain.see(run({}, [started, { type: "Signaling", atNs: started.atNs + 1e9 }]), {}, STARTED_MS + 2_000, by(1));
+    chain.addSample(run(), {}, STARTED_MS + 1_000, by(1));
+    chain.addSample(run({}, [started, { type: "Signaling", atNs: started.atNs + 1e9 }]), {}, STARTED_MS + 2_000, by(1));
     const reloaded = loadChain();
     expect(reloaded.hasDecision).toBe(true);
-    reloaded.see(run(), {}, STARTED_MS + 3_000, by(2));
+    reloaded.addSample(run(), {}, STARTED_MS + 3_000, by(2));
     reloaded.flush(STARTED_MS + 3_000, by(2));
     const stored = folder.read(SUBJECT.allocation);
     expect(stored?.decision).toEqual(Buffer.from("a decision"));
@@ -139,13 +139,13 @@ describe("AllocationChain", () => {
 
   test("records a gap with its reason if Nomad reports no usage or the sidecar was down", () => {
     const chain = loadChain();
-    chain.see(run(), {}, STARTED_MS + 1_000, signing());
-    chain.see(run(), undefined, STARTED_MS + 2_000, signing());
-    chain.see(run(), {}, STARTED_MS + 6_000, signing());
+    chain.addSample(run(), {}, STARTED_MS + 1_000, signing());
+    chain.addSample(run(), undefined, STARTED_MS + 2_000, signing());
+    chain.addSample(run(), {}, STARTED_MS + 6_000, signing());
     chain.flush(STARTED_MS + 6_000, signing());
     const reloaded = loadChain();
-    reloaded.see(run(), {}, STARTED_MS + 60_000, signing(2));
-    reloaded.see(run(), {}, STARTED_MS + 61_000, signing(2));
+    reloaded.addSample(run(), {}, STARTED_MS + 60_000, signing(2));
+    reloaded.addSample(run(), {}, STARTED_MS + 61_000, signing(2));
     reloaded.flush(STARTED_MS + 61_000, signing(2));
     expect(checkChain(segments())).toMatchObject({
       ok: true,
@@ -160,7 +160,7 @@ describe("AllocationChain", () => {
 
   test("records an allocation that ended before its first sample as one gap with its events", () => {
     const ended = [started, { type: "Terminated", atNs: started.atNs + 9e9, exitCode: 0 }];
-    loadChain().see(
+    loadChain().addSample(
       run({
         clientStatus: "complete",
         tasks: [{ name: "web", startedAtMs: STARTED_MS, finishedAtMs: STARTED_MS + 9_000, restarts: 0, events: ended }],
@@ -192,9 +192,9 @@ describe("AllocationChain", () => {
           nomadMs += 700;
           if (step === "restart")
             nomadEvents.push({ type: `Restarting ${String(nomadEvents.length)}`, atNs: nomadMs * 1e6 });
-          chain.see(run({}, nomadEvents), {}, nowMs, signing(epoch));
+          chain.addSample(run({}, nomadEvents), {}, nowMs, signing(epoch));
         }
-        chain.see(run({ clientStatus: "complete" }, nomadEvents), undefined, nowMs + 1_000, signing(epoch));
+        chain.addSample(run({ clientStatus: "complete" }, nomadEvents), undefined, nowMs + 1_000, signing(epoch));
         expect(checkChain(segments())).toMatchObject({ ok: true, prunedSegments: 0, startedMs: STARTED_MS });
         expect(events()).toEqual(nomadEvents.map(({ type }) => type));
       }),
@@ -205,25 +205,25 @@ describe("AllocationChain", () => {
   test("prunes the oldest segments and does not record their events again", () => {
     const chain = loadChain();
     for (let i = 1; i <= 10 * (MAX_STORED_SEGMENTS + 5); i++)
-      chain.see(run(), {}, STARTED_MS + i * SAMPLE_MS, signing());
+      chain.addSample(run(), {}, STARTED_MS + i * SAMPLE_MS, signing());
     expect(segments()).toHaveLength(MAX_STORED_SEGMENTS);
     expect(checkChain(segments())).toMatchObject({ ok: true, totals: { gapMs: 0 } });
     const reloaded = loadChain();
-    reloaded.see(run(), {}, STARTED_MS + 10 * (MAX_STORED_SEGMENTS + 6) * SAMPLE_MS, signing(2));
+    reloaded.addSample(run(), {}, STARTED_MS + 10 * (MAX_STORED_SEGMENTS + 6) * SAMPLE_MS, signing(2));
     reloaded.flush(STARTED_MS + 10 * (MAX_STORED_SEGMENTS + 6) * SAMPLE_MS, signing(2));
     expect(checkChain(segments())).toMatchObject({ ok: true });
     expect(events()).toEqual([]);
   });
 
   test("leaves the stored chain intact if a write fails, and continues from it", () => {
-    loadChain().see(run(), {}, STARTED_MS + 1_000, signing());
+    loadChain().addSample(run(), {}, STARTED_MS + 1_000, signing());
     const full = new AllocationChain(SAMPLE_MS, folder.read(SUBJECT.allocation), trust, () => {
       throw new Error("disk full");
     });
-    full.see(run(), {}, STARTED_MS + 2_000, signing());
+    full.addSample(run(), {}, STARTED_MS + 2_000, signing());
     expect(() => full.flush(STARTED_MS + 2_000, signing())).toThrow("disk full");
     const reloaded = loadChain();
-    reloaded.see(run(), {}, STARTED_MS + 3_000, signing());
+    reloaded.addSample(run(), {}, STARTED_MS + 3_000, signing());
     reloaded.flush(STARTED_MS + 3_000, signing());
     expect(checkChain(segments())).toMatchObject({ ok: true, totals: { watchedMs: 3_000 } });
     expect(readdirSync(join(dir, "proofs"))).toEqual([`${SUBJECT.allocation}.json`]);
@@ -231,8 +231,13 @@ describe("AllocationChain", () => {
 
   test("refuses to continue a stored chain that is truncated, damaged or signed by another key", () => {
     const chain = loadChain();
-    chain.see(run(), {}, STARTED_MS + 1_000, signing());
-    chain.see(run({}, [started, { type: "Signaling", atNs: started.atNs + 1e9 }]), {}, STARTED_MS + 2_000, signing());
+    chain.addSample(run(), {}, STARTED_MS + 1_000, signing());
+    chain.addSample(
+      run({}, [started, { type: "Signaling", atNs: started.atNs + 1e9 }]),
+      {},
+      STARTED_MS + 2_000,
+      signing(),
+    );
     const stored = folder.read(SUBJECT.allocation);
     folder.write(SUBJECT.allocation, { segments: (stored?.segments ?? []).slice(1), beacons: [], eventsUntilNs: {} });
     expect(loadChain).toThrow("segment 1 of 1: begins with segment 1");

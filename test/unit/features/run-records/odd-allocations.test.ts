@@ -13,15 +13,15 @@ import type { NodeAllocation } from "../../../../src/agents/nomad/api.js";
 import { decodeNodeAllocations, decodeUsage } from "../../../../src/agents/nomad/decode.js";
 import { checkChain } from "../../../../src/beacon/proofs/proof-chain.js";
 import type { UsageStatement } from "../../../../src/beacon/proofs/usage-record.js";
-import { exportProofs, keptProofs } from "../../../../src/cli/local/kept-proofs.js";
+import { exportProofs, readRunLogs } from "../../../../src/cli/local/kept-proofs.js";
 import { systemClock } from "../../../../src/runtime/clock.js";
-import { verifyOwnRecord, RUN_LOGS, SeriesFolder } from "../../../../src/features/run-records/signed-series.js";
+import { verifyOwnRecord, RUN_LOGS, SeriesDirectory } from "../../../../src/features/run-records/signed-series.js";
 import { measured } from "../../../../src/sidecar/measure/reading.js";
 import { workloadsOf } from "../../../../src/sidecar/measure/workloads.js";
 import type { TrafficDelta } from "../../../../src/features/run-records/accounts.js";
 import { RootPublisher } from "../../../../src/features/run-records/root-publisher.js";
 import { RunRecorder, type RunRecorderDeps } from "../../../../src/features/run-records/recorder.js";
-import { UsageLedger } from "../../../../src/features/run-records/usage-ledger.js";
+import { TrafficLedger } from "../../../../src/features/run-records/usage-ledger.js";
 import { RecordSigner } from "../../../../src/sidecar/publish/record-signer.js";
 import type { Self } from "../../../../src/sidecar/self/self.js";
 import { LeftOut } from "../../../../src/sidecar/self/left-out.js";
@@ -101,7 +101,7 @@ async function runRecorder(allocations: NodeAllocation[], stats: object = {}) {
   const logger = pino({ level: "silent" });
   const leftOut = new LeftOut(logger, clock, () => {});
   const sealed = Buffer.alloc(171);
-  const runLogs = new SeriesFolder(stateDir, RUN_LOGS);
+  const runLogs = new SeriesDirectory(stateDir, RUN_LOGS);
   const consul = new KvStore();
   const rootPublisher = new RootPublisher({
     stateDir,
@@ -138,7 +138,7 @@ async function runRecorder(allocations: NodeAllocation[], stats: object = {}) {
 
 /** Returns an allocation's verified run records, and expects them to form one chain. */
 function chainOf(id: string) {
-  const { segments = [] } = new SeriesFolder(stateDir, RUN_LOGS).read(id) ?? {};
+  const { segments = [] } = new SeriesDirectory(stateDir, RUN_LOGS).read(id) ?? {};
   const opened = segments.map((sealed) => verifyOwnRecord(RUN_LOGS, sealed, { isOwnKey: () => true }));
   expect(checkChain(opened)).toMatchObject({ ok: true });
   return opened.map(({ record }) => record);
@@ -148,7 +148,7 @@ function chainOf(id: string) {
 function runLedger(counted: readonly TrafficDelta["of"][]) {
   const reports = new Map<number, UsageStatement>();
   const leftOut: string[] = [];
-  const ledger = new UsageLedger({
+  const ledger = new TrafficLedger({
     periodMs: PERIOD_MS,
     last: null,
     signing: () => signing,
@@ -194,7 +194,7 @@ describe("RunRecorder, RecordSigner and TrafficLedger", () => {
     const figure = fc.oneof(fc.double({ min: 0, max: 400, noNaN: true }), fc.constant(2 ** 64));
     await fc.assert(
       fc.asyncProperty(fc.array(job, { minLength: 1, maxLength: 12 }), figure, figure, async (jobs, Percent, RSS) => {
-        rmSync(join(stateDir, RUN_LOGS.folder), { recursive: true, force: true });
+        rmSync(join(stateDir, RUN_LOGS.directory), { recursive: true, force: true });
         const allocations = decodeAllocations(jobs.map((one, i) => allocation(i, one)));
         const ids = jobs.map((_, i) => idOf(i));
 
@@ -265,16 +265,16 @@ describe("RunRecorder", () => {
 describe("readRunLogs", () => {
   test("warns about a damaged log and returns the others, but throws if that log is requested or all are damaged", async () => {
     await runRecorder(decodeAllocations([allocation(0, { job: "damaged" }), allocation(1)]));
-    const damage = (i: number) => writeFileSync(join(stateDir, RUN_LOGS.folder, `${idOf(i)}.json`), "{");
+    const damage = (i: number) => writeFileSync(join(stateDir, RUN_LOGS.directory, `${idOf(i)}.json`), "{");
     damage(0);
     const stderr = jest.spyOn(process.stderr, "write").mockReturnValue(true);
     try {
-      expect(keptProofs(stateDir).map((kept) => kept.allocation)).toEqual([idOf(1)]);
+      expect(readRunLogs(stateDir).map((kept) => kept.allocation)).toEqual([idOf(1)]);
       expect(stderr.mock.calls).toEqual([[expect.stringMatching(`^warning: left out: .*${idOf(0)}`)]]);
       expect(exportProofs(stateDir, "web").found).toHaveLength(1);
       expect(() => exportProofs(stateDir, "00000000")).toThrow("is not a run record");
       damage(1);
-      expect(() => keptProofs(stateDir)).toThrow("is not a run record");
+      expect(() => readRunLogs(stateDir)).toThrow("is not a run record");
     } finally {
       stderr.mockRestore();
     }

@@ -5,7 +5,7 @@
 import type { Signed } from "../../../../src/beacon/records/envelope.js";
 import type { UsageStatement } from "../../../../src/beacon/proofs/usage-record.js";
 import type { TrafficDelta } from "../../../../src/features/run-records/accounts.js";
-import { UsageLedger } from "../../../../src/features/run-records/usage-ledger.js";
+import { TrafficLedger } from "../../../../src/features/run-records/usage-ledger.js";
 import { identity } from "../../../harness/records.js";
 import { keyOf, PERIOD_MS, START_MS } from "../../../harness/usage.js";
 
@@ -18,8 +18,8 @@ beforeEach(() => {
   [written, price, disk, peerPrices] = [[], 10_000, "works", new Map()];
 });
 
-function ledger(last: Signed<UsageStatement> | null = null): UsageLedger {
-  return new UsageLedger({
+function ledger(last: Signed<UsageStatement> | null = null): TrafficLedger {
+  return new TrafficLedger({
     periodMs: PERIOD_MS,
     last,
     signing: () => ({ node: "node-1", datacenter: "dc1", epoch: 1, identity: identity(1) }),

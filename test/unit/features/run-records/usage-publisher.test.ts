@@ -1,19 +1,19 @@
 /** Checks that a node's traffic reports in KV form a valid chain at every moment. */
 import { usagePrefix } from "../../../../src/beacon/records/consul-documents.js";
 import { statementName, usageDocument } from "../../../../src/beacon/proofs/usage-record.js";
-import { UsagePublisher } from "../../../../src/features/run-records/usage-publisher.js";
+import { TrafficReportPublisher } from "../../../../src/features/run-records/usage-publisher.js";
 import { KvStore } from "../../../harness/kv-store.js";
 import { PERIOD_MS, START_MS, statement } from "../../../harness/usage.js";
 
 describe("TrafficReportPublisher", () => {
   test("writes the report that a killed sidecar left open before the report that follows it", async () => {
     const consul = new KvStore();
-    const publisher = new UsagePublisher({
+    const publisher = new TrafficReportPublisher({
       consul,
       clock: { monoMs: () => 0 },
-      everyMs: () => 2_000,
+      publishIntervalMs: () => 2_000,
       mayWrite: () => true,
-      keep: () => 24,
+      periodsInKv: () => 24,
       health: {
         up: () => {},
         down: (error) => {
@@ -22,11 +22,11 @@ describe("TrafficReportPublisher", () => {
       },
     });
     const signal = new AbortController().signal;
-    const offer = () => publisher.offer({ node: "node-1", datacenter: "dc1" }, signal);
+    const offer = () => publisher.publishDue({ node: "node-1", datacenter: "dc1" }, signal);
     const documentsInKv = () => [...consul.entries.values()].map(({ value }) => Buffer.from(value).toString());
 
     const left = statement({ untilMs: START_MS + 5_000 });
-    publisher.take(left);
+    publisher.enqueue(left);
     await offer();
     expect(documentsInKv()).toEqual([usageDocument(left)]);
     // After the restart, the open report is signed again and its period has ended.
@@ -38,8 +38,8 @@ describe("TrafficReportPublisher", () => {
       epoch: 2,
       previousHash: resigned.hash,
     });
-    publisher.take(resigned);
-    publisher.take(next);
+    publisher.enqueue(resigned);
+    publisher.enqueue(next);
     await offer();
     expect(documentsInKv()).toEqual([usageDocument(resigned), usageDocument(next)]);
     expect(consul.writes.flatMap(({ set }) => set)).toEqual(

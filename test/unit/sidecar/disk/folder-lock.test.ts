@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { existsSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { FolderLock } from "../../../../src/sidecar/disk/folder-lock.js";
+import { StateDirLock } from "../../../../src/sidecar/disk/folder-lock.js";
 
 let folder: string;
 beforeEach(() => (folder = mkdtempSync(join(tmpdir(), "ibrl-lock-"))));
@@ -13,7 +13,7 @@ describe("StateDirLock", () => {
   test("refuses a second sidecar until the first releases the lock", async () => {
     // This path exceeds the limit for a socket's path.
     const deep = join(folder, "a".repeat(80), "b".repeat(80));
-    const [first, second] = [new FolderLock(deep), new FolderLock(deep)];
+    const [first, second] = [new StateDirLock(deep), new StateDirLock(deep)];
     await first.take();
     await expect(second.take()).rejects.toMatchObject({
       name: "SettingsError",
@@ -31,7 +31,7 @@ describe("StateDirLock", () => {
     const program = `require("node:net").createServer().listen(${JSON.stringify(path)}, () => console.log("listening"))`;
     const child = spawn(process.execPath, ["-e", program], { stdio: ["ignore", "pipe", "inherit"] });
     await once(child.stdout, "data");
-    const lock = new FolderLock(folder);
+    const lock = new StateDirLock(folder);
     await expect(lock.take()).rejects.toMatchObject({ name: "SettingsError" });
     child.kill("SIGKILL");
     await once(child, "exit");
@@ -41,7 +41,7 @@ describe("StateDirLock", () => {
   });
 
   test("retakes a deleted lock, or rejects if another sidecar has taken it", async () => {
-    const [first, second] = [new FolderLock(folder), new FolderLock(folder)];
+    const [first, second] = [new StateDirLock(folder), new StateDirLock(folder)];
     await first.take();
     rmSync(join(folder, "sidecar.sock"));
     await first.reconcile();

@@ -17,8 +17,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import {
   type FileSystem,
-  makeStateFolder,
-  removeLeftovers,
+  makeStateDir,
+  removeStaleTemporaryFiles,
   StateError,
   writeAtomically,
 } from "../../../../src/sidecar/disk/atomic-file.js";
@@ -137,8 +137,8 @@ describe("removeStaleTemporaryFiles", () => {
       writeFileSync(join(dir, name), "", { mode: 0o600 });
       utimesSync(join(dir, name), NOW_MS / 1_000, NOW_MS / 1_000 - ageS);
     }
-    removeLeftovers(dir, NOW_MS);
-    removeLeftovers(join(dir, "missing"), NOW_MS);
+    removeStaleTemporaryFiles(dir, NOW_MS);
+    removeStaleTemporaryFiles(join(dir, "missing"), NOW_MS);
     expect(readdirSync(dir).sort()).toEqual(["identity.pem", "notes.tmp", "pins.json.0123456789ab.tmp"]);
   });
 });
@@ -146,7 +146,7 @@ describe("removeStaleTemporaryFiles", () => {
 describe("makeStateDir", () => {
   test("throws with advice if a file is in the way", () => {
     writeFileSync(join(dir, "file"), "");
-    expect(stateErrorOf(() => makeStateFolder(join(dir, "file", "state")))).toMatchObject({ code: "unwritable" });
+    expect(stateErrorOf(() => makeStateDir(join(dir, "file", "state")))).toMatchObject({ code: "unwritable" });
   });
 });
 

@@ -6,10 +6,10 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { jest } from "@jest/globals";
 import { ReachHistory } from "../../../../src/sidecar/probe/links/reach-history.js";
 import {
-  AskedProbes,
-  type AskedEvent,
-  type ProbeOrder,
-  type ScanOrder,
+  OnDemandProbes,
+  type OnDemandEvent,
+  type OnDemandProbeRequest,
+  type OnDemandScanRequest,
 } from "../../../../src/sidecar/probe/asked-probes.js";
 import { peerAddress, ProbingNode } from "../../../harness/probing-node.js";
 import { ProberBench } from "../../../harness/prober-bench.js";
@@ -25,7 +25,7 @@ const AGENT = {
       status: "alive" as const,
     })),
 };
-const ORDER: ProbeOrder = {
+const ORDER: OnDemandProbeRequest = {
   host: "",
   port: 0,
   count: 3,
@@ -44,7 +44,7 @@ async function inLargeCluster() {
   if (unknownNode === undefined) throw new Error("every node is known");
   const pinged: string[] = [];
   let end = (): void => {};
-  const asked = new AskedProbes({
+  const asked = new OnDemandProbes({
     consul: AGENT,
     // The node's clock advances while the run waits for a record.
     clock: { monoMs: () => performance.now(), sleep: async () => node.pass(1_000) },
@@ -77,8 +77,8 @@ async function inLargeCluster() {
       },
     },
   });
-  const run = async (order: Partial<ProbeOrder & ScanOrder>) => {
-    const events: AskedEvent[] = [];
+  const run = async (order: Partial<OnDemandProbeRequest & OnDemandScanRequest>) => {
+    const events: OnDemandEvent[] = [];
     await asked.run({ ...ORDER, ...order }, (event) => events.push(event), new AbortController().signal);
     return events;
   };
@@ -107,13 +107,13 @@ describe("OnDemandProbes", () => {
 
   test("reads the record of an unknown sender that is a cluster node", async () => {
     const { node, unknownNode, asked } = await inLargeCluster();
-    await asked.called([unknownNode.address, "198.51.100.7"]);
+    await asked.onUnknownSenders([unknownNode.address, "198.51.100.7"]);
     await node.pass(3_000);
     expect(node.known.map(({ name }) => name)).toContain(unknownNode.name);
     await node.stop();
   });
 
-  test.each<[string, Partial<ProbeOrder>]>([
+  test.each<[string, Partial<OnDemandProbeRequest>]>([
     ["too many probes", { count: 301 }],
     ["an endless run", { count: 0 }],
     ["too short an interval", { intervalMs: 99 }],
@@ -226,9 +226,9 @@ describe("admitReader", () => {
   test("admits loopback callers and certificate holders, and requires the token from others", async () => {
     const guard = someGuard();
     const nothing = { identities: [] };
-    for (const address of ["127.0.0.1", "::ffff:127.0.0.1", "::1"]) await guard.admitReader(nothing, address);
-    await guard.admitReader({ identities: ["node-2.example"] }, "192.0.2.9");
-    await guard.admitReader({ identities: [], authorization: BEARER.Authorization }, "192.0.2.9");
-    await expect(guard.admitReader(nothing, "192.0.2.9")).rejects.toMatchObject({ code: "unauthenticated" });
+    for (const address of ["127.0.0.1", "::ffff:127.0.0.1", "::1"]) await guard.admitLocal(nothing, address);
+    await guard.admitLocal({ identities: ["node-2.example"] }, "192.0.2.9");
+    await guard.admitLocal({ identities: [], authorization: BEARER.Authorization }, "192.0.2.9");
+    await expect(guard.admitLocal(nothing, "192.0.2.9")).rejects.toMatchObject({ code: "unauthenticated" });
   });
 });

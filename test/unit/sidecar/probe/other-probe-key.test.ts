@@ -15,9 +15,9 @@ describe("ProbeTelemetry", () => {
       logger: logger as never,
       sharesKey,
     });
-    telemetry.reported(undefined, [], { answered: 9, dropped: { "bad-hmac": 0, replay: 3 } });
+    telemetry.onReport(undefined, [], { answered: 9, dropped: { "bad-hmac": 0, replay: 3 } });
     expect(logged).toEqual([]);
-    for (const count of [4, 8]) telemetry.reported(undefined, [], { answered: 9, dropped: { "bad-hmac": count } });
+    for (const count of [4, 8]) telemetry.onReport(undefined, [], { answered: 9, dropped: { "bad-hmac": count } });
     expect(logged).toHaveLength(lines);
     for (const line of logged) expect(line).toContain("--probe-key-file must have the same content on all hosts");
   });

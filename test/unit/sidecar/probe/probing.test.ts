@@ -12,7 +12,7 @@ afterEach(() => node.stop());
 async function started(peers: number): Promise<ProbingNode> {
   node = new ProbingNode(peers);
   await node.pass(60_000);
-  expect(node.probing.headline()).toMatchObject({ peersProbed: peers, peersAnswering: peers, lossRatio: 0 });
+  expect(node.probing.summary()).toMatchObject({ peersProbed: peers, peersAnswering: peers, lossRatio: 0 });
   return node;
 }
 const kill = (...dead: number[]) => dead.forEach((n) => node.unreachable.add(peerAddress(n)));
@@ -29,12 +29,12 @@ describe("Probing", () => {
     for (let second = 0; second < 60; second += 1) {
       if (second === 12) node.consulSays((n) => !dead.includes(n));
       await node.pass(1_000);
-      expect(node.probing.headline()).toMatchObject(GOOD_SUMMARY);
+      expect(node.probing.summary()).toMatchObject(GOOD_SUMMARY);
     }
-    expect(node.probing.headline()).toMatchObject({ peersProbed: peers - dead.length });
+    expect(node.probing.summary()).toMatchObject({ peersProbed: peers - dead.length });
   });
 
-  const probed = () => node.probing.halves().filter(({ sent }) => sent > 0);
+  const probed = () => node.probing.linkReports().filter(({ sent }) => sent > 0);
   const faults = () => probed().flatMap(({ peer, faults: all = [] }) => all.map(({ what }) => `${peer} ${what}`));
 
   test.each([
@@ -73,21 +73,21 @@ describe("Probing", () => {
     kill(1, 2, 3);
     for (let second = 0; second < 30; second += 1) {
       await node.pass(1_000);
-      expect(node.probing.headline()).toMatchObject(GOOD_SUMMARY);
+      expect(node.probing.summary()).toMatchObject(GOOD_SUMMARY);
     }
     await node.pass(10_000);
-    expect(node.probing.headline()).toEqual({ peersProbed: 4, peersAnswering: 1 });
+    expect(node.probing.summary()).toEqual({ peersProbed: 4, peersAnswering: 1 });
     node.consulSays((n) => n === 4);
     await node.pass(6_000);
-    expect(node.probing.headline()).toMatchObject(GOOD_SUMMARY);
+    expect(node.probing.summary()).toMatchObject(GOOD_SUMMARY);
     await node.pass(60_000);
-    expect(node.probing.headline()).toMatchObject(GOOD_SUMMARY);
+    expect(node.probing.summary()).toMatchObject(GOOD_SUMMARY);
   });
 
   test("observes unlinked peers in rotation, and computes the summary from its links only", async () => {
     node = new ProbingNode(20, 8);
     await node.pass(300_000);
-    const halves = node.probing.halves();
+    const halves = node.probing.linkReports();
     const linked = halves.filter(({ sent }) => sent > 0).map(({ peer }) => peer);
     expect(linked).toHaveLength(8);
     const others = node.known
@@ -102,10 +102,10 @@ describe("Probing", () => {
         .map(({ peer }) => peer)
         .sort(),
     ).toEqual(others.filter((name) => Number(name.slice(5)) % 2 === 0));
-    expect(node.probing.headline()).toMatchObject({ ...GOOD_SUMMARY, peersProbed: 8 });
+    expect(node.probing.summary()).toMatchObject({ ...GOOD_SUMMARY, peersProbed: 8 });
     kill(...others.map((name) => Number(name.slice(5))));
     await node.pass(30_000);
-    expect(node.probing.headline()).toMatchObject({ ...GOOD_SUMMARY, peersProbed: 8 });
+    expect(node.probing.summary()).toMatchObject({ ...GOOD_SUMMARY, peersProbed: 8 });
   });
 
   test("signs its saved observations after a restart, until its links are old enough to be compared", async () => {
@@ -127,23 +127,23 @@ describe("Probing", () => {
     kill(1, 2, 3, 4);
     const cutOff = { peersProbed: 4, peersAnswering: 0, lossRatio: 1 };
     await node.pass(6_000);
-    expect(node.probing.headline()).toEqual(cutOff);
+    expect(node.probing.summary()).toEqual(cutOff);
     // The node's Consul agent is cut off too, and reports all other nodes as dead.
     node.consulSays(() => false);
     for (let second = 0; second < 100; second += 5) {
       await node.pass(5_000);
-      expect(node.probing.headline()).toEqual(cutOff);
+      expect(node.probing.summary()).toEqual(cutOff);
     }
     node.unreachable.clear();
     await node.pass(40_000);
-    expect(node.probing.headline()).toMatchObject({ ...GOOD_SUMMARY, peersAnswering: 4 });
+    expect(node.probing.summary()).toMatchObject({ ...GOOD_SUMMARY, peersAnswering: 4 });
   });
 
   test("reports no values if its only peer dies, since either of the two may be at fault", async () => {
     await started(1);
     kill(1);
     await node.pass(45_000);
-    expect(node.probing.headline()).toEqual({ peersProbed: 1, peersAnswering: 0 });
+    expect(node.probing.summary()).toEqual({ peersProbed: 1, peersAnswering: 0 });
   });
 
   test("counts the node's own outage as loss, but not a peer's", async () => {
@@ -152,13 +152,13 @@ describe("Probing", () => {
     await node.pass(10_000);
     node.unreachable.clear();
     await node.pass(5_000);
-    expect(node.probing.headline()).toMatchObject({ ...GOOD_SUMMARY, peersAnswering: 3 });
+    expect(node.probing.summary()).toMatchObject({ ...GOOD_SUMMARY, peersAnswering: 3 });
     await node.pass(30_000);
     kill(1, 2, 3);
     await node.pass(10_000);
     node.unreachable.clear();
     await node.pass(5_000);
-    expect(node.probing.headline()?.lossRatio).toBeGreaterThan(0.15);
+    expect(node.probing.summary()?.lossRatio).toBeGreaterThan(0.15);
   });
 
   test("keeps probing and counting a peer whose Consul agent is down", async () => {
@@ -166,7 +166,7 @@ describe("Probing", () => {
     node.consulSays((n) => n !== 1);
     await node.pass(75_000);
     expect(node.known.map(({ name }) => name).sort()).toEqual(["node-1", "node-2", "node-3"]);
-    expect(node.probing.headline()).toMatchObject({ ...GOOD_SUMMARY, peersProbed: 3, peersAnswering: 3 });
+    expect(node.probing.summary()).toMatchObject({ ...GOOD_SUMMARY, peersProbed: 3, peersAnswering: 3 });
     expect(node.probing.reach().size).toBe(3);
   });
 
@@ -178,7 +178,7 @@ describe("Probing", () => {
     await node.pass(8_000);
     const silent = [...node.probing.reach().values()].filter(({ silentSinceMs }) => silentSinceMs !== undefined);
     expect([node.probing.reach().size, silent.length]).toEqual([3, 1]);
-    expect(node.probing.headline()).toMatchObject(GOOD_SUMMARY);
+    expect(node.probing.summary()).toMatchObject(GOOD_SUMMARY);
   });
 
   test("keeps probing a dead peer, and links it again when it replies although Consul still reports it dead", async () => {
@@ -189,16 +189,16 @@ describe("Probing", () => {
     node.consulSays((n) => n !== 1);
     await node.pass(200_000);
     expect([node.probing.reach().size, silent()]).toEqual([3, 1]);
-    expect(node.probing.headline()).toMatchObject({ ...GOOD_SUMMARY, peersProbed: 2, peersAnswering: 2 });
+    expect(node.probing.summary()).toMatchObject({ ...GOOD_SUMMARY, peersProbed: 2, peersAnswering: 2 });
     node.unreachable.clear();
     await node.pass(75_000);
     expect([node.probing.reach().size, silent()]).toEqual([3, 0]);
-    expect(node.probing.headline()).toMatchObject({ ...GOOD_SUMMARY, peersProbed: 3, peersAnswering: 3 });
+    expect(node.probing.summary()).toMatchObject({ ...GOOD_SUMMARY, peersProbed: 3, peersAnswering: 3 });
   });
 
   test("signs a fault with its start and end, and keeps it across a restart", async () => {
     await started(3);
-    const signed = () => node.probing.halves().map(({ peer, faults }) => [peer, faults]);
+    const signed = () => node.probing.linkReports().map(({ peer, faults }) => [peer, faults]);
     const well = [1, 2, 3].map((n) => [`node-${String(n)}`, []]);
     expect(signed()).toEqual(well);
     kill(1);
@@ -236,17 +236,17 @@ describe("Probing", () => {
     await started(3);
     for (let ms = 0; ms < 40_000; ms += stopMs + runMs) {
       await node.standStill(stopMs);
-      if (ms > 15_000 || stopMs > 6_000) expect(node.probing.headline()).toEqual({ peersProbed: 3, peersAnswering: 3 });
+      if (ms > 15_000 || stopMs > 6_000) expect(node.probing.summary()).toEqual({ peersProbed: 3, peersAnswering: 3 });
       if (runMs < 60_000) await node.pass(runMs);
     }
     await node.pass(100_000);
-    expect(node.probing.headline()).toMatchObject(GOOD_SUMMARY);
+    expect(node.probing.summary()).toMatchObject(GOOD_SUMMARY);
   });
 
   test("ignores a stall of less than a tenth of a minute", async () => {
     await started(3);
     await node.standStill(5_000);
-    expect(node.probing.headline()).toMatchObject(GOOD_SUMMARY);
+    expect(node.probing.summary()).toMatchObject(GOOD_SUMMARY);
   });
 
   test.each([3, -3])(

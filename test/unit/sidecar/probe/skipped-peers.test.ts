@@ -17,7 +17,7 @@ describe("SkippedPeers", () => {
     const skippedPeers = new SkippedPeers(leftOut, (id) => `node-${id}`);
     const takeReport = async (): Promise<void> => {
       await own.nextReport();
-      skippedPeers.reported(own.lastReport?.skipped);
+      skippedPeers.update(own.lastReport?.skipped);
     };
     try {
       const [[ownPort], [otherPort]] = [await own.prober.start(), await other.prober.start()];

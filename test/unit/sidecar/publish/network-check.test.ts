@@ -1,7 +1,7 @@
 import type { LinkIssue } from "../../../../src/beacon/diagnosis/link-issue.js";
 import { networkLabels } from "../../../../src/beacon/records/consul-documents.js";
 import type { Beacon, NodeState } from "../../../../src/beacon/records/record.js";
-import { digestKey, digestsIn, faultsKey, peerId } from "../../../../src/beacon/records/record-digest.js";
+import { digestKey, parseDigests, faultsKey, peerId } from "../../../../src/beacon/records/record-digest.js";
 import { networkCheck } from "../../../../src/sidecar/publish/network-check.js";
 import type { OwnNetwork } from "../../../../src/sidecar/view/own-diagnosis.js";
 import { identity, verifiedState } from "../../../harness/records.js";
@@ -64,8 +64,8 @@ describe("faultsKey", () => {
       { peer: "c", faults: [{ what: "loss", sinceMs: 1, untilMs: 2 }] },
     ];
     const key = faultsKey({ ...state.record, links } as unknown as NodeState) ?? "";
-    const digest = digestsIn([digestKey(state)]).get("a");
-    expect(digestsIn([key, digestKey(state)]).get("a")).toEqual({ ...digest, faults: [peerId("b")] });
+    const digest = parseDigests([digestKey(state)]).get("a");
+    expect(parseDigests([key, digestKey(state)]).get("a")).toEqual({ ...digest, faults: [peerId("b")] });
     expect(faultsKey(state.record)).toBeUndefined();
   });
 });

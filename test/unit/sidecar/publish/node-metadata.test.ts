@@ -2,7 +2,7 @@ import type { Beacon } from "../../../../src/beacon/records/record.js";
 import { Backoff } from "../../../../src/runtime/backoff.js";
 import type { NetworkState } from "../../../../src/beacon/records/consul-documents.js";
 import type { OwnNetwork } from "../../../../src/sidecar/view/own-diagnosis.js";
-import { metaOf, NodeMetadata } from "../../../../src/sidecar/publish/node-metadata.js";
+import { toNodeMeta, NodeMetadata } from "../../../../src/sidecar/publish/node-metadata.js";
 import type { SignedRecords } from "../../../../src/sidecar/self/self.js";
 import type { NodeMeta } from "../../../../src/agents/nomad/api.js";
 
@@ -88,7 +88,7 @@ describe("NodeMetadata", () => {
     expect((await offerEach([{ ...BEACON, latency: { us: 1_234, source: "estimated" } }])).written).toEqual([
       [0, "n1", { ...values, "unique.ibrl.latency_ms": null }],
     ]);
-    expect(metaOf(undefined)).toEqual(ALL_GONE);
+    expect(toNodeMeta(undefined)).toEqual(ALL_GONE);
   });
 
   test("writes after 10 s outside the deadband, at the publish interval, and at once for a new price", async () => {

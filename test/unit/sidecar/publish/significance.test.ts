@@ -1,5 +1,5 @@
 import type { LinkFault } from "../../../../src/beacon/records/record.js";
-import { beaconChangeDetector, stateMoved } from "../../../../src/sidecar/publish/significance.js";
+import { beaconChangeDetector, hasStateChanged } from "../../../../src/sidecar/publish/significance.js";
 import { beacon, NOW_MS, state, workload } from "../../../harness/records.js";
 
 const at = (us: number) => beacon({ latency: { us, source: "measured" } });
@@ -56,12 +56,14 @@ describe("hasStateChanged", () => {
     const measured = state({ links: [{ ...half, rtt, received: 1 }] });
     const slower = state({ links: [{ ...half, rtt: { ...rtt, p99Us: 900_000 }, received: 1 }] });
     const comparable = state({ links: [{ ...half, rtt, received: 1, outgoing: exchanges }] });
-    expect(stateMoved(none, begun, 0)).toBe(true);
-    expect(stateMoved(begun, measured, 0)).toBe(true);
-    expect(stateMoved(measured, slower, 0)).toBe(false);
-    expect(stateMoved(slower, comparable, 0)).toBe(true);
+    expect(hasStateChanged(none, begun, 0)).toBe(true);
+    expect(hasStateChanged(begun, measured, 0)).toBe(true);
+    expect(hasStateChanged(measured, slower, 0)).toBe(false);
+    expect(hasStateChanged(slower, comparable, 0)).toBe(true);
     const anew = { ...exchanges, session: 2 };
-    expect(stateMoved(comparable, state({ links: [{ ...half, rtt, received: 1, outgoing: anew }] }), 0)).toBe(true);
+    expect(hasStateChanged(comparable, state({ links: [{ ...half, rtt, received: 1, outgoing: anew }] }), 0)).toBe(
+      true,
+    );
     const links = Array.from({ length: 9 }, (_, i) => ({
       ...half,
       peer: `peer-${String(i)}`,
@@ -70,13 +72,13 @@ describe("hasStateChanged", () => {
       received: 1,
       outgoing: exchanges,
     }));
-    expect(stateMoved(state({ links: links.slice(0, 7) }), state({ links: links.slice(0, 8) }), 0)).toBe(true);
+    expect(hasStateChanged(state({ links: links.slice(0, 7) }), state({ links: links.slice(0, 8) }), 0)).toBe(true);
     // The node has all its links, so a further one waits until the last record is a minute old.
     const full = state({ links: links.slice(0, 8) });
     const later = (ms: number) => state({ links: links.slice(1), issuedAtMs: full.issuedAtMs + ms });
-    expect(stateMoved(full, later(59_000), 0)).toBe(false);
-    expect(stateMoved(full, later(60_000), 0)).toBe(true);
-    expect(stateMoved(full, { ...full, issuedAtMs: full.issuedAtMs + 60_000 }, 0)).toBe(false);
+    expect(hasStateChanged(full, later(59_000), 0)).toBe(false);
+    expect(hasStateChanged(full, later(60_000), 0)).toBe(true);
+    expect(hasStateChanged(full, { ...full, issuedAtMs: full.issuedAtMs + 60_000 }, 0)).toBe(false);
   });
 
   test("reports a link fault that begins or ends, but not one that worsens or whose link is dropped", () => {
@@ -97,12 +99,12 @@ describe("hasStateChanged", () => {
       state({ links: links.map((half, i) => (i === 3 ? { ...half, faults } : half)) });
     const loss: LinkFault = { what: "loss", sinceMs: 5, lossRatio: 0.1 };
     const good = withFaults();
-    expect(stateMoved(good, withFaults(loss), 0)).toBe(true);
-    expect(stateMoved(withFaults(loss), withFaults({ ...loss, lossRatio: 0.9 }), 0)).toBe(false);
-    expect(stateMoved(withFaults(loss), withFaults({ what: "no-answer", sinceMs: 9 }, loss), 0)).toBe(true);
-    expect(stateMoved(withFaults(loss), withFaults({ ...loss, untilMs: 10 }), 0)).toBe(true);
-    expect(stateMoved(good, withFaults({ ...loss, untilMs: 10 }), 0)).toBe(false);
-    expect(stateMoved(withFaults(loss), state({ links: links.slice(4) }), 0)).toBe(false);
+    expect(hasStateChanged(good, withFaults(loss), 0)).toBe(true);
+    expect(hasStateChanged(withFaults(loss), withFaults({ ...loss, lossRatio: 0.9 }), 0)).toBe(false);
+    expect(hasStateChanged(withFaults(loss), withFaults({ what: "no-answer", sinceMs: 9 }, loss), 0)).toBe(true);
+    expect(hasStateChanged(withFaults(loss), withFaults({ ...loss, untilMs: 10 }), 0)).toBe(true);
+    expect(hasStateChanged(good, withFaults({ ...loss, untilMs: 10 }), 0)).toBe(false);
+    expect(hasStateChanged(withFaults(loss), state({ links: links.slice(4) }), 0)).toBe(false);
   });
 });
 
@@ -115,7 +117,7 @@ describe("beaconChangeDetector and hasStateChanged", () => {
       [-100_000, false],
     ] as const) {
       const issuedAtMs = NOW_MS + aheadMs;
-      expect(stateMoved(state({ issuedAtMs }), state(), 0)).toBe(isReplaced);
+      expect(hasStateChanged(state({ issuedAtMs }), state(), 0)).toBe(isReplaced);
       expect(beaconChangeDetector()(beacon({ issuedAtMs }), beacon(), 0)).toBe(isReplaced);
     }
   });
@@ -125,7 +127,7 @@ describe("beaconChangeDetector and hasStateChanged", () => {
     expect(moved(beacon(), beacon({ priceMicroUsdPerGb: 10_001 }), 0)).toBe(true);
     expect(moved(beacon(), beacon({ capabilities: ["vm"] }), 0)).toBe(true);
     expect(moved(beacon(), beacon({ bandwidthPromisedKbit: 1 }), 0)).toBe(true);
-    expect(stateMoved(state(), state({ workloads: [workload(1)] }), 0)).toBe(true);
+    expect(hasStateChanged(state(), state({ workloads: [workload(1)] }), 0)).toBe(true);
     const proof = {
       hash: "ab".repeat(32),
       signature: "cd".repeat(64),
@@ -133,9 +135,9 @@ describe("beaconChangeDetector and hasStateChanged", () => {
       driver: "exec",
       totals: { watchedMs: 1, gapMs: 0, restarts: 0 },
     };
-    expect(stateMoved(state({ workloads: [workload(1)] }), state({ workloads: [{ ...workload(1), proof }] }), 0)).toBe(
-      false,
-    );
-    expect(stateMoved(state(), state({ epoch: 13, sequence: 1 }), 0)).toBe(false);
+    expect(
+      hasStateChanged(state({ workloads: [workload(1)] }), state({ workloads: [{ ...workload(1), proof }] }), 0),
+    ).toBe(false);
+    expect(hasStateChanged(state(), state({ epoch: 13, sequence: 1 }), 0)).toBe(false);
   });
 });

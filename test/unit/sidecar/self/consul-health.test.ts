@@ -3,7 +3,7 @@ import {
   type AgentSelf,
   ConsulError,
   type ConsulErrorCode,
-  type Read,
+  type ReadResult,
   type ServiceInstance,
 } from "../../../../src/agents/consul/api.js";
 import { every } from "../../../../src/runtime/loops.js";
@@ -26,14 +26,14 @@ function fixture() {
   const agent = {
     hangs: false,
     self: async () => SELF,
-    leader: { knownLeader: true, lastContactMs: 0 } as Partial<Read<unknown>> | ConsulError,
+    leader: { knownLeader: true, lastContactMs: 0 } as Partial<ReadResult<unknown>> | ConsulError,
   };
   const consul = {
     self: () => agent.self(),
     serviceInstances: async () => {
       if (agent.hangs) return new Promise<never>(() => {});
       if (agent.leader instanceof ConsulError) throw agent.leader;
-      return { value: [], index: "1", ...agent.leader } as unknown as Read<ServiceInstance[]>;
+      return { value: [], index: "1", ...agent.leader } as unknown as ReadResult<ServiceInstance[]>;
     },
   };
   const log = (fields: object, message: string) =>
@@ -55,8 +55,8 @@ describe("ConsulHealth", () => {
     const { sources, looks } = fixture();
     expect(sources.state).toBe("connecting");
     expect(sources.isCatalogCurrent).toBe(false);
-    expect(await sources.look(never)).toBe(SELF);
-    expect([sources.silent(), sources.isCatalogCurrent, sources.state, looks]).toEqual([
+    expect(await sources.poll(never)).toBe(SELF);
+    expect([sources.outages(), sources.isCatalogCurrent, sources.state, looks]).toEqual([
       [],
       true,
       "connected",
@@ -70,11 +70,11 @@ describe("ConsulHealth", () => {
     ["an agent that says so", new ConsulError("no-leader", "health.service", "No cluster leader")],
   ])("%s: reports a server outage since the last success, and a stale catalog", async (_, leader) => {
     const { sources, agent, clock, looks } = fixture();
-    await sources.look(never);
+    await sources.poll(never);
     agent.leader = leader;
     clock.ms = 120_000;
-    await sources.look(never);
-    expect(sources.silent()).toMatchObject([
+    await sources.poll(never);
+    expect(sources.outages()).toMatchObject([
       { source: "consul-servers", reason: "no-leader", sinceMs: STARTED_AT_MS, forMs: 120_000 },
     ]);
     expect([sources.isCatalogCurrent, sources.state, looks.at(-1)]).toEqual([false, "connected", [false, 120_000]]);
@@ -82,42 +82,42 @@ describe("ConsulHealth", () => {
 
   test("blames the missing leader, not the agent, if only /v1/agent/self hangs", async () => {
     const { sources, agent, clock, failing } = fixture();
-    await sources.look(never);
+    await sources.poll(never);
     clock.ms = 60_000;
     agent.leader = { knownLeader: false };
     agent.self = () => failing(fault("timeout"));
-    await sources.look(never);
-    expect(sources.silent()).toMatchObject([{ source: "consul-servers", reason: "no-leader", forMs: 60_000 }]);
+    await sources.poll(never);
+    expect(sources.outages()).toMatchObject([{ source: "consul-servers", reason: "no-leader", forMs: 60_000 }]);
     // The agent is not blamed while that request is pending either.
     agent.self = () => new Promise(() => {});
-    void sources.look(never);
+    void sources.poll(never);
     await new Promise(setImmediate);
     clock.ms += 3_000;
-    expect(sources.silent()).toMatchObject([{ source: "consul-servers", reason: "no-leader" }]);
+    expect(sources.outages()).toMatchObject([{ source: "consul-servers", reason: "no-leader" }]);
   });
 
   test("reports only the agent if it does not respond", async () => {
     const { sources, agent, clock, failing } = fixture();
-    await sources.look(never);
+    await sources.poll(never);
     clock.ms = 60_000;
     agent.self = () => failing(fault("timeout"));
     agent.leader = fault("timeout");
-    await sources.look(never);
+    await sources.poll(never);
     sources.reportRead("catalog", fault("timeout"));
-    expect(sources.silent()).toMatchObject([{ source: "consul-agent", reason: "no-answer", forMs: 60_000 }]);
+    expect(sources.outages()).toMatchObject([{ source: "consul-agent", reason: "no-answer", forMs: 60_000 }]);
     expect([sources.isCatalogCurrent, sources.state]).toEqual([false, "unreachable"]);
   });
 
   test("reports an overdue request as an outage before it times out", async () => {
     const { sources, agent, clock } = fixture();
-    await sources.look(never);
+    await sources.poll(never);
     clock.ms = 10_000;
     agent.hangs = true;
     agent.self = () => new Promise(() => {});
-    void sources.look(never);
-    expect(sources.silent()).toEqual([]);
+    void sources.poll(never);
+    expect(sources.outages()).toEqual([]);
     clock.ms += 2_000;
-    expect(sources.silent()).toMatchObject([{ source: "consul-agent", reason: "no-answer", forMs: 12_000 }]);
+    expect(sources.outages()).toMatchObject([{ source: "consul-agent", reason: "no-answer", forMs: 12_000 }]);
   });
 
   test("reports a deleted token as a refusal, not as an unreachable agent", async () => {
@@ -125,37 +125,37 @@ describe("ConsulHealth", () => {
     const refusal = fault("permission", "agent.self: Consul does not know the ACL token");
     agent.self = () => failing(refusal);
     agent.leader = refusal;
-    await sources.look(never);
-    expect(sources.silent()).toMatchObject([{ source: "consul-servers", reason: "refused", detail: refusal.message }]);
+    await sources.poll(never);
+    expect(sources.outages()).toMatchObject([{ source: "consul-servers", reason: "refused", detail: refusal.message }]);
     expect([sources.isCatalogCurrent, sources.state, sources.refused]).toEqual([false, "connected", true]);
     clock.ms = 60_000;
-    await sources.look(never);
-    expect(sources.silent()).toMatchObject([{ sinceMs: STARTED_AT_MS, forMs: 60_000 }]);
+    await sources.poll(never);
+    expect(sources.outages()).toMatchObject([{ sinceMs: STARTED_AT_MS, forMs: 60_000 }]);
   });
 
   test("keeps the catalog current without agent:read, but not without permission to read it", async () => {
     const { sources, agent, failing } = fixture();
     agent.self = () => failing(fault("permission"));
-    await sources.look(never);
+    await sources.poll(never);
     expect(sources.isCatalogCurrent).toBe(true);
     // The token loses its policy. The agent's refusal must not hide the catalog's.
     sources.reportRead("catalog", fault("permission", "health.service: the ACL token lacks node:read"));
-    await sources.look(never);
-    expect([sources.silent().map(({ source }) => source), sources.isCatalogCurrent]).toEqual([
+    await sources.poll(never);
+    expect([sources.outages().map(({ source }) => source), sources.isCatalogCurrent]).toEqual([
       ["consul-catalog"],
       false,
     ]);
     agent.self = async () => SELF;
-    await sources.look(never);
-    expect(sources.silent()).toMatchObject([{ source: "consul-catalog", reason: "refused" }]);
+    await sources.poll(never);
+    expect(sources.outages()).toMatchObject([{ source: "consul-catalog", reason: "refused" }]);
     expect(sources.isCatalogCurrent).toBe(false);
   });
 
   test("keeps the catalog current if only the read for a listing fails", async () => {
     const { sources } = fixture();
-    await sources.look(never);
+    await sources.poll(never);
     sources.reportRead("list", fault("timeout"));
-    expect([sources.silent().map(({ source }) => source), sources.isCatalogCurrent]).toEqual([
+    expect([sources.outages().map(({ source }) => source), sources.isCatalogCurrent]).toEqual([
       ["consul-catalog"],
       true,
     ]);
@@ -163,7 +163,7 @@ describe("ConsulHealth", () => {
 
   test("logs two lines for an hour without a leader, and recovers at the first poll after it", async () => {
     const { sources, agent, clock, lines } = fixture();
-    await sources.look(never);
+    await sources.poll(never);
     const planes = ["publishing kv", "publishing service", "usage statements"].map((name) => sources.health(name));
     for (const plane of planes) plane.up();
     lines.length = 0;
@@ -185,12 +185,12 @@ describe("ConsulHealth", () => {
     await every(
       clock,
       () => sources.pollIntervalMs,
-      () => sources.look(never),
+      () => sources.poll(never),
     )(ending.signal);
     expect(looks).toBeGreaterThan(3_000);
     agent.leader = { knownLeader: true };
-    await sources.look(never);
+    await sources.poll(never);
     expect(lines).toEqual(["consul leader: Dependency is down", "consul leader: Dependency is up"]);
-    expect(sources.silent()).toEqual([]);
+    expect(sources.outages()).toEqual([]);
   });
 });

@@ -69,8 +69,8 @@ function fixture() {
       get isCatalogCurrent() {
         return state.knowsNodes;
       },
-      look: async () => undefined,
-      silent: (): DependencyOutage[] => [],
+      poll: async () => undefined,
+      outages: (): DependencyOutage[] => [],
     },
     reach: () => reach,
     signal: new AbortController().signal,

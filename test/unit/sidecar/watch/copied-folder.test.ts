@@ -2,7 +2,7 @@
  * A state directory that came with a machine image must be detected, but a renamed node must not be taken for a copy.
  */
 import { rotationKey, stateDocument, stateKey } from "../../../../src/beacon/records/consul-documents.js";
-import { digestsIn, digestKey } from "../../../../src/beacon/records/record-digest.js";
+import { parseDigests, digestKey } from "../../../../src/beacon/records/record-digest.js";
 import { type Rotation, rotationDocument } from "../../../../src/beacon/records/rotation.js";
 import type { Identity } from "../../../../src/sidecar/disk/identity.js";
 import { OwnProblems } from "../../../../src/sidecar/self/own-problems.js";
@@ -40,7 +40,7 @@ async function findOriginal(
         created,
       } as Identity,
     },
-    peerRecords: { list: async () => {}, nodes: digestsIn([digestKey(state)]), isAlive: () => isAlive },
+    peerRecords: { list: async () => {}, nodes: parseDigests([digestKey(state)]), isAlive: () => isAlive },
   });
   const found = (await folder.findOriginal(signal))?.record.node;
   expect(problems.has("copied")).toBe(found !== undefined);

@@ -6,7 +6,7 @@ import {
   stateKey,
 } from "../../../../src/beacon/records/consul-documents.js";
 import { digestKey } from "../../../../src/beacon/records/record-digest.js";
-import { MOST_HOSTS, removeDeadRecords } from "../../../../src/sidecar/watch/dead-records.js";
+import { MAX_NODES_PER_CLEANUP, removeDeadRecords } from "../../../../src/sidecar/watch/dead-records.js";
 import { StateStore } from "../../../../src/sidecar/watch/state-store.js";
 import { KvStore } from "../../../harness/kv-store.js";
 import { identity, NOW_MS, verifiedState } from "../../../harness/records.js";
@@ -48,7 +48,7 @@ describe("removeDeadRecords", () => {
 
   test("deletes at most a hundred nodes per call", async () => {
     const kv = new KvStore();
-    for (let i = 0; i < MOST_HOSTS + 3; i += 1) await storeExpiredNode(kv, `dead-${String(i)}`, 8);
+    for (let i = 0; i < MAX_NODES_PER_CLEANUP + 3; i += 1) await storeExpiredNode(kv, `dead-${String(i)}`, 8);
     expect((await remove(kv, [])).length).toBe(100);
     expect((await remove(kv, [])).length).toBe(3);
   });

@@ -1,9 +1,9 @@
 /** These tests follow the value of a node's `known` key from KV to a client's listing. */
 import { viewOf } from "../../../../src/api/client/view-of.js";
 import { messageOf } from "../../../../src/api/messages/contract.js";
-import { knownKey } from "../../../../src/beacon/records/consul-documents.js";
+import { acknowledgementKey } from "../../../../src/beacon/records/consul-documents.js";
 import { NO_DATE } from "../../../../src/beacon/trust/node-view.js";
-import { warnings } from "../../../../src/cli/views/nodes/silence.js";
+import { nodeWarnings } from "../../../../src/cli/views/nodes/silence.js";
 import { cluster } from "../../../../src/proto/messages.js";
 import { systemClock } from "../../../../src/runtime/clock.js";
 import { StateWriter } from "../../../../src/sidecar/publish/state-writer.js";
@@ -16,7 +16,7 @@ async function readTwice(value: string) {
   const [kv, state, reported] = [new KvStore(), verifiedState(), new Array<string>()];
   const { node } = state.record;
   await new StateWriter(kv).write(state);
-  await kv.kvPut(knownKey(node), value);
+  await kv.kvPut(acknowledgementKey(node), value);
   const clock = { ...systemClock, nowMs: () => NOW_MS };
   const states = new StateStore(kv, clock, { onUndated: (key) => reported.push(key) });
   await states.read("dc1");
@@ -36,7 +36,10 @@ describe("StateStore with a `known` key", () => {
   test.each(["tomorrow", "05.01.2027", "5/1/2027", "ticket 12", "2027-13-01", "1799107200", ""])(
     "reports once that %j is not a date",
     async (value) => {
-      expect(await readTwice(value)).toEqual({ untilMs: NO_DATE, reported: [knownKey(verifiedState().record.node)] });
+      expect(await readTwice(value)).toEqual({
+        untilMs: NO_DATE,
+        reported: [acknowledgementKey(verifiedState().record.node)],
+      });
     },
   );
 });
@@ -47,7 +50,7 @@ describe("warnings", () => {
     const sent = NodeStateResponse.encode(messageOf(fullView({ name: "node-1", view: { knownUntilMs: NO_DATE } })));
     const view = viewOf(NodeStateResponse.decode(sent.finish()), NOW_MS);
     expect([view.trust, view.detail]).toEqual(["pinned", undefined]);
-    expect(warnings([view])).toEqual([
+    expect(nodeWarnings([view])).toEqual([
       'warning: node-1: its "known" key in Consul KV has no effect: the value must be a date as YYYY-MM-DD',
     ]);
   });

@@ -3,7 +3,7 @@ import { NODES_PREFIX, rotationKey, stateDocument, stateKey } from "../../../../
 import { rotationDocument } from "../../../../src/beacon/records/rotation.js";
 import { systemClock } from "../../../../src/runtime/clock.js";
 import { ConsulError } from "../../../../src/agents/consul/api.js";
-import { nodeFolders } from "../../../../src/agents/consul/complete-read.js";
+import { readNodePrefixes } from "../../../../src/agents/consul/complete-read.js";
 import { RotationReader } from "../../../../src/sidecar/watch/rotation-reader.js";
 import { StateStore } from "../../../../src/sidecar/watch/state-store.js";
 import { KvStore } from "../../../harness/kv-store.js";
@@ -55,7 +55,7 @@ describe("nodeFolders", () => {
   test("rejects on any other error, in the read of all nodes or of one", async () => {
     const down = new ConsulError("unreachable", "kv.list", "refused");
     const read = async (kvList: KvStore["kvList"]) => {
-      for await (const _ of nodeFolders(
+      for await (const _ of readNodePrefixes(
         {
           kvList,
           kvKeys: async () => ({

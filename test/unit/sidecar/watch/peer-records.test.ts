@@ -1,6 +1,6 @@
 import { NODES_PREFIX, pinKey, stateDocument, stateKey } from "../../../../src/beacon/records/consul-documents.js";
 import type { NodeState } from "../../../../src/beacon/records/record.js";
-import { digestKey, digestPrefix, digestsIn } from "../../../../src/beacon/records/record-digest.js";
+import { digestKey, digestPrefix, parseDigests } from "../../../../src/beacon/records/record-digest.js";
 import { formatPin, PinStore } from "../../../../src/beacon/trust/pins.js";
 import { ConsulError, type Member } from "../../../../src/agents/consul/api.js";
 import { DigestWriter } from "../../../../src/sidecar/publish/digest-writer.js";
@@ -264,7 +264,7 @@ describe("PeerRecords", () => {
 describe("digestsIn and DigestWriter", () => {
   test("parses a digest key and ignores other keys", () => {
     const state = verifiedState({ node: "n1", probe, draws: ["0011223344556677", "8899aabbccddeeff"] });
-    const digests = digestsIn([
+    const digests = parseDigests([
       digestKey(state),
       `${digestPrefix("n2")}junk`,
       stateKey("n3"),

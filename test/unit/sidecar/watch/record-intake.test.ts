@@ -1,7 +1,7 @@
 import { serviceMeta, stateDocument, stateKey } from "../../../../src/beacon/records/consul-documents.js";
 import { BEACON, signRecord } from "../../../../src/beacon/records/envelope.js";
 import { Registry } from "../../../../src/beacon/trust/registry.js";
-import { takeIn } from "../../../../src/sidecar/watch/catalog.js";
+import { ingestInstances } from "../../../../src/sidecar/watch/catalog.js";
 import { ibrl } from "../../../../src/proto/messages.js";
 import type { KvEntry, ServiceInstance } from "../../../../src/agents/consul/api.js";
 import { RecordIntake, type RecordOrigin } from "../../../../src/sidecar/watch/record-intake.js";
@@ -154,7 +154,7 @@ describe("RecordIntake", () => {
       const flipped = Uint8Array.from(verified.sealed);
       flipped[at] = (flipped[at] ?? 0) ^ 0x55;
       const carried = { ...serviceMeta(verified), "ibrl-beacon": Buffer.from(flipped).toString("base64") };
-      await takeIn([instance(verified.record.node, carried)], "dc1", registry, intake, NOW_MS);
+      await ingestInstances([instance(verified.record.node, carried)], "dc1", registry, intake, NOW_MS);
       expect(intake.accept(flipped, event)?.ok).toBe(false);
     }
     expect(registry.size).toBe(0);
@@ -163,7 +163,7 @@ describe("RecordIntake", () => {
   test("accepts the other instances if one is foreign or malformed", async () => {
     const { intake, registry } = reader();
     const verified = verifiedBeacon({ node: "good" }, identity(3));
-    await takeIn(
+    await ingestInstances(
       [
         instance("empty", {}),
         instance("foreign", { "ibrl-beacon": "x".repeat(512) }),

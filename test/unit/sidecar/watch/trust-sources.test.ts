@@ -14,13 +14,13 @@ import { formatPin, type Pin, PinStore } from "../../../../src/beacon/trust/pins
 import { AllowListWatch } from "../../../../src/sidecar/watch/allow-list-watch.js";
 import { Backoff } from "../../../../src/runtime/backoff.js";
 import { createMetrics } from "../../../../src/runtime/metrics.js";
-import { learnPins } from "../../../../src/sidecar/watch/catalog.js";
+import { syncPins } from "../../../../src/sidecar/watch/catalog.js";
 import { type ConsulApi, ConsulError, type KvEntry, type ReadOptions } from "../../../../src/agents/consul/api.js";
 import { RotationReader } from "../../../../src/sidecar/watch/rotation-reader.js";
 import { readOperatorKeys } from "../../../../src/runtime/key-files.js";
 import { SettingsError } from "../../../../src/runtime/settings.js";
 import { resolveSettings } from "../../../../src/settings.js";
-import { makeStateFolder } from "../../../../src/sidecar/disk/atomic-file.js";
+import { makeStateDir } from "../../../../src/sidecar/disk/atomic-file.js";
 import { PinFile, writePins } from "../../../../src/sidecar/disk/pin-file.js";
 import { listing } from "../../../harness/kv-store.js";
 import { identity, NOW_MS } from "../../../harness/records.js";
@@ -37,7 +37,7 @@ const pin = (node: string, seed: number): Pin => ({
 let folder: string;
 beforeEach(() => {
   folder = mkdtempSync(join(tmpdir(), "ibrl-trust-"));
-  makeStateFolder(join(folder, "state"));
+  makeStateDir(join(folder, "state"));
 });
 afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
@@ -68,7 +68,7 @@ describe("syncPins", () => {
   }
   const book = () => new PinStore([pin("n1", 1)]);
   const read = async (pins: PinStore, { api }: ReturnType<typeof consul>) => {
-    await learnPins(api, "dc1", { pins, rotations: new RotationReader() }, { consistency: "stale" });
+    await syncPins(api, "dc1", { pins, rotations: new RotationReader() }, { consistency: "stale" });
     return pins.dispute("n1", "dc1");
   };
 

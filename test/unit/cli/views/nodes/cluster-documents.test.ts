@@ -6,7 +6,7 @@ import { listDocument } from "../../../../../src/cli/views/nodes/list-document.j
 import { metricsDocument } from "../../../../../src/cli/views/nodes/documents.js";
 import { safeJson } from "../../../../../src/cli/terminal/printable.js";
 import { projectRoot } from "../../../../../src/dev/project-root.js";
-import { withNetworks } from "../../../../../src/beacon/quality/judged.js";
+import { withNetworkValues } from "../../../../../src/beacon/quality/judged.js";
 import { halfAbout, linkedView } from "../../../../harness/links.js";
 import { bareView, fullView, type Known, unobserved } from "../../../../harness/node-views.js";
 import { NOW_MS, placedWorkloads, workload } from "../../../../harness/records.js";
@@ -105,7 +105,7 @@ describe("metricsDocument", () => {
 
   test("reports who measured the values, whether the price is the default, and the version", () => {
     const linked = [1, 2].map((seed) => linkedView(seed, [halfAbout(3 - seed)], { version: "0.2.0" }));
-    const [measured] = metricsDocument(withNetworks(linked, NOW_MS)).nodes;
+    const [measured] = metricsDocument(withNetworkValues(linked, NOW_MS)).nodes;
     expect(measured).toMatchObject({
       latency: { ms: 10 },
       measuredBy: "others",

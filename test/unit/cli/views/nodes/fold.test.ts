@@ -1,5 +1,10 @@
 import fc from "fast-check";
-import { type Band, folded, type MatrixNode, sharedBeginning } from "../../../../../src/cli/views/nodes/fold.js";
+import {
+  type MatrixBand,
+  foldIntoBands,
+  type MatrixNode,
+  sharedBeginning,
+} from "../../../../../src/cli/views/nodes/fold.js";
 
 const ZONES = ["eu-1a", "eu-1b", "eu-1c", "us-1a", "us-1b", "us-1c", "ap-1a", "ap-1b", "ap-1c"];
 const NO_HIGHLIGHTS = { suspects: [], ends: [] };
@@ -14,13 +19,13 @@ function cluster(hosts: number, zones = 0, before = "web-"): MatrixNode[] {
     host(`${before}${String(i + 1).padStart(3, "0")}`, zones === 0 ? undefined : ZONES[i % zones]),
   );
 }
-const fold = (hosts: readonly MatrixNode[], pulled: Partial<Parameters<typeof folded>[2]> = {}): Band[] =>
-  folded(
+const fold = (hosts: readonly MatrixNode[], pulled: Partial<Parameters<typeof foldIntoBands>[2]> = {}): MatrixBand[] =>
+  foldIntoBands(
     hosts,
     hosts.map((_, place) => place),
     { ...NO_HIGHLIGHTS, ...pulled },
   );
-const labels = (bands: readonly Band[]): string[] => bands.map(({ label }) => label);
+const labels = (bands: readonly MatrixBand[]): string[] => bands.map(({ label }) => label);
 
 describe("foldIntoBands", () => {
   test("gives up to 24 nodes a row each, in natural order", () => {

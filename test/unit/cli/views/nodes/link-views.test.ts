@@ -11,7 +11,7 @@ import {
   linksOfNode,
   measuredLinks,
 } from "../../../../../src/beacon/quality/links.js";
-import { verdictOf } from "../../../../../src/beacon/diagnosis/verdict.js";
+import { clusterHealthOf } from "../../../../../src/beacon/diagnosis/verdict.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import { layOutTable } from "../../../../../src/cli/terminal/columns.js";
 import { linksDocument } from "../../../../../src/cli/views/nodes/link-document.js";
@@ -46,7 +46,7 @@ const views: NodeView[] = [
   linkedView(4, []),
 ];
 const links = linksOf(views, NOW_MS);
-const verdict = verdictOf({ nodes: views, silent: [], nowMs: NOW_MS });
+const verdict = clusterHealthOf({ nodes: views, silent: [], nowMs: NOW_MS });
 const pipe = { columns: Infinity, color: false, verdict };
 /** Lists the column names in the order in which they are dropped. */
 const DROP_ORDER = Object.entries(LINK_COLUMNS)
@@ -223,7 +223,7 @@ describe("linkList and linkMatrix", () => {
     const nodes = [linkedView(1, [untimed]), linkedView(2, [])];
     const link = linksOf(nodes, NOW_MS);
     expect(linkMatrix(link, pipe).split("\n")[1]).toBe("node-1               ?");
-    const options = { ...pipe, verdict: verdictOf({ nodes, silent: [], nowMs: NOW_MS }) };
+    const options = { ...pipe, verdict: clusterHealthOf({ nodes, silent: [], nowMs: NOW_MS }) };
     expect(linkList(link, options)).toMatch(/node-2 +unmeasured +- +- +0\.00%/);
   });
 

@@ -1,7 +1,7 @@
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import { metricsDocument } from "../../../../../src/cli/views/nodes/documents.js";
 import { metricsListing } from "../../../../../src/cli/views/nodes/listing.js";
-import { warnings } from "../../../../../src/cli/views/nodes/silence.js";
+import { nodeWarnings } from "../../../../../src/cli/views/nodes/silence.js";
 import { bareView, fullView, type Known, unobserved } from "../../../../harness/node-views.js";
 import { identity } from "../../../../harness/records.js";
 import { beaconId } from "../../../../../src/beacon/records/keys.js";
@@ -158,7 +158,7 @@ describe("metricsListing, with defaults and untrusted input", () => {
   test("shows a node in open mode and marks its key ID as unverified", () => {
     const open = fullView({ view: { trust: "unverified", detail: "open mode" } });
     expect(printed(open)).toBe(VISTARA_LISTING.replace(BEACON_ID, `${BEACON_ID} (unverified)`));
-    expect(warnings([open])).toEqual(["warning: node-1: unverified: open mode"]);
+    expect(nodeWarnings([open])).toEqual(["warning: node-1: unverified: open mode"]);
     expect(metricsDocument([open]).nodes).toMatchObject([
       { verified: false, trust: "unverified", latency: { ms: 12.35 } },
     ]);
@@ -186,7 +186,7 @@ describe("nodeWarnings", () => {
         view: { name: "node-5", detail: "its newest record in Consul's catalog is refused: expired: 600000 ms old" },
       }),
     ];
-    expect(warnings(nodes)).toEqual([
+    expect(nodeWarnings(nodes)).toEqual([
       "warning: node-2: expired: last heard\\u0007 310 s ago",
       "warning: node-3: unverified",
       "warning: node-5: its newest record in Consul's catalog is refused: expired: 600000 ms old",

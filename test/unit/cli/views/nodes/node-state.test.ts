@@ -1,9 +1,9 @@
-import { withNetworks } from "../../../../../src/beacon/quality/judged.js";
-import { verdictOf } from "../../../../../src/beacon/diagnosis/verdict.js";
+import { withNetworkValues } from "../../../../../src/beacon/quality/judged.js";
+import { clusterHealthOf } from "../../../../../src/beacon/diagnosis/verdict.js";
 import type { LinkFault, SignedLinkHalf } from "../../../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import { nodeStates } from "../../../../../src/cli/views/nodes/node-state.js";
-import { believeAnswers } from "../../../../../src/sidecar/view/cluster-view.js";
+import { preferProbeReplies } from "../../../../../src/sidecar/view/cluster-view.js";
 import { halfAbout, linkedView } from "../../../../harness/links.js";
 import { bareView, fullView } from "../../../../harness/node-views.js";
 import { NOW_MS } from "../../../../harness/records.js";
@@ -18,7 +18,7 @@ function cluster(bad: readonly string[], fault: LinkFault, half: Partial<SignedL
     SEEDS.filter((peer) => peer !== seed).map((peer) =>
       halfAbout(peer, { faults: isBad(seed, peer) ? [fault] : [], ...half }),
     );
-  return withNetworks(
+  return withNetworkValues(
     SEEDS.map((seed) => linkedView(seed, halves(seed))),
     NOW_MS,
   );
@@ -41,7 +41,7 @@ describe("nodeStates", () => {
 
   test("uses the whole cluster's verdict for a subset of the nodes", () => {
     const nodes = cluster(["1-3", "2-3", "3-4", "3-5"], { what: "slow", rttUs: 90_000, usualUs: 500, ...SINCE });
-    const verdict = verdictOf({ nodes, silent: [], nowMs: NOW_MS });
+    const verdict = clusterHealthOf({ nodes, silent: [], nowMs: NOW_MS });
     expect(nodeStates(nodes.slice(2, 3), NOW_MS, verdict)).toEqual([{ text: "slow 1 min", look: "bad" }]);
   });
 
@@ -63,8 +63,11 @@ describe("nodeStates", () => {
       const fault = { what: "sidecar-down", sinceMs: NOW_MS - forMs } as const;
       const [, , ...others] = nodes as [NodeView, NodeView];
       const shown = [nodes[0] as NodeView, { ...(nodes[1] as NodeView), fault }, ...others];
-      believeAnswers(shown, NOW_MS);
-      return [verdictOf({ nodes: shown, silent: [], nowMs: NOW_MS }).missed.map(({ node }) => node), texts(shown)[1]];
+      preferProbeReplies(shown, NOW_MS);
+      return [
+        clusterHealthOf({ nodes: shown, silent: [], nowMs: NOW_MS }).missed.map(({ node }) => node),
+        texts(shown)[1],
+      ];
     };
     expect(seen([], 13_000)).toEqual([[], "unhealthy 13 s"]);
     expect(seen(["2-4"], 13_000)).toEqual([["node-2"], "sidecar down 13 s"]);

@@ -1,8 +1,8 @@
 /** Tests the wording of outages, and that stale values of an unresponsive node are never shown as current. */
 import { metricsDocument } from "../../../../../src/cli/views/nodes/documents.js";
 import { metricsListing } from "../../../../../src/cli/views/nodes/listing.js";
-import { aliveText, awayLines, silenceLines } from "../../../../../src/cli/views/nodes/silence.js";
-import { table } from "../../../../../src/cli/terminal/table.js";
+import { aliveText, nodeFaultLines, outageLines } from "../../../../../src/cli/views/nodes/silence.js";
+import { metricsTable } from "../../../../../src/cli/terminal/table.js";
 import { workloadListing } from "../../../../../src/cli/views/nodes/workload-listing.js";
 import type { NodeView, DependencyOutage } from "../../../../../src/beacon/trust/node-view.js";
 import { bareView, fullView } from "../../../../harness/node-views.js";
@@ -27,18 +27,18 @@ describe("outageLines", () => {
     [silent("consul-agent", "no-answer"), "The Consul agent has not answered since 09:12:40 UTC (2 min ago)."],
     [silent("consul-servers", "no-answer"), "Consul's servers have not answered since 09:12:40 UTC (2 min ago)."],
   ])("names the unavailable dependency and the start time within 80 columns", (source, line) => {
-    const lines = silenceLines([source], NOW_MS);
+    const lines = outageLines([source], NOW_MS);
     expect(lines).toEqual([line, "Consul cannot say which nodes are alive. Values below are up to 2 min old.", ""]);
     for (const each of lines) expect(each.length).toBeLessThanOrEqual(80);
   });
 
   test("names a missing ACL permission, and calls no values stale if the nodes are still readable", () => {
     const refused = silent("consul-agent", "refused", "agent.self: the ACL token lacks agent:read");
-    expect(silenceLines([refused], NOW_MS)).toEqual([
+    expect(outageLines([refused], NOW_MS)).toEqual([
       "Consul has refused the sidecar since 09:12:40 UTC (2 min ago): the ACL token lacks agent:read.",
       "",
     ]);
-    expect(silenceLines([], NOW_MS)).toEqual([]);
+    expect(outageLines([], NOW_MS)).toEqual([]);
   });
 });
 
@@ -53,16 +53,16 @@ describe("nodeFaultLines", () => {
     const stopped = fullView({ view: { name: "node-2", fault: { what: "sidecar-down", sinceMs } } });
     const ailing = fullView({ view: { name: "node-3", fault: { what: "unhealthy", sinceMs } } });
     expect(
-      awayLines([fullView(), stopped, bareView("node-4", { trust: "unverified", alive: false }), ailing], NOW_MS),
+      nodeFaultLines([fullView(), stopped, bareView("node-4", { trust: "unverified", alive: false }), ailing], NOW_MS),
     ).toEqual([
       "node-2: sidecar down since 09:12:40 UTC (2 min ago). Its values are its last.",
       "node-4: down.",
       "node-3: unhealthy in Consul since 09:12:40 UTC (2 min ago).",
       "",
     ]);
-    expect(awayLines([fullView()], NOW_MS)).toEqual([]);
+    expect(nodeFaultLines([fullView()], NOW_MS)).toEqual([]);
     expect(
-      awayLines(
+      nodeFaultLines(
         Array.from({ length: 8 }, () => dead),
         NOW_MS,
       ).slice(5),
@@ -98,9 +98,11 @@ describe("metricsDocument and the node listings, for an unresponsive node", () =
   ])("mark the stale values of a node that is %s in every format", (_, view) => {
     expect(metricsListing([view])).toContain("  Packet Loss:     0.00% (last, 0 s ago)\n");
     expect(workloadListing([view], NOW_MS)).toContain("  Workloads:       2 (last, 0 s ago)");
-    const [, row] = table([view], { columns: 80, color: false }, NOW_MS).split("\n");
+    const [, row] = metricsTable([view], { columns: 80, color: false }, NOW_MS).split("\n");
     expect(row).toMatch(/^node-1 {2}(down|no answer) 2 min {2}\(12\.35 ms\) /);
-    expect(table([view], { columns: Infinity, color: false }, NOW_MS)).toMatch(/pinned, (down|no answer) 2 min /);
+    expect(metricsTable([view], { columns: Infinity, color: false }, NOW_MS)).toMatch(
+      /pinned, (down|no answer) 2 min /,
+    );
     expect(metricsDocument([view]).nodes).toMatchObject([{ current: false, fault: { sinceMs } }]);
   });
 });

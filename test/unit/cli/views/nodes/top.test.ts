@@ -1,6 +1,6 @@
 /** Tests `cluster top` without a terminal. test/e2e/top.test.ts runs it in tmux. */
 import stringWidth from "string-width";
-import { verdictOf } from "../../../../../src/beacon/diagnosis/verdict.js";
+import { clusterHealthOf } from "../../../../../src/beacon/diagnosis/verdict.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import {
   type ClusterSnapshot,
@@ -16,7 +16,7 @@ const bad = halfAbout(3, { received: 50, direction: { forwardLost: 14, backwardL
 const clusterOf = (nodes: NodeView[]): ClusterSnapshot => ({
   nodes,
   silent: [],
-  verdict: verdictOf({ nodes, silent: [], nowMs: NOW_MS }),
+  verdict: clusterHealthOf({ nodes, silent: [], nowMs: NOW_MS }),
   nowMs: NOW_MS,
 });
 const cluster = clusterOf([

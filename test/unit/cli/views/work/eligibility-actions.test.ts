@@ -1,6 +1,6 @@
 import { EligibilityActions, actionTable } from "../../../../../src/cli/views/work/eligibility-actions.js";
-import { storedIn } from "../../../../../src/features/placement/choose/stored-records.js";
-import { textOptions } from "../../../../../src/cli/terminal/columns.js";
+import { storedRecordsInConsul } from "../../../../../src/features/placement/choose/stored-records.js";
+import { stdoutTableOptions } from "../../../../../src/cli/terminal/columns.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
 
 describe("EligibilityActions", () => {
@@ -8,7 +8,7 @@ describe("EligibilityActions", () => {
     const model = new EligibilityModel(4);
     const listed = async (sinceMs: number) => {
       const list = new EligibilityActions();
-      await list.read(storedIn(model.kv));
+      await list.read(storedRecordsInConsul(model.kv));
       return list.since(sinceMs)?.map(({ what }) => what);
     };
     await model.kv.kvPut("ibrl/v1/placement/dc1/jobs/eligibility", "another key");
@@ -40,7 +40,7 @@ describe("actionTable", () => {
   test("marks a dry run and escapes control characters from the ledger", () => {
     const action = { atMs: 0, node: "node-3", what: "ineligible", reason: "node-3 is slow.", isDryRun: true };
     const odd = { ...action, node: "\u001b[2J", what: "\u001b[2J", reason: "\u001b[2J" };
-    const table = actionTable([action, odd], () => "12:00", textOptions());
+    const table = actionTable([action, odd], () => "12:00", stdoutTableOptions());
     expect(table).toMatch(/12:00 +node-3 +would make ineligible +node-3 is slow\./);
     expect(table).not.toContain("\u001b[2J");
   });

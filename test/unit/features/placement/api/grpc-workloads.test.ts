@@ -9,7 +9,7 @@ import { WorkloadClient } from "../../../../../src/features/placement/api/worklo
 import { PLACEMENT_STATUS } from "../../../../../src/features/placement/api/placement-status.js";
 import { PlacementError, type PlacementErrorCode } from "../../../../../src/features/placement/placement-error.js";
 import type { SpawnSpec } from "../../../../../src/features/placement/spawn-order.js";
-import type { LogPart, WorkloadCall, Workloads } from "../../../../../src/features/placement/workloads.js";
+import type { LogPart, WorkloadCallOptions, Workloads } from "../../../../../src/features/placement/workloads.js";
 import { eventually } from "../../../../harness/cluster.js";
 import { API_TOKEN, NOMAD_TOKEN, someGuard } from "../../../../harness/some-guard.js";
 import { someWorkloads } from "../../../../harness/some-workloads.js";
@@ -41,7 +41,7 @@ async function startServer(
 
 describe("WorkloadClient against GrpcApi", () => {
   test("delivers a spawn request with its deadline and the caller's Nomad token, and returns the response", async () => {
-    const seen: [SpawnSpec, WorkloadCall][] = [];
+    const seen: [SpawnSpec, WorkloadCallOptions][] = [];
     const client = await startServer(
       {
         spawn: async (order, call) => {

@@ -13,7 +13,7 @@ import { evaluator } from "../../../../harness/candidates.js";
 import { fullView } from "../../../../harness/node-views.js";
 import { identity, NOW_MS } from "../../../../harness/records.js";
 import { someParts } from "../../../../harness/selection.js";
-import { metaOf } from "../../../../../src/agents/nomad/job-meta.js";
+import { encodeJobMeta } from "../../../../../src/agents/nomad/job-meta.js";
 import type { NomadJob } from "../../../../../src/agents/nomad/api.js";
 
 let directory: string;
@@ -53,7 +53,7 @@ function someDecisions({ joined = true } = {}) {
             ports: [],
             allowOverlap: false,
           };
-          return { meta: new Map(Object.entries(metaOf({ source, orderHash: "h" }))) } as unknown as NomadJob;
+          return { meta: new Map(Object.entries(encodeJobMeta({ source, orderHash: "h" }))) } as unknown as NomadJob;
         },
       },
       clusterPolicy: undefined,

@@ -2,7 +2,7 @@
  * Anybody can ask a sidecar for KV lists, so equal concurrent calls must share one read and decode only what was
  * requested.
  */
-import { storedIn } from "../../../../../src/features/placement/choose/stored-records.js";
+import { storedRecordsInConsul } from "../../../../../src/features/placement/choose/stored-records.js";
 import { answerJson, MisbehavingServer } from "../../../../harness/misbehaving-server.js";
 
 const server = new MisbehavingServer();
@@ -19,7 +19,7 @@ const entry = (node: string, value: string) => ({
 describe("storedRecordsInConsul", () => {
   test("shares one read among equal calls, runs different reads one at a time, and decodes only requested entries", async () => {
     const skipped: string[] = [];
-    const stored = storedIn(server.connect({}, { onSkipped: (_, { item }) => skipped.push(item) }));
+    const stored = storedRecordsInConsul(server.connect({}, { onSkipped: (_, { item }) => skipped.push(item) }));
     let open = 0;
     let maxOpen = 0;
     server.behave = (request, response, socket) => {
@@ -47,7 +47,7 @@ describe("storedRecordsInConsul", () => {
 
   test("skips a read whose callers have all aborted", async () => {
     server.behave = answerJson("[]");
-    const stored = storedIn(server.connect());
+    const stored = storedRecordsInConsul(server.connect());
     const left = new AbortController();
     const [first, second] = [
       stored.usage({ fromMs: 0, toMs: 0 }),

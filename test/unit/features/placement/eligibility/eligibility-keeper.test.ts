@@ -1,5 +1,5 @@
 /** Tests --nomad-eligibility in virtual time, against a model of Nomad. */
-import { verdictOf } from "../../../../../src/beacon/diagnosis/verdict.js";
+import { clusterHealthOf } from "../../../../../src/beacon/diagnosis/verdict.js";
 import type { NodeView, DependencyOutage } from "../../../../../src/beacon/trust/node-view.js";
 import { maxIneligibleNodes } from "../../../../../src/features/placement/eligibility/eligibility-rules.js";
 import { classifyNodes } from "../../../../../src/features/placement/eligibility/node-conditions.js";
@@ -482,7 +482,7 @@ describe("classifyNodes", () => {
   let network: SimulatedNetwork;
   const conditions = (change: Partial<NodeView> = {}, silent: DependencyOutage[] = []) => {
     const nodes = network.hosts.map((host) => ({ ...host.view(), ...(host.name === "host-3" && change) }));
-    const all = classifyNodes(nodes, verdictOf({ nodes, silent, nowMs: network.time.nowMs() }));
+    const all = classifyNodes(nodes, clusterHealthOf({ nodes, silent, nowMs: network.time.nowMs() }));
     return all && [...all.values()].map(({ condition }) => condition);
   };
 

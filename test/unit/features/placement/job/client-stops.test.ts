@@ -4,7 +4,7 @@ import { NomadError } from "../../../../../src/agents/nomad/api.js";
 import {
   type ClientStop,
   planClientStop,
-  stopClause,
+  stopTimeoutFields,
   maxStopDelayMs,
 } from "../../../../../src/features/placement/job/client-stops.js";
 
@@ -22,7 +22,7 @@ describe("stopTimeoutFields", () => {
     ["an unknown version", ["1.6.1", ""], undefined],
     ["an empty list of versions", [], undefined],
   ])("chooses the setting for %s", (_, versions, clause) => {
-    expect(stopClause(versions, 30_000)).toEqual(clause);
+    expect(stopTimeoutFields(versions, 30_000)).toEqual(clause);
   });
 });
 

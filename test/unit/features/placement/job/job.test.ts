@@ -7,22 +7,28 @@ import { join } from "node:path";
 import fc from "fast-check";
 import { decodeState, encodeState } from "../../../../../src/beacon/records/state-codec.js";
 import { projectRoot } from "../../../../../src/dev/project-root.js";
-import { type JobMeta, metaOf, type Placed, promisedKbit, readMeta } from "../../../../../src/agents/nomad/job-meta.js";
+import {
+  type JobMeta,
+  encodeJobMeta,
+  type PlacementMeta,
+  reservedBandwidthKbit,
+  decodeJobMeta,
+} from "../../../../../src/agents/nomad/job-meta.js";
 import {
   fillTemplate,
   type JsonObject,
   loadTemplates,
   type TemplateValues,
 } from "../../../../../src/features/placement/job/job-template.js";
-import { jobIdOf, jobOf, shutdownTimeoutMs, buildMovedJob } from "../../../../../src/features/placement/job/job.js";
-import { DRIVERS, readReference } from "../../../../../src/features/placement/job/reference.js";
+import { jobIdOf, buildJob, shutdownTimeoutMs, buildMovedJob } from "../../../../../src/features/placement/job/job.js";
+import { DRIVERS, parseImageReference } from "../../../../../src/features/placement/job/reference.js";
 import { SettingsError } from "../../../../../src/runtime/setting-values.js";
-import { readSpawn } from "../../../../../src/features/placement/spawn-order.js";
+import { parseSpawnRequest } from "../../../../../src/features/placement/spawn-order.js";
 import { state, workload } from "../../../../harness/records.js";
 
 const NOMAD_NODE = "0a1b2c3d-0000-4000-8000-000000000001";
 const PACKAGED = join(projectRoot(), "nomad/templates");
-const order = readSpawn(
+const order = parseSpawnRequest(
   {
     image_ref: "nginx",
     cores: 2,
@@ -51,9 +57,9 @@ const META: JobMeta = {
 };
 const STOP = { Disconnect: { StopOnClientAfter: 30e9, Replace: false } };
 const jobWith = (imageRef: string, allowOverlap = false, template?: JsonObject) => {
-  const reference = readReference(imageRef);
+  const reference = parseImageReference(imageRef);
   const packaged = loadTemplates(PACKAGED).get(reference.driver) as JsonObject;
-  return jobOf({
+  return buildJob({
     template: template ?? packaged,
     reference,
     order: { ...order, allowOverlap },
@@ -77,7 +83,7 @@ describe("parseImageReference", () => {
       { driver: "java", target: "local/app.jar", jvmArgs: ["-Xmx64m"], artifacts: ["https://host/app.jar"] },
     ],
   ])("parses %s", (imageRef, expected) => {
-    expect(readReference(imageRef)).toEqual({ args: [], jvmArgs: [], artifacts: [], ...expected });
+    expect(parseImageReference(imageRef)).toEqual({ args: [], jvmArgs: [], artifacts: [], ...expected });
   });
 
   test.each([
@@ -95,14 +101,14 @@ describe("parseImageReference", () => {
     ["nginx@latest", /not a valid image name/],
     ["docker://oci-archive:/images/web.tar", /not a valid image name/],
   ])("rejects %s", (imageRef, problem) => {
-    expect(() => readReference(imageRef)).toThrow(problem);
+    expect(() => parseImageReference(imageRef)).toThrow(problem);
   });
 });
 
 describe("buildJob", () => {
   test("makes a batch program run once, whatever the template says", () => {
-    const reference = readReference("raw_exec:///bin/true");
-    const job = jobOf({
+    const reference = parseImageReference("raw_exec:///bin/true");
+    const job = buildJob({
       template: loadTemplates(PACKAGED).get("raw_exec") as JsonObject,
       reference,
       order: { ...order, batch: true },
@@ -115,7 +121,7 @@ describe("buildJob", () => {
       Meta: { ibrl_batch: "true" },
       TaskGroups: [{ RestartPolicy: { Attempts: 0 }, ReschedulePolicy: { Attempts: 0 }, ...STOP }],
     });
-    expect(readMeta(new Map(Object.entries(job["Meta"] as Record<string, string>)))?.batch).toBe(true);
+    expect(decodeJobMeta(new Map(Object.entries(job["Meta"] as Record<string, string>)))?.batch).toBe(true);
   });
 
   test("builds from each packaged template a job with one group, pinned to the node, with its ports and environment", () => {
@@ -161,12 +167,12 @@ describe("buildMovedJob", () => {
     const meta = {
       ...META,
       source: { ...META.source, generation: 3 },
-      placed: { ...(META.placed as Placed), node: "node-9", moves: 2 },
+      placed: { ...(META.placed as PlacementMeta), node: "node-9", moves: 2 },
     };
     const waiting = buildMovedJob(registered, meta, "other", false);
     expect(waiting).toEqual({
       ...registered,
-      Meta: { owner: "me", ...metaOf(meta) },
+      Meta: { owner: "me", ...encodeJobMeta(meta) },
       Constraints: [{ LTarget: "${node.unique.id}", Operand: "=", RTarget: "other" }],
     });
     expect(buildMovedJob(registered, meta, "other", true)).toMatchObject({
@@ -247,7 +253,7 @@ describe("loadTemplates with an operator's directory", () => {
 
 describe("job meta", () => {
   test("survives a round trip through Nomad's meta and through a signed node record", () => {
-    expect(readMeta(new Map(Object.entries(metaOf(META))))).toEqual(META);
+    expect(decodeJobMeta(new Map(Object.entries(encodeJobMeta(META))))).toEqual(META);
     const placed = { ...workload(1), source: META.source };
     expect(decodeState(encodeState(state({ workloads: [placed, workload(2)] }))).workloads).toEqual([
       placed,
@@ -263,31 +269,31 @@ describe("job meta", () => {
     ["", 0],
     ["1e9", 0],
   ])("promisedKbit reads the bandwidth %j as %d kbit/s", (text, kbit) => {
-    expect(promisedKbit(new Map([["ibrl_bandwidth_mbit", text]]))).toBe(kbit);
+    expect(reservedBandwidthKbit(new Map([["ibrl_bandwidth_mbit", text]]))).toBe(kbit);
   });
 
   test("readMeta returns valid meta or undefined for arbitrary values, and never throws", () => {
-    const written = metaOf(META);
+    const written = encodeJobMeta(META);
     const corrupted = fc.record({
       key: fc.constantFrom(...Object.keys(written)),
       value: fc.oneof(fc.string(), fc.json(), fc.integer().map(String)),
     });
     fc.assert(
       fc.property(corrupted, ({ key, value }) => {
-        const read = readMeta(new Map(Object.entries({ ...written, [key]: value })));
+        const read = decodeJobMeta(new Map(Object.entries({ ...written, [key]: value })));
         if (read !== undefined)
           expect(() => encodeState(state({ workloads: [{ ...workload(1), source: read.source }] }))).not.toThrow();
       }),
       { numRuns: 500 },
     );
-    expect(readMeta(new Map())).toBeUndefined();
+    expect(decodeJobMeta(new Map())).toBeUndefined();
   });
 
   test.each(["atMs", "moves", "tried", "stopAfterMs", "killMs"])("readMeta drops a placement that lacks %s", (name) => {
-    const { ibrl_placed: written = "", ...others } = metaOf(META);
+    const { ibrl_placed: written = "", ...others } = encodeJobMeta(META);
     const corrupted = (value: unknown) => JSON.stringify({ ...(JSON.parse(written) as object), [name]: value });
     for (const value of [undefined, null]) {
-      const read = readMeta(new Map(Object.entries({ ...others, ibrl_placed: corrupted(value) })));
+      const read = decodeJobMeta(new Map(Object.entries({ ...others, ibrl_placed: corrupted(value) })));
       expect(read?.source).toEqual(META.source);
       expect(read?.placed).toBeUndefined();
     }

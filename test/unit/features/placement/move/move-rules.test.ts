@@ -1,5 +1,5 @@
 /** Tests each cause of a move, the wait that keeps a workload from running twice, and the limit on retries. */
-import type { Placed } from "../../../../../src/agents/nomad/job-meta.js";
+import type { PlacementMeta } from "../../../../../src/agents/nomad/job-meta.js";
 import type { JobAllocation } from "../../../../../src/agents/nomad/api.js";
 import {
   isMoveInProgress,
@@ -10,7 +10,7 @@ import {
 } from "../../../../../src/features/placement/move/move-rules.js";
 
 const NOW_MS = 1_000_000_000;
-const placed: Placed = {
+const placed: PlacementMeta = {
   node: "node-1",
   atMs: NOW_MS - 3_600_000,
   moves: 0,
@@ -155,7 +155,7 @@ describe("decideMove", () => {
   });
 
   test("before Nomad 1.10.2, asks for a new stop timeout once for each lost allocation", () => {
-    const lost = (jobVersion: number, again?: Placed["again"], version = "1.6.1") =>
+    const lost = (jobVersion: number, again?: PlacementMeta["again"], version = "1.6.1") =>
       decideWith({
         consul: "failed",
         allocations: [{ ...allocation("lost"), jobVersion }],

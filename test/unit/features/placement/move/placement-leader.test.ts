@@ -1,7 +1,7 @@
 /** Tests the placement leader with many jobs: one job's failure affects no other, and only changed jobs are read. */
 import { setImmediate as immediate, setTimeout as delay } from "node:timers/promises";
 import type { Logger } from "pino";
-import { DEFAULT_KILL_MS, metaOf } from "../../../../../src/agents/nomad/job-meta.js";
+import { DEFAULT_KILL_TIMEOUT_MS, encodeJobMeta } from "../../../../../src/agents/nomad/job-meta.js";
 import { type ConsulApi, ConsulError } from "../../../../../src/agents/consul/api.js";
 import { HealthLog } from "../../../../../src/runtime/health-log.js";
 import {
@@ -81,12 +81,12 @@ class Nomad {
       moves,
       tried: [],
       stopAfterMs: allowOverlap ? 0 : 30_000,
-      killMs: DEFAULT_KILL_MS,
+      killMs: DEFAULT_KILL_TIMEOUT_MS,
     };
     this.put(id, {
       node: "node-1",
       status,
-      meta: new Map(Object.entries(metaOf({ source, orderHash: "x", placed, ...more }))),
+      meta: new Map(Object.entries(encodeJobMeta({ source, orderHash: "x", placed, ...more }))),
     });
   }
 

@@ -1,7 +1,7 @@
 /** A node violates a policy for its running workloads only if known values break a rule for the whole grace period. */
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import { decide, type Policies } from "../../../../../src/policy/decide.js";
-import { whatMoves } from "../../../../../src/policy/why.js";
+import { describeMoveConditions } from "../../../../../src/policy/why.js";
 import { PolicyViolations } from "../../../../../src/features/placement/move/policy-violations.js";
 import { evaluator } from "../../../../harness/candidates.js";
 import { bareView, fullView, type ViewSpec } from "../../../../harness/node-views.js";
@@ -57,7 +57,7 @@ describe("PolicyViolations", () => {
     const rules = { budget: { expected_gb: 10, max_usd: 1 }, min_bandwidth_mbit: 5, anti_affinity: {} };
     const policies = cheap({ rules, grace_s: 0 });
     const decision = await decide({ nodes: [at(0.9)], policies, nowMs: NOW_MS });
-    expect(whatMoves(decision)).toBe(
+    expect(describeMoveConditions(decision)).toBe(
       "It moves if its node fails, or if the node breaks a rule for 0 s (expected cost above $1)",
     );
     expect(await violationDurations(policies, times(2, at(0.9)))).toEqual([undefined, 5_000]);

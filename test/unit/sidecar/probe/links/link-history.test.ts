@@ -4,31 +4,31 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { readHistory, writeHistory } from "../../../../../src/sidecar/probe/links/history-file.js";
 import {
-  keepHistory,
+  recordHistory,
   LinkHistory,
-  type LinkMoment,
-  STEP_MS,
-  STEPS,
+  type LinkStepStats,
+  HISTORY_STEP_MS,
+  STEPS_PER_DAY,
 } from "../../../../../src/sidecar/probe/links/link-history.js";
 import { halfAbout, linkedView } from "../../../../harness/links.js";
 import { NOW_MS } from "../../../../harness/records.js";
 import { VirtualTime } from "../../../../harness/virtual-time.js";
 
-const AT_MS = Math.floor(NOW_MS / STEP_MS) * STEP_MS;
-const good: LinkMoment = { p50Us: 400, p95Us: 900, toLossRatio: 0, fromLossRatio: 0 };
+const AT_MS = Math.floor(NOW_MS / HISTORY_STEP_MS) * HISTORY_STEP_MS;
+const good: LinkStepStats = { p50Us: 400, p95Us: 900, toLossRatio: 0, fromLossRatio: 0 };
 const near = (value: number) => expect.closeTo(value, -Math.log10(value * 0.1)) as number;
 
 describe("LinkHistory", () => {
   test("stores latency and loss approximately, and returns them for both directions", () => {
     const history = new LinkHistory();
     history.add(AT_MS, [["node-1", "node-2", { p50Us: 12_000, p95Us: 45_000, toLossRatio: 0.12, fromLossRatio: 0 }]]);
-    expect(history.band("node-1", "node-2", AT_MS).at(-1)).toEqual({
+    expect(history.daySeries("node-1", "node-2", AT_MS).at(-1)).toEqual({
       p50Us: near(12_000),
       p95Us: near(45_000),
       toLossRatio: expect.closeTo(0.12, 2) as number,
       fromLossRatio: 0,
     });
-    expect(history.band("node-2", "node-1", AT_MS).at(-1)).toMatchObject({
+    expect(history.daySeries("node-2", "node-1", AT_MS).at(-1)).toMatchObject({
       toLossRatio: 0,
       fromLossRatio: expect.closeTo(0.12, 2) as number,
     });
@@ -37,9 +37,9 @@ describe("LinkHistory", () => {
   test("distinguishes a step without replies from a step without a measurement", () => {
     const history = new LinkHistory();
     history.add(AT_MS, [["a", "b", good]]);
-    history.add(AT_MS + 2 * STEP_MS, [["a", "b", { toLossRatio: 1, fromLossRatio: 1 }]]);
-    const band = history.band("a", "b", AT_MS + 2 * STEP_MS);
-    expect(band).toHaveLength(STEPS);
+    history.add(AT_MS + 2 * HISTORY_STEP_MS, [["a", "b", { toLossRatio: 1, fromLossRatio: 1 }]]);
+    const band = history.daySeries("a", "b", AT_MS + 2 * HISTORY_STEP_MS);
+    expect(band).toHaveLength(STEPS_PER_DAY);
     expect(band.slice(-3)).toEqual([
       expect.objectContaining({ toLossRatio: 0 }),
       undefined,
@@ -50,9 +50,11 @@ describe("LinkHistory", () => {
   test("drops a value after a day, and then the empty link", () => {
     const history = new LinkHistory();
     history.add(AT_MS, [["a", "b", good]]);
-    expect(history.band("a", "b", AT_MS + (STEPS - 1) * STEP_MS)[0]).toBeDefined();
-    expect(history.band("a", "b", AT_MS + STEPS * STEP_MS).every((moment) => moment === undefined)).toBe(true);
-    history.add(AT_MS + STEPS * STEP_MS, []);
+    expect(history.daySeries("a", "b", AT_MS + (STEPS_PER_DAY - 1) * HISTORY_STEP_MS)[0]).toBeDefined();
+    expect(
+      history.daySeries("a", "b", AT_MS + STEPS_PER_DAY * HISTORY_STEP_MS).every((moment) => moment === undefined),
+    ).toBe(true);
+    history.add(AT_MS + STEPS_PER_DAY * HISTORY_STEP_MS, []);
     expect(history.all().links.size).toBe(0);
   });
 
@@ -60,7 +62,7 @@ describe("LinkHistory", () => {
     const history = new LinkHistory();
     [400, 90_000, 420].forEach((p50Us, i) => {
       expect(history.usualUs("a", "b")).toBeUndefined();
-      history.add(AT_MS + i * STEP_MS, [["a", "b", { ...good, p50Us }]]);
+      history.add(AT_MS + i * HISTORY_STEP_MS, [["a", "b", { ...good, p50Us }]]);
     });
     expect(history.usualUs("b", "a")).toEqual(near(420));
   });
@@ -86,7 +88,7 @@ describe("recordHistory", () => {
         linkedView(1, [halfAbout(2, { endMs: time.nowMs() })], { issuedAtMs: time.nowMs() }),
         linkedView(2, [], { issuedAtMs: time.nowMs() }),
       ];
-      const running = keepHistory(
+      const running = recordHistory(
         {
           history: new LinkHistory(readHistory(folder)),
           clock: time,
@@ -97,17 +99,17 @@ describe("recordHistory", () => {
         },
         stop.signal,
       );
-      await time.pass(3 * STEP_MS);
+      await time.pass(3 * HISTORY_STEP_MS);
       const again = new LinkHistory(readHistory(folder));
       for (const [a, b] of [
         ["node-1", "node-2"],
         ["node-3", "node-1"],
       ] as const) {
-        expect(again.band(a, b, time.nowMs()).filter((moment) => moment !== undefined)).toHaveLength(3);
+        expect(again.daySeries(a, b, time.nowMs()).filter((moment) => moment !== undefined)).toHaveLength(3);
       }
       expect(errors).toStrictEqual([undefined, undefined, undefined]);
       stop.abort();
-      await time.pass(STEP_MS);
+      await time.pass(HISTORY_STEP_MS);
       await running;
     } finally {
       rmSync(folder, { recursive: true });

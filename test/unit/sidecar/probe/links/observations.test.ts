@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { isDrawn, OBSERVERS, ownDraws } from "../../../../../src/beacon/quality/draw.js";
+import { isSampledObserver, OBSERVERS_PER_NODE, observerSeeds } from "../../../../../src/beacon/quality/draw.js";
 import { readObservations, writeObservations } from "../../../../../src/sidecar/disk/observation-file.js";
 import { Observations } from "../../../../../src/sidecar/probe/links/observations.js";
 import { NOW_MS } from "../../../../harness/records.js";
@@ -84,10 +84,10 @@ describe("readObservations", () => {
 
 describe("isDrawn", () => {
   test("selects every observer in a small cluster, and about 100 by the node's seed in a large one", () => {
-    expect(isDrawn("node-a", "node-b", undefined, OBSERVERS + 1)).toBe(true);
-    expect(isDrawn("node-a", "node-b", undefined, OBSERVERS + 2)).toBe(false);
+    expect(isSampledObserver("node-a", "node-b", undefined, OBSERVERS_PER_NODE + 1)).toBe(true);
+    expect(isSampledObserver("node-a", "node-b", undefined, OBSERVERS_PER_NODE + 2)).toBe(false);
     const drawn = Array.from({ length: 4_999 }, (_, i) => `node-${String(i)}`).filter((name) =>
-      isDrawn(name, "node-b", "0011223344556677", 5_000),
+      isSampledObserver(name, "node-b", "0011223344556677", 5_000),
     );
     expect(drawn.length).toBeGreaterThan(70);
     expect(drawn.length).toBeLessThan(130);
@@ -97,12 +97,12 @@ describe("isDrawn", () => {
 describe("ownDraws", () => {
   test("derives one seed per day from the secret, and announces the next two hours early", () => {
     const secret = Buffer.alloc(32, 7);
-    const hours = Array.from({ length: 72 }, (_, hour) => ownDraws(secret, NOW_MS + hour * 3_600_000));
+    const hours = Array.from({ length: 72 }, (_, hour) => observerSeeds(secret, NOW_MS + hour * 3_600_000));
     expect(new Set(hours.flat()).size).toBe(4);
     expect(hours.filter((draws) => draws.length === 2)).toHaveLength(6);
     for (const [hour, draws] of hours.entries())
       if (hour > 0) expect([hours[hour - 1]?.[0], hours[hour - 1]?.[1]]).toContain(draws[0]);
-    expect(ownDraws(Buffer.alloc(32, 7), NOW_MS)).toEqual(hours[0]);
-    expect(ownDraws(Buffer.alloc(32, 8), NOW_MS)).not.toEqual(hours[0]);
+    expect(observerSeeds(Buffer.alloc(32, 7), NOW_MS)).toEqual(hours[0]);
+    expect(observerSeeds(Buffer.alloc(32, 8), NOW_MS)).not.toEqual(hours[0]);
   });
 });

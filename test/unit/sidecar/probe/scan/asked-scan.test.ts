@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { Ajv2020 } from "ajv/dist/2020.js";
 import { SCAN_FIGURES } from "../../../../../src/api/messages/tables.js";
-import { scanDocument, scanRefusal, scanText } from "../../../../../src/cli/views/probe/scan-output.js";
+import { scanDocument, scanRefusalText, scanText } from "../../../../../src/cli/views/probe/scan-output.js";
 import { projectRoot } from "../../../../../src/dev/project-root.js";
 import { ibrl } from "../../../../../src/proto/messages.js";
 import { scanNow } from "../../../../../src/sidecar/probe/scan/asked-scan.js";
@@ -164,6 +164,6 @@ describe("scanRefusal", () => {
     ["no-sidecar", "No sidecar runs on web-17."],
     ["unknown-host", "web-17 is not a host of this cluster."],
   ])("explains %s", (refusal, words) => {
-    expect(scanRefusal("web-17", { at: AT, refusal, ...HOST })).toContain(words);
+    expect(scanRefusalText("web-17", { at: AT, refusal, ...HOST })).toContain(words);
   });
 });
