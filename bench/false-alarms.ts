@@ -7,7 +7,7 @@
 import { spawn } from "node:child_process";
 import { availableParallelism } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type StatusLine, sentenceOf } from "../src/cli/views/nodes/verdict.js";
+import { type StatusLine, sentenceOf } from "../src/cli/views/nodes/status-line.js";
 import { childController } from "../src/runtime/child-signal.js";
 import { type Host, Lab, whyNoLab } from "../test/harness/lab.js";
 import { pageOf } from "../test/harness/lab-outputs.js";

@@ -7,7 +7,7 @@ import { runAll } from "./runtime/loops.js";
 import { reconcileLoops } from "./runtime/reconcilers.js";
 import type { Runtime } from "./runtime/runtime.js";
 import type { CoreSettings } from "./runtime/settings.js";
-import { StateDirLock } from "./sidecar/disk/folder-lock.js";
+import { StateDirLock } from "./sidecar/disk/state-dir-lock.js";
 import { readInputs } from "./sidecar/inputs.js";
 import { createProbe } from "./sidecar/probe/create.js";
 import { createPublish } from "./sidecar/publish/create.js";

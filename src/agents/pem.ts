@@ -1,6 +1,6 @@
 /** Reads the PEM certificates and keys that settings name. Errors name the setting, the file and the problem. */
 import { readFileUpTo, MAX_SMALL_FILE_BYTES } from "./read-file.js";
-import { SettingsError } from "./typed-text.js";
+import { SettingsError } from "./setting-text.js";
 
 /**
  * Returns the whole file, after validating its first certificate or key. OpenSSL would silently skip a CA certificate

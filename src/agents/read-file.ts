@@ -1,7 +1,7 @@
 /** Reads files that the user names, up to a size limit. Errors name the file and the problem. */
 import { closeSync, fstatSync, openSync, readSync } from "node:fs";
 import { JsonError, readJson, decodeText } from "../beacon/read-json.js";
-import { parsePathSetting, SettingsError, parseTokenSetting } from "./typed-text.js";
+import { parsePathSetting, SettingsError, parseTokenSetting } from "./setting-text.js";
 
 /** This limit applies to settings, job templates, allow-lists, keys, certificates and tokens. */
 export const MAX_SMALL_FILE_BYTES = 4_000_000;

@@ -15,7 +15,7 @@ import {
   SettingsError,
   parseTokenSetting,
   trimAndUnquote,
-} from "./typed-text.js";
+} from "./setting-text.js";
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 

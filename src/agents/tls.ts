@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { checkServerIdentity, createSecureContext, rootCertificates } from "node:tls";
 import { readPemFile } from "./pem.js";
 import type { AgentTls } from "./settings.js";
-import { SettingsError } from "./typed-text.js";
+import { SettingsError } from "./setting-text.js";
 
 /** Throws SettingsError, which names the variable whose file cannot be used. */
 export function tlsOptions(

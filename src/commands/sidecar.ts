@@ -3,7 +3,7 @@ import { Flags, type Interfaces } from "@oclif/core";
 import { BaseCommand } from "../cli/command/base-command.js";
 import { runDaemon, settingFlags } from "../cli/command/daemon.js";
 import { copyFormerKey } from "../cli/local/former-key.js";
-import { prepareHandover, runWithHandover } from "../cli/local/handed-over.js";
+import { prepareHandover, runWithHandover } from "../cli/local/key-handover.js";
 import type { RawSettings } from "../runtime/settings.js";
 import { resolveSettings, type SettingName, SETTINGS } from "../settings.js";
 import { readConfigFile } from "../runtime/setting-values.js";

@@ -1,7 +1,7 @@
 /** The texts that `hypercore dev` prints around the node table. Every command in them can be pasted into a shell. */
 import { join } from "node:path";
 import { isAtLeast } from "./binaries/program.js";
-import { type UnexpectedExit, isFullyStopped, isFullyRunning } from "./deaths.js";
+import { type UnexpectedExit, isFullyStopped, isFullyRunning } from "./exit-watcher.js";
 import { DevError, reasonOf } from "./dev-error.js";
 import { formatElapsed } from "./progress.js";
 import type { LocalCluster, LocalNode } from "./local-cluster.js";

@@ -13,7 +13,7 @@ import { type Binary, findBinary } from "./binaries/binaries.js";
 import { ConsulSecurity } from "./agents/consul-security.js";
 import { assembleNode, type LocalNode, type NodeSettings } from "./cluster-nodes.js";
 export { type LocalNode, withoutClusterVariables } from "./cluster-nodes.js";
-import { type UnexpectedExit, ExitWatcher, programsOf } from "./deaths.js";
+import { type UnexpectedExit, ExitWatcher, programsOf } from "./exit-watcher.js";
 import { execChroot } from "./agents/exec-chroot.js";
 import type { ManagedService } from "./agents/managed-service.js";
 import { type Addressing, defaultAddressing, nodeEndpoints, type PortSet, reservePorts } from "./ports.js";

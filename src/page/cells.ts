@@ -1,10 +1,10 @@
 /** Computes the cells of the link matrix. Each cell summarizes the links from its row's hosts to its column's hosts. */
 import { signedDistanceUs } from "../beacon/quality/coordinate.js";
-import { SETTLED_PROBES } from "../beacon/quality/judged.js";
+import { SETTLED_PROBES } from "../beacon/quality/peer-measurements.js";
 import { isLossy } from "../beacon/diagnosis/link-issue.js";
 import type { FaultLevel } from "../beacon/diagnosis/kinds.js";
 import type { LinkIssue } from "../beacon/diagnosis/link-issue.js";
-import type { MatrixBand } from "../cli/views/nodes/fold.js";
+import type { MatrixBand } from "../cli/views/nodes/matrix-bands.js";
 import type { LiveLink, LiveState } from "../sidecar/view/live-state.js";
 import {
   faultAffectsLink,

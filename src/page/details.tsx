@@ -1,7 +1,7 @@
 /** Shows the details of a link or a host. The panel covers the charts but never the matrix, and Escape closes it. */
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
-import { INVALID_KNOWN_DATE_WARNING } from "../cli/views/nodes/silence.js";
+import { INVALID_KNOWN_DATE_WARNING } from "../cli/views/nodes/outages.js";
 import type { LiveLink, LiveNode } from "../sidecar/view/live-state.js";
 import { LinkChart, highestUs, useLinkHistories } from "./days.js";
 import {

@@ -2,7 +2,7 @@
 import { signal } from "@preact/signals";
 import { useRef } from "preact/hooks";
 import type { LiveNode } from "../sidecar/view/live-state.js";
-import { formatDollars } from "../cli/terminal/wording.js";
+import { formatDollars } from "../cli/terminal/format-values.js";
 import { openDetails, cluster, verdictKey } from "./state.js";
 import { megabits, shortMs, shortText, hostStateText } from "./words.js";
 

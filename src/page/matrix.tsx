@@ -5,7 +5,7 @@
  */
 import { computed, signal } from "@preact/signals";
 import { useLayoutEffect, useRef } from "preact/hooks";
-import { type MatrixBand, foldIntoBands } from "../cli/views/nodes/fold.js";
+import { type MatrixBand, foldIntoBands } from "../cli/views/nodes/matrix-bands.js";
 import { type Cell, cellsOf, SHADE_THRESHOLDS } from "./cells.js";
 import {
   openDetails,

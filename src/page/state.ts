@@ -4,7 +4,7 @@ import { isInterruption } from "../beacon/diagnosis/past.js";
 import type { LinkIssue } from "../beacon/diagnosis/link-issue.js";
 import type { PastFault } from "../beacon/diagnosis/verdict.js";
 import type { ListedFault } from "../cli/views/nodes/fault-list.js";
-import { sharedBeginning } from "../cli/views/nodes/fold.js";
+import { sharedBeginning } from "../cli/views/nodes/matrix-bands.js";
 import type { LiveLink, LiveNode, LiveState } from "../sidecar/view/live-state.js";
 
 export const cluster = signal<LiveState | undefined>(undefined);

@@ -24,7 +24,7 @@ import {
 import { policyInputsOf } from "./evaluate/policy-inputs.js";
 import type { ScoreRange, TrafficPart } from "./file/policy.js";
 import { Ranking } from "./evaluate/ranking.js";
-import { nodesWithWarnings } from "./warned.js";
+import { nodesWithWarnings } from "./node-warnings.js";
 
 export type PolicyRole = (typeof POLICY_ROLES)[number];
 /**

@@ -6,7 +6,7 @@
 import { createPublicKey } from "node:crypto";
 import { closeSync, existsSync, openSync, readSync, statSync } from "node:fs";
 import { readTextFile } from "../agents/read-file.js";
-import { parsePathSetting } from "../agents/typed-text.js";
+import { parsePathSetting } from "../agents/setting-text.js";
 import { namedKeyFault } from "../beacon/trust/named-key.js";
 import { SettingsError } from "./setting-values.js";
 

@@ -12,7 +12,7 @@ import {
   parsePathSetting,
   SettingsError,
   trimAndUnquote,
-} from "../agents/typed-text.js";
+} from "../agents/setting-text.js";
 
 export { SettingsError };
 

@@ -4,7 +4,7 @@ import type { VerdictJson } from "../../src/cli/views/nodes/faults.js";
 import type { ListedFault } from "../../src/cli/views/nodes/fault-list.js";
 import type { linksDocument } from "../../src/cli/views/nodes/link-document.js";
 import type { metricsDocument } from "../../src/cli/views/nodes/documents.js";
-import { formatMs, formatPercent } from "../../src/cli/terminal/wording.js";
+import { formatMs, formatPercent } from "../../src/cli/terminal/format-values.js";
 import type { LiveState } from "../../src/sidecar/view/live-state.js";
 import type { Host } from "./lab.js";
 import { pageOf } from "./lab-outputs.js";

@@ -1,7 +1,7 @@
 /** Reads the cluster's health from each output of a lab host: the web UI, the commands and /metrics. */
 import type { VerdictJson } from "../../src/cli/views/nodes/faults.js";
 import type { LiveState } from "../../src/sidecar/view/live-state.js";
-import { sentenceOf } from "../../src/cli/views/nodes/verdict.js";
+import { sentenceOf } from "../../src/cli/views/nodes/status-line.js";
 import type { Host } from "./lab.js";
 import { metric } from "./observe.js";
 

@@ -5,7 +5,7 @@
 import { pino } from "pino";
 import { Registry } from "prom-client";
 import { HttpApi } from "../../src/api/server/http-server.js";
-import { withPeerMeasurements } from "../../src/beacon/quality/judged.js";
+import { withPeerMeasurements } from "../../src/beacon/quality/peer-measurements.js";
 import type { LinkFault, SignedLinkHalf } from "../../src/beacon/records/record.js";
 import type { NodeView, DependencyOutage } from "../../src/beacon/trust/node-view.js";
 import { workloadApi } from "../../src/features/placement/api/calls.js";

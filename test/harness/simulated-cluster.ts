@@ -30,7 +30,7 @@ import type { ProbeReport } from "../../src/sidecar/probe/probe-report.js";
 import { Probing, type ProbingDeps } from "../../src/sidecar/probe/probing.js";
 import { seededRandom } from "./seeded-random.js";
 import { DEFAULT_LIMITS } from "../../src/sidecar/self/cadence.js";
-import { CopiedStateDirCheck } from "../../src/sidecar/watch/copied-folder.js";
+import { CopiedStateDirCheck } from "../../src/sidecar/watch/copied-state-dir.js";
 import { DuplicateKeyGuard } from "../../src/sidecar/watch/duplicate-key-guard.js";
 import { STARTUP_SPREAD_PER_NODE_MS } from "../../src/sidecar/publish/first-write.js";
 import { OwnPin } from "../../src/sidecar/publish/own-key/own-pin.js";

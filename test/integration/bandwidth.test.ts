@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { WorkloadClient } from "../../src/features/placement/api/workload-client.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
-import { metricsTable } from "../../src/cli/terminal/table.js";
+import { metricsTable } from "../../src/cli/terminal/metrics-table.js";
 import { listCluster } from "../../src/api/client/client.js";
 import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
 import { testUnless } from "../harness/needs.js";

@@ -11,7 +11,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { fetchWorkloadStatuses } from "../../src/features/placement/api/status-client.js";
 import { storedRecordsViaSidecar } from "../../src/features/placement/api/policy-client.js";
 import { WorkloadClient } from "../../src/features/placement/api/workload-client.js";
-import { findDecision } from "../../src/cli/sources/kept-decision.js";
+import { findDecision } from "../../src/cli/sources/stored-decision.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { die, suffer, troublesOf } from "../harness/churn.js";

@@ -1,7 +1,7 @@
 /** The client for the parts of Nomad's HTTP API that this project uses. It is tested with Nomad 1.6.1 and 1.10.5. */
 import { undefinedOnError } from "../agent-error.js";
 import { AgentHttp } from "../http.js";
-import { forEachConcurrently } from "../for-each-of.js";
+import { forEachConcurrently } from "../for-each-concurrently.js";
 import { object, type OnSkipped, parseJsonBody } from "../json.js";
 import {
   type BlockingCallOptions,

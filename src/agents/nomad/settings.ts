@@ -10,7 +10,7 @@ import {
   tlsFromEnv,
   tokenFromEnv,
 } from "../settings.js";
-import { SettingsError } from "../typed-text.js";
+import { SettingsError } from "../setting-text.js";
 
 export interface NomadSettings {
   address: AgentAddress;

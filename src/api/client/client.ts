@@ -5,7 +5,7 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { MethodDefinition } from "@grpc/grpc-js";
 import type { NodeView, DependencyOutage } from "../../beacon/trust/node-view.js";
-import { withPeerMeasurements } from "../../beacon/quality/judged.js";
+import { withPeerMeasurements } from "../../beacon/quality/peer-measurements.js";
 import type { cluster } from "../../proto/messages.js";
 import { ApiError } from "../messages/api-error.js";
 import { ClusterServiceDefinition } from "../messages/service-definition.js";

@@ -4,10 +4,10 @@
  */
 import type { ProbeSample } from "../../beacon/quality/statistics.js";
 import type { ibrl } from "../../proto/messages.js";
-import type { OnDemandProbeRequest } from "../../sidecar/probe/asked-probes.js";
-import type { ScanFigures } from "../../sidecar/probe/scan/asked-scan.js";
+import type { OnDemandProbeRequest } from "../../sidecar/probe/on-demand-probes.js";
+import type { ScanFigures } from "../../sidecar/probe/scan/on-demand-scan.js";
 import { ProbesDefinition } from "../messages/service-definition.js";
-import { PROBE_ORDER, PROBED_HOST, type ProbedHost, SCAN_FIGURES } from "../messages/tables.js";
+import { PROBE_ORDER, PROBED_HOST, type ProbedHost, SCAN_FIGURES } from "../messages/message-codecs.js";
 import { type CallOptions, streamOverGrpc } from "./grpc-call.js";
 
 export type { ProbedHost };

@@ -2,7 +2,7 @@
  * The sidecar's gRPC server. It serves ClusterService, which clients of Vistara Hypercore also use, IBRL's own
  * services, and reflection.
  */
-import type { OnDemandProbes } from "../../sidecar/probe/asked-probes.js";
+import type { OnDemandProbes } from "../../sidecar/probe/on-demand-probes.js";
 import { EventsDefinition, ProbesDefinition, SERVICE_NAME } from "../messages/service-definition.js";
 import { grpcService } from "./calls.js";
 import { listCall, ListDefinition } from "./list-call.js";

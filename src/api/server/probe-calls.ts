@@ -10,9 +10,9 @@ import type {
   OnDemandProbes,
   OnDemandProbeRequest,
   OnDemandScanRequest,
-} from "../../sidecar/probe/asked-probes.js";
+} from "../../sidecar/probe/on-demand-probes.js";
 import type { ProbesDefinition } from "../messages/service-definition.js";
-import { PROBE_ORDER, PROBED_HOST, SCAN_FIGURES } from "../messages/tables.js";
+import { PROBE_ORDER, PROBED_HOST, SCAN_FIGURES } from "../messages/message-codecs.js";
 import { CallError, type Handlers } from "./calls.js";
 
 type ProbeResponse = ibrl.v1.ProbeAnswer.$Properties;

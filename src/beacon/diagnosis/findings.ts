@@ -2,7 +2,7 @@
  * Turns the faults that the ends of all links signed into findings, each with a kind, a location and a level. Every
  * output gets its findings from here, through verdict.ts. Pure.
  */
-import { isSettled } from "../quality/judged.js";
+import { isSettled } from "../quality/peer-measurements.js";
 import type { LinkView } from "../quality/links.js";
 import { median } from "../quality/statistics.js";
 import type { NodeView } from "../trust/node-view.js";

@@ -2,7 +2,7 @@
  * Lets a node diagnose its own network from its own state and those of its peers. The peers' links to other nodes are
  * evidence too, because a peer counts as a witness only if its other links are good. Pure.
  */
-import { isSettled } from "../quality/judged.js";
+import { isSettled } from "../quality/peer-measurements.js";
 import { type LinkView, measuredLinks, probeLoss } from "../quality/links.js";
 import type { NetworkState } from "../records/consul-documents.js";
 import type { NodeView } from "../trust/node-view.js";

@@ -6,14 +6,14 @@
 import { workloadName } from "../records/workload-name.js";
 import { isTrusted, type NodeFault, type NodeView, type DependencyOutage } from "../trust/node-view.js";
 import type { TrustState } from "../trust/trust-state.js";
-import { isSettled, settlesInMs } from "../quality/judged.js";
+import { isSettled, settlesInMs } from "../quality/peer-measurements.js";
 import { type LinkView, measuredLinks } from "../quality/links.js";
 import { compareFindings, type Finding, findingsOf, isDecided, isFailedInConsul } from "./findings.js";
 import type { FindingKind, FaultLevel } from "./kinds.js";
 import { type PastFault, pastFaults, outageStartOf } from "./past.js";
 import { type LinkEndNames, endsOf } from "./places.js";
 import { signedFaultsOf } from "./signed-faults.js";
-import { type TestCoverage, testCoverageOf } from "./tested.js";
+import { type TestCoverage, testCoverageOf } from "./test-coverage.js";
 import { compareIssues, linkKeyOf, type LinkIssue, linkIssueOf } from "./link-issue.js";
 
 export type { PastFault };

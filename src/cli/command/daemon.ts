@@ -1,7 +1,7 @@
 /** What the commands that run until they are stopped share: a flag for each setting, and how they start and stop. */
 import { type Command, Flags } from "@oclif/core";
 import type { Logger } from "pino";
-import { messageWithSource } from "../../agents/typed-text.js";
+import { messageWithSource } from "../../agents/setting-text.js";
 import { childController } from "../../runtime/child-signal.js";
 import { systemClock } from "../../runtime/clock.js";
 import { every } from "../../runtime/loops.js";

@@ -5,7 +5,7 @@
 import { writeFileSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
 import type { Interfaces } from "@oclif/core";
-import { messageWithSource, parsePathSetting, SettingsError } from "../../agents/typed-text.js";
+import { messageWithSource, parsePathSetting, SettingsError } from "../../agents/setting-text.js";
 import { safeJson } from "../terminal/printable.js";
 import { BaseCommand, type FlagValues } from "./base-command.js";
 import { failureOf, UsageError } from "./failure.js";

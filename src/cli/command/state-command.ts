@@ -1,8 +1,8 @@
 /** What commands share that read the state directory of this host's sidecar. The sidecar may be running or not. */
 import { Flags, type Interfaces } from "@oclif/core";
-import { findStateDir } from "../local/host-folder.js";
+import { findStateDir } from "../local/find-state-dir.js";
 import { asOwnerOf } from "../local/host-users.js";
-import { requireStateDir } from "../local/state-folder.js";
+import { requireStateDir } from "../local/own-identity.js";
 import { PlainCommand } from "./plain-command.js";
 
 /** Of a sidecar on this host. */

@@ -1,11 +1,11 @@
 /** What the commands that change trust share: Consul, and the arguments for nodes and keys. */
 import { Flags, type Interfaces } from "@oclif/core";
-import { trimAndUnquote } from "../../agents/typed-text.js";
+import { trimAndUnquote } from "../../agents/setting-text.js";
 import { namedKeyFault } from "../../beacon/trust/named-key.js";
 import { NAME_RULE } from "../../beacon/records/record.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
-import type { HostStateDir } from "../local/host-folder.js";
-import { stateDirForPins } from "../local/trust-files.js";
+import type { HostStateDir } from "../local/find-state-dir.js";
+import { stateDirForPins } from "../local/local-pins.js";
 import { openConsul } from "../sources/source.js";
 import { pinChangeText, type PinChangeDocument } from "../views/trust/pin-change.js";
 import { UsageError } from "./failure.js";

@@ -3,7 +3,7 @@ import { Flags, type Interfaces } from "@oclif/core";
 import { readPemFile } from "../../agents/pem.js";
 import { readTokenFile } from "../../agents/read-file.js";
 import { checkTokenFilePath, withLocalHost } from "../../agents/settings.js";
-import { parseHostAndPort, parseTokenSetting, trimAndUnquote } from "../../agents/typed-text.js";
+import { parseHostAndPort, parseTokenSetting, trimAndUnquote } from "../../agents/setting-text.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { ClientTls } from "../../api/client/client-tls.js";
 import { UsageError } from "../command/failure.js";

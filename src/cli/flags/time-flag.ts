@@ -1,5 +1,5 @@
 /** Parses flags that take a point in time, such as --since and --until. */
-import { trimAndUnquote } from "../../agents/typed-text.js";
+import { trimAndUnquote } from "../../agents/setting-text.js";
 import { parseDuration } from "../../runtime/setting-values.js";
 import { UsageError } from "../command/failure.js";
 

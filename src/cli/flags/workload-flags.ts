@@ -2,7 +2,7 @@
 import { randomUUID } from "node:crypto";
 import { Flags, type Interfaces } from "@oclif/core";
 import type { SpawnRequest } from "../../features/placement/api/workload-client.js";
-import { trimAndUnquote } from "../../agents/typed-text.js";
+import { trimAndUnquote } from "../../agents/setting-text.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { parseQuantity, type QuantityUnit } from "../../runtime/setting-values.js";
 import { PlacementError } from "../../features/placement/placement-error.js";

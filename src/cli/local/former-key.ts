@@ -5,11 +5,11 @@
 import { join } from "node:path";
 import { defaultStateDir } from "../../runtime/settings.js";
 import { readPrivate, writeAtomically } from "../../sidecar/disk/atomic-file.js";
-import { StateDirLock } from "../../sidecar/disk/folder-lock.js";
+import { StateDirLock } from "../../sidecar/disk/state-dir-lock.js";
 import { IDENTITY_FILE } from "../../sidecar/disk/identity.js";
 import { ROTATIONS_FILE } from "../../sidecar/disk/rotation-files.js";
 import { readKeyInfo } from "./adopt-state.js";
-import { sudoCallerStateDirs, SERVICE_STATE_DIR } from "./host-folder.js";
+import { sudoCallerStateDirs, SERVICE_STATE_DIR } from "./find-state-dir.js";
 import { asOwnerOf } from "./host-users.js";
 
 /**

@@ -23,7 +23,7 @@ import { readNodes } from "../sources/source.js";
 import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../agents/read-file.js";
 import { SeriesDirectory, TRAFFIC_REPORTS } from "../../features/run-records/signed-series.js";
 import { asOwnerOf } from "./host-users.js";
-import { readOwnIdentity } from "./state-folder.js";
+import { readOwnIdentity } from "./own-identity.js";
 import { UsageError } from "../command/failure.js";
 
 export interface CheckedStatements {

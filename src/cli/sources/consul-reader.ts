@@ -7,7 +7,7 @@ import type { NodeView } from "../../beacon/trust/node-view.js";
 import { PinStore } from "../../beacon/trust/pins.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { Registry } from "../../beacon/trust/registry.js";
-import { withPeerMeasurements } from "../../beacon/quality/judged.js";
+import { withPeerMeasurements } from "../../beacon/quality/peer-measurements.js";
 import { type TrustMode, TrustPolicy } from "../../beacon/trust/trust-policy.js";
 import { syncPins, readInstances, ingestInstances } from "../../sidecar/watch/catalog.js";
 import { systemClock } from "../../runtime/clock.js";

@@ -18,7 +18,7 @@ import { WasmPolicyError } from "../../policy/wasm/wasm-host.js";
 import { WASM_LIMITS } from "../../policy/wasm/wasm-module.js";
 import { problemText } from "../../policy/wording.js";
 import { readFileUpTo } from "../../agents/read-file.js";
-import { parsePathSetting } from "../../agents/typed-text.js";
+import { parsePathSetting } from "../../agents/setting-text.js";
 import type { StoredRecords } from "../../features/placement/choose/stored-records.js";
 import { UsageError } from "../command/failure.js";
 import { printable } from "../terminal/printable.js";

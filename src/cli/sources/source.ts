@@ -7,7 +7,7 @@ import type { Listing } from "../../api/client/client.js";
 import type { CallOptions } from "../../api/client/grpc-call.js";
 import type { ReaderTrust } from "./consul-reader.js";
 import type { ConsulConnection } from "../../agents/consul/connect.js";
-import { outageLines } from "../views/nodes/silence.js";
+import { outageLines } from "../views/nodes/outages.js";
 import { UsageError } from "../command/failure.js";
 import type { SourceFlags } from "../flags/flags.js";
 import { type SidecarAddress, sidecarFromFlags } from "../flags/sidecar-flags.js";

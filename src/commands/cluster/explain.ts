@@ -1,10 +1,10 @@
 import { Args, Flags } from "@oclif/core";
-import { withFoundDecision } from "../../cli/sources/kept-decision.js";
+import { withFoundDecision } from "../../cli/sources/stored-decision.js";
 import { sourceFlags } from "../../cli/flags/flags.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { withPlacementSource } from "../../cli/sources/placement-source.js";
 import { readNodes } from "../../cli/sources/source.js";
-import { explanationText, decisionDocument, decisionDetailsText } from "../../cli/views/work/kept-decision.js";
+import { explanationText, decisionDocument, decisionDetailsText } from "../../cli/views/work/stored-decision.js";
 
 export default class ClusterExplain extends PlainCommand {
   static override summary = "Explain why a workload runs on its node.";

@@ -7,9 +7,9 @@ import { failOnFlag, type readingFlags, sourceFlags, watchFlags } from "../../cl
 import { addPlacement } from "../../cli/sources/placement-source.js";
 import { type Columns, layOutTable, type TableOptions, withNotes } from "../../cli/terminal/columns.js";
 import { printable } from "../../cli/terminal/printable.js";
-import { formatIsoTime } from "../../cli/terminal/wording.js";
+import { formatIsoTime } from "../../cli/terminal/format-values.js";
 import { involvesNode, faultListOf, type ListedFault } from "../../cli/views/nodes/fault-list.js";
-import { documentHeader } from "../../cli/views/nodes/silence.js";
+import { documentHeader } from "../../cli/views/nodes/outages.js";
 import { EligibilityActions, actionTable } from "../../cli/views/work/eligibility-actions.js";
 import { clockText } from "../../beacon/time-text.js";
 import { parseTimeFlag } from "../../cli/flags/time-flag.js";

@@ -2,8 +2,8 @@ import { FILTER_HELP } from "../../cli/flags/choose-nodes.js";
 import { formatFlag, rendererForFormat, nodesArgument } from "../../cli/flags/flags.js";
 import { ReadingCommand } from "../../cli/command/reading-command.js";
 import { metricsDocument } from "../../cli/views/nodes/documents.js";
-import { metricsListing } from "../../cli/views/nodes/listing.js";
-import { metricsTable } from "../../cli/terminal/table.js";
+import { metricsListing } from "../../cli/views/nodes/metrics-listing.js";
+import { metricsTable } from "../../cli/terminal/metrics-table.js";
 
 export default class ClusterMetrics extends ReadingCommand {
   static override summary = "Show latency, jitter, packet loss and price of each node.";

@@ -1,7 +1,7 @@
 import { Flags } from "@oclif/core";
 import { consulFlags, TrustCommand } from "../../cli/command/trust-command.js";
 import { printable } from "../../cli/terminal/printable.js";
-import { pluralize } from "../../cli/terminal/wording.js";
+import { pluralize } from "../../cli/terminal/format-values.js";
 import { DEAD_AFTER_DAYS, MAX_NODES_PER_CLEANUP, removeDeadRecords } from "../../sidecar/watch/dead-records.js";
 
 export default class ClusterPrune extends TrustCommand {

@@ -2,9 +2,9 @@ import type { WorkloadClient } from "../../features/placement/api/workload-clien
 import { untilEnded } from "../../cli/command/daemon.js";
 import { WorkloadCommand } from "../../cli/command/workload-command.js";
 import { spawnRequest, workloadFlags } from "../../cli/flags/workload-flags.js";
-import { explainSpawn } from "../../cli/sources/kept-decision.js";
+import { explainSpawn } from "../../cli/sources/stored-decision.js";
 import { undefinedToNull, ResumableLogPrinter, pick, printable } from "../../cli/terminal/printable.js";
-import { workloadStatusText } from "../../cli/views/work/kept-decision.js";
+import { workloadStatusText } from "../../cli/views/work/stored-decision.js";
 import { systemClock } from "../../runtime/clock.js";
 import type { WorkloadStatus } from "../../features/placement/workload-status.js";
 

@@ -1,7 +1,7 @@
 import { Flags } from "@oclif/core";
 import { WorkloadCommand } from "../../cli/command/workload-command.js";
 import { spawnRequest, workloadFlags } from "../../cli/flags/workload-flags.js";
-import { explainSpawn } from "../../cli/sources/kept-decision.js";
+import { explainSpawn } from "../../cli/sources/stored-decision.js";
 import { spawnDocument, spawnLines } from "../../cli/views/work/spawn-view.js";
 
 export default class ClusterSpawn extends WorkloadCommand {

@@ -6,11 +6,11 @@ import { EXIT, failureOf } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { failsOn } from "../../cli/command/reading-command.js";
 import { failOnFlag, parseIntervalMs, sourceFlags } from "../../cli/flags/flags.js";
-import { withFoundDecision } from "../../cli/sources/kept-decision.js";
+import { withFoundDecision } from "../../cli/sources/stored-decision.js";
 import { addPlacement } from "../../cli/sources/placement-source.js";
 import { type Source, withSource } from "../../cli/sources/source.js";
 import { Screen } from "../../cli/terminal/screen.js";
-import { invalidKnownDateWarnings } from "../../cli/views/nodes/silence.js";
+import { invalidKnownDateWarnings } from "../../cli/views/nodes/outages.js";
 import {
   type ClusterSnapshot,
   INITIAL_TOP_STATE,
@@ -19,7 +19,7 @@ import {
   topFrame,
   topText,
 } from "../../cli/views/nodes/top.js";
-import { explanationText } from "../../cli/views/work/kept-decision.js";
+import { explanationText } from "../../cli/views/work/stored-decision.js";
 
 export default class ClusterTop extends PlainCommand {
   static override summary = "Show a live, full-screen view of the cluster's network.";

@@ -4,7 +4,7 @@ import type { Decision } from "../../policy/decide.js";
 import { DECISION_ID_RULE } from "../../policy/decision/decision-document.js";
 import { whyNot } from "../../policy/why-not.js";
 import { CommandError } from "../../cli/command/command-error.js";
-import { withFoundDecision } from "../../cli/sources/kept-decision.js";
+import { withFoundDecision } from "../../cli/sources/stored-decision.js";
 import { liveFlags, policyFlag, withLiveDecision } from "../../cli/sources/live-decision.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { withPlacementSource } from "../../cli/sources/placement-source.js";

@@ -5,20 +5,20 @@ import { UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { stateDirFlag } from "../../cli/command/state-command.js";
 import { moveState, chownState } from "../../cli/local/adopt-state.js";
-import { handOver } from "../../cli/local/handed-over.js";
+import { handOver } from "../../cli/local/key-handover.js";
 import {
   sudoCallerStateDirs,
   hasState,
   SERVICE_STATE_DIR,
   serviceStateDir,
   manualRunStateDirs,
-} from "../../cli/local/host-folder.js";
+} from "../../cli/local/find-state-dir.js";
 import { asOwnerOf, type HostUser, hostUsers, userName } from "../../cli/local/host-users.js";
 import { SettingsError } from "../../runtime/settings.js";
 import { makeStateDir } from "../../sidecar/disk/atomic-file.js";
-import { StateDirLock } from "../../sidecar/disk/folder-lock.js";
+import { StateDirLock } from "../../sidecar/disk/state-dir-lock.js";
 import { IDENTITY_FILE } from "../../sidecar/disk/identity.js";
-import { noIdentityError, type OwnIdentity, readOwnIdentity } from "../../cli/local/state-folder.js";
+import { noIdentityError, type OwnIdentity, readOwnIdentity } from "../../cli/local/own-identity.js";
 import { adoptionDocument, adoptionText } from "../../cli/views/trust/identity.js";
 
 const SERVICE_USER = "hypercore-ibrl";

@@ -1,5 +1,5 @@
 import { StateCommand } from "../../cli/command/state-command.js";
-import { prepareRotation } from "../../cli/local/state-folder.js";
+import { prepareRotation } from "../../cli/local/own-identity.js";
 import { publicKeyFormats } from "../../cli/views/trust/identity.js";
 
 export default class IdentityRotate extends StateCommand {

@@ -1,5 +1,5 @@
 import { StateCommand } from "../../cli/command/state-command.js";
-import { readOwnIdentity } from "../../cli/local/state-folder.js";
+import { readOwnIdentity } from "../../cli/local/own-identity.js";
 import { identityDocument, identityText } from "../../cli/views/trust/identity.js";
 
 export default class IdentityShow extends StateCommand {

@@ -1,10 +1,10 @@
 import { Args, Flags } from "@oclif/core";
 import { callerFlags } from "../../cli/flags/sidecar-flags.js";
-import { policyLookupByHash, recordDecision, withReplay } from "../../cli/sources/kept-decision.js";
+import { policyLookupByHash, recordDecision, withReplay } from "../../cli/sources/stored-decision.js";
 import { liveFlags, policyFlag, withLiveDecision } from "../../cli/sources/live-decision.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { stdoutTableOptions } from "../../cli/terminal/columns.js";
-import { decisionDocument, decisionDetailsText } from "../../cli/views/work/kept-decision.js";
+import { decisionDocument, decisionDetailsText } from "../../cli/views/work/stored-decision.js";
 import { rankingDocument, rankingTable } from "../../cli/views/work/ranking.js";
 
 export default class PolicyRank extends PlainCommand {

@@ -1,10 +1,10 @@
 import { Args, Flags } from "@oclif/core";
 import { readFileUpTo } from "../../agents/read-file.js";
 import { WASM_LIMITS } from "../../policy/wasm/wasm-module.js";
-import { policyLookupByHash, readDecisionFile, withReplay } from "../../cli/sources/kept-decision.js";
+import { policyLookupByHash, readDecisionFile, withReplay } from "../../cli/sources/stored-decision.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { repeatable } from "../../cli/flags/flags.js";
-import { decisionDocument, decisionDetailsText } from "../../cli/views/work/kept-decision.js";
+import { decisionDocument, decisionDetailsText } from "../../cli/views/work/stored-decision.js";
 
 export default class PolicyReplay extends PlainCommand {
   static override summary = "Recompute a placement decision offline and check that it is the same.";

@@ -1,12 +1,12 @@
 import { Args } from "@oclif/core";
 import { proofFileText } from "../../beacon/proofs/proof-file.js";
-import { exportProofs } from "../../cli/local/kept-proofs.js";
+import { exportProofs } from "../../cli/local/run-logs.js";
 import { StateCommand } from "../../cli/command/state-command.js";
 import { saveFlag } from "../../cli/flags/flags.js";
 import { CommandError } from "../../cli/command/command-error.js";
 import { sidecarFlags } from "../../cli/flags/sidecar-flags.js";
 import { UNKNOWN_NAME_HINT, resolveWorkloadName } from "../../cli/sources/workload-id.js";
-import { pluralize } from "../../cli/terminal/wording.js";
+import { pluralize } from "../../cli/terminal/format-values.js";
 
 export default class ProofExport extends StateCommand {
   static override summary = "Save the run records of a workload that ran on this node.";

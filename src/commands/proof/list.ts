@@ -1,4 +1,4 @@
-import { readRunLogs } from "../../cli/local/kept-proofs.js";
+import { readRunLogs } from "../../cli/local/run-logs.js";
 import { StateCommand } from "../../cli/command/state-command.js";
 import { proofListDocument, proofListText } from "../../cli/views/work/proofs.js";
 

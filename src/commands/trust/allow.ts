@@ -17,7 +17,7 @@ import {
   readOperatorKey,
   writeLastList,
 } from "../../cli/local/operator-file.js";
-import { catchStateError } from "../../cli/local/trust-files.js";
+import { catchStateError } from "../../cli/local/local-pins.js";
 import { allowDocument, allowListChangeText } from "../../cli/views/trust/allow-list-change.js";
 
 const DAY_MS = 86_400_000;

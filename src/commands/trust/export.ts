@@ -1,7 +1,7 @@
 import { exportOf } from "../../beacon/quality/reputation-document.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { saveFlag, sourceFlags } from "../../cli/flags/flags.js";
-import { readReputationInput } from "../../cli/sources/records.js";
+import { readReputationInput } from "../../cli/sources/reputation-input.js";
 
 export default class TrustExport extends PlainCommand {
   static override summary = "Save the signed records of trusted nodes, for `trust recompute` on another machine.";

@@ -2,7 +2,7 @@ import { Args, Flags } from "@oclif/core";
 import type { Pin } from "../../beacon/trust/pins.js";
 import { putPin } from "../../cli/sources/trust-records.js";
 import { nodeName, pinFlags, TrustCommand, wholeKey } from "../../cli/command/trust-command.js";
-import { changeLocalPin } from "../../cli/local/trust-files.js";
+import { changeLocalPin } from "../../cli/local/local-pins.js";
 
 export default class TrustPin extends TrustCommand {
   static override summary = "Set a node's pinned key, in Consul KV and on this host.";

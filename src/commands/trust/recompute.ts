@@ -5,7 +5,7 @@ import { reputationsFrom } from "../../beacon/quality/reputation.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { EXIT } from "../../cli/command/failure.js";
 import { sourceFlags } from "../../cli/flags/flags.js";
-import { readReputationInput, type ReputationInput } from "../../cli/sources/records.js";
+import { readReputationInput, type ReputationInput } from "../../cli/sources/reputation-input.js";
 import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../agents/read-file.js";
 import { recomputeDocument, recomputeLines } from "../../cli/views/trust/recompute.js";
 

@@ -2,7 +2,7 @@ import { Args } from "@oclif/core";
 import { CommandError } from "../../cli/command/command-error.js";
 import { deletePin } from "../../cli/sources/trust-records.js";
 import { nodeName, pinFlags, TrustCommand } from "../../cli/command/trust-command.js";
-import { changeLocalPin } from "../../cli/local/trust-files.js";
+import { changeLocalPin } from "../../cli/local/local-pins.js";
 
 export default class TrustUnpin extends TrustCommand {
   static override summary = "Delete a node's pinned key, in Consul KV and on this host.";

@@ -9,7 +9,7 @@ import type { VerifiedMember } from "./record.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
 import { requireComplete } from "../../agents/consul/complete-read.js";
-import { VerificationCache } from "../../sidecar/watch/received-records.js";
+import { VerificationCache } from "../../sidecar/watch/verification-cache.js";
 import type { MemberStore } from "./member-store.js";
 
 const READ_INTERVAL_MS = 5_000;

@@ -3,7 +3,7 @@
  */
 import { createHash } from "node:crypto";
 import { IMAGE_REF, MAX_BANDWIDTH_MBIT, MAX_PORTS, REQUEST_ID, WORKLOAD_NAME } from "../../agents/nomad/job-meta.js";
-import { trimAndUnquote } from "../../agents/typed-text.js";
+import { trimAndUnquote } from "../../agents/setting-text.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { MAX_STORED_POLICY_BYTES } from "../../policy/stored-policy.js";
 import { normalizeReference } from "./job/reference.js";

@@ -11,7 +11,7 @@ import {
   type TaskEvent,
   type NomadJobs,
 } from "../../agents/nomad/api.js";
-import { forEachConcurrently } from "../../agents/for-each-of.js";
+import { forEachConcurrently } from "../../agents/for-each-concurrently.js";
 import type { LeftOut } from "../../sidecar/self/left-out.js";
 import type { Deadline } from "./deadline.js";
 

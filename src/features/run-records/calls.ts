@@ -4,7 +4,7 @@ import { CallError } from "../../api/server/calls.js";
 import { eventHandler } from "../../api/server/event-calls.js";
 import type { FeatureCalls } from "../../api/server/feature-calls.js";
 import { cluster } from "../../proto/messages.js";
-import { ProofCheckError, type RunRecordChecker } from "./proof-checks.js";
+import { ProofCheckError, type RunRecordChecker } from "./run-record-checker.js";
 
 /** The response repeats the request's workload_id and proof_hash, and adds the result and the registry's hash. */
 export function runRecordCalls(checks: RunRecordChecker): FeatureCalls {

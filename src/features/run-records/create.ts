@@ -9,7 +9,7 @@ import { reconcileLoops } from "../../runtime/reconcilers.js";
 import { removeStaleTemporaryFiles } from "../../sidecar/disk/atomic-file.js";
 import { runRecordCalls } from "./calls.js";
 import { createRunRecordMetrics, type RunRecordMetrics } from "./metrics.js";
-import { RunRecordChecker } from "./proof-checks.js";
+import { RunRecordChecker } from "./run-record-checker.js";
 import type { RunRecordSettings } from "./settings.js";
 import { verifyOwnRecord, RUN_LOGS, SeriesDirectory, TRAFFIC_REPORTS } from "./signed-series.js";
 import { peerAddresses, type PeerNode } from "./counters.js";
@@ -17,8 +17,8 @@ import { RunRecorder } from "./recorder.js";
 import { RootPublisher } from "./root-publisher.js";
 import { TrafficMeter } from "./traffic-meter.js";
 import { trafficHealth } from "./traffic-telemetry.js";
-import { TrafficLedger } from "./usage-ledger.js";
-import { TrafficReportPublisher } from "./usage-publisher.js";
+import { TrafficLedger } from "./traffic-ledger.js";
+import { TrafficReportPublisher } from "./traffic-report-publisher.js";
 
 export interface RunRecords extends Feature {
   /** Returns each allocation's traffic since this process started. The map is empty if traffic is not counted. */

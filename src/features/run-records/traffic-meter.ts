@@ -15,8 +15,8 @@ import type { LeftOut } from "../../sidecar/self/left-out.js";
 import type { RunRecordMetrics } from "./metrics.js";
 import { type Counter, counterId, countersFor, type LocalAllocation, type PeerNode } from "./counters.js";
 import { NftTable } from "./nft-table.js";
-import type { TrafficLedger } from "./usage-ledger.js";
-import type { TrafficReportPublisher } from "./usage-publisher.js";
+import type { TrafficLedger } from "./traffic-ledger.js";
+import type { TrafficReportPublisher } from "./traffic-report-publisher.js";
 
 /** Two attempts to create the nftables table are at least this far apart. */
 const TABLE_RETRY_INTERVAL_MS = 60_000;

@@ -1,5 +1,5 @@
 /** Parses prices in dollars per GB (10^9 bytes) into whole micro-dollars. */
-import { SettingsError, trimAndUnquote } from "../../agents/typed-text.js";
+import { SettingsError, trimAndUnquote } from "../../agents/setting-text.js";
 import type { Reading } from "./reading.js";
 
 /** A price source is a constant, a schedule or a script. */

@@ -13,7 +13,7 @@ import { FaultTelemetry } from "./links/fault-telemetry.js";
 import { ProbeTelemetry } from "./probe-telemetry.js";
 import { SkippedPeers } from "./skipped-peers.js";
 import { LinkHistory } from "./links/link-history.js";
-import { OnDemandProbes } from "./asked-probes.js";
+import { OnDemandProbes } from "./on-demand-probes.js";
 import type { SignedLinks } from "./links/signed-links.js";
 import { agreeProbeKeys, loadOrCreateProbeKeys } from "./probe-keys.js";
 import { DEFAULT_PROBE_SETTINGS, windowsFor } from "./probe-settings.js";

@@ -9,7 +9,7 @@ import { ProbeWindow } from "../../beacon/quality/window.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { childController } from "../../runtime/child-signal.js";
 import { systemClock, msUntilTick } from "../../runtime/clock.js";
-import { type ScanFigures, scanNow } from "./scan/asked-scan.js";
+import { type ScanFigures, scanNow } from "./scan/on-demand-scan.js";
 import type { ScanTarget } from "./scan/scan-network.js";
 import { Scanner } from "./scan/scanner.js";
 import { StampNetwork } from "./scan/stamp-network.js";

@@ -4,7 +4,7 @@ import type { PingOptions, PingResult } from "./ping.js";
 import type { ProbePeers } from "./probe-engine.js";
 import type { ProbeReport, TargetSample } from "./probe-report.js";
 import type { ProbeEndpoint, ProbeSettings } from "./probe-settings.js";
-import type { ScanFigures } from "./scan/asked-scan.js";
+import type { ScanFigures } from "./scan/on-demand-scan.js";
 import type { ScanTarget } from "./scan/scan-network.js";
 
 /** The `workerData` with which the probe worker starts. */

@@ -13,7 +13,7 @@ import type { ProbePeers } from "./probe-engine.js";
 import type { ProbeReport, TargetSample } from "./probe-report.js";
 import type { FromWorker, ToWorker, WorkerStart } from "./prober-messages.js";
 import type { ProbeEndpoint, ProbeSettings } from "./probe-settings.js";
-import type { ScanFigures } from "./scan/asked-scan.js";
+import type { ScanFigures } from "./scan/on-demand-scan.js";
 import type { ScanTarget } from "./scan/scan-network.js";
 
 export interface ProberEvents {

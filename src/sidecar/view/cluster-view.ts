@@ -25,7 +25,7 @@ import { isLoopback } from "../../runtime/loopback.js";
 import type { Cadence } from "../self/cadence.js";
 import type { Self } from "../self/self.js";
 import type { CatalogNode } from "../../agents/consul/api.js";
-import { forEachConcurrently } from "../../agents/for-each-of.js";
+import { forEachConcurrently } from "../../agents/for-each-concurrently.js";
 import type { StateStore, StateResult } from "../watch/state-store.js";
 import type { PeerReach } from "../probe/links/reach-history.js";
 import type { ConsulHealth } from "../self/consul-health.js";

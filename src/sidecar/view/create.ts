@@ -1,5 +1,5 @@
 /** Builds the parts that show the cluster: the list of nodes, the web page's state, and this node's diagnosis. */
-import { withPeerMeasurements } from "../../beacon/quality/judged.js";
+import { withPeerMeasurements } from "../../beacon/quality/peer-measurements.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { type Loops, onTick } from "../../runtime/loops.js";
 import { writeHistory } from "../probe/links/history-file.js";

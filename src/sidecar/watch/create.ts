@@ -26,7 +26,7 @@ import { ALLOW_LIST_FILE, AllowListWatch } from "./allow-list-watch.js";
 import { OnDemandWatch } from "./on-demand-watch.js";
 import { syncPinOf } from "./catalog.js";
 import { ClockWatch } from "./clock-watch.js";
-import { CopiedStateDirCheck } from "./copied-folder.js";
+import { CopiedStateDirCheck } from "./copied-state-dir.js";
 import { beaconEventLoop } from "./beacon-events.js";
 import { SelfCheck } from "./self-check.js";
 import { PeerRecords } from "./peer-records.js";

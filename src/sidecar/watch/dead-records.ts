@@ -8,7 +8,7 @@ import { applyInOrder } from "../../agents/consul/kv-transactions.js";
 import { NODES_PREFIX, stateKey } from "../../beacon/records/consul-documents.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Self } from "../self/self.js";
-import { verifyStoredState } from "./received-records.js";
+import { verifyStoredState } from "./verification-cache.js";
 
 export const DEAD_AFTER_DAYS = 7;
 /** One call deletes the records of at most this many nodes. */

@@ -17,7 +17,7 @@ import type { ConsulApi } from "../../agents/consul/api.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { EpochCounter } from "../disk/epoch.js";
 import type { OwnProblems } from "../self/own-problems.js";
-import type { CopiedStateDirCheck } from "./copied-folder.js";
+import type { CopiedStateDirCheck } from "./copied-state-dir.js";
 
 /** The listener learns whether this process keeps publishing, and gets a record of the other process with its key. */
 export type DuplicateKeyListener = (outcome: "stays" | "steps-down", other: { record: RecordHeader }) => void;

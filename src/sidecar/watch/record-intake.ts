@@ -12,7 +12,7 @@ import type { Beacon } from "../../beacon/records/record.js";
 import { reject, type Rejection } from "../../beacon/records/rejection.js";
 import type { Admission, Carrier, Registry } from "../../beacon/trust/registry.js";
 import type { Clock } from "../../runtime/clock.js";
-import { VerificationCache } from "./received-records.js";
+import { VerificationCache } from "./verification-cache.js";
 
 export interface RecordIntakeObserver {
   accepted(carrier: Carrier, node: string, change: "new" | "newer"): void;

@@ -8,7 +8,7 @@ import { readNodePrefixes, readNodePrefix } from "../../agents/consul/complete-r
 import { documentFields, rotationsPrefix } from "../../beacon/records/consul-documents.js";
 import { readRotationDocument, type Rotation, verifyRotation } from "../../beacon/records/rotation.js";
 import { reject } from "../../beacon/records/rejection.js";
-import { VerificationCache } from "./received-records.js";
+import { VerificationCache } from "./verification-cache.js";
 
 /** A rotation has about 1,200 bytes; a larger value is not one. */
 const MAX_DOCUMENT_BYTES = 4_096;

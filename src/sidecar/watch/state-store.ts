@@ -38,7 +38,7 @@ import { reject, type Rejection } from "../../beacon/records/rejection.js";
 import { NO_DATE } from "../../beacon/trust/node-view.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
-import { VerificationCache } from "./received-records.js";
+import { VerificationCache } from "./verification-cache.js";
 
 /** The limit is Consul's default for a KV value, so no sidecar writes a larger one. */
 const VALUE_LIMIT = { maxValueBytes: 512 * 1024 };

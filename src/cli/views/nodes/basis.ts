@@ -1,7 +1,7 @@
 /** Describes which tests a "good" verdict is based on, and gives advice that claims no more than those tests show. */
-import type { TestCoverage } from "../../../beacon/diagnosis/tested.js";
+import type { TestCoverage } from "../../../beacon/diagnosis/test-coverage.js";
 import { bytesText, percentText, timeText } from "../../../beacon/diagnosis/wording.js";
-import { pluralize } from "../../terminal/wording.js";
+import { pluralize } from "../../terminal/format-values.js";
 
 /** A round-trip time of this length slows most programs down, even if it is normal for the link. */
 const HIGH_RTT_US = 20_000;

@@ -13,7 +13,7 @@ import {
 import { withoutHeader } from "../../../beacon/records/beacon-codec.js";
 import { figuresOf } from "../../terminal/figures.js";
 import { undefinedToNull } from "../../terminal/printable.js";
-import { documentHeader } from "./silence.js";
+import { documentHeader } from "./outages.js";
 
 export function metricsDocument(nodes: readonly NodeView[], silent: readonly DependencyOutage[] = []) {
   return { ...documentHeader(silent), nodes: nodes.map(metricsNodeJson) };

@@ -4,13 +4,13 @@
  */
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
 import { coarseKindOf } from "../../../beacon/earlier-releases.js";
-import type { TestCoverage } from "../../../beacon/diagnosis/tested.js";
+import type { TestCoverage } from "../../../beacon/diagnosis/test-coverage.js";
 import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import type { PastFault, ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import { adviceText, findingText } from "../../../beacon/diagnosis/wording.js";
 import { clockText } from "../../../beacon/time-text.js";
 import { printable } from "../../terminal/printable.js";
-import { unresponsiveNodeText, endedFaultText, sentenceOf, outageText } from "./verdict.js";
+import { unresponsiveNodeText, endedFaultText, sentenceOf, outageText } from "./status-line.js";
 
 export type VerdictJson = ReturnType<typeof verdictJson>;
 

@@ -5,7 +5,7 @@ import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import { undefinedToNull } from "../../terminal/printable.js";
 import { hasNoAnswer, linkLatency } from "./link-list.js";
-import { documentHeader } from "./silence.js";
+import { documentHeader } from "./outages.js";
 
 export function linksDocument(links: readonly LinkView[], silent: readonly DependencyOutage[] = [], unprobed = 0) {
   return {

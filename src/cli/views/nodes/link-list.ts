@@ -17,7 +17,7 @@ import {
   formatMs,
   formatPercent,
   formatOrDash,
-} from "../../terminal/wording.js";
+} from "../../terminal/format-values.js";
 
 /** A link is green if both ends agree, red if they contradict each other, and yellow if only one end reported. */
 const STATE_COLORS: Partial<Record<LinkState, number>> = { agreed: 32, disputed: 31, unconfirmed: 33 };

@@ -4,7 +4,7 @@ import { workloadName } from "../../../beacon/records/workload-name.js";
 import { figuresOf } from "../../terminal/figures.js";
 import { pick, undefinedToNull } from "../../terminal/printable.js";
 import { nodeIdentityJson } from "./documents.js";
-import { documentHeader } from "./silence.js";
+import { documentHeader } from "./outages.js";
 import type { NotRunningWorkloads } from "./workload-listing.js";
 
 export function listDocument(

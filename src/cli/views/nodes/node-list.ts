@@ -4,7 +4,7 @@ import { isCurrent, type NodeView } from "../../../beacon/trust/node-view.js";
 import { type Columns, keyIdLabel, layOutTable, type TableOptions, withNotes } from "../../terminal/columns.js";
 import { type NodeFigures, figuresOf } from "../../terminal/figures.js";
 import { printable } from "../../terminal/printable.js";
-import { formatDuration } from "../../terminal/wording.js";
+import { formatDuration } from "../../terminal/format-values.js";
 import { type NodeTableOptions, nodeStates, STATE_COLUMN, type StateText } from "./node-state.js";
 import { taskGroupName, type NotRunningWorkloads } from "./workload-listing.js";
 

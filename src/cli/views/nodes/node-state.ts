@@ -5,8 +5,8 @@ import { isCurrent, isRejected, isTrusted, type NodeView } from "../../../beacon
 import { KIND_WORDS } from "../../../beacon/diagnosis/wording.js";
 import type { Column, TableOptions } from "../../terminal/columns.js";
 import { figuresOf } from "../../terminal/figures.js";
-import { formatDuration, pluralize } from "../../terminal/wording.js";
-import { shortFault, trustText } from "./silence.js";
+import { formatDuration, pluralize } from "../../terminal/format-values.js";
+import { shortFault, trustText } from "./outages.js";
 
 export interface NodeTableOptions extends TableOptions {
   /** The verdict should cover the whole cluster. By default it is computed from the displayed nodes only. */

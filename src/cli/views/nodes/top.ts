@@ -7,14 +7,14 @@ import type { NodeView, DependencyOutage } from "../../../beacon/trust/node-view
 import { SORT_KEYS, type SortKey, sortNodes } from "../../flags/choose-nodes.js";
 import { UNLIMITED_WIDTH } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
-import { metricsTable } from "../../terminal/table.js";
+import { metricsTable } from "../../terminal/metrics-table.js";
 import { displayWidth, padTo, truncate } from "../../terminal/width.js";
 import { faultLines, faultsOf, FAULTS_HEADING, verdictJson } from "./faults.js";
 import { linkList, worstFirst } from "./link-list.js";
-import { metricsListing } from "./listing.js";
+import { metricsListing } from "./metrics-listing.js";
 import type { NodeTableOptions } from "./node-state.js";
-import { documentHeader, invalidKnownDateWarnings } from "./silence.js";
-import { statusHeaderLines } from "./verdict.js";
+import { documentHeader, invalidKnownDateWarnings } from "./outages.js";
+import { statusHeaderLines } from "./status-line.js";
 import { listedWorkloads, workloadTable } from "./node-list.js";
 
 export interface TopState {

@@ -4,10 +4,10 @@ import type { WorkloadStatus } from "../../../features/placement/workload-status
 import type { Workload } from "../../../beacon/records/record.js";
 import { figuresOf } from "../../terminal/figures.js";
 import { labelledLines, joinLines, printable } from "../../terminal/printable.js";
-import { beaconLine } from "./listing.js";
-import { aliveText } from "./silence.js";
+import { beaconLine } from "./metrics-listing.js";
+import { aliveText } from "./outages.js";
 import { padTo, displayWidth } from "../../terminal/width.js";
-import { formatDuration, staleSuffix } from "../../terminal/wording.js";
+import { formatDuration, staleSuffix } from "../../terminal/format-values.js";
 
 /**
  * Lists the workloads that should be running but are not. A string explains why the list is unavailable, and undefined

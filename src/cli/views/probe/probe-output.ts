@@ -6,7 +6,7 @@
 import type { LinkSummary, ProbeSample } from "../../../beacon/quality/statistics.js";
 import { labelledLines, undefinedToNull, joinLines, pick, printable } from "../../terminal/printable.js";
 import { type ProbedTarget, type ProbeFindings, probeProblem, wasAnswered } from "./probe-problem.js";
-import { pluralize, formatPercent } from "../../terminal/wording.js";
+import { pluralize, formatPercent } from "../../terminal/format-values.js";
 
 export function probeHeaderLine(target: ProbedTarget): string {
   const mode = target.authenticated ? "authenticated" : "unauthenticated";

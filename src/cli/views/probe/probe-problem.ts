@@ -1,9 +1,9 @@
 /** Explains why a probe run measured nothing, as far as this host and its sidecar can tell, and what to do. */
-import type { ProbedHost } from "../../../api/messages/tables.js";
+import type { ProbedHost } from "../../../api/messages/message-codecs.js";
 import type { PingResult } from "../../../sidecar/probe/ping.js";
 import { ON_DEMAND_LIMITS } from "../../../sidecar/probe/probe-settings.js";
 import { printable } from "../../terminal/printable.js";
-import { pluralize } from "../../terminal/wording.js";
+import { pluralize } from "../../terminal/format-values.js";
 import { LARGE_CLUSTER_PROBE_HINT } from "../../earlier-releases.js";
 
 export interface ProbedTarget {

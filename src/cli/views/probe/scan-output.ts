@@ -6,10 +6,10 @@ import type { FindingKind } from "../../../beacon/diagnosis/kinds.js";
 import { coarseKindOf } from "../../../beacon/earlier-releases.js";
 import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import { adviceText, bytesText, percentText, timeText } from "../../../beacon/diagnosis/wording.js";
-import type { ProbedHost } from "../../../api/messages/tables.js";
-import type { ScanFigures } from "../../../sidecar/probe/scan/asked-scan.js";
+import type { ProbedHost } from "../../../api/messages/message-codecs.js";
+import type { ScanFigures } from "../../../sidecar/probe/scan/on-demand-scan.js";
 import { undefinedToNull, joinLines, printable } from "../../terminal/printable.js";
-import { pluralize } from "../../terminal/wording.js";
+import { pluralize } from "../../terminal/format-values.js";
 import {
   whySidecarDidNotProbe,
   clusterNodeRefusalText,

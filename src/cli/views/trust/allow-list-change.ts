@@ -2,7 +2,7 @@
 import { beaconId } from "../../../beacon/records/keys.js";
 import type { EditedList } from "../../../beacon/trust/allow-list.js";
 import { undefinedToNull, joinLines } from "../../terminal/printable.js";
-import { pluralize, formatIsoTime } from "../../terminal/wording.js";
+import { pluralize, formatIsoTime } from "../../terminal/format-values.js";
 
 const keyIdOf = (publicKey: string): string => beaconId(Buffer.from(publicKey, "hex"));
 

@@ -3,7 +3,7 @@ import type { Attestation } from "../../../beacon/trust/attestation.js";
 import type { Verified } from "../../../beacon/records/envelope.js";
 import type { TrustState } from "../../../beacon/trust/trust-state.js";
 import { labelledLines, joinLines, pick } from "../../terminal/printable.js";
-import { formatIsoTime } from "../../terminal/wording.js";
+import { formatIsoTime } from "../../terminal/format-values.js";
 
 /** Builds the JSON output. `trust` is the node's trust state according to the sidecar. */
 export function attestationDocument(

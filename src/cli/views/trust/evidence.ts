@@ -3,7 +3,7 @@
  */
 import { type Evidence, verifyEvidence } from "../../../beacon/trust/evidence.js";
 import { undefinedToNull, joinLines } from "../../terminal/printable.js";
-import { formatIsoTime } from "../../terminal/wording.js";
+import { formatIsoTime } from "../../terminal/format-values.js";
 
 export function evidenceDocumentOf(kept: readonly Evidence[]) {
   return { schemaVersion: 1, evidence: kept.map(evidenceJson) };

@@ -1,10 +1,10 @@
 /** Formats the output of the `identity` commands, which show a node's public key. Unknown values are null in JSON. */
 import { createHash } from "node:crypto";
 import { beaconId, publicKeyPem } from "../../../beacon/records/keys.js";
-import type { OwnIdentity } from "../../local/state-folder.js";
+import type { OwnIdentity } from "../../local/own-identity.js";
 import { keyIdLabel } from "../../terminal/columns.js";
 import { labelledLines, undefinedToNull, joinLines, pick } from "../../terminal/printable.js";
-import { pluralize, formatIsoTime } from "../../terminal/wording.js";
+import { pluralize, formatIsoTime } from "../../terminal/format-values.js";
 
 export function publicKeyFormats(key: Uint8Array) {
   return {

@@ -1,8 +1,8 @@
 /** Formats what `trust pin` and `trust unpin` changed in Consul KV and on this host. */
 import { beaconId } from "../../../beacon/records/keys.js";
 import type { PinChange } from "../../sources/trust-records.js";
-import type { HostStateDir } from "../../local/host-folder.js";
-import type { LocalPinChange } from "../../local/trust-files.js";
+import type { HostStateDir } from "../../local/find-state-dir.js";
+import type { LocalPinChange } from "../../local/local-pins.js";
 import { joinLines } from "../../terminal/printable.js";
 
 export interface PinChangeDocument {

@@ -2,9 +2,9 @@
 import type { ProofFileResult, VerifiedChain } from "../../../beacon/proofs/proof-file.js";
 import type { MergedProofs, MergedProofsResult } from "../../../beacon/proofs/proof-merge.js";
 import { endOf } from "../../../beacon/proofs/proof-record.js";
-import type { StoredRunLog } from "../../local/kept-proofs.js";
+import type { StoredRunLog } from "../../local/run-logs.js";
 import { labelledLines, undefinedToNull, joinLines, pick } from "../../terminal/printable.js";
-import { bytesText, pluralize, formatDollars, formatIsoTime, formatMs } from "../../terminal/wording.js";
+import { bytesText, pluralize, formatDollars, formatIsoTime, formatMs } from "../../terminal/format-values.js";
 
 type VerifiedDocument = ReturnType<typeof verifiedDocument>;
 type Chain = VerifiedDocument["chains"][number];

@@ -3,7 +3,7 @@ import type { Signed } from "../../../beacon/records/envelope.js";
 import type { verifyStoredPolicy, StoredPolicy } from "../../../policy/stored-policy.js";
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
-import { formatIsoTime } from "../../terminal/wording.js";
+import { formatIsoTime } from "../../terminal/format-values.js";
 
 export interface ListedPolicy {
   name: string;

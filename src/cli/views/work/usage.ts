@@ -4,7 +4,7 @@ import { isClosed } from "../../../beacon/proofs/usage-record.js";
 import { hashChainBreaks, type CheckedStatements } from "../../local/usage-statements.js";
 import { type Columns, layOutTable, type TableOptions, withNotes } from "../../terminal/columns.js";
 import { pick, printable } from "../../terminal/printable.js";
-import { bytesText, formatIsoTime } from "../../terminal/wording.js";
+import { bytesText, formatIsoTime } from "../../terminal/format-values.js";
 
 /** The --by flag can group the rows by these columns. */
 export const DIMENSIONS = ["period", "node", "workload", "allocation"] as const;

@@ -6,7 +6,7 @@
 import type { Logger } from "pino";
 import { undefinedOnError } from "../../../agents/agent-error.js";
 import type { ConsulApi } from "../../../agents/consul/api.js";
-import { forEachConcurrently } from "../../../agents/for-each-of.js";
+import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
 import type { NomadClient, NomadEligibility } from "../../../agents/nomad/eligibility.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { every } from "../../../runtime/loops.js";

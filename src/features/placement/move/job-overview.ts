@@ -7,7 +7,7 @@ import type { ConsulApi } from "../../../agents/consul/api.js";
 import { JOB_PREFIX } from "../../../agents/nomad/job-meta.js";
 import type { JobAllocation, ListedJob, NomadJob, NomadJobs } from "../../../agents/nomad/api.js";
 import { requireComplete } from "../../../agents/consul/complete-read.js";
-import { forEachConcurrently } from "../../../agents/for-each-of.js";
+import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { type BlockingQuery, WatchedList } from "../../../runtime/watched-list.js";
 import type { PlacementSettings } from "../settings.js";

@@ -8,7 +8,7 @@ import type { NodeView } from "../../../beacon/trust/node-view.js";
 import { decide, type Policies } from "../../../policy/decide.js";
 import { openPolicy } from "../../../policy/open-policy.js";
 import { policyHash } from "../../../policy/stored-policy.js";
-import { nodesWithWarnings } from "../../../policy/warned.js";
+import { nodesWithWarnings } from "../../../policy/node-warnings.js";
 import type { WasmHostOptions } from "../../../policy/wasm/wasm-host.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { ClusterPolicy } from "../choose/cluster-policy.js";

@@ -23,7 +23,7 @@ import type { Prober } from "../prober.js";
 import type { OutgoingLink } from "../probe-report.js";
 import { Observations } from "./observations.js";
 import type { PeerReach } from "./reach-history.js";
-import { StallMonitor } from "./standstill.js";
+import { StallMonitor } from "./stall-monitor.js";
 
 export interface SignedLinksDeps {
   prober: Pick<Prober, "report" | "reach">;

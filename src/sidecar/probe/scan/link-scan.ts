@@ -13,7 +13,7 @@ import type { Clock } from "../../../runtime/clock.js";
 import { type BadPaths, findBadPaths } from "./bad-paths.js";
 import { LinkLoss } from "./link-loss.js";
 import { largestPacket, testTcp } from "./path-tests.js";
-import { ROUND_PROBES, type RoundScheduler } from "./rounds.js";
+import { ROUND_PROBES, type RoundScheduler } from "./round-scheduler.js";
 import { NEW_FLOWS, type ScanNetwork, type ScanTarget, STEADY_FLOW } from "./scan-network.js";
 
 export interface LinkScanDeps {

@@ -9,7 +9,7 @@
 import type { ScanResult } from "../../../beacon/diagnosis/fault-log.js";
 import type { ProbeSample } from "../../../beacon/quality/statistics.js";
 import { LinkScan } from "./link-scan.js";
-import { ROUND_PROBES, RoundScheduler, type RoundSchedulerDeps } from "./rounds.js";
+import { ROUND_PROBES, RoundScheduler, type RoundSchedulerDeps } from "./round-scheduler.js";
 import { MAX_ASKED_ROUNDS, type ScanTarget, STEADY_FLOW } from "./scan-network.js";
 
 export interface ScannerDeps extends RoundSchedulerDeps {

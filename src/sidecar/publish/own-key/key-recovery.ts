@@ -12,7 +12,7 @@ import type { JobHandover } from "./own-pin.js";
 export interface FormerKey {
   /** Copies the key into the state directory. Resolves to undefined if it finds none (cli/local/former-key.ts). */
   copy: (publicKeyHex: string, stateDir: string) => Promise<{ from: string; epoch: number } | undefined>;
-  /** Tells `identity adopt` which key to hand over. It is set only in a Nomad job (cli/local/handed-over.ts). */
+  /** Tells `identity adopt` which key to hand over. It is set only in a Nomad job (cli/local/key-handover.ts). */
   awaitKey?: (publicKeyHex: string | undefined) => void;
 }
 

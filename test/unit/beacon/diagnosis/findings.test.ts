@@ -4,7 +4,7 @@ import { clusterHealthOf } from "../../../../src/beacon/diagnosis/verdict.js";
 import type { LinkFault, NodeState, SignedLinkHalf } from "../../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { verdictJson } from "../../../../src/cli/views/nodes/faults.js";
-import { nodesWithWarnings } from "../../../../src/policy/warned.js";
+import { nodesWithWarnings } from "../../../../src/policy/node-warnings.js";
 
 const NOW_MS = 1_795_464_000_000;
 const SINCE_MS = NOW_MS - 60_000;

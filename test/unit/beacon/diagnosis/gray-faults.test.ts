@@ -1,5 +1,5 @@
 /** Tests the whole path from packets to findings on a simulated network, in virtual time and with a fixed seed. */
-import { sentenceOf } from "../../../../src/cli/views/nodes/verdict.js";
+import { sentenceOf } from "../../../../src/cli/views/nodes/status-line.js";
 import { GRAY_FAULTS, type GrayFault, OTHER_FAULTS, runGrayFault, usuallyRough } from "../../../harness/gray-faults.js";
 import { SimulatedNetwork } from "../../../harness/simulated-network.js";
 

@@ -4,7 +4,7 @@ import { type ClusterHealthInputs, clusterHealthOf } from "../../../../src/beaco
 import type { LinkFault } from "../../../../src/beacon/records/record.js";
 import type { NodeView, DependencyOutage } from "../../../../src/beacon/trust/node-view.js";
 import { verdictJson } from "../../../../src/cli/views/nodes/faults.js";
-import { sentenceOf } from "../../../../src/cli/views/nodes/verdict.js";
+import { sentenceOf } from "../../../../src/cli/views/nodes/status-line.js";
 
 const NOW_MS = Date.UTC(2026, 0, 2, 3, 12, 40);
 const at = (time: string, day = 2): number => Date.parse(`2026-01-0${String(day)}T${time}Z`);

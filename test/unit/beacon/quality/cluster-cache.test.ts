@@ -1,5 +1,5 @@
 import { ClusterCache } from "../../../../src/beacon/quality/cluster-cache.js";
-import { withPeerMeasurements } from "../../../../src/beacon/quality/judged.js";
+import { withPeerMeasurements } from "../../../../src/beacon/quality/peer-measurements.js";
 import { measuredLinks } from "../../../../src/beacon/quality/links.js";
 import { reputationHash } from "../../../../src/beacon/quality/reputation-document.js";
 import { reputationsOf } from "../../../../src/beacon/quality/reputation.js";

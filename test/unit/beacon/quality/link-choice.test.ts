@@ -1,5 +1,5 @@
 /** Tests the links that a node keeps in addition to its sampled peers, and the length of link windows. */
-import { SETTLED_PROBES } from "../../../../src/beacon/quality/judged.js";
+import { SETTLED_PROBES } from "../../../../src/beacon/quality/peer-measurements.js";
 import { ProbeWindow } from "../../../../src/beacon/quality/window.js";
 import { windowsFor } from "../../../../src/sidecar/probe/probe-settings.js";
 import { peerAddress, ProbingNode } from "../../../harness/probing-node.js";

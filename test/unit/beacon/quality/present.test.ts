@@ -3,14 +3,14 @@ import type { CountedProbe } from "../../../../src/beacon/diagnosis/detectors.js
 import { FaultLog } from "../../../../src/beacon/diagnosis/fault-log.js";
 import { listedLinks } from "../../../../src/beacon/diagnosis/unanswered.js";
 import { clusterHealthOf } from "../../../../src/beacon/diagnosis/verdict.js";
-import { withNetworkValues } from "../../../../src/beacon/quality/judged.js";
+import { withNetworkValues } from "../../../../src/beacon/quality/peer-measurements.js";
 import { linksOf } from "../../../../src/beacon/quality/links.js";
 import { hasFaultValueMoved, currentValuesOf } from "../../../../src/beacon/quality/present.js";
 import type { LinkFault, LinkPresent, SignedLinkHalf } from "../../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { linksDocument } from "../../../../src/cli/views/nodes/link-document.js";
 import { linkList } from "../../../../src/cli/views/nodes/link-list.js";
-import { sentenceOf } from "../../../../src/cli/views/nodes/verdict.js";
+import { sentenceOf } from "../../../../src/cli/views/nodes/status-line.js";
 import { halfAbout, linkedView } from "../../../harness/links.js";
 import { NOW_MS } from "../../../harness/records.js";
 

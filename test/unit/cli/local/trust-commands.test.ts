@@ -6,7 +6,7 @@ import { AllowListStore } from "../../../../src/beacon/trust/allow-list.js";
 import { pinKey } from "../../../../src/beacon/records/consul-documents.js";
 import { formatPin, type Pin } from "../../../../src/beacon/trust/pins.js";
 import { nodesToAllow, signAllowList, type SigningInput } from "../../../../src/cli/local/allow-list-signing.js";
-import { changeLocalPin, stateDirForPins } from "../../../../src/cli/local/trust-files.js";
+import { changeLocalPin, stateDirForPins } from "../../../../src/cli/local/local-pins.js";
 import { allowDocument, allowListChangeText } from "../../../../src/cli/views/trust/allow-list-change.js";
 import { pinChangeText } from "../../../../src/cli/views/trust/pin-change.js";
 import {

@@ -3,7 +3,7 @@ import { viewOf } from "../../../../src/api/client/view-of.js";
 import { messageOf } from "../../../../src/api/messages/contract.js";
 import { acknowledgementKey } from "../../../../src/beacon/records/consul-documents.js";
 import { NO_DATE } from "../../../../src/beacon/trust/node-view.js";
-import { nodeWarnings } from "../../../../src/cli/views/nodes/silence.js";
+import { nodeWarnings } from "../../../../src/cli/views/nodes/outages.js";
 import { cluster } from "../../../../src/proto/messages.js";
 import { systemClock } from "../../../../src/runtime/clock.js";
 import { StateWriter } from "../../../../src/sidecar/publish/state-writer.js";

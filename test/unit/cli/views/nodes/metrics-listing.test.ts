@@ -1,7 +1,7 @@
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import { metricsDocument } from "../../../../../src/cli/views/nodes/documents.js";
-import { metricsListing } from "../../../../../src/cli/views/nodes/listing.js";
-import { nodeWarnings } from "../../../../../src/cli/views/nodes/silence.js";
+import { metricsListing } from "../../../../../src/cli/views/nodes/metrics-listing.js";
+import { nodeWarnings } from "../../../../../src/cli/views/nodes/outages.js";
 import { bareView, fullView, type Known, unobserved } from "../../../../harness/node-views.js";
 import { identity } from "../../../../harness/records.js";
 import { beaconId } from "../../../../../src/beacon/records/keys.js";

@@ -1,4 +1,4 @@
-import { withNetworkValues } from "../../../../../src/beacon/quality/judged.js";
+import { withNetworkValues } from "../../../../../src/beacon/quality/peer-measurements.js";
 import { clusterHealthOf } from "../../../../../src/beacon/diagnosis/verdict.js";
 import type { LinkFault, SignedLinkHalf } from "../../../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";

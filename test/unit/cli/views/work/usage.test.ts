@@ -9,7 +9,7 @@ import { parseTimeFlag } from "../../../../../src/cli/flags/time-flag.js";
 import ClusterUsage from "../../../../../src/commands/cluster/usage.js";
 import { projectRoot } from "../../../../../src/dev/project-root.js";
 import { femtoUsdText, usageCsv, usageDocument, usageTable } from "../../../../../src/cli/views/work/usage.js";
-import { bytesText } from "../../../../../src/cli/terminal/wording.js";
+import { bytesText } from "../../../../../src/cli/terminal/format-values.js";
 import type { Signed } from "../../../../../src/beacon/records/envelope.js";
 import { usageOf } from "../../../../../src/beacon/proofs/usage.js";
 import type { UsageRow, UsageStatement } from "../../../../../src/beacon/proofs/usage-record.js";

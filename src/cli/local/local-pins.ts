@@ -4,9 +4,9 @@ import type { Pin } from "../../beacon/trust/pins.js";
 import { readPins, writePins } from "../../sidecar/disk/pin-file.js";
 import { StateError } from "../../sidecar/disk/atomic-file.js";
 import { UsageError } from "../command/failure.js";
-import { type HostStateDir, findStateDir } from "./host-folder.js";
+import { type HostStateDir, findStateDir } from "./find-state-dir.js";
 import { asOwnerOf } from "./host-users.js";
-import { noIdentityError } from "./state-folder.js";
+import { noIdentityError } from "./own-identity.js";
 
 /**
  * Finds the state directory whose pins are edited. Throws UsageError if the given directory does not exist. If

@@ -7,7 +7,7 @@
 import { isLossy } from "../../beacon/diagnosis/link-issue.js";
 import { isCurrent, type NodeView } from "../../beacon/trust/node-view.js";
 import { type NodeTableOptions, nodeStates, STATE_COLUMN, type StateText } from "../views/nodes/node-state.js";
-import { trustText } from "../views/nodes/silence.js";
+import { trustText } from "../views/nodes/outages.js";
 import { type Columns, layOutTable, warningMarkColor, withNotes } from "./columns.js";
 import { type NodeFigures, figuresOf } from "./figures.js";
 import {
@@ -18,7 +18,7 @@ import {
   formatPercent,
   formatScore,
   formatOrDash,
-} from "./wording.js";
+} from "./format-values.js";
 
 interface Row extends NodeFigures {
   view: NodeView;

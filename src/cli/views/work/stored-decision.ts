@@ -11,9 +11,9 @@ import type { ReplayResult } from "../../../policy/decision/replay.js";
 import { failureText, limitText, candidateValueText, valueText } from "../../../policy/wording.js";
 import type { MoveCause } from "../../../features/placement/metrics.js";
 import type { WorkloadStatus } from "../../../features/placement/workload-status.js";
-import type { DecisionWithWorkload, VerifiedDecision } from "../../sources/kept-decision.js";
+import type { DecisionWithWorkload, VerifiedDecision } from "../../sources/stored-decision.js";
 import { labelledLines, undefinedToNull, joinLines, pick } from "../../terminal/printable.js";
-import { formatIsoTime } from "../../terminal/wording.js";
+import { formatIsoTime } from "../../terminal/format-values.js";
 import { rankedNodes } from "./ranking.js";
 import { reasonsRankedLower, whyChosen } from "../../../policy/why.js";
 

@@ -1,8 +1,8 @@
 /** Tests the wording of outages, and that stale values of an unresponsive node are never shown as current. */
 import { metricsDocument } from "../../../../../src/cli/views/nodes/documents.js";
-import { metricsListing } from "../../../../../src/cli/views/nodes/listing.js";
-import { aliveText, nodeFaultLines, outageLines } from "../../../../../src/cli/views/nodes/silence.js";
-import { metricsTable } from "../../../../../src/cli/terminal/table.js";
+import { metricsListing } from "../../../../../src/cli/views/nodes/metrics-listing.js";
+import { aliveText, nodeFaultLines, outageLines } from "../../../../../src/cli/views/nodes/outages.js";
+import { metricsTable } from "../../../../../src/cli/terminal/metrics-table.js";
 import { workloadListing } from "../../../../../src/cli/views/nodes/workload-listing.js";
 import type { NodeView, DependencyOutage } from "../../../../../src/beacon/trust/node-view.js";
 import { bareView, fullView } from "../../../../harness/node-views.js";

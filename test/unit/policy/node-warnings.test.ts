@@ -1,14 +1,14 @@
 /**
  * Tests that workloads avoid nodes that the status line warns about, and that the reason uses the status line's words.
  */
-import { withNetworkValues } from "../../../src/beacon/quality/judged.js";
+import { withNetworkValues } from "../../../src/beacon/quality/peer-measurements.js";
 import { clusterHealthOf } from "../../../src/beacon/diagnosis/verdict.js";
 import type { LinkFault } from "../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../src/beacon/trust/node-view.js";
-import { sentenceOf } from "../../../src/cli/views/nodes/verdict.js";
+import { sentenceOf } from "../../../src/cli/views/nodes/status-line.js";
 import { decide, type DecideInput } from "../../../src/policy/decide.js";
 import { route } from "../../../src/policy/route.js";
-import { nodesWithWarnings } from "../../../src/policy/warned.js";
+import { nodesWithWarnings } from "../../../src/policy/node-warnings.js";
 import { evaluator } from "../../harness/candidates.js";
 import { halfAbout, linkedView } from "../../harness/links.js";
 import { NOW_MS } from "../../harness/records.js";

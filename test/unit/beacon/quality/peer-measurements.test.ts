@@ -1,4 +1,4 @@
-import { withPeerMeasurements } from "../../../../src/beacon/quality/judged.js";
+import { withPeerMeasurements } from "../../../../src/beacon/quality/peer-measurements.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { bareView, fullView } from "../../../harness/node-views.js";
 import { mesh, signedState } from "../../../harness/observers.js";

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { existsSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { StateDirLock } from "../../../../src/sidecar/disk/folder-lock.js";
+import { StateDirLock } from "../../../../src/sidecar/disk/state-dir-lock.js";
 
 let folder: string;
 beforeEach(() => (folder = mkdtempSync(join(tmpdir(), "ibrl-lock-"))));

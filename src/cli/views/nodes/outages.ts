@@ -11,7 +11,7 @@ import {
 import { hidesNodes } from "../../../beacon/diagnosis/verdict.js";
 import { sinceText } from "../../../beacon/time-text.js";
 import { undefinedToNull, pick, printable } from "../../terminal/printable.js";
-import { formatDuration } from "../../terminal/wording.js";
+import { formatDuration } from "../../terminal/format-values.js";
 
 /** Returns the first fields of every JSON document that lists nodes. `silentSources` lists Consul's outages. */
 export function documentHeader(silent: readonly DependencyOutage[]) {

@@ -15,7 +15,7 @@ import { policyQueryEvent } from "../../../../src/features/placement/api/policy-
 import { GrpcApi } from "../../../../src/api/server/grpc-server.js";
 import { EventsDefinition } from "../../../../src/api/messages/service-definition.js";
 import { Attestor } from "../../../../src/sidecar/view/attestor.js";
-import { RunRecordChecker } from "../../../../src/features/run-records/proof-checks.js";
+import { RunRecordChecker } from "../../../../src/features/run-records/run-record-checker.js";
 import { PolicyQueries } from "../../../../src/features/placement/choose/policy-queries.js";
 import { evaluator } from "../../../harness/candidates.js";
 import { bareView, fullView } from "../../../harness/node-views.js";

@@ -4,12 +4,12 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { Ajv2020 } from "ajv/dist/2020.js";
-import { SCAN_FIGURES } from "../../../../../src/api/messages/tables.js";
+import { SCAN_FIGURES } from "../../../../../src/api/messages/message-codecs.js";
 import { scanDocument, scanRefusalText, scanText } from "../../../../../src/cli/views/probe/scan-output.js";
 import { projectRoot } from "../../../../../src/dev/project-root.js";
 import { ibrl } from "../../../../../src/proto/messages.js";
-import { scanNow } from "../../../../../src/sidecar/probe/scan/asked-scan.js";
-import { RoundScheduler } from "../../../../../src/sidecar/probe/scan/rounds.js";
+import { scanNow } from "../../../../../src/sidecar/probe/scan/on-demand-scan.js";
+import { RoundScheduler } from "../../../../../src/sidecar/probe/scan/round-scheduler.js";
 import type {
   Handshake,
   ScanNetwork,

@@ -19,7 +19,7 @@ import type { ProbePort } from "./probe-port.js";
 import { ON_DEMAND_LIMITS, DEFAULT_PROBE_PORT } from "./probe-settings.js";
 import { type Prober, ProberError } from "./prober.js";
 import type { Probing } from "./probing.js";
-import type { ScanFigures } from "./scan/asked-scan.js";
+import type { ScanFigures } from "./scan/on-demand-scan.js";
 import { AUTHENTICATED } from "./stamp/stamp-layout.js";
 import { canonicalAddress } from "./stamp/udp-socket.js";
 

@@ -1,7 +1,7 @@
 /** Checks that a node's traffic reports in KV form a valid chain at every moment. */
 import { usagePrefix } from "../../../../src/beacon/records/consul-documents.js";
 import { statementName, usageDocument } from "../../../../src/beacon/proofs/usage-record.js";
-import { TrafficReportPublisher } from "../../../../src/features/run-records/usage-publisher.js";
+import { TrafficReportPublisher } from "../../../../src/features/run-records/traffic-report-publisher.js";
 import { KvStore } from "../../../harness/kv-store.js";
 import { PERIOD_MS, START_MS, statement } from "../../../harness/usage.js";
 

@@ -1,4 +1,4 @@
-import { explainSpawn } from "../../../../src/cli/sources/kept-decision.js";
+import { explainSpawn } from "../../../../src/cli/sources/stored-decision.js";
 import { signDecision } from "../../../../src/policy/decision/decision-document.js";
 import type { Evaluator } from "../../../../src/policy/evaluate/evaluator.js";
 import { policyHash } from "../../../../src/policy/stored-policy.js";

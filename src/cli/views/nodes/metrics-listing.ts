@@ -10,7 +10,7 @@ import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import { figuresOf } from "../../terminal/figures.js";
 import { keyIdLabel } from "../../terminal/columns.js";
 import { labelledLines, joinLines } from "../../terminal/printable.js";
-import { formatDollars, staleSuffix, formatMs, formatPercent, formatScore } from "../../terminal/wording.js";
+import { formatDollars, staleSuffix, formatMs, formatPercent, formatScore } from "../../terminal/format-values.js";
 import { type NodeTableOptions, nodeStates } from "./node-state.js";
 
 /** Renders the listing without a trailing newline. */

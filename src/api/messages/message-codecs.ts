@@ -4,8 +4,8 @@
  */
 import { type Field, type Fields, flag, list, message, optional } from "../../beacon/records/fields.js";
 import type { ibrl } from "../../proto/messages.js";
-import type { ProbedNode, OnDemandProbeRequest } from "../../sidecar/probe/asked-probes.js";
-import type { ScanFigures } from "../../sidecar/probe/scan/asked-scan.js";
+import type { ProbedNode, OnDemandProbeRequest } from "../../sidecar/probe/on-demand-probes.js";
+import type { ScanFigures } from "../../sidecar/probe/scan/on-demand-scan.js";
 
 /** `consulStatus` is any string here, because a sidecar of a later release can send new values. */
 export type ProbedHost = Omit<ProbedNode, "consulStatus"> & { consulStatus: string };

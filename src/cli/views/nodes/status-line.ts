@@ -20,8 +20,8 @@ import { clockText, sinceText } from "../../../beacon/time-text.js";
 import type { TableOptions } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
 import { displayWidth } from "../../terminal/width.js";
-import { formatDuration, pluralize, formatIsoTime } from "../../terminal/wording.js";
-import { nodeFaultLines, consulAdvice, outageLines } from "./silence.js";
+import { formatDuration, pluralize, formatIsoTime } from "../../terminal/format-values.js";
+import { nodeFaultLines, consulAdvice, outageLines } from "./outages.js";
 import { basisText, adviceWhenHealthy } from "./basis.js";
 
 export interface StatusLine {

@@ -9,7 +9,7 @@ import type { NodeState } from "../../beacon/records/record.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { NodeRef, Self } from "../self/self.js";
 import type { PeerRecords } from "./peer-records.js";
-import { verifyStoredState } from "./received-records.js";
+import { verifyStoredState } from "./verification-cache.js";
 import { RotationReader } from "./rotation-reader.js";
 
 export interface CopiedStateDirCheckDeps {

@@ -8,7 +8,7 @@ import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { type BadPaths, findBadPaths } from "./bad-paths.js";
 import { largestPacket, testTcp } from "./path-tests.js";
-import type { RoundScheduler } from "./rounds.js";
+import type { RoundScheduler } from "./round-scheduler.js";
 import { type Handshake, NEW_FLOWS, type ScanNetwork, type ScanTarget, STEADY_FLOW } from "./scan-network.js";
 
 export interface ScanFigures {

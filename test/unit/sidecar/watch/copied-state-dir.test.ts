@@ -6,7 +6,7 @@ import { parseDigests, digestKey } from "../../../../src/beacon/records/record-d
 import { type Rotation, rotationDocument } from "../../../../src/beacon/records/rotation.js";
 import type { Identity } from "../../../../src/sidecar/disk/identity.js";
 import { OwnProblems } from "../../../../src/sidecar/self/own-problems.js";
-import { CopiedStateDirCheck } from "../../../../src/sidecar/watch/copied-folder.js";
+import { CopiedStateDirCheck } from "../../../../src/sidecar/watch/copied-state-dir.js";
 import { KvStore } from "../../../harness/kv-store.js";
 import { identity, NOW_MS, verifiedState } from "../../../harness/records.js";
 import { rotation } from "../../../harness/rotations.js";

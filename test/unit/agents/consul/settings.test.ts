@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type ConsulSettings, consulSettingsFrom } from "../../../../src/agents/consul/settings.js";
 import { displayAddress } from "../../../../src/agents/settings.js";
-import { SettingsError } from "../../../../src/agents/typed-text.js";
+import { SettingsError } from "../../../../src/agents/setting-text.js";
 import { TokenSource } from "../../../../src/agents/consul/token.js";
 
 const DEFAULTS: ConsulSettings = {

@@ -1,5 +1,5 @@
 import { STALL_CYCLE } from "../../../../../src/dev/disturb-node.js";
-import { StallMonitor } from "../../../../../src/sidecar/probe/links/standstill.js";
+import { StallMonitor } from "../../../../../src/sidecar/probe/links/stall-monitor.js";
 
 const SECOND = 1_000;
 

@@ -6,7 +6,7 @@ import { listDocument } from "../../../../../src/cli/views/nodes/list-document.j
 import { metricsDocument } from "../../../../../src/cli/views/nodes/documents.js";
 import { safeJson } from "../../../../../src/cli/terminal/printable.js";
 import { projectRoot } from "../../../../../src/dev/project-root.js";
-import { withNetworkValues } from "../../../../../src/beacon/quality/judged.js";
+import { withNetworkValues } from "../../../../../src/beacon/quality/peer-measurements.js";
 import { halfAbout, linkedView } from "../../../../harness/links.js";
 import { bareView, fullView, type Known, unobserved } from "../../../../harness/node-views.js";
 import { NOW_MS, placedWorkloads, workload } from "../../../../harness/records.js";

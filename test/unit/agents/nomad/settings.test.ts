@@ -9,7 +9,7 @@ import fc from "fast-check";
 import { connectNomad } from "../../../../src/agents/nomad/connect.js";
 import { nomadSettingsFrom } from "../../../../src/agents/nomad/settings.js";
 import { displayAddress } from "../../../../src/agents/settings.js";
-import { SettingsError } from "../../../../src/agents/typed-text.js";
+import { SettingsError } from "../../../../src/agents/setting-text.js";
 
 describe("nomadSettingsFrom", () => {
   test("defaults to the local agent for unset and empty variables", () => {

@@ -2,10 +2,10 @@
 import { chmodSync, chownSync, mkdirSync, mkdtempSync, realpathSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { findStateDir } from "../../../../src/cli/local/host-folder.js";
+import { findStateDir } from "../../../../src/cli/local/find-state-dir.js";
 import { asOwnerOf } from "../../../../src/cli/local/host-users.js";
-import { prepareRotation, readOwnIdentity } from "../../../../src/cli/local/state-folder.js";
-import { changeLocalPin, stateDirForPins } from "../../../../src/cli/local/trust-files.js";
+import { prepareRotation, readOwnIdentity } from "../../../../src/cli/local/own-identity.js";
+import { changeLocalPin, stateDirForPins } from "../../../../src/cli/local/local-pins.js";
 import { NEXT_KEY_FILE } from "../../../../src/sidecar/disk/rotation-files.js";
 import { IDENTITY_FILE, loadOrCreateIdentity } from "../../../../src/sidecar/disk/identity.js";
 import { PIN_FILE } from "../../../../src/sidecar/disk/pin-file.js";

@@ -5,7 +5,7 @@
 import type { Signed } from "../../../../src/beacon/records/envelope.js";
 import type { UsageStatement } from "../../../../src/beacon/proofs/usage-record.js";
 import type { TrafficDelta } from "../../../../src/features/run-records/accounts.js";
-import { TrafficLedger } from "../../../../src/features/run-records/usage-ledger.js";
+import { TrafficLedger } from "../../../../src/features/run-records/traffic-ledger.js";
 import { identity } from "../../../harness/records.js";
 import { keyOf, PERIOD_MS, START_MS } from "../../../harness/usage.js";
 

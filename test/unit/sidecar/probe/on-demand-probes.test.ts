@@ -10,7 +10,7 @@ import {
   type OnDemandEvent,
   type OnDemandProbeRequest,
   type OnDemandScanRequest,
-} from "../../../../src/sidecar/probe/asked-probes.js";
+} from "../../../../src/sidecar/probe/on-demand-probes.js";
 import { peerAddress, ProbingNode } from "../../../harness/probing-node.js";
 import { ProberBench } from "../../../harness/prober-bench.js";
 import { BEARER, someGuard } from "../../../harness/some-guard.js";

@@ -12,7 +12,7 @@ import { childController } from "../../runtime/child-signal.js";
 import { systemClock } from "../../runtime/clock.js";
 import { every } from "../../runtime/loops.js";
 import { makeStateDir, listDirectory } from "../../sidecar/disk/atomic-file.js";
-import { StateDirLock } from "../../sidecar/disk/folder-lock.js";
+import { StateDirLock } from "../../sidecar/disk/state-dir-lock.js";
 import { IDENTITY_FILE } from "../../sidecar/disk/identity.js";
 import { copyState, readKeyInfo, moveState, refuseIfTargetKeyIsPinned, removeState } from "./adopt-state.js";
 

@@ -26,7 +26,7 @@ import { PolicyQueryError } from "../../../../src/features/placement/choose/poli
 import { PlacementError, type PlacementErrorCode } from "../../../../src/features/placement/placement-error.js";
 import type { WorkloadCallOptions, Workloads } from "../../../../src/features/placement/workloads.js";
 import { AttestError } from "../../../../src/sidecar/view/attestor.js";
-import { ProofCheckError } from "../../../../src/features/run-records/proof-checks.js";
+import { ProofCheckError } from "../../../../src/features/run-records/run-record-checker.js";
 import { BEARER, NOMAD_TOKEN, someGuard } from "../../../harness/some-guard.js";
 import { someWorkloads } from "../../../harness/some-workloads.js";
 
