@@ -26,7 +26,7 @@ let address: string;
 
 beforeAll(async () => {
   builtProject();
-  const reader = { list: async () => nodes, silent: () => silent };
+  const reader = { list: async () => nodes, outages: () => silent };
   api = new GrpcApi({
     bind: { host: "127.0.0.1", port: 0 },
     insecureBind: false,

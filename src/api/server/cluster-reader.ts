@@ -9,7 +9,7 @@ export interface ClusterReader {
   /**
    * Returns the dependencies, such as Consul, that currently do not respond. If there are any, the list may be stale.
    */
-  silent?(): DependencyOutage[];
+  outages?(): DependencyOutage[];
   /** The cache saves computing the reputations of a list a second time. */
   readonly cache?: ClusterCache;
 }

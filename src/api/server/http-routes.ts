@@ -54,7 +54,7 @@ export async function runHandler(handler: () => HttpResponse | Promise<HttpRespo
 
 async function serveList({ reader }: RouteContext, { signal }: HttpRequest): Promise<HttpResponse> {
   return jsonResponse(200, {
-    response: legacyJson(listMessageOf(await reader.list({ signal }), reader.silent?.(), reader.cache)),
+    response: legacyJson(listMessageOf(await reader.list({ signal }), reader.outages?.(), reader.cache)),
   });
 }
 

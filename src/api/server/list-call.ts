@@ -9,5 +9,5 @@ export const ListDefinition = { ...ClusterServiceDefinition.List, ...PRE_ENCODED
 export function listCall(reader: ClusterReader) {
   const encoder = new ListEncoder();
   return async (_request: unknown, { signal }: CallContext) =>
-    encoder.encode(await reader.list({ signal }), reader.silent?.(), reader.cache);
+    encoder.encode(await reader.list({ signal }), reader.outages?.(), reader.cache);
 }

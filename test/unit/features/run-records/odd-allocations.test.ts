@@ -106,7 +106,7 @@ async function runRecorder(allocations: NodeAllocation[], stats: object = {}) {
   const rootPublisher = new RootPublisher({
     stateDir,
     runLogs,
-    self: { cadence: { publishIntervalMs: 100_000 }, writes: { tryTake: () => false } } as unknown as Self,
+    self: { cadence: { publishIntervalMs: 100_000 }, writeBudget: { tryTake: () => false } } as unknown as Self,
     consul,
     clock,
     health: { up: () => {}, down: () => {} },
