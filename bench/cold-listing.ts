@@ -1,6 +1,6 @@
 /**
- * The first complete answer of a sidecar that nobody has asked before, and what an open page costs it then: one real
- * Consul agent whose catalog and KV have many nodes, and a real sidecar process.
+ * Measures a sidecar's first listing after its start, and the CPU time that an open page costs it. It uses a real
+ * sidecar process, and one real Consul agent whose catalog and KV store have many nodes.
  */
 import { spawn } from "node:child_process";
 import { generateKeyPairSync, verify } from "node:crypto";
@@ -14,7 +14,7 @@ import { clockTicksPerSecond, cpuTicks, memory } from "./proc.js";
 import { median, runBench } from "./report.js";
 
 const FIRST_SHIFT = 14;
-/** After its start, until a sidecar is at rest; then it is measured so long. */
+/** A sidecar gets this long to settle after its start, and its idle CPU time is then measured for as long. */
 const REST_S = 15;
 
 await runBench({ nodes: 1_000, runs: 3, seconds: 60 }, async (options, signal) => ({
@@ -63,7 +63,7 @@ async function measure(
     const { consul, keepWriting } = (made = await makeNodes(cluster, nodes, hasLinks, signal));
     const newSidecar = async () => {
       await cluster.nodes[0]?.sidecar?.stop();
-      await consul.kvDelete(pinKey("dc1", "node-1")); // the next one has a new key
+      await consul.kvDelete(pinKey("dc1", "node-1")); // The next sidecar has a new key.
       const home = RunFolder.create("hypercore-bench");
       folders.push(home);
       await startSidecars(cluster, [0], home);
@@ -119,20 +119,20 @@ async function measure(
   }
 }
 
-/** Milliseconds until the first state is there. The page reads on until the signal aborts. */
+/** Returns the milliseconds until the first state arrives. The stream is read until the signal aborts. */
 async function openPage(address: string, signal: AbortSignal): Promise<number> {
   const fromMs = performance.now();
   const { body } = await fetch(`http://${address}/page/live`, { signal });
   return new Promise((resolve, reject) => {
     const read = async () => {
       for await (const part of (body ?? []) as AsyncIterable<Uint8Array>)
-        if (part.includes(10)) resolve(performance.now() - fromMs); // a state is one line
+        if (part.includes(10)) resolve(performance.now() - fromMs); // A state is one line.
     };
     read().catch(reject);
   });
 }
 
-/** For one signature of each node. */
+/** Returns the time that node:crypto takes to verify one signature for each node. */
 function bareVerifyMs(nodes: number): number {
   const { publicKey } = generateKeyPairSync("ed25519");
   const fromMs = performance.now();

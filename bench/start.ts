@@ -1,7 +1,7 @@
 /**
- * How long a command takes as a whole process, beside `node -e 0`, in turns. The cluster is real: three nodes, whose
- * sidecars answer. The commands share a new cache folder, so that "first start" is one after an installation or an
- * update.
+ * Measures how long a command takes as a whole process, alternating with `node -e 0`. The cluster is real, with three
+ * nodes and their sidecars. The commands share a new cache directory, so the first start of the first command is like
+ * one after an installation or an update.
  */
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -12,14 +12,12 @@ import { createProgress } from "../src/dev/progress.js";
 import { projectRoot } from "../src/dev/project-root.js";
 import { median, range, type Report, runBench } from "./report.js";
 
-/** Away from the ports of `hypercore dev` (0), of the tests (5) and of idle-sidecar (12). */
+/** This avoids the ports of `hypercore dev` (0), of the tests (5) and of idle-sidecar (12). */
 const FIRST_SHIFT = 14;
 const NODES = 3;
-const BARE = ["-e", "0"];
-/**
- * What a program on Node that does this must do at least: ask the sidecar, verify two signatures of each node, print.
- */
-const LEAST = `
+const BASELINE_ARGS = ["-e", "0"];
+/** The lower bound for `cluster metrics`: this script calls the sidecar, verifies two signatures a node, and prints. */
+const MINIMAL_SCRIPT = `
   const { createPublicKey, verify } = require("node:crypto");
   const [host, port] = process.env.IBRL_GRPC_ADDR.split(":");
   require("node:net").connect(Number(port) + 1, host).end("GET /livez HTTP/1.0\\r\\n\\r\\n").on("data", () => {
@@ -47,7 +45,7 @@ await runBench({ runs: 21 }, async ({ runs }, signal) => {
       progress: createProgress(),
       signal,
     });
-    const { NODE_EXTRA_CA_CERTS: _, ...env } = process.env; // Node reads it at every start, also at that of the baseline
+    const { NODE_EXTRA_CA_CERTS: _, ...env } = process.env; // Reading it would slow every start of Node.js.
     return measure(runs, { ...env, ...cluster.environment(), XDG_CACHE_HOME: cache }, signal);
   } finally {
     await cluster?.stop();
@@ -70,11 +68,11 @@ function measure(runs: number, env: NodeJS.ProcessEnv, signal: AbortSignal): Rep
   };
   const rows = [
     ...COMMANDS.map((args) => ({ what: `hypercore ${args.join(" ")}`, args: [program, ...args] })),
-    { what: "the least for metrics", args: ["-e", LEAST] },
+    { what: "the least for metrics", args: ["-e", MINIMAL_SCRIPT] },
   ].map(({ what, args }) => {
-    timed(BARE);
-    const [firstMs, firstBareMs] = [timed(args), timed(BARE)];
-    const pairs = Array.from({ length: runs }, () => ({ ms: timed(args), bareMs: timed(BARE) }));
+    timed(BASELINE_ARGS);
+    const [firstMs, firstBareMs] = [timed(args), timed(BASELINE_ARGS)];
+    const pairs = Array.from({ length: runs }, () => ({ ms: timed(args), bareMs: timed(BASELINE_ARGS) }));
     const ratios = pairs.map(({ ms, bareMs }) => ms / bareMs);
     return {
       command: what,

@@ -1,6 +1,6 @@
-// The guard that a program of testbed/ is built of open-source code only: `licences.mjs NAME` reads the licence of
-// every package that goes into it, the nearest file in the module cache, and the header of every source file but those
-// that testbed/NAME/replaced has its own for. It ends with NOT_RUN if the program was not built here.
+// `licences.mjs NAME` checks that the program in testbed/NAME is built from open-source code only. It reads the nearest
+// licence file of every Go package in the module cache, and the header of every source file that testbed/NAME/replaced
+// does not replace. It exits with NOT_RUN if the program was not built on this machine.
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { capture, NOT_RUN, root } from "./children.mjs";
@@ -14,12 +14,12 @@ const OPEN_SOURCE = [
   /Permission to use, copy, modify, and( or)? distribute this software for any purpose with or without fee is hereby granted/i, // ISC
   /This is free and unencumbered software released into the public domain/i,
 ];
-/** These texts can name one of the above too. */
+/** These are checked first, because their texts can mention an open-source licence. */
 const RESTRICTED =
   /Business Source License|Server Side Public License|Elastic License|Functional Source License|Commons Clause/i;
-/** What a file's header calls these. */
+/** Matches the SPDX identifiers of the restricted licences. */
 const RESTRICTED_HEADER = /SPDX-License-Identifier:\s*(BUSL|BSL-1\.1|SSPL|Elastic|FSL)/i;
-/** Modules without a file, which say it elsewhere. */
+/** These modules have no licence file, and state their licence elsewhere. */
 const STATED = ["github.com/tj/go-spin@v1.1.0"]; // MIT, by its Readme.md
 
 function isOpenSource(text) {
@@ -28,28 +28,30 @@ function isOpenSource(text) {
 }
 
 /**
- * What is wrong with the licence of the package in `folder`, of the module in `top`; undefined: it is open-source.
- * `known`: by folder.
+ * Returns what is wrong with the licence of the package in `directory`, or undefined if it is open-source. `moduleRoot` is the
+ * root of its module, and `known` caches the results by directory.
  */
-export function licenceProblem(folder, top, known = new Map()) {
-  if (known.has(folder)) return known.get(folder);
-  const files = readdirSync(folder, { withFileTypes: true }).filter(
+export function licenceProblem(directory, moduleRoot, known = new Map()) {
+  if (known.has(directory)) return known.get(directory);
+  const files = readdirSync(directory, { withFileTypes: true }).filter(
     (entry) => entry.isFile() && FILE.test(entry.name) && !/\.(go|docs)$/.test(entry.name),
   );
-  const wrong = files.find(({ name }) => !isOpenSource(readFileSync(join(folder, name), "utf8")));
-  let problem = wrong && `${join(folder, wrong.name)}: no open-source licence that is known here`;
-  if (files.length === 0) problem = folder === top ? `${top}: no licence` : licenceProblem(dirname(folder), top, known);
-  known.set(folder, problem);
+  const wrong = files.find(({ name }) => !isOpenSource(readFileSync(join(directory, name), "utf8")));
+  let problem = wrong && `${join(directory, wrong.name)}: no open-source licence that is known here`;
+  if (files.length === 0)
+    problem =
+      directory === moduleRoot ? `${moduleRoot}: no licence` : licenceProblem(dirname(directory), moduleRoot, known);
+  known.set(directory, problem);
   return problem;
 }
 
-/** The files of the package that say themselves that they are not open-source. */
-function headerProblems([top, folder, files], replaced) {
+/** Returns one problem for each file of the package whose header names a restricted licence. */
+function headerProblems([moduleRoot, directory, files], replaced) {
   return files
     .split(" ")
     .filter(Boolean)
-    .map((file) => join(folder, file))
-    .filter((path) => !existsSync(join(replaced, relative(top, path))))
+    .map((file) => join(directory, file))
+    .filter((path) => !existsSync(join(replaced, relative(moduleRoot, path))))
     .filter((path) => RESTRICTED_HEADER.test(readFileSync(path, "latin1").slice(0, 1_000)))
     .map((path) => `${path}: its header has a licence that is not open-source`);
 }
@@ -57,18 +59,18 @@ function headerProblems([top, folder, files], replaced) {
 const SOURCES = `{{with .Module}}{{.Dir}}\t{{$.Dir}}\t{{join $.GoFiles " "}}{{range $.CgoFiles}} {{.}}{{end}}{{end}}`;
 
 /**
- * [folder of the module, folder of the package, its files] of all that is built into it; undefined if it was not built
- * here.
+ * Returns [module directory, package directory, files] for each package in the program, or undefined if the program was
+ * not built on this machine.
  */
-async function packagesOf(folder) {
-  const tools = join(folder, "tools.go");
+async function packagesOf(directory) {
+  const tools = join(directory, "tools.go");
   const program = existsSync(tools) ? /import _ "(.+)"/.exec(readFileSync(tools, "utf8"))?.[1] : ".";
-  const command = ["go", "-C", folder, "list", "-deps", "-f", SOURCES, program];
+  const command = ["go", "-C", directory, "list", "-deps", "-f", SOURCES, program];
   const { code, output } = await capture(command, { env: { ...process.env, GOWORK: "off", GOPROXY: "off" } }).catch(
     () => ({ code: 1 }),
-  ); // no Go
+  ); // Go is not installed.
   const packages = (output ?? "").split("\n").flatMap((line) => (line.includes("\t") ? [line.split("\t")] : []));
-  return code === 0 ? packages.filter(([top]) => top !== folder) : undefined; // that is ours
+  return code === 0 ? packages.filter(([moduleRoot]) => moduleRoot !== directory) : undefined; // Our own module is left out.
 }
 
 if (process.argv[1] === import.meta.filename) {
@@ -76,8 +78,10 @@ if (process.argv[1] === import.meta.filename) {
   const ours = join(root, "testbed", name);
   const packages = await packagesOf(ours);
   const known = new Map();
-  const judged = packages?.filter(([top]) => !STATED.some((module) => top.endsWith(`/${module}`)));
-  const problems = new Set(judged?.flatMap(([top, folder]) => licenceProblem(folder, top, known) ?? []));
+  const judged = packages?.filter(([moduleRoot]) => !STATED.some((module) => moduleRoot.endsWith(`/${module}`)));
+  const problems = new Set(
+    judged?.flatMap(([moduleRoot, directory]) => licenceProblem(directory, moduleRoot, known) ?? []),
+  );
   for (const found of packages ?? [])
     for (const problem of headerProblems(found, join(ours, "replaced"))) problems.add(problem);
   for (const problem of problems) console.error(problem);

@@ -1,8 +1,8 @@
 /**
- * Calls of the command line to a sidecar. It takes nothing on trust: each node of a listing is verified here
- * (view-of.ts). Plain text for a sidecar on this host, mTLS for any other.
+ * The command line's calls to a sidecar. The sidecar is not trusted, so each node of a listing is verified here
+ * (view-of.ts). Calls are in plain text to a sidecar on this host, and use mTLS to any other.
  */
-import { setImmediate as nextTurn } from "node:timers/promises";
+import { setImmediate } from "node:timers/promises";
 import type { MethodDefinition } from "@grpc/grpc-js";
 import type { NodeView, DependencyOutage } from "../../beacon/trust/node-view.js";
 import { withPeerMeasurements } from "../../beacon/quality/peer-measurements.js";
@@ -13,44 +13,43 @@ import { type CallOptions, GrpcConnection } from "./grpc-call.js";
 import { dependencyOutagesOf, viewOf } from "./view-of.js";
 
 export interface ListOptions extends CallOptions {
-  /** Unix milliseconds; the system's clock unless a test brings another. */
+  /** Returns Unix milliseconds. The default is the system clock. */
   nowMs?: () => number;
 }
 
 type States = cluster.services.api.NodesStateResponse.$Properties;
 
-/** 10,000 nodes with ten workloads each are some 25 MB; a server that sends more than this is not asked to. */
+/** This is ten times the size of a listing of 10,000 nodes with ten workloads each. */
 export const MAX_ANSWER_BYTES = 256 * 1024 * 1024;
 const DEFAULT_TIMEOUT_MS = 10_000;
-/** Verified between two turns of the event loop, so that a signal is heard. */
-const BATCH = 32;
+/** Verification yields to the event loop after this many nodes, so that Ctrl-C is handled. */
+const VERIFY_BATCH_SIZE = 32;
 
 export interface Listing {
-  /** In the server's order, with scores computed here. */
+  /** The nodes are in the server's order, and their scores are computed here. */
   views: NodeView[];
-  /** Those of the server, by its word. */
+  /** The server reports these about its own dependencies, so they cannot be verified. */
   silent: DependencyOutage[];
-  /** SHA-256 of the scores as the server computed them, in hex; undefined where it does not say. */
+  /** The hex SHA-256 of the scores that the server computed, if it sends one. */
   servedReputationSha256?: string;
 }
 
-/** In the server's order. Rejects with ApiError, code `cancelled` where the signal aborted. */
 export async function listNodes(options: ListOptions): Promise<NodeView[]> {
   return (await listCluster(options)).views;
 }
 
-/** As listNodes. */
+/** Rejects with ApiError, whose code is `cancelled` if the signal aborted. */
 export async function listCluster(options: ListOptions): Promise<Listing> {
   const { address, signal, nowMs = Date.now } = options;
-  const answer: States = await callSidecar(ClusterServiceDefinition.List, {}, options);
-  const { states, reputation_sha256: served } = answer;
+  const response: States = await callSidecar(ClusterServiceDefinition.List, {}, options);
+  const { states, reputation_sha256: served } = response;
   const views: NodeView[] = [];
   for (const message of states ?? []) {
-    if (views.length % BATCH === BATCH - 1) await nextTurn();
+    if (views.length % VERIFY_BATCH_SIZE === VERIFY_BATCH_SIZE - 1) await setImmediate();
     if (signal?.aborted === true) throw new ApiError("cancelled", address, `the listing from ${address} was cancelled`);
     views.push(viewOf(message, nowMs()));
   }
-  const listing = { views: withPeerMeasurements(views, nowMs()), silent: dependencyOutagesOf(answer) };
+  const listing = { views: withPeerMeasurements(views, nowMs()), silent: dependencyOutagesOf(response) };
   return served === undefined || served === null || served === ""
     ? listing
     : { ...listing, servedReputationSha256: served };

@@ -3,7 +3,7 @@ import { Client, Metadata, type MethodDefinition, type ServiceError, status } fr
 import { channelOptions, type ClientTls, credentialsFor } from "./client-tls.js";
 import { apiErrorOf } from "./grpc-error.js";
 import { silenceGrpcLog } from "./grpc-log.js";
-import { moreExactly } from "./wrong-port.js";
+import { diagnoseWrongPort } from "./wrong-port.js";
 
 export interface CallOptions {
   /** HOST:PORT of a sidecar's gRPC server. */
@@ -34,7 +34,7 @@ export async function* streamOverGrpc<Q, S>(
   }
 }
 
-/** For many calls. Each rejects with ApiError. */
+/** A connection that can be used for many calls. Each call rejects with ApiError. */
 export class GrpcConnection {
   protected readonly client: Client;
   readonly #metadata = new Metadata();
@@ -58,48 +58,56 @@ export class GrpcConnection {
     deadline: number,
   ): Promise<S> {
     return new Promise<S>((resolve, reject) => {
-      const done = (error: ServiceError | null, answer?: S) => {
-        forget();
-        if (error === null) resolve(answer as S);
+      const done = (error: ServiceError | null, response?: S) => {
+        removeListener();
+        if (error === null) resolve(response as S);
         else void this.failure(error).then(reject);
       };
-      const [send, read] = [requestSerialize, responseDeserialize];
-      const pending = this.client.makeUnaryRequest(path, send, read, request, this.#metadata, { deadline }, done);
-      const forget = onAbort(this.options.signal, () => pending.cancel());
+      const [serialize, deserialize] = [requestSerialize, responseDeserialize];
+      const pending = this.client.makeUnaryRequest(
+        path,
+        serialize,
+        deserialize,
+        request,
+        this.#metadata,
+        { deadline },
+        done,
+      );
+      const removeListener = onAbort(this.options.signal, () => pending.cancel());
     });
   }
 
-  /** If the signal aborts, the answers end. */
+  /** The stream ends without an error if the signal aborts. */
   async *stream<Q, S>(
     { path, requestSerialize, responseDeserialize }: MethodDefinition<Q, S>,
     request: Q,
     signal: AbortSignal | undefined,
     firstMs?: number,
   ): AsyncGenerator<S> {
-    const [send, read] = [requestSerialize, responseDeserialize];
-    const stream = this.client.makeServerStreamRequest(path, send, read, request, this.#metadata);
-    const forget = onAbort(signal, () => stream.cancel());
-    const late = { code: status.DEADLINE_EXCEEDED, details: `no answer in ${Number(firstMs) / 1_000} s` };
-    let isLate = false;
+    const [serialize, deserialize] = [requestSerialize, responseDeserialize];
+    const stream = this.client.makeServerStreamRequest(path, serialize, deserialize, request, this.#metadata);
+    const removeListener = onAbort(signal, () => stream.cancel());
+    const timeout = { code: status.DEADLINE_EXCEEDED, details: `no answer in ${Number(firstMs) / 1_000} s` };
+    let hasTimedOut = false;
     const timer =
       firstMs === undefined
         ? undefined
         : setTimeout(() => {
-            isLate = true;
+            hasTimedOut = true;
             stream.cancel();
           }, firstMs);
     try {
-      for await (const answer of stream as AsyncIterable<S>) {
+      for await (const response of stream as AsyncIterable<S>) {
         clearTimeout(timer);
-        yield answer;
+        yield response;
       }
     } catch (error) {
       const failure = error as ServiceError;
       if (signal?.aborted === true && failure.code === status.CANCELLED) return;
-      throw await this.failure(isLate ? Object.assign(failure, late) : failure);
+      throw await this.failure(hasTimedOut ? Object.assign(failure, timeout) : failure);
     } finally {
       clearTimeout(timer);
-      forget();
+      removeListener();
       stream.cancel();
     }
   }
@@ -110,13 +118,13 @@ export class GrpcConnection {
 
   protected failure(error: ServiceError): Promise<Error> {
     const { address, tls } = this.options;
-    return moreExactly(apiErrorOf(address, error, error), tls !== undefined);
+    return diagnoseWrongPort(apiErrorOf(address, error, error), tls !== undefined);
   }
 }
 
-/** At once if it has aborted. Call the returned function when it does not matter any more. */
-function onAbort(signal: AbortSignal | undefined, act: () => void): () => void {
-  if (signal?.aborted === true) act();
-  signal?.addEventListener("abort", act, { once: true });
-  return () => signal?.removeEventListener("abort", act);
+/** Calls the listener at once if the signal has already aborted. Returns a function that removes the listener. */
+function onAbort(signal: AbortSignal | undefined, listener: () => void): () => void {
+  if (signal?.aborted === true) listener();
+  signal?.addEventListener("abort", listener, { once: true });
+  return () => signal?.removeEventListener("abort", listener);
 }

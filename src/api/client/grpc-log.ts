@@ -5,11 +5,11 @@ import type { Logger } from "pino";
 export function sendGrpcLogTo(logger: Logger): void {
   const write = (...parts: unknown[]) => logger.debug({ grpc: parts.map(String).join(" ") }, "grpc-js says");
   setLogger({ error: write, info: write, debug: write });
-  // Only for debugging, because the caller gets every failure as an error too.
+  // The lines are logged at debug level, because the caller gets every failure as an error too.
   setLogVerbosity(logVerbosity.ERROR);
 }
 
-/** For commands, which print every failure themselves. */
+/** Commands call this because they print every failure themselves. */
 export function silenceGrpcLog(): void {
   setLogVerbosity(logVerbosity.NONE);
 }

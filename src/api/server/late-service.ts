@@ -1,6 +1,7 @@
 /**
- * Health checks and reflection. Their packages load a parser of .proto files, which takes 10 MB that most sidecars
- * never use. So only the names of their methods are known from the start, and the package is loaded at the first call.
+ * Registers the health and reflection services without loading their packages. Those parse .proto files, which takes
+ * 12 MB that most sidecars never need. Only the method paths are registered at the start, and the first call loads the
+ * package.
  */
 import type {
   handleUnaryCall,
@@ -10,28 +11,28 @@ import type {
   UntypedServiceImplementation,
 } from "@grpc/grpc-js";
 
-type Adding = Pick<Server, "addService">;
+type ServiceRegistry = Pick<Server, "addService">;
 type Method = MethodDefinition<unknown, unknown>;
 
 /** Whether a method's request and response are streams. */
-type Streams = Pick<Method, "requestStream" | "responseStream">;
-const UNARY: Streams = { requestStream: false, responseStream: false };
+type Streaming = Pick<Method, "requestStream" | "responseStream">;
+const UNARY: Streaming = { requestStream: false, responseStream: false };
 
-export const HEALTH: Readonly<Record<string, Streams>> = {
+export const HEALTH: Readonly<Record<string, Streaming>> = {
   "/grpc.health.v1.Health/Check": UNARY,
   "/grpc.health.v1.Health/List": UNARY,
   "/grpc.health.v1.Health/Watch": { requestStream: false, responseStream: true },
 };
-export const REFLECTION: Readonly<Record<string, Streams>> = {
+export const REFLECTION: Readonly<Record<string, Streaming>> = {
   "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo": { requestStream: true, responseStream: true },
   "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo": { requestStream: true, responseStream: true },
 };
 
-/** `make` is called once, at the first call of one of the methods, by path. */
+/** `methods` is keyed by path. `createService` runs once, at the first call of any of them. */
 export function addLater(
-  server: Adding,
-  methods: Readonly<Record<string, Streams>>,
-  make: () => { addToServer(server: Server): void },
+  server: ServiceRegistry,
+  methods: Readonly<Record<string, Streaming>>,
+  createService: () => { addToServer(server: Server): void },
 ): void {
   let loaded: Map<string, Method & { handle: unknown }> | undefined;
   const load = () => {
@@ -40,7 +41,7 @@ export function addLater(
       for (const [name, method] of Object.entries(service))
         found.set(method.path, { ...method, handle: handlers[name] ?? handlers[method.originalName ?? ""] });
     };
-    make().addToServer({ addService } satisfies Adding as Server);
+    createService().addToServer({ addService } satisfies ServiceRegistry as Server);
     return found;
   };
   const method = (path: string) => (loaded ??= load()).get(path) as Method & { handle: unknown };

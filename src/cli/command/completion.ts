@@ -1,6 +1,6 @@
 /**
- * Adds to the bash script of oclif's autocomplete plug-in, which knows only commands and the first flag: later flags,
- * the values of flags, and files. Its zsh script has these already.
+ * The bash script of oclif's autocomplete plug-in completes only commands and the first flag. This adds later flags,
+ * flag values and file names. The zsh script has them already.
  */
 import { appendFileSync, existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";

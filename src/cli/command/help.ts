@@ -1,25 +1,25 @@
 /**
- * Help of this program: first the few commands and settings that most people need, and everything if it is asked for.
- * In another oclif CLI, that one's help is used.
+ * The help of `hypercore` shows the few commands and flags that most people need, and everything only on request.
+ * Another oclif CLI uses its own help.
  */
 import type { Command, Interfaces } from "@oclif/core";
 import { Config } from "@oclif/core/config";
 import { Help, standardizeIDFromArgv } from "@oclif/core/help";
 import { isHelpFlag } from "../flags/go-style.js";
 
-const FIRST = ["sidecar", "cluster:metrics", "cluster:links", "cluster:top", "dev"];
-const MORE = ["cluster", "policy", "proof", "trust", "beacon"];
-/** Each asks for everything. The last two are those of oclif's command `help`. */
-const ALL = new Set(["all", "--all", "--nested-commands", "-n"]);
+const MAIN_COMMANDS = ["sidecar", "cluster:metrics", "cluster:links", "cluster:top", "dev"];
+const MAIN_TOPICS = ["cluster", "policy", "proof", "trust", "beacon"];
+/** Any of these words asks for the full help. The last two are the flags of oclif's `help` command. */
+const FULL_HELP_WORDS = new Set(["all", "--all", "--nested-commands", "-n"]);
 
-/** A command can name the flags that most people need: `static mainFlags`. */
-type Listed = Command.Loadable & { mainFlags?: readonly string[] };
+/** A command can list the flags that most people need in `static mainFlags`. */
+type CommandWithMainFlags = Command.Loadable & { mainFlags?: readonly string[] };
 
 /** Rejects as oclif does if there is no such command. */
 export async function showHelp(argv: readonly string[], options: Interfaces.LoadOptions): Promise<void> {
   const config = await Config.load(options);
   const words = (argv[0] === "help" ? argv.slice(1) : argv).filter((word) => !isHelpFlag(word));
-  const asked = words.filter((word) => !ALL.has(word));
+  const asked = words.filter((word) => !FULL_HELP_WORDS.has(word));
   const [id] = standardizeIDFromArgv([...asked], config);
   const isUnknown =
     id !== undefined &&
@@ -34,8 +34,8 @@ class ProgramHelp extends Help {
   protected override async showRootHelp(): Promise<void> {
     if (this.opts.all === true) return super.showRootHelp();
     const { bin, pjson } = this.config;
-    const commands = FIRST.map((id) => this.config.findCommand(id, { must: true }));
-    const topics = MORE.map((name) => this.config.findTopic(name, { must: true }));
+    const commands = MAIN_COMMANDS.map((id) => this.config.findCommand(id, { must: true }));
+    const topics = MAIN_TOPICS.map((name) => this.config.findTopic(name, { must: true }));
     const list = (rows: [string, string | undefined][]): string =>
       this.renderList(rows, { indentation: 2, spacer: "\n" });
     this.log(
@@ -54,7 +54,7 @@ class ProgramHelp extends Help {
     );
   }
 
-  override async showCommandHelp(command: Listed): Promise<void> {
+  override async showCommandHelp(command: CommandWithMainFlags): Promise<void> {
     const { mainFlags, flags } = command;
     if (this.opts.all === true || mainFlags === undefined) return super.showCommandHelp(command);
     const id = command.id.replaceAll(":", " ");

@@ -1,12 +1,12 @@
 /**
- * What oclif calls for a command that does not exist, in this program and in another oclif CLI (package.json,
- * oclif.hooks): names the command that was probably meant, in the form in which it was typed.
+ * oclif's `command_not_found` hook (package.json), which also runs in another oclif CLI. It suggests the command that
+ * was probably meant, with the separator that the user typed.
  */
 import type { Hook } from "@oclif/core";
 import { didYouMean, similarNames } from "../flags/guess.js";
 import { printable } from "../terminal/printable.js";
 
-/** Words of Consul, Nomad and other tools, and the commands that do the same here. */
+/** Maps the command names of Consul, Nomad and other tools to our equivalents. */
 const SYNONYMS: readonly [RegExp, ...string[]][] = [
   [/^(status|members|nodes?|hosts|info|health)$/, "cluster:metrics"],
   [/^history$/, "cluster:faults"],
@@ -18,7 +18,7 @@ const SYNONYMS: readonly [RegExp, ...string[]][] = [
 ];
 
 const notFound: Hook<"command_not_found"> = async function ({ id, config }) {
-  // Another CLI can have an answer of its own. Two would print two.
+  // The host CLI may have such a hook too, and the user would then get two messages.
   if (config.getPluginsList().flatMap(({ hooks }) => hooks["command_not_found"] ?? []).length > 1) return;
   const separator = id.includes(":") && process.argv.includes(id) ? ":" : config.topicSeparator;
   const asTyped = (name: string, more = ""): string => `\`${config.bin} ${name.replaceAll(":", separator)}${more}\``;
@@ -51,7 +51,7 @@ export function suggestions(id: string, commands: readonly string[], topics: rea
       name.startsWith(prefix) && !name.includes(":", prefix.length) ? [name.slice(prefix.length)] : [],
     );
     // In `job stop` and `alloc logs`, the second word says more.
-    const others = (at === 0 ? [words[1] ?? "", word] : [word]).map((one) => elsewhere(one, commands));
+    const others = (at === 0 ? [words[1] ?? "", word] : [word]).map((one) => commandsNamed(one, commands));
     const near = names.includes(word) ? [word] : similarNames(word, names);
     const [only = ""] = near;
     const exact = others.at(-1) ?? [];
@@ -64,8 +64,8 @@ export function suggestions(id: string, commands: readonly string[], topics: rea
   return [];
 }
 
-/** The commands that have this name in any topic, else those that other tools call so. */
-function elsewhere(word: string, commands: readonly string[]): string[] {
+/** Returns the commands with this name in any topic, or else those for which the word is a synonym. */
+function commandsNamed(word: string, commands: readonly string[]): string[] {
   const named = commands.filter((command) => `:${command}`.endsWith(`:${word}`));
   const [, ...synonyms] = SYNONYMS.find(([words]) => words.test(word)) ?? [];
   return named.length > 0 ? named : synonyms.filter((command) => commands.includes(command));

@@ -1,6 +1,6 @@
 /**
- * What every command has except sidecar, beacon serve and dev: exit codes as in failure.ts, text made safe for a
- * terminal, and arguments that can also be flags.
+ * The base class of all commands except sidecar, beacon serve and dev. It maps errors to exit codes (failure.ts), makes
+ * text safe for a terminal, and lets an argument be given as a flag too.
  */
 import { writeFileSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
@@ -14,13 +14,13 @@ import { inProgram } from "./program-name.js";
 export abstract class PlainCommand extends BaseCommand {
   static override enableJsonFlag = true;
 
-  /** Examples: the command with each of these arguments. */
+  /** Returns one example for the help from each of these argument lists. */
   static usedWith(...given: readonly string[]): string[] {
     return given.map((args) => `<%= config.bin %> <%= command.id %> ${args}`.trimEnd());
   }
 
-  /** Each flag whose value is from its variable, and that variable. */
-  readonly #places = new Map<string, string>();
+  /** Maps each flag whose value came from the environment to its variable, so that an error can name the variable. */
+  readonly #variableByFlag = new Map<string, string>();
 
   override log(message = "", ...more: unknown[]): void {
     super.log(inProgram(message, this.config), ...more);
@@ -40,7 +40,7 @@ export abstract class PlainCommand extends BaseCommand {
     return document;
   }
 
-  /** Writes to the file, or to standard output if there is none. `what`: for the message. */
+  /** Writes to the file, or to standard output if there is none. `what` names the content in the message. */
   protected save(text: string, path: string | undefined, what: string): void {
     if (path === undefined) return void process.stdout.write(text);
     writeFileSync(path, text);
@@ -48,18 +48,18 @@ export abstract class PlainCommand extends BaseCommand {
   }
 
   override async catch(error: Error): Promise<void> {
-    if (error instanceof SettingsError) error.message = messageWithSource(error, this.#places);
+    if (error instanceof SettingsError) error.message = messageWithSource(error, this.#variableByFlag);
     const failure = failureOf(error, this.ctor);
     failure.message = inProgram(failure.message, this.config);
     process.exitCode = failure.exitCode;
     if (this.jsonEnabled()) this.logJson({ schemaVersion: 1, error: failure });
-    else if (failure.code === "error" && !("oclif" in error)) throw error; // a surprise keeps its stack
+    else if (failure.code === "error" && !("oclif" in error)) throw error; // An unexpected error keeps its stack.
     else this.error(failure.message, { exit: failure.exitCode });
   }
 
   /**
-   * Flags for a FILE or DIR are paths as everywhere (pathOf). If the command has an argument and a flag of the same
-   * name, they are one value, and users can write either.
+   * The values of FILE and DIR flags are checked like all other paths. If the command has an argument and a flag of the
+   * same name, they are one value, and users can write either.
    */
   protected override async parse<
     F extends FlagValues,
@@ -77,7 +77,8 @@ export abstract class PlainCommand extends BaseCommand {
     const [values, others = {}] = [parsed.args, parsed.flags] as Record<string, unknown>[];
     const typed = new Set(parsed.raw.map((token) => (token.type === "flag" ? token.flag : "")));
     for (const [name, flag] of Object.entries({ ...baseFlags, ...flags })) {
-      if (flag.env !== undefined && process.env[flag.env] && !typed.has(name)) this.#places.set(`--${name}`, flag.env);
+      if (flag.env !== undefined && process.env[flag.env] && !typed.has(name))
+        this.#variableByFlag.set(`--${name}`, flag.env);
       if ("helpValue" in flag && /^(FILE|DIR)$/.test(String(flag.helpValue)) && typeof others[name] === "string")
         others[name] = parsePathSetting(`--${name}`, others[name]);
     }
