@@ -20,7 +20,8 @@ function start() {
     return;
   }
   repairEnvironment(process.env);
-  useCompileCache(process.env);
+  // A sidecar starts once, and would keep the cache's 2 MB in memory for as long as it runs.
+  if (process.argv[2] !== "sidecar") useCompileCache(process.env);
   void import("../dist/program/js/program.js").then(({ runProgram }) => runProgram(process.argv.slice(2), root));
 }
 
