@@ -30,6 +30,7 @@ import type { TlsFiles } from "../guard/tls-files.js";
 import type { AccessLevel } from "../messages/service-definition.js";
 import { type CallContext, type Definition, type ErrorMapper, type GrpcService, statusOf } from "./calls.js";
 import { addLater, HEALTH } from "./late-service.js";
+// oxlint-disable-next-line import/default -- The exports of a CommonJS file are its default export.
 import packages from "./lazy-packages.cjs";
 
 export interface GrpcPortOptions {

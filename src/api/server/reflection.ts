@@ -7,6 +7,7 @@ import { dirname, join } from "node:path";
 import type { ReflectionService } from "@grpc/reflection";
 import type protobuf from "protobufjs";
 import type { IDescriptorProto, IFieldDescriptorProto, IFileDescriptorProto } from "protobufjs/ext/descriptor.js";
+// oxlint-disable-next-line import/default -- The exports of a CommonJS file are its default export.
 import packages from "./lazy-packages.cjs";
 
 const CLUSTER_PROTO_FILE = "cluster.proto";
