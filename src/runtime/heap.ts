@@ -1,21 +1,21 @@
 /**
- * Collects a thread's garbage every ten minutes. At rest V8 itself does so only when the heap has grown to several times
- * what is in use: in a sidecar by 40 MB, over some hours.
+ * Forces a garbage collection every ten minutes. In an idle process V8 waits until the heap is several times the size
+ * of the live objects, which adds up to 40 MB to a sidecar over some hours.
  */
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 
-const EVERY_MS = 600_000;
-/** The thread stands still meanwhile. A larger heap is left to V8, which collects in steps. */
-const MOST_BYTES = 64e6;
+const GC_INTERVAL_MS = 600_000;
+/** A forced collection stops the thread, so a larger heap is left to V8's incremental collector. */
+const MAX_HEAP_BYTES = 64e6;
 
-/** Until the thread ends, which this does not delay. */
+/** The timer does not keep the process alive. */
 export function keepHeapSmall(): void {
   setInterval(() => {
-    if (process.memoryUsage().heapUsed > MOST_BYTES) return;
-    // Only for a moment: V8 refuses code that was compiled with other flags, and kept on disk.
+    if (process.memoryUsage().heapUsed > MAX_HEAP_BYTES) return;
+    // The flag is reset at once, because V8 rejects cached code that was compiled with other flags.
     setFlagsFromString("--expose-gc");
     runInNewContext("globalThis.gc?.()");
     setFlagsFromString("--no-expose-gc");
-  }, EVERY_MS).unref();
+  }, GC_INTERVAL_MS).unref();
 }
