@@ -29,7 +29,7 @@ export class SelfCheck {
     const {
       consul,
       clock,
-      self: { nodeRef: nodeRef, identity, cadence },
+      self: { nodeRef, identity, cadence },
       peerRecords,
       intake,
       syncPin,
