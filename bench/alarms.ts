@@ -8,8 +8,8 @@ import { type Host, Lab, whyNoLab } from "../test/harness/lab.js";
 import { pageOf } from "../test/harness/lab-outputs.js";
 import { median, type Report, runBench } from "./report.js";
 
-const LOOK_EVERY_MS = 500;
-const NEVER_MS = 600_000;
+const POLL_INTERVAL_MS = 500;
+const VERDICT_TIMEOUT_MS = 600_000;
 
 interface Fault {
   name: string;
@@ -24,16 +24,16 @@ async function measure({ rounds }: { rounds: number }, signal: AbortSignal): Pro
   const lab = await Lab.start(4);
   try {
     const [, third, near, far] = lab.hosts as [Host, Host, Host, Host];
-    const asked = [near, third];
-    await Promise.all(asked.map((host) => secondsUntil(host, false, signal, "good")));
+    const watched = [near, third];
+    await Promise.all(watched.map((host) => secondsUntil(host, false, signal, "good")));
     const rows: Report["rows"][number][] = [];
     for (const { name, begin, end } of faultsBetween(near, far)) {
       const times: number[][] = [[], [], [], []];
       for (let round = 0; round < rounds; round += 1) {
         await begin();
-        const alarms = await Promise.all(asked.map((host) => secondsUntil(host, true, signal)));
+        const alarms = await Promise.all(watched.map((host) => secondsUntil(host, true, signal)));
         await end();
-        const calms = await Promise.all(asked.map((host) => secondsUntil(host, false, signal)));
+        const calms = await Promise.all(watched.map((host) => secondsUntil(host, false, signal)));
         for (const [at, seconds] of [...alarms, ...calms].entries()) times[at]?.push(seconds);
       }
       const [alarmNear, alarmThird, calmNear, calmThird] = times.map(median);
@@ -76,13 +76,13 @@ function faultsBetween(near: Host, far: Host): Fault[] {
 
 async function secondsUntil(host: Host, isBad: boolean, signal: AbortSignal, state?: string): Promise<number> {
   const fromMs = performance.now();
-  while (performance.now() - fromMs < NEVER_MS) {
+  while (performance.now() - fromMs < VERDICT_TIMEOUT_MS) {
     const { verdict } = await pageOf(host);
     if (verdict.isBad === isBad && (state === undefined || verdict.state === state))
       return (performance.now() - fromMs) / 1_000;
-    await sleep(LOOK_EVERY_MS, undefined, { signal });
+    await sleep(POLL_INTERVAL_MS, undefined, { signal });
   }
   throw new Error(
-    `${host.name} does not say within ${String(NEVER_MS / 1_000)} s that it is ${isBad ? "bad" : "calm"}`,
+    `${host.name} does not say within ${String(VERDICT_TIMEOUT_MS / 1_000)} s that it is ${isBad ? "bad" : "calm"}`,
   );
 }

@@ -22,11 +22,11 @@ const CONDITIONS: readonly (readonly [string, Limit])[] = [
   ["round trip of 100 ms", { mbit: 100, roundTripMs: 100 }],
   ["", { ...GBIT, roundTripMs: 100 }],
 ];
-const FELT_MS = 4_000;
+const DELAY_MEASUREMENT_MS = 4_000;
 
 await runBench({ rounds: 5 }, async ({ rounds }, signal): Promise<Report> => {
-  const why = await whyNoNamespaces("tc");
-  if (why !== null) throw new Error(why);
+  const skipReason = await whyNoNamespaces("tc");
+  if (skipReason !== null) throw new Error(skipReason);
   const link = await LimitedLink.create(RunFolder.create("hypercore-bench-"));
   const rows: Report["rows"][number][] = [];
   let condition = "";
@@ -38,7 +38,7 @@ await runBench({ rounds: 5 }, async ({ rounds }, signal): Promise<Report> => {
       const results = (await link.test(rounds)).filter(({ ok }) => ok === true);
       const errors = results.map(({ kbit = 0 }) => 100 * (kbit / ipKbit(limit) - 1));
       const sent = link.sent().slice(-results.length);
-      const felt = await link.felt(FELT_MS, () => link.test(1));
+      const felt = await link.felt(DELAY_MEASUREMENT_MS, () => link.test(1));
       rows.push({
         condition,
         mbit: limit.mbit,

@@ -23,11 +23,11 @@ import { quantile, type Report, runBench } from "./report.js";
 const FOLDER_PREFIX = "hypercore-bench";
 const SIZES = [5, 20, 60];
 /** The peak write rate is averaged over this window, because each node's rate limit allows a short burst. */
-const BURST_S = 10;
+const PEAK_WINDOW_S = 10;
 /** This wait lets every sidecar notice a container engine. It checks for one every 15 s, at its next measurement. */
-const NOTICE_MS = 25_000;
-const ENGINE = "container";
-const INSIDE = "HYPERCORE_BENCH_NETWORK";
+const ENGINE_DETECTION_WAIT_MS = 25_000;
+const ENGINE_CAPABILITY = "container";
+const IN_NAMESPACE_VARIABLE = "HYPERCORE_BENCH_NETWORK";
 /**
  * These rules count what the only server (node 1) sends to other agents: RPC responses and streams, and gossip (UDP,
  * and TCP connections that either side opened).
@@ -53,11 +53,11 @@ interface Rates {
 
 interface Delays {
   seenMs: number[];
-  byHandMs: number[];
+  blockingQueryMs: number[];
 }
 
 const progress = createProgress();
-if (process.env[INSIDE] === undefined) await runInOwnNetwork();
+if (process.env[IN_NAMESPACE_VARIABLE] === undefined) await runInOwnNetwork();
 else {
   await runBench({ from: 5, to: 20, "warm-up": 60, seconds: 110, changes: 3 }, async (flags, signal) => {
     const rows: Report["rows"][number][] = [];
@@ -75,7 +75,12 @@ async function runInOwnNetwork(): Promise<void> {
   const script = `ip link set lo up && nft "$COUNTERS" && exec "$0" "$@"`;
   const inside = spawn("unshare", [...flags, "sh", "-c", script, process.execPath, ...process.argv.slice(1)], {
     stdio: "inherit",
-    env: { ...process.env, [INSIDE]: "1", COUNTERS, PATH: `${process.env["PATH"] ?? ""}:/usr/sbin:/sbin` },
+    env: {
+      ...process.env,
+      [IN_NAMESPACE_VARIABLE]: "1",
+      COUNTERS,
+      PATH: `${process.env["PATH"] ?? ""}:/usr/sbin:/sbin`,
+    },
   });
   for (const name of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.on(name, () => inside.kill(name));
   process.exitCode = await new Promise<number>((resolve, reject) =>
@@ -112,13 +117,13 @@ async function measure(
     });
     const server = cluster.nodes[0] as LocalNode;
     progress.note(`${String(nodes)} Consul agents alone: ${String(seconds / 2)} s`);
-    const alone = await idle(server, warmUpS / 2, seconds / 2, signal);
+    const alone = await measureIdleRates(server, warmUpS / 2, seconds / 2, signal);
 
     sidecars = cluster.nodes.map((node) => sidecarOf(node, run));
     const start = await startAtOnce(server, sidecars, warmUpS, signal);
     progress.note(`With a sidecar each: ${String(seconds)} s`);
-    const together = await idle(server, warmUpS, seconds, signal);
-    const { seenMs, byHandMs } = await change(cluster.nodes, sidecars, run, changes, signal);
+    const together = await measureIdleRates(server, warmUpS, seconds, signal);
+    const { seenMs, blockingQueryMs } = await measureChangeDelays(cluster.nodes, sidecars, run, changes, signal);
     return {
       nodes,
       alone: alone.rpc,
@@ -130,8 +135,8 @@ async function measure(
       startWritesANode: start.writes / nodes,
       seen: quantile(seenMs, 0.5),
       seenP99: quantile(seenMs, 0.99),
-      byHand: quantile(byHandMs, 0.5),
-      byHandP99: quantile(byHandMs, 0.99),
+      byHand: quantile(blockingQueryMs, 0.5),
+      byHandP99: quantile(blockingQueryMs, 0.99),
     };
   } finally {
     await Promise.all(sidecars.map((sidecar) => sidecar.stop()));
@@ -144,12 +149,12 @@ async function measure(
  * Returns the directory where the node's sidecar checks for a rootless container engine. A socket there changes its
  * beacon.
  */
-function engineFolder(run: RunFolder, { name }: LocalNode): string {
+function engineDirectory(run: RunFolder, { name }: LocalNode): string {
   return join(run.path, name, "run");
 }
 
 function sidecarOf(node: LocalNode, run: RunFolder): SidecarProcess {
-  const XDG_RUNTIME_DIR = engineFolder(run, node);
+  const XDG_RUNTIME_DIR = engineDirectory(run, node);
   mkdirSync(XDG_RUNTIME_DIR, { recursive: true });
   return new SidecarProcess({
     nodeName: node.name,
@@ -164,7 +169,12 @@ function sidecarOf(node: LocalNode, run: RunFolder): SidecarProcess {
 }
 
 /** Waits for `warmUpS`, then returns the rates per second over the next `seconds`. */
-async function idle(server: LocalNode, warmUpS: number, seconds: number, signal: AbortSignal): Promise<Rates> {
+async function measureIdleRates(
+  server: LocalNode,
+  warmUpS: number,
+  seconds: number,
+  signal: AbortSignal,
+): Promise<Rates> {
   await sleep(warmUpS * 1_000, undefined, { signal });
   const [startedMs, before] = [performance.now(), await countersOf(server)];
   await sleep(seconds * 1_000, undefined, { signal });
@@ -178,7 +188,7 @@ async function idle(server: LocalNode, warmUpS: number, seconds: number, signal:
 
 /**
  * Starts all sidecars and counts Raft writes until `settleS` after all are ready. The peak is the highest rate in any
- * window of `BURST_S` seconds.
+ * window of `PEAK_WINDOW_S` seconds.
  */
 async function startAtOnce(
   server: LocalNode,
@@ -203,16 +213,16 @@ async function startAtOnce(
   await starting;
   step.done(`${String(sidecars.length)} sidecars ready`);
   const first = indexes[0] ?? 0;
-  const grown = indexes.map((index, at) => index - (indexes[Math.max(0, at - BURST_S)] ?? first));
-  return { peakPerS: Math.max(...grown) / BURST_S, writes: (indexes.at(-1) ?? first) - first };
+  const grown = indexes.map((index, at) => index - (indexes[Math.max(0, at - PEAK_WINDOW_S)] ?? first));
+  return { peakPerS: Math.max(...grown) / PEAK_WINDOW_S, writes: (indexes.at(-1) ?? first) - first };
 }
 
 /**
  * Makes a container engine appear on every node but the last, `rounds` times. Each delay begins when the node's sidecar
  * finds the engine. It ends when the last node's sidecar, which is polled, lists it (`seenMs`), or when a blocking
- * query to that node's Consul agent returns it (`byHandMs`).
+ * query to that node's Consul agent returns it (`blockingQueryMs`).
  */
-async function change(
+async function measureChangeDelays(
   nodes: readonly LocalNode[],
   sidecars: readonly SidecarProcess[],
   run: RunFolder,
@@ -223,7 +233,7 @@ async function change(
   const [watcher, agent] = [sidecars.at(-1) as SidecarProcess, nodes.at(-1) as LocalNode];
   const ending = new AbortController();
   const foundMs = new Map<string, number>();
-  const follow = async (read: () => Promise<readonly string[]>): Promise<number[]> => {
+  const collectDelays = async (read: () => Promise<readonly string[]>): Promise<number[]> => {
     const delaysMs: number[] = [];
     let before: ReadonlySet<string> = new Set();
     while (!ending.signal.aborted) {
@@ -234,36 +244,36 @@ async function change(
     }
     return delaysMs;
   };
-  const seen = follow(async () => {
+  const seen = collectDelays(async () => {
     await sleep(50);
     return listedWithEngine(watcher);
   });
   let index = "0";
-  const byHand = follow(async () => {
+  const byHand = collectDelays(async () => {
     const answer = await agent.consul.request(`/v1/health/service/${SERVICE_NAME}?stale&wait=1s&index=${index}`);
     index = answer.headers.get("x-consul-index") ?? "0";
     const instances = (await answer.json()) as { Node: { Node: string }; Service: { Tags: string[] } }[];
-    return instances.filter(({ Service }) => Service.Tags.includes(ENGINE)).map(({ Node }) => Node.Node);
+    return instances.filter(({ Service }) => Service.Tags.includes(ENGINE_CAPABILITY)).map(({ Node }) => Node.Node);
   });
   try {
     for (let round = 0; round < rounds; round += 1) {
       foundMs.clear();
       const engines = nodes.slice(0, -1).map((node) =>
-        createServer((looking) => {
+        createServer((connection) => {
           if (!foundMs.has(node.name)) foundMs.set(node.name, performance.now());
-          looking.destroy();
-        }).listen(join(engineFolder(run, node), "docker.sock")),
+          connection.destroy();
+        }).listen(join(engineDirectory(run, node), "docker.sock")),
       );
-      await sleep(NOTICE_MS, undefined, { signal });
+      await sleep(ENGINE_DETECTION_WAIT_MS, undefined, { signal });
       for (const engine of engines) engine.close();
-      await sleep(NOTICE_MS, undefined, { signal });
+      await sleep(ENGINE_DETECTION_WAIT_MS, undefined, { signal });
     }
   } finally {
     ending.abort();
     await Promise.allSettled([seen, byHand]);
   }
-  const delays = { seenMs: await seen, byHandMs: await byHand };
-  step.done(`${String(delays.seenMs.length)} changes listed, ${String(delays.byHandMs.length)} seen by hand`);
+  const delays = { seenMs: await seen, blockingQueryMs: await byHand };
+  step.done(`${String(delays.seenMs.length)} changes listed, ${String(delays.blockingQueryMs.length)} seen by hand`);
   return delays;
 }
 
@@ -274,7 +284,7 @@ async function listedWithEngine(sidecar: SidecarProcess): Promise<string[]> {
   }
   const { response } = await sidecar.getJson<{ response: { states?: Listed[] } }>("/list");
   return (response.states ?? []).flatMap(({ node, beacon }) =>
-    beacon?.node_capabilities?.includes(ENGINE) === true ? [node?.name ?? ""] : [],
+    beacon?.node_capabilities?.includes(ENGINE_CAPABILITY) === true ? [node?.name ?? ""] : [],
   );
 }
 
@@ -295,7 +305,7 @@ function reportOf(
     method:
       `Method: real agents with production timings, one of them a server, all on this machine; idle for ${String(seconds / 2)} s alone, then for ${String(seconds)} s with a\n` +
       "sidecar each. Bytes are those that the server sends to the other agents by RPC (nftables, with IP headers), writes are entries of its Raft log. Both are less\n" +
-      `what the agents cause alone. "At start": all sidecars start at once, the most in any ${String(BURST_S)} s. "Seen": from when a node's sidecar finds a container\n` +
+      `what the agents cause alone. "At start": all sidecars start at once, the most in any ${String(PEAK_WINDOW_S)} s. "Seen": from when a node's sidecar finds a container\n` +
       `engine until another sidecar lists it (all nodes but one, ${String(changes)} times, at once); "by hand" is a blocking query at the same agent: the baseline.\n` +
       "Growth: exponent against the first row; 1 is a constant cost for each node.",
     columns: [

@@ -17,8 +17,8 @@ import { median, type Report, runBench } from "./report.js";
 const FOLDER_PREFIX = "hypercore-bench";
 const NODES = 5;
 /** A slow link delays each packet by up to this time, in both directions. */
-const SLOW_MS = 40;
-const WAIT_MS = 120_000;
+const MAX_LINK_DELAY_MS = 40;
+const TIMEOUT_MS = 120_000;
 const POLICY = Buffer.from(
   JSON.stringify({
     version: 2,
@@ -29,10 +29,10 @@ const POLICY = Buffer.from(
     grace_s: 5,
   }),
 );
-const SERVER =
+const ECHO_SERVER_SCRIPT =
   'require("net").createServer((socket) => socket.setNoDelay().on("error", () => {}).pipe(socket)).listen(process.env.NOMAD_PORT_p80, process.env.NOMAD_IP_p80)';
 /** This script prints the median round-trip time of one byte to each address, in milliseconds. */
-const CALLER = `
+const CALLER_SCRIPT = `
 const roundTrips = (address) => new Promise((resolve, reject) => {
   const [host, port] = address.split(":");
   const times = [];
@@ -51,8 +51,8 @@ const roundTrips = (address) => new Promise((resolve, reject) => {
   console.log(JSON.stringify(medians));
 })();`;
 
-const WAYS = { ibrl: "IBRL, policy by latency", binpack: "Nomad, binpack", spread: "Nomad, spread" } as const;
-type Way = keyof typeof WAYS;
+const SCHEDULERS = { ibrl: "IBRL, policy by latency", binpack: "Nomad, binpack", spread: "Nomad, spread" } as const;
+type Scheduler = keyof typeof SCHEDULERS;
 
 interface Allocation {
   ID: string;
@@ -61,7 +61,7 @@ interface Allocation {
   ClientStatus: string;
 }
 
-interface Seen {
+interface PlacementResult {
   latenciesMs: number[];
   /** The array has the number of workloads on each node, beginning with node-1. */
   onEach: number[];
@@ -77,7 +77,7 @@ class Comparison {
   ) {}
 
   /** Waits until the policy excludes exactly the nodes in `slow`. */
-  async ready(slow: readonly string[]): Promise<void> {
+  async waitUntilExcluded(slow: readonly string[]): Promise<void> {
     await waitFor(
       `only ${slow.join(" and ")} slow`,
       async () => {
@@ -90,12 +90,12 @@ class Comparison {
           ? true
           : undefined;
       },
-      { timeoutMs: WAIT_MS, everyMs: 1_000, signal: this.signal },
+      { timeoutMs: TIMEOUT_MS, everyMs: 1_000, signal: this.signal },
     );
   }
 
-  async place(way: Way, workloads: number): Promise<void> {
-    const model = way === "ibrl" ? undefined : await this.#model();
+  async place(way: Scheduler, workloads: number): Promise<void> {
+    const model = way === "ibrl" ? undefined : await this.#jobTemplate();
     if (way !== "ibrl")
       await this.#nomad("/v1/operator/scheduler/configuration", {
         method: "PUT",
@@ -111,12 +111,12 @@ class Comparison {
       await waitFor(
         `${id} running`,
         async () => ((await this.#running()).some(({ JobID }) => JobID === id) ? true : undefined),
-        { timeoutMs: WAIT_MS, signal: this.signal },
+        { timeoutMs: TIMEOUT_MS, signal: this.signal },
       );
     }
   }
 
-  async look(): Promise<Seen> {
+  async measure(): Promise<PlacementResult> {
     const running = await this.#running();
     const addresses = await Promise.all(
       running.map(async ({ ID }) => {
@@ -127,7 +127,9 @@ class Comparison {
         return `${port?.HostIP ?? ""}:${String(port?.Value)}`;
       }),
     );
-    const latenciesMs = JSON.parse(await this.caller.exec(process.execPath, "-e", CALLER, ...addresses)) as number[];
+    const latenciesMs = JSON.parse(
+      await this.caller.exec(process.execPath, "-e", CALLER_SCRIPT, ...addresses),
+    ) as number[];
     const all = await this.#nomad<Allocation[]>("/v1/allocations");
     return {
       latenciesMs,
@@ -146,18 +148,18 @@ class Comparison {
         (await this.#nomad<Allocation[]>("/v1/allocations")).every(({ ClientStatus }) => ClientStatus !== "running")
           ? true
           : undefined,
-      { timeoutMs: WAIT_MS, signal: this.signal },
+      { timeoutMs: TIMEOUT_MS, signal: this.signal },
     );
     await this.#nomad("/v1/system/gc", { method: "PUT" });
     await waitFor(
       "Nomad's lists empty",
       async () => ((await this.#nomad<Allocation[]>("/v1/allocations")).length === 0 ? true : undefined),
-      { timeoutMs: WAIT_MS, signal: this.signal },
+      { timeoutMs: TIMEOUT_MS, signal: this.signal },
     );
   }
 
   /** Returns the job that a spawn registers, without the constraints that tie it to a node. */
-  async #model(): Promise<object> {
+  async #jobTemplate(): Promise<object> {
     const { id = "" } = await this.#spawn({});
     const {
       CreateIndex: _c,
@@ -175,10 +177,10 @@ class Comparison {
   }
 
   #spawn(more: { dry_run?: boolean }): Promise<SpawnResponse> {
-    const image_ref = `raw_exec://${encodeURI(process.execPath)}?arg=-e&arg=${encodeURIComponent(SERVER)}`;
+    const image_ref = `raw_exec://${encodeURI(process.execPath)}?arg=-e&arg=${encodeURIComponent(ECHO_SERVER_SCRIPT)}`;
     return this.client.spawn(
       { image_ref, cores: 1, memory: 64, dynamic_ports: [80], policy: POLICY, ...more },
-      WAIT_MS,
+      TIMEOUT_MS,
     );
   }
 
@@ -200,8 +202,8 @@ class Comparison {
 await runBench(
   { rounds: 1, workloads: 12, "settle-s": 60 },
   async ({ rounds, workloads, "settle-s": settleS }, signal): Promise<Report> => {
-    const why = await whyNoNamespaces();
-    if (why !== null) throw new Error(why);
+    const skipReason = await whyNoNamespaces();
+    if (skipReason !== null) throw new Error(skipReason);
     const progress = createProgress();
     const run = RunFolder.create(FOLDER_PREFIX);
     const network = await NamespaceNetwork.create(NODES + 1, run);
@@ -209,8 +211,8 @@ await runBench(
     const rows: Report["rows"][number][] = [];
     try {
       const wires = [
-        await at(3).lossyWire({ lossRatio: 0, jitterMs: SLOW_MS }),
-        await at(4).lossyWire({ lossRatio: 0, jitterMs: SLOW_MS }),
+        await at(3).lossyWire({ lossRatio: 0, jitterMs: MAX_LINK_DELAY_MS }),
+        await at(4).lossyWire({ lossRatio: 0, jitterMs: MAX_LINK_DELAY_MS }),
       ] as const;
       const cluster = await startLocalCluster({
         nodes: NODES,
@@ -237,14 +239,14 @@ await runBench(
         const comparison = new Comparison(cluster, at(NODES), client, signal);
         try {
           for (let round = 1; round <= rounds; round++) {
-            for (const way of Object.keys(WAYS) as Way[]) {
+            for (const way of Object.keys(SCHEDULERS) as Scheduler[]) {
               wires[0].clean();
-              await comparison.ready(["node-5"]);
-              progress.note(`${WAYS[way]}, round ${String(round)}`);
+              await comparison.waitUntilExcluded(["node-5"]);
+              progress.note(`${SCHEDULERS[way]}, round ${String(round)}`);
               await comparison.place(way, workloads);
-              const row = (when: string, { latenciesMs, onEach, moves }: Seen) =>
+              const row = (when: string, { latenciesMs, onEach, moves }: PlacementResult) =>
                 rows.push({
-                  way: WAYS[way],
+                  way: SCHEDULERS[way],
                   when,
                   medianMs: median(latenciesMs),
                   meanMs: latenciesMs.reduce((sum, ms) => sum + ms, 0) / latenciesMs.length,
@@ -252,10 +254,10 @@ await runBench(
                   onEach: onEach.join(" "),
                   moves,
                 });
-              row("node-5 slow", await comparison.look());
+              row("node-5 slow", await comparison.measure());
               wires[0].bad();
               await sleep(settleS * 1_000, undefined, { signal });
-              row("node-4 too", await comparison.look());
+              row("node-4 too", await comparison.measure());
               await comparison.removeAll();
             }
           }
@@ -272,7 +274,7 @@ await runBench(
       title: "Placement beside Nomad's own",
       method:
         `Method: ${String(workloads)} servers of 1,000 MHz each, placed one after the other on five nodes by three ways in turn. node-5's link holds up each packet for up to\n` +
-        `${String(SLOW_MS)} ms, both ways; after the placement node-4's does so too, and ${String(settleS)} s later all is looked at again. Latency: median round trip of one byte from a\n` +
+        `${String(MAX_LINK_DELAY_MS)} ms, both ways; after the placement node-4's does so too, and ${String(settleS)} s later all is looked at again. Latency: median round trip of one byte from a\n` +
         "sixth host to each workload. Moves: allocations beyond one for each workload. The baseline is Nomad with the same jobs, free to run anywhere.",
       columns: [
         { key: "way", heading: "Placed by" },

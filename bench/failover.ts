@@ -21,11 +21,11 @@ import {
 import { NamespaceNetwork, whyNoNamespaces } from "../test/harness/netns.js";
 import { median, type Report, runBench } from "./report.js";
 
-const FIRST_SHIFT = 17;
+const PORT_SHIFT = 17;
 const FOLDER_PREFIX = "hypercore-bench";
-const ANCESTOR_S = 90;
+const ANCESTOR_FAILOVER_S = 90;
 const GRACE_S = 2;
-const WAIT_MS = 120_000;
+const TIMEOUT_MS = 120_000;
 /** A workload asks for this share of a Nomad client's memory, so that one fits and two do not. */
 const MEMORY_SHARE = 0.6;
 const PRICES = ["0.003", "0.002"];
@@ -40,19 +40,19 @@ const CAUSES = {
   "cut-overlap": "partition, overlap allowed",
   "cut-exclusive": "partition, exclusive",
 } as const;
-type Times = Record<keyof typeof CAUSES, number[]>;
+type TimesByCause = Record<keyof typeof CAUSES, number[]>;
 
 /**
  * Causes failures in a running cluster and times the failovers. The cheapest node is node-3, and node-2 is next. The
  * servers run on node-1, which places nothing.
  */
-class Trial {
+class FailoverTrial {
   readonly #client: WorkloadClient;
 
   constructor(
     readonly cluster: LocalCluster,
     address: string,
-    private readonly times: Times,
+    private readonly times: TimesByCause,
     private readonly signal: AbortSignal,
   ) {
     this.#client = new WorkloadClient(address, {
@@ -74,12 +74,12 @@ class Trial {
           ? true
           : undefined;
       },
-      { timeoutMs: WAIT_MS, everyMs: 500, signal: this.signal },
+      { timeoutMs: TIMEOUT_MS, everyMs: 500, signal: this.signal },
     );
   }
 
   /** Spawns two workloads. The first takes node-3's memory, so that node-3 refuses the second. */
-  async refused(): Promise<void> {
+  async timeRefusal(): Promise<void> {
     const clients =
       (await this.cluster.nodes[0]?.nomad?.getJson<{ NodeResources: { Memory: { MemoryMB: number } } }[]>(
         "/v1/nodes?resources=true",
@@ -99,35 +99,35 @@ class Trial {
     }
   }
 
-  async failed(): Promise<void> {
+  async timeTaskFailure(): Promise<void> {
     const flag = join(this.cluster.folder, "fail");
-    const spawned = await this.#onNode3({
+    const spawned = await this.#spawnOnNode3({
       image_ref: shell(`while [ "$(cat ${flag})" != "$NOMAD_ALLOC_ID" ]; do sleep 0.05; done; exit 3`),
     });
     writeFileSync(flag, spawned.allocation_id ?? "");
-    await this.#moved({ failed: spawned });
+    await this.#timeFailover({ failed: spawned });
   }
 
-  async policy(priceScript: string): Promise<void> {
+  async timePolicyViolation(priceScript: string): Promise<void> {
     const policy = policyOf({ rules: { max_price_per_gb: 0.0025 }, grace_s: GRACE_S });
-    const spawned = await this.#onNode3({ policy });
+    const spawned = await this.#spawnOnNode3({ policy });
     const sidecar = this.#sidecar(2);
     await sidecar.stop();
     writePrice(priceScript, "0.5");
     await sidecar.start();
     await sidecar.waitReady();
-    await this.#moved({ policy: spawned });
+    await this.#timeFailover({ policy: spawned });
   }
 
-  async lost(cause: "killed" | "cut", lose: () => Promise<void> | void): Promise<void> {
-    const overlap = await this.#onNode3({ allow_overlap: true });
-    const exclusive = await this.#onNode3({});
+  async timeNodeLoss(cause: "killed" | "cut", lose: () => Promise<void> | void): Promise<void> {
+    const overlap = await this.#spawnOnNode3({ allow_overlap: true });
+    const exclusive = await this.#spawnOnNode3({});
     await lose();
-    await this.#moved({ [`${cause}-overlap`]: overlap, [`${cause}-exclusive`]: exclusive });
+    await this.#timeFailover({ [`${cause}-overlap`]: overlap, [`${cause}-exclusive`]: exclusive });
   }
 
   /** Records the time from now until each workload runs in a new allocation. */
-  async #moved(spawned: Partial<Record<keyof Times, SpawnResponse>>): Promise<void> {
+  async #timeFailover(spawned: Partial<Record<keyof TimesByCause, SpawnResponse>>): Promise<void> {
     const startedAt = performance.now();
     await Promise.all(
       Object.entries(spawned).map(async ([cause, { id, allocation_id: old }]) => {
@@ -141,14 +141,14 @@ class Trial {
               ? true
               : undefined;
           },
-          { timeoutMs: WAIT_MS, everyMs: 50, signal: this.signal },
+          { timeoutMs: TIMEOUT_MS, everyMs: 50, signal: this.signal },
         );
-        this.times[cause as keyof Times].push(performance.now() - startedAt);
+        this.times[cause as keyof TimesByCause].push(performance.now() - startedAt);
       }),
     );
   }
 
-  async #onNode3(request: SpawnRequest): Promise<SpawnResponse> {
+  async #spawnOnNode3(request: SpawnRequest): Promise<SpawnResponse> {
     const spawned = await this.#spawn(request);
     if (spawned.node !== "node-3" || spawned.status !== "running")
       throw new Error(`${String(spawned.status)} on ${String(spawned.node)}, not running on node-3`);
@@ -158,7 +158,7 @@ class Trial {
   #spawn(request: SpawnRequest): Promise<SpawnResponse> {
     return this.#client.spawn(
       { image_ref: shell("sleep 600"), cores: 1, memory: 32, policy: policyOf({}), ...request },
-      WAIT_MS,
+      TIMEOUT_MS,
     );
   }
 
@@ -183,7 +183,7 @@ function writePrice(path: string, dollars: string): void {
   writeFileSync(path, `#!/bin/sh\necho ${dollars}\n`, { mode: 0o755 });
 }
 
-async function round(times: Times, signal: AbortSignal): Promise<void> {
+async function round(times: TimesByCause, signal: AbortSignal): Promise<void> {
   const folder = mkdtempSync(join(tmpdir(), "ibrl-bench-failover-"));
   const priceScript = join(folder, "price");
   writePrice(priceScript, "0.001");
@@ -195,7 +195,7 @@ async function round(times: Times, signal: AbortSignal): Promise<void> {
   const common = {
     nodes: 3,
     nomad: true,
-    firstShift: FIRST_SHIFT,
+    firstShift: PORT_SHIFT,
     folderPrefix: FOLDER_PREFIX,
     env: process.env,
     progress: createProgress(),
@@ -203,28 +203,28 @@ async function round(times: Times, signal: AbortSignal): Promise<void> {
   };
   try {
     const cluster = await startLocalCluster({ ...common, sidecarArgs });
-    const trial = new Trial(cluster, cluster.nodes[1]?.sidecar?.grpcAddr ?? "", times, signal);
+    const trial = new FailoverTrial(cluster, cluster.nodes[1]?.sidecar?.grpcAddr ?? "", times, signal);
     try {
       await trial.ready();
-      await trial.refused();
-      await trial.failed();
-      await trial.policy(priceScript);
+      await trial.timeRefusal();
+      await trial.timeTaskFailure();
+      await trial.timePolicyViolation(priceScript);
       writePrice(priceScript, "0.001");
       await cluster.nodes[2]?.sidecar?.restart();
       await trial.ready();
-      await trial.lost("killed", () => void killNode(join(cluster.folder, "node-3"), FOLDER_PREFIX));
+      await trial.timeNodeLoss("killed", () => void killNode(join(cluster.folder, "node-3"), FOLDER_PREFIX));
     } finally {
       trial.close();
       await cluster.stop();
     }
-    await cut(times, common, sidecarArgs, signal);
+    await timePartition(times, common, sidecarArgs, signal);
   } finally {
     rmSync(folder, { recursive: true });
   }
 }
 
-async function cut(
-  times: Times,
+async function timePartition(
+  times: TimesByCause,
   common: Omit<Parameters<typeof startLocalCluster>[0], "placement">,
   sidecarArgs: (index: number) => string[],
   signal: AbortSignal,
@@ -244,7 +244,7 @@ async function cut(
       sidecarArgs: (index) => [...sidecarArgs(index), "--insecure-bind"],
     });
     try {
-      const trial = new Trial(
+      const trial = new FailoverTrial(
         cluster,
         await at(1).forward(Number(cluster.nodes[1]?.sidecar?.grpcAddr.split(":")[1])),
         times,
@@ -252,7 +252,7 @@ async function cut(
       );
       try {
         await trial.ready();
-        await trial.lost("cut", () => at(2).cut());
+        await trial.timeNodeLoss("cut", () => at(2).cut());
       } finally {
         trial.close();
       }
@@ -265,16 +265,16 @@ async function cut(
 }
 
 await runBench({ rounds: 3 }, async ({ rounds }, signal): Promise<Report> => {
-  const why = await whyNoNamespaces();
-  if (why !== null) throw new Error(why);
-  const times = Object.fromEntries(Object.keys(CAUSES).map((cause) => [cause, []])) as unknown as Times;
+  const skipReason = await whyNoNamespaces();
+  if (skipReason !== null) throw new Error(skipReason);
+  const times = Object.fromEntries(Object.keys(CAUSES).map((cause) => [cause, []])) as unknown as TimesByCause;
   for (let i = 0; i < rounds; i++) await round(times, signal);
   return {
     title: "Failover by cause",
     method:
       `Method: ${String(rounds)} rounds, each with clusters of three nodes of its own, default timings of Consul, Nomad and the sidecar, --stop-on-client-after=25s.\n` +
       "From the cause (the spawn call; the exit; the sidecar with the new price being ready; the kill; the cut) to Nomad's servers calling a copy on\n" +
-      `another node running. The ratio is to the ${String(ANCESTOR_S)} s that one refusing candidate cost the ancestor (measured).`,
+      `another node running. The ratio is to the ${String(ANCESTOR_FAILOVER_S)} s that one refusing candidate cost the ancestor (measured).`,
     columns: [
       { key: "cause", heading: "Cause" },
       { key: "medianS", heading: "Median s", digits: 1 },
@@ -286,11 +286,11 @@ await runBench({ rounds: 3 }, async ({ rounds }, signal): Promise<Report> => {
       const seconds = all.map((ms) => ms / 1_000);
       const medianS = median(seconds);
       return {
-        cause: CAUSES[cause as keyof Times],
+        cause: CAUSES[cause as keyof TimesByCause],
         medianS,
         minS: Math.min(...seconds),
         maxS: Math.max(...seconds),
-        ratio: medianS / ANCESTOR_S,
+        ratio: medianS / ANCESTOR_FAILOVER_S,
       };
     }),
   };

@@ -13,9 +13,9 @@ import { type Host, Lab, whyNoLab } from "../test/harness/lab.js";
 import { pageOf } from "../test/harness/lab-outputs.js";
 import { type Report, runBench } from "./report.js";
 
-const LOOK_EVERY_MS = 2_000;
-const AT_ONCE = 8;
-const SPAWN = ["cluster", "spawn", "--image-ref=raw_exec:///bin/sleep?arg=600", "--cpu=0.05", "--mem=16"];
+const POLL_INTERVAL_MS = 2_000;
+const SPAWN_CONCURRENCY = 8;
+const SPAWN_ARGS = ["cluster", "spawn", "--image-ref=raw_exec:///bin/sleep?arg=600", "--cpu=0.05", "--mem=16"];
 
 async function measure(
   { starts, seconds, placements, busy: loops }: Record<"starts" | "seconds" | "placements" | "busy", number>,
@@ -29,11 +29,11 @@ async function measure(
       const isLast = start === starts;
       const lab = await Lab.start(5, { nomad: isLast && placements > 0 ? 5 : 0 });
       try {
-        const looks = new Looks(lab.hosts.slice(0, 2), signal);
+        const looks = new AlarmCounter(lab.hosts.slice(0, 2), signal);
         await sleep(seconds * 1_000, undefined, { signal });
-        rows.push({ what: `start ${String(start)}`, ...looks.result() });
+        rows.push({ what: `start ${String(start)}`, ...looks.takeCounts() });
         if (isLast) await place(lab.hosts, placements);
-        if (isLast) rows.push({ what: `${String(placements)} placements`, ...looks.result() });
+        if (isLast) rows.push({ what: `${String(placements)} placements`, ...looks.takeCounts() });
         await looks.end();
       } finally {
         await lab.end();
@@ -63,29 +63,29 @@ async function place(hosts: readonly Host[], placements: number): Promise<void> 
   const next = Array.from({ length: placements }).values();
   const placeNext = async (): Promise<void> => {
     for (const _ of next) {
-      const { id } = await placer.json<{ id: string }>(...SPAWN);
+      const { id } = await placer.json<{ id: string }>(...SPAWN_ARGS);
       await placer.run("cluster", "stop", id);
     }
   };
-  await Promise.all(Array.from({ length: AT_ONCE }, placeNext));
+  await Promise.all(Array.from({ length: SPAWN_CONCURRENCY }, placeNext));
 }
 
 /** Polls the web UI of these hosts and collects its findings, until `end()` is called. */
-class Looks {
+class AlarmCounter {
   readonly #closing: AbortController;
   readonly #ended: Promise<unknown>;
-  #looks = 0;
+  #polls = 0;
   readonly #findings: StatusLine[] = [];
 
   constructor(hosts: readonly Host[], signal: AbortSignal) {
     this.#closing = childController(signal);
-    this.#ended = Promise.all(hosts.map((host) => this.#look(host, this.#closing.signal)));
+    this.#ended = Promise.all(hosts.map((host) => this.#poll(host, this.#closing.signal)));
   }
 
   /** Returns the counts since the last call, and resets them. */
-  result(): { looks: number; alarms: number; degraded: number; said: string } {
-    const [looks, found] = [this.#looks, this.#findings.splice(0)];
-    this.#looks = 0;
+  takeCounts(): { looks: number; alarms: number; degraded: number; said: string } {
+    const [looks, found] = [this.#polls, this.#findings.splice(0)];
+    this.#polls = 0;
     const alarms = found.filter(({ look }) => look === "bad").length;
     const said = [...new Set(found.map(({ suspect }) => suspect))].join(" ");
     return { looks, alarms, degraded: found.length - alarms, said };
@@ -96,12 +96,12 @@ class Looks {
     await this.#ended;
   }
 
-  async #look(host: Host, signal: AbortSignal): Promise<void> {
+  async #poll(host: Host, signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
       const { verdict, atMs } = await pageOf(host);
-      this.#looks += 1;
+      this.#polls += 1;
       if (verdict.isBad || verdict.level === "degraded") this.#findings.push(sentenceOf(verdict, atMs));
-      await sleep(LOOK_EVERY_MS, undefined, { signal }).catch(() => {});
+      await sleep(POLL_INTERVAL_MS, undefined, { signal }).catch(() => {});
     }
   }
 }

@@ -13,12 +13,12 @@ import { builtRelease, RELEASE_0_2, whyNoRelease } from "../test/harness/release
 import { clockTicksPerSecond, cpuTicks, memory } from "./proc.js";
 import { median, type Report, runBench } from "./report.js";
 
-const SAMPLE_MS = 5_000;
+const SAMPLE_INTERVAL_MS = 5_000;
 /** Each link is scanned once in this time. */
-const SCAN_S = 120;
+const SCAN_INTERVAL_S = 120;
 const PORT = String(PROBE_PORT);
 /** These nftables rules mark the sidecar's TCP handshakes by user ID, because Consul uses the same port. */
-const COUNTING = [
+const COUNTING_RULES = [
   "add table ip cost",
   "add counter ip cost probes",
   "add chain ip cost out { type filter hook output priority 0; }",
@@ -44,14 +44,14 @@ type Figures = Record<(typeof FIGURES)[number]["key"], number>;
 const DEFAULTS = { hosts: 9, "warm-up": 600, scans: 5 };
 
 async function measure({ hosts, "warm-up": warmUpS, scans }: typeof DEFAULTS, signal: AbortSignal): Promise<Report> {
-  const why = whyNoLab ?? missing("nft") ?? whyNoRelease(RELEASE_0_2);
-  if (why !== null) throw new Error(why);
+  const skipReason = whyNoLab ?? missing("nft") ?? whyNoRelease(RELEASE_0_2);
+  if (skipReason !== null) throw new Error(skipReason);
   if (hosts < 2 || scans < 1) throw new RangeError("--hosts must be at least 2, and --scans at least 1.");
   const projects = [builtProject(), await builtRelease(testRunFolder(), RELEASE_0_2)];
   const labs = await Promise.all(projects.map((project) => startLab(project, hosts)));
   try {
     await sleep(warmUpS * 1_000, undefined, { signal });
-    const seconds = scans * SCAN_S;
+    const seconds = scans * SCAN_INTERVAL_S;
     const observed = labs.map((lab) => Promise.all(lab.hosts.map((host) => observe(host, seconds, signal))));
     const [today = [], released = []] = await Promise.all(observed);
     return {
@@ -82,7 +82,7 @@ async function startLab(project: string, hosts: number): Promise<Lab> {
   const start = async (host: Host): Promise<void> => {
     host.project = project;
     host.dropRoot();
-    await host.space.exec("nft", COUNTING);
+    await host.space.exec("nft", COUNTING_RULES);
     await host.start();
   };
   await Promise.all(lab.hosts.map(start));
@@ -95,7 +95,7 @@ async function observe(host: Host, seconds: number, signal: AbortSignal): Promis
   await host.space.exec("nft", "reset counter ip cost probes");
   const [fromMs, ticks] = [performance.now(), cpuTicks(pid)];
   const entries: number[] = [];
-  for (let atMs = SAMPLE_MS; atMs <= seconds * 1_000; atMs += SAMPLE_MS) {
+  for (let atMs = SAMPLE_INTERVAL_MS; atMs <= seconds * 1_000; atMs += SAMPLE_INTERVAL_MS) {
     await sleep(Math.max(0, fromMs + atMs - performance.now()), undefined, { signal });
     const table = await readFile(`/proc/${String(pid)}/net/nf_conntrack`, "utf8");
     entries.push(table.split("\n").filter((line) => isOurs.test(line)).length);

@@ -19,8 +19,8 @@ const DEFAULTS = { rows: "all", runs: 3, hosts: 8, labs: 2, "warm-up": 180, quie
 
 async function measure(flags: typeof DEFAULTS, signal: AbortSignal): Promise<Report> {
   const { runs, hosts, labs, "warm-up": warmUpS, quiet: quietS } = flags;
-  const why = whyNoLab ?? missing("nft");
-  if (why !== null) throw new Error(why);
+  const skipReason = whyNoLab ?? missing("nft");
+  if (skipReason !== null) throw new Error(skipReason);
   if (hosts < 4 || hosts > 9) throw new RangeError("--hosts must be 4 to 9, so that each host probes all others.");
   if (runs < 1 || labs < 1) throw new RangeError("--runs and --labs must be at least 1.");
   const outcomes = new Map(rowsOf(flags.rows).map((row) => [row, [] as Outcome[]]));
@@ -32,7 +32,7 @@ async function measure(flags: typeof DEFAULTS, signal: AbortSignal): Promise<Rep
     for (const row of queue) {
       const say = (line: string) => void process.stderr.write(`[${row.id}] ${line}\n`);
       const options = { hosts, warmUpS, quietS, smokeping, trace: flags.trace > 0 ? say : () => {} };
-      const outcome = await runRow(row, options, signal).catch(failed);
+      const outcome = await runRow(row, options, signal).catch(failedOutcome);
       if (signal.aborted) return;
       outcomes.get(row)?.push(outcome);
       say(JSON.stringify(outcome));
@@ -60,17 +60,17 @@ async function measure(flags: typeof DEFAULTS, signal: AbortSignal): Promise<Rep
       { key: "smokepingCpuPercent", heading: "CPU %", digits: 2 },
       { key: "wrong", heading: "Wrong names on the way" },
     ],
-    rows: [...outcomes].map(([row, ofRow]) => lineOf(row, ofRow, hosts)),
+    rows: [...outcomes].map(([row, ofRow]) => reportRowOf(row, ofRow, hosts)),
   };
 }
 
 /** Turns an error into a failed run, so that one broken lab does not lose the results of the other runs. */
-function failed(error: Error): Outcome {
+function failedOutcome(error: Error): Outcome {
   const wrong = [`the run failed: ${error.message.split("\n")[0] ?? ""}`];
   return { isRight: false, wrong, pings: undefined, costs: undefined };
 }
 
-function lineOf({ id, name, expected }: Row, outcomes: readonly Outcome[], hosts: number): Report["rows"][number] {
+function reportRowOf({ id, name, expected }: Row, outcomes: readonly Outcome[], hosts: number): Report["rows"][number] {
   const count = (test: (outcome: Outcome) => boolean) =>
     `${String(outcomes.filter(test).length)} of ${String(outcomes.length)}`;
   const costs = outcomes.flatMap((outcome) => outcome.costs ?? []);

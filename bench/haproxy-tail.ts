@@ -12,11 +12,11 @@ import { median, quantile, runBench } from "./report.js";
 
 const PORT = 8080;
 const CALLERS = 4;
-const WITHIN = { timeoutMs: 180_000, everyMs: 1_000 };
+const WAIT_OPTIONS = { timeoutMs: 180_000, everyMs: 1_000 };
 
 await runBench({ requests: 600, "loss-percent": 10 }, async ({ requests, "loss-percent": lossPercent }, signal) => {
-  const why = whyNoLab ?? missing("haproxy", "jq", "curl");
-  if (why !== null) throw new Error(`This benchmark ${why}.`);
+  const skipReason = whyNoLab ?? missing("haproxy", "jq", "curl");
+  if (skipReason !== null) throw new Error(`This benchmark ${skipReason}.`);
   const lab = await Lab.start(4);
   const [front, , , lossy] = lab.hosts as [Host, Host, Host, Host];
   const proxies: Haproxy[] = [];
@@ -26,11 +26,11 @@ await runBench({ requests: 600, "loss-percent": 10 }, async ({ requests, "loss-p
       void host.exec(process.execPath, "-e", server); // The server ends with the lab.
       await registerWeb(host.agent, { Port: PORT });
     }
-    const started = async (isFed: boolean): Promise<Haproxy> => {
+    const started = async (usesRecipe: boolean): Promise<Haproxy> => {
       const proxy = await Haproxy.start({}, front.space.prefix);
       proxies.push(proxy);
-      await eventually(async () => (await proxy.answering()).join() === "host-2,host-3,host-4", WITHIN);
-      if (!isFed) await proxy.stopFeeding();
+      await eventually(async () => (await proxy.answering()).join() === "host-2,host-3,host-4", WAIT_OPTIONS);
+      if (!usesRecipe) await proxy.stopFeeding();
       return proxy;
     };
     const [plain, fed] = [await started(false), await started(true)];
@@ -46,13 +46,13 @@ await runBench({ requests: 600, "loss-percent": 10 }, async ({ requests, "loss-p
       await Promise.all(Array.from({ length: CALLERS }, call));
       return { setup, medianMs: median(times), p99Ms: quantile(times, 0.99) };
     };
-    await eventually(async () => (await networkOf(front.agent, lossy.name)).state !== undefined, WITHIN);
+    await eventually(async () => (await networkOf(front.agent, lossy.name)).state !== undefined, WAIT_OPTIONS);
     const rows = [await row("no loss", plain)];
     await lossy.lose(lossPercent / 100);
     const lossyAtMs = performance.now();
-    await eventually(() => readFileSync(fed.backendFile, "utf8").includes(" backup"), WITHIN);
+    await eventually(() => readFileSync(fed.backendFile, "utf8").includes(" backup"), WAIT_OPTIONS);
     const seconds = Math.round((performance.now() - lossyAtMs) / 1_000);
-    await eventually(async () => !(await fed.answering()).includes(lossy.name), WITHIN);
+    await eventually(async () => !(await fed.answering()).includes(lossy.name), WAIT_OPTIONS);
     rows.push(await row("one lossy host, without the recipe", plain), await row("one lossy host, with it", fed));
     return {
       title: "Callers' wait behind HAProxy",

@@ -16,10 +16,10 @@ import { beacon } from "../test/harness/records.js";
 const { NetworkAnswer, NetworkStatement } = ibrl.v1;
 const NODE_ID = "5f3c2d1e-0a9b-4c8d-8e7f-112233445566";
 const STATE_HASH = "22".repeat(32);
-const ASK = Buffer.alloc(0);
+const NONCE_REQUEST = Buffer.alloc(0);
 /** A span waits this long for outstanding responses. They count for the latency, but not for the throughput. */
-const DRAIN_MS = 10_000;
-const BATCH = 64;
+const DRAIN_TIMEOUT_MS = 10_000;
+const SIGNING_BATCH_SIZE = 64;
 
 export interface Span<T> {
   /** This is the time between the samples `before` and `after`. */
@@ -40,9 +40,9 @@ interface Member {
   sequence: number;
   client?: Client;
   stream?: ClientDuplexStream<Buffer, Buffer>;
-  answer: Buffer;
+  lastResponse: Buffer;
   /** The queue has the send time of each statement that still awaits its response. */
-  waiting: number[];
+  pendingSentAtMs: number[];
 }
 
 interface Statement {
@@ -53,7 +53,7 @@ interface Statement {
 export class Members {
   readonly #members: readonly Member[];
   readonly #ended: string[] = [];
-  #onAnswer: (sentAtMs: number, nowMs: number) => void = () => {};
+  #onResponse: (sentAtMs: number, nowMs: number) => void = () => {};
 
   constructor(
     count: number,
@@ -66,8 +66,8 @@ export class Members {
         node: `provider-fra1-rack07-${String(i).padStart(5, "0")}`,
         identity: { publicKey: bytes, privateKey },
         sequence: 0,
-        answer: ASK,
-        waiting: [],
+        lastResponse: NONCE_REQUEST,
+        pendingSentAtMs: [],
       };
     });
   }
@@ -100,9 +100,9 @@ export class Members {
       });
       const stream = client.makeBidiStreamRequest(path, asIs, asIs, new Metadata());
       stream.on("data", (answer: Buffer) => {
-        member.answer = answer;
-        const sentAtMs = member.waiting.shift();
-        if (sentAtMs !== undefined) this.#onAnswer(sentAtMs, performance.now());
+        member.lastResponse = answer;
+        const sentAtMs = member.pendingSentAtMs.shift();
+        if (sentAtMs !== undefined) this.#onResponse(sentAtMs, performance.now());
       });
       stream.on("error", (error: ServiceError) => {
         if (member.stream !== stream) return;
@@ -110,10 +110,10 @@ export class Members {
         close(member);
       });
       Object.assign(member, { client, stream });
-      send(member, ASK);
+      send(member, NONCE_REQUEST);
       if (i % 10 === 9) await sleep((10 / perS) * 1_000, undefined, { signal });
     }
-    await this.#drained(signal);
+    await this.#waitForResponses(signal);
   }
 
   close(): void {
@@ -121,15 +121,15 @@ export class Members {
   }
 
   /** Sends `perS` statements a second, evenly paced and round-robin over the members. The first second is a warm-up. */
-  async span<T>(perS: number, seconds: number, sample: () => T, signal: AbortSignal): Promise<Span<T>> {
-    for (const member of this.#members) send(member, ASK);
-    await this.#drained(signal);
+  async runSpan<T>(perS: number, seconds: number, sample: () => T, signal: AbortSignal): Promise<Span<T>> {
+    for (const member of this.#members) send(member, NONCE_REQUEST);
+    await this.#waitForResponses(signal);
     const cpu = process.cpuUsage();
     const statements = await this.#seal(perS * (seconds + 1));
     const { user, system } = process.cpuUsage(cpu);
     let [answered, offered, startMs, endMs] = [0, 0, Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY];
     const latenciesMs: number[] = [];
-    this.#onAnswer = (sentAtMs, nowMs) => {
+    this.#onResponse = (sentAtMs, nowMs) => {
       if (nowMs >= startMs && nowMs < endMs) answered += 1;
       if (sentAtMs >= startMs && sentAtMs < endMs) latenciesMs.push(nowMs - sentAtMs);
     };
@@ -146,11 +146,11 @@ export class Members {
     }
     const after = sample();
     endMs = performance.now();
-    await this.#drained(signal);
-    this.#onAnswer = () => {};
+    await this.#waitForResponses(signal);
+    this.#onResponse = () => {};
     const nowMs = performance.now();
     const late = this.#members
-      .flatMap(({ waiting }) => waiting)
+      .flatMap(({ pendingSentAtMs }) => pendingSentAtMs)
       .filter((sentAtMs) => sentAtMs >= startMs && sentAtMs < endMs);
     latenciesMs.push(...late.map((sentAtMs) => nowMs - sentAtMs));
     return {
@@ -164,16 +164,16 @@ export class Members {
     };
   }
 
-  async #drained(signal: AbortSignal): Promise<void> {
-    const untilMs = performance.now() + DRAIN_MS;
-    while (performance.now() < untilMs && this.#members.some(({ waiting }) => waiting.length > 0))
+  async #waitForResponses(signal: AbortSignal): Promise<void> {
+    const untilMs = performance.now() + DRAIN_TIMEOUT_MS;
+    while (performance.now() < untilMs && this.#members.some(({ pendingSentAtMs }) => pendingSentAtMs.length > 0))
       await sleep(20, undefined, { signal });
   }
 
   async #seal(count: number): Promise<Statement[]> {
     const statements: Statement[] = [];
     for (let i = 0; i < count; i++) {
-      if (i % BATCH === 0) await nextTurn(); // Yielding lets the connections reply to pings.
+      if (i % SIGNING_BATCH_SIZE === 0) await nextTurn(); // Yielding lets the connections reply to pings.
       const member = this.#members[i % this.#members.length] as Member;
       statements.push({ member, bytes: this.#statement(member) });
     }
@@ -189,7 +189,7 @@ export class Members {
       sequence: (member.sequence += 1),
       issuedAtMs: Date.now(),
     };
-    const nonce = Buffer.from(NetworkAnswer.decode(member.answer).nonce ?? []).toString("hex");
+    const nonce = Buffer.from(NetworkAnswer.decode(member.lastResponse).nonce ?? []).toString("hex");
     const attestation = {
       ...header,
       validityMs: 60_000,
@@ -207,9 +207,9 @@ export class Members {
   }
 }
 
-function send({ stream, waiting }: Member, statement: Buffer): void {
+function send({ stream, pendingSentAtMs }: Member, statement: Buffer): void {
   if (stream === undefined) return;
-  waiting.push(performance.now());
+  pendingSentAtMs.push(performance.now());
   stream.write(statement);
 }
 
@@ -217,7 +217,7 @@ function send({ stream, waiting }: Member, statement: Buffer): void {
 function close(member: Member): void {
   const { stream, client } = member;
   delete member.stream;
-  member.waiting = [];
+  member.pendingSentAtMs = [];
   stream?.cancel();
   client?.close();
 }

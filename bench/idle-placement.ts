@@ -13,7 +13,7 @@ import { SidecarProcess } from "../src/dev/agents/sidecar-process.js";
 import { DEFAULT_KILL_TIMEOUT_MS, JOB_PREFIX, encodeJobMeta } from "../src/agents/nomad/job-meta.js";
 import { type Report, runBench } from "./report.js";
 
-const FIRST_SHIFT = 12;
+const PORT_SHIFT = 12;
 const FOLDER_PREFIX = "hypercore-bench";
 /** A request counts for the first pattern that matches. */
 const PATHS: readonly [what: string, path: RegExp][] = [
@@ -43,7 +43,7 @@ async function measure(workloads: number, warmUpS: number, seconds: number, sign
       nodes: 1,
       nomad: true,
       sidecars: false,
-      firstShift: FIRST_SHIFT,
+      firstShift: PORT_SHIFT,
       folderPrefix: FOLDER_PREFIX,
       env: process.env,
       progress,
@@ -51,8 +51,8 @@ async function measure(workloads: number, warmUpS: number, seconds: number, sign
     });
     const [node] = cluster.nodes as [LocalNode];
     for (let i = 0; i < workloads; i++) await register(node, i);
-    const through = async (target: string) => {
-      const server = await counting(target, counts);
+    const proxyFor = async (target: string) => {
+      const server = await startCountingProxy(target, counts);
       servers.push(server);
       return `127.0.0.1:${String((server.address() as AddressInfo).port)}`;
     };
@@ -62,15 +62,15 @@ async function measure(workloads: number, warmUpS: number, seconds: number, sign
       ports: node.ports,
       folder: `${run.path}/sidecar`,
       host: { run, env: process.env },
-      consulAddr: await through(node.consul.httpAddr),
-      nomadAddr: await through(node.nomad?.httpAddr ?? ""),
+      consulAddr: await proxyFor(node.consul.httpAddr),
+      nomadAddr: await proxyFor(node.nomad?.httpAddr ?? ""),
       args: ["--enable-placement", "--job-drivers=raw_exec"],
     });
     await sidecar.start();
     await sidecar.waitReady({ signal });
-    const moves = async () =>
+    const isLeader = async () =>
       ((await sidecar?.getText("/metrics")) ?? "").includes("hypercore_ibrl_placement_leader 1") || undefined;
-    await waitFor("the sidecar to be the one that moves", moves, { timeoutMs: 60_000, signal });
+    await waitFor("the sidecar to be the one that moves", isLeader, { timeoutMs: 60_000, signal });
     progress.note(`Idle for ${String(warmUpS)} s, then counted for ${String(seconds)} s`);
     await sleep(warmUpS * 1_000, undefined, { signal });
     counts.clear();
@@ -124,22 +124,25 @@ async function register(node: LocalNode, i: number): Promise<void> {
   if (answer?.ok !== true) throw new Error(`Nomad does not take ${id}: ${String(await answer?.text())}`);
 }
 
-async function counting(target: string, counts: Counts): Promise<Server> {
+async function startCountingProxy(target: string, counts: Counts): Promise<Server> {
   const [host = "", port = ""] = target.split(":");
-  const server = createServer((asked, answered) => {
-    const [what = ""] = PATHS.find(([, path]) => path.test(asked.url ?? "")) ?? [];
-    const passed = request({ host, port, method: asked.method, path: asked.url, headers: asked.headers }, (answer) => {
-      answered.writeHead(answer.statusCode ?? 502, answer.headers);
-      answer.on("data", (chunk: Buffer) => add(chunk.length, 0)).pipe(answered);
-    });
+  const server = createServer((incoming, outgoing) => {
+    const [what = ""] = PATHS.find(([, path]) => path.test(incoming.url ?? "")) ?? [];
+    const passed = request(
+      { host, port, method: incoming.method, path: incoming.url, headers: incoming.headers },
+      (answer) => {
+        outgoing.writeHead(answer.statusCode ?? 502, answer.headers);
+        answer.on("data", (chunk: Buffer) => add(chunk.length, 0)).pipe(outgoing);
+      },
+    );
     const add = (bytes: number, requests: number) => {
       const before = counts.get(what) ?? { requests: 0, bytes: 0 };
       counts.set(what, { requests: before.requests + requests, bytes: before.bytes + bytes });
     };
     add(0, 1);
-    passed.on("error", () => answered.destroy());
-    answered.on("close", () => passed.destroy());
-    asked.pipe(passed);
+    passed.on("error", () => outgoing.destroy());
+    outgoing.on("close", () => passed.destroy());
+    incoming.pipe(passed);
   });
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   return server;

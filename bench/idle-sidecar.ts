@@ -12,10 +12,10 @@ import { clockTicksPerSecond, cpuTicks, memory } from "./proc.js";
 import { median, range, type Report, runBench } from "./report.js";
 
 /** This shift avoids the ports of `hypercore dev` (shift 0) and of the tests (shift 5). */
-const FIRST_SHIFT = 12;
+const PORT_SHIFT = 12;
 const SAMPLES = 12;
 /** A sidecar probes this many peers by default. */
-const PEERS = 8;
+const DEFAULT_PEER_COUNT = 8;
 
 interface Group {
   what: string;
@@ -41,13 +41,13 @@ async function measure(nodes: number, warmUpS: number, seconds: number, signal: 
   try {
     cluster = await startLocalCluster({
       nodes,
-      firstShift: FIRST_SHIFT,
+      firstShift: PORT_SHIFT,
       folderPrefix: "hypercore-bench",
       env: process.env,
       progress,
       signal,
     });
-    await allAreProbed(cluster.nodes, signal);
+    await waitForProbeReplies(cluster.nodes, signal);
     progress.note(`Idle for ${String(warmUpS)} s, then measured for ${String(seconds)} s`);
     await sleep(warmUpS * 1_000, undefined, { signal });
     const groups = groupsOf(cluster.nodes, bare.pid as number);
@@ -71,8 +71,8 @@ async function measure(nodes: number, warmUpS: number, seconds: number, signal: 
  * Waits until every sidecar gets replies from all of its peers. It reads a metric and not the node list, because a
  * sidecar that is asked for the list keeps it up to date for minutes.
  */
-async function allAreProbed(nodes: readonly LocalNode[], signal: AbortSignal): Promise<void> {
-  const peers = Math.min(nodes.length - 1, PEERS);
+async function waitForProbeReplies(nodes: readonly LocalNode[], signal: AbortSignal): Promise<void> {
+  const peers = Math.min(nodes.length - 1, DEFAULT_PEER_COUNT);
   for (const node of nodes) {
     const areAnswering = async () =>
       (await metric(sidecarOf(node), "hypercore_ibrl_probe_peers_answering")) === peers || undefined;

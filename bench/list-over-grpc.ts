@@ -51,7 +51,7 @@ await runBench({ nodes: 1_000, rounds: 30, callers: 50, runs: 11 }, async ({ nod
   );
   const call = async (client: Client) => {
     const fromMs = performance.now();
-    const bytes = await listed(client);
+    const bytes = await listResponseBytes(client);
     return { ms: performance.now() - fromMs, bytes };
   };
   try {
@@ -180,7 +180,7 @@ function linkedNodes(count: number): NodeView[] {
   });
 }
 
-function listed(client: Client): Promise<number> {
+function listResponseBytes(client: Client): Promise<number> {
   return new Promise((resolve, reject) => {
     client.makeUnaryRequest(
       List.path,

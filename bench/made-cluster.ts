@@ -13,7 +13,7 @@ import { keyOf } from "../test/harness/links.js";
 import { identity, verifiedBeacon, verifiedState } from "../test/harness/records.js";
 import { linksIn } from "./linked-nodes.js";
 
-const WRITES_AT_ONCE = 50;
+const WRITE_CONCURRENCY = 50;
 
 export async function makeNodes(cluster: LocalCluster, count: number, hasLinks: boolean, signal: AbortSignal) {
   const consul = connectConsul(consulSettingsFrom(cluster.environment()));
@@ -38,7 +38,7 @@ export async function makeNodes(cluster: LocalCluster, count: number, hasLinks: 
   };
   // The real agent is node-1, so that number is skipped. Its sidecar's key differs from the one in these links.
   const numbers = Array.from({ length: count }, (_, i) => i + 1).slice(1);
-  await forEachConcurrently(numbers, WRITES_AT_ONCE, async (number) => {
+  await forEachConcurrently(numbers, WRITE_CONCURRENCY, async (number) => {
     const pin = { node: `node-${String(number)}`, datacenter: "dc1", publicKey: keyOf(number) };
     await consul.kvPut(pinKey("dc1", pin.node), formatPin({ ...pin, origin: "cluster" }), { signal });
     await write(number);

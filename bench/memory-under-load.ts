@@ -33,11 +33,11 @@ const CALLS = 500;
 
 type Load = (port: number) => void;
 const LOADS: readonly { what: string; server: keyof typeof SERVERS; load: Load }[] = [
-  { what: "bandwidth tests: 1,000 connections of strangers", server: "tests", load: strangers },
-  { what: "bandwidth tests: a neighbour that only sends lines", server: "tests", load: lines },
-  { what: "100 open pages, none read", server: "page", load: pages },
-  { what: "federation: 500 lists, none read", server: "network", load: (port) => ask(port, "ListNodes", 0) },
-  { what: "federation: 500 policies", server: "network", load: (port) => ask(port, "QueryPolicy", 65_535) },
+  { what: "bandwidth tests: 1,000 connections of strangers", server: "tests", load: holdUnknownConnections },
+  { what: "bandwidth tests: a neighbour that only sends lines", server: "tests", load: floodControlLines },
+  { what: "100 open pages, none read", server: "page", load: openUnreadPages },
+  { what: "federation: 500 lists, none read", server: "network", load: (port) => floodCalls(port, "ListNodes", 0) },
+  { what: "federation: 500 policies", server: "network", load: (port) => floodCalls(port, "QueryPolicy", 65_535) },
 ];
 
 const SERVERS = {
@@ -83,8 +83,8 @@ const SERVERS = {
   },
 };
 
-const asked = process.argv[2] as keyof typeof SERVERS;
-if (process.send !== undefined && asked in SERVERS) process.send(await SERVERS[asked]());
+const serverName = process.argv[2] as keyof typeof SERVERS;
+if (process.send !== undefined && serverName in SERVERS) process.send(await SERVERS[serverName]());
 else
   await runBench({ seconds: 20 }, async ({ seconds }, signal) => {
     const rows: { what: string; before: number; most: number }[] = [];
@@ -117,7 +117,7 @@ else
     };
   });
 
-function strangers(port: number): void {
+function holdUnknownConnections(port: number): void {
   for (let i = 0; i < 1_000; i += 1) {
     const hold = (): void => {
       const socket = connect(port, HOST);
@@ -129,11 +129,11 @@ function strangers(port: number): void {
 }
 
 /** Floods a bandwidth test with control lines, and starts the next test when the server ends one. */
-function lines(port: number): void {
+function floodControlLines(port: number): void {
   const block = Array.from({ length: 100_000 }, (_, octets) => encodeLine({ octets })).join("");
   const id = Math.floor(Math.random() * 2 ** 32);
   const socket = connect(port, HOST);
-  socket.on("error", () => {}).on("close", () => setTimeout(() => lines(port), 100));
+  socket.on("error", () => {}).on("close", () => setTimeout(() => floodControlLines(port), 100));
   socket.once("data", (octets) => {
     const { salt } = JSON.parse(octets.toString()) as { salt: string };
     socket.write(encodeLine({ key: TESTER, id, mac: macOf(KEY, salt, id) }) + block);
@@ -141,14 +141,14 @@ function lines(port: number): void {
   });
 }
 
-function pages(port: number): void {
+function openUnreadPages(port: number): void {
   for (let i = 0; i < 100; i += 1) {
     const socket = connect(port, HOST, () => socket.write("GET /page/live HTTP/1.1\r\nhost: 127.0.0.1\r\n\r\n"));
     socket.on("error", () => {}).pause();
   }
 }
 
-function ask(port: number, method: "ListNodes" | "QueryPolicy", initialWindowSize: number): void {
+function floodCalls(port: number, method: "ListNodes" | "QueryPolicy", initialWindowSize: number): void {
   const policy = Buffer.from('{"version":2,"name":"any","mode":"enforce","rules":{"max_latency_ms":30}}');
   const message = method === "ListNodes" ? new Uint8Array() : ibrl.v1.NetworkPolicyQuery.encode({ policy }).finish();
   const head = Buffer.alloc(5);

@@ -21,21 +21,21 @@ import { clockTicksPerSecond, cpuTicks, memory } from "./proc.js";
 import { median, type Report, runBench } from "./report.js";
 
 /** This shift avoids the ports of `hypercore dev` (shift 0) and of the tests (shift 5). */
-const FIRST_SHIFT = 15;
+const PORT_SHIFT = 15;
 const OPERATOR = identity(77);
 /** The server accepts 50 new calls a second from one client, after a burst of 100. */
-const OPENED_PER_S = 45;
+const STREAM_OPENS_PER_S = 45;
 /** The server accepts 5 heartbeats a second on one stream. */
-const MOST_OF_ONE_PER_S = 4.5;
-const GROWTH = 1.5;
+const MAX_PER_STREAM_PER_S = 4.5;
+const RAMP_FACTOR = 1.5;
 /** The search bisects this often between the highest sustained rate and the lowest rate that failed. */
-const REFINEMENTS = 2;
-const HELD_SHARE = 0.97;
+const BISECTION_STEPS = 2;
+const MIN_ANSWERED_SHARE = 0.97;
 /** No step of the ramp begins after this time. */
-const RAMP_MS = 90_000;
-const INTRODUCED_PER_S = 200;
+const MAX_RAMP_MS = 90_000;
+const WARM_UP_PER_S = 200;
 
-interface Step {
+interface LoadStep {
   what: string;
   offeredPerS: number;
   answeredPerS: number;
@@ -52,7 +52,7 @@ interface Step {
   held: boolean;
 }
 
-class Trial {
+class LoadTest {
   readonly #ticksPerS = clockTicksPerSecond();
 
   constructor(
@@ -62,9 +62,9 @@ class Trial {
     private readonly signal: AbortSignal,
   ) {}
 
-  async step(what: string, perS: number, pid: number): Promise<Step> {
+  async step(what: string, perS: number, pid: number): Promise<LoadStep> {
     const sample = () => ({ ticks: cpuTicks(pid), client: process.cpuUsage() });
-    const { elapsedS, offered, answered, latenciesMs, before, after, sealUs } = await this.members.span(
+    const { elapsedS, offered, answered, latenciesMs, before, after, sealUs } = await this.members.runSpan(
       perS,
       this.seconds,
       sample,
@@ -86,39 +86,42 @@ class Trial {
       cpuUs: (1e6 * cpuS) / answered,
       rssMb: memory(pid).rssMb,
       clientPercent: clientUs / elapsedS / 1e4,
-      held: answered >= HELD_SHARE * offered && quantile(0.99) <= this.limitMs && this.members.ended.length === 0,
+      held:
+        answered >= MIN_ANSWERED_SHARE * offered && quantile(0.99) <= this.limitMs && this.members.ended.length === 0,
     };
   }
 
   /** Raises the rate until the server cannot sustain it, then bisects between the last two rates. */
-  async ramp(address: string, from: number, most: number, pid: number): Promise<Step[]> {
-    const steps: Step[] = [];
-    const untilMs = performance.now() + RAMP_MS;
+  async ramp(address: string, from: number, maxPerS: number, pid: number): Promise<LoadStep[]> {
+    const steps: LoadStep[] = [];
+    const untilMs = performance.now() + MAX_RAMP_MS;
     let [low, high, refined] = [0, Number.POSITIVE_INFINITY, 0];
-    for (let perS = from; performance.now() < untilMs && refined <= REFINEMENTS;) {
-      let step = await this.#told(address, perS, pid);
+    for (let perS = from; performance.now() < untilMs && refined <= BISECTION_STEPS;) {
+      let step = await this.#stepAndLog(address, perS, pid);
       if (!step.held && performance.now() < untilMs) {
         // Another process on this machine may have caused the failure.
-        const again = await this.#told(address, perS, pid);
-        if (again.held || again.p99Ms < step.p99Ms) step = again;
+        const retry = await this.#stepAndLog(address, perS, pid);
+        if (retry.held || retry.p99Ms < step.p99Ms) step = retry;
       }
       steps.push(step);
       if (step.held) low = perS;
       else high = perS;
       if (high < Number.POSITIVE_INFINITY) refined += 1;
-      if (low === 0 || low === most) break;
-      perS = Math.round(high < Number.POSITIVE_INFINITY ? Math.sqrt(low * high) : Math.min(most, perS * GROWTH));
+      if (low === 0 || low === maxPerS) break;
+      perS = Math.round(
+        high < Number.POSITIVE_INFINITY ? Math.sqrt(low * high) : Math.min(maxPerS, perS * RAMP_FACTOR),
+      );
     }
     return steps.sort((a, b) => a.offeredPerS - b.offeredPerS);
   }
 
-  async #told(address: string, perS: number, pid: number): Promise<Step> {
+  async #stepAndLog(address: string, perS: number, pid: number): Promise<LoadStep> {
     const step = await this.step("network", perS, pid);
     const [ended, why] = [this.members.ended.length, this.members.ended[0] ?? ""];
     console.error(
       `${step.offeredPerS.toFixed(0)} offered, ${step.answeredPerS.toFixed(0)} answered, p99 ${step.p99Ms.toFixed(1)} ms, ${String(ended)} streams ended ${why}`,
     );
-    if (ended > 0) await this.members.open(address, OPENED_PER_S, this.signal);
+    if (ended > 0) await this.members.open(address, STREAM_OPENS_PER_S, this.signal);
     return step;
   }
 }
@@ -200,25 +203,25 @@ await runBench(
   { members: 600, seconds: 10, from: 500, "limit-ms": 500 },
   async ({ members: count, seconds, from, "limit-ms": limitMs }, signal): Promise<Report> => {
     const members = new Members(count, "dc2");
-    const trial = new Trial(members, limitMs, seconds, signal);
+    const trial = new LoadTest(members, limitMs, seconds, signal);
     const bareUs = [bareVerifyUs(), bareVerifyUs(), bareVerifyUs(), bareVerifyUs()];
     const cluster = await startLocalCluster({
       nodes: 1,
       sidecars: false,
-      firstShift: FIRST_SHIFT,
+      firstShift: PORT_SHIFT,
       folderPrefix: "hypercore-bench",
       env: process.env,
       progress: createProgress(),
       signal,
     });
-    let steps: Step[];
+    let steps: LoadStep[];
     try {
       const { network, address } = await startNetwork(cluster, members, signal);
       try {
-        await members.open(address, OPENED_PER_S, signal);
+        await members.open(address, STREAM_OPENS_PER_S, signal);
         // This warm-up lets the server check each key once.
-        await members.span(INTRODUCED_PER_S, Math.ceil(count / INTRODUCED_PER_S), () => null, signal);
-        steps = await trial.ramp(address, from, count * MOST_OF_ONE_PER_S, network.pid ?? 0);
+        await members.runSpan(WARM_UP_PER_S, Math.ceil(count / WARM_UP_PER_S), () => null, signal);
+        steps = await trial.ramp(address, from, count * MAX_PER_STREAM_PER_S, network.pid ?? 0);
       } finally {
         members.close();
         await end(network);
@@ -230,8 +233,8 @@ await runBench(
     const echo = fork(new URL("./heartbeat-echo.js", import.meta.url), { signal });
     try {
       const [port] = (await once(echo, "message")) as [number];
-      await members.open(`127.0.0.1:${String(port)}`, 10 * OPENED_PER_S, signal);
-      await members.span(INTRODUCED_PER_S, 1, () => null, signal);
+      await members.open(`127.0.0.1:${String(port)}`, 10 * STREAM_OPENS_PER_S, signal);
+      await members.runSpan(WARM_UP_PER_S, 1, () => null, signal);
       steps.push(await trial.step("empty gRPC echo", Math.round(best?.offeredPerS ?? from), echo.pid ?? 0));
     } finally {
       members.close();
@@ -243,8 +246,8 @@ await runBench(
 );
 
 function reportOf(
-  steps: readonly Step[],
-  best: Step | undefined,
+  steps: readonly LoadStep[],
+  best: LoadStep | undefined,
   bareUs: number,
   { count, seconds, limitMs }: { count: number; seconds: number; limitMs: number },
 ): Report {
@@ -255,7 +258,7 @@ function reportOf(
       `Method: ${String(count)} members, a key, a connection and a stream each, in one process, to one server over loopback in plain text; a Consul agent\n` +
       `is its store. Each rate for ${String(seconds)} s after one that is not counted, statements at an even pace. Sealed before, over the nonce of the member's\n` +
       `last answer (it holds for a minute): ${sealUs.toFixed(0)} µs of the client's processor time a statement, not in the figures; its CPU is what writing and\n` +
-      `reading cost it. Latency: from the write of a statement to its answer. Held: at least ${String(100 * HELD_SHARE)} % answered meanwhile, p99 within ${String(limitMs)} ms,\n` +
+      `reading cost it. Latency: from the write of a statement to its answer. Held: at least ${String(100 * MIN_ANSWERED_SHARE)} % answered meanwhile, p99 within ${String(limitMs)} ms,\n` +
       "no stream ended by the server; a rate that is not is tried once more, and the better one counts. The ratio is the server's processor\n" +
       `time a heartbeat, with all else that it did meanwhile, to two bare verifications of node:crypto: ${bareUs.toFixed(0)} µs each, ${(1e6 / bareUs).toFixed(0)} a second\n` +
       `on one core. Of them alone ${(5e5 / bareUs).toFixed(0)} heartbeats a second would be possible; held were ` +

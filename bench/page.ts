@@ -12,15 +12,17 @@ import { servePage } from "../test/harness/shown-cluster.js";
 import { median, type Report, runBench } from "./report.js";
 
 /** While their cost is measured, state updates are sent this many times as often as usual. */
-const SPEED = 10;
-const COSTED = 12;
-const FOLDER = join(projectRoot(), "dist/page");
+const UPDATE_SPEEDUP = 10;
+const MEASURED_UPDATES = 12;
+const PAGE_DIRECTORY = join(projectRoot(), "dist/page");
 
 await runBench({ rounds: 5 }, async ({ rounds }, signal): Promise<Report> => {
   const browser = await chromium.launch({ executablePath: "/usr/bin/chromium", args: ["--no-sandbox"] });
   const rows: Report["rows"][number][] = [];
   try {
-    const files = readdirSync(FOLDER, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile());
+    const files = readdirSync(PAGE_DIRECTORY, { recursive: true, withFileTypes: true }).filter((entry) =>
+      entry.isFile(),
+    );
     const compressed = files.reduce(
       (sum, { parentPath, name }) => sum + gzipSync(readFileSync(join(parentPath, name)), { level: 9 }).length,
       0,
@@ -89,7 +91,7 @@ await runBench({ rounds: 5 }, async ({ rounds }, signal): Promise<Report> => {
 
 /** Returns the CPU cost of state updates in this process, which serves the page as a sidecar does. */
 async function costOf(hosts: number, browser: Browser): Promise<{ stateMs: number; percent: number }> {
-  const { url, live, states, close } = await servePage({ hosts }, SPEED);
+  const { url, live, states, close } = await servePage({ hosts }, UPDATE_SPEEDUP);
   const page = await browser.newPage();
   await page.goto(url);
   const until = async (count: number) => {
@@ -97,10 +99,10 @@ async function costOf(hosts: number, browser: Browser): Promise<{ stateMs: numbe
   };
   await until(2);
   const [from, before] = [process.cpuUsage(), states()];
-  await until(before + COSTED);
+  await until(before + MEASURED_UPDATES);
   const { user, system } = process.cpuUsage(from);
   await page.close();
   await close();
-  const stateMs = (user + system) / 1_000 / COSTED;
+  const stateMs = (user + system) / 1_000 / MEASURED_UPDATES;
   return { stateMs, percent: (100 * stateMs) / live.refreshIntervalMs };
 }

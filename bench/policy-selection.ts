@@ -16,7 +16,7 @@ const SIZES = [100, 1_000, 10_000, 100_000];
  * machine).
  */
 const ANCESTOR_US: Readonly<Record<number, number>> = { 100: 36, 1_000: 1_560, 10_000: 106_000 };
-const BEST = 10;
+const TOP_COUNT = 10;
 /** Scores keep their full precision, because the baseline does not round them further. */
 const DECIMALS = 6;
 const MAX_LATENCY_US = 100_000;
@@ -36,14 +36,14 @@ async function measure({ rounds }: { rounds: number }): Promise<Report> {
       const policy = policyOf(limitUs);
       const kept = new CandidateTable(candidates);
       const ways = [
-        () => best(new CandidateTable(candidates), policy),
-        () => best(kept, policy),
-        async () => plain(candidates, limitUs),
+        () => selectWithPolicy(new CandidateTable(candidates), policy),
+        () => selectWithPolicy(kept, policy),
+        async () => selectWithPlainSort(candidates, limitUs),
       ] as const;
       const names = await Promise.all(ways.map((way) => way()));
       if (new Set(names.map((found) => found.join())).size !== 1)
         throw new Error(`the ways differ: ${JSON.stringify(names)}`);
-      const timed = await inTurns(ways, rounds, Math.max(1, Math.round(100_000 / nodes)));
+      const timed = await timeInterleaved(ways, rounds, Math.max(1, Math.round(100_000 / nodes)));
       const [freshUs, keptUs, plainUs] = timed.map(median) as [number, number, number];
       const ancestorUs = ANCESTOR_US[nodes] ?? null;
       rows.push({
@@ -109,9 +109,9 @@ function policyOf(limitUs: number) {
   });
 }
 
-async function best(table: CandidateTable, spawn: ReturnType<typeof policyOf>): Promise<string[]> {
+async function selectWithPolicy(table: CandidateTable, spawn: ReturnType<typeof policyOf>): Promise<string[]> {
   const decision = await decideAmong(table, { spawn }, {}, NOW_MS);
-  return decision.ranking.best(BEST).map((index) => {
+  return decision.ranking.best(TOP_COUNT).map((index) => {
     const [reasons] = decision.reasonsAt(index);
     if (reasons?.reasons.rules.length !== 6 || reasons.reasons.terms.length !== 4)
       throw new Error("a reason is missing");
@@ -122,7 +122,7 @@ async function best(table: CandidateTable, spawn: ReturnType<typeof policyOf>): 
 /**
  * Selects the best ten with plain array methods. The rules, their order and the score formula are those of the policy.
  */
-function plain(candidates: readonly Candidate[], limitUs: number): string[] {
+function selectWithPlainSort(candidates: readonly Candidate[], limitUs: number): string[] {
   return candidates
     .filter(
       ({ alive, trust, latencyUs, priceMicroUsdPerGb: price, reputationPpm, queueDepth }) =>
@@ -153,7 +153,7 @@ function plain(candidates: readonly Candidate[], limitUs: number): string[] {
       ),
     }))
     .sort((a, b) => b.score - a.score || (a.key < b.key ? -1 : 1))
-    .slice(0, BEST)
+    .slice(0, TOP_COUNT)
     .map(({ node }) => node);
 }
 
@@ -181,7 +181,11 @@ function manyCandidates(count: number): Candidate[] {
 }
 
 /** Runs the variants interleaved. Returns, for each variant, the microseconds per call in each round. */
-async function inTurns(ways: readonly (() => Promise<unknown>)[], rounds: number, calls: number): Promise<number[][]> {
+async function timeInterleaved(
+  ways: readonly (() => Promise<unknown>)[],
+  rounds: number,
+  calls: number,
+): Promise<number[][]> {
   const timings: number[][] = ways.map(() => []);
   for (let round = -1; round < rounds; round++) {
     // Round -1 is a JIT warm-up and is not counted.

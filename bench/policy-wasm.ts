@@ -27,7 +27,7 @@ await runBench({ rounds: 9 }, measure);
 async function measure({ rounds }: { rounds: number }): Promise<Report> {
   const rows: Report["rows"][number][] = [];
   for (const [name, language] of EXAMPLES) {
-    const [file, module] = [opened(`${name}.json`), opened(`${name}.wasm`)];
+    const [file, module] = [openExample(`${name}.json`), openExample(`${name}.wasm`)];
     const firstMs = await elapsedMs(() => best(candidates(1), module));
     for (const nodes of SIZES)
       rows.push({
@@ -61,7 +61,7 @@ async function measure({ rounds }: { rounds: number }): Promise<Report> {
   };
 }
 
-function opened(name: string): Evaluator {
+function openExample(name: string): Evaluator {
   const policy = openPolicy(readFileSync(join(projectRoot(), "nomad/policies/wasm", name)), name);
   if (!policy.ok) throw new Error(JSON.stringify(policy.problems));
   return policy.evaluator;

@@ -48,7 +48,7 @@ async function measure(
     await add(`${String(PEERS)} keyed peers, each every 1 s (default)`, 1_000, keyed);
     await add(`${String(PEERS)} keyed peers, each every 100 ms`, 100, keyed);
     await add(`${String(PEERS)} peers without keys, each every 100 ms`, 100, plain);
-    const node = plainNode(plain, signal);
+    const node = startDgramBaseline(plain, signal);
     await sleep(warmUp * 1_000, undefined, { signal });
     node.isOn = false;
     const nodeMs: number[] = [];
@@ -91,7 +91,7 @@ async function measure(
  * Starts the baseline that uses only node:dgram. Each second it sends a packet to every target, each after the reply to
  * the one before. It does not parse the replies.
  */
-function plainNode(targets: readonly ProbeTarget[], signal: AbortSignal): { isOn: boolean; answered: number } {
+function startDgramBaseline(targets: readonly ProbeTarget[], signal: AbortSignal): { isOn: boolean; answered: number } {
   const node = { isOn: true, answered: 0 };
   const packet = encodeSenderPacket({ sequence: 0, timestamp: 0n, error: CLOCK_ERROR, ssid: 0 });
   let waiting: ProbeTarget[] = [];

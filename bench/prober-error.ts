@@ -14,9 +14,9 @@ const INTERVAL_MS = 10;
  * The first probes of each session are not counted in any variant, because they warm up the JIT compiler and the
  * caches.
  */
-const WARM_UP = 20;
+const WARM_UP_PROBES = 20;
 
-interface Way {
+interface Variant {
   what: string;
   /** Sends `count` probes and returns their round-trip times in microseconds. */
   probe(count: number): Promise<number[]>;
@@ -33,7 +33,7 @@ async function measure({ rounds, probes }: { rounds: number; probes: number }, s
     await ours.prober.start();
     const [endpoint] = await ourReflector.prober.start();
     ourReflector.prober.setPeers({ targets: [], senders: [{ id: "bench", address: "127.0.0.1" }] });
-    const ways: Way[] = [
+    const variants: Variant[] = [
       {
         what: "C to C, the kernel's stamps",
         probe: async (count) => (await peers.send(cReflector, count, INTERVAL_MS)).kernelUs,
@@ -48,18 +48,20 @@ async function measure({ rounds, probes }: { rounds: number; probes: number }, s
         probe: (count) => probeWith(ours, endpoint as ProbeEndpoint, count, signal),
       },
     ];
-    const p50s = ways.map((): number[] => []);
-    const p99s = ways.map((): number[] => []);
+    const p50s = variants.map((): number[] => []);
+    const p99s = variants.map((): number[] => []);
     for (let round = 0; round < rounds; round++) {
       // The order rotates, so that each variant runs as often early as late in a round.
-      for (let turn = 0; turn < ways.length; turn++) {
-        const at = (round + turn) % ways.length;
-        const rttUs = (await (ways[at] as Way).probe(WARM_UP + probes)).slice(WARM_UP).sort((a, b) => a - b);
+      for (let turn = 0; turn < variants.length; turn++) {
+        const at = (round + turn) % variants.length;
+        const rttUs = (await (variants[at] as Variant).probe(WARM_UP_PROBES + probes))
+          .slice(WARM_UP_PROBES)
+          .sort((a, b) => a - b);
         p50s[at]?.push(percentile(rttUs, 0.5));
         p99s[at]?.push(percentile(rttUs, 0.99));
       }
     }
-    return reportOf(ways, p50s, p99s, rounds, probes);
+    return reportOf(variants, p50s, p99s, rounds, probes);
   } finally {
     await Promise.all([ours.prober.stop(), ourReflector.prober.stop()]);
     peers.stop();
@@ -83,7 +85,7 @@ async function probeWith(
 }
 
 function reportOf(
-  ways: readonly Way[],
+  variants: readonly Variant[],
   p50s: readonly number[][],
   p99s: readonly number[][],
   rounds: number,
@@ -93,7 +95,7 @@ function reportOf(
   return {
     title: "Error of the prober on loopback",
     method:
-      `Method: ${String(rounds)} rounds; in each, ${String(probes)} probes of 44 bytes every way after ${String(WARM_UP)} uncounted ones, one in flight, ${String(INTERVAL_MS)} ms apart,\n` +
+      `Method: ${String(rounds)} rounds; in each, ${String(probes)} probes of 44 bytes every way after ${String(WARM_UP_PROBES)} uncounted ones, one in flight, ${String(INTERVAL_MS)} ms apart,\n` +
       "in turns. All subtract the reflector's residence. The first row takes the receive time from the kernel (SO_TIMESTAMPNS), as\n" +
       "ping does. Difference and ratio are to it, of medians (p50) within a round; all figures are medians of the rounds.",
     columns: [
@@ -104,7 +106,7 @@ function reportOf(
       { key: "differenceRange", heading: "Min–max" },
       { key: "ratio", heading: "Ratio", digits: 2 },
     ],
-    rows: ways.map(({ what }, at) => {
+    rows: variants.map(({ what }, at) => {
       const own = p50s[at] as number[];
       const differences = own.map((us, round) => us - (base[round] as number));
       return {

@@ -12,7 +12,7 @@ import { CPeers } from "./c-peers.js";
 import { median, type Report, runBench } from "./report.js";
 
 const BLOCK_MS = 20;
-const EVERY_MS = 100;
+const BLOCK_INTERVAL_MS = 100;
 /**
  * A relay thread adds this delay in each direction. It is long enough for replies to arrive while the main thread
  * blocks.
@@ -23,13 +23,13 @@ const SETTINGS: ProbeSettings = { ...FAST_PROBING, intervalMs: 23 };
 
 type Collect = (target: ProbeTarget, ms: number, signal: AbortSignal) => Promise<ProbeSample[]>;
 
-interface Way {
+interface Variant {
   what: string;
   collect: Collect;
   blocked: boolean;
 }
 
-const WAYS: readonly Way[] = [
+const VARIANTS: readonly Variant[] = [
   { what: "on the main thread, free", collect: onMainThread, blocked: false },
   { what: "on the main thread, blocked", collect: onMainThread, blocked: true },
   { what: "in the worker, main thread free", collect: inWorker, blocked: false },
@@ -42,12 +42,12 @@ async function measure({ rounds, seconds }: { rounds: number; seconds: number },
   const peers = new CPeers(signal);
   try {
     const reflector = await peers.reflect("127.0.0.1");
-    for (const way of WAYS) await once(way, reflector, 500, signal); // This JIT warm-up is not counted.
-    const results = WAYS.map((): Result[] => []);
+    for (const way of VARIANTS) await runVariant(way, reflector, 500, signal); // This JIT warm-up is not counted.
+    const results = VARIANTS.map((): RunResult[] => []);
     for (let round = 0; round < rounds; round++) {
-      for (let turn = 0; turn < WAYS.length; turn++) {
-        const at = (round + turn) % WAYS.length;
-        results[at]?.push(await once(WAYS[at] as Way, reflector, seconds * 1_000, signal));
+      for (let turn = 0; turn < VARIANTS.length; turn++) {
+        const at = (round + turn) % VARIANTS.length;
+        results[at]?.push(await runVariant(VARIANTS[at] as Variant, reflector, seconds * 1_000, signal));
       }
     }
     return reportOf(results, rounds, seconds);
@@ -56,7 +56,7 @@ async function measure({ rounds, seconds }: { rounds: number; seconds: number },
   }
 }
 
-interface Result {
+interface RunResult {
   probes: number;
   p50Us: number;
   p99Us: number;
@@ -66,15 +66,15 @@ interface Result {
   lost: number;
 }
 
-async function once(
-  { collect, blocked }: Way,
+async function runVariant(
+  { collect, blocked }: Variant,
   target: ProbeEndpoint,
   ms: number,
   signal: AbortSignal,
-): Promise<Result> {
+): Promise<RunResult> {
   const delay = { delayMs: DELAY_MS };
   const relay = await UdpRelay.start({ target, forward: delay, backward: delay, seed: 1, authenticated: false });
-  const blocking = blocked ? setInterval(block, EVERY_MS) : undefined;
+  const blocking = blocked ? setInterval(block, BLOCK_INTERVAL_MS) : undefined;
   const samples = await collect({ id: "r", ...relay.endpoint, reflector: "stateful" }, ms, signal).finally(() =>
     clearInterval(blocking),
   );
@@ -122,13 +122,13 @@ async function inWorker(target: ProbeTarget, ms: number, signal: AbortSignal): P
   return samples;
 }
 
-function reportOf(results: readonly (readonly Result[])[], rounds: number, seconds: number): Report {
-  const base = median((results[0] as Result[]).map(({ p50Us }) => p50Us));
+function reportOf(results: readonly (readonly RunResult[])[], rounds: number, seconds: number): Report {
+  const base = median((results[0] as RunResult[]).map(({ p50Us }) => p50Us));
   return {
     title: "A blocked main thread",
     method:
       `Method: ${String(rounds)} rounds of ${String(seconds)} s each way, in turns, one probe every ${String(SETTINGS.intervalMs)} ms to a C reflector behind a relay that holds\n` +
-      `packets ${String(DELAY_MS)} ms each way. Blocked: the main thread spins for ${String(BLOCK_MS)} ms every ${String(EVERY_MS)} ms. Discarded: answered, but read just after a\n` +
+      `packets ${String(DELAY_MS)} ms each way. Blocked: the main thread spins for ${String(BLOCK_MS)} ms every ${String(BLOCK_INTERVAL_MS)} ms. Discarded: answered, but read just after a\n` +
       "stall of the reading thread, so without a round trip. Error: the round trip less what the relay took for the same probe.\n" +
       "Times are medians of the rounds, probes are counted over all rounds; the ratio is of p50 to the first row.",
     columns: [
@@ -142,10 +142,10 @@ function reportOf(results: readonly (readonly Result[])[], rounds: number, secon
       { key: "lost", heading: "Lost" },
     ],
     rows: results.map((runs, at) => {
-      const mid = (key: keyof Result) => median(runs.map((run) => run[key]));
-      const sum = (key: keyof Result) => runs.reduce((total, run) => total + run[key], 0);
+      const mid = (key: keyof RunResult) => median(runs.map((run) => run[key]));
+      const sum = (key: keyof RunResult) => runs.reduce((total, run) => total + run[key], 0);
       return {
-        what: (WAYS[at] as Way).what,
+        what: (VARIANTS[at] as Variant).what,
         p50Us: mid("p50Us"),
         p99Us: mid("p99Us"),
         errorP99Us: mid("errorP99Us"),

@@ -18,15 +18,15 @@ import { clockTicksPerSecond, cpuTicks } from "./proc.js";
 import { type Report, runBench } from "./report.js";
 
 /** This shift avoids the ports of `hypercore dev` (shift 0) and of the tests (shift 5). */
-const FIRST_SHIFT = 16;
-const DEFAULT_S = 30;
+const PORT_SHIFT = 16;
+const DEFAULT_INTERVAL_S = 30;
 /**
  * This is the longest interval that the setting accepts. The sidecar then samples only at its start, before any
  * allocation runs.
  */
-const NEVER_S = 600;
-const LOOKS_OF_A_SEGMENT = 10;
-const WAIT_MS = 60_000;
+const MAX_INTERVAL_S = 600;
+const SAMPLES_PER_SEGMENT = 10;
+const START_TIMEOUT_MS = 60_000;
 
 interface Proofs {
   segments: number;
@@ -34,7 +34,7 @@ interface Proofs {
 }
 
 /** Observes one node: its sidecar, its Nomad client, and the run records that the sidecar has written. */
-class Watched {
+class ObservedNode {
   readonly #sidecar: SidecarProcess;
   readonly #nomad: NomadAgent;
   readonly #proofs: SeriesDirectory<RunLog>;
@@ -134,11 +134,11 @@ async function registerSleeps(
       const all = await server?.nomad?.getJson<{ ClientStatus: string }[]>(`/v1/job/${ID}/allocations`);
       return all?.filter(({ ClientStatus }) => ClientStatus === "running").length === allocations ? true : undefined;
     },
-    { timeoutMs: WAIT_MS, everyMs: 1_000, signal },
+    { timeoutMs: START_TIMEOUT_MS, everyMs: 1_000, signal },
   );
 }
 
-async function observe(all: readonly Watched[], seconds: number, signal: AbortSignal): Promise<Cost[]> {
+async function observe(all: readonly ObservedNode[], seconds: number, signal: AbortSignal): Promise<Cost[]> {
   const sample = () => all.map((one) => ({ ticks: one.ticks(), requests: one.requests(), proofs: one.proofs() }));
   for (const one of all) one.countRoot();
   for (const one of all) one.roots = 0;
@@ -167,12 +167,12 @@ async function observe(all: readonly Watched[], seconds: number, signal: AbortSi
 await runBench(
   { allocations: 20, seconds: 150, "short-s": 1 },
   async ({ allocations, seconds, "short-s": shortS }, signal): Promise<Report> => {
-    const intervals = [NEVER_S, NEVER_S, DEFAULT_S, shortS]; // The first node runs the servers and has no allocations.
+    const intervals = [MAX_INTERVAL_S, MAX_INTERVAL_S, DEFAULT_INTERVAL_S, shortS]; // The first node runs the servers and has no allocations.
     const progress = createProgress();
     const cluster = await startLocalCluster({
       nodes: intervals.length,
       nomad: true,
-      firstShift: FIRST_SHIFT,
+      firstShift: PORT_SHIFT,
       folderPrefix: "hypercore-bench",
       env: process.env,
       progress,
@@ -181,13 +181,13 @@ await runBench(
       nomadConfig: () => ({ log_level: "DEBUG" }), // At this level Nomad logs each request.
     });
     try {
-      const all = cluster.nodes.slice(1).map((node) => new Watched(node, intervals[node.index] as number));
+      const all = cluster.nodes.slice(1).map((node) => new ObservedNode(node, intervals[node.index] as number));
       await Promise.all(all.map(({ node }) => registerSleeps(cluster, node, allocations, signal)));
-      const looking = all.filter(({ intervalS }) => intervalS < NEVER_S);
+      const sampling = all.filter(({ intervalS }) => intervalS < MAX_INTERVAL_S);
       await waitFor(
         "a chain of each allocation",
-        () => looking.every(({ chains }) => chains === allocations) || undefined,
-        { timeoutMs: 2 * DEFAULT_S * 1_000, everyMs: 1_000, signal },
+        () => sampling.every(({ chains }) => chains === allocations) || undefined,
+        { timeoutMs: 2 * DEFAULT_INTERVAL_S * 1_000, everyMs: 1_000, signal },
       );
       progress.note(`Watched for ${String(seconds)} s`);
       return reportOf(await observe(all, seconds, signal), allocations, seconds);
@@ -210,7 +210,7 @@ function reportOf(costs: readonly Cost[], allocations: number, seconds: number):
       "its log. Signatures: segments and roots, without beacons and states. kB each/h: what the folder of proofs grew by, an allocation and\n" +
       "hour. The ratios are to the sidecar that never looks. A segment has ten looks; where these take longer than the span, there is only\n" +
       `the one that is sealed as the sidecar stops. With the ${whole.toFixed(0)} bytes on the disk of a segment in the last row, the default grows by\n` +
-      `${kbAnHour(whole, LOOKS_OF_A_SEGMENT * DEFAULT_S).toFixed(1)} kB an allocation and hour, until it has 96 segments.`,
+      `${kbAnHour(whole, SAMPLES_PER_SEGMENT * DEFAULT_INTERVAL_S).toFixed(1)} kB an allocation and hour, until it has 96 segments.`,
     columns: [
       { key: "what", heading: "Looks every" },
       { key: "sidecarPercent", heading: "Sidecar CPU %", digits: 2 },
@@ -225,7 +225,7 @@ function reportOf(costs: readonly Cost[], allocations: number, seconds: number):
       { key: "kbEach", heading: "kB each/h", digits: 1 },
     ],
     rows: costs.map((cost) => ({
-      what: cost.intervalS === NEVER_S ? "never" : `${String(cost.intervalS)} s`,
+      what: cost.intervalS === MAX_INTERVAL_S ? "never" : `${String(cost.intervalS)} s`,
       ...cost,
       sidecarRatio: cost.sidecarPercent / never.sidecarPercent,
       nomadRatio: cost.nomadPercent / never.nomadPercent,

@@ -15,9 +15,9 @@ import { AllocationChain, type SignerWithBeacon } from "../src/features/run-reco
 import { identity, NOW_MS } from "../test/harness/records.js";
 import { median, range, type Report, runBench } from "./report.js";
 
-const LOOK_MS = 30_000;
+const SAMPLE_INTERVAL_MS = 30_000;
 const ALLOCATIONS = 1_000;
-const MERGED = [10, 1_000, 100_000];
+const MERGED_COUNTS = [10, 1_000, 100_000];
 const me = identity(1);
 const [hex, verifier] = [Buffer.from(me.publicKey).toString("hex"), createPublicKey(me.privateKey)];
 const signing: SignerWithBeacon = {
@@ -40,7 +40,7 @@ function idOf(i: number): string {
 function chainOf(i: number): readonly Uint8Array[] {
   const id = idOf(i);
   let kept: RunLog = { segments: [], beacons: [], eventsUntilNs: {} };
-  const chain = new AllocationChain(LOOK_MS, null, { isOwnKey: () => true }, (now) => (kept = now));
+  const chain = new AllocationChain(SAMPLE_INTERVAL_MS, null, { isOwnKey: () => true }, (now) => (kept = now));
   const started = { type: "Started", atNs: NOW_MS * 1e6 };
   const run: AllocationRun = {
     allocation: id,
@@ -54,8 +54,8 @@ function chainOf(i: number): readonly Uint8Array[] {
     tasks: [{ name: "web", startedAtMs: NOW_MS, restarts: 0, events: [started] }],
   };
   for (let look = 1; look <= 40; look++)
-    chain.addSample(run, { cpuPpm: 125_000, memoryBytes: 67_108_864 + look }, NOW_MS + look * LOOK_MS, signing);
-  const endMs = NOW_MS + 40 * LOOK_MS + 1;
+    chain.addSample(run, { cpuPpm: 125_000, memoryBytes: 67_108_864 + look }, NOW_MS + look * SAMPLE_INTERVAL_MS, signing);
+  const endMs = NOW_MS + 40 * SAMPLE_INTERVAL_MS + 1;
   const ended = { type: "Terminated", atNs: endMs * 1e6, exitCode: 0 };
   chain.addSample(
     {
@@ -118,7 +118,7 @@ function measure({ rounds }: { rounds: number }): Report {
   const block = Buffer.alloc(65, 7); // An inner node of the tree hashes a prefix byte and two hashes.
   const bareHash = () => createHash("sha256").update(block).digest().length > 0;
   const file = JSON.parse(one) as ProofFile;
-  const merged = MERGED.map((count) => ({ count, ...extractedFrom(count, file) }));
+  const merged = MERGED_COUNTS.map((count) => ({ count, ...extractedFrom(count, file) }));
   const works = [
     {
       what: "make, one allocation",
@@ -181,8 +181,8 @@ function measure({ rounds }: { rounds: number }): Report {
     if (!ours() || !bare()) throw new Error("it does not verify, so its time means nothing");
   const rows = works.map(({ what, against, bareCalls, times, ours, bare }) => {
     const timings = Array.from({ length: rounds }, () => {
-      const bareUs = timed(bare, bareCalls * times) * bareCalls;
-      return { oursUs: timed(ours, times), bareUs };
+      const bareUs = cpuUsPerCall(bare, bareCalls * times) * bareCalls;
+      return { oursUs: cpuUsPerCall(ours, times), bareUs };
     });
     const ratios = timings.map(({ oursUs, bareUs }) => oursUs / bareUs);
     return {
@@ -215,7 +215,7 @@ function measure({ rounds }: { rounds: number }): Report {
 }
 
 /** Returns the CPU time of one call, in microseconds. */
-function timed(call: () => boolean, times: number): number {
+function cpuUsPerCall(call: () => boolean, times: number): number {
   const from = process.cpuUsage();
   for (let i = 0; i < times; i++) if (!call()) throw new Error("a call failed, so its time means nothing");
   const { user, system } = process.cpuUsage(from);

@@ -8,8 +8,8 @@ import { type Report, runBench } from "./report.js";
 
 type Row = Report["rows"][number];
 interface Limit {
-  /** The limit applies to this benchmark's rows whose first cell matches `row`, or to all of its rows. */
-  of: string;
+  /** The limit applies to those rows of this benchmark whose first cell matches `row`, or to all of its rows. */
+  program: string;
   row?: RegExp;
   key: string;
   atMost: number;
@@ -18,14 +18,14 @@ interface Limit {
 
 const BARE = "× node -e 0 and bare verify";
 const LIMITS: readonly Limit[] = [
-  { of: "list-over-grpc", row: /, 10 nodes/, key: "ratio", atMost: 2.5, unit: BARE },
-  { of: "list-over-grpc", row: /(metrics|links), 1000 nodes/, key: "ratio", atMost: 1.6, unit: BARE },
-  { of: "cold-listing", key: "ratio", atMost: 3, unit: "× one read and bare verify" },
-  { of: "cold-listing", key: "pagePercent", atMost: 1, unit: "% of a core" },
-  { of: "page", row: /^1000$/, key: "percent", atMost: 1, unit: "% of a core" },
-  { of: "page", row: /^1000$/, key: "paintMs", atMost: 1_000, unit: "ms" },
-  { of: "idle-sidecar --nodes 9", row: /^sidecar/, key: "cpuPercent", atMost: 0.8, unit: "% of a core" },
-  { of: "prober-cpu", row: /default/, key: "ratio", atMost: 3.2, unit: "× C sender" },
+  { program: "list-over-grpc", row: /, 10 nodes/, key: "ratio", atMost: 2.5, unit: BARE },
+  { program: "list-over-grpc", row: /(metrics|links), 1000 nodes/, key: "ratio", atMost: 1.6, unit: BARE },
+  { program: "cold-listing", key: "ratio", atMost: 3, unit: "× one read and bare verify" },
+  { program: "cold-listing", key: "pagePercent", atMost: 1, unit: "% of a core" },
+  { program: "page", row: /^1000$/, key: "percent", atMost: 1, unit: "% of a core" },
+  { program: "page", row: /^1000$/, key: "paintMs", atMost: 1_000, unit: "ms" },
+  { program: "idle-sidecar --nodes 9", row: /^sidecar/, key: "cpuPercent", atMost: 0.8, unit: "% of a core" },
+  { program: "prober-cpu", row: /default/, key: "ratio", atMost: 3.2, unit: "× C sender" },
 ];
 
 await runBench({}, () => {
@@ -41,12 +41,12 @@ await runBench({}, () => {
     if (status !== 0) throw new Error(`${program} ended with ${String(status)}`);
     return (JSON.parse(stdout) as Report).rows;
   };
-  const rows = LIMITS.flatMap(({ of, row = /^/, key, atMost, unit }) => {
-    const all = reports.get(of) ?? rowsOf(of);
-    reports.set(of, all);
+  const rows = LIMITS.flatMap(({ program, row = /^/, key, atMost, unit }) => {
+    const all = reports.get(program) ?? rowsOf(program);
+    reports.set(program, all);
     return all.flatMap((found) => {
       const name = String(Object.values(found)[0]);
-      const what = `${of.replace(/ .*/, "")}: ${name} ${key}`;
+      const what = `${program.replace(/ .*/, "")}: ${name} ${key}`;
       return row.test(name) ? [{ what, value: found[key] ?? null, atMost, unit }] : [];
     });
   });

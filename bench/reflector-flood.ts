@@ -12,11 +12,11 @@ import type { ProbeEndpoint } from "../src/sidecar/probe/probe-settings.js";
 import type { Flood, FloodResult } from "../test/harness/flooding-worker.js";
 import { ProberBench } from "../test/harness/prober-bench.js";
 import { memory } from "./proc.js";
-import type { ReflectorSaid } from "./reflector-process.js";
+import type { ReflectorMessage } from "./reflector-process.js";
 import { type Report, runBench } from "./report.js";
 
 const PEER = "127.0.0.2";
-const STRANGER = "127.0.0.77";
+const UNKNOWN_SENDER = "127.0.0.77";
 const KEY = Buffer.alloc(32, 1);
 /** The packet is valid. Only its source address is unknown to the reflector. */
 const PACKET = encodeSenderPacket({ sequence: 1, timestamp: 1n, error: CLOCK_ERROR, ssid: 1 }, KEY);
@@ -38,7 +38,7 @@ await runBench({ seconds: 60 }, async ({ seconds }, signal) => {
   const reflector = fork(new URL("./reflector-process.js", import.meta.url), [PEER, KEY.toString("hex")], { signal });
   const peer = new ProberBench({ source: { ipv4: PEER } });
   try {
-    const { at: to } = await nextOf(reflector);
+    const { at: to } = await nextReportOf(reflector);
     await peer.prober.start();
     peer.prober.setPeers({ targets: [{ id: "r", ...to, key: KEY, reflector: "stateful" }], senders: [] });
     await peer.untilCounted("r", 50); // These probes warm up the JIT compiler and the caches.
@@ -61,11 +61,11 @@ await runBench({ seconds: 60 }, async ({ seconds }, signal) => {
 
   async function span(what: string, act: () => Promise<FloodResult | null>): Promise<Span> {
     peer.samples.length = 0;
-    const [from, { strangers: before }] = [performance.now(), await nextOf(reflector)];
+    const [from, { strangers: before }] = [performance.now(), await nextReportOf(reflector)];
     const result = await act();
     const elapsedS = (performance.now() - from) / 1_000;
-    await nextOf(reflector);
-    const { strangers } = await nextOf(reflector);
+    await nextReportOf(reflector);
+    const { strangers } = await nextReportOf(reflector);
     const probes = peer.counted("r");
     return {
       what,
@@ -79,7 +79,13 @@ await runBench({ seconds: 60 }, async ({ seconds }, signal) => {
   }
 
   async function flood(to: ProbeEndpoint, mostMs: number): Promise<FloodResult> {
-    const workerData: Flood = { from: STRANGER, to, packets: [PACKET], mostPackets: Number.MAX_SAFE_INTEGER, mostMs };
+    const workerData: Flood = {
+      from: UNKNOWN_SENDER,
+      to,
+      packets: [PACKET],
+      mostPackets: Number.MAX_SAFE_INTEGER,
+      mostMs,
+    };
     const attacker = new Worker(new URL("../test/harness/flooding-worker.js", import.meta.url), { workerData });
     await once(attacker, "message", { signal });
     const result = once(attacker, "message", { signal }) as Promise<[FloodResult]>;
@@ -93,9 +99,9 @@ await runBench({ seconds: 60 }, async ({ seconds }, signal) => {
 /**
  * Waits for the reflector's next report. Only the second report from now is sure to count all packets received so far.
  */
-async function nextOf(reflector: ChildProcess): Promise<ReflectorSaid> {
-  const [said] = (await once(reflector, "message")) as [ReflectorSaid];
-  return said;
+async function nextReportOf(reflector: ChildProcess): Promise<ReflectorMessage> {
+  const [received] = (await once(reflector, "message")) as [ReflectorMessage];
+  return received;
 }
 
 function reportOf(spans: readonly Span[], seconds: number): Report {

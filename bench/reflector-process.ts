@@ -6,7 +6,7 @@
 import type { ProbeEndpoint } from "../src/sidecar/probe/probe-settings.js";
 import { ProberBench } from "../test/harness/prober-bench.js";
 
-export interface ReflectorSaid {
+export interface ReflectorMessage {
   at: ProbeEndpoint;
   strangers: number;
 }
@@ -21,5 +21,8 @@ bench.prober.setPeers({
 process.once("disconnect", () => process.exit());
 for (;;) {
   await bench.nextReport();
-  process.send?.({ at, strangers: bench.lastReport?.reflector.dropped["unknown-peer"] ?? 0 } satisfies ReflectorSaid);
+  process.send?.({
+    at,
+    strangers: bench.lastReport?.reflector.dropped["unknown-peer"] ?? 0,
+  } satisfies ReflectorMessage);
 }

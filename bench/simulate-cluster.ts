@@ -13,16 +13,16 @@ import { quantile, type Report, runBench } from "./report.js";
 
 const SIZES = [5, 10, 20, 40, 60, 100, 1_000, 5_000, 10_000];
 /** In a large cluster, this many sidecars list all nodes: three place workloads, and two serve clients. */
-const ASKED = 5;
+const FULL_READERS = 5;
 /** In a large cluster, only this many other sidecars read their peers' records, and each stands for several. */
-const READING = 36;
-const BURST_S = 10;
+const PEER_READERS = 36;
+const PEAK_WINDOW_S = 10;
 const CHANGES = 6;
-const MOST_S = 900;
+const TIMEOUT_S = 900;
 /** Address changes are simulated only up to this cluster size. */
-const MOST_MOVED = 1_000;
+const MAX_NODES_FOR_ADDRESS_CHANGE = 1_000;
 /** A host's Consul agent is down for this time while it restarts with a new address. */
-const AWAY_MS = 20_000;
+const AGENT_DOWNTIME_MS = 20_000;
 
 type Row = Report["rows"][number];
 
@@ -34,8 +34,8 @@ await runBench({ from: 5, to: 5_000, seconds: 10_000 }, async ({ from, to, secon
 
 async function simulate(nodes: number, idleS: number): Promise<Row> {
   const startedMs = performance.now();
-  const asked = nodes < 100 ? 1 : ASKED;
-  const cluster = new SimulatedCluster({ nodes, asked, reading: nodes < 100 ? nodes - 1 : READING });
+  const asked = nodes < 100 ? 1 : FULL_READERS;
+  const cluster = new SimulatedCluster({ nodes, asked, reading: nodes < 100 ? nodes - 1 : PEER_READERS });
   const { time, consul } = cluster;
   const during = async (seconds: number) => {
     const [bytes, writes] = [consul.sentBytes, consul.writesSoFar()];
@@ -45,7 +45,7 @@ async function simulate(nodes: number, idleS: number): Promise<Row> {
   const startedAfterMs = 10_000 + nodes * STARTUP_SPREAD_PER_NODE_MS;
   cluster.start(nodes < 100 ? 0 : startedAfterMs);
   await time.pass(startedAfterMs + 60_000);
-  const startWrites = consul.peakWritesPerS(BURST_S);
+  const startWrites = consul.peakWritesPerS(PEAK_WINDOW_S);
   // The idle span must cover both cycles. Nodes are listed every 15 s and unchanged records are rewritten every 100 s,
   // and both intervals grow with the cluster.
   const idle = await during(Math.min(idleS, Math.max(220, nodes)));
@@ -63,17 +63,20 @@ async function simulate(nodes: number, idleS: number): Promise<Row> {
   // A fault can come at any time between two periodic writes, when a node's rate limit has one write to spare.
   await time.pass(1.1 * cadenceFor(nodes, TYPICAL_BEACON_BYTES).publishIntervalMs);
   const troubled = cluster.reading.length;
-  const untilAllAre = async (listedS: readonly number[]) => {
-    for (let s = 0; s < MOST_S && listedS.length < troubled; s += 5) await time.pass(5_000);
+  const waitForAllLinks = async (listedS: readonly number[]) => {
+    for (let s = 0; s < TIMEOUT_S && listedS.length < troubled; s += 5) await time.pass(5_000);
     if (listedS.length < troubled)
-      throw new Error(`${String(listedS.length)} of ${String(troubled)} links were listed within ${String(MOST_S)} s`);
+      throw new Error(
+        `${String(listedS.length)} of ${String(troubled)} links were listed within ${String(TIMEOUT_S)} s`,
+      );
   };
   cluster.disturb(troubled);
-  await untilAllAre(cluster.namedS);
+  await waitForAllLinks(cluster.namedS);
   await time.pass(60_000);
   cluster.calm();
-  await untilAllAre(cluster.calmS);
-  const moved = nodes > MOST_MOVED ? { published: null, measured: null } : await move(nodes);
+  await waitForAllLinks(cluster.calmS);
+  const moved =
+    nodes > MAX_NODES_FOR_ADDRESS_CHANGE ? { published: null, measured: null } : await simulateAddressChange(nodes);
   process.stderr.write(
     `${String(nodes)} nodes simulated in ${((performance.now() - startedMs) / 1_000).toFixed(0)} s\n`,
   );
@@ -99,22 +102,22 @@ async function simulate(nodes: number, idleS: number): Promise<Row> {
  * Gives one host a new address. Returns the seconds from its agent's restart until the address is published, and until
  * its links are measured.
  */
-async function move(nodes: number): Promise<{ published: number; measured: number }> {
+async function simulateAddressChange(nodes: number): Promise<{ published: number; measured: number }> {
   const node = `node-${String(Math.ceil(nodes / 2))}`;
   const cluster = new SimulatedCluster({ nodes, around: node });
   const startedAfterMs = 10_000 + nodes * STARTUP_SPREAD_PER_NODE_MS;
   cluster.start(startedAfterMs);
   await cluster.time.pass(startedAfterMs + 120_000);
-  cluster.move(node, AWAY_MS);
-  await cluster.time.pass(AWAY_MS);
+  cluster.move(node, AGENT_DOWNTIME_MS);
+  await cluster.time.pass(AGENT_DOWNTIME_MS);
   let published: number | undefined;
-  for (let s = 0; s < MOST_S; s += 1) {
+  for (let s = 0; s < TIMEOUT_S; s += 1) {
     const { isPublished, isMeasured } = await cluster.moved();
     if (isPublished) published ??= s;
     if (published !== undefined && isMeasured) return { published, measured: s };
     await cluster.time.pass(1_000);
   }
-  throw new Error(`A new address was not measured within ${String(MOST_S)} s`);
+  throw new Error(`A new address was not measured within ${String(TIMEOUT_S)} s`);
 }
 
 function reportOf(rows: readonly Row[]): Report {
@@ -127,7 +130,7 @@ function reportOf(rows: readonly Row[]): Report {
     method:
       'Method: the sidecar\'s own code for writing, reading and limits on a virtual clock, against a model of Consul. "Real" is what cluster-size.js measured\n' +
       `on real agents (cluster-size.json). Bytes are sent by the servers by RPC, idle. "At start": Raft writes a second if all sidecars start within a second, the\n` +
-      `most in any ${String(BURST_S)} s. "Watched": all bytes a second while ${String(ASKED)} sidecars are asked for the whole cluster, in a small cluster one. "Seen": from when a\n` +
+      `most in any ${String(PEAK_WINDOW_S)} s. "Watched": all bytes a second while ${String(FULL_READERS)} sidecars are asked for the whole cluster, in a small cluster one. "Seen": from when a\n` +
       'node signed a change until those list it. "Bad": from when a link became slow until those name it, and "good" again; "writes": Raft writes of one end for both.\n' +
       '"Moved": from when a host has a new address until Consul has it, and until all of its links are "measured" there by both ends.',
     columns: [

@@ -21,17 +21,17 @@ import { metric } from "../test/harness/observe.js";
 import { median, type Report, runBench } from "./report.js";
 
 /** This shift avoids the ports of `hypercore dev` (shift 0) and of the tests (shift 5). */
-const FIRST_SHIFT = 14;
-const SPAWN_MS = 120_000;
-const SLEEP = "raw_exec:///bin/sleep?arg=600";
+const PORT_SHIFT = 14;
+const SPAWN_TIMEOUT_MS = 120_000;
+const SLEEP_IMAGE = "raw_exec:///bin/sleep?arg=600";
 
-interface Timed {
+interface StartTimes {
   api: number[];
   command: number[];
   spawn: number[];
 }
 
-interface Many {
+interface DuplicateTestResult {
   wholeMs: number;
   eachMs: number[];
   jobs: number;
@@ -79,19 +79,19 @@ class SpawnBench {
   }
 
   /** Times the three ways to start a job, in rotating order. An extra first round is a warm-up. */
-  async timed(rounds: number, signal: AbortSignal): Promise<Timed> {
-    const timed: Timed = { api: [], command: [], spawn: [] };
+  async timeStarts(rounds: number, signal: AbortSignal): Promise<StartTimes> {
+    const timed: StartTimes = { api: [], command: [], spawn: [] };
     const ways = ["spawn", "api", "command"] as const;
     for (let round = 0; round <= rounds; round++) {
-      const model = await this.#model(`model-${String(round)}`);
+      const model = await this.#jobTemplate(`model-${String(round)}`);
       for (let turn = 0; turn < ways.length; turn++) {
         signal.throwIfAborted();
-        const way = ways[(round + turn) % ways.length] as keyof Timed;
+        const way = ways[(round + turn) % ways.length] as keyof StartTimes;
         const startedAt = performance.now();
         const id =
           way === "spawn"
-            ? await this.#spawned(`timed-${String(round)}`)
-            : await this.#plain(way, { ...model, ID: `plain-${way}-${String(round)}` }, signal);
+            ? await this.#spawnUntilRunning(`timed-${String(round)}`)
+            : await this.#runDirectly(way, { ...model, ID: `plain-${way}-${String(round)}` }, signal);
         if (round > 0) timed[way].push(performance.now() - startedAt);
         await this.#remove(id);
       }
@@ -99,7 +99,7 @@ class SpawnBench {
     return timed;
   }
 
-  async many(spawns: number, atOnce: number, signal: AbortSignal): Promise<Many> {
+  async countDuplicates(spawns: number, atOnce: number, signal: AbortSignal): Promise<DuplicateTestResult> {
     const before = await this.#decisions();
     const eachMs: number[] = [];
     let [next, disagreed] = [0, 0];
@@ -114,7 +114,7 @@ class SpawnBench {
           eachMs.push(performance.now() - sentAt);
           if (one.id !== other.id || one.allocation_id !== other.allocation_id || one.status !== "running")
             disagreed += 1;
-          await this.#clients[0]?.stop(one.id ?? "", SPAWN_MS);
+          await this.#clients[0]?.stop(one.id ?? "", SPAWN_TIMEOUT_MS);
         }
       }),
     );
@@ -140,18 +140,21 @@ class SpawnBench {
   }
 
   #spawn(at: number, more: { request_id?: string; dry_run?: boolean }): Promise<SpawnResponse> {
-    return (this.#clients[at] as WorkloadClient).spawn({ image_ref: SLEEP, cores: 1, memory: 10, ...more }, SPAWN_MS);
+    return (this.#clients[at] as WorkloadClient).spawn(
+      { image_ref: SLEEP_IMAGE, cores: 1, memory: 10, ...more },
+      SPAWN_TIMEOUT_MS,
+    );
   }
 
-  async #spawned(request_id: string): Promise<string> {
+  async #spawnUntilRunning(request_id: string): Promise<string> {
     const { id, status } = await this.#spawn(0, { request_id });
     if (status !== "running") throw new Error(`spawned, and ${status ?? "nothing"}`);
     return id ?? "";
   }
 
   /** Returns the job that a spawn registers, without the fields that Nomad's servers add. */
-  async #model(request_id: string): Promise<object> {
-    const id = await this.#spawned(request_id);
+  async #jobTemplate(request_id: string): Promise<object> {
+    const id = await this.#spawnUntilRunning(request_id);
     const {
       CreateIndex: _c,
       ModifyIndex: _m,
@@ -166,7 +169,7 @@ class SpawnBench {
   }
 
   /** Registers the job directly with Nomad, and resolves when its allocation runs. */
-  async #plain(way: "api" | "command", job: { ID: string }, signal: AbortSignal): Promise<string> {
+  async #runDirectly(way: "api" | "command", job: { ID: string }, signal: AbortSignal): Promise<string> {
     if (way === "api") {
       const answer = await fetch(`${this.#first.nomad?.httpUrl ?? ""}/v1/jobs`, {
         method: "POST",
@@ -207,7 +210,7 @@ class SpawnBench {
         )
           ? true
           : undefined,
-      { timeoutMs: SPAWN_MS },
+      { timeoutMs: SPAWN_TIMEOUT_MS },
     );
     await this.#first.nomad?.request(`/v1/job/${id}?purge=true`, { method: "DELETE" });
   }
@@ -224,7 +227,12 @@ class SpawnBench {
 
 const perSecond = (count: number, ms: number): string => ((count / ms) * 1_000).toFixed(1);
 
-function reportOf({ api, command, spawn }: Timed, many: Many, spawns: number, atOnce: number): Report {
+function reportOf(
+  { api, command, spawn }: StartTimes,
+  many: DuplicateTestResult,
+  spawns: number,
+  atOnce: number,
+): Report {
   const row = (what: string, timesMs: readonly number[]) => ({
     what,
     count: timesMs.length,
@@ -265,7 +273,7 @@ await runBench({ rounds: 9, spawns: 1_000, "at-once": 4 }, async ({ rounds, spaw
   const cluster = await startLocalCluster({
     nodes: 3,
     nomad: true,
-    firstShift: FIRST_SHIFT,
+    firstShift: PORT_SHIFT,
     folderPrefix: "hypercore-bench",
     env: process.env,
     progress,
@@ -274,9 +282,9 @@ await runBench({ rounds: 9, spawns: 1_000, "at-once": 4 }, async ({ rounds, spaw
   const bench = new SpawnBench(cluster);
   try {
     await bench.ready(signal);
-    const timed = await bench.timed(rounds, signal);
+    const timed = await bench.timeStarts(rounds, signal);
     progress.note(`${String(spawns)} spawns, ${String(atOnce)} at a time`);
-    return reportOf(timed, await bench.many(spawns, atOnce, signal), spawns, atOnce);
+    return reportOf(timed, await bench.countDuplicates(spawns, atOnce, signal), spawns, atOnce);
   } finally {
     bench.close();
     await cluster.stop();

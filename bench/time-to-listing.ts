@@ -13,7 +13,7 @@ import { quiet } from "../test/harness/cluster.js";
 import { median, type Report, runBench } from "./report.js";
 
 /** This shift avoids the ports of `hypercore dev` (shift 0) and of the tests (shift 5). */
-const FIRST_SHIFT = 10;
+const PORT_SHIFT = 10;
 
 await runBench({ runs: 7, nodes: 3 }, measure);
 
@@ -96,7 +96,7 @@ async function bareConsul(nodes: number, signal: AbortSignal): Promise<number> {
   const cluster = await startLocalCluster({
     nodes,
     sidecars: false,
-    firstShift: FIRST_SHIFT,
+    firstShift: PORT_SHIFT,
     folderPrefix: "hypercore-bench",
     env: process.env,
     progress: quiet,

@@ -19,8 +19,8 @@ type Counter = keyof typeof PORTS;
 const DEFAULTS = { nodes: 9, "warm-up": 420, seconds: 240 };
 
 async function measure({ nodes, "warm-up": warmUpS, seconds }: typeof DEFAULTS, signal: AbortSignal): Promise<Report> {
-  const why = whyNoLab ?? missing("nft");
-  if (why !== null) throw new Error(why);
+  const skipReason = whyNoLab ?? missing("nft");
+  if (skipReason !== null) throw new Error(skipReason);
   if (nodes < 2 || seconds < 1) throw new RangeError("--nodes must be at least 2, and --seconds at least 1.");
   setMaxListeners(0, signal); // Every counter of every node waits on this signal.
   const lab = await Lab.start(0, { spare: nodes });

@@ -37,11 +37,11 @@ export interface Row {
    * Injects the fault. The detection time counts from when this resolves or, with `before`, from the start of the
    * sidecars.
    */
-  make?: (site: Site) => Promise<unknown>;
+  inject?: (site: Site) => Promise<unknown>;
   /** Keeps disturbing the lab until the site's signal aborts. */
-  keep?: (site: Site) => Promise<unknown>;
+  sustain?: (site: Site) => Promise<unknown>;
   /** A temporary finding of this kind at the same place does not count as wrong. */
-  meanwhile?: FindingKind;
+  interimKind?: FindingKind;
   /** Checks the details of the finding, beyond its kind and place. */
   hasFigures?: (finding: Finding) => boolean;
   /** Checks the last verdict of a run that must have no finding. */
@@ -49,14 +49,14 @@ export interface Row {
 }
 
 /** Builds a row that expects the same finding as the simulated fault with this name. */
-function row(id: string, name: string, make: Row["make"], more: Partial<Row> = {}): Row {
+function row(id: string, name: string, inject: Row["inject"], more: Partial<Row> = {}): Row {
   const expected = GRAY_FAULTS.find((fault) => fault.name === name);
   if (expected === undefined) throw new Error(`The simulation has no fault "${name}".`);
-  return { id, name, expected, ...(make && { make }), ...more };
+  return { id, name, expected, ...(inject && { inject }), ...more };
 }
 
-const pass = (seconds: number, signal: AbortSignal) => sleep(seconds * 1_000, undefined, { signal });
-const silent = ({ crossing }: Site) => faults.drop(crossing);
+const sleepSeconds = (seconds: number, signal: AbortSignal) => sleep(seconds * 1_000, undefined, { signal });
+const dropAll = ({ crossing }: Site) => faults.drop(crossing);
 const lossy = (percent: number) => (site: Site) => faults.drop(site.crossing, faults.roundTripLoss(percent));
 const delayed =
   (ms: number, share = 1) =>
@@ -64,21 +64,21 @@ const delayed =
     host.delaySome(share, ms, ...crossing[1]);
 const onePath = (percent: number) => (site: Site) => faults.breakOnePath(site.crossing, 8, percent);
 /** Each direction is hashed to a path independently, so 23 % of the round trips use a given one of 8 paths. */
-const hasShare = ({ shareRatio = 0 }: Finding): boolean => shareRatio > 0.08 && shareRatio < 0.45;
+const hasOnePathShare = ({ shareRatio = 0 }: Finding): boolean => shareRatio > 0.08 && shareRatio < 0.45;
 
 /** Cuts the link twice, and resolves when the second outage is over. */
 const flapping = (deadS: number, everyS: number) => async (site: Site) => {
   for (const pauseS of [everyS - deadS, 0]) {
-    await silent(site);
-    await pass(deadS, site.signal);
+    await dropAll(site);
+    await sleepSeconds(deadS, site.signal);
     await faults.repair(site.crossing.flat());
-    await pass(pauseS, site.signal);
+    await sleepSeconds(pauseS, site.signal);
   }
 };
 
 async function freeze({ host, signal }: Site): Promise<void> {
   for (const program of [host.agent, host.sidecar]) program.pause();
-  await pass(20, signal);
+  await sleepSeconds(20, signal);
   for (const program of [host.agent, host.sidecar]) program.resume();
 }
 
@@ -88,13 +88,13 @@ async function starve({ host: { sidecar }, signal }: Site): Promise<never> {
     sidecar.pause();
     await sleep(60);
     sidecar.resume();
-    await pass(0.04, signal);
+    await sleepSeconds(0.04, signal);
   }
 }
 
 async function keepCoresBusy({ signal }: Site): Promise<void> {
   const loops = Array.from({ length: availableParallelism() }, () => spawn(process.execPath, ["-e", "for (;;);"]));
-  await pass(86_400, signal).finally(() => loops.forEach((loop) => loop.kill()));
+  await sleepSeconds(86_400, signal).finally(() => loops.forEach((loop) => loop.kill()));
 }
 
 /** Restarts all sidecars in rotation, except on the first and the last host, whose verdicts are being watched. */
@@ -102,24 +102,24 @@ async function restartSidecars({ hosts, signal }: Site): Promise<never> {
   for (;;)
     for (const { sidecar } of hosts.slice(1, -1)) {
       await sidecar.restart({ signal });
-      await pass(25, signal);
+      await sleepSeconds(25, signal);
     }
 }
 
 async function comeAndGo({ spare, signal }: Site): Promise<never> {
   for (;;) {
     await spare.start();
-    await pass(45, signal);
+    await sleepSeconds(45, signal);
     await spare.sidecar.stop();
     await spare.agent.stop();
-    await pass(30, signal);
+    await sleepSeconds(30, signal);
   }
 }
 
 /**
  * Adds loss and jitter to every host. The loss is divided by 4, because a round trip crosses each host's wire twice.
  */
-async function roughen({ hosts }: Site): Promise<void> {
+async function addLossAndJitter({ hosts }: Site): Promise<void> {
   for (const { space } of hosts) (await space.lossyWire({ lossRatio: 0.003 / 4, jitterMs: 2.5 })).bad();
 }
 
@@ -127,8 +127,8 @@ const probePort = (scope: Expected["scope"]): Expected => ({ kind: "probe-port",
 const PORT = String(faults.PROBE_PORT);
 
 export const ROWS: readonly Row[] = [
-  row("1a", "a host is silent", silent),
-  row("1b", "a link is silent", silent),
+  row("1a", "a host is silent", dropAll),
+  row("1b", "a link is silent", dropAll),
   row("1c", "a host loses 10 %", lossy(10)),
   row("1d", "a link loses 10 %", lossy(10)),
   row("1e", "a host takes 30 ms more", delayed(30)),
@@ -136,18 +136,18 @@ export const ROWS: readonly Row[] = [
   row("2", "a host loses 1 %", lossy(1)),
   row("3a", "a host loses 0.5 %", lossy(0.5)),
   row("3b", "a host loses 0.1 %", lossy(0.1)),
-  row("4a", "a link is dead for 8 s every 150 s", flapping(8, 150), { meanwhile: "no-answer" }),
-  row("4b", "a link is dead for 8 s every 10 min", flapping(8, 600), { meanwhile: "no-answer" }),
+  row("4a", "a link is dead for 8 s every 150 s", flapping(8, 150), { interimKind: "no-answer" }),
+  row("4b", "a link is dead for 8 s every 10 min", flapping(8, 600), { interimKind: "no-answer" }),
   row("5", "a host's 0.3 ms become 4 ms", delayed(3.7)),
   row("6", "one reply in five of a host is 100 ms late", delayed(100, 0.2)),
   row("7", "a host drops packets above 1,400 bytes", ({ crossing }) => faults.dropAbove(crossing, 1_400), {
     hasFigures: ({ worst }) => worst?.packetBytes === 1_400,
   }),
-  row("8", "one of a host's 8 paths is dead", onePath(100), { hasFigures: hasShare }),
+  row("8", "one of a host's 8 paths is dead", onePath(100), { hasFigures: hasOnePathShare }),
   row("9", "one of a host's 8 paths loses 20 %", onePath(20)),
   row("10", "a host takes no new flows", ({ host }) => faults.refuseNewFlows(host)),
   row("11", "a link drops TCP", ({ crossing }) => faults.dropTcp(crossing)),
-  row("12", "a host's gossip port is blocked", ({ crossing }) => faults.blockGossip(crossing), { meanwhile: "tcp" }),
+  row("12", "a host's gossip port is blocked", ({ crossing }) => faults.blockGossip(crossing), { interimKind: "tcp" }),
   row("13", "the line between two halves loses 15 %", lossy(15)),
   row("14", "the whole switch loses 15 %", lossy(15)),
   row("15a", "the probe port is closed everywhere", ({ crossing }) => faults.drop(crossing, `udp dport ${PORT}`), {
@@ -159,7 +159,7 @@ export const ROWS: readonly Row[] = [
     name: "only the replies are dropped, everywhere",
     expected: probePort("cluster"),
     before: "sidecars",
-    make: ({ crossing }) => faults.drop(crossing, `udp sport ${PORT}`),
+    inject: ({ crossing }) => faults.drop(crossing, `udp sport ${PORT}`),
     hasFigures: ({ hint }) => hint?.type === "replies-blocked",
   },
   {
@@ -167,38 +167,38 @@ export const ROWS: readonly Row[] = [
     name: "a host's gateway rewrites source addresses",
     expected: probePort("host"),
     before: "agents",
-    make: ({ host }) => faults.rewriteSources(host),
+    inject: ({ host }) => faults.rewriteSources(host),
     hasFigures: ({ hint }) => hint?.type === "unknown-sender",
   },
-  row("16a", "a host freezes for 20 s", freeze, { meanwhile: "no-answer" }),
-  row("16b", "a sidecar gets 40 % of each 100 ms", undefined, { keep: starve }),
+  row("16a", "a host freezes for 20 s", freeze, { interimKind: "no-answer" }),
+  row("16b", "a sidecar gets 40 % of each 100 ms", undefined, { sustain: starve }),
   {
     id: "17",
     name: "a host is 150 ms away from the start",
     before: "agents",
-    make: delayed(150),
+    inject: delayed(150),
     endsWith: ({ level, tested: { slowest } = {} }, { host }) =>
       level === "good" &&
       slowest !== undefined &&
       slowest.rttUs >= 150_000 &&
       [slowest.from, slowest.to].includes(host.name),
   },
-  { id: "quiet-a", name: "all cores are busy", keep: keepCoresBusy },
-  { id: "quiet-b", name: "sidecars restart", keep: restartSidecars },
-  { id: "quiet-c", name: "a host comes and goes", keep: comeAndGo },
+  { id: "quiet-a", name: "all cores are busy", sustain: keepCoresBusy },
+  { id: "quiet-b", name: "sidecars restart", sustain: restartSidecars },
+  { id: "quiet-c", name: "a host comes and goes", sustain: comeAndGo },
   {
     id: "quiet-d",
     name: "half of the hosts have jumbo frames",
     before: "agents",
-    make: ({ hosts }) => Promise.all(hosts.slice(hosts.length / 2).map((host) => faults.setMtu(host, 9_000))),
+    inject: ({ hosts }) => Promise.all(hosts.slice(hosts.length / 2).map((host) => faults.setMtu(host, 9_000))),
   },
   {
     id: "quiet-e",
     name: "ICMP reports an MTU of 1,400 bytes",
     before: "agents",
-    make: ({ crossing }) => faults.routeWithMtu(crossing, 1_400),
+    inject: ({ crossing }) => faults.routeWithMtu(crossing, 1_400),
   },
-  { id: "quiet-f", name: "0.3 % loss and 5 ms of jitter everywhere", before: "agents", make: roughen },
+  { id: "quiet-f", name: "0.3 % loss and 5 ms of jitter everywhere", before: "agents", inject: addLossAndJitter },
 ];
 
 /** Parses a list such as `1,4b,quiet` and keeps its order. A number, or `quiet`, selects all of its cases. */

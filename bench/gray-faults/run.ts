@@ -11,7 +11,7 @@ import type { Crossing } from "../../test/harness/lab-faults.js";
 import { pagesOf } from "../../test/harness/lab-outputs.js";
 import { clockTicksPerSecond, cpuTicks, memory } from "../proc.js";
 import type { Row, Site } from "./rows.js";
-import { pingsOf, shownBetween, startSmokeping } from "./smokeping.js";
+import { pingsOf, faultShownBetween, startSmokeping } from "./smokeping.js";
 
 export interface RunOptions {
   hosts: number;
@@ -45,10 +45,10 @@ export interface Outcome {
 }
 
 /** A finding counts only if it lasts for this time. */
-const STEADY_S = 20;
+const MIN_STEADY_S = 20;
 /** A quiet case still passes if at most this share of its verdicts is degraded. */
-const DEGRADED_LOOKS = 0.01;
-const LOOK_MS = 500;
+const MAX_DEGRADED_SHARE = 0.01;
+const POLL_INTERVAL_MS = 500;
 
 export async function runRow(row: Row, options: RunOptions, outer: AbortSignal): Promise<Outcome> {
   const lab = await Lab.start(0, { spare: options.hosts + 1 });
@@ -59,37 +59,37 @@ export async function runRow(row: Row, options: RunOptions, outer: AbortSignal):
   const background: Promise<unknown>[] = [];
   const inBackground = (task: Promise<unknown>) => background.push(task.catch((error) => ending.abort(error)));
   try {
-    if (row.before === "agents") await row.make?.(site);
+    if (row.before === "agents") await row.inject?.(site);
     await Promise.all(hosts.map(({ agent }) => agent.start().then(() => agent.waitReady({ signal }))));
-    if (row.before === "sidecars") await row.make?.(site);
+    if (row.before === "sidecars") await row.inject?.(site);
     const probers = await Promise.all(hosts.map((host) => startSmokeping(options.smokeping, host, hosts)));
-    const looks = new Looks(row, site, options.trace);
+    const watcher = new VerdictWatcher(row, site, options.trace);
     await Promise.all(hosts.map(({ sidecar }) => sidecar.start().then(() => sidecar.waitReady({ signal }))));
-    for (const host of looks.asked) inBackground(looks.follow(host));
+    for (const host of watcher.watchedHosts) inBackground(watcher.watch(host));
     // smokeping_prober counts about one lost ping for each target at its start.
     let pings = { sent: 0, lost: (await pingsOf(hosts)).lost, late: 0 };
     if (row.before === undefined) {
       await sleep(options.warmUpS * 1_000, undefined, { signal });
-      await waitFor("a good verdict before the fault", () => looks.areGood || undefined, {
+      await waitFor("a good verdict before the fault", () => watcher.areGood || undefined, {
         timeoutMs: 300_000,
         signal,
       });
       pings = await pingsOf(hosts);
-      looks.reset();
-      await row.make?.(site);
-      looks.fromMs = performance.now();
+      watcher.markFaultStart();
+      await row.inject?.(site);
+      watcher.fromMs = performance.now();
     }
-    if (row.keep !== undefined) inBackground(row.keep(site));
+    if (row.sustain !== undefined) inBackground(row.sustain(site));
     const [sidecarCost, proberCost] = [costFromNow(hosts[1]!.sidecar), costFromNow(probers[1]!)];
     const seconds = await (row.expected === undefined
       ? sleep(options.quietS * 1_000, undefined, { signal })
-      : looks.named(row.expected.withinS * (hosts.length === 8 ? 1 : 2)));
+      : watcher.waitForFinding(row.expected.withinS * (hosts.length === 8 ? 1 : 2)));
     const [sidecar, smokeping] = [sidecarCost(), proberCost()];
     return {
-      isRight: row.expected === undefined ? looks.wereQuiet : seconds !== undefined,
+      isRight: row.expected === undefined ? watcher.wereQuiet : seconds !== undefined,
       ...(seconds === undefined ? {} : { seconds }),
-      wrong: [...looks.wrong],
-      pings: shownBetween(pings, await pingsOf(hosts)),
+      wrong: [...watcher.wrong],
+      pings: faultShownBetween(pings, await pingsOf(hosts)),
       costs: sidecar && smokeping && { sidecar, smokeping },
     };
   } catch (error) {
@@ -129,8 +129,8 @@ function costFromNow(program: { pid: number | undefined; running: boolean }): ()
 }
 
 /** Watches the verdicts that the web UI streams on the first and the last host. */
-class Looks {
-  readonly asked: readonly Host[];
+class VerdictWatcher {
+  readonly watchedHosts: readonly Host[];
   readonly wrong = new Set<string>();
   /** The detection time counts from this moment. */
   fromMs = performance.now();
@@ -142,28 +142,28 @@ class Looks {
     private readonly site: Site,
     private readonly trace: RunOptions["trace"],
   ) {
-    this.asked = [site.hosts[0] as Host, site.hosts.at(-1) as Host];
+    this.watchedHosts = [site.hosts[0] as Host, site.hosts.at(-1) as Host];
   }
 
   get areGood(): boolean {
-    return this.#each(({ level }) => level === "good");
+    return this.#everyVerdict(({ level }) => level === "good");
   }
 
   get wereQuiet(): boolean {
     const { all, bad, degraded } = this.#counts;
-    const endsWell = this.#each((verdict) => this.row.endsWith?.(verdict, this.site) ?? true);
-    return bad === 0 && degraded <= DEGRADED_LOOKS * all && endsWell;
+    const endsWell = this.#everyVerdict((verdict) => this.row.endsWith?.(verdict, this.site) ?? true);
+    return bad === 0 && degraded <= MAX_DEGRADED_SHARE * all && endsWell;
   }
 
   /** Marks the wrong findings so far as belonging to the warm-up. They stay in the list. */
-  reset(): void {
+  markFaultStart(): void {
     const early = [...this.wrong];
     this.wrong.clear();
     for (const name of early) this.wrong.add(`${name} (before the fault)`);
     this.trace("the fault begins");
   }
 
-  async follow(host: Host): Promise<void> {
+  async watch(host: Host): Promise<void> {
     let last = "";
     for await (const { verdict } of pagesOf(host, this.site.signal)) {
       this.#latest.set(host, verdict);
@@ -171,7 +171,7 @@ class Looks {
       this.#counts.all += 1;
       if (findings.some(({ level }) => level === "bad")) this.#counts.bad += 1;
       else if (findings.some(({ kind }) => kind !== "host-stalled")) this.#counts.degraded += 1;
-      for (const finding of findings) if (!this.#isTrue(finding)) this.wrong.add(nameOf(finding));
+      for (const finding of findings) if (!this.#isToleratedFinding(finding)) this.wrong.add(nameOf(finding));
       const troubles = [...verdict.bad, ...verdict.degraded];
       const said = `${verdict.state}, ${verdict.level}: ${findings.map(nameOf).join("; ")}`;
       const signers = troubles.map((trouble) => trouble.signers.map(({ node }) => node).join(" and "));
@@ -188,14 +188,16 @@ class Looks {
   /**
    * Returns the seconds until the expected finding appeared and stayed, or undefined if it did not within `withinS`.
    */
-  async named(withinS: number): Promise<number | undefined> {
+  async waitForFinding(withinS: number): Promise<number | undefined> {
     let sinceS: number | undefined;
     while (sinceS !== undefined || this.#seconds <= withinS) {
-      const isNamed = this.#each(({ findings }) => findings.length === 1 && this.#isRight(findings[0] as Finding));
+      const isNamed = this.#everyVerdict(
+        ({ findings }) => findings.length === 1 && this.#isExpectedFinding(findings[0] as Finding),
+      );
       if (!isNamed && sinceS !== undefined) this.wrong.add("the finding was not steady");
       sinceS = isNamed ? (sinceS ?? this.#seconds) : undefined;
-      if (sinceS !== undefined && this.#seconds >= sinceS + STEADY_S) return sinceS;
-      await sleep(LOOK_MS, undefined, { signal: this.site.signal });
+      if (sinceS !== undefined && this.#seconds >= sinceS + MIN_STEADY_S) return sinceS;
+      await sleep(POLL_INTERVAL_MS, undefined, { signal: this.site.signal });
     }
     return undefined;
   }
@@ -204,17 +206,17 @@ class Looks {
     return (performance.now() - this.fromMs) / 1_000;
   }
 
-  #each(test: (verdict: ClusterHealth) => boolean): boolean {
-    return this.#latest.size === this.asked.length && [...this.#latest.values()].every(test);
+  #everyVerdict(test: (verdict: ClusterHealth) => boolean): boolean {
+    return this.#latest.size === this.watchedHosts.length && [...this.#latest.values()].every(test);
   }
 
-  #isRight(finding: Finding): boolean {
+  #isExpectedFinding(finding: Finding): boolean {
     const { expected, hasFigures = () => true } = this.row;
     return expected !== undefined && isExpected(finding, expected) && this.#isAtSite(finding) && hasFigures(finding);
   }
 
-  #isTrue(finding: Finding): boolean {
-    const { expected, meanwhile } = this.row;
+  #isToleratedFinding(finding: Finding): boolean {
+    const { expected, interimKind: meanwhile } = this.row;
     const { kind, scope } = finding;
     const hasScope = scope === expected?.scope || scope === "link";
     return (kind === expected?.kind || kind === meanwhile) && hasScope && this.#isAtSite(finding);

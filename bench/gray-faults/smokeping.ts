@@ -64,7 +64,7 @@ export async function pingsOf(hosts: readonly Host[]): Promise<Pings> {
  * two lost pings, or a share of late pings that has doubled and risen by 3 percentage points. An alert would need far
  * more.
  */
-export function shownBetween(before: Pings, after: Pings): string | undefined {
+export function faultShownBetween(before: Pings, after: Pings): string | undefined {
   const [sent, lost, late] = [after.sent - before.sent, after.lost - before.lost, after.late - before.late];
   if (lost >= 2) return `${String(lost)} of ${String(sent)} lost`;
   const usual = before.late / Math.max(1, before.sent);
