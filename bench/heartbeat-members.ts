@@ -127,7 +127,10 @@ export class Members {
     const cpu = process.cpuUsage();
     const statements = await this.#seal(perS * (seconds + 1));
     const { user, system } = process.cpuUsage(cpu);
-    let [answered, offered, startMs, endMs] = [0, 0, Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY];
+    let answered = 0;
+    let offered = 0;
+    let startMs = Number.POSITIVE_INFINITY;
+    let endMs = Number.POSITIVE_INFINITY;
     const latenciesMs: number[] = [];
     this.#onResponse = (sentAtMs, nowMs) => {
       if (nowMs >= startMs && nowMs < endMs) answered += 1;

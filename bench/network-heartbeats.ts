@@ -95,7 +95,9 @@ class LoadTest {
   async ramp(address: string, from: number, maxPerS: number, pid: number): Promise<LoadStep[]> {
     const steps: LoadStep[] = [];
     const untilMs = performance.now() + MAX_RAMP_MS;
-    let [low, high, refined] = [0, Number.POSITIVE_INFINITY, 0];
+    let low = 0;
+    let high = Number.POSITIVE_INFINITY;
+    let refined = 0;
     for (let perS = from; performance.now() < untilMs && refined <= BISECTION_STEPS;) {
       let step = await this.#stepAndLog(address, perS, pid);
       if (!step.held && performance.now() < untilMs) {

@@ -102,7 +102,8 @@ class SpawnBench {
   async countDuplicates(spawns: number, atOnce: number, signal: AbortSignal): Promise<DuplicateTestResult> {
     const before = await this.#decisions();
     const eachMs: number[] = [];
-    let [next, disagreed] = [0, 0];
+    let next = 0;
+    let disagreed = 0;
     const startedAt = performance.now();
     await Promise.all(
       Array.from({ length: atOnce }, async () => {
