@@ -115,12 +115,12 @@ export class ClusterView {
     const nodes =
       this.#snapshot === NO_SNAPSHOT ? peerRecords.records().map(({ record }) => record) : this.#snapshot.nodes;
     const others = joined ? nodes.filter(({ node }) => node !== self.node) : [];
-    const { isCatalogCurrent: knowsNodes } = this.deps.consulHealth;
+    const { isCatalogCurrent } = this.deps.consulHealth;
     const views = viewsOf({
       own: self.node,
       nodes: [self, ...others],
       removed,
-      isCatalogCurrent: knowsNodes,
+      isCatalogCurrent,
       reach: reach(),
       registry,
       pins,
@@ -294,24 +294,25 @@ function viewOfNode(node: CatalogNode, inputs: ViewInputs): NodeView {
 function presenceOf(
   node: string,
   key: string | undefined,
-  { own, registry: { sidecars }, removed, isCatalogCurrent: knowsNodes, reach }: ViewInputs,
+  { own, registry: { sidecars }, removed, isCatalogCurrent, reach }: ViewInputs,
 ): Pick<NodeView, "alive" | "fault"> {
   const { answeredAtMs, silentSinceMs } = reach?.get(key ?? "") ?? {};
   const found = sidecars?.get(node);
   // The local sidecar is evidently running, whatever Consul reports.
   const fault = node === own && found?.what !== "unhealthy" ? undefined : found;
   const gone = removed?.get(node);
-  const now = gone ?? (knowsNodes ? fault : undefined);
+  const now = gone ?? (isCatalogCurrent ? fault : undefined);
   if (now?.what === "node-down" && answeredAtMs !== undefined && silentSinceMs === undefined)
     return { alive: true, fault: { ...now, what: "agent-down" } };
   if (gone !== undefined) return { alive: false, fault: gone };
   if (now !== undefined)
     return { alive: now.what !== "node-down", fault: silentSinceMs === undefined ? now : { ...now, isSilent: true } };
-  if (knowsNodes && node !== own && sidecars?.has(node) !== true) return {};
+  if (isCatalogCurrent && node !== own && sidecars?.has(node) !== true) return {};
   if (silentSinceMs !== undefined)
-    return { ...(knowsNodes && { alive: true }), fault: { what: "no-answer", sinceMs: silentSinceMs } };
+    return { ...(isCatalogCurrent && { alive: true }), fault: { what: "no-answer", sinceMs: silentSinceMs } };
   // A reply to a probe shows that the node is alive even while Consul is down.
-  if (knowsNodes || answeredAtMs !== undefined) return { alive: true, ...(fault?.what === "unhealthy" && { fault }) };
+  if (isCatalogCurrent || answeredAtMs !== undefined)
+    return { alive: true, ...(fault?.what === "unhealthy" && { fault }) };
   return fault === undefined ? {} : { fault };
 }
 
