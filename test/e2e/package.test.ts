@@ -1,6 +1,6 @@
 /**
- * The package as it is copied to a host that has Node.js and nothing else: installed by npm without a network, with
- * nothing beside it. A local cluster runs from it, and a program that imports it reads that cluster.
+ * Tests the npm package as installed offline on a host that has only Node.js. A local cluster runs from the package,
+ * and a program that imports it reads that cluster.
  */
 import { execFile } from "node:child_process";
 import { once } from "node:events";
@@ -29,8 +29,8 @@ import { eventually } from "../harness/cluster.js";
 const run = promisify(execFile);
 const MAX_PACKED_BYTES = 2_000_000;
 const MAX_INSTALLED_BYTES = 7_000_000;
-const START_MS = 600_000; // Consul may have to be built first
-/** As in docs: ten lines. */
+const START_MS = 600_000; // Consul may have to be built first.
+/** This program uses the library in the same way as the example in the manual. */
 const READER = `
 import { readCluster } from "hypercore-ibrl";
 
@@ -47,7 +47,7 @@ let archive: string;
 let installed: string;
 let npmSaid: { stdout: string; stderr: string };
 
-/** Nothing listens there. */
+/** Returns a loopback port on which nothing listens. */
 async function closedPort(): Promise<number> {
   const server = createServer().listen(0, "127.0.0.1");
   await once(server, "listening");
@@ -68,7 +68,7 @@ beforeAll(async () => {
   mkdirSync(user);
   writeFileSync(join(user, "package.json"), '{ "private": true, "type": "module" }');
   const registry = `http://127.0.0.1:${String(await closedPort())}`;
-  // `npm --silent test` would silence this one too.
+  // The log level is explicit, because this npm would otherwise inherit it from `npm --silent test`.
   const offline = [
     "--cache",
     join(folder, "cache"),
@@ -87,13 +87,13 @@ function filesOf(folder: string): string[] {
   return (readdirSync(folder, { recursive: true }) as string[]).filter((name) => statSync(join(folder, name)).isFile());
 }
 
-test("it is one package, installed without a network and without a warning", () => {
+test("npm package: installs as a single package, offline and without warnings", () => {
   expect(npmSaid.stdout).toMatch(/added 1 package/);
   expect(npmSaid.stderr).toBe("");
   expect(readdirSync(join(installed, "..")).filter((name) => !name.startsWith("."))).toEqual(["hypercore-ibrl"]);
 });
 
-test("it is small, and has nothing that only this project needs", () => {
+test("npm package: stays within its size limits, and contains no sources or tests", () => {
   const files = filesOf(installed);
   expect(
     files.filter((file) => /(^|\/)(src|test|bench)\/|\.(test\.js|map|tsx)$|^testbed\/(?!consul|nomad)/.test(file)),
@@ -104,7 +104,7 @@ test("it is small, and has nothing that only this project needs", () => {
   expect(files.reduce((sum, file) => sum + statSync(join(installed, file)).size, 0)).toBeLessThan(MAX_INSTALLED_BYTES);
 });
 
-test("the licences of what is inside are named in it", () => {
+test("npm package: lists the licences of the bundled packages", () => {
   const file = filesOf(installed).find((name) => name.endsWith("LICENCES.txt")) ?? "none";
   const licences = readFileSync(join(installed, file), "utf8");
   for (const name of ["@grpc/grpc-js", "@noble/ed25519", "@oclif/core", "consul", "pino-pretty", "preact"]) {
@@ -112,7 +112,7 @@ test("the licences of what is inside are named in it", () => {
   }
 });
 
-describe("the SBOM", () => {
+describe("npm package's SBOM", () => {
   interface Component {
     name: string;
     version: string;
@@ -122,7 +122,7 @@ describe("the SBOM", () => {
   const sbomIn = (directory: string) =>
     JSON.parse(readFileSync(join(directory, "dist/program/sbom.cdx.json"), "utf8")) as { components: Component[] };
 
-  test("is CycloneDX, and lists the packages of the program and the page, but no tools", () => {
+  test("is CycloneDX, and lists the packages of the program and the web UI but no build tools", () => {
     const sbom = sbomIn(installed);
     expect(sbom).toMatchObject({ bomFormat: "CycloneDX", metadata: { component: { name: "hypercore-ibrl" } } });
     expect(sbom.components).toContainEqual({
@@ -154,7 +154,7 @@ describe("the SBOM", () => {
     );
   });
 
-  test("gains Node.js where a package ships it", async () => {
+  test("also lists Node.js after scripts/sbom.mjs has run on a package that ships it", async () => {
     const copy = join(folder, "with-node");
     cpSync(installed, copy, { recursive: true });
     await run(process.execPath, [join(builtProject(), "scripts/sbom.mjs"), copy]);
@@ -163,14 +163,14 @@ describe("the SBOM", () => {
   });
 });
 
-test("no bundled file imports node:http, which would load undici (src/agents/node-http.ts)", () => {
+test("npm package: no bundled file imports node:http, which would load undici (src/agents/node-http.ts)", () => {
   const scripts = filesOf(installed).filter((file) => file.endsWith(".js"));
   expect(scripts.filter((file) => /from ?"(node:)?http"/.test(readFileSync(join(installed, file), "utf8")))).toEqual(
     [],
   );
 });
 
-test("a running sidecar answers its first health and reflection calls after an update has deleted its code", async () => {
+test("npm package: a running sidecar serves its first health and reflection calls after an update has deleted its code", async () => {
   const copy = join(folder, "updated");
   cpSync(installed, copy, { recursive: true });
   const address = `127.0.0.1:${String(await closedPort())}`;
@@ -200,7 +200,7 @@ test("a running sidecar answers its first health and reflection calls after an u
   expect((await ended).code).toBe(0);
 }, 60_000);
 
-test("only what is documented can be imported", async () => {
+test("npm package: exports only its main entry point", async () => {
   const cwd = join(folder, "user");
   const load = (name: string) =>
     run(process.execPath, ["--input-type=module", "-e", `await import("${name}")`], { cwd });
@@ -208,7 +208,7 @@ test("only what is documented can be imported", async () => {
   await expect(load("hypercore-ibrl/dist/index.js")).rejects.toThrow("ERR_PACKAGE_PATH_NOT_EXPORTED");
 });
 
-test("a copy that was not built says so in one line", async () => {
+test("bin/run.js: reports in one line that the project has not been built", async () => {
   const copy = join(folder, "not-built");
   cpSync(join(installed, "bin"), join(copy, "bin"), { recursive: true });
   const stderr = expect.stringMatching(
@@ -217,7 +217,7 @@ test("a copy that was not built says so in one line", async () => {
   expect(await runCli(["--version"], {}, copy)).toEqual({ code: 1, stdout: "", stderr });
 });
 
-test("logs are text if that is asked for", async () => {
+test("npm package: the sidecar logs as text with --log-format=text", async () => {
   const nowhere = `127.0.0.1:${String(await closedPort())}`;
   const binds = ["--grpc-bind-addr=127.0.0.1:0", "--http-bind-addr=127.0.0.1:0", "--probe-bind-addr=off"];
   const flags = ["--log-format=text", `--state-dir=${join(folder, "state")}`, ...binds];
@@ -227,7 +227,7 @@ test("logs are text if that is asked for", async () => {
 });
 
 test(
-  "a cluster runs from it, and a policy module; a program that imports it reads the nodes, and sees a changed pin",
+  "npm package: runs a cluster and a policy module, and readCluster lists the nodes and detects a changed pin",
   async () => {
     const dev = startCli(["dev", "--nodes=2"], {}, installed);
     let said = "";

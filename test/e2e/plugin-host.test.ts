@@ -1,6 +1,6 @@
 /**
- * The package as a plug-in of another oclif CLI: packed as npm would publish it, installed into a small host, seen in
- * the host's help, and run by the host against a real cluster.
+ * Tests the package as a plugin of another oclif CLI. It is packed as npm would publish it, installed into a small host
+ * CLI, and run against a real cluster.
  */
 import { execFile, spawn } from "node:child_process";
 import { chmodSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -49,7 +49,7 @@ async function npm(cwd: string, ...args: string[]): Promise<void> {
   });
 }
 
-/** A CLI with a bin, a command and a name of its own, and this package as its plug-in. */
+/** Creates the host CLI, which has its own name and one command, and loads this package as a plugin. */
 function makeHost(project: string, topicSeparator: string): void {
   interface Manifest {
     version: string;
@@ -88,7 +88,7 @@ function makeHost(project: string, topicSeparator: string): void {
   );
 }
 
-/** The host with the cluster's addresses in its environment, its caches in its own folder. */
+/** Runs the host CLI with the cluster's addresses in its environment, and with its caches in its own directory. */
 async function runHost(...args: string[]): Promise<Finished> {
   const env = plainEnvironment({
     XDG_CACHE_HOME: join(host, "cache"),
@@ -100,7 +100,7 @@ async function runHost(...args: string[]): Promise<Finished> {
   );
 }
 
-test("the host's help has our topics beside its own commands, and nothing warns", async () => {
+test("plugin: its topics appear in the host's help next to the host's commands, without warnings", async () => {
   const top = await runHost("--help");
   expect(top).toMatchObject({ code: 0, stderr: "" });
   expect(top.stdout).toMatch(/^ {2}hello\s+Say hello\./m);
@@ -113,7 +113,7 @@ test("the host's help has our topics beside its own commands, and nothing warns"
   expect((await runHost("cluster", "metrics", "--help")).stdout).toContain("$ small-host cluster metrics");
 });
 
-test("what is installed is all that runs: no sources, no tests, and the commands' manifest", () => {
+test("plugin: is installed with its command manifest, and without sources or tests", () => {
   const installed = join(host, "node_modules/hypercore-ibrl");
   const manifest = JSON.parse(readFileSync(join(installed, "oclif.manifest.json"), "utf8")) as { commands: object };
   expect(Object.keys(manifest.commands)).toEqual(expect.arrayContaining(["cluster:list", "cluster:metrics"]));
@@ -121,36 +121,36 @@ test("what is installed is all that runs: no sources, no tests, and the commands
     expect(() => readFileSync(join(installed, absent))).toThrow("ENOENT");
 });
 
-describe("against the real cluster", () => {
+describe("plugin against a real cluster", () => {
   const listed = ({ stdout }: Finished): number => (stdout.match(/^ {2}Beacon ID: {7}[0-9a-f]{16}$/gm) ?? []).length;
 
   test.each([
     ["separated by a space", [["cluster", "metrics"]]],
     ["separated by a colon", [["cluster:metrics"]]],
-    ["and straight from Consul", [["cluster", "metrics", "--consul"]]],
-  ])("`cluster metrics` %s lists every node, verified", async (_, [args = []]) => {
+    ["with --consul", [["cluster", "metrics", "--consul"]]],
+  ])("`cluster metrics` %s lists every node as verified", async (_, [args = []]) => {
     const result = await runHost(...args, "--strict");
     expect({ code: result.code, listed: listed(result) }).toEqual({ code: 0, listed: NODES });
     expect(result.stdout).toMatch(/^IBRL Cluster Metrics:\n={20}\n\nNode: [0-9a-f-]{36}\n/);
   });
 
-  test("a host that separates topics by colons runs it too", async () => {
+  test("`cluster:metrics` works in a host that separates topics with colons", async () => {
     makeHost(builtProject(), ":");
     const result = await runHost("cluster:metrics", "--strict");
     expect({ code: result.code, listed: listed(result) }).toEqual({ code: 0, listed: NODES });
     makeHost(builtProject(), " ");
   });
 
-  test("`cluster list --json` comes through the host as it is", async () => {
+  test("`cluster list --json` prints only its JSON through the host", async () => {
     const { stdout, stderr, code } = await runHost("cluster", "list", "--json");
     expect({ code, stderr, verified: verifiedIn(stdout) }).toEqual({ code: 0, stderr: "", verified: NODES });
   });
 });
 
-describe("the host's process", () => {
+describe("plugin's effect on the host's process", () => {
   /**
-   * Runs the host's own command, which has oclif's usual effects, and then ours. Prints the state of the process before
-   * and after ours. A daemon is stopped as soon as it listens for signals.
+   * This script runs the host's own command to apply oclif's usual side effects, and then a plugin command. It saves
+   * the process state before and after the plugin command. It stops a daemon once that listens for SIGTERM.
    */
   const OBSERVER = `
     import { Socket } from "node:dgram";
@@ -193,11 +193,12 @@ describe("the host's process", () => {
     ["cluster metrics", ["--consul"], {}],
     ["sidecar", [...SIDECAR, "--state-dir=state", "--traffic-meter=off"], { CONSUL_HTTP_ADDR: "127.0.0.1:1" }],
   ])(
-    "is the same after `%s` %j as before",
+    "`%s` %j leaves the process state unchanged",
     async (command, flags, variables) => {
       writeFileSync(join(host, "bin/observer.js"), OBSERVER);
       const home = mkdtempSync(join(host, "home-"));
-      // As a program of our own, we would delete the relative path, and replace the streams' `write` for this locale.
+      // With these variables, the standalone CLI would unset the relative path and patch the streams' `write` for the C
+      // locale.
       const provoking = { HOME: home, XDG_CACHE_HOME: home, XDG_DATA_HOME: "relative", LC_ALL: "C" };
       const env = plainEnvironment({ ...cluster?.environment(), ...provoking, ...variables });
       const args = ["bin/observer.js", ...command.split(" "), ...flags];

@@ -1,7 +1,6 @@
 /**
- * A cluster of sidecars in one process: the project's own loops that write to Consul and read from it, on a virtual
- * clock, against a model of Consul. What a sidecar takes from its host and its probes is made up. Deterministic: the
- * same options give the same bytes.
+ * Simulates a cluster of sidecars in one process. The production loops that read and write Consul run on a virtual
+ * clock against ModelConsul, with synthetic host data and probes. The same options always give the same results.
  */
 import { createPrivateKey, createPublicKey } from "node:crypto";
 import { observerSeeds } from "../../src/beacon/quality/draw.js";
@@ -53,11 +52,11 @@ import { VirtualTime } from "./virtual-time.js";
 
 const STARTED_MS = 1_795_464_000_000;
 /**
- * Of nodes that only write: they write rarely, and a simulation would spend its time on measurements that are not
- * published.
+ * Nodes that only write measure less often, because the simulation would otherwise spend its time on measurements that
+ * are never published.
  */
 const WRITERS_MEASURE_MS = 60_000;
-/** How long peers are drawn alike (probe/probing.ts). */
+/** The random selection of peers changes at this interval (probe/probing.ts). */
 const DRAW_MS = 1_800_000;
 const { intervalMs, reportMs } = DEFAULT_PROBE_SETTINGS;
 const silent = { info: () => {}, warn: () => {}, error: () => {} };
@@ -67,31 +66,36 @@ interface Trouble {
   sinceMs: number;
   untilMs: number;
   isNamed: boolean;
-  /** The other end. */
+  /** This is the key of the peer at the other end of the slow link. */
   peerKey: string | undefined;
 }
 
-/** A node with a new address. */
+/** Describes a node's change of address. */
 interface Move {
   name: string;
   address: string;
   atMs: number;
-  /** When its agent runs again. */
+  /** The node's agent is running again at this time. */
   backMs: number;
-  /** Of its links before that. */
+  /** These are the ends of the node's links before the change. */
   ends: readonly { node: string; peer: string }[];
 }
 
-/** What becomes of a probe that leaves then: undefined if it is answered as usual; `anew`: in a new session. */
+/**
+ * Returns what happens to a probe sent at `atMs`. Undefined means a normal reply, and `anew` a reply in a new session.
+ */
 type Fate = (atMs: number) => "late" | "lost" | "anew" | undefined;
 
 export interface SimulationOptions {
   nodes: number;
-  /** One sidecar can be asked for the whole cluster, with `ask`, and counts for so many. Default: none. */
+  /** If set, one sidecar lists the whole cluster (see `ask`), and its load is counted this many times. */
   asked?: number;
-  /** So many others read their peers' records, and each counts for several. Default: all. */
+  /**
+   * This many of the other sidecars read their peers' records, and their load is scaled up to represent all. By
+   * default, all read.
+   */
   reading?: number;
-  /** Only this node and those that probe it read. */
+  /** If set, only this node and the nodes that probe it read records. */
   around?: string;
   seed?: number;
 }
@@ -100,28 +104,28 @@ export class SimulatedCluster {
   readonly time = new VirtualTime(STARTED_MS);
   readonly consul: ModelConsul;
   readonly #random: () => number;
-  /** Names of the nodes that read their peers' records. */
+  /** The nodes with these names read their peers' records. */
   readonly reading: string[] = [];
-  /** From when a node signed a change until a sidecar that is asked listed it. */
+  /** Each entry is the time from a node signing a change until the listing sidecar showed it. */
   readonly delaysMs: number[] = [];
   #askedEveryMs: number | undefined;
   #price = 10_000;
   #next = 0;
-  /** By node: its new price, and when it signed it. Until it was listed. */
+  /** The map holds each node's new price and the time it was signed, until the price appears in the listing. */
   readonly #changing = new Map<string, { price: number; signedMs?: number }>();
-  /** By node: from when to when the probes of one of its links were late, and if that is listed. */
+  /** The map holds the slow link of each disturbed node, keyed by node name. */
   readonly #troubled = new Map<string, Trouble>();
-  /** Seconds from when a link turned bad, or good again, until a sidecar that is asked listed it. */
+  /** These are the seconds until the listing showed that a link turned bad (`namedS`) or recovered (`calmS`). */
   readonly namedS: number[] = [];
   readonly calmS: number[] = [];
-  /** Raft writes because of that. */
+  /** This counts the Raft writes that the slow links caused. */
   faultWrites = 0;
   #move: Move | undefined;
-  /** By key. */
+  /** The map holds node names, keyed by public key. */
   readonly #names = new Map<string, string>();
-  /** Of the nodes that read, by name. */
+  /** The map has an entry for each node that reads, keyed by node name. */
   readonly #probing = new Map<string, Probing>();
-  /** Of a node that reads, for those that do not. */
+  /** Nodes that only write publish these link reports, which are copied from a node that reads. */
   #links: readonly SignedLinkHalf[] = [];
 
   constructor(private readonly options: SimulationOptions) {
@@ -130,8 +134,8 @@ export class SimulatedCluster {
   }
 
   /**
-   * All sidecars start within a second. They read from `readAfterMs` on: in a large cluster, first when all have
-   * written.
+   * Starts all sidecars within one second. They begin to read after `readAfterMs`, so that in a large cluster all can
+   * write first.
    */
   start(readAfterMs = 0): void {
     const { nodes, asked = 0, around } = this.options;
@@ -147,13 +151,14 @@ export class SimulatedCluster {
     }
   }
 
-  /** Asks those sidecars for the cluster from now on, this often. */
+  /** Makes the listing sidecar list the cluster at this interval from here on. */
   ask(everyMs: number): void {
     this.#askedEveryMs = everyMs;
   }
 
   /**
-   * Changes the prices of so many nodes, of others than the last time. `delaysMs` gets how long each took to be listed.
+   * Changes the price of the next `nodes` nodes, round-robin. `delaysMs` records how long each change took to be
+   * listed.
    */
   change(nodes: number): void {
     this.#price += 1;
@@ -161,12 +166,12 @@ export class SimulatedCluster {
       this.#changing.set(this.reading[this.#next++ % this.reading.length] ?? "", { price: this.#price });
   }
 
-  /** Changes that were not listed yet. */
+  /** Returns the number of price changes that have not been listed yet. */
   get waiting(): number {
     return this.#changing.size;
   }
 
-  /** One link of so many nodes is slow from now on. These are the last that `change` comes to. */
+  /** Slows down one link on each of the last `nodes` reading nodes, which `change` reaches last. */
   disturb(nodes: number): void {
     const sinceMs = this.time.nowMs();
     for (const name of this.reading.slice(-nodes)) {
@@ -178,12 +183,12 @@ export class SimulatedCluster {
     }
   }
 
-  /** Those links are good again. */
+  /** Restores the links that `disturb` slowed down. */
   calm(): void {
     for (const trouble of this.#troubled.values()) trouble.untilMs = this.time.nowMs();
   }
 
-  /** Its agent stops, and starts again with another address. */
+  /** Stops the node's agent, and restarts it with a new address after `awayMs`. */
   move(name: string, awayMs: number): void {
     const { time } = this;
     const agent = this.consul.agents.find((each) => each.name === name) as ModelConsul["agents"][number];
@@ -193,7 +198,7 @@ export class SimulatedCluster {
     this.#move = { name, address: agent.address, atMs, backMs: atMs + awayMs, ends };
   }
 
-  /** Itself, and those that probe it for their links. */
+  /** Returns the node's name and the names of the nodes that probe it. */
   #near(name: string): Set<string> {
     const members = this.consul.agents.map((each) => each.name);
     const usable = new Map(members.map((each) => [each, undefined]));
@@ -202,7 +207,10 @@ export class SimulatedCluster {
     return new Set([name, ...members.filter(probes)]);
   }
 
-  /** `reachedMs`: since when the sidecar sends from where it is now to where it thinks that the peer is. */
+  /**
+   * Returns the fate of probes between two nodes if one of them has changed its address. The sender has used its
+   * current source and target addresses since `reachedMs`.
+   */
   #fateOf(own: string, peer: string | undefined, reachedMs: number): Fate | undefined {
     const move = this.#move;
     if (move === undefined || (own !== move.name && peer !== move.name)) return undefined;
@@ -213,7 +221,7 @@ export class SimulatedCluster {
     };
   }
 
-  /** Both ends of the links that this node has, if they probe it: whose record has them, and whom it measures. */
+  /** Returns each probing end of the node's links, as the reporting node and the peer that it probes. */
   #endsAt(name: string): { node: string; peer: string }[] {
     return [...this.#probing].flatMap(([node, probing]) =>
       probing.links
@@ -223,7 +231,10 @@ export class SimulatedCluster {
     );
   }
 
-  /** What Consul has now: the new address, and from each of those ends answers from there. */
+  /**
+   * Checks whether Consul has the moved node's new address, and whether each link end has reported replies since the
+   * move.
+   */
   async moved(): Promise<{ isPublished: boolean; isMeasured: boolean }> {
     const { name, address, atMs, ends } = this.#move as Move;
     const recordOf = async (node: string): Promise<NodeState | undefined> => {
@@ -262,12 +273,15 @@ export class SimulatedCluster {
     }
   }
 
-  /** `weight`: for how many nodes it reads; 0: it only writes. */
+  /**
+   * Builds a sidecar and returns the function that runs it. Its reads count for `weight` nodes, and with 0 it only
+   * writes.
+   */
   #sidecar(at: number, weight: number) {
     const { time: clock } = this;
     const random = this.#random;
-    // Real ones have their links a minute after their first write. These would all have them when the first of those
-    // that read has.
+    // Real sidecars have link reports a minute after their first write. Without this stagger, all write-only nodes
+    // would get theirs at the same moment as the first reading node.
     const linksFromMs = (1 + (at % 100) / 100) * STARTUP_SPREAD_PER_NODE_MS * this.options.nodes;
     const limits =
       weight > 0 ? DEFAULT_LIMITS : { ...DEFAULT_LIMITS, measureIntervalMs: WRITERS_MEASURE_MS * (1 + random()) };
@@ -275,7 +289,8 @@ export class SimulatedCluster {
     const agent = this.consul.agents[at] as ModelConsul["agents"][number];
     const [consul, reader] = [this.consul.api(agent), this.consul.api(agent, weight)];
     const backoff = () => new Backoff(random);
-    const { signal } = new AbortController(); // never aborted; one for all would have a listener for each sleep
+    // The signal never aborts. Each sidecar has its own, because a shared one would collect a listener for every sleep.
+    const { signal } = new AbortController();
     const identity = identityOf(at);
     const draws = observerSeeds(identity.publicKey, clock.nowMs());
     const self = new Self(identity, new EpochCounter("", nothing, noDisk), [], limits);
@@ -339,7 +354,7 @@ export class SimulatedCluster {
       limits,
       observer: {
         wrote: (target, outcome, _error, why) => {
-          // A beacon follows each state.
+          // Each state write is followed by a beacon write.
           if (target === "kv" && outcome === "written" && why === "changed" && this.#troubled.has(agent.name))
             this.faultWrites += 2;
         },
@@ -459,7 +474,7 @@ export class SimulatedCluster {
   }
 }
 
-/** A disk that is empty at every start. */
+/** This fake file system discards all writes, so it is empty at every start. */
 const noDisk = {
   openSync: (_: string, flags: number) => {
     if ((flags & 1) === 0 && flags !== 0) throw Object.assign(new Error("no such file"), { code: "ENOENT" });
@@ -473,8 +488,8 @@ const noDisk = {
 } as unknown as FileSystem;
 
 /**
- * Every peer answers, always alike, but for what `fateOf` says. The records have the size of real ones. Without a fate,
- * nobody looks at single probes, which take time to make up.
+ * Returns a fake prober whose peers always reply with the same RTT, unless `fateOf` says otherwise. Its records have
+ * realistic sizes. To save time, it generates individual probes only for peers that have a fate.
  */
 function madeUpProbes(
   clock: Clock,
@@ -490,7 +505,7 @@ function madeUpProbes(
   };
   let [probed, known]: [string[], string[]] = [[], []];
   let boundMs = 0;
-  /** By key: where it is probed, and since when. */
+  /** The map holds the address at which each peer is probed and since when, keyed by public key. */
   const probedAt = new Map<string, { address: string; sinceMs: number }>();
   const fate = (key: string) => fateOf(key, Math.max(boundMs, probedAt.get(key)?.sinceMs ?? 0));
   const report = {
@@ -547,7 +562,7 @@ function madeUpProbes(
   };
 }
 
-/** Of 64 probes. */
+/** Returns the summary of 64 probes that all have this outcome. */
 function summaryOf(outcome: "received" | "lost"): LinkSummary {
   const window = new ProbeWindow({ windowMs: 64, reflector: "stateful" });
   for (let i = 0; i < 64; i++) {
@@ -562,8 +577,8 @@ function summaryOf(outcome: "received" | "lost"): LinkSummary {
 }
 
 /**
- * The real signer, which signs a record only when somebody needs its bytes: most are never published, and a simulation
- * would spend its time on them.
+ * Wraps the real signer so that a record is signed only when its bytes are needed. Most records are never published,
+ * and signing them would dominate the simulation's run time.
  */
 function deferredSigner(self: Self, clock: Clock): RecordSigner {
   const sign: RecordSigner["sign"] = (who, readings, validityMs, links) => {
@@ -608,7 +623,10 @@ function deferredSigner(self: Self, clock: Clock): RecordSigner {
   return { sign } as unknown as RecordSigner;
 }
 
-/** RFC 8410: PKCS #8 of an ed25519 seed. */
+/**
+ * Derives a key pair from a number. The PKCS #8 form of an Ed25519 key is a fixed prefix and the 32-byte seed (RFC
+ * 8410).
+ */
 function identityOf(n: number): Identity {
   const seed = Buffer.alloc(32);
   seed.writeUInt32BE(n + 1);
