@@ -51,13 +51,13 @@ beforeEach(() => {
 const run = (...args: string[]): Promise<Finished> => runCli(args, { IBRL_GRPC_ADDR: address });
 
 /** Returns a node that carries another node's beacon, which the client must detect on its own. */
-function forged(): NodeView {
+function forgedView(): NodeView {
   const honest = fullView({ name: "node-4", key: 4, issuedAtMs: Date.now() });
   const { beacon: other } = fullView({ name: "node-5", key: 5, issuedAtMs: Date.now() });
   return { ...honest, ...(other === undefined ? {} : { beacon: other }) };
 }
 
-const block = (key: number, jitter: string): string => `Node: 5f3a2b1c-0000-4000-8000-00000000000${String(key)}
+const listingBlock = (key: number, jitter: string): string => `Node: 5f3a2b1c-0000-4000-8000-00000000000${String(key)}
   Beacon ID:       ${beaconId(identity(key).publicKey)}
   Latency:         12.35 ms
   Jitter:          ${jitter}
@@ -74,7 +74,7 @@ const block = (key: number, jitter: string): string => `Node: 5f3a2b1c-0000-4000
 test("cluster metrics: prints Vistara Hypercore's listing format to stdout by default, and nothing to stderr", async () => {
   expect(await run("cluster", "metrics")).toEqual({
     code: 0,
-    stdout: `IBRL Cluster Metrics:\n====================\n\n${block(1, "1.00 ms")}${block(2, "unmeasured")}Node: 9e8d7c6b-0000-4000-8000-000000000000\n  Beacon: Not available\n  Workloads:       unknown\n  State:           node-3: no-sidecar\n\n`,
+    stdout: `IBRL Cluster Metrics:\n====================\n\n${listingBlock(1, "1.00 ms")}${listingBlock(2, "unmeasured")}Node: 9e8d7c6b-0000-4000-8000-000000000000\n  Beacon: Not available\n  Workloads:       unknown\n  State:           node-3: no-sidecar\n\n`,
     stderr: "",
   });
 });
@@ -154,7 +154,7 @@ test("cluster metrics: accepts the colon separator together with --sort, --filte
 test.each(["metrics", "list", "top", "faults"])(
   "cluster %s --json: matches its schema and prints nothing to stderr",
   async (command) => {
-    nodes.push(forged());
+    nodes.push(forgedView());
     const { stdout, stderr, code } = await run("cluster", command, "--json");
     const schema = JSON.parse(
       readFileSync(join(builtProject(), `schemas/cluster-${command}.schema.json`), "utf8"),
@@ -166,7 +166,7 @@ test.each(["metrics", "list", "top", "faults"])(
 );
 
 test("cluster metrics and list: warn about a record that fails verification, and exit with 3 only under --strict", async () => {
-  nodes.push(forged());
+  nodes.push(forgedView());
   const lenient = await run("cluster", "metrics");
   expect(lenient.code).toBe(0);
   expect(lenient.stderr).toMatch(/^warning: node-4: unverified: wrong-node: /m);
@@ -259,7 +259,7 @@ describe("cluster metrics and list with --watch in a pipe", () => {
   test("exits with 3 under --strict as soon as a record fails verification", async () => {
     const child = watching("--strict");
     await once(child.stdout as NodeJS.ReadableStream, "data");
-    nodes.push(forged());
+    nodes.push(forgedView());
     expect((await finished(child)).code).toBe(3);
   });
 

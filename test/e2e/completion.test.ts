@@ -18,7 +18,7 @@ beforeAll(async () => {
 afterAll(() => rmSync(home, { recursive: true, force: true }));
 
 /** Returns bash's completions for the words typed so far. The last word is the unfinished one. */
-async function offered(...words: string[]): Promise<string[]> {
+async function completions(...words: string[]): Promise<string[]> {
   const script = join(home, "cache/hypercore/autocomplete/functions/bash/hypercore.bash");
   expect(existsSync(script)).toBe(true);
   const ask =
@@ -28,8 +28,8 @@ async function offered(...words: string[]): Promise<string[]> {
 }
 
 test("autocomplete bash: offers topics, commands and flags", async () => {
-  expect(await offered("clu")).toEqual(["cluster"]);
-  expect(await offered("trust", "")).toEqual([
+  expect(await completions("clu")).toEqual(["cluster"]);
+  expect(await completions("trust", "")).toEqual([
     "allow",
     "attest",
     "evidence",
@@ -40,7 +40,7 @@ test("autocomplete bash: offers topics, commands and flags", async () => {
     "show",
     "unpin",
   ]);
-  expect(await offered("cluster", "")).toEqual([
+  expect(await completions("cluster", "")).toEqual([
     "explain",
     "faults",
     "links",
@@ -56,16 +56,16 @@ test("autocomplete bash: offers topics, commands and flags", async () => {
     "usage",
     "why-not",
   ]);
-  expect(await offered("cluster", "metrics", "--f")).toEqual(["--fail-on", "--filter", "--format"]);
-  expect(await offered("cluster", "links", "--form")).toEqual([]);
+  expect(await completions("cluster", "metrics", "--f")).toEqual(["--fail-on", "--filter", "--format"]);
+  expect(await completions("cluster", "links", "--form")).toEqual([]);
 });
 
 test("autocomplete bash: offers flag values and further flags, and falls back to file names", async () => {
-  expect(await offered("cluster", "metrics", "--format", "")).toEqual(["listing", "table", "wide"]);
-  expect(await offered("cluster", "metrics", "--consul", "--sort", "=", "l")).toEqual(["latency", "loss"]);
-  expect(await offered("sidecar", "--log-level", "=")).toEqual(["debug", "error", "info", "warn"]);
-  expect(await offered("cluster", "metrics", "--json", "--w")).toEqual(["--watch"]);
-  expect(await offered("policy", "check", "pol")).toEqual([]);
+  expect(await completions("cluster", "metrics", "--format", "")).toEqual(["listing", "table", "wide"]);
+  expect(await completions("cluster", "metrics", "--consul", "--sort", "=", "l")).toEqual(["latency", "loss"]);
+  expect(await completions("sidecar", "--log-level", "=")).toEqual(["debug", "error", "info", "warn"]);
+  expect(await completions("cluster", "metrics", "--json", "--w")).toEqual(["--watch"]);
+  expect(await completions("policy", "check", "pol")).toEqual([]);
   const script = readFileSync(join(home, "cache/hypercore/autocomplete/functions/bash/hypercore.bash"), "utf8");
   expect(script).toMatch(/^complete -o default .* hypercore\n$/m);
 });

@@ -7,15 +7,15 @@ import type { LocalCluster } from "../../src/dev/local-cluster.js";
 import { startTestCluster, stopTestCluster } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
 
-const PROGRAM = "/usr/bin/chromium";
+const CHROMIUM = "/usr/bin/chromium";
 let cluster: LocalCluster;
 let browser: Browser;
 
-const test = testUnless(missing(PROGRAM));
+const test = testUnless(missing(CHROMIUM));
 
 beforeAll(async () => {
   cluster = await startTestCluster({ nodes: 1 });
-  browser = await chromium.launch({ executablePath: PROGRAM, args: ["--no-sandbox"] });
+  browser = await chromium.launch({ executablePath: CHROMIUM, args: ["--no-sandbox"] });
 }, 180_000);
 afterAll(async () => {
   await browser?.close();

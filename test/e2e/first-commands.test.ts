@@ -12,7 +12,7 @@ interface Manifest {
 }
 
 const { commands } = JSON.parse(readFileSync(join(projectRoot(), "oclif.manifest.json"), "utf8")) as Manifest;
-const NOWHERE = "--grpc-addr=127.0.0.1:1";
+const UNREACHABLE_SIDECAR = "--grpc-addr=127.0.0.1:1";
 
 /** Returns the names in the first column of a help text's lists. */
 const listed = (help: string): string[] =>
@@ -93,12 +93,12 @@ test("--help: prints only ASCII in the C locale", async () => {
 test("cluster stop and logs: take the ID as an argument or as --id, and reject two different IDs", async () => {
   for (const command of ["stop", "logs"]) {
     for (const id of [["job-1"], ["--id", "job-1"], ["job-1", "--id=job-1"]]) {
-      expect((await runCli(["cluster", command, ...id, NOWHERE])).stderr).toContain("no sidecar answers");
+      expect((await runCli(["cluster", command, ...id, UNREACHABLE_SIDECAR])).stderr).toContain("no sidecar answers");
     }
-    const differ = await runCli(["cluster", command, "job-1", "--id", "job-2", NOWHERE]);
+    const differ = await runCli(["cluster", command, "job-1", "--id", "job-2", UNREACHABLE_SIDECAR]);
     expect(differ.code).toBe(2);
     expect(oneLine(differ.stderr)).toContain("The argument ID and --id mean the same, but have different values.");
-    const none = await runCli(["cluster", command, NOWHERE]);
+    const none = await runCli(["cluster", command, UNREACHABLE_SIDECAR]);
     expect(none.code).toBe(2);
     expect(oneLine(none.stderr)).toContain("Missing argument ID: Workload ID");
   }
@@ -124,25 +124,25 @@ function makeHost(folder: string, topicSeparator: string): void {
 
 test("plugin: errors and hints use the host CLI's name and topic separator", async () => {
   const folder = mkdtempSync(join(tmpdir(), "ibrl-host-"));
-  const said = async (...args: string[]): Promise<string> => {
+  const outputOf = async (...args: string[]): Promise<string> => {
     const options = { cwd: folder, env: plainEnvironment({ XDG_CACHE_HOME: folder }) };
     const { stdout, stderr } = await finished(spawn(process.execPath, [join(folder, "run.js"), ...args], options));
     return oneLine(stdout + stderr);
   };
   try {
     makeHost(folder, " ");
-    expect(await said("cluster", "metric")).toContain(
+    expect(await outputOf("cluster", "metric")).toContain(
       "`host cluster metric` is not a command. Did you mean `host cluster metrics`?",
     );
-    expect(await said("cluster:metric")).toContain(
+    expect(await outputOf("cluster:metric")).toContain(
       "`host cluster:metric` is not a command. Did you mean `host cluster:metrics`?",
     );
-    expect(await said("cluster", "metrics", NOWHERE)).toContain("Start one with `host sidecar`");
-    expect(await said("cluster", "metrics", "-token=hunter2")).toMatch(/Nonexistent flag: -token\. (?!.*hunter2)/);
-    expect(await said("cluster", "metrics", "-grpc-addr", ":1")).toContain("no sidecar answers at 127.0.0.1:1");
-    expect(await said("cluster", "metrics", "-h")).toContain("$ host cluster metrics");
+    expect(await outputOf("cluster", "metrics", UNREACHABLE_SIDECAR)).toContain("Start one with `host sidecar`");
+    expect(await outputOf("cluster", "metrics", "-token=hunter2")).toMatch(/Nonexistent flag: -token\. (?!.*hunter2)/);
+    expect(await outputOf("cluster", "metrics", "-grpc-addr", ":1")).toContain("no sidecar answers at 127.0.0.1:1");
+    expect(await outputOf("cluster", "metrics", "-h")).toContain("$ host cluster metrics");
     makeHost(folder, ":");
-    expect(await said("cluster:metric")).toContain("Did you mean `host cluster:metrics`?");
+    expect(await outputOf("cluster:metric")).toContain("Did you mean `host cluster:metrics`?");
   } finally {
     rmSync(folder, { recursive: true, force: true });
   }

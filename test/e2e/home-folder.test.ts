@@ -12,9 +12,9 @@ import { testUnless } from "../harness/needs.js";
 /** These commands need no server. The first fails to reach a sidecar, and the second prints a file from the package. */
 const COMMANDS = [["cluster", "metrics", "--grpc-addr=127.0.0.1:1"], ["acl", "render", "--node=node-1"], ["--help"]];
 /** These prefixes run a command as a user ID without a name, and in its own mount namespace. */
-const NAMELESS = ["unshare", "--map-user=54321", "--map-group=54321"];
-const MOUNTING = ["unshare", "--map-root-user", "--mount"];
-const WITHIN_MS = 60_000;
+const AS_NAMELESS_USER = ["unshare", "--map-user=54321", "--map-group=54321"];
+const IN_MOUNT_NAMESPACE = ["unshare", "--map-root-user", "--mount"];
+const TIMEOUT_MS = 60_000;
 
 const folder = mkdtempSync(join(tmpdir(), "ibrl-home-"));
 const home = (name: string): string => join(folder, name);
@@ -27,7 +27,7 @@ afterAll(() => {
   rmSync(folder, { recursive: true, force: true });
 });
 
-async function printed(HOME: string | undefined, prefix: readonly string[] = []): Promise<Finished[]> {
+async function runCommands(HOME: string | undefined, prefix: readonly string[] = []): Promise<Finished[]> {
   const { HOME: _, SHELL: __, XDG_CACHE_HOME: ___, ...env } = plainEnvironment();
   const run = (args: readonly string[]): Promise<Finished> => {
     const [program = "", ...more] = [...prefix, process.execPath, join(builtProject(), "bin/run.js"), ...args];
@@ -39,18 +39,18 @@ async function printed(HOME: string | undefined, prefix: readonly string[] = [])
   return Promise.all(COMMANDS.map(run));
 }
 
-let usual: Finished[];
+let normalOutput: Finished[];
 beforeAll(async () => {
-  usual = await printed(home("usual"));
-}, WITHIN_MS);
+  normalOutput = await runCommands(home("usual"));
+}, TIMEOUT_MS);
 
 const hasCompileCache = "enableCompileCache" in module;
 const withCompileCache = testUnless(hasCompileCache ? null : "needs the compile cache of Node.js 22.8");
 const compileCache = home("usual/.cache/hypercore/compile-cache");
 
 test("hypercore: works with a normal home directory, and keeps only the compile cache there", () => {
-  expect(usual.map(({ code }) => code)).toEqual([1, 0, 0]);
-  expect(usual[0]?.stderr).toContain("no sidecar answers");
+  expect(normalOutput.map(({ code }) => code)).toEqual([1, 0, 0]);
+  expect(normalOutput[0]?.stderr).toContain("no sidecar answers");
   expect(readdirSync(home("usual"))).toEqual(hasCompileCache ? [".cache"] : []);
 });
 
@@ -68,9 +68,9 @@ withCompileCache(
       const content = readFileSync(file);
       writeFileSync(file, content.fill(0, Math.floor(content.length / 2)));
     }
-    expect(await printed(home("usual"))).toEqual(usual);
+    expect(await runCommands(home("usual"))).toEqual(normalOutput);
   },
-  WITHIN_MS,
+  TIMEOUT_MS,
 );
 
 test(
@@ -79,9 +79,9 @@ test(
     const leftover = home(`usual/.cache/hypercore/compiled/0123456789abcdef-${process.version}-cluster-metrics`);
     mkdirSync(leftover, { recursive: true });
     writeFileSync(join(leftover, "program.cjs"), Buffer.alloc(4_096));
-    expect(await printed(home("usual"))).toEqual(usual);
+    expect(await runCommands(home("usual"))).toEqual(normalOutput);
   },
-  WITHIN_MS,
+  TIMEOUT_MS,
 );
 
 test.each([
@@ -96,29 +96,29 @@ test.each([
 ])(
   "hypercore: prints the same output if HOME is %s",
   async (_, path) => {
-    expect(await printed(path)).toEqual(usual);
+    expect(await runCommands(path)).toEqual(normalOutput);
     expect(readdirSync(folder).sort()).toEqual(["closed", "file", "mounted", "usual"]);
   },
-  WITHIN_MS,
+  TIMEOUT_MS,
 );
 
-const hasNamespaces = spawnSync(NAMELESS[0] ?? "", [...NAMELESS.slice(1), "true"]).status === 0;
+const hasNamespaces = spawnSync(AS_NAMELESS_USER[0] ?? "", [...AS_NAMELESS_USER.slice(1), "true"]).status === 0;
 const withNamespaces = testUnless(hasNamespaces ? null : "needs Linux's user namespaces");
 
 withNamespaces(
   "hypercore: prints the same output for a user without a name, whose HOME is unset or another user's",
   async () => {
-    expect(await printed(undefined, NAMELESS)).toEqual(usual);
-    expect(await printed("/root", NAMELESS)).toEqual(usual);
+    expect(await runCommands(undefined, AS_NAMELESS_USER)).toEqual(normalOutput);
+    expect(await runCommands("/root", AS_NAMELESS_USER)).toEqual(normalOutput);
   },
-  WITHIN_MS,
+  TIMEOUT_MS,
 );
 
 withNamespaces.each(["size=16k", "ro"])(
   "hypercore: prints the same output if HOME is on a full or read-only file system (%s)",
   async (options) => {
     const mounted = ["sh", "-c", `mount -t tmpfs -o ${options} none "$HOME" && exec "$@"`, "sh"];
-    expect(await printed(home("mounted"), [...MOUNTING, ...mounted])).toEqual(usual);
+    expect(await runCommands(home("mounted"), [...IN_MOUNT_NAMESPACE, ...mounted])).toEqual(normalOutput);
   },
-  WITHIN_MS,
+  TIMEOUT_MS,
 );

@@ -19,13 +19,13 @@ import { eventually } from "../harness/cluster.js";
 
 const LIST = "/cluster.services.api.ClusterService/List";
 /** This limit is less than 10,000 connections would use, or a 1 MB message on each of their streams. */
-const ROOM_BYTES = 150 * 1024 * 1024;
-const POOL = 64;
+const MAX_MEMORY_GROWTH_BYTES = 150 * 1024 * 1024;
+const CONNECTIONS_PER_CLIENT = 64;
 
 let folder: string;
 let sidecar: ChildProcess;
 let address: { grpc: string; http: string };
-const ending: (() => unknown)[] = [];
+const cleanups: (() => unknown)[] = [];
 
 beforeAll(async () => {
   builtProject();
@@ -52,10 +52,10 @@ afterAll(async () => {
   rmSync(folder, { recursive: true });
 });
 afterEach(async () => {
-  for (const end of ending.splice(0)) await end();
+  for (const end of cleanups.splice(0)) await end();
 });
 
-const status = (field: string) =>
+const procStatusBytes = (field: string) =>
   Number(
     new RegExp(`^${field}:\\s+(\\d+) kB`, "m").exec(readFileSync(`/proc/${String(sidecar.pid)}/status`, "utf8"))?.[1],
   ) * 1024;
@@ -88,7 +88,7 @@ async function expectHealthy(): Promise<void> {
 function session(): ClientHttp2Session {
   const made = connect(`http://${address.grpc}`);
   made.on("error", () => {});
-  ending.push(() => made.destroy());
+  cleanups.push(() => made.destroy());
   return made;
 }
 
@@ -109,7 +109,7 @@ async function statusOf(bytes: Buffer, more = {}): Promise<unknown> {
   return (await answer)[0]["grpc-status"];
 }
 
-const prefix = (sizeBytes: number, compressed = 0) => {
+const grpcFramePrefix = (sizeBytes: number, compressed = 0) => {
   const bytes = Buffer.alloc(5);
   bytes.writeUInt8(compressed, 0);
   bytes.writeUInt32BE(sizeBytes, 1);
@@ -118,19 +118,19 @@ const prefix = (sizeBytes: number, compressed = 0) => {
 
 test("sidecar: refuses an oversized message, a 1 GB length prefix and a 256 MB gzip bomb without allocating memory for them", async () => {
   await eventually(expectHealthy);
-  const peakBytes = status("VmHWM");
+  const peakBytes = procStatusBytes("VmHWM");
   const bomb = gzipSync(Buffer.alloc(256 * 1024 * 1024), { level: 9 });
   expect(bomb.length).toBeLessThan(1024 * 1024);
-  expect(await statusOf(Buffer.concat([prefix(1_100_000), Buffer.alloc(1_100_000)]))).toBe(
+  expect(await statusOf(Buffer.concat([grpcFramePrefix(1_100_000), Buffer.alloc(1_100_000)]))).toBe(
     String(grpc.status.RESOURCE_EXHAUSTED),
   );
-  expect(await statusOf(prefix(1_000_000_000))).toBe(String(grpc.status.RESOURCE_EXHAUSTED));
-  expect(await statusOf(prefix(0xffffffff))).toBe(String(grpc.status.RESOURCE_EXHAUSTED));
-  expect(await statusOf(Buffer.concat([prefix(bomb.length, 1), bomb]), { "grpc-encoding": "gzip" })).toBe(
+  expect(await statusOf(grpcFramePrefix(1_000_000_000))).toBe(String(grpc.status.RESOURCE_EXHAUSTED));
+  expect(await statusOf(grpcFramePrefix(0xffffffff))).toBe(String(grpc.status.RESOURCE_EXHAUSTED));
+  expect(await statusOf(Buffer.concat([grpcFramePrefix(bomb.length, 1), bomb]), { "grpc-encoding": "gzip" })).toBe(
     String(grpc.status.RESOURCE_EXHAUSTED),
   );
   await expectHealthy();
-  expect(status("VmHWM") - peakBytes).toBeLessThan(ROOM_BYTES);
+  expect(procStatusBytes("VmHWM") - peakBytes).toBeLessThan(MAX_MEMORY_GROWTH_BYTES);
 }, 120_000);
 
 /**
@@ -147,7 +147,7 @@ function slowCallers(count: number): () => number {
         "response",
         (answer) => (refused += answer["grpc-status"] === String(grpc.status.RESOURCE_EXHAUSTED) ? 1 : 0),
       );
-    stream.write(Buffer.concat([prefix(1_000_000), Buffer.alloc(1_000)]));
+    stream.write(Buffer.concat([grpcFramePrefix(1_000_000), Buffer.alloc(1_000)]));
   }
   return () => refused;
 }
@@ -166,20 +166,20 @@ test("sidecar: limits a client's unfinished calls, still responds to health chec
     expect(refused.reduce((sum, of) => sum + of(), 0)).toBeGreaterThan(0);
   });
   await expectHealthy();
-  for (const end of ending.splice(0)) await end();
+  for (const end of cleanups.splice(0)) await end();
   await eventually(() => callSidecar(ClusterServiceDefinition.List, {}, { address: address.grpc }));
 }, 120_000);
 
 test("sidecar: evicts connections if hundreds have unfinished calls, stays healthy, and keeps its memory bounded", async () => {
-  const peakBytes = status("VmHWM");
+  const peakBytes = procStatusBytes("VmHWM");
   slowCallers(300);
   await expectHealthy();
-  await eventually(() => expect(descriptors()).toBeLessThan(POOL + 100));
-  expect(status("VmHWM") - peakBytes).toBeLessThan(ROOM_BYTES);
+  await eventually(() => expect(descriptors()).toBeLessThan(CONNECTIONS_PER_CLIENT + 100));
+  expect(procStatusBytes("VmHWM") - peakBytes).toBeLessThan(MAX_MEMORY_GROWTH_BYTES);
 }, 120_000);
 
 test("sidecar: applies backpressure to a reflection client that never reads responses, and keeps its memory bounded", async () => {
-  const peakBytes = status("VmHWM");
+  const peakBytes = procStatusBytes("VmHWM");
   const host = Buffer.alloc(100_000, "x"); // The response echoes this field.
   // The request has the protobuf fields host (1) and list_services (7).
   const body = Buffer.concat([Buffer.from([0x0a, 0xa0, 0x8d, 0x06]), host, Buffer.from([0x3a, 1, 0x2a])]);
@@ -190,16 +190,16 @@ test("sidecar: applies backpressure to a reflection client that never reads resp
     new Promise<boolean>((resolve) => {
       setTimeout(() => resolve(false), 3_000).unref();
       // A write to an ended stream fails, and does not count as accepted.
-      stream.write(Buffer.concat([prefix(body.length), body]), (error) => resolve(error == null));
+      stream.write(Buffer.concat([grpcFramePrefix(body.length), body]), (error) => resolve(error == null));
     });
   while (taken < 100 && (await isTaken())) taken += 1;
   expect(taken).toBeLessThan(30);
   await expectHealthy();
-  expect(status("VmHWM") - peakBytes).toBeLessThan(ROOM_BYTES);
+  expect(procStatusBytes("VmHWM") - peakBytes).toBeLessThan(MAX_MEMORY_GROWTH_BYTES);
 }, 120_000);
 
 /** This script opens connections to a port and keeps them open. It prints a line when it has tried all of them. */
-const HOLDER = `
+const CONNECTION_HOLDER_SCRIPT = `
 const [host, port, count] = process.argv.slice(1);
 let begun = 0, settled = 0;
 const next = () => {
@@ -222,7 +222,7 @@ test.each(["grpc", "http"] as const)(
     // The count is capped by this machine's hard limit on file descriptors.
     const limit = execFileSync("sh", ["-c", "ulimit -Hn"], { encoding: "utf8" }).trim();
     const count = limit === "unlimited" ? 10_000 : Math.min(10_000, Number(limit) - 100);
-    const before = { descriptors: descriptors(), peakBytes: status("VmHWM") };
+    const before = { descriptors: descriptors(), peakBytes: procStatusBytes("VmHWM") };
     const [host = "", port = ""] = address[kind].split(":");
     const holder = spawn(
       "sh",
@@ -230,14 +230,14 @@ test.each(["grpc", "http"] as const)(
         "-c",
         `ulimit -n ${String(count + 100)} && exec "$0" -e "$1" "$2" "$3" "$4"`,
         process.execPath,
-        HOLDER,
+        CONNECTION_HOLDER_SCRIPT,
         host,
         port,
         String(count),
       ],
       { stdio: ["ignore", "pipe", "inherit"] },
     );
-    ending.push(async () => {
+    cleanups.push(async () => {
       const exited = once(holder, "exit");
       holder.kill("SIGKILL");
       await exited;
@@ -246,10 +246,10 @@ test.each(["grpc", "http"] as const)(
     expect(line).toBe("tried all");
     await expectHealthy();
     // The sidecar keeps only the client's share of connections, and has closed the rest.
-    await eventually(() => expect(descriptors()).toBeLessThan(before.descriptors + POOL + 20));
-    expect(descriptors()).toBeGreaterThan(POOL);
+    await eventually(() => expect(descriptors()).toBeLessThan(before.descriptors + CONNECTIONS_PER_CLIENT + 20));
+    expect(descriptors()).toBeGreaterThan(CONNECTIONS_PER_CLIENT);
     await expectHealthy();
-    expect(status("VmHWM") - before.peakBytes).toBeLessThan(ROOM_BYTES);
+    expect(procStatusBytes("VmHWM") - before.peakBytes).toBeLessThan(MAX_MEMORY_GROWTH_BYTES);
   },
   240_000,
 );

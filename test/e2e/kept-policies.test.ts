@@ -62,13 +62,13 @@ function file(name: string, content: string | object): string {
   return path;
 }
 /** Runs a command with the sidecar's API token. */
-const known = (...args: string[]): Promise<Finished> => runCli(args, cluster.environment());
-const anybody = (...args: string[]): Promise<Finished> => {
+const runWithToken = (...args: string[]): Promise<Finished> => runCli(args, cluster.environment());
+const runWithoutToken = (...args: string[]): Promise<Finished> => {
   const { IBRL_API_TOKEN_FILE: _, ...env } = cluster.environment();
   return runCli(args, env);
 };
 /** Runs a command that can reach neither a sidecar nor Consul. */
-const offline = (...args: string[]): Promise<Finished> =>
+const runOffline = (...args: string[]): Promise<Finished> =>
   runCli(args, { IBRL_GRPC_ADDR: "127.0.0.1:1", CONSUL_HTTP_ADDR: "127.0.0.1:1" });
 async function json<T>(finished: Promise<Finished>): Promise<T> {
   const { stdout, stderr, code } = await finished;
@@ -76,8 +76,8 @@ async function json<T>(finished: Promise<Finished>): Promise<T> {
   return JSON.parse(stdout) as T;
 }
 /** Returns the error message of a failing command. It uses --json, because the text output is wrapped. */
-async function refusal(...args: string[]): Promise<string> {
-  const { stdout, code } = await anybody(...args, "--json");
+async function errorMessageOf(...args: string[]): Promise<string> {
+  const { stdout, code } = await runWithoutToken(...args, "--json");
   expect(code).toBe(1);
   return (JSON.parse(stdout) as { error: { message: string } }).error.message;
 }
@@ -99,7 +99,7 @@ const CHEAP = {
   scoring: { price_weight: 1, ranges: { price_per_gb: { best: 0, worst: 0.02 } } },
 };
 
-interface Kept {
+interface StoredDecision {
   id: string;
   chosen: string | null;
   signedBy: { node: string; believed: boolean | null };
@@ -108,19 +108,21 @@ interface Kept {
 }
 
 test("policy rank --record: needs credentials, and stores a decision that `cluster explain` and `policy replay` reproduce", async () => {
-  expect(await refusal("policy", "rank", file("cheap.json", CHEAP), "--record")).toContain("needs credentials");
+  expect(await errorMessageOf("policy", "rank", file("cheap.json", CHEAP), "--record")).toContain("needs credentials");
 
-  const { id, chosen } = await json<Kept>(known("policy", "rank", file("cheap.json", CHEAP), "--record", "--json"));
+  const { id, chosen } = await json<StoredDecision>(
+    runWithToken("policy", "rank", file("cheap.json", CHEAP), "--record", "--json"),
+  );
   expect(chosen).toMatch(/^node-[12]$/);
   for (const source of [[], ["--consul"]]) {
-    const kept = await json<Kept>(anybody("cluster", "explain", id, "--json", ...source));
+    const kept = await json<StoredDecision>(runWithoutToken("cluster", "explain", id, "--json", ...source));
     expect(kept).toMatchObject({ id, chosen, signedBy: { node: "node-1", believed: true }, replay: { same: true } });
     expect(kept.document).toEqual(JSON.parse(await kv(`ibrl/v1/decisions/${id}`)));
   }
-  expect((await anybody("cluster", "explain", id)).stdout).toMatch(
+  expect((await runWithoutToken("cluster", "explain", id)).stdout).toMatch(
     /^The workload: node-[12] ranked first\.\nWhy node-[12]: the best of 2 nodes by policy base and cheap; next is node-[12]: equally good\.\n/,
   );
-  const { stdout } = await anybody("cluster", "explain", id, "--verbose");
+  const { stdout } = await runWithoutToken("cluster", "explain", id, "--verbose");
   expect(stdout).toMatch(
     /signed {4}by key [0-9a-f]{64}: the key of node-1 \(pinned\)\n {2}policy {4}base \(cluster's, enforce\), sha256 [0-9a-f]{64}\n {2}policy {4}cheap \(spawn's, enforce\), sha256 [0-9a-f]{64}\n/,
   );
@@ -132,22 +134,22 @@ test("policy rank --record: needs credentials, and stores a decision that `clust
   );
 
   const raw = file("decision.json", await kv(`ibrl/v1/decisions/${id}`));
-  const shown = file("explained.json", (await anybody("cluster", "explain", id, "--json")).stdout);
+  const shown = file("explained.json", (await runWithoutToken("cluster", "explain", id, "--json")).stdout);
   for (const path of [raw, shown])
-    expect(await offline("policy", "replay", path)).toMatchObject({
+    expect(await runOffline("policy", "replay", path)).toMatchObject({
       code: 0,
       stdout: expect.stringContaining("replay    the same result") as string,
     });
 
   const second = chosen === "node-1" ? "node-2" : "node-1";
-  expect((await anybody("cluster", "why-not", second, id)).stdout).toBe(
+  expect((await runWithoutToken("cluster", "why-not", second, id)).stdout).toBe(
     `${second} is number 2. ${String(chosen)} is first.\n  equally good\n  price is $0.01/GB; at $0.0096/GB or less it would be first.\n`,
   );
 }, 60_000);
 
 test("policy rank: also applies the sidecar's cluster policy, and warns with --consul that it is not applied", async () => {
   const cheap = file("cheap.json", CHEAP);
-  const ranked = await anybody("policy", "rank", cheap);
+  const ranked = await runWithoutToken("policy", "rank", cheap);
   expect(ranked).toMatchObject({
     code: 0,
     stderr: "",
@@ -157,7 +159,7 @@ test("policy rank: also applies the sidecar's cluster policy, and warns with --c
   });
   expect(
     (
-      await anybody(
+      await runWithoutToken(
         "cluster",
         "why-not",
         "node-3",
@@ -166,20 +168,20 @@ test("policy rank: also applies the sidecar's cluster policy, and warns with --c
       )
     ).stdout,
   ).toContain("  price is $0.05/GB, at most $0.02/GB is allowed (policy base)\n");
-  const fromConsul = await anybody("policy", "rank", cheap, "--consul");
+  const fromConsul = await runWithoutToken("policy", "rank", cheap, "--consul");
   expect(fromConsul).toMatchObject({
     code: 0,
     stderr: expect.stringMatching(/^warning: the cluster's policy was not applied \(base@[0-9a-f]{16}\)/) as string,
     stdout: expect.stringMatching(/^Policy cheap \(enforce\): /) as string,
   });
-  expect(await anybody("policy", "rank", cheap, "--consul", "--cluster-policy", file("base.json", BASE))).toMatchObject(
-    { code: 0, stderr: "", stdout: ranked.stdout },
-  );
+  expect(
+    await runWithoutToken("policy", "rank", cheap, "--consul", "--cluster-policy", file("base.json", BASE)),
+  ).toMatchObject({ code: 0, stderr: "", stdout: ranked.stdout });
 }, 60_000);
 
 test("policy rank --record: sanitizes and truncates a version 1 policy name that a record cannot hold", async () => {
-  const { document } = await json<Kept>(
-    known(
+  const { document } = await json<StoredDecision>(
+    runWithToken(
       "policy",
       "rank",
       file("odd.json", { name: `a\u001b[31m${"b".repeat(200)}`, mode: "enforce", rules: {} }),
@@ -191,65 +193,73 @@ test("policy rank --record: sanitizes and truncates a version 1 policy name that
 }, 60_000);
 
 test("cluster explain: rejects a decision that was modified in KV or stored under another ID", async () => {
-  const { id, document } = await json<Kept>(known("policy", "rank", file("cheap.json", CHEAP), "--record", "--json"));
+  const { id, document } = await json<StoredDecision>(
+    runWithToken("policy", "rank", file("cheap.json", CHEAP), "--record", "--json"),
+  );
   await kv(
     `ibrl/v1/decisions/${id}`,
     JSON.stringify({ ...document, decision: { ...document.decision, chosen: "node-9" } }),
   );
-  expect(await refusal("cluster", "explain", id)).toContain("readable-mismatch");
+  expect(await errorMessageOf("cluster", "explain", id)).toContain("readable-mismatch");
   const other = "0".repeat(32);
   await kv(`ibrl/v1/decisions/${other}`, JSON.stringify(document));
-  expect(await refusal("cluster", "explain", other)).toContain(`it is decision ${id}, stored under the ID ${other}`);
-  expect(await refusal("cluster", "explain", "f".repeat(32))).toContain("there is no decision");
+  expect(await errorMessageOf("cluster", "explain", other)).toContain(
+    `it is decision ${id}, stored under the ID ${other}`,
+  );
+  expect(await errorMessageOf("cluster", "explain", "f".repeat(32))).toContain("there is no decision");
 }, 60_000);
 
 test("policy put: needs credentials, and stores policies that `policy list`, `get` and `rank` read and verify", async () => {
   const module = join(builtProject(), "nomad/policies/wasm/high-trust.wasm");
-  expect(await refusal("policy", "put", file("cheap.json", CHEAP))).toContain("needs credentials");
-  const put = await json<{ hash: string; putBy: string }>(known("policy", "put", file("cheap.json", CHEAP), "--json"));
+  expect(await errorMessageOf("policy", "put", file("cheap.json", CHEAP))).toContain("needs credentials");
+  const put = await json<{ hash: string; putBy: string }>(
+    runWithToken("policy", "put", file("cheap.json", CHEAP), "--json"),
+  );
   expect(put).toMatchObject({ name: "cheap", kind: "file", putBy: "bearer" });
-  expect(await known("policy", "put", module, "--name", "trusted")).toMatchObject({
+  expect(await runWithToken("policy", "put", module, "--name", "trusted")).toMatchObject({
     code: 0,
     stdout: expect.stringMatching(
       /^trusted: module, 1040 bytes, sha256 [0-9a-f]{64}, put by bearer, signed by [0-9a-f]{64}\n$/,
     ) as string,
   });
   for (const source of [[], ["--consul"]]) {
-    const { policies } = await json<{ policies: object[] }>(anybody("policy", "list", "--json", ...source));
+    const { policies } = await json<{ policies: object[] }>(runWithoutToken("policy", "list", "--json", ...source));
     expect(policies).toMatchObject([
       { name: "cheap", verified: true, hash: put.hash, signedBy: { node: "node-1" } },
       { name: "trusted", verified: true, kind: "module" },
     ]);
   }
-  expect((await anybody("policy", "get", "cheap")).stdout).toBe(JSON.stringify(CHEAP));
+  expect((await runWithoutToken("policy", "get", "cheap")).stdout).toBe(JSON.stringify(CHEAP));
   const copy = join(folder, "copy.wasm");
-  expect(await anybody("policy", "get", "trusted", "--output", copy)).toMatchObject({ code: 0, stderr: "" });
+  expect(await runWithoutToken("policy", "get", "trusted", "--output", copy)).toMatchObject({ code: 0, stderr: "" });
   expect(Buffer.compare(readFileSync(copy), readFileSync(module))).toBe(0);
 
   for (const what of ["cheap", put.hash])
-    expect((await anybody("policy", "rank", what)).stdout).toContain(
+    expect((await runWithoutToken("policy", "rank", what)).stdout).toContain(
       "Policy base (cluster's, enforce) and cheap (enforce): 2 eligible",
     );
-  const { id } = await json<Kept>(known("policy", "rank", "trusted", "--record", "--json"));
+  const { id } = await json<StoredDecision>(runWithToken("policy", "rank", "trusted", "--record", "--json"));
   // The decision contains only the module's hash. The module itself comes from the cluster, or offline from --module.
-  expect(await json<Kept>(anybody("cluster", "explain", id, "--json"))).toMatchObject({ replay: { same: true } });
+  expect(await json<StoredDecision>(runWithoutToken("cluster", "explain", id, "--json"))).toMatchObject({
+    replay: { same: true },
+  });
   const kept = file("module-decision.json", await kv(`ibrl/v1/decisions/${id}`));
-  expect(await offline("policy", "replay", kept)).toMatchObject({
+  expect(await runOffline("policy", "replay", kept)).toMatchObject({
     code: 1,
     stdout: expect.stringContaining("is missing") as string,
   });
-  expect(await offline("policy", "replay", kept, "--module", module)).toMatchObject({
+  expect(await runOffline("policy", "replay", kept, "--module", module)).toMatchObject({
     code: 0,
     stdout: expect.stringContaining("the same result") as string,
   });
 
   await kv(`ibrl/v1/policies/bytes/${put.hash}`, JSON.stringify({ ...CHEAP, mode: "permissive" }));
-  expect(await anybody("policy", "rank", "cheap", "--json")).toMatchObject({
+  expect(await runWithoutToken("policy", "rank", "cheap", "--json")).toMatchObject({
     code: 2,
     stdout: expect.stringContaining("the stored policy does not have the SHA-256") as string,
   });
   await kv("ibrl/v1/policies/names/trusted", await kv("ibrl/v1/policies/names/cheap"));
-  expect((await anybody("policy", "list")).stdout).toMatch(/^trusted +.*FAILS VERIFICATION: wrong-node$/m);
+  expect((await runWithoutToken("policy", "list")).stdout).toMatch(/^trusted +.*FAILS VERIFICATION: wrong-node$/m);
 }, 90_000);
 
 test("policy rank: applies a link rule to a Consul service, through a sidecar and with --consul", async () => {
@@ -265,22 +275,24 @@ test("policy rank: applies a link rule to a Consul service, through a sidecar an
   });
   for (const source of [[], ["--consul"]]) {
     await eventually(async () => {
-      const { stdout } = await anybody("policy", "rank", near, ...source);
+      const { stdout } = await runWithoutToken("policy", "rank", near, ...source);
       expect(stdout).toMatch(/1 +node-2 +eligible/);
       expect(stdout).toMatch(/- +node-1 +excluded .*links\[0\]\.max_latency_ms/);
     });
-    expect((await anybody("cluster", "why-not", "node-1", "--policy", near, ...source)).stdout).toContain(
+    expect((await runWithoutToken("cluster", "why-not", "node-1", "--policy", near, ...source)).stdout).toContain(
       "node-1 is excluded. node-2 is first.\n  latency to service db is ",
     );
   }
-  expect(await json<Kept>(known("policy", "rank", near, "--record", "--json"))).toMatchObject({ chosen: "node-2" });
+  expect(await json<StoredDecision>(runWithToken("policy", "rank", near, "--record", "--json"))).toMatchObject({
+    chosen: "node-2",
+  });
 }, 60_000);
 
 test("--cluster-policy: is published by every node, and applies in addition to a workload's policy", async () => {
   const id = `base@${policyHash(Buffer.from(JSON.stringify(BASE))).slice(0, 16)}`;
   await eventually(async () => {
     const { nodes } = await json<{ nodes: { node: string; policy: object | null }[] }>(
-      anybody("cluster", "list", "--json"),
+      runWithoutToken("cluster", "list", "--json"),
     );
     expect(nodes.map(({ policy }) => policy)).toEqual(
       [1, 2, 3].map(() => ({ id, tags: ["eu"], enforcement: "enforce" })),
@@ -307,7 +319,15 @@ test("--cluster-policy: is published by every node, and applies in addition to a
   // A permissive policy without rules does not relax the cluster policy.
   const { nodes } = await json<{
     nodes: { node: string; status: string; reasons: { role: string; rules: { name: string; verdict: string }[] }[] }[];
-  }>(known("policy", "rank", file("any.json", { version: 2, name: "any", mode: "permissive" }), "--record", "--json"));
+  }>(
+    runWithToken(
+      "policy",
+      "rank",
+      file("any.json", { version: 2, name: "any", mode: "permissive" }),
+      "--record",
+      "--json",
+    ),
+  );
   expect(nodes.map(({ status }) => status)).toEqual(["eligible", "eligible", "excluded"]);
   expect(nodes.at(-1)).toMatchObject({
     node: "node-3",
@@ -341,13 +361,13 @@ test("policy rank --record: the sidecar kills a module that loops forever, keeps
   expect(before.match).toBeGreaterThan(0);
   const loops = join(folder, "loops.wasm");
   writeFileSync(loops, wasmModule(onlyOne(LOOP_FOREVER)));
-  const { stdout, code } = await known("policy", "rank", loops, "--record", "--json");
+  const { stdout, code } = await runWithToken("policy", "rank", loops, "--record", "--json");
   expect({ code, error: (JSON.parse(stdout) as { error: { message: string } }).error.message }).toEqual({
     code: 1,
     error: expect.stringContaining("policy module deadline: no answer within 1000 ms") as string,
   });
-  const dear = file("dear.json", { ...CHEAP, mode: "permissive", rules: { max_price_per_gb: 0.001 } });
-  expect(await json<Kept>(known("policy", "rank", dear, "--record", "--json"))).toMatchObject({
+  const strictPrice = file("dear.json", { ...CHEAP, mode: "permissive", rules: { max_price_per_gb: 0.001 } });
+  expect(await json<StoredDecision>(runWithToken("policy", "rank", strictPrice, "--record", "--json"))).toMatchObject({
     chosen: expect.stringMatching(/^node-[12]$/) as string,
   });
   expect(await all()).toEqual({

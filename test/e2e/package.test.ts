@@ -45,7 +45,7 @@ console.log(JSON.stringify(nodes));
 let folder: string;
 let archive: string;
 let installed: string;
-let npmSaid: { stdout: string; stderr: string };
+let npmOutput: { stdout: string; stderr: string };
 
 /** Returns a loopback port on which nothing listens. */
 async function closedPort(): Promise<number> {
@@ -78,7 +78,7 @@ beforeAll(async () => {
     "--loglevel",
     "notice",
   ];
-  npmSaid = await run("npm", ["install", ...offline, archive], { cwd: user, env: plainEnvironment() });
+  npmOutput = await run("npm", ["install", ...offline, archive], { cwd: user, env: plainEnvironment() });
   installed = join(user, "node_modules/hypercore-ibrl");
 }, 240_000);
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
@@ -88,8 +88,8 @@ function filesOf(folder: string): string[] {
 }
 
 test("npm package: installs as a single package, offline and without warnings", () => {
-  expect(npmSaid.stdout).toMatch(/added 1 package/);
-  expect(npmSaid.stderr).toBe("");
+  expect(npmOutput.stdout).toMatch(/added 1 package/);
+  expect(npmOutput.stderr).toBe("");
   expect(readdirSync(join(installed, "..")).filter((name) => !name.startsWith("."))).toEqual(["hypercore-ibrl"]);
 });
 

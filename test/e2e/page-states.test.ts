@@ -13,9 +13,9 @@ import { missing, testUnless } from "../harness/needs.js";
 import { NOW_MS } from "../harness/records.js";
 import { servePage, type ShownCluster } from "../harness/shown-cluster.js";
 
-const PROGRAM = "/usr/bin/chromium";
-const FOLDER = join(import.meta.dirname, "../../src/page");
-const test = testUnless(missing(PROGRAM));
+const CHROMIUM = "/usr/bin/chromium";
+const PAGE_SOURCE_DIR = join(import.meta.dirname, "../../src/page");
+const test = testUnless(missing(CHROMIUM));
 
 const SINCE_MS = NOW_MS - 1_900_000;
 const SLOW: LinkFault = { what: "slow", sinceMs: SINCE_MS, rttUs: 41_000, usualUs: 500 };
@@ -72,7 +72,7 @@ const STATES: Record<string, [shown: ShownCluster, says: string]> = {
 
 let browser: Browser;
 beforeAll(async () => {
-  browser = await chromium.launch({ executablePath: PROGRAM, args: ["--no-sandbox"] });
+  browser = await chromium.launch({ executablePath: CHROMIUM, args: ["--no-sandbox"] });
 }, 120_000);
 afterAll(() => browser?.close());
 
@@ -86,13 +86,13 @@ async function withPage(
   const context = await browser.newContext({ viewport: { width: 1_280, height: 800 }, ...options });
   try {
     const page = await context.newPage();
-    const complaints: string[] = [];
-    page.on("console", (message) => message.type() === "error" && complaints.push(message.text()));
-    page.on("pageerror", (error) => complaints.push(String(error)));
+    const browserErrors: string[] = [];
+    page.on("console", (message) => message.type() === "error" && browserErrors.push(message.text()));
+    page.on("pageerror", (error) => browserErrors.push(String(error)));
     await page.goto(served.url);
     await page.locator("main").waitFor();
     await use(page, served);
-    expect(complaints.filter((text) => !/ERR_(CONNECTION|INCOMPLETE|SOCKET|EMPTY)_/.test(text))).toEqual([]);
+    expect(browserErrors.filter((text) => !/ERR_(CONNECTION|INCOMPLETE|SOCKET|EMPTY)_/.test(text))).toEqual([]);
   } finally {
     await context.close();
     await served.close();
@@ -100,7 +100,7 @@ async function withPage(
 }
 
 /** Returns the accessibility violations that axe finds, each with its element. */
-async function barriers(page: Page): Promise<string[]> {
+async function accessibilityViolations(page: Page): Promise<string[]> {
   await page.evaluate(axe.source);
   return page.evaluate<string[]>(
     "axe.run().then(({ violations }) => violations.flatMap(({ help, nodes }) => nodes.map(({ html }) => help + ': ' + html)))",
@@ -110,8 +110,10 @@ const sizeOf = (page: Page, what: string): Promise<{ y: number; height: number; 
   page.locator(what).first().boundingBox() as never;
 
 test("web UI: all files total less than 60 kB gzipped", () => {
-  const files = readdirSync(FOLDER, { recursive: true, encoding: "utf8" }).filter((name) => /\.\w+$/.test(name));
-  const sizes = files.map((name) => gzipSync(readFileSync(join(FOLDER, name))).length);
+  const files = readdirSync(PAGE_SOURCE_DIR, { recursive: true, encoding: "utf8" }).filter((name) =>
+    /\.\w+$/.test(name),
+  );
+  const sizes = files.map((name) => gzipSync(readFileSync(join(PAGE_SOURCE_DIR, name))).length);
   expect(sizes.length).toBeGreaterThan(3);
   expect(sizes.reduce((sum, size) => sum + size, 0)).toBeLessThan(60_000);
 });
@@ -123,7 +125,7 @@ for (const [name, [shown, says]] of Object.entries(STATES)) {
       expect(await page.title()).toBe(says);
       for (const colorScheme of ["light", "dark"] as const) {
         await page.emulateMedia({ colorScheme });
-        expect(await barriers(page)).toEqual([]);
+        expect(await accessibilityViolations(page)).toEqual([]);
       }
       const [header, text, tabs] = [
         await sizeOf(page, "header"),
@@ -147,7 +149,7 @@ test("web UI: fits the width of a phone, and opens a node's details by touch", a
         await page.setViewportSize({ width, height: 800 });
         expect(await page.evaluate("document.documentElement.scrollWidth")).toBe(width);
       }
-      expect(await barriers(page)).toEqual([]);
+      expect(await accessibilityViolations(page)).toEqual([]);
       await page.getByRole("rowheader", { name: "worker-037" }).tap();
       await page.getByRole("button", { name: "Open" }).tap();
       await page.getByRole("heading", { name: longName(37) }).waitFor();
@@ -171,7 +173,7 @@ test("web UI: the map is one Tab stop, Enter opens details, and Escape goes back
     await page.keyboard.press("Enter");
     await page.getByRole("heading", { name: "node-2", exact: true }).waitFor();
     expect(await focused()).toBe("node-2");
-    expect(await barriers(page)).toEqual([]);
+    expect(await accessibilityViolations(page)).toEqual([]);
     await page.keyboard.press("Escape");
     await page.getByRole("heading", { name: "Last 24 hours" }).waitFor();
     await eventually(async () => expect(await page.evaluate("document.activeElement.tagName")).toBe("TH"));
@@ -228,7 +230,7 @@ test("web UI: lists the day's faults, zooms the time axis to a clicked fault, an
     await page.getByRole("heading", { name: `Around ${time(NIGHT.sinceMs)}` }).waitFor();
     expect((await axis())[0]).toBe(time(NIGHT.sinceMs - 300_000));
     expect(await redShare()).toBeCloseTo(8 / 18, 1);
-    expect(await barriers(page)).toEqual([]);
+    expect(await accessibilityViolations(page)).toEqual([]);
     await page.getByText("1 h", { exact: true }).click();
     await page.getByRole("heading", { name: "Last hour" }).waitFor();
     expect(await axis()).toEqual([...[60, 45, 30, 15].map((min) => time(NOW_MS - min * 60_000)), "now"]);
@@ -253,7 +255,7 @@ test("web UI: updated values do not shift the layout", async () => {
  * Counts the JavaScript objects on the page's heap. The browser's own objects are excluded, because its frame timings
  * accumulate.
  */
-async function keptThings(session: CDPSession): Promise<number> {
+async function countHeapObjects(session: CDPSession): Promise<number> {
   const parts: string[] = [];
   const add = ({ chunk }: { chunk: string }): unknown => parts.push(chunk);
   session.on("HeapProfiler.addHeapSnapshotChunk", add);
@@ -275,7 +277,7 @@ test("web UI: does not leak memory over hundreds of updates", async () => {
       const session = await page.context().newCDPSession(page);
       const says = (text: string) =>
         eventually(async () => expect(await page.locator(".who").innerText()).toBe(text), { timeoutMs: 60_000 });
-      const keptAfter = async (more: number): Promise<number> => {
+      const heapObjectsAfter = async (more: number): Promise<number> => {
         const enough = states() + more;
         hold(false);
         show({ hosts: 5, faultOf: ofHost(3, SLOW) });
@@ -287,10 +289,10 @@ test("web UI: does not leak memory over hundreds of updates", async () => {
         await says("All 10 links are good.");
         // The histories of the three slowest links must have loaded too.
         await page.locator(".days li:nth-child(4) svg[aria-label^=Usually]").waitFor();
-        return keptThings(session);
+        return countHeapObjects(session);
       };
-      const before = await keptAfter(100);
-      expect((await keptAfter(400)) - before).toBeLessThan(200);
+      const before = await heapObjectsAfter(100);
+      expect((await heapObjectsAfter(400)) - before).toBeLessThan(200);
     },
     { speed: 1_000 },
   );
@@ -307,6 +309,6 @@ test("web UI: reports a lost connection, and marks all values as stale", async (
     );
     expect(await page.title()).toBe("No news");
     expect(await page.locator("[role=grid].old").count()).toBe(1);
-    expect(await barriers(page)).toEqual([]);
+    expect(await accessibilityViolations(page)).toEqual([]);
   });
 }, 90_000);

@@ -8,22 +8,22 @@ import { WorkloadClient } from "../../src/features/placement/api/workload-client
 import { eventually, startTestCluster, stopTestCluster, TEST_FOLDER_PREFIX } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
 
-const PROGRAM = "/usr/bin/chromium";
+const CHROMIUM = "/usr/bin/chromium";
 const pictures = process.env["HYPERCORE_PICTURES"];
 let cluster: LocalCluster;
 let browser: Browser;
 let page: Page;
-const complaints: string[] = [];
+const browserErrors: string[] = [];
 const hosts = new Set<string>();
 
-const test = testUnless(missing(PROGRAM));
+const test = testUnless(missing(CHROMIUM));
 
 beforeAll(async () => {
   cluster = await startTestCluster({ nomad: true, packetFaults: true });
-  browser = await chromium.launch({ executablePath: PROGRAM, args: ["--no-sandbox"] });
+  browser = await chromium.launch({ executablePath: CHROMIUM, args: ["--no-sandbox"] });
   page = await browser.newPage({ viewport: { width: 1_280, height: 800 } });
-  page.on("console", (message) => message.type() === "error" && complaints.push(message.text()));
-  page.on("pageerror", (error) => complaints.push(String(error)));
+  page.on("console", (message) => message.type() === "error" && browserErrors.push(message.text()));
+  page.on("pageerror", (error) => browserErrors.push(String(error)));
   page.on("request", (request) => hosts.add(new URL(request.url()).host));
 }, 180_000);
 afterAll(async () => {
@@ -137,5 +137,5 @@ test("web UI: fits the width of a phone in dark mode", async () => {
 
 test("web UI: the browser logged no errors during these tests", () => {
   // Connection errors are expected, because an earlier test stopped the sidecar.
-  expect(complaints.filter((text) => !/ERR_(CONNECTION|INCOMPLETE|SOCKET|EMPTY)_/.test(text))).toEqual([]);
+  expect(browserErrors.filter((text) => !/ERR_(CONNECTION|INCOMPLETE|SOCKET|EMPTY)_/.test(text))).toEqual([]);
 });

@@ -49,7 +49,7 @@ function file(content: object): string {
   writeFileSync(path, JSON.stringify(content));
   return path;
 }
-const near = () =>
+const latencyPolicyFile = () =>
   file({
     version: 2,
     name: "near",
@@ -60,7 +60,7 @@ const near = () =>
 const run = (...args: string[]) => runCli(args, { IBRL_GRPC_ADDR: address });
 
 test("policy check: describes a valid file, only warns about unknown fields in version 1, and exits with 2 for an invalid file", async () => {
-  expect(await run("policy", "check", near())).toMatchObject({
+  expect(await run("policy", "check", latencyPolicyFile())).toMatchObject({
     code: 0,
     stderr: "",
     stdout: expect.stringMatching(/^near: version 2, enforce, sha256 [0-9a-f]{64}\n$/) as string,
@@ -83,7 +83,7 @@ test("policy check: describes a valid file, only warns about unknown fields in v
 });
 
 test("policy rank: prints the ranking with its score terms, and every rule that an excluded node breaks", async () => {
-  const { stdout, stderr, code } = await run("policy", "rank", near());
+  const { stdout, stderr, code } = await run("policy", "rank", latencyPolicyFile());
   expect({ stderr, code }).toEqual({ stderr: "", code: 0 });
   expect(stdout).toContain("Policy near (enforce): 1 eligible, 0 violating, 2 excluded");
   expect(stdout).toMatch(/1 {2}node-1 {2}eligible +0\.515 {2}latency 97 ms \(0\.52\)/);
@@ -91,7 +91,9 @@ test("policy rank: prints the ranking with its score terms, and every rule that 
   expect(stdout).toMatch(
     /- {2}node-3 {2}excluded +- {2}verified_only: no-sidecar; max_latency_ms: unknown \(at most 100 ms\)/,
   );
-  const json = JSON.parse((await run("policy", "rank", near(), "--json")).stdout) as { nodes: { node: string }[] };
+  const json = JSON.parse((await run("policy", "rank", latencyPolicyFile(), "--json")).stdout) as {
+    nodes: { node: string }[];
+  };
   expect(json.nodes[0]).toMatchObject({
     node: "node-1",
     place: 1,
@@ -115,7 +117,7 @@ test("policy rank and cluster why-not: accept a WebAssembly module, also as the 
   expect(stdout).toContain("Policy low-latency (enforce): 0 eligible, 0 violating, 3 excluded");
   expect(stdout).toMatch(/- {2}node-2 {2}excluded +- {2}module: latency 120000 us > 50000 us/);
   expect(stdout).toMatch(/- {2}node-3 {2}excluded +- {2}verified_only: no-sidecar; module: not verified/);
-  expect((await run("policy", "rank", near(), "--cluster-policy", lowLatency)).stdout).toContain(
+  expect((await run("policy", "rank", latencyPolicyFile(), "--cluster-policy", lowLatency)).stdout).toContain(
     "(enforce): 0 eligible, 0 violating, 3 excluded",
   );
   const whyNot = await run("cluster", "why-not", "node-1", "--policy", lowLatency);
@@ -127,21 +129,21 @@ test("policy rank and cluster why-not: accept a WebAssembly module, also as the 
 });
 
 test("cluster why-not: prints the broken rule, and the value at which the node would be first", async () => {
-  const { stdout, code } = await run("cluster", "why-not", "node-2", "--policy", near());
+  const { stdout, code } = await run("cluster", "why-not", "node-2", "--policy", latencyPolicyFile());
   expect(code).toBe(0);
   expect(stdout).toMatch(/^node-2 is excluded\. node-1 is first\.\n {2}latency is 120 ms, at most 100 ms is allowed\n/);
   // Scores within 0.02 of each other are a tie, which node-1 wins over node-2.
   expect(stdout).toContain("latency is 120 ms; at 93 ms or less it would be first.");
-  expect((await run("cluster", "why-not", "node-9", "--policy", near())).code).toBe(2);
+  expect((await run("cluster", "why-not", "node-9", "--policy", latencyPolicyFile())).code).toBe(2);
 });
 
 test("policy check: reads standard input, and continues after a file that is too large", async () => {
   const piped = spawn(process.execPath, [join(builtProject(), "bin/run.js"), "policy", "check", "-"]);
-  piped.stdin.end(readFileSync(near()));
+  piped.stdin.end(readFileSync(latencyPolicyFile()));
   expect(await finished(piped)).toMatchObject({ code: 0, stdout: expect.stringMatching(/^near: version 2/) as string });
   const large = join(folder, "large.json");
   writeFileSync(large, " ".repeat(5_000_000));
-  expect(await run("policy", "check", large, near())).toEqual({
+  expect(await run("policy", "check", large, latencyPolicyFile())).toEqual({
     code: 2,
     stdout: expect.stringContaining("policy.json: near: version 2") as string,
     stderr: expect.stringContaining("The limit is 64 KiB for JSON, and 4 MiB") as string,

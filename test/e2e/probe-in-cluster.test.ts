@@ -27,7 +27,7 @@ import { missing, testUnless } from "../harness/needs.js";
 import { type Namespace, NamespaceNetwork, whyNoNamespaces } from "../harness/netns.js";
 
 /** The timeout exceeds the scheduling delays of a busy machine, so a probe that times out is really lost. */
-const PATIENT = ["-W", "10s", "-i", "100ms"];
+const LONG_TIMEOUT_FLAGS = ["-W", "10s", "-i", "100ms"];
 let folder: RunFolder;
 let network: NamespaceNetwork;
 let cluster: LocalCluster;
@@ -56,7 +56,7 @@ beforeAll(async () => {
   await eventually(
     async () => {
       for (const { name } of cluster.nodes.slice(1))
-        if ((await probe(name, "-c", "1", ...PATIENT)).code !== 0) return false;
+        if ((await probe(name, "-c", "1", ...LONG_TIMEOUT_FLAGS)).code !== 0) return false;
       return true;
     },
     { timeoutMs: 120_000 },
@@ -112,14 +112,14 @@ test("probe: reaches a healthy node by name or address, with or without a port",
     `${address}:${port}`,
     `${name}:${port}`,
   ]) {
-    const { code, stdout, stderr } = await probe(host, "-c", "3", ...PATIENT);
+    const { code, stdout, stderr } = await probe(host, "-c", "3", ...LONG_TIMEOUT_FLAGS);
     expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
     expect(stdout).toContain(
       `PROBE ${name} (${address}) port ${port} (UDP, STAMP, authenticated), 112 bytes, sent by the sidecar at ${node(0).address}:`,
     );
     expect(stdout).toContain("probes  3 sent, 3 received, 0.00% lost");
   }
-  const found = await summary(name, "-c", "20", ...PATIENT);
+  const found = await summary(name, "-c", "20", ...LONG_TIMEOUT_FLAGS);
   expect(found).toMatchObject({
     code: 0,
     answered: true,
@@ -212,7 +212,7 @@ test("probe: exits with 1 for a name that is neither a node nor resolvable", asy
 });
 
 test("probe: the sidecar serves one command at a time, and refuses more than 300 probes", async () => {
-  const first = startProbe([node(1).name, "-c", "300", ...PATIENT]);
+  const first = startProbe([node(1).name, "-c", "300", ...LONG_TIMEOUT_FLAGS]);
   // The first line of output shows that the sidecar has accepted this request, so the second cannot overtake it.
   await once(first.stdout, "readable");
   const second = await probe(node(2).name, "-c", "1", "-W", "100ms");
@@ -220,7 +220,7 @@ test("probe: the sidecar serves one command at a time, and refuses more than 300
   expect(second.code).toBe(1);
   expect(flat(second.stdout)).toContain("sends probes for another user now");
   expect(await finished(first)).toMatchObject({ code: 0, stdout: expect.stringContaining(`PROBE ${node(1).name} `) });
-  await eventually(async () => (await probe(node(2).name, "-c", "1", ...PATIENT)).code === 0);
+  await eventually(async () => (await probe(node(2).name, "-c", "1", ...LONG_TIMEOUT_FLAGS)).code === 0);
   expect(await probe(node(1).name, "-c", "301")).toMatchObject({ code: 2, stderr: expect.stringContaining("-c 300") });
 });
 

@@ -44,7 +44,10 @@ function start(args: readonly string[] = [], env: Readonly<Record<string, string
 }
 
 /** Starts a sidecar that must exit by itself, and asserts that it prints no stack trace and nothing to stdout. */
-async function refused(args: readonly string[] = [], env: Readonly<Record<string, string>> = {}): Promise<Finished> {
+async function runUntilRefused(
+  args: readonly string[] = [],
+  env: Readonly<Record<string, string>> = {},
+): Promise<Finished> {
   const result = await finished(start(args, env));
   expect(result.stdout).toBe("");
   expect(result.stderr).not.toMatch(/^\s+at .*[:(]\d+|node:internal|\.js:\d+/m);
@@ -98,7 +101,7 @@ describe("sidecar with an invalid setting", () => {
   ])(
     "exits with 2 and names the setting for the flags %j and the environment %j",
     async (args, env, setting, range) => {
-      const { code, stderr } = await refused(args, env);
+      const { code, stderr } = await runUntilRefused(args, env);
       expect({ code, stderr }).toEqual({ code: 2, stderr: expect.stringContaining(setting) });
       expect(stderr).toContain(range);
     },
@@ -107,7 +110,7 @@ describe("sidecar with an invalid setting", () => {
   test("names the config file that has an unknown key, and suggests the right key", async () => {
     const config = join(folder, "config.json");
     writeFileSync(config, JSON.stringify({ beaconPrice: "0.02" }));
-    const { code, stderr } = await refused([`--config=${config}`]);
+    const { code, stderr } = await runUntilRefused([`--config=${config}`]);
     expect({ code, stderr }).toEqual({
       code: 2,
       stderr: expect.stringContaining(`"beaconPrice" in ${config}: unknown setting. Did you mean "beacon-price"?`),
@@ -115,7 +118,7 @@ describe("sidecar with an invalid setting", () => {
   });
 
   test("exits before it creates the state directory", async () => {
-    await refused(["--beacon-price=free"]);
+    await runUntilRefused(["--beacon-price=free"]);
     expect(() => statSync(stateDir)).toThrow("ENOENT");
   });
 });
@@ -123,7 +126,7 @@ describe("sidecar with an invalid setting", () => {
 test.each(["CONSUL_NAMESPACE", "CONSUL_PARTITION"])(
   "sidecar: refuses %s as a Consul Enterprise feature",
   async (variable) => {
-    const { code, stderr } = await refused([], { [variable]: "team-a" });
+    const { code, stderr } = await runUntilRefused([], { [variable]: "team-a" });
     expect(code).not.toBe(0);
     expect(stderr).toContain(variable);
     expect(stderr).toContain("Consul Enterprise");
@@ -138,7 +141,7 @@ describe("sidecar with an address that it cannot bind", () => {
       holder.listen(0, "127.0.0.1");
       await once(holder, "listening");
       const address = `127.0.0.1:${String((holder.address() as AddressInfo).port)}`;
-      const { code, stderr } = await refused([`--${server}-bind-addr=${address}`]);
+      const { code, stderr } = await runUntilRefused([`--${server}-bind-addr=${address}`]);
       holder.close();
       expect(code).toBe(1);
       expect(stderr).toContain(
@@ -150,7 +153,7 @@ describe("sidecar with an address that it cannot bind", () => {
   test.each(["0.0.0.0:8000", "[::]:8000", "192.0.2.1:8000"])(
     "exits with 1 for %s without --insecure-bind",
     async (address) => {
-      const { code, stderr } = await refused([`--grpc-bind-addr=${address}`]);
+      const { code, stderr } = await runUntilRefused([`--grpc-bind-addr=${address}`]);
       expect(code).toBe(1);
       expect(stderr).toContain(`--grpc-bind-addr ${address} is not a loopback address`);
       expect(stderr).toContain("--insecure-bind");
@@ -196,22 +199,22 @@ describe("sidecar with an unusable state file", () => {
     key = join(stateDir, "identity.pem");
   }, 60_000);
 
-  async function refusedFor(...texts: string[]): Promise<void> {
-    const { code, stderr } = await refused();
+  async function expectRefusal(...texts: string[]): Promise<void> {
+    const { code, stderr } = await runUntilRefused();
     expect(code).toBe(1);
     for (const text of [key, ...texts]) expect(stderr).toContain(text);
   }
 
   test("refuses a truncated key file, and leaves it unchanged", async () => {
     truncateSync(key, 40);
-    await refusedFor("is not an ed25519 private key", "Restore it from a backup", "pin-conflict");
+    await expectRefusal("is not an ed25519 private key", "Restore it from a backup", "pin-conflict");
     expect(statSync(key).size).toBe(40);
   });
 
   test("refuses a key file that others can read, and starts after the suggested chmod", async () => {
     const before = readFileSync(key, "utf8");
     chmodSync(key, 0o644);
-    await refusedFor("has mode 0644", `chmod 600 ${key}`);
+    await expectRefusal("has mode 0644", `chmod 600 ${key}`);
     expect(statSync(key).mode & 0o777).toBe(0o644);
     expect(readFileSync(key, "utf8")).toBe(before);
     chmodSync(key, 0o600); // This is the fix that the error suggested.
@@ -221,19 +224,19 @@ describe("sidecar with an unusable state file", () => {
   test("refuses a key file that is a symbolic link", async () => {
     renameSync(key, join(folder, "elsewhere.pem"));
     symlinkSync(join(folder, "elsewhere.pem"), key);
-    await refusedFor("is a symbolic link", "Replace it with the file itself");
+    await expectRefusal("is a symbolic link", "Replace it with the file itself");
   });
 
   test("refuses a key file that is a directory", async () => {
     rmSync(key);
     mkdirSync(key);
-    await refusedFor("is not a regular file", "Move it away");
+    await expectRefusal("is not a regular file", "Move it away");
   });
 
   test("refuses a corrupt pin file instead of forgetting the pins", async () => {
     const pins = join(stateDir, "pins.json");
     writeFileSync(pins, "{", { mode: 0o600 });
-    const { code, stderr } = await refused();
+    const { code, stderr } = await runUntilRefused();
     expect(code).toBe(1);
     expect(stderr).toContain(`${pins}: is not a pin file. Restore it from a backup`);
   });
@@ -242,7 +245,7 @@ describe("sidecar with an unusable state file", () => {
 test("sidecar --log-format=text: reports an unusable key file in at most two lines", async () => {
   await runOnce();
   chmodSync(join(stateDir, "identity.pem"), 0o640);
-  const { code, stderr } = await refused(["--log-format=text"]);
+  const { code, stderr } = await runUntilRefused(["--log-format=text"]);
   expect(code).toBe(1);
   // The log prints one line, and the command another.
   expect(stderr.trimEnd().split("\n").length).toBeLessThanOrEqual(2);

@@ -24,7 +24,7 @@ export interface AlertCase {
 }
 
 const ALWAYS = "1x200";
-const STOPS = "1x4 stale";
+const STOPS_EARLY = "1x4 stale";
 const CRITICAL = { severity: "critical" };
 const HOSTS = ["a", "b", "c", "d"];
 
@@ -32,10 +32,10 @@ const selector = (name: string, labels: Labels): string =>
   `${name}{${Object.entries(labels)
     .map(([label, value]) => `${label}="${value}"`)
     .join()}}`;
-const of = (instance: string, labels: Labels = {}): Labels => ({ job: "ibrl", instance, ...labels });
-const up = (instance: string, values = ALWAYS): Series => ({ series: selector("up", of(instance)), values });
+const sidecarLabels = (instance: string, labels: Labels = {}): Labels => ({ job: "ibrl", instance, ...labels });
+const up = (instance: string, values = ALWAYS): Series => ({ series: selector("up", sidecarLabels(instance)), values });
 const metric = (name: string, instance: string, labels: Labels = {}, values = ALWAYS): Series => ({
-  series: selector(`hypercore_ibrl_${name}`, of(instance, labels)),
+  series: selector(`hypercore_ibrl_${name}`, sidecarLabels(instance, labels)),
   values,
 });
 /** Returns the series of sidecars that are up and report a measured latency. */
@@ -86,7 +86,11 @@ export const ALERT_CASES: AlertCase[] = [
     fires: [
       ["IbrlBadHost", { node: "c" }, "The network of c is bad: large-packets"],
       ["IbrlBadHost", { node: "d" }, "The network of d is bad: probe-port"],
-      ["IbrlSlowLink", of("a", { peer: "b", fault: "slow" }), "The link between a and b is much slower than usual"],
+      [
+        "IbrlSlowLink",
+        sidecarLabels("a", { peer: "b", fault: "slow" }),
+        "The link between a and b is much slower than usual",
+      ],
     ],
   },
   {
@@ -94,7 +98,7 @@ export const ALERT_CASES: AlertCase[] = [
     input: [
       ...running(...HOSTS),
       finding("a", "a", "host", "host-stalled", "degraded"),
-      finding("b", "b", "host", "loss", "bad", STOPS),
+      finding("b", "b", "host", "loss", "bad", STOPS_EARLY),
     ],
     fires: [],
   },
@@ -116,7 +120,7 @@ export const ALERT_CASES: AlertCase[] = [
       up("d", "1x4 0x200"),
       ...["a", "b", "c"].map((by) => link(by, "d", "no-answer", "0x4 1 stale")),
     ],
-    fires: [["IbrlSidecarDown", of("d"), "The sidecar on d does not answer"]],
+    fires: [["IbrlSidecarDown", sidecarLabels("d"), "The sidecar on d does not answer"]],
   },
   {
     title: "each kind of bad link fires its own alert",
@@ -128,8 +132,8 @@ export const ALERT_CASES: AlertCase[] = [
       ...["a", "c", "d"].flatMap((by) => ["c", "d"].map((node) => finding(by, node, "link", "some-paths"))),
     ],
     fires: [
-      ["IbrlBadLink", of("a", { peer: "b", fault: "loss" }), "a loses packets on its link with b"],
-      ["IbrlSilentLink", of("b", { peer: "c", fault: "no-answer" }), "c does not answer b"],
+      ["IbrlBadLink", sidecarLabels("a", { peer: "b", fault: "loss" }), "a loses packets on its link with b"],
+      ["IbrlSilentLink", sidecarLabels("b", { peer: "c", fault: "no-answer" }), "c does not answer b"],
       ["IbrlFaultyLink", { node: "c", kind: "some-paths" }, "A link of c is bad (some-paths)"],
       ["IbrlFaultyLink", { node: "d", kind: "some-paths" }, "A link of d is bad (some-paths)"],
     ],
@@ -172,21 +176,21 @@ export const ALERT_CASES: AlertCase[] = [
       link("a", "c", "loss", "0x200"),
       ...["a", "b"].map((by) => metric("link_loss_ratio", by, { peer: "c", direction: "to" }, "0.5x200")),
     ],
-    fires: [["IbrlBadLink", of("b", { peer: "c", direction: "to" }), "b loses packets on its link with c"]],
+    fires: [["IbrlBadLink", sidecarLabels("b", { peer: "c", direction: "to" }), "b loses packets on its link with c"]],
   },
   {
     title: "a sidecar that left Consul fires, unless it has returned",
     input: [
       ...running("a"),
-      up("b", STOPS),
-      up("c", `${STOPS} _x5 1x200`),
+      up("b", STOPS_EARLY),
+      up("c", `${STOPS_EARLY} _x5 1x200`),
       metric("latency_seconds", "c", { source: "measured" }),
     ],
-    fires: [["IbrlSidecarDown", of("b"), "The sidecar on b does not answer"]],
+    fires: [["IbrlSidecarDown", sidecarLabels("b"), "The sidecar on b does not answer"]],
   },
   {
     title: "if all sidecars have left, one alert still fires after the first hour",
-    input: [up("a", STOPS), up("b", STOPS)],
+    input: [up("a", STOPS_EARLY), up("b", STOPS_EARLY)],
     at: "90m",
     fires: [["IbrlNoSidecars", { job: "ibrl" }, "Prometheus finds no sidecar"]],
   },
@@ -199,9 +203,13 @@ export const ALERT_CASES: AlertCase[] = [
       metric("consul_up", "c", {}, "0x200"),
     ],
     fires: [
-      ["IbrlPacketLoss", of("a"), "a loses 5% of its probes"],
-      ["IbrlNotMeasured", of("b"), "The latency of b is not measured"],
-      ["IbrlConsulDown", of("c"), "The sidecar on c hears nothing new from Consul: `hypercore cluster list` says why"],
+      ["IbrlPacketLoss", sidecarLabels("a"), "a loses 5% of its probes"],
+      ["IbrlNotMeasured", sidecarLabels("b"), "The latency of b is not measured"],
+      [
+        "IbrlConsulDown",
+        sidecarLabels("c"),
+        "The sidecar on c hears nothing new from Consul: `hypercore cluster list` says why",
+      ],
     ],
   },
   {

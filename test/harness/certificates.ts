@@ -13,7 +13,7 @@ export interface Certificate {
 export class TestCa {
   readonly caFile: string;
   readonly #keyFile: string;
-  #made = 0;
+  #issuedCount = 0;
 
   constructor(
     private readonly folder: string,
@@ -46,7 +46,7 @@ export class TestCa {
 
   /** Issues a certificate for subject alternative names such as DNS:node-1.example, IP:127.0.0.1 or URI:spiffe://…. */
   issue(...names: string[]): Certificate {
-    const path = join(this.folder, `${this.name}-${String((this.#made += 1))}`);
+    const path = join(this.folder, `${this.name}-${String((this.#issuedCount += 1))}`);
     const [certFile, keyFile, request, extensions] = [`${path}.pem`, `${path}-key.pem`, `${path}.csr`, `${path}.ext`];
     writeFileSync(extensions, `subjectAltName=${names.join(",")}\nextendedKeyUsage=serverAuth,clientAuth\n`);
     openssl(

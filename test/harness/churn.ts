@@ -13,7 +13,7 @@ import type { Namespace } from "./netns.js";
 
 const KINDS = ["dies", "is cut off", "stands still", "restarts its sidecar", "restarts Nomad", "is full"] as const;
 
-export interface Trouble {
+export interface Disruption {
   kind: (typeof KINDS)[number];
   /** The node runs undisturbed for this long before the disruption begins. */
   restMs: number;
@@ -21,23 +21,23 @@ export interface Trouble {
 }
 
 const REST_MS = { from: 1_000, to: 10_000 };
-const TROUBLE_MS = { from: 3_000, to: 40_000 };
+const DISRUPTION_MS = { from: 3_000, to: 40_000 };
 /**
  * Pauses are limited because nothing stops an exclusive allocation if Nomad's agent is paused for longer
  * (docs/explain/failover.md).
  */
-const STILL_MS = 8_000;
+const MAX_PAUSE_MS = 8_000;
 
 /** Returns a sequence of disruptions for one node that lasts at most `lengthMs`. */
-export function troublesOf(seed: number, node: number, lengthMs: number): Trouble[] {
+export function troublesOf(seed: number, node: number, lengthMs: number): Disruption[] {
   const random = seededRandom(seed * 31 + node);
   const between = ({ from, to }: { from: number; to: number }) => Math.round(from * (to / from) ** random());
-  const troubles: Trouble[] = [];
+  const troubles: Disruption[] = [];
   for (let atMs = 0; ;) {
     const kind = KINDS[Math.floor(random() * KINDS.length)] ?? "dies";
     const [restMs, forMs] = [
       between(REST_MS),
-      Math.min(between(TROUBLE_MS), kind === "stands still" ? STILL_MS : Infinity),
+      Math.min(between(DISRUPTION_MS), kind === "stands still" ? MAX_PAUSE_MS : Infinity),
     ];
     atMs += restMs + forMs;
     if (atMs > lengthMs) return troubles;
@@ -57,16 +57,16 @@ export interface ChurnedNode {
 /** Applies the disruptions in order and leaves the node healthy. `log` is called when each one begins and ends. */
 export async function suffer(
   churned: ChurnedNode,
-  troubles: readonly Trouble[],
-  tell: (text: string) => void,
+  disruptions: readonly Disruption[],
+  log: (text: string) => void,
 ): Promise<void> {
-  for (const { kind, restMs, forMs } of troubles) {
+  for (const { kind, restMs, forMs } of disruptions) {
     await sleep(restMs);
-    tell(`${churned.node.name} ${kind}`);
-    const end = await begin(churned, kind);
+    log(`${churned.node.name} ${kind}`);
+    const end = await startDisruption(churned, kind);
     await sleep(forMs);
     await end();
-    tell(`${churned.node.name} is well`);
+    log(`${churned.node.name} is well`);
   }
 }
 
@@ -75,7 +75,7 @@ export function die({ node, folder }: Pick<ChurnedNode, "node" | "folder">): voi
 }
 
 /** Starts a disruption, and resolves with a function that ends it. */
-async function begin(churned: ChurnedNode, kind: Trouble["kind"]): Promise<() => Promise<void>> {
+async function startDisruption(churned: ChurnedNode, kind: Disruption["kind"]): Promise<() => Promise<void>> {
   const {
     node: { consul, nomad, sidecar },
     namespace,
@@ -102,12 +102,12 @@ async function begin(churned: ChurnedNode, kind: Trouble["kind"]): Promise<() =>
       nomad?.kill(); // Its tasks keep running, and the restarted agent reattaches to them.
       return async () => nomad?.restart();
     case "is full":
-      return fill(churned);
+      return exhaustCpu(churned);
   }
 }
 
 /** Starts an unrelated Nomad job that uses up the node's free CPU. Resolves with a function that removes the job. */
-async function fill({ node: { name }, servers }: ChurnedNode): Promise<() => Promise<void>> {
+async function exhaustCpu({ node: { name }, servers }: ChurnedNode): Promise<() => Promise<void>> {
   const { nomad } = servers;
   if (nomad === null) throw new Error("the cluster has no Nomad");
   const ID = `fills-${name}`;

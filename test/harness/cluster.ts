@@ -94,8 +94,8 @@ export function eventually<T>(
   ).then(
     ({ result }) => result,
     async (error: Error) => {
-      const said = await Promise.all([...witnesses].map((witness) => witness()));
-      throw said.length === 0 ? error : new Error([error.message, ...said].join("\n\n"));
+      const diagnostics = await Promise.all([...witnesses].map((witness) => witness()));
+      throw diagnostics.length === 0 ? error : new Error([error.message, ...diagnostics].join("\n\n"));
     },
   );
 }

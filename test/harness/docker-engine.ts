@@ -45,7 +45,7 @@ export class DockerEngine {
     readonly prefix: readonly string[],
     /** Nomad's Docker driver connects to this "unix:///…" address. */
     readonly endpoint: string,
-    private readonly own: string,
+    private readonly engineDir: string,
     private readonly daemon: ManagedProcess,
     private readonly group: string,
   ) {}
@@ -53,15 +53,15 @@ export class DockerEngine {
   /** Starts dockerd. If `namespace` is null, it runs in the machine's network, without a bridge or firewall rules. */
   static async start(namespace: Namespace | null, folder: RunFolder): Promise<DockerEngine> {
     const name = `docker-${namespace?.address ?? "host"}`;
-    const own = join(folder.path, name);
-    mkdirSync(own, { mode: 0o700 });
+    const engineDir = join(folder.path, name);
+    mkdirSync(engineDir, { mode: 0o700 });
     const group = `${basename(folder.path)}-${name}`;
-    const endpoint = `unix://${join(own, "sock")}`;
-    const prefix = await holdMounts(`mounts-of-${name}`, namespace, folder);
+    const endpoint = `unix://${join(engineDir, "sock")}`;
+    const prefix = await holdMountNamespace(`mounts-of-${name}`, namespace, folder);
     const flags = [
-      `--data-root=${join(own, "data")}`,
-      `--exec-root=${join(own, "exec")}`,
-      `--pidfile=${join(own, "pid")}`,
+      `--data-root=${join(engineDir, "data")}`,
+      `--exec-root=${join(engineDir, "exec")}`,
+      `--pidfile=${join(engineDir, "pid")}`,
       `--host=${endpoint}`,
       `--cgroup-parent=/${group}`,
       ...(namespace === null ? WITHOUT_BRIDGE : []),
@@ -86,12 +86,12 @@ export class DockerEngine {
       command,
       args,
       env: { ...process.env, PATH },
-      cwd: own,
-      logFile: join(own, "log"),
+      cwd: engineDir,
+      logFile: join(engineDir, "log"),
       run: folder,
     });
     await daemon.start();
-    const engine = new DockerEngine(prefix, endpoint, own, daemon, group);
+    const engine = new DockerEngine(prefix, endpoint, engineDir, daemon, group);
     await waitFor(name, async () => (await engine.docker("version")) && true, {
       timeoutMs: 60_000,
       everyMs: 200,
@@ -112,7 +112,7 @@ export class DockerEngine {
 
   /** Creates an image from scratch with these programs and their libraries. `changes` are Dockerfile instructions. */
   async makeImage(image: string, programs: readonly string[], changes: readonly string[]): Promise<void> {
-    const root = join(this.own, "image");
+    const root = join(this.engineDir, "image");
     for (const [from, to] of Object.entries(execChroot(programs))) {
       mkdirSync(dirname(join(root, to)), { recursive: true });
       cpSync(from, join(root, to), { recursive: true, dereference: true });
@@ -130,7 +130,7 @@ export class DockerEngine {
   }
 }
 
-async function holdMounts(name: string, namespace: Namespace | null, folder: RunFolder): Promise<string[]> {
+async function holdMountNamespace(name: string, namespace: Namespace | null, folder: RunFolder): Promise<string[]> {
   const [command = "", ...args]: readonly string[] = [
     ...(namespace?.prefix ?? []),
     "unshare",

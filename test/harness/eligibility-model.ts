@@ -85,7 +85,7 @@ export class EligibilityModel {
 
   /** Adds a job with one task group and a healthy allocation on each of the given nodes. */
   addJob(id: string, on: readonly number[], options: Partial<ModelJob> = {}): ModelJob {
-    const allocations = on.map((n, i) => copyOf(`${id}-${i}`, n));
+    const allocations = on.map((n, i) => allocationOn(`${id}-${i}`, n));
     const job = { hasMeta: true, hasRoom: true, count: on.length, allocations, ...options };
     this.jobs.set(id, job);
     return job;
@@ -156,13 +156,13 @@ export class EligibilityModel {
             const stopped = allocations.find((allocation) => allocation.id === id);
             if (stopped === undefined) continue;
             Object.assign(stopped, { isLive: false, isHealthy: false });
-            allocations.push({ ...copyOf(`${id}-next`, 1), isHealthy: false });
+            allocations.push({ ...allocationOn(`${id}-next`, 1), isHealthy: false });
           }
         }),
     };
   }
 }
 
-function copyOf(id: string, host: number): GroupAllocation {
+function allocationOn(id: string, host: number): GroupAllocation {
   return { id, clientId: `client-${host}`, group: "web", isLive: true, isHealthy: true };
 }

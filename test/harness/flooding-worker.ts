@@ -21,7 +21,7 @@ export interface FloodResult {
 }
 
 /** The worker sends this many packets before it yields to the event loop to read replies. */
-const BATCH = 64;
+const PACKETS_PER_BATCH = 64;
 
 const { from, to, packets, mostPackets, mostMs } = workerData as Flood;
 const socket = createSocket({ type: "udp4", lookup: (host, _options, done) => done(null, host, 4) });
@@ -31,7 +31,7 @@ let [offered, sent, answers] = [0, 0, 0];
 socket.on("message", () => (answers += 1));
 const endMs = performance.now() + mostMs;
 while (offered < mostPackets && performance.now() < endMs) {
-  const batch = Array.from({ length: Math.min(BATCH, mostPackets - offered) }, () => {
+  const batch = Array.from({ length: Math.min(PACKETS_PER_BATCH, mostPackets - offered) }, () => {
     const packet = packets[offered++ % packets.length] as Uint8Array;
     return new Promise<void>((resolve) => {
       socket.send(packet, to.port, to.address, (error) => {

@@ -31,7 +31,7 @@ const richState = state({
   probe: { address: "192.0.2.17", port: 8862, publicKey: "ab".repeat(32) },
 });
 /** The list is capped because a broken decoder would produce millions of findings. */
-const MOST_FINDINGS = 100;
+const MAX_FINDINGS = 100;
 
 /**
  * Feeds `count` mutated inputs round-robin to the decoders for an envelope, a beacon, a state, a state with batches,
@@ -59,10 +59,10 @@ export function fuzzDecoders(count: number, seed: number): FuzzResult {
     const bytes = mutated(payloads[i % payloads.length] as Uint8Array, payloads, integer);
     try {
       const decoded = (decoders[i % decoders.length] as (bytes: Uint8Array) => unknown)(bytes);
-      note(result, typeof decoded === "string" ? decoded : "decoded");
+      countOutcome(result, typeof decoded === "string" ? decoded : "decoded");
     } catch (error) {
-      if (error instanceof RecordError) note(result, "RecordError");
-      else find(result, `decoder ${String(i % decoders.length)} threw ${String(error)} on ${hex(bytes)}`);
+      if (error instanceof RecordError) countOutcome(result, "RecordError");
+      else addFinding(result, `decoder ${String(i % decoders.length)} threw ${String(error)} on ${hex(bytes)}`);
     }
   }
   return result;
@@ -82,22 +82,22 @@ export function fuzzOpen(count: number, seed: number): FuzzResult {
     try {
       opened = verifyRecord(purposes[i % 2] as Purpose<RecordHeader>, bytes, at);
     } catch (error) {
-      find(result, `open threw ${String(error)} on ${hex(bytes)}`);
+      addFinding(result, `open threw ${String(error)} on ${hex(bytes)}`);
       continue;
     }
-    note(result, opened.ok ? "opened" : opened.reason);
+    countOutcome(result, opened.ok ? "opened" : opened.reason);
     if (opened.ok && Buffer.compare(bytes, original) !== 0)
-      find(result, `a record that was never sealed opened: ${hex(bytes)}`);
+      addFinding(result, `a record that was never sealed opened: ${hex(bytes)}`);
   }
   return result;
 }
 
-function note({ outcomes }: FuzzResult, outcome: string): void {
+function countOutcome({ outcomes }: FuzzResult, outcome: string): void {
   outcomes[outcome] = (outcomes[outcome] ?? 0) + 1;
 }
 
-function find({ findings }: FuzzResult, finding: string): void {
-  if (findings.length < MOST_FINDINGS) findings.push(finding);
+function addFinding({ findings }: FuzzResult, finding: string): void {
+  if (findings.length < MAX_FINDINGS) findings.push(finding);
 }
 
 function hex(bytes: Uint8Array): string {

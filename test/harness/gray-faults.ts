@@ -29,7 +29,7 @@ interface Site {
 }
 
 /** Faults are injected at this node, or on one of its links. */
-const HOST = 3;
+const FAULTY_HOST = 3;
 const WARM_UP_S = 180;
 
 /**
@@ -79,86 +79,86 @@ const starved =
     };
   };
 
-const row = (
+const defineFault = (
   name: string,
   [kind, scope, level, withinS]: [Expected["kind"], Expected["scope"], Expected["level"], number],
   make: GrayFault["make"],
 ): GrayFault => ({ name, kind, scope, level, withinS, make });
 
 export const GRAY_FAULTS: readonly GrayFault[] = [
-  row("a host is silent", ["no-answer", "host", "bad", 30], lossy(100)),
-  row("a link is silent", ["no-answer", "link", "bad", 30], lossy(100)),
-  row("a host loses 10 %", ["loss", "host", "bad", 30], lossy(10)),
-  row("a link loses 10 %", ["loss", "link", "bad", 30], lossy(10)),
-  row("a host takes 30 ms more", ["slow", "host", "bad", 30], delayed(30)),
-  row("a link takes 30 ms more", ["slow", "link", "bad", 30], delayed(30)),
-  row("a host loses 1 %", ["loss", "host", "bad", 90], lossy(1)),
-  row("a host loses 0.5 %", ["loss", "host", "degraded", 180], lossy(0.5)),
-  row("a host loses 0.1 %", ["loss", "host", "degraded", 900], lossy(0.1)),
-  row("a link is dead for 8 s every 150 s", ["flapping", "link", "bad", 30], flapping(8, 150)),
-  row("a link is dead for 8 s every 10 min", ["flapping", "link", "bad", 30], flapping(8, 600)),
-  row("a host's 0.3 ms become 4 ms", ["slow", "host", "degraded", 90], delayed(3.7)),
-  row(
+  defineFault("a host is silent", ["no-answer", "host", "bad", 30], lossy(100)),
+  defineFault("a link is silent", ["no-answer", "link", "bad", 30], lossy(100)),
+  defineFault("a host loses 10 %", ["loss", "host", "bad", 30], lossy(10)),
+  defineFault("a link loses 10 %", ["loss", "link", "bad", 30], lossy(10)),
+  defineFault("a host takes 30 ms more", ["slow", "host", "bad", 30], delayed(30)),
+  defineFault("a link takes 30 ms more", ["slow", "link", "bad", 30], delayed(30)),
+  defineFault("a host loses 1 %", ["loss", "host", "bad", 90], lossy(1)),
+  defineFault("a host loses 0.5 %", ["loss", "host", "degraded", 180], lossy(0.5)),
+  defineFault("a host loses 0.1 %", ["loss", "host", "degraded", 900], lossy(0.1)),
+  defineFault("a link is dead for 8 s every 150 s", ["flapping", "link", "bad", 30], flapping(8, 150)),
+  defineFault("a link is dead for 8 s every 10 min", ["flapping", "link", "bad", 30], flapping(8, 600)),
+  defineFault("a host's 0.3 ms become 4 ms", ["slow", "host", "degraded", 90], delayed(3.7)),
+  defineFault(
     "one reply in five of a host is 100 ms late",
     ["late-tail", "host", "degraded", 120],
     impaired((_, { random }) => (random() < 0.2 ? 100 : 0)),
   ),
-  row(
+  defineFault(
     "a host drops packets above 1,400 bytes",
     ["large-packets", "host", "bad", 180],
     dropped(({ bytes }) => bytes > 1_400),
   ),
-  row("one of a host's 8 paths is dead", ["some-paths", "host", "bad", 180], onePath(8, 100)),
-  row("one of a host's 8 paths loses 20 %", ["some-paths", "host", "degraded", 600], onePath(8, 20)),
-  row(
+  defineFault("one of a host's 8 paths is dead", ["some-paths", "host", "bad", 180], onePath(8, 100)),
+  defineFault("one of a host's 8 paths loses 20 %", ["some-paths", "host", "degraded", 600], onePath(8, 20)),
+  defineFault(
     "a host takes no new flows",
     ["new-flows", "host", "bad", 180],
-    dropped(({ isNewFlow, to }) => isNewFlow && to === HOST),
+    dropped(({ isNewFlow, to }) => isNewFlow && to === FAULTY_HOST),
   ),
-  row(
+  defineFault(
     "a link drops TCP",
     ["tcp", "link", "bad", 180],
     dropped(({ protocol }) => protocol === "tcp"),
   ),
-  row(
+  defineFault(
     "a host's gossip port is blocked",
     ["consul-port", "host", "bad", 60],
     dropped(({ protocol }) => protocol !== "probe"),
   ),
-  row("the line between two halves loses 15 %", ["loss", "boundary", "bad", 60], lossy(15)),
-  row("the whole switch loses 15 %", ["loss", "cluster", "bad", 75], lossy(15)),
+  defineFault("the line between two halves loses 15 %", ["loss", "boundary", "bad", 60], lossy(15)),
+  defineFault("the whole switch loses 15 %", ["loss", "cluster", "bad", 75], lossy(15)),
   {
-    ...row(
+    ...defineFault(
       "the probe port is closed everywhere",
       ["probe-port", "cluster", "bad", 60],
       dropped(({ protocol }) => protocol === "probe"),
     ),
     isFromStart: true,
   },
-  row("a host freezes for 20 s", ["host-stalled", "host", "degraded", 60], frozen(20)),
-  row("a sidecar gets 40 % of each 100 ms", ["host-stalled", "host", "degraded", 60], starved(0.4)),
+  defineFault("a host freezes for 20 s", ["host-stalled", "host", "degraded", 60], frozen(20)),
+  defineFault("a sidecar gets 40 % of each 100 ms", ["host-stalled", "host", "degraded", 60], starved(0.4)),
 ];
 
 /** These faults have the same kinds as GRAY_FAULTS, but other magnitudes and locations. */
 export const OTHER_FAULTS: readonly GrayFault[] = [
-  row("a link loses 2 %", ["loss", "link", "bad", 120], lossy(2)),
-  row("a host loses 40 %", ["loss", "host", "bad", 30], lossy(40)),
-  row("a host is dead for 5 s every minute", ["flapping", "host", "bad", 30], flapping(5, 60)),
-  row("a link's 0.3 ms become 6 ms", ["slow", "link", "degraded", 90], delayed(5.7)),
-  row("the line between two halves takes 20 ms more", ["slow", "boundary", "bad", 90], delayed(20)),
-  row(
+  defineFault("a link loses 2 %", ["loss", "link", "bad", 120], lossy(2)),
+  defineFault("a host loses 40 %", ["loss", "host", "bad", 30], lossy(40)),
+  defineFault("a host is dead for 5 s every minute", ["flapping", "host", "bad", 30], flapping(5, 60)),
+  defineFault("a link's 0.3 ms become 6 ms", ["slow", "link", "degraded", 90], delayed(5.7)),
+  defineFault("the line between two halves takes 20 ms more", ["slow", "boundary", "bad", 90], delayed(20)),
+  defineFault(
     "the line between two halves drops packets above 1,280 bytes",
     ["large-packets", "boundary", "bad", 180],
     dropped(({ bytes }) => bytes > 1_280),
   ),
-  row("one of a link's 4 paths is dead", ["some-paths", "link", "bad", 180], onePath(4, 100)),
-  row("one of the whole switch's 2 paths is dead", ["some-paths", "cluster", "bad", 180], onePath(2, 100)),
-  row(
+  defineFault("one of a link's 4 paths is dead", ["some-paths", "link", "bad", 180], onePath(4, 100)),
+  defineFault("one of the whole switch's 2 paths is dead", ["some-paths", "cluster", "bad", 180], onePath(2, 100)),
+  defineFault(
     "a host's probe port is closed",
     ["probe-port", "host", "bad", 60],
-    dropped(({ protocol, to }) => protocol === "probe" && to === HOST),
+    dropped(({ protocol, to }) => protocol === "probe" && to === FAULTY_HOST),
   ),
-  row("a sidecar gets 25 % of each 100 ms", ["host-stalled", "host", "degraded", 90], starved(0.25)),
+  defineFault("a sidecar gets 25 % of each 100 ms", ["host-stalled", "host", "degraded", 90], starved(0.25)),
 ];
 
 export interface Outcome {
@@ -176,8 +176,8 @@ export interface Outcome {
   network: SimulatedNetwork;
 }
 
-const LOOK_S = 2;
-const STEADY_S = 60;
+const POLL_INTERVAL_S = 2;
+const STEADY_CHECK_S = 60;
 
 /** Injects a fault into a simulated cluster and watches the findings. `prepare` is called before the sidecars start. */
 export async function runGrayFault(
@@ -192,8 +192,8 @@ export async function runGrayFault(
   if (!fault.isFromStart) await network.time.pass((WARM_UP_S + 120 * network.random()) * 1_000);
   await fault.make(network, site);
   const [wrong, blamed] = [new Set<string>(), new Set<string>()];
-  const look = async (): Promise<Finding | undefined> => {
-    await network.time.pass(LOOK_S * 1_000);
+  const poll = async (): Promise<Finding | undefined> => {
+    await network.time.pass(POLL_INTERVAL_S * 1_000);
     const { findings } = network.verdict();
     for (const finding of findings) {
       if (finding.kind !== fault.kind || (finding.scope !== fault.scope && finding.scope !== "link"))
@@ -210,12 +210,12 @@ export async function runGrayFault(
     network,
     ...more,
   });
-  for (let seconds = LOOK_S; seconds <= fault.withinS * (size === 8 ? 1 : 2); seconds += LOOK_S) {
-    const found = await look();
+  for (let seconds = POLL_INTERVAL_S; seconds <= fault.withinS * (size === 8 ? 1 : 2); seconds += POLL_INTERVAL_S) {
+    const found = await poll();
     if (found === undefined) continue;
     let isSteady = true;
-    for (let more = 0; more < STEADY_S; more += LOOK_S)
-      if (((await look())?.sinceMs ?? Infinity) > (found.sinceMs ?? Infinity)) isSteady = false;
+    for (let more = 0; more < STEADY_CHECK_S; more += POLL_INTERVAL_S)
+      if (((await poll())?.sinceMs ?? Infinity) > (found.sinceMs ?? Infinity)) isSteady = false;
     return outcome({ seconds, isSteady });
   }
   return outcome({});
@@ -231,16 +231,16 @@ export function isExpected(
 }
 
 function siteOf(scope: Finding["scope"], network: SimulatedNetwork): { site: Site; nodes?: string[] } {
-  const [peer = 1] = network.host(HOST).peers;
+  const [peer = 1] = network.host(FAULTY_HOST).peers;
   const half = network.hosts.length / 2;
   const at = (crosses: Site["crosses"], ...hosts: number[]) => ({
-    site: { crosses, host: HOST },
+    site: { crosses, host: FAULTY_HOST },
     ...(hosts.length > 0 && { nodes: hosts.map(hostName) }),
   });
   const touches = (host: number, { from, to }: Packet): boolean => from === host || to === host;
   return {
-    host: at((packet) => touches(HOST, packet), HOST),
-    link: at((packet) => touches(HOST, packet) && touches(peer, packet), HOST, peer),
+    host: at((packet) => touches(FAULTY_HOST, packet), FAULTY_HOST),
+    link: at((packet) => touches(FAULTY_HOST, packet) && touches(peer, packet), FAULTY_HOST, peer),
     boundary: at(({ from, to }) => from <= half !== to <= half),
     cluster: at(() => true),
   }[scope];

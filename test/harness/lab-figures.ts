@@ -12,7 +12,7 @@ import { pageOf } from "./lab-outputs.js";
 /** `registerService` registers a Consul service with this name. */
 const SERVICE = "web";
 /** The web UI receives a new state at this interval. */
-const PAGE_MS = 2_000;
+const PAGE_UPDATE_INTERVAL_MS = 2_000;
 
 export interface Figures {
   latencyMs: number | undefined;
@@ -56,7 +56,7 @@ export async function lookAt(host: Host, filter: string): Promise<Look> {
     host.json<{ faults: ListedFault[] }>("cluster", "faults"),
   ]);
   const ended = reading.then(() => true);
-  while (!(await Promise.race([ended, sleep(PAGE_MS, false)]))) pages.push(await pageOf(host));
+  while (!(await Promise.race([ended, sleep(PAGE_UPDATE_INTERVAL_MS, false)]))) pages.push(await pageOf(host));
   const [filtered, { links, verdict }, listing, table, route, { faults }] = await reading;
   const last = await pageOf(host);
   pages.push(last);
@@ -65,7 +65,7 @@ export async function lookAt(host: Host, filter: string): Promise<Look> {
   for (const { kind, nodes } of verdict.findings)
     expect(faults).toContainEqual(expect.objectContaining({ kind, nodes, untilMs: null }));
 
-  const look: Look = {
+  const snapshot: Look = {
     verdict,
     hosts: {},
     links: {},
@@ -76,11 +76,11 @@ export async function lookAt(host: Host, filter: string): Promise<Look> {
     expect(pages.map((page) => hostOnPage(page, node))).toContainEqual(figuresOf(latency?.ms, loss?.ratio));
   for (const { name } of last.nodes) {
     const block = listing.stdout.split("\n\n").find((text) => text.includes(`State:           ${name}: `)) ?? "";
-    const figures = printedIn(
+    const figures = findPrintedFigures(
       block,
       pages.map((page) => hostOnPage(page, name)),
     );
-    look.hosts[name] = { ...figures, state: block.trimEnd().split(`${name}: `).at(-1) ?? "" };
+    snapshot.hosts[name] = { ...figures, state: block.trimEnd().split(`${name}: `).at(-1) ?? "" };
   }
   const pageLinks = pages.map(linksOnPage);
   for (const { a, b, present } of links) {
@@ -88,15 +88,15 @@ export async function lookAt(host: Host, filter: string): Promise<Look> {
     const onPages = pageLinks.flatMap((all) => all.get(pair) ?? []);
     expect(onPages).toContainEqual(figures);
     const row = table.stdout.split("\n").find((line) => line.replace(/ +/, " ").startsWith(`${pair} `)) ?? "";
-    printedIn(row, onPages);
+    findPrintedFigures(row, onPages);
     expect([pair, row.includes("no answer")]).toEqual([pair, present.noAnswer]);
-    look.links[pair] = figures;
+    snapshot.links[pair] = figures;
   }
-  return look;
+  return snapshot;
 }
 
 /** Returns the first candidate whose values all appear in the text. Throws if there is none. */
-function printedIn(text: string, candidates: readonly Figures[]): Figures {
+function findPrintedFigures(text: string, candidates: readonly Figures[]): Figures {
   const found = candidates.find((figures) => textsOf(figures).every((figure) => text.includes(figure)));
   if (text === "" || found === undefined) throw new Error(`the page had ${JSON.stringify(candidates)}, not: ${text}`);
   return found;

@@ -5,7 +5,7 @@ import { sentenceOf } from "../../src/cli/views/nodes/status-line.js";
 import type { Host } from "./lab.js";
 import { metric } from "./observe.js";
 
-const DOCUMENTS = ["top", "links", "metrics", "list"] as const;
+const JSON_COMMANDS = ["top", "links", "metrics", "list"] as const;
 
 /** Returns the first state that the sidecar streams to the web UI. */
 export async function pageOf(host: { sidecar: Pick<Host["sidecar"], "request"> }): Promise<LiveState> {
@@ -47,7 +47,7 @@ export async function pageSays(host: Host): Promise<string> {
 /** Returns the status line's first sentence, which names the suspect, keyed by the output that printed it. */
 export async function suspectIn(host: Host): Promise<Record<string, string>> {
   const said = await Promise.all(
-    DOCUMENTS.map(async (name): Promise<[string, string]> => {
+    JSON_COMMANDS.map(async (name): Promise<[string, string]> => {
       const { verdict } = await host.json<{ verdict: VerdictJson }>("cluster", name);
       return [`${name} --json`, verdict.suspect];
     }),
@@ -76,7 +76,7 @@ export interface LinksDocument {
 }
 
 /** A measurement that ends this long after a change contains no probes from before the change. */
-const NOTICED_MS = 20_000;
+const SETTLE_MS = 20_000;
 
 /**
  * Asserts that no link is bad, and that both ends of each link among `hosts` agree on measurements made after
@@ -85,7 +85,7 @@ const NOTICED_MS = 20_000;
 export async function areMeasured(by: Host, sinceMs: number, ...hosts: string[]): Promise<void> {
   const { links, verdict } = await by.json<LinksDocument>("cluster", "links");
   const found = links.flatMap(({ a, b, state, fromA, fromB }) => {
-    const isNew = Math.min(fromA?.endMs ?? 0, fromB?.endMs ?? 0) > sinceMs + NOTICED_MS;
+    const isNew = Math.min(fromA?.endMs ?? 0, fromB?.endMs ?? 0) > sinceMs + SETTLE_MS;
     return hosts.includes(a.node) && hosts.includes(b.node) ? [`${a.node} ${b.node} ${state} ${String(isNew)}`] : [];
   });
   const names = [...hosts].sort();

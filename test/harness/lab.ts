@@ -101,11 +101,11 @@ export class Lab {
     const programs = this.hosts
       .flatMap(({ sidecar, agent }) => (agent.running ? [sidecar] : [sidecar, agent]))
       .filter(({ logFile }) => existsSync(logFile));
-    const said = programs.map(async (program) => {
+    const logTails = programs.map(async (program) => {
       const state = program.running ? "runs" : `ended: ${JSON.stringify(await program.exited)}`;
       return `${program.name} ${state}\n${program.tail(program.running ? 6 : 30)}`;
     });
-    return (await Promise.all(said)).join("\n\n");
+    return (await Promise.all(logTails)).join("\n\n");
   };
 }
 
@@ -127,7 +127,7 @@ export class Host {
   readonly #clockFile: string;
   readonly #host: NodeHost;
   readonly #servers: readonly string[];
-  #late: ManagedProcess | undefined;
+  #delayProcess: ManagedProcess | undefined;
 
   constructor(
     readonly number: number,
@@ -257,10 +257,10 @@ export class Host {
 
   /** Delays only this share (0..1) of the packets to the given hosts. */
   async delaySome(share: number, ms: number, ...to: Host[]): Promise<void> {
-    await this.#late?.stop();
-    this.#late = undefined;
+    await this.#delayProcess?.stop();
+    this.#delayProcess = undefined;
     if (ms === 0) return;
-    this.#late = await this.space.delay(this.router, ms, share);
+    this.#delayProcess = await this.space.delay(this.router, ms, share);
     await this.router.exec("sysctl", "-q", "-w", "net.ipv4.ip_forward=1");
     for (const { address } of to)
       await this.space.exec(

@@ -22,8 +22,8 @@ import type { VirtualTime } from "./virtual-time.js";
  * These are the overheads of the response to a read and to a write: RPC and query headers, TCP/IP headers, and the ACK
  * of the request.
  */
-const ANSWER_BYTES = 324;
-const WRITTEN_BYTES = 210;
+const READ_OVERHEAD_BYTES = 324;
+const WRITE_OVERHEAD_BYTES = 210;
 /** A KV entry takes this many bytes in addition to its key and value. */
 const ENTRY_BYTES = 80;
 /**
@@ -36,8 +36,8 @@ const NODE_BYTES = 280;
 const COORDINATE_BYTES = 180;
 /** An agent stays subscribed to a service for this long after the last request (Consul's agent/submatview/store.go). */
 const STREAM_IDLE_MS = 20 * 60_000;
-const RING = 256;
-const MAX_ANSWER_BYTES = 32 * 1024 * 1024;
+const EVENT_BUFFER_SIZE = 256;
+const MAX_RESPONSE_BYTES = 32 * 1024 * 1024;
 
 interface Entry {
   value: Uint8Array;
@@ -56,7 +56,7 @@ interface Agent {
   address: string;
   isServer: boolean;
   /** The servers stream the service's changes to this agent until this time. */
-  followsUntilMs: number;
+  subscribedUntilMs: number;
   /** The agent is down, and listed as a failed member, until this time. */
   awayUntilMs: number;
 }
@@ -91,7 +91,7 @@ export class ModelConsul {
       nodeId: `00000000-0000-4000-8000-${String(i).padStart(12, "0")}`,
       address: `10.${String(i >> 16)}.${String((i >> 8) & 255)}.${String(i & 255)}`,
       isServer: i === 0,
-      followsUntilMs: 0,
+      subscribedUntilMs: 0,
       awayUntilMs: 0,
     }));
   }
@@ -110,17 +110,18 @@ export class ModelConsul {
 
   /** Returns the API of one agent. Its read traffic is counted `weight` times, so one sidecar can represent several. */
   api(agent: Agent, weight = 1): ConsulApi {
-    const sent = (bytes: number) => void (this.sentBytes += agent.isServer ? 0 : weight * (ANSWER_BYTES + bytes));
-    const written = () => void (this.sentBytes += agent.isServer ? 0 : WRITTEN_BYTES);
+    const sent = (bytes: number) =>
+      void (this.sentBytes += agent.isServer ? 0 : weight * (READ_OVERHEAD_BYTES + bytes));
+    const written = () => void (this.sentBytes += agent.isServer ? 0 : WRITE_OVERHEAD_BYTES);
     const read = <T>(value: T, index: number): ReadResult<T> => ({
       value,
       index: String(index),
       lastContactMs: 0,
       knownLeader: true,
     });
-    const entries = (prefix: string) => this.#below(prefix).map(([key, entry]) => entryOf(key, entry));
+    const entries = (prefix: string) => this.#entriesUnder(prefix).map(([key, entry]) => entryOf(key, entry));
     const indexBelow = (prefix: string) =>
-      this.#below(prefix).reduce((newest, [, { index }]) => Math.max(newest, index), 1);
+      this.#entriesUnder(prefix).reduce((newest, [, { index }]) => Math.max(newest, index), 1);
     const bytesOf = (found: readonly KvEntry[]) =>
       found.reduce((sum, { key, value }) => sum + ENTRY_BYTES + key.length + value.length, 0);
     const isAway = ({ awayUntilMs }: Agent): boolean => this.time.monoMs() < awayUntilMs;
@@ -158,7 +159,7 @@ export class ModelConsul {
 
       serviceInstances: async (
         name,
-        { index, waitMs = 60_000, signal, serviceId, node, maxAnswerBytes = MAX_ANSWER_BYTES } = {},
+        { index, waitMs = 60_000, signal, serviceId, node, maxAnswerBytes = MAX_RESPONSE_BYTES } = {},
       ) => {
         const found = () =>
           [...this.#instances.values()].filter(
@@ -171,14 +172,14 @@ export class ModelConsul {
           const now = found();
           const answered = now.reduce((sum, { bytes }) => sum + INSTANCE_BYTES + bytes, 0);
           sent(answered);
-          refuseOver(maxAnswerBytes, answered, "health.service");
+          throwIfTooLarge(maxAnswerBytes, answered, "health.service");
           return read(now, this.#serviceIndex);
         }
         // The agent responds from its local copy, which the servers keep up to date by streaming.
-        if (agent.followsUntilMs < this.time.monoMs())
+        if (agent.subscribedUntilMs < this.time.monoMs())
           sent(found().reduce((sum, { bytes }) => sum + STREAMED_BYTES + bytes, 0));
-        agent.followsUntilMs = this.time.monoMs() + waitMs + STREAM_IDLE_MS;
-        if (this.#serviceIndex <= Number(index)) await this.#change("", waitMs, signal);
+        agent.subscribedUntilMs = this.time.monoMs() + waitMs + STREAM_IDLE_MS;
+        if (this.#serviceIndex <= Number(index)) await this.#waitForChange("", waitMs, signal);
         return read(found(), this.#serviceIndex);
       },
       // The model's list of nodes never changes.
@@ -203,7 +204,7 @@ export class ModelConsul {
 
       kvGet: async (key, { index, waitMs = 60_000, signal } = {}) => {
         if (index !== undefined && (this.#get(key)?.index ?? 0) <= Number(index))
-          await this.#change(key, waitMs, signal);
+          await this.#waitForChange(key, waitMs, signal);
         const entry = this.#get(key);
         sent(entry === undefined ? 0 : bytesOf([entryOf(key, entry)]));
         return read(entry === undefined ? null : entryOf(key, entry), entry?.index ?? this.#kvIndex);
@@ -216,13 +217,14 @@ export class ModelConsul {
           signal,
           only = () => true,
           maxValueBytes = Infinity,
-          maxAnswerBytes = MAX_ANSWER_BYTES,
+          maxAnswerBytes = MAX_RESPONSE_BYTES,
         } = {},
       ) => {
-        if (index !== undefined && indexBelow(prefix) <= Number(index)) await this.#change(prefix, waitMs, signal);
+        if (index !== undefined && indexBelow(prefix) <= Number(index))
+          await this.#waitForChange(prefix, waitMs, signal);
         const found = entries(prefix);
         sent(bytesOf(found));
-        refuseOver(maxAnswerBytes, (4 / 3) * bytesOf(found), "kv.list"); // Values are base64-encoded in JSON.
+        throwIfTooLarge(maxAnswerBytes, (4 / 3) * bytesOf(found), "kv.list"); // Values are base64-encoded in JSON.
         const value = found.filter(({ key }) => only(key));
         return {
           ...read(
@@ -237,7 +239,7 @@ export class ModelConsul {
           const at = separator === "" ? -1 : key.indexOf(separator, prefix.length);
           return at < 0 ? key : key.slice(0, at + separator.length);
         };
-        const keys = [...new Set(this.#below(prefix).map(([key]) => upTo(key)))];
+        const keys = [...new Set(this.#entriesUnder(prefix).map(([key]) => upTo(key)))];
         sent(keys.reduce((sum, key) => sum + key.length + 3, 0));
         return read(keys, indexBelow(prefix));
       },
@@ -268,18 +270,18 @@ export class ModelConsul {
       // Every agent has the same event buffer, because gossip is instant in this model.
       events: async (_name, { index, waitMs = 60_000, signal }: BlockingOptions = {}) => {
         if (index !== undefined && Number(index) >= this.#events.length + 1)
-          await this.#change("event", waitMs, signal);
-        return read(this.#events.slice(-RING), this.#events.length + 1);
+          await this.#waitForChange("event", waitMs, signal);
+        return read(this.#events.slice(-EVENT_BUFFER_SIZE), this.#events.length + 1);
       },
     };
   }
 
   #get(key: string): Entry | undefined {
-    return this.#kv.get(folderOf(key))?.get(key);
+    return this.#kv.get(nodePrefixOf(key))?.get(key);
   }
 
-  #below(prefix: string): [string, Entry][] {
-    const folder = folderOf(prefix);
+  #entriesUnder(prefix: string): [string, Entry][] {
+    const folder = nodePrefixOf(prefix);
     const entries =
       folder.length < prefix.length
         ? [...(this.#kv.get(folder) ?? [])]
@@ -294,7 +296,7 @@ export class ModelConsul {
     if (before !== undefined && JSON.stringify([before.tags, before.meta]) === JSON.stringify([tags, meta])) return;
     if (before === undefined) this.#write(); // A new check takes an extra write, because it starts as critical.
     const index = this.#write();
-    if (!agent.isServer) this.sentBytes += WRITTEN_BYTES;
+    if (!agent.isServer) this.sentBytes += WRITE_OVERHEAD_BYTES;
     this.#instances.set(agent.name, {
       node: agent.name,
       nodeId: agent.nodeId,
@@ -315,7 +317,7 @@ export class ModelConsul {
     this.#changedService(index);
     const nowMs = this.time.monoMs();
     for (const each of this.agents)
-      if (each.followsUntilMs >= nowMs && !each.isServer) this.sentBytes += STREAMED_BYTES + bytes;
+      if (each.subscribedUntilMs >= nowMs && !each.isServer) this.sentBytes += STREAMED_BYTES + bytes;
   }
 
   #write(): number {
@@ -326,13 +328,13 @@ export class ModelConsul {
   }
 
   #put(key: string, value: string | Uint8Array, index: number): void {
-    const folder = this.#kv.get(folderOf(key)) ?? new Map<string, Entry>();
-    this.#kv.set(folderOf(key), folder.set(key, { value: Uint8Array.from(Buffer.from(value)), index }));
+    const folder = this.#kv.get(nodePrefixOf(key)) ?? new Map<string, Entry>();
+    this.#kv.set(nodePrefixOf(key), folder.set(key, { value: Uint8Array.from(Buffer.from(value)), index }));
     this.#changedKey(key, index);
   }
 
   #delete(key: string, index: number): void {
-    if (this.#kv.get(folderOf(key))?.delete(key) === true) this.#changedKey(key, index);
+    if (this.#kv.get(nodePrefixOf(key))?.delete(key) === true) this.#changedKey(key, index);
   }
 
   #changedKey(key: string, index: number): void {
@@ -353,7 +355,7 @@ export class ModelConsul {
   }
 
   /** Resolves when the key changes, `waitMs` has passed or the signal aborts. */
-  #change(what: string, waitMs: number, signal: AbortSignal | undefined): Promise<void> {
+  #waitForChange(what: string, waitMs: number, signal: AbortSignal | undefined): Promise<void> {
     const over = childController(signal);
     return new Promise((resolve) => {
       const wake = () => {
@@ -371,11 +373,11 @@ export class ModelConsul {
   }
 }
 
-function folderOf(key: string): string {
+function nodePrefixOf(key: string): string {
   return key.split("/", 4).join("/");
 }
 
-function refuseOver(maxBytes: number, bytes: number, operation: string): void {
+function throwIfTooLarge(maxBytes: number, bytes: number, operation: string): void {
   if (bytes > maxBytes)
     throw new ConsulError("too-large", operation, `${operation}: an answer of more than ${String(maxBytes)} bytes`);
 }

@@ -33,7 +33,7 @@ const PACKAGES = {
 type Need = keyof typeof PACKAGES;
 
 /** scripts/test.mjs finds the reasons for skipped tests by this title prefix. */
-const SKIPPED = "not run: ";
+const SKIPPED_TITLE_PREFIX = "not run: ";
 
 /** Returns PATH with the sbin directories added, because ordinary users often lack them. */
 export const toolPath = (): string => [process.env["PATH"], "/usr/sbin", "/sbin"].filter(Boolean).join(delimiter);
@@ -65,6 +65,6 @@ export function testUnless(why: string | null): jest.It {
   const skipped =
     <A extends unknown[]>(define: (...args: A) => void) =>
     (...args: A) =>
-      describe.skip(`${SKIPPED}${why}`, () => define(...args));
+      describe.skip(`${SKIPPED_TITLE_PREFIX}${why}`, () => define(...args));
   return Object.assign(skipped(test), { each: (cases: readonly unknown[]) => skipped(test.each(cases)) }) as jest.It;
 }

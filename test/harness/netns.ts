@@ -303,9 +303,9 @@ async function holdNamespace(
   const pid = holder.pid as number;
   const enter = ["nsenter", "-t", String(pid), ...(isRoot ? [] : ["-U", "--preserve-credentials"]), "-n", "--"];
   // The namespace and its user map are complete only after nsenter(1) and unshare(1) have exec'd `sleep`.
-  const sleeps = (): true | undefined =>
+  const hasExecedSleep = (): true | undefined =>
     /\/(unshare|nsenter)$/.test(readlinkSync(`/proc/${pid}/exe`)) ? undefined : true;
-  await waitFor(`namespace ${name}`, sleeps, { timeoutMs: 10_000, everyMs: 10, process: holder });
+  await waitFor(`namespace ${name}`, hasExecedSleep, { timeoutMs: 10_000, everyMs: 10, process: holder });
   return { pid, prefix: enter };
 }
 

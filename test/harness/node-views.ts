@@ -5,7 +5,7 @@ import type { Beacon, NodeState } from "../../src/beacon/records/record.js";
 import { identity, NOW_MS, verifiedBeacon, verifiedState, workload } from "./records.js";
 
 /** These values match the sample node in Vistara Hypercore's listing. Every value is known and measured. */
-export const FULL: Partial<Beacon> = {
+export const FULL_BEACON: Partial<Beacon> = {
   node: "node-1",
   latency: { us: 12_350, source: "measured" },
   jitterUs: 1_000,
@@ -43,7 +43,7 @@ export function fullView({
   const by = identity(key);
   // verifiedBeacon fills in defaults, so omitted fields must be set to undefined explicitly.
   const absent = Object.fromEntries(without.map((field) => [field, undefined]));
-  const record = { ...FULL, node: name, issuedAtMs, ...beacon, ...absent } as Partial<Beacon>;
+  const record = { ...FULL_BEACON, node: name, issuedAtMs, ...beacon, ...absent } as Partial<Beacon>;
   return {
     name,
     id: `5f3a2b1c-0000-4000-8000-${String(key).padStart(12, "0")}`,

@@ -25,12 +25,12 @@ import { KvStore } from "./kv-store.js";
 import { ManualProbeClock } from "./probe-clock.js";
 import { firstUsePins, identity, verifiedState } from "./records.js";
 
-const OWN = "192.0.2.100";
+const OWN_ADDRESS = "192.0.2.100";
 const KEY = Buffer.alloc(32, 7);
 const HEALTH = { onResult: () => {} };
 const RTT_MS = 4;
-const OWN_KEY = 0;
-const COPY = 999;
+const OWN_KEY_SEED = 0;
+const CLONE_NUMBER = 999;
 /** The simulation starts at this Unix time. */
 export const STARTS_AT_MS = 1_795_464_000_000;
 const { windowMs, linkWindowMs } = DEFAULT_PROBE_SETTINGS;
@@ -74,12 +74,12 @@ export class ProbingNode {
   ) {
     for (let n = 1; n <= count; n += 1) this.publish(n);
     this.consulSays(() => true);
-    const published = { address: OWN, port: 8862, publicKey: "22".repeat(32) };
+    const published = { address: OWN_ADDRESS, port: 8862, publicKey: "22".repeat(32) };
     const self = {
       key: "00".repeat(32),
-      identity: verifiedState({}, identity(OWN_KEY)),
+      identity: verifiedState({}, identity(OWN_KEY_SEED)),
       nodeRef: { node: "node-0", datacenter: "dc1" },
-      memberAddress: OWN,
+      memberAddress: OWN_ADDRESS,
       newest: undefined,
       problems: new OwnProblems(),
       published: verifiedState({ probe: published }).record,
@@ -94,19 +94,19 @@ export class ProbingNode {
     const probing = new Probing({
       prober: this.#prober(),
       // A clone has this node's own probing key, from which no HMAC keys can be derived.
-      deriveKeys: (peer) => (peer === `node-${COPY}` ? undefined : { outgoing: KEY, incoming: KEY }),
+      deriveKeys: (peer) => (peer === `node-${CLONE_NUMBER}` ? undefined : { outgoing: KEY, incoming: KEY }),
       publicKey: published.publicKey,
       peerRecords: new PeerRecords({
         consul: {
-          kvKeys: async (...args) => ((this.lists += 1), this.#ask(() => this.#store.kvKeys(...args))),
-          members: async () => this.#ask(async () => this.#members),
+          kvKeys: async (...args) => ((this.lists += 1), this.#callConsul(() => this.#store.kvKeys(...args))),
+          members: async () => this.#callConsul(async () => this.#members),
         },
         clock,
         self,
         states: new StateStore(
           {
-            kvKeys: (...args) => this.#ask(() => this.#store.kvKeys(...args)),
-            kvList: (...args) => this.#ask(() => this.#store.kvList(...args)),
+            kvKeys: (...args) => this.#callConsul(() => this.#store.kvKeys(...args)),
+            kvList: (...args) => this.#callConsul(() => this.#store.kvList(...args)),
           },
           clock,
         ),
@@ -157,8 +157,11 @@ export class ProbingNode {
 
   /** Adds a node that runs with a copy of this node's state directory. */
   copyJoins(): void {
-    this.#members = [...this.#members, { name: `node-${COPY}`, address: peerAddress(COPY), status: "alive" }];
-    this.publish(COPY, OWN_KEY);
+    this.#members = [
+      ...this.#members,
+      { name: `node-${CLONE_NUMBER}`, address: peerAddress(CLONE_NUMBER), status: "alive" },
+    ];
+    this.publish(CLONE_NUMBER, OWN_KEY_SEED);
   }
 
   consulSays(alive: (n: number) => boolean): void {
@@ -173,12 +176,12 @@ export class ProbingNode {
   serversAre(...peers: number[]): void {
     const names = peers.map((n) => `node-${n}`);
     this.#members = [
-      { name: "node-0", address: OWN, status: "alive", serverId: "node-0" },
+      { name: "node-0", address: OWN_ADDRESS, status: "alive", serverId: "node-0" },
       ...this.#members.map((member) => (names.includes(member.name) ? { ...member, serverId: member.name } : member)),
     ];
   }
 
-  async #ask<T>(answer: () => Promise<T>): Promise<T> {
+  async #callConsul<T>(answer: () => Promise<T>): Promise<T> {
     if (this.consulAway) throw new ConsulError("unreachable", "kv.keys", "no Consul agent answers");
     return answer();
   }
@@ -222,14 +225,14 @@ export class ProbingNode {
       { ...DEFAULT_PROBE_SETTINGS.reflector, answersPerSecond: 1e6, burst: 1e6, sessionsPerPeer: 100 },
       time,
     );
-    reflector.setSenders([{ id: "self", address: OWN, key: KEY }]);
+    reflector.setSenders([{ id: "self", address: OWN_ADDRESS, key: KEY }]);
     const sender: SessionSender = new SessionSender(DEFAULT_PROBE_SETTINGS, {
       clock: time,
       timers: time,
       random,
       send: (packet, to) => {
         if (this.unreachable.has(to.address) || random() < this.lossRatio) return true;
-        const answer = reflector.reflect(packet, { address: OWN, port: 5_000 }, time.monotonicNs());
+        const answer = reflector.reflect(packet, { address: OWN_ADDRESS, port: 5_000 }, time.monotonicNs());
         if (answer.ok)
           time.after(RTT_MS + (this.slow.has(to.address) ? 40 : 0), () =>
             sender.receive(answer.reply, to, time.monotonicNs()),
@@ -291,7 +294,7 @@ export class ProbingNode {
       report,
       start: async () => {
         sender.start();
-        return [{ address: OWN, port: 8862 }];
+        return [{ address: OWN_ADDRESS, port: 8862 }];
       },
       setPeers: ({ targets }) => {
         const ids = new Set(targets.map(({ id }) => id));

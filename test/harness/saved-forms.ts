@@ -5,18 +5,18 @@
 type Form = string | Buffer | undefined;
 
 const lines = (text: string) => text.trimEnd().split("\n");
-const again = (text: string, indent?: string | number) => JSON.stringify(JSON.parse(text), undefined, indent);
-const changed = (text: string, other: string): Form => (other === text ? undefined : other);
+const restringify = (text: string, indent?: string | number) => JSON.stringify(JSON.parse(text), undefined, indent);
+const ifChanged = (text: string, other: string): Form => (other === text ? undefined : other);
 const utf16 = (text: string) => Buffer.from(text, "utf16le");
 /** Replaces matches only outside of JSON strings. */
-const outside = (text: string, what: RegExp, by: string) =>
+const replaceOutsideStrings = (text: string, what: RegExp, by: string) =>
   text.replace(/("(?:[^"\\]|\\.)*")|([^"]+)/g, (_, string?: string, other = "") => string ?? other.replace(what, by));
 
-function ordered(value: unknown, by: (names: string[]) => string[]): unknown {
-  if (Array.isArray(value)) return value.map((item) => ordered(item, by));
+function reorderKeys(value: unknown, by: (names: string[]) => string[]): unknown {
+  if (Array.isArray(value)) return value.map((item) => reorderKeys(item, by));
   if (typeof value !== "object" || value === null) return value;
   const object = value as Record<string, unknown>;
-  return Object.fromEntries(by(Object.keys(object)).map((name) => [name, ordered(object[name], by)]));
+  return Object.fromEntries(by(Object.keys(object)).map((name) => [name, reorderKeys(object[name], by)]));
 }
 
 /** These transforms keep the file's meaning. Their input must be an indented JSON object with one field per line. */
@@ -33,29 +33,29 @@ export const SAME: Record<string, (text: string) => Form> = {
   "no line end at the end": (text) => text.trimEnd(),
   "blank lines around it": (text) => `\n\n${text}\n\n`,
   "spaces at line ends": (text) => text.replaceAll("\n", "  \n"),
-  "indented by tabs": (text) => `${again(text, "\t")}\n`,
-  "indented by four spaces": (text) => again(text, 4),
-  "in one line": (text) => again(text),
-  "spaces before colons": (text) => outside(text, /:/g, " : "),
-  "fields sorted": (text) => JSON.stringify(ordered(JSON.parse(text), (names) => names.sort())),
+  "indented by tabs": (text) => `${restringify(text, "\t")}\n`,
+  "indented by four spaces": (text) => restringify(text, 4),
+  "in one line": (text) => restringify(text),
+  "spaces before colons": (text) => replaceOutsideStrings(text, /:/g, " : "),
+  "fields sorted": (text) => JSON.stringify(reorderKeys(JSON.parse(text), (names) => names.sort())),
   "fields in the opposite order": (text) =>
     JSON.stringify(
-      ordered(JSON.parse(text), (names) => names.reverse()),
+      reorderKeys(JSON.parse(text), (names) => names.reverse()),
       null,
       2,
     ),
   "letters as \\u": (text) =>
     text.replace(/[a-z](?=[a-z_]*")/, (a) => `\\u${a.charCodeAt(0).toString(16).padStart(4, "0")}`),
-  "slashes escaped, as PHP does": (text) => changed(text, text.replaceAll("/", "\\/")),
-  "whole numbers with .0": (text) => outside(text, /(?<![\d.])(\d+)(?![\d.])/g, "$1.0"),
-  "whole numbers with an exponent": (text) => outside(text, /(?<![\d.])(\d+)(?![\d.])/g, "$1e0"),
+  "slashes escaped, as PHP does": (text) => ifChanged(text, text.replaceAll("/", "\\/")),
+  "whole numbers with .0": (text) => replaceOutsideStrings(text, /(?<![\d.])(\d+)(?![\d.])/g, "$1.0"),
+  "whole numbers with an exponent": (text) => replaceOutsideStrings(text, /(?<![\d.])(\d+)(?![\d.])/g, "$1e0"),
 };
 
 /** Each entry pairs a transform that breaks the file with the error message that it must cause. */
 export const MISTAKES: Record<string, [form: (text: string) => Form, said: RegExp]> = {
   "a comma at the end": [(text) => text.replace(/\n\}\s*$/, ",\n}"), /line \d+: there is a comma before/],
   "a comma at the end of an inner object": [
-    (text) => changed(text, text.replace(/(\n +[}\]])/, ",$1")),
+    (text) => ifChanged(text, text.replace(/(\n +[}\]])/, ",$1")),
     /line \d+: there is a comma before/,
   ],
   "a comment at the end of a line": [(text) => text.replace(/\n/, " // mine\n"), /line 1: JSON has no comments/],
@@ -74,10 +74,13 @@ export const MISTAKES: Record<string, [form: (text: string) => Form, said: RegEx
   "a missing comma": [(text) => text.replace(",\n", "\n"), /line 3: a comma is missing/],
   "a semicolon for a comma": [(text) => text.replace(",\n", ";\n"), /line 2: /],
   "a decimal comma": [
-    (text) => changed(text, outside(text, /(\d)\.(\d)/, "$1,$2")),
+    (text) => ifChanged(text, replaceOutsideStrings(text, /(\d)\.(\d)/, "$1,$2")),
     /line \d+: there is a comma in a number/,
   ],
-  "a unit at a number": [(text) => outside(text, /(\d)(,?\n)/, "$1ms$2"), /line \d+: write a number in plain digits/],
+  "a unit at a number": [
+    (text) => replaceOutsideStrings(text, /(\d)(,?\n)/, "$1ms$2"),
+    /line \d+: write a number in plain digits/,
+  ],
   "cut off in the middle": [(text) => text.slice(0, text.length / 2), /line \d+: the text ends too early/],
   "without its last bracket": [(text) => text.replace(/\}\s*$/, ""), /line \d+: the text ends too early/],
   "a bracket too many": [(text) => `${text}}\n`, /line \d+: /],
@@ -121,7 +124,7 @@ export const MISTAKES: Record<string, [form: (text: string) => Form, said: RegEx
   ],
   "with the marks of a merge": [(text) => text.replace(/\n/, "\n<<<<<<< HEAD\n"), /line 2: /],
   "wrapped by a mail program": [
-    (text) => changed(text, text.replace(/(\S{60})(\S)/g, "$1\n$2")),
+    (text) => ifChanged(text, text.replace(/(\S{60})(\S)/g, "$1\n$2")),
     /line \d+: a text must end in its line/,
   ],
   "a path of Windows": [(text) => text.replace(/\n/, '\n  "path": "C:\\ibrl",\n'), /line 2: write two backslashes/],

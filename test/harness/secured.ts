@@ -15,7 +15,7 @@ export function rulesOf(node: string): string[] {
     .filter((line) => /^\w+ "/.test(line));
 }
 
-async function manage<T>(
+async function aclRequest<T>(
   cluster: LocalCluster,
   method: "PUT" | "GET" | "DELETE",
   path: string,
@@ -38,25 +38,25 @@ const policyName = (cluster: LocalCluster, node: LocalNode): string => cluster.s
 /** Replaces the rules of the node's ACL policy. Consul agents cache the old policy for up to acl.policy_ttl. */
 export async function setRules(cluster: LocalCluster, node: LocalNode, rules: readonly string[]): Promise<void> {
   const Name = policyName(cluster, node);
-  const { ID } = await manage<{ ID: string }>(cluster, "GET", `/v1/acl/policy/name/${Name}`);
-  await manage(cluster, "PUT", `/v1/acl/policy/${ID}`, { Name, Rules: rules.join("\n") });
+  const { ID } = await aclRequest<{ ID: string }>(cluster, "GET", `/v1/acl/policy/name/${Name}`);
+  await aclRequest(cluster, "PUT", `/v1/acl/policy/${ID}`, { Name, Rules: rules.join("\n") });
 }
 
-interface MadeToken {
+interface AclToken {
   AccessorID: string;
   SecretID: string;
 }
 
 /** Creates another token with the node's ACL policy. `ttl` is a Consul duration of at least one minute. */
-export function makeToken(cluster: LocalCluster, node: LocalNode, ttl?: string): Promise<MadeToken> {
-  return manage<MadeToken>(cluster, "PUT", "/v1/acl/token", {
+export function makeToken(cluster: LocalCluster, node: LocalNode, ttl?: string): Promise<AclToken> {
+  return aclRequest<AclToken>(cluster, "PUT", "/v1/acl/token", {
     Policies: [{ Name: policyName(cluster, node) }],
     ...(ttl && { ExpirationTTL: ttl }),
   });
 }
 
-export async function revoke(cluster: LocalCluster, { AccessorID }: MadeToken): Promise<void> {
-  await manage(cluster, "DELETE", `/v1/acl/token/${AccessorID}`);
+export async function revoke(cluster: LocalCluster, { AccessorID }: AclToken): Promise<void> {
+  await aclRequest(cluster, "DELETE", `/v1/acl/token/${AccessorID}`);
 }
 
 /** Replaces the node's token file atomically, as an operator's tooling would. */

@@ -27,10 +27,10 @@ interface World {
   clock: { nowMs(): number; monoMs(): number };
   logger?: ConstructorParameters<typeof HealthLog>[0]["logger"];
 }
-const SILENT = { info: () => {}, error: () => {}, warn: () => {} };
+const SILENT_LOGGER = { info: () => {}, error: () => {}, warn: () => {} };
 export const CAPACITY = { cpuMhz: 64_000, memoryMb: 64_000 };
 
-export function reservationsIn({ kv, clock, logger = SILENT }: World): ReservationStore {
+export function reservationsIn({ kv, clock, logger = SILENT_LOGGER }: World): ReservationStore {
   return new ReservationStore(
     someParts({
       consul: kv,

@@ -47,7 +47,7 @@ export function viewsOf(cluster: ShownCluster): NodeView[] {
     // Peers stop probing a host soon after it goes down.
     const links = (peers[host] ?? [])
       .filter((peer) => !isDown(peer))
-      .map((peer) => halfOf(cluster, host, peer, hexes[peer] ?? ""));
+      .map((peer) => linkReportOf(cluster, host, peer, hexes[peer] ?? ""));
     const workloads = Array.from({ length: host % 3 }, (__, n) => ({
       ...workload(host * 3 + n),
       job: JOBS[(host * 2 + n) % JOBS.length] ?? "",
@@ -84,7 +84,7 @@ function peersIn(hosts: number): number[][] {
   });
 }
 
-function halfOf(
+function linkReportOf(
   { nameOf, faultOf, zoneOf, sent = 300 }: ShownCluster,
   host: number,
   peer: number,
@@ -124,7 +124,7 @@ function halfOf(
 export async function servePage(first: ShownCluster, speed = 1) {
   let [shown, views] = [first, viewsOf(first)];
   const history = new LinkHistory();
-  const remember = (): void => {
+  const fillHistory = (): void => {
     const names = views.map(({ name }) => name);
     const peers = peersIn(shown.hosts);
     for (let atMs = NOW_MS - DAY_MS + HISTORY_STEP_MS; atMs < NOW_MS; atMs += HISTORY_STEP_MS * 3) {
@@ -137,7 +137,7 @@ export async function servePage(first: ShownCluster, speed = 1) {
       for (const step of [0, 1, 2]) history.add(atMs + step * HISTORY_STEP_MS, moments);
     }
   };
-  remember();
+  fillHistory();
   let [states, isStill] = [0, false];
   const live = new LiveView({
     // A real sidecar also returns new view objects on each call.

@@ -55,23 +55,23 @@ const STARTED_MS = 1_795_464_000_000;
  * Nodes that only write measure less often, because the simulation would otherwise spend its time on measurements that
  * are never published.
  */
-const WRITERS_MEASURE_MS = 60_000;
+const WRITER_MEASURE_INTERVAL_MS = 60_000;
 /** The random selection of peers changes at this interval (probe/probing.ts). */
-const DRAW_MS = 1_800_000;
+const PEER_ROTATION_MS = 1_800_000;
 const { intervalMs, reportMs } = DEFAULT_PROBE_SETTINGS;
 const silent = { info: () => {}, warn: () => {}, error: () => {} };
 const nothing = () => {};
 
-interface Trouble {
+interface SlowLink {
   sinceMs: number;
   untilMs: number;
-  isNamed: boolean;
+  isListed: boolean;
   /** This is the key of the peer at the other end of the slow link. */
   peerKey: string | undefined;
 }
 
 /** Describes a node's change of address. */
-interface Move {
+interface AddressChange {
   name: string;
   address: string;
   atMs: number;
@@ -108,19 +108,19 @@ export class SimulatedCluster {
   readonly reading: string[] = [];
   /** Each entry is the time from a node signing a change until the listing sidecar showed it. */
   readonly delaysMs: number[] = [];
-  #askedEveryMs: number | undefined;
+  #listIntervalMs: number | undefined;
   #price = 10_000;
   #next = 0;
   /** The map holds each node's new price and the time it was signed, until the price appears in the listing. */
-  readonly #changing = new Map<string, { price: number; signedMs?: number }>();
+  readonly #pendingPrices = new Map<string, { price: number; signedMs?: number }>();
   /** The map holds the slow link of each disturbed node, keyed by node name. */
-  readonly #troubled = new Map<string, Trouble>();
+  readonly #slowLinks = new Map<string, SlowLink>();
   /** These are the seconds until the listing showed that a link turned bad (`namedS`) or recovered (`calmS`). */
   readonly namedS: number[] = [];
   readonly calmS: number[] = [];
   /** This counts the Raft writes that the slow links caused. */
   faultWrites = 0;
-  #move: Move | undefined;
+  #move: AddressChange | undefined;
   /** The map holds node names, keyed by public key. */
   readonly #names = new Map<string, string>();
   /** The map has an entry for each node that reads, keyed by node name. */
@@ -140,7 +140,7 @@ export class SimulatedCluster {
   start(readAfterMs = 0): void {
     const { nodes, asked = 0, around } = this.options;
     const others = nodes - Math.sign(asked);
-    const near = around === undefined ? undefined : this.#near(around);
+    const near = around === undefined ? undefined : this.#nodeAndProbers(around);
     const { reading = near?.size ?? others } = this.options;
     for (const [at, { name }] of this.consul.agents.entries()) {
       const isAsked = at >= others;
@@ -153,7 +153,7 @@ export class SimulatedCluster {
 
   /** Makes the listing sidecar list the cluster at this interval from here on. */
   ask(everyMs: number): void {
-    this.#askedEveryMs = everyMs;
+    this.#listIntervalMs = everyMs;
   }
 
   /**
@@ -163,12 +163,12 @@ export class SimulatedCluster {
   change(nodes: number): void {
     this.#price += 1;
     for (let i = 0; i < nodes; i += 1)
-      this.#changing.set(this.reading[this.#next++ % this.reading.length] ?? "", { price: this.#price });
+      this.#pendingPrices.set(this.reading[this.#next++ % this.reading.length] ?? "", { price: this.#price });
   }
 
   /** Returns the number of price changes that have not been listed yet. */
   get waiting(): number {
-    return this.#changing.size;
+    return this.#pendingPrices.size;
   }
 
   /** Slows down one link on each of the last `nodes` reading nodes, which `change` reaches last. */
@@ -179,13 +179,13 @@ export class SimulatedCluster {
         .get(name)
         ?.links.linkReports()
         .find(({ sent }) => sent > 0)?.peerKey;
-      this.#troubled.set(name, { sinceMs, untilMs: Infinity, isNamed: false, peerKey });
+      this.#slowLinks.set(name, { sinceMs, untilMs: Infinity, isListed: false, peerKey });
     }
   }
 
   /** Restores the links that `disturb` slowed down. */
   calm(): void {
-    for (const trouble of this.#troubled.values()) trouble.untilMs = this.time.nowMs();
+    for (const slowLink of this.#slowLinks.values()) slowLink.untilMs = this.time.nowMs();
   }
 
   /** Stops the node's agent, and restarts it with a new address after `awayMs`. */
@@ -199,10 +199,10 @@ export class SimulatedCluster {
   }
 
   /** Returns the node's name and the names of the nodes that probe it. */
-  #near(name: string): Set<string> {
+  #nodeAndProbers(name: string): Set<string> {
     const members = this.consul.agents.map((each) => each.name);
     const usable = new Map(members.map((each) => [each, undefined]));
-    const [seed, epoch] = ["dc1", Math.floor(this.time.nowMs() / DRAW_MS)];
+    const [seed, epoch] = ["dc1", Math.floor(this.time.nowMs() / PEER_ROTATION_MS)];
     const probes = (self: string): boolean => choosePeers({ self, members, seed, epoch }, usable).includes(name);
     return new Set([name, ...members.filter(probes)]);
   }
@@ -236,7 +236,7 @@ export class SimulatedCluster {
    * move.
    */
   async moved(): Promise<{ isPublished: boolean; isMeasured: boolean }> {
-    const { name, address, atMs, ends } = this.#move as Move;
+    const { name, address, atMs, ends } = this.#move as AddressChange;
     const recordOf = async (node: string): Promise<NodeState | undefined> => {
       const { value } = await this.consul
         .api(this.consul.agents[0] as ModelConsul["agents"][number])
@@ -254,21 +254,21 @@ export class SimulatedCluster {
     };
   }
 
-  #listed(views: readonly NodeView[]): void {
+  #recordListing(views: readonly NodeView[]): void {
     for (const { name, state } of views) {
-      const trouble = this.#troubled.get(name);
-      const isNamed = state?.record.links?.some(({ faults = [] }) =>
+      const slowLink = this.#slowLinks.get(name);
+      const isListed = state?.record.links?.some(({ faults = [] }) =>
         faults.some(({ untilMs }) => untilMs === undefined),
       );
-      if (trouble === undefined || isNamed === undefined || isNamed === trouble.isNamed) continue;
-      trouble.isNamed = isNamed;
-      if (isNamed) this.namedS.push((this.time.nowMs() - trouble.sinceMs) / 1_000);
-      else this.calmS.push((this.time.nowMs() - trouble.untilMs) / 1_000);
+      if (slowLink === undefined || isListed === undefined || isListed === slowLink.isListed) continue;
+      slowLink.isListed = isListed;
+      if (isListed) this.namedS.push((this.time.nowMs() - slowLink.sinceMs) / 1_000);
+      else this.calmS.push((this.time.nowMs() - slowLink.untilMs) / 1_000);
     }
     for (const { name, beacon } of views) {
-      const { price, signedMs } = this.#changing.get(name) ?? {};
+      const { price, signedMs } = this.#pendingPrices.get(name) ?? {};
       if (signedMs === undefined || beacon?.record.priceMicroUsdPerGb !== price) continue;
-      this.#changing.delete(name);
+      this.#pendingPrices.delete(name);
       this.delaysMs.push(this.time.monoMs() - signedMs);
     }
   }
@@ -284,7 +284,9 @@ export class SimulatedCluster {
     // would get theirs at the same moment as the first reading node.
     const linksFromMs = (1 + (at % 100) / 100) * STARTUP_SPREAD_PER_NODE_MS * this.options.nodes;
     const limits =
-      weight > 0 ? DEFAULT_LIMITS : { ...DEFAULT_LIMITS, measureIntervalMs: WRITERS_MEASURE_MS * (1 + random()) };
+      weight > 0
+        ? DEFAULT_LIMITS
+        : { ...DEFAULT_LIMITS, measureIntervalMs: WRITER_MEASURE_INTERVAL_MS * (1 + random()) };
     let priceMicroUsdPerGb = this.#price;
     const agent = this.consul.agents[at] as ModelConsul["agents"][number];
     const [consul, reader] = [this.consul.api(agent), this.consul.api(agent, weight)];
@@ -315,11 +317,11 @@ export class SimulatedCluster {
       onResult: nothing,
     });
     const probing: Probing = new Probing({
-      prober: madeUpProbes(clock, (key, reachedMs) => {
-        const trouble = this.#troubled.get(agent.name);
-        if (trouble === undefined) return this.#fateOf(agent.name, this.#names.get(key), reachedMs);
+      prober: fakeProber(clock, (key, reachedMs) => {
+        const slowLink = this.#slowLinks.get(agent.name);
+        if (slowLink === undefined) return this.#fateOf(agent.name, this.#names.get(key), reachedMs);
         return (atMs) =>
-          key === trouble.peerKey && trouble.sinceMs <= atMs && atMs < trouble.untilMs ? "late" : undefined;
+          key === slowLink.peerKey && slowLink.sinceMs <= atMs && atMs < slowLink.untilMs ? "late" : undefined;
       }),
       publicKey: Buffer.from(identity.publicKey).toString("hex"),
       deriveKeys: () => ({ outgoing: identity.publicKey, incoming: identity.publicKey }),
@@ -355,7 +357,7 @@ export class SimulatedCluster {
       observer: {
         wrote: (target, outcome, _error, why) => {
           // Each state write is followed by a beacon write.
-          if (target === "kv" && outcome === "written" && why === "changed" && this.#troubled.has(agent.name))
+          if (target === "kv" && outcome === "written" && why === "changed" && this.#slowLinks.has(agent.name))
             this.faultWrites += 2;
         },
         eventTooLarge: nothing,
@@ -382,7 +384,7 @@ export class SimulatedCluster {
       writes,
       reader: {
         read: async (): Promise<Readings> => {
-          const change = this.#changing.get(agent.name);
+          const change = this.#pendingPrices.get(agent.name);
           if (change !== undefined) {
             change.signedMs ??= clock.monoMs();
             priceMicroUsdPerGb = change.price;
@@ -446,8 +448,8 @@ export class SimulatedCluster {
       for (; ; await clock.sleep(15_000)) await readCoordinate(reader, agent.name);
     };
     const ask = async () => {
-      for (; ; await clock.sleep(this.#askedEveryMs ?? 1_000))
-        if (this.#askedEveryMs !== undefined) this.#listed(await view.list());
+      for (; ; await clock.sleep(this.#listIntervalMs ?? 1_000))
+        if (this.#listIntervalMs !== undefined) this.#recordListing(await view.list());
     };
     return async (isAsked: boolean, readAfterMs: number) => {
       await publisher.publish(signal);
@@ -491,10 +493,7 @@ const noDisk = {
  * Returns a fake prober whose peers always reply with the same RTT, unless `fateOf` says otherwise. Its records have
  * realistic sizes. To save time, it generates individual probes only for peers that have a fate.
  */
-function madeUpProbes(
-  clock: Clock,
-  fateOf: (key: string, reachedMs: number) => Fate | undefined,
-): ProbingDeps["prober"] {
+function fakeProber(clock: Clock, fateOf: (key: string, reachedMs: number) => Fate | undefined): ProbingDeps["prober"] {
   const [answered, silent] = (["received", "lost"] as const).map(summaryOf) as [LinkSummary, LinkSummary];
   const exchangeWith = (id: string) => (fate(id)?.(clock.nowMs()) === "anew" ? { ...exchange, session: 8 } : exchange);
   const exchange = {

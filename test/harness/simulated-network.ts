@@ -33,11 +33,11 @@ export type Impairment = (packet: Packet) => number | undefined;
 const PROBE_BYTES = 140;
 const STARTED_MS = 1_795_464_000_000;
 const TIMEOUT_MS = 1_000;
-const REPORT_S = 5;
-const PUBLISH_MS = 100_000;
-const GREETING_PROBES = 30;
+const REPORT_INTERVAL_S = 5;
+const PUBLISH_INTERVAL_MS = 100_000;
+const WARM_UP_PROBES = 30;
 /** Consul marks a host as failed after this many seconds without gossip. */
-const FAILED_S = 10;
+const FAILED_AFTER_S = 10;
 
 export const hostName = (number: number): string => `host-${number}`;
 
@@ -82,7 +82,7 @@ interface Link {
   sequence: number;
   /** The peer's reflector has replied to this many probes. */
   replies: number;
-  greetings: number;
+  warmUpProbesLeft: number;
   /** This probe is counted as lost at the next tick. */
   lost?: ProbeSample;
   /** These probes are queued at a frozen peer, which replies late when it resumes. */
@@ -119,8 +119,8 @@ class SimulatedHost implements ScanNetwork {
   ) {
     this.name = hostName(number);
     this.restart();
-    const firstS = Math.floor(network.random() * REPORT_S);
-    network.time.after(100 * Math.floor(network.random() * 10), () => this.#second(firstS));
+    const firstS = Math.floor(network.random() * REPORT_INTERVAL_S);
+    network.time.after(100 * Math.floor(network.random() * 10), () => this.#tick(firstS));
   }
 
   restart(): void {
@@ -128,15 +128,15 @@ class SimulatedHost implements ScanNetwork {
     this.#scanner?.setTargets([]);
     this.#scanner = new Scanner({ network: this, clock, random, intervalMs: 1_000, onResult: rethrow });
     [this.#reach, this.#faults] = [new ReachHistory(), new FaultLog()];
-    const link = { sequence: 0, replies: 0, greetings: GREETING_PROBES, peerStarts: 0 };
+    const link = { sequence: 0, replies: 0, warmUpProbesLeft: WARM_UP_PROBES, peerStarts: 0 };
     this.#links = this.peers.map((peer) => ({ peer, waiting: [], ...link }));
-    this.#steadyPort = this.#port();
+    this.#steadyPort = this.#randomPort();
     this.starts += 1;
     this.sidecar = "running";
   }
 
   get isFailed(): boolean {
-    return this.#secondsWithoutGossip >= FAILED_S;
+    return this.#secondsWithoutGossip >= FAILED_AFTER_S;
   }
 
   view(): NodeView {
@@ -147,7 +147,7 @@ class SimulatedHost implements ScanNetwork {
   }
 
   async withFlows<T>(_: ScanTarget, scan: () => Promise<T>): Promise<T> {
-    if (this.#flows.users++ === 0) this.#flows.ports = Array.from({ length: NEW_FLOWS }, () => this.#port());
+    if (this.#flows.users++ === 0) this.#flows.ports = Array.from({ length: NEW_FLOWS }, () => this.#randomPort());
     return scan().finally(() => (this.#flows.users -= 1));
   }
 
@@ -169,7 +169,7 @@ class SimulatedHost implements ScanNetwork {
   }
 
   async handshake({ port: to }: { port: number }) {
-    const packet = { from: this.number, to, sourcePort: this.#port(), isNewFlow: true, bytes: 60 };
+    const packet = { from: this.number, to, sourcePort: this.#randomPort(), isNewFlow: true, bytes: 60 };
     this.sent.scanBytes += 4 * packet.bytes;
     // The kernel sends the SYN twice within the timeout.
     const [ms] = [0, 1_000].flatMap((afterMs) => {
@@ -180,22 +180,22 @@ class SimulatedHost implements ScanNetwork {
     return ms === undefined ? ("blocked" as const) : ("connected" as const);
   }
 
-  #port(): number {
+  #randomPort(): number {
     return 32_768 + Math.floor(this.network.random() * 28_000);
   }
 
-  #second(second: number): void {
+  #tick(second: number): void {
     const { network } = this;
-    network.time.after(1_000, () => this.#second(second + 1));
+    network.time.after(1_000, () => this.#tick(second + 1));
     this.sent.maxProbesPerS = Math.max(this.sent.maxProbesPerS, this.#probesThisSecond);
     this.#probesThisSecond = 0;
     const gossip = { protocol: "gossip", from: this.number, sourcePort: 8_301, isNewFlow: false, bytes: 100 } as const;
-    const isHeard =
+    const isGossiping =
       this.sidecar !== "frozen" && this.peers.some((to) => network.roundTrip({ to, ...gossip }) !== undefined);
-    this.#secondsWithoutGossip = isHeard ? 0 : this.#secondsWithoutGossip + 1;
+    this.#secondsWithoutGossip = isGossiping ? 0 : this.#secondsWithoutGossip + 1;
     if (this.sidecar !== "running") return;
     for (const link of this.#links) this.#probe(link);
-    if (second % REPORT_S === 0) this.#report();
+    if (second % REPORT_INTERVAL_S === 0) this.#report();
   }
 
   #probe(link: Link): void {
@@ -211,7 +211,7 @@ class SimulatedHost implements ScanNetwork {
     this.sent.steadyBytes += PROBE_BYTES;
     const head = { sequence: link.sequence, sentAtMs: this.network.time.nowMs() };
     if (rttMs === undefined || peer.sidecar !== "running") {
-      if (link.greetings-- > 0) return;
+      if (link.warmUpProbesLeft-- > 0) return;
       link.sequence += 1;
       link.lost = { outcome: "lost", ...head };
       if (peer.sidecar === "frozen")
@@ -220,7 +220,7 @@ class SimulatedHost implements ScanNetwork {
     }
     link.waiting.splice(0).forEach(count);
     if (link.peerStarts !== peer.starts) link.replies = 0;
-    Object.assign(link, { greetings: 0, sequence: link.sequence + 1, peerStarts: peer.starts });
+    Object.assign(link, { warmUpProbesLeft: 0, sequence: link.sequence + 1, peerStarts: peer.starts });
     count({ outcome: "received", rttUs: rttMs * 1_000, reflectorSequence: link.replies++, reordered: false, ...head });
   }
 
@@ -239,7 +239,7 @@ class SimulatedHost implements ScanNetwork {
       true,
     );
     this.#scanner.tick();
-    const halves = links.flatMap(({ peer, probes, scan }): SignedLinkHalf[] => {
+    const reports = links.flatMap(({ peer, probes, scan }): SignedLinkHalf[] => {
       const lost = probes.filter(({ outcome }) => outcome === "lost").length;
       const us = median(probes.slice(-30).map((probe) => (probe.outcome === "received" ? probe.rttUs : undefined)));
       const half = omitUndefined({
@@ -260,9 +260,16 @@ class SimulatedHost implements ScanNetwork {
       });
       return probes.length === 0 ? [] : [this.forge(half)];
     });
-    const state = { node: this.name, issuedAtMs: nowMs, validityMs: 300_000, links: halves, ...this.says } as NodeState;
+    const state = {
+      node: this.name,
+      issuedAtMs: nowMs,
+      validityMs: 300_000,
+      links: reports,
+      ...this.says,
+    } as NodeState;
     const before = this.#published;
-    const isDue = before === undefined || nowMs - before.issuedAtMs >= PUBLISH_MS || hasStateChanged(before, state, 0);
+    const isDue =
+      before === undefined || nowMs - before.issuedAtMs >= PUBLISH_INTERVAL_MS || hasStateChanged(before, state, 0);
     if (!isDue || this.isFailed) return;
     this.#published = state;
     this.writes += 1;

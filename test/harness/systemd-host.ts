@@ -61,7 +61,7 @@ export class SystemdHost {
       run: folder,
     });
     await nspawn.start();
-    const firstPid = await waitFor(`first process of ${name}`, () => firstProcess(nspawn.pid), {
+    const firstPid = await waitFor(`first process of ${name}`, () => findInitPid(nspawn.pid), {
       timeoutMs: 30_000,
       everyMs: 50,
       process: nspawn,
@@ -70,7 +70,7 @@ export class SystemdHost {
     const isUp = async (): Promise<true | undefined> =>
       (await host.exec("systemctl", "is-system-running")).trim() === "running" ? true : undefined;
     await waitFor(`boot of ${name}`, isUp, { timeoutMs: 60_000, everyMs: 200, process: nspawn });
-    await host.#takeControllers();
+    await host.#remountControllers();
     return host;
   }
 
@@ -109,7 +109,7 @@ export class SystemdHost {
    * Makes the memory and devices controllers writable. With cgroup v1, systemd-nspawn mounts them read-only, although
    * the host sees only its own groups.
    */
-  async #takeControllers(): Promise<void> {
+  async #remountControllers(): Promise<void> {
     const taken = ["memory", "devices"].filter((controller) => existsSync(join(CGROUP_ROOT, controller)));
     for (const controller of taken) await this.exec("mount", "-o", "remount,bind,rw", join(CGROUP_ROOT, controller));
     if (taken.length > 0) await this.exec("systemctl", "daemon-reexec");
@@ -132,7 +132,7 @@ function makeGroups(group: string): string[] {
 /**
  * Returns the PID of the host's init process (the grandchild of `unshare`), or undefined until it has become systemd.
  */
-function firstProcess(unshare: number | undefined): number | undefined {
+function findInitPid(unshare: number | undefined): number | undefined {
   const [nspawn] = childrenOf(unshare);
   const [first] = childrenOf(nspawn);
   return first !== undefined && readFileSync(`/proc/${String(first)}/comm`, "utf8").trim() === "systemd"

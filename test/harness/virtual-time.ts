@@ -5,7 +5,7 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { Clock } from "../../src/runtime/clock.js";
 
-interface Due {
+interface Timer {
   atMs: number;
   /** Timers with the same due time run in this order, which is the order of their creation. */
   order: number;
@@ -14,9 +14,9 @@ interface Due {
 
 export class VirtualTime implements Clock {
   #nowMs = 0;
-  #asked = 0;
+  #nextOrder = 0;
   /** The timers form a binary min-heap, ordered by due time. */
-  readonly #due: Due[] = [];
+  readonly #timers: Timer[] = [];
 
   /** The clock starts at the Unix time `startedMs`. */
   constructor(private readonly startedMs: number) {}
@@ -42,53 +42,53 @@ export class VirtualTime implements Clock {
   }
 
   after(ms: number, run: () => void): void {
-    const due: Due = { atMs: this.#nowMs + Math.max(0, ms), order: this.#asked++, run };
-    let at = this.#due.push(due) - 1;
-    for (let above = (at - 1) >> 1; at > 0 && isBefore(due, this.#due[above] as Due); above = (at - 1) >> 1) {
-      this.#due[at] = this.#due[above] as Due;
+    const due: Timer = { atMs: this.#nowMs + Math.max(0, ms), order: this.#nextOrder++, run };
+    let at = this.#timers.push(due) - 1;
+    for (let above = (at - 1) >> 1; at > 0 && isBefore(due, this.#timers[above] as Timer); above = (at - 1) >> 1) {
+      this.#timers[at] = this.#timers[above] as Timer;
       at = above;
     }
-    this.#due[at] = due;
+    this.#timers[at] = due;
   }
 
   /** Advances the clock by `ms`. Timers that are due within the same millisecond run as one batch. */
   async pass(ms: number): Promise<void> {
     const endMs = this.#nowMs + ms;
-    await settled();
-    for (let next = this.#due[0]; next !== undefined && next.atMs <= endMs; next = this.#due[0]) {
+    await drainEventLoop();
+    for (let next = this.#timers[0]; next !== undefined && next.atMs <= endMs; next = this.#timers[0]) {
       this.#nowMs = Math.max(this.#nowMs, next.atMs);
       const untilMs = Math.min(endMs, next.atMs + 1);
-      for (let each: Due | undefined = next; each !== undefined && each.atMs <= untilMs; each = this.#due[0]) {
-        this.#take();
+      for (let each: Timer | undefined = next; each !== undefined && each.atMs <= untilMs; each = this.#timers[0]) {
+        this.#popTimer();
         each.run();
       }
-      await settled();
+      await drainEventLoop();
     }
     this.#nowMs = endMs;
   }
 
-  #take(): void {
-    const last = this.#due.pop();
-    if (last === undefined || this.#due.length === 0) return;
+  #popTimer(): void {
+    const last = this.#timers.pop();
+    if (last === undefined || this.#timers.length === 0) return;
     let at = 0;
     for (;;) {
-      const [left, right] = [this.#due[2 * at + 1], this.#due[2 * at + 2]];
+      const [left, right] = [this.#timers[2 * at + 1], this.#timers[2 * at + 2]];
       const isRight = right !== undefined && left !== undefined && isBefore(right, left);
       const next = isRight ? right : left;
       if (next === undefined || isBefore(last, next)) break;
-      this.#due[at] = next;
+      this.#timers[at] = next;
       at = 2 * at + (isRight ? 2 : 1);
     }
-    this.#due[at] = last;
+    this.#timers[at] = last;
   }
 }
 
 /** Waits until no setImmediate callback is pending, because long computations span several event loop iterations. */
-async function settled(): Promise<void> {
+async function drainEventLoop(): Promise<void> {
   do await nextTurn();
   while (process.getActiveResourcesInfo().includes("Immediate"));
 }
 
-function isBefore(a: Due, b: Due): boolean {
+function isBefore(a: Timer, b: Timer): boolean {
   return a.atMs < b.atMs || (a.atMs === b.atMs && a.order < b.order);
 }

@@ -28,8 +28,8 @@ export const OP = {
   i64: 0x42,
   memoryGrow: 0x40,
 } as const;
-const EMPTY = 0x40;
-export const LOOP_FOREVER = [OP.loop, EMPTY, OP.br, 0, OP.end, OP.unreachable];
+const EMPTY_BLOCK_TYPE = 0x40;
+export const LOOP_FOREVER = [OP.loop, EMPTY_BLOCK_TYPE, OP.br, 0, OP.end, OP.unreachable];
 
 export function u32(value: number): number[] {
   const low = value & 0x7f;
@@ -64,7 +64,7 @@ export function onlyOne(body: number[], reason = Buffer.from("fine")): ModulePar
   // The candidate count is the u32 at offset 4 of the batch.
   const countIsNotOne = [0x20, 0, 0x28, 2, 4, OP.i32, 1, 0x47];
   return {
-    evaluate: [...countIsNotOne, 0x04, EMPTY, ...body, OP.end, ...packed(8192, result.length)],
+    evaluate: [...countIsNotOne, 0x04, EMPTY_BLOCK_TYPE, ...body, OP.end, ...packed(8192, result.length)],
     data: { at: 8192, bytes: result },
   };
 }
