@@ -16,7 +16,10 @@ import { median, range, type Report, runBench } from "./report.js";
 const FIRST_SHIFT = 14;
 const NODES = 3;
 const BASELINE_ARGS = ["-e", "0"];
-/** The lower bound for `cluster metrics`: this script calls the sidecar, verifies two signatures a node, and prints. */
+/**
+ * This script is the lower bound for `cluster metrics`. It calls the sidecar, verifies two signatures per node, and
+ * prints.
+ */
 const MINIMAL_SCRIPT = `
   const { createPublicKey, verify } = require("node:crypto");
   const [host, port] = process.env.IBRL_GRPC_ADDR.split(":");

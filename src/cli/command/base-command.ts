@@ -1,6 +1,6 @@
 /**
- * The base of every command: it can be typed as `consul` and `nomad` are. This is a class and not a hook, so that it
- * also works in another oclif CLI and leaves that program's own commands alone.
+ * Every command extends this class, which accepts flags in the style of `consul` and `nomad`. It is a class and not an
+ * oclif hook, so that it also works in another oclif CLI without affecting that program's own commands.
  */
 import { stripVTControlCharacters } from "node:util";
 import { Command, type Interfaces, loadHelpClass } from "@oclif/core";
@@ -32,7 +32,7 @@ export abstract class BaseCommand extends Command {
     B extends FlagValues,
     A extends Interfaces.OutputArgs<Interfaces.ArgInput>,
   >(options?: Interfaces.Input<F, B, A>, argv?: string[]): Promise<Interfaces.ParserOutput<F, B, A>> {
-    this.parsed = true; // else oclif warns of a command that does not parse, also after an error
+    this.parsed = true; // Without this, oclif warns after an early error that the command never parsed its flags.
     if (this.#problem !== undefined) throw this.#problem;
     try {
       return await super.parse(options, argv);
@@ -44,7 +44,10 @@ export abstract class BaseCommand extends Command {
     }
   }
 
-  /** Another oclif CLI answers only `--help` itself. */
+  /**
+   * Shows the command's help. This is needed because another oclif CLI handles only `--help`, and not its other
+   * spellings.
+   */
   async #showHelp(): Promise<void> {
     const Help = await loadHelpClass(this.config);
     await new Help(this.config, this.config.pjson.oclif.helpOptions).showHelp([this.id ?? ""]);

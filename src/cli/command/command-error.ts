@@ -1,6 +1,6 @@
 /**
- * What a command cannot do, and what to do about it. Scripts read the code in its JSON. It is apart from failure.ts,
- * because programs that import readCluster() load no oclif.
+ * Reports what a command cannot do and how to fix that. Scripts read `code` from the JSON output. The class is not in
+ * failure.ts, so that programs that import readCluster() do not load oclif.
  */
 export class CommandError extends Error {
   override readonly name = "CommandError";

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import type { Command, Interfaces } from "@oclif/core";
 import { Config } from "@oclif/core/config";
 
-/** Does nothing if the plug-in has written no script, or if the script has the addition. */
+/** Does nothing if the plug-in has written no script, or if the script is already extended. */
 export async function extendCompletion(options: Interfaces.LoadOptions): Promise<void> {
   const { bin, cacheDir, commands } = await Config.load(options);
   const path = join(cacheDir, "autocomplete/functions/bash", `${bin}.bash`);
@@ -39,7 +39,7 @@ function casesOf({ id, flags }: Command.Loadable): string[] {
   const command = `"${id.replaceAll(":", " ")} "*`;
   const shown = Object.entries(flags).filter(([, { hidden }]) => !hidden);
   const values = shown.flatMap(([name, flag]) => {
-    // The sidecar's settings have their choices only in the help.
+    // The sidecar's settings list their choices only in `helpValue`, as "a|b|c".
     const choices =
       flag.type === "option" && (flag.options ?? /^[a-z-]+(\|[a-z-]+)+$/.exec(String(flag.helpValue))?.[0].split("|"));
     return choices ? [`${command}"--${name} ") words="${choices.join(" ")}"`] : [];

@@ -1,4 +1,7 @@
-/** What the commands that run until they are stopped share: a flag for each setting, and how they start and stop. */
+/**
+ * Helps the commands that run until they are stopped: it makes flags from settings, handles signals, and runs
+ * `--watch`.
+ */
 import { type Command, Flags } from "@oclif/core";
 import type { Logger } from "pino";
 import { messageWithSource } from "../../agents/setting-text.js";
@@ -9,16 +12,16 @@ import type { SettingSpec, CoreSettings } from "../../runtime/settings.js";
 import { inProgram } from "./program-name.js";
 
 export const ENDING_SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
-/** Errors whose message says what is wrong and what to do: no stack is shown. */
+/** These errors are shown without a stack trace, because their message says what is wrong and what to do. */
 const NAMED = new Set(["SettingsError", "StateError", "BindError", "LoopError"]);
 
-/** One for each, except secrets. */
+/** Returns a flag for each setting. Secrets get none, because other users can read a command line. */
 export function settingFlags(settings: readonly SettingSpec[]) {
   const shown = settings.filter(({ secret }) => secret !== true);
   return Object.fromEntries(shown.map((spec) => [spec.name, flagOf(spec)]));
 }
 
-/** Settings have their own defaults, behind environment and file. */
+/** The flag has no oclif default, because that would override the environment and the settings file. */
 function flagOf(spec: SettingSpec) {
   const summary = `${spec.help} [env: ${spec.env}${spec.default === undefined || spec.default === "" ? "" : `, default: ${spec.default}`}]`;
   if (spec.kind === "boolean") return Flags.boolean({ summary, helpGroup: spec.group, allowNo: true });
@@ -27,7 +30,7 @@ function flagOf(spec: SettingSpec) {
   return spec.kind === "list" ? Flags.string({ ...options, multiple: true }) : Flags.string(options);
 }
 
-/** Runs a server until it is stopped. `name` is for its log. */
+/** Runs a server until it is stopped. Log messages call the server `name`. */
 export async function runDaemon<S extends CoreSettings>(
   command: Command,
   name: string,
@@ -44,12 +47,13 @@ export async function runDaemon<S extends CoreSettings>(
   } catch (error) {
     if (!(error instanceof Error) || !NAMED.has(error.name)) throw error;
     const reason = messageWithSource(error, settings?.places);
-    if (error.name !== "LoopError") logger?.error({ reason }, `the ${name} does not start`); // a LoopError is in the log
+    // A LoopError has already been logged.
+    if (error.name !== "LoopError") logger?.error({ reason }, `the ${name} does not start`);
     command.error(inProgram(reason, command.config), { exit: error.name === "SettingsError" ? 2 : 1 });
   }
 }
 
-/** The first SIGTERM or Ctrl-C stops in order, the second at once. */
+/** The first SIGTERM or Ctrl-C starts a graceful shutdown, and the second exits at once. */
 async function untilStopped(logger: Logger, run: (signal: AbortSignal) => Promise<void>): Promise<void> {
   const stop = new AbortController();
   const onSignal = (name: NodeJS.Signals) => {
@@ -68,8 +72,8 @@ async function untilStopped(logger: Logger, run: (signal: AbortSignal) => Promis
 }
 
 /**
- * For commands that print until Ctrl-C. They also end if the reader of their output does (`--watch | head`). A second
- * Ctrl-C ends them at once.
+ * Runs a command that prints until Ctrl-C. The signal also aborts if the reader of stdout exits, as in `--watch |
+ * head`. A second Ctrl-C ends the process at once.
  */
 export async function untilEnded<T>(run: (signal: AbortSignal) => Promise<T>): Promise<T> {
   const ending = new AbortController();
@@ -85,20 +89,20 @@ export async function untilEnded<T>(run: (signal: AbortSignal) => Promise<T>): P
 }
 
 /**
- * `--watch`: read, show, wait, until the signal aborts. The first read must succeed. Later failures are shown, and the
- * read is repeated.
+ * Configures the loop of `--watch`, which reads, shows and waits until the signal aborts. The first read must succeed.
+ * Later errors go to `failed`, and the read is retried.
  */
 export interface Watch<T> {
   intervalMs: number;
   read: (signal: AbortSignal) => Promise<T>;
-  /** True ends the watch. */
+  /** Shows one result, and returns true to end the watch. */
   show: (snapshot: T) => boolean;
   failed: (error: unknown) => void;
-  /** Resolves after the time, or at once when the signal aborts. Injected by tests. */
+  /** Tests replace this sleep. It must resolve at once when the signal aborts. */
   wait?: (ms: number, signal: AbortSignal) => Promise<void>;
 }
 
-/** Resolves when the signal aborts or `show` returns true. Rejects if the first read does. */
+/** Resolves when the signal aborts or `show` returns true. Rejects if the first read fails. */
 export async function watch<T>(
   { intervalMs, read, show, failed, wait = systemClock.sleep }: Watch<T>,
   signal: AbortSignal,

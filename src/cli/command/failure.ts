@@ -1,4 +1,7 @@
-/** What went wrong, as a code, a sentence with what to do, and the exit code. Matched by code, never by text. */
+/**
+ * Turns an error into an error code, a message with advice, and an exit code. Errors are matched by name and code,
+ * never by their text.
+ */
 import { type Command, Errors } from "@oclif/core";
 import { connectionAdvice } from "../../agents/consul/advice.js";
 import type { ConsulError, ConsulErrorCode } from "../../agents/consul/api.js";
@@ -11,20 +14,20 @@ export interface Failure {
   exitCode: number;
 }
 
-/** Any other error is 1. Most commands decide themselves that something failed verification. */
+/** All other errors exit with 1. Most commands set the code for a failed verification themselves. */
 export const EXIT = { usage: 2, verification: 3 } as const;
 
-/** Wrong flags or arguments. The message says what is right. */
+/** Reports wrong flags or arguments. The message should say what is expected. */
 export class UsageError extends Errors.CLIError {
   constructor(message: string) {
     super(message, { exit: EXIT.usage });
   }
 }
 
-/** The flags that its advice may name. */
+/** Advice may name only the flags that the command has. */
 export type Advised = Pick<typeof Command, "flags" | "baseFlags">;
 
-/** Sentences. One that names a flag is printed only by commands that have the flag. */
+/** Advice is a list of sentences, so that a command can leave out each sentence that names a flag which it lacks. */
 const WITH_CONSUL = "To read from Consul without a sidecar, add --consul.";
 export const API_ADVICE: Partial<Record<ApiErrorCode, readonly string[]>> = {
   unreachable: ["Start one with `hypercore sidecar`, or set --grpc-addr to a running one.", WITH_CONSUL],
@@ -40,7 +43,7 @@ export const API_ADVICE: Partial<Record<ApiErrorCode, readonly string[]>> = {
   ],
   unimplemented: ["--grpc-addr must be the gRPC address of a sidecar."],
 };
-/** For errors that are not about the connection. connectionAdvice() has the others. */
+/** This table covers the Consul errors that are not about the connection. connectionAdvice() covers those. */
 export const CONSUL_ADVICE: Partial<Record<ConsulErrorCode, readonly string[]>> = {
   timeout: ["The agent is overloaded or cannot reach its servers. Try again later, or check CONSUL_HTTP_ADDR."],
   permission: [
@@ -67,14 +70,17 @@ export function failureOf(error: unknown, command: Advised): Failure {
   };
 }
 
-/** By name, as adviceOf(). */
+/** Matches errors by name, for the same reason as adviceOf(). */
 function exitCodeOf(error: Error): number {
   if (error instanceof Errors.CLIError) return error.oclif.exit ?? 1;
   if (error.name === "MergeError" && codeOf(error) === "unverified") return EXIT.verification;
   return error.name === "SettingsError" ? EXIT.usage : 1;
 }
 
-/** By name and code, since the classes are loaded only with their source. */
+/**
+ * Matches errors by name and not by class, because importing the classes would load the gRPC and Consul clients in
+ * every command.
+ */
 function adviceOf(error: Error): readonly string[] {
   const code = codeOf(error);
   if (error.name === "ApiError") return API_ADVICE[code as ApiErrorCode] ?? [];

@@ -40,8 +40,9 @@ const notFound: Hook<"command_not_found"> = async function ({ id, config }) {
 export default notFound;
 
 /**
- * `id` is all words before the first flag, joined by colons: arguments can be among them. Each word is compared alone,
- * or a long topic would make any two of its commands look alike.
+ * Returns the commands or topics that the user probably meant. `id` is all words before the first flag, joined by
+ * colons, so it can include arguments. Each word is compared separately, because a long topic name would otherwise make
+ * all of its commands look alike.
  */
 export function suggestions(id: string, commands: readonly string[], topics: readonly string[]): string[] {
   const words = id.split(":");
@@ -50,7 +51,7 @@ export function suggestions(id: string, commands: readonly string[], topics: rea
     const names = [...commands, ...topics].flatMap((name) =>
       name.startsWith(prefix) && !name.includes(":", prefix.length) ? [name.slice(prefix.length)] : [],
     );
-    // In `job stop` and `alloc logs`, the second word says more.
+    // In `job stop` and `alloc logs`, the second word is the one that identifies our command.
     const others = (at === 0 ? [words[1] ?? "", word] : [word]).map((one) => commandsNamed(one, commands));
     const near = names.includes(word) ? [word] : similarNames(word, names);
     const [only = ""] = near;

@@ -1,7 +1,12 @@
-/** Texts call this program `hypercore`. In another oclif CLI, its commands are called by that one's name. */
+/**
+ * Messages call this program `hypercore`. If it runs as a plug-in of another oclif CLI, they must use that CLI's name.
+ */
 import type { Interfaces } from "@oclif/core";
 
-/** Changes only what is quoted as a command: `hypercore trust pin NODE KEY`. */
+/**
+ * Replaces the program's name and topic separator, but only in commands in backticks such as `hypercore trust pin NODE
+ * KEY`.
+ */
 export function inProgram(
   text: string,
   { bin, topicSeparator }: Pick<Interfaces.Config, "bin" | "topicSeparator">,

@@ -1,7 +1,9 @@
 /**
- * What the commands that list nodes share: read, select, show, watch, and exit code 3 under --strict or --fail-on. A
- * subclass brings the views. The verdict is of the whole cluster, whatever is selected. A terminal shows it first. With
- * a pipe it goes to stderr, if something is wrong or stderr is a terminal.
+ * The commands that list nodes extend this class. It reads, filters and prints the nodes, implements --watch, and exits
+ * with 3 under --strict or --fail-on. A subclass supplies the text and JSON formats.
+ *
+ * The verdict always covers the whole cluster, even if a filter is set. On a terminal it is printed first. If stdout is
+ * a pipe, it goes to stderr, but only if something is wrong or stderr is a terminal.
  */
 import {
   isCurrent,
@@ -28,20 +30,20 @@ import { PlainCommand } from "./plain-command.js";
 import { type Source, withSource } from "../sources/source.js";
 
 interface Presentation<D> {
-  /** What is read with each listing of the nodes, besides them. */
+  /** Reads additional data, concurrently with each read of the nodes. */
   also?: (source: Source, signal: AbortSignal) => Promise<void>;
-  /** Throws if these nodes cannot be shown as asked; that is a failed read. */
+  /** Throws if these nodes cannot be shown as requested. That counts as a failed read. */
   check?: (nodes: readonly NodeView[]) => void;
-  /** Without the last newline. */
+  /** Returns the text output, without a final newline. */
   text: (nodes: readonly NodeView[], options: TableOptions & { verdict: ClusterHealth }) => string;
-  /** `silent`: what does not answer the sidecar. */
+  /** Returns the JSON output. `outages` lists the dependencies, such as Consul, that do not respond to the sidecar. */
   document: (nodes: readonly NodeView[], silent: readonly DependencyOutage[], verdict: ClusterHealth) => D;
 }
 
-/** What was read at one time. */
+/** Holds the result of one read. */
 interface Snapshot {
   all: readonly NodeView[];
-  /** Those that were asked for. */
+  /** These are the nodes that pass --node and --filter, sorted. */
   nodes: readonly NodeView[];
   silent: readonly DependencyOutage[];
   verdict: ClusterHealth;
@@ -50,7 +52,10 @@ interface Snapshot {
 export abstract class ReadingCommand extends PlainCommand {
   static override baseFlags = readingFlags;
 
-  /** The document, which oclif prints under --json; undefined if `--watch` has printed already. */
+  /**
+   * Reads and prints the nodes. Returns the document that oclif prints under --json, or undefined under --watch, which
+   * prints its own.
+   */
   protected present<D>(flags: ReadingFlags, { text, document, check, also }: Presentation<D>) {
     const passes = parseFilters(flags.filter ?? []);
     const everyMs = parseIntervalMs(flags.interval);
@@ -77,7 +82,7 @@ export abstract class ReadingCommand extends PlainCommand {
       };
       const print = (snapshot: Snapshot): void => {
         const { nodes, verdict } = snapshot;
-        // Programs read the other output.
+        // The verdict goes to stderr, because a program may be parsing stdout.
         if (!process.stdout.isTTY && (process.stderr.isTTY || failsOn("degraded", verdict)))
           this.logToStderr(verdictText(verdict, Date.now()));
         this.log(textOf(snapshot));
@@ -130,7 +135,7 @@ export abstract class ReadingCommand extends PlainCommand {
   }
 }
 
-/** Whether the verdict is of that level, or worse. */
+/** Returns true if the verdict has this level or a worse one. */
 export function failsOn(level: FaultLevel | undefined, verdict: Pick<ClusterHealth, "level">): boolean {
   return level !== undefined && (verdict.level === "bad" || verdict.level === level);
 }
@@ -144,7 +149,10 @@ async function readWithProgress(source: Source, signal: AbortSignal): ReturnType
   }
 }
 
-/** Why --strict fails. A trusted node has a detail only if a record of it failed, such as its state in KV. */
+/**
+ * Returns the reasons why --strict fails. A trusted node has a `detail` only if one of its records failed verification,
+ * such as its state in KV.
+ */
 function strictFaults({ nodes, silent }: Snapshot): string[] {
   const named = (what: string, isSo: (view: NodeView) => boolean): string[] => {
     const names = nodes.filter(isSo).map(({ name }) => printable(name));

@@ -1,11 +1,12 @@
-/** What commands share that read the state directory of this host's sidecar. The sidecar may be running or not. */
+/**
+ * The commands that read the state directory of this host's sidecar extend this class. The sidecar need not be running.
+ */
 import { Flags, type Interfaces } from "@oclif/core";
 import { findStateDir } from "../local/find-state-dir.js";
 import { asOwnerOf } from "../local/host-users.js";
 import { requireStateDir } from "../local/own-identity.js";
 import { PlainCommand } from "./plain-command.js";
 
-/** Of a sidecar on this host. */
 export const stateDirFlag = (summary: string) => Flags.string({ summary, env: "IBRL_STATE_DIR", helpValue: "DIR" });
 
 const stateFlags = {
@@ -19,8 +20,9 @@ export abstract class StateCommand extends PlainCommand {
   static override baseFlags = stateFlags;
 
   /**
-   * Runs `act` on the state directory, as its owner if root calls. Throws StateError, or CommandError if no sidecar has
-   * its state there. `file` is enough by itself, for what is verified on another machine.
+   * Runs `act` on the state directory. If the caller is root, it runs as the directory's owner. Throws StateError, or
+   * CommandError if the directory has no sidecar state. A directory that has only `file` is accepted too, so that a
+   * copy can be verified on another machine.
    */
   protected withFolder<T>(
     flags: Interfaces.InferredFlags<typeof stateFlags>,

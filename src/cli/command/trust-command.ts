@@ -1,4 +1,7 @@
-/** What the commands that change trust share: Consul, and the arguments for nodes and keys. */
+/**
+ * Gives the commands that change trust their Consul connection, their shared flags, and parsers for node names and
+ * keys.
+ */
 import { Flags, type Interfaces } from "@oclif/core";
 import { trimAndUnquote } from "../../agents/setting-text.js";
 import { namedKeyFault } from "../../beacon/trust/named-key.js";
@@ -18,7 +21,7 @@ export const consulFlags = {
     helpValue: "NAME",
   }),
 };
-/** Of the commands that change an expected key. */
+/** The commands that change a pinned key share these flags. */
 export const pinFlags = {
   "only-here": Flags.boolean({
     summary: "Change the pinned key only in this host's state directory, and not in Consul KV.",
@@ -31,7 +34,10 @@ export const pinFlags = {
 };
 
 export abstract class TrustCommand extends PlainCommand {
-  /** Rejects with what `act` rejects with, ConsulError or SettingsError. */
+  /**
+   * Runs `act` with a Consul client, and closes the client afterwards. Rejects with ConsulError, SettingsError or the
+   * error of `act`.
+   */
   protected async withConsul<T>(
     given: string | undefined,
     act: (consul: ConsulApi, datacenter: string) => Promise<T>,
@@ -44,7 +50,7 @@ export abstract class TrustCommand extends PlainCommand {
     }
   }
 
-  /** Prints what `change` did. A host whose files could not be changed is an error. */
+  /** Runs `change` and prints its result. The exit code is 1 if this host's state directory could not be changed. */
   protected async changePin(
     flags: Interfaces.InferredFlags<typeof pinFlags>,
     change: (consul: ConsulApi, datacenter: string, folder: HostStateDir) => Promise<PinChangeDocument>,
@@ -59,14 +65,17 @@ export abstract class TrustCommand extends PlainCommand {
   }
 }
 
-/** Throws UsageError. */
+/** Throws UsageError if the argument is not a valid Consul node name. */
 export function nodeName(given: string): string {
   const text = trimAndUnquote(given);
   if (!NAME_RULE.test(text)) throw new UsageError(`${JSON.stringify(text)} is not a valid Consul node name`);
   return text;
 }
 
-/** Lower-case hex of a whole key that can be trusted. Throws UsageError. */
+/**
+ * Returns the public key in lower-case hex. Throws UsageError if it is shorter than 64 digits, like a key ID, or is not
+ * a valid key.
+ */
 export function wholeKey(given: string): string {
   const text = trimAndUnquote(given);
   if (!/^[0-9a-fA-F]{64}$/.test(text))

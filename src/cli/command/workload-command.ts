@@ -1,4 +1,4 @@
-/** What the commands share that ask a sidecar about a workload: spawn, stop and logs. */
+/** The commands that call a sidecar's workload API, such as spawn, stop and logs, extend this class. */
 import { Args, Flags, type Interfaces } from "@oclif/core";
 import type { WorkloadClient } from "../../features/placement/api/workload-client.js";
 import { parseDuration } from "../../runtime/setting-values.js";
@@ -20,7 +20,7 @@ const workloadFlags = {
   })({ default: 60 }),
 };
 
-/** Of the commands that are about one workload. */
+/** A command that acts on one workload takes its ID as an argument, or as a hidden flag. */
 export const workloadId = {
   args: {
     id: Args.string({

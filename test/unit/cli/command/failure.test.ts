@@ -1,4 +1,4 @@
-/** What commands say when something failed. The exit codes as processes: test/e2e/cluster-commands.test.ts. */
+/** Tests the advice in error messages. test/e2e/cluster-commands.test.ts tests the exit codes of real processes. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { type Advised, API_ADVICE, CONSUL_ADVICE, failureOf } from "../../../../src/cli/command/failure.js";
@@ -15,19 +15,24 @@ const errors = [
     Object.assign(new Error("it failed"), { name: name as string, code, fields: {} }),
   ),
 );
-const said = (error: Error, flags: Advised["flags"]): string => failureOf(error, { flags, baseFlags: {} }).message;
+const messageFor = (error: Error, flags: Advised["flags"]): string =>
+  failureOf(error, { flags, baseFlags: {} }).message;
 
-test.each(Object.entries(commands))("%s advises no flag that it refuses", (_, { flags }) => {
-  const advised = errors.flatMap((error) => [...said(error, flags).matchAll(/--([a-z-]+)/g)].map(([, flag]) => flag));
-  expect(Object.keys(flags)).toEqual(expect.arrayContaining(advised));
-});
+describe("failureOf", () => {
+  test.each(Object.entries(commands))("advises only flags that %s accepts", (_, { flags }) => {
+    const advised = errors.flatMap((error) =>
+      [...messageFor(error, flags).matchAll(/--([a-z-]+)/g)].map(([, flag]) => flag),
+    );
+    expect(Object.keys(flags)).toEqual(expect.arrayContaining(advised));
+  });
 
-test("a command that can read Consul itself says so when no sidecar answers", () => {
-  const unreachable = errors.find(({ code }) => code === "unreachable") ?? new Error("no such advice");
-  expect(said(unreachable, commands["cluster:metrics"]?.flags ?? {})).toBe(
-    "it failed\nStart one with `hypercore sidecar`, or set --grpc-addr to a running one. To read from Consul without a sidecar, add --consul.",
-  );
-  expect(said(unreachable, commands["cluster:spawn"]?.flags ?? {})).toBe(
-    "it failed\nStart one with `hypercore sidecar`, or set --grpc-addr to a running one.",
-  );
+  test("advises --consul for an unreachable sidecar only if the command has that flag", () => {
+    const unreachable = errors.find(({ code }) => code === "unreachable") ?? new Error("no such advice");
+    expect(messageFor(unreachable, commands["cluster:metrics"]?.flags ?? {})).toBe(
+      "it failed\nStart one with `hypercore sidecar`, or set --grpc-addr to a running one. To read from Consul without a sidecar, add --consul.",
+    );
+    expect(messageFor(unreachable, commands["cluster:spawn"]?.flags ?? {})).toBe(
+      "it failed\nStart one with `hypercore sidecar`, or set --grpc-addr to a running one.",
+    );
+  });
 });

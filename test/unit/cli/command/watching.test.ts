@@ -3,7 +3,10 @@ import { progressLine } from "../../../../src/cli/terminal/progress.js";
 import { Screen, type Terminal } from "../../../../src/cli/terminal/screen.js";
 
 describe("watch", () => {
-  /** Reads give `results` in turn; waiting takes no time and the last wait ends the watch. */
+  /**
+   * Starts a watch whose reads give `results` in order. Waits take no time, and the wait after the last result aborts
+   * it.
+   */
   async function run(results: (string | Error)[], stopAt?: string) {
     const ending = new AbortController();
     const seen = { shown: [] as string[], failed: [] as string[], waits: [] as number[] };
@@ -28,13 +31,13 @@ describe("watch", () => {
     return { ended, seen };
   }
 
-  test("reads, shows and waits until the signal", async () => {
+  test("reads, shows and waits until the signal aborts", async () => {
     const { ended, seen } = await run(["a", "b", "c"]);
     await ended;
     expect(seen).toEqual({ shown: ["a", "b", "c"], failed: [], waits: [2_000, 2_000, 2_000] });
   });
 
-  test("a first read that fails ends it; a later one is reported and tried again", async () => {
+  test("rejects if the first read fails, but reports and retries a later failure", async () => {
     const first = await run([new Error("down"), "a"]);
     await expect(first.ended).rejects.toThrow("down");
     const later = await run(["a", new Error("down"), "b"]);
@@ -42,13 +45,13 @@ describe("watch", () => {
     expect(later.seen).toMatchObject({ shown: ["a", "b"], failed: ["down"] });
   });
 
-  test("ends when a snapshot says so", async () => {
+  test("ends when show returns true", async () => {
     const { ended, seen } = await run(["a", "b", "c"], "b");
     await ended;
     expect(seen.shown).toEqual(["a", "b"]);
   });
 
-  test("an abort during a read is an end, not a failure", async () => {
+  test("resolves without an error if the signal aborts during a read", async () => {
     const ending = new AbortController();
     const read = (signal: AbortSignal): Promise<string> =>
       new Promise((_, reject) =>
@@ -59,7 +62,7 @@ describe("watch", () => {
     await expect(ended).resolves.toBeUndefined();
   });
 
-  test("an abort ends the waiting at once", async () => {
+  test("ends at once if the signal aborts during the wait", async () => {
     const ending = new AbortController();
     const shown = () => {
       setImmediate(() => ending.abort());
@@ -92,8 +95,8 @@ class FakeTerminal implements Terminal {
   }
 }
 
-describe("screen", () => {
-  test("draws in place on the alternate screen, and leaves the last frame behind on the other", () => {
+describe("Screen", () => {
+  test("redraws in place on the alternate screen, and prints the last frame on the normal screen when it leaves", () => {
     const terminal = new FakeTerminal(80, 24);
     const screen = new Screen(terminal);
     screen.draw(() => "one\ntwo");
@@ -107,7 +110,7 @@ describe("screen", () => {
     expect(terminal.listeners).toEqual([]);
   });
 
-  test("a frame that is too tall is cut and says by how much; a resize draws it again", () => {
+  test("truncates a frame that is too tall, counts the hidden lines, and redraws after a resize", () => {
     const terminal = new FakeTerminal(80, 3);
     const screen = new Screen(terminal);
     screen.draw(() => "1\n2\n3\n4\n5");
@@ -117,26 +120,26 @@ describe("screen", () => {
     expect(terminal.take()).toContain("4\u001b[K\n5\u001b[K\u001b[J");
   });
 
-  test("a screen that was never drawn on writes nothing", () => {
+  test("writes nothing on leaving if it never drew", () => {
     const terminal = new FakeTerminal(80, 24);
     new Screen(terminal).leave();
     expect(terminal.take()).toBe("");
   });
 });
 
-describe("progress line", () => {
+describe("progressLine", () => {
   function stream(isTTY: boolean) {
     const written: string[] = [];
     return { isTTY, columns: 20, written, write: (text: string) => written.push(text) };
   }
-  /** Runs the delayed drawing when told. */
+  /** Returns a fake setTimeout whose callbacks run when `pass` is called. */
   function delayed() {
     const due: (() => void)[] = [];
     const after = ((run: () => void) => (due.push(run), 0)) as unknown as typeof setTimeout;
     return { after, pass: () => due.forEach((run) => run()) };
   }
 
-  test("a pipe sees nothing", () => {
+  test("writes nothing to a pipe", () => {
     const out = stream(false);
     const { after, pass } = delayed();
     const line = progressLine(out, "Reading", after);
@@ -146,7 +149,7 @@ describe("progress line", () => {
     expect(out.written).toEqual([]);
   });
 
-  test("a terminal sees one line within its width, gone at the end", () => {
+  test("writes one line within the terminal's width, and erases it at the end", () => {
     const out = stream(true);
     const { after, pass } = delayed();
     const line = progressLine(out, "Reading", after);
@@ -157,7 +160,7 @@ describe("progress line", () => {
     expect(out.written).toEqual(["\r\u001b[Ka step with a very…", "\r\u001b[K"]);
   });
 
-  test("a short read shows nothing", () => {
+  test("writes nothing if the read ends before the delay", () => {
     const out = stream(true);
     const line = progressLine(out, "Reading", delayed().after);
     line.end();
