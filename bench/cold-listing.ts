@@ -13,9 +13,9 @@ import { makeNodes } from "./made-cluster.js";
 import { clockTicksPerSecond, cpuTicks, memory } from "./proc.js";
 import { median, runBench } from "./report.js";
 
-const FIRST_SHIFT = 14;
+const PORT_SHIFT = 14;
 /** A sidecar gets this long to settle after its start, and its idle CPU time is then measured for as long. */
-const REST_S = 15;
+const IDLE_S = 15;
 
 await runBench({ nodes: 1_000, runs: 3, seconds: 60 }, async (options, signal) => ({
   title: `The first answer of a sidecar, ${String(options.nodes)} nodes`,
@@ -49,7 +49,7 @@ async function measure(
     nodes: 1,
     sidecars: false,
     nomad: false,
-    firstShift: FIRST_SHIFT,
+    firstShift: PORT_SHIFT,
     folderPrefix: "hypercore-bench",
     env: process.env,
     progress,
@@ -95,8 +95,8 @@ async function measure(
       await keepWriting(forS);
       return (100 * (cpuTicks(pid) - before)) / clockTicksPerSecond() / ((performance.now() - fromMs) / 1_000);
     };
-    await keepWriting(REST_S);
-    const restPercent = await percentIn(REST_S);
+    await keepWriting(IDLE_S);
+    const restPercent = await percentIn(IDLE_S);
     const closing = new AbortController();
     const pageMs = await openPage(httpAddr, closing.signal);
     const pagePercent = (await percentIn(seconds)) - restPercent;

@@ -54,7 +54,12 @@ function chainOf(i: number): readonly Uint8Array[] {
     tasks: [{ name: "web", startedAtMs: NOW_MS, restarts: 0, events: [started] }],
   };
   for (let look = 1; look <= 40; look++)
-    chain.addSample(run, { cpuPpm: 125_000, memoryBytes: 67_108_864 + look }, NOW_MS + look * SAMPLE_INTERVAL_MS, signing);
+    chain.addSample(
+      run,
+      { cpuPpm: 125_000, memoryBytes: 67_108_864 + look },
+      NOW_MS + look * SAMPLE_INTERVAL_MS,
+      signing,
+    );
   const endMs = NOW_MS + 40 * SAMPLE_INTERVAL_MS + 1;
   const ended = { type: "Terminated", atNs: endMs * 1e6, exitCode: 0 };
   chain.addSample(

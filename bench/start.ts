@@ -13,7 +13,7 @@ import { projectRoot } from "../src/dev/project-root.js";
 import { median, range, type Report, runBench } from "./report.js";
 
 /** This avoids the ports of `hypercore dev` (0), of the tests (5) and of idle-sidecar (12). */
-const FIRST_SHIFT = 14;
+const PORT_SHIFT = 14;
 const NODES = 3;
 const BASELINE_ARGS = ["-e", "0"];
 /**
@@ -42,7 +42,7 @@ await runBench({ runs: 21 }, async ({ runs }, signal) => {
   try {
     cluster = await startLocalCluster({
       nodes: NODES,
-      firstShift: FIRST_SHIFT,
+      firstShift: PORT_SHIFT,
       folderPrefix: "hypercore-bench",
       env: process.env,
       progress: createProgress(),

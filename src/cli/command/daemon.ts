@@ -13,7 +13,7 @@ import { inProgram } from "./program-name.js";
 
 export const ENDING_SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 /** These errors are shown without a stack trace, because their message says what is wrong and what to do. */
-const NAMED = new Set(["SettingsError", "StateError", "BindError", "LoopError"]);
+const EXPECTED_ERRORS = new Set(["SettingsError", "StateError", "BindError", "LoopError"]);
 
 /** Returns a flag for each setting. Secrets get none, because other users can read a command line. */
 export function settingFlags(settings: readonly SettingSpec[]) {
@@ -43,9 +43,9 @@ export async function runDaemon<S extends CoreSettings>(
     settings = settingsOf();
     const { createLogger } = await import("../../runtime/log.js");
     logger = createLogger(settings);
-    await untilStopped(logger, run.bind(null, settings, logger));
+    await runUntilStopped(logger, run.bind(null, settings, logger));
   } catch (error) {
-    if (!(error instanceof Error) || !NAMED.has(error.name)) throw error;
+    if (!(error instanceof Error) || !EXPECTED_ERRORS.has(error.name)) throw error;
     const reason = messageWithSource(error, settings?.places);
     // A LoopError has already been logged.
     if (error.name !== "LoopError") logger?.error({ reason }, `the ${name} does not start`);
@@ -54,7 +54,7 @@ export async function runDaemon<S extends CoreSettings>(
 }
 
 /** The first SIGTERM or Ctrl-C starts a graceful shutdown, and the second exits at once. */
-async function untilStopped(logger: Logger, run: (signal: AbortSignal) => Promise<void>): Promise<void> {
+async function runUntilStopped(logger: Logger, run: (signal: AbortSignal) => Promise<void>): Promise<void> {
   const stop = new AbortController();
   const onSignal = (name: NodeJS.Signals) => {
     if (stop.signal.aborted) process.exit(name === "SIGINT" ? 130 : 143);
@@ -92,7 +92,7 @@ export async function untilEnded<T>(run: (signal: AbortSignal) => Promise<T>): P
  * Configures the loop of `--watch`, which reads, shows and waits until the signal aborts. The first read must succeed.
  * Later errors go to `failed`, and the read is retried.
  */
-export interface Watch<T> {
+export interface WatchOptions<T> {
   intervalMs: number;
   read: (signal: AbortSignal) => Promise<T>;
   /** Shows one result, and returns true to end the watch. */
@@ -104,20 +104,20 @@ export interface Watch<T> {
 
 /** Resolves when the signal aborts or `show` returns true. Rejects if the first read fails. */
 export async function watch<T>(
-  { intervalMs, read, show, failed, wait = systemClock.sleep }: Watch<T>,
+  { intervalMs, read, show, failed, wait = systemClock.sleep }: WatchOptions<T>,
   signal: AbortSignal,
 ): Promise<void> {
   const ending = childController(signal);
   let succeeded = false;
-  const turn = async (): Promise<void> => {
+  const readAndShow = async (): Promise<void> => {
     const snapshot = await read(ending.signal);
     succeeded = true;
     if (signal.aborted || show(snapshot)) ending.abort();
   };
-  const ended = (error: unknown): void => {
+  const onResult = (error: unknown): void => {
     if (error === undefined) return;
     if (!succeeded) throw error;
     failed(error);
   };
-  await every({ sleep: wait }, intervalMs, turn, { onResult: ended })(ending.signal);
+  await every({ sleep: wait }, intervalMs, readAndShow, { onResult })(ending.signal);
 }

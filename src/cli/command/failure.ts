@@ -25,13 +25,13 @@ export class UsageError extends Errors.CLIError {
 }
 
 /** Advice may name only the flags that the command has. */
-export type Advised = Pick<typeof Command, "flags" | "baseFlags">;
+export type CommandFlags = Pick<typeof Command, "flags" | "baseFlags">;
 
 /** Advice is a list of sentences, so that a command can leave out each sentence that names a flag which it lacks. */
-const WITH_CONSUL = "To read from Consul without a sidecar, add --consul.";
+const USE_CONSUL_ADVICE = "To read from Consul without a sidecar, add --consul.";
 export const API_ADVICE: Partial<Record<ApiErrorCode, readonly string[]>> = {
-  unreachable: ["Start one with `hypercore sidecar`, or set --grpc-addr to a running one.", WITH_CONSUL],
-  deadline: [WITH_CONSUL],
+  unreachable: ["Start one with `hypercore sidecar`, or set --grpc-addr to a running one.", USE_CONSUL_ADVICE],
+  deadline: [USE_CONSUL_ADVICE],
   tls: ["Use --tls-ca, --tls-cert, --tls-key and --tls-server-name if the sidecar has mTLS, and only then."],
   denied: [
     "Set --api-token-file to the file api.token in the sidecar's state directory, or set NOMAD_TOKEN to a Nomad token.",
@@ -52,13 +52,13 @@ export const CONSUL_ADVICE: Partial<Record<ConsulErrorCode, readonly string[]>> 
   "no-leader": ["Consul has no leader at the moment. Try again when its servers have elected one."],
 };
 
-export function failureOf(error: unknown, command: Advised): Failure {
+export function failureOf(error: unknown, command: CommandFlags): Failure {
   if (!(error instanceof Error)) return { code: "error", message: printableLines(String(error)), exitCode: 1 };
   const exitCode = exitCodeOf(error);
   const code = exitCode === EXIT.usage ? "usage" : (codeOf(error) ?? "error");
-  const has = { ...command.baseFlags, ...command.flags };
+  const knownFlags = { ...command.baseFlags, ...command.flags };
   const advice = adviceOf(error).filter((sentence) =>
-    [...sentence.matchAll(/--([a-z-]+)/g)].every(([, flag = ""]) => flag in has),
+    [...sentence.matchAll(/--([a-z-]+)/g)].every(([, flag = ""]) => flag in knownFlags),
   );
   // oclif begins some lines with a tab.
   return {

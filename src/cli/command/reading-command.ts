@@ -37,7 +37,7 @@ interface Presentation<D> {
   /** Returns the text output, without a final newline. */
   text: (nodes: readonly NodeView[], options: TableOptions & { verdict: ClusterHealth }) => string;
   /** Returns the JSON output. `outages` lists the dependencies, such as Consul, that do not respond to the sidecar. */
-  document: (nodes: readonly NodeView[], silent: readonly DependencyOutage[], verdict: ClusterHealth) => D;
+  document: (nodes: readonly NodeView[], outages: readonly DependencyOutage[], verdict: ClusterHealth) => D;
 }
 
 /** Holds the result of one read. */
@@ -45,6 +45,7 @@ interface Snapshot {
   all: readonly NodeView[];
   /** These are the nodes that pass --node and --filter, sorted. */
   nodes: readonly NodeView[];
+  /** These dependencies do not respond to the sidecar. */
   silent: readonly DependencyOutage[];
   verdict: ClusterHealth;
 }
@@ -154,16 +155,16 @@ async function readWithProgress(source: Source, signal: AbortSignal): ReturnType
  * such as its state in KV.
  */
 function strictFaults({ nodes, silent }: Snapshot): string[] {
-  const named = (what: string, isSo: (view: NodeView) => boolean): string[] => {
-    const names = nodes.filter(isSo).map(({ name }) => printable(name));
+  const faultFor = (what: string, applies: (view: NodeView) => boolean): string[] => {
+    const names = nodes.filter(applies).map(({ name }) => printable(name));
     return names.length === 0 ? [] : [`${what} for ${names.join(", ")}`];
   };
   return [
-    ...named(
+    ...faultFor(
       "verification failed",
       ({ trust, detail }) => isRejected(trust) || (isTrusted(trust) && detail !== undefined),
     ),
-    ...named("the values are not current", (view) => view.beacon !== undefined && !isCurrent(view)),
+    ...faultFor("the values are not current", (view) => view.beacon !== undefined && !isCurrent(view)),
     ...outageLines(silent, Date.now())
       .slice(0, 1)
       .map((cause) => `the values may be out of date. ${cause}`),

@@ -1,11 +1,11 @@
 /** Tests the advice in error messages. test/e2e/cluster-commands.test.ts tests the exit codes of real processes. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { type Advised, API_ADVICE, CONSUL_ADVICE, failureOf } from "../../../../src/cli/command/failure.js";
+import { type CommandFlags, API_ADVICE, CONSUL_ADVICE, failureOf } from "../../../../src/cli/command/failure.js";
 import { projectRoot } from "../../../../src/dev/project-root.js";
 
 const { commands } = JSON.parse(readFileSync(join(projectRoot(), "oclif.manifest.json"), "utf8")) as {
-  commands: Record<string, { flags: Advised["flags"] }>;
+  commands: Record<string, { flags: CommandFlags["flags"] }>;
 };
 const errors = [
   ["ApiError", API_ADVICE],
@@ -15,7 +15,7 @@ const errors = [
     Object.assign(new Error("it failed"), { name: name as string, code, fields: {} }),
   ),
 );
-const messageFor = (error: Error, flags: Advised["flags"]): string =>
+const messageFor = (error: Error, flags: CommandFlags["flags"]): string =>
   failureOf(error, { flags, baseFlags: {} }).message;
 
 describe("failureOf", () => {
