@@ -1,7 +1,7 @@
-/** What a thread that runs for long does about its garbage. */
+/** The periodic garbage collection of a process that runs for a long time. */
 import { execFileSync } from "node:child_process";
 
-/** A process of its own, whose ten minutes pass at once. */
+/** Runs the timer once in a child process, because the collection changes V8 flags. */
 function afterTenMinutes(): unknown {
   const program = `
     import { cachedDataVersionTag } from "node:v8";
@@ -16,6 +16,6 @@ function afterTenMinutes(): unknown {
   return JSON.parse(execFileSync(process.execPath, ["--input-type=module", "-e", program], { encoding: "utf8" }));
 }
 
-test("garbage is collected, and V8 still takes the code that it compiled before", () => {
+test("keepHeapSmall: collects garbage, and leaves the V8 flags as they were", () => {
   expect(afterTenMinutes()).toEqual({ isCollected: true, hasSameFlags: true });
 });
