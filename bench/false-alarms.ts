@@ -7,7 +7,7 @@
 import { spawn } from "node:child_process";
 import { availableParallelism } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type StatusLine, sentenceOf } from "../src/cli/views/nodes/status-line.js";
+import { type StatusLine, statusLineOf } from "../src/cli/views/nodes/status-line.js";
 import { childController } from "../src/runtime/child-signal.js";
 import { type Host, Lab, whyNoLab } from "../test/harness/lab.js";
 import { pageOf } from "../test/harness/lab-outputs.js";
@@ -100,7 +100,7 @@ class AlarmCounter {
     while (!signal.aborted) {
       const { verdict, atMs } = await pageOf(host);
       this.#polls += 1;
-      if (verdict.isBad || verdict.level === "degraded") this.#findings.push(sentenceOf(verdict, atMs));
+      if (verdict.isBad || verdict.level === "degraded") this.#findings.push(statusLineOf(verdict, atMs));
       await sleep(POLL_INTERVAL_MS, undefined, { signal }).catch(() => {});
     }
   }

@@ -4,7 +4,7 @@
  */
 import { useEffect } from "preact/hooks";
 import { ageMs, cluster, isStale, nowMs, shortName } from "./state.js";
-import { age, clockText, type Sentence, sentenceOf } from "./words.js";
+import { age, clockText, type Sentence, statusLineOf } from "./words.js";
 
 type StatusIcon = "good" | "wait" | "over" | "degraded" | "bad" | "lost";
 
@@ -34,7 +34,7 @@ function headerContent(): Omit<Sentence, "look"> & { mark: StatusIcon; isBand: b
       isBand: false,
       title: "No news",
     };
-  const sentence = sentenceOf(state.verdict, state.atMs);
+  const sentence = statusLineOf(state.verdict, state.atMs);
   // A single bad link is less serious than a bad host, so it gets no coloured band.
   const { state: name, findings } = state.verdict;
   const isBand = sentence.look === "bad" && (name !== "links-bad" || findings[0]?.scope !== "link");

@@ -4,7 +4,7 @@ import { isInterruption } from "../beacon/diagnosis/past.js";
 import type { LinkIssue } from "../beacon/diagnosis/link-issue.js";
 import type { PastFault } from "../beacon/diagnosis/verdict.js";
 import type { ListedFault } from "../cli/views/nodes/fault-list.js";
-import { sharedBeginning } from "../cli/views/nodes/matrix-bands.js";
+import { sharedNamePrefix } from "../cli/views/nodes/matrix-bands.js";
 import type { LiveLink, LiveNode, LiveState } from "../sidecar/view/live-state.js";
 
 export const cluster = signal<LiveState | undefined>(undefined);
@@ -96,7 +96,7 @@ export function pairKey(a: string, b: string): string {
 }
 
 /** All host names start with this prefix. The matrix and the charts omit it to save space. */
-export const commonNamePrefix = computed(() => sharedBeginning(cluster.value?.nodes ?? []));
+export const commonNamePrefix = computed(() => sharedNamePrefix(cluster.value?.nodes ?? []));
 export const shortName = (name: string): string => name.slice(commonNamePrefix.value.length);
 
 /** Returns the periods of the last day in which the link was bad or degraded, including a current one. */

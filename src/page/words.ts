@@ -1,7 +1,7 @@
 /** Formats the page's values and host states. */
 import { formatDuration, formatMbit, formatMs, formatPercent } from "../cli/terminal/format-values.js";
 import { NODE_FAULT_TEXTS } from "../cli/views/nodes/outages.js";
-import { type StatusLine, sentenceOf } from "../cli/views/nodes/status-line.js";
+import { type StatusLine, statusLineOf } from "../cli/views/nodes/status-line.js";
 import { KIND_WORDS, linkIssueText } from "../beacon/diagnosis/wording.js";
 import type { ClusterHealth } from "../beacon/diagnosis/verdict.js";
 import { clockText, sinceText } from "../beacon/time-text.js";
@@ -14,7 +14,7 @@ export {
   formatMbit as megabits,
   formatMs as milliseconds,
   formatPercent as percent,
-  sentenceOf,
+  statusLineOf,
   sinceText,
   linkIssueText as troubleText,
 };

@@ -4,6 +4,8 @@
  */
 import { FAULT_MERGE_WINDOW_MS } from "../beacon/diagnosis/fault-log.js";
 import { clusterHealthOf } from "../beacon/diagnosis/verdict.js";
+import type { ClusterCache } from "../beacon/quality/cluster-cache.js";
+import { measuredLinks } from "../beacon/quality/links.js";
 import { isInService, type NodeView } from "../beacon/trust/node-view.js";
 import { KIND_WORDS } from "../beacon/diagnosis/wording.js";
 import { sinceText } from "../beacon/time-text.js";
@@ -12,17 +14,28 @@ import { sinceText } from "../beacon/time-text.js";
  * Maps each node with a warning to a description of its problem. Nodes that are down are omitted, because every policy
  * excludes them.
  */
-export function nodesWithWarnings(nodes: readonly NodeView[], nowMs: number): Map<string, string> {
-  const { missed, suspects } = clusterHealthOf({ nodes, silent: [], nowMs, badAfterMs: nowMs - FAULT_MERGE_WINDOW_MS });
+export function nodesWithWarnings(
+  nodes: readonly NodeView[],
+  nowMs: number,
+  cache?: ClusterCache,
+): Map<string, string> {
+  const links = cache?.links(nodes, nowMs) ?? measuredLinks(nodes, nowMs);
+  const { missed, suspects } = clusterHealthOf({
+    nodes,
+    links,
+    silent: [],
+    nowMs,
+    badAfterMs: nowMs - FAULT_MERGE_WINDOW_MS,
+  });
   const down = new Set(nodes.filter((view) => isInService(view) === false).map(({ name }) => name));
   const since = (atMs: number | undefined): string => (atMs === undefined ? "" : ` ${sinceText(atMs, nowMs)}`);
   return new Map([
     ...missed
       .filter(({ node }) => !down.has(node))
       .map(({ node, sinceMs }): [string, string] => [node, `${KIND_WORDS["no-answer"].verbs[0]}${since(sinceMs)}`]),
-    ...suspects.map(({ node, kind, links, sinceMs }): [string, string] => [
+    ...suspects.map(({ node, kind, links: count, sinceMs }): [string, string] => [
       node,
-      `${KIND_WORDS[kind].verbs[0]}${since(sinceMs)}: ${links} of its links are bad, or were within the last 2 minutes`,
+      `${KIND_WORDS[kind].verbs[0]}${since(sinceMs)}: ${count} of its links are bad, or were within the last 2 minutes`,
     ]),
   ]);
 }

@@ -1,7 +1,7 @@
 /** Reads the cluster's health from each output of a lab host: the web UI, the commands and /metrics. */
 import type { VerdictJson } from "../../src/cli/views/nodes/faults.js";
 import type { LiveState } from "../../src/sidecar/view/live-state.js";
-import { sentenceOf } from "../../src/cli/views/nodes/status-line.js";
+import { statusLineOf } from "../../src/cli/views/nodes/status-line.js";
 import type { Host } from "./lab.js";
 import { metric } from "./observe.js";
 
@@ -41,7 +41,7 @@ export async function* pagesOf(host: Host, signal: AbortSignal): AsyncGenerator<
 
 export async function pageSays(host: Host): Promise<string> {
   const { verdict, atMs } = await pageOf(host);
-  return sentenceOf(verdict, atMs).suspect;
+  return statusLineOf(verdict, atMs).suspect;
 }
 
 /** Returns the status line's first sentence, which names the suspect, keyed by the output that printed it. */

@@ -1,6 +1,6 @@
 /** Tests the status line on real agents. The web UI and every command must show the same, correct sentence. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { sentenceOf } from "../../src/cli/views/nodes/status-line.js";
+import { statusLineOf } from "../../src/cli/views/nodes/status-line.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import type { LiveState } from "../../src/sidecar/view/live-state.js";
 import { runCli } from "../harness/built-cli.js";
@@ -34,7 +34,7 @@ async function statusLines(): Promise<string[]> {
       return (JSON.parse(stdout) as { verdict: { suspect: string } }).verdict.suspect;
     }),
   );
-  return [sentenceOf(verdict, atMs).suspect, ...json];
+  return [statusLineOf(verdict, atMs).suspect, ...json];
 }
 const expectStatusLine = (suspect: string) =>
   eventually(async () => expect(await statusLines()).toEqual(Array.from({ length: 5 }, () => suspect)), WITHIN);
@@ -48,7 +48,7 @@ test(
     const looks = new Set<string>();
     await eventually(async () => {
       const { verdict, atMs } = await webUiState(cluster.nodes[0] as LocalNode);
-      looks.add(sentenceOf(verdict, atMs).look);
+      looks.add(statusLineOf(verdict, atMs).look);
       expect(verdict.state).toBe("good");
     }, WITHIN);
     expect(looks).not.toContain("bad");
@@ -66,7 +66,7 @@ test(
     const pollFor = async (seconds: number) => {
       for (let i = 0; i < seconds; i += 1, await sleep(1_000)) {
         const { verdict, atMs } = await webUiState(asked);
-        looks.add(sentenceOf(verdict, atMs).suspect);
+        looks.add(statusLineOf(verdict, atMs).suspect);
       }
     };
     fourth.consul?.kill("SIGSTOP");

@@ -4,6 +4,7 @@
  */
 import { setImmediate } from "node:timers/promises";
 import type { MethodDefinition } from "@grpc/grpc-js";
+import type { ClusterCache } from "../../beacon/quality/cluster-cache.js";
 import type { NodeView, DependencyOutage } from "../../beacon/trust/node-view.js";
 import { withPeerMeasurements } from "../../beacon/quality/peer-measurements.js";
 import type { cluster } from "../../proto/messages.js";
@@ -15,6 +16,8 @@ import { dependencyOutagesOf, viewOf } from "./view-of.js";
 export interface ListOptions extends CallOptions {
   /** Returns Unix milliseconds. The default is the system clock. */
   nowMs?: () => number;
+  /** The cache receives the links of the listing, so that the caller need not join them again. */
+  cache?: ClusterCache;
 }
 
 type States = cluster.services.api.NodesStateResponse.$Properties;
@@ -49,7 +52,7 @@ export async function listCluster(options: ListOptions): Promise<Listing> {
     if (signal?.aborted === true) throw new ApiError("cancelled", address, `the listing from ${address} was cancelled`);
     views.push(viewOf(message, nowMs()));
   }
-  const listing = { views: withPeerMeasurements(views, nowMs()), silent: dependencyOutagesOf(response) };
+  const listing = { views: withPeerMeasurements(views, nowMs(), options.cache), silent: dependencyOutagesOf(response) };
   return served === undefined || served === null || served === ""
     ? listing
     : { ...listing, servedReputationSha256: served };

@@ -66,7 +66,9 @@ export abstract class ReadingCommand extends PlainCommand {
         const nodes = sortNodes(selectNodes(all, flags.node ?? []).filter(passes), flags.sort);
         if (nodes.length === 0 && !flags.watch) for (const hint of passes.hints?.(all) ?? []) this.logToStderr(hint);
         check?.(nodes);
-        return { all, nodes, silent, verdict: clusterHealthOf({ nodes: all, silent, nowMs: Date.now() }) };
+        const nowMs = Date.now();
+        const links = source.cache.links(all, nowMs);
+        return { all, nodes, silent, verdict: clusterHealthOf({ nodes: all, links, silent, nowMs }) };
       };
       const documentOf = ({ nodes, silent, verdict }: Snapshot) => ({
         ...document(nodes, silent, verdict),

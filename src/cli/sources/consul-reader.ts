@@ -2,6 +2,7 @@
  * Reads the cluster directly from Consul and verifies it, without a sidecar. The reader remembers no keys from earlier
  * runs, so it can check a key only against the pins in KV or an operator's allow-list. SECURITY.md explains the limits.
  */
+import type { ClusterCache } from "../../beacon/quality/cluster-cache.js";
 import { AllowListStore } from "../../beacon/trust/allow-list.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { PinStore } from "../../beacon/trust/pins.js";
@@ -34,6 +35,7 @@ export async function readCluster(
   options: {
     datacenter?: string | undefined;
     trust?: ReaderTrust;
+    cache?: ClusterCache;
     signal?: AbortSignal | undefined;
     onProgress?: ((step: string) => void) | undefined;
   } = {},
@@ -77,5 +79,5 @@ export async function readCluster(
     states,
     clock: systemClock,
   });
-  return withPeerMeasurements(views, systemClock.nowMs());
+  return withPeerMeasurements(views, systemClock.nowMs(), options.cache);
 }

@@ -2,6 +2,7 @@
  * Opens the source that commands read the cluster from: a sidecar, or Consul with --consul. The command verifies every
  * record itself. Modules are imported only when a source is opened, which keeps `--help` fast.
  */
+import { ClusterCache } from "../../beacon/quality/cluster-cache.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import type { Listing } from "../../api/client/client.js";
 import type { CallOptions } from "../../api/client/grpc-call.js";
@@ -20,6 +21,8 @@ export interface Source {
    * direct read from Consul fails instead. Rejects with ApiError or ConsulError.
    */
   read(signal: AbortSignal, onProgress: (step: string) => void): Promise<Listing>;
+  /** Holds the links of the last read. Joining them again would take about 150 ms with 1,000 nodes. */
+  readonly cache: ClusterCache;
   /** Lets a feature make its own calls to the same sidecar or Consul agent. */
   readonly endpoint: { kind: "sidecar"; options: CallOptions } | { kind: "consul"; consul: ConsulConnection };
   close(): void;
@@ -60,9 +63,11 @@ export async function withSource<T>(flags: SourceFlags, use: (source: Source) =>
 async function sidecarSource({ address, tls }: SidecarAddress): Promise<Source> {
   const { listCluster } = await import("../../api/client/client.js");
   const sidecar = { address, tls, quiet: true };
+  const cache = new ClusterCache();
   return {
     name: `the sidecar at ${address}`,
-    read: (signal) => listCluster({ ...sidecar, signal }),
+    read: (signal) => listCluster({ ...sidecar, signal, cache }),
+    cache,
     endpoint: { kind: "sidecar", options: sidecar },
     close: () => {},
   };
@@ -74,12 +79,14 @@ async function consulSource(flags: SourceFlags): Promise<Source> {
     readerTrustFromFlags(flags),
     openConsul(flags.datacenter),
   ]);
+  const cache = new ClusterCache();
   return {
     name: `Consul at ${consul.address}`,
     read: async (signal, onProgress) => ({
-      views: await readCluster(consul, { datacenter, trust, signal, onProgress }),
+      views: await readCluster(consul, { datacenter, trust, cache, signal, onProgress }),
       silent: [],
     }),
+    cache,
     endpoint: { kind: "consul", consul },
     close: () => consul.close(),
   };

@@ -122,5 +122,10 @@ export default class ClusterTop extends PlainCommand {
 async function readWithVerdict(source: Source, signal: AbortSignal): Promise<ClusterSnapshot> {
   const { views: nodes, silent } = await source.read(signal, () => {});
   const nowMs = Date.now();
-  return { nodes, silent, nowMs, verdict: clusterHealthOf({ nodes, silent, nowMs }) };
+  return {
+    nodes,
+    silent,
+    nowMs,
+    verdict: clusterHealthOf({ nodes, links: source.cache.links(nodes, nowMs), silent, nowMs }),
+  };
 }

@@ -59,7 +59,7 @@ export function createPlacement(core: Core, inputs: PlacementInputs): Feature {
   const nomad = withLargePolicies(nomadWithoutPolicies, consul);
 
   const locks = new JobLocks({ consul, clock, self });
-  const selection = new NodeSelection({ nodes, nomad, reservations, decisions, stored, clock });
+  const selection = new NodeSelection({ nodes, cache: core.view.cache, nomad, reservations, decisions, stored, clock });
   const checkPeer = tls && createPeerCheck({ tls: () => tls.client, clock });
   const recheck = new Recheck({ consul, nomad, clock, settings, checkPeer });
   const placement = new JobPlacement({ nomad, selection, recheck, decisions, reservations, locks, wasm, logger });
@@ -127,7 +127,7 @@ function createLeaderLoops(
     lock,
     placement,
     selection,
-    policies: new PolicyWatch({ consul, nodes, clusterPolicy, wasm, clock, logger }),
+    policies: new PolicyWatch({ consul, nodes, cache: view.cache, clusterPolicy, wasm, clock, logger }),
     outcomes,
     leftOut,
     health: consulHealth.health("placement"),

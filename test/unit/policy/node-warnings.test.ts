@@ -5,7 +5,7 @@ import { withNetworkValues } from "../../../src/beacon/quality/peer-measurements
 import { clusterHealthOf } from "../../../src/beacon/diagnosis/verdict.js";
 import type { LinkFault } from "../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../src/beacon/trust/node-view.js";
-import { sentenceOf } from "../../../src/cli/views/nodes/status-line.js";
+import { statusLineOf } from "../../../src/cli/views/nodes/status-line.js";
 import { decide, type DecideInput } from "../../../src/policy/decide.js";
 import { route } from "../../../src/policy/route.js";
 import { nodesWithWarnings } from "../../../src/policy/node-warnings.js";
@@ -52,7 +52,7 @@ describe("nodesWithWarnings", () => {
     "describes a node with the fault %s in the words of the status line",
     (what) => {
       const nodes = cluster(3, what);
-      const { suspect } = sentenceOf(clusterHealthOf({ nodes, silent: [], nowMs: NOW_MS }), NOW_MS);
+      const { suspect } = statusLineOf(clusterHealthOf({ nodes, silent: [], nowMs: NOW_MS }), NOW_MS);
       const [[node = "", reason = ""] = []] = nodesWithWarnings(nodes, NOW_MS);
       expect(`${node} ${reason}`).toContain(suspect.slice(0, -1));
       expect(reason).toContain(new Date(SINCE_MS).toISOString().slice(11, 19));

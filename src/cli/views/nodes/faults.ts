@@ -10,13 +10,13 @@ import type { PastFault, ClusterHealth } from "../../../beacon/diagnosis/verdict
 import { adviceText, findingText } from "../../../beacon/diagnosis/wording.js";
 import { clockText } from "../../../beacon/time-text.js";
 import { printable } from "../../terminal/printable.js";
-import { unresponsiveNodeText, endedFaultText, sentenceOf, outageText } from "./status-line.js";
+import { unresponsiveNodeText, endedFaultText, statusLineOf, outageText } from "./status-line.js";
 
 export type VerdictJson = ReturnType<typeof verdictJson>;
 
 export function verdictJson(verdict: ClusterHealth, nowMs: number) {
   const { state, isBad, level, findings, tested, measured, bad, degraded, waiting } = verdict;
-  const { suspect, proof, advice, basis } = sentenceOf(verdict, nowMs);
+  const { suspect, proof, advice, basis } = statusLineOf(verdict, nowMs);
   return {
     state,
     /** The field is true if an operator should investigate. */

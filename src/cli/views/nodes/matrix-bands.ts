@@ -53,7 +53,7 @@ export function foldIntoBands(
   hosts: readonly MatrixNode[],
   shown: readonly number[],
   { suspects, ends }: HighlightedNodes,
-  shared = sharedBeginning(hosts),
+  shared = sharedNamePrefix(hosts),
 ): MatrixBand[] {
   const nameOf = (place: number): string => hosts[place]?.name ?? "";
   const labelOf = (place: number): string => nameOf(place).slice(shared.length);
@@ -147,7 +147,7 @@ function splitIntoChunks(groups: readonly Group[]): Group[] {
  * Returns the prefix that all names share. It ends at a separator that a letter follows, so that labels stay readable:
  * `prod-web-1` and `prod-web-2` share `prod-`, while `node-1` and `node-2` share nothing.
  */
-export function sharedBeginning(hosts: readonly Pick<MatrixNode, "name">[]): string {
+export function sharedNamePrefix(hosts: readonly Pick<MatrixNode, "name">[]): string {
   const [first = "", ...others] = hosts.map(({ name }) => name);
   if (others.length === 0) return "";
   let length = first.length;

@@ -34,7 +34,7 @@ export interface StatusLine {
   look: "good" | "wait" | "over" | FaultLevel;
 }
 
-export function sentenceOf(verdict: ClusterHealth, nowMs: number): StatusLine {
+export function statusLineOf(verdict: ClusterHealth, nowMs: number): StatusLine {
   const { state, level, tested } = verdict;
   const [suspect, proof, ...advice] =
     level === "degraded" ? findingStatusLine(verdict, level, nowMs) : STATUS_LINE_BY_STATE[state](verdict, nowMs);
@@ -52,7 +52,7 @@ const COLORS: Partial<Record<StatusLine["look"], number>> = { bad: 31, degraded:
 
 /** Returns the suspected cause and the evidence as one line. */
 export function verdictText(verdict: ClusterHealth, nowMs: number): string {
-  const { suspect, proof } = sentenceOf(verdict, nowMs);
+  const { suspect, proof } = statusLineOf(verdict, nowMs);
   return `${suspect} ${proof}`.trimEnd();
 }
 
@@ -66,7 +66,7 @@ export function statusHeaderLines(
   }: { nodes: readonly NodeView[]; silent: readonly DependencyOutage[]; verdict: ClusterHealth; nowMs: number },
   { columns, color }: TableOptions,
 ): string[] {
-  const { look, advice, basis } = sentenceOf(verdict, nowMs);
+  const { look, advice, basis } = statusLineOf(verdict, nowMs);
   const code = COLORS[look];
   const named = new Set(verdict.missed.length > 2 ? [] : verdict.missed.map(({ node }) => node));
   const more = [

@@ -6,6 +6,7 @@
  * A node must be trusted, healthy in Consul and eligible in Nomad, and must satisfy the cluster's policy and the
  * request's.
  */
+import type { ClusterCache } from "../../../beacon/quality/cluster-cache.js";
 import { NAME_RULE } from "../../../beacon/records/record.js";
 import { isTrusted, isInService, type NodeView } from "../../../beacon/trust/node-view.js";
 import type { NodeAvailability } from "../../../policy/evaluate/candidates.js";
@@ -72,6 +73,7 @@ const CACHE_TTL_MS = 1_000;
 export interface NodeSelectionDeps {
   /** Lists the nodes of this cluster, without those of federated clusters. */
   nodes: () => Promise<NodeView[]>;
+  cache?: ClusterCache;
   nomad: Pick<NomadJobs, "capacities" | "reservedWork">;
   reservations: Pick<ReservationStore, "read">;
   decisions: Pick<Decisions, "make">;
@@ -199,7 +201,10 @@ export class NodeSelection {
   #faultyNodes(nodes: readonly NodeView[]): ReadonlyMap<string, string> {
     const { clock } = this.deps;
     if (this.#faultyNodesCache === undefined || clock.monoMs() - this.#faultyNodesCache.atMs >= CACHE_TTL_MS)
-      this.#faultyNodesCache = { atMs: clock.monoMs(), hosts: nodesWithWarnings(nodes, clock.nowMs()) };
+      this.#faultyNodesCache = {
+        atMs: clock.monoMs(),
+        hosts: nodesWithWarnings(nodes, clock.nowMs(), this.deps.cache),
+      };
     return this.#faultyNodesCache.hosts;
   }
 

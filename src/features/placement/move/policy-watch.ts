@@ -4,6 +4,7 @@
  */
 import type { Logger } from "pino";
 import type { ConsulApi } from "../../../agents/consul/api.js";
+import type { ClusterCache } from "../../../beacon/quality/cluster-cache.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
 import { decide, type Policies } from "../../../policy/decide.js";
 import { openPolicy } from "../../../policy/open-policy.js";
@@ -32,6 +33,7 @@ export interface PolicyWatchDeps {
   consul: Pick<ConsulApi, "serviceInstances" | "nodes">;
   /** Lists the nodes of this cluster, without those of federated clusters. */
   nodes: () => Promise<NodeView[]>;
+  cache?: ClusterCache;
   clusterPolicy: ClusterPolicy | undefined;
   wasm: WasmHostOptions;
   clock: Pick<Clock, "nowMs" | "monoMs">;
@@ -58,7 +60,7 @@ export class PolicyWatch {
     );
     if (watched.length === 0) return;
     const views = await nodes();
-    const warned = nodesWithWarnings(views, clock.nowMs());
+    const warned = nodesWithWarnings(views, clock.nowMs(), this.deps.cache);
     for (const { policies, violations, targets } of watched) {
       try {
         const services = await findServiceNodes(consul, servicesNamedIn(policies), { signal });

@@ -12,7 +12,7 @@ import { consulSettingsFrom } from "../../../../src/agents/consul/settings.js";
 import { clusterHealthOf } from "../../../../src/beacon/diagnosis/verdict.js";
 import { failureOf } from "../../../../src/cli/command/failure.js";
 import { outageLines } from "../../../../src/cli/views/nodes/outages.js";
-import { sentenceOf } from "../../../../src/cli/views/nodes/status-line.js";
+import { statusLineOf } from "../../../../src/cli/views/nodes/status-line.js";
 import { systemClock } from "../../../../src/runtime/clock.js";
 import { ConsulHealth, type ConsulHealthDeps } from "../../../../src/sidecar/self/consul-health.js";
 import { TestCa } from "../../../harness/certificates.js";
@@ -94,7 +94,7 @@ describe("connectionAdvice", () => {
     const [silent, nowMs] = [sources.outages(), Date.now()];
     expect(logged[0]).toMatch(advice);
     expect(silent[0]?.detail).toMatch(advice);
-    expect(sentenceOf(clusterHealthOf({ nodes: [], silent, nowMs }), nowMs).advice).toMatch(advice);
+    expect(statusLineOf(clusterHealthOf({ nodes: [], silent, nowMs }), nowMs).advice).toMatch(advice);
     expect(outageLines(silent, nowMs)[0]).toMatch(advice);
     expect(failureOf(error, { flags: {}, baseFlags: {} }).message).toMatch(advice);
   });

@@ -1,5 +1,5 @@
 /** Tests the whole path from packets to findings on a simulated network, in virtual time and with a fixed seed. */
-import { sentenceOf } from "../../../../src/cli/views/nodes/status-line.js";
+import { statusLineOf } from "../../../../src/cli/views/nodes/status-line.js";
 import { GRAY_FAULTS, type GrayFault, OTHER_FAULTS, runGrayFault, usuallyRough } from "../../../harness/gray-faults.js";
 import { SimulatedNetwork } from "../../../harness/simulated-network.js";
 
@@ -7,7 +7,7 @@ const SEED = 2;
 const MINUTE_MS = 60_000;
 const faultNamed = (name: string) =>
   [...GRAY_FAULTS, ...OTHER_FAULTS].find((fault) => fault.name === name) as GrayFault;
-const statusLineOf = (network: SimulatedNetwork) => sentenceOf(network.verdict(), network.time.nowMs());
+const lineFor = (network: SimulatedNetwork) => statusLineOf(network.verdict(), network.time.nowMs());
 
 /** Returns the health levels seen in polls every 5 s for this many minutes. `each` is called before every poll. */
 async function levelsIn(network: SimulatedNetwork, minutes: number, each = (_seconds: number) => {}) {
@@ -47,7 +47,7 @@ describe("clusterHealthOf: simulated faults", () => {
         blamed: [],
       });
       const [suspect, proof = /./, advice = /./] = SENTENCES[fault.name] ?? [expect.any(String)];
-      expect(statusLineOf(network)).toMatchObject({
+      expect(lineFor(network)).toMatchObject({
         suspect,
         proof: expect.stringMatching(proof),
         advice: expect.stringMatching(advice),
@@ -74,7 +74,7 @@ describe("clusterHealthOf: simulated faults", () => {
     const network = new SimulatedNetwork(4, SEED);
     for (const host of network.hosts) host.says.scanMtu = 9_000;
     await network.time.pass(3 * MINUTE_MS);
-    expect(statusLineOf(network).basis).toContain("packets of 9,000 bytes");
+    expect(lineFor(network).basis).toContain("packets of 9,000 bytes");
     network.impairment = ({ bytes, from, to }) => (bytes > 8_951 && (from === 2 || to === 2) ? undefined : 0);
     await network.time.pass(11 * MINUTE_MS);
     expect(network.verdict().findings).toMatchObject([{ nodes: ["host-2"], worst: { packetBytes: 8_951 } }]);
@@ -86,7 +86,7 @@ describe("clusterHealthOf: simulated healthy network", () => {
     const network = new SimulatedNetwork(4, SEED);
     for (const host of network.hosts.slice(0, 3)) host.says.scanMtu = 9_000;
     expect(await levelsIn(network, 30)).toEqual(["good"]);
-    expect(statusLineOf(network)).toMatchObject({
+    expect(lineFor(network)).toMatchObject({
       advice: "Something is slow? It is not the network between these hosts.",
       basis: expect.stringMatching(
         /^Tested: loss above 0\.5 %, packets of 1,500 bytes, 32 paths, TCP\. Slowest link: 0\.3 ms/,
@@ -120,7 +120,7 @@ describe("clusterHealthOf: simulated healthy network", () => {
     const network = new SimulatedNetwork(4, SEED);
     network.impairment = ({ from, to }) => (from === 4 || to === 4 ? 150 : 0);
     expect(await levelsIn(network, 5)).toEqual(["good"]);
-    expect(statusLineOf(network).advice).toMatch(
+    expect(lineFor(network).advice).toMatch(
       /^Something is slow\? Nothing has changed, but host-\d and host-4 are 150 ms apart/,
     );
   });
@@ -133,7 +133,7 @@ describe("clusterHealthOf: simulated healthy network", () => {
       return 0;
     };
     expect(await levelsIn(network, 5)).toEqual(["good"]);
-    expect(statusLineOf(network)).toMatchObject({
+    expect(lineFor(network)).toMatchObject({
       advice: "Something is slow? It is not loss or latency between these hosts.",
       basis: expect.stringContaining("Not tested on 3 links: large packets, paths, TCP."),
     });

@@ -4,7 +4,7 @@ import { type ClusterHealthInputs, clusterHealthOf } from "../../../../src/beaco
 import type { LinkFault } from "../../../../src/beacon/records/record.js";
 import type { NodeView, DependencyOutage } from "../../../../src/beacon/trust/node-view.js";
 import { verdictJson } from "../../../../src/cli/views/nodes/faults.js";
-import { sentenceOf } from "../../../../src/cli/views/nodes/status-line.js";
+import { statusLineOf } from "../../../../src/cli/views/nodes/status-line.js";
 
 const NOW_MS = Date.UTC(2026, 0, 2, 3, 12, 40);
 const at = (time: string, day = 2): number => Date.parse(`2026-01-0${String(day)}T${time}Z`);
@@ -81,9 +81,9 @@ function cluster({
   const views = numbers.map((i) => host(`node-${i}`, { ...(hasPast && stateOf(`node-${i}`)), ...nodes[i] }));
   return { nodes: views, links, silent, nowMs: NOW_MS };
 }
-const statusLineOf = (of: Cluster | ClusterHealthInputs) => {
+const lineFor = (of: Cluster | ClusterHealthInputs) => {
   const inputs = "nowMs" in of ? of : cluster(of);
-  return sentenceOf(clusterHealthOf(inputs), inputs.nowMs);
+  return statusLineOf(clusterHealthOf(inputs), inputs.nowMs);
 };
 const all = (fault: Partial<LinkFault>, ...pairs: string[]) => Object.fromEntries(pairs.map((pair) => [pair, fault]));
 const noLeader = (time: string): DependencyOutage => ({
@@ -130,7 +130,7 @@ describe("clusterHealthOf", () => {
 
 const wasSlow = { ...slow, sinceMs: at("06:32:20", 1), untilMs: at("06:46:20", 1) };
 
-describe("sentenceOf", () => {
+describe("statusLineOf", () => {
   test.each<[state: string, of: Cluster, suspect: string, proof: string, advice: string]>([
     [
       "all good",
@@ -202,12 +202,12 @@ describe("sentenceOf", () => {
       "Nothing to do now.",
     ],
   ])("gives the status line, evidence and advice for: %s", (_state, of, suspect, proof, advice) => {
-    expect(statusLineOf(of)).toMatchObject({ suspect, proof, advice });
+    expect(lineFor(of)).toMatchObject({ suspect, proof, advice });
   });
 
   test("quotes the suspect's own worst link even if another link is worse", () => {
     const faults = { ...all(slow, "1-3", "2-3", "3-4", "3-5"), "1-4": { what: "loss", lossRatio: 0.5 } as const };
-    expect(statusLineOf({ faults })).toMatchObject({
+    expect(lineFor({ faults })).toMatchObject({
       suspect: "node-3 is slow.",
       proof: expect.stringContaining("most with node-3 at one end. Worst: node-1 → node-3, 41 ms") as string,
     });
@@ -224,13 +224,13 @@ describe("sentenceOf", () => {
       ),
       nodes: Object.fromEntries(zones.map((name, i) => [6 + i, zone(name)])),
     });
-    expect(statusLineOf(faultyCluster("eu-1", "eu-1", "eu-1")).suspect).toBe("3 hosts in eu-1 are slow.");
-    expect(statusLineOf(faultyCluster("eu-1", "eu-2", "eu-1")).suspect).toBe("3 hosts are slow.");
-    expect(statusLineOf(faultyCluster()).suspect).toBe("3 hosts are slow.");
+    expect(lineFor(faultyCluster("eu-1", "eu-1", "eu-1")).suspect).toBe("3 hosts in eu-1 are slow.");
+    expect(lineFor(faultyCluster("eu-1", "eu-2", "eu-1")).suspect).toBe("3 hosts are slow.");
+    expect(lineFor(faultyCluster()).suspect).toBe("3 hosts are slow.");
   });
 
   test("says that it is still measuring in a new cluster and after a node joins", () => {
-    expect(statusLineOf({ ...cluster(), links: [] })).toMatchObject({
+    expect(lineFor({ ...cluster(), links: [] })).toMatchObject({
       suspect: "Still measuring: 0 of 10 links are known.",
       proof: "They need 20 probes each.",
       look: "wait",
@@ -238,18 +238,18 @@ describe("sentenceOf", () => {
     const four = cluster({ hosts: 4 });
     for (const trust of ["pinned", "unverified", "expired"] as const) {
       const { beacon: _, ...node } = host("node-5", { trust });
-      expect(statusLineOf({ ...four, nodes: [...four.nodes, node] })).toMatchObject({
+      expect(lineFor({ ...four, nodes: [...four.nodes, node] })).toMatchObject({
         suspect: "Still measuring: 6 of 10 links are known.",
         proof: "All 6 are good. node-5 has no link yet. The others need 20 probes each.",
       });
     }
-    expect(statusLineOf({ hosts: 1 })).toMatchObject({ suspect: "No link is measured yet.", look: "wait" });
+    expect(lineFor({ hosts: 1 })).toMatchObject({ suspect: "No link is measured yet.", look: "wait" });
   });
 
   test("stays good while a large cluster resamples its links, but waits for a new node", () => {
     const sumOf = (pair: string) => pair.split("-").reduce((sum, number) => sum + Number(number), 0);
-    expect(statusLineOf({ hosts: 20, sent: (pair) => (sumOf(pair) % 5 === 0 ? 5 : 300) }).look).toBe("good");
-    expect(statusLineOf({ hosts: 20, sent: (pair) => (pair.endsWith("-20") ? 5 : 300) }).suspect).toBe(
+    expect(lineFor({ hosts: 20, sent: (pair) => (sumOf(pair) % 5 === 0 ? 5 : 300) }).look).toBe("good");
+    expect(lineFor({ hosts: 20, sent: (pair) => (pair.endsWith("-20") ? 5 : 300) }).suspect).toBe(
       "Still measuring: 171 of 190 links are known.",
     );
   });
@@ -265,7 +265,7 @@ describe("sentenceOf", () => {
       faults: all(slow, "1-2", "2-3", "2-4", "2-5"),
       nodes: { 2: { alive: false, fault: { what: "node-down", isMaintenance: true } } },
     });
-    expect(statusLineOf({ ...inputs, nodes: [...inputs.nodes, ...others] })).toMatchObject({
+    expect(lineFor({ ...inputs, nodes: [...inputs.nodes, ...others] })).toMatchObject({
       suspect: "All 6 links are good.",
       proof:
         "4 hosts reach each other as usual. Not counted: 1 host left the cluster, 1 host in maintenance, 1 host without a sidecar, 1 host in other clusters, 1 host not trusted.",
@@ -280,16 +280,16 @@ describe("sentenceOf", () => {
     ["without its agent", { fault: { what: "agent-down" } }, "The Consul agent on node-2 is down.", "bad"],
     ["with another key", { trust: "pin-conflict" }, "node-2 is not trusted.", "bad"],
   ])("is never good with a node %s", (_, node, suspect, look) => {
-    expect(statusLineOf({ nodes: { 2: node } })).toMatchObject({ suspect, look });
+    expect(lineFor({ nodes: { 2: node } })).toMatchObject({ suspect, look });
   });
 
   test("stays good if only this reader's probes get no reply from a node", () => {
-    expect(statusLineOf({ nodes: { 2: { fault: { what: "no-answer", sinceMs: SINCE_MS } } } }).look).toBe("good");
+    expect(lineFor({ nodes: { 2: { fault: { what: "no-answer", sinceMs: SINCE_MS } } } }).look).toBe("good");
   });
 
   test("advises checking the local node if its sidecar reaches no other node", () => {
     const nodes = { 2: lost("03:12:00"), 3: lost("03:12:00"), 4: lost("03:12:01") };
-    expect(statusLineOf({ hosts: 4, nodes, silent: [noLeader("03:12:02")] })).toMatchObject({
+    expect(lineFor({ hosts: 4, nodes, silent: [noLeader("03:12:02")] })).toMatchObject({
       suspect: "Three hosts and Consul do not answer.",
       advice: "No other host answers: look at this host's own network first.",
     });
@@ -297,8 +297,8 @@ describe("sentenceOf", () => {
 
   test("reports no Consul outage if the agent only refuses to describe itself", () => {
     const refused: DependencyOutage = { source: "consul-agent", reason: "refused", sinceMs: SINCE_MS, forMs: 60_000 };
-    expect(statusLineOf({ silent: [refused] }).look).toBe("good");
-    expect(statusLineOf({ silent: [noLeader("03:00:00"), refused] }).suspect).toBe("Consul has no leader.");
+    expect(lineFor({ silent: [refused] }).look).toBe("good");
+    expect(lineFor({ silent: [noLeader("03:00:00"), refused] }).suspect).toBe("Consul has no leader.");
   });
 
   test("mentions an acknowledged fault but stays good until its date", () => {
@@ -306,14 +306,14 @@ describe("sentenceOf", () => {
       faults: all(slow, "1-3", "2-3", "3-4", "3-5"),
       nodes: { 3: { knownUntilMs: untilMs }, 4: { ...down("03:00:00"), knownUntilMs: untilMs } },
     });
-    expect(statusLineOf(faultyCluster(at("00:00:00", 5)))).toMatchObject({
+    expect(lineFor(faultyCluster(at("00:00:00", 5)))).toMatchObject({
       suspect: "All 6 links are good.",
       proof: expect.stringContaining(
         "node-4 is down, as is known until 2026-01-05. node-3 is slow, as is known until 2026-01-05.",
       ) as string,
       look: "good",
     });
-    expect(statusLineOf(faultyCluster(NOW_MS - 1)).suspect).toBe("node-4 is down.");
+    expect(lineFor(faultyCluster(NOW_MS - 1)).suspect).toBe("node-4 is down.");
   });
 });
 

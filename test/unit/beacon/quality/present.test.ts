@@ -10,7 +10,7 @@ import type { LinkFault, LinkPresent, SignedLinkHalf } from "../../../../src/bea
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { linksDocument } from "../../../../src/cli/views/nodes/link-document.js";
 import { linkList } from "../../../../src/cli/views/nodes/link-list.js";
-import { sentenceOf } from "../../../../src/cli/views/nodes/status-line.js";
+import { statusLineOf } from "../../../../src/cli/views/nodes/status-line.js";
 import { halfAbout, linkedView } from "../../../harness/links.js";
 import { NOW_MS } from "../../../harness/records.js";
 
@@ -115,7 +115,7 @@ describe("linksOf: current values", () => {
   test("gives the link, its nodes and the status line the same figure, and keeps the five-minute value in JSON", () => {
     const nodes = pair({ faults: [SLOW], present: now(40_000) }, { present: now(41_000) });
     expect(withNetworkValues(nodes, NOW_MS)[0]?.network).toEqual({ latencyUs: 41_000, jitterUs: 50, lossRatio: 0 });
-    expect(sentenceOf(clusterHealthOf({ nodes, silent: [], nowMs: NOW_MS }), NOW_MS).proof).toContain(
+    expect(statusLineOf(clusterHealthOf({ nodes, silent: [], nowMs: NOW_MS }), NOW_MS).proof).toContain(
       "41 ms (usually 10",
     );
     expect(linksDocument(linksOf(nodes, NOW_MS)).links).toMatchObject([
@@ -150,7 +150,7 @@ describe("linksOf: current values", () => {
       const lines = linkList(listedLinks(nodes, verdict, NOW_MS), { columns: 200, color: false, verdict }).split("\n");
       const ofDead = lines.filter((line) => line.includes("node-3"));
       expect(ofDead).toEqual([expect.stringContaining("no answer"), expect.stringContaining("no answer")]);
-      const { proof, advice } = sentenceOf(verdict, NOW_MS);
+      const { proof, advice } = statusLineOf(verdict, NOW_MS);
       expect(knownUntilMs === undefined ? advice : proof).toMatch(/^(Start node-3\.|2 hosts reach each other)/);
     },
   );

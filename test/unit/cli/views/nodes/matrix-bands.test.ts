@@ -3,7 +3,7 @@ import {
   type MatrixBand,
   foldIntoBands,
   type MatrixNode,
-  sharedBeginning,
+  sharedNamePrefix,
 } from "../../../../../src/cli/views/nodes/matrix-bands.js";
 
 const ZONES = ["eu-1a", "eu-1b", "eu-1c", "us-1a", "us-1b", "us-1c", "ap-1a", "ap-1b", "ap-1c"];
@@ -85,7 +85,7 @@ describe("commonNamePrefix", () => {
     [["a", "b"], ""],
     [["prod-web-1"], ""],
   ])("of %j is %j", (names, expected) => {
-    expect(sharedBeginning(names.map((name) => ({ name })))).toBe(expected);
+    expect(sharedNamePrefix(names.map((name) => ({ name })))).toBe(expected);
   });
 });
 
