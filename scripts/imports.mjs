@@ -1,5 +1,5 @@
-// Checks that imports run one way. A file may import its own layer and the layers below it.
-// Type imports count too. ARCHITECTURE.md says what each layer is for.
+// Checks that imports run one way. A file may import its own layer and the layers below it, and no files may import
+// each other in a circle. Type imports count too. ARCHITECTURE.md says what each layer is for.
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 
@@ -46,7 +46,7 @@ const imports = new Map(
     .sort()
     .map((file) => [file, importsOf(file)]),
 );
-const problems = layerProblems();
+const problems = [...layerProblems(), ...circles()];
 for (const problem of problems) console.error(problem);
 process.exitCode = problems.length === 0 ? 0 : 1;
 
@@ -68,4 +68,19 @@ function layerProblems() {
     const above = targets.filter((target) => layerOf(target) < layerOf(file));
     return above.map((target) => `${file} imports ${target}, which is in a layer above it`);
   });
+}
+
+/** A depth-first search finds a circle when it meets a file that is already on its path. */
+function circles() {
+  const found = [];
+  const finished = new Set();
+  const visit = (file, path) => {
+    if (path.includes(file)) found.push(`circle of imports: ${[...path.slice(path.indexOf(file)), file].join(" -> ")}`);
+    else if (!finished.has(file)) {
+      for (const target of new Set(imports.get(file))) visit(target, [...path, file]);
+      finished.add(file);
+    }
+  };
+  for (const file of imports.keys()) visit(file, []);
+  return found;
 }
