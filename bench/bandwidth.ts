@@ -38,7 +38,7 @@ await runBench({ rounds: 5 }, async ({ rounds }, signal): Promise<Report> => {
       const results = (await link.test(rounds)).filter(({ ok }) => ok === true);
       const errors = results.map(({ kbit = 0 }) => 100 * (kbit / ipKbit(limit) - 1));
       const sent = link.sent().slice(-results.length);
-      const felt = await link.felt(DELAY_MEASUREMENT_MS, () => link.test(1));
+      const felt = await link.measureImpact(DELAY_MEASUREMENT_MS, () => link.test(1));
       rows.push({
         condition,
         mbit: limit.mbit,

@@ -6,8 +6,8 @@
  * A thorough run takes about ten minutes: `--decoders 10000000 --opens 1000000`.
  */
 import { createPublicKey, verify } from "node:crypto";
-import { fuzzDecoders, fuzzOpen, type FuzzResult } from "../test/harness/fuzzing.js";
-import { heldBytes } from "../test/harness/heap.js";
+import { fuzzDecoders, fuzzVerify, type FuzzResult } from "../test/harness/fuzzing.js";
+import { retainedHeapBytes } from "../test/harness/heap.js";
 import { identity } from "../test/harness/records.js";
 import { type Report, runBench } from "./report.js";
 
@@ -15,7 +15,7 @@ await runBench({ decoders: 1_000_000, opens: 100_000, seed: 1 }, ({ decoders, op
   const verifyUs = bareVerifyUs();
   const rows = [
     row("decoders (envelope, beacon, state)", fuzzDecoders, decoders, seed, verifyUs),
-    row("verifyRecord()", fuzzOpen, opens, seed, verifyUs),
+    row("verifyRecord()", fuzzVerify, opens, seed, verifyUs),
   ];
   const report: Report = {
     title: "Mutated records",
@@ -45,11 +45,11 @@ function row(
   verifyUs: number,
 ) {
   fuzz(Math.ceil(inputs / 10), seed + 1);
-  const before = heldBytes();
+  const before = retainedHeapBytes();
   const from = performance.now();
   const { outcomes, findings } = fuzz(inputs, seed);
   const elapsedMs = performance.now() - from;
-  const after = heldBytes();
+  const after = retainedHeapBytes();
   for (const finding of findings.slice(0, 20)) console.error(finding);
   if (findings.length > 0) throw new Error(`findings in ${what}`);
   return {

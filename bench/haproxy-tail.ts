@@ -29,7 +29,7 @@ await runBench({ requests: 600, "loss-percent": 10 }, async ({ requests, "loss-p
     const started = async (usesRecipe: boolean): Promise<Haproxy> => {
       const proxy = await Haproxy.start({}, front.space.prefix);
       proxies.push(proxy);
-      await eventually(async () => (await proxy.answering()).join() === "host-2,host-3,host-4", WAIT_OPTIONS);
+      await eventually(async () => (await proxy.distinctResponses()).join() === "host-2,host-3,host-4", WAIT_OPTIONS);
       if (!usesRecipe) await proxy.stopFeeding();
       return proxy;
     };
@@ -52,7 +52,7 @@ await runBench({ requests: 600, "loss-percent": 10 }, async ({ requests, "loss-p
     const lossyAtMs = performance.now();
     await eventually(() => readFileSync(fed.backendFile, "utf8").includes(" backup"), WAIT_OPTIONS);
     const seconds = Math.round((performance.now() - lossyAtMs) / 1_000);
-    await eventually(async () => !(await fed.answering()).includes(lossy.name), WAIT_OPTIONS);
+    await eventually(async () => !(await fed.distinctResponses()).includes(lossy.name), WAIT_OPTIONS);
     rows.push(await row("one lossy host, without the recipe", plain), await row("one lossy host, with it", fed));
     return {
       title: "Callers' wait behind HAProxy",

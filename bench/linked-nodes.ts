@@ -3,7 +3,7 @@
  * of every link agree.
  */
 import type { SignedLinkHalf } from "../src/beacon/records/record.js";
-import { bothEnds, type Fate, halfAbout, keyOf, recordOf, reflecting } from "../test/harness/links.js";
+import { bothEnds, type Fate, linkReportAbout, keyOf, recordOf, reflectorLinkReport } from "../test/harness/links.js";
 
 /** A node probes the nodes whose numbers are higher than its own by these offsets, wrapping around. */
 const PEER_OFFSETS = [1, 2, 4, 8, 16, 32, 64, 128];
@@ -21,7 +21,10 @@ const PUBLISHED_PROBES = 224;
 export function linksIn(count: number): (node: number, endMs: number) => SignedLinkHalf[] {
   const { sender, reflector } = bothEnds(Array.from<Fate>({ length: PUBLISHED_PROBES }).fill("back"));
   const [outgoing, incoming] = [recordOf(sender, PUBLISHED_PROBES), recordOf(reflector, PUBLISHED_PROBES)];
-  const [probed, answered] = [halfAbout(1, { sent: SENT_PROBES, outgoing, faults: [] }), reflecting(1, incoming)];
+  const [probed, answered] = [
+    linkReportAbout(1, { sent: SENT_PROBES, outgoing, faults: [] }),
+    reflectorLinkReport(1, incoming),
+  ];
   const keys = Array.from({ length: count }, (_, i) => keyOf(i + 1));
   return (node, endMs) => {
     const at = (step: number): number => (node - 1 + step + 128 * count) % count;

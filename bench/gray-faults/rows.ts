@@ -5,7 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Finding } from "../../src/beacon/diagnosis/findings.js";
 import type { FindingKind } from "../../src/beacon/diagnosis/kinds.js";
 import type { ClusterHealth } from "../../src/beacon/diagnosis/verdict.js";
-import { type Expected, GRAY_FAULTS } from "../../test/harness/gray-faults.js";
+import { type ExpectedFinding, GRAY_FAULTS } from "../../test/harness/gray-faults.js";
 import type { Host } from "../../test/harness/lab.js";
 import * as faults from "../../test/harness/lab-faults.js";
 
@@ -30,7 +30,7 @@ export interface Row {
   id: string;
   name: string;
   /** The field is absent if there must be no finding. */
-  expected?: Expected;
+  expected?: ExpectedFinding;
   /** The fault is injected before the agents start, or before the sidecars do. By default it follows the warm-up. */
   before?: "agents" | "sidecars";
   /**
@@ -123,7 +123,12 @@ async function addLossAndJitter({ hosts }: Site): Promise<void> {
   for (const { space } of hosts) (await space.lossyWire({ lossRatio: 0.003 / 4, jitterMs: 2.5 })).bad();
 }
 
-const probePort = (scope: Expected["scope"]): Expected => ({ kind: "probe-port", scope, level: "bad", withinS: 60 });
+const probePort = (scope: ExpectedFinding["scope"]): ExpectedFinding => ({
+  kind: "probe-port",
+  scope,
+  level: "bad",
+  withinS: 60,
+});
 const PORT = String(faults.PROBE_PORT);
 
 export const ROWS: readonly Row[] = [

@@ -5,7 +5,7 @@ import { writeFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import { Args, Flags } from "@oclif/core";
 import { BaseCommand } from "../cli/command/base-command.js";
-import { ENDING_SIGNALS, untilEnded } from "../cli/command/daemon.js";
+import { ENDING_SIGNALS, runUntilInterrupted } from "../cli/command/daemon.js";
 import { DevError } from "../dev/dev-error.js";
 import {
   deathNotice,
@@ -199,7 +199,7 @@ export default class Dev extends BaseCommand {
   }
 
   async #disturb(name: string, how: Disturbance): Promise<void> {
-    await untilEnded((signal) => {
+    await runUntilInterrupted((signal) => {
       const disturbing = disturbNode(name, how, DEV_FOLDER_PREFIX, signal);
       this.log(`${name} ${FAULT_DESCRIPTIONS[how]} until you press Ctrl-C`);
       return disturbing;

@@ -9,7 +9,7 @@ import { omitUndefined } from "../beacon/omit-undefined.js";
 import { ON_DEMAND_LIMITS, DEFAULT_PROBE_PORT } from "../sidecar/probe/probe-settings.js";
 import { AUTHENTICATED, MAX_PACKET_BYTES, UNAUTHENTICATED } from "../sidecar/probe/stamp/stamp-layout.js";
 import { parseDurationInRange } from "../runtime/setting-values.js";
-import { untilEnded } from "../cli/command/daemon.js";
+import { runUntilInterrupted } from "../cli/command/daemon.js";
 import { failureOf, UsageError } from "../cli/command/failure.js";
 import { PlainCommand } from "../cli/command/plain-command.js";
 import type { CallOptions } from "../api/client/grpc-call.js";
@@ -89,7 +89,7 @@ export default class Probe extends PlainCommand {
     "If no probe gets a reply, the command explains why and exits with code 1.\n\n" +
     "With --scan, the sidecar immediately runs all of its tests on the link to a node, which takes at most 15 s. " +
     "The exit code is 0 if all tests passed, and 1 if a test failed or could not run.";
-  static override examples = this.usedWith(
+  static override examples = this.examplesWith(
     "web-17",
     "web-17 --scan",
     "web-17 -c 100 -i 200ms",
@@ -181,9 +181,9 @@ export default class Probe extends PlainCommand {
       quiet: true,
       signal,
     });
-    if (flags.scan) return untilEnded((signal) => this.#scan(given.host, port, sidecarUntil(signal)));
+    if (flags.scan) return runUntilInterrupted((signal) => this.#scan(given.host, port, sidecarUntil(signal)));
 
-    const { target: probed, findings } = await untilEnded(async (signal) => {
+    const { target: probed, findings } = await runUntilInterrupted(async (signal) => {
       const measured =
         key === undefined
           ? await this.#measure(target, port, run, sidecarUntil(signal))

@@ -8,7 +8,7 @@ import { eventually } from "../harness/cluster.js";
 import { consulApiContract } from "./consul-api.contract.js";
 import { kvTransactionsContract } from "./kv-transactions.contract.js";
 import { type OneAgent, AGENT_START_TIMEOUT_MS, startOneAgent } from "./one-agent.js";
-import { someParts } from "../harness/selection.js";
+import { partialDeps } from "../harness/selection.js";
 
 describe("connectConsul on a real agent", () => {
   let one: OneAgent;
@@ -78,7 +78,11 @@ describe("connectConsul on a real agent", () => {
     let asked = 0;
     const counted: ConsulConnection = { ...api, acquireLock: (...call) => ((asked += 1), api.acquireLock(...call)) };
     const locks = new JobLocks(
-      someParts({ consul: counted, clock: systemClock, self: { nodeRef: { node: "contract-1", datacenter: "dc1" } } }),
+      partialDeps({
+        consul: counted,
+        clock: systemClock,
+        self: { nodeRef: { node: "contract-1", datacenter: "dc1" } },
+      }),
     );
     const deadline = { signal: new AbortController().signal, remainingMs: () => 30_000 };
     const order: string[] = [];
@@ -99,7 +103,7 @@ describe("connectConsul on a real agent", () => {
     const { signal } = new AbortController();
     const leader = () => {
       const of = { consul: api, clock: systemClock, self: { nodeRef: { node: "contract-1", datacenter: "dc1" } } };
-      return new LeaderLock(someParts(of));
+      return new LeaderLock(partialDeps(of));
     };
     const [first, second] = [leader(), leader()];
     expect(await first.hold(signal)).toBe(true);

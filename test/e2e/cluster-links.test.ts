@@ -14,7 +14,15 @@ import { workloadApi } from "../../src/features/placement/api/calls.js";
 import { someGuard } from "../harness/some-guard.js";
 import { someWorkloads } from "../harness/some-workloads.js";
 import { builtProject, type Finished, runCli } from "../harness/built-cli.js";
-import { bothEnds, coordinateAt, type Fate, halfAbout, linkedView, recordOf, reflecting } from "../harness/links.js";
+import {
+  bothEnds,
+  coordinateAt,
+  type Fate,
+  linkReportAbout,
+  linkedView,
+  recordOf,
+  reflectorLinkReport,
+} from "../harness/links.js";
 
 let nodes: NodeView[] = [];
 let api: GrpcApi;
@@ -40,11 +48,11 @@ beforeEach(() => {
   const probes = bothEnds(Array.from<Fate>({ length: 64 }).fill("back"));
   const during: Partial<SignedLinkHalf> = { startMs: now - 60_000, endMs: now };
   nodes = [
-    linkedView(1, [halfAbout(2, { ...during, outgoing: recordOf(probes.sender, 64) })], {
+    linkedView(1, [linkReportAbout(2, { ...during, outgoing: recordOf(probes.sender, 64) })], {
       issuedAtMs: now,
       coordinate: coordinateAt(1),
     }),
-    linkedView(2, [reflecting(1, recordOf(probes.reflector, 64), during)], { issuedAtMs: now }),
+    linkedView(2, [reflectorLinkReport(1, recordOf(probes.reflector, 64), during)], { issuedAtMs: now }),
     linkedView(3, [], { issuedAtMs: now, coordinate: coordinateAt(4) }),
   ];
 });

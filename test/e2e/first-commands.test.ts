@@ -3,7 +3,7 @@ import { spawn } from "node:child_process";
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { inProgram } from "../../src/cli/command/program-name.js";
+import { withProgramName } from "../../src/cli/command/program-name.js";
 import { projectRoot } from "../../src/dev/project-root.js";
 import { finished, plainEnvironment, runCli } from "../harness/built-cli.js";
 
@@ -161,7 +161,7 @@ test("plugin: loading a command changes neither the environment nor the streams 
 
 test("inProgram: replaces the program name only in quoted commands", () => {
   const advice = "Start one with `hypercore sidecar`, or run `hypercore trust pin NODE KEY`. See hypercore.service.";
-  expect(inProgram(advice, { bin: "hypercore", topicSeparator: " " })).toBe(advice);
+  expect(withProgramName(advice, { bin: "hypercore", topicSeparator: " " })).toBe(advice);
   const there = "Start one with `host sidecar`, or run `host trust:pin NODE KEY`. See hypercore.service.";
-  expect(inProgram(advice, { bin: "host", topicSeparator: ":" })).toBe(there);
+  expect(withProgramName(advice, { bin: "host", topicSeparator: ":" })).toBe(there);
 });

@@ -13,7 +13,7 @@ import { EventsDefinition } from "../../src/api/messages/service-definition.js";
 import { builtProject, type Finished, runCli } from "../harness/built-cli.js";
 import { eventually, policyOf, runsSecured, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 import { listed, metric, sidecarOf } from "../harness/observe.js";
-import { LOOP_FOREVER, onlyOne, wasmModule } from "../harness/wasm-bytes.js";
+import { LOOP_FOREVER, singleCandidateModule, wasmModule } from "../harness/wasm-bytes.js";
 
 const { ClusterEvent, PolicyContext, PolicyQuery } = contract.services.api;
 let cluster: LocalCluster;
@@ -360,7 +360,7 @@ test("policy rank --record: the sidecar kills a module that loops forever, keeps
   expect(before.timed).toBe(before.match + (await counted("evaluations_total", { result: "no-match" })));
   expect(before.match).toBeGreaterThan(0);
   const loops = join(folder, "loops.wasm");
-  writeFileSync(loops, wasmModule(onlyOne(LOOP_FOREVER)));
+  writeFileSync(loops, wasmModule(singleCandidateModule(LOOP_FOREVER)));
   const { stdout, code } = await runWithToken("policy", "rank", loops, "--record", "--json");
   expect({ code, error: (JSON.parse(stdout) as { error: { message: string } }).error.message }).toEqual({
     code: 1,

@@ -29,7 +29,7 @@ const DISRUPTION_MS = { from: 3_000, to: 40_000 };
 const MAX_PAUSE_MS = 8_000;
 
 /** Returns a sequence of disruptions for one node that lasts at most `lengthMs`. */
-export function troublesOf(seed: number, node: number, lengthMs: number): Disruption[] {
+export function disruptionsOf(seed: number, node: number, lengthMs: number): Disruption[] {
   const random = seededRandom(seed * 31 + node);
   const between = ({ from, to }: { from: number; to: number }) => Math.round(from * (to / from) ** random());
   const troubles: Disruption[] = [];
@@ -55,7 +55,7 @@ export interface ChurnedNode {
 }
 
 /** Applies the disruptions in order and leaves the node healthy. `log` is called when each one begins and ends. */
-export async function suffer(
+export async function applyDisruptions(
   churned: ChurnedNode,
   disruptions: readonly Disruption[],
   log: (text: string) => void,
@@ -70,7 +70,7 @@ export async function suffer(
   }
 }
 
-export function die({ node, folder }: Pick<ChurnedNode, "node" | "folder">): void {
+export function killChurnedNode({ node, folder }: Pick<ChurnedNode, "node" | "folder">): void {
   killNode(join(folder, node.name), TEST_FOLDER_PREFIX);
 }
 
@@ -82,7 +82,7 @@ async function startDisruption(churned: ChurnedNode, kind: Disruption["kind"]): 
   } = churned;
   switch (kind) {
     case "dies":
-      die(churned);
+      killChurnedNode(churned);
       return async () => {
         await consul.restart();
         await Promise.all([nomad?.restart(), sidecar?.restart()]);

@@ -73,7 +73,7 @@ export function testRunFolder(): RunFolder {
  * If `eventually` times out, it appends the output of these callbacks to its error, because logs are deleted when the
  * test file ends.
  */
-export const witnesses = new Set<() => Promise<string>>();
+export const failureDiagnostics = new Set<() => Promise<string>>();
 
 /**
  * Retries `attempt` until it neither throws nor returns false, so `attempt` can contain `expect`. Resolves with its
@@ -94,7 +94,7 @@ export function eventually<T>(
   ).then(
     ({ result }) => result,
     async (error: Error) => {
-      const diagnostics = await Promise.all([...witnesses].map((witness) => witness()));
+      const diagnostics = await Promise.all([...failureDiagnostics].map((witness) => witness()));
       throw diagnostics.length === 0 ? error : new Error([error.message, ...diagnostics].join("\n\n"));
     },
   );

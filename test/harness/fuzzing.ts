@@ -69,7 +69,7 @@ export function fuzzDecoders(count: number, seed: number): FuzzResult {
 }
 
 /** Feeds `count` mutated records to `verifyRecord`, alternating between beacons and states. */
-export function fuzzOpen(count: number, seed: number): FuzzResult {
+export function fuzzVerify(count: number, seed: number): FuzzResult {
   const sealed = [signRecord(BEACON, beacon(), identity(1)), signRecord(STATE, richState, identity(1))];
   const purposes = [BEACON, STATE] as unknown as readonly Purpose<RecordHeader>[];
   const integer = seededIntegers(seed);

@@ -6,14 +6,14 @@ import type { Finding } from "../../src/beacon/diagnosis/findings.js";
 import { findingText } from "../../src/beacon/diagnosis/wording.js";
 import { hostName, type Impairment, type Packet, SimulatedNetwork } from "./simulated-network.js";
 
-export interface Expected extends Pick<Finding, "kind" | "scope"> {
+export interface ExpectedFinding extends Pick<Finding, "kind" | "scope"> {
   /** The finding must have at least this level. */
   level: Finding["level"];
   /** This deadline applies to a cluster of 8 nodes. Other sizes get twice as long. */
   withinS: number;
 }
 
-export interface GrayFault extends Expected {
+export interface GrayFault extends ExpectedFinding {
   name: string;
   /** If set, the fault exists before the sidecars start. */
   isFromStart?: true;
@@ -66,7 +66,7 @@ const frozen =
     network.host(host).sidecar = "frozen";
     await network.time.pass(seconds * 1_000);
     network.host(host).sidecar = "running";
-    network.host(host).says.stalledAtMs = network.time.nowMs();
+    network.host(host).stateFields.stalledAtMs = network.time.nowMs();
   };
 /** Simulates CPU throttling: the sidecar runs for only `share` of each 100 ms, and reports that it stalls. */
 const starved =
@@ -74,14 +74,14 @@ const starved =
   (network, { host }) => {
     network.impairment = ({ to }) => {
       if (to !== host) return 0;
-      network.host(host).says.stalledAtMs ??= network.time.nowMs();
+      network.host(host).stateFields.stalledAtMs ??= network.time.nowMs();
       return Math.max(0, 100 * (network.random() - share));
     };
   };
 
 const defineFault = (
   name: string,
-  [kind, scope, level, withinS]: [Expected["kind"], Expected["scope"], Expected["level"], number],
+  [kind, scope, level, withinS]: [ExpectedFinding["kind"], ExpectedFinding["scope"], ExpectedFinding["level"], number],
   make: GrayFault["make"],
 ): GrayFault => ({ name, kind, scope, level, withinS, make });
 
@@ -223,7 +223,7 @@ export async function runGrayFault(
 
 export function isExpected(
   { kind, scope, level, nodes }: Pick<Finding, "kind" | "scope" | "level" | "nodes">,
-  expected: Expected,
+  expected: ExpectedFinding,
   names?: readonly string[],
 ): boolean {
   const isNamed = names === undefined || nodes.toSorted().join() === names.toSorted().join();
@@ -247,6 +247,6 @@ function siteOf(scope: Finding["scope"], network: SimulatedNetwork): { site: Sit
 }
 
 /** Returns an impairment that gives all links a constant background loss and jitter. */
-export function usuallyRough(network: SimulatedNetwork, percent = 0.3, jitterMs = 5): Impairment {
+export function backgroundNoise(network: SimulatedNetwork, percent = 0.3, jitterMs = 5): Impairment {
   return () => (network.random() * 100 < percent ? undefined : 2 * jitterMs * network.random());
 }

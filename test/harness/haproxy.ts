@@ -86,7 +86,7 @@ export class Haproxy {
   }
 
   /** Sends 12 requests and returns the distinct responses, sorted. */
-  async answering(): Promise<string[]> {
+  async distinctResponses(): Promise<string[]> {
     return [...new Set(await Promise.all(Array.from({ length: 12 }, () => this.ask())))].sort();
   }
 

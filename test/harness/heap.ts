@@ -5,7 +5,7 @@ import { runInNewContext } from "node:vm";
 setFlagsFromString("--expose-gc");
 const collect = runInNewContext("gc") as () => void;
 
-export function heldBytes(): number {
+export function retainedHeapBytes(): number {
   collect();
   return process.memoryUsage().heapUsed;
 }

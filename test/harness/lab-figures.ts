@@ -20,7 +20,7 @@ export interface Figures {
 }
 
 /** Holds the values on which all outputs agree. */
-export interface Look {
+export interface OutputSnapshot {
   verdict: VerdictJson;
   hosts: Record<string, Figures & { state: string }>;
   /** The key is the two node names in sorted order, such as "host-1 host-2". */
@@ -44,7 +44,7 @@ export async function putToConsul(host: Host, path: string, body = ""): Promise<
  * Reads all outputs, and rejects if one shows a value that the web UI did not show. Nodes keep publishing while the
  * commands run, so a value can match any state of the web UI during that time.
  */
-export async function lookAt(host: Host, filter: string): Promise<Look> {
+export async function readAllOutputs(host: Host, filter: string): Promise<OutputSnapshot> {
   type Document<F extends (...args: never[]) => object> = ReturnType<F> & { verdict: VerdictJson };
   const pages = [await pageOf(host)];
   const reading = Promise.all([
@@ -65,7 +65,7 @@ export async function lookAt(host: Host, filter: string): Promise<Look> {
   for (const { kind, nodes } of verdict.findings)
     expect(faults).toContainEqual(expect.objectContaining({ kind, nodes, untilMs: null }));
 
-  const snapshot: Look = {
+  const snapshot: OutputSnapshot = {
     verdict,
     hosts: {},
     links: {},

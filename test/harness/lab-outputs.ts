@@ -39,13 +39,13 @@ export async function* pagesOf(host: Host, signal: AbortSignal): AsyncGenerator<
   if (!signal.aborted) throw new Error(`${host.name} has closed the stream of its page`);
 }
 
-export async function pageSays(host: Host): Promise<string> {
+export async function suspectOnPage(host: Host): Promise<string> {
   const { verdict, atMs } = await pageOf(host);
   return statusLineOf(verdict, atMs).suspect;
 }
 
 /** Returns the status line's first sentence, which names the suspect, keyed by the output that printed it. */
-export async function suspectIn(host: Host): Promise<Record<string, string>> {
+export async function suspectByOutput(host: Host): Promise<Record<string, string>> {
   const said = await Promise.all(
     JSON_COMMANDS.map(async (name): Promise<[string, string]> => {
       const { verdict } = await host.json<{ verdict: VerdictJson }>("cluster", name);
@@ -53,11 +53,15 @@ export async function suspectIn(host: Host): Promise<Record<string, string>> {
     }),
   );
   const { stdout } = await host.run("cluster", "top");
-  return { page: await pageSays(host), top: stdout.slice(0, stdout.indexOf(".") + 1), ...Object.fromEntries(said) };
+  return {
+    page: await suspectOnPage(host),
+    top: stdout.slice(0, stdout.indexOf(".") + 1),
+    ...Object.fromEntries(said),
+  };
 }
 
 /** Returns the counts of down nodes, bad nodes and bad links from /metrics, on which the alerts are based. */
-export async function countedIn(host: Host): Promise<Record<string, number | undefined>> {
+export async function faultCountsInMetrics(host: Host): Promise<Record<string, number | undefined>> {
   const kinds = ["hosts-down", "hosts-bad", "links-bad"];
   const counts = kinds.map((kind) => metric(host.sidecar, "hypercore_ibrl_faults", { kind }));
   return Object.fromEntries((await Promise.all(counts)).map((count, i) => [kinds[i], count]));
@@ -82,7 +86,7 @@ const SETTLE_MS = 20_000;
  * Asserts that no link is bad, and that both ends of each link among `hosts` agree on measurements made after
  * `sinceMs`.
  */
-export async function areMeasured(by: Host, sinceMs: number, ...hosts: string[]): Promise<void> {
+export async function expectLinksMeasured(by: Host, sinceMs: number, ...hosts: string[]): Promise<void> {
   const { links, verdict } = await by.json<LinksDocument>("cluster", "links");
   const found = links.flatMap(({ a, b, state, fromA, fromB }) => {
     const isNew = Math.min(fromA?.endMs ?? 0, fromB?.endMs ?? 0) > sinceMs + SETTLE_MS;

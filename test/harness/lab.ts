@@ -23,7 +23,7 @@ import type { Program } from "../../src/dev/binaries/program.js";
 import { nodeEndpoints } from "../../src/dev/ports.js";
 import { RunFolder } from "../../src/dev/run-folder.js";
 import { builtProject, type Finished, finished, plainEnvironment } from "./built-cli.js";
-import { quiet, TEST_FOLDER_PREFIX, testRunFolder, witnesses } from "./cluster.js";
+import { quiet, TEST_FOLDER_PREFIX, testRunFolder, failureDiagnostics } from "./cluster.js";
 import { missing, notRoot } from "./needs.js";
 import { type Namespace, NamespaceNetwork, whyNoNamespaces } from "./netns.js";
 
@@ -53,7 +53,7 @@ export class Lab {
     readonly hosts: readonly Host[],
     private readonly network: NamespaceNetwork,
   ) {
-    witnesses.add(this.#logs);
+    failureDiagnostics.add(this.#logs);
   }
 
   /**
@@ -92,7 +92,7 @@ export class Lab {
   }
 
   async end(): Promise<void> {
-    witnesses.delete(this.#logs);
+    failureDiagnostics.delete(this.#logs);
     await this.network.remove();
   }
 

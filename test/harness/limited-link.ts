@@ -96,7 +96,7 @@ export class LimitedLink {
    * Measures how `test` affects a third host that pings the node. Returns the largest added delay, and for how long the
    * added delay was at least 10 ms.
    */
-  async felt(duringMs: number, test: () => Promise<unknown>): Promise<{ worstMs: number; forMs: number }> {
+  async measureImpact(duringMs: number, test: () => Promise<unknown>): Promise<{ worstMs: number; forMs: number }> {
     const ping = (ms: number) =>
       this.bystander
         .exec(process.execPath, PROGRAM, "ping", this.node.address, PORT, String(ms))

@@ -45,7 +45,7 @@ export function recordOf(exchanges: readonly Exchange[], probes: number, session
 export const keyOf = (seed: number): string => Buffer.from(identity(seed).publicKey).toString("hex");
 
 /** Returns a link report about a peer. By default, it has 64 probes in the last minute, no loss and an RTT of 10 ms. */
-export function halfAbout(peerSeed: number, parts: Partial<SignedLinkHalf> = {}): SignedLinkHalf {
+export function linkReportAbout(peerSeed: number, parts: Partial<SignedLinkHalf> = {}): SignedLinkHalf {
   const { received = parts.sent ?? 64 } = parts;
   return {
     peerKey: keyOf(peerSeed),
@@ -69,12 +69,12 @@ export function halfAbout(peerSeed: number, parts: Partial<SignedLinkHalf> = {})
 }
 
 /** Returns the link report of a node that replies to the peer's probes but sends none itself. */
-export const reflecting = (
+export const reflectorLinkReport = (
   peerSeed: number,
   incoming?: ExchangeRecord,
   parts: Partial<SignedLinkHalf> = {},
 ): SignedLinkHalf =>
-  halfAbout(peerSeed, { sent: 0, received: 0, ...(incoming === undefined ? {} : { incoming }), ...parts });
+  linkReportAbout(peerSeed, { sent: 0, received: 0, ...(incoming === undefined ? {} : { incoming }), ...parts });
 
 /** Returns the view of a trusted node whose signed and verified state contains these link reports. */
 export function linkedView(

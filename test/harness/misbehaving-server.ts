@@ -61,7 +61,7 @@ export class MisbehavingServer {
 }
 
 /** Returns a behaviour that responds with JSON and the headers of a Consul read. */
-export function answerJson(
+export function respondWithJson(
   body: string,
   { status = 200, index = "7" }: { status?: number; index?: string } = {},
 ): Behaviour {
@@ -72,7 +72,7 @@ export function answerJson(
   };
 }
 
-export function answerText(status: number, text: string, contentType = "text/plain; charset=utf-8"): Behaviour {
+export function respondWithText(status: number, text: string, contentType = "text/plain; charset=utf-8"): Behaviour {
   return (_request, response) => {
     response.writeHead(status, { "Content-Type": contentType });
     response.end(text);

@@ -15,7 +15,13 @@ export const FULL_BEACON: Partial<Beacon> = {
   capabilities: ["vm", "container"],
 };
 /** A beacon can omit these fields. */
-export type Known = "latency" | "jitterUs" | "lossRatio" | "queueDepth" | "priceMicroUsdPerGb" | "declaredReputation";
+export type OptionalBeaconField =
+  | "latency"
+  | "jitterUs"
+  | "lossRatio"
+  | "queueDepth"
+  | "priceMicroUsdPerGb"
+  | "declaredReputation";
 
 export interface ViewSpec {
   name?: string;
@@ -23,7 +29,7 @@ export interface ViewSpec {
   key?: number;
   beacon?: Partial<Beacon>;
   /** These fields are removed from the sample beacon. */
-  without?: readonly Known[];
+  without?: readonly OptionalBeaconField[];
   /** The node has this many workloads. Null means that it does not run Nomad. */
   workloads?: number | null;
   view?: Partial<NodeView>;

@@ -3,7 +3,7 @@
  */
 import { verifyRecord, signRecord, STATE, type Verified } from "../../src/beacon/records/envelope.js";
 import type { NodeState, SignedLinkHalf } from "../../src/beacon/records/record.js";
-import { bothEnds, type Fate, halfAbout, recordOf } from "./links.js";
+import { bothEnds, type Fate, linkReportAbout, recordOf } from "./links.js";
 import { context, identity, NOW_MS, state } from "./records.js";
 
 const clean = bothEnds(Array.from<Fate>({ length: 64 }).fill("back"));
@@ -35,7 +35,7 @@ export function observation(
     seen: { outgoing: SENDER, incoming: REFLECTOR },
     forged: { outgoing: FORGED, incoming: FORGED },
   }[exchanges];
-  return halfAbout(peer, { sent, received: Math.min(received, sent), ...shown });
+  return linkReportAbout(peer, { sent, received: Math.min(received, sent), ...shown });
 }
 
 /** Returns a signed and verified state. `by` is the seed of the node's key, and the number in its default name. */
@@ -84,7 +84,7 @@ export function mesh(
           observed !== null
             ? observation(to, observed)
             : isProbed
-              ? halfAbout(to, { sent: 0, received: 0, incoming: REFLECTOR })
+              ? linkReportAbout(to, { sent: 0, received: 0, incoming: REFLECTOR })
               : undefined;
         return half === undefined ? [] : [{ ...half, startMs: nowMs - 61_000, endMs: nowMs - 1_000 }];
       }),

@@ -73,7 +73,7 @@ export class ProbingNode {
     kept: SavedObservations = { observations: [], faults: [] },
   ) {
     for (let n = 1; n <= count; n += 1) this.publish(n);
-    this.consulSays(() => true);
+    this.setAliveMembers(() => true);
     const published = { address: OWN_ADDRESS, port: 8862, publicKey: "22".repeat(32) };
     const self = {
       key: "00".repeat(32),
@@ -156,7 +156,7 @@ export class ProbingNode {
   }
 
   /** Adds a node that runs with a copy of this node's state directory. */
-  copyJoins(): void {
+  addClone(): void {
     this.#members = [
       ...this.#members,
       { name: `node-${CLONE_NUMBER}`, address: peerAddress(CLONE_NUMBER), status: "alive" },
@@ -164,7 +164,7 @@ export class ProbingNode {
     this.publish(CLONE_NUMBER, OWN_KEY_SEED);
   }
 
-  consulSays(alive: (n: number) => boolean): void {
+  setAliveMembers(alive: (n: number) => boolean): void {
     this.#members = Array.from({ length: this.count }, (_, i) => ({
       name: `node-${String(i + 1)}`,
       address: peerAddress(i + 1),
@@ -173,7 +173,7 @@ export class ProbingNode {
   }
 
   /** Makes this node and the given peers Consul's servers. */
-  serversAre(...peers: number[]): void {
+  setServers(...peers: number[]): void {
     const names = peers.map((n) => `node-${n}`);
     this.#members = [
       { name: "node-0", address: OWN_ADDRESS, status: "alive", serverId: "node-0" },
@@ -187,7 +187,7 @@ export class ProbingNode {
   }
 
   /** Stalls the node's main thread for this time. The prober keeps running, because it has its own thread. */
-  async standStill(ms: number): Promise<void> {
+  async stallMainThread(ms: number): Promise<void> {
     this.#time.advance(ms);
     await this.pass(1);
   }

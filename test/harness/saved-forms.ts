@@ -20,7 +20,7 @@ function reorderKeys(value: unknown, by: (names: string[]) => string[]): unknown
 }
 
 /** These transforms keep the file's meaning. Their input must be an indented JSON object with one field per line. */
-export const SAME: Record<string, (text: string) => Form> = {
+export const EQUIVALENT_FORMS: Record<string, (text: string) => Form> = {
   "with a byte order mark": (text) => `\ufeff${text}`,
   "UTF-16 of Windows": (text) => utf16(`\ufeff${text}`),
   "UTF-16, the other byte first": (text) => utf16(`\ufeff${text}`).swap16(),

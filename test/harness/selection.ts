@@ -15,9 +15,11 @@ import type { KvStore } from "./kv-store.js";
 import { identity } from "./records.js";
 
 /** Makes all members optional, recursively, so that a test supplies only the dependencies that it needs. */
-export type Some<All> = All extends (...all: never[]) => unknown ? All : { [Name in keyof All]?: Some<All[Name]> };
+export type DeepPartial<All> = All extends (...all: never[]) => unknown
+  ? All
+  : { [Name in keyof All]?: DeepPartial<All[Name]> };
 
-export function someParts<Deps>(some: NoInfer<Some<Deps>>): Deps {
+export function partialDeps<Deps>(some: NoInfer<DeepPartial<Deps>>): Deps {
   return some as Deps;
 }
 
@@ -32,7 +34,7 @@ export const CAPACITY = { cpuMhz: 64_000, memoryMb: 64_000 };
 
 export function reservationsIn({ kv, clock, logger = SILENT_LOGGER }: World): ReservationStore {
   return new ReservationStore(
-    someParts({
+    partialDeps({
       consul: kv,
       clock,
       self: { nodeRef: { node: "node-1", datacenter: "dc1" } },
@@ -42,10 +44,10 @@ export function reservationsIn({ kv, clock, logger = SILENT_LOGGER }: World): Re
 }
 
 /** Returns the NodeSelection of one sidecar. Several sidecars can share a world. */
-export function selectionIn(world: World, more: Some<NodeSelectionDeps> = {}): NodeSelection {
+export function selectionIn(world: World, more: DeepPartial<NodeSelectionDeps> = {}): NodeSelection {
   const { nodes, kv, clock } = world;
   return new NodeSelection(
-    someParts({
+    partialDeps({
       nodes: async () => [...nodes],
       clock,
       nomad: {
@@ -55,7 +57,7 @@ export function selectionIn(world: World, more: Some<NodeSelectionDeps> = {}): N
       stored: { usage: async () => [] },
       reservations: reservationsIn(world),
       decisions: new Decisions(
-        someParts({
+        partialDeps({
           consul: kv,
           self: { identity: identity(1), nodeRef: { node: "node-1", datacenter: "dc1" } },
           stateDir: "", // Selecting a node writes nothing to disk.

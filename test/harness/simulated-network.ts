@@ -94,7 +94,7 @@ interface Link {
 class SimulatedHost implements ScanNetwork {
   readonly name: string;
   /** The host signs these state fields in addition to its links. */
-  readonly says: Partial<NodeState> = { scanMtu: 1_500 };
+  readonly stateFields: Partial<NodeState> = { scanMtu: 1_500 };
   readonly sent = { steadyBytes: 0, scanBytes: 0, maxProbesPerS: 0 };
   /** On a `frozen` host, all processes are paused but the kernel runs. On a `stopped` host, the sidecar has exited. */
   sidecar: "running" | "frozen" | "stopped" = "running";
@@ -265,7 +265,7 @@ class SimulatedHost implements ScanNetwork {
       issuedAtMs: nowMs,
       validityMs: 300_000,
       links: reports,
-      ...this.says,
+      ...this.stateFields,
     } as NodeState;
     const before = this.#published;
     const isDue =
@@ -276,10 +276,10 @@ class SimulatedHost implements ScanNetwork {
   }
 
   /** Returns the scan target for a host. The model uses the host's number as its port. */
-  #targetOf({ name, number: port, says, isFailed }: SimulatedHost): ScanTarget | undefined {
-    if (says.scanMtu === undefined || this.says.scanMtu === undefined) return undefined;
+  #targetOf({ name, number: port, stateFields: says, isFailed }: SimulatedHost): ScanTarget | undefined {
+    if (says.scanMtu === undefined || this.stateFields.scanMtu === undefined) return undefined;
     const at = { address: name, port };
-    const mtu = Math.min(says.scanMtu, this.says.scanMtu);
+    const mtu = Math.min(says.scanMtu, this.stateFields.scanMtu);
     return { id: name, key: new Uint8Array(), mtu, gossip: at, isFailed, ...at };
   }
 }

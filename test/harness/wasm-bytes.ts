@@ -56,7 +56,7 @@ export const packed = (pointer: number, length: number): number[] => [
  * Returns a module that passes a single candidate with a score of 0.5 and this reason. For any other batch size, it
  * runs `body` first.
  */
-export function onlyOne(body: number[], reason = Buffer.from("fine")): ModuleParts {
+export function singleCandidateModule(body: number[], reason = Buffer.from("fine")): ModuleParts {
   const result = Buffer.alloc(32 + reason.length);
   [1, 1, 1, 32, reason.length, 0].forEach((value, i) => result.writeUInt32LE(value, 4 * i));
   result.writeBigInt64LE(500_000n, 24);

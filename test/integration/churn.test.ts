@@ -14,7 +14,7 @@ import { WorkloadClient } from "../../src/features/placement/api/workload-client
 import { findDecision } from "../../src/cli/sources/stored-decision.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
-import { die, suffer, troublesOf } from "../harness/churn.js";
+import { killChurnedNode, applyDisruptions, disruptionsOf } from "../harness/churn.js";
 import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
 import { testUnless } from "../harness/needs.js";
 import { NamespaceNetwork, whyNoNamespaces } from "../harness/netns.js";
@@ -250,9 +250,13 @@ test(
           servers: node(0),
           folder: cluster.folder,
         };
-        await suffer(churned, troublesOf(seed, index, durationMs - (index === doomed ? MINUTE_MS : 0)), note);
+        await applyDisruptions(
+          churned,
+          disruptionsOf(seed, index, durationMs - (index === doomed ? MINUTE_MS : 0)),
+          note,
+        );
         if (index !== doomed) return;
-        die(churned);
+        killChurnedNode(churned);
         note(`${churned.node.name} dies for good`);
       }),
     );

@@ -5,7 +5,7 @@
 import { stateKey } from "../../src/beacon/records/consul-documents.js";
 import { eventually } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
-import { pageSays, suspectIn } from "../harness/lab-outputs.js";
+import { suspectOnPage, suspectByOutput } from "../harness/lab-outputs.js";
 import { testUnless } from "../harness/needs.js";
 
 const test = testUnless(whyNoLab);
@@ -22,7 +22,7 @@ afterAll(() => lab?.end(), 60_000);
 const consul = async (path: string, method = "GET"): Promise<string> =>
   (await hosts[0].exec("curl", "-s", "-X", method, `http://127.0.0.1:8500/v1/${path}`)).stdout;
 const expectStatusLine = (suspect: string) =>
-  eventually(async () => expect(await pageSays(hosts[0])).toBe(suspect), WITHIN);
+  eventually(async () => expect(await suspectOnPage(hosts[0])).toBe(suspect), WITHIN);
 
 test("status line: does not report a Consul server that left gracefully", async () => {
   await expectStatusLine("All 10 links are good.");
@@ -43,7 +43,7 @@ test("status line: names a dead server that Consul removed until its record is d
   await two.sidecar.waitReady();
   for (const host of [one, two])
     await eventually(
-      async () => expect(new Set(Object.values(await suspectIn(host)))).toEqual(new Set(["host-4 is down."])),
+      async () => expect(new Set(Object.values(await suspectByOutput(host)))).toEqual(new Set(["host-4 is down."])),
       WITHIN,
     );
   await consul(`kv/${stateKey("host-4")}`, "DELETE");

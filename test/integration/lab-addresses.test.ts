@@ -1,7 +1,7 @@
 /** Tests nodes behind NAT, with a wildcard bind address, and with changing addresses, all without --advertise-addr. */
 import { eventually } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
-import { areMeasured } from "../harness/lab-outputs.js";
+import { expectLinksMeasured } from "../harness/lab-outputs.js";
 import { testUnless } from "../harness/needs.js";
 
 const test = testUnless(whyNoLab);
@@ -40,7 +40,7 @@ test(
     onWildcard.flags = ["--probe-bind-addr=[::]:9862"];
     onWildcard.setClock("+0");
     await Promise.all([behindNat.start(), onWildcard.start()]);
-    await eventually(() => areMeasured(one, 0, ...allNames()), UNTIL_MEASURED);
+    await eventually(() => expectLinksMeasured(one, 0, ...allNames()), UNTIL_MEASURED);
   },
   TEST_TIMEOUT_MS,
 );
@@ -59,10 +59,10 @@ test(
       await host.agent.start();
     }
     // The node with the wrong clock is not trusted, so it is left out.
-    await eventually(() => areMeasured(one, movedAtMs, one.name, two.name, behindNat.name), UNTIL_MEASURED);
+    await eventually(() => expectLinksMeasured(one, movedAtMs, one.name, two.name, behindNat.name), UNTIL_MEASURED);
     const rightAtMs = Date.now();
     onWildcard.setClock("+0");
-    await eventually(() => areMeasured(one, rightAtMs, ...allNames()), UNTIL_MEASURED);
+    await eventually(() => expectLinksMeasured(one, rightAtMs, ...allNames()), UNTIL_MEASURED);
     const { stdout } = await one.exec("curl", "-s", "http://127.0.0.1:8500/v1/catalog/service/ibrl-beacon");
     const services = JSON.parse(stdout) as { Node: string; ServiceAddress: string }[];
     expect(Object.fromEntries(services.map(({ Node, ServiceAddress }) => [Node, ServiceAddress]))).toEqual({

@@ -5,7 +5,7 @@
 import { join } from "node:path";
 import { eventually } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
-import { areMeasured } from "../harness/lab-outputs.js";
+import { expectLinksMeasured } from "../harness/lab-outputs.js";
 import { testUnless } from "../harness/needs.js";
 import { sidecarCheck } from "../harness/observe.js";
 
@@ -55,7 +55,7 @@ test(
     await three.moveTo(second);
     four.consul["node_name"] = "db-4";
     await Promise.all([two, three, four].map((host) => host.agent.start()));
-    await eventually(() => areMeasured(one, changedMs, ...NAMES), WITHIN);
+    await eventually(() => expectLinksMeasured(one, changedMs, ...NAMES), WITHIN);
   },
   TEST_TIMEOUT_MS,
 );
@@ -92,7 +92,7 @@ test(
     await Promise.all(lab.hosts.map(({ agent }) => agent.exited));
     const lostMs = Date.now();
     await Promise.all(lab.hosts.map(({ agent }) => agent.restart({ wipe: true })));
-    await eventually(() => areMeasured(one, lostMs, ...NAMES), WITHIN);
+    await eventually(() => expectLinksMeasured(one, lostMs, ...NAMES), WITHIN);
     expect(await pinnedKeys()).toEqual(before);
   },
   TEST_TIMEOUT_MS,

@@ -2,7 +2,7 @@
 import { networkInterfaces } from "node:os";
 import { eventually } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
-import { areMeasured } from "../harness/lab-outputs.js";
+import { expectLinksMeasured } from "../harness/lab-outputs.js";
 import { testUnless } from "../harness/needs.js";
 
 const hasIpv6 = Object.values(networkInterfaces()).some((found) => found?.some(({ family }) => family === "IPv6"));
@@ -30,7 +30,7 @@ test(
   "IPv6: all nodes are measured, also on a wildcard address, and a command reaches a sidecar at [::1]",
   async () => {
     const [one, , other] = hosts;
-    await eventually(() => areMeasured(one, 0, ...names()), UNTIL_MEASURED);
+    await eventually(() => expectLinksMeasured(one, 0, ...names()), UNTIL_MEASURED);
     const { stdout } = await other.run("cluster", "metrics", "--json", "--grpc-addr=[::1]:8000");
     const { nodes } = JSON.parse(stdout) as { nodes: { node: string; address: string }[] };
     expect(Object.fromEntries(nodes.map(({ node, address }) => [node, address]))).toEqual(
@@ -48,7 +48,7 @@ test(
     await moved.agent.stop();
     await moved.moveTo("fd77::52");
     await moved.agent.start();
-    await eventually(() => areMeasured(one, movedAtMs, ...names()), UNTIL_MEASURED);
+    await eventually(() => expectLinksMeasured(one, movedAtMs, ...names()), UNTIL_MEASURED);
   },
   TEST_TIMEOUT_MS,
 );

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { runCli } from "../harness/built-cli.js";
 import { eventually, testRunFolder } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
-import { areMeasured, type LinksDocument, pageOf } from "../harness/lab-outputs.js";
+import { expectLinksMeasured, type LinksDocument, pageOf } from "../harness/lab-outputs.js";
 import { testUnless } from "../harness/needs.js";
 import { builtRelease, whyNoRelease } from "../harness/released.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
@@ -111,10 +111,10 @@ test("mixed releases: both measure two current nodes at their new addresses, als
     await host.agent.start();
   }
   const rightClockNames = names().filter((name) => name !== three.name);
-  await eventually(() => areMeasured(one, movedAtMs, ...rightClockNames), UNTIL_MEASURED);
+  await eventually(() => expectLinksMeasured(one, movedAtMs, ...rightClockNames), UNTIL_MEASURED);
   const rightAtMs = Date.now();
   three.setClock("+0");
-  await eventually(() => areMeasured(one, rightAtMs, ...names()), UNTIL_MEASURED);
+  await eventually(() => expectLinksMeasured(one, rightAtMs, ...names()), UNTIL_MEASURED);
 }, 500_000);
 
 test("mixed releases: both trust a rebuilt node of each release after one `trust allow` with the keys from the listing", async () => {
@@ -135,7 +135,7 @@ test("mixed releases: both trust a rebuilt node of each release after one `trust
   }, WITHIN);
   expect(await one.run("trust", "allow", ...new Set(keys), `--key-file=${keyFile}`)).toMatchObject({ code: 0 });
   await eventually(() => expectAllPinned(...names()), UNTIL_MEASURED);
-  await eventually(() => areMeasured(one, rebuiltAtMs, ...names()), UNTIL_MEASURED);
+  await eventually(() => expectLinksMeasured(one, rebuiltAtMs, ...names()), UNTIL_MEASURED);
 }, 700_000);
 
 /** Starts a host with a copy of the state directory of `original`. */
@@ -157,7 +157,7 @@ test("mixed releases: a clone of an old node reports that it is a copy, and the 
     async () => expect((await image.run("cluster", "metrics")).stdout).toContain(`is a copy of ${two.name}'s`),
     WITHIN,
   );
-  await eventually(() => areMeasured(one, copiedAtMs, ...names()), UNTIL_MEASURED);
+  await eventually(() => expectLinksMeasured(one, copiedAtMs, ...names()), UNTIL_MEASURED);
   await image.sidecar.stop();
   await image.agent.stop();
 }, 400_000);

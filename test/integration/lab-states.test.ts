@@ -5,8 +5,14 @@
 import type { ListedFault } from "../../src/cli/views/nodes/fault-list.js";
 import { eventually } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
-import { type Figures, type Look, lookAt, putToConsul, registerService } from "../harness/lab-figures.js";
-import { countedIn, pageOf, pageSays, suspectIn } from "../harness/lab-outputs.js";
+import {
+  type Figures,
+  type OutputSnapshot,
+  readAllOutputs,
+  putToConsul,
+  registerService,
+} from "../harness/lab-figures.js";
+import { faultCountsInMetrics, pageOf, suspectOnPage, suspectByOutput } from "../harness/lab-outputs.js";
 import { testUnless } from "../harness/needs.js";
 
 const test = testUnless(whyNoLab);
@@ -29,9 +35,9 @@ const WITHIN = { timeoutMs: 120_000, everyMs: 1_000 };
 /** Waits until every output on the given nodes shows this status line. */
 async function expectStatusLine(suspect: string, askedAt = [hosts[0], hosts[1]]): Promise<void> {
   for (const host of askedAt) {
-    await eventually(async () => expect(await pageSays(host)).toBe(suspect), WITHIN);
+    await eventually(async () => expect(await suspectOnPage(host)).toBe(suspect), WITHIN);
     await eventually(
-      async () => expect(new Set(Object.values(await suspectIn(host)))).toEqual(new Set([suspect])),
+      async () => expect(new Set(Object.values(await suspectByOutput(host)))).toEqual(new Set([suspect])),
       WITHIN,
     );
   }
@@ -41,11 +47,11 @@ async function expectStatusLine(suspect: string, askedAt = [hosts[0], hosts[1]])
  * Waits until all outputs of host-1 show the same values, and these pass `check`. The timeout is shorter than the
  * publish interval, so a change must be published without waiting for it.
  */
-function expectValues(filter: string, check: (look: Look) => void): Promise<void> {
-  return eventually(async () => check(await lookAt(hosts[0], filter)), { timeoutMs: 80_000, everyMs: 3_000 });
+function expectValues(filter: string, check: (look: OutputSnapshot) => void): Promise<void> {
+  return eventually(async () => check(await readAllOutputs(hosts[0], filter)), { timeoutMs: 80_000, everyMs: 3_000 });
 }
 
-const linksOf = ({ links }: Look, host: string) =>
+const linksOf = ({ links }: OutputSnapshot, host: string) =>
   Object.entries(links).flatMap(([pair, figures]) => (pair.includes(host) ? [figures] : []));
 
 function expectBetween(value: number | null | undefined, min: number, max: number): void {
@@ -54,7 +60,7 @@ function expectBetween(value: number | null | undefined, min: number, max: numbe
 }
 
 /** The bounds allow for a busy machine, and are far below the delay and loss that the tests inject. */
-function expectHealthy(look: Look, host: string): void {
+function expectHealthy(look: OutputSnapshot, host: string): void {
   for (const { latencyMs, lossRatio } of [look.hosts[host] ?? {}, ...linksOf(look, host)] as Partial<Figures>[]) {
     expectBetween(latencyMs, 0, 10);
     expectBetween(lossRatio, 0, 0.02);
@@ -74,7 +80,7 @@ async function faultStartMs(host: Host, what: string): Promise<number> {
 
 test("status line: goes from measuring to good after the start, and is never bad", async () => {
   await eventually(async () => {
-    earlyStatusLines.add((await pageSays(hosts[0])).replace(/\d+/g, "N"));
+    earlyStatusLines.add((await suspectOnPage(hosts[0])).replace(/\d+/g, "N"));
     return earlyStatusLines.has("All N links are good.");
   }, WITHIN);
   expect(
@@ -83,14 +89,14 @@ test("status line: goes from measuring to good after the start, and is never bad
     ),
   ).toEqual(["All N links are good."]);
   await expectStatusLine("All 10 links are good.");
-  expect(await countedIn(hosts[0])).toEqual({ "hosts-down": 0, "hosts-bad": 0, "links-bad": 0 });
+  expect(await faultCountsInMetrics(hosts[0])).toEqual({ "hosts-down": 0, "hosts-bad": 0, "links-bad": 0 });
 }, 300_000);
 
 test("status line: names a link with one-way loss and its direction, and blames neither node", async () => {
   const [one, two, three] = hosts;
   await three.lose(0.15, two);
   await expectStatusLine("host-2 → host-3 loses packets.");
-  expect(await countedIn(one)).toEqual({ "hosts-down": 0, "hosts-bad": 0, "links-bad": 1 });
+  expect(await faultCountsInMetrics(one)).toEqual({ "hosts-down": 0, "hosts-bad": 0, "links-bad": 1 });
   await three.lose(0);
 }, 300_000);
 
@@ -153,7 +159,7 @@ test("status line: names one dead node, then two, and then the loss of Consul's 
   five.sidecar.kill();
   five.agent.kill();
   await expectStatusLine("host-4 and host-5 are down.");
-  expect(await countedIn(one)).toMatchObject({ "hosts-down": 2 });
+  expect(await faultCountsInMetrics(one)).toMatchObject({ "hosts-down": 2 });
   two.agent.kill();
   three.agent.kill();
   await expectStatusLine("Two hosts and Consul do not answer.", [one]);

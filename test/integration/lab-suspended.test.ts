@@ -1,7 +1,7 @@
 /** Tests a node name that changes only in case, which confuses Consul, and machines that were suspended. */
 import { eventually } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
-import { areMeasured } from "../harness/lab-outputs.js";
+import { expectLinksMeasured } from "../harness/lab-outputs.js";
 import { testUnless } from "../harness/needs.js";
 
 const test = testUnless(whyNoLab);
@@ -56,7 +56,7 @@ test(
     expect(await listedNodeNamed(two.name)).toMatchObject({ trust: "expired", verified: false, latency: null });
     await two.sidecar.exited;
     await two.sidecar.start();
-    await eventually(() => areMeasured(one, wokeMs, one.name, two.name, "db-main"), WITHIN);
+    await eventually(() => expectLinksMeasured(one, wokeMs, one.name, two.name, "db-main"), WITHIN);
     for (const { sidecar } of lab.hosts) expect((await sidecar.request("/readyz")).status).toBe(200);
   },
   TEST_TIMEOUT_MS,

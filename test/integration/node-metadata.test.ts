@@ -158,7 +158,7 @@ testUnless(missing("haproxy", "jq", "curl"))(
     const stops = await Promise.all(cluster.nodes.map(serveName));
     const proxy = await Haproxy.start(cluster.environment());
     const answering = (...names: string[]) =>
-      eventually(async () => expect(await proxy.answering()).toEqual(names), WITHIN);
+      eventually(async () => expect(await proxy.distinctResponses()).toEqual(names), WITHIN);
     try {
       await answering("node-1", "node-2", "node-3");
       const repair = disturb(cluster, lossy, "lossy");

@@ -19,7 +19,7 @@ import {
   startTestCluster,
   stopTestCluster,
   testRunFolder,
-  witnesses,
+  failureDiagnostics,
 } from "../harness/cluster.js";
 
 const MINUTE_MS = 60_000;
@@ -156,7 +156,7 @@ beforeAll(async () => {
     nomadConfig: () => (runsSecured ? { acl: { enabled: true } } : {}),
     sidecarArgs: () => ["--nomad-eligibility=on", `--config=${configFile}`],
   });
-  witnesses.add(async () => logLines(/eligib|bad host/).join("\n"));
+  failureDiagnostics.add(async () => logLines(/eligib|bad host/).join("\n"));
   if (runsSecured) await giveSidecarsTheirToken();
   await runJob("plain");
   await runJob("moving", 'meta { ibrl_leave_bad_hosts = "true" }');

@@ -9,7 +9,7 @@ import { childController } from "../../runtime/child-signal.js";
 import { systemClock } from "../../runtime/clock.js";
 import { every } from "../../runtime/loops.js";
 import type { SettingSpec, CoreSettings } from "../../runtime/settings.js";
-import { inProgram } from "./program-name.js";
+import { withProgramName } from "./program-name.js";
 
 export const ENDING_SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 /** These errors are shown without a stack trace, because their message says what is wrong and what to do. */
@@ -49,7 +49,7 @@ export async function runDaemon<S extends CoreSettings>(
     const reason = messageWithSource(error, settings?.places);
     // A LoopError has already been logged.
     if (error.name !== "LoopError") logger?.error({ reason }, `the ${name} does not start`);
-    command.error(inProgram(reason, command.config), { exit: error.name === "SettingsError" ? 2 : 1 });
+    command.error(withProgramName(reason, command.config), { exit: error.name === "SettingsError" ? 2 : 1 });
   }
 }
 
@@ -75,7 +75,7 @@ async function runUntilStopped(logger: Logger, run: (signal: AbortSignal) => Pro
  * Runs a command that prints until Ctrl-C. The signal also aborts if the reader of stdout exits, as in `--watch |
  * head`. A second Ctrl-C ends the process at once.
  */
-export async function untilEnded<T>(run: (signal: AbortSignal) => Promise<T>): Promise<T> {
+export async function runUntilInterrupted<T>(run: (signal: AbortSignal) => Promise<T>): Promise<T> {
   const ending = new AbortController();
   const end = (): void => ending.abort();
   for (const name of ENDING_SIGNALS) process.once(name, end);

@@ -9,13 +9,13 @@ import { messageWithSource, parsePathSetting, SettingsError } from "../../agents
 import { safeJson } from "../terminal/printable.js";
 import { BaseCommand, type FlagValues } from "./base-command.js";
 import { failureOf, UsageError } from "./failure.js";
-import { inProgram } from "./program-name.js";
+import { withProgramName } from "./program-name.js";
 
 export abstract class PlainCommand extends BaseCommand {
   static override enableJsonFlag = true;
 
   /** Returns one example for the help from each of these argument lists. */
-  static usedWith(...given: readonly string[]): string[] {
+  static examplesWith(...given: readonly string[]): string[] {
     return given.map((args) => `<%= config.bin %> <%= command.id %> ${args}`.trimEnd());
   }
 
@@ -23,11 +23,11 @@ export abstract class PlainCommand extends BaseCommand {
   readonly #variableByFlag = new Map<string, string>();
 
   override log(message = "", ...more: unknown[]): void {
-    super.log(inProgram(message, this.config), ...more);
+    super.log(withProgramName(message, this.config), ...more);
   }
 
   override logToStderr(message = "", ...more: unknown[]): void {
-    super.logToStderr(inProgram(message, this.config), ...more);
+    super.logToStderr(withProgramName(message, this.config), ...more);
   }
 
   override logJson(json: unknown): void {
@@ -50,7 +50,7 @@ export abstract class PlainCommand extends BaseCommand {
   override async catch(error: Error): Promise<void> {
     if (error instanceof SettingsError) error.message = messageWithSource(error, this.#variableByFlag);
     const failure = failureOf(error, this.ctor);
-    failure.message = inProgram(failure.message, this.config);
+    failure.message = withProgramName(failure.message, this.config);
     process.exitCode = failure.exitCode;
     if (this.jsonEnabled()) this.logJson({ schemaVersion: 1, error: failure });
     else if (failure.code === "error" && !("oclif" in error)) throw error; // An unexpected error keeps its stack.

@@ -7,7 +7,7 @@ import type { Interfaces } from "@oclif/core";
  * Replaces the program's name and topic separator, but only in commands in backticks such as `hypercore trust pin NODE
  * KEY`.
  */
-export function inProgram(
+export function withProgramName(
   text: string,
   { bin, topicSeparator }: Pick<Interfaces.Config, "bin" | "topicSeparator">,
 ): string {

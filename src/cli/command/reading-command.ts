@@ -22,7 +22,7 @@ import { formatIsoTime } from "../terminal/format-values.js";
 import { verdictJson } from "../views/nodes/faults.js";
 import { nodeFaultLines, outageLines, nodeWarnings } from "../views/nodes/outages.js";
 import { statusHeaderLines, verdictText } from "../views/nodes/status-line.js";
-import { untilEnded, watch } from "./daemon.js";
+import { runUntilInterrupted, watch } from "./daemon.js";
 import { EXIT, failureOf } from "./failure.js";
 import { parseFilters, selectNodes, sortNodes } from "../flags/choose-nodes.js";
 import { parseIntervalMs, type ReadingFlags, readingFlags } from "../flags/flags.js";
@@ -31,7 +31,7 @@ import { type Source, withSource } from "../sources/source.js";
 
 interface Presentation<D> {
   /** Reads additional data, concurrently with each read of the nodes. */
-  also?: (source: Source, signal: AbortSignal) => Promise<void>;
+  readExtra?: (source: Source, signal: AbortSignal) => Promise<void>;
   /** Throws if these nodes cannot be shown as requested. That counts as a failed read. */
   check?: (nodes: readonly NodeView[]) => void;
   /** Returns the text output, without a final newline. */
@@ -57,7 +57,7 @@ export abstract class ReadingCommand extends PlainCommand {
    * Reads and prints the nodes. Returns the document that oclif prints under --json, or undefined under --watch, which
    * prints its own.
    */
-  protected present<D>(flags: ReadingFlags, { text, document, check, also }: Presentation<D>) {
+  protected present<D>(flags: ReadingFlags, { text, document, check, readExtra: also }: Presentation<D>) {
     const passes = parseFilters(flags.filter ?? []);
     const everyMs = parseIntervalMs(flags.interval);
     return withSource(flags, async (source) => {
@@ -122,7 +122,7 @@ export abstract class ReadingCommand extends PlainCommand {
         };
         process.once("exit", leave);
         try {
-          await untilEnded((signal) => watch({ intervalMs: everyMs, read, show, failed }, signal));
+          await runUntilInterrupted((signal) => watch({ intervalMs: everyMs, read, show, failed }, signal));
         } finally {
           leave();
           process.off("exit", leave);

@@ -24,7 +24,7 @@ export abstract class StateCommand extends PlainCommand {
    * CommandError if the directory has no sidecar state. A directory that has only `file` is accepted too, so that a
    * copy can be verified on another machine.
    */
-  protected withFolder<T>(
+  protected withStateDir<T>(
     flags: Interfaces.InferredFlags<typeof stateFlags>,
     act: (stateDir: string) => T,
     file?: string,

@@ -66,7 +66,7 @@ export abstract class TrustCommand extends PlainCommand {
 }
 
 /** Throws UsageError if the argument is not a valid Consul node name. */
-export function nodeName(given: string): string {
+export function parseNodeName(given: string): string {
   const text = trimAndUnquote(given);
   if (!NAME_RULE.test(text)) throw new UsageError(`${JSON.stringify(text)} is not a valid Consul node name`);
   return text;
@@ -76,7 +76,7 @@ export function nodeName(given: string): string {
  * Returns the public key in lower-case hex. Throws UsageError if it is shorter than 64 digits, like a key ID, or is not
  * a valid key.
  */
-export function wholeKey(given: string): string {
+export function parsePublicKeyArgument(given: string): string {
   const text = trimAndUnquote(given);
   if (!/^[0-9a-fA-F]{64}$/.test(text))
     throw new UsageError(

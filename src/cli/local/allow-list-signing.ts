@@ -15,7 +15,7 @@ import {
 import { verifyStatement, signRecord } from "../../beacon/records/envelope.js";
 import type { Pin } from "../../beacon/trust/pins.js";
 import { CommandError } from "../command/command-error.js";
-import { nodeName, wholeKey } from "../command/trust-command.js";
+import { parseNodeName, parsePublicKeyArgument } from "../command/trust-command.js";
 
 export interface SigningInput {
   operator: { publicKey: Uint8Array; privateKey: Parameters<typeof signRecord>[2]["privateKey"] };
@@ -91,7 +91,7 @@ export function nodesToAllow(
   const pinned = new Map(pins.map(({ node, publicKey }) => [node, publicKey]));
   const named = given.map((text): { node: string; publicKey: string | undefined } => {
     const [node = "", key] = text.split("=");
-    return { node: nodeName(node), publicKey: key === undefined ? pinned.get(node) : wholeKey(key) };
+    return { node: parseNodeName(node), publicKey: key === undefined ? pinned.get(node) : parsePublicKeyArgument(key) };
   });
   const unknown = named.filter(({ publicKey }) => publicKey === undefined).map(({ node }) => node);
   if (unknown.length > 0)

@@ -13,7 +13,7 @@ export default class ClusterExplain extends PlainCommand {
     "The command verifies the decision's signature, and recomputes the decision from the inputs that are stored with it. " +
     "`policy replay` accepts the output of --json.\n\n" +
     "The exit code is 1 if the decision fails verification, or if the recomputed result is different.";
-  static override examples = this.usedWith(
+  static override examples = this.examplesWith(
     "3f2a6c0e91d84b7795e0c1a2b3d4e5f6",
     "ibrl-82f3e9c695dc6b8d1b11",
     "3f2a6c0e91d84b7795e0c1a2b3d4e5f6 --consul --json",

@@ -23,7 +23,7 @@ export default class ClusterFaults extends ReadingCommand {
     "If --nomad-eligibility has changed a node's eligibility in Nomad, a second table lists these actions.\n\n" +
     "The list is built from the nodes' signed records, so you can ask any sidecar. " +
     "A node's faults stay in the list after the node has failed or left the cluster.";
-  static override examples = this.usedWith("", "node-3", "--since 2h", "--watch", "--json");
+  static override examples = this.examplesWith("", "node-3", "--since 2h", "--watch", "--json");
   static override args = {
     node: Args.string({
       description: "Show only the faults of this node and its links, even if the node has left the cluster.",
@@ -71,7 +71,7 @@ export default class ClusterFaults extends ReadingCommand {
     return this.present(
       { ...flags, sort: "name" },
       {
-        also: async (source) => actions.read((await addPlacement(source)).stored),
+        readExtra: async (source) => actions.read((await addPlacement(source)).stored),
         check: (nodes) =>
           args.node !== undefined && selectedFaults(nodes, clusterHealthOf({ nodes, silent: [], nowMs: Date.now() })),
         text: (nodes, options) => {

@@ -26,7 +26,12 @@ export default class ClusterLinks extends ReadingCommand {
     "In a terminal, the command shows the measured links, worst first. " +
     `In a pipe or with --json, it also shows links that are not probed, if the cluster has at most ${MAX_NODES_FOR_ALL_PAIRS} nodes.\n\n` +
     "If you select nodes with --node or --filter, the command shows the links between these nodes.";
-  static override examples = this.usedWith("", "node-1 --watch --interval 2s", "--matrix --consul", "--json --strict");
+  static override examples = this.examplesWith(
+    "",
+    "node-1 --watch --interval 2s",
+    "--matrix --consul",
+    "--json --strict",
+  );
   static override args = {
     node: Args.string({
       description: "Show only the links of this node: name, node ID or key ID (at least 4 characters of an ID).",

@@ -12,7 +12,7 @@ export default class ClusterList extends ReadingCommand {
     "Workloads that have failed, were lost with their node, or are waiting to start are listed last, with the reason. " +
     "If a node is not trusted or does not run Nomad, its workloads are unknown.\n\n" +
     `${FILTER_HELP} An unknown value matches only the filter FIELD=unknown.`;
-  static override examples = this.usedWith("", "node-1 --json", "--filter 'workloads>=1' --consul");
+  static override examples = this.examplesWith("", "node-1 --json", "--filter 'workloads>=1' --consul");
   static override args = nodesArgument.args;
   static override flags = { ...nodesArgument.flags, ...formatFlag };
 
@@ -20,7 +20,7 @@ export default class ClusterList extends ReadingCommand {
     const { flags } = await this.parse(ClusterList);
     let notRunning: NotRunningWorkloads;
     return this.present(flags, {
-      also: async (source, signal) => {
+      readExtra: async (source, signal) => {
         const placement = await addPlacement(source);
         notRunning = await placement.workloads(undefined, signal).catch((error: unknown) => {
           if (error instanceof Error && error.name === "ApiError") return error.message;

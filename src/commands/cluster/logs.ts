@@ -1,7 +1,7 @@
 import { Flags } from "@oclif/core";
 import type { LogsRequest } from "../../features/placement/api/workload-client.js";
 import { ResumableLogPrinter, LogWriter } from "../../cli/terminal/printable.js";
-import { untilEnded } from "../../cli/command/daemon.js";
+import { runUntilInterrupted } from "../../cli/command/daemon.js";
 import { WorkloadCommand, workloadId } from "../../cli/command/workload-command.js";
 
 export default class ClusterLogs extends WorkloadCommand {
@@ -9,7 +9,7 @@ export default class ClusterLogs extends WorkloadCommand {
   static override description =
     "The command prints the workload's stdout to stdout and its stderr to stderr, at most the last 256 KiB of each. " +
     "In a terminal, control characters are shown as escape sequences.";
-  static override examples = this.usedWith("ibrl-1f2e3d4c5b6a79880011 -f", "3f2a9c11 --stream stderr");
+  static override examples = this.examplesWith("ibrl-1f2e3d4c5b6a79880011 -f", "3f2a9c11 --stream stderr");
   static override args = workloadId.args;
   static override flags = {
     ...workloadId.flags,
@@ -28,7 +28,7 @@ export default class ClusterLogs extends WorkloadCommand {
     const { args, flags } = await this.parse(ClusterLogs);
     const request: LogsRequest = { id: args.id, task: flags.task ?? "", stream: flags.stream ?? "" };
     if (flags.follow) {
-      await untilEnded((signal) =>
+      await runUntilInterrupted((signal) =>
         this.call(flags, (client) => new ResumableLogPrinter().print(client.follow(request, signal), signal)),
       );
       return undefined;

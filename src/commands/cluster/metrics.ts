@@ -13,7 +13,7 @@ export default class ClusterMetrics extends ReadingCommand {
     "In the table, ~ marks an estimate, * marks a self-reported value, and - means unknown. " +
     "Columns that do not fit in the terminal are omitted. Use --format wide to see all columns.\n\n" +
     `${FILTER_HELP} An unknown value matches only the filter FIELD=unknown.`;
-  static override examples = this.usedWith(
+  static override examples = this.examplesWith(
     "",
     "--consul --datacenter dc2 --format table --sort latency",
     "--filter 'latency<=20' --filter capability=vm --json",

@@ -10,7 +10,7 @@ export default class ClusterPrune extends TrustCommand {
     `The command deletes a node's data under ibrl/v1/nodes/ in Consul KV if the node is not in Consul's catalog and its record expired more than ${DEAD_AFTER_DAYS} days ago. ` +
     `One run deletes the records of at most ${MAX_NODES_PER_CLEANUP} nodes. ` +
     "Pinned keys are kept, so another host cannot take over a node's name.";
-  static override examples = this.usedWith("--dry-run", "");
+  static override examples = this.examplesWith("--dry-run", "");
   static override flags = {
     "dry-run": Flags.boolean({ summary: "Show what would be deleted, without deleting it." }),
     ...consulFlags,

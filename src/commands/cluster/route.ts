@@ -1,7 +1,7 @@
 import { Args, Flags } from "@oclif/core";
 import { requireMatch } from "../../policy/no-match.js";
 import { type Route, route } from "../../policy/route.js";
-import { untilEnded, watch } from "../../cli/command/daemon.js";
+import { runUntilInterrupted, watch } from "../../cli/command/daemon.js";
 import { CommandError } from "../../cli/command/command-error.js";
 import { failureOf } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
@@ -21,7 +21,7 @@ export default class ClusterRoute extends PlainCommand {
     "That line is empty if no instance remains.\n\n" +
     "The instances are always read from Consul, using CONSUL_HTTP_ADDR and the other CONSUL_* variables. " +
     "The Consul token needs service:read for SERVICE.";
-  static override examples = this.usedWith(
+  static override examples = this.examplesWith(
     "web",
     "web --policy nomad/policies/low-latency.json",
     "web --policy policy.json --watch --interval 2s --json",
@@ -81,6 +81,6 @@ export default class ClusterRoute extends PlainCommand {
     };
     const failed = (error: unknown): unknown =>
       process.stderr.write(`warning: the read failed, trying again: ${failureOf(error, this.ctor).message}\n`);
-    await untilEnded((signal) => watch({ intervalMs, read, wait, show, failed }, signal));
+    await runUntilInterrupted((signal) => watch({ intervalMs, read, wait, show, failed }, signal));
   }
 }

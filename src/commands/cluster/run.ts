@@ -1,5 +1,5 @@
 import type { WorkloadClient } from "../../features/placement/api/workload-client.js";
-import { untilEnded } from "../../cli/command/daemon.js";
+import { runUntilInterrupted } from "../../cli/command/daemon.js";
 import { WorkloadCommand } from "../../cli/command/workload-command.js";
 import { spawnRequest, workloadFlags } from "../../cli/flags/workload-flags.js";
 import { explainSpawn } from "../../cli/sources/stored-decision.js";
@@ -24,7 +24,7 @@ export default class ClusterRun extends WorkloadCommand {
     "If its node fails, the program starts from the beginning on another node. " +
     "Ctrl-C stops this command, but the program keeps running.\n\n" +
     "To run a service, use `cluster spawn`. docs/how-to/place-jobs.md lists the formats of --image-ref.";
-  static override examples = this.usedWith(
+  static override examples = this.examplesWith(
     "--image-ref 'exec:///usr/bin/env?arg=date' --mem 64",
     "--image-ref backup:2 --policy nomad/policies/cost-optimized.json --request-id backup-monday",
   );
@@ -40,7 +40,7 @@ export default class ClusterRun extends WorkloadCommand {
       this.logToStderr(printable(`${id} on ${response.node ?? ""}${why === undefined ? "" : ` (${why})`}`));
       const again = `send the same command with --request-id ${response.request_id ?? ""}`;
       const continues = `${id} continues. To wait for it again, ${again}. To stop it, run \`hypercore cluster stop ${id}\`.`;
-      const last = await untilEnded((signal) => this.#followUntilDone(client, id, timeoutMs, signal)).catch(
+      const last = await runUntilInterrupted((signal) => this.#followUntilDone(client, id, timeoutMs, signal)).catch(
         (error: unknown) => {
           this.logToStderr(printable(error instanceof TruncatedOutputError ? `${id} ${error.message}` : continues));
           throw error instanceof TruncatedOutputError ? error.cause : error;

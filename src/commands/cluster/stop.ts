@@ -3,7 +3,7 @@ import { WorkloadCommand, workloadId } from "../../cli/command/workload-command.
 
 export default class ClusterStop extends WorkloadCommand {
   static override summary = "Stop a workload.";
-  static override examples = this.usedWith("ibrl-1f2e3d4c5b6a79880011");
+  static override examples = this.examplesWith("ibrl-1f2e3d4c5b6a79880011");
   static override args = workloadId.args;
   static override flags = workloadId.flags;
 

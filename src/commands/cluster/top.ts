@@ -1,7 +1,7 @@
 import { Flags } from "@oclif/core";
 import { emitKeypressEvents } from "node:readline";
 import { clusterHealthOf } from "../../beacon/diagnosis/verdict.js";
-import { untilEnded, watch } from "../../cli/command/daemon.js";
+import { runUntilInterrupted, watch } from "../../cli/command/daemon.js";
 import { EXIT, failureOf } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { failsOn } from "../../cli/command/reading-command.js";
@@ -28,7 +28,7 @@ export default class ClusterTop extends PlainCommand {
     "Below it are the nodes, the links, the workloads, or the faults of the last 24 hours.\n\n" +
     "Select a row with the arrow keys. Press Enter to see a node's links, or why a workload runs on its node. " +
     "With --fail-on, or if the output is not a terminal, the command prints everything once and exits.";
-  static override examples = this.usedWith("", "--interval 2s", "| head -1", "--strict --json");
+  static override examples = this.examplesWith("", "--interval 2s", "| head -1", "--strict --json");
   static override flags = {
     ...sourceFlags,
     interval: Flags.string({
@@ -50,7 +50,7 @@ export default class ClusterTop extends PlainCommand {
     const failOn = flags["fail-on"] ?? (flags.strict ? "bad" : undefined);
     return withSource(flags, async (source) => {
       if (process.stdin.isTTY && process.stdout.isTTY && failOn === undefined && !this.jsonEnabled()) {
-        await untilEnded((signal) => this.#runInteractive(refreshIntervalMs, source, signal));
+        await runUntilInterrupted((signal) => this.#runInteractive(refreshIntervalMs, source, signal));
         return undefined;
       }
       const cluster = await readWithVerdict(source, new AbortController().signal);

@@ -34,7 +34,7 @@ export default class ClusterUsage extends PlainCommand {
     "With --json, the output contains the signed traffic reports. " +
     "Use --from to verify and total such a file offline.\n\n" +
     "If a report fails verification, the command names it, leaves it out of the totals, and exits with code 3.";
-  static override examples = this.usedWith(
+  static override examples = this.examplesWith(
     "",
     "ibrl-1f2e3d4c5b6a79880011 --since 7d",
     "--by node,workload --since 24h",

@@ -21,7 +21,7 @@ export default class ClusterWhyNot extends PlainCommand {
     "With DECISION, it uses the measurements that are stored with that decision. " +
     "It shows the values that would make the node the first choice. " +
     "Each of these values is exact, provided that all other values stay the same.";
-  static override examples = this.usedWith(
+  static override examples = this.examplesWith(
     "node-3 --policy nomad/policies/low-latency.json",
     "node-3 3f2a6c0e91d84b7795e0c1a2b3d4e5f6",
   );

@@ -14,7 +14,7 @@ export default class IdentityRotate extends StateCommand {
 
   async run() {
     const { flags } = await this.parse(IdentityRotate);
-    const { publicKey, created } = this.withFolder(flags, prepareRotation);
+    const { publicKey, created } = this.withStateDir(flags, prepareRotation);
     const forms = publicKeyFormats(publicKey);
     this.log(
       `${created ? "New key" : "A new key is already prepared"}: key ID ${forms.beaconId}, ${forms.fingerprint}`,

@@ -15,6 +15,6 @@ export default class IdentityShow extends StateCommand {
 
   async run() {
     const { flags } = await this.parse(IdentityShow);
-    return this.show(identityDocument(this.withFolder(flags, readOwnIdentity)), identityText);
+    return this.show(identityDocument(this.withStateDir(flags, readOwnIdentity)), identityText);
   }
 }

@@ -12,7 +12,11 @@ export default class PolicyCheck extends PlainCommand {
     "docs/reference/policy-fields.md lists the fields. " +
     "A file without `version` is read in Vistara Hypercore's format, in which unknown fields only cause warnings. " +
     "The command also starts a WebAssembly module once, to test it (docs/reference/wasm-policies.md).";
-  static override examples = this.usedWith("policy.json", "policies/*.json", "nomad/policies/low-latency.json --json");
+  static override examples = this.examplesWith(
+    "policy.json",
+    "policies/*.json",
+    "nomad/policies/low-latency.json --json",
+  );
   static override args = {
     file: Args.string({
       description: "Policy files or WebAssembly modules. Use - for standard input.",

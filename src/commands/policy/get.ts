@@ -14,7 +14,7 @@ export default class PolicyGet extends PlainCommand {
   static override description =
     "The command verifies the policy's hash and signature. " +
     "If the policy is a WebAssembly module, you must save it with --output.";
-  static override examples = this.usedWith("low-latency", "short-queue --output module.wasm");
+  static override examples = this.examplesWith("low-latency", "short-queue --output module.wasm");
   static override args = {
     policy: Args.string({ description: "Name or SHA-256 of the stored policy.", required: true }),
   };

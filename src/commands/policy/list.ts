@@ -11,7 +11,7 @@ export default class PolicyList extends PlainCommand {
   static override summary = "List the policies that are stored in the cluster.";
   static override description =
     "The column SIGNED BY shows the node that stored the policy, if that node's key is trusted.";
-  static override examples = this.usedWith("", "--consul --json");
+  static override examples = this.examplesWith("", "--consul --json");
   static override flags = sourceFlags;
 
   async run() {

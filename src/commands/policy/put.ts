@@ -17,7 +17,7 @@ export default class PolicyPut extends PlainCommand {
     "You need the sidecar's API token or a Nomad token (docs/reference/api.md).\n\n" +
     "If the name is already in use, the new policy replaces the old one under that name. " +
     "You can still read the old policy by its SHA-256. A stored policy can be at most 512 KiB.";
-  static override examples = this.usedWith(
+  static override examples = this.examplesWith(
     "nomad/policies/low-latency.json",
     "module.wasm --name short-queue --api-token-file api.token",
   );

@@ -13,7 +13,7 @@ export default class PolicyRank extends PlainCommand {
     "The command shows each node's score and values, or the rules that exclude the node.\n\n" +
     "With --record, the sidecar makes the decision, signs it and stores it for `cluster explain`. " +
     "For that, you need the sidecar's API token or a Nomad token (docs/reference/api.md).";
-  static override examples = this.usedWith(
+  static override examples = this.examplesWith(
     "nomad/policies/balanced.json",
     "policy.json --consul --json",
     "policy.json --record",

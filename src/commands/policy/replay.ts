@@ -14,7 +14,7 @@ export default class PolicyReplay extends PlainCommand {
     "You must check yourself that this key belongs to the node.\n\n" +
     "The exit code is 1 if the decision fails verification, or if the recomputed result is different.";
   static override examples = [
-    ...this.usedWith("decision.json"),
+    ...this.examplesWith("decision.json"),
     "consul kv get ibrl/v1/decisions/3f2a6c0e91d84b7795e0c1a2b3d4e5f6 > decision.json",
   ];
   static override args = {

@@ -14,7 +14,7 @@ export default class ProofExport extends StateCommand {
     "You can check the file on any machine with `proof verify`. " +
     "The file contains no secrets, because it includes only a hash of the Nomad job. " +
     "The command contacts the sidecar only to look up the ID for a workload name.";
-  static override examples = this.usedWith("ibrl-0123456789abcdef0123 -o proof.json");
+  static override examples = this.examplesWith("ibrl-0123456789abcdef0123 -o proof.json");
   static override enableJsonFlag = false; // The output is always JSON.
   static override args = {
     workload: Args.string({
@@ -26,7 +26,8 @@ export default class ProofExport extends StateCommand {
 
   async run(): Promise<void> {
     const { args, flags } = await this.parse(ProofExport);
-    const exported = async (workload: string) => this.withFolder(flags, (stateDir) => exportProofs(stateDir, workload));
+    const exported = async (workload: string) =>
+      this.withStateDir(flags, (stateDir) => exportProofs(stateDir, workload));
     const { file, found } = await exported(args.workload).catch(async (error: unknown) => {
       if (!(error instanceof CommandError) || error.code !== "no-proof") throw error;
       const id = await resolveWorkloadName(args.workload, flags);

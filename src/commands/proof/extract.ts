@@ -11,7 +11,7 @@ export default class ProofExtract extends PlainCommand {
   static override description =
     "The output file is small, even if the merged file has many allocations. " +
     "`proof verify --root` checks that the output file was extracted from the merged file.";
-  static override examples = this.usedWith("merged.json 0a9b4c8d -o one.json");
+  static override examples = this.examplesWith("merged.json 0a9b4c8d -o one.json");
   static override args = {
     merged: Args.string({ description: "File from `proof merge`.", required: true }),
     allocation: Args.string({

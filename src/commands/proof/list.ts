@@ -8,10 +8,10 @@ export default class ProofList extends StateCommand {
     "A run record is a node's signed log of one Nomad allocation. " +
     "The command reads the state directory of this host's sidecar, which can be running or stopped. " +
     "docs/reference/run-records.md explains what is recorded and for how long.";
-  static override examples = this.usedWith("", "--json");
+  static override examples = this.examplesWith("", "--json");
 
   async run() {
     const { flags } = await this.parse(ProofList);
-    return this.show(proofListDocument(this.withFolder(flags, readRunLogs)), proofListText);
+    return this.show(proofListDocument(this.withStateDir(flags, readRunLogs)), proofListText);
   }
 }

@@ -16,7 +16,7 @@ export default class ProofMerge extends PlainCommand {
     "The hash is not signed, so keep a copy to check files against later. " +
     "`proof extract` extracts one allocation from the merged file.\n\n" +
     "The exit code is 3 if a file fails verification.";
-  static override examples = this.usedWith("node-1.json node-2.json --trust keys.txt -o merged.json");
+  static override examples = this.examplesWith("node-1.json node-2.json --trust keys.txt -o merged.json");
   static override strict = false;
   static override args = {
     files: Args.string({ description: "Files from `proof export`.", required: true }),

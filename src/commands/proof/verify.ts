@@ -22,7 +22,7 @@ export default class ProofVerify extends PlainCommand {
     "It prints what the file does and does not prove, or the first error. " +
     "If a node has changed its key, you need to trust only one of its keys.\n\n" +
     "The exit code is 3 if the file fails verification.";
-  static override examples = this.usedWith(
+  static override examples = this.examplesWith(
     "proof.json --trust node-1.pub.pem",
     "one.json --trust node-1.pub.pem --root 9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08",
   );

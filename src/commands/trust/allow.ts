@@ -8,7 +8,7 @@ import { readOperatorKeys } from "../../runtime/key-files.js";
 import { repeatable } from "../../cli/flags/flags.js";
 import { putAllowListDocument, readAllowListDocument } from "../../cli/sources/trust-records.js";
 import { nodesToAllow, signAllowList } from "../../cli/local/allow-list-signing.js";
-import { consulFlags, nodeName, TrustCommand } from "../../cli/command/trust-command.js";
+import { consulFlags, parseNodeName, TrustCommand } from "../../cli/command/trust-command.js";
 import { UsageError } from "../../cli/command/failure.js";
 import {
   createOperatorKey,
@@ -33,7 +33,7 @@ export default class TrustAllow extends TrustCommand {
     "Compare the printed key ID with the output of `hypercore identity show` on the node.\n\n" +
     "The signed list is also saved next to the operator key, as FILE.list. " +
     "You can pass this file to new sidecars with --allow-list. See docs/how-to/manage-keys.md for the steps.";
-  static override examples = this.usedWith(
+  static override examples = this.examplesWith(
     "node-3=817f01133a197f3304801662e6f3ac0d22e77de3ed008f792568a5a96d7476cc",
     "--new-key --key-file operator.pem",
     "--pinned --key-file operator.pem --dry-run",
@@ -78,7 +78,7 @@ export default class TrustAllow extends TrustCommand {
     const { argv, flags } = await this.parse(TrustAllow);
     const path = flags["key-file"] ?? defaultOperatorFile();
     if (flags["new-key"]) return this.#newKey(path);
-    const remove = (flags.remove ?? []).map(nodeName);
+    const remove = (flags.remove ?? []).map(parseNodeName);
     const days = flags["expires-days"];
     if (argv.length === 0 && !flags.pinned && remove.length === 0 && days === undefined)
       throw new UsageError("nothing to do: give nodes, --pinned, --remove or --expires-days");
@@ -147,7 +147,9 @@ async function readCurrentKeys(
   given: readonly string[],
 ): Promise<ReadonlyMap<string, string>> {
   const nodes = given.filter((text) => !text.includes("="));
-  const found = await Promise.all(nodes.map((node) => readInstances(consul, { node: nodeName(node), datacenter })));
+  const found = await Promise.all(
+    nodes.map((node) => readInstances(consul, { node: parseNodeName(node), datacenter })),
+  );
   return new Map(
     found.flatMap(({ value }) =>
       value.flatMap(({ node, meta }): [string, string][] => {

@@ -25,7 +25,7 @@ export default class TrustAttest extends PlainCommand {
     "The sidecar signs a random number (a nonce), so that an old attestation cannot be replayed. " +
     "The attestation proves that the sidecar currently has the node's key, and which workloads it reports. " +
     "docs/how-to/verify.md explains how to use it.";
-  static override examples = this.usedWith("", "--type STATE_HASH --json", "ibrl-82f3e9c695dc6b8d1b11");
+  static override examples = this.examplesWith("", "--type STATE_HASH --json", "ibrl-82f3e9c695dc6b8d1b11");
   static override args = {
     workload: Args.string({ description: "Nomad job ID or allocation ID of a workload on the node." }),
   };

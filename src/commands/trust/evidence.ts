@@ -11,12 +11,12 @@ export default class TrustEvidence extends StateCommand {
     "With --json, the output contains the original records, which anyone can verify. " +
     "docs/explain/trust.md explains the kinds of conflicts.\n\n" +
     "The exit code is 3 if a stored conflict fails verification.";
-  static override examples = this.usedWith("", "node-2 --json");
+  static override examples = this.examplesWith("", "node-2 --json");
   static override args = { node: Args.string({ description: "Consul node name. Default: all nodes." }) };
 
   async run() {
     const { args, flags } = await this.parse(TrustEvidence);
-    const kept = this.withFolder(flags, readEvidence, EVIDENCE_FILE).filter(
+    const kept = this.withStateDir(flags, readEvidence, EVIDENCE_FILE).filter(
       ({ node }) => args.node === undefined || node === args.node,
     );
     const document = evidenceDocumentOf(kept);

@@ -6,7 +6,7 @@ import { readReputationInput } from "../../cli/sources/reputation-input.js";
 export default class TrustExport extends PlainCommand {
   static override summary = "Save the signed records of trusted nodes, for `trust recompute` on another machine.";
   static override description = "The file contains no secrets.";
-  static override examples = this.usedWith("-o records.json", "--consul --datacenter dc2");
+  static override examples = this.examplesWith("-o records.json", "--consul --datacenter dc2");
   static override enableJsonFlag = false; // The output is always JSON.
   static override flags = { ...sourceFlags, ...saveFlag };
 

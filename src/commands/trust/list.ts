@@ -10,7 +10,7 @@ export default class TrustList extends ReadingCommand {
     "With --consul, the command verifies the nodes itself, and does not know which keys they had earlier. " +
     "docs/reference/trust-states.md explains the states.\n\n" +
     `${FILTER_HELP}`;
-  static override examples = this.usedWith(
+  static override examples = this.examplesWith(
     "",
     "--filter trust=pin-conflict",
     "--consul --trust-mode allow-list --operator-key operator.pem.pub --strict",

@@ -1,7 +1,7 @@
 import { Args, Flags } from "@oclif/core";
 import type { Pin } from "../../beacon/trust/pins.js";
 import { putPin } from "../../cli/sources/trust-records.js";
-import { nodeName, pinFlags, TrustCommand, wholeKey } from "../../cli/command/trust-command.js";
+import { parseNodeName, pinFlags, TrustCommand, parsePublicKeyArgument } from "../../cli/command/trust-command.js";
 import { changeLocalPin } from "../../cli/local/local-pins.js";
 
 export default class TrustPin extends TrustCommand {
@@ -11,7 +11,7 @@ export default class TrustPin extends TrustCommand {
     "A sidecar that has already pinned a different key ignores the change in Consul KV. " +
     "Run this command with --only-here on the host of each such sidecar. " +
     "To see a node's key, run `hypercore identity show` on that node.";
-  static override examples = this.usedWith(
+  static override examples = this.examplesWith(
     "node-3 817f01133a197f3304801662e6f3ac0d22e77de3ed008f792568a5a96d7476cc",
     "node-3 817f01133a197f3304801662e6f3ac0d22e77de3ed008f792568a5a96d7476cc --replace",
   );
@@ -26,7 +26,7 @@ export default class TrustPin extends TrustCommand {
 
   async run() {
     const { args, flags } = await this.parse(TrustPin);
-    const [node, publicKey] = [nodeName(args.node), wholeKey(args.key)];
+    const [node, publicKey] = [parseNodeName(args.node), parsePublicKeyArgument(args.key)];
     return this.changePin(flags, async (consul, datacenter, folder) => {
       const pin: Pin = { node, datacenter, publicKey, origin: "cluster" };
       const kv = flags["only-here"] ? null : { before: null, ...(await putPin(consul, pin, flags.replace)) };

@@ -15,7 +15,7 @@ export default class TrustRecompute extends PlainCommand {
     "The command reads the signed records from FILE (offline), from a sidecar or from Consul, and verifies them. " +
     "The same records give the same scores on any machine. docs/explain/reputation.md explains the scores.\n\n" +
     "The exit code is 3 if the sidecar's scores differ from the recomputed ones.";
-  static override examples = this.usedWith("", "records.json", "records.json --raw | sha256sum");
+  static override examples = this.examplesWith("", "records.json", "records.json --raw | sha256sum");
   static override args = { file: Args.string({ description: "File from `trust export`." }) };
   static override flags = {
     ...sourceFlags,

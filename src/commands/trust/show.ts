@@ -9,7 +9,7 @@ import { type TrustRecords, trustShowText, trustShowDocument } from "../../cli/v
 
 export default class TrustShow extends TrustCommand {
   static override summary = "Show a node's trust state and keys, and how to fix any problem.";
-  static override examples = this.usedWith("node-3", "node-3 --consul --json");
+  static override examples = this.examplesWith("node-3", "node-3 --consul --json");
   static override args = {
     node: Args.string({
       required: true,

@@ -1,7 +1,7 @@
 import { Args } from "@oclif/core";
 import { CommandError } from "../../cli/command/command-error.js";
 import { deletePin } from "../../cli/sources/trust-records.js";
-import { nodeName, pinFlags, TrustCommand } from "../../cli/command/trust-command.js";
+import { parseNodeName, pinFlags, TrustCommand } from "../../cli/command/trust-command.js";
 import { changeLocalPin } from "../../cli/local/local-pins.js";
 
 export default class TrustUnpin extends TrustCommand {
@@ -11,13 +11,13 @@ export default class TrustUnpin extends TrustCommand {
     "Use this command for a node that was removed or has lost its key. " +
     "The other nodes still have the old pinned key. " +
     "Run this command with --only-here on each of them, or use an allow-list.";
-  static override examples = this.usedWith("node-3", "node-3 --only-here");
+  static override examples = this.examplesWith("node-3", "node-3 --only-here");
   static override args = { node: Args.string({ required: true, description: "Consul node name." }) };
   static override flags = pinFlags;
 
   async run() {
     const { args, flags } = await this.parse(TrustUnpin);
-    const [node, isOnlyHere] = [nodeName(args.node), flags["only-here"]];
+    const [node, isOnlyHere] = [parseNodeName(args.node), flags["only-here"]];
     return this.changePin(flags, async (consul, datacenter, folder) => {
       const stored = isOnlyHere ? null : await deletePin(consul, datacenter, node);
       const host = changeLocalPin(folder, { node, datacenter }, undefined, stored !== null);

@@ -32,7 +32,7 @@ import { candidate, decideOver, evaluator } from "../../harness/candidates.js";
 import { mesh } from "../../harness/observers.js";
 import { chainOf, fileOf } from "../../harness/proofs.js";
 import { identity, NOW_MS } from "../../harness/records.js";
-import { MISTAKES, SAME } from "../../harness/saved-forms.js";
+import { MISTAKES, EQUIVALENT_FORMS } from "../../harness/saved-forms.js";
 import { statement } from "../../harness/usage.js";
 
 const folder = mkdtempSync(join(tmpdir(), "ibrl-saved-"));
@@ -154,7 +154,7 @@ describe.each(Object.entries(FILE_KINDS))(
 
     test("gives the same result for every equivalent encoding and formatting", async () => {
       const expected = await readAs(text);
-      for (const [name, of] of Object.entries(SAME)) {
+      for (const [name, of] of Object.entries(EQUIVALENT_FORMS)) {
         const form = of(text);
         if (form !== undefined) expect({ name, result: await readAs(form) }).toEqual({ name, result: expected });
       }
@@ -199,8 +199,8 @@ describe("readPolicy", () => {
       ),
       scoring: fc.record({ latency_weight: number, price_weight: number }, { requiredKeys: [] }),
     });
-    const spellings = fc.subarray(Object.values(SAME).slice(5), { maxLength: 4 });
-    const encoding = fc.constantFrom(...Object.values(SAME).slice(0, 5), (text: string) => text);
+    const spellings = fc.subarray(Object.values(EQUIVALENT_FORMS).slice(5), { maxLength: 4 });
+    const encoding = fc.constantFrom(...Object.values(EQUIVALENT_FORMS).slice(0, 5), (text: string) => text);
     fc.assert(
       fc.property(policy, spellings, encoding, (content, forms, encode) => {
         const spelled = forms.reduce((text, form) => String(form(text) ?? text).replace("\ufeff", ""), pretty(content));

@@ -10,7 +10,7 @@ import { decide, type DecideInput } from "../../../src/policy/decide.js";
 import { route } from "../../../src/policy/route.js";
 import { nodesWithWarnings } from "../../../src/policy/node-warnings.js";
 import { evaluator } from "../../harness/candidates.js";
-import { halfAbout, linkedView } from "../../harness/links.js";
+import { linkReportAbout, linkedView } from "../../harness/links.js";
 import { NOW_MS } from "../../harness/records.js";
 
 const NODE_NUMBERS = [1, 2, 3, 4, 5];
@@ -35,8 +35,8 @@ function cluster(
       own,
       NODE_NUMBERS.filter((peer) => peer !== own).map((peer) =>
         own === bad || peer === bad
-          ? halfAbout(peer, { received: 48, faults: [faultOf(what, endedBefore(own === bad ? peer : own))] })
-          : halfAbout(peer, { faults: [] }),
+          ? linkReportAbout(peer, { received: 48, faults: [faultOf(what, endedBefore(own === bad ? peer : own))] })
+          : linkReportAbout(peer, { faults: [] }),
       ),
     ),
   );

@@ -3,7 +3,12 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type ConsulApi, ConsulError } from "../../../../src/agents/consul/api.js";
 import type { ConsulSessions } from "../../../../src/agents/consul/api.js";
 import type { ConsulConnection } from "../../../../src/agents/consul/connect.js";
-import { type Behaviour, MisbehavingServer, answerJson, answerText } from "../../../harness/misbehaving-server.js";
+import {
+  type Behaviour,
+  MisbehavingServer,
+  respondWithJson,
+  respondWithText,
+} from "../../../harness/misbehaving-server.js";
 
 const LEADER_LIMIT = "rate limit exceeded for operation that can only be performed by the leader, try again later";
 const PAGE = "<!DOCTYPE html><html><body>Sign in</body></html>";
@@ -85,17 +90,17 @@ describe("connectConsul against a misbehaving server", () => {
     [500, 'CheckID "c" does not have associated TTL', "not-found", false],
     [307, "", "protocol", true],
   ])("maps status %i with body %p to the error code %s", async (status, text, code, transient) => {
-    const error = await failure(answerText(status, text));
+    const error = await failure(respondWithText(status, text));
     expect(error).toMatchObject({ code, transient, operation: "agent.self", fields: { status } });
     expect(server.requests).toHaveLength(1);
   });
 
   it("retries after a rate limit if retriesRateLimit is set, but after no other error", async () => {
     const answers = [
-      answerText(429, "slow down"),
-      answerText(503, LEADER_LIMIT),
-      answerJson("[]"),
-      answerText(500, ""),
+      respondWithText(429, "slow down"),
+      respondWithText(503, LEADER_LIMIT),
+      respondWithJson("[]"),
+      respondWithText(500, ""),
     ];
     server.behave = (...args) => answers.shift()?.(...args);
     const patient = server.connect({}, { retriesRateLimit: true });
@@ -105,22 +110,22 @@ describe("connectConsul against a misbehaving server", () => {
   });
 
   it("requests the members of all network segments", async () => {
-    server.behave = answerJson("[]");
+    server.behave = respondWithJson("[]");
     await api.members();
     expect(server.requests.map(({ url }) => url)).toEqual(["/v1/agent/members?segment=_all"]);
   });
 
   it.each(CALLS)("maps statuses for %s", async (_name, call) => {
-    expect(await failure(answerText(429, "slow down"), call)).toMatchObject({ code: "rate-limited" });
-    expect(await failure(answerText(500, "No cluster leader"), call)).toMatchObject({ code: "no-leader" });
-    expect(await failure(answerText(403, "Permission denied"), call)).toMatchObject({
+    expect(await failure(respondWithText(429, "slow down"), call)).toMatchObject({ code: "rate-limited" });
+    expect(await failure(respondWithText(500, "No cluster leader"), call)).toMatchObject({ code: "no-leader" });
+    expect(await failure(respondWithText(403, "Permission denied"), call)).toMatchObject({
       code: "permission",
       fields: { permission: expect.stringMatching(/^\w+:(read|write)/) },
     });
   });
 
   it.each(CALLS)("fails %s with `protocol` if the response is an HTML page", async (_name, call) => {
-    const error = await failure(answerText(200, PAGE, "text/html"), call);
+    const error = await failure(respondWithText(200, PAGE, "text/html"), call);
     expect(error.code).toBe("protocol");
     expect(error.message.length).toBeLessThan(400);
   });
@@ -144,13 +149,13 @@ describe("connectConsul against a misbehaving server", () => {
     const mayBeEmpty: (typeof CALLS)[number][0][] = ["registerService", "deregisterService", "passTtl", "updateTtl"];
     for (const [name, call] of CALLS) {
       if (mayBeEmpty.includes(name) && (body === "" || body === "null")) continue;
-      expect([name, (await failure(answerJson(body), call)).code]).toEqual([name, "protocol"]);
+      expect([name, (await failure(respondWithJson(body), call)).code]).toEqual([name, "protocol"]);
     }
   });
 
   it("skips and names a malformed entry, and keeps the others", async () => {
     const node = (name: unknown) => ({ ID: "", Node: name, Address: "10.0.0.1", Datacenter: "dc1" });
-    server.behave = answerJson(JSON.stringify([node("a"), { ...node("c"), Address: 7 }, null, node("b")]));
+    server.behave = respondWithJson(JSON.stringify([node("a"), { ...node("c"), Address: 7 }, null, node("b")]));
     expect((await api.nodes()).value.map((entry) => entry.node)).toEqual(["a", "b"]);
     expect(skipped).toEqual([
       ["catalog.nodes", "c"],
@@ -164,7 +169,7 @@ describe("connectConsul against a misbehaving server", () => {
       Service: { ID: "s", Address: "", Tags: null, Meta: null },
       Checks: [{ CheckID: "c", Status: status }],
     });
-    server.behave = answerJson(JSON.stringify([instance("passing"), instance("splendid")]));
+    server.behave = respondWithJson(JSON.stringify([instance("passing"), instance("splendid")]));
     const { value } = await api.serviceInstances("s");
     expect(value).toEqual([
       expect.objectContaining({
@@ -180,7 +185,7 @@ describe("connectConsul against a misbehaving server", () => {
   it("reads only the LAN segment's coordinate, and skips one that is not finite", async () => {
     const at = (Node: string, Segment: string, Height = "1e-5") =>
       `{"Node":"${Node}","Segment":"${Segment}","Coord":{"Vec":[0.1,-2e-3],"Error":1.5,"Adjustment":-1e-4,"Height":${Height}}}`;
-    server.behave = answerJson(`[${at("a", "other")},${at("a", "")},${at("a", "", "1e999")}]`);
+    server.behave = respondWithJson(`[${at("a", "other")},${at("a", "")},${at("a", "", "1e999")}]`);
     expect(await api.coordinate("a")).toEqual({
       node: "a",
       vector: [0.1, -0.002],
@@ -193,9 +198,9 @@ describe("connectConsul against a misbehaving server", () => {
 
   it("keeps indexes above 2^53 exact", async () => {
     const index = "18446744073709551615";
-    server.behave = answerJson(`[{"Key":"k","Value":null,"ModifyIndex":9007199254740993}]`, { index });
+    server.behave = respondWithJson(`[{"Key":"k","Value":null,"ModifyIndex":9007199254740993}]`, { index });
     await expect(api.kvGet("k")).resolves.toMatchObject({ index, value: { modifyIndex: "9007199254740993" } });
-    server.behave = answerJson("[]", { index });
+    server.behave = respondWithJson("[]", { index });
     await expect(api.events("e", { index, waitMs: 10 })).resolves.toMatchObject({ index });
     expect(server.requests.at(-1)?.url).toContain(`index=${index}`);
   });
@@ -203,16 +208,18 @@ describe("connectConsul against a misbehaving server", () => {
   it.each(["", "-1", "1e3", "0x10", "123456789012345678901"])(
     "fails with `protocol` for the index %p",
     async (index) => {
-      expect((await failure(answerJson("[]", { index }), (consul) => consul.nodes())).code).toBe("protocol");
+      expect((await failure(respondWithJson("[]", { index }), (consul) => consul.nodes())).code).toBe("protocol");
     },
   );
 
   it("does not mistake another server's 404 for a missing key", async () => {
-    expect((await failure(answerText(404, "404 page not found"), (consul) => consul.kvGet("k"))).code).toBe("protocol");
-    expect((await failure(answerText(404, PAGE, "text/html"), (consul) => consul.deregisterService("k"))).code).toBe(
+    expect((await failure(respondWithText(404, "404 page not found"), (consul) => consul.kvGet("k"))).code).toBe(
       "protocol",
     );
-    server.behave = answerJson("", { status: 404 });
+    expect(
+      (await failure(respondWithText(404, PAGE, "text/html"), (consul) => consul.deregisterService("k"))).code,
+    ).toBe("protocol");
+    server.behave = respondWithJson("", { status: 404 });
     await expect(api.kvGet("k")).resolves.toMatchObject({ value: null, index: "7" });
   });
 
@@ -313,7 +320,7 @@ describe("connectConsul against a misbehaving server", () => {
   it("keeps the token and the password out of its errors", async () => {
     const secrets = { CONSUL_HTTP_TOKEN: "token-secret", CONSUL_HTTP_AUTH: "user:password-secret" };
     const connection = server.connect(secrets);
-    server.behave = answerText(500, "boom");
+    server.behave = respondWithText(500, "boom");
     const error = (await connection.self().catch((reason: unknown) => reason)) as ConsulError;
     expect(server.requests[0]?.headers).toMatchObject({
       "x-consul-token": "token-secret",
@@ -325,7 +332,7 @@ describe("connectConsul against a misbehaving server", () => {
 
   it("keeps the path prefix of a reverse proxy", async () => {
     const connection = server.connect({ CONSUL_HTTP_ADDR: `http://127.0.0.1:${server.port}/behind/proxy/` });
-    server.behave = answerJson("[]");
+    server.behave = respondWithJson("[]");
     await connection.nodes();
     expect(server.requests[0]?.url).toBe("/behind/proxy/v1/catalog/nodes");
   });
@@ -333,7 +340,7 @@ describe("connectConsul against a misbehaving server", () => {
   it("connects to an IPv6 address", async () => {
     const six = new MisbehavingServer();
     await six.start("::1");
-    six.behave = answerJson("[]");
+    six.behave = respondWithJson("[]");
     await expect(six.connect({ CONSUL_HTTP_ADDR: `[::1]:${six.port}` }).nodes()).resolves.toMatchObject({ value: [] });
     expect(six.requests[0]?.headers.host).toBe(`[::1]:${six.port}`);
     await six.stop();

@@ -22,7 +22,7 @@ import { bareView, fullView } from "../../../harness/node-views.js";
 import { context, identity, NOW_MS, verifiedBeacon, verifiedState, workload } from "../../../harness/records.js";
 import { someGuard } from "../../../harness/some-guard.js";
 import { someWorkloads } from "../../../harness/some-workloads.js";
-import { someParts } from "../../../harness/selection.js";
+import { partialDeps } from "../../../harness/selection.js";
 
 const { BeaconAttestation, ClusterEvent, PolicyContext, PolicyQuery, ProofVerification } = cluster.services.api;
 const logger = pino({ level: "silent" });
@@ -92,7 +92,7 @@ beforeAll(async () => {
     onSigned: () => {},
   });
   const queries = new PolicyQueries(
-    someParts({
+    partialDeps({
       get clusterPolicy() {
         return own && { context: own };
       },

@@ -11,16 +11,19 @@ import { LinkHistory } from "../../../../src/sidecar/probe/links/link-history.js
 import { type LiveState, LiveView } from "../../../../src/sidecar/view/live-state.js";
 import { decide } from "../../../../src/policy/decide.js";
 import { signDecision } from "../../../../src/policy/decision/decision-document.js";
-import { halfAbout, linkedView } from "../../../harness/links.js";
+import { linkReportAbout, linkedView } from "../../../harness/links.js";
 import { bareView } from "../../../harness/node-views.js";
 import { identity, NOW_MS } from "../../../harness/records.js";
 import { someGuard } from "../../../harness/some-guard.js";
 import { someWorkloads } from "../../../harness/some-workloads.js";
 
 const views: NodeView[] = [
-  linkedView(1, [halfAbout(2), halfAbout(3, { received: 50, direction: { forwardLost: 14, backwardLost: 0 } })]),
-  linkedView(2, [halfAbout(1)]),
-  linkedView(3, [halfAbout(1)]),
+  linkedView(1, [
+    linkReportAbout(2),
+    linkReportAbout(3, { received: 50, direction: { forwardLost: 14, backwardLost: 0 } }),
+  ]),
+  linkedView(2, [linkReportAbout(1)]),
+  linkedView(3, [linkReportAbout(1)]),
   bareView("node-4", { detail: "<img src=x onerror=alert(1)>" }),
 ];
 const POLICY = { version: 2, name: "near", mode: "enforce", rules: { max_latency_ms: 30 } };

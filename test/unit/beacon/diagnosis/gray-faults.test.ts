@@ -1,6 +1,12 @@
 /** Tests the whole path from packets to findings on a simulated network, in virtual time and with a fixed seed. */
 import { statusLineOf } from "../../../../src/cli/views/nodes/status-line.js";
-import { GRAY_FAULTS, type GrayFault, OTHER_FAULTS, runGrayFault, usuallyRough } from "../../../harness/gray-faults.js";
+import {
+  GRAY_FAULTS,
+  type GrayFault,
+  OTHER_FAULTS,
+  runGrayFault,
+  backgroundNoise,
+} from "../../../harness/gray-faults.js";
 import { SimulatedNetwork } from "../../../harness/simulated-network.js";
 
 const SEED = 2;
@@ -72,7 +78,7 @@ describe("clusterHealthOf: simulated faults", () => {
 
   test("reports the largest size that passes if a switch drops jumbo frames", async () => {
     const network = new SimulatedNetwork(4, SEED);
-    for (const host of network.hosts) host.says.scanMtu = 9_000;
+    for (const host of network.hosts) host.stateFields.scanMtu = 9_000;
     await network.time.pass(3 * MINUTE_MS);
     expect(lineFor(network).basis).toContain("packets of 9,000 bytes");
     network.impairment = ({ bytes, from, to }) => (bytes > 8_951 && (from === 2 || to === 2) ? undefined : 0);
@@ -84,7 +90,7 @@ describe("clusterHealthOf: simulated faults", () => {
 describe("clusterHealthOf: simulated healthy network", () => {
   test("stays good and lists what was tested, while scans add less than half to the probe traffic", async () => {
     const network = new SimulatedNetwork(4, SEED);
-    for (const host of network.hosts.slice(0, 3)) host.says.scanMtu = 9_000;
+    for (const host of network.hosts.slice(0, 3)) host.stateFields.scanMtu = 9_000;
     expect(await levelsIn(network, 30)).toEqual(["good"]);
     expect(lineFor(network)).toMatchObject({
       advice: "Something is slow? It is not the network between these hosts.",
@@ -97,7 +103,7 @@ describe("clusterHealthOf: simulated healthy network", () => {
 
   test("stays good with a constant 0.3 % loss and 5 ms of jitter, and the scan bursts stop", async () => {
     const network = new SimulatedNetwork(4, SEED);
-    network.impairment = usuallyRough(network);
+    network.impairment = backgroundNoise(network);
     expect(await levelsIn(network, 15)).toEqual(["good"]);
     const { sent } = network.host(1);
     const before = { ...sent };
@@ -127,7 +133,7 @@ describe("clusterHealthOf: simulated healthy network", () => {
 
   test("lists the links of a node that accepts no scans as untested, and never scans it", async () => {
     const network = new SimulatedNetwork(4, SEED);
-    delete network.host(4).says.scanMtu;
+    delete network.host(4).stateFields.scanMtu;
     network.impairment = ({ to, isNewFlow }) => {
       if (to === 4 && isNewFlow) throw new Error("host-4 was scanned");
       return 0;

@@ -3,14 +3,14 @@ import { withPeerMeasurements } from "../../../../src/beacon/quality/peer-measur
 import { measuredLinks } from "../../../../src/beacon/quality/links.js";
 import { reputationHash } from "../../../../src/beacon/quality/reputation-document.js";
 import { reputationsOf } from "../../../../src/beacon/quality/reputation.js";
-import { halfAbout, linkedView } from "../../../harness/links.js";
+import { linkReportAbout, linkedView } from "../../../harness/links.js";
 import { mesh } from "../../../harness/observers.js";
 import { NOW_MS } from "../../../harness/records.js";
 
 describe("ClusterCache", () => {
   test("keeps the links of a listing, and computes those of any other list of views", () => {
     const cache = new ClusterCache();
-    const views = [linkedView(1, [halfAbout(2), halfAbout(3)]), linkedView(2, []), linkedView(3, [])];
+    const views = [linkedView(1, [linkReportAbout(2), linkReportAbout(3)]), linkedView(2, []), linkedView(3, [])];
     const listing = withPeerMeasurements(views, NOW_MS, cache);
     expect(listing).toEqual(withPeerMeasurements(views, NOW_MS));
     expect(cache.links(listing, NOW_MS)).toEqual(measuredLinks(views, NOW_MS));

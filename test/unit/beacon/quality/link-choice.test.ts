@@ -14,7 +14,7 @@ describe("Probing", () => {
     await node.pass(10_000);
     const drawn = linked();
     const others = [1, 2, 3, 4].filter((n) => !drawn.includes(`node-${n}`)).slice(0, 2);
-    node.serversAre(...others);
+    node.setServers(...others);
     await node.pass(20_000);
     expect(linked().sort()).toEqual([...drawn, ...others.map((n) => `node-${n}`)].sort());
   }, 60_000);

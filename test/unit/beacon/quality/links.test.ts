@@ -7,10 +7,10 @@ import {
   coordinateAt,
   exchange,
   type Fate,
-  halfAbout,
+  linkReportAbout,
   linkedView,
   recordOf,
-  reflecting,
+  reflectorLinkReport,
 } from "../../../harness/links.js";
 import { NOW_MS } from "../../../harness/records.js";
 
@@ -26,9 +26,9 @@ const onlyLink = (views: readonly NodeView[], nowMs = NOW_MS): LinkView => {
 describe("linksOf", () => {
   test("marks a link with matching exchanges as agreed, and gives the worse of both ends' values", () => {
     const back = { ...outgoing, session: 78 };
-    const a = linkedView(1, [halfAbout(2, { outgoing })]);
+    const a = linkedView(1, [linkReportAbout(2, { outgoing })]);
     const b = linkedView(2, [
-      halfAbout(1, {
+      linkReportAbout(1, {
         incoming,
         outgoing: back,
         rtt: { minUs: 9_500, p50Us: 11_000, p95Us: 11_500, p99Us: 12_000 },
@@ -63,8 +63,8 @@ describe("linksOf", () => {
       item.sequence === 33 ? { ...item, answered: item.answered + 1n } : item,
     );
     const link = onlyLink([
-      linkedView(1, [halfAbout(2, { outgoing: recordOf(shifted, 64) })]),
-      linkedView(2, [reflecting(1, incoming)]),
+      linkedView(1, [linkReportAbout(2, { outgoing: recordOf(shifted, 64) })]),
+      linkedView(2, [reflectorLinkReport(1, incoming)]),
     ]);
     expect(link).toMatchObject({ state: "disputed", reason: "hash-mismatch", probedBy: "a", rtt: { p50Us: 10_000 } });
   });
@@ -72,33 +72,36 @@ describe("linksOf", () => {
   test("disputes a link whose round-trip times are far apart, and gives the larger one", () => {
     const slow = { minUs: 9_000, p50Us: 30_000, p95Us: 40_000, p99Us: 50_000 };
     const link = onlyLink([
-      linkedView(1, [halfAbout(2, { outgoing })]),
-      linkedView(2, [halfAbout(1, { incoming, rtt: slow })]),
+      linkedView(1, [linkReportAbout(2, { outgoing })]),
+      linkedView(2, [linkReportAbout(1, { incoming, rtt: slow })]),
     ]);
     expect(link).toMatchObject({ state: "disputed", reason: "rtt-apart", rtt: { p50Us: 30_000, p95Us: 40_000 } });
   });
 
   test("marks a link with only one report as unconfirmed, and says which end probes", () => {
-    expect(onlyLink([linkedView(1, [halfAbout(2, { outgoing })]), linkedView(2, [])])).toMatchObject({
+    expect(onlyLink([linkedView(1, [linkReportAbout(2, { outgoing })]), linkedView(2, [])])).toMatchObject({
       state: "unconfirmed",
       probedBy: "a",
       fromA: {},
       rtt: {},
     });
-    const fromB = onlyLink([linkedView(1, []), linkedView(2, [halfAbout(1, { outgoing })])]);
+    const fromB = onlyLink([linkedView(1, []), linkedView(2, [linkReportAbout(1, { outgoing })])]);
     expect(fromB).toMatchObject({ state: "unconfirmed", probedBy: "b", fromB: { loss: { ratio: 0 } } });
     expect(fromB).not.toHaveProperty("fromA");
   });
 
   test("lets an end that only replies confirm the other end's probes", () => {
-    const link = onlyLink([linkedView(1, [halfAbout(2, { outgoing })]), linkedView(2, [reflecting(1, incoming)])]);
+    const link = onlyLink([
+      linkedView(1, [linkReportAbout(2, { outgoing })]),
+      linkedView(2, [reflectorLinkReport(1, incoming)]),
+    ]);
     expect(link).toMatchObject({ state: "agreed", probedBy: "a", fromB: { half: { sent: 0 } } });
     expect(link.fromB).not.toHaveProperty("loss");
   });
 
   test("ignores a report that names another key than the peer's", () => {
-    const about9 = halfAbout(9, { peer: "node-2", outgoing });
-    const link = onlyLink([linkedView(1, [about9]), linkedView(2, [reflecting(1, incoming)])]);
+    const about9 = linkReportAbout(9, { peer: "node-2", outgoing });
+    const link = onlyLink([linkedView(1, [about9]), linkedView(2, [reflectorLinkReport(1, incoming)])]);
     expect(link).toMatchObject({ state: "unknown" });
     expect(link).not.toHaveProperty("fromA");
     expect(link).not.toHaveProperty("rtt");
@@ -107,8 +110,8 @@ describe("linksOf", () => {
   test.each(["expired", "pin-conflict", "equivocation", "unverified", "no-sidecar"] as const)(
     "gives no link to a node that is %s",
     (trust) => {
-      const a = linkedView(1, [halfAbout(2, { outgoing }), halfAbout(3)]);
-      const b = linkedView(2, [halfAbout(1, { incoming })], {}, { trust });
+      const a = linkedView(1, [linkReportAbout(2, { outgoing }), linkReportAbout(3)]);
+      const b = linkedView(2, [linkReportAbout(1, { incoming })], {}, { trust });
       expect(
         linksOf([a, b, bareView("node-7"), linkedView(3, [])], NOW_MS).map((link) => [link.a.name, link.b.name]),
       ).toEqual([["node-1", "node-3"]]);
@@ -120,35 +123,35 @@ describe("linksOf", () => {
     { alive: true, fault: { what: "sidecar-down" } },
     { fault: { what: "no-answer" } },
   ])("ignores the last reports of a node that is down: %j", (gone) => {
-    const b = linkedView(2, [halfAbout(1, { incoming })], {}, gone);
+    const b = linkedView(2, [linkReportAbout(1, { incoming })], {}, gone);
     expect(onlyLink([linkedView(1, []), b])).toMatchObject({ state: "unknown" });
-    expect(onlyLink([linkedView(1, [halfAbout(2, { outgoing })]), b])).toMatchObject({ state: "unconfirmed" });
+    expect(onlyLink([linkedView(1, [linkReportAbout(2, { outgoing })]), b])).toMatchObject({ state: "unconfirmed" });
   });
 
   test("ignores an expired state, and reports that ended too long ago or in the future", () => {
-    const stale = linkedView(1, [halfAbout(2, { outgoing })]);
+    const stale = linkedView(1, [linkReportAbout(2, { outgoing })]);
     const later = NOW_MS + 300_001;
     expect(onlyLink([stale, linkedView(2, [], { issuedAtMs: later })], later)).toMatchObject({ state: "unknown" });
-    const kept = linkedView(1, [halfAbout(2, { outgoing, startMs: NOW_MS - 400_000, endMs: NOW_MS - 300_001 })]);
+    const kept = linkedView(1, [linkReportAbout(2, { outgoing, startMs: NOW_MS - 400_000, endMs: NOW_MS - 300_001 })]);
     expect(onlyLink([kept, linkedView(2, [])])).toMatchObject({ state: "unknown" });
-    const early = linkedView(1, [halfAbout(2, { outgoing, endMs: NOW_MS + 10_001 })]);
+    const early = linkedView(1, [linkReportAbout(2, { outgoing, endMs: NOW_MS + 10_001 })]);
     expect(onlyLink([early, linkedView(2, [])])).toMatchObject({ state: "unknown" });
   });
 
   test("uses the newer of two reports about one peer", () => {
-    const old = halfAbout(2, { endMs: NOW_MS - 90_000, startMs: NOW_MS - 120_000, jitterUs: 1 });
+    const old = linkReportAbout(2, { endMs: NOW_MS - 90_000, startMs: NOW_MS - 120_000, jitterUs: 1 });
     for (const halves of [
-      [old, halfAbout(2)],
-      [halfAbout(2), old],
+      [old, linkReportAbout(2)],
+      [linkReportAbout(2), old],
     ])
       expect(onlyLink([linkedView(1, halves), linkedView(2, [])])).toMatchObject({ jitterUs: 500 });
   });
 
   test("ignores a report about a clone that has the node's key but another name", () => {
-    const misled = linkedView(1, [halfAbout(2, { peer: "node-copy", received: 0 })]);
+    const misled = linkedView(1, [linkReportAbout(2, { peer: "node-copy", received: 0 })]);
     expect(measuredLinks([misled, linkedView(2, [])], NOW_MS)).toEqual([]);
     // An end still cannot hide a link by misnaming its peer, because the peer's own report counts.
-    expect(onlyLink([misled, linkedView(2, [halfAbout(1, { received: 32 })])])).toMatchObject({
+    expect(onlyLink([misled, linkedView(2, [linkReportAbout(1, { received: 32 })])])).toMatchObject({
       probedBy: "b",
       lossRatio: 0.5,
     });
@@ -156,9 +159,9 @@ describe("linksOf", () => {
 
   test("gives the links to the node that signed last if two nodes share a key", () => {
     const views = (twinAtMs: number) => [
-      linkedView(1, [halfAbout(2, { outgoing, peer: twinAtMs > NOW_MS ? "node-twin" : "node-2" })]),
-      linkedView(2, [reflecting(1, incoming)]),
-      linkedView(2, [reflecting(1, incoming)], { node: "node-twin", issuedAtMs: twinAtMs }),
+      linkedView(1, [linkReportAbout(2, { outgoing, peer: twinAtMs > NOW_MS ? "node-twin" : "node-2" })]),
+      linkedView(2, [reflectorLinkReport(1, incoming)]),
+      linkedView(2, [reflectorLinkReport(1, incoming)], { node: "node-twin", issuedAtMs: twinAtMs }),
     ];
     const states = (twinAtMs: number) =>
       linksOf(views(twinAtMs), NOW_MS).map(({ a, b, state }) => `${a.name} ${b.name} ${state}`);
@@ -206,7 +209,7 @@ describe("linksOf: links that are not probed", () => {
 
 describe("linksOf: dead links", () => {
   test("gives a loss of 1 and does not replace the missing round-trip time with the estimate", () => {
-    const a = linkedView(1, [halfAbout(2, { received: 0, longestBurst: 64 })], { coordinate: coordinateAt(1) });
+    const a = linkedView(1, [linkReportAbout(2, { received: 0, longestBurst: 64 })], { coordinate: coordinateAt(1) });
     const link = onlyLink([a, linkedView(2, [], { coordinate: coordinateAt(2) })]);
     expect(link).toMatchObject({ state: "unconfirmed", lossRatio: 1, estimateUs: 1_000 });
     for (const absent of ["rtt", "aToBLossRatio", "bToALossRatio", "jitterUs"]) expect(link).not.toHaveProperty(absent);
@@ -214,8 +217,8 @@ describe("linksOf: dead links", () => {
 });
 
 describe("linksOf: loss by direction", () => {
-  const half = (parts: Parameters<typeof halfAbout>[1]): LinkView =>
-    onlyLink([linkedView(1, [halfAbout(2, parts)]), linkedView(2, [])]);
+  const half = (parts: Parameters<typeof linkReportAbout>[1]): LinkView =>
+    onlyLink([linkedView(1, [linkReportAbout(2, parts)]), linkedView(2, [])]);
 
   test("uses the reflector's sequence numbers if they explain the loss", () => {
     const link = half({ sent: 100, received: 90, direction: { forwardLost: 2, backwardLost: 8 } });
@@ -235,8 +238,8 @@ describe("linksOf: loss by direction", () => {
   });
 
   test("is absent if the end with high loss has no direction, even if the other end lost nothing", () => {
-    const a = halfAbout(2, { sent: 255, received: 190 });
-    const b = halfAbout(1, { sent: 16, received: 16 });
+    const a = linkReportAbout(2, { sent: 255, received: 190 });
+    const b = linkReportAbout(1, { sent: 16, received: 16 });
     const link = onlyLink([linkedView(1, [a]), linkedView(2, [b])]);
     expect(link).toMatchObject({
       lossRatio: 65 / 255,
@@ -251,13 +254,13 @@ describe("linksOf: loss by direction", () => {
     // so b has only old exchanges for them.
     const dead = bothEnds(Array.from<Fate>({ length: 64 }).fill("backward"));
     const before = bothEnds(Array.from<Fate>({ length: 128 }).fill("back"));
-    const a = halfAbout(2, {
+    const a = linkReportAbout(2, {
       sent: 60,
       received: 0,
       outgoing: recordOf(before.sender.slice(0, 64), 128),
       incoming: recordOf(dead.reflector, 64, 78),
     });
-    const b = halfAbout(1, {
+    const b = linkReportAbout(1, {
       sent: 60,
       received: 0,
       outgoing: recordOf(dead.sender, 64, 78),
@@ -289,8 +292,8 @@ describe("linksOf: one end lies", () => {
   );
   const truth = bothEnds(fates);
   const honest = {
-    a: halfAbout(2, { received: 61, direction: { forwardLost: 1, backwardLost: 2 } }),
-    b: reflecting(1),
+    a: linkReportAbout(2, { received: 61, direction: { forwardLost: 1, backwardLost: 2 } }),
+    b: reflectorLinkReport(1),
   };
   const linkFrom = (sender: typeof truth.sender, reflector: typeof truth.reflector, claims = {}): LinkView =>
     onlyLink([

@@ -11,7 +11,7 @@ import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { linksDocument } from "../../../../src/cli/views/nodes/link-document.js";
 import { linkList } from "../../../../src/cli/views/nodes/link-list.js";
 import { statusLineOf } from "../../../../src/cli/views/nodes/status-line.js";
-import { halfAbout, linkedView } from "../../../harness/links.js";
+import { linkReportAbout, linkedView } from "../../../harness/links.js";
 import { NOW_MS } from "../../../harness/records.js";
 
 /** The value is a round-trip time in microseconds, or the direction in which the probe is lost. */
@@ -99,7 +99,10 @@ const now = (p50Us: number, lossRatio = 0): LinkPresent => ({ lossRatio, rtt: { 
 describe("hasFaultValueMoved", () => {
   test("returns true only if the value of an active fault has doubled or halved", () => {
     const moved = (faults: LinkFault[], present: LinkPresent): boolean =>
-      hasFaultValueMoved([halfAbout(2, { faults, present: now(40_000, 0.1) })], [halfAbout(2, { faults, present })]);
+      hasFaultValueMoved(
+        [linkReportAbout(2, { faults, present: now(40_000, 0.1) })],
+        [linkReportAbout(2, { faults, present })],
+      );
     const loss: LinkFault = { what: "loss", sinceMs: SINCE_MS };
     expect([moved([SLOW], now(90_000)), moved([SLOW], now(15_000)), moved([loss], now(1, 0.3))]).not.toContain(false);
     expect([moved([SLOW], now(60_000)), moved([loss], now(1, 0.15)), moved([], now(1, 0.9))]).not.toContain(true);
@@ -108,8 +111,8 @@ describe("hasFaultValueMoved", () => {
 
 describe("linksOf: current values", () => {
   const pair = (a: Partial<SignedLinkHalf>, b: Partial<SignedLinkHalf>): NodeView[] => [
-    linkedView(1, [halfAbout(2, { faults: [], ...a })]),
-    linkedView(2, [halfAbout(1, { faults: [], ...b })]),
+    linkedView(1, [linkReportAbout(2, { faults: [], ...a })]),
+    linkedView(2, [linkReportAbout(1, { faults: [], ...b })]),
   ];
 
   test("gives the link, its nodes and the status line the same figure, and keeps the five-minute value in JSON", () => {
@@ -142,9 +145,9 @@ describe("linksOf: current values", () => {
       const dead = { alive: false, fault: { what: "node-down" as const }, ...(knownUntilMs && { knownUntilMs }) };
       const nodes = [
         // The first peer has not published since the node died, and the second peer has dropped the link.
-        linkedView(1, [halfAbout(2, { faults: [] }), halfAbout(3, { faults: [] })]),
-        linkedView(2, [halfAbout(1, { faults: [] })]),
-        linkedView(3, [halfAbout(1), halfAbout(2)], {}, dead),
+        linkedView(1, [linkReportAbout(2, { faults: [] }), linkReportAbout(3, { faults: [] })]),
+        linkedView(2, [linkReportAbout(1, { faults: [] })]),
+        linkedView(3, [linkReportAbout(1), linkReportAbout(2)], {}, dead),
       ];
       const verdict = clusterHealthOf({ nodes, silent: [], nowMs: NOW_MS });
       const lines = linkList(listedLinks(nodes, verdict, NOW_MS), { columns: 200, color: false, verdict }).split("\n");

@@ -8,10 +8,16 @@ import {
   type SortKey,
 } from "../../../../src/cli/flags/choose-nodes.js";
 import { type NodeFigures, figuresOf } from "../../../../src/cli/terminal/figures.js";
-import { bareView, fullView, type Known, unobserved } from "../../../harness/node-views.js";
+import { bareView, fullView, type OptionalBeaconField, unobserved } from "../../../harness/node-views.js";
 
 /** Signing is slow, so the property tests sample from a fixed pool with extremes, ties and these unknown values. */
-const UNKNOWN: readonly Known[] = ["latency", "jitterUs", "lossRatio", "queueDepth", "priceMicroUsdPerGb"];
+const UNKNOWN: readonly OptionalBeaconField[] = [
+  "latency",
+  "jitterUs",
+  "lossRatio",
+  "queueDepth",
+  "priceMicroUsdPerGb",
+];
 const pool: readonly NodeView[] = [
   ...Array.from({ length: 12 }, (_, i) =>
     fullView({

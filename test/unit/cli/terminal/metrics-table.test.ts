@@ -6,7 +6,7 @@ import { withNetworkValues } from "../../../../src/beacon/quality/peer-measureme
 import { UNLIMITED_WIDTH } from "../../../../src/cli/terminal/columns.js";
 import { NODE_COLUMNS, metricsTable } from "../../../../src/cli/terminal/metrics-table.js";
 import { displayWidth, padTo, truncate } from "../../../../src/cli/terminal/width.js";
-import { halfAbout, linkedView } from "../../../harness/links.js";
+import { linkReportAbout, linkedView } from "../../../harness/links.js";
 import { bareView, fullView, unobserved } from "../../../harness/node-views.js";
 import { NOW_MS } from "../../../harness/records.js";
 
@@ -86,7 +86,7 @@ describe("metricsTable", () => {
     expect(metricsTable(lossy, { columns: Infinity, color: true })).toContain("\u001b[31m!12.00%\u001b[39m");
   });
 
-  const links = [1, 2, 3].map((seed) => [1, 2, 3].filter((peer) => peer !== seed).map((peer) => halfAbout(peer)));
+  const links = [1, 2, 3].map((seed) => [1, 2, 3].filter((peer) => peer !== seed).map((peer) => linkReportAbout(peer)));
   /** These three nodes have measured each other. */
   const measured = withNetworkValues(
     links.map((halves, i) => linkedView(i + 1, halves, { version: "0.2.0" })),

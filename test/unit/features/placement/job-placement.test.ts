@@ -5,7 +5,7 @@ import type { PassedOverNode } from "../../../../src/agents/nomad/job-meta.js";
 import type { NodeChoice } from "../../../../src/features/placement/choose/node-selection.js";
 import type { JobLocks } from "../../../../src/features/placement/job/job-locks.js";
 import { JobPlacement, type JobToPlace } from "../../../../src/features/placement/job-placement.js";
-import { someParts } from "../../../harness/selection.js";
+import { partialDeps } from "../../../harness/selection.js";
 
 const deadline = { signal: new AbortController().signal, remainingMs: () => 1_000 };
 let done: string[];
@@ -22,7 +22,7 @@ beforeEach(() => {
 });
 
 const placement = new JobPlacement(
-  someParts({
+  partialDeps({
     selection: {
       select: async ({ mayTake }) => {
         const name = ["a", "b", "c", "d", "e"].find((one) => mayTake?.(one));

@@ -14,7 +14,7 @@ import { type RawSpawnRequest, parseSpawnRequest } from "../../../../src/feature
 import { KvStore } from "../../../harness/kv-store.js";
 import { fullView } from "../../../harness/node-views.js";
 import { identity, NOW_MS, verifiedState } from "../../../harness/records.js";
-import { selectionIn, someParts } from "../../../harness/selection.js";
+import { selectionIn, partialDeps } from "../../../harness/selection.js";
 
 /** node-1 is the cheapest node. */
 const NODES = [1, 2, 3].map((key) =>
@@ -89,10 +89,10 @@ beforeEach(() => {
   } as unknown as JobLocks;
   const logger = { info: () => {} } as unknown as Logger;
   placer = new Placer(
-    someParts({
+    partialDeps({
       nomad,
       placement: new JobPlacement(
-        someParts({
+        partialDeps({
           nomad,
           selection: selectionIn({ nodes: NODES, kv: new KvStore(), clock }),
 

@@ -5,7 +5,7 @@ import { candidatesOf } from "../../../../src/policy/evaluate/candidates.js";
 import { decide } from "../../../../src/policy/decide.js";
 import type { PolicyInputs } from "../../../../src/policy/evaluate/policy-inputs.js";
 import { evaluator } from "../../../harness/candidates.js";
-import { exchange, halfAbout, linkedView, recordOf, reflecting } from "../../../harness/links.js";
+import { exchange, linkReportAbout, linkedView, recordOf, reflectorLinkReport } from "../../../harness/links.js";
 import { bareView, fullView } from "../../../harness/node-views.js";
 import { identity, NOW_MS, verifiedState, workload } from "../../../harness/records.js";
 
@@ -125,10 +125,10 @@ describe("candidatesOf", () => {
     const exchanges = Array.from({ length: 64 }, (_, sequence) => exchange(sequence));
     const other = exchanges.map((one) => (one.sequence === 5 ? { ...one, sent: one.sent + 1n } : one));
     const nodes = (incoming: typeof exchanges, rttUs: number) => [
-      linkedView(1, [halfAbout(2, { outgoing: recordOf(exchanges, 64) })]),
-      linkedView(2, [reflecting(1, recordOf(incoming, 64))]),
-      linkedView(3, [halfAbout(4)]),
-      linkedView(4, [halfAbout(3, { rtt: { minUs: rttUs, p50Us: rttUs, p95Us: rttUs, p99Us: rttUs } })]),
+      linkedView(1, [linkReportAbout(2, { outgoing: recordOf(exchanges, 64) })]),
+      linkedView(2, [reflectorLinkReport(1, recordOf(incoming, 64))]),
+      linkedView(3, [linkReportAbout(4)]),
+      linkedView(4, [linkReportAbout(3, { rtt: { minUs: rttUs, p50Us: rttUs, p95Us: rttUs, p99Us: rttUs } })]),
     ];
     const disputes = (views: NodeView[]) =>
       candidatesOf(views, { ...NO_INPUTS, disputedLinks: true }, at).map(({ disputedLinks }) => disputedLinks);

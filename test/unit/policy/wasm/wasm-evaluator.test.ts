@@ -16,7 +16,7 @@ import { openPolicy } from "../../../../src/policy/open-policy.js";
 import { replay } from "../../../../src/policy/decision/replay.js";
 import { bareCandidate, candidate, decideOver, evaluator } from "../../../harness/candidates.js";
 import { identity } from "../../../harness/records.js";
-import { onlyOne, OP, wasmModule } from "../../../harness/wasm-bytes.js";
+import { singleCandidateModule, OP, wasmModule } from "../../../harness/wasm-bytes.js";
 
 const opened: Evaluator[] = [];
 afterEach(async () => {
@@ -198,7 +198,9 @@ describe("WasmEvaluator", () => {
 
   test("replaces control characters and invalid UTF-8 in a module's reason", async () => {
     const rude = Buffer.from([0x1b, 0x5b, 0x32, 0x4a, 0x67, 0xff, 0x0a]);
-    const policy = openPolicy(wasmModule(onlyOne([OP.unreachable], rude)), "rude", { deadlineMs: 60_000 });
+    const policy = openPolicy(wasmModule(singleCandidateModule([OP.unreachable], rude)), "rude", {
+      deadlineMs: 60_000,
+    });
     if (!policy.ok) throw new Error("it was refused");
     opened.push(policy.evaluator);
     const decision = await decideOver([candidate(1)], { spawn: policy.evaluator });

@@ -7,7 +7,14 @@ import { type IntervalHistogram, monitorEventLoopDelay } from "node:perf_hooks";
 import { WasmEvaluator } from "../../../../src/policy/wasm/wasm-evaluator.js";
 import { openPolicy } from "../../../../src/policy/open-policy.js";
 import { candidate, decideOver, evaluator } from "../../../harness/candidates.js";
-import { LOOP_FOREVER, type ModuleParts, onlyOne, OP, packed, wasmModule } from "../../../harness/wasm-bytes.js";
+import {
+  LOOP_FOREVER,
+  type ModuleParts,
+  singleCandidateModule,
+  OP,
+  packed,
+  wasmModule,
+} from "../../../harness/wasm-bytes.js";
 
 const MAX_LAG_MS = 100;
 const MAX_TRIES = 10;
@@ -59,7 +66,7 @@ describe.each<[string, number[], string, number]>([
   ["returns a pointer outside of its memory", [...packed(0xffff_fff0, 64), 0x0f], "bad-answer", 60_000],
 ])("WasmEvaluator with a module that %s for two candidates", (_, body, fault, deadlineMs) => {
   test(`fails with the fault ${fault} without blocking the main thread, and the next call works`, async () => {
-    const { policy, kills } = policyOf(onlyOne(body), deadlineMs);
+    const { policy, kills } = policyOf(singleCandidateModule(body), deadlineMs);
     const decided = () => decideOver(TWO_CANDIDATES, { spawn: policy });
     expect(
       await minLagMs(() => expect(decided()).rejects.toMatchObject({ name: "WasmPolicyError", fault })),

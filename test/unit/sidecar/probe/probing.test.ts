@@ -27,7 +27,7 @@ describe("Probing", () => {
     await started(peers);
     kill(...dead);
     for (let second = 0; second < 60; second += 1) {
-      if (second === 12) node.consulSays((n) => !dead.includes(n));
+      if (second === 12) node.setAliveMembers((n) => !dead.includes(n));
       await node.pass(1_000);
       expect(node.probing.summary()).toMatchObject(GOOD_SUMMARY);
     }
@@ -47,7 +47,7 @@ describe("Probing", () => {
     async (_, version, isCopied) => {
       node = new ProbingNode(40, 8);
       for (let n = 1; n <= 40; n += 1) node.publish(n, n, 8862, version);
-      if (isCopied) node.copyJoins();
+      if (isCopied) node.addClone();
       await node.pass(65_000);
       const [peer, lists] = [probed()[0]?.peer ?? "", node.lists];
       kill(Number(peer.slice(5)));
@@ -62,7 +62,7 @@ describe("Probing", () => {
     for (let second = 0; second < 65; second += 1) {
       node.unknownSenderProbes += 1;
       if (second === 20) kill(1);
-      if (second === 60) node.consulSays((n) => n !== 1);
+      if (second === 60) node.setAliveMembers((n) => n !== 1);
       await node.pass(1_000);
     }
     expect(probed().map(({ peer }) => peer)).toEqual(["node-2", "node-3", "node-4"]);
@@ -77,7 +77,7 @@ describe("Probing", () => {
     }
     await node.pass(10_000);
     expect(node.probing.summary()).toEqual({ peersProbed: 4, peersAnswering: 1 });
-    node.consulSays((n) => n === 4);
+    node.setAliveMembers((n) => n === 4);
     await node.pass(6_000);
     expect(node.probing.summary()).toMatchObject(GOOD_SUMMARY);
     await node.pass(60_000);
@@ -129,7 +129,7 @@ describe("Probing", () => {
     await node.pass(6_000);
     expect(node.probing.summary()).toEqual(cutOff);
     // The node's Consul agent is cut off too, and reports all other nodes as dead.
-    node.consulSays(() => false);
+    node.setAliveMembers(() => false);
     for (let second = 0; second < 100; second += 5) {
       await node.pass(5_000);
       expect(node.probing.summary()).toEqual(cutOff);
@@ -163,7 +163,7 @@ describe("Probing", () => {
 
   test("keeps probing and counting a peer whose Consul agent is down", async () => {
     await started(3);
-    node.consulSays((n) => n !== 1);
+    node.setAliveMembers((n) => n !== 1);
     await node.pass(75_000);
     expect(node.known.map(({ name }) => name).sort()).toEqual(["node-1", "node-2", "node-3"]);
     expect(node.probing.summary()).toMatchObject({ ...GOOD_SUMMARY, peersProbed: 3, peersAnswering: 3 });
@@ -186,7 +186,7 @@ describe("Probing", () => {
     const silent = () =>
       [...node.probing.reach().values()].filter(({ silentSinceMs }) => silentSinceMs !== undefined).length;
     kill(1);
-    node.consulSays((n) => n !== 1);
+    node.setAliveMembers((n) => n !== 1);
     await node.pass(200_000);
     expect([node.probing.reach().size, silent()]).toEqual([3, 1]);
     expect(node.probing.summary()).toMatchObject({ ...GOOD_SUMMARY, peersProbed: 2, peersAnswering: 2 });
@@ -223,7 +223,7 @@ describe("Probing", () => {
     const names = () => node.known.map(({ name }) => name).sort();
     await node.pass(60_000);
     expect(names()).toEqual(["node-1", "node-2", "node-3"]);
-    node.consulSays((n) => n !== 2); // Node 2 was renamed to node 4.
+    node.setAliveMembers((n) => n !== 2); // Node 2 was renamed to node 4.
     await node.pass(60_000);
     expect(names()).toEqual(["node-1", "node-3", "node-4"]);
   });
@@ -235,7 +235,7 @@ describe("Probing", () => {
   ])("publishes no latency or loss if the sidecar stalled %s", async (_name, stopMs, runMs) => {
     await started(3);
     for (let ms = 0; ms < 40_000; ms += stopMs + runMs) {
-      await node.standStill(stopMs);
+      await node.stallMainThread(stopMs);
       if (ms > 15_000 || stopMs > 6_000) expect(node.probing.summary()).toEqual({ peersProbed: 3, peersAnswering: 3 });
       if (runMs < 60_000) await node.pass(runMs);
     }
@@ -245,7 +245,7 @@ describe("Probing", () => {
 
   test("ignores a stall of less than a tenth of a minute", async () => {
     await started(3);
-    await node.standStill(5_000);
+    await node.stallMainThread(5_000);
     expect(node.probing.summary()).toMatchObject(GOOD_SUMMARY);
   });
 

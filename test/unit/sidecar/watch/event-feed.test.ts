@@ -6,7 +6,12 @@ import type { Clock } from "../../../../src/runtime/clock.js";
 import type { UserEvent } from "../../../../src/agents/consul/api.js";
 import { eventFeed, essentialEvents } from "../../../../src/sidecar/watch/event-feed.js";
 import { identity, verifiedBeacon } from "../../../harness/records.js";
-import { type Behaviour, MisbehavingServer, answerJson, answerText } from "../../../harness/misbehaving-server.js";
+import {
+  type Behaviour,
+  MisbehavingServer,
+  respondWithJson,
+  respondWithText,
+} from "../../../harness/misbehaving-server.js";
 
 interface FakeEvent {
   id: string;
@@ -76,9 +81,9 @@ describe("eventFeed", () => {
 
   it("delivers each event once and in order, although each read returns the whole ring", async () => {
     const { log, askedAt } = await play([
-      answerJson(ring(many(0, 2)), { index: "11" }),
-      answerJson(ring(many(0, 3)), { index: "12" }),
-      answerJson(ring(many(0, 3)), { index: "12" }),
+      respondWithJson(ring(many(0, 2)), { index: "11" }),
+      respondWithJson(ring(many(0, 3)), { index: "12" }),
+      respondWithJson(ring(many(0, 3)), { index: "12" }),
     ]);
     expect(log).toEqual(["e0", "e1", "e2"]);
     expect(askedAt).toHaveLength(4);
@@ -86,9 +91,9 @@ describe("eventFeed", () => {
 
   it("passes the index on unchanged, even if it is above 2^53 or decreases", async () => {
     const { urls, log } = await play([
-      answerJson(ring(many(0, 1)), { index: HUGE }),
-      answerJson(ring(many(0, 2)), { index: "9007199254740993" }),
-      answerJson(ring(many(0, 2)), { index: "5" }),
+      respondWithJson(ring(many(0, 1)), { index: HUGE }),
+      respondWithJson(ring(many(0, 2)), { index: "9007199254740993" }),
+      respondWithJson(ring(many(0, 2)), { index: "5" }),
     ]);
     const indexes = urls.map((url) => new URL(url, "http://consul").searchParams.get("index"));
     expect(indexes).toEqual([null, HUGE, "9007199254740993", "5"]);
@@ -97,8 +102,8 @@ describe("eventFeed", () => {
 
   it("sends a non-blocking request after the index 0", async () => {
     const { urls, log } = await play([
-      answerJson(ring(many(0, 1)), { index: "0" }),
-      answerJson(ring(many(0, 1)), { index: "0" }),
+      respondWithJson(ring(many(0, 1)), { index: "0" }),
+      respondWithJson(ring(many(0, 1)), { index: "0" }),
     ]);
     expect(urls).toEqual(["/v1/event/list", "/v1/event/list", "/v1/event/list"]);
     expect(log).toEqual(["e0"]);
@@ -106,9 +111,9 @@ describe("eventFeed", () => {
 
   it("reports one gap if 300 events arrive between two reads", async () => {
     const { log } = await play([
-      answerJson(ring(many(0, 10)), { index: "1" }),
-      answerJson(ring(many(0, 310)), { index: "2" }),
-      answerJson(ring(many(0, 311)), { index: "3" }),
+      respondWithJson(ring(many(0, 10)), { index: "1" }),
+      respondWithJson(ring(many(0, 310)), { index: "2" }),
+      respondWithJson(ring(many(0, 311)), { index: "3" }),
     ]);
     expect(log).toHaveLength(10 + 256 + 1 + 1);
     expect(log.indexOf("gap")).toBe(10);
@@ -118,16 +123,16 @@ describe("eventFeed", () => {
   it("detects a gap caused by events of other names, and does not deliver those", async () => {
     const others = many(0, 300).map((event) => ({ ...event, name: "other" }));
     const { log } = await play([
-      answerJson(ring([{ id: "ours" }]), { index: "1" }),
-      answerJson(ring([{ id: "ours" }, ...others]), { index: "2" }),
-      answerJson(ring([...others, { id: "later" }]), { index: "3" }),
+      respondWithJson(ring([{ id: "ours" }]), { index: "1" }),
+      respondWithJson(ring([{ id: "ours" }, ...others]), { index: "2" }),
+      respondWithJson(ring([...others, { id: "later" }]), { index: "3" }),
     ]);
     expect(log).toEqual(["ours", "gap", "later"]);
   });
 
   it("sends at most one request per second, however fast the responses come", async () => {
     const { askedAt } = await play(
-      Array.from({ length: 20 }, (_, i) => answerJson(ring(many(0, i)), { index: `${i + 1}` })),
+      Array.from({ length: 20 }, (_, i) => respondWithJson(ring(many(0, i)), { index: `${i + 1}` })),
     );
     const gaps = askedAt.slice(1).map((at, i) => at - (askedAt[i] ?? 0));
     expect(Math.min(...gaps)).toBeGreaterThanOrEqual(1000);
@@ -135,12 +140,12 @@ describe("eventFeed", () => {
 
   it("reports each failure, backs off longer each time, and resumes without duplicates", async () => {
     const { log, askedAt, urls } = await play([
-      answerJson(ring(many(0, 2)), { index: "1" }),
-      answerText(500, "No cluster leader"),
-      answerText(200, "<html>", "text/html"),
+      respondWithJson(ring(many(0, 2)), { index: "1" }),
+      respondWithText(500, "No cluster leader"),
+      respondWithText(200, "<html>", "text/html"),
       (_request, _response, socket) => socket.destroy(),
-      answerText(429, "slow down"),
-      answerJson(ring(many(0, 3)), { index: "2" }),
+      respondWithText(429, "slow down"),
+      respondWithJson(ring(many(0, 3)), { index: "2" }),
     ]);
     expect(log).toEqual(["e0", "e1", "no-leader", "protocol", "unreachable", "rate-limited", "e2"]);
     const waits = askedAt.slice(2, 6).map((at, i) => Math.round((at - (askedAt[i + 1] ?? 0)) / 1000));
@@ -150,7 +155,7 @@ describe("eventFeed", () => {
 
   it("continues after a handler throws, and does not repeat that event", async () => {
     const { log } = await play(
-      [answerJson(ring(many(0, 2)), { index: "1" }), answerJson(ring(many(0, 2)), { index: "2" })],
+      [respondWithJson(ring(many(0, 2)), { index: "1" }), respondWithJson(ring(many(0, 2)), { index: "2" })],
       (event) => {
         if (event.id === "e0") throw new Error("boom");
       },

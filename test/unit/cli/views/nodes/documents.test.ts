@@ -7,8 +7,8 @@ import { metricsDocument } from "../../../../../src/cli/views/nodes/documents.js
 import { safeJson } from "../../../../../src/cli/terminal/printable.js";
 import { projectRoot } from "../../../../../src/dev/project-root.js";
 import { withNetworkValues } from "../../../../../src/beacon/quality/peer-measurements.js";
-import { halfAbout, linkedView } from "../../../../harness/links.js";
-import { bareView, fullView, type Known, unobserved } from "../../../../harness/node-views.js";
+import { linkReportAbout, linkedView } from "../../../../harness/links.js";
+import { bareView, fullView, type OptionalBeaconField, unobserved } from "../../../../harness/node-views.js";
 import { NOW_MS, placedWorkloads, workload } from "../../../../harness/records.js";
 
 type Properties = Record<string, { enum?: string[] }>;
@@ -16,7 +16,7 @@ interface Schema {
   properties: { nodes: { items: { properties: Properties } } };
 }
 
-const OPTIONAL_FIELDS: readonly Known[] = [
+const OPTIONAL_FIELDS: readonly OptionalBeaconField[] = [
   "latency",
   "jitterUs",
   "lossRatio",
@@ -104,7 +104,7 @@ describe("metricsDocument", () => {
   });
 
   test("reports who measured the values, whether the price is the default, and the version", () => {
-    const linked = [1, 2].map((seed) => linkedView(seed, [halfAbout(3 - seed)], { version: "0.2.0" }));
+    const linked = [1, 2].map((seed) => linkedView(seed, [linkReportAbout(3 - seed)], { version: "0.2.0" }));
     const [measured] = metricsDocument(withNetworkValues(linked, NOW_MS)).nodes;
     expect(measured).toMatchObject({
       latency: { ms: 10 },

@@ -23,10 +23,10 @@ import {
   bothEnds,
   coordinateAt,
   type Fate,
-  halfAbout,
+  linkReportAbout,
   linkedView,
   recordOf,
-  reflecting,
+  reflectorLinkReport,
 } from "../../../../harness/links.js";
 import { bareView } from "../../../../harness/node-views.js";
 import { NOW_MS } from "../../../../harness/records.js";
@@ -37,12 +37,12 @@ const slow = { minUs: 9_000, p50Us: 30_000, p95Us: 40_000, p99Us: 50_000 };
 /** Link 1-2 is agreed, 1-3 has differing round trips, 1-4 gets no reply, 2-3 is estimated, and the rest are unknown. */
 const views: NodeView[] = [
   linkedView(1, [
-    halfAbout(2, { outgoing, sent: 100, received: 98, direction: { forwardLost: 2, backwardLost: 0 } }),
-    halfAbout(3, { rtt: slow }),
-    halfAbout(4, { received: 0, longestBurst: 64 }),
+    linkReportAbout(2, { outgoing, sent: 100, received: 98, direction: { forwardLost: 2, backwardLost: 0 } }),
+    linkReportAbout(3, { rtt: slow }),
+    linkReportAbout(4, { received: 0, longestBurst: 64 }),
   ]),
-  linkedView(2, [reflecting(1, incoming)], { coordinate: coordinateAt(1) }),
-  linkedView(3, [halfAbout(1, { endMs: NOW_MS - 12_000 })], { coordinate: coordinateAt(3.5) }),
+  linkedView(2, [reflectorLinkReport(1, incoming)], { coordinate: coordinateAt(1) }),
+  linkedView(3, [linkReportAbout(1, { endMs: NOW_MS - 12_000 })], { coordinate: coordinateAt(3.5) }),
   linkedView(4, []),
 ];
 const links = linksOf(views, NOW_MS);
@@ -110,7 +110,7 @@ describe("linkList", () => {
       ...more,
     });
     const [a, b, c] = [
-      linkedView(1, [halfAbout(2)], {
+      linkedView(1, [linkReportAbout(2)], {
         bandwidthTests: [
           tested(1, "node-2", { kbit: 310_000, hasSent: false }),
           tested(2, "node-2", { kbit: 940_000, hasSent: true }),
@@ -159,8 +159,8 @@ describe("linkList", () => {
 
   test("like linkMatrix, shows a dispute only if one end signed packets that the other did not see", () => {
     const shifted = clean.sender.map((item) => ({ ...item, answered: item.answered + 1n }));
-    const of = (half: Parameters<typeof halfAbout>[1]) =>
-      linksOf([linkedView(1, [halfAbout(2, half)]), linkedView(2, [halfAbout(1, { incoming })])], NOW_MS);
+    const of = (half: Parameters<typeof linkReportAbout>[1]) =>
+      linksOf([linkedView(1, [linkReportAbout(2, half)]), linkedView(2, [linkReportAbout(1, { incoming })])], NOW_MS);
     const [forged, apart] = [of({ outgoing: recordOf(shifted, 64) }), of({ outgoing, rtt: slow })];
     expect(linkList(forged, { ...pipe, color: true })).toContain("\u001b[31mdisputed: hash-mismatch");
     expect(linkMatrix(forged, pipe)).toContain("10.00!");
@@ -219,7 +219,7 @@ describe("linkMatrix", () => {
 
 describe("linkList and linkMatrix", () => {
   test("show a link with replies but no timings as unmeasured, not lost", () => {
-    const { rtt: _, jitterUs: __, pdv: ___, ...untimed } = halfAbout(2);
+    const { rtt: _, jitterUs: __, pdv: ___, ...untimed } = linkReportAbout(2);
     const nodes = [linkedView(1, [untimed]), linkedView(2, [])];
     const link = linksOf(nodes, NOW_MS);
     expect(linkMatrix(link, pipe).split("\n")[1]).toBe("node-1               ?");

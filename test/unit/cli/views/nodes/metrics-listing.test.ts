@@ -2,7 +2,7 @@ import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import { metricsDocument } from "../../../../../src/cli/views/nodes/documents.js";
 import { metricsListing } from "../../../../../src/cli/views/nodes/metrics-listing.js";
 import { nodeWarnings } from "../../../../../src/cli/views/nodes/outages.js";
-import { bareView, fullView, type Known, unobserved } from "../../../../harness/node-views.js";
+import { bareView, fullView, type OptionalBeaconField, unobserved } from "../../../../harness/node-views.js";
 import { identity } from "../../../../harness/records.js";
 import { beaconId } from "../../../../../src/beacon/records/keys.js";
 
@@ -68,7 +68,7 @@ Node: 9e8d7c6b-0000-4000-8000-000000000000
 
 describe("metricsListing, with unknown values", () => {
   const estimated = fullView({ beacon: { latency: { us: 420, source: "estimated" } } });
-  const without = (field: Known): NodeView => fullView({ without: [field] });
+  const without = (field: OptionalBeaconField): NodeView => fullView({ without: [field] });
   const cases: [what: string, view: NodeView, line: string][] = [
     ["estimated latency", estimated, "  Latency:         0.42 ms (estimated)"],
     ["no latency", without("latency"), "  Latency:         unmeasured"],

@@ -4,7 +4,7 @@ import type { LinkFault, SignedLinkHalf } from "../../../../../src/beacon/record
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import { nodeStates } from "../../../../../src/cli/views/nodes/node-state.js";
 import { preferProbeReplies } from "../../../../../src/sidecar/view/cluster-view.js";
-import { halfAbout, linkedView } from "../../../../harness/links.js";
+import { linkReportAbout, linkedView } from "../../../../harness/links.js";
 import { bareView, fullView } from "../../../../harness/node-views.js";
 import { NOW_MS } from "../../../../harness/records.js";
 
@@ -16,7 +16,7 @@ function cluster(bad: readonly string[], fault: LinkFault, half: Partial<SignedL
   const isBad = (a: number, b: number) => bad.includes(`${String(Math.min(a, b))}-${String(Math.max(a, b))}`);
   const halves = (seed: number) =>
     SEEDS.filter((peer) => peer !== seed).map((peer) =>
-      halfAbout(peer, { faults: isBad(seed, peer) ? [fault] : [], ...half }),
+      linkReportAbout(peer, { faults: isBad(seed, peer) ? [fault] : [], ...half }),
     );
   return withNetworkValues(
     SEEDS.map((seed) => linkedView(seed, halves(seed))),

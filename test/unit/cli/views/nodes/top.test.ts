@@ -9,10 +9,10 @@ import {
   type TopState,
   topFrame,
 } from "../../../../../src/cli/views/nodes/top.js";
-import { halfAbout, linkedView } from "../../../../harness/links.js";
+import { linkReportAbout, linkedView } from "../../../../harness/links.js";
 import { NOW_MS, workload } from "../../../../harness/records.js";
 
-const bad = halfAbout(3, { received: 50, direction: { forwardLost: 14, backwardLost: 0 } });
+const bad = linkReportAbout(3, { received: 50, direction: { forwardLost: 14, backwardLost: 0 } });
 const clusterOf = (nodes: NodeView[]): ClusterSnapshot => ({
   nodes,
   silent: [],
@@ -20,9 +20,9 @@ const clusterOf = (nodes: NodeView[]): ClusterSnapshot => ({
   nowMs: NOW_MS,
 });
 const cluster = clusterOf([
-  linkedView(1, [halfAbout(2), bad], { workloads: [workload(1)] }),
-  linkedView(2, [halfAbout(1)]),
-  linkedView(3, [halfAbout(1)]),
+  linkedView(1, [linkReportAbout(2), bad], { workloads: [workload(1)] }),
+  linkedView(2, [linkReportAbout(1)]),
+  linkedView(3, [linkReportAbout(1)]),
 ]);
 const size = { columns: 80, rows: 24, color: false };
 const after = (...keys: string[]): TopState =>

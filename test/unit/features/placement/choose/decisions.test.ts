@@ -12,7 +12,7 @@ import { allMetrics } from "../../../../harness/all-metrics.js";
 import { evaluator } from "../../../../harness/candidates.js";
 import { fullView } from "../../../../harness/node-views.js";
 import { identity, NOW_MS } from "../../../../harness/records.js";
-import { someParts } from "../../../../harness/selection.js";
+import { partialDeps } from "../../../../harness/selection.js";
 import { encodeJobMeta } from "../../../../../src/agents/nomad/job-meta.js";
 import type { NomadJob } from "../../../../../src/agents/nomad/api.js";
 
@@ -28,7 +28,7 @@ function someDecisions({ joined = true } = {}) {
   /** The map holds the decision ID that each job refers to. */
   const referenced = new Map<string, string>();
   const decisions = new Decisions(
-    someParts({
+    partialDeps({
       consul: {
         kvPut: async (key, value) => Boolean(store.set(key, String(value))),
         kvDelete: async (key) => {

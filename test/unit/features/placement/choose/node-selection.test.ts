@@ -16,7 +16,7 @@ import {
   reservationsIn,
   selectionIn,
   selectionOf as request,
-  type Some,
+  type DeepPartial,
 } from "../../../../harness/selection.js";
 
 const NODES = Array.from({ length: 5 }, (_, i) => {
@@ -47,7 +47,7 @@ const logger = {
 };
 const world = () => ({ nodes: NODES, kv, clock, logger });
 const reservations = (): ReservationStore => reservationsIn(world());
-const sidecar = (more: Some<NodeSelectionDeps> = {}): NodeSelection => selectionIn(world(), more);
+const sidecar = (more: DeepPartial<NodeSelectionDeps> = {}): NodeSelection => selectionIn(world(), more);
 const counts = (names: readonly (string | undefined)[]): number[] =>
   NODES.map(({ name }) => names.filter((one) => one === name).length);
 

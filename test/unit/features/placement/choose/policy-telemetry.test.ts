@@ -9,9 +9,9 @@ import { allMetrics } from "../../../../harness/all-metrics.js";
 import { evaluator } from "../../../../harness/candidates.js";
 import { bareView, fullView } from "../../../../harness/node-views.js";
 import { identity, NOW_MS } from "../../../../harness/records.js";
-import { LOOP_FOREVER, onlyOne, OP, wasmModule } from "../../../../harness/wasm-bytes.js";
+import { LOOP_FOREVER, singleCandidateModule, OP, wasmModule } from "../../../../harness/wasm-bytes.js";
 import { pino } from "pino";
-import { someParts } from "../../../../harness/selection.js";
+import { partialDeps } from "../../../../harness/selection.js";
 
 function sidecar() {
   const metrics = allMetrics({ defaults: false });
@@ -22,7 +22,7 @@ function sidecar() {
   );
   let monoMs = 0;
   const decisions = new Decisions(
-    someParts({
+    partialDeps({
       consul: { kvPut: async () => true, kvDelete: async () => {} },
       self: { identity: identity(1), nodeRef: { node: "node-1", datacenter: "dc1" } },
       stateDir: "", // nothing is kept
@@ -92,11 +92,14 @@ describe("Decisions: metrics and logs", () => {
       [[OP.unreachable], "trap", 60_000],
       [LOOP_FOREVER, "deadline", 200],
     ] as const) {
-      const module = new WasmEvaluator(wasmModule(onlyOne([...body])), "m", { observer: wasm, deadlineMs });
+      const module = new WasmEvaluator(wasmModule(singleCandidateModule([...body])), "m", {
+        observer: wasm,
+        deadlineMs,
+      });
       await expect(decide(module)).rejects.toMatchObject({ fault });
       await module.close();
     }
-    const sound = new WasmEvaluator(wasmModule(onlyOne([OP.unreachable])), "m", {
+    const sound = new WasmEvaluator(wasmModule(singleCandidateModule([OP.unreachable])), "m", {
       observer: wasm,
       deadlineMs: 60_000,
     });

@@ -4,7 +4,7 @@ import type { KvEntry, ReadOptions, ServiceInstance } from "../../../../../src/a
 import { type PeerCheck, Recheck } from "../../../../../src/features/placement/choose/recheck.js";
 import { fullView } from "../../../../harness/node-views.js";
 import { identity, NOW_MS, verifiedState } from "../../../../harness/records.js";
-import { someParts } from "../../../../harness/selection.js";
+import { partialDeps } from "../../../../harness/selection.js";
 
 const view = fullView();
 const healthy: ServiceInstance = {
@@ -43,7 +43,7 @@ async function problem(
     nodes: () => Promise.reject(new Error("not asked")),
     kvGet: (key: string, options?: ReadOptions) => read(key === stateKey("node-1") ? entry : null, options),
   };
-  const recheck = new Recheck(someParts({ consul, clock: { nowMs: () => nowMs }, checkPeer: answers }));
+  const recheck = new Recheck(partialDeps({ consul, clock: { nowMs: () => nowMs }, checkPeer: answers }));
   const found = await recheck.findNodeProblem(view, new AbortController().signal);
   expect(asked).toMatchObject([{ consistency: "consistent" }, { consistency: "consistent" }]);
   return found;

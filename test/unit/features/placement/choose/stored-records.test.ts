@@ -3,7 +3,7 @@
  * requested.
  */
 import { storedRecordsInConsul } from "../../../../../src/features/placement/choose/stored-records.js";
-import { answerJson, MisbehavingServer } from "../../../../harness/misbehaving-server.js";
+import { respondWithJson, MisbehavingServer } from "../../../../harness/misbehaving-server.js";
 
 const server = new MisbehavingServer();
 beforeAll(() => server.start());
@@ -26,7 +26,7 @@ describe("storedRecordsInConsul", () => {
       maxOpen = Math.max(maxOpen, (open += 1));
       setTimeout(() => {
         open -= 1;
-        answerJson(JSON.stringify([entry("node-1", "b25l"), entry("node-2", "is no base64!")]))(
+        respondWithJson(JSON.stringify([entry("node-1", "b25l"), entry("node-2", "is no base64!")]))(
           request,
           response,
           socket,
@@ -46,7 +46,7 @@ describe("storedRecordsInConsul", () => {
   });
 
   test("skips a read whose callers have all aborted", async () => {
-    server.behave = answerJson("[]");
+    server.behave = respondWithJson("[]");
     const stored = storedRecordsInConsul(server.connect());
     const left = new AbortController();
     const [first, second] = [

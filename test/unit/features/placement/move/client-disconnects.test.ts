@@ -3,7 +3,7 @@ import { systemClock } from "../../../../../src/runtime/clock.js";
 import { decodeDisconnectStops } from "../../../../../src/agents/nomad/decode.js";
 import { type BlockingCallOptions, NomadError, type NomadNode } from "../../../../../src/agents/nomad/api.js";
 import { ClientDisconnects } from "../../../../../src/features/placement/move/client-disconnects.js";
-import { someParts } from "../../../../harness/selection.js";
+import { partialDeps } from "../../../../harness/selection.js";
 
 const DOWN_AT_MS = 1_795_000_000_000;
 const deadline = { signal: new AbortController().signal, remainingMs: () => 1_000 };
@@ -36,7 +36,7 @@ function watching(stops: Partial<ReturnType<typeof decodeDisconnectStops>> | Nom
   const sleep = (ms: number) => new Promise<void>((resolve) => slept.push({ ms, end: resolve }));
   const clock = { ...systemClock, monoMs: () => now.monoMs, sleep };
   const disconnects = new ClientDisconnects(
-    someParts({ nomad: { node, stopsOnClient }, clock, settings: { nomadDownAfterMs: 20_000 } }),
+    partialDeps({ nomad: { node, stopsOnClient }, clock, settings: { nomadDownAfterMs: 20_000 } }),
   );
   return { now, asked, slept, disconnects, disconnect: () => disconnects.read("n", deadline) };
 }

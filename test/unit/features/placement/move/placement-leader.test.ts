@@ -25,8 +25,8 @@ import type { LeaderLock } from "../../../../../src/features/placement/move/lead
 import type { PolicyWatch } from "../../../../../src/features/placement/move/policy-watch.js";
 import { allMetrics } from "../../../../harness/all-metrics.js";
 import { eventually } from "../../../../harness/cluster.js";
-import { heldBytes } from "../../../../harness/heap.js";
-import { type Some, someParts } from "../../../../harness/selection.js";
+import { retainedHeapBytes } from "../../../../harness/heap.js";
+import { type DeepPartial, partialDeps } from "../../../../harness/selection.js";
 
 /** The test's clock runs this many times faster than real time. */
 const SPEED = 50;
@@ -235,7 +235,7 @@ afterEach(async () => {
   await running;
 });
 
-function startLeader(more: Some<PlacementLeaderDeps> = {}): void {
+function startLeader(more: DeepPartial<PlacementLeaderDeps> = {}): void {
   const log = () => {};
   const logger = {
     debug: log,
@@ -270,7 +270,7 @@ function startLeader(more: Some<PlacementLeaderDeps> = {}): void {
     random: () => 0,
     selection: { nomadClientIds: async () => clients },
     placement: new JobPlacement(
-      someParts({
+      partialDeps({
         nomad: nomad.api as unknown as NomadJobs,
         selection: { select },
         locks,
@@ -296,7 +296,7 @@ function startLeader(more: Some<PlacementLeaderDeps> = {}): void {
     leftOut: { add: () => {} },
     settings: { nomadDownAfterMs: 20_000 },
     ...more,
-  } satisfies Some<PlacementLeaderDeps> as PlacementLeaderDeps);
+  } satisfies DeepPartial<PlacementLeaderDeps> as PlacementLeaderDeps);
   running = leader.run(stopping.signal);
 }
 
@@ -502,8 +502,8 @@ describe("PlacementLeader", () => {
     const over = new Promise<number>((resolve) => {
       const hold = async () => {
         checks += 1;
-        if (checks === warmUp) heldBefore = heldBytes();
-        if (checks === warmUp + counted) resolve(heldBytes() - heldBefore);
+        if (checks === warmUp) heldBefore = retainedHeapBytes();
+        if (checks === warmUp + counted) resolve(retainedHeapBytes() - heldBefore);
         return true;
       };
       startLeader({

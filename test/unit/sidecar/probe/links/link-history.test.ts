@@ -10,7 +10,7 @@ import {
   HISTORY_STEP_MS,
   STEPS_PER_DAY,
 } from "../../../../../src/sidecar/probe/links/link-history.js";
-import { halfAbout, linkedView } from "../../../../harness/links.js";
+import { linkReportAbout, linkedView } from "../../../../harness/links.js";
 import { NOW_MS } from "../../../../harness/records.js";
 import { VirtualTime } from "../../../../harness/virtual-time.js";
 
@@ -85,14 +85,14 @@ describe("recordHistory", () => {
       const stop = new AbortController();
       const errors: unknown[] = [];
       const nodes = async () => [
-        linkedView(1, [halfAbout(2, { endMs: time.nowMs() })], { issuedAtMs: time.nowMs() }),
+        linkedView(1, [linkReportAbout(2, { endMs: time.nowMs() })], { issuedAtMs: time.nowMs() }),
         linkedView(2, [], { issuedAtMs: time.nowMs() }),
       ];
       const running = recordHistory(
         {
           history: new LinkHistory(readHistory(folder)),
           clock: time,
-          own: () => ({ node: "node-3", halves: [halfAbout(1)] }),
+          own: () => ({ node: "node-3", halves: [linkReportAbout(1)] }),
           nodes,
           keep: (all) => writeHistory(folder, all),
           onKept: (error) => errors.push(error),

@@ -11,7 +11,7 @@ import { ProbeEngine } from "../../../../../src/sidecar/probe/probe-engine.js";
 import type { ProbeEndpoint } from "../../../../../src/sidecar/probe/probe-settings.js";
 import { CLOCK_ERROR, encodeSenderPacket } from "../../../../../src/sidecar/probe/stamp/stamp-packet.js";
 import type { Flood, FloodResult } from "../../../../harness/flooding-worker.js";
-import { heldBytes } from "../../../../harness/heap.js";
+import { retainedHeapBytes } from "../../../../harness/heap.js";
 import { FAST_PROBING, ProberBench } from "../../../../harness/prober-bench.js";
 
 jest.setTimeout(60_000);
@@ -65,7 +65,7 @@ describe("Reflector", () => {
       try {
         peer.prober.setPeers({ targets: [{ id: "r", ...to, key, reflector: "stateful" }], senders: [] });
         await untilReceived(peer, 20);
-        const heapBefore = heldBytes();
+        const heapBefore = retainedHeapBytes();
         const backlogBefore = backlogDrops();
 
         const workerData: Flood = { from, to, packets: flood, mostPackets: 300_000, mostMs: 3_000 };
@@ -99,7 +99,7 @@ describe("Reflector", () => {
         }
         expect(reflector.report().incoming.map(({ id }) => id)).toEqual(["peer"]);
         // Keeping about 100 bytes for each packet would add tens of megabytes.
-        expect(heldBytes() - heapBefore).toBeLessThan(4_000_000);
+        expect(retainedHeapBytes() - heapBefore).toBeLessThan(4_000_000);
       } finally {
         await attacker?.terminate();
         await peer.prober.stop();
