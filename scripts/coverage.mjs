@@ -7,7 +7,8 @@ import { root } from "./children.mjs";
 
 const DIRECTORY = join(root, "coverage");
 const TRANSFORMER = join(root, "scripts/source-map-transformer.mjs");
-const GENERATED = "!src/proto/**";
+/** These directories of build/ contain generated code and the minified bundle of the web UI. */
+const EXCLUDED = ["!src/proto/**", "!src/page/**"];
 
 /**
  * Returns the flags that make jest measure coverage, and deletes the previous report. `testPaths` are the files and
@@ -16,7 +17,7 @@ const GENERATED = "!src/proto/**";
  */
 export function prepareCoverage(testPaths) {
   rmSync(DIRECTORY, { recursive: true, force: true });
-  const globs = [...testPaths.map((path) => `${mirroredSource(path)}/**/*.js`), GENERATED];
+  const globs = [...testPaths.map((path) => `${mirroredSource(path)}/**/*.js`), ...EXCLUDED];
   return [
     "--coverage",
     `--transform=${JSON.stringify({ "/build/src/.+\\.js$": TRANSFORMER })}`,
