@@ -27,7 +27,7 @@ describe("Probing", () => {
     node.slow.add(peerAddress(Number(slow.slice("node-".length))));
     await node.pass(30_000);
     // This is the sample of four hours later, in which all peers have changed.
-    Object.defineProperty(node.peers, "draw", {
+    Object.defineProperty(node.peers, "samplingInput", {
       value: { ...node.peers.samplingInput, epoch: node.peers.samplingInput.epoch + 8 },
     });
     await node.pass(20_000);
