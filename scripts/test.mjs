@@ -52,7 +52,9 @@ const GROUPS = [
     name: "unit tests",
     directories: ["unit"],
     includes: () => true,
-    flags: ["--maxWorkers=2", "--testTimeout=180000"],
+    // A worker keeps the memory of the test files that it has run. Without a limit it grows beyond 1 GB, and then takes
+    // so long to exit that jest kills it and warns about a leak.
+    flags: ["--maxWorkers=2", "--testTimeout=180000", "--workerIdleMemoryLimit=300MB"],
   },
   {
     ...ON_AGENTS,

@@ -323,7 +323,7 @@ describe("listNodes", () => {
 
   test("rejects with ApiError if the server does not speak gRPC", async () => {
     const other = createServer((socket) => {
-      // A socket that is never read does not notice that the client has closed, and would keep jest's worker alive.
+      // A socket that is never read does not notice that the client has closed, and stays open after the test.
       socket.on("error", () => {}).resume();
       socket.end("HTTP/1.1 400 Bad Request\r\n\r\n");
     });
