@@ -1,7 +1,7 @@
 /**
- * Release 0.1 had bandwidth tests and traffic counting on by default. A host that used them keeps them after an update,
- * until its operator sets them. The first start detects their use from the files in the state directory and stores the
- * result, so that every later start decides the same.
+ * Release 0.1 had bandwidth tests and traffic counting on by default. A host that used these features keeps them on
+ * after an update, until its operator sets their flags. The first start detects their use from the files in the state
+ * directory and stores the result, so that every later start decides the same.
  */
 import { join } from "node:path";
 import { readDocument, readPrivate, writeDocument } from "../sidecar/disk/atomic-file.js";
@@ -10,7 +10,9 @@ import { SeriesDirectory, TRAFFIC_REPORTS } from "./run-records/signed-series.js
 
 export const EARLIER_DEFAULTS_FILE = "earlier-defaults.json";
 
-/** The keys are those of EARLIER_DEFAULTS_FILE, which stores for each one whether the 0.1 default still applies. */
+/**
+ * The table lists the features that were on by default in release 0.1. Its keys are stored in EARLIER_DEFAULTS_FILE.
+ */
 const EARLIER_DEFAULTS = {
   bandwidthTests: {
     setting: "bandwidth-test-mb",

@@ -28,16 +28,19 @@ import { nodesWithWarnings } from "./node-warnings.js";
 
 export type PolicyRole = (typeof POLICY_ROLES)[number];
 /**
- * These values are computed over all candidates. A shortened record lacks some candidates, so its replay takes them
- * from the record.
+ * These score ranges and best values are computed over all candidates. A decision record that was shortened to fit into
+ * KV lacks some candidates, so a replay takes these values from the record.
  */
 export interface RecordedScales {
-  /** Each policy has a map from a term's name to the values that score 1 and 0. */
+  /** Each policy has a map from the name of a score term, such as `latency`, to the values that score 1 and 0. */
   scales: Partial<Record<PolicyRole, ReadonlyMap<string, ScoreRange> | undefined>>;
-  /** The list has the best score, followed by the best value of each preference. */
+  /**
+   * The list has the best score among the candidates, followed by the best value of each of the policy's `prefer`
+   * tie-breakers.
+   */
   bestValues: readonly number[];
 }
-/** A decision needs at least one policy. If both roles have one, both apply. */
+/** A decision needs the cluster's policy, the spawn request's, or both. If both are present, both apply. */
 export type Policies = Partial<Record<PolicyRole, Evaluator | undefined>>;
 
 export interface PlacementRequest {
@@ -79,7 +82,7 @@ export interface DecideInput extends CandidateContext {
   request?: PlacementRequest;
   /** Only these nodes are candidates; the default is all. The links and workloads of the other nodes still count. */
   among?: ReadonlySet<string>;
-  /** This returns false for a node that is ranked with the others, but that the caller will not choose. */
+  /** This returns false for a node that should appear in the ranking, but that the caller will not choose. */
   mayTake?: (node: string) => boolean;
   /**
    * These nodes are chosen only if no other node can be. The map gives the reason for each. The default is
@@ -92,12 +95,12 @@ export interface RankedNode {
   node: string;
   /** The best node has rank 1. An excluded node has no rank. */
   place: number | undefined;
-  /** Tied nodes, which only the hash tie-breaker orders, share the rank of the first of them. */
+  /** Nodes that are equally good, and so are ordered arbitrarily, share the rank of the first of them. */
   sharedPlace: number | undefined;
   candidate: Candidate;
   status: CandidateStatus;
   scorePpm: number;
-  /** This is the score after rounding to the policy's tolerance, which the ranking compares. */
+  /** The ranking compares this score, which is rounded so that nearly equal scores are tied. */
   comparedPpm: number;
 }
 
@@ -148,7 +151,10 @@ export class Decision {
     return this.#indexByNode.get(node);
   }
 
-  /** Returns each policy's rule and term results for the node. The list is empty if the node was not a candidate. */
+  /**
+   * Returns how the node fares under each policy's rules and score terms. The list is empty if the node was not a
+   * candidate.
+   */
   reasonsFor(node: string): { role: PolicyRole; reasons: CandidateReasons }[] {
     const index = this.indexOf(node);
     return index === undefined ? [] : this.reasonsAt(index);

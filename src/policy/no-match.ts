@@ -5,7 +5,7 @@ import type { Decision, LeftOutNode, PolicyRole } from "./decide.js";
 import { isBroken, type RuleResult } from "./evaluate/evaluator.js";
 import { failureText } from "./wording.js";
 
-/** A broken rule, with the policy that it belongs to. */
+/** Describes a broken rule, with the policy that it belongs to. */
 export interface RuleFailure {
   role: PolicyRole;
   policy: string;

@@ -1,5 +1,5 @@
 /**
- * Finds the nodes that the cluster's status line warns about. Recent warnings count too, because packet loss often
+ * Finds the nodes that the cluster's health summary warns about. Recent warnings count too, because packet loss often
  * comes and goes. decide.ts chooses such a node only if no other can run the workload.
  */
 import { FAULT_MERGE_WINDOW_MS } from "../beacon/diagnosis/fault-log.js";

@@ -11,7 +11,7 @@ import { isHigherBetter, type LimitName, LIMITS, type Unit, CANDIDATE_VALUES } f
 import { type RuleFailure, failuresOf } from "./no-match.js";
 
 /**
- * A change of one value that would make the node rank first, provided that it also satisfies the rules that it breaks.
+ * Describes a change of one value, such as latency, that would make the node rank first once it satisfies all rules.
  */
 export interface WinningChange {
   fact: string;
@@ -21,7 +21,8 @@ export interface WinningChange {
   to: number;
   higherIsBetter: boolean;
   /**
-   * This is true if any value better than `to` works too. That holds for policy files, but is not certain for modules.
+   * This is true if any value better than `to` works too. That holds for policy files, but is not certain for
+   * WebAssembly modules.
    */
   orBetter: boolean;
 }
@@ -32,7 +33,8 @@ export interface WhyNotResult {
   first: RankedNode | undefined;
   failures: RuleFailure[];
   /**
-   * The node would have this rank if it just satisfied every rule. It is undefined if the node would still be excluded.
+   * The node would have this rank after the smallest changes that satisfy every rule. It is undefined if the node would
+   * still be excluded.
    */
   placeIfMet: number | undefined;
   /** Any one of these changes makes the node rank first, once it satisfies all rules. */
@@ -59,7 +61,10 @@ const fact = (name: string, key: (typeof LIMITS)[LimitName], max: number): Varia
   set: (candidate, value) => ({ ...candidate, [key]: value }),
 });
 const HOUR_US = 3_600_000_000;
-/** These are the node's own numeric values, which a bisection can vary. Capabilities and copies are not varied. */
+/**
+ * The search for a change that makes a node rank first varies these numeric values. It does not vary capabilities or
+ * allocation counts.
+ */
 const NODE_VALUES: readonly VariableValue[] = [
   fact("latency", "latencyUs", HOUR_US),
   fact("jitter", "jitterUs", HOUR_US),

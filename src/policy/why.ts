@@ -29,7 +29,7 @@ const TERM_LABELS: Readonly<Record<string, string>> = {
 };
 /** Ranking.decidedBy() returns these names for nodes that the policy considers equally good. */
 const TIE_BREAKERS: ReadonlySet<string> = new Set(["free capacity", "workloads", "hash", "name"]);
-/** An explanation names at most this many terms. `--verbose` shows all of them. */
+/** An explanation names at most this many terms of the score. `--verbose` shows all of them. */
 const MAX_EXPLAINED_TERMS = 3;
 
 /** The text of whyChosen() starts with these words if only one node could run the workload. */
@@ -140,7 +140,7 @@ function lessCapacityText(mine: Candidate, others: Candidate): string {
     : `${percent(least.ppm)} of its ${least.name} is free instead of ${percent(others[least.key])}`;
 }
 
-/** Returns the terms in which `mine` scores lower, with the largest weighted loss first. */
+/** Returns the terms of the score in which `mine` is lower, with the largest weighted difference first. */
 function worseTerms(mine: readonly TermResult[], others: readonly TermResult[]) {
   const lost = mine.flatMap((own, i) => {
     const other = others[i];

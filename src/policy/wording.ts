@@ -29,7 +29,7 @@ export function valueText(value: number | undefined, unit: Unit): string {
   }
 }
 
-/** These rules and terms depend on a node's price. */
+/** These rules and score terms depend on a node's price. */
 const PRICE_RULES_AND_TERMS: ReadonlySet<string> = new Set(["price", "max_price_per_gb", "budget"]);
 
 /** Formats a candidate's value for a rule or term. A default price is shown as "not set". */

@@ -15,7 +15,7 @@ export interface Transfer extends RecordOf<typeof transfer> {}
 
 export interface StoredTests {
   tests: readonly BandwidthTest[];
-  /** Each entry pairs a peer's node name with the time of its next test. */
+  /** Each entry pairs a peer's node name with the time of its next bandwidth test. */
   turns: readonly (readonly [string, ScheduledTest])[];
   /** The bytes that recent tests sent and received count against the daily budget. */
   transfers: readonly Transfer[];

@@ -1,4 +1,4 @@
-/** The bandwidth feature: it measures what this node sends, and tests how much other nodes can send. */
+/** Builds the bandwidth feature, which measures how much this node sends and tests how fast other nodes can send. */
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { ownCapacityOf } from "../../beacon/quality/capacity.js";
 import { MAX_U32 } from "../../beacon/records/fields.js";
@@ -17,7 +17,7 @@ import { Uplink, type UplinkDeps } from "./uplink.js";
 
 const MB = 1_000_000;
 
-/** `traffic` returns the traffic of each allocation. Throws StateError. */
+/** `traffic` returns the bytes that each local allocation has sent and received. Throws StateError. */
 export function createBandwidth(core: Core, settings: BandwidthSettings, traffic: UplinkDeps["traffic"]): Feature {
   const { self, probe } = core;
   const { stateDir } = core.settings;
@@ -76,7 +76,7 @@ export function createBandwidth(core: Core, settings: BandwidthSettings, traffic
   };
   return {
     loops: isOn ? { "bandwidth tests": (signal) => testing.run(signal) } : {},
-    // A node that signs no tests does not take part, so its peers do not count a refused test against it.
+    // With tests off, the node publishes no results. Peers then do not hold it against the node that it refuses tests.
     publishes: { read, stateFields: () => ({ bandwidthTests: isOn ? testing.tests() : [] }) },
   };
 }

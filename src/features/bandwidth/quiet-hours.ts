@@ -3,7 +3,7 @@
 const HOURS_PER_DAY = 24;
 const QUIET_HOURS = 8;
 const HOUR_MS = 3_600_000;
-/** Each new day has this weight in an hour's exponentially weighted moving average. */
+/** An hour's typical traffic is an exponentially weighted moving average, in which the newest day has this weight. */
 const EWMA_WEIGHT = 1 / 4;
 
 export class QuietHours {

@@ -20,15 +20,17 @@ interface Checkpoint {
 }
 
 const MIN_WINDOW_MS = 50;
-/** A window lasts until this much has arrived, so that on slow links a few packets do not change its rate. */
+/**
+ * A measuring window lasts until this many octets have arrived, so that a few packets cannot skew a slow link's rate.
+ */
 const MIN_WINDOW_OCTETS = 150_000;
-/** The rate is steady if 6 of the last 8 windows are within 6 % of the fastest of these six. */
+/** The rate is steady if 6 of the last 8 measuring windows have rates within 6 % of each other. */
 const COMPARED_WINDOWS = 8;
 const MIN_AGREEING_WINDOWS = 6;
 const MAX_RATE_SPREAD = 0.06;
 /** After this time, the meter stops waiting for a steady rate. */
 const SETTLE_TIMEOUT_MS = 2_000;
-/** The timeout is doubled while fewer octets than this have arrived. */
+/** The meter waits twice as long for a steady rate while fewer octets than this have arrived. */
 const SLOW_LINK_OCTETS = 4_000_000;
 /** A packet of 1,500 octets carries 1,448 octets of TCP payload. */
 const HEADER_OVERHEAD_FACTOR = 1_500 / 1_448;
@@ -36,7 +38,7 @@ const HEADER_OVERHEAD_FACTOR = 1_500 / 1_448;
 export class RateMeter {
   readonly #checkpoints: Checkpoint[] = [];
 
-  /** Records that `octets` have arrived in total by `atMs`. Returns true if this ends a window. */
+  /** Records that `octets` have arrived in total by `atMs`. Returns true if this completes a measuring window. */
   count(atMs: number, octets: number): boolean {
     const last = this.#checkpoints.at(-1);
     if (last !== undefined && (atMs - last.atMs < MIN_WINDOW_MS || octets - last.octets < MIN_WINDOW_OCTETS))
@@ -45,7 +47,9 @@ export class RateMeter {
     return true;
   }
 
-  /** Returns the steady rate or, after the timeout, the unsteady one. Returns undefined while the test must go on. */
+  /**
+   * Returns the transfer's rate once it is steady, or an estimate after the timeout. Until then it returns undefined.
+   */
   result(): MeasuredRate | undefined {
     const [first, last] = [this.#checkpoints[0], this.#checkpoints.at(-1)];
     if (first === undefined || last === undefined) return undefined;
@@ -55,7 +59,7 @@ export class RateMeter {
     return forMs >= (last.octets < SLOW_LINK_OCTETS ? 2 : 1) * SETTLE_TIMEOUT_MS ? this.secondHalfRate() : undefined;
   }
 
-  /** Returns the rate over the second half of the transfer's time, or undefined if that half has no whole window. */
+  /** Returns the rate over the second half of the transfer's time, or undefined if no measuring window fits in it. */
   secondHalfRate(): MeasuredRate | undefined {
     const [first, last] = [this.#checkpoints[0], this.#checkpoints.at(-1)];
     const half = this.#checkpoints.find(({ atMs }) => atMs * 2 >= (first?.atMs ?? 0) + (last?.atMs ?? 0));
@@ -73,7 +77,7 @@ export class RateMeter {
       const alike = byRate.slice(i, i + MIN_AGREEING_WINDOWS);
       const [slowest, fastest] = [alike[0]?.kbit ?? 0, alike.at(-1)?.kbit ?? 0];
       if (fastest - slowest > MAX_RATE_SPREAD * fastest) continue;
-      // The span includes the outliers between them, because a late window makes the next one too fast.
+      // Outliers between the agreeing windows are included, because a delayed window makes the next one look too fast.
       const between = windows.filter((window) => alike.includes(window));
       return rateBetween(between[0]?.begin as Checkpoint, between.at(-1)?.end as Checkpoint, true);
     }

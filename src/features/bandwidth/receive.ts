@@ -12,7 +12,7 @@ export interface TestRequest {
   key: Uint8Array;
   /** The test's ID is a random 32-bit number. */
   id: number;
-  /** The test ends early once this much has arrived. */
+  /** The test ends early once this many octets have arrived. */
   maxOctets: number;
 }
 

@@ -8,9 +8,9 @@ import { isNotInFuture } from "../../beacon/records/record.js";
 const TESTS_PER_DAY = 3;
 export const DAY_MS = 86_400_000;
 const MIN_DAYS_BETWEEN_TESTS = 0.5;
-/** A new peer's first test is due within this time, multiplied by the schedule's stretch factor. */
+/** A new peer's first test is due within this time. With more than three peers, the time grows in proportion. */
 const FIRST_TEST_WINDOW_MS = 120_000;
-/** The delay between attempts starts at the minimum and grows by half the time for which the test has failed. */
+/** A failed test is retried after this delay plus half the time since its first failure. */
 const MIN_RETRY_DELAY_MS = 20_000;
 const MAX_RETRY_DELAY_MS = 3_600_000;
 
@@ -56,7 +56,10 @@ export class TestSchedule {
     this.#scheduled.set(name, { dueMs: nowMs + days * DAY_MS });
   }
 
-  /** Schedules a retry, or gives up until the next regular test after a day. Returns how long it has failed, in ms. */
+  /**
+   * Schedules a retry of a failed test or, after a day of failures, the next regular test. Returns the time since the
+   * first failure, in ms.
+   */
   failed(name: string, names: readonly string[], nowMs: number): number {
     const { triedSinceMs: before = nowMs } = this.#scheduled.get(name) ?? {};
     const triedSinceMs = isNotInFuture(before, nowMs) ? Math.min(before, nowMs) : nowMs;

@@ -43,19 +43,19 @@ interface RunningTest {
   sockets: Set<Socket>;
   beganMs: number;
   deadline: NodeJS.Timeout;
-  /** The tester has sent this many lines since the test began. */
+  /** The tester has sent this many JSON lines since the test began. */
   linesReceived: number;
   /** The map gives the time at which each octet count was acknowledged, by performance.now(). */
   ackTimes: Map<number, number>;
 }
 
 /**
- * The sender signs the tester's rate if its own is within this fraction of it. Its own is inexact, because a busy
- * process reads acknowledgements late.
+ * The sender reports the tester's rate if its own measurement is within this fraction of that rate. The sender's
+ * measurement is less exact, because a busy process reads acknowledgements late.
  */
 const RATE_TOLERANCE = 0.2;
 const WRITE_CHUNK_OCTETS = 256 * 1024;
-/** An honest tester sends at most one line per 50 ms, which is 240 in a whole test. */
+/** An honest tester sends at most one JSON line per 50 ms, which is 240 lines in a whole test. */
 const MAX_LINES_PER_TEST = 500;
 
 export class BandwidthSender {
@@ -156,8 +156,8 @@ export class BandwidthSender {
     if (begin === undefined || end === undefined || end <= begin || to > octetsSent(test) || kbit > MAX_U32)
       return this.#end(test, undefined);
     const last = { atMs: end, octets: to };
-    // Acknowledgements that are read together can yield any rate. The sender therefore exceeds the tester's figure only
-    // as far as the mean of the whole test does.
+    // Acknowledgements that are read together can yield an absurdly high rate. So the sender's measurement is capped at
+    // the tester's rate or the mean rate of the whole test, whichever is higher.
     const maxKbit = Math.max(kbit, kbitBetween({ atMs: test.beganMs, octets: 0 }, last));
     const own = Math.round(Math.min(maxKbit, kbitBetween({ atMs: begin, octets: from }, last)));
     const isNear = Math.abs(own - kbit) <= RATE_TOLERANCE * kbit;

@@ -36,21 +36,21 @@ export interface BandwidthTestingDeps {
   /** Returns any known node by its public key, whether this node probes it or not. */
   known(publicKey: string): ProbePeer | undefined;
   /**
-   * Returns true if the named node has signed a test in which it was the sender. A failed test counts as a refusal only
-   * for such a node.
+   * Returns true if the named node has published a test in which it was the sender. A failed test is recorded as a
+   * refusal only for such a node, because other nodes might have tests turned off.
    */
   takesPart(name: string): boolean;
   uplink: {
     /** Returns the highest rate sent or received in the last minute, in kbit/s, or undefined if it is unknown. */
     recentKbit(): number | undefined;
-    /** Discards the current sample, so that a test's traffic does not count as the workloads'. */
+    /** Discards the current sample of uplink usage, so that a test's traffic does not count as workload traffic. */
     restart(): void;
   };
   /** Returns this node's capacity according to the tests so far, or undefined if it is unknown. */
   capacityKbit(): number | undefined;
   /** Pauses latency probes, which would queue behind the test's traffic. A time of 0 resumes them. */
   pauseProbes(forMs: number): void;
-  /** Tests may send and receive this much in 24 hours. */
+  /** Tests may send and receive this many octets in 24 hours. */
   budgetOctets: number;
   kept: StoredTests;
   keep(all: StoredTests): void;
@@ -60,7 +60,7 @@ export interface BandwidthTestingDeps {
 }
 
 const POLL_INTERVAL_MS = 10_000;
-/** A peer without an earlier result counts as refusing once its tests have failed for this long. */
+/** A peer that was never tested is recorded as refusing tests once all attempts have failed for this long. */
 const REFUSAL_THRESHOLD_MS = 600_000;
 /** A node is idle while it uses at most a tenth of its capacity or 1 Mbit/s, whichever is more. */
 const IDLE_CAPACITY_FRACTION = 0.1;
@@ -83,7 +83,7 @@ export class BandwidthTesting {
     this.#transfers = kept.transfers;
   }
 
-  /** Returns the unexpired results for the signed state, oldest first. */
+  /** Returns the unexpired test results that this node publishes in its signed state, oldest first. */
   tests(): readonly BandwidthTest[] {
     const nowMs = this.deps.clock.nowMs();
     return this.#tests
@@ -158,8 +158,8 @@ export class BandwidthTesting {
       this.#schedule.tested(peer.name, names, endedAtMs);
       return this.#addResult({ ...test, kbit: result.kbit, isSteady: result.isSteady });
     }
-    // A node that lets only its friends test it must not look good for long, so a refusal is recorded. An earlier
-    // result stays valid for one more day.
+    // Repeated failures are recorded as a refusal, so that a node cannot keep a good rating by accepting only friendly
+    // testers. A peer with an earlier result is given a day before that happens.
     const wasTested = this.#tests.some(({ peer: tested, hasSent }) => tested === peer.name && !hasSent);
     const failedForMs = this.#schedule.failed(peer.name, names, endedAtMs);
     if (this.deps.takesPart(peer.name) && failedForMs >= (wasTested ? DAY_MS : REFUSAL_THRESHOLD_MS))

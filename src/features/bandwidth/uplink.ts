@@ -12,10 +12,10 @@ import { isLoopback } from "../../runtime/loopback.js";
 import { measured, type Reading, unmeasured } from "../../sidecar/measure/reading.js";
 
 const SAMPLE_INTERVAL_MS = 10_000;
-/** These samples cover one hour. */
+/** At one sample every 10 s, this many samples cover one hour. */
 const MAX_RATE_SAMPLES = 360;
 const USAGE_QUANTILE = 0.95;
-/** These samples cover one minute. */
+/** At one sample every 10 s, this many samples cover one minute. */
 const RECENT_RATE_SAMPLES = 6;
 
 export interface UplinkDeps {

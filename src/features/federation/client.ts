@@ -1,4 +1,7 @@
-/** Connects a member to a federation server: it streams statements and fetches the node list, unverified. */
+/**
+ * Connects a member node to a federation server. The client streams the member's signed statements and fetches the list
+ * of nodes, which the caller must verify.
+ */
 import { type ClientDuplexStream, Metadata, type ServiceError, status } from "@grpc/grpc-js";
 import { readPemFile } from "../../agents/pem.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
@@ -80,8 +83,8 @@ export class FederationClient extends GrpcConnection {
   }
 
   /**
-   * Sends a statement and resolves with the nonce for the next one. An empty statement only requests a nonce. Rejects
-   * with FederationError.
+   * Sends a signed statement and resolves with the nonce for the next statement. An empty statement only requests a
+   * nonce. Rejects with FederationError.
    */
   async send(statement: StatementMessage): Promise<Uint8Array> {
     const timer = setTimeout(

@@ -34,15 +34,15 @@ import { makeStateDir } from "../../sidecar/disk/atomic-file.js";
 import { loadOrCreateIdentity } from "../../sidecar/disk/identity.js";
 import type { Workloads } from "../placement/workloads.js";
 
-/** Each member holds one connection with one stream. Its other calls are short and have the default limits. */
+/** The limits are high because each member node keeps one connection with one stream open. */
 const SERVER_CONNECTION_LIMITS = { total: 4_096, perClient: 1_024 };
 const SERVER_STREAM_LIMITS = {
   open: SERVER_CONNECTION_LIMITS.total,
   openPerClient: SERVER_CONNECTION_LIMITS.perClient,
 };
 /**
- * gRPC rejects larger requests unread. The limit is above those for a statement and for a file of run records, so that
- * an oversized one is refused with a reason and counted.
+ * gRPC rejects larger requests without reading them. The limit exceeds the maximum size of a member's statement and of
+ * a run record file, so that the handlers can refuse an oversized one with a reason and count it.
  */
 const MAX_REQUEST_BYTES = 1024 * 1024;
 const DRAIN_TIMEOUT_MS = 2_000;

@@ -28,7 +28,10 @@ import type { Clock } from "../../runtime/clock.js";
 import type { NodeRef } from "../../sidecar/self/self.js";
 import type { Nonces } from "./nonces.js";
 
-/** These are the reasons to refuse a statement. service.ts detects `flood`, and MemberStore all the others. */
+/**
+ * A federation server refuses a member's signed statement for one of these reasons. service.ts detects `flood`, and
+ * MemberStore detects the others.
+ */
 export const FEDERATION_REFUSALS = [
   "oversized",
   "malformed-envelope",
@@ -56,7 +59,7 @@ export interface ListedMembers {
   members: readonly { member: VerifiedMember; proof: readonly Uint8Array[] }[];
 }
 
-/** The signed list is cached for this long, so that many requests share one signature. */
+/** The signed list of members is cached for this long, so that many requests share one signature. */
 const LIST_CACHE_TTL_MS = 1_000;
 
 export interface MemberStoreDeps {

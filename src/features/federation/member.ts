@@ -17,7 +17,7 @@ import { type Beacon, isNotInFuture } from "../../beacon/records/record.js";
 import type { Attestor } from "../../sidecar/view/attestor.js";
 import type { FederationSettings } from "./settings.js";
 
-/** The member fetches the node list after every third statement. */
+/** The member fetches the federation's node list each time it has sent this many beacons. */
 const STATEMENTS_PER_LIST_FETCH = 3;
 /** The member yields to the event loop after verifying this many nodes. */
 const VERIFY_BATCH_SIZE = 8;
@@ -29,11 +29,14 @@ export interface FederationMemberDeps {
   logger: Logger;
   metrics: FederationMetrics;
   tlsFiles: FederationSettings["beaconTls"];
-  /** One of these keys must have signed the federation's list. If the set is empty, the first key seen is expected. */
+  /**
+   * One of these public keys must have signed the federation's node list. If the set is empty, the first key seen is
+   * trusted from then on.
+   */
   serverKeys: ReadonlySet<string>;
   /** The member checks for a new beacon at this interval. */
   intervalMs: number;
-  /** Is called with the number of nodes of other clusters, after each list. */
+  /** The member calls this after each fetch of the node list, with the number of nodes in other clusters. */
   onListed: (count: number) => void;
 }
 
@@ -43,7 +46,10 @@ export class FederationMember {
 
   constructor(private readonly deps: FederationMemberDeps) {}
 
-  /** Sends statements until the connection fails or the signal aborts. Calls `connected` after each accepted one. */
+  /**
+   * Sends signed beacons until the connection fails or the signal aborts. Calls `connected` after the server has
+   * accepted each one.
+   */
   async runSession(url: URL, signal: AbortSignal, connected: () => void): Promise<void> {
     const { self, attestor, clock, metrics, tlsFiles, intervalMs } = this.deps;
     const client = connectFederation(url, tlsFiles, signal);
@@ -67,7 +73,10 @@ export class FederationMember {
     }
   }
 
-  /** Verifies the list and replaces the known remote nodes. Rejects, and uses none of it, if its root is invalid. */
+  /**
+   * Verifies the federation's node list and replaces the known remote nodes. Rejects, and changes nothing, if the
+   * list's signed Merkle root is invalid.
+   */
   async applyListing({ sealedRoot, nodes }: FederationListing, ownDatacenter: string): Promise<void> {
     const { clock, metrics, logger, serverKeys, onListed } = this.deps;
     const result = verifyStatement(FEDERATION_ROOT, sealedRoot);

@@ -18,7 +18,7 @@ import type { KeyPair } from "./record.js";
 const WASM_MAGIC = Buffer.from("\0asm");
 /** The limit is above the size of the largest valid policy file. */
 const MAX_POLICY_BYTES = 64 * 1024;
-/** A run log has at most 96 segments of a few hundred bytes each. */
+/** An allocation's run log has at most 96 signed records of a few hundred bytes each, which fits well within this. */
 const MAX_RUN_RECORD_FILE_BYTES = 512 * 1024;
 /** Each worker thread takes this many queries at once, including the one that it is working on. */
 const MAX_PENDING_QUERIES = 16;

@@ -44,7 +44,9 @@ export interface MemberStatement {
   sealedAttestation: Uint8Array;
 }
 
-/** This is a statement after verification: both records have the same key, node, epoch and sequence. */
+/**
+ * A verified member has a beacon and an attestation with valid signatures and the same key, node, epoch and sequence.
+ */
 export interface VerifiedMember {
   beacon: Verified<Beacon>;
   attestation: Signed<Attestation>;

@@ -13,7 +13,9 @@ import type { Nonces } from "./nonces.js";
 import { queryCalls } from "./queries.js";
 import type { KeyPair, VerifiedMember } from "./record.js";
 
-/** A member sends one statement per measurement interval, which is 5 s by default and at least 200 ms. */
+/**
+ * A member sends one signed statement per measurement interval. That interval is at least 200 ms, and 5 s by default.
+ */
 const MAX_STATEMENTS_PER_S = 5;
 const STATEMENT_BURST = 10;
 

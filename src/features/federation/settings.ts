@@ -1,4 +1,7 @@
-/** Declares the settings with which a sidecar joins a federation. As in Vistara Hypercore, they begin with `beacon`. */
+/**
+ * Declares the settings with which a sidecar joins a federation. Their flags begin with `--beacon`, as in Vistara
+ * Hypercore.
+ */
 import { settingGroup, type SettingValues } from "../../runtime/setting-table.js";
 
 const beacon = settingGroup("Beacon");

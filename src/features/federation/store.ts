@@ -14,7 +14,7 @@ import type { MemberStore } from "./member-store.js";
 
 const READ_INTERVAL_MS = 5_000;
 const MEMBER_WRITE_INTERVAL_MS = 60_000;
-/** With one sync per second, this stays well below what Raft can take. */
+/** The store syncs with KV once per second, so this many writes stay well below what Consul's Raft log can take. */
 const MAX_WRITES_PER_SYNC = 16;
 /** The store yields after verifying this many members, because the event loop also serves their calls. */
 const VERIFY_BATCH_SIZE = 16;
@@ -26,7 +26,7 @@ export interface FederationKvStoreDeps {
 }
 
 export class FederationKvStore {
-  /** These statements are not written yet. The map is keyed by KV key. */
+  /** These members' statements are waiting to be written to KV. The map is keyed by KV key. */
   readonly #unwritten = new Map<string, VerifiedMember>();
   /** The map records the last write of each KV key. */
   readonly #lastWrites = new Map<string, { epoch: number; atMs: number }>();

@@ -1,4 +1,4 @@
-/** Builds the feature placement from its parts. README.md describes how they work together. */
+/** Builds the placement feature from its parts. README.md describes how they work together. */
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { Logger } from "pino";
@@ -36,8 +36,8 @@ import { PLACER_CAPABILITY, WorkloadCalls } from "./workload-calls.js";
 const DEAD_RECORD_CLEANUP_INTERVAL_MS = 3_600_000;
 
 /**
- * Without --enable-placement the feature runs no loop and refuses Spawn and Stop, but still serves logs, workload status
- * and policies. Throws SettingsError.
+ * Builds the placement feature. Without --enable-placement it runs no loop and refuses Spawn and Stop, but still serves
+ * logs, workload status and policies. Throws SettingsError.
  */
 export function createPlacement(core: Core, inputs: PlacementInputs): Feature {
   const { agents, self, watch, view, tls } = core;
@@ -54,7 +54,8 @@ export function createPlacement(core: Core, inputs: PlacementInputs): Feature {
     clock,
     health: consulHealth.health("consul reservations"),
   });
-  // Stop, Logs and Workloads use this client, so that they keep working if a large policy is lost from KV.
+  // Stop, Logs and Workloads use a Nomad client that does not load jobs' policies from KV, so that they keep working if
+  // such a policy is lost.
   const nomadWithoutPolicies = releasingOnStop(agents.nomad, reservations);
   const nomad = withLargePolicies(nomadWithoutPolicies, consul);
 

@@ -1,7 +1,7 @@
-/** Gives all requests to Nomad and Consul within one call a common deadline. */
+/** Sets one deadline for all the requests to Nomad and Consul that a single API call makes. */
 import { childController } from "../../runtime/child-signal.js";
 
-/** The deadline of a call. Callers pass it as the options of each request to Nomad and Consul. */
+/** A deadline limits one API call. It is passed as the options of each request to Nomad and Consul. */
 export interface Deadline {
   /** The signal aborts at the deadline, or earlier if the caller cancels. */
   signal: AbortSignal;

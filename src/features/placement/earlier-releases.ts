@@ -7,7 +7,10 @@ import { readPrivate, writeAtomically } from "../../sidecar/disk/atomic-file.js"
 import { readEpoch } from "../../sidecar/disk/epoch.js";
 import type { ClusterPolicy } from "./choose/cluster-policy.js";
 
-/** This file in the state directory has the hash of the last start's cluster policy. It is empty if there was none. */
+/**
+ * This file in the state directory holds the hash of the cluster policy with which the sidecar last started. It is
+ * empty if there was no policy.
+ */
 export const LAST_POLICY_HASH_FILE = "cluster-policy.sha256";
 
 /**

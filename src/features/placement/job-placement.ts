@@ -25,7 +25,7 @@ import { policyHash } from "../../policy/stored-policy.js";
 import { problemText } from "../../policy/wording.js";
 
 export interface JobToPlace extends SelectionRequest {
-  /** The search ends after this many nodes were tried. */
+  /** The search for a node ends after this many nodes were tried. */
   maxNodes: number;
   /**
    * If this is false, the workload must never run twice, so the node's Nomad client must be able to stop it by itself.
@@ -50,7 +50,7 @@ export class JobPlacement {
   constructor(private readonly deps: JobPlacementDeps) {}
 
   /**
-   * Parses a request's policy for choices(), and returns warnings about parts that have no effect. If `isInUse` is
+   * Parses the policy of a spawn request, and returns it with warnings about parts that have no effect. If `isInUse` is
    * true, a running job has this policy, so it is accepted even if only an earlier release would accept it. Throws
    * PlacementError `invalid`.
    */

@@ -18,7 +18,7 @@ const FOLLOW_TAIL_BYTES = 8 * 1024;
  */
 const DRAIN_IDLE_TIMEOUT_MS = 1_000;
 const DRAIN_POLL_INTERVAL_MS = 100;
-/** The wait is well below 60 s, because many proxies close a connection that is idle for that long. */
+/** A blocking query waits well below 60 s, because many proxies close a connection that is idle for that long. */
 const BLOCKING_QUERY_WAIT_MS = 30_000;
 const POLL_BACKOFF: BackoffLimits = { initialMs: 250, maxMs: 5_000 };
 /** If Nomad closes a log because its task has ended, Nomad's servers report the task's end within this time. */

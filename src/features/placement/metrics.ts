@@ -9,8 +9,8 @@ const MOVE_CAUSES = ["failed", "stopped", "unplaced", "node-left", "node-failed"
 export type MoveCause = (typeof MOVE_CAUSES)[number];
 
 /**
- * A workload that should move and does not is in one of these states. In `may-live`, its old allocation may still run.
- * That state and `moved-too-often` need an operator.
+ * A workload that should move but cannot is in one of these states. In `may-live`, its old allocation might still be
+ * running. That state and `moved-too-often` need an operator.
  */
 export const STUCK_STATES = ["moved-too-often", "may-live", "no-node"] as const;
 
@@ -70,7 +70,10 @@ export function createPlacementMetrics(registry: Registry) {
       "cause",
       MOVE_CAUSES,
     ),
-    /** With undefined the samples are removed, because only the leader knows them. */
+    /**
+     * Passing undefined removes the gauge's values, because only the placement leader knows how many workloads are
+     * stuck.
+     */
     setStuck: (counts: Readonly<Record<(typeof STUCK_STATES)[number], number>> | undefined) => {
       stuck.reset();
       if (counts !== undefined) for (const state of STUCK_STATES) stuck.set({ state }, counts[state]);

@@ -39,7 +39,7 @@ interface EarlierAttempt {
   index: number;
   /** The next registration of the job gets this generation number. */
   generation: number;
-  /** The field is present if the workload is running or may still start. */
+  /** The field is present if the workload is running or might still start. */
   started?: Pick<SpawnResult, "url" | "node" | "status" | "allocationId" | "decisionId">;
   /** The list names the node on which the earlier attempt failed, if it did. */
   rejected: PassedOverNode[];
@@ -75,7 +75,7 @@ export class Placer {
         `the driver ${driver} is not allowed here; --job-drivers allows ${settings.jobDrivers.join(", ")}`,
       );
 
-    // Look for the job first, because the same request may have been sent before or at the same time.
+    // Look for the job first, because the same request might have been sent before or at the same time.
     const id = jobIdOf(requestId);
     const job = await nomad.job(id, deadline);
     const attempt: EarlierAttempt =
@@ -146,7 +146,8 @@ export class Placer {
       throw new PlacementError("conflict", `Nomad has another job with the ID ${job.id}, which was not placed here`);
     const { source, placed } = meta;
     const attempt = { index: job.modifyIndex, generation: source.generation + 1, rejected: [] };
-    // Such a job was stopped because it started on no node, and is kept only for its log. Its request ID can be reused.
+    // A stopped job with a failed allocation started on no node, and is kept only for its log. Its request ID can be
+    // reused.
     if (job.stopped && (await nomad.jobAllocations(job.id, deadline)).value[0]?.clientStatus === "failed")
       return attempt;
     if (meta.orderHash !== orderHash(order))

@@ -66,7 +66,7 @@ export interface PlacementSettings {
   jobDrivers: readonly string[];
   /** The path is empty if only the templates of the package are used. */
   jobTemplates: string;
-  /** A client that has lost the Nomad servers stops a workload after this time, at the earliest. */
+  /** A Nomad client that has lost contact with Nomad's servers stops a workload after this time, at the earliest. */
   stopOnClientAfterMs: number;
   /** Nomad's servers mark a client as down this long after its last heartbeat, at the earliest. */
   nomadDownAfterMs: number;

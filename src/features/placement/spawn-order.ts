@@ -9,7 +9,7 @@ import { MAX_STORED_POLICY_BYTES } from "../../policy/stored-policy.js";
 import { normalizeReference } from "./job/reference.js";
 import { invalidFieldError } from "./placement-error.js";
 
-/** A spawn request after validation, with defaults filled in. */
+/** A spec is a spawn request after validation, with defaults filled in. */
 export interface SpawnSpec extends ReturnType<typeof parseSpawnRequest> {}
 
 const SPAWN_FIELDS = [

@@ -26,7 +26,7 @@ export const PLACER_CAPABILITY = "placer";
 /** This timeout applies to reading a list of all workloads or nodes. Several callers can share one such read. */
 const LIST_TIMEOUT_MS = 10_000;
 const DEFAULT_CALL_TIMEOUT_MS = 60_000;
-/** Work ends this long before the caller's deadline, so that the response still arrives in time. */
+/** A handler gives up this long before the caller's deadline, so that its response still arrives in time. */
 const RESPONSE_MARGIN_MS = 300;
 /** The pattern matches the beginning of an allocation ID, as Nomad's command line shows it. */
 const ALLOCATION_PREFIX = /^[0-9a-f]{8}(?:-[0-9a-f-]{0,27})?$/;
@@ -113,7 +113,10 @@ export class WorkloadCalls implements Workloads {
     });
   }
 
-  /** Concurrent callers share one read, because it is expensive and anybody can request it. */
+  /**
+   * Returns each node's free capacity. Concurrent callers share one read, because it is expensive and anybody can
+   * request it.
+   */
   rooms(call: WorkloadCallOptions): Promise<NodeAvailability[]> {
     const read = () => this.deps.selection.freeCapacity(AbortSignal.timeout(LIST_TIMEOUT_MS));
     return this.#withCallDeadline(call, ({ signal }) => this.#capacityReads.read("", read, signal));

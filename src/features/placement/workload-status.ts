@@ -19,7 +19,7 @@ export const WORKLOAD_STATES = ["running", "starting", "waiting", "failed", "los
 
 export interface WorkloadStatus {
   id: string;
-  /** Lists show the workload under this name. A sidecar of release 0.1 does not send it. */
+  /** This is the workload's display name. A sidecar of release 0.1 does not send it. */
   name?: string;
   /** This is the ID of the newest allocation, or undefined if Nomad has created none. */
   allocationId: string | undefined;

@@ -7,10 +7,13 @@ import type { Traffic } from "../../beacon/records/record.js";
 import type { ByteCounts } from "../../beacon/proofs/usage-record.js";
 import { type CounterGroup, type Counter, counterId } from "./counters.js";
 
-/** The totals of this many ended allocations stay in memory. */
+/** The traffic totals of this many ended allocations stay in memory. */
 const MAX_ENDED_TOTALS = 1_000;
 
-/** A delta is the traffic that one counter group saw between two reads of the kernel's counters. */
+/**
+ * A delta is the traffic of one allocation, or of one allocation with one peer, between two reads of the kernel's
+ * counters.
+ */
 export interface TrafficDelta extends ByteCounts {
   of: CounterGroup["of"];
   /** The counters ran for this long. The time is 0 at their first read, because their start is unknown. */
@@ -32,7 +35,9 @@ export class TrafficAccounts {
     return this.#totals;
   }
 
-  /** Sets the groups that the next update() accounts for, and drops the oldest totals of ended allocations. */
+  /**
+   * Sets the groups of kernel counters that the next update() reads, and drops the oldest totals of ended allocations.
+   */
   track(groups: readonly CounterGroup[]): void {
     this.#groups = groups.map(({ of, counters }) => ({
       of,
@@ -45,8 +50,8 @@ export class TrafficAccounts {
   }
 
   /**
-   * Returns each group's traffic since the previous call. `counts` holds the kernel's byte counters, keyed by
-   * counterId(). A group is skipped if one of its counters is missing.
+   * Returns the traffic of each group of counters since the previous call. `counts` holds the kernel's byte counters,
+   * keyed by counterId(). A group is skipped if one of its counters is missing.
    */
   update(counts: ReadonlyMap<string, number>, monoMs: number): TrafficDelta[] {
     const elapsedMs = this.#readAtMs === undefined ? 0 : Math.max(0, Math.round(monoMs - this.#readAtMs));

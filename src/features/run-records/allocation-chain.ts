@@ -18,37 +18,43 @@ import type { AllocationUsage } from "../../agents/nomad/api.js";
 import { verifyOwnRecord, RUN_LOGS, type RunLog, type Signer, signAndVerify } from "./signed-series.js";
 import type { AllocationRun } from "./allocation-run.js";
 
-/** The oldest segments are deleted from disk when a log has more than this many. */
+/** An allocation's log keeps at most this many signed run records (segments) on disk. The oldest are deleted. */
 export const MAX_STORED_SEGMENTS = 96;
-/** Samples are batched, because each segment costs one signature and one disk write. */
+/** Usage samples are batched, because each signed run record (segment) costs one signature and one disk write. */
 const SAMPLES_PER_SEGMENT = 10;
-/** Events may fill half of a segment. Each one counts 64 bytes plus its names, so a segment has at most 512. */
+/**
+ * Nomad task events may fill half of a signed run record (segment). An event counts as 64 bytes plus its task name and
+ * type, so a record holds at most 512 events.
+ */
 const MAX_EVENT_BYTES_PER_SEGMENT = 32 * 1024;
 const EVENT_OVERHEAD_BYTES = 64;
 /** A sample that comes more than this many sample intervals after the previous one is recorded as a gap. */
 const GAP_THRESHOLD_INTERVALS = 2.5;
-/** A gap is "not-watched" if the sidecar was down or outside a cluster, and "no-answer" if Nomad did not respond. */
+/**
+ * A gap in the usage samples is "not-watched" if the sidecar was down or outside a cluster, and "no-answer" if Nomad
+ * did not respond.
+ */
 const GAP_NOT_WATCHED = "not-watched";
 const GAP_NO_ANSWER = "no-answer";
 const TERMINAL_STATUSES: ReadonlySet<string> = new Set(["complete", "failed"]);
 
 export interface SignerWithBeacon extends Signer {
-  /** This is the node's current beacon, which each new segment references by its hash. */
+  /** This is the node's current beacon, which each new run record references by its hash. */
   beacon: { hash: string; sealed: Uint8Array };
 }
 
 export class AllocationChain {
   #log: RunLog = { segments: [], beacons: [], eventsUntilNs: {} };
   #lastSegment: Signed<ProofSegment> | undefined;
-  /** The list has, for each stored segment, the hash of the beacon that it references. */
+  /** The list has, for each stored run record, the hash of the beacon that it references. */
   #beaconHashes: readonly string[] = [];
   #unsignedSpans: ProofSpan[] = [];
   #run: AllocationRun | undefined;
-  /** This traffic has been counted but is not part of a span yet. */
+  /** This traffic has been counted, and will be added to the next usage sample. */
   #pendingTraffic: Traffic | undefined;
 
   /**
-   * Throws if the stored segments are not a valid log of this node, because nothing can be appended to them. `write`
+   * Throws if the stored run records are not a valid log of this node, because nothing can be appended to them. `write`
    * must return only when the data is on disk.
    */
   constructor(
@@ -76,14 +82,14 @@ export class AllocationChain {
     return this.#log.decision !== undefined;
   }
 
-  /** Attaches the signed placement decision, which is written to disk with the next segment. */
+  /** Attaches the signed placement decision, which is written to disk with the next run record. */
   setDecision(sealed: Uint8Array): void {
     this.#log = { ...this.#log, decision: sealed };
   }
 
   /**
-   * Adds one sample, and signs a segment if one is due. Throws what `write` throws. `usage` is undefined if Nomad
-   * reports none. `traffic` covers the time since the last sample, and is undefined if traffic is not counted.
+   * Adds one usage sample, and signs a run record if one is due. Throws what `write` throws. `usage` is undefined if
+   * Nomad reports none. `traffic` covers the time since the last sample, and is undefined if traffic is not counted.
    */
   addSample(
     run: AllocationRun,
@@ -105,7 +111,7 @@ export class AllocationChain {
       this.#signSegments(run, nowMs, signing);
   }
 
-  /** Signs the samples that are not in a segment yet. */
+  /** Signs the usage samples that are not in a run record yet. */
   flush(nowMs: number, signing: SignerWithBeacon): void {
     if (this.#run !== undefined && !this.ended && this.#unsignedSpans.length > 0)
       this.#signSegments(this.#run, nowMs, signing);
@@ -182,7 +188,7 @@ export class AllocationChain {
       eventsUntilNs: this.#latestEventTimesNs(run),
     };
     this.write(log);
-    // An ended allocation's log is never written again, so its segments need not stay in memory.
+    // An ended allocation's log is never written again, so its records need not stay in memory.
     this.#log = ended === "" ? log : { ...log, segments: [] };
     [this.#lastSegment, this.#unsignedSpans, this.#beaconHashes] = [signed, [], beaconHashes];
   }
@@ -210,7 +216,10 @@ export class AllocationChain {
   }
 }
 
-/** Splits the events into batches that each fit into a segment. Returns at least one batch, which can be empty. */
+/**
+ * Splits the task events into batches that each fit into one run record. Returns at least one batch, which can be
+ * empty.
+ */
 function batchEvents(events: readonly ProofEvent[]): ProofEvent[][] {
   const parts: ProofEvent[][] = [];
   let part: ProofEvent[] = [];

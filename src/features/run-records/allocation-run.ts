@@ -4,7 +4,7 @@ import type { ProofSubject } from "../../beacon/proofs/proof-record.js";
 import type { NodeAllocation, TaskState } from "../../agents/nomad/api.js";
 import { decodeJobMeta } from "../../agents/nomad/job-meta.js";
 
-/** An allocation that has started. `driver` lists its tasks' distinct drivers, separated by commas. */
+/** Describes an allocation that has started. `driver` lists its tasks' distinct drivers, separated by commas. */
 export interface AllocationRun extends Omit<ProofSubject, "node" | "datacenter">, Pick<NodeAllocation, "clientStatus"> {
   tasks: readonly TaskRun[];
 }

@@ -6,7 +6,7 @@ import type { FeatureCalls } from "../../api/server/feature-calls.js";
 import { cluster } from "../../proto/messages.js";
 import { ProofCheckError, type RunRecordChecker } from "./run-record-checker.js";
 
-/** The response repeats the request's workload_id and proof_hash, and adds the result and the registry's hash. */
+/** Returns the handler of PROOF_VERIFY, which says whether a hash is that of a workload's newest run record. */
 export function runRecordCalls(checks: RunRecordChecker): FeatureCalls {
   const verify = eventHandler(
     cluster.services.api.ClusterEvent.PROOF_VERIFY,

@@ -42,15 +42,18 @@ export interface PeerNode {
   /** The peer's workloads can also be reached at this second address. */
   otherAddress?: string;
   /**
-   * The field is present only for peers that have a link with this node, whose counts are compared with this node's. No
-   * workloads of other peers are counted here.
+   * The field is present only for peers that share a measured link with this node. This node counts its traffic with
+   * their workloads, so that both nodes' counts can be compared.
    */
   workloads?: readonly { id: string; endpoints?: readonly Endpoint[] }[];
 }
 
 /** A group holds the kernel counters that add up to one traffic figure. */
 export interface CounterGroup {
-  /** The figure is of a local allocation, of its traffic with one peer, or of a peer's allocation (`far`). */
+  /**
+   * The group counts a local allocation's traffic, its traffic with one peer, or traffic with a peer's allocation
+   * (`far`).
+   */
   of:
     | { allocation: LocalAllocation; peer?: Pick<UsagePeer, "key" | "node"> }
     | { far: { key: string; node: string; allocation: string } };
@@ -58,8 +61,8 @@ export interface CounterGroup {
 }
 
 /**
- * This limits the kernel's set elements. If pairs of workload and peer need more, the node counts its workloads but not
- * their traffic per peer. The same limit applies again to the workloads of all peers together.
+ * This limits the number of nftables counters. If counting each workload per peer would need more, the node counts only
+ * each workload's total. A second limit of the same size applies to the counters for peers' workloads.
  */
 const MAX_COUNTERS = 16_384;
 
@@ -149,7 +152,7 @@ function validEndpoints(endpoints: readonly Endpoint[]): Endpoint[] {
 }
 
 function inAndOutCounters(kind: CounterKind, at: Omit<Counter, "kind" | "direction">): Counter[] {
-  // A packet is either IPv4 or IPv6.
+  // No packet can match a pair of one IPv4 and one IPv6 address, so such a pair gets no counter.
   if (at.other !== undefined && isIPv6(at.address) !== isIPv6(at.other)) return [];
   return [
     { kind, direction: "in", ...at },
@@ -162,8 +165,8 @@ function counterCount(counted: readonly CounterGroup[]): number {
 }
 
 /**
- * Selects the groups that fit into MAX_COUNTERS by max-min fairness, so that a peer with many ports cannot displace the
- * others. A share that one peer leaves unused goes to the others.
+ * Selects the groups of counters that fit into MAX_COUNTERS by max-min fairness, so that a peer with many ports cannot
+ * displace the others. A share that one peer leaves unused goes to the others.
  */
 function takeFairShares(byPeer: readonly CounterGroup[][]): CounterGroup[] {
   let left = MAX_COUNTERS;

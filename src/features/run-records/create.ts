@@ -1,4 +1,6 @@
-/** The run records feature: it signs what each Nomad allocation on this node did, and how much traffic it had. */
+/**
+ * Builds the run records feature, which signs what each Nomad allocation on this node did and how much traffic it had.
+ */
 import { join } from "node:path";
 import { statementName, type UsageStatement } from "../../beacon/proofs/usage-record.js";
 import type { Signed } from "../../beacon/records/envelope.js";
@@ -125,7 +127,7 @@ function createTrafficMeter(core: Core, settings: RunRecordSettings, metrics: Ru
       directory.prune();
     },
   });
-  // Workloads are counted only for the peers that this node has a link with.
+  // Traffic with a peer's workloads is counted only if this node shares a measured link with that peer.
   const peers = () => {
     const [linked, reach] = [probe.linked(), probe.reach()];
     return probe.peers().map(({ key, record }): PeerNode => ({

@@ -21,7 +21,10 @@ const SETS: Readonly<Record<`${CounterKind}_${"in" | "out"}`, { hook: "before" |
     far_in: { hook: "after", match: ["ADDR daddr", "th dport", "ADDR saddr"] },
     far_out: { hook: "before", match: ["ADDR saddr", "th sport", "ADDR daddr"] },
   };
-/** The chains run before and after address translation (priorities -100 and 100) and connection tracking (-200). */
+/**
+ * The `before` chain runs ahead of connection tracking (priority -200) and destination NAT (-100). The `after` chain
+ * runs behind source NAT (100).
+ */
 const HOOKS = {
   before: "type filter hook prerouting priority -350",
   after: "type filter hook postrouting priority 350",
@@ -33,7 +36,7 @@ const ADDRESS_FAMILIES = [
 
 const NFT_TIMEOUT_MS = 5_000;
 const TABLE_POLL_INTERVAL_MS = 20;
-/** A listing of 16,384 set elements has about 4 MB. */
+/** The output of `nft list table` has about 4 MB for 16,384 counters, which is well below this limit. */
 const MAX_LISTING_BYTES = 64 * 1024 * 1024;
 const MAX_ELEMENTS_PER_COMMAND = 200;
 const STDERR_TAIL_CHARS = 400;
@@ -140,8 +143,8 @@ export class NftTable {
   }
 
   /**
-   * Returns undefined if the table does not exist or may not be read. The listing is text, because nft 1.0.6 prints
-   * invalid JSON for a table with an owner.
+   * Returns nft's output for the table, or undefined if the table does not exist or reading it is not permitted. The
+   * output is text, because nft 1.0.6 prints invalid JSON for a table with an owner.
    */
   #list(signal: AbortSignal): Promise<string | undefined> {
     return new Promise((resolve, reject) => {

@@ -85,7 +85,7 @@ export class RunRecorder {
     const listed = new Set(allocations.map(({ id }) => id));
     for (const known of [this.#chains, this.#sampledTraffic])
       for (const allocation of known.keys()) if (!listed.has(allocation)) known.delete(allocation);
-    // A log stays while Nomad lists its allocation, because a second log for it would contradict the first.
+    // A run log is kept while Nomad lists its allocation. Otherwise a second log would start and contradict the first.
     for (const old of this.deps.runLogs.prune((allocation) => listed.has(allocation)))
       this.deps.rootPublisher.remove(old);
   }
@@ -115,7 +115,10 @@ export class RunRecorder {
     this.#updateChain(allocation, chain, () => chain.addSample(run, usage, this.deps.clock.nowMs(), signing, traffic));
   }
 
-  /** Returns the allocation's chain, loading it on first use. Throws if the log on disk cannot be continued. */
+  /**
+   * Returns the allocation's hash chain of run records, loading it on first use. Throws if the log on disk cannot be
+   * continued.
+   */
   #chainOf(allocation: string): AllocationChain {
     const { sampleIntervalMs, runLogs, self } = this.deps;
     const chain =
@@ -127,7 +130,10 @@ export class RunRecorder {
     return chain;
   }
 
-  /** Runs `change` on the chain. If that signs a segment, the metrics and the Merkle root are updated. */
+  /**
+   * Runs `change` on the allocation's hash chain. If that signs a run record, the metrics and the Merkle root are
+   * updated.
+   */
   #updateChain(allocation: string, chain: AllocationChain, change: () => void): void {
     const { metrics, clock } = this.deps;
     const [before, startedMs] = [chain.newest, clock.monoMs()];

@@ -1,6 +1,6 @@
 /**
- * Publishes a signed Merkle root over the newest segment of every run log. Anyone who stores the root can later detect
- * a replaced log.
+ * Publishes a signed Merkle root over the newest run record of every allocation on this node. Anyone who stores the
+ * root can later detect that an allocation's records were replaced.
  */
 import { createHash } from "node:crypto";
 import { proofRootKey } from "../../beacon/records/consul-documents.js";
@@ -23,7 +23,7 @@ export interface RootPublisherDeps {
 }
 
 export class RootPublisher {
-  /** The map holds the hash of each allocation's newest segment on disk, keyed by allocation ID. */
+  /** The map holds the hash of each allocation's newest run record on disk, keyed by allocation ID. */
   readonly #newestHashes: Map<string, string>;
   #changed = false;
   #writtenAtMs = Number.NEGATIVE_INFINITY;
@@ -45,8 +45,8 @@ export class RootPublisher {
   }
 
   /**
-   * Writes the root to disk and KV if it has changed, at most once per publish interval. Never rejects: after an error,
-   * a later call writes the root that is current then.
+   * Writes the signed Merkle root to disk and KV if it has changed, at most once per publish interval. Never rejects:
+   * after an error, a later call writes the root that is current then.
    */
   async publishIfDue({ node, datacenter, epoch, identity }: Signer, signal: AbortSignal): Promise<void> {
     const { stateDir, self, consul, clock, health } = this.deps;
@@ -72,7 +72,10 @@ export class RootPublisher {
   }
 }
 
-/** Returns the allocation's map entry, or none if its file is unreadable. The recorder reports such a file. */
+/**
+ * Returns one pair of allocation ID and newest record hash, or none if the file is unreadable. The recorder reports
+ * such a file.
+ */
 function readNewestHash(logs: SeriesDirectory<RunLog>, allocation: string): [string, string][] {
   try {
     const last = logs.read(allocation)?.segments.at(-1);

@@ -38,9 +38,9 @@ interface RecordSeries<R, F> {
 
 /** A run log holds the signed run records of one allocation, and the records that they reference. */
 export interface RunLog {
-  /** The segments are in their signed encoding, oldest first. */
+  /** Each segment is one signed run record in its wire encoding. The oldest comes first. */
   segments: readonly Uint8Array[];
-  /** These are the signed beacons that the segments reference, in order of first use. */
+  /** These are the signed beacons that the run records reference, in order of first use. */
   beacons: readonly Uint8Array[];
   /** This signed decision placed the job. The field is absent if there is none, or if it could not be read yet. */
   decision?: Uint8Array;
@@ -83,7 +83,7 @@ export const RUN_LOGS: RecordSeries<ProofSegment, RunLog> = {
     }),
 };
 
-/** Each traffic report is one file, named after its period's start and its part number. */
+/** Each traffic report is one file, named after its period's start. A large report is split into numbered parts. */
 export const TRAFFIC_REPORTS: RecordSeries<UsageStatement, Uint8Array> = {
   title: "traffic report",
   purpose: USAGE,
@@ -91,7 +91,7 @@ export const TRAFFIC_REPORTS: RecordSeries<UsageStatement, Uint8Array> = {
   namePattern: /^\d{1,16}-\d{1,6}$/,
   extension: "",
   sort: (names) => names.sort(new Intl.Collator("en", { numeric: true }).compare),
-  /** With hourly reports, this is 31 days. */
+  /** With hourly reports, this many files cover 31 days. */
   maxFiles: 744,
   read: (path) => {
     const content = readPrivate(path);
@@ -187,7 +187,7 @@ export function verifyOwnRecord<R>(
 /** This is the last published Merkle root over the newest run records, as stored on disk. */
 export interface StoredRoot {
   sealed: Uint8Array;
-  /** The leaves are the hex hashes of the segments, in tree order. */
+  /** The Merkle leaves are the hex hashes of the allocations' newest run records, in tree order. */
   leaves: readonly string[];
 }
 const ROOT_FILE = join(RUN_LOGS.directory, "root.json");

@@ -23,7 +23,10 @@ import { signAndVerify, type Signer, TRAFFIC_REPORTS } from "./signed-series.js"
 import type { TrafficDelta } from "./accounts.js";
 
 export interface TrafficLedgerDeps {
-  /** Returns undefined while this node is in no cluster, or another process uses its key. */
+  /**
+   * Returns the identity that signs the reports, or undefined while this node is in no cluster or another process uses
+   * its key.
+   */
   signing: () => Signer | undefined;
   /**
    * Returns the current price in micro-USD per GB for traffic with the peer that has this key, or without a key for
@@ -33,22 +36,26 @@ export interface TrafficLedgerDeps {
   /** Returns true if the operator has set no price. */
   isDefaultPrice?: () => boolean;
   periodMs: number;
-  /** Returns how many parts of this period's report are on disk. */
+  /**
+   * Returns how many files this period's report has on disk. A large report is split into several files, called parts.
+   */
   partsOf?: (periodStartMs: number) => number;
   /** This is the newest report on disk, or null if there is none. */
   last: Signed<UsageStatement> | null;
   /** Must return only when the report is on disk. If it throws, the next add() writes the report again. */
   write: (report: Signed<UsageStatement>) => void;
-  /** Is called for each delta that no valid report can contain. The other deltas are still reported. */
+  /**
+   * The ledger calls this for each traffic count that no valid report can contain. The other counts are still reported.
+   */
   onLeftOut: (item: string, error: RecordError) => void;
 }
 
 /**
- * A part is full at this estimated size. With its envelope and one more entry, it still fits the limit of a signed
- * traffic report.
+ * A traffic report is continued in a new part once it reaches this estimated size. With its signature envelope and one
+ * more entry, a part still fits the size limit of a signed report.
  */
 const FULL_PART_BYTES = 240 * 1024;
-/** This is the estimated size of an entry with an allocation ID as long as a UUID, but without names. */
+/** An entry of a traffic report takes about this many bytes, including a UUID as its allocation ID but no names. */
 const ENTRY_BYTES = 112;
 const UUID_BYTES = 36;
 
@@ -61,7 +68,7 @@ interface OpenReport extends Pick<UsageStatement, "periodStartMs" | "part" | "un
 
 export class TrafficLedger {
   #open: OpenReport | undefined;
-  /** The next part references this most recently signed report by its hash. */
+  /** The next traffic report references this most recently signed one by its hash. */
   #lastSigned: Signed<UsageStatement> | null;
   /** These reports are signed but not on disk yet. The map is keyed by file name. */
   readonly #unwritten = new Map<string, Signed<UsageStatement>>();
@@ -79,7 +86,8 @@ export class TrafficLedger {
    * is added even then.
    */
   add(deltas: readonly TrafficDelta[], fromMs: number, toMs: number): void {
-    // A read can come just after a period's end, so the traffic goes to the period that contains its midpoint.
+    // The counters can be read just after a period's end, so the traffic goes to the period that contains the middle of
+    // the counted interval.
     const start = periodOf((Math.min(fromMs, toMs) + toMs) / 2, this.deps.periodMs);
     if (this.#open !== undefined && start > this.#open.periodStartMs) {
       const endMs = this.#open.periodStartMs + this.deps.periodMs;
@@ -152,7 +160,10 @@ export class TrafficLedger {
     } else addBytes(peer, traffic);
   }
 
-  /** Returns the entry with this ID, inserting `empty` if there is none. Starts the next part if this one is full. */
+  /**
+   * Returns the report's entry with this ID, inserting `empty` if there is none. If the report is full, it is signed
+   * and continued in a new part.
+   */
   #entryFor<K extends "rows" | "seen">(
     list: K,
     id: string,

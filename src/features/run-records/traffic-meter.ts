@@ -103,7 +103,8 @@ export class TrafficMeter {
       this.#allocationsChanged = true;
       this.#wake();
     };
-    // Other loops report an outage of Nomad. Counting continues with the last known allocations.
+    // An outage of Nomad is not logged here, because the sidecar's other Nomad reads log it. Counting continues with
+    // the last known allocations.
     const onResult = (error: unknown) => void (isNomadDown = error !== undefined);
     const queryIntervalMs = () => (isNomadDown ? Math.min(sampleIntervalMs, 5_000) : 200);
     return watchBlocking(clock, queryIntervalMs, query, onAllocations, { onResult })(signal);
@@ -152,7 +153,7 @@ export class TrafficMeter {
       ledger.add(deltas, this.#readAtMs ?? nowMs, nowMs);
       leftOut.remove("traffic-reports", NEWEST_REPORT_LABEL);
     } catch (error) {
-      // The ledger keeps the counts, and writes them with the next ones.
+      // The traffic report keeps the unwritten counts in memory, and the next write includes them.
       leftOut.add("traffic-reports", NEWEST_REPORT_LABEL, error);
     }
     this.#readAtMs = nowMs;

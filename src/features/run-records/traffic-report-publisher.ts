@@ -1,6 +1,6 @@
 /**
- * Writes this node's newest traffic reports to KV and deletes old ones. The open report is written at most once per
- * publish interval, and a closed one as soon as the write limit allows.
+ * Writes this node's newest traffic reports to KV and deletes old ones. The report of the current period is written at
+ * most once per publish interval, and a finished one as soon as the rate limit for KV writes allows.
  */
 import { usagePrefix } from "../../beacon/records/consul-documents.js";
 import {
@@ -18,12 +18,11 @@ import type { HealthLog } from "../../runtime/health-log.js";
 export interface TrafficReportPublisherDeps {
   consul: Pick<ConsulApi, "kvList" | "kvPut" | "kvDelete">;
   clock: Pick<Clock, "monoMs">;
-  /** Returns the publish interval. */
   publishIntervalMs: () => number;
   /** Takes a token from the node's budget of Raft writes. Returns false if none is left. */
   mayWrite: () => boolean;
   health: Pick<HealthLog, "up" | "down">;
-  /** Returns how many periods stay in KV. */
+  /** Returns for how many reporting periods the traffic reports stay in KV. */
   periodsInKv: () => number;
 }
 

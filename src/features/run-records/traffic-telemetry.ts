@@ -1,5 +1,5 @@
 /**
- * Wraps the traffic meter's health log. A host that lacks nft or CAP_NET_ADMIN is not faulty, so it logs one info line
+ * Logs whether traffic counting works. A host that lacks nft or CAP_NET_ADMIN is not faulty, so it logs one info line
  * instead of an error.
  */
 import type { Logger } from "pino";

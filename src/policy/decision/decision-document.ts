@@ -65,8 +65,8 @@ export function verifyDecision(id: string, value: Uint8Array): VerifiedDecision 
 }
 
 /**
- * Verifies and summarizes the decision in a proof file: who decided, by which policies, and the rank of the node that
- * ran the work.
+ * Verifies and summarizes the placement decision in an exported file of run records: who decided, by which policies,
+ * and the rank of the node that ran the work.
  */
 export const openDecision: DecisionVerifier = (sealed, node) => {
   const opened = verifyStatement(DECISION, sealed);
@@ -96,7 +96,10 @@ export function extractSealedDecision(document: Uint8Array): Uint8Array | undefi
   return parseSignedDocument(document)?.sealed;
 }
 
-/** Extracts the readable copy from a document, or undefined. The copy is not verified, so use it only for searching. */
+/**
+ * Extracts the plain JSON copy of a decision from its KV document, or returns undefined. The copy is not verified, so
+ * use it only for searching.
+ */
 export function readableDecision(document: Uint8Array): { job: string | null; decidedAt: string } | undefined {
   try {
     const { decision } = JSON.parse(Buffer.from(document).toString("utf8")) as {

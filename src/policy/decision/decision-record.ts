@@ -93,7 +93,7 @@ const term = message({
   unit: stringEnum(UNITS),
   weight: ratio("weight_ppm", Number.MAX_SAFE_INTEGER),
   unknown: booleanChoice("reject", "neutral", "unknown_neutral"),
-  /** The term scores 1 at the value `best`, and 0 at the value `worst`. */
+  /** This term of the score is 1 at the value `best`, and 0 at the value `worst`. */
   best: optionalInt,
   worst: optionalInt,
 });
@@ -131,7 +131,7 @@ export const RECORDED_CANDIDATE = message({
     read: (codes) => verdicts.read([...((codes ?? []) as Uint8Array)]),
     write: (all) => Uint8Array.from(verdicts.write(all) as number[]),
   } as typeof verdicts,
-  /** The list has one unweighted score for each term of each policy. */
+  /** The list has one unweighted score for each score term, such as latency or price, of each policy. */
   termScoresPpm: list(int(PPM)),
   said: texts,
 });
@@ -151,11 +151,17 @@ export const DECISION_FIELDS = {
   inputs: { ...inputs, wire: "" },
   candidates: list(RECORDED_CANDIDATE),
   counts: { ...message({ eligible: count, violating: count, excluded: count }), wire: "" },
-  /** The list has the best score, followed by the best value of each preference. */
+  /**
+   * The list has the best score among the candidates, followed by the best value of each of the policy's `prefer`
+   * tie-breakers.
+   */
   bestValues: list(int()),
 };
 export interface DecisionRecord extends RecordOf<typeof DECISION_FIELDS> {
-  /** Only a shortened record has this field. It summarizes and hashes the dropped candidates (decision-codec.ts). */
+  /**
+   * The field is present only if the record was shortened to fit into KV. It summarizes and hashes the dropped
+   * candidates (decision-codec.ts).
+   */
   rest?: { brief: readonly BriefCandidate[]; hash: string };
 }
 
@@ -184,7 +190,7 @@ export function buildDecisionRecord(decision: Decision, decider: Decider): Decis
       role,
       ...identity,
       ...(file && { file: file.bytes }),
-      // Rule and term statements are the same for every candidate, so the first candidate's are used.
+      // The descriptions of rules and score terms are the same for every candidate, so the first candidate's are used.
       rules: shown?.[i]?.reasons.rules.map(({ rule }) => rule) ?? [],
       terms: shown?.[i]?.reasons.terms.map(({ term }) => term) ?? [],
     })),

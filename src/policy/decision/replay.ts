@@ -1,6 +1,6 @@
 /**
  * Recomputes a decision from its record. The same values and policies must give the same bytes. If the record was
- * shortened, only its full candidates are replayed, with the scales that it stores.
+ * shortened to fit into KV, only the candidates with full entries are replayed, using the recorded score ranges.
  */
 import { CandidateTable } from "../evaluate/candidate-table.js";
 import { decideAmong, type Decision, type RecordedScales, type Policies } from "../decide.js";
@@ -25,8 +25,8 @@ export type ReplayResult =
 type ModuleLookup = (policy: RecordedPolicy) => Promise<Evaluator | undefined>;
 
 /**
- * Replays a decision. If the result differs, it also tries the policy parser of release 0.1, which may have made
- * the record.
+ * Replays a decision. If the result differs, it also tries the policy parser of release 0.1, which might have made the
+ * record.
  */
 export async function replay(
   record: DecisionRecord,
@@ -74,7 +74,7 @@ async function replayWithParser(
     ...buildDecisionRecord(decision, { node: record.node, datacenter: record.datacenter }),
     rules: record.rules,
   };
-  // The replay cannot recompute the totals and summaries of a shortened record, so it copies them.
+  // A record that was shortened to fit into KV lacks some candidates, so its totals and summaries are copied.
   const whole: DecisionRecord = rest === undefined ? recomputed : { ...recomputed, rest, counts };
   const same = Buffer.compare(DECISION.encode(whole), DECISION.encode(record)) === 0;
   return { ok: true, decision, same, differences: same ? [] : differencesOf(record, whole) };

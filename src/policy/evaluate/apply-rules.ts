@@ -35,7 +35,9 @@ export function applyRules(
   };
 }
 
-/** Combines the statuses from two policies. Both policies apply, so each candidate gets the worse of its two. */
+/**
+ * Combines the candidates' statuses under two policies. Both policies apply, so each candidate gets its worse status.
+ */
 export function worseStatuses(a: Uint8Array, b: Uint8Array): Uint8Array {
   const worse = new Uint8Array(a.length);
   for (let i = 0; i < a.length; i++) worse[i] = Math.max(a[i] as number, b[i] as number);

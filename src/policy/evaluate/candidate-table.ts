@@ -9,7 +9,9 @@ import type { PolicyInputs } from "./policy-inputs.js";
 export type Column = Float64Array;
 export const UNKNOWN = -1;
 
-/** The standard columns, keyed by the name of the value. Each column has one entry per candidate. */
+/**
+ * The standard columns hold the values that every policy can use, such as latency. Each has one entry per candidate.
+ */
 export type StandardColumns = Readonly<ReturnType<typeof buildStandardColumns>>;
 
 export class CandidateTable {

@@ -70,7 +70,10 @@ const facts = {
   declaredReputationPpm: optionalInt,
   /** This is the number of Nomad allocations in the node's signed record. It is undefined if the node has no Nomad. */
   workloads: optionalInt,
-  /** Only a placement knows this count and the free CPU and memory (NodeLoad). They break ties between equal scores. */
+  /**
+   * This workload count and the free CPU and memory are known only when a job is being placed. They break ties between
+   * equal scores.
+   */
   workloadCount: optionalInt,
   /** The free CPU and memory are the shares of the node's capacity that no allocation has reserved. */
   freeCpuPpm: optionalInt,
@@ -78,7 +81,9 @@ const facts = {
   /** The free bandwidth is the part of the node's outgoing limit that is neither in use nor reserved. */
   freeBandwidthKbit: optionalInt,
   freeBandwidthPpm: optionalInt,
-  /** The node's disputed links are counted only if a policy limits their number. */
+  /**
+   * A link is disputed if its two nodes' reports disagree. Such links are counted only if a policy limits their number.
+   */
   disputedLinks: optionalInt,
   /**
    * This is set if the operator configured no price. Policies use the default price, but explanations do not quote it.
@@ -99,8 +104,8 @@ const facts = {
   /** The list has one link for each entry of PolicyInputs.targets, in the same order. */
   links: list(message(link) as Field<LinkFact>),
   /**
-   * For each entry of PolicyInputs.copies, this counts the job's copies in the candidate's group. A count is undefined
-   * if the workloads are unknown. The wire has the count plus one, so that 0 means unknown.
+   * For each entry of PolicyInputs.copies, this counts the job's allocations on or near the candidate. A count is
+   * undefined if the workloads are unknown. The wire has the count plus one, so that 0 means unknown.
    */
   copies: list({
     read: (count) => (count === 0 ? undefined : int(MAX_U32).read(count) - 1),

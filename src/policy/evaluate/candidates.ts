@@ -14,7 +14,10 @@ import type { CopyGroup, LinkTarget, TrafficPart } from "../file/policy.js";
 /** Maps a Consul service name to the nodes that run the service. */
 export type ServiceNodes = ReadonlyMap<string, readonly string[]>;
 
-/** A node's load as a placement sees it, which can be newer than the node's signed record. */
+/**
+ * Describes a node's jobs and free capacity when a job is being placed. This can be newer than the node's signed
+ * record.
+ */
 export interface NodeLoad extends Partial<
   Pick<Candidate, "freeCpuPpm" | "freeMemoryPpm" | "freeBandwidthKbit" | "freeBandwidthPpm">
 > {
@@ -36,7 +39,10 @@ export interface CandidateContext {
   nowMs: number;
   /** The map must contain the services that the policies' link rules name. */
   services?: ServiceNodes | undefined;
-  /** Omit the loads if the ranking must not depend on them. A job's copies are then counted from the signed records. */
+  /**
+   * Omit the nodes' loads if the ranking must not depend on them. A job's allocations are then counted from the nodes'
+   * signed records.
+   */
   loads?: NodeLoads | undefined;
 }
 
@@ -212,8 +218,8 @@ function toLinkFact(link: LinkView): LinkFact {
 }
 
 /**
- * Returns a function that counts the matching jobs' allocations in a node's group. It gives undefined if the count is
- * unknown.
+ * Returns a function that counts the matching jobs' allocations on a node, in its datacenter or near it, as `copies.by`
+ * says. The function returns undefined if the count is unknown.
  */
 function copiesInGroup(
   copies: CopyGroup,
@@ -239,7 +245,7 @@ function copiesInGroup(
     links.reduce<number | undefined>((sum, { holder, to }) => {
       if (holder.name === name || sum === undefined) return sum;
       const { latencyUs } = to(name);
-      if (latencyUs === undefined) return undefined; // The other node may be near, so the total is unknown too.
+      if (latencyUs === undefined) return undefined; // The other node might be near, so the total is unknown too.
       return latencyUs < (copies.nearerThanUs ?? 0) ? sum + (own.get(holder.name) ?? 0) : sum;
     }, own.get(name));
 }

@@ -38,7 +38,7 @@ export interface TermStatement {
   name: string;
   unit: Unit;
   weight: number;
-  /** The term scores 1 at `best` and 0 at `worst`. Both are absent if no candidate has a known value. */
+  /** This term of the score is 1 at `best` and 0 at `worst`. Both are absent if no candidate has a known value. */
   best?: number;
   worst?: number;
   unknown: UnknownHandling;
@@ -71,8 +71,8 @@ export interface CandidateReasons {
 }
 
 /**
- * A sort key for candidates. With `min` the smaller value comes first, and with `max` the larger. Unknown values come
- * last.
+ * A criterion is a sort key for candidates. With `min` the smaller value comes first, and with `max` the larger.
+ * Unknown values come last.
  */
 export interface SortCriterion {
   name: string;
@@ -83,7 +83,7 @@ export interface SortCriterion {
 }
 
 export interface AppliedRules {
-  /** The array has each candidate's STATUS code, in the order of the table. */
+  /** The array has each candidate's code from STATUS_CODES, in the order of the candidate table. */
   statuses: Uint8Array;
   /** The array has the number of rules that each candidate broke. */
   broken: Uint8Array;
@@ -91,8 +91,8 @@ export interface AppliedRules {
   violations: ReadonlyMap<string, number>;
   resultsFor(index: number): readonly RuleResult[];
   /**
-   * Returns a copy of the candidate that just satisfies the rule. Returns the candidate unchanged if no such copy can
-   * be derived.
+   * Returns a copy of the candidate with the smallest change that satisfies the rule. Returns the candidate unchanged
+   * if no such copy can be derived.
    */
   satisfying(rule: string, candidate: Candidate): Candidate;
 }
@@ -124,9 +124,15 @@ export interface EvaluationInput {
   job: string | undefined;
   /** The default is `hard`. With `rank`, most rules of a policy file only order the nodes, as in permissive mode. */
   limits?: LimitMode | undefined;
-  /** These statuses come from the policy that was applied before. Terms are scaled over the candidates that remain. */
+  /**
+   * These are the candidates' statuses under the policy that was applied first. The candidates that it ruled out do not
+   * affect the score ranges.
+   */
   prior: Uint8Array;
-  /** A replay passes each term's recorded scale. Without it, the scale is computed over the candidates. */
+  /**
+   * A replay passes the recorded best and worst value of each score term. Otherwise they are computed over the
+   * candidates.
+   */
   scales?: ReadonlyMap<string, ScoreRange> | undefined;
 }
 
@@ -136,7 +142,7 @@ export interface Evaluator {
   readonly policy: Policy | undefined;
   /** Decision records store these bytes for replays. If the file is undefined, they store only the hash. */
   readonly file: { bytes: Uint8Array } | undefined;
-  /** The returned statuses reflect this policy alone, not `prior`. */
+  /** The returned statuses reflect this policy alone, not the statuses that an earlier policy passed in `prior`. */
   evaluate(batch: EvaluationInput): Evaluation | Promise<Evaluation>;
   /** Stops the worker thread of a WebAssembly module. The code that created the evaluator must call this. */
   close?(): Promise<void>;

@@ -1,6 +1,7 @@
 /**
- * Lists what the policies of a decision need beyond each node's own record: links to targets, and counts of a job's
- * copies. Each distinct input is computed once. A candidate's `links` and `copies` have the order of these lists.
+ * Lists what the policies of a decision need beyond each node's own record: links to target nodes or services, and
+ * counts of a job's allocations ("copies"). Each distinct input is computed once. A candidate's `links` and `copies`
+ * have the order of these lists.
  */
 import type { CopyGroup, LinkTarget, Policy, TrafficPart } from "../file/policy.js";
 

@@ -27,18 +27,21 @@ export interface RankingInput {
   statuses: Uint8Array;
   /** The array has the number of rules that each candidate broke. */
   broken: Uint8Array;
-  /** The scores and preferences come from this evaluation. */
+  /** The scores and the `prefer` tie-breakers come from this policy's evaluation. */
   scored: Evaluation;
   job: string | undefined;
-  /** A replay passes the recorded best values. Without them, they are computed over the candidates. */
+  /**
+   * A replay passes the recorded best score and best tie-breaker values. Otherwise they are computed over the
+   * candidates.
+   */
   bestValues?: readonly number[] | undefined;
 }
 
 export class Ranking {
   readonly statuses: Uint8Array;
   /**
-   * The list has the best score, followed by the best value of each preference. An entry is 0 if all values are
-   * unknown.
+   * The list has the best score among the candidates, followed by the best value of each of the policy's `prefer`
+   * tie-breakers. An entry is 0 if all values are unknown.
    */
   readonly bestValues: readonly number[];
   readonly #candidates: readonly Candidate[];
@@ -83,8 +86,8 @@ export class Ranking {
     const { statuses } = this;
     const { values, equalWithin } = this.#score;
     const selected: number[] = [];
-    // Once `count` candidates are selected, a new one must beat the keys of the last. A minimum score rejects most
-    // candidates more cheaply.
+    // Once `count` candidates are selected, another one must rank above the last of them. Comparing its score with
+    // `minScore` rejects most candidates faster than comparing all sort keys.
     let keys: readonly number[] | undefined;
     let minScore = -Infinity;
     for (let i = 0; i < statuses.length; i++) {
@@ -119,7 +122,7 @@ export class Ranking {
     return this.#levels.find(({ key }) => key(a) !== key(b))?.name ?? "name";
   }
 
-  /** Returns true if the candidate ranks after these keys. A tie in all keys returns false. */
+  /** Returns true if the candidate ranks below a candidate with these sort keys. A tie in all keys returns false. */
   #isAfter(index: number, keys: readonly number[]): boolean {
     for (let level = 0; level < keys.length; level++) {
       const difference = (this.#levels[level] as SortLevel).key(index) - (keys[level] as number);
@@ -158,8 +161,8 @@ function stepsFrom(best: number, { values, sense, equalWithin }: SortCriterion):
 }
 
 /**
- * Returns the free share of the node's scarcest resource, in steps. Returns -1 if CPU and memory are unknown, as they
- * are outside placements.
+ * Returns the free share of the node's scarcest resource, in steps of 10 %. Returns -1 if free CPU and memory are
+ * unknown, as they are unless a job is being placed.
  */
 function freeSteps({ freeCpuPpm, freeMemoryPpm, freeBandwidthPpm }: Candidate): number {
   if (freeCpuPpm === undefined && freeMemoryPpm === undefined) return -1;

@@ -17,8 +17,8 @@ export interface Rule {
   hard?: true;
   note?: ((candidate: Candidate, index: number) => string | undefined) | undefined;
   /**
-   * Returns a copy of the candidate that just satisfies the rule. It is absent if that cannot be derived, as for a
-   * WebAssembly module.
+   * Returns a copy of the candidate with the smallest change that satisfies the rule. The function is absent if that
+   * change cannot be derived, as for a WebAssembly module.
    */
   satisfying?: ((candidate: Candidate, table: CandidateTable, job: string | undefined) => Candidate) | undefined;
 }
@@ -49,7 +49,7 @@ export function ruleKindOf(rule: string): RuleKind {
 
 /**
  * These rules do not apply to a workload that is already running. Failover handles dead nodes, the workload's own
- * traffic lowers the free bandwidth, and the other two rules concern additional copies.
+ * traffic lowers the free bandwidth, and anti_affinity and spread concern only additional allocations.
  */
 export const NEW_WORKLOAD_RULES: ReadonlySet<RuleKind> = new Set([
   "alive",
@@ -96,8 +96,8 @@ export function reputationFact({ reputation }: Policy): "declaredReputationPpm" 
 }
 
 /**
- * Returns the column of a link's latency or loss. A disputed link counts as unknown, unless the policy accepts disputed
- * links.
+ * Returns the column of a link's latency or loss. If the reports of the link's two nodes disagree, the value counts as
+ * unknown, unless the policy accepts disputed links.
  */
 export function linkColumn(policy: Policy, { target }: LinkRule, what: "latencyUs" | "lossPpm"): Rule["column"] {
   return (table) => {
@@ -136,7 +136,10 @@ export const ALIVE_RULE: Rule = {
   hard: true,
   satisfying: (candidate) => ({ ...candidate, alive: true }),
 };
-/** A what-if evaluation gives this key to a node that has none. Its value does not matter. */
+/**
+ * To show how an unverified node would rank if it were verified, it is given this public key. The value does not
+ * matter.
+ */
 const PLACEHOLDER_KEY = "f".repeat(64);
 export const VERIFIED_RULE: Rule = {
   statement: booleanRuleStatement("verified_only"),

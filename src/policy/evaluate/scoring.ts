@@ -15,8 +15,8 @@ import { PPM } from "../../beacon/records/fields.js";
 const NEUTRAL_SCORE = 0.5;
 
 /**
- * A scale that is computed over the candidates spans at least this many of the term's `minDifference`. A smaller
- * difference then changes the score by less than 1/50, the default tolerance, whatever the weights are.
+ * A score range that is computed over the candidates is at least this many times as wide as the term's `minDifference`.
+ * A difference below `minDifference` then changes the score by less than 1/50, which counts as a tie by default.
  */
 const MIN_SCALE_STEPS = 50;
 
@@ -33,8 +33,8 @@ function columnOf(term: TermName, policy: Policy): Rule["column"] | undefined {
 }
 
 /**
- * Builds the terms that have a weight. They are scaled over the eligible candidates or, if there are none, over those
- * that violate a permissive policy.
+ * Builds the score terms, such as latency or price, that have a weight. Their ranges are computed over the eligible
+ * candidates or, if there are none, over those that violate a permissive policy.
  */
 export function termsOf(policy: Policy, { table, job, prior: statuses, scales }: EvaluationInput): ScoreTerm[] {
   const counted = indicesWithBestStatus(statuses);
@@ -90,7 +90,10 @@ function rangeOver(values: Column, counted: Uint32Array, term: TermName): ScoreR
   return { best, worst: best - width };
 }
 
-/** Treats all observed reputations as unknown in a young cluster, where it is chance which nodes have one first. */
+/**
+ * Returns the column of reputations. In a young cluster all observed reputations count as unknown, because it is chance
+ * which nodes get theirs first.
+ */
 function comparableReputation(policy: Policy): Rule["column"] {
   const column = standardColumn(reputationFact(policy));
   return (table, job) =>

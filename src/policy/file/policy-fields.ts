@@ -77,7 +77,10 @@ export const VERSION_1 = {
   }),
 };
 
-/** The field `move` can list these rules. It cannot list required_capabilities, which always applies. */
+/**
+ * A policy's `move` field can list these rules, so that they still exclude nodes during a failover.
+ * required_capabilities is not among them, because it always applies.
+ */
 const RANKING_RULES = [...LIMIT_NAMES, "budget", "links", "anti_affinity", "spread"] as const;
 
 const PREFERENCES = [
@@ -280,5 +283,5 @@ export const VERSION_2 = {
 
 export type FileV1 = FieldsOf<typeof VERSION_1>;
 export type FileV2 = FieldsOf<typeof VERSION_2>;
-/** Names a kind of value for which a policy's `unknown` object can set the handling. */
+/** Names a kind of node value, such as `latency`, for which a policy can say what happens if the value is missing. */
 export type UnknownValueKind = keyof typeof VERSION_2.unknown.fields;

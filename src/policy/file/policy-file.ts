@@ -141,7 +141,7 @@ function mergeDuplicate(earlier: unknown, later: unknown): unknown {
   if (!isObject(earlier) || !isObject(later)) return later;
   for (const [key, item] of Object.entries(later)) {
     const value = Object.hasOwn(earlier, key) ? mergeDuplicate(earlier[key], item) : item;
-    // This also works for __proto__.
+    // Unlike an assignment, defineProperty also works for a key named __proto__.
     Object.defineProperty(earlier, key, { value, enumerable: true, configurable: true, writable: true });
   }
   return earlier;

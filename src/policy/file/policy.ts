@@ -20,7 +20,10 @@ export type PolicyMode = FileV2["mode"];
 /** With `reject`, an unknown value breaks its rule and scores 0. With `neutral`, it passes and scores 0.5. */
 export type UnknownHandling = "reject" | "neutral";
 
-/** A term scores 1 at `best` and 0 at `worst`. Both are in the value's unit, such as µs or ppm. */
+/**
+ * A term of the score, such as latency, is 1 at `best` and 0 at `worst`. Both are in the value's unit, such as µs or
+ * ppm.
+ */
 export interface ScoreRange {
   best: number;
   worst: number;
@@ -30,8 +33,8 @@ export interface ScoreRange {
 export type LinkTarget = { node: string } | { service: string };
 
 /**
- * One share of the workload's traffic, with its destination. If that is a service, the cheapest of its nodes is
- * assumed.
+ * Describes one share of the workload's traffic and its destination. If the destination is a service, the traffic is
+ * assumed to go to its cheapest node.
  */
 export interface TrafficPart {
   to: LinkTarget | "internet" | "other-datacenter";
@@ -39,7 +42,8 @@ export interface TrafficPart {
 }
 
 /**
- * Says which jobs' copies are counted, and in which group of nodes. An empty `jobs` list means the workload's own job.
+ * Says which jobs' allocations ("copies") anti_affinity and spread count, and over which nodes. An empty `jobs` list
+ * means the workload's own job.
  */
 export interface CopyGroup {
   by: "node" | "datacenter" | "link";
@@ -83,7 +87,8 @@ export function policyOfV1({ name, description = "", mode, rules = {}, scoring =
       prefer: (["low_latency", "low_price", "high_reputation"] as const).filter((each) => rules[`prefer_${each}`]),
     },
   });
-  // The fixed scales are wide, so the tolerance is smaller: a term changes by 0.01 for 2 ms or $0.01.
+  // Version 1 scores on wide fixed scales, where 2 ms or $0.01 change a term by only 0.01. So scores must be closer to
+  // count as tied.
   return {
     ...policy,
     version: 1,
@@ -199,7 +204,9 @@ function scoringOf({ ranges = {}, prefer = [], decimals, ...given }: NonNullable
   const hasWeight = Object.values(weights).some((weight) => weight > 0);
   return {
     weights: hasWeight ? weights : { ...weights, latency: 0.25, price: 0.25, reputation: 0.25, queue: 0.25 },
-    /** A term without a range is scaled over the candidates. */
+    /**
+     * If the file gives no range for a score term, the range runs from the best candidate's value to the worst one's.
+     */
     ranges: eachTerm((term): ScoreRange | undefined => {
       const { range, of } = TERMS[term];
       const { unit } = CANDIDATE_VALUES[of];

@@ -29,7 +29,9 @@ export const CANDIDATE_VALUES = {
   reputationPpm: { unit: "score", subject: "reputation" },
   freeBandwidthKbit: { unit: "kbps", subject: "bandwidth" },
   disputedLinks: { unit: "count", subject: "link" },
-  /** The last two values depend on a policy's link targets and jobs, so they are computed for each policy. */
+  /**
+   * The values `link` and `copies` depend on a policy's link targets and jobs, so they are computed for each policy.
+   */
   link: { unit: "us", subject: "link" },
   copies: { unit: "count", subject: "workloads" },
 } as const satisfies Record<string, { unit: Unit; subject: string }>;

@@ -12,7 +12,7 @@ import { toBits } from "../../beacon/records/capabilities.js";
 import type { LatencySource } from "../../beacon/records/record.js";
 import type { Candidate } from "../evaluate/candidate.js";
 
-/** Each record of a batch starts with these values, in this order. */
+/** Each candidate's record in a module's input starts with these values, in this order. */
 export const NUMERIC_FIELDS = [
   "latencyUs",
   "jitterUs",

@@ -24,7 +24,8 @@ import type { WasmProfile } from "./wasm-module.js";
 import { PPM } from "../../beacon/records/fields.js";
 
 /**
- * The module's score is recorded as a single term, so that decision records have the same form as for a policy file.
+ * A WebAssembly module's score is recorded as a score with one term, so that decision records have the same form as for
+ * a policy file.
  */
 const MODULE_SCORE_TERM: TermStatement = {
   name: "module",

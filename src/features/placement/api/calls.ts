@@ -20,7 +20,7 @@ import { policyCalls, type PolicyService } from "./policy-calls.js";
 import { policyQueryEvent } from "./policy-query-event.js";
 import { type WorkloadHandlers, workloadHandlers, WorkloadsDefinition } from "./workload-handlers.js";
 
-/** The error for another HTTP method gives this as the reason why the route needs POST. */
+/** A request that uses another HTTP method than POST is refused with this explanation. */
 const POST_ONLY_REASON = "it changes the cluster, and any web page can make a browser send a GET request";
 
 /** Returns the calls that start, stop and read workloads. */
@@ -35,7 +35,7 @@ export function workloadApi(workloads: Workloads): FeatureCalls {
     routes: {
       "/spawn": { methods: ["POST"], methodNotAllowedReason: POST_ONLY_REASON, change: overHttp("Spawn") },
       "/stop": { methods: ["POST"], methodNotAllowedReason: POST_ONLY_REASON, change: overHttp("Stop") },
-      // Logs can contain secrets, so they need an authenticated caller, as changes do.
+      // Logs can contain secrets, so this route needs an authenticated caller, like the routes that change the cluster.
       "/logs": { methods: ["GET", "POST"], change: overHttp("Logs") },
       [WorkloadsDefinition.Workloads.path]: protobufRoute(WorkloadsDefinition.Workloads, handlers.Workloads),
     },

@@ -10,13 +10,16 @@ import { type ExpectedAttestation, ATTESTATION } from "../../../beacon/trust/att
 import type { Clock } from "../../../runtime/clock.js";
 import type { PeerCheck } from "../choose/recheck.js";
 
-/** The timeout is short because the next candidate has to wait. */
+/** The timeout is short because the placement cannot try another node until this check has ended. */
 const ATTESTATION_TIMEOUT_MS = 800;
 /** Only these errors count against the peer. Any other error makes the check inconclusive. */
 const PEER_FAULT_CODES: ReadonlySet<ApiErrorCode> = new Set(["unreachable", "deadline", "protocol"]);
 const NONCE_BYTES = 32;
 
-/** Returns the peer check for Recheck. `tls` returns this sidecar's certificate and the CA to verify the peer with. */
+/**
+ * Returns a function that asks a chosen node's sidecar to prove its identity. `tls` returns this sidecar's certificate
+ * and the CA to verify the peer with.
+ */
 export function createPeerCheck({ tls, clock }: { tls: () => ClientTls; clock: Pick<Clock, "nowMs"> }): PeerCheck {
   return async (at, state, signal) => {
     const address = formatHostPort(at);

@@ -5,8 +5,9 @@ import { cluster } from "../../../proto/messages.js";
 import type { PolicyQueries, PolicyQuery } from "../choose/policy-queries.js";
 
 /**
- * Handles the event POLICY_QUERY. It returns the policy of `workload_id` if that is set, else that of
- * `context["node"]`, else this sidecar's. `policy_type` is "cluster", "spawn" or empty.
+ * Handles the event POLICY_QUERY, which asks for the policy that applies. The response has the policy of the workload
+ * `workload_id`, else of the node `context["node"]`, else of this sidecar. `policy_type` is "cluster", "spawn" or
+ * empty.
  */
 export function policyQueryEvent(queries: PolicyQueries): EventEntry {
   return eventHandler(

@@ -11,7 +11,7 @@ import { PolicyRequests } from "./policy-requests.js";
 import { findServiceNodes } from "./service-nodes.js";
 import { storedRecordsInConsul, type StoredRecords } from "./stored-records.js";
 
-/** The parts that evaluate and store policies. They also run on a sidecar without --enable-placement. */
+/** These components evaluate and store policies. They also run on a sidecar without --enable-placement. */
 export interface PolicyParts {
   decisions: Decisions;
   stored: StoredRecords;
@@ -20,7 +20,10 @@ export interface PolicyParts {
   queries: PolicyQueries;
 }
 
-/** Also logs the cluster policy, and records in the state directory that the sidecar has started with it. */
+/**
+ * Builds the components that evaluate and store policies. It also logs the cluster policy, and records in the state
+ * directory that the sidecar has started with that policy.
+ */
 export function createPolicies({ settings, runtime, agents, self, view }: Core, inputs: PlacementInputs): PolicyParts {
   const { stateDir } = settings;
   const { clock, logger } = runtime;

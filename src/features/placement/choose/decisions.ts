@@ -122,10 +122,11 @@ export class Decisions {
     const decisionOf = async (job: string) =>
       decodeJobMeta((await nomad.job(job, options))?.meta ?? new Map())?.source.decisionId;
     for (const old of readDecisionList(stateDir).slice(0, -MAX_RECENT_DECISIONS).slice(0, PRUNE_BATCH_SIZE)) {
-      // A job that cannot be read may still refer to the decision. One such entry must not block the others.
+      // If Nomad cannot return the job, its decision is kept as still in use, and pruning goes on with the next
+      // decision.
       const isReferenced = old.job !== undefined && (await decisionOf(old.job).catch(() => old.id)) === old.id;
       if (!isReferenced) await consul.kvDelete(decisionKey(old.id), options);
-      // A decision that stays moves behind the other old ones, and is checked again after them.
+      // A decision that is still in use goes to the end of the old decisions, so that the others are checked first.
       this.#updateList((all) => {
         const others = all.filter(({ id }) => id !== old.id);
         return isReferenced ? others.toSpliced(-MAX_RECENT_DECISIONS, 0, old) : others;

@@ -7,11 +7,13 @@ import { sealedUsageIn, USAGE } from "../../../beacon/proofs/usage-record.js";
 import type { TrafficPart } from "../../../policy/file/policy.js";
 import type { StoredRecords } from "./stored-records.js";
 
-/** The window covers two reporting periods of the default length. */
+/** Traffic reports are read this far back, which is two reporting periods of the default length. */
 const LOOKBACK_WINDOW_MS = 7_200_000;
-/** A smaller sample says nothing about where the traffic goes. */
+/** A job with less measured traffic than this gives no reliable picture of where its traffic goes. */
 const MIN_SAMPLE_BYTES = 1_000_000;
-/** The timeout is short because the reports only improve a choice, while the workload may be down. */
+/**
+ * The timeout is short because a workload might be down during the read, and traffic reports only refine the choice.
+ */
 const READ_TIMEOUT_MS = 1_000;
 /** Only the largest destinations are kept, because the rest hardly affects the cost. */
 const MAX_DESTINATIONS = 8;

@@ -48,12 +48,16 @@ export interface SelectionRequest extends Resources {
   /** The job needs these static ports on the host. */
   hostPorts?: readonly number[];
   /**
-   * Returns false for a node that is ranked with the others but must not be selected. By default every node is allowed.
+   * Returns false for a node that should appear in the ranking but must not be selected. By default, every node is
+   * allowed.
    */
   mayTake?: (node: string) => boolean;
 }
 
-/** The node that was chosen for a job, with the decision behind it. The later steps of a placement fill in the rest. */
+/**
+ * Describes the node that was chosen for a job, and the decision behind it. Later steps of the placement set `stop` and
+ * `isRegistered`.
+ */
 export interface NodeChoice {
   node: NodeView;
   /** This is the ID of the node's Nomad client. */
@@ -61,13 +65,19 @@ export interface NodeChoice {
   decision: Decision;
   /** The signed decision must be stored in KV before anything acts on it. */
   sealed: SealedDecision;
-  /** The field says how the client stops the workload if it loses the servers. It is absent if overlap is allowed. */
+  /**
+   * The field says how the Nomad client stops the workload if it loses contact with Nomad's servers. It is absent if
+   * the workload may run twice during a move.
+   */
   stop?: ClientStop;
   /** The flag is true once Nomad has the job for this node. Until then the node is only reserved. */
   isRegistered?: boolean;
 }
 
-/** Nomad's allocations and the list of faulty nodes are cached for this long. Reservations cover newer placements. */
+/**
+ * Nomad's allocations and the list of faulty nodes are cached for this long. Placements made in the meantime still
+ * count, through their reservations in KV.
+ */
 const CACHE_TTL_MS = 1_000;
 
 export interface NodeSelectionDeps {
@@ -109,7 +119,7 @@ export class NodeSelection {
   async #trySelect(request: SelectionRequest, signal: AbortSignal): Promise<NodeChoice | undefined | "outdated"> {
     const { job, driver, cpuMhz, memoryMb, promisedKbit, limits, move, hostPorts = [], mayTake = () => true } = request;
     const { views, nomad, reserved, loads } = await this.#readLoads(request, signal);
-    // Nomad does not know that the nodes of a local cluster are one host.
+    // The nodes of a local test cluster share one host and its ports, so Nomad cannot detect their port conflicts.
     const portConflict = nomad.work?.find(
       ({ jobId, loopbackPorts }) => jobId !== job && loopbackPorts.some((port) => hostPorts.includes(port)),
     );

@@ -16,7 +16,7 @@ export interface PolicyQuery {
   node?: string;
   /** The ID is that of a Nomad job or an allocation. The workload's latest decision is used. */
   workload?: string;
-  /** The role selects the cluster's or the request's policy. The default is the one that scored the nodes. */
+  /** The role selects the cluster's policy or the spawn request's. The default is the policy that scored the nodes. */
   role?: PolicyRole;
 }
 

@@ -25,7 +25,7 @@ import type { StoredDocument } from "./stored-records.js";
 
 export interface DecideRequest {
   policy: Uint8Array;
-  /** A WebAssembly module gets this name, because it contains none. */
+  /** If the policy is a WebAssembly module, it gets this name, because a module has no name of its own. */
   name: string;
   job?: string;
 }

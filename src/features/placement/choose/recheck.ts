@@ -38,8 +38,8 @@ export class Recheck {
   constructor(private readonly deps: RecheckDeps) {}
 
   /**
-   * Returns why the chosen node cannot run the workload now, or undefined if it can. If overlap is forbidden, it also
-   * sets `choice.stop`. Rejects with ConsulError or NomadError.
+   * Returns why the chosen node cannot run the workload now, or undefined if it can. If the workload must never run
+   * twice, it also sets `choice.stop`. Rejects with ConsulError or NomadError.
    */
   async check(
     choice: NodeChoice,
@@ -52,8 +52,8 @@ export class Recheck {
     if (problem !== undefined) return problem;
     const client = await undefinedOnError("not-found", nomad.node(nomadNodeId, deadline));
     if (client === undefined) return `Nomad no longer has its client ${nomadNodeId}`;
-    // The node has signed this client's ID, and the client must name the node in return. The client's claim alone is
-    // never enough, because any client can claim to run beside this Consul node.
+    // The node's signed record names this Nomad client, and the client must name the node too. The client's word alone
+    // is not enough, because any client can claim to run beside any Consul node.
     const beside = client.attributes.get("unique.consul.name");
     if (beside !== node.name)
       return `its Nomad client ${nomadNodeId} runs beside ${beside === undefined ? "no Consul agent" : `the Consul node ${beside}`}`;
@@ -81,8 +81,8 @@ export class Recheck {
     const instance = instances.find(({ node }) => node === view.name);
     if (instance === undefined) return "its sidecar is no longer in Consul's catalog";
     if (instance.excessive === true) return "it has more entries in Consul's catalog than are read of one node";
-    // The network check is ignored: the selection has already judged the network, and takes a bad node if no other is
-    // left.
+    // The sidecar's Consul check for network quality is ignored here. Node selection has already considered the
+    // network, and takes a node with a bad one only as a last resort.
     const failing = instance.checks.find(({ id, status }) => status !== "passing" && id !== NETWORK_CHECK_ID);
     if (failing !== undefined) return `Consul's check ${failing.id} is ${failing.status}`;
     const document = entry === null ? null : parseSignedDocument(entry.value);

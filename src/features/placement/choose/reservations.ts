@@ -1,8 +1,8 @@
 /**
- * Makes a new placement count at once, for all sidecars with placement. Nomad and the nodes' signed records show a new
- * workload only after a delay. Until then it is listed in one small KV document, which each placement reads before it
- * decides and then writes with check-and-set. If another sidecar was faster, the write fails and the decision is made
- * again.
+ * Reserves a node's capacity for a new workload, so that all placing sidecars account for it at once. Nomad and the
+ * nodes' signed records show a new workload only after a delay. Until then it is listed in one small KV document, which
+ * each placement reads before it decides and then writes with check-and-set. If another sidecar was faster, the write
+ * fails and the decision is made again.
  */
 import type { ConsulApi } from "../../../agents/consul/api.js";
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
@@ -27,7 +27,10 @@ export interface Reservation extends RecordOf<typeof reservationFields> {}
 /** The codec reads the KV document, and yields undefined for each malformed row. */
 const RESERVATIONS_CODEC = absentIfInvalid(jsonString(list(absentIfInvalid(jsonObject(reservationFields)))));
 
-/** The reservations as they were read from KV. `add` and `remove` succeed only if nobody has written since. */
+/**
+ * A snapshot holds the reservations as they were read from KV. `add` and `remove` succeed only if nobody has written
+ * since.
+ */
 export interface ReservationSnapshot {
   all: readonly Reservation[];
   /** Adds a reservation. Resolves with false if another sidecar has written first, which makes `all` out of date. */

@@ -28,7 +28,10 @@ export interface StoredRecords {
   policyBytes(hash: string, options?: ReadOptions): Promise<Uint8Array | undefined>;
   /** Returns the matching traffic reports, each named by its KV key. */
   usage(query: UsageQuery, options?: ReadOptions): Promise<StoredDocument[]>;
-  /** Returns the unsigned ledger of --nomad-eligibility, named by its KV key. The list is empty if there is none. */
+  /**
+   * Returns the unsigned KV document that records which Nomad clients --nomad-eligibility has made ineligible. The list
+   * is empty if there is no such document.
+   */
   eligibility(options?: ReadOptions): Promise<StoredDocument[]>;
 }
 
@@ -86,7 +89,8 @@ export function storedRecordsInConsul(
 }
 
 /**
- * Runs expensive reads one at a time, and lets equal concurrent requests share one result. Any client can trigger them.
+ * Runs expensive reads one at a time, because any API client can trigger them. Identical concurrent requests share one
+ * result.
  */
 export class SharedReadQueue<T> {
   readonly #pending = new Map<string, { result: Promise<T>; signals: (AbortSignal | undefined)[] }>();

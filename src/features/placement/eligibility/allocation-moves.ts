@@ -1,6 +1,6 @@
 /**
  * Finds the next allocation to move off an ineligible node, and tracks the move that is in progress. It only reads from
- * Nomad: eligibility-keeper.ts writes the ledger and stops the allocation.
+ * Nomad. eligibility-keeper.ts records the move in KV (the ledger) and stops the allocation.
  */
 import { undefinedOnError } from "../../../agents/agent-error.js";
 import { NomadError } from "../../../agents/nomad/api.js";
@@ -10,15 +10,16 @@ import { moveProgress, reasonToStay } from "./allocation-rules.js";
 import type { LedgerAction, AllocationMove, LedgerEntry } from "./ledger.js";
 
 export interface MoveStep {
-  /** This value replaces the ledger's `move`. It is absent if no move is in progress. */
+  /** The caller stores this in KV as the move in progress. The field is absent if there is none. */
   move?: AllocationMove;
   actions?: LedgerAction[];
-  /** If this is set, the caller stops the allocation of `move` after it has written the ledger. */
+  /** If this is set, the caller stops the allocation of `move` after it has recorded the move in KV. */
   shouldStop?: true;
 }
 
 /**
- * A job whose allocations had to stay is checked again only after this time, because each plan loads Nomad's leader.
+ * If none of a job's allocations could be moved, the job is checked again only after this time, because each check runs
+ * a plan on Nomad's leader.
  */
 const JOB_RECHECK_INTERVAL_MS = 30_000;
 
@@ -37,7 +38,7 @@ export class AllocationMoves {
 
   constructor(private readonly deps: AllocationMovesDeps) {}
 
-  /** Checks how far the move has come, and returns what to write to the ledger. Rejects with NomadError. */
+  /** Checks the progress of an allocation's move, and returns what to record in KV. Rejects with NomadError. */
   async checkProgress(move: AllocationMove, signal: AbortSignal): Promise<MoveStep> {
     const { nomad, clock } = this.deps;
     const job = await undefinedOnError("not-found", nomad.job(move, { signal }));
@@ -49,8 +50,8 @@ export class AllocationMoves {
   }
 
   /**
-   * Picks the next allocation to move off the nodes of `notes`. Allocations on the `avoided` clients do not count as
-   * healthy. Rejects with NomadError.
+   * Picks the next allocation to move off the ineligible nodes in `notes`. Allocations on the `avoided` Nomad clients
+   * do not count as healthy. Rejects with NomadError.
    */
   async findNextMove(
     notes: readonly LedgerEntry[],

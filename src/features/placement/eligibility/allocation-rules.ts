@@ -4,7 +4,8 @@ import { CALL_LOST_AFTER_MS, type AllocationMove } from "./ledger.js";
 
 const MIN_HEALTHY_ELSEWHERE = 2;
 /**
- * This is Nomad's default `progress_deadline`. After it, an unhealthy replacement stops blocking moves in other groups.
+ * If a moved allocation's replacement is still unhealthy after this time, other task groups may move again. The value
+ * is Nomad's default `progress_deadline`.
  */
 const MOVE_DEADLINE_MS = 600_000;
 
@@ -28,8 +29,9 @@ export function reasonToStay(
 }
 
 /**
- * The phase of an allocation's move. `requested`: Nomad does not show the stop yet. `stopped`: Nomad shows it for the first
- * time. `replacing`: the group is not complete and healthy yet. `over`: the next move can begin.
+ * An allocation's move goes through these phases. `requested`: Nomad does not show the allocation as stopped yet.
+ * `stopped`: Nomad shows that for the first time. `replacing`: the task group is not complete and healthy yet. `over`:
+ * the next move can begin.
  */
 export type MovePhase = "requested" | "stopped" | "replacing" | "over";
 

@@ -1,7 +1,7 @@
 /**
- * Runs the loop of --nomad-eligibility, which acts only on the placement leader. Each round reads the ledger, the
- * cluster and Nomad, lets eligibility-rules.ts decide, writes the ledger, and only then calls Nomad. If a read fails,
- * the round does nothing.
+ * Makes nodes with a bad network ineligible in Nomad, and eligible again once they recover (--nomad-eligibility). Only
+ * the placement leader acts. Each round reads the ledger of changes in KV, the cluster and Nomad, lets
+ * eligibility-rules.ts decide, writes the ledger, and only then calls Nomad. If a read fails, the round does nothing.
  */
 import type { Logger } from "pino";
 import { undefinedOnError } from "../../../agents/agent-error.js";
@@ -39,7 +39,7 @@ export interface EligibilityKeeperDeps {
   conditions: () => Promise<ReadonlyMap<string, NodeCondition> | undefined>;
 }
 
-/** The ledger as it was read from KV, with the index for a check-and-set. */
+/** This is the ledger of eligibility changes as it was read from KV, with the index for a check-and-set. */
 interface StoredLedger {
   datacenter: string;
   ledger: Ledger;
@@ -47,8 +47,8 @@ interface StoredLedger {
 }
 
 /**
- * Says whether the ledger has something to finish or undo. The state is `unknown` until this sidecar has read the ledger
- * as the leader.
+ * Says whether the ledger in KV has eligibility changes to finish or undo. The state is `unknown` until this sidecar
+ * has read the ledger as the leader.
  */
 type LedgerState = "unknown" | "idle" | "busy";
 
@@ -90,8 +90,8 @@ export class EligibilityKeeper {
   async #releaseAllNodes(): Promise<void> {
     const signal = AbortSignal.timeout(SHUTDOWN_TIMEOUT_MS);
     try {
-      // The first round can confirm a call that was in flight, the second releases the nodes, and the third records
-      // that.
+      // Up to three rounds are needed: one confirms a Nomad call that was in flight, one makes the nodes eligible, and
+      // one records the result in KV.
       for (let round = 0; round < 3 && this.#ledgerState !== "idle"; round++) await this.#runRound("stopping", signal);
     } catch (error) {
       this.deps.logger.warn({ err: error }, "hosts may stay ineligible in Nomad until a placing sidecar runs again");
@@ -109,7 +109,7 @@ export class EligibilityKeeper {
     }
     if (mode === "off" && this.#ledgerState === "idle") return;
     const before = this.#conditions;
-    // The conditions stay marked as stale if one of the reads below fails.
+    // The nodes' conditions are marked as stale first, so that they stay so if a read of this round fails.
     this.#conditions = addObservation(before, undefined, [], clock.monoMs());
     const stored = { datacenter, ...(await readLedger(consul, datacenter, { signal })) };
     const { notes, move } = stored.ledger;
@@ -133,7 +133,7 @@ export class EligibilityKeeper {
     }
     const listed = await nomad.clients({ signal });
     const clients = new Map<string, NomadClient>();
-    // A node can sign any text as its client's ID, so only IDs that Nomad lists are requested.
+    // A node can report any text as its Nomad client's ID, so details are requested only for IDs that Nomad lists.
     const existing = listed.filter(({ id }) => ids.includes(id));
     await forEachConcurrently(existing, MAX_CONCURRENT_READS, async ({ id }) => {
       const client = await undefinedOnError("not-found", nomad.client(id, { signal }));
@@ -167,7 +167,7 @@ export class EligibilityKeeper {
   async #moveStep(mode: EligibilityMode, { notes, move }: Ledger, signal: AbortSignal): Promise<MoveStep> {
     if (move !== undefined) return mode === "off" && move.isStopped ? {} : this.#moves.checkProgress(move, signal);
     const { nodes } = this.#conditions;
-    // A node that has become good again keeps the allocations that still run there.
+    // Allocations are not moved off a node whose network has recovered.
     const leaving = notes.filter(({ node, phase }) => phase === "ineligible" && nodes.get(node)?.condition === "bad");
     const avoided = [...nodes.values()].flatMap(({ condition, clientId }) =>
       condition === "bad" || condition === "unresponsive" ? (clientId ?? []) : [],
@@ -176,8 +176,8 @@ export class EligibilityKeeper {
   }
 
   /**
-   * Writes the ledger and logs the actions. Returns false if another sidecar leads or has written the ledger in the
-   * meantime. The caller must not call Nomad then.
+   * Writes the ledger of eligibility changes to KV and logs the actions. Returns false if another sidecar leads or has
+   * written the ledger in the meantime. The caller must not call Nomad then.
    */
   async #writeLedger(
     mode: EligibilityMode,
@@ -187,7 +187,7 @@ export class EligibilityKeeper {
     signal: AbortSignal,
   ) {
     const { consul, logger, stillLeads } = this.deps;
-    // The lock is not checked at shutdown, because the sidecar releases it at the same time.
+    // The leader lock is not checked at shutdown, because the sidecar releases it at the same time.
     if (mode !== "stopping" && !(await stillLeads(signal))) return false;
     this.#ledgerState = "busy";
     const value = encodeLedger(ledger);

@@ -27,15 +27,19 @@ export interface EligibilityInput {
   /** This list has all of Nomad's clients. */
   listed: readonly ListedClient[];
   /**
-   * The map has the details of the clients from `clientsToRead()`, by ID. Nomad does not know a client that is missing.
+   * The map has the details of the Nomad clients from `clientsToRead()`, by ID. A client that is missing from the map
+   * is unknown to Nomad.
    */
   clients: ReadonlyMap<string, NomadClient>;
 }
 
 export interface EligibilityDecision {
-  /** These entries replace those in the ledger. They must be written to KV before any of the `calls` is made. */
+  /**
+   * These entries replace those in the ledger of eligibility changes. They must be written to KV before any of the
+   * `calls` to Nomad is made.
+   */
   notes: LedgerEntry[];
-  /** These actions are appended to the ledger's history. */
+  /** These actions are appended to the history of eligibility changes in KV. */
   actions: LedgerAction[];
   calls: { clientId: string; isEligible: boolean }[];
   /** These bad nodes stay eligible, each for the given reason. */
@@ -44,7 +48,10 @@ export interface EligibilityDecision {
 
 const BAD_BEFORE_INELIGIBLE_MS = 120_000;
 const GOOD_BEFORE_ELIGIBLE_MS = 300_000;
-/** A sidecar restarts in less time than this, so a restart does not make its node eligible again. */
+/**
+ * An ineligible node is made eligible again once its sidecar has been unresponsive for this long. A restart of the
+ * sidecar takes less time.
+ */
 const UNRESPONSIVE_BEFORE_ELIGIBLE_MS = 30_000;
 const LEADER_STOPPED_REASON = "The placement leader stopped.";
 
@@ -61,8 +68,8 @@ export function clientsToRead(input: Pick<EligibilityInput, "mode" | "nowMs" | "
 
 export function decideEligibility(input: EligibilityInput): EligibilityDecision {
   const decision: EligibilityDecision = { notes: [], actions: [], calls: [], skipped: [] };
-  // A node that has only just become unresponsive still counts toward the limit for keeping nodes ineligible, but not
-  // toward the limit for adding one.
+  // The number of ineligible nodes is limited in proportion to the cluster's size. A node that has only just become
+  // unresponsive counts toward that size when nodes are kept ineligible, but not when another one is added.
   const unidentified = [...input.nodes.values()].filter(
     (host) => host.condition === "unresponsive" && !isLongUnresponsive(host) && host.clientId === undefined,
   );
@@ -106,7 +113,10 @@ export function decideEligibility(input: EligibilityInput): EligibilityDecision 
   return decision;
 }
 
-/** One step in the life of a ledger entry. If `note` is absent, the entry is deleted. */
+/**
+ * A transition is the next step for one node's entry in the ledger of eligibility changes. If `note` is absent, the
+ * entry is deleted.
+ */
 interface EntryTransition {
   note?: LedgerEntry;
   action?: Pick<LedgerAction, "what" | "reason">;
@@ -137,7 +147,7 @@ function nextTransition(note: LedgerEntry, input: EligibilityInput, release: str
     return changes.some(({ atMs }) => atMs > note.atMs + CALL_LOST_AFTER_MS)
       ? leaveToOperator(note, input, "An operator has made it ineligible.")
       : confirmIneligible(note);
-  // The call has had no effect so far. The entry stays for as long as the call can still be in flight.
+  // Nomad does not show the requested change yet. The entry stays for as long as the request might still be in flight.
   const ageMs = Math.abs(nowMs - note.atMs);
   const isWanted = release === undefined && shouldDisable(note.node, input) && verifiedClient(note, input) === client;
   if (!isWanted) return ageMs > CALL_LOST_AFTER_MS ? {} : { note };
@@ -179,7 +189,8 @@ function shouldDisable(
 ) {
   const host = nodes.get(node);
   if (host?.condition !== "bad" || mode === "off" || mode === "stopping") return false;
-  // A node that became eligible only because the last leader stopped has already been bad for two minutes.
+  // A node that was made eligible only because the previous placement leader shut down need not be bad for another two
+  // minutes.
   const last = ledger.actions.findLast((action) => action.node === node);
   return (
     host.forMs >= BAD_BEFORE_INELIGIBLE_MS ||

@@ -15,7 +15,7 @@ const ENTRY_PHASES = [
 ] as const;
 export type EntryPhase = (typeof ENTRY_PHASES)[number];
 
-/** An entry tracks one node whose eligibility IBRL is changing or has changed. */
+/** An entry tracks one node whose Nomad eligibility the placement leader is changing or has changed. */
 export interface LedgerEntry {
   node: string;
   clientId: string;
@@ -33,7 +33,7 @@ export interface LedgerEntry {
   isDryRun: boolean;
 }
 
-/** An allocation that is being moved off an ineligible node. Only one is moved at a time. */
+/** Describes an allocation that is being moved off an ineligible node. Only one is moved at a time. */
 export interface AllocationMove {
   node: string;
   namespace: string;
@@ -45,7 +45,7 @@ export interface AllocationMove {
   isStopped: boolean;
 }
 
-/** One line of the history that the ledger keeps for the operator. */
+/** An action is one entry in the history of eligibility changes and moves, which is kept for the operator. */
 export interface LedgerAction {
   atMs: number;
   node: string;

@@ -12,14 +12,17 @@ export interface NodeCondition {
   condition: "bad" | "good" | "unclear" | "unresponsive";
   /** The node reports this Nomad client as its own. The claim is signed, but not yet checked against Nomad. */
   clientId?: string | undefined;
-  /** A bad node has its fault here, as a sentence for the operator. */
+  /** If the node's condition is `bad`, this sentence describes its fault to the operator. */
   finding?: string;
 }
 
 /** `forMs` is how long the placement leader has seen the node in this condition without interruption. */
 export type TimedNodeCondition = NodeCondition & { forMs: number };
 
-/** What the placement leader knows about the nodes. `hosts` is keyed by node name, and `atMs` is monotonic time. */
+/**
+ * Holds the nodes' conditions as the placement leader has observed them. `nodes` is keyed by node name, and `atMs` is
+ * monotonic time.
+ */
 export type ObservedConditions =
   /** This sidecar has observed nothing since it became the leader. */
   | { state: "none"; nodes: ReadonlyMap<string, never> }
@@ -30,7 +33,9 @@ export type ObservedConditions =
 
 export const NO_CONDITIONS: ObservedConditions = { state: "none", nodes: new Map<string, never>() };
 
-/** If two observations are further apart than this, all durations restart at 0. */
+/**
+ * If two observations are further apart than this, the time that each node has spent in its condition restarts at 0.
+ */
 const MAX_OBSERVATION_GAP_MS = 60_000;
 /** A node with no fault, or with one of these, still publishes its records. */
 const FAULTS_THAT_STILL_PUBLISH: ReadonlySet<string | undefined> = new Set([undefined, "unhealthy", "no-answer"]);
@@ -44,7 +49,7 @@ export function classifyNodes(
 ): Map<string, NodeCondition> | undefined {
   if (verdict.silent.some((source) => hidesNodes(source, verdict.silent))) return undefined;
   const nodeFindings = verdict.findings.filter(({ scope }) => scope === "host");
-  // The diagnosis reports nothing about these nodes, however bad their network is.
+  // The diagnosis cannot judge these nodes, so the lack of a finding does not mean that their network is good.
   const unjudged = new Set([...verdict.unlinked, ...verdict.known.map(({ node }) => node)]);
   const conditionOf = ({ name, trust, alive, fault, state }: NodeView): NodeCondition => {
     const clientId = state?.record.nomadNodeId;

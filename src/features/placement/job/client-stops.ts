@@ -18,12 +18,15 @@ import type { JsonObject } from "./job-template.js";
 const NS_PER_MS = 1_000_000;
 /** A Nomad client before 1.10.2 checks at this interval which allocations it must stop. */
 const CLIENT_CHECK_INTERVAL_MS = 5_000;
-/** Stop timeouts differ by more than the client's check interval, so that no two are due at the same check. */
+/**
+ * The timeouts after which a disconnected Nomad client stops its workloads differ by at least this much. That exceeds
+ * the client's check interval, so no two are due at the same check.
+ */
 const MIN_TIMEOUT_SPACING_MS = 6_000;
 
 /** Describes how a Nomad client stops a workload by itself after it has lost contact with the servers. */
 export interface ClientStop {
-  /** The job is given this stop timeout. */
+  /** The job tells a disconnected Nomad client to stop the workload after this time. */
   afterMs: number;
   /** The client begins to stop the workload at most this long after it has lost contact. */
   withinMs: number;
@@ -32,8 +35,8 @@ export interface ClientStop {
 }
 
 /**
- * Chooses a stop timeout of at least `minMs` for a new workload on this client. Returns a string with the reason if the
- * client could not be relied on to stop the workload. Rejects with NomadError.
+ * Chooses after how long, at least `minMs`, this Nomad client must stop a new workload if it is disconnected. Returns a
+ * string with the reason if the client could not be relied on to stop the workload. Rejects with NomadError.
  */
 export async function planClientStop(
   nomad: Pick<NomadJobs, "serverVersions" | "stopsOnClient">,
@@ -57,7 +60,8 @@ export async function planClientStop(
 }
 
 /**
- * Returns the task group fields for a stop timeout that all these Nomad versions know, or undefined if there are none.
+ * Returns the task group fields that make a disconnected client stop the workload after `afterMs`. Returns undefined if
+ * no such fields work in all these Nomad versions.
  */
 export function stopTimeoutFields(versions: readonly string[], afterMs: number): JsonObject | undefined {
   if (versions.length === 0 || !versions.every((version) => isVersionAtLeast(version, "1.0.0"))) return undefined;
@@ -69,8 +73,8 @@ export function stopTimeoutFields(versions: readonly string[], afterMs: number):
 }
 
 /**
- * Returns the shortest stop timeout from `minMs` on that collides with none in `takenMs`. That list has the timeouts of
- * all allocations on the client, including those that have ended.
+ * Returns the shortest timeout for stopping on disconnect that is at least `minMs` and not too close to one in
+ * `takenMs`. That list has the timeouts of all allocations on the Nomad client, including those that have ended.
  */
 export function uniqueStopTimeoutMs(minMs: number, takenMs: readonly number[]): number {
   return takenMs
@@ -82,8 +86,8 @@ export function uniqueStopTimeoutMs(minMs: number, takenMs: readonly number[]): 
 }
 
 /**
- * Returns the longest time that a disconnected client needs before it begins to stop an allocation, or Infinity if it
- * may never do so. `takenMs` has the timeouts of all its allocations, including this one.
+ * Returns the longest time that a disconnected Nomad client needs before it begins to stop an allocation, or Infinity
+ * if it might never do so. `takenMs` has the timeouts of all its allocations, including this one.
  */
 export function maxStopDelayMs(version: string, stopMs: number, takenMs: readonly number[]): number {
   if (hasSimultaneousStopFix(version)) return takenMs.some((otherMs) => otherMs < stopMs) ? 2 * stopMs : stopMs;
@@ -94,8 +98,8 @@ export function maxStopDelayMs(version: string, stopMs: number, takenMs: readonl
 }
 
 /**
- * Returns true if this Nomad version stops allocations that are due at the same check (hashicorp/nomad#25946). The
- * Enterprise releases of 1.8 and 1.9 have the fix too.
+ * Returns true if a disconnected client of this Nomad version can stop several allocations whose timeouts expire
+ * together (hashicorp/nomad#25946). The Enterprise releases of 1.8 and 1.9 have the fix too.
  */
 export function hasSimultaneousStopFix(version: string): boolean {
   const fixed = [

@@ -1,4 +1,4 @@
-/** Finds out whether a registered job is running, may still start, or has failed on its node. */
+/** Finds out whether a registered job is running, might still start, or has failed on its node. */
 import type { JobAllocation, NomadJobs } from "../../../agents/nomad/api.js";
 import type { Deadline } from "../deadline.js";
 import { lastTaskExit, START_FAILURE_EVENTS } from "../workload-status.js";
@@ -10,7 +10,7 @@ export type StartState =
 
 export type StartResult = StartState & { allocation: JobAllocation | undefined };
 
-/** An allocation that has not started after this time is reported as pending, because it may be pulling an image. */
+/** An allocation that has not started after this time is reported as pending, because it might be pulling an image. */
 const START_TIMEOUT_MS = 30_000;
 /**
  * Nomad's scheduler needs only milliseconds. If it has evaluated the job and created no allocation after this time, the
@@ -50,7 +50,8 @@ export async function waitForStart(
         Math.max(1, Math.min(steadyInMs(), deadline.remainingMs() - giveUpAtRemainingMs)),
       ),
     );
-    // The queue is checked before the allocations are read, so that an allocation created in between is not missed.
+    // Nomad's evaluation queue is checked before the allocations are read, so that an allocation created in between is
+    // not missed.
     const isRefused =
       !isAllocated && deadline.remainingMs() <= scheduleByRemainingMs && !(await nomad.isQueued(jobId, deadline));
     const read = await nomad.jobAllocations(jobId, { ...deadline, waitMs, index });

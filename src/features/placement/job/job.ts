@@ -26,8 +26,8 @@ export interface JobSpec {
    */
   nomadNodeId: string;
   /**
-   * These task group fields make a disconnected client stop the workload (client-stops.ts). They are absent if overlap
-   * is allowed.
+   * These task group fields make a disconnected Nomad client stop the workload (client-stops.ts). They are absent if
+   * the workload may run twice during a move.
    */
   stop?: JsonObject | undefined;
 }
@@ -110,8 +110,8 @@ function nodeConstraint(nomadNodeId: string): JsonObject {
 }
 
 /**
- * If the group's name changes, Nomad starts the new allocation without waiting for the old one to end. So the name
- * includes the generation only if overlap is allowed.
+ * If the task group's name changes, Nomad starts the new allocation without waiting for the old one to end. So the name
+ * changes with each move only if the workload may run twice.
  */
 function groupName({ source }: JobMeta): string {
   return source.allowOverlap ? `work-${source.generation}` : "work";

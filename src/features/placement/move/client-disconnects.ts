@@ -14,11 +14,13 @@ import { uniqueStopTimeoutMs } from "../job/client-stops.js";
 import type { PlacementSettings } from "../settings.js";
 
 export interface Disconnect {
-  /** The client's stop timer has certainly been running for this long. */
+  /** The Nomad client's timer for stopping workloads after a disconnect has been running for at least this long. */
   forMs: number;
   /** The client runs this version of Nomad. */
   version: string;
-  /** The list has the stop timeouts of all allocations on the client, including those that have ended. */
+  /**
+   * The list has the `stop_on_client_after` timeouts of all allocations on the client, including those that have ended.
+   */
   stopTimeoutsMs: readonly number[];
 }
 
@@ -26,9 +28,12 @@ interface DisconnectedClient extends Omit<Disconnect, "forMs"> {
   stopTimeoutsMs: number[];
   /** Nomad changed the client's status at this time, by the servers' clock. */
   statusChangedAtMs: number;
-  /** This sidecar first saw that status at this time, on the monotonic clock. */
+  /** This sidecar first saw the Nomad client as disconnected at this time, on the monotonic clock. */
   firstSeenAtMs: number;
-  /** The client's stop timer had certainly been running for this long when this sidecar first saw the status. */
+  /**
+   * When this sidecar first saw the disconnect, the client's timer for stopping workloads had run for at least this
+   * long.
+   */
   elapsedAtFirstSightMs: number;
 }
 
@@ -74,7 +79,7 @@ export class ClientDisconnects {
   async #read(nodeId: string, deadline: Deadline): Promise<Disconnect | undefined> {
     const { nomad, clock, settings } = this.deps;
     const client = await undefinedOnError("not-found", nomad.node(nodeId, deadline));
-    // What was known about a removed client still holds: if it had reconnected since, Nomad would list it again.
+    // If Nomad has removed the client, its last known disconnect still holds: a client that reconnects is listed again.
     if (client === undefined) {
       const known = this.#disconnected.get(nodeId) ?? {
         statusChangedAtMs: -Infinity,
@@ -94,7 +99,7 @@ export class ClientDisconnects {
     }
     this.#connected.delete(nodeId);
     let known = this.#disconnected.get(nodeId);
-    // If the status has changed since the last read, the client may have reconnected in between.
+    // If the client's status has changed since the last read, the client might have reconnected in between.
     if (known?.statusChangedAtMs !== statusChangedAtMs) {
       const firstSeenAtMs = clock.monoMs();
       // If the node has more allocations than can be read, the worst case is assumed.
@@ -117,7 +122,10 @@ export class ClientDisconnects {
     return currentDisconnect(known, clock);
   }
 
-  /** Returns a stop timeout of at least `minMs` that collides with no other on this client, and marks it as taken. */
+  /**
+   * Returns a `stop_on_client_after` timeout of at least `minMs` that is not too close to another on this Nomad client,
+   * and marks it as taken.
+   */
   claimStopTimeoutMs(nodeId: string, minMs: number): number {
     const { stopTimeoutsMs = [] } = this.#disconnected.get(nodeId) ?? {};
     const ms = uniqueStopTimeoutMs(minMs, stopTimeoutsMs);

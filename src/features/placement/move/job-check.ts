@@ -13,7 +13,7 @@ import type { ClientDisconnects } from "./client-disconnects.js";
 import { type NodeLiveness, type MoveDecision, decideMove } from "./move-rules.js";
 import type { PolicyWatch } from "./policy-watch.js";
 
-/** A job that IBRL has placed and that has not been stopped. */
+/** Describes a job that IBRL has placed and that has not been stopped. */
 export interface PlacedJob {
   id: string;
   meta: JobMeta & { placed: PlacementMeta };
@@ -21,14 +21,16 @@ export interface PlacedJob {
   allocations: readonly JobAllocation[];
 }
 
-/** A job that should leave its node, now or later. */
+/** Describes a job that should leave its node, now or later. */
 export interface JobToMove extends PlacedJob {
   moveDecision: Exclude<MoveDecision, { state: "fine" }>;
   /** The flag is true if the node has a new Nomad client, so the job may be placed on the same node again. */
   isReplaced: boolean;
 }
 
-/** While a workload is lost on a live node, the nodes' Nomad client IDs are cached for this long. */
+/**
+ * Each node's Nomad client ID is cached for this long. The IDs are read when Nomad loses an allocation on a live node.
+ */
 const CLIENT_IDS_TTL_MS = 10_000;
 
 /** Returns undefined if IBRL did not place the job, or if the job was stopped. */

@@ -94,7 +94,8 @@ export class JobMoves {
       const wanted = {
         job: id,
         move,
-        // A workload that is down must run again anywhere. A running one can wait for a node that satisfies its policy.
+        // A workload that is down may move to a node that breaks its policy's limits. A running workload waits for a
+        // node that satisfies them.
         limits: cause === "policy" || cause === "rebalance" ? ("hard" as const) : ("rank" as const),
         driver: parseImageReference(source.imageRef).driver,
         policy: placement.openRequestPolicy(file, true).policy,
@@ -157,8 +158,9 @@ export class JobMoves {
   }
 
   /**
-   * Registers the job on the same node with a new stop timeout. If the node comes back and Nomad restarts the job
-   * there, the new allocation's timeout does not collide with the old one's (see client-stops.ts).
+   * Registers the job on the same node with a different `stop_on_client_after` timeout. If the node comes back and
+   * Nomad restarts the job there, the new allocation's timeout does not collide with the old one's (see
+   * client-stops.ts).
    */
   async #assignNewStopTimeout(
     { document, job, version }: RegisteredJob,

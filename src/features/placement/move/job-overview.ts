@@ -22,7 +22,7 @@ export interface JobOverviewDeps {
   consul: Pick<ConsulApi, "nodes" | "failedNodes">;
   clock: Pick<Clock, "monoMs" | "sleep">;
   settings: Pick<PlacementSettings, "nomadDownAfterMs">;
-  /** The overview calls this as soon as one of its lists changes. */
+  /** The overview calls this as soon as a job, an allocation or a node changes. */
   onChange: () => void;
   /** The overview calls this for each job that it cannot read. */
   onFailure: (jobId: string, error: unknown) => void;
@@ -49,8 +49,8 @@ export class JobOverview {
       const { value, index } = await requireComplete(consul.nodes(options), "catalog.nodes", "node:read");
       return { value: new Set(value.map(({ node }) => node)), index };
     });
-    // This read does not use requireComplete(), because Consul from 1.20 on also flags the list as filtered if it
-    // withheld other services' checks. The node list above already proves that the token has node:read.
+    // An ACL-filtered response is accepted here, because Consul from 1.20 on also flags it as filtered if it withheld
+    // other services' checks. Reading the catalog's nodes already proves that the token has node:read.
     this.#failedNodes = watch((options) => consul.failedNodes(options));
   }
 

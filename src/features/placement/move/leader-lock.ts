@@ -44,9 +44,9 @@ export async function readBlockedMoves(
   }
 }
 
-/** The role of this sidecar in the election of the placement leader. */
+/** The state is this sidecar's role in the election of the placement leader. */
 type LockState =
-  /** It does not hold the lock, and does not know whether another sidecar does. */
+  /** This sidecar does not hold the lock, and does not know whether another sidecar does. */
   | { role: "candidate" }
   /** Another sidecar held the lock at this KV index. */
   | { role: "follower"; index: string }

@@ -44,8 +44,8 @@ export interface MoveInput {
    */
   violatesPolicy: boolean;
   /**
-   * The field has the policy's cool-down if another node has been better for long enough (rebalance-targets.ts). Otherwise
-   * it is undefined.
+   * If another node has been better for long enough to rebalance (rebalance-targets.ts), this is the policy's minimum
+   * time between two moves. Otherwise it is undefined.
    */
   rebalanceCooldownMs: number | undefined;
   /** The field is undefined if the node's Nomad client is connected to the servers. */
@@ -72,7 +72,7 @@ export function needsNewStopTimeout(decision: MoveDecision): boolean {
   return decision.state === "wait" && decision.needsNewStopTimeout === true;
 }
 
-/** Returns true if the workload cannot move because its Nomad client may never stop the old allocation. */
+/** Returns true if the workload cannot move because its Nomad client might never stop the old allocation. */
 export function mayStillRun(decision: MoveDecision): boolean {
   return decision.state === "wait" && decision.forMs === Infinity;
 }
@@ -94,7 +94,8 @@ const SCHEDULING_TIMEOUT_MS = 10_000;
 const MOVE_IN_PROGRESS_TIMEOUT_MS = 60_000;
 const FIRST_BACKOFF_MS = 1_000;
 /**
- * This margin covers a heartbeat or allocation that was still in flight, and the interval of the client's timer check.
+ * A failover waits this much longer than the disconnected Nomad client should need to stop the old allocation. The
+ * margin covers a heartbeat or allocation in flight, and the interval of the client's timer check.
  */
 const STOP_MARGIN_MS = 2_000;
 
@@ -133,17 +134,21 @@ export function decideMove(input: MoveInput): MoveDecision {
   return { state: "wait", cause, forMs: leftMs, ...(needsNewStopTimeout ? { needsNewStopTimeout } : {}) };
 }
 
-/** Consul reports a failed node within 7 s, and the placement leader notices that within 1 s. */
+/**
+ * A workload that may run twice fails over within this time: Consul reports a failed node within 7 s, and the placement
+ * leader notices that within 1 s.
+ */
 const OVERLAP_FAILOVER_MS = 8_000;
 /**
- * Nomad marks a client as down up to 30 s after its last heartbeat, but only 20 s of that are certain and count toward
- * the stop timeout. This is the difference.
+ * Nomad marks a client as down 20 to 30 s after its last heartbeat. A failover can rely only on the 20 s, so it can
+ * take this much longer than necessary.
  */
 const MAX_EXTRA_DETECTION_MS = 10_000;
 
 /**
  * Returns the longest time from a node's failure until its workload runs elsewhere, with Nomad's default timing.
- * `stopWithinMs` is `ClientStop.withinMs`, and is undefined if overlap is allowed.
+ * `stopWithinMs` is how long the disconnected client needs to begin stopping the workload, or undefined if the workload
+ * may run twice.
  */
 export function maxFailoverMs(stopWithinMs: number | undefined, killMs: number): number {
   return stopWithinMs === undefined
@@ -174,7 +179,10 @@ function certainlyStoppedAfterMs(
   return maxStopDelayMs(version, stopAfterMs, stopTimeoutsMs) + placed.killMs + STOP_MARGIN_MS;
 }
 
-/** Returns true if Nomad has restarted the job on the same node, in the version that has the new stop timeout. */
+/**
+ * Returns true if Nomad has restarted the job on the same node, in the job version that got a new
+ * `stop_on_client_after` timeout.
+ */
 function isRestartedInPlace(
   placed: PlacementMeta,
   newest: JobAllocation | undefined,

@@ -44,19 +44,19 @@ interface NodeSearch {
   backoff: Backoff;
   /** The next attempt is made at this time, on the monotonic clock. */
   retryAtMs: number;
-  /** The flag is false for a rebalance, which is optional and so does not count as a stuck workload. */
+  /** The flag is false if the move would only reach a better node. Such a workload does not count as stuck. */
   mustMove: boolean;
   reason: string;
 }
 
-/** The state of a workload that must move. A workload without such a state is not being moved. */
+/** This is the state of a workload that must move. A workload without such a state is not being moved. */
 type MoveState =
-  /** An attempt is under way and ends with `done`. `search` is present if earlier attempts found no node. */
+  /** A move is under way, and `done` resolves when it ends. `search` is present if earlier attempts found no node. */
   | { phase: "moving"; done: Promise<void>; search: NodeSearch | undefined }
   /** The last attempt found no node, and the next one waits for its backoff. */
   | { phase: "searching"; search: NodeSearch };
 
-/** The role of this sidecar as of the last check of the leader lock. */
+/** This is the sidecar's role as of the last check of the leader lock. */
 type Leadership =
   | { role: "follower" }
   | {
@@ -100,7 +100,7 @@ export class PlacementLeader {
   /** The map is keyed by job ID. */
   readonly #moveStates = new Map<string, MoveState>();
   readonly #moveSlots = new Semaphore(MAX_CONCURRENT_MOVES);
-  /** The next check follows after this delay, which is shorter than usual if a waiting workload may move sooner. */
+  /** The workloads are checked again after this delay. It is shortened if a waiting workload is due to move sooner. */
   #nextCheckDelayMs = CHECK_INTERVAL_MS;
   /** The promise resolves when something has changed since the last check began. */
   #changed = Promise.resolve();
@@ -147,7 +147,10 @@ export class PlacementLeader {
     });
   }
 
-  /** The value is that of the last check. It outlasts run(), because the eligibility keeper needs it at shutdown. */
+  /**
+   * Returns true if this sidecar held the leader lock at the last check. The value outlasts run(), because the shutdown
+   * needs it to make nodes eligible again.
+   */
   get isLeading(): boolean {
     return this.#leadership.role === "leader";
   }
@@ -252,7 +255,10 @@ export class PlacementLeader {
         this.#nextCheckDelayMs = Math.min(this.#nextCheckDelayMs, moveDecision.forMs ?? Infinity);
   }
 
-  /** Logs each workload that cannot move once per placement, because its state can flap while it runs for a moment. */
+  /**
+   * Logs each workload that cannot move. It logs once per placement, because a crashing workload can alternate between
+   * running and blocked.
+   */
   #logBlockedMoves(stuck: readonly JobToMove[], mayBeRunning: readonly JobToMove[]): void {
     const { logger } = this.deps;
     const isNew = ({ id, meta }: JobToMove, kind: string) => this.#checks.shouldLog(id, kind, String(meta.placed.atMs));
@@ -269,7 +275,10 @@ export class PlacementLeader {
       );
   }
 
-  /** Runs in a loop of its own, so that a slow or failing policy delays no failover. */
+  /**
+   * Checks the nodes against the policies in use. This has a loop of its own, so that a slow or failing policy delays
+   * no failover.
+   */
   async #checkPolicies(signal: AbortSignal): Promise<void> {
     const leadership = this.#leadership;
     if (leadership.role !== "leader" || leadership.policiesInUse === undefined) return;
@@ -298,8 +307,8 @@ export class PlacementLeader {
   }
 
   /**
-   * Schedules the next search for a node. It keeps the first reason, because later ones differ only in their numbers
-   * and each change would be a write to KV.
+   * Schedules the next search for a node that can run the job. The first reason for the failure is kept, because later
+   * reasons differ only in their figures and each change would be a write to KV.
    */
   #scheduleSearch(id: string, mustMove: boolean, newestReason: string): void {
     const { random, clock } = this.deps;
@@ -311,7 +320,7 @@ export class PlacementLeader {
     this.#moveStates.set(id, { phase: "searching", search });
   }
 
-  /** Ends the searches of all other jobs. An attempt that is under way continues. */
+  /** Stops searching for a node for every job that is not in `jobIds`. A move that is under way continues. */
   #retainSearches(jobIds: ReadonlySet<string>): void {
     for (const [id, state] of this.#moveStates) {
       if (jobIds.has(id)) continue;
@@ -320,7 +329,7 @@ export class PlacementLeader {
     }
   }
 
-  /** Logs a job's failure once. It skips outages of Nomad or Consul, which the health log reports. */
+  /** Logs a job's failure once. It skips outages of Nomad or Consul, which are logged for the whole leader loop. */
   #logJobFailure(id: string, error: unknown): undefined {
     if (isOutage(error)) return;
     this.deps.leftOut.add("placement", `job ${id}`, error, { isLogged: true });
@@ -328,7 +337,7 @@ export class PlacementLeader {
       this.deps.logger.warn({ job: id, err: error }, "could not check or move a workload; the others are not affected");
   }
 
-  /** Returns the limit on moves in progress below which this running workload may start to move. */
+  /** Returns how many moves may be in progress at once, including this one, if this running workload is to move. */
   #maxParallelMoves({ meta, moveDecision }: JobToMove): number {
     if (moveDecision.cause === "policy") return 1;
     return this.deps.policies.resultsFor(meta.policy)?.targets.targetFor(meta.placed.node)?.rebalance.maxParallel ?? 0;

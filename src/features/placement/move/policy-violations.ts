@@ -28,8 +28,8 @@ export class PolicyViolations {
   #longestGraceMs = 0;
 
   /**
-   * Records a new ranking. If the last update is more than `maxGapMs` ago, all grace periods restart, because nothing
-   * is known about the time in between.
+   * Records a new ranking of the nodes. If the last update is more than `maxGapMs` ago, every violation is timed from 0
+   * again, because nothing is known about the time in between.
    */
   update(decision: Decision, { monoMs, maxGapMs }: { monoMs: number; maxGapMs: number }): void {
     if (monoMs - this.#updatedAtMs > maxGapMs) this.#violations.clear();

@@ -1,6 +1,7 @@
 /**
- * Checks all nodes against the policies of running workloads: the cluster's, and each distinct policy of a request. The
- * results are kept only in memory, so grace periods and hold times restart with a new placement leader.
+ * Checks all nodes against the policies of running workloads: the cluster's, and each distinct policy of a spawn
+ * request. The results are kept only in memory, so a new placement leader times violations and better nodes from 0
+ * again.
  */
 import type { Logger } from "pino";
 import type { ConsulApi } from "../../../agents/consul/api.js";
@@ -17,12 +18,12 @@ import { findServiceNodes, servicesNamedIn } from "../choose/service-nodes.js";
 import { PolicyViolations } from "./policy-violations.js";
 import { RebalanceTargets } from "./rebalance-targets.js";
 
-/** If two checks are further apart than this, nothing is known about the time between them, and durations restart. */
+/** If two policy checks are further apart than this, violations and better nodes are timed from 0 again. */
 const MAX_CHECK_GAP_MS = 20_000;
 
 interface WatchedPolicies {
   /**
-   * `policies.spawn` is undefined if the request had no policy, or if somebody has made the one in the job unreadable.
+   * `policies.spawn` is undefined if the spawn request had no policy, or if the policy in the job's meta is unreadable.
    */
   policies: Policies;
   violations: PolicyViolations;

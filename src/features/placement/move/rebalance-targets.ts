@@ -24,14 +24,18 @@ export interface RebalanceTarget {
 
 type Improvement = Pick<RebalanceTarget, "gain" | "savingUsd">;
 
-/** Tracks better nodes for one pair of policies. The policy that scores the nodes supplies the `rebalance` settings. */
+/**
+ * Tracks which nodes are better than others under one combination of cluster policy and spawn policy. The policy that
+ * scores the nodes supplies the `rebalance` settings.
+ */
 export class RebalanceTargets {
   readonly #targets = new Map<string, RebalanceTarget & { sinceMs: number }>();
   #updatedAtMs = -Infinity;
 
   /**
-   * Records a new ranking. If the last update is more than `maxGapMs` ago, all hold times restart, because nothing is
-   * known about the time in between. A node in `warned` has a recent network fault and is never a target.
+   * Records a new ranking of the nodes. If the last update is more than `maxGapMs` ago, each better node is timed from
+   * 0 again, because nothing is known about the time in between. A node in `warned` has a recent network fault and is
+   * never a target.
    */
   update(
     decision: Decision,
