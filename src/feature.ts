@@ -21,17 +21,22 @@ export interface Core extends SidecarContext {
   tls: TlsFiles | undefined;
 }
 
-/** What a feature adds to the core. A feature that is off has no loops, but keeps its calls and metrics. */
+/**
+ * A Feature is what an optional part, such as placement, adds to the core. A feature that is switched off has no loops,
+ * but keeps its API calls and metrics.
+ */
 export interface Feature {
   loops: Loops;
   calls?: readonly FeatureCalls[];
   /** The core signs these values into this node's records. */
   publishes?: Contribution;
-  /** Returns nodes of other clusters, which listings show after the local nodes. */
+  /** Returns nodes of other clusters, which the list of nodes shows after those of this cluster. */
   remoteNodes?: (local: readonly NodeView[]) => NodeView[];
   /** Returns fields for the response of /readyz. */
   status?: () => Partial<ReadyStatus>;
-  /** If a feature reads the whole cluster anyway, the core keeps the history of all links and not only of its own. */
+  /**
+   * If a feature reads every node's state anyway, the core keeps the history of all links and not only of this node's.
+   */
   readsWholeCluster?: boolean;
   /** The core calls this function after all loops have ended and the servers are closed. */
   close?: () => Promise<void>;

@@ -1,4 +1,4 @@
-/** The sidecar is the core and a list of features. */
+/** Starts the sidecar: it builds the core (core.ts) and the optional features, and runs them together. */
 import type { Logger } from "pino";
 import { createCore } from "./core.js";
 import { createBandwidth } from "./features/bandwidth/create.js";

@@ -15,7 +15,7 @@ const VERSION_1_HISTORY_STEPS = 288;
 
 /**
  * Converts the link history that release 0.1 wrote to a ring buffer. That file lists each link's values oldest first,
- * and `endStep` is the step of the last one.
+ * one for each 5-minute step, and `endStep` is the number of the last step.
  */
 export function convertVersion1History(
   endStep: number,
@@ -40,7 +40,10 @@ export function faultsInRows(rows: readonly { peer: string }[]): { peer: string;
   );
 }
 
-/** Adds the kinds of faults that release 0.2 knows to the rows of observations.json, where it reads them. */
+/**
+ * Returns the rows of observations.json with each peer's faults added to its row, because release 0.2 reads them there.
+ * Kinds of faults that release 0.2 does not know are left out.
+ */
 export function withFaultsInRows(rows: readonly { peer: string }[], faults: readonly PeerFault[]): object[] {
   const known = faults.filter(({ fault }) => LINK_FAULTS.some((what) => what === fault.what));
   return rows.map((row) => {

@@ -20,7 +20,8 @@ export interface Inputs {
   /** These public keys may sign an allow-list. */
   operatorKeys: ReadonlySet<string>;
   /**
-   * All nodes share this secret for their probes. If it is undefined, each pair of nodes relies on key agreement alone.
+   * All nodes share this secret for their probes. If it is undefined, each pair of nodes derives its probe key from
+   * their own key pairs alone.
    */
   probeKey: Uint8Array | undefined;
   price: PriceSource;

@@ -1,6 +1,6 @@
 /**
- * Checks at startup the files that the settings name but that the sidecar opens only later, or only with another
- * setting. A wrong path would otherwise go unnoticed, and could leave the sidecar without a protection.
+ * Checks at startup the files that the settings name but that the sidecar would open only later or not at all. A wrong
+ * path would otherwise go unnoticed, and could leave the sidecar without TLS or an allow-list.
  */
 import { accessSync, constants, existsSync, statSync } from "node:fs";
 import { delimiter, join } from "node:path";

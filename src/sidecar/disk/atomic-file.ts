@@ -7,7 +7,7 @@ import * as nodeFs from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { isNotInFuture } from "../../beacon/records/record.js";
 
-/** Tests replace these functions to make each step of a write fail. */
+/** Tests replace these functions of node:fs to simulate a failure at each step of a write. */
 export type FileSystem = Pick<
   typeof nodeFs,
   | "openSync"
@@ -30,8 +30,8 @@ export const RUN_AS_OWNER_ADVICE =
 const { O_RDONLY, O_NOFOLLOW, O_WRONLY, O_CREAT, O_EXCL } = nodeFs.constants;
 
 /**
- * Writes a file with mode 0600. With `exclusive`, it returns false instead of replacing an existing file. Throws
- * StateError with the code `unwritable`.
+ * Writes a file with mode 0600 and returns true. With `exclusive`, it returns false instead of replacing an existing
+ * file. Throws StateError with the code `unwritable`.
  */
 export function writeAtomically(
   path: string,
@@ -154,8 +154,8 @@ export function readPrivate(path: string, fs: FileSystem = nodeFs): string | nul
 }
 
 /**
- * Returns the secret in a file, and creates it from 32 random bytes in hex if the file is missing. Throws StateError,
- * with the texts in `invalid` if the file has any other content.
+ * Returns the secret in a file, and creates it from 32 random bytes in hex if the file is missing. If the file has any
+ * other content, it throws a StateError whose description and advice are given by `invalid`.
  */
 export function loadOrCreateSecret(path: string, invalid: readonly [found: string, fix: string]): string {
   const existing = readPrivate(path)?.trim();
@@ -174,8 +174,8 @@ export function writeDocument(path: string, fields: object, fs?: FileSystem): vo
 
 /**
  * Reads a JSON document and parses its fields with `read`. Returns null if the file is missing. An invalid document
- * also gives null, or a StateError with the texts in `invalid` if they are given. Throws StateError if the file cannot
- * be read.
+ * also gives null, unless `invalid` has the description and advice for a StateError. Throws StateError if the file
+ * cannot be read.
  */
 export function readDocument<T>(
   path: string,

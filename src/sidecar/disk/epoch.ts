@@ -12,7 +12,8 @@ export class EpochCounter {
   #sequence = 0;
 
   /**
-   * Raises and saves the epoch, or throws StateError. `onSaveError` is called if `raiseAbove` later fails to save it.
+   * Raises and saves the epoch, or throws StateError. `onSaveError` is called if `raiseAbove` later fails to save the
+   * epoch.
    */
   constructor(
     private readonly stateDir: string,
@@ -37,8 +38,8 @@ export class EpochCounter {
   }
 
   /**
-   * Makes the epoch greater than the given one, and returns true if it had to change. A failure to save it is not
-   * fatal, because the next start learns the epoch from the cluster.
+   * Makes this node's epoch greater than the given one, and returns true if it had to change. A failure to save the
+   * epoch is not fatal, because the next start reads it from the node's record in Consul.
    */
   raiseAbove(epoch: number): boolean {
     if (epoch < this.#epoch) return false;

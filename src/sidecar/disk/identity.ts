@@ -11,7 +11,7 @@ export interface Identity {
   privateKey: KeyObject;
   /** The raw key has 32 bytes. */
   publicKey: Uint8Array;
-  /** This short ID, which listings show, is the first 8 bytes of the public key in hex. */
+  /** This short ID, which the CLI shows for a node, is the first 8 bytes of the public key in hex. */
   beaconId: string;
   /** The field is true if the key was just generated rather than read from disk. */
   created: boolean;

@@ -45,7 +45,8 @@ export function writeObservations(stateDir: string, { observations, faults }: Sa
 }
 
 /**
- * Returns the fault if it has ended and fits in a record. One invalid fault would keep the node from signing at all.
+ * Returns the fault if it has ended and is valid in a signed record, and otherwise undefined. One invalid fault would
+ * keep the node from signing any record.
  */
 function parseFault(row: unknown): PeerFault | undefined {
   try {

@@ -9,7 +9,7 @@ import { SettingsError } from "../../runtime/setting-values.js";
 import { makeStateDir } from "./atomic-file.js";
 
 const SOCKET_NAME = "sidecar.sock";
-/** An attempt is repeated only after removing a stale socket, so a few are enough. */
+/** Locking is retried only after a stale socket has been removed, so a few attempts are enough. */
 const MAX_ATTEMPTS = 5;
 
 export class StateDirLock {
@@ -28,7 +28,7 @@ export class StateDirLock {
     try {
       fd = openSync(this.directory, "r");
     } catch {
-      return; // The directory is another user's. Reading its first file gives a better error.
+      return; // Another user owns the directory. The first read of a file in it reports that better.
     }
     // A socket's path is limited to 107 bytes, so Linux reaches the directory through its file descriptor.
     const path =

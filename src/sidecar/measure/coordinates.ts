@@ -8,11 +8,11 @@ import { measured, type Reading, readingOf, unmeasured } from "./reading.js";
 
 type Coordinate = Omit<NodeCoordinate, "node">;
 
-/** An estimate uses at most this many members. */
+/** The latency estimate uses the coordinates of at most this many cluster members. */
 const SAMPLE_SIZE = 8;
 /**
- * A coordinate with a larger component is invalid. Serf ignores round trips above 10 s, but one wrong member can pull
- * the others' coordinates beyond what a record can hold.
+ * A network coordinate is invalid if one of its components exceeds this many seconds. Serf ignores round trips above 10
+ * s, but one faulty member can pull the others' coordinates beyond what a record can hold.
  */
 const MAX_COMPONENT_S = 100;
 

@@ -1,6 +1,6 @@
 /**
- * Checks whether KVM is usable and whether a container engine accepts connections. It opens them, because /dev/kvm can
- * exist without permission to use it, and a socket file can outlive its engine.
+ * Checks whether KVM is usable and whether a container engine accepts connections. It opens the device and the sockets,
+ * because /dev/kvm can exist without permission to use it, and a socket file can outlive its engine.
  */
 import { constants } from "node:fs";
 import { open } from "node:fs/promises";
@@ -25,7 +25,9 @@ export function defaultHostPaths(runtimeDir?: string): HostPaths {
   };
 }
 
-/** Never rejects: anything unusable counts as missing. `connectTimeoutMs` applies to each socket. */
+/**
+ * Never rejects: a device or socket that cannot be opened counts as missing. `connectTimeoutMs` applies to each socket.
+ */
 export async function readHost(paths: HostPaths, connectTimeoutMs = 500): Promise<HostFindings> {
   const [kvm, ...engines] = await Promise.all([
     opensReadWrite(paths.kvm),

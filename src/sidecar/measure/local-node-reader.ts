@@ -18,14 +18,25 @@ import { readLocalNomad, CachingNomad } from "./local-nomad.js";
 import type { PriceSource } from "./price.js";
 import { queueDepthOf, sampleSerfBacklog, totalQueueLength, workloadsOf } from "./workloads.js";
 
-/** Slow readings are cached this long: Consul updates coordinates at most every 15 s, and devices rarely change. */
+/**
+ * Readings that change slowly are cached this long: Consul updates coordinates at most every 15 s, and devices rarely
+ * change.
+ */
 const SLOW_READING_TTL_MS = 15_000;
-/** The coordinate is cached longer while probes measure the latency, because it is then needed only for the state. */
+/**
+ * While probes measure the latency, Consul's coordinate is cached this long, because it is then only copied into the
+ * state record.
+ */
 const COORDINATE_TTL_MS = 60_000;
-/** This timeout is short, because the agent has just responded and the measurement must not wait for it. */
+/**
+ * A further sample of Serf's queues has a short timeout, because the agent has just responded and must not delay the
+ * measurement.
+ */
 const QUEUE_SAMPLE_TIMEOUT_MS = 1_000;
 
-/** Measures the values that a feature adds. `agent` is undefined while Consul does not respond. */
+/**
+ * Measures the values that a feature adds to this node's beacon. `agent` is undefined while Consul does not respond.
+ */
 export type ExtraReader = (
   agent: AgentSelf | undefined,
   allocations: Reading<readonly NodeAllocation[]>,
@@ -150,7 +161,7 @@ export class LocalNodeReader implements NodeReader {
     return measured(this.#coordinate.value);
   }
 
-  /** Returns the lengths of the Serf queues. Non-empty ones take further requests, so that result is cached. */
+  /** Returns the lengths of the Serf queues. A non-empty queue is sampled several times, so that result is cached. */
   async #readQueues(self: AgentSelf, signal: AbortSignal): Promise<AgentSelf["serfQueues"]> {
     const { clock, consul } = this.deps;
     if (totalQueueLength(self.serfQueues) === 0) return self.serfQueues;

@@ -60,8 +60,9 @@ export async function readLocalNomad(
 }
 
 /**
- * Returns the allocations only if the list is complete. Without `read-job`, Nomad silently omits some, which shows in
- * the client's own count. That count is read first, so that a newly placed allocation does not look hidden.
+ * Returns the allocations only if the list is complete. If the token lacks `read-job`, Nomad silently omits some, so
+ * the list is compared with the Nomad client's own count. That count is read first, so that a newly placed allocation
+ * does not look hidden.
  */
 function allocationsIfComplete(
   self: NomadAgentSelf & { isClient: true },

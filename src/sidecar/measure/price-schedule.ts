@@ -7,7 +7,9 @@ import { SettingsError } from "../../agents/setting-text.js";
 import { type PriceSource, parsePriceList } from "./price.js";
 import { measured } from "./reading.js";
 
-/** Both ends are minutes of the day, from 0 to 1440, with `from` < `to`. A range across midnight is split in two. */
+/**
+ * `from` and `to` are minutes of the day, from 0 to 1440, with `from` < `to`. A range across midnight is split in two.
+ */
 interface MinuteRange {
   from: number;
   to: number;
@@ -22,9 +24,12 @@ interface PriceSpan extends MinuteRange {
 export interface PriceSchedule {
   /** The spans are sorted by time and do not overlap. */
   spans: readonly PriceSpan[];
-  /** The constant price applies in these ranges, such as `06:00-18:00`. */
+  /** The schedule does not cover these ranges, such as `06:00-18:00`, so --beacon-price applies in them. */
   gaps: readonly string[];
-  /** This is the first gap of exactly one minute, which is most likely a mistake. */
+  /**
+   * The field has the schedule's first gap of exactly one minute, as after a range that ends at 23:59. It is most
+   * likely a mistake.
+   */
   oneMinuteGap?: string | undefined;
 }
 
@@ -64,7 +69,7 @@ export function parsePriceSchedule(text: string): PriceSchedule {
   return { spans, gaps: gaps.map(textOf), oneMinuteGap: gaps.filter(({ from, to }) => to - from === 1).map(textOf)[0] };
 }
 
-/** `constantMicroUsdPerGb` applies outside the ranges. */
+/** Returns a price source that follows the schedule, and gives `constantMicroUsdPerGb` at times that no span covers. */
 export function scheduledPrice(
   { spans }: Pick<PriceSchedule, "spans">,
   constantMicroUsdPerGb: number,

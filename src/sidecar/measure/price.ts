@@ -15,8 +15,9 @@ export interface PriceSource {
 export const MAX_PRICE_MICRO_USD_PER_GB = 1_000_000 * 1_000_000;
 
 /**
- * Parses dollars into micro-dollars. A script's price (`isComputed`) is rounded, while an operator's may have at most
- * six decimals. Throws a SettingsError that names the setting `where` and quotes `shown`.
+ * Parses dollars into micro-dollars. A price that a script printed (`isComputed`) is rounded, while one that an
+ * operator typed may have at most six decimals. Throws a SettingsError that names the setting `where` and quotes the
+ * text `shown`.
  */
 export function parsePrice(where: string, text: string, { shown = text, isComputed = false } = {}): number {
   const refuse = (problem: string) => new SettingsError(where, `${JSON.stringify(shown)} ${problem}`);
@@ -33,7 +34,7 @@ export function parsePrice(where: string, text: string, { shown = text, isComput
 /** Parses a list of the form `NAME=PRICE,NAME=PRICE`. Throws SettingsError. */
 export function parsePriceList(where: string, text: string): { shown: string; name: string; microUsdPerGb: number }[] {
   return text
-    .split(/,(?!\s*\d+\s*(?:,|$))/) // A decimal comma does not split, so that priceOf can explain it.
+    .split(/,(?!\s*\d+\s*(?:,|$))/) // A decimal comma does not split, so that parsePrice can explain it.
     .map((item) => item.trim())
     .filter((item) => item !== "")
     .map((shown) => {

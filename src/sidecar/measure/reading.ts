@@ -45,7 +45,10 @@ export interface Readings
   extends
     Omit<Beacon, keyof RecordHeader | "declaredReputation">,
     Pick<NodeState, "nomadNodeId" | "workloads" | "zone" | "rack" | "coordinate"> {
-  /** This is Serf's share of the queue depth. It goes into a metric, and is not signed. */
+  /**
+   * The field counts the messages in Serf's queues, which are part of `queueDepth`. It goes into a metric, and is not
+   * signed.
+   */
   serfQueueDepth?: number;
 }
 

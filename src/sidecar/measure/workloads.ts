@@ -63,7 +63,10 @@ export function isQueued(allocation: NodeAllocation): boolean {
 export interface QueueDepth {
   total: number;
   serf: number;
-  /** The field is absent, and left out of the total, if Nomad's part is unknown. */
+  /**
+   * The field counts Nomad's queued allocations and waiting evaluations. If they are unknown, it is absent and left out
+   * of the total.
+   */
   nomadWaiting?: number;
 }
 

@@ -4,9 +4,9 @@ import type { ExtraReader } from "../measure/local-node-reader.js";
 /** A feature adds these values to this node's signed records. */
 export interface Contribution {
   capabilities?: readonly string[];
-  /** Measures further values of the beacon. */
+  /** Measures the values that the feature adds to this node's beacon. */
   read?: ExtraReader;
   stateFields?: () => Pick<NodeState, "policy" | "workOutcomes" | "bandwidthTests">;
-  /** Returns the newest run record of a Nomad allocation. */
+  /** Returns a reference to the newest signed record of a Nomad allocation's run, or undefined if there is none. */
   proofOf?: (allocationId: string) => ProofReference | undefined;
 }

@@ -23,7 +23,7 @@ import { Publisher } from "./publisher.js";
 import { type ExtraStateFields, RecordSigner } from "./record-signer.js";
 import { RecordWrites } from "./record-writes.js";
 
-/** This timeout leaves time for the rest of the shutdown, which must end within 10 s. */
+/** Removing this node's records from Consul may take this long, which leaves time for the rest of the 10 s shutdown. */
 const LEAVE_TIMEOUT_MS = 4_000;
 
 export interface PublishDeps {
@@ -38,7 +38,9 @@ export interface PublishDeps {
 }
 
 export interface Publish {
-  /** Measures, signs and publishes once, so that the node has records before the servers take requests. */
+  /**
+   * Measures, signs and publishes once, so that the node has records before its HTTP and gRPC servers take requests.
+   */
   publishFirst(signal: AbortSignal): Promise<void>;
   /** Removes what this node published. Never rejects. */
   leave(): Promise<void>;

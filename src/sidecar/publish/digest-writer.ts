@@ -1,4 +1,7 @@
-/** Keeps this node's digest keys in KV consistent with its state record (beacon/records/record-digest.ts). */
+/**
+ * Keeps this node's digest keys consistent with its state record. They are empty KV entries whose names summarize the
+ * state, so that peers see changes by listing keys (beacon/records/record-digest.ts).
+ */
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
 import { digestKey, digestPrefix, faultsKey } from "../../beacon/records/record-digest.js";

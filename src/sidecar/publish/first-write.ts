@@ -1,6 +1,7 @@
 /**
- * Delays a new sidecar's first write, so that a cluster whose sidecars all start together stays within its write
- * budget. The sidecar samples some members: the more of them lack a current state in KV, the longer it may wait.
+ * Delays a new sidecar's first write, so that a cluster whose sidecars all start together stays within its budget of
+ * Raft writes. The sidecar samples some members: the more of them lack a current state in KV, the longer its random
+ * delay can be.
  */
 import type { ConsulApi } from "../../agents/consul/api.js";
 import { documentFields, stateKey } from "../../beacon/records/consul-documents.js";
@@ -9,8 +10,8 @@ import type { Clock } from "../../runtime/clock.js";
 import { CLUSTER_WRITES_PER_S } from "../self/cadence.js";
 
 /**
- * A new sidecar writes its pin, its service and its state. The fourth write accounts for large clusters, where the
- * first nodes write again before the last ones begin.
+ * A starting sidecar is assumed to make this many Raft writes. Three are its pin, its service and its state. The fourth
+ * accounts for large clusters, where the first nodes write again before the last ones begin.
  */
 export const FIRST_WRITES = 4;
 /** Random start times form bursts, so the writes are spread over twice the time that the budget requires. */

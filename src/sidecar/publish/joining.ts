@@ -16,7 +16,8 @@ export interface JoiningDeps {
 
 /**
  * `cluster` means that the node has joined for the first time or through another agent, `address` that only its address
- * has changed, and undefined that nothing has. `other-host` means that it did not join.
+ * has changed, and undefined that nothing has changed. `other-host` means that it did not join, because the agent runs
+ * on another host.
  */
 export type JoinResult = "cluster" | "address" | "other-host" | undefined;
 

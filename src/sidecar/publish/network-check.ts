@@ -17,7 +17,10 @@ export interface NetworkCheck extends TtlUpdate {
 
 const MAX_LINKS_SHOWN = 4;
 
-/** Returns the check to register. It keeps `shown`, Consul's current one, while that is true, to save a Raft write. */
+/**
+ * Returns the check to register. If `shown`, the check that Consul has, is still accurate, it is returned instead to
+ * save a Raft write.
+ */
 export function networkCheck(network: OwnNetwork | undefined, beacon: Beacon, shown?: NetworkCheck): NetworkCheck {
   const check = buildCheck(network, beacon);
   return shown?.subject === check.subject && !haveFiguresChanged(shown.figures, check.figures) ? shown : check;

@@ -47,7 +47,7 @@ export class NodeMetadata {
 
   constructor(private readonly deps: NodeMetadataDeps) {
     const { writesPerS, writeBurst } = deps.self.cadence;
-    // The rate is the same as for Consul, but the bucket is separate because Nomad has its own Raft log.
+    // Nomad gets the same write rate as Consul, but a token bucket of its own, because it has its own Raft log.
     this.#budget = new TokenBucket(writesPerS, writeBurst);
     const beaconChanged = beaconChangeDetector();
     this.#writer = new ThrottledWriter({

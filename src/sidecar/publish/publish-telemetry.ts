@@ -1,4 +1,7 @@
-/** Turns the publisher's events into metrics and log lines. A write target is logged only when it fails or recovers. */
+/**
+ * Turns the publisher's events into metrics and log lines. Each kind of write (service, KV, event and so on) is logged
+ * only when it begins to fail or recovers.
+ */
 import type { HealthLog } from "../../runtime/health-log.js";
 import { WRITE_TARGETS, type WriteTarget } from "../../runtime/metrics.js";
 import type { Runtime } from "../../runtime/runtime.js";
@@ -15,7 +18,7 @@ export class PublishTelemetry {
   readonly #nodeMetadata: HealthLog;
   #isEventTooLarge = false;
 
-  /** `health` creates the health log of a dependency that is reached through Consul. */
+  /** `health` creates a HealthLog, which logs when a dependency fails and when it recovers. */
   constructor(
     private readonly runtime: Pick<Runtime, "metrics" | "logger">,
     health: (dependency: string) => HealthLog,
@@ -63,7 +66,10 @@ export class PublishTelemetry {
     this.#joining.down(error);
   }
 
-  /** Reports the outcome of one write. `reason` is given only for the service and the KV state. */
+  /**
+   * Reports the outcome of one write to Consul. `reason` tells why it was due, and is given only for the service and
+   * the KV state.
+   */
   wrote(target: WriteTarget, outcome: WriteOutcome, error?: unknown, reason?: WriteReason): void {
     const { metrics } = this.runtime;
     if (outcome === "written") {

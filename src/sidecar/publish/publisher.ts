@@ -66,14 +66,18 @@ export class Publisher {
     if (signal.aborted) return;
     const records = this.#sign(readings, await stateFields());
     if (records === undefined) return;
-    // This check also runs while the agent is unreachable, because a pending write publishes the newest record.
+    // The check for a duplicate key also runs while the agent is unreachable, because a pending write publishes the
+    // newest record.
     if (await duplicates.checkOwnBeacon(records.beacon, signal)) writes.republish();
     else if (self.steppedDown) return;
     // If the token may not read /v1/agent/self, the node keeps publishing under the name that it joined with.
     if (agent !== undefined || (consulHealth.refused && self.joined)) writes.offer(records, signal);
   }
 
-  /** Returns the agent if the node has joined its cluster. Otherwise a node that is starting becomes standalone. */
+  /**
+   * Polls the Consul agent, joins its cluster and returns its description of itself. If that fails, it returns
+   * undefined, and a sidecar that is starting continues standalone.
+   */
   async #askAgent(signal: AbortSignal): Promise<AgentSelf | undefined> {
     const { self, consulHealth, observer, standalone } = this.deps;
     const agent = await consulHealth.poll(signal);
@@ -98,7 +102,7 @@ export class Publisher {
     // Peers must learn a new address at once.
     if (change === "address") writes.republish();
     if (change !== undefined) observer.joined(agent);
-    // Until the sidecars have been listed, the number of members is an upper bound for theirs.
+    // Until the sidecars have been counted in KV, the number of gossip members serves as an upper bound.
     const sidecars = peerRecords.nodes?.size ?? agent.lanMembers;
     self.cadence = cadenceFor(sidecars, writes.eventBytes, limits, agent.lanMembers);
     return true;

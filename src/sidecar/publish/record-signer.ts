@@ -35,7 +35,7 @@ export class RecordSigner {
     private readonly self: Pick<Self, "identity" | "epoch">,
     private readonly clock: Clock,
     private readonly declaredReputation: number,
-    /** Returns the newest run record of a Nomad allocation. */
+    /** Returns a reference to the newest signed record of a Nomad allocation's run, or undefined if there is none. */
     private readonly proofOf: (allocation: string) => ProofReference | undefined = () => undefined,
   ) {}
 

@@ -44,7 +44,10 @@ const MAX_EVENT_BYTES = 300;
 
 const PIN_CHECK_INTERVAL_MS = 60_000;
 
-/** Each state write triggers a beacon write, so the beacon's own interval is longer and serves only as a fallback. */
+/**
+ * An unchanged beacon is rewritten after this many publish intervals. That is only a fallback, because each write of
+ * the state also triggers one of the beacon.
+ */
 const BEACON_INTERVAL_FACTOR = 1.25;
 
 export class RecordWrites {
@@ -57,7 +60,7 @@ export class RecordWrites {
   #stateIndex: string | undefined;
   /** The promise resolves when the startup delay is over (first-write.ts). */
   #startupDelay: Promise<void> | undefined;
-  /** This time and `#nextEventMs` are on the monotonic clock. */
+  /** `#nextPinCheckMs` and `#nextEventMs` are times on the monotonic clock. */
   #nextPinCheckMs = 0;
   #pendingPinCheck: Promise<void> | undefined;
   #nextEventMs: number;
@@ -124,16 +127,19 @@ export class RecordWrites {
     return (await this.deps.consul.kvKeys(stateKey(node), { signal })).index;
   }
 
-  /** Calls `change`, which replaces the key, when no write is in flight. Then it republishes all with the new key. */
+  /**
+   * Waits until no write is in flight, calls `change` to replace the node's key, and then republishes all records with
+   * the new key.
+   */
   async rekey(change: () => void): Promise<void> {
     await this.idle();
     change();
     this.#nextPinCheckMs = 0;
-    // The event is delayed because it cannot explain a new key. Peers must see the key in the catalog first.
+    // The user event is delayed, because peers would reject its new key until they have seen that key in the catalog.
     this.republish(1.5 * this.deps.limits.measureIntervalMs);
   }
 
-  /** Makes the next offer write the service and the state, and schedules an event after `eventInMs`. */
+  /** Makes the next call of `offer` write the service and the state, and schedules a user event after `eventInMs`. */
   republish(eventInMs = 0): void {
     this.#service.forget();
     this.#kv.forget();
@@ -149,7 +155,10 @@ export class RecordWrites {
     this.deps.self.published = undefined;
   }
 
-  /** Starts the writes that are due and returns at once. A write that has to wait uses the newest records by then. */
+  /**
+   * Starts the writes that are due, and returns without waiting for them. A delayed write uses the records that are
+   * newest when it begins.
+   */
   offer(records: SignedRecords, signal: AbortSignal): void {
     const { self, diagnosis } = this.deps;
     const mayWrite = (this.#startupDelay ??= this.#awaitStartupDelay(signal));
@@ -182,7 +191,7 @@ export class RecordWrites {
   }
 
   async passTtl(signal: AbortSignal): Promise<void> {
-    // The registration passes the first TTL.
+    // Registering the service also passes its TTL check, so there is nothing to renew before that.
     if (this.deps.self.signing === undefined || this.#service.last === undefined) return;
     await this.#report("check", signal, async () => {
       if (!(await this.#registration.pass(signal))) this.#service.forget();
@@ -198,7 +207,8 @@ export class RecordWrites {
     const waitMs = await firstWriteDelayMs({ consul, clock, random }, node, publishIntervalMs, signal).catch(() => 0);
     if (waitMs === 0) return;
     observer.startupDelayed(waitMs);
-    self.writeBudget.addDebt(FIRST_WRITES); // The debt keeps this node's later writes from adding to the first writes of others.
+    // Charging the startup writes to the budget delays this node's later writes while others start.
+    self.writeBudget.addDebt(FIRST_WRITES);
     await clock.sleep(waitMs, signal);
   }
 
@@ -229,7 +239,10 @@ export class RecordWrites {
     });
   }
 
-  /** Returns true if the record was written. An unchanged one is due after `intervalFactor` publish intervals. */
+  /**
+   * Writes the record if it is due, and returns true if it was written. An unchanged record is due after
+   * `intervalFactor` publish intervals.
+   */
   async #write<R extends RecordHeader>(
     target: WriteTarget,
     writer: ThrottledWriter<R>,

@@ -47,13 +47,17 @@ export class Registration {
   ) {}
 
   /**
-   * Returns true if the registered "Network" check reports another finding. A change of figures alone does not count.
+   * Returns true if the registered "Network" check shows another finding than the current diagnosis. A change of
+   * latency or loss alone does not count.
    */
   isNetworkCheckStale(network: OwnNetwork | undefined, beacon: Beacon): boolean {
     return networkCheck(network, beacon).subject !== this.#registeredCheck?.subject;
   }
 
-  /** Returns whether the check "Network" changed, which can cost a further Raft write. Rejects with ConsulError. */
+  /**
+   * Registers the service with this beacon. Returns true if the "Network" check changed, which can cost a further Raft
+   * write. Rejects with ConsulError.
+   */
   async register(
     beacon: Verified<Beacon>,
     network: OwnNetwork | undefined,

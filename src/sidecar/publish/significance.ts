@@ -18,14 +18,20 @@ import { DEFAULT_PEER_COUNT } from "../probe/choose-peers.js";
 export type ChangeDetector<R> = (before: R, now: R, monoMs: number) => boolean;
 
 const HOLD_DOWN_MS = 10_000;
-/** A new link triggers a write only if the last state is this old, unless the node still has few links. */
+/**
+ * A new link triggers an early write only if the last written state is at least this old. A node with few links does
+ * not wait.
+ */
 const NEW_LINK_DELAY_MS = 60_000;
 
-/** A change is ignored while it is within the larger of these two distances from the value that was written last. */
+/**
+ * A change is ignored while it stays within `absolute` or `relative`, whichever is larger, of the value that was
+ * written last.
+ */
 interface Deadband {
-  /** This distance is in the unit of the value. */
+  /** This half-width of the band is in the unit of the value. */
   absolute: number;
-  /** This distance is a share of the written value, from 0 to 1. */
+  /** This half-width of the band is a share of the written value, from 0 to 1. */
   relative: number;
 }
 
@@ -128,7 +134,7 @@ function hasClockStepped(before: RecordHeader, now: RecordHeader): boolean {
   return laterMs < 0 || laterMs > before.validityMs;
 }
 
-/** Serializes the workloads for comparison, without their run records, which change constantly. */
+/** Serializes the workloads for comparison, without their `proof` fields, which change constantly. */
 function serializeWorkloads({ workloads }: NodeState): string {
   return JSON.stringify(workloads?.map((workload) => ({ ...workload, proof: undefined })));
 }
@@ -167,7 +173,10 @@ function hasNewLink(before: NodeState, now: NodeState): boolean {
   return measurementKeys(now).some((each) => !begun.has(each));
 }
 
-/** Returns one key for each link and each of its measurements. A restart or a new address gives a new session key. */
+/**
+ * Returns one string for each link and for each kind of measurement that it has. A restart or a new address starts a
+ * new probe session, which changes the strings.
+ */
 function measurementKeys({ links = [] }: NodeState): string[] {
   return links.flatMap(({ peerKey, rtt, scanned, outgoing, incoming }) =>
     [

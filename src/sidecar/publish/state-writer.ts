@@ -1,6 +1,7 @@
 /**
- * Writes this node's state and its batches of workloads to KV. New batches are written before the state that names
- * them, and old ones are deleted after it, so readers always find a complete state, even after a failure.
+ * Writes this node's state to KV, along with the batches into which a long list of workloads is split. New batches are
+ * written before the state that names them, and old ones are deleted after it, so readers always find a complete state,
+ * even after a failure.
  *
  * Each write lists the stored batches first, so it also repairs what a crash left behind or someone changed.
  */
@@ -11,17 +12,22 @@ import { type CallOptions, type ConsulApi, ConsulError, type KvOperation } from 
 import { applyInOrder } from "../../agents/consul/kv-transactions.js";
 
 export class StateWriter {
-  /** This node is known to have no batches in KV, which saves listing them before each write. */
+  /**
+   * The field names a node that is known to have no batches of workloads in KV, which saves listing them before each
+   * write.
+   */
   #nodeWithoutBatches: string | undefined;
 
   constructor(private readonly consul: Pick<ConsulApi, "kvPut" | "kvDelete" | "kvList" | "kvTxn">) {}
 
-  /** Makes the next write list the stored batches again. */
+  /** Makes the next write check again which batches of workloads KV holds. */
   forget(): void {
     this.#nodeWithoutBatches = undefined;
   }
 
-  /** Writes the state, its batches and the operations in `more`. Rejects with ConsulError. */
+  /**
+   * Writes the state and its batches of workloads, and applies the KV operations in `more`. Rejects with ConsulError.
+   */
   async write(state: Verified<NodeState>, options: CallOptions = {}, more: readonly KvOperation[] = []): Promise<void> {
     const { node } = state.record;
     const documents = batchDocuments(state);
@@ -57,7 +63,8 @@ export class StateWriter {
       const { value } = await this.consul.kvList(batchesPrefix(node), options);
       return new Map(value.map((entry) => [entry.key, Buffer.from(entry.value).toString("utf8")]));
     } catch (error) {
-      // A token that may not list may not write either, and the write's error names the missing permission.
+      // A token that may not list the keys may not write them either, and the error of the write names the missing
+      // permission.
       if (error instanceof ConsulError && error.code === "permission") return new Map();
       throw error;
     }

@@ -32,12 +32,12 @@ export class ThrottledWriter<R> {
     return this.#last;
   }
 
-  /** Makes the next offer write. Call it if the stored record may have been lost. */
+  /** Makes the next call of `offer` write its record. Call it if the stored record might have been lost. */
   forget(): void {
     this.#last = undefined;
   }
 
-  /** Ends the publish interval early, so that the next offer writes if the budget allows it. */
+  /** Ends the publish interval early, so that the next call of `offer` writes if the token bucket allows it. */
   hasten(): void {
     this.#dueAtMs = 0;
   }

@@ -20,7 +20,8 @@ export interface Agents {
 /** Creates the clients without opening a connection. Throws SettingsError. */
 export function connectAgents(settings: CoreSettings, { clock, logger, metrics }: Runtime): Agents {
   const leftOut = new LeftOut(logger, clock, metrics.leftOut);
-  // A sidecar always uses its agent's datacenter. CONSUL_DATACENTER is only for commands that read another one.
+  // A sidecar always uses its agent's datacenter. CONSUL_DATACENTER is only for CLI commands that read another
+  // datacenter.
   const consul = connectConsul(consulSettingsFrom({ ...settings.consulEnv, CONSUL_DATACENTER: undefined }), {
     onSkipped: (operation, { item, reason }) => leftOut.add("consul", `${operation}: ${item}`, reason),
   });

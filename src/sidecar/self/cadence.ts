@@ -32,7 +32,10 @@ export interface Cadence {
   publishIntervalMs: number;
   /** A record is signed as valid for this long. */
   validityMs: number;
-  /** The node sends a user event at this interval. It is null if events are off because KV would be faster. */
+  /**
+   * The node sends a user event at this interval. It is null if the cluster is so large that events would come less
+   * often than KV writes; none are sent then.
+   */
   eventMs: number | null;
   /** This rate is the node's share of the cluster's write budget. It refills a token bucket of size `writeBurst`. */
   writesPerS: number;

@@ -16,7 +16,9 @@ import { HealthLog, type HealthLogger } from "../../runtime/health-log.js";
  * ordinary read, so it also reveals a refused token.
  */
 const LEADER_CHECK_SERVICE = "ibrl-is-there-a-leader";
-/** Consul serves both health requests from memory, but a busy machine can still take seconds. */
+/**
+ * Consul serves the requests for the agent and for the leader from memory, but a busy machine can still take seconds.
+ */
 const POLL_TIMEOUT_MS = 4_000;
 /** A request that is pending for this long is reported as an outage, even before it times out. */
 const OVERDUE_MS = 1_500;
@@ -25,7 +27,10 @@ const OUTAGE_POLL_INTERVAL_MS = 1_000;
 /** A server whose last contact with the leader is older than this counts as having no leader. */
 const MAX_LEADER_LAG_MS = 10_000;
 
-/** Other loops make these reads and report their results. `list` is the read of nodes and states for a listing. */
+/**
+ * ConsulHealth does not make these reads of Consul itself, but is told their results through `reportRead`. `list` is
+ * the read of all nodes and their states.
+ */
 export type WatchedRead = "catalog" | "pins" | "events" | "list";
 
 /** The agent is `connecting` until the first poll ends, and `connected` if it responds at all, even with an error. */
@@ -83,7 +88,8 @@ export class ConsulHealth {
   }
 
   /**
-   * Creates the health log of a dependency that is reached through Consul. It omits errors caused by a Consul outage.
+   * Creates a HealthLog, which logs when a dependency fails and when it recovers. This one omits errors that a Consul
+   * outage caused, because the outage is logged separately.
    */
   readonly health = (dependency: string): HealthLog => {
     const { logger, clock } = this.deps;
@@ -113,7 +119,8 @@ export class ConsulHealth {
   #consulOutages(): DependencyOutage[] {
     const agent = this.#outageOf("consul-agent", this.#agent);
     if (agent?.reason === "no-answer") return [agent];
-    // Only the first outage of each reason is kept. The agent comes last, because a refused read matters more.
+    // Of several outages with the same reason, only the first is kept. The agent comes last, because a refused read of
+    // the catalog matters more.
     const all = [
       this.#outageOf("consul-servers", this.#servers),
       this.#outageOf("consul-catalog", this.#reads.catalog),
@@ -222,7 +229,10 @@ export class ConsulHealth {
     throw new ConsulError("no-leader", "health.service", "the Consul server that answers is in contact with no leader");
   }
 
-  /** A pending request to the agent is not overdue if the agent has responded to the other request meanwhile. */
+  /**
+   * Returns true if the pending request has taken too long. A request to the agent is not overdue if the agent has
+   * responded to the leader query meanwhile.
+   */
   #isOverdue(dependency: Dependency, nowMs: number): boolean {
     const { request } = dependency;
     if (request.state === "idle") return false;
@@ -247,7 +257,8 @@ export class ConsulHealth {
     const nowMs = this.deps.clock.monoMs();
     const { lastSuccess, error } = dependency;
     if (error === undefined && !this.#isOverdue(dependency, nowMs)) return undefined;
-    // The catalog is read only after the agent has answered, so its address and TLS settings are right.
+    // An error of the catalog gets no advice on the address or TLS, because the catalog is read only after the agent
+    // has responded.
     const advice = name === "consul-catalog" ? undefined : adviceOn(error);
     const detail = error instanceof Error ? withAdvice(error.message, advice?.text) : "";
     return {

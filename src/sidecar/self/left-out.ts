@@ -17,7 +17,10 @@ export interface LeftOutItem {
 
 /** An item expires if it has not failed for this long. The TTL exceeds the slowest loop's interval of 10 minutes. */
 const ITEM_TTL_MS = 900_000;
-/** Further items are neither logged nor counted, so that a flood of them cannot fill the memory or the log. */
+/**
+ * Skipped items beyond this number are neither logged nor counted, so that a flood of them cannot fill the memory or
+ * the log.
+ */
 const MAX_ITEMS = 200;
 
 export class LeftOut {
@@ -45,7 +48,7 @@ export class LeftOut {
     if (!isLogged) this.logger.warn(facts, "an item is left out");
   }
 
-  /** Removes an item that has succeeded again. */
+  /** Removes an item from the list, because it has been processed without an error. */
   remove(part: LeftOutPart, item: string): void {
     if (this.#items.size > 0) this.#items.delete(keyOf(part, item));
   }

@@ -1,6 +1,6 @@
 /**
  * Tracks the problems that keep this node out of its cluster or stop it from working, each with its remedy. The log,
- * /readyz and the status line of listings all show them.
+ * /readyz and the CLI's status line all show them.
  */
 import type { DependencyOutage } from "../../beacon/trust/node-view.js";
 import { type Clock, systemClock } from "../../runtime/clock.js";

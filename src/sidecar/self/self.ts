@@ -50,9 +50,12 @@ export class Self {
   membership: Membership = { state: "starting" };
   /** The field is true while the sidecar waits for `identity adopt` to hand over this host's former key. */
   awaitsKey = false;
-  /** These records were signed last. Use `records` for anything that leaves this process. */
+  /**
+   * The field has the records that were signed last, even if they must not be published. Use `records` for anything
+   * that leaves this process.
+   */
   newest: SignedRecords | undefined;
-  /** This process last wrote this state to KV, so it is the one that peers read. */
+  /** The field has the state that this process last wrote to KV, which is the one that peers read. */
   published: NodeState | undefined;
   /** This chain of rotations leads from the node's first key to its current one. */
   rotations: readonly Rotation[];
@@ -61,7 +64,7 @@ export class Self {
   #cadence: Cadence;
 
   constructor(
-    /** A key rotation replaces the identity between two records. */
+    /** A key rotation replaces the identity while the sidecar runs, so callers must not cache it. */
     public identity: Identity,
     readonly epoch: EpochCounter,
     rotations: readonly Rotation[],
@@ -97,8 +100,8 @@ export class Self {
   }
 
   /**
-   * Returns true if this process must not sign or publish. That holds while it awaits its key or its Consul agent is on
-   * another host, and until a restart if another process uses its key.
+   * Returns true if this process must not sign or publish. That is so while it waits for the host's former key or its
+   * Consul agent is on another host. If another process uses its key, it stays so until a restart.
    */
   get steppedDown(): boolean {
     const { problems } = this;

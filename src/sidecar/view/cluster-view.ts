@@ -33,14 +33,17 @@ import { FormerStates } from "./former-states.js";
 
 interface Snapshot {
   nodes: readonly CatalogNode[];
-  /** The map has those of `nodes` that have left Consul's catalog, each with the reason. */
+  /** The map has each entry of `nodes` that has left Consul's catalog, by name, with the reason. */
   removed: ReadonlyMap<string, NodeFault>;
-  /** The sidecars had these faults when the snapshot was taken. */
+  /** The map has the health of each sidecar at the time of the snapshot. */
   sidecars: SidecarNodes;
   atMs: number;
 }
 
-/** A listing waits this long for Consul if it has a snapshot to fall back on. Clients time out after 10 s. */
+/**
+ * A request for the list of nodes waits this long for Consul if there is an older snapshot to serve instead. Clients
+ * time out after 10 s.
+ */
 const REFRESH_TIMEOUT_MS = 2_000;
 const FIRST_READ_TIMEOUT_MS = 8_000;
 /** A node that has left stays listed for this long, so that it can still be looked up by name. */
@@ -58,7 +61,7 @@ const MAX_CHANGED_SHARE = 1 / 3;
 const MIN_FULL_READ_INTERVAL_MS = 5_000;
 const FULL_READ_INTERVAL_PER_NODE_MS = 1_000;
 const READ_CONCURRENCY = 8;
-/** For this long, the peers' probes can overrule Consul's report that a sidecar is down. */
+/** For this long after Consul reports a sidecar as down, its replies to the peers' probes can overrule that report. */
 const SIDECAR_DOWN_GRACE_MS = 60_000;
 
 export interface ClusterViewDeps {
@@ -85,7 +88,7 @@ export interface ClusterViewDeps {
 }
 
 export class ClusterView {
-  /** Users of a listing get its links and reputations from this cache instead of computing them again. */
+  /** Callers of `list` get the links and reputations of the nodes from this cache instead of computing them again. */
   readonly cache = new ClusterCache();
   #snapshot = NO_SNAPSHOT;
   readonly #former = new FormerStates();
@@ -159,7 +162,7 @@ export class ClusterView {
         : consulHealth.isCatalogCurrent
           ? REFRESH_TIMEOUT_MS
           : 0;
-    // The health check runs in parallel, so that a listing that times out can name the dependency that is down.
+    // Consul's health is polled in parallel, so that a request that times out can name the dependency that is down.
     void consulHealth.poll(signal);
     await Promise.race([this.#pendingRead, clock.sleep(waitMs, timer.signal)]);
     timer.abort();
@@ -219,8 +222,8 @@ export class ClusterView {
   }
 
   /**
-   * Adds the nodes that have left the catalog to those in it. `dead` are the failed servers; all others left on
-   * purpose.
+   * Returns the nodes in the catalog together with those that have recently left it. `dead` are the Consul servers that
+   * have failed; any other missing node counts as removed.
    */
   #withRemoved(listed: readonly CatalogNode[], dead: readonly CatalogNode[]): Pick<Snapshot, "nodes" | "removed"> {
     const { nodes, removed: before, sidecars } = this.#snapshot;
@@ -245,12 +248,15 @@ export class ClusterView {
   }
 }
 
-/** `viewsOf` builds the views of the nodes from these inputs. Both the sidecar and the CLI supply them. */
+/**
+ * `buildNodeViews` combines this information on the cluster into one view for each node. Both the sidecar and the CLI
+ * supply it.
+ */
 export interface ViewInputs {
   /** This is the name of the local node. It is absent in the CLI. */
   own?: string;
   nodes: readonly CatalogNode[];
-  /** The map has those of `nodes` that have left Consul's catalog, each with the reason. */
+  /** The map has each entry of `nodes` that has left Consul's catalog, by name, with the reason. */
   removed?: ReadonlyMap<string, NodeFault>;
   /** The field is true if Consul's health data on the nodes is current. */
   isCatalogCurrent: boolean;

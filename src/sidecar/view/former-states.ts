@@ -8,7 +8,10 @@ import { isRejected, isTrusted, type NodeView } from "../../beacon/trust/node-vi
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 
 const DAY_MS = 86_400_000;
-/** Only the newest states are kept, because each adds a few kB to a listing. */
+/**
+ * At most this many states of vanished nodes are kept, the newest ones, because each adds a few kB to the list of
+ * nodes.
+ */
 const MAX_FORMER_STATES = 32;
 
 export class FormerStates {

@@ -5,7 +5,10 @@ import type { Probe } from "../probe/create.js";
 import type { ClusterView } from "./cluster-view.js";
 import type { OwnDiagnosis } from "./own-diagnosis.js";
 
-/** The cluster's health is cached for this long per node, because computing it is costly in a large cluster. */
+/**
+ * The cluster's health is cached for this time multiplied by the number of nodes, because computing it is costly in a
+ * large cluster.
+ */
 const CACHE_TTL_PER_NODE_MS = 30;
 
 export interface HealthMetricsDeps {
@@ -39,7 +42,10 @@ export class HealthMetrics {
     };
   }
 
-  /** Returns the cluster's findings while it is watched, and otherwise this node's unless they are marked as known. */
+  /**
+   * Returns the diagnosed faults of the whole cluster while the cluster watch runs. Otherwise it returns those of this
+   * node, unless an operator has marked them as known.
+   */
   async findings() {
     const verdict = await this.#clusterVerdict();
     if (verdict !== undefined) return verdict.findings;

@@ -37,7 +37,10 @@ export interface LiveNode {
   detail?: string;
   alive?: boolean;
   fault?: NodeFault;
-  /** The field is set if the KV key that marks the node's fault as known does not hold a date. */
+  /**
+   * The field is set if an operator has marked the node's fault as known, but the KV value of that mark is not a valid
+   * end date.
+   */
   hasUndatedKey?: true;
   /** If this is false, the other fields hold the node's last known values. */
   isCurrent: boolean;
@@ -59,11 +62,11 @@ export interface LiveNode {
   evidence?: { kind: ContradictionKind; seenAtMs: number }[];
 }
 
-/** `a` and `b` are the indexes of the link's two ends in `LiveState.nodes`. */
+/** `a` and `b` are the indexes of the link's two nodes in `LiveState.nodes`. */
 export interface LiveLink extends Omit<LinkView, "a" | "b" | "fromA" | "fromB" | "estimateUs" | "fiveMinutes"> {
   a: number;
   b: number;
-  /** Each end of the link reported these figures for the last five minutes. */
+  /** Each of the link's two nodes reported these figures for the last five minutes. */
   ends: { sent: number; received: number; p50Us?: number; ageMs?: number }[];
 }
 
@@ -85,7 +88,10 @@ export interface LiveViewDeps {
   clock: Pick<Clock, "nowMs" | "monoMs">;
   self: () => string;
   evidence: () => readonly Evidence[];
-  /** After this signal aborts, the cached state is served, because its sources are closed. */
+  /**
+   * The signal aborts when the sidecar stops. From then on the cached state is served, because Consul's client is
+   * closed.
+   */
   signal?: AbortSignal;
 }
 

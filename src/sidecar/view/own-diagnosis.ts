@@ -27,14 +27,23 @@ export interface OwnDiagnosisDeps {
   peerRecords: Pick<PeerRecords, "nodes" | "isAlive" | "faultReporters" | "reread">;
 }
 
-/** Peers are read on every tick of 5 s while this node may be the cause of a fault. */
+/**
+ * While this node might be the cause of a fault, its peers' states are reread at this interval, which is just under the
+ * tick of 5 s.
+ */
 const SUSPECT_READ_INTERVAL_MS = 4_500;
-/** Otherwise the read interval grows with the cluster, because a network-wide fault makes all nodes read. */
+/**
+ * While this node is not suspected of a fault, its peers' states are reread at least this far apart. The interval grows
+ * with the cluster, because a network-wide fault makes all nodes read.
+ */
 const MIN_READ_INTERVAL_MS = 9_500;
 const READ_INTERVAL_PER_NODE_MS = 250;
-/** For this long after a restart or a stall, peers may still report this node as unresponsive. */
+/** For this long after this sidecar has restarted or stalled, its peers might still report it as unresponsive. */
 const RESTART_GRACE_MS = 30_000;
-/** For this long after a widespread fault, no single node is blamed: the last bad links can share one by chance. */
+/**
+ * For this long after a widespread fault, no single node is blamed, because the last links to recover can have a node
+ * in common by chance.
+ */
 const RECOVERY_GRACE_MS = 60_000;
 
 export class OwnDiagnosis {

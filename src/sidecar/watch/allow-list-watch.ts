@@ -29,7 +29,7 @@ export interface AllowListWatchDeps {
   file: () => Uint8Array | null;
   metrics: Pick<Metrics, "allowListSerial" | "allowListExpiry">;
   logger: HealthLogger;
-  /** This log gets the result of each KV read. */
+  /** This log gets the result of each KV read, and reports when reads begin to fail and when they recover. */
   health: Pick<HealthLog, "onResult">;
   self: { nodeRef: Self["nodeRef"]; cadence: Pick<Cadence, "catalogReadMs"> };
 }

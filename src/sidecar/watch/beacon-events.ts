@@ -13,8 +13,8 @@ import type { WatcherLoop } from "./watcher-loop.js";
 
 const WATCHING_INTERVAL_MS = 1_000;
 /**
- * Without the cluster watch, events serve only to detect wrong clocks and duplicate keys. They are read less often,
- * because each read fetches the whole event buffer of 100 kB.
+ * While the whole cluster is not watched, events serve only to detect wrong clocks and duplicate keys. They are then
+ * read at this longer interval, because each read fetches the whole event buffer of 100 kB.
  */
 const IDLE_INTERVAL_MS = 15_000;
 

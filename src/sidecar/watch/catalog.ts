@@ -38,7 +38,8 @@ export function readInstances(
 }
 
 /**
- * Maps each node to its health fault. `before` is the previous result, which dates the faults. `nowMs` is Unix time.
+ * Maps each node that has a sidecar to its fault according to Consul's checks, or to undefined if it is healthy.
+ * `before` is the previous result, which tells since when a fault has lasted. `nowMs` is Unix time.
  */
 export function sidecarNodes(
   instances: readonly ServiceInstance[],
@@ -72,7 +73,7 @@ function isMaintenance({ id }: ServiceInstance["checks"][number]): boolean {
   return id === "_node_maintenance" || id === `_service_maintenance:${SERVICE_NAME}`;
 }
 
-/** The event loop gets a turn after this many signature checks. */
+/** Verification yields to the event loop after this many signatures. */
 const YIELD_EVERY = 32;
 
 /**
@@ -98,8 +99,8 @@ export async function ingestInstances(
 }
 
 /**
- * Updates the local pins from KV and applies key rotations. `lacks` is set if the token may not read all pins, which is
- * the only case in which a node's key is trusted on first use. Rejects with ConsulError.
+ * Updates the local pins from KV and applies key rotations. The result's `lacks` is the permission error if the token
+ * may not read all pins. Only in that case is a node's key trusted on first use. Rejects with ConsulError.
  */
 export async function syncPins(
   consul: Pick<ConsulApi, "kvList" | "kvKeys">,
@@ -121,8 +122,8 @@ export async function syncPins(
 }
 
 /**
- * Updates the local pin of one node from KV. It reads the node's rotations only if the two pins differ. Rejects with
- * ConsulError.
+ * Updates the local pin of one node from KV. It reads the node's key rotations only if the pin in KV differs from the
+ * local one. Rejects with ConsulError.
  */
 export async function syncPinOf(
   consul: Pick<ConsulApi, "kvGet" | "kvList" | "kvKeys">,
@@ -157,7 +158,10 @@ async function unlessForbidden<T>(reading: Promise<T>, otherwise: (lacks: Consul
   }
 }
 
-/** Reads the pins of a datacenter. `lacks` is set if ACLs hid some of them. Rejects with ConsulError. */
+/**
+ * Reads the pins of a datacenter. The result's `lacks` names the missing permission if ACLs hid some of them. Rejects
+ * with ConsulError.
+ */
 export async function readPins(
   consul: Pick<ConsulApi, "kvList">,
   datacenter: string,

@@ -12,7 +12,10 @@ export interface ClockTelemetryDeps {
 }
 
 export class ClockTelemetry {
-  /** A result is reported only if it repeats, because the first one after a stall of this process can be wrong. */
+  /**
+   * Clock faults are reported only if two checks in a row agree, because the first check after a stall of this process
+   * can be wrong.
+   */
   #previousSummary = "";
   #loggedSummary = "";
 

@@ -17,9 +17,12 @@ const PEER_TTL_MS = 600_000;
 /** This limit bounds the memory that a flood of node names can take. */
 const MAX_PEERS = 20_000;
 
-/** A clock that is further ahead is wrong, because peers reject its records. */
+/** A clock that is more than this ahead of the cluster's median counts as wrong, because peers reject its records. */
 const MAX_AHEAD_MS = 10_000;
-/** The limit for a slow clock is wider, because a record that seems old may only have been delayed. */
+/**
+ * A clock that is more than this behind counts as wrong. The limit is wider than for a fast clock, because a record
+ * that seems old might only have been delayed.
+ */
 const MAX_BEHIND_MS = 60_000;
 /** This node's wall clock has stepped if it moved by more than this against the monotonic clock. */
 const CLOCK_STEP_MS = 5_000;
@@ -38,7 +41,10 @@ interface PeerSamples {
 export interface ClockFaults {
   /** This is the median offset of all clocks, including this node's. It is absent with fewer than two peers. */
   medianMs?: number;
-  /** This is the median offset of all clocks, including this node's. It is absent with fewer than two peers. */
+  /**
+   * The field is `own` if this node's clock is wrong, and `fleet` if most other clocks moved together while this one
+   * did not.
+   */
   whose?: "own" | "fleet";
   /** The map has the offset from the median of each peer whose clock is wrong, by node name. */
   peers: ReadonlyMap<string, number>;
@@ -46,7 +52,10 @@ export interface ClockFaults {
 
 export class ClockWatch {
   readonly #peers = new Map<string, PeerSamples>();
-  /** The wall clock minus the monotonic clock had this value when most peers last agreed with this node. */
+  /**
+   * The field has the difference between the local wall clock and monotonic clock at the last time that most peers'
+   * clocks agreed with this node's.
+   */
   #agreedMs: number | undefined;
 
   constructor(

@@ -26,8 +26,8 @@ export class CopiedStateDirCheck {
   constructor(private readonly deps: CopiedStateDirCheckDeps) {}
 
   /**
-   * Returns the state of another live node that has or had this key, and makes this process step down. Returns
-   * undefined if there is none. Never rejects.
+   * Looks for another live node that has or had this sidecar's key. If there is one, it returns that node's state and
+   * stops this process from publishing. Otherwise it returns undefined. Never rejects.
    */
   async findOriginal(signal: AbortSignal): Promise<Verified<NodeState> | undefined> {
     const { self, peerRecords } = this.deps;
@@ -40,14 +40,15 @@ export class CopiedStateDirCheck {
         const hadKey = rotated.includes(node);
         if (node === nodeRef.node || !(hadKey || keyId === identity.beaconId) || !peerRecords.isAlive(node)) continue;
         const state = await this.#unexpiredState({ node, datacenter: nodeRef.datacenter }, hadKey, signal);
-        // A renamed host has the same node ID as before.
+        // A state with this host's node ID comes from this same host under an earlier name, so it is no copy.
         if (state === undefined || state.record.nodeId === own?.nodeId) continue;
         self.problems.set("copied", node);
         return state;
       }
       this.#checkedAs = nodeRef.node;
     } catch (error) {
-      // If the token may not read these keys, DuplicateKeyGuard still detects the copy once both publish.
+      // If the token may not read KV, the check is given up. DuplicateKeyGuard still detects the copy once both nodes
+      // publish.
       if (error instanceof ConsulError && !error.transient) this.#checkedAs = nodeRef.node;
     }
     return undefined;

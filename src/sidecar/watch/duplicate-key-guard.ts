@@ -22,7 +22,10 @@ import type { CopiedStateDirCheck } from "./copied-state-dir.js";
 /** The listener learns whether this process keeps publishing, and gets a record of the other process with its key. */
 export type DuplicateKeyListener = (outcome: "stays" | "steps-down", other: { record: RecordHeader }) => void;
 
-/** Equal epochs are raised by a random step below this bound, so they almost always differ after one or two beacons. */
+/**
+ * If two processes have the same epoch, each raises its own by a random step below this bound, so they almost always
+ * differ after one or two beacons.
+ */
 const MAX_EPOCH_STEP = 16;
 /** This many beacons cover over an hour at 5 s each. The limit is a count and not an age, because clocks can step. */
 const MAX_REMEMBERED_BEACONS = 1_000;

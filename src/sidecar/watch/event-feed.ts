@@ -33,7 +33,8 @@ export interface EventFeedDeps {
 }
 
 /**
- * Returns a loop that delivers the events of this name. It reads all names, because only the whole ring shows a gap.
+ * Returns a loop that delivers the user events with this name. It reads the events of all names, because only the
+ * agent's whole ring buffer shows whether some were missed.
  */
 export function eventFeed(
   { consul, clock, backoff, onEvent, choose = (events) => events, onGap, onError, intervalMs }: EventFeedDeps,
@@ -61,9 +62,9 @@ export function eventFeed(
 }
 
 /**
- * Selects the events that matter without the cluster watch: all with this node's key (`own`, in lower-case hex), to
- * detect a duplicate process, and the newest of each other key, to check its clock. Verifying the rest would be a tenth
- * of the sidecar's work.
+ * Selects the events that matter while the whole cluster is not watched. Those are all events signed with this node's
+ * key (`own`, in lower-case hex), to detect a duplicate process, and the newest event of each other key, to check that
+ * node's clock. Verifying the rest would add a tenth to the sidecar's work.
  */
 export function essentialEvents(events: readonly UserEvent[], own: string): UserEvent[] {
   const keys = events.map(({ payload }) => Buffer.from(unverifiedKeyOf(BEACON, payload) ?? "").toString("hex"));
@@ -85,7 +86,8 @@ export class EventWindow {
   #ring: ReadonlySet<string> | null = null;
 
   /**
-   * Returns the events that were not seen before, oldest first, and whether there is a gap. The first read has none.
+   * Returns the events that were not seen before, oldest first. `gap` is true if events might have been missed since
+   * the previous read, and is false on the first read.
    */
   take(events: readonly UserEvent[]): { fresh: UserEvent[]; gap: boolean } {
     const ring = events.slice(-MAX_SEEN_IDS);

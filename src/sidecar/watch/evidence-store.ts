@@ -46,7 +46,7 @@ export class EvidenceStore {
       logger.error({ kind, node, reason }, "found signed records that contradict each other, but could not store them");
     if (this.#cases.length >= MAX_CASES || this.#sizeBytes + sizeOf(found) > MAX_BYTES) {
       logNotStored("the limit is reached: move evidence.json away");
-      // The set is bounded, at the cost of repeated log lines.
+      // The set of seen cases is bounded, so a case beyond the bound is logged each time that it occurs.
       if (this.#seenIds.size > 4 * MAX_CASES) this.#seenIds.delete(id);
       return;
     }

@@ -1,6 +1,7 @@
 /**
- * Runs the watch of the whole cluster only while a listing, the web page or a placement needs it, and stops it after an
- * idle timeout. If all sidecars watched all the time, Consul's load would grow with the square of the cluster's size.
+ * Runs the watch of the whole cluster only while an API request, the web page or a placement needs it, and stops it
+ * after an idle timeout. If all sidecars watched all the time, Consul's load would grow with the square of the
+ * cluster's size.
  */
 import { childController } from "../../runtime/child-signal.js";
 import type { Clock } from "../../runtime/clock.js";
@@ -20,8 +21,8 @@ export class OnDemandWatch {
   }
 
   /**
-   * Runs `watch` on each demand, and aborts it after the idle timeout. Resolves when the signal aborts, and rejects if
-   * `watch` rejects.
+   * Starts `watch` whenever `keepAlive` is called while it is not running, and aborts it after the idle timeout.
+   * Resolves when the signal aborts, and rejects if `watch` rejects.
    */
   async serve(watch: (signal: AbortSignal) => Promise<void>, signal: AbortSignal): Promise<void> {
     signal.addEventListener("abort", () => this.keepAlive(), { once: true });

@@ -42,14 +42,17 @@ export interface PeerRecordsDeps {
 }
 
 const READ_CONCURRENCY = 4;
-/** The list of keys may have this many bytes per node. A node's keys normally have about 200. */
+/**
+ * Consul's response with the nodes' KV keys is limited to this many bytes per node. A node's keys normally take about
+ * 200 bytes.
+ */
 const MAX_KEY_BYTES_PER_NODE = 1_024;
 const MIN_RESPONSE_LIMIT_BYTES = 64 * 1_024;
 const MAX_CLUSTER_SIZE = 10_000;
 const MIN_MEMBERS_INTERVAL_MS = 5_000;
 /** The member list is read less often in a large cluster, because it has 2 MB with 5,000 members. */
 const MEMBERS_INTERVAL_PER_NODE_MS = 10;
-/** The first retry comes soon, because the node may be about to write a usable record. */
+/** A peer without a usable record is first reread this soon, because it might be about to write one. */
 const MIN_BACKOFF_MS = 1_000;
 const MAX_BACKOFF_MS = 900_000;
 const RETRY_NOW = { retryAtMs: 0, backoffMs: MIN_BACKOFF_MS };
@@ -63,7 +66,10 @@ export class PeerRecords {
 
   constructor(private readonly deps: PeerRecordsDeps) {}
 
-  /** Returns the digest of every node that runs a sidecar, by name, or undefined before the first `list`. */
+  /**
+   * Returns the digest (the summary of its state) of every node that runs a sidecar, by node name. It is undefined
+   * until `list` has been called.
+   */
   get nodes(): ReadonlyMap<string, RecordDigest> | undefined {
     return this.#digests;
   }
@@ -104,7 +110,7 @@ export class PeerRecords {
     const { value: keys } = await this.deps.consul
       .kvKeys(NODES_PREFIX, { ...options, separator: "/workloads/" })
       .catch((error: unknown) => {
-        // A node has flooded its prefix with keys, so the digest keys are left out of the list.
+        // A node has flooded its KV prefix with keys, so the request is repeated without the digest keys.
         if (error instanceof ConsulError && error.code === "too-large")
           return this.deps.consul.kvKeys(NODES_PREFIX, { ...options, separator: DIGEST_SUBPREFIX });
         throw error;
@@ -114,9 +120,9 @@ export class PeerRecords {
   }
 
   /**
-   * Reads the changed records of `nodes`, and forgets all other nodes. For a `linked` node, a change of its host ports
-   * also counts. An `unresponsive` node is reread with backoff. Returns true if anything may have changed. Rejects with
-   * ConsulError.
+   * Reads the states of `nodes` whose digests have changed, and forgets all other nodes. If `linked` is true for a
+   * node, a change of its workloads' ports also counts. If `unresponsive` is true, the node is reread with backoff even
+   * without a change. Returns true if anything might have changed. Rejects with ConsulError.
    */
   async read(
     nodes: Iterable<string>,

@@ -1,4 +1,6 @@
-/** Verifies every beacon that this reader receives, from the catalog and from events, and offers it to the registry. */
+/**
+ * Verifies every beacon that arrives through Consul's catalog or a user event, and offers it to the registry of nodes.
+ */
 import { metaMismatch } from "../../beacon/records/consul-documents.js";
 import {
   BEACON,
@@ -17,7 +19,10 @@ import { VerificationCache } from "./verification-cache.js";
 export interface RecordIntakeObserver {
   accepted(carrier: Carrier, node: string, change: "new" | "newer"): void;
   rejected(carrier: Carrier, node: string | undefined, rejection: Rejection): void;
-  /** This callback gets each verified beacon before its pin and its order are checked. */
+  /**
+   * This callback gets each beacon with a valid signature, before its key is compared with the pin and its sequence
+   * number with the last one.
+   */
   verified?(verified: Verified<Beacon>): void;
   /** This callback gets each beacon that has a valid signature but is expired or issued in the future. */
   untimely?(signed: Signed<Beacon>): void;

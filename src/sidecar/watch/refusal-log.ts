@@ -6,7 +6,7 @@ import type { Logger } from "pino";
 import type { Clock } from "../../runtime/clock.js";
 
 const LOG_INTERVAL_MS = 60_000;
-/** Further kinds share a single entry, which bounds the memory. */
+/** Kinds of warnings beyond this number share a single entry, which bounds the memory. */
 const MAX_KINDS = 1_000;
 
 interface SuppressedWarnings {

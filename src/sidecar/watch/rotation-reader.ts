@@ -14,7 +14,7 @@ import { VerificationCache } from "./verification-cache.js";
 const MAX_DOCUMENT_BYTES = 4_096;
 /** This limit allows one rotation a week for five years. */
 const MAX_ROTATIONS_PER_NODE = 256;
-/** The event loop gets a turn after this many documents. */
+/** Verification yields to the event loop after this many documents. */
 const YIELD_EVERY = 16;
 
 export class RotationReader {

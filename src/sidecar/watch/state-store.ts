@@ -42,7 +42,7 @@ import { VerificationCache } from "./verification-cache.js";
 
 /** The limit is Consul's default for a KV value, so no sidecar writes a larger one. */
 const VALUE_LIMIT = { maxValueBytes: 512 * 1024 };
-/** The event loop gets a turn after this many signature checks. */
+/** Verification yields to the event loop after this many signatures. */
 const YIELD_EVERY = 32;
 
 interface AcceptedState {
@@ -51,7 +51,9 @@ interface AcceptedState {
   /** The field is set if KV holds an outdated state. `verified` is then the newer one from an earlier read. */
   fault?: Rejection;
 }
-/** `knownUntilMs` is the date until which an operator has marked the node's fault as known (see `knownKey`). */
+/**
+ * `knownUntilMs` is the date until which an operator has marked the node's fault as known (see `acknowledgementKey`).
+ */
 export type StateResult = (AcceptedState | Rejection) & { knownUntilMs?: number };
 
 export interface StateStoreObserver {
@@ -59,7 +61,9 @@ export interface StateStoreObserver {
   onRejected?: (node: string, rejection: Rejection) => void;
   /** This callback gets two different states that one key signed with the same epoch and sequence number. */
   onEquivocation?: (earlier: Verified<NodeState>, later: Verified<NodeState>) => void;
-  /** This callback runs once when the KV key that marks a fault as known gets a value that is not a date. */
+  /**
+   * This callback runs once when an operator has marked a fault as known, but the value of that KV key is not a date.
+   */
   onUndated?: (key: string) => void;
 }
 
@@ -69,7 +73,7 @@ export class StateStore {
   readonly #records = new VerificationCache<AcceptedState>();
   /**
    * The map holds the newest accepted state of each node and key until it expires, to detect replays. `whole` is that
-   * state with its workloads, or undefined if its batches were missing.
+   * state with its workloads, or undefined if KV lacked some of the entries that hold them.
    */
   readonly #newest = new Map<string, { signed: Verified<NodeState>; whole: Verified<NodeState> | undefined }>();
 
@@ -80,8 +84,8 @@ export class StateStore {
   ) {}
 
   /**
-   * Returns the result of the last read, or a rejection if the state has expired since. It is undefined without a
-   * state.
+   * Returns the result of the last read, or a rejection if the state has expired since. Returns undefined if KV had no
+   * state of the node.
    */
   get(node: string): StateResult | undefined {
     const result = this.#entries.get(node)?.result;
@@ -111,8 +115,8 @@ export class StateStore {
   }
 
   /**
-   * Reads one node's state. Unlike `read`, it lets a state with a new key become the last good one. Rejects with
-   * ConsulError.
+   * Reads one node's state. Unlike `read`, it updates `lastGood` even if the state is signed with a new key. Rejects
+   * with ConsulError.
    */
   async readNode(node: string, datacenter: string, options: ReadOptions = {}): Promise<void> {
     const nodeEntries = await readNodePrefix(this.consul, NODES_PREFIX, node, { ...options, ...VALUE_LIMIT });
@@ -121,7 +125,10 @@ export class StateStore {
     this.#entries.set(node, { result, good: result?.ok === true ? result.verified : this.lastGood(node) });
   }
 
-  /** Forgets all other nodes. Their newest states are kept until they expire, so that replays are still detected. */
+  /**
+   * Forgets all nodes that are not in `nodes`. Their newest states are kept until they expire, so that replays are
+   * still detected.
+   */
   keepOnly(nodes: { has(node: string): boolean }): void {
     this.#records.keepOnly(nodes);
     for (const node of this.#entries.keys()) if (!nodes.has(node)) this.#entries.delete(node);

@@ -52,7 +52,7 @@ export class Sweeper {
   #trustOfKnownNodes(): TrustState[] {
     const { clock, registry, peerRecords, watcherLoop } = this.deps;
     const registered = registry.nodes().map((node) => registry.trustOf(node, clock.monoMs()).trust);
-    // Without the cluster watch, the registry has only this node, so the peers are added.
+    // While the whole cluster is not watched, the registry has only this node, so the probe peers are added.
     return watcherLoop.isWatching ? registered : [...registered, ...peerRecords.trust()];
   }
 }

@@ -51,7 +51,7 @@ export class VerificationCache<T extends { ok: true }> {
     return { result, isNew: !isSame || reasonOf(before.result) !== reasonOf(result) };
   }
 
-  /** Evicts the entries of all other locations. */
+  /** Evicts every entry whose location is not in `locations`. */
   keepOnly(locations: { has(location: string): boolean }): void {
     for (const location of this.#results.keys()) if (!locations.has(location)) this.#results.delete(location);
   }

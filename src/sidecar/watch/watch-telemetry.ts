@@ -7,7 +7,10 @@ import type { RecordIntakeObserver } from "./record-intake.js";
 import type { ConsulHealth } from "../self/consul-health.js";
 import { RefusalLog } from "./refusal-log.js";
 
-/** These rejections are logged as warnings, because an operator must act. The others are normal in an open network. */
+/**
+ * These rejections are logged as warnings, because an operator must act. Other rejections are normal in a cluster where
+ * any node can publish.
+ */
 const ALARMING_REASONS: ReadonlySet<RejectReason> = new Set([
   "pin-conflict",
   "id-collision",

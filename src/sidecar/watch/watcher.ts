@@ -22,9 +22,15 @@ import type { RotationReader } from "./rotation-reader.js";
 
 /** The read interval grows by this factor if the catalog must be read with one request per node. */
 const NODE_BY_NODE_SLOWDOWN = 30;
-/** A large catalog changes constantly, so the watch pauses this long per node. `current()` reads it sooner. */
+/**
+ * A large catalog changes constantly, so the watch pauses between blocking queries for this time multiplied by the
+ * number of nodes. `current()` can read it during the pause.
+ */
 const PAUSE_PER_NODE_MS = 30;
-/** With this old index, the local agent responds at once from its cache. Without an index it asks the servers. */
+/**
+ * A blocking query with this old index makes the local agent respond at once from its cache. Without an index the agent
+ * asks the servers.
+ */
 const ANY_INDEX = "1";
 
 /**
@@ -55,7 +61,7 @@ export interface WatcherDeps {
 
 export class Watcher {
   #state: WatchState = { name: "loading", waiters: [] };
-  /** The signal is that of the current or last `run`. */
+  /** The field has the signal that was passed to the latest call of `run`. */
   #signal = AbortSignal.abort();
   #isReadNodeByNode = false;
   /** The map holds the last beacon seen in each node's service metadata, in base64. */
@@ -85,7 +91,8 @@ export class Watcher {
     const nowMs = this.deps.clock.monoMs();
     const unwatchedUntilMs = state.name === "blocking" ? state.sinceMs : nowMs;
     const mayHaveMissedChanges = unwatchedUntilMs - state.readAtMs >= this.#minIntervalMs;
-    // A query that has just started may be about to respond. One that blocks for longer shows that nothing changed.
+    // A blocking query that has just started might still bring changes. One that has blocked for longer shows that
+    // there are none.
     const isConfirmed = nowMs - unwatchedUntilMs >= this.#minIntervalMs;
     if (mayHaveMissedChanges && !isConfirmed) await this.#reread({ signal: this.#signal, index: ANY_INDEX });
   }
@@ -156,7 +163,7 @@ export class Watcher {
     if (previous.name === "loading") for (const resolve of previous.waiters) resolve();
   }
 
-  /** Reads the catalog once, beside the blocking query. */
+  /** Reads the catalog once, without waiting for the running blocking query. */
   async #reread(options: BlockingQueryOptions): Promise<void> {
     const { signal } = options;
     const { clock, observer } = this.deps;
@@ -175,7 +182,7 @@ export class Watcher {
     const { self, registry, intake, clock } = this.deps;
     const datacenter = self.nodeRef?.datacenter;
     if (datacenter === undefined) return;
-    // Every beacon must be noted, so this loop does not stop at the first new key.
+    // `#noteBeacon` must see every instance, so this loop does not stop at the first new key.
     let hasNewKey = false;
     for (const instance of instances) if (this.#noteBeacon(instance, datacenter)) hasNewKey = true;
     await this.#pinRefresher.refresh(datacenter, instances, hasNewKey, signal);

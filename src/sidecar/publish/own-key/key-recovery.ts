@@ -8,11 +8,17 @@ import { readOwnRotations } from "../../disk/rotation-files.js";
 import type { Self } from "../../self/self.js";
 import type { JobHandover } from "./own-pin.js";
 
-/** The CLI supplies these functions, because it knows where earlier sidecars kept their keys. */
+/**
+ * These functions fetch the key of an earlier sidecar on this host. The CLI supplies them, because it knows where such
+ * keys are kept.
+ */
 export interface FormerKey {
   /** Copies the key into the state directory. Resolves to undefined if it finds none (cli/local/former-key.ts). */
   copy: (publicKeyHex: string, stateDir: string) => Promise<{ from: string; epoch: number } | undefined>;
-  /** Tells `identity adopt` which key to hand over. It is set only in a Nomad job (cli/local/key-handover.ts). */
+  /**
+   * Tells the command `hypercore identity adopt` which key this sidecar waits for. The function is set only if the
+   * sidecar runs as a Nomad job (cli/local/key-handover.ts).
+   */
   awaitKey?: (publicKeyHex: string | undefined) => void;
 }
 
@@ -49,11 +55,12 @@ export class KeyRecovery {
   }
 
   /**
-   * A rebuilt machine's agent has another node ID, so its catalog entry is newer than the pin. This check decides only
-   * whether the sidecar waits, never who is trusted.
+   * Returns true if the node's catalog entry is older than the pin with this Consul index, so that the host can still
+   * have the pinned key. A reinstalled host has a new node ID, and thus a newer entry. The result decides only whether
+   * the sidecar waits for the key, never who is trusted.
    */
   async #isUnchangedSince({ node, nodeId }: CatalogNode, index: string, signal: AbortSignal): Promise<boolean> {
-    // In open mode, peers expect no particular key.
+    // In the trust mode `open`, peers expect no particular key, so there is none to wait for.
     if (this.deps.trustMode === "open") return false;
     const entry = await undefinedOnError("permission", this.deps.consul.nodeEntry(node, { signal }));
     return entry?.nodeId === nodeId && entry.modifyIndex < Number(index);

@@ -19,7 +19,7 @@ export interface KeyRotatorDeps {
   self: Self;
   pins: PinStore;
   pin: OwnPin;
-  /** Calls `change` when no write with the old key is in flight. */
+  /** Waits until no write with the old key is in flight, and then calls `change`, which switches to the new key. */
   rekey: (change: () => void) => Promise<void>;
 }
 
@@ -63,7 +63,8 @@ export class KeyRotator {
   }
 
   /**
-   * Returns the new key if a failed attempt has already moved it into place on disk, while the old one is still in use.
+   * Returns the new key if an interrupted rotation has already made it identity.pem while this process still signs with
+   * the old key. Otherwise returns null.
    */
   #installedKey(): Identity | null {
     const { self, stateDir } = this.deps;

@@ -11,9 +11,15 @@ import { undefinedOnError } from "../../../agents/agent-error.js";
 import { type CatalogNode, type ConsulApi, ConsulError } from "../../../agents/consul/api.js";
 import type { NodeRef, Self } from "../../self/self.js";
 
-/** A sidecar in a Nomad job cannot see other state directories, so an operator must hand its former key over. */
+/**
+ * A sidecar that runs as a Nomad job cannot read other state directories, so an operator must hand it the key of the
+ * host's earlier sidecar.
+ */
 export interface JobHandover {
-  /** Tells `identity adopt` which key to hand over. Undefined withdraws the request. */
+  /**
+   * Tells the command `hypercore identity adopt` which key this sidecar waits for. An undefined key withdraws the
+   * request.
+   */
   awaitKey: (publicKeyHex: string | undefined) => void;
   /** Returns true if the node's catalog entry has not changed since this Consul index. */
   isUnchangedSince: (node: CatalogNode, index: string, signal: AbortSignal) => Promise<boolean>;
@@ -25,20 +31,23 @@ export interface OwnPinDeps {
   trust: Pick<TrustPolicy, "trustOf" | "howToAccept">;
   /** Switches to this key (lower-case hex) if another state directory on this host has it. */
   recoverKey?: (publicKeyHex: string) => Promise<void>;
-  /** The field is set only in a Nomad job. */
+  /** The field is set only if the sidecar runs as a Nomad job. */
   job?: JobHandover | undefined;
 }
 
 export class OwnPin {
-  /** The rotations were last written for this KV key and public key, which are concatenated here. */
+  /**
+   * The field is the pin's KV key followed by the public key, as they were when the key rotations were last written to
+   * KV.
+   */
   #announcedFor = "";
 
   constructor(private readonly deps: OwnPinDeps) {}
 
   /**
-   * Tries to recover the host's former key if KV pins that one. Call it before the first record is signed. Returns true
-   * if the sidecar must wait for `identity adopt`; `wasWaiting` is the previous result. Rejects with ConsulError or
-   * StateError.
+   * If KV pins another key for this node, tries to recover that key from an earlier sidecar on this host. Call it
+   * before the first record is signed. Returns true if the sidecar must wait for an operator to run `hypercore identity
+   * adopt`; `wasWaiting` is the previous result. Rejects with ConsulError or StateError.
    */
   async recover(node: CatalogNode, wasWaiting: boolean, signal: AbortSignal): Promise<boolean> {
     const { self, recoverKey, job } = this.deps;
@@ -103,7 +112,7 @@ export class OwnPin {
     return { key, value, found: value && parsePin(Buffer.from(value.value).toString("utf8"), { node, datacenter }) };
   }
 
-  /** Writes a rotation to KV unless its key already exists there. Rejects with ConsulError. */
+  /** Writes a key rotation to KV unless it is already stored there. Rejects with ConsulError. */
   async publishRotation(rotation: Rotation, signal: AbortSignal): Promise<void> {
     await this.deps.consul.kvPut(rotationKey(rotation), JSON.stringify(rotationDocument(rotation), null, 1), {
       cas: "0",
