@@ -8,10 +8,10 @@ import { reconcileLoops } from "./runtime/reconcilers.js";
 import type { Runtime } from "./runtime/runtime.js";
 import type { CoreSettings } from "./runtime/settings.js";
 import { StateDirLock } from "./sidecar/disk/state-dir-lock.js";
-import { readInputs } from "./sidecar/inputs.js";
+import { readKeysAndPrices } from "./sidecar/inputs.js";
 import { createProbe } from "./sidecar/probe/create.js";
-import { createPublish } from "./sidecar/publish/create.js";
-import type { FormerKey } from "./sidecar/publish/own-key/key-recovery.js";
+import { createPublishing } from "./sidecar/publish/create.js";
+import type { FormerKeySource } from "./sidecar/publish/own-key/key-recovery.js";
 import { PublishTelemetry } from "./sidecar/publish/publish-telemetry.js";
 import { connectAgents } from "./sidecar/self/agents.js";
 import { loadSelf } from "./sidecar/self/self.js";
@@ -32,12 +32,12 @@ export async function createCore(
   settings: CoreSettings,
   runtime: Runtime,
   signal: AbortSignal,
-  formerKey?: FormerKey,
+  formerKey?: FormerKeySource,
 ): Promise<RunnableCore> {
   const { logger, clock, metrics } = runtime;
   sendGrpcLogTo(logger);
   const agents = connectAgents(settings, runtime);
-  const inputs = readInputs(settings, runtime, agents);
+  const inputs = readKeysAndPrices(settings, runtime, agents);
   const tls = settings.tls === undefined ? undefined : new TlsFiles(settings.tls, logger);
 
   // Nothing is written to disk before this point, so a wrong setting leaves nothing behind.
@@ -76,7 +76,7 @@ export async function createCore(
       calls: features.flatMap((feature) => feature.calls ?? []),
       featureStatus: () => Object.assign({}, ...features.map((feature) => feature.status?.())),
     });
-    const publish = createPublish(context, {
+    const publish = createPublishing(context, {
       watch,
       probe,
       diagnosis,

@@ -6,14 +6,14 @@ import type { NodeView } from "./beacon/trust/node-view.js";
 import type { Loops } from "./runtime/loops.js";
 import type { SidecarContext } from "./sidecar/inputs.js";
 import type { Probe } from "./sidecar/probe/create.js";
-import type { Contribution } from "./sidecar/publish/contribution.js";
+import type { RecordContribution } from "./sidecar/publish/contribution.js";
 import type { Attestor } from "./sidecar/view/attestor.js";
 import type { ClusterView } from "./sidecar/view/cluster-view.js";
-import type { Watch } from "./sidecar/watch/create.js";
+import type { WatchParts } from "./sidecar/watch/create.js";
 
 /** The parts of the core that a feature can use. */
 export interface Core extends SidecarContext {
-  watch: Watch;
+  watch: WatchParts;
   probe: Probe;
   view: ClusterView;
   attestor: Attestor;
@@ -29,7 +29,7 @@ export interface Feature {
   loops: Loops;
   calls?: readonly FeatureCalls[];
   /** The core signs these values into this node's records. */
-  publishes?: Contribution;
+  publishes?: RecordContribution;
   /** Returns nodes of other clusters, which the list of nodes shows after those of this cluster. */
   remoteNodes?: (local: readonly NodeView[]) => NodeView[];
   /** Returns fields for the response of /readyz. */

@@ -10,7 +10,7 @@ import { createRunRecords } from "./features/run-records/create.js";
 import { createRuntime } from "./runtime/runtime.js";
 import { mistypedVariables, type SidecarSettings } from "./settings.js";
 import { readInterfaces } from "./sidecar/measure/interfaces.js";
-import type { FormerKey } from "./sidecar/publish/own-key/key-recovery.js";
+import type { FormerKeySource } from "./sidecar/publish/own-key/key-recovery.js";
 
 /**
  * Runs the sidecar until the signal aborts, then leaves the cluster and resolves. Rejects with SettingsError,
@@ -22,7 +22,7 @@ export async function runSidecar(
   logger: Logger,
   signal: AbortSignal,
   version?: string,
-  formerKey?: FormerKey,
+  formerKey?: FormerKeySource,
 ): Promise<void> {
   for (const fields of mistypedVariables(process.env)) logger.warn(fields, "an unknown variable has no effect");
   const runtime = createRuntime(logger, async () => (await readInterfaces()).value, version);

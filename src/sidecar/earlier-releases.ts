@@ -34,7 +34,7 @@ export function convertVersion1History(
 }
 
 /** Returns the faults of an observations.json from release 0.2, which stored them in each peer's row. */
-export function faultsInRows(rows: readonly { peer: string }[]): { peer: string; fault: unknown }[] {
+export function readRelease02Faults(rows: readonly { peer: string }[]): { peer: string; fault: unknown }[] {
   return rows.flatMap(({ peer, ...row }) =>
     "faults" in row && Array.isArray(row.faults) ? row.faults.map((fault: unknown) => ({ peer, fault })) : [],
   );
@@ -44,7 +44,7 @@ export function faultsInRows(rows: readonly { peer: string }[]): { peer: string;
  * Returns the rows of observations.json with each peer's faults added to its row, because release 0.2 reads them there.
  * Kinds of faults that release 0.2 does not know are left out.
  */
-export function withFaultsInRows(rows: readonly { peer: string }[], faults: readonly PeerFault[]): object[] {
+export function addRelease02Faults(rows: readonly { peer: string }[], faults: readonly PeerFault[]): object[] {
   const known = faults.filter(({ fault }) => LINK_FAULTS.some((what) => what === fault.what));
   return rows.map((row) => {
     const own = known.filter(({ peer }) => peer === row.peer).map(({ fault }) => fault);

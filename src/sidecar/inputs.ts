@@ -10,13 +10,13 @@ import type { Runtime } from "../runtime/runtime.js";
 import { type KeyFile, readKeyFile, readOperatorKeys } from "../runtime/key-files.js";
 import { SettingsError, type CoreSettings } from "../runtime/settings.js";
 import type { Agents } from "./self/agents.js";
-import { capabilityProblem } from "./measure/capabilities.js";
+import { capabilityNameError } from "./measure/capabilities.js";
 import type { PriceSource } from "./measure/price.js";
-import { priceSourceFrom, parseDestinationPrices } from "./measure/price-source.js";
+import { createPriceSource, parseDestinationPrices } from "./measure/price-source.js";
 import { checkAllowList, checkNamedFiles } from "./named-files.js";
 import type { Self } from "./self/self.js";
 
-export interface Inputs {
+export interface KeysAndPrices {
   /** These public keys may sign an allow-list. */
   operatorKeys: ReadonlySet<string>;
   /**
@@ -32,21 +32,21 @@ export interface Inputs {
 /** core.ts gives this context to every part of the sidecar. */
 export interface SidecarContext {
   settings: CoreSettings;
-  inputs: Inputs;
+  inputs: KeysAndPrices;
   runtime: Runtime;
   agents: Agents;
   self: Self;
 }
 
 /** Throws SettingsError. */
-export function readInputs(
+export function readKeysAndPrices(
   settings: CoreSettings,
   { metrics, logger, clock }: Runtime,
   { consulHealth }: Agents,
-): Inputs {
+): KeysAndPrices {
   const { capabilities, nodeName, defaults } = settings;
   for (const name of capabilities) {
-    const problem = capabilityProblem(name);
+    const problem = capabilityNameError(name);
     if (problem !== undefined) throw new SettingsError("--capability", problem);
   }
   if (!defaults.has("node-name") && !NAME_RULE.test(nodeName))
@@ -59,9 +59,9 @@ export function readInputs(
   checkAllowList(settings.allowListFile, operatorKeys);
   return {
     operatorKeys,
-    probeKey: probeKeyIn(settings.probeKeyFile, logger),
+    probeKey: readProbeKey(settings.probeKeyFile, logger),
     prices: parseDestinationPrices(settings.beaconPriceTo),
-    price: priceSourceFrom(settings, {
+    price: createPriceSource(settings, {
       clock,
       logger,
       health: consulHealth.health("price script"),
@@ -72,7 +72,7 @@ export function readInputs(
 }
 
 /** Reads the shared probe key. It logs the key's hash, because nodes with different keys cannot measure their link. */
-function probeKeyIn(path: string, logger: Logger): Uint8Array | undefined {
+function readProbeKey(path: string, logger: Logger): Uint8Array | undefined {
   if (path === "") return undefined;
   let file: KeyFile;
   try {

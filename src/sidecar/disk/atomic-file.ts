@@ -50,12 +50,12 @@ export function writeAtomically(
     } finally {
       fs.closeSync(fd);
     }
-    if (options.exclusive === true) placed = linkAsNew(temporary, path, fs);
+    if (options.exclusive === true) placed = linkUnlessExists(temporary, path, fs);
     else fs.renameSync(temporary, path);
     syncDirectory(dirname(path), fs);
     return placed;
   } catch (error) {
-    throw unwritable(path, error);
+    throw unwritableError(path, error);
   } finally {
     try {
       fs.unlinkSync(temporary);
@@ -66,7 +66,7 @@ export function writeAtomically(
 }
 
 /** A temporary file that is older than this cannot belong to a write in progress. */
-const STALE_TEMPORARY_MS = 60_000;
+const MAX_TEMPORARY_FILE_AGE_MS = 60_000;
 
 /**
  * Deletes the temporary files that a crash left behind, because they can contain a private key. `nowMs` is Unix time.
@@ -76,7 +76,10 @@ export function removeStaleTemporaryFiles(directory: string, nowMs: number): voi
   for (const name of listDirectory(directory)) {
     const path = join(directory, name);
     const stat = /\.[0-9a-f]{12}\.tmp$/.test(name) ? nodeFs.lstatSync(path, { throwIfNoEntry: false }) : undefined;
-    if (stat?.isFile() === true && (nowMs - stat.mtimeMs > STALE_TEMPORARY_MS || !isNotInFuture(stat.mtimeMs, nowMs)))
+    if (
+      stat?.isFile() === true &&
+      (nowMs - stat.mtimeMs > MAX_TEMPORARY_FILE_AGE_MS || !isNotInFuture(stat.mtimeMs, nowMs))
+    )
       nodeFs.rmSync(path, { force: true });
   }
 }
@@ -87,12 +90,12 @@ export function replaceAtomically(from: string, path: string): void {
     nodeFs.renameSync(from, path);
     syncDirectory(dirname(path), nodeFs);
   } catch (error) {
-    throw unwritable(path, error);
+    throw unwritableError(path, error);
   }
 }
 
 /** Returns false if `to` exists. It uses link(2), because rename(2) would replace the file. */
-function linkAsNew(from: string, to: string, fs: FileSystem): boolean {
+function linkUnlessExists(from: string, to: string, fs: FileSystem): boolean {
   try {
     fs.linkSync(from, to);
     return true;
@@ -212,7 +215,7 @@ export function makeStateDir(path: string): void {
   try {
     makeDirectory(resolve(path));
   } catch (error) {
-    throw unwritable(path, error);
+    throw unwritableError(path, error);
   }
 }
 
@@ -230,7 +233,7 @@ function makeDirectory(path: string): void {
   }
 }
 
-function unwritable(path: string, error: unknown): StateError {
+function unwritableError(path: string, error: unknown): StateError {
   const { code, message } = error as NodeJS.ErrnoException;
   const fix =
     code === "ENOSPC" || code === "EDQUOT"

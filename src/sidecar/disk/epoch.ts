@@ -21,7 +21,7 @@ export class EpochCounter {
     private readonly fs?: FileSystem,
   ) {
     this.#epoch = readEpoch(stateDir, fs) + 1;
-    this.#save();
+    this.#saveEpochToDisk();
   }
 
   get epoch(): number {
@@ -46,14 +46,14 @@ export class EpochCounter {
     this.#epoch = epoch + 1;
     this.#sequence = 0;
     try {
-      this.#save();
+      this.#saveEpochToDisk();
     } catch (error) {
       this.onSaveError(error);
     }
     return true;
   }
 
-  #save(): void {
+  #saveEpochToDisk(): void {
     writeDocument(join(this.stateDir, EPOCH_FILE), { epoch: this.#epoch }, this.fs);
   }
 }

@@ -7,7 +7,7 @@ export const EVIDENCE_FILE = "evidence.json";
 
 /** Returns the stored evidence, oldest first. Throws StateError. */
 export function readEvidence(stateDir: string): Evidence[] {
-  const read = ({ evidence }: Record<string, unknown>) => (evidence as unknown[]).map(evidenceIn);
+  const read = ({ evidence }: Record<string, unknown>) => (evidence as unknown[]).map(parseEvidenceRow);
   const fix = "Move it to another place: the sidecar then starts a new one.";
   return readDocument(join(stateDir, EVIDENCE_FILE), read, ["is not a file of conflicting records", fix]) ?? [];
 }
@@ -16,7 +16,7 @@ export function writeEvidence(stateDir: string, evidence: readonly Evidence[]): 
   writeDocument(join(stateDir, EVIDENCE_FILE), { evidence: evidence.map(evidenceDocument) });
 }
 
-function evidenceIn(row: unknown): Evidence {
+function parseEvidenceRow(row: unknown): Evidence {
   const evidence = readEvidenceDocument(row);
   if (evidence === null) throw new Error("not evidence");
   return evidence;

@@ -24,7 +24,7 @@ export const IDENTITY_FILE = "identity.pem";
 export function readIdentity(stateDir: string, file: string = IDENTITY_FILE, fs?: FileSystem): Identity | null {
   const path = join(stateDir, file);
   const content = readPrivate(path, fs);
-  return content === null ? null : identityOf(content, path, false);
+  return content === null ? null : parseIdentityPem(content, path, false);
 }
 
 /** Returns the key in the file, and generates one if the file is missing. Throws StateError. */
@@ -32,29 +32,29 @@ export function loadOrCreateIdentity(stateDir: string, fs?: FileSystem, file: st
   const existing = readIdentity(stateDir, file, fs);
   if (existing !== null) return existing;
   const path = join(stateDir, file);
-  const pem = pemOf(generateKeyPairSync("ed25519").privateKey);
+  const pem = exportPem(generateKeyPairSync("ed25519").privateKey);
   // If a concurrent start has created the file first, its key wins.
   if (!writeAtomically(path, pem, { exclusive: true }, fs)) return loadOrCreateIdentity(stateDir, fs, file);
-  return identityOf(pem, path, true);
+  return parseIdentityPem(pem, path, true);
 }
 
 /** Restores the key file if it was deleted. Throws StateError, also if the file holds another key. */
 export function restoreIdentityFile(stateDir: string, { privateKey, beaconId: inUse }: Identity): void {
   const path = join(stateDir, IDENTITY_FILE);
   const stored = readIdentity(stateDir);
-  if (stored === null) writeAtomically(path, pemOf(privateKey), { exclusive: true });
+  if (stored === null) writeAtomically(path, exportPem(privateKey), { exclusive: true });
   else if (stored.beaconId !== inUse)
     throw new StateError("content", path, "has another key than the running sidecar", "Restart the sidecar to use it.");
 }
 
-function pemOf(key: KeyObject): string {
+function exportPem(key: KeyObject): string {
   return key.export({ format: "pem", type: "pkcs8" }).toString();
 }
 
 const NO_BACKUP_ADVICE =
   " Without a backup, move it to another place: the node then gets a new key, and the others show pin-conflict until you accept it.";
 
-function identityOf(pem: string, path: string, created: boolean): Identity {
+function parseIdentityPem(pem: string, path: string, created: boolean): Identity {
   let privateKey: KeyObject;
   try {
     privateKey = createPrivateKey(pem);

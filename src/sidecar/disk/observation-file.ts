@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { hasFields, int, name, type RecordOf, PPM, RecordError } from "../../beacon/records/fields.js";
 import { peerFault } from "../../beacon/records/link-codec.js";
 import type { PeerFault } from "../../beacon/records/record.js";
-import { faultsInRows, withFaultsInRows } from "../earlier-releases.js";
+import { readRelease02Faults, addRelease02Faults } from "../earlier-releases.js";
 import { readDocument, writeDocument } from "./atomic-file.js";
 
 export const OBSERVATION_FILE = "observations.json";
@@ -32,7 +32,9 @@ export function readObservations(stateDir: string): SavedObservations {
     const rows = (observations as unknown[]).filter((row) => hasFields(observation, row));
     return {
       observations: rows.map(({ peer, scorePpm, atMs }) => ({ peer, scorePpm, atMs })),
-      faults: (Array.isArray(faults) ? faults : faultsInRows(rows)).flatMap((row: unknown) => parseFault(row) ?? []),
+      faults: (Array.isArray(faults) ? faults : readRelease02Faults(rows)).flatMap(
+        (row: unknown) => parseFault(row) ?? [],
+      ),
     };
   };
   return readDocument(join(stateDir, OBSERVATION_FILE), read) ?? { observations: [], faults: [] };
@@ -40,7 +42,7 @@ export function readObservations(stateDir: string): SavedObservations {
 
 /** Throws StateError. */
 export function writeObservations(stateDir: string, { observations, faults }: SavedObservations): void {
-  const rows = withFaultsInRows(observations, faults);
+  const rows = addRelease02Faults(observations, faults);
   writeDocument(join(stateDir, OBSERVATION_FILE), { observations: rows, ...(faults.length > 0 && { faults }) });
 }
 

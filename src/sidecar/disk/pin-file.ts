@@ -8,7 +8,7 @@ export const PIN_FILE = "pins.json";
 
 /** Throws StateError if the file is invalid, because a sidecar that started without its pins would trust any key. */
 export function readPins(stateDir: string, fs?: FileSystem): Pin[] {
-  const read = ({ pins }: Record<string, unknown>) => (pins as unknown[]).map(pinOf);
+  const read = ({ pins }: Record<string, unknown>) => (pins as unknown[]).map(parsePinRow);
   const fix = "Restore it from a backup. If you delete it, the sidecar trusts the key that each node has now.";
   return readDocument(join(stateDir, PIN_FILE), read, ["is not a pin file", fix], fs) ?? [];
 }
@@ -22,8 +22,8 @@ export function writePins(stateDir: string, pins: readonly Pin[], fs?: FileSyste
  * the sidecar learns during an edit can be lost, and is then learned again.
  */
 export class PinFile {
-  #stamp: string | undefined;
-  #hasFailed = false;
+  #knownFileVersion: string | undefined;
+  #hasLastWriteFailed = false;
 
   constructor(
     private readonly stateDir: string,
@@ -32,31 +32,31 @@ export class PinFile {
 
   /** Throws StateError. */
   read(): Pin[] {
-    this.#stamp = this.#stampNow();
+    this.#knownFileVersion = this.#readFileVersion();
     return readPins(this.stateDir, this.fs);
   }
 
   /** Throws StateError. */
   write(pins: readonly Pin[]): void {
-    this.#hasFailed = true;
+    this.#hasLastWriteFailed = true;
     writePins(this.stateDir, pins, this.fs);
-    this.#hasFailed = false;
-    this.#stamp = this.#stampNow();
+    this.#hasLastWriteFailed = false;
+    this.#knownFileVersion = this.#readFileVersion();
   }
 
   /** Returns true if the pins must be written again, because the last write failed or the file is gone. */
   get needsRewrite(): boolean {
-    return this.#hasFailed || this.#stampNow() === undefined;
+    return this.#hasLastWriteFailed || this.#readFileVersion() === undefined;
   }
 
   /** Returns the pins if another process has changed the file, and otherwise undefined. Throws StateError. */
   readIfEdited(): Pin[] | undefined {
-    const stamp = this.#stampNow();
-    return stamp === undefined || stamp === this.#stamp ? undefined : this.read();
+    const version = this.#readFileVersion();
+    return version === undefined || version === this.#knownFileVersion ? undefined : this.read();
   }
 
   /** Returns a string that changes with each write of the file, or undefined if the file is missing. */
-  #stampNow(): string | undefined {
+  #readFileVersion(): string | undefined {
     try {
       const { ino, mtimeMs, size } = this.fs.lstatSync(join(this.stateDir, PIN_FILE));
       return `${ino} ${mtimeMs} ${size}`;
@@ -66,14 +66,14 @@ export class PinFile {
   }
 }
 
-function pinOf(row: unknown): Pin {
+function parsePinRow(row: unknown): Pin {
   const pin = readPin(row);
   const { origin, formerKeys: keys } = row as { origin?: unknown; formerKeys?: string[] };
-  if (keys !== undefined && !(Array.isArray(keys) && keys.every(isKey))) throw new Error("not keys");
+  if (keys !== undefined && !(Array.isArray(keys) && keys.every(isHexPublicKey))) throw new Error("not keys");
   if (pin === null || (origin !== "cluster" && origin !== "first-use")) throw new Error("not a pin");
   return { origin, ...pin, ...(keys === undefined ? {} : { formerKeys: keys }) };
 }
 
-function isKey(value: unknown): boolean {
+function isHexPublicKey(value: unknown): boolean {
   return typeof value === "string" && /^[0-9a-f]{64}$/.test(value);
 }

@@ -36,7 +36,7 @@ export function adoptNextKey(stateDir: string): void {
 
 /** Reads and verifies this node's chain of rotations. Throws StateError. */
 export function readOwnRotations(stateDir: string): Rotation[] {
-  const read = ({ rotations }: Record<string, unknown>) => (rotations as unknown[]).map(rotationOf);
+  const read = ({ rotations }: Record<string, unknown>) => (rotations as unknown[]).map(parseAndVerifyRotation);
   const fix = "Restore it from a backup. Without it, nodes that know an older key do not accept the present one.";
   return readDocument(join(stateDir, ROTATIONS_FILE), read, ["is not a file of valid key rotations", fix]) ?? [];
 }
@@ -45,7 +45,7 @@ export function writeOwnRotations(stateDir: string, rotations: readonly Rotation
   writeDocument(join(stateDir, ROTATIONS_FILE), { rotations: rotations.map(rotationDocument) });
 }
 
-function rotationOf(row: unknown): Rotation {
+function parseAndVerifyRotation(row: unknown): Rotation {
   const sealed = readRotationDocument(row);
   const opened = sealed === null ? null : verifyRotation(sealed);
   if (opened?.ok !== true) throw new Error("not a rotation");

@@ -10,11 +10,11 @@ import { makeStateDir } from "./atomic-file.js";
 
 const SOCKET_NAME = "sidecar.sock";
 /** Locking is retried only after a stale socket has been removed, so a few attempts are enough. */
-const MAX_ATTEMPTS = 5;
+const MAX_LOCK_ATTEMPTS = 5;
 
 export class StateDirLock {
   #server: Server | undefined;
-  #inode: bigint | undefined;
+  #ownSocketInode: bigint | undefined;
 
   constructor(private readonly directory: string) {}
 
@@ -34,17 +34,17 @@ export class StateDirLock {
     const path =
       process.platform === "linux" ? `/proc/self/fd/${fd}/${SOCKET_NAME}` : join(this.directory, SOCKET_NAME);
     try {
-      for (let left = MAX_ATTEMPTS; left > 0; left -= 1) {
+      for (let left = MAX_LOCK_ATTEMPTS; left > 0; left -= 1) {
         const server = createServer((socket) => socket.destroy()).unref();
-        const code = await errorCodeOf(server, "listening", () => server.listen(path));
+        const code = await awaitEventOrErrorCode(server, "listening", () => server.listen(path));
         if (code === undefined) {
           this.#server = server;
-          this.#inode = this.#socketInode();
+          this.#ownSocketInode = this.#socketInode();
           return;
         }
         if (code !== "EADDRINUSE") return;
         const other = connect(path);
-        const refused = await errorCodeOf(other, "connect", () => {});
+        const refused = await awaitEventOrErrorCode(other, "connect", () => {});
         other.destroy();
         if (refused === undefined)
           throw new SettingsError(
@@ -61,14 +61,14 @@ export class StateDirLock {
 
   /** Takes the lock again if somebody deleted the socket. Rejects as take() does. */
   async reconcile(): Promise<void> {
-    if (this.#server === undefined || this.#socketInode() === this.#inode) return;
+    if (this.#server === undefined || this.#socketInode() === this.#ownSocketInode) return;
     this.#server.close();
     this.#server = undefined;
     await this.take();
   }
 
   release(): void {
-    if (this.#server !== undefined && this.#socketInode() === this.#inode)
+    if (this.#server !== undefined && this.#socketInode() === this.#ownSocketInode)
       rmSync(join(this.directory, SOCKET_NAME), { force: true });
     this.#server?.close();
   }
@@ -79,7 +79,7 @@ export class StateDirLock {
 }
 
 /** Calls `start`, and resolves to undefined when the event fires, or to the code of the error that comes instead. */
-function errorCodeOf(
+function awaitEventOrErrorCode(
   emitter: { once(event: string, listener: (error: NodeJS.ErrnoException) => void): unknown },
   event: string,
   start: () => unknown,

@@ -1,7 +1,7 @@
 /** Derives this node's capabilities from its healthy Nomad drivers, from the host, and from --capability. */
 import { canonicalCapabilities, isCapabilityName } from "../../beacon/records/capabilities.js";
 import type { NomadNode } from "../../agents/nomad/api.js";
-import type { HostFindings } from "./host.js";
+import type { HostRuntimes } from "./host.js";
 import type { Reading } from "./reading.js";
 
 const CONTAINER_DRIVERS: ReadonlySet<string> = new Set(["docker", "podman", "containerd-driver"]);
@@ -16,7 +16,7 @@ export interface DetectedCapabilities {
 
 export function capabilitiesOf(
   node: Reading<Pick<NomadNode, "drivers">>,
-  host: HostFindings,
+  host: HostRuntimes,
   extras: readonly string[],
 ): DetectedCapabilities {
   const names = new Set(extras);
@@ -34,7 +34,7 @@ export function capabilitiesOf(
 }
 
 /** Returns an error message if the name is not a valid capability name, and otherwise undefined. */
-export function capabilityProblem(name: string): string | undefined {
+export function capabilityNameError(name: string): string | undefined {
   if (isCapabilityName(name)) return undefined;
   const advice = isCapabilityName(name.toLowerCase())
     ? `Write it in lower case: ${name.toLowerCase()}`

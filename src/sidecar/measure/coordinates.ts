@@ -4,7 +4,7 @@
  */
 import { distance, durationUs, isInitial, isUsable } from "../../beacon/quality/coordinate.js";
 import type { CallOptions, ConsulApi, NodeCoordinate } from "../../agents/consul/api.js";
-import { measured, type Reading, readingOf, unmeasured } from "./reading.js";
+import { measured, type Reading, awaitReading, unmeasured } from "./reading.js";
 
 type Coordinate = Omit<NodeCoordinate, "node">;
 
@@ -62,7 +62,7 @@ export async function readCoordinate(
   node: string,
   options: CallOptions = {},
 ): Promise<Reading<NodeCoordinate>> {
-  const read = await readingOf(consul.coordinate(node, { ...options, consistency: "stale" }));
+  const read = await awaitReading(consul.coordinate(node, { ...options, consistency: "stale" }));
   return read.value === undefined ? read : usableCoordinate(read.value);
 }
 
@@ -76,7 +76,7 @@ export async function readLatencyEstimate(
   random: () => number,
   options: CallOptions = {},
 ): Promise<Reading<LatencyEstimate>> {
-  const members = await readingOf(consul.members(options));
+  const members = await awaitReading(consul.members(options));
   if (members.value === undefined) return members;
   const sample = members.value
     .filter(({ name, status }) => status === "alive" && name !== own.node)

@@ -6,18 +6,18 @@ import { constants } from "node:fs";
 import { open } from "node:fs/promises";
 import { createConnection } from "node:net";
 
-export interface HostPaths {
+export interface HostRuntimePaths {
   kvm: string;
   engineSockets: readonly string[];
 }
 
-export interface HostFindings {
+export interface HostRuntimes {
   kvm: boolean;
   containerEngine: boolean;
 }
 
 /** `runtimeDir` is XDG_RUNTIME_DIR, where a rootless engine listens. */
-export function defaultHostPaths(runtimeDir?: string): HostPaths {
+export function defaultHostPaths(runtimeDir?: string): HostRuntimePaths {
   const rootless = runtimeDir === undefined ? [] : [`${runtimeDir}/docker.sock`, `${runtimeDir}/podman/podman.sock`];
   return {
     kvm: "/dev/kvm",
@@ -28,15 +28,15 @@ export function defaultHostPaths(runtimeDir?: string): HostPaths {
 /**
  * Never rejects: a device or socket that cannot be opened counts as missing. `connectTimeoutMs` applies to each socket.
  */
-export async function readHost(paths: HostPaths, connectTimeoutMs = 500): Promise<HostFindings> {
+export async function readHost(paths: HostRuntimePaths, connectTimeoutMs = 500): Promise<HostRuntimes> {
   const [kvm, ...engines] = await Promise.all([
-    opensReadWrite(paths.kvm),
+    canOpenReadWrite(paths.kvm),
     ...paths.engineSockets.map((path) => acceptsConnection(path, connectTimeoutMs)),
   ]);
   return { kvm, containerEngine: engines.includes(true) };
 }
 
-async function opensReadWrite(path: string): Promise<boolean> {
+async function canOpenReadWrite(path: string): Promise<boolean> {
   try {
     // Without O_NONBLOCK, opening a FIFO or a dead device could block a thread forever.
     const file = await open(path, constants.O_RDWR | constants.O_NONBLOCK);

@@ -12,7 +12,7 @@ const LOOPBACK = "lo";
 /** Each line has eight receive columns and eight transmit columns, and both groups begin with bytes (proc(5)). */
 const RECEIVED_BYTES_COLUMN = 0;
 const SENT_BYTES_COLUMN = 8;
-const COLUMNS = 16;
+const COUNTERS_PER_LINE = 16;
 
 /** Ignores lines that do not describe an interface. Names can contain anything except spaces and slashes. */
 export function parseNetDev(text: string, { loopback = false } = {}): InterfaceCounters[] {
@@ -21,7 +21,12 @@ export function parseNetDev(text: string, { loopback = false } = {}): InterfaceC
     const [, name, numbers] = /^\s*(\S+):\s*([\d\s]+)$/.exec(line) ?? [];
     const columns = (numbers ?? "").trim().split(/\s+/).map(Number);
     const [receiveBytes, transmitBytes] = [columns[RECEIVED_BYTES_COLUMN], columns[SENT_BYTES_COLUMN]];
-    if (name === undefined || columns.length < COLUMNS || receiveBytes === undefined || transmitBytes === undefined)
+    if (
+      name === undefined ||
+      columns.length < COUNTERS_PER_LINE ||
+      receiveBytes === undefined ||
+      transmitBytes === undefined
+    )
       return [];
     return name === LOOPBACK && !loopback ? [] : [{ name, receiveBytes, transmitBytes }];
   });

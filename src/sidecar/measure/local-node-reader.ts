@@ -13,7 +13,7 @@ import type { NodeSummary } from "../../beacon/quality/node-summary.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { NodeCoordinate } from "../../agents/consul/api.js";
 import { type LatencyEstimate, readCoordinate, readLatencyEstimate } from "./coordinates.js";
-import { type HostPaths, type HostFindings, readHost } from "./host.js";
+import { type HostRuntimePaths, type HostRuntimes, readHost } from "./host.js";
 import { readLocalNomad, CachingNomad } from "./local-nomad.js";
 import type { PriceSource } from "./price.js";
 import { queueDepthOf, sampleSerfBacklog, totalQueueLength, workloadsOf } from "./workloads.js";
@@ -48,7 +48,7 @@ export interface LocalNodeReaderDeps {
   nomad: NomadApi;
   price: PriceSource;
   hostname: string;
-  hostPaths: HostPaths;
+  hostPaths: HostRuntimePaths;
   extraCapabilities: readonly string[];
   /** Returns the latency, jitter and loss that this node's probes measured, or undefined while no peer is probed. */
   probeSummary: () => NodeSummary | undefined;
@@ -66,7 +66,7 @@ interface CoordinateReading {
 
 export class LocalNodeReader implements NodeReader {
   #coordinate: { value: CoordinateReading; atMs: number } | undefined;
-  #host: { value: HostFindings; atMs: number } | undefined;
+  #host: { value: HostRuntimes; atMs: number } | undefined;
   #queues: { value: AgentSelf["serfQueues"]; atMs: number } | undefined;
   readonly #nomad: CachingNomad;
 
@@ -179,7 +179,7 @@ export class LocalNodeReader implements NodeReader {
     return this.#queues.value;
   }
 
-  async #readHost(): Promise<HostFindings> {
+  async #readHost(): Promise<HostRuntimes> {
     const { clock, hostPaths } = this.deps;
     if (this.#host === undefined || clock.monoMs() - this.#host.atMs >= SLOW_READING_TTL_MS) {
       this.#host = { value: await readHost(hostPaths), atMs: clock.monoMs() };

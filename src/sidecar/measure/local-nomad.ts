@@ -13,13 +13,13 @@ import type {
 } from "../../agents/nomad/api.js";
 import type { Clock } from "../../runtime/clock.js";
 import { WatchedList } from "../../runtime/watched-list.js";
-import { measured, type Reading, readingOf, unmeasured } from "./reading.js";
+import { measured, type Reading, awaitReading, unmeasured } from "./reading.js";
 
 export type LocalNomadApi = Pick<NomadApi, "self" | "node" | "allocations" | "waitingEvaluations">;
 
 type AllocationList = Awaited<ReturnType<NomadApi["allocations"]>>;
 
-export interface LocalIdentity {
+export interface LocalNodeNames {
   /** The field is absent while no Consul agent responds. */
   consulNode?: string;
   hostname: string;
@@ -36,21 +36,21 @@ export interface LocalNomad {
 /** Rejects only if aborted. */
 export async function readLocalNomad(
   nomad: LocalNomadApi,
-  identity: LocalIdentity,
+  identity: LocalNodeNames,
   options: NomadCallOptions = {},
 ): Promise<LocalNomad> {
-  const self = await readingOf(nomad.self(options));
+  const self = await awaitReading(nomad.self(options));
   if (self.value === undefined) return { node: self, allocations: self, evaluations: self };
-  if (!self.value.isClient) return allUnmeasured("nomad-not-a-client");
+  if (!self.value.isClient) return unmeasuredNomadReadings("nomad-not-a-client");
 
-  const node = await readingOf(nomad.node(self.value.nodeId, { ...options, stale: true }));
+  const node = await awaitReading(nomad.node(self.value.nodeId, { ...options, stale: true }));
   if (node.value === undefined) return { node, allocations: node, evaluations: node };
   if (!isThisNode(node.value, identity))
-    return allUnmeasured("nomad-other-node", `the agent's node is ${node.value.name}`);
+    return unmeasuredNomadReadings("nomad-other-node", `the agent's node is ${node.value.name}`);
 
   const [allocations, evaluations] = await Promise.all([
-    readingOf(nomad.allocations(self.value.nodeId, options)),
-    readingOf(nomad.waitingEvaluations(self.value.nodeId, options)),
+    awaitReading(nomad.allocations(self.value.nodeId, options)),
+    awaitReading(nomad.waitingEvaluations(self.value.nodeId, options)),
   ]);
   return {
     node,
@@ -72,13 +72,13 @@ function allocationsIfComplete(
   return unmeasured("nomad-allocations-hidden", `${self.heldAllocations} held, ${shown.length} shown`);
 }
 
-function isThisNode(node: NomadNode, identity: LocalIdentity): boolean {
+function isThisNode(node: NomadNode, identity: LocalNodeNames): boolean {
   const named = node.attributes.get("unique.consul.name");
   if (named !== undefined && identity.consulNode !== undefined) return named === identity.consulNode;
   return node.attributes.get("unique.hostname") === identity.hostname;
 }
 
-function allUnmeasured(reason: string, detail?: string): LocalNomad {
+function unmeasuredNomadReadings(reason: string, detail?: string): LocalNomad {
   const unknown = unmeasured(reason, detail);
   return { node: unknown, allocations: unknown, evaluations: unknown };
 }
@@ -93,7 +93,7 @@ interface NodeWatches {
   node: WatchedList<NomadNode>;
   allocations: WatchedList<AllocationList>;
   /** The node was last found to have no waiting evaluations at this monotonic time. */
-  noneWaitedAtMs?: number;
+  noEvaluationsAtMs?: number;
 }
 
 /**
@@ -102,7 +102,7 @@ interface NodeWatches {
  */
 export class CachingNomad implements LocalNomadApi {
   #watches: NodeWatches | undefined;
-  #heldAllocations: number | undefined;
+  #lastAllocationCount: number | undefined;
 
   constructor(
     private readonly nomad: LocalNomadApi,
@@ -112,28 +112,29 @@ export class CachingNomad implements LocalNomadApi {
   async self(options?: NomadCallOptions): Promise<NomadAgentSelf> {
     const self = await this.nomad.self(options);
     const held = self.isClient ? self.heldAllocations : undefined;
-    if (held !== this.#heldAllocations) this.#watches?.allocations.forget();
-    this.#heldAllocations = held;
+    if (held !== this.#lastAllocationCount) this.#watches?.allocations.forget();
+    this.#lastAllocationCount = held;
     return self;
   }
 
   node(nodeId: string, { signal = NEVER_ABORTED }: NomadCallOptions = {}): Promise<NomadNode> {
-    return this.#watchesFor(nodeId).node.read(signal);
+    return this.#ensureWatches(nodeId).node.read(signal);
   }
 
   allocations(nodeId: string, { signal = NEVER_ABORTED }: NomadCallOptions = {}): Promise<AllocationList> {
-    return this.#watchesFor(nodeId).allocations.read(signal);
+    return this.#ensureWatches(nodeId).allocations.read(signal);
   }
 
   async waitingEvaluations(nodeId: string, options?: NomadCallOptions): Promise<NomadEvaluation[]> {
-    const watches = this.#watchesFor(nodeId);
-    if (this.clock.monoMs() - (watches.noneWaitedAtMs ?? Number.NEGATIVE_INFINITY) < NO_EVALUATIONS_TTL_MS) return [];
+    const watches = this.#ensureWatches(nodeId);
+    if (this.clock.monoMs() - (watches.noEvaluationsAtMs ?? Number.NEGATIVE_INFINITY) < NO_EVALUATIONS_TTL_MS)
+      return [];
     const waiting = await this.nomad.waitingEvaluations(nodeId, options);
-    if (waiting.length === 0) watches.noneWaitedAtMs = this.clock.monoMs();
+    if (waiting.length === 0) watches.noEvaluationsAtMs = this.clock.monoMs();
     return waiting;
   }
 
-  #watchesFor(nodeId: string): NodeWatches {
+  #ensureWatches(nodeId: string): NodeWatches {
     if (this.#watches?.nodeId === nodeId) return this.#watches;
     this.#watches?.node.forget();
     this.#watches?.allocations.forget();

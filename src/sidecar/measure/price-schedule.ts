@@ -42,7 +42,7 @@ export function parsePriceSchedule(text: string): PriceSchedule {
     new SettingsError("--beacon-price-schedule", `${JSON.stringify(shown)} ${problem}`);
   const spans = parsePriceList("--beacon-price-schedule", text).flatMap(({ name, ...rest }): PriceSpan[] => {
     const times = name.split(/\s*[-\u2013]\s*/);
-    const [from, to] = times.map(minuteOf);
+    const [from, to] = times.map(parseMinuteOfDay);
     if (from === undefined || to === undefined || times.length > 2 || from === MINUTES_PER_DAY)
       throw refuse(rest.shown, "is not HH:MM-HH:MM=PRICE in UTC, such as 00:00-06:00=0.005");
     if (from === to) throw refuse(rest.shown, "is empty. A whole day is 00:00-24:00");
@@ -59,13 +59,13 @@ export function parsePriceSchedule(text: string): PriceSchedule {
   for (const [i, span] of spans.entries()) {
     const next = spans[i + 1];
     if (next !== undefined && next.from < span.to)
-      throw refuse(span.shown, `and ${JSON.stringify(next.shown)} overlap at ${timeOf(next.from)}`);
+      throw refuse(span.shown, `and ${JSON.stringify(next.shown)} overlap at ${formatMinuteOfDay(next.from)}`);
   }
   const ends = [0, ...spans.map(({ to }) => to)];
   const gaps = [...spans.map(({ from }) => from), MINUTES_PER_DAY]
     .map((to, i) => ({ from: ends[i] ?? 0, to }))
     .filter(({ from, to }) => from < to);
-  const textOf = ({ from, to }: MinuteRange): string => `${timeOf(from)}-${timeOf(to)}`;
+  const textOf = ({ from, to }: MinuteRange): string => `${formatMinuteOfDay(from)}-${formatMinuteOfDay(to)}`;
   return { spans, gaps: gaps.map(textOf), oneMinuteGap: gaps.filter(({ from, to }) => to - from === 1).map(textOf)[0] };
 }
 
@@ -84,12 +84,12 @@ export function scheduledPrice(
   };
 }
 
-function minuteOf(time: string): number | undefined {
+function parseMinuteOfDay(time: string): number | undefined {
   const [, hours, minutes] = /^(\d\d?):(\d\d)$/.exec(time) ?? [];
   const minute = Number(hours) * 60 + Number(minutes);
   return minute <= MINUTES_PER_DAY && Number(minutes) < 60 ? minute : undefined;
 }
 
-function timeOf(minute: number): string {
+function formatMinuteOfDay(minute: number): string {
   return `${String(Math.floor(minute / 60)).padStart(2, "0")}:${String(minute % 60).padStart(2, "0")}`;
 }

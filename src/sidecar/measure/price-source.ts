@@ -17,7 +17,7 @@ export interface PriceSourceDeps {
 }
 
 /** Creates the source without running the script. Throws SettingsError. */
-export function priceSourceFrom(
+export function createPriceSource(
   settings: Pick<CoreSettings, "defaults" | "beaconPrice" | "beaconPriceSchedule" | "beaconPriceScript">,
   deps: PriceSourceDeps,
 ): PriceSource {

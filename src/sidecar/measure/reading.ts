@@ -28,7 +28,7 @@ export function unmeasured(reason: string, detail?: string): Unmeasured {
  * Turns a call to Consul or Nomad into a reading, with the reason `consul-CODE` or `nomad-CODE` if it fails. Rejects if
  * the call was aborted or throws any other error.
  */
-export async function readingOf<T>(call: Promise<T>): Promise<Reading<T>> {
+export async function awaitReading<T>(call: Promise<T>): Promise<Reading<T>> {
   try {
     return measured(await call);
   } catch (error) {

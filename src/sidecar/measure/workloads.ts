@@ -15,7 +15,7 @@ const MAX_ENDPOINTS = 64;
  */
 export function workloadsOf(allocations: Reading<readonly NodeAllocation[]>): Reading<Workload[]> {
   if (allocations.value === undefined) return allocations;
-  const workloads = allocations.value.filter(isRunningOrQueued).map(workloadOf);
+  const workloads = allocations.value.filter(isRunningOrQueued).map(allocationToWorkload);
   return measured(workloads.sort((a, b) => (a.id < b.id ? -1 : a.id > b.id ? 1 : 0)));
 }
 
@@ -36,7 +36,7 @@ function isRunningOrQueued(allocation: NodeAllocation): boolean {
   return allocation.clientStatus === "running" || isQueued(allocation);
 }
 
-function workloadOf(a: NodeAllocation): Workload {
+function allocationToWorkload(a: NodeAllocation): Workload {
   const workload: Workload = {
     id: a.id,
     job: a.jobId,

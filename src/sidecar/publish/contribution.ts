@@ -2,7 +2,7 @@ import type { NodeState, ProofReference } from "../../beacon/records/record.js";
 import type { ExtraReader } from "../measure/local-node-reader.js";
 
 /** A feature adds these values to this node's signed records. */
-export interface Contribution {
+export interface RecordContribution {
   capabilities?: readonly string[];
   /** Measures the values that the feature adds to this node's beacon. */
   read?: ExtraReader;

@@ -11,33 +11,33 @@ import type { SidecarContext } from "../inputs.js";
 import { defaultHostPaths } from "../measure/host.js";
 import { LocalNodeReader } from "../measure/local-node-reader.js";
 import type { Probe } from "../probe/create.js";
-import type { Contribution } from "./contribution.js";
+import type { RecordContribution } from "./contribution.js";
 import type { PublishTelemetry } from "./publish-telemetry.js";
 import type { OwnDiagnosis } from "../view/own-diagnosis.js";
-import type { Watch } from "../watch/create.js";
-import { type FormerKey, KeyRecovery } from "./own-key/key-recovery.js";
+import type { WatchParts } from "../watch/create.js";
+import { type FormerKeySource, KeyRecovery } from "./own-key/key-recovery.js";
 import { KeyRotator } from "./own-key/key-rotator.js";
-import { NodeMetadata } from "./node-metadata.js";
+import { NodeMetadataWriter } from "./node-metadata.js";
 import { OwnPin } from "./own-key/own-pin.js";
 import { Publisher } from "./publisher.js";
-import { type ExtraStateFields, RecordSigner } from "./record-signer.js";
+import { type ContributedStateFields, RecordSigner } from "./record-signer.js";
 import { RecordWrites } from "./record-writes.js";
 
 /** Removing this node's records from Consul may take this long, which leaves time for the rest of the 10 s shutdown. */
 const LEAVE_TIMEOUT_MS = 4_000;
 
-export interface PublishDeps {
-  watch: Watch;
+export interface PublishingDeps {
+  watch: WatchParts;
   probe: Probe;
   diagnosis: Pick<OwnDiagnosis, "current">;
   telemetry: PublishTelemetry;
   /** Returns the gRPC port if other nodes can reach it at this address, and otherwise 0. */
   grpcPort: (address: string) => number;
-  contributions: readonly Contribution[];
-  formerKey: FormerKey | undefined;
+  contributions: readonly RecordContribution[];
+  formerKey: FormerKeySource | undefined;
 }
 
-export interface Publish {
+export interface Publishing {
   /**
    * Measures, signs and publishes once, so that the node has records before its HTTP and gRPC servers take requests.
    */
@@ -48,7 +48,10 @@ export interface Publish {
   loops: Loops;
 }
 
-export function createPublish({ settings, inputs, runtime, agents, self }: SidecarContext, deps: PublishDeps): Publish {
+export function createPublishing(
+  { settings, inputs, runtime, agents, self }: SidecarContext,
+  deps: PublishingDeps,
+): Publishing {
   const { watch, probe, diagnosis, telemetry, grpcPort, contributions, formerKey } = deps;
   const { price, prices } = inputs;
   const { clock, random, backoff, logger, version } = runtime;
@@ -79,7 +82,7 @@ export function createPublish({ settings, inputs, runtime, agents, self }: Sidec
   const { address: consulAddress } = consulSettingsFrom({ ...settings.consulEnv, CONSUL_DATACENTER: undefined });
   const ownAddress = new AddressWatch(self.problems);
   const proofOf = (allocationId: string) => contributions.map((each) => each.proofOf?.(allocationId)).find(Boolean);
-  const stateFields = async (): Promise<ExtraStateFields> => ({
+  const stateFields = async (): Promise<ContributedStateFields> => ({
     ...(await probe.stateFields()),
     ...omitUndefined({ version }),
     ...(Object.keys(prices).length > 0 && { prices }),
@@ -127,7 +130,7 @@ export function createPublish({ settings, inputs, runtime, agents, self }: Sidec
     rekey: (change) => writes.rekey(change),
   });
   const metadata = settings.nomadMetadata
-    ? new NodeMetadata({
+    ? new NodeMetadataWriter({
         clock,
         random,
         set: nomad.setNodeMeta,

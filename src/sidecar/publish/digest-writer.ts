@@ -11,18 +11,18 @@ export class DigestWriter {
   constructor(private readonly consul: Pick<ConsulApi, "kvKeys" | "kvTxn">) {}
 
   /** Returns the KV operations that bring the digest keys up to date with this state. Rejects with ConsulError. */
-  async operationsFor(state: Verified<NodeState>, options: CallOptions = {}): Promise<KvOperation[]> {
+  async planUpdate(state: Verified<NodeState>, options: CallOptions = {}): Promise<KvOperation[]> {
     const keys = [digestKey(state), faultsKey(state.record)].filter((key) => key !== undefined);
-    const stored = await this.#keysOf(state.record.node, options);
+    const stored = await this.#listDigestKeys(state.record.node, options);
     const added = keys.filter((key) => !stored.includes(key)).map((key) => ({ set: key, value: "" }));
-    return [...added, ...deletions(stored.filter((old) => !keys.includes(old)))];
+    return [...added, ...deleteOperations(stored.filter((old) => !keys.includes(old)))];
   }
 
   async remove(node: string, options: CallOptions = {}): Promise<void> {
-    await this.consul.kvTxn(deletions(await this.#keysOf(node, options)), options);
+    await this.consul.kvTxn(deleteOperations(await this.#listDigestKeys(node, options)), options);
   }
 
-  async #keysOf(node: string, options: CallOptions): Promise<string[]> {
+  async #listDigestKeys(node: string, options: CallOptions): Promise<string[]> {
     return (await this.consul.kvKeys(digestPrefix(node), options)).value.slice(0, MAX_KEYS_PER_TXN);
   }
 }
@@ -30,6 +30,6 @@ export class DigestWriter {
 /** This limit keeps the deletions within one Consul transaction. Later writes delete any further keys. */
 const MAX_KEYS_PER_TXN = 60;
 
-function deletions(keys: readonly string[]): KvOperation[] {
+function deleteOperations(keys: readonly string[]): KvOperation[] {
   return keys.map((key) => ({ delete: key }));
 }

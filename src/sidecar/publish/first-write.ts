@@ -13,11 +13,11 @@ import { CLUSTER_WRITES_PER_S } from "../self/cadence.js";
  * A starting sidecar is assumed to make this many Raft writes. Three are its pin, its service and its state. The fourth
  * accounts for large clusters, where the first nodes write again before the last ones begin.
  */
-export const FIRST_WRITES = 4;
+export const STARTUP_WRITES_PER_NODE = 4;
 /** Random start times form bursts, so the writes are spread over twice the time that the budget requires. */
 const SPREAD_FACTOR = 2;
 /** Each node adds this much to the period over which a cluster's first writes are spread. */
-export const STARTUP_SPREAD_PER_NODE_MS = (FIRST_WRITES * SPREAD_FACTOR * 1_000) / CLUSTER_WRITES_PER_S;
+export const STARTUP_SPREAD_PER_NODE_MS = (STARTUP_WRITES_PER_NODE * SPREAD_FACTOR * 1_000) / CLUSTER_WRITES_PER_S;
 /** The member count is capped because anyone with the gossip key can invent members. */
 const MAX_NODES = 10_000;
 const SAMPLE_SIZE = 8;

@@ -5,7 +5,7 @@ import { adviceText, findingText, percentText, timeText, linkIssueText } from ".
 import type { NetworkState } from "../../beacon/records/consul-documents.js";
 import type { Beacon } from "../../beacon/records/record.js";
 import type { TtlUpdate } from "../../agents/consul/api.js";
-import type { OwnNetwork } from "../view/own-diagnosis.js";
+import type { OwnNetworkDiagnosis } from "../view/own-diagnosis.js";
 
 export interface NetworkCheck extends TtlUpdate {
   state: NetworkState | undefined;
@@ -21,12 +21,16 @@ const MAX_LINKS_SHOWN = 4;
  * Returns the check to register. If `shown`, the check that Consul has, is still accurate, it is returned instead to
  * save a Raft write.
  */
-export function networkCheck(network: OwnNetwork | undefined, beacon: Beacon, shown?: NetworkCheck): NetworkCheck {
+export function networkCheck(
+  network: OwnNetworkDiagnosis | undefined,
+  beacon: Beacon,
+  shown?: NetworkCheck,
+): NetworkCheck {
   const check = buildCheck(network, beacon);
-  return shown?.subject === check.subject && !haveFiguresChanged(shown.figures, check.figures) ? shown : check;
+  return shown?.subject === check.subject && !hasLatencyOrLossChanged(shown.figures, check.figures) ? shown : check;
 }
 
-function buildCheck(network: OwnNetwork | undefined, { latency, lossRatio }: Beacon): NetworkCheck {
+function buildCheck(network: OwnNetworkDiagnosis | undefined, { latency, lossRatio }: Beacon): NetworkCheck {
   if (network?.state === undefined)
     return { status: "passing", state: undefined, subject: "", output: "No link of this host is measured yet." };
   const { node, state, findings, troubles, isKnown, atMs } = network;
@@ -64,7 +68,7 @@ function linkText(trouble: LinkIssue): string {
 }
 
 /** Applies a deadband to latency and loss. A drop of the loss to zero always counts as a change. */
-function haveFiguresChanged(before: NetworkCheck["figures"], now: NetworkCheck["figures"]): boolean {
+function hasLatencyOrLossChanged(before: NetworkCheck["figures"], now: NetworkCheck["figures"]): boolean {
   if (before === undefined || now === undefined) return before !== now;
   return (
     Math.abs(now.latencyUs - before.latencyUs) > Math.max(500, before.latencyUs * 0.2) ||

@@ -25,7 +25,7 @@ class NoNomadNodeError extends Error {
   readonly code = "no-nomad-node";
 }
 
-export interface NodeMetadataDeps {
+export interface NodeMetadataWriterDeps {
   /** Rejects with NomadError. */
   set: (nodeId: string, meta: NodeMeta, options: NomadCallOptions) => Promise<void>;
   self: Pick<Self, "records" | "nomadNode"> & {
@@ -38,14 +38,14 @@ export interface NodeMetadataDeps {
   observer: (outcome: WriteOutcome | "removed", error?: unknown) => void;
 }
 
-export class NodeMetadata {
+export class NodeMetadataWriter {
   readonly #writer: ThrottledWriter<Beacon>;
   readonly #budget: TokenBucket;
   /** Metadata was last sent to the Nomad client with this ID, so `remove` must clear it there. */
   #nodeId: string | undefined;
   #writtenState: NetworkState | undefined;
 
-  constructor(private readonly deps: NodeMetadataDeps) {
+  constructor(private readonly deps: NodeMetadataWriterDeps) {
     const { writesPerS, writeBurst } = deps.self.cadence;
     // Nomad gets the same write rate as Consul, but a token bucket of its own, because it has its own Raft log.
     this.#budget = new TokenBucket(writesPerS, writeBurst);
@@ -75,7 +75,7 @@ export class NodeMetadata {
     const { set, self, diagnosis, observer } = this.deps;
     const { records } = self;
     if (records === undefined) return;
-    const beacon = measuredOnly(records.beacon.record);
+    const beacon = withoutEstimatedLatency(records.beacon.record);
     const { publishIntervalMs, writesPerS, writeBurst } = self.cadence;
     this.#budget.setRate(writesPerS, writeBurst);
     try {
@@ -97,7 +97,7 @@ export class NodeMetadata {
 }
 
 /** Drops an estimated latency, because workloads must not be placed by estimates. */
-function measuredOnly(beacon: Beacon): Beacon {
+function withoutEstimatedLatency(beacon: Beacon): Beacon {
   if (beacon.latency?.source !== "estimated") return beacon;
   const { latency: _, ...rest } = beacon;
   return rest;
@@ -108,17 +108,17 @@ export function toNodeMeta(beacon: Partial<Beacon> | undefined, state?: NetworkS
   const { latency, jitterUs, lossRatio, queueDepth, priceMicroUsdPerGb } = beacon ?? {};
   return {
     "unique.ibrl.state": state ?? null,
-    "unique.ibrl.latency_ms": decimal(latency?.us, 3),
-    "unique.ibrl.jitter_ms": decimal(jitterUs, 3),
-    "unique.ibrl.packet_loss": decimal(lossRatio === undefined ? undefined : lossRatio * 1e6, 4),
-    "unique.ibrl.queue_depth": decimal(queueDepth, 0),
-    "unique.ibrl.price_per_gb": decimal(priceMicroUsdPerGb, 6),
-    "unique.ibrl.bandwidth_mbit": decimal(bandwidthKbit(beacon ?? {}), 3),
-    "unique.ibrl.bandwidth_free_mbit": decimal(freeBandwidthKbit(beacon ?? {}), 3),
+    "unique.ibrl.latency_ms": formatScaled(latency?.us, 3),
+    "unique.ibrl.jitter_ms": formatScaled(jitterUs, 3),
+    "unique.ibrl.packet_loss": formatScaled(lossRatio === undefined ? undefined : lossRatio * 1e6, 4),
+    "unique.ibrl.queue_depth": formatScaled(queueDepth, 0),
+    "unique.ibrl.price_per_gb": formatScaled(priceMicroUsdPerGb, 6),
+    "unique.ibrl.bandwidth_mbit": formatScaled(bandwidthKbit(beacon ?? {}), 3),
+    "unique.ibrl.bandwidth_free_mbit": formatScaled(freeBandwidthKbit(beacon ?? {}), 3),
   };
 }
 
 /** Divides `value` by 10^digits and formats it without trailing zeros. */
-function decimal(value: number | undefined, digits: number): string | null {
+function formatScaled(value: number | undefined, digits: number): string | null {
   return value === undefined ? null : String(Number((value / 10 ** digits).toFixed(digits)));
 }

@@ -13,9 +13,9 @@ import type { SignedRecords } from "../self/self.js";
 import type { WriteOutcome, WriteReason } from "./throttled-writer.js";
 
 export class PublishTelemetry {
-  readonly #joining: HealthLog;
-  readonly #targets: Record<WriteTarget, HealthLog>;
-  readonly #nodeMetadata: HealthLog;
+  readonly #joinHealth: HealthLog;
+  readonly #healthByWriteTarget: Record<WriteTarget, HealthLog>;
+  readonly #nodeMetadataHealth: HealthLog;
   #isEventTooLarge = false;
 
   /** `health` creates a HealthLog, which logs when a dependency fails and when it recovers. */
@@ -25,11 +25,11 @@ export class PublishTelemetry {
   ) {
     runtime.metrics.duplicateProcess.set(false);
     runtime.metrics.publishingYielded.set(false);
-    this.#joining = health("joining the cluster");
-    this.#targets = Object.fromEntries(
+    this.#joinHealth = health("joining the cluster");
+    this.#healthByWriteTarget = Object.fromEntries(
       WRITE_TARGETS.map((target) => [target, health(`publishing ${target}`)]),
     ) as Record<WriteTarget, HealthLog>;
-    this.#nodeMetadata = health("Nomad node metadata");
+    this.#nodeMetadataHealth = health("Nomad node metadata");
   }
 
   measured(readings: Readings, { beacon, state }: SignedRecords, cadence: Cadence): void {
@@ -53,7 +53,7 @@ export class PublishTelemetry {
   }
 
   joined({ nodeName, datacenter, version, address }: AgentSelf): void {
-    if (this.#joining.state !== "unknown") this.#joining.up();
+    if (this.#joinHealth.state !== "unknown") this.#joinHealth.up();
     this.runtime.logger.info(
       { node: nodeName, datacenter, consulVersion: version, address },
       "joined the Consul agent's cluster",
@@ -63,7 +63,7 @@ export class PublishTelemetry {
   /** Reports that the agent responds, but a read that is needed to join the cluster failed. */
   notJoined(error: unknown): void {
     this.runtime.metrics.consulError(error);
-    this.#joining.down(error);
+    this.#joinHealth.down(error);
   }
 
   /**
@@ -75,16 +75,16 @@ export class PublishTelemetry {
     if (outcome === "written") {
       if (reason !== undefined) this.runtime.logger.debug({ target, why: reason }, "wrote a record to Consul");
       metrics.targetWrite(target);
-      this.#targets[target].up();
+      this.#healthByWriteTarget[target].up();
       if (target === "service" || target === "kv") metrics.stateChanges.inc();
     } else if (outcome === "not-due") {
       metrics.broadcastSkipped.inc();
-      if (target === "pin") this.#targets.pin.up(); // Checking the pin was a successful read.
+      if (target === "pin") this.#healthByWriteTarget.pin.up(); // Checking the pin was a successful read.
     } else if (outcome === "deferred") metrics.writeDeferred.inc();
     else if (error !== undefined) {
       metrics.targetWriteFailure(target);
       metrics.consulError(error);
-      this.#targets[target].down(error);
+      this.#healthByWriteTarget[target].down(error);
     }
   }
 
@@ -124,10 +124,10 @@ export class PublishTelemetry {
     if (outcome === "deferred") metrics.writeDeferred.inc();
     else if (error !== undefined) {
       metrics.nodeMetadataWriteFailures.inc();
-      this.#nodeMetadata.down(error);
+      this.#nodeMetadataHealth.down(error);
     } else if (outcome === "written" || outcome === "removed") {
       metrics.nodeMetadataWrites.inc();
-      this.#nodeMetadata.up();
+      this.#nodeMetadataHealth.up();
     }
   };
 }

@@ -16,7 +16,7 @@ import { cadenceFor, type CadenceLimits } from "../self/cadence.js";
 import type { DuplicateKeyGuard } from "../watch/duplicate-key-guard.js";
 import { join, type JoiningDeps } from "./joining.js";
 import type { OwnPin } from "./own-key/own-pin.js";
-import type { ExtraStateFields, RecordSigner } from "./record-signer.js";
+import type { ContributedStateFields, RecordSigner } from "./record-signer.js";
 import type { RecordWrites } from "./record-writes.js";
 
 export interface PublisherDeps {
@@ -27,7 +27,7 @@ export interface PublisherDeps {
   pin: Pick<OwnPin, "recover" | "isOwn">;
   reader: NodeReader;
   /** Returns the fields of the state record that do not come from the readings, such as links and prices. */
-  stateFields: () => Promise<ExtraStateFields>;
+  stateFields: () => Promise<ContributedStateFields>;
   signer: RecordSigner;
   writes: RecordWrites;
   duplicates: Pick<DuplicateKeyGuard, "checkOwnBeacon">;
@@ -60,7 +60,7 @@ export class Publisher {
   /** Measures, signs, and offers the records once. */
   async publish(signal: AbortSignal): Promise<void> {
     const { self, consulHealth, reader, stateFields, duplicates, writes } = this.deps;
-    const agent = await this.#askAgent(signal);
+    const agent = await this.#pollAgentAndJoin(signal);
     if (self.steppedDown) return;
     const readings = await reader.read(agent, signal);
     if (signal.aborted) return;
@@ -78,7 +78,7 @@ export class Publisher {
    * Polls the Consul agent, joins its cluster and returns its description of itself. If that fails, it returns
    * undefined, and a sidecar that is starting continues standalone.
    */
-  async #askAgent(signal: AbortSignal): Promise<AgentSelf | undefined> {
+  async #pollAgentAndJoin(signal: AbortSignal): Promise<AgentSelf | undefined> {
     const { self, consulHealth, observer, standalone } = this.deps;
     const agent = await consulHealth.poll(signal);
     try {
@@ -108,7 +108,7 @@ export class Publisher {
     return true;
   }
 
-  #sign(readings: Readings, extraFields: ExtraStateFields): SignedRecords | undefined {
+  #sign(readings: Readings, extraFields: ContributedStateFields): SignedRecords | undefined {
     const { self, signer, registry, clock, observer } = this.deps;
     if (self.node === undefined) return undefined;
     let records: SignedRecords;

@@ -13,7 +13,7 @@ import type { Readings } from "../measure/reading.js";
 import type { Self, SignedRecords } from "../self/self.js";
 
 /** Probing, features and settings add these fields to the state record, beside the node's readings. */
-export type ExtraStateFields = Pick<
+export type ContributedStateFields = Pick<
   NodeState,
   | "probe"
   | "links"
@@ -40,7 +40,12 @@ export class RecordSigner {
   ) {}
 
   /** Throws RecordSizeError if a record is too large, and RecordError if one of its fields is invalid. */
-  sign(node: CatalogNode, readings: Readings, validityMs: number, extraFields: ExtraStateFields = {}): SignedRecords {
+  sign(
+    node: CatalogNode,
+    readings: Readings,
+    validityMs: number,
+    extraFields: ContributedStateFields = {},
+  ): SignedRecords {
     const { workloads, coordinate, nomadNodeId, zone, rack, serfQueueDepth: _, ...summary } = readings;
     const header: RecordHeader = {
       node: node.node,
@@ -69,8 +74,8 @@ export class RecordSigner {
     if (names !== undefined) state.batches = names;
     else if (withRunRecords !== undefined) state.workloads = withRunRecords;
     return {
-      beacon: this.#signOne(BEACON, { declaredReputation: this.declaredReputation, ...header, ...summary }),
-      state: this.#withWorkloads(this.#signOne(STATE, state), batches),
+      beacon: this.#signAndVerify(BEACON, { declaredReputation: this.declaredReputation, ...header, ...summary }),
+      state: this.#withWorkloads(this.#signAndVerify(STATE, state), batches),
     };
   }
 
@@ -81,7 +86,7 @@ export class RecordSigner {
     return whole.verified;
   }
 
-  #signOne<R extends RecordHeader>(purpose: Purpose<R>, record: R): Verified<R> {
+  #signAndVerify<R extends RecordHeader>(purpose: Purpose<R>, record: R): Verified<R> {
     const opened = verifyRecord(purpose, signRecord(purpose, record, this.self.identity), {
       nowMs: record.issuedAtMs,
       datacenter: record.datacenter,

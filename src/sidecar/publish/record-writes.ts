@@ -16,7 +16,7 @@ import type { PublishTelemetry } from "./publish-telemetry.js";
 import type { OwnDiagnosis } from "../view/own-diagnosis.js";
 import { type CadenceLimits, TYPICAL_BEACON_BYTES } from "../self/cadence.js";
 import { DigestWriter } from "./digest-writer.js";
-import { FIRST_WRITES, firstWriteDelayMs } from "./first-write.js";
+import { STARTUP_WRITES_PER_NODE, firstWriteDelayMs } from "./first-write.js";
 import type { OwnPin } from "./own-key/own-pin.js";
 import { Registration } from "./registration.js";
 import { beaconChangeDetector, type ChangeDetector, hasStateChanged } from "./significance.js";
@@ -52,10 +52,10 @@ const BEACON_INTERVAL_FACTOR = 1.25;
 
 export class RecordWrites {
   readonly #registration: Registration;
-  readonly #service: ThrottledWriter<Beacon>;
-  readonly #kv: ThrottledWriter<NodeState>;
-  readonly #states: StateWriter;
-  readonly #digests: DigestWriter;
+  readonly #serviceThrottle: ThrottledWriter<Beacon>;
+  readonly #stateThrottle: ThrottledWriter<NodeState>;
+  readonly #stateWriter: StateWriter;
+  readonly #digestWriter: DigestWriter;
   /** Consul had this index for the node's state after the last write. Another index means that someone changed it. */
   #stateIndex: string | undefined;
   /** The promise resolves when the startup delay is over (first-write.ts). */
@@ -79,13 +79,13 @@ export class RecordWrites {
       });
     this.#registration = new Registration(consul, limits.measureIntervalMs, deps.grpcPort);
     const beaconChanged = beaconChangeDetector();
-    this.#service = writer<Beacon>(
+    this.#serviceThrottle = writer<Beacon>(
       (before, now, monoMs) =>
         beaconChanged(before, now, monoMs) || this.#registration.isNetworkCheckStale(diagnosis.current, now),
     );
-    this.#kv = writer(hasStateChanged);
-    this.#states = new StateWriter(consul);
-    this.#digests = new DigestWriter(consul);
+    this.#stateThrottle = writer(hasStateChanged);
+    this.#stateWriter = new StateWriter(consul);
+    this.#digestWriter = new DigestWriter(consul);
     this.#nextEventMs = clock.monoMs();
   }
 
@@ -104,7 +104,10 @@ export class RecordWrites {
     const { signing } = this.deps.self;
     if (signing === undefined) return; // The node never joined, or the service belongs to another process.
     await this.#registration.deregister(signal);
-    await Promise.all([this.#states.remove(signing.node, { signal }), this.#digests.remove(signing.node, { signal })]);
+    await Promise.all([
+      this.#stateWriter.remove(signing.node, { signal }),
+      this.#digestWriter.remove(signing.node, { signal }),
+    ]);
   }
 
   /**
@@ -113,17 +116,18 @@ export class RecordWrites {
   async reconcile(signal: AbortSignal): Promise<void> {
     const { signing } = this.deps.self;
     if (signing === undefined || this.#inFlight.size > 0) return;
-    if (this.#service.last !== undefined && !(await this.#registration.isAsRegistered(signal))) this.#service.forget();
+    if (this.#serviceThrottle.last !== undefined && !(await this.#registration.isAsRegistered(signal)))
+      this.#serviceThrottle.forget();
     const index = this.#stateIndex;
-    if (index === undefined || this.#kv.last === undefined) return;
-    const storedIndex = await this.#indexOfState(signing.node, signal);
+    if (index === undefined || this.#stateThrottle.last === undefined) return;
+    const storedIndex = await this.#readStateIndex(signing.node, signal);
     if (storedIndex === index || index !== this.#stateIndex) return; // The state is unchanged, or this process rewrote it.
-    this.#kv.forget();
-    this.#states.forget();
+    this.#stateThrottle.forget();
+    this.#stateWriter.forget();
   }
 
   /** Returns the state's Consul index, which changes with every write and is cheaper to read than the value. */
-  async #indexOfState(node: string, signal: AbortSignal): Promise<string> {
+  async #readStateIndex(node: string, signal: AbortSignal): Promise<string> {
     return (await this.deps.consul.kvKeys(stateKey(node), { signal })).index;
   }
 
@@ -141,8 +145,8 @@ export class RecordWrites {
 
   /** Makes the next call of `offer` write the service and the state, and schedules a user event after `eventInMs`. */
   republish(eventInMs = 0): void {
-    this.#service.forget();
-    this.#kv.forget();
+    this.#serviceThrottle.forget();
+    this.#stateThrottle.forget();
     this.#nextEventMs = this.deps.clock.monoMs() + eventInMs;
   }
 
@@ -151,7 +155,7 @@ export class RecordWrites {
     this.republish();
     this.#nextPinCheckMs = 0;
     this.#startupDelay = undefined;
-    this.#states.forget();
+    this.#stateWriter.forget();
     this.deps.self.published = undefined;
   }
 
@@ -167,9 +171,9 @@ export class RecordWrites {
     // take a new beacon in the catalog as the sign that the state has changed too.
     const offerBeacon = () =>
       this.#startWrite("service", async () => {
-        if (this.#service.last === undefined) await this.#inFlight.get("kv");
+        if (this.#serviceThrottle.last === undefined) await this.#inFlight.get("kv");
         const { beacon } = await newest();
-        await this.#write("service", this.#service, beacon, BEACON_INTERVAL_FACTOR, signal, async () => {
+        await this.#writeIfDue("service", this.#serviceThrottle, beacon, BEACON_INTERVAL_FACTOR, signal, async () => {
           const address = self.node?.address ?? "";
           if (await this.#registration.register(beacon, diagnosis.current, address, signal))
             self.writeBudget.addDebt(1);
@@ -177,13 +181,13 @@ export class RecordWrites {
       });
     this.#startWrite("kv", async () => {
       const { state } = await newest();
-      const isWritten = await this.#write("kv", this.#kv, state, 1, signal, async () => {
-        await this.#states.write(state, { signal }, await this.#digests.operationsFor(state, { signal }));
-        this.#stateIndex = await this.#indexOfState(state.record.node, signal).catch(() => "");
+      const isWritten = await this.#writeIfDue("kv", this.#stateThrottle, state, 1, signal, async () => {
+        await this.#stateWriter.write(state, { signal }, await this.#digestWriter.planUpdate(state, { signal }));
+        this.#stateIndex = await this.#readStateIndex(state.record.node, signal).catch(() => "");
       });
-      self.published = this.#kv.last;
+      self.published = this.#stateThrottle.last;
       if (!isWritten) return;
-      this.#service.hasten();
+      this.#serviceThrottle.hasten();
       offerBeacon();
     });
     offerBeacon();
@@ -192,9 +196,9 @@ export class RecordWrites {
 
   async passTtl(signal: AbortSignal): Promise<void> {
     // Registering the service also passes its TTL check, so there is nothing to renew before that.
-    if (this.deps.self.signing === undefined || this.#service.last === undefined) return;
-    await this.#report("check", signal, async () => {
-      if (!(await this.#registration.pass(signal))) this.#service.forget();
+    if (this.deps.self.signing === undefined || this.#serviceThrottle.last === undefined) return;
+    await this.#writeAndReportOutcome("check", signal, async () => {
+      if (!(await this.#registration.pass(signal))) this.#serviceThrottle.forget();
       return "written";
     });
   }
@@ -208,7 +212,7 @@ export class RecordWrites {
     if (waitMs === 0) return;
     observer.startupDelayed(waitMs);
     // Charging the startup writes to the budget delays this node's later writes while others start.
-    self.writeBudget.addDebt(FIRST_WRITES);
+    self.writeBudget.addDebt(STARTUP_WRITES_PER_NODE);
     await clock.sleep(waitMs, signal);
   }
 
@@ -230,7 +234,7 @@ export class RecordWrites {
     const { self, clock, pin, pins } = this.deps;
     const { nodeRef } = self;
     if (nodeRef === undefined || clock.monoMs() < this.#nextPinCheckMs) return;
-    await this.#report("pin", signal, async () => {
+    await this.#writeAndReportOutcome("pin", signal, async () => {
       const own = await pin.publish(nodeRef, signal);
       if (own !== undefined) pins.learn([own]);
       // The pin is checked periodically, because an operator can accept a new key or restore Consul from a backup.
@@ -243,7 +247,7 @@ export class RecordWrites {
    * Writes the record if it is due, and returns true if it was written. An unchanged record is due after
    * `intervalFactor` publish intervals.
    */
-  async #write<R extends RecordHeader>(
+  async #writeIfDue<R extends RecordHeader>(
     target: WriteTarget,
     writer: ThrottledWriter<R>,
     { record }: Verified<R>,
@@ -259,7 +263,7 @@ export class RecordWrites {
         writeReason = reason;
         return write();
       });
-    return (await this.#report(target, signal, offer, () => writeReason)) === "written";
+    return (await this.#writeAndReportOutcome(target, signal, offer, () => writeReason)) === "written";
   }
 
   async #fireEvent({ sealed }: Verified<Beacon>, signal: AbortSignal): Promise<void> {
@@ -271,14 +275,14 @@ export class RecordWrites {
     // Events are sent only on ticks, so subtracting half a tick rounds to the nearest one.
     this.#nextEventMs = nowMs + eventMs - limits.measureIntervalMs / 2;
     this.#eventBytes = sealed.length;
-    await this.#report("event", signal, async () => {
+    await this.#writeAndReportOutcome("event", signal, async () => {
       await consul.fireEvent(EVENT_NAME, sealed, { signal });
       return "written";
     });
   }
 
   /** Runs a write and reports its outcome to the observer. Never rejects. */
-  async #report(
+  async #writeAndReportOutcome(
     target: WriteTarget,
     signal: AbortSignal,
     act: () => Promise<WriteOutcome>,

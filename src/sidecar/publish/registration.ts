@@ -17,7 +17,7 @@ import type { Verified } from "../../beacon/records/envelope.js";
 import type { Beacon } from "../../beacon/records/record.js";
 import { undefinedOnError } from "../../agents/agent-error.js";
 import { type ConsulApi, ConsulError, type ServiceRegistration, type TtlCheck } from "../../agents/consul/api.js";
-import type { OwnNetwork } from "../view/own-diagnosis.js";
+import type { OwnNetworkDiagnosis } from "../view/own-diagnosis.js";
 import { type NetworkCheck, networkCheck } from "./network-check.js";
 
 /** Consul removes the service after its check has been critical for a day. */
@@ -50,7 +50,7 @@ export class Registration {
    * Returns true if the registered "Network" check shows another finding than the current diagnosis. A change of
    * latency or loss alone does not count.
    */
-  isNetworkCheckStale(network: OwnNetwork | undefined, beacon: Beacon): boolean {
+  isNetworkCheckStale(network: OwnNetworkDiagnosis | undefined, beacon: Beacon): boolean {
     return networkCheck(network, beacon).subject !== this.#registeredCheck?.subject;
   }
 
@@ -60,7 +60,7 @@ export class Registration {
    */
   async register(
     beacon: Verified<Beacon>,
-    network: OwnNetwork | undefined,
+    network: OwnNetworkDiagnosis | undefined,
     address: string,
     signal: AbortSignal,
   ): Promise<boolean> {

@@ -49,7 +49,9 @@ export function beaconChangeDetector(): ChangeDetector<Beacon> {
   return (before, now, monoMs) => {
     // Each detector must see each beacon to keep its timer right, so this does not stop at the first change.
     const changed = numbers.filter(({ of, hasChanged }) => hasChanged(of(before), of(now), monoMs));
-    return changed.length > 0 || hasClockStepped(before, now) || anyFieldDiffers(before, now, BEACON_EXACT_FIELDS);
+    return (
+      changed.length > 0 || hasClockStepped(before, now) || anyFieldDiffers(before, now, BEACON_FIELDS_WITHOUT_DEADBAND)
+    );
   };
 }
 
@@ -59,18 +61,22 @@ export function beaconChangeDetector(): ChangeDetector<Beacon> {
  * value that becomes known or unknown is outside the band too.
  */
 export function deadbandDetector(deadband: Deadband): ChangeDetector<number | undefined> {
-  let outside: { side: Side; before: number | undefined; sinceMs: number } | undefined;
+  let outside: { side: DeadbandSide; before: number | undefined; sinceMs: number } | undefined;
   return (before, now, monoMs) => {
-    const side = sideOf(before, now, deadband);
+    const side = sideOutsideDeadband(before, now, deadband);
     if (side === undefined) outside = undefined;
     else if (outside?.side !== side || outside.before !== before) outside = { side, before, sinceMs: monoMs };
     return outside !== undefined && monoMs - outside.sinceMs >= HOLD_DOWN_MS;
   };
 }
 
-type Side = "above" | "below" | "appeared" | "vanished";
+type DeadbandSide = "above" | "below" | "appeared" | "vanished";
 
-function sideOf(before: number | undefined, now: number | undefined, deadband: Deadband): Side | undefined {
+function sideOutsideDeadband(
+  before: number | undefined,
+  now: number | undefined,
+  deadband: Deadband,
+): DeadbandSide | undefined {
   if (before === undefined) return now === undefined ? undefined : "appeared";
   if (now === undefined) return "vanished";
   const width = Math.max(deadband.absolute, Math.abs(before) * deadband.relative);
@@ -79,7 +85,7 @@ function sideOf(before: number | undefined, now: number | undefined, deadband: D
 }
 
 /** Any change of these fields is significant at once. */
-const BEACON_EXACT_FIELDS: readonly (keyof Beacon)[] = [
+const BEACON_FIELDS_WITHOUT_DEADBAND: readonly (keyof Beacon)[] = [
   "priceMicroUsdPerGb",
   "bandwidthLimitKbit",
   "bandwidthPromisedKbit",
@@ -90,7 +96,7 @@ const BEACON_EXACT_FIELDS: readonly (keyof Beacon)[] = [
   "validityMs",
   "capabilities",
 ];
-const STATE_EXACT_FIELDS: readonly (keyof NodeState)[] = [
+const STATE_FIELDS_WITHOUT_DEADBAND: readonly (keyof NodeState)[] = [
   "node",
   "datacenter",
   "nodeId",
@@ -120,12 +126,13 @@ function anyFieldDiffers<R>(before: R, now: R, fields: readonly (keyof R)[]): bo
  */
 export const hasStateChanged: ChangeDetector<NodeState> = (before, now) =>
   hasClockStepped(before, now) ||
-  ((!hasEnoughLinks(before) || now.issuedAtMs - before.issuedAtMs >= NEW_LINK_DELAY_MS) && hasNewLink(before, now)) ||
+  ((!hasFullSetOfPeers(before) || now.issuedAtMs - before.issuedAtMs >= NEW_LINK_DELAY_MS) &&
+    hasNewLink(before, now)) ||
   haveLinkFaultsChanged(before, now) ||
   havePeerFaultsChanged(before, now) ||
   hasFaultValueMoved(before.links, now.links) ||
   before.bandwidthTests?.at(-1)?.id !== now.bandwidthTests?.at(-1)?.id ||
-  anyFieldDiffers(before, now, STATE_EXACT_FIELDS) ||
+  anyFieldDiffers(before, now, STATE_FIELDS_WITHOUT_DEADBAND) ||
   serializeWorkloads(before) !== serializeWorkloads(now);
 
 /** Returns true if the wall clock has stepped, so that peers reject the written record as future or expired. */
@@ -164,7 +171,7 @@ function havePeerFaultsChanged({ otherFaults: before = [] }: NodeState, { otherF
   );
 }
 
-function hasEnoughLinks({ links = [] }: NodeState): boolean {
+function hasFullSetOfPeers({ links = [] }: NodeState): boolean {
   return links.filter(({ outgoing }) => outgoing !== undefined).length >= DEFAULT_PEER_COUNT;
 }
 

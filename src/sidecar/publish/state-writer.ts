@@ -31,7 +31,8 @@ export class StateWriter {
   async write(state: Verified<NodeState>, options: CallOptions = {}, more: readonly KvOperation[] = []): Promise<void> {
     const { node } = state.record;
     const documents = batchDocuments(state);
-    const stored = this.#nodeWithoutBatches === node ? new Map<string, string>() : await this.#batchesOf(node, options);
+    const stored =
+      this.#nodeWithoutBatches === node ? new Map<string, string>() : await this.#readStoredBatches(node, options);
     this.#nodeWithoutBatches = undefined;
     await applyInOrder(
       this.consul,
@@ -50,7 +51,7 @@ export class StateWriter {
 
   /** Deletes the state before its batches, so that no reader finds a state whose batches are missing. */
   async remove(node: string, options: CallOptions = {}): Promise<void> {
-    const batches = this.#nodeWithoutBatches === node ? [] : [...(await this.#batchesOf(node, options)).keys()];
+    const batches = this.#nodeWithoutBatches === node ? [] : [...(await this.#readStoredBatches(node, options)).keys()];
     await applyInOrder(
       this.consul,
       [stateKey(node), ...batches].map((key) => ({ delete: key })),
@@ -58,7 +59,7 @@ export class StateWriter {
     );
   }
 
-  async #batchesOf(node: string, options: CallOptions): Promise<Map<string, string>> {
+  async #readStoredBatches(node: string, options: CallOptions): Promise<Map<string, string>> {
     try {
       const { value } = await this.consul.kvList(batchesPrefix(node), options);
       return new Map(value.map((entry) => [entry.key, Buffer.from(entry.value).toString("utf8")]));

@@ -21,20 +21,20 @@ export interface ThrottledWriterDeps<R> {
 }
 
 export class ThrottledWriter<R> {
-  #last: R | undefined;
+  #lastWritten: R | undefined;
   #dueAtMs = 0;
-  #notBeforeMs = 0;
+  #backoffEndsAtMs = 0;
 
   constructor(private readonly deps: ThrottledWriterDeps<R>) {}
 
   /** Returns the record that was written last, or undefined if none is known to be stored. */
   get last(): R | undefined {
-    return this.#last;
+    return this.#lastWritten;
   }
 
   /** Makes the next call of `offer` write its record. Call it if the stored record might have been lost. */
   forget(): void {
-    this.#last = undefined;
+    this.#lastWritten = undefined;
   }
 
   /** Ends the publish interval early, so that the next call of `offer` writes if the token bucket allows it. */
@@ -51,22 +51,22 @@ export class ThrottledWriter<R> {
     write: (reason: WriteReason) => Promise<void>,
   ): Promise<WriteOutcome> {
     const nowMs = this.deps.monoMs();
-    const isChanged = this.#last !== undefined && this.deps.hasChanged(this.#last, record, nowMs);
-    if (this.#last !== undefined && nowMs < this.#dueAtMs && !isChanged) return "not-due";
-    if (nowMs < this.#notBeforeMs) return "failed";
+    const isChanged = this.#lastWritten !== undefined && this.deps.hasChanged(this.#lastWritten, record, nowMs);
+    if (this.#lastWritten !== undefined && nowMs < this.#dueAtMs && !isChanged) return "not-due";
+    if (nowMs < this.#backoffEndsAtMs) return "failed";
     const reason =
-      this.#last === undefined ? "first" : isChanged ? "changed" : this.#dueAtMs === 0 ? "hastened" : "interval";
+      this.#lastWritten === undefined ? "first" : isChanged ? "changed" : this.#dueAtMs === 0 ? "hastened" : "interval";
     // A routine rewrite leaves one token in the bucket for a real change.
     if (!this.deps.budget.tryTake(nowMs, reason === "interval" ? 1 : 0)) return "deferred";
     try {
       await write(reason);
     } catch (error) {
       // The backoff starts after the attempt, which may have been slow.
-      this.#notBeforeMs = this.deps.monoMs() + this.deps.backoff.next();
+      this.#backoffEndsAtMs = this.deps.monoMs() + this.deps.backoff.next();
       throw error;
     }
     this.deps.backoff.reset();
-    this.#last = record;
+    this.#lastWritten = record;
     // The interval starts when the write ends, because Consul holds a write until it has a leader. Up to 10 % of jitter
     // makes nodes that started together drift apart.
     this.#dueAtMs = this.deps.monoMs() + publishIntervalMs * (1 + 0.1 * this.deps.random());

@@ -21,7 +21,7 @@ const LEADER_CHECK_SERVICE = "ibrl-is-there-a-leader";
  */
 const POLL_TIMEOUT_MS = 4_000;
 /** A request that is pending for this long is reported as an outage, even before it times out. */
-const OVERDUE_MS = 1_500;
+const REQUEST_OVERDUE_MS = 1_500;
 /** During an outage Consul is polled at this interval, so that its recovery is noticed quickly. */
 const OUTAGE_POLL_INTERVAL_MS = 1_000;
 /** A server whose last contact with the leader is older than this counts as having no leader. */
@@ -31,12 +31,12 @@ const MAX_LEADER_LAG_MS = 10_000;
  * ConsulHealth does not make these reads of Consul itself, but is told their results through `reportRead`. `list` is
  * the read of all nodes and their states.
  */
-export type WatchedRead = "catalog" | "pins" | "events" | "list";
+export type ReportedConsulRead = "catalog" | "pins" | "events" | "list";
 
 /** The agent is `connecting` until the first poll ends, and `connected` if it responds at all, even with an error. */
 export type AgentState = "connecting" | "connected" | "unreachable";
 
-interface Dependency {
+interface DependencyHealth {
   health: HealthLog;
   /** The dependency last responded at this time. The initial value is the start of this process. */
   lastSuccess: { monoMs: number; atMs: number };
@@ -58,9 +58,9 @@ export interface ConsulHealthDeps {
 }
 
 export class ConsulHealth {
-  readonly #agent: Dependency;
-  readonly #servers: Dependency;
-  readonly #reads: Record<WatchedRead, Dependency>;
+  readonly #agent: DependencyHealth;
+  readonly #servers: DependencyHealth;
+  readonly #healthByRead: Record<ReportedConsulRead, DependencyHealth>;
   #agentSelf: AgentSelf | undefined;
   #pendingPoll: Promise<void> | undefined;
   #polledAtMs = Number.NEGATIVE_INFINITY;
@@ -70,16 +70,18 @@ export class ConsulHealth {
 
   constructor(private readonly deps: ConsulHealthDeps) {
     const { clock, logger } = deps;
-    const track = (health: HealthLog): Dependency => ({
+    const track = (health: HealthLog): DependencyHealth => ({
       health,
       lastSuccess: { monoMs: clock.monoMs(), atMs: clock.nowMs() },
       request: { state: "idle" },
       error: undefined,
     });
-    const read = (dependency: string): Dependency => track(this.health(dependency));
-    this.#agent = track(new HealthLog({ dependency: "consul", logger, clock, advice: adviceOn }));
-    this.#servers = track(new HealthLog({ dependency: "consul leader", logger, clock, advice: adviceOn }));
-    this.#reads = {
+    const read = (dependency: string): DependencyHealth => track(this.health(dependency));
+    this.#agent = track(new HealthLog({ dependency: "consul", logger, clock, advice: connectionAdviceForError }));
+    this.#servers = track(
+      new HealthLog({ dependency: "consul leader", logger, clock, advice: connectionAdviceForError }),
+    );
+    this.#healthByRead = {
       catalog: read("consul catalog"),
       pins: read("consul pins"),
       events: read("consul events"),
@@ -98,7 +100,7 @@ export class ConsulHealth {
 
   get state(): AgentState {
     if (this.#agent.health.state === "unknown") return "connecting";
-    return this.#outageOf("consul-agent", this.#agent)?.reason === "no-answer" ? "unreachable" : "connected";
+    return this.#currentOutage("consul-agent", this.#agent)?.reason === "no-answer" ? "unreachable" : "connected";
   }
 
   /** Returns the domain under which Consul serves DNS names. */
@@ -117,14 +119,14 @@ export class ConsulHealth {
   }
 
   #consulOutages(): DependencyOutage[] {
-    const agent = this.#outageOf("consul-agent", this.#agent);
+    const agent = this.#currentOutage("consul-agent", this.#agent);
     if (agent?.reason === "no-answer") return [agent];
     // Of several outages with the same reason, only the first is kept. The agent comes last, because a refused read of
     // the catalog matters more.
     const all = [
-      this.#outageOf("consul-servers", this.#servers),
-      this.#outageOf("consul-catalog", this.#reads.catalog),
-      this.#outageOf("consul-catalog", this.#reads.list),
+      this.#currentOutage("consul-servers", this.#servers),
+      this.#currentOutage("consul-catalog", this.#healthByRead.catalog),
+      this.#currentOutage("consul-catalog", this.#healthByRead.list),
       agent,
     ];
     return all
@@ -136,8 +138,8 @@ export class ConsulHealth {
   get isCatalogCurrent(): boolean {
     return (
       this.state === "connected" &&
-      this.#outageOf("consul-servers", this.#servers) === undefined &&
-      this.#outageOf("consul-catalog", this.#reads.catalog) === undefined
+      this.#currentOutage("consul-servers", this.#servers) === undefined &&
+      this.#currentOutage("consul-catalog", this.#healthByRead.catalog) === undefined
     );
   }
 
@@ -159,9 +161,9 @@ export class ConsulHealth {
   }
 
   /** Records the result of a read that another loop made. `error` is undefined if the read succeeded. */
-  reportRead(what: WatchedRead, error: unknown): void {
+  reportRead(what: ReportedConsulRead, error: unknown): void {
     this.deps.onError(error);
-    const dependency = this.#reads[what];
+    const dependency = this.#healthByRead[what];
     if (error === undefined) this.#markUp(dependency);
     else if (!this.#isCausedByOutage(error)) this.#markDown(dependency, error);
   }
@@ -189,7 +191,7 @@ export class ConsulHealth {
     this.#agentSelf = "value" in self ? self.value : undefined;
     if ("error" in self) onError(self.error);
     const agentResponded = "value" in leader || isErrorResponse(leader.error);
-    if ("value" in self || (agentResponded && !isRefusal(self.error))) this.#markUp(this.#agent);
+    if ("value" in self || (agentResponded && !isPermanentError(self.error))) this.#markUp(this.#agent);
     else this.#markDown(this.#agent, self.error);
     if ("value" in leader) {
       this.#leaderLagMs = leader.value;
@@ -203,7 +205,7 @@ export class ConsulHealth {
   }
 
   /** Makes a health request, and marks the dependency as pending while it runs. */
-  async #request<T>(dependency: Dependency, call: () => Promise<T>): Promise<{ value: T } | { error: unknown }> {
+  async #request<T>(dependency: DependencyHealth, call: () => Promise<T>): Promise<{ value: T } | { error: unknown }> {
     const { clock } = this.deps;
     dependency.request = { state: "pending", sinceMs: clock.monoMs() };
     try {
@@ -233,37 +235,37 @@ export class ConsulHealth {
    * Returns true if the pending request has taken too long. A request to the agent is not overdue if the agent has
    * responded to the leader query meanwhile.
    */
-  #isOverdue(dependency: Dependency, nowMs: number): boolean {
+  #isOverdue(dependency: DependencyHealth, nowMs: number): boolean {
     const { request } = dependency;
     if (request.state === "idle") return false;
     if (dependency === this.#agent && this.#agentRespondedAtMs >= request.sinceMs) return false;
-    return nowMs - request.sinceMs > OVERDUE_MS;
+    return nowMs - request.sinceMs > REQUEST_OVERDUE_MS;
   }
 
-  #markUp(dependency: Dependency): void {
+  #markUp(dependency: DependencyHealth): void {
     const { clock } = this.deps;
     dependency.lastSuccess = { monoMs: clock.monoMs(), atMs: clock.nowMs() };
     dependency.error = undefined;
     dependency.health.up();
   }
 
-  #markDown(dependency: Dependency, error: unknown): void {
+  #markDown(dependency: DependencyHealth, error: unknown): void {
     if (error instanceof ConsulError && error.code === "aborted") return;
     dependency.error = error;
     dependency.health.down(error);
   }
 
-  #outageOf(name: SourceName, dependency: Dependency): DependencyOutage | undefined {
+  #currentOutage(name: SourceName, dependency: DependencyHealth): DependencyOutage | undefined {
     const nowMs = this.deps.clock.monoMs();
     const { lastSuccess, error } = dependency;
     if (error === undefined && !this.#isOverdue(dependency, nowMs)) return undefined;
     // An error of the catalog gets no advice on the address or TLS, because the catalog is read only after the agent
     // has responded.
-    const advice = name === "consul-catalog" ? undefined : adviceOn(error);
+    const advice = name === "consul-catalog" ? undefined : connectionAdviceForError(error);
     const detail = error instanceof Error ? withAdvice(error.message, advice?.text) : "";
     return {
       source: name,
-      reason: reasonOf(error),
+      reason: outageReason(error),
       ...(detail === "" ? {} : { detail }),
       sinceMs: lastSuccess.atMs,
       forMs: Math.round(nowMs - lastSuccess.monoMs),
@@ -271,7 +273,7 @@ export class ConsulHealth {
   }
 }
 
-function adviceOn(error: unknown): ConnectionAdvice | undefined {
+function connectionAdviceForError(error: unknown): ConnectionAdvice | undefined {
   return error instanceof ConsulError ? connectionAdvice(error) : undefined;
 }
 
@@ -280,11 +282,11 @@ function isErrorResponse(error: unknown): boolean {
   return error instanceof ConsulError && !["unreachable", "timeout", "aborted"].includes(error.code);
 }
 
-function isRefusal(error: unknown): boolean {
+function isPermanentError(error: unknown): boolean {
   return error instanceof ConsulError && !error.transient && error.code !== "aborted";
 }
 
-function reasonOf(error: unknown): OutageReason {
+function outageReason(error: unknown): OutageReason {
   if (!(error instanceof ConsulError)) return "no-answer";
   if (error.code === "no-leader") return "no-leader";
   return error.transient ? "no-answer" : "refused";

@@ -34,8 +34,8 @@ export class LeftOut {
 
   /** Records a failure of the item. Set `isLogged` if the caller writes its own log line. */
   add(part: LeftOutPart, item: string, error: unknown, { isLogged = false } = {}): void {
-    this.#expire();
-    const key = keyOf(part, item);
+    this.#dropExpiredItems();
+    const key = itemKey(part, item);
     const known = this.#items.get(key)?.shown;
     if (known === undefined && this.#items.size >= MAX_ITEMS) return;
     const reason = excerpt(error instanceof Error ? error.message : String(error));
@@ -50,21 +50,21 @@ export class LeftOut {
 
   /** Removes an item from the list, because it has been processed without an error. */
   remove(part: LeftOutPart, item: string): void {
-    if (this.#items.size > 0) this.#items.delete(keyOf(part, item));
+    if (this.#items.size > 0) this.#items.delete(itemKey(part, item));
   }
 
   /** Returns the items, oldest first. */
   list(): LeftOutItem[] {
-    this.#expire();
+    this.#dropExpiredItems();
     return [...this.#items.values()].map(({ shown }) => shown);
   }
 
-  #expire(): void {
+  #dropExpiredItems(): void {
     const nowMs = this.clock.monoMs();
     for (const [key, { monoMs }] of this.#items) if (nowMs - monoMs > ITEM_TTL_MS) this.#items.delete(key);
   }
 }
 
-function keyOf(part: LeftOutPart, item: string): string {
+function itemKey(part: LeftOutPart, item: string): string {
   return `${part} ${excerpt(item)}`;
 }

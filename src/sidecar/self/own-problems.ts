@@ -5,34 +5,35 @@
 import type { DependencyOutage } from "../../beacon/trust/node-view.js";
 import { type Clock, systemClock } from "../../runtime/clock.js";
 
-const NOT_IN_CLUSTER = "This host is not in the cluster:";
-const NOT_MEASURED = "This host is not measured:";
-const NOT_PLACING = "This host places no workloads until you correct its cluster policy and restart the sidecar:";
+const NOT_IN_CLUSTER_PREFIX = "This host is not in the cluster:";
+const NOT_MEASURED_PREFIX = "This host is not measured:";
+const NOT_PLACING_PREFIX =
+  "This host places no workloads until you correct its cluster policy and restart the sidecar:";
 
 /** Each function builds the message for one problem. Every message ends with what the operator should do. */
 const PROBLEM_MESSAGES = {
-  "other-process": () => `${NOT_IN_CLUSTER} another sidecar uses its key. Stop that one, then restart this one.`,
+  "other-process": () => `${NOT_IN_CLUSTER_PREFIX} another sidecar uses its key. Stop that one, then restart this one.`,
   "other-key": (howToAccept: string) =>
-    `${NOT_IN_CLUSTER} the others expect its former key. Stop this sidecar. If the host's service has that key, start the ` +
+    `${NOT_IN_CLUSTER_PREFIX} the others expect its former key. Stop this sidecar. If the host's service has that key, start the ` +
     `service. If a sidecar of another user has it, run \`sudo hypercore identity adopt --replace\`. ` +
     `If the host was reinstalled, run ${howToAccept}.`,
   "job-key": (howToAccept: string) =>
-    `${NOT_IN_CLUSTER} the others expect its former key. If a sidecar ran here before, run \`sudo hypercore identity adopt\` ` +
+    `${NOT_IN_CLUSTER_PREFIX} the others expect its former key. If a sidecar ran here before, run \`sudo hypercore identity adopt\` ` +
     `on this host: the job then continues with that key. If the key is gone, run ${howToAccept}.`,
   copied: (node: string) =>
-    `${NOT_IN_CLUSTER} its state directory is a copy of ${node}'s. Stop the sidecar, delete the directory, then start it.`,
+    `${NOT_IN_CLUSTER_PREFIX} its state directory is a copy of ${node}'s. Stop the sidecar, delete the directory, then start it.`,
   "other-host": (node: string) =>
-    `${NOT_IN_CLUSTER} its Consul agent ${node} runs on another host, whose name this sidecar must not take. Set ` +
+    `${NOT_IN_CLUSTER_PREFIX} its Consul agent ${node} runs on another host, whose name this sidecar must not take. Set ` +
     `CONSUL_HTTP_ADDR to an agent on this host. If the sidecar runs in a container on ${node}, set --advertise-addr ` +
     `to that host's address.`,
   address: (address: string) =>
     `This host has lost its address ${address}: look at its network interface, DHCP or VPN. ` +
     `If the host has a new address, restart its Consul agent with that one.`,
   clock: (offset: string) =>
-    `${NOT_IN_CLUSTER} this node's clock is wrong, ${offset} most others, which reject its records. Correct it, such as with \`timedatectl set-ntp true\`.`,
-  record: (reason: string) => `${NOT_IN_CLUSTER} ${reason}`,
-  port: (reason: string) => `${NOT_MEASURED} ${reason}`,
-  policy: (reason: string) => `${NOT_PLACING} ${reason}`,
+    `${NOT_IN_CLUSTER_PREFIX} this node's clock is wrong, ${offset} most others, which reject its records. Correct it, such as with \`timedatectl set-ntp true\`.`,
+  record: (reason: string) => `${NOT_IN_CLUSTER_PREFIX} ${reason}`,
+  port: (reason: string) => `${NOT_MEASURED_PREFIX} ${reason}`,
+  policy: (reason: string) => `${NOT_PLACING_PREFIX} ${reason}`,
 } as const;
 
 export type ProblemName = keyof typeof PROBLEM_MESSAGES;

@@ -79,7 +79,7 @@ export class Attestor {
         type === "WORKLOAD" ? "workload is missing: a Nomad allocation or job" : `workload does not go with ${type}`,
       );
     const { node, datacenter, epoch, sequence, nodeId } = record;
-    const workload = type === "WORKLOAD" ? { workload: workloadIn(record, request.workload) } : {};
+    const workload = type === "WORKLOAD" ? { workload: findWorkload(record, request.workload) } : {};
     const attestation = {
       node,
       datacenter,
@@ -101,7 +101,7 @@ export class Attestor {
 }
 
 /** Finds a workload by allocation ID or job. Among a job's allocations, it prefers a running one, then the newest. */
-function workloadIn({ node, workloads = [] }: NodeState, wanted: string): AttestedWorkload {
+function findWorkload({ node, workloads = [] }: NodeState, wanted: string): AttestedWorkload {
   const found = workloads
     .filter(({ id, job }) => id === wanted || job === wanted)
     .sort(

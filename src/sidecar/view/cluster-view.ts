@@ -91,7 +91,7 @@ export class ClusterView {
   /** Callers of `list` get the links and reputations of the nodes from this cache instead of computing them again. */
   readonly cache = new ClusterCache();
   #snapshot = NO_SNAPSHOT;
-  readonly #former = new FormerStates();
+  readonly #formerStates = new FormerStates();
   #pendingRead: Promise<void> | undefined;
   /** All states were last read at this monotonic time. */
   #fullReadAtMs = Number.NEGATIVE_INFINITY;
@@ -130,7 +130,7 @@ export class ClusterView {
       states: { get: (node) => this.#stateOf(node) },
       clock,
     });
-    const formerStates = this.#former.update(views, clock.nowMs());
+    const formerStates = this.#formerStates.update(views, clock.nowMs());
     const own = views.find(({ name }) => name === self.node);
     if (own !== undefined && formerStates.length > 0) own.formerStates = formerStates;
     const local = this.deps.score(views);
@@ -180,7 +180,7 @@ export class ClusterView {
     const { watcher, states, clock, registry } = this.deps;
     await watcher.current();
     const listed = await watcher.nodes();
-    const gone = this.#goneServers(listed, datacenter);
+    const gone = this.#serversMissingFromCatalog(listed, datacenter);
     const nodes = [...listed, ...gone];
     const before = this.#snapshot;
     const hasState = ({ node }: CatalogNode): boolean => states.get(node) !== undefined;
@@ -200,7 +200,7 @@ export class ClusterView {
     if (this.#snapshot !== before) return; // `forget` was called during the read.
     this.#fullReadAtMs = isIncremental ? fullReadAtMs : clock.monoMs();
     this.#snapshot = {
-      ...this.#withRemoved(listed, gone.filter(hasState)),
+      ...this.#addRemovedNodes(listed, gone.filter(hasState)),
       sidecars: registry.sidecars ?? new Map(),
       atMs: clock.monoMs(),
     };
@@ -210,7 +210,7 @@ export class ClusterView {
    * Returns the Consul servers that are in the gossip pool but not in the catalog, which drops a dead server after
    * about 10 s. A renamed server is recognized by its node ID or address.
    */
-  #goneServers(listed: readonly CatalogNode[], datacenter: string): CatalogNode[] {
+  #serversMissingFromCatalog(listed: readonly CatalogNode[], datacenter: string): CatalogNode[] {
     const isListed = ({ node, nodeId, address }: CatalogNode): boolean =>
       listed.some(
         (other) =>
@@ -225,7 +225,7 @@ export class ClusterView {
    * Returns the nodes in the catalog together with those that have recently left it. `dead` are the Consul servers that
    * have failed; any other missing node counts as removed.
    */
-  #withRemoved(listed: readonly CatalogNode[], dead: readonly CatalogNode[]): Pick<Snapshot, "nodes" | "removed"> {
+  #addRemovedNodes(listed: readonly CatalogNode[], dead: readonly CatalogNode[]): Pick<Snapshot, "nodes" | "removed"> {
     const { nodes, removed: before, sidecars } = this.#snapshot;
     const nowMs = this.deps.clock.nowMs();
     const present = new Set([...listed, ...dead].map(({ node }) => node));
@@ -252,7 +252,7 @@ export class ClusterView {
  * `buildNodeViews` combines this information on the cluster into one view for each node. Both the sidecar and the CLI
  * supply it.
  */
-export interface ViewInputs {
+export interface NodeViewSources {
   /** This is the name of the local node. It is absent in the CLI. */
   own?: string;
   nodes: readonly CatalogNode[];
@@ -269,13 +269,13 @@ export interface ViewInputs {
 }
 
 /** Returns one view for each Consul node, sorted by name. */
-export function viewsOf(inputs: ViewInputs): NodeView[] {
-  const views = [...inputs.nodes].sort((a, b) => (a.node < b.node ? -1 : 1)).map((node) => viewOfNode(node, inputs));
+export function viewsOf(inputs: NodeViewSources): NodeView[] {
+  const views = [...inputs.nodes].sort((a, b) => (a.node < b.node ? -1 : 1)).map((node) => buildNodeView(node, inputs));
   preferProbeReplies(views, inputs.clock.nowMs());
   return views;
 }
 
-function viewOfNode(node: CatalogNode, inputs: ViewInputs): NodeView {
+function buildNodeView(node: CatalogNode, inputs: NodeViewSources): NodeView {
   const state = inputs.states.get(node.node);
   const view: NodeView = {
     name: node.node,
@@ -287,7 +287,7 @@ function viewOfNode(node: CatalogNode, inputs: ViewInputs): NodeView {
   if (state?.knownUntilMs !== undefined) view.knownUntilMs = state.knownUntilMs;
   const entry = inputs.registry.byNode(node.node);
   const { key } = entry?.verified ?? (state?.ok === true ? state.verified : {});
-  Object.assign(view, presenceOf(node.node, key?.hex, inputs), node.node === inputs.own && { alive: true });
+  Object.assign(view, judgeLiveness(node.node, key?.hex, inputs), node.node === inputs.own && { alive: true });
   if (entry === undefined || !hasVisibleValues(view.trust)) return view;
   view.beacon = entry.verified;
   const rotations = inputs.pins.rotationsOf(node.node, node.datacenter);
@@ -297,10 +297,10 @@ function viewOfNode(node: CatalogNode, inputs: ViewInputs): NodeView {
 }
 
 /** Decides whether a node is alive, from the local probes and from Consul's health data if that is current. */
-function presenceOf(
+function judgeLiveness(
   node: string,
   key: string | undefined,
-  { own, registry: { sidecars }, removed, isCatalogCurrent, reach }: ViewInputs,
+  { own, registry: { sidecars }, removed, isCatalogCurrent, reach }: NodeViewSources,
 ): Pick<NodeView, "alive" | "fault"> {
   const { answeredAtMs, silentSinceMs } = reach?.get(key ?? "") ?? {};
   const found = sidecars?.get(node);

@@ -5,7 +5,7 @@ import { type Loops, onTick } from "../../runtime/loops.js";
 import { writeHistory } from "../probe/links/history-file.js";
 import type { SidecarContext } from "../inputs.js";
 import type { Probe } from "../probe/create.js";
-import type { Watch } from "../watch/create.js";
+import type { WatchParts } from "../watch/create.js";
 import { ClusterView } from "./cluster-view.js";
 import { type HistoryKeeperDeps, recordHistory } from "../probe/links/link-history.js";
 import { HealthMetrics } from "./health-metrics.js";
@@ -13,7 +13,7 @@ import { LiveView } from "./live-state.js";
 import { OwnDiagnosis } from "./own-diagnosis.js";
 
 export interface ViewDeps {
-  watch: Watch;
+  watch: WatchParts;
   probe: Probe;
   /** Returns the nodes of other clusters, except those whose names are in `local`. */
   remoteNodes: (local: readonly NodeView[]) => NodeView[];
@@ -23,7 +23,7 @@ export interface ViewDeps {
   signal: AbortSignal;
 }
 
-export interface View {
+export interface ViewParts {
   view: ClusterView;
   /** The web page reads its state from here. */
   live: LiveView;
@@ -35,7 +35,7 @@ export interface View {
 export function createView(
   { settings, runtime, agents, self }: SidecarContext,
   { watch, probe, remoteNodes, keepsAllLinks, signal }: ViewDeps,
-): View {
+): ViewParts {
   const { clock, logger, metrics } = runtime;
   const { consulHealth } = agents;
   const { registry, pins, states, watcher, demand } = watch;

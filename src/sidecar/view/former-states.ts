@@ -16,30 +16,31 @@ const MAX_FORMER_STATES = 32;
 
 export class FormerStates {
   /** The map is keyed by node name, and has only nodes that report a fault. */
-  readonly #last = new Map<string, NodeState>();
+  readonly #lastStateByNode = new Map<string, NodeState>();
 
   /** Remembers the current states, and returns the last remembered state of each node that has none any more. */
   update(views: readonly NodeView[], nowMs: number): NodeState[] {
     const current = new Set<string>();
     for (const { name, trust, state } of views) {
-      if (isRejected(trust)) this.#last.delete(name);
+      if (isRejected(trust)) this.#lastStateByNode.delete(name);
       if (state === undefined || !isTrusted(trust)) continue;
       current.add(name);
       const { record } = state;
-      const last = this.#last.get(name);
+      const last = this.#lastStateByNode.get(name);
       if (last?.epoch === record.epoch && last.sequence === record.sequence) continue;
-      if (faultsByPeer(record).size > 0) this.#last.set(name, faultsOnly(record));
-      else this.#last.delete(name);
+      if (faultsByPeer(record).size > 0) this.#lastStateByNode.set(name, stripToFaults(record));
+      else this.#lastStateByNode.delete(name);
     }
-    for (const [name, { issuedAtMs }] of this.#last) if (nowMs - issuedAtMs > DAY_MS) this.#last.delete(name);
-    const former = [...this.#last.values()].filter(({ node }) => !current.has(node));
+    for (const [name, { issuedAtMs }] of this.#lastStateByNode)
+      if (nowMs - issuedAtMs > DAY_MS) this.#lastStateByNode.delete(name);
+    const former = [...this.#lastStateByNode.values()].filter(({ node }) => !current.has(node));
     for (const { node } of former.sort((a, b) => b.issuedAtMs - a.issuedAtMs).splice(MAX_FORMER_STATES))
-      this.#last.delete(node);
+      this.#lastStateByNode.delete(node);
     return former;
   }
 }
 
-function faultsOnly(state: NodeState): NodeState {
+function stripToFaults(state: NodeState): NodeState {
   const { node, datacenter, epoch, sequence, issuedAtMs, validityMs, nodeId, address, zone, rack } = state;
   const header = { node, datacenter, epoch, sequence, issuedAtMs, validityMs, nodeId, address };
   return omitUndefined({

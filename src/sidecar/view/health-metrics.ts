@@ -33,7 +33,7 @@ export class HealthMetrics {
 
   /** Counts the bad nodes and links of the cluster. Returns undefined while the cluster watch is not running. */
   async cluster() {
-    const verdict = await this.#clusterVerdict();
+    const verdict = await this.#clusterHealthIfWatched();
     if (verdict === undefined) return undefined;
     return {
       "hosts-down": verdict.missed.length,
@@ -47,14 +47,14 @@ export class HealthMetrics {
    * node, unless an operator has marked them as known.
    */
   async findings() {
-    const verdict = await this.#clusterVerdict();
+    const verdict = await this.#clusterHealthIfWatched();
     if (verdict !== undefined) return verdict.findings;
     const own = this.deps.diagnosis.current;
     return own?.isKnown === false ? own.findings : [];
   }
 
   /** A scrape does not start the cluster watch, or else every scraped sidecar would watch all the time. */
-  async #clusterVerdict(): Promise<ClusterHealth | undefined> {
+  async #clusterHealthIfWatched(): Promise<ClusterHealth | undefined> {
     const { clock, view } = this.deps;
     if (this.#cached !== undefined && clock.monoMs() < this.#cached.untilMs) return this.#cached.verdict;
     const nodes = await view.peek();

@@ -62,7 +62,7 @@ export interface LiveNode {
   evidence?: { kind: ContradictionKind; seenAtMs: number }[];
 }
 
-/** `a` and `b` are the indexes of the link's two nodes in `LiveState.nodes`. */
+/** `a` and `b` are the indexes of the link's two nodes in `PageState.nodes`. */
 export interface LiveLink extends Omit<LinkView, "a" | "b" | "fromA" | "fromB" | "estimateUs" | "fiveMinutes"> {
   a: number;
   b: number;
@@ -80,7 +80,7 @@ export interface LiveState {
   links: LiveLink[];
 }
 
-export interface LiveViewDeps {
+export interface PageStateCacheDeps {
   nodes: () => Promise<NodeView[]>;
   outages: () => DependencyOutage[];
   cache?: ClusterCache;
@@ -102,7 +102,7 @@ export class LiveView {
   #latest: { atMs: number; state: Promise<LiveState> } | undefined;
   #nodeCount = 0;
 
-  constructor(private readonly deps: LiveViewDeps) {}
+  constructor(private readonly deps: PageStateCacheDeps) {}
 
   /** Returns how long a state is cached. The time grows with the cluster, as does the cost of building one. */
   get refreshIntervalMs(): number {
@@ -139,17 +139,17 @@ export class LiveView {
       verdict,
       silent,
       nodes: views.map((view) =>
-        liveNode(
+        toPageNode(
           view,
           contradictions.filter(({ node }) => node === view.name),
         ),
       ),
-      links: listedLinks(views, verdict, nowMs, measured).map((link) => liveLink(link, indexes)),
+      links: listedLinks(views, verdict, nowMs, measured).map((link) => toPageLink(link, indexes)),
     };
   }
 }
 
-function liveLink(link: LinkView, indexes: ReadonlyMap<string, number>): LiveLink {
+function toPageLink(link: LinkView, indexes: ReadonlyMap<string, number>): LiveLink {
   return omitUndefined({
     ends: [link.fromA, link.fromB].map((end) => {
       const { sent = 0, received = 0, rtt } = end?.half ?? {};
@@ -167,7 +167,7 @@ function liveLink(link: LinkView, indexes: ReadonlyMap<string, number>): LiveLin
   });
 }
 
-function liveNode(view: NodeView, evidence: readonly Evidence[]): LiveNode {
+function toPageNode(view: NodeView, evidence: readonly Evidence[]): LiveNode {
   const { name, datacenter, address, trust, detail, alive, fault, reputation, capacity } = view;
   const shown = hasVisibleValues(trust);
   const beacon = shown ? view.beacon : undefined;

@@ -13,7 +13,7 @@ import type { Cadence } from "../self/cadence.js";
 import type { Self } from "../self/self.js";
 import type { PeerRecords } from "../watch/peer-records.js";
 
-export interface OwnNetwork extends HostDiagnosis {
+export interface OwnNetworkDiagnosis extends HostDiagnosis {
   node: string;
   /** The diagnosis was made at this Unix time. */
   atMs: number;
@@ -48,7 +48,7 @@ const RECOVERY_GRACE_MS = 60_000;
 
 export class OwnDiagnosis {
   /** The diagnosis is undefined while this sidecar publishes nothing. */
-  current: OwnNetwork | undefined;
+  current: OwnNetworkDiagnosis | undefined;
   #peerStates: Awaited<ReturnType<PeerRecords["reread"]>> | undefined;
   #readAtMs = Number.NEGATIVE_INFINITY;
   #startedMs: number | undefined;
@@ -61,13 +61,13 @@ export class OwnDiagnosis {
   async update(signal: AbortSignal): Promise<void> {
     const own = this.deps.self.records?.state.record;
     try {
-      if (own !== undefined) await this.#readIfDue(own, signal);
+      if (own !== undefined) await this.#readPeerStatesIfDue(own, signal);
     } finally {
       this.current = this.#diagnose();
     }
   }
 
-  async #readIfDue(own: NodeState, signal: AbortSignal): Promise<void> {
+  async #readPeerStatesIfDue(own: NodeState, signal: AbortSignal): Promise<void> {
     const { clock, self, peerRecords } = this.deps;
     const { links = [] } = own;
     const [faulty, reporters] = [faultyPeers(own), peerRecords.faultReporters()];
@@ -87,7 +87,7 @@ export class OwnDiagnosis {
     this.#peerStates = await peerRecords.reread([...links.map(({ peer }) => peer), ...reporters], signal);
   }
 
-  #diagnose(): OwnNetwork | undefined {
+  #diagnose(): OwnNetworkDiagnosis | undefined {
     const { clock, self, peerRecords } = this.deps;
     const state = self.records?.state;
     if (state === undefined) return undefined;
@@ -96,8 +96,8 @@ export class OwnDiagnosis {
     const runsSinceMs = Math.max((this.#startedMs ??= nowMs), state.record.stalledAtMs ?? 0);
     const hasJustResumed = this.current?.state !== "bad" && Math.abs(nowMs - runsSinceMs) < RESTART_GRACE_MS;
     const diagnosis = diagnoseHost({
-      own: viewOf(state),
-      peers: records.filter(({ record }) => peerRecords.isAlive(record.node)).map(viewOf),
+      own: toTrustedView(state),
+      peers: records.filter(({ record }) => peerRecords.isAlive(record.node)).map(toTrustedView),
       isMember: (node) => peerRecords.nodes?.has(node) === true,
       isEnding: (kind) =>
         (hasJustResumed && (kind === "no-answer" || kind === "probe-port")) ||
@@ -110,7 +110,7 @@ export class OwnDiagnosis {
 }
 
 /** Wraps a state as a trusted view. The state must be this node's own, or one that PeerRecords trusts. */
-function viewOf(state: Verified<NodeState>): NodeView {
+function toTrustedView(state: Verified<NodeState>): NodeView {
   const { node: name, nodeId: id, address, datacenter } = state.record;
   return { name, id, address, datacenter, trust: "pinned", alive: true, state };
 }

@@ -47,28 +47,28 @@ export class AllowListWatch {
     const query = (options: BlockingQueryOptions) => {
       const before = datacenter;
       datacenter = self.nodeRef?.datacenter ?? "";
-      if (before !== datacenter) this.#offerRead("disk", () => textBytes(disk.read()), datacenter);
-      this.#offerRead("file", file, datacenter);
+      if (before !== datacenter) this.#readAndApplyList("disk", () => encodeUtf8(disk.read()), datacenter);
+      this.#readAndApplyList("file", file, datacenter);
       return consul.kvGet(allowListKey(datacenter), { ...options, consistency: "stale" });
     };
     return watchBlocking(
       clock,
       () => self.cadence.catalogReadMs,
       query,
-      ({ value }) => this.#offer("kv", value?.value ?? null, datacenter),
+      ({ value }) => this.#applyListIfNewer("kv", value?.value ?? null, datacenter),
       { backoff, onResult: health.onResult },
     )(signal);
   }
 
-  #offerRead(source: ListSource, read: () => Uint8Array | null, datacenter: string): void {
+  #readAndApplyList(source: ListSource, read: () => Uint8Array | null, datacenter: string): void {
     try {
-      this.#offer(source, read(), datacenter);
+      this.#applyListIfNewer(source, read(), datacenter);
     } catch (error) {
       this.#logRejection(source, "unreadable", error instanceof Error ? error.message : String(error));
     }
   }
 
-  #offer(source: ListSource, document: Uint8Array | null, datacenter: string): void {
+  #applyListIfNewer(source: ListSource, document: Uint8Array | null, datacenter: string): void {
     if (document === null) return;
     const { lists, metrics, logger, disk } = this.deps;
     const offer = lists.offer(document, datacenter);
@@ -101,6 +101,6 @@ export class AllowListWatch {
   }
 }
 
-function textBytes(text: string | null): Uint8Array | null {
+function encodeUtf8(text: string | null): Uint8Array | null {
   return text === null ? null : Buffer.from(text);
 }

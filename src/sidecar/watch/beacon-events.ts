@@ -7,16 +7,16 @@ import type { Loop } from "../../runtime/loops.js";
 import type { Metrics } from "../../runtime/metrics.js";
 import type { ConsulHealth } from "../self/consul-health.js";
 import type { Self } from "../self/self.js";
-import { essentialEvents, eventFeed } from "./event-feed.js";
+import { ownAndNewestEvents, eventFeed } from "./event-feed.js";
 import type { RecordIntake } from "./record-intake.js";
 import type { WatcherLoop } from "./watcher-loop.js";
 
-const WATCHING_INTERVAL_MS = 1_000;
+const READ_INTERVAL_WHILE_WATCHING_MS = 1_000;
 /**
  * While the whole cluster is not watched, events serve only to detect wrong clocks and duplicate keys. They are then
  * read at this longer interval, because each read fetches the whole event buffer of 100 kB.
  */
-const IDLE_INTERVAL_MS = 15_000;
+const READ_INTERVAL_WHILE_IDLE_MS = 15_000;
 
 export interface BeaconEventsDeps {
   consul: Pick<ConsulApi, "events">;
@@ -38,7 +38,7 @@ export function beaconEventLoop(deps: BeaconEventsDeps): Loop {
       backoff,
       choose: (events) => {
         metrics.eventsReceived.inc(events.length);
-        return watcherLoop.isWatching ? events : essentialEvents(events, self.key);
+        return watcherLoop.isWatching ? events : ownAndNewestEvents(events, self.key);
       },
       onEvent: ({ payload }) => {
         consulHealth.reportRead("events", undefined);
@@ -51,7 +51,7 @@ export function beaconEventLoop(deps: BeaconEventsDeps): Loop {
         watcherLoop.resync();
       },
       onError: (error) => consulHealth.reportRead("events", error),
-      intervalMs: () => (watcherLoop.isWatching ? WATCHING_INTERVAL_MS : IDLE_INTERVAL_MS),
+      intervalMs: () => (watcherLoop.isWatching ? READ_INTERVAL_WHILE_WATCHING_MS : READ_INTERVAL_WHILE_IDLE_MS),
     },
     EVENT_NAME,
   );

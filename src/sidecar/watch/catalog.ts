@@ -41,7 +41,7 @@ export function readInstances(
  * Maps each node that has a sidecar to its fault according to Consul's checks, or to undefined if it is healthy.
  * `before` is the previous result, which tells since when a fault has lasted. `nowMs` is Unix time.
  */
-export function sidecarNodes(
+export function sidecarFaultsByNode(
   instances: readonly ServiceInstance[],
   before: SidecarNodes = new Map(),
   nowMs = 0,
@@ -49,7 +49,7 @@ export function sidecarNodes(
   const nodes = new Map<string, NodeFault | undefined>();
   for (const { node, checks } of instances) {
     if (nodes.has(node) && nodes.get(node) === undefined) continue; // One healthy instance is enough.
-    const what = faultIn(checks);
+    const what = classifyFailingChecks(checks);
     const known = before.get(node);
     const sinceMs = known?.what === what ? known?.sinceMs : before.has(node) ? nowMs : undefined;
     const fault = { ...(sinceMs === undefined ? {} : { sinceMs }), ...(checks.some(isMaintenance) ? MAINTENANCE : {}) };
@@ -59,7 +59,7 @@ export function sidecarNodes(
 }
 
 /** `serfHealth` is Consul's own check of the node. The sidecar renews the TTL check of its service. */
-function faultIn(checks: ServiceInstance["checks"]): NodeFault["what"] | undefined {
+function classifyFailingChecks(checks: ServiceInstance["checks"]): NodeFault["what"] | undefined {
   const failing = checks.filter(({ status }) => status !== "passing" && status !== "warning");
   if (failing.some(({ id }) => id === "serfHealth")) return "node-down";
   if (checks.length === 0 || failing.some(({ id }) => id === CHECK_ID)) return "sidecar-down";
@@ -74,7 +74,7 @@ function isMaintenance({ id }: ServiceInstance["checks"][number]): boolean {
 }
 
 /** Verification yields to the event loop after this many signatures. */
-const YIELD_EVERY = 32;
+const SIGNATURES_PER_YIELD = 32;
 
 /**
  * Passes the instances' health to the registry and their beacons to the intake. Invalid metadata affects only its own
@@ -87,9 +87,9 @@ export async function ingestInstances(
   intake: RecordIntake,
   nowMs: number,
 ): Promise<void> {
-  registry.sidecars = sidecarNodes(instances, registry.sidecars, nowMs);
+  registry.sidecars = sidecarFaultsByNode(instances, registry.sidecars, nowMs);
   for (const [index, { node, meta, excessive }] of instances.entries()) {
-    if (index % YIELD_EVERY === YIELD_EVERY - 1) await nextTurn();
+    if (index % SIGNATURES_PER_YIELD === SIGNATURES_PER_YIELD - 1) await nextTurn();
     if (excessive === true) {
       registry.noteResult(node, reject("oversized", "Consul's catalog has more instances of this node than are read"));
       continue;
@@ -108,13 +108,13 @@ export async function syncPins(
   { pins, rotations }: { pins: PinStore; rotations: RotationReader },
   options: ReadOptions = {},
 ): Promise<{ followed: RotationResult; lacks?: ConsulError }> {
-  let read = await unlessForbidden(readPins(consul, datacenter, options), (lacks) => ({ pins: [], lacks }));
+  let read = await catchMissingPermission(readPins(consul, datacenter, options), (lacks) => ({ pins: [], lacks }));
   if (read.lacks === undefined && pins.deletedPins(datacenter, read.pins).length > 0) {
     // A stale server may lack a new pin, so only the leader can confirm that a pin is gone.
     read = await readPins(consul, datacenter, { ...options, consistency: "consistent" });
   }
   // Rotations are read after the pins, because a node writes its rotation before its new pin.
-  const steps = await unlessForbidden(rotations.read(consul, datacenter, options), () => []);
+  const steps = await catchMissingPermission(rotations.read(consul, datacenter, options), () => []);
   // A pin that the token may not read must not count as deleted.
   if (read.lacks === undefined) pins.compare(datacenter, read.pins);
   else pins.compareVisible(datacenter, read.pins);
@@ -144,11 +144,11 @@ export async function syncPinOf(
     pins.compareVisible(datacenter, []);
   }
   if (pins.dispute(node, datacenter) === undefined) return { moved: [], forks: [] };
-  return pins.follow(await unlessForbidden(rotations.read(consul, datacenter, options, node), () => []));
+  return pins.follow(await catchMissingPermission(rotations.read(consul, datacenter, options, node), () => []));
 }
 
 /** Returns the result of `otherwise` if the token lacks a permission. It still rejects if the token is unknown. */
-async function unlessForbidden<T>(reading: Promise<T>, otherwise: (lacks: ConsulError) => T): Promise<T> {
+async function catchMissingPermission<T>(reading: Promise<T>, otherwise: (lacks: ConsulError) => T): Promise<T> {
   try {
     return await reading;
   } catch (error) {

@@ -29,7 +29,7 @@ const CLOCK_STEP_MS = 5_000;
 /** With a single peer, nobody can tell which of the two clocks is wrong. */
 const MIN_PEERS = 2;
 
-interface PeerSamples {
+interface PeerClockSamples {
   key: string;
   last: RecordHeader;
   atMs: number;
@@ -51,12 +51,12 @@ export interface ClockFaults {
 }
 
 export class ClockWatch {
-  readonly #peers = new Map<string, PeerSamples>();
+  readonly #peers = new Map<string, PeerClockSamples>();
   /**
    * The field has the difference between the local wall clock and monotonic clock at the last time that most peers'
    * clocks agreed with this node's.
    */
-  #agreedMs: number | undefined;
+  #wallMinusMonoAtAgreementMs: number | undefined;
 
   constructor(
     private readonly clock: Pick<Clock, "nowMs" | "monoMs">,
@@ -85,9 +85,12 @@ export class ClockWatch {
       if (monoMs - atMs > PEER_TTL_MS) this.#peers.delete(node);
       else if (aheadMs.length > 0) offsets.set(node, Math.max(...aheadMs) - wallMinusMonoMs);
     }
-    const faults = clockFaults(offsets, this.#agreedMs === undefined ? undefined : wallMinusMonoMs - this.#agreedMs);
+    const faults = clockFaults(
+      offsets,
+      this.#wallMinusMonoAtAgreementMs === undefined ? undefined : wallMinusMonoMs - this.#wallMinusMonoAtAgreementMs,
+    );
     if (faults.medianMs !== undefined && faults.whose === undefined && faults.peers.size * 2 < offsets.size)
-      this.#agreedMs = wallMinusMonoMs;
+      this.#wallMinusMonoAtAgreementMs = wallMinusMonoMs;
     return faults;
   }
 }
@@ -103,15 +106,15 @@ export function clockFaults(offsets: ReadonlyMap<string, number>, movedMs: numbe
   const peers = new Map(
     [...offsets]
       .map(([node, offsetMs]): [string, number] => [node, offsetMs - medianMs])
-      .filter(([, fromMedianMs]) => isWrongOffset(fromMedianMs)),
+      .filter(([, fromMedianMs]) => exceedsOffsetLimits(fromMedianMs)),
   );
-  if (!isWrongOffset(medianMs)) return { medianMs, peers };
+  if (!exceedsOffsetLimits(medianMs)) return { medianMs, peers };
   // The median means nothing unless most peers are close to it.
   if (peers.size * 2 >= offsets.size) return { medianMs, peers };
   return { medianMs, whose: movedMs === undefined || Math.abs(movedMs) > CLOCK_STEP_MS ? "own" : "fleet", peers };
 }
 
-function isWrongOffset(offsetMs: number): boolean {
+function exceedsOffsetLimits(offsetMs: number): boolean {
   return offsetMs > MAX_AHEAD_MS || offsetMs < -MAX_BEHIND_MS;
 }
 

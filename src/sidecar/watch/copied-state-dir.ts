@@ -21,7 +21,7 @@ export interface CopiedStateDirCheckDeps {
 
 export class CopiedStateDirCheck {
   /** The check has passed under this node name, and is repeated only if the name changes. */
-  #checkedAs: string | undefined;
+  #checkedNodeName: string | undefined;
 
   constructor(private readonly deps: CopiedStateDirCheckDeps) {}
 
@@ -32,10 +32,10 @@ export class CopiedStateDirCheck {
   async findOriginal(signal: AbortSignal): Promise<Verified<NodeState> | undefined> {
     const { self, peerRecords } = this.deps;
     const { nodeRef, identity, node: own } = self;
-    if (nodeRef === undefined || identity.created || this.#checkedAs === nodeRef.node) return undefined;
+    if (nodeRef === undefined || identity.created || this.#checkedNodeName === nodeRef.node) return undefined;
     try {
       await peerRecords.list(signal);
-      const rotated = await this.#formerOwners(nodeRef, signal);
+      const rotated = await this.#formerOwnersOfKey(nodeRef, signal);
       for (const [node, { keyId }] of peerRecords.nodes ?? []) {
         const hadKey = rotated.includes(node);
         if (node === nodeRef.node || !(hadKey || keyId === identity.beaconId) || !peerRecords.isAlive(node)) continue;
@@ -45,11 +45,11 @@ export class CopiedStateDirCheck {
         self.problems.set("copied", node);
         return state;
       }
-      this.#checkedAs = nodeRef.node;
+      this.#checkedNodeName = nodeRef.node;
     } catch (error) {
       // If the token may not read KV, the check is given up. DuplicateKeyGuard still detects the copy once both nodes
       // publish.
-      if (error instanceof ConsulError && !error.transient) this.#checkedAs = nodeRef.node;
+      if (error instanceof ConsulError && !error.transient) this.#checkedNodeName = nodeRef.node;
     }
     return undefined;
   }
@@ -58,7 +58,7 @@ export class CopiedStateDirCheck {
    * Returns the nodes that have rotated away from this key, which peers still attribute to them. Returns none if this
    * node has a pin.
    */
-  async #formerOwners({ node, datacenter }: NodeRef, signal: AbortSignal): Promise<string[]> {
+  async #formerOwnersOfKey({ node, datacenter }: NodeRef, signal: AbortSignal): Promise<string[]> {
     const { consul, self } = this.deps;
     if ((await consul.kvGet(pinKey(datacenter, node), { signal })).value !== null) return [];
     const key = Buffer.from(self.identity.publicKey).toString("hex");

@@ -38,7 +38,7 @@ import { Sweeper } from "./sweeper.js";
 import { Watcher } from "./watcher.js";
 import { WatcherLoop } from "./watcher-loop.js";
 
-export interface Watch {
+export interface WatchParts {
   registry: Registry;
   pins: PinStore;
   trust: TrustPolicy;
@@ -64,7 +64,7 @@ const JOIN_POLL_INTERVAL_MS = 200;
 export function createWatch(
   { settings, inputs, runtime, agents, self }: SidecarContext,
   { onDuplicateKey, signal }: WatchDeps,
-): Watch {
+): WatchParts {
   const { stateDir } = settings;
   const { clock, logger, metrics, backoff, random } = runtime;
   const { consul, consulHealth } = agents;

@@ -46,11 +46,11 @@ export interface DuplicateKeyGuardDeps {
 
 export class DuplicateKeyGuard {
   /** The map holds the beacons that this process signed last, by hash, oldest first. */
-  readonly #signed = new Map<string, Verified<Beacon>>();
+  readonly #ownBeacons = new Map<string, Verified<Beacon>>();
   /** The start time is monotonic, because the wall clock can be wrong at startup. */
   readonly #startedMs: number;
-  #otherBeacon: Verified<Beacon> | undefined;
-  #reported: "stays" | "steps-down" | undefined;
+  #otherProcessBeacon: Verified<Beacon> | undefined;
+  #reportedOutcome: "stays" | "steps-down" | undefined;
 
   constructor(private readonly deps: DuplicateKeyGuardDeps) {
     this.#startedMs = deps.clock.monoMs();
@@ -62,9 +62,9 @@ export class DuplicateKeyGuard {
     const { clock } = this.deps;
     const startedAtMs = clock.nowMs() - (clock.monoMs() - this.#startedMs);
     // A beacon from before the start may come from this sidecar's previous run.
-    if (key.hex !== this.deps.self.key || this.#signed.has(hash) || record.issuedAtMs <= startedAtMs) return;
-    if (this.#otherBeacon === undefined || compareOrder(record, this.#otherBeacon.record) > 0)
-      this.#otherBeacon = verified;
+    if (key.hex !== this.deps.self.key || this.#ownBeacons.has(hash) || record.issuedAtMs <= startedAtMs) return;
+    if (this.#otherProcessBeacon === undefined || compareOrder(record, this.#otherProcessBeacon.record) > 0)
+      this.#otherProcessBeacon = verified;
   }
 
   /**
@@ -77,32 +77,35 @@ export class DuplicateKeyGuard {
       this.deps.onDuplicateKey("steps-down", original);
       return false;
     }
-    this.#signed.set(beacon.hash, beacon);
-    for (const hash of this.#signed.keys()) if (this.#signed.size > MAX_REMEMBERED_BEACONS) this.#signed.delete(hash);
-    const other = this.#otherBeacon;
+    this.#ownBeacons.set(beacon.hash, beacon);
+    for (const hash of this.#ownBeacons.keys())
+      if (this.#ownBeacons.size > MAX_REMEMBERED_BEACONS) this.#ownBeacons.delete(hash);
+    const other = this.#otherProcessBeacon;
     if (other === undefined) return false;
     const isSameNode = other.record.node === beacon.record.node;
     let stepsDown: boolean;
     try {
-      stepsDown = isSameNode ? this.#isEarlier(other, beacon) : await this.#isPinnedLater(other, beacon, signal);
+      stepsDown = isSameNode
+        ? this.#didThisProcessStartFirst(other, beacon)
+        : await this.#wasOwnPinWrittenLater(other, beacon, signal);
     } catch {
       return false; // The pins cannot be read, so the next beacon tries again.
     }
-    this.#otherBeacon = undefined;
+    this.#otherProcessBeacon = undefined;
     const proof = isSameNode
-      ? [beacon, ...this.#signed.values()].find(
+      ? [beacon, ...this.#ownBeacons.values()].find(
           (own) => own.record.node === other.record.node && isOutOfOrder(own, other),
         )
       : beacon;
     if (proof !== undefined) this.deps.keepEvidence(duplicateProcess(proof, other));
     this.deps.self.problems.set("other-process", stepsDown ? "" : undefined);
     const outcome = stepsDown ? "steps-down" : "stays";
-    if (this.#reported !== outcome) this.deps.onDuplicateKey(outcome, other);
-    this.#reported = outcome;
+    if (this.#reportedOutcome !== outcome) this.deps.onDuplicateKey(outcome, other);
+    this.#reportedOutcome = outcome;
     return true;
   }
 
-  #isEarlier(other: Verified<Beacon>, own: Verified<Beacon>): boolean {
+  #didThisProcessStartFirst(other: Verified<Beacon>, own: Verified<Beacon>): boolean {
     const {
       self: { epoch },
       random,
@@ -112,7 +115,7 @@ export class DuplicateKeyGuard {
     return false;
   }
 
-  async #isPinnedLater(other: Verified<Beacon>, own: Verified<Beacon>, signal: AbortSignal): Promise<boolean> {
+  async #wasOwnPinWrittenLater(other: Verified<Beacon>, own: Verified<Beacon>, signal: AbortSignal): Promise<boolean> {
     const [theirs, ours] = await Promise.all(
       [other, own].map(
         async ({ record: { datacenter, node } }) =>

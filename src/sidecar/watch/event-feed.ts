@@ -11,9 +11,9 @@ import type { Clock } from "../../runtime/clock.js";
 import { watchBlocking, type Loop } from "../../runtime/loops.js";
 
 /** A Consul agent keeps this many events of all names in a ring buffer (agent/agent.go, eventBuf). */
-export const RING_SIZE = 256;
+export const AGENT_EVENT_BUFFER_SIZE = 256;
 /** The feed remembers this many event IDs to detect repeats, which takes about 200 kB. */
-const MAX_SEEN_IDS = 8 * RING_SIZE;
+const MAX_SEEN_IDS = 8 * AGENT_EVENT_BUFFER_SIZE;
 
 export interface EventFeedDeps {
   consul: Pick<ConsulApi, "events">;
@@ -40,7 +40,7 @@ export function eventFeed(
   { consul, clock, backoff, onEvent, choose = (events) => events, onGap, onError, intervalMs }: EventFeedDeps,
   name: string,
 ): Loop {
-  const window = new EventWindow();
+  const window = new EventDeduplicator();
   const handle = (handler: () => void) => {
     try {
       handler();
@@ -64,9 +64,9 @@ export function eventFeed(
 /**
  * Selects the events that matter while the whole cluster is not watched. Those are all events signed with this node's
  * key (`own`, in lower-case hex), to detect a duplicate process, and the newest event of each other key, to check that
- * node's clock. Verifying the rest would add a tenth to the sidecar's work.
+ * node's clock. Verifying the rest would be a tenth of the sidecar's work.
  */
-export function essentialEvents(events: readonly UserEvent[], own: string): UserEvent[] {
+export function ownAndNewestEvents(events: readonly UserEvent[], own: string): UserEvent[] {
   const keys = events.map(({ payload }) => Buffer.from(unverifiedKeyOf(BEACON, payload) ?? "").toString("hex"));
   return events.filter((_, i) => keys[i] === own || keys.lastIndexOf(keys[i] ?? "") === i);
 }
@@ -79,11 +79,11 @@ export function essentialEvents(events: readonly UserEvent[], own: string): User
  *   read n+1       [ c d e f ]
  *   read n+2             [ … ]      no overlap is a gap: the ring overflowed, or the agent restarted
  */
-export class EventWindow {
+export class EventDeduplicator {
   /** The set holds event IDs, with the most recently seen one last. */
-  readonly #seen = new Set<string>();
+  readonly #seenIds = new Set<string>();
   /** The set holds the IDs of the last read. It is null before the first read. */
-  #ring: ReadonlySet<string> | null = null;
+  #idsOfLastRead: ReadonlySet<string> | null = null;
 
   /**
    * Returns the events that were not seen before, oldest first. `gap` is true if events might have been missed since
@@ -92,25 +92,25 @@ export class EventWindow {
   take(events: readonly UserEvent[]): { fresh: UserEvent[]; gap: boolean } {
     const ring = events.slice(-MAX_SEEN_IDS);
     const ids = new Set(ring.map(({ id }) => id));
-    const gap = this.#hasMissed(ids);
-    this.#ring = ids;
+    const gap = this.#mayHaveMissedEvents(ids);
+    this.#idsOfLastRead = ids;
     const fresh: UserEvent[] = [];
     for (const event of ring) {
       // The ID moves to the end, so that IDs that are still in the ring are evicted last.
-      if (!this.#seen.delete(event.id)) fresh.push(event);
-      this.#seen.add(event.id);
+      if (!this.#seenIds.delete(event.id)) fresh.push(event);
+      this.#seenIds.add(event.id);
     }
-    for (const id of this.#seen) {
-      if (this.#seen.size <= MAX_SEEN_IDS) break;
-      this.#seen.delete(id);
+    for (const id of this.#seenIds) {
+      if (this.#seenIds.size <= MAX_SEEN_IDS) break;
+      this.#seenIds.delete(id);
     }
     return { fresh, gap };
   }
 
-  #hasMissed(ids: ReadonlySet<string>): boolean {
-    if (this.#ring === null) return false;
-    if (this.#ring.size === 0) return ids.size >= RING_SIZE;
-    for (const id of this.#ring) if (ids.has(id)) return false;
+  #mayHaveMissedEvents(ids: ReadonlySet<string>): boolean {
+    if (this.#idsOfLastRead === null) return false;
+    if (this.#idsOfLastRead.size === 0) return ids.size >= AGENT_EVENT_BUFFER_SIZE;
+    for (const id of this.#idsOfLastRead) if (ids.has(id)) return false;
     return true;
   }
 }

@@ -7,7 +7,7 @@ import type { Clock } from "../../runtime/clock.js";
 import type { HealthLogger } from "../../runtime/health-log.js";
 import type { Metrics } from "../../runtime/metrics.js";
 
-const MAX_CASES = 256;
+const MAX_STORED_CASES = 256;
 /** This limit applies to all stored records together. A single state can have 320 KiB. */
 const MAX_BYTES = 4 * 1024 * 1024;
 
@@ -28,8 +28,8 @@ export class EvidenceStore {
 
   constructor(private readonly deps: EvidenceStoreDeps) {
     this.#cases = [...deps.kept];
-    this.#seenIds = new Set(this.#cases.map(idOf));
-    this.#sizeBytes = this.#cases.reduce((sum, evidence) => sum + sizeOf(evidence), 0);
+    this.#seenIds = new Set(this.#cases.map(caseId));
+    this.#sizeBytes = this.#cases.reduce((sum, evidence) => sum + recordsSizeBytes(evidence), 0);
   }
 
   all(): readonly Evidence[] {
@@ -39,19 +39,19 @@ export class EvidenceStore {
   keep(found: Contradiction): void {
     const { clock, metrics, logger, write } = this.deps;
     const { kind, node } = found;
-    const id = idOf(found);
+    const id = caseId(found);
     if (this.#seenIds.has(id)) return;
     this.#seenIds.add(id);
     const logNotStored = (reason: string) =>
       logger.error({ kind, node, reason }, "found signed records that contradict each other, but could not store them");
-    if (this.#cases.length >= MAX_CASES || this.#sizeBytes + sizeOf(found) > MAX_BYTES) {
+    if (this.#cases.length >= MAX_STORED_CASES || this.#sizeBytes + recordsSizeBytes(found) > MAX_BYTES) {
       logNotStored("the limit is reached: move evidence.json away");
       // The set of seen cases is bounded, so a case beyond the bound is logged each time that it occurs.
-      if (this.#seenIds.size > 4 * MAX_CASES) this.#seenIds.delete(id);
+      if (this.#seenIds.size > 4 * MAX_STORED_CASES) this.#seenIds.delete(id);
       return;
     }
     this.#cases.push({ ...found, seenAtMs: clock.nowMs() });
-    this.#sizeBytes += sizeOf(found);
+    this.#sizeBytes += recordsSizeBytes(found);
     try {
       write(this.#cases);
       metrics.evidenceKept(kind);
@@ -66,13 +66,13 @@ export class EvidenceStore {
 }
 
 /** Identifies a case by kind, node and key rather than by content, because each repeat has different bytes. */
-function idOf({ kind, node, records, pinnedKey }: Contradiction): string {
+function caseId({ kind, node, records, pinnedKey }: Contradiction): string {
   const last = records.at(-1);
   // The envelope begins with its key: 2 bytes of framing and 32 of key.
   const key = Buffer.from(last?.sealed.subarray(2, 34) ?? []).toString("hex");
   return `${kind} ${node} ${key} ${pinnedKey ?? ""} ${kind === "equivocation" ? (last?.purpose ?? "") : ""}`;
 }
 
-function sizeOf({ records }: Contradiction): number {
+function recordsSizeBytes({ records }: Contradiction): number {
   return records.reduce((sum, { sealed }) => sum + sealed.length, 0);
 }

@@ -10,14 +10,14 @@ const IDLE_TIMEOUT_MS = 300_000;
 
 export class OnDemandWatch {
   #lastDemandMs = Number.NEGATIVE_INFINITY;
-  #waiting: (() => void)[] = [];
+  #demandWaiters: (() => void)[] = [];
 
   constructor(private readonly clock: Pick<Clock, "monoMs" | "sleep">) {}
 
   /** Starts the watch if it is not running, and restarts the idle timeout. */
   keepAlive(): void {
     this.#lastDemandMs = this.clock.monoMs();
-    for (const begin of this.#waiting.splice(0)) begin();
+    for (const begin of this.#demandWaiters.splice(0)) begin();
   }
 
   /**
@@ -27,18 +27,19 @@ export class OnDemandWatch {
   async serve(watch: (signal: AbortSignal) => Promise<void>, signal: AbortSignal): Promise<void> {
     signal.addEventListener("abort", () => this.keepAlive(), { once: true });
     for (;;) {
-      if (this.#idleInMs <= 0 && !signal.aborted) await new Promise<void>((resolve) => this.#waiting.push(resolve));
+      if (this.#msUntilIdle <= 0 && !signal.aborted)
+        await new Promise<void>((resolve) => this.#demandWaiters.push(resolve));
       if (signal.aborted) return;
       const running = childController(signal);
-      await Promise.all([watch(running.signal), this.#untilIdle(signal).then(() => running.abort())]);
+      await Promise.all([watch(running.signal), this.#sleepUntilIdle(signal).then(() => running.abort())]);
     }
   }
 
-  async #untilIdle(signal: AbortSignal): Promise<void> {
-    while (this.#idleInMs > 0 && !signal.aborted) await this.clock.sleep(this.#idleInMs, signal);
+  async #sleepUntilIdle(signal: AbortSignal): Promise<void> {
+    while (this.#msUntilIdle > 0 && !signal.aborted) await this.clock.sleep(this.#msUntilIdle, signal);
   }
 
-  get #idleInMs(): number {
+  get #msUntilIdle(): number {
     return this.#lastDemandMs + IDLE_TIMEOUT_MS - this.clock.monoMs();
   }
 }

@@ -46,22 +46,22 @@ const READ_CONCURRENCY = 4;
  * Consul's response with the nodes' KV keys is limited to this many bytes per node. A node's keys normally take about
  * 200 bytes.
  */
-const MAX_KEY_BYTES_PER_NODE = 1_024;
+const MAX_KEY_LIST_BYTES_PER_NODE = 1_024;
 const MIN_RESPONSE_LIMIT_BYTES = 64 * 1_024;
 const MAX_CLUSTER_SIZE = 10_000;
-const MIN_MEMBERS_INTERVAL_MS = 5_000;
+const MIN_MEMBERS_READ_INTERVAL_MS = 5_000;
 /** The member list is read less often in a large cluster, because it has 2 MB with 5,000 members. */
-const MEMBERS_INTERVAL_PER_NODE_MS = 10;
+const MEMBERS_READ_INTERVAL_PER_NODE_MS = 10;
 /** A peer without a usable record is first reread this soon, because it might be about to write one. */
 const MIN_BACKOFF_MS = 1_000;
 const MAX_BACKOFF_MS = 900_000;
-const RETRY_NOW = { retryAtMs: 0, backoffMs: MIN_BACKOFF_MS };
+const RESET_BACKOFF = { retryAtMs: 0, backoffMs: MIN_BACKOFF_MS };
 
 export class PeerRecords {
   #digests: ReadonlyMap<string, RecordDigest> | undefined;
   /** The map is keyed by node name. It is undefined if the token may not read the members. */
   #members: ReadonlyMap<string, Member> | undefined;
-  #membersAtMs = Number.NEGATIVE_INFINITY;
+  #membersReadAtMs = Number.NEGATIVE_INFINITY;
   readonly #entries = new Map<string, PeerEntry>();
 
   constructor(private readonly deps: PeerRecordsDeps) {}
@@ -104,7 +104,7 @@ export class PeerRecords {
       signal,
       maxAnswerBytes: Math.max(
         MIN_RESPONSE_LIMIT_BYTES,
-        (this.#members?.size ?? MAX_CLUSTER_SIZE) * MAX_KEY_BYTES_PER_NODE,
+        (this.#members?.size ?? MAX_CLUSTER_SIZE) * MAX_KEY_LIST_BYTES_PER_NODE,
       ),
     } as const;
     const { value: keys } = await this.deps.consul
@@ -130,8 +130,11 @@ export class PeerRecords {
     signal: AbortSignal,
   ): Promise<boolean> {
     const wanted = new Set(nodes);
-    const membersMs = Math.max(MIN_MEMBERS_INTERVAL_MS, (this.#members?.size ?? 0) * MEMBERS_INTERVAL_PER_NODE_MS);
-    let hasChanges = this.deps.clock.monoMs() - this.#membersAtMs >= membersMs;
+    const membersMs = Math.max(
+      MIN_MEMBERS_READ_INTERVAL_MS,
+      (this.#members?.size ?? 0) * MEMBERS_READ_INTERVAL_PER_NODE_MS,
+    );
+    let hasChanges = this.deps.clock.monoMs() - this.#membersReadAtMs >= membersMs;
     if (hasChanges) await this.#readMembers(signal);
     for (const node of this.#entries.keys()) if (!wanted.has(node)) hasChanges = this.#entries.delete(node);
     const due = [...wanted].filter((node) => {
@@ -183,7 +186,7 @@ export class PeerRecords {
   /** Resets the backoff of all unusable records, so that the next `read` tries them again. */
   retry(): void {
     for (const [node, entry] of this.#entries)
-      if (this.#trustedState(node) === undefined) Object.assign(entry, RETRY_NOW);
+      if (this.#trustedState(node) === undefined) Object.assign(entry, RESET_BACKOFF);
   }
 
   /** Returns true if the node's record has been read and is still needed. */
@@ -212,14 +215,14 @@ export class PeerRecords {
   /** Reads the gossip members from the local agent, which puts no load on the servers. */
   async #readMembers(signal: AbortSignal): Promise<void> {
     const { clock, consul } = this.deps;
-    this.#membersAtMs = clock.monoMs();
+    this.#membersReadAtMs = clock.monoMs();
     try {
       const members = new Map((await consul.members({ signal })).map((member) => [member.name, member]));
       // A node that has come back or changed its address is about to publish a new probe address.
       for (const [node, entry] of this.#entries) {
         const [before, now] = [this.#members?.get(node), members.get(node)];
         const isSame = before?.status === "alive" && before.address === now?.address;
-        if (now?.status === "alive" && !isSame) Object.assign(entry, RETRY_NOW);
+        if (now?.status === "alive" && !isSame) Object.assign(entry, RESET_BACKOFF);
       }
       this.#members = members;
     } catch (error) {

@@ -37,21 +37,21 @@ export interface RecordOrigin {
   meta?: Readonly<Record<string, string>>;
 }
 
-type Accepted = Extract<Admission, { ok: true }>;
+type AcceptedBeacon = Extract<Admission, { ok: true }>;
 
 /** The cache has room for each node of the largest supported cluster. */
 const MAX_CACHE_ENTRIES = 10_000;
 
 export class RecordIntake {
   /** Events have their own cache, so that a flood of invented keys cannot evict the catalog's results. */
-  readonly #caches: Record<"catalog" | "events", VerificationCache<Accepted>>;
+  readonly #caches: Record<"catalog" | "events", VerificationCache<AcceptedBeacon>>;
 
   constructor(
     private readonly registry: Registry,
     private readonly clock: Clock,
     private readonly observer: RecordIntakeObserver,
   ) {
-    const isHeld = ({ entry }: Accepted) => registry.byNode(entry.verified.record.node) !== undefined;
+    const isHeld = ({ entry }: AcceptedBeacon) => registry.byNode(entry.verified.record.node) !== undefined;
     const records = () => new VerificationCache(MAX_CACHE_ENTRIES, () => registry.trustVersion, isHeld);
     this.#caches = { catalog: records(), events: records() };
   }

@@ -7,7 +7,7 @@ import type { Clock } from "../../runtime/clock.js";
 
 const LOG_INTERVAL_MS = 60_000;
 /** Kinds of warnings beyond this number share a single entry, which bounds the memory. */
-const MAX_KINDS = 1_000;
+const MAX_WARNING_KINDS = 1_000;
 
 interface SuppressedWarnings {
   loggedAtMs: number;
@@ -16,21 +16,21 @@ interface SuppressedWarnings {
   last: { fields: object; message: string };
 }
 
-export interface RefusalLogDeps {
+export interface RateLimitedWarningsDeps {
   logger: Pick<Logger, "warn">;
   clock: Pick<Clock, "monoMs">;
 }
 
-export class RefusalLog {
-  readonly #kinds = new Map<string, SuppressedWarnings>();
+export class RateLimitedWarnings {
+  readonly #suppressedByKind = new Map<string, SuppressedWarnings>();
 
-  constructor(private readonly deps: RefusalLogDeps) {}
+  constructor(private readonly deps: RateLimitedWarningsDeps) {}
 
   warn(kind: string, fields: object, message: string): void {
-    const name = this.#kinds.has(kind) || this.#kinds.size < MAX_KINDS ? kind : "";
-    const known = this.#kinds.get(name);
+    const name = this.#suppressedByKind.has(kind) || this.#suppressedByKind.size < MAX_WARNING_KINDS ? kind : "";
+    const known = this.#suppressedByKind.get(name);
     if (known === undefined) {
-      this.#kinds.set(name, { loggedAtMs: this.deps.clock.monoMs(), count: 0, last: { fields, message } });
+      this.#suppressedByKind.set(name, { loggedAtMs: this.deps.clock.monoMs(), count: 0, last: { fields, message } });
       this.deps.logger.warn(fields, message);
     } else {
       known.count += 1;
@@ -41,10 +41,10 @@ export class RefusalLog {
   /** Logs the suppressed warnings that are due, and forgets the kinds that have stopped. Call it periodically. */
   flush(): void {
     const nowMs = this.deps.clock.monoMs();
-    for (const [name, kind] of this.#kinds) {
+    for (const [name, kind] of this.#suppressedByKind) {
       if (nowMs - kind.loggedAtMs < LOG_INTERVAL_MS) continue;
       if (kind.count === 0) {
-        this.#kinds.delete(name);
+        this.#suppressedByKind.delete(name);
         continue;
       }
       this.deps.logger.warn(

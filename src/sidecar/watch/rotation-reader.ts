@@ -15,10 +15,10 @@ const MAX_DOCUMENT_BYTES = 4_096;
 /** This limit allows one rotation a week for five years. */
 const MAX_ROTATIONS_PER_NODE = 256;
 /** Verification yields to the event loop after this many documents. */
-const YIELD_EVERY = 16;
+const DOCUMENTS_PER_YIELD = 16;
 
 export class RotationReader {
-  readonly #records = new VerificationCache<{ ok: true; rotation: Rotation }>();
+  readonly #verificationCache = new VerificationCache<{ ok: true; rotation: Rotation }>();
 
   /** Returns the valid rotations of all nodes, or only those of `onlyNode`. Rejects with ConsulError. */
   async read(
@@ -40,8 +40,8 @@ export class RotationReader {
         const count = (countByNode.get(node) ?? 0) + 1;
         countByNode.set(node, count);
         if (count > MAX_ROTATIONS_PER_NODE) continue;
-        if (read.size % YIELD_EVERY === YIELD_EVERY - 1) await nextTurn();
-        const { result } = this.#records.read(key, [value], () => {
+        if (read.size % DOCUMENTS_PER_YIELD === DOCUMENTS_PER_YIELD - 1) await nextTurn();
+        const { result } = this.#verificationCache.read(key, [value], () => {
           const signed = readRotationDocument(documentFields(value));
           return signed === null
             ? reject("malformed-envelope", "not a key rotation")
@@ -50,7 +50,7 @@ export class RotationReader {
         read.set(key, result.ok ? result.rotation : null);
       }
     }
-    if (onlyNode === undefined) this.#records.keepOnly(read);
+    if (onlyNode === undefined) this.#verificationCache.keepOnly(read);
     return [...read.values()].filter((rotation) => rotation !== null);
   }
 }

@@ -43,7 +43,7 @@ import { VerificationCache } from "./verification-cache.js";
 /** The limit is Consul's default for a KV value, so no sidecar writes a larger one. */
 const VALUE_LIMIT = { maxValueBytes: 512 * 1024 };
 /** Verification yields to the event loop after this many signatures. */
-const YIELD_EVERY = 32;
+const SIGNATURES_PER_YIELD = 32;
 
 interface AcceptedState {
   ok: true;
@@ -70,7 +70,7 @@ export interface StateStoreObserver {
 export class StateStore {
   /** The map is keyed by node name. `result` is undefined if KV had no state at the last read. */
   readonly #entries = new Map<string, { result: StateResult | undefined; good: Verified<NodeState> | undefined }>();
-  readonly #records = new VerificationCache<AcceptedState>();
+  readonly #verificationCache = new VerificationCache<AcceptedState>();
   /**
    * The map holds the newest accepted state of each node and key until it expires, to detect replays. `whole` is that
    * state with its workloads, or undefined if KV lacked some of the entries that hold them.
@@ -130,7 +130,7 @@ export class StateStore {
    * still detected.
    */
   keepOnly(nodes: { has(node: string): boolean }): void {
-    this.#records.keepOnly(nodes);
+    this.#verificationCache.keepOnly(nodes);
     for (const node of this.#entries.keys()) if (!nodes.has(node)) this.#entries.delete(node);
     for (const [nodeAndKey, { signed }] of this.#newest)
       if (rejectIfExpired(signed.record, this.clock.nowMs()) !== undefined) this.#newest.delete(nodeAndKey);
@@ -163,9 +163,9 @@ export class StateStore {
     for (const key of oversized) put(key, "oversized");
     const stored = [...entriesByNode].filter(([node, nodeEntries]) => node !== "" && nodeEntries.has(stateKey(node)));
     for (const [i, [node, nodeEntries]] of stored.entries()) {
-      if (i % YIELD_EVERY === YIELD_EVERY - 1) await nextTurn();
-      const result = withKnownUntil(
-        this.#resultOf(node, datacenter, nodeEntries),
+      if (i % SIGNATURES_PER_YIELD === SIGNATURES_PER_YIELD - 1) await nextTurn();
+      const result = withAcknowledgementDate(
+        this.#verifyCached(node, datacenter, nodeEntries),
         nodeEntries.get(acknowledgementKey(node)),
       );
       if (result.knownUntilMs === NO_DATE && this.#entries.get(node)?.result?.knownUntilMs !== NO_DATE)
@@ -176,12 +176,12 @@ export class StateStore {
   }
 
   /** Verifies a node's state, or returns the cached result. `stored` has the KV entries under the node's prefix. */
-  #resultOf(node: string, datacenter: string, stored: ReadonlyMap<string, StoredValue>): StateResult {
+  #verifyCached(node: string, datacenter: string, stored: ReadonlyMap<string, StoredValue>): StateResult {
     const value = stored.get(stateKey(node));
     if (value === undefined || value === "oversized")
       return reject("oversized", `${stateKey(node)} has more than ${VALUE_LIMIT.maxValueBytes} bytes`);
     const contents = [...stored].filter(([key]) => key.startsWith(batchesPrefix(node))).flat();
-    const { result, isNew } = this.#records.read(node, [value, ...contents], () =>
+    const { result, isNew } = this.#verificationCache.read(node, [value, ...contents], () =>
       this.#verify(value, node, datacenter, stored),
     );
     const fault = result.ok ? result.fault : result;
@@ -218,7 +218,7 @@ export class StateStore {
   }
 }
 
-function withKnownUntil(result: StateResult, note: StoredValue | undefined): StateResult {
+function withAcknowledgementDate(result: StateResult, note: StoredValue | undefined): StateResult {
   if (note === undefined) return result;
   return { ...result, knownUntilMs: note === "oversized" ? NO_DATE : parseDate(Buffer.from(note).toString().trim()) };
 }

@@ -11,8 +11,8 @@ import type { StateStore } from "./state-store.js";
 import type { WatchTelemetry } from "./watch-telemetry.js";
 import type { WatcherLoop } from "./watcher-loop.js";
 
-const WATCHING_INTERVAL_MS = 1_000;
-const IDLE_INTERVAL_MS = 5_000;
+const SWEEP_INTERVAL_WHILE_WATCHING_MS = 1_000;
+const SWEEP_INTERVAL_WHILE_IDLE_MS = 5_000;
 
 export interface SweeperDeps {
   clock: Pick<Clock, "monoMs">;
@@ -31,7 +31,7 @@ export class Sweeper {
   constructor(private readonly deps: SweeperDeps) {}
 
   get intervalMs(): number {
-    return this.deps.watcherLoop.isWatching ? WATCHING_INTERVAL_MS : IDLE_INTERVAL_MS;
+    return this.deps.watcherLoop.isWatching ? SWEEP_INTERVAL_WHILE_WATCHING_MS : SWEEP_INTERVAL_WHILE_IDLE_MS;
   }
 
   sweep(): void {

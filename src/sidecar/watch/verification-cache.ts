@@ -9,12 +9,12 @@ import { STATE, verifyRecord, type VerifyResult } from "../../beacon/records/env
 import type { NodeState } from "../../beacon/records/record.js";
 import type { Rejection, RejectReason } from "../../beacon/records/rejection.js";
 
-type Contents = readonly (string | Uint8Array)[];
+type RecordContents = readonly (string | Uint8Array)[];
 
 /** These rejections depend on the local clock, so they are never cached. */
-const TIME_DEPENDENT: ReadonlySet<RejectReason> = new Set(["issued-in-future", "expired"]);
+const TIME_DEPENDENT_REASONS: ReadonlySet<RejectReason> = new Set(["issued-in-future", "expired"]);
 /** These rejections are cached only until the pins or the allow-list change. */
-const TRUST_DEPENDENT: ReadonlySet<RejectReason> = new Set([
+const TRUST_DEPENDENT_REASONS: ReadonlySet<RejectReason> = new Set([
   "unpinned",
   "pin-conflict",
   "id-collision",
@@ -40,15 +40,20 @@ export class VerificationCache<T extends { ok: true }> {
    * Returns the cached result, or calls `verify`. `contents` must include all that the result depends on. `isNew` is
    * false if the same contents had the same result before.
    */
-  read(location: string, contents: Contents, verify: () => T | Rejection): { result: T | Rejection; isNew: boolean } {
+  read(
+    location: string,
+    contents: RecordContents,
+    verify: () => T | Rejection,
+  ): { result: T | Rejection; isNew: boolean } {
     const now = { contents: contents.map((part) => hash("sha256", part, "base64")).join(), trust: this.trustVersion() };
     const before = this.#results.get(location);
     const isSame = before?.contents === now.contents;
-    const result = isSame && !this.#canChange(before.result, before.trust !== now.trust) ? before.result : verify();
+    const result =
+      isSame && !this.#needsNewVerification(before.result, before.trust !== now.trust) ? before.result : verify();
     this.#results.delete(location);
     this.#results.set(location, { result, ...now });
     if (this.#results.size > this.maxEntries) this.#results.delete(this.#results.keys().next().value ?? "");
-    return { result, isNew: !isSame || reasonOf(before.result) !== reasonOf(result) };
+    return { result, isNew: !isSame || rejectionReason(before.result) !== rejectionReason(result) };
   }
 
   /** Evicts every entry whose location is not in `locations`. */
@@ -56,9 +61,9 @@ export class VerificationCache<T extends { ok: true }> {
     for (const location of this.#results.keys()) if (!locations.has(location)) this.#results.delete(location);
   }
 
-  #canChange(result: T | Rejection, hasTrustChanged: boolean): boolean {
+  #needsNewVerification(result: T | Rejection, hasTrustChanged: boolean): boolean {
     if (result.ok) return !this.isHeld(result);
-    return TIME_DEPENDENT.has(result.reason) || (hasTrustChanged && TRUST_DEPENDENT.has(result.reason));
+    return TIME_DEPENDENT_REASONS.has(result.reason) || (hasTrustChanged && TRUST_DEPENDENT_REASONS.has(result.reason));
   }
 }
 
@@ -73,6 +78,6 @@ export function verifyStoredState(
   return verifyRecord(STATE, sealed, { ...at, node, datacenter });
 }
 
-function reasonOf(result: { ok: true } | Rejection): string {
+function rejectionReason(result: { ok: true } | Rejection): string {
   return result.ok ? "" : result.reason;
 }

@@ -5,7 +5,7 @@ import type { Rejection, RejectReason } from "../../beacon/records/rejection.js"
 import type { Runtime } from "../../runtime/runtime.js";
 import type { RecordIntakeObserver } from "./record-intake.js";
 import type { ConsulHealth } from "../self/consul-health.js";
-import { RefusalLog } from "./refusal-log.js";
+import { RateLimitedWarnings } from "./refusal-log.js";
 
 /**
  * These rejections are logged as warnings, because an operator must act. Other rejections are normal in a cluster where
@@ -21,14 +21,14 @@ const ALARMING_REASONS: ReadonlySet<RejectReason> = new Set([
 
 export class WatchTelemetry {
   /** The set holds the conflicting key rotations that have been logged, so that each is logged once. */
-  readonly #loggedForks = new Set<string>();
-  readonly #refusals: RefusalLog;
+  readonly #loggedRotationConflicts = new Set<string>();
+  readonly #refusals: RateLimitedWarnings;
 
   constructor(
     private readonly runtime: Runtime,
     private readonly consulHealth: Pick<ConsulHealth, "reportRead">,
   ) {
-    this.#refusals = new RefusalLog(runtime);
+    this.#refusals = new RateLimitedWarnings(runtime);
     runtime.metrics.keysWaiting.set(0);
   }
 
@@ -57,8 +57,8 @@ export class WatchTelemetry {
         logger.info({ node, from: formerKeys?.at(-1), to: publicKey }, "a node rotated its key: the new one is pinned");
       }
       for (const [{ node, oldKey, newKey }, other] of forks) {
-        if (this.#loggedForks.has(`${newKey} ${other.newKey}`)) continue;
-        this.#loggedForks.add(`${newKey} ${other.newKey}`);
+        if (this.#loggedRotationConflicts.has(`${newKey} ${other.newKey}`)) continue;
+        this.#loggedRotationConflicts.add(`${newKey} ${other.newKey}`);
         logger.error(
           { node, key: oldKey, to: [newKey, other.newKey] },
           "a node's key was rotated to two different keys: neither is pinned",

@@ -31,7 +31,7 @@ const PAUSE_PER_NODE_MS = 30;
  * A blocking query with this old index makes the local agent respond at once from its cache. Without an index the agent
  * asks the servers.
  */
-const ANY_INDEX = "1";
+const OUTDATED_INDEX = "1";
 
 /**
  * The times are on the monotonic clock. `readAtMs` is the end of the last successful read of the catalog.
@@ -94,7 +94,7 @@ export class Watcher {
     // A blocking query that has just started might still bring changes. One that has blocked for longer shows that
     // there are none.
     const isConfirmed = nowMs - unwatchedUntilMs >= this.#minIntervalMs;
-    if (mayHaveMissedChanges && !isConfirmed) await this.#reread({ signal: this.#signal, index: ANY_INDEX });
+    if (mayHaveMissedChanges && !isConfirmed) await this.#reread({ signal: this.#signal, index: OUTDATED_INDEX });
   }
 
   /** Returns the nodes that have published a new beacon since the last call. */

@@ -6,13 +6,13 @@ import type { CoreSettings } from "../../../runtime/settings.js";
 import { readIdentity } from "../../disk/identity.js";
 import { readOwnRotations } from "../../disk/rotation-files.js";
 import type { Self } from "../../self/self.js";
-import type { JobHandover } from "./own-pin.js";
+import type { JobKeyHandover } from "./own-pin.js";
 
 /**
  * These functions fetch the key of an earlier sidecar on this host. The CLI supplies them, because it knows where such
  * keys are kept.
  */
-export interface FormerKey {
+export interface FormerKeySource {
   /** Copies the key into the state directory. Resolves to undefined if it finds none (cli/local/former-key.ts). */
   copy: (publicKeyHex: string, stateDir: string) => Promise<{ from: string; epoch: number } | undefined>;
   /**
@@ -26,7 +26,7 @@ export interface KeyRecoveryDeps {
   consul: Pick<ConsulApi, "nodeEntry">;
   logger: Pick<Logger, "info">;
   self: Pick<Self, "identity" | "rotations" | "epoch">;
-  formerKey: FormerKey | undefined;
+  formerKey: FormerKeySource | undefined;
   stateDir: string;
   trustMode: CoreSettings["trustMode"];
 }
@@ -48,7 +48,7 @@ export class KeyRecovery {
   };
 
   /** Returns undefined unless the sidecar runs as a Nomad job. */
-  get job(): JobHandover | undefined {
+  get job(): JobKeyHandover | undefined {
     const awaitKey = this.deps.formerKey?.awaitKey;
     if (awaitKey === undefined) return undefined;
     return { awaitKey, isUnchangedSince: (node, index, signal) => this.#isUnchangedSince(node, index, signal) };

@@ -24,7 +24,7 @@ export interface KeyRotatorDeps {
 }
 
 export class KeyRotator {
-  #loggedError = "";
+  #lastLoggedError = "";
 
   constructor(private readonly deps: KeyRotatorDeps) {
     deps.pins.follow(deps.self.rotations);
@@ -35,22 +35,22 @@ export class KeyRotator {
     const { signing } = this.deps.self;
     try {
       if (signing !== undefined) await this.#rotateIfPrepared(signing, signal);
-      this.#loggedError = "";
+      this.#lastLoggedError = "";
     } catch (error) {
       const reason = error instanceof Error ? error.message : String(error);
-      if (!signal.aborted && reason !== this.#loggedError)
+      if (!signal.aborted && reason !== this.#lastLoggedError)
         this.deps.logger.error({ reason }, "could not rotate the node's key: it keeps the old one and tries again");
-      this.#loggedError = reason;
+      this.#lastLoggedError = reason;
     }
   }
 
   async #rotateIfPrepared(nodeRef: NodeRef, signal: AbortSignal): Promise<void> {
     const { stateDir, self, pin, pins, rekey, logger } = this.deps;
     const { epoch } = self;
-    const installed = this.#installedKey();
+    const installed = this.#newKeyAlreadyOnDisk();
     const next = installed ?? readNextKey(stateDir);
     if (next === null) return;
-    const rotation = this.#signedRotationTo(next) ?? this.#sign(next, nodeRef);
+    const rotation = this.#findSignedRotation(next) ?? this.#signAndSaveRotation(next, nodeRef);
     await pin.publishRotation(rotation, signal);
     const from = self.identity.beaconId;
     await rekey(() => {
@@ -66,18 +66,18 @@ export class KeyRotator {
    * Returns the new key if an interrupted rotation has already made it identity.pem while this process still signs with
    * the old key. Otherwise returns null.
    */
-  #installedKey(): Identity | null {
+  #newKeyAlreadyOnDisk(): Identity | null {
     const { self, stateDir } = this.deps;
     const signed = self.rotations.find(({ oldKey }) => oldKey === self.key);
     const stored = signed === undefined ? null : readIdentity(stateDir);
-    return stored !== null && hex(stored) === signed?.newKey ? stored : null;
+    return stored !== null && publicKeyHex(stored) === signed?.newKey ? stored : null;
   }
 
   /** Returns the rotation that an earlier attempt signed. It is reused, because two rotations of one key conflict. */
-  #signedRotationTo(next: Identity): Rotation | undefined {
+  #findSignedRotation(next: Identity): Rotation | undefined {
     const { self } = this.deps;
     const signed = self.rotations.find(({ oldKey }) => oldKey === self.key);
-    if (signed !== undefined && signed.newKey !== hex(next)) {
+    if (signed !== undefined && signed.newKey !== publicKeyHex(next)) {
       throw new Error(
         `a rotation to key ${signed.newKey} was signed already, and the prepared key is another: put that key back as identity.next.pem`,
       );
@@ -85,7 +85,7 @@ export class KeyRotator {
     return signed;
   }
 
-  #sign(next: Identity, { node, datacenter }: NodeRef): Rotation {
+  #signAndSaveRotation(next: Identity, { node, datacenter }: NodeRef): Rotation {
     const { stateDir, self, clock } = this.deps;
     const sealed = signRotation(
       { node, datacenter, epoch: self.epoch.epoch + 1, issuedAtMs: clock.nowMs() },
@@ -102,6 +102,6 @@ export class KeyRotator {
   }
 }
 
-function hex({ publicKey }: { publicKey: Uint8Array }): string {
+function publicKeyHex({ publicKey }: { publicKey: Uint8Array }): string {
   return Buffer.from(publicKey).toString("hex");
 }

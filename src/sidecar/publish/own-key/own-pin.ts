@@ -15,7 +15,7 @@ import type { NodeRef, Self } from "../../self/self.js";
  * A sidecar that runs as a Nomad job cannot read other state directories, so an operator must hand it the key of the
  * host's earlier sidecar.
  */
-export interface JobHandover {
+export interface JobKeyHandover {
   /**
    * Tells the command `hypercore identity adopt` which key this sidecar waits for. An undefined key withdraws the
    * request.
@@ -32,7 +32,7 @@ export interface OwnPinDeps {
   /** Switches to this key (lower-case hex) if another state directory on this host has it. */
   recoverKey?: (publicKeyHex: string) => Promise<void>;
   /** The field is set only if the sidecar runs as a Nomad job. */
-  job?: JobHandover | undefined;
+  job?: JobKeyHandover | undefined;
 }
 
 export class OwnPin {
@@ -40,7 +40,7 @@ export class OwnPin {
    * The field is the pin's KV key followed by the public key, as they were when the key rotations were last written to
    * KV.
    */
-  #announcedFor = "";
+  #rotationsWrittenFor = "";
 
   constructor(private readonly deps: OwnPinDeps) {}
 
@@ -51,7 +51,7 @@ export class OwnPin {
    */
   async recover(node: CatalogNode, wasWaiting: boolean, signal: AbortSignal): Promise<boolean> {
     const { self, recoverKey, job } = this.deps;
-    if (recoverKey === undefined || this.#confirmedBy(node) !== undefined) return false;
+    if (recoverKey === undefined || this.#sourceOfTrustInOwnKey(node) !== undefined) return false;
     const { key, value, found } = await this.#readPin(node, signal).catch((error: unknown) => {
       if (error instanceof ConsulError && error.code === "permission") return { key: "", value: null, found: null };
       throw error;
@@ -65,7 +65,7 @@ export class OwnPin {
 
   /** Returns true if this sidecar's key is already pinned for the node, locally or in KV. Rejects with ConsulError. */
   async isOwn(node: NodeRef, signal: AbortSignal): Promise<boolean> {
-    if (this.#confirmedBy(node) !== undefined) return true;
+    if (this.#sourceOfTrustInOwnKey(node) !== undefined) return true;
     const pinned = (await undefinedOnError("permission", this.#readPin(node, signal)))?.found?.publicKey;
     return pinned !== undefined && this.deps.self.isOwnKey(pinned);
   }
@@ -81,10 +81,12 @@ export class OwnPin {
     const isPinned = found?.publicKey === self.key;
     const own = self.rotations.filter((rotation) => rotation.node === node && rotation.datacenter === datacenter);
     const mayWrite =
-      value === null || own.some(({ oldKey }) => oldKey === found?.publicKey) || this.#confirmedBy(pin) === "operator";
-    if (this.#announcedFor !== key + self.key || (!isPinned && mayWrite))
+      value === null ||
+      own.some(({ oldKey }) => oldKey === found?.publicKey) ||
+      this.#sourceOfTrustInOwnKey(pin) === "operator";
+    if (this.#rotationsWrittenFor !== key + self.key || (!isPinned && mayWrite))
       for (const rotation of own) await this.publishRotation(rotation, signal);
-    this.#announcedFor = key + self.key;
+    this.#rotationsWrittenFor = key + self.key;
     this.#reportConflict(node, isPinned || mayWrite ? undefined : { key, pinned: found?.publicKey });
     if (isPinned || !mayWrite) return undefined;
     return (await consul.kvPut(key, formatPin(pin), { cas: value?.modifyIndex ?? "0", signal })) ? pin : undefined;
@@ -101,7 +103,7 @@ export class OwnPin {
   /**
    * Returns what confirms this sidecar's key for the node, such as a pin or the operator, or undefined if nothing does.
    */
-  #confirmedBy(record: NodeRef): KeyTrustDecision["by"] {
+  #sourceOfTrustInOwnKey(record: NodeRef): KeyTrustDecision["by"] {
     const { self, trust } = this.deps;
     return trust.trustOf({ record, key: { hex: self.key } }).by;
   }

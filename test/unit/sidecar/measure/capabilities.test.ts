@@ -4,16 +4,16 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { capabilitiesOf, capabilityProblem } from "../../../../src/sidecar/measure/capabilities.js";
-import { defaultHostPaths, type HostFindings, readHost } from "../../../../src/sidecar/measure/host.js";
+import { capabilitiesOf, capabilityNameError } from "../../../../src/sidecar/measure/capabilities.js";
+import { defaultHostPaths, type HostRuntimes, readHost } from "../../../../src/sidecar/measure/host.js";
 import { measured, unmeasured } from "../../../../src/sidecar/measure/reading.js";
 
-const BARE: HostFindings = { kvm: false, containerEngine: false };
+const BARE: HostRuntimes = { kvm: false, containerEngine: false };
 const NO_NOMAD = unmeasured("nomad-unreachable");
 const healthy = (...names: string[]) =>
   measured({ drivers: new Map(names.map((name) => [name, { detected: true, healthy: true }])) });
 
-describe("capabilitiesOf", () => {
+describe("detectCapabilities", () => {
   test.each<[string, Parameters<typeof capabilitiesOf>, string[]]>([
     ["nothing found, nothing claimed", [NO_NOMAD, BARE, []], []],
     ["drivers by their names", [healthy("raw_exec", "java", "exec"), BARE, []], ["exec", "java", "raw_exec"]],
@@ -52,15 +52,15 @@ describe("capabilitiesOf", () => {
   });
 });
 
-describe("capabilityProblem", () => {
+describe("capabilityNameError", () => {
   test("explains the naming rule for an invalid name", () => {
-    expect(capabilityProblem("gpu")).toBeUndefined();
-    expect(capabilityProblem("GPU 1")).toContain("at most 32 lower-case letters");
-    expect(capabilityProblem("GPU")).toMatch(/Write it in lower case: gpu$/);
+    expect(capabilityNameError("gpu")).toBeUndefined();
+    expect(capabilityNameError("GPU 1")).toContain("at most 32 lower-case letters");
+    expect(capabilityNameError("GPU")).toMatch(/Write it in lower case: gpu$/);
   });
 });
 
-describe("readHost", () => {
+describe("detectHostRuntimes", () => {
   let folder: string;
   const servers: Server[] = [];
 

@@ -11,15 +11,15 @@ import {
 import { type AgentSelf, ConsulError } from "../../../../src/agents/consul/api.js";
 import {
   type LocalNomadApi,
-  type LocalIdentity,
+  type LocalNodeNames,
   readLocalNomad,
   CachingNomad,
 } from "../../../../src/sidecar/measure/local-nomad.js";
 import { queueDepthOf, sampleSerfBacklog, workloadsOf } from "../../../../src/sidecar/measure/workloads.js";
-import { measured, readingOf, unmeasured } from "../../../../src/sidecar/measure/reading.js";
+import { measured, awaitReading, unmeasured } from "../../../../src/sidecar/measure/reading.js";
 
 const CLIENT: NomadAgentSelf = { isClient: true, nodeId: "n1", heldAllocations: 0, aclEnabled: false };
-const HERE: LocalIdentity = { consulNode: "web-1", hostname: "host-1" };
+const HERE: LocalNodeNames = { consulNode: "web-1", hostname: "host-1" };
 
 function allocation(id: string, clientStatus: string, desiredStatus = "run"): NodeAllocation {
   return {
@@ -76,7 +76,7 @@ function nomad(parts: {
 }
 
 describe("readLocalNomad", () => {
-  test.each<[string, Record<string, string>, LocalIdentity, boolean]>([
+  test.each<[string, Record<string, string>, LocalNodeNames, boolean]>([
     ["names our Consul node", { "unique.consul.name": "web-1", "unique.hostname": "else" }, HERE, true],
     [
       "names another Consul node on this very host",
@@ -278,18 +278,18 @@ describe("queueDepthOf", () => {
   });
 });
 
-describe("readingOf", () => {
+describe("awaitReading", () => {
   test.each([
     [new ConsulError("no-leader", "x", "why"), "consul-no-leader"],
     [new NomadError("timeout", "x", "why"), "nomad-timeout"],
   ])("turns a failed call into a reason: %s", async (error, reason) => {
-    expect(await readingOf(Promise.reject(error))).toEqual({ value: undefined, reason, detail: "why" });
+    expect(await awaitReading(Promise.reject(error))).toEqual({ value: undefined, reason, detail: "why" });
   });
 
   test.each([new NomadError("aborted", "x", "why"), new ConsulError("aborted", "x", "why"), new TypeError("a bug")])(
     "rejects for an aborted call or an unexpected error: %s",
     async (error) => {
-      await expect(readingOf(Promise.reject(error))).rejects.toBe(error);
+      await expect(awaitReading(Promise.reject(error))).rejects.toBe(error);
     },
   );
 });

@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { HealthLog } from "../../../../src/runtime/health-log.js";
 import { PriceScript } from "../../../../src/sidecar/measure/price-script.js";
-import { priceSourceFrom, parseDestinationPrices } from "../../../../src/sidecar/measure/price-source.js";
+import { createPriceSource, parseDestinationPrices } from "../../../../src/sidecar/measure/price-source.js";
 import { type RawSettings, SettingsError } from "../../../../src/runtime/settings.js";
 import { resolveSettings } from "../../../../src/settings.js";
 
@@ -22,7 +22,7 @@ function source(flags: RawSettings, env: Record<string, string> = {}, onSleep = 
     error: () => {},
   };
   const settings = resolveSettings({ flags, env, hostname: "h", isRoot: false });
-  const feed = priceSourceFrom(settings, {
+  const feed = createPriceSource(settings, {
     clock,
     logger,
     env,
@@ -32,7 +32,7 @@ function source(flags: RawSettings, env: Record<string, string> = {}, onSleep = 
   return { feed, logged };
 }
 
-describe("priceSourceFrom", () => {
+describe("createPriceSource", () => {
   test("uses the constant price if nothing else is set", async () => {
     const { feed } = source({ "beacon-price": "0.05" });
     expect(feed.read()).toEqual({ value: 50_000 });

@@ -3,14 +3,14 @@ import { networkLabels } from "../../../../src/beacon/records/consul-documents.j
 import type { Beacon, NodeState } from "../../../../src/beacon/records/record.js";
 import { digestKey, parseDigests, faultsKey, peerId } from "../../../../src/beacon/records/record-digest.js";
 import { networkCheck } from "../../../../src/sidecar/publish/network-check.js";
-import type { OwnNetwork } from "../../../../src/sidecar/view/own-diagnosis.js";
+import type { OwnNetworkDiagnosis } from "../../../../src/sidecar/view/own-diagnosis.js";
 import { identity, verifiedState } from "../../../harness/records.js";
 
 const beacon = (us: number, lossRatio = 0) => ({ latency: { us, source: "measured" }, lossRatio }) as Beacon;
-const GOOD: OwnNetwork = { node: "a", state: "good", findings: [], troubles: [], isKnown: false, atMs: 0 };
+const GOOD: OwnNetworkDiagnosis = { node: "a", state: "good", findings: [], troubles: [], isKnown: false, atMs: 0 };
 const lossy = (lossRatio: number, peer = "b") =>
   ({ kind: "loss", level: "bad", from: { name: peer }, to: { name: "a" }, lossRatio }) as LinkIssue;
-const named = (worst: LinkIssue, level: "bad" | "degraded" = "bad"): OwnNetwork => ({
+const named = (worst: LinkIssue, level: "bad" | "degraded" = "bad"): OwnNetworkDiagnosis => ({
   ...GOOD,
   state: level,
   findings: [{ kind: "loss", scope: "host", level, nodes: ["a"], links: 2, worst }],

@@ -1,8 +1,8 @@
 import type { Beacon } from "../../../../src/beacon/records/record.js";
 import { Backoff } from "../../../../src/runtime/backoff.js";
 import type { NetworkState } from "../../../../src/beacon/records/consul-documents.js";
-import type { OwnNetwork } from "../../../../src/sidecar/view/own-diagnosis.js";
-import { toNodeMeta, NodeMetadata } from "../../../../src/sidecar/publish/node-metadata.js";
+import type { OwnNetworkDiagnosis } from "../../../../src/sidecar/view/own-diagnosis.js";
+import { toNodeMeta, NodeMetadataWriter } from "../../../../src/sidecar/publish/node-metadata.js";
 import type { SignedRecords } from "../../../../src/sidecar/self/self.js";
 import type { NodeMeta } from "../../../../src/agents/nomad/api.js";
 
@@ -44,7 +44,7 @@ async function offerEach(
   const told: string[] = [];
   const ending = new AbortController();
   let at = 0;
-  const metadata = new NodeMetadata({
+  const metadata = new NodeMetadataWriter({
     set: (id, meta) => {
       if (broken) return Promise.reject(new Error("no"));
       written.push([at, id, meta]);
@@ -60,7 +60,7 @@ async function offerEach(
     },
     diagnosis: {
       get current() {
-        return { state: states[at] } as OwnNetwork;
+        return { state: states[at] } as OwnNetworkDiagnosis;
       },
     },
     clock: { monoMs: () => at * everyMs },
@@ -72,7 +72,7 @@ async function offerEach(
   return { metadata, written, told };
 }
 
-describe("NodeMetadata", () => {
+describe("NodeMetadataWriter", () => {
   test("writes values in the units of listings, and deletes unknown and estimated ones", async () => {
     const values = {
       "unique.ibrl.state": null,

@@ -9,7 +9,7 @@ import { TokenBucket } from "../../../../src/runtime/token-bucket.js";
 
 const SEALED = 170;
 
-describe("cadenceFor", () => {
+describe("computeCadence", () => {
   test("lets invented members slow only the events, and only logarithmically", () => {
     const { eventMs, ...planes } = cadenceFor(3, SEALED);
     for (const members of [1_000, 1_000_000]) {

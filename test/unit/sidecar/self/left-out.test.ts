@@ -7,7 +7,7 @@ function create() {
   return { seen, leftOut: new LeftOut(logger, clock, (part) => void seen.counted.push(part)) };
 }
 
-describe("LeftOut", () => {
+describe("LeftOutItems", () => {
   test("logs and counts an item once, and lists it with its latest reason", () => {
     const { seen, leftOut } = create();
     leftOut.add("nomad", "job\x1b a", new Error("first"));

@@ -1,7 +1,7 @@
 import { stateDocument, stateKey } from "../../../../src/beacon/records/consul-documents.js";
 import type { DependencyOutage } from "../../../../src/beacon/trust/node-view.js";
 import { Registry } from "../../../../src/beacon/trust/registry.js";
-import { sidecarNodes } from "../../../../src/sidecar/watch/catalog.js";
+import { sidecarFaultsByNode } from "../../../../src/sidecar/watch/catalog.js";
 import { ClusterView } from "../../../../src/sidecar/view/cluster-view.js";
 import type { CatalogNode, Member, ServiceInstance } from "../../../../src/agents/consul/api.js";
 import type { PeerReach } from "../../../../src/sidecar/probe/links/reach-history.js";
@@ -195,7 +195,7 @@ describe("ClusterView's liveness of a node", () => {
     ["something else on it", "disk", true, "unhealthy"],
   ])("follows a failing Consul check of %s", async (_, check, alive, fault) => {
     const { registry, shown } = fixture();
-    registry.sidecars = sidecarNodes([checked("n2", check)]);
+    registry.sidecars = sidecarFaultsByNode([checked("n2", check)]);
     expect(await shown()).toEqual([
       ["n1", true, undefined],
       ["n2", alive, fault],
@@ -205,7 +205,7 @@ describe("ClusterView's liveness of a node", () => {
   test("follows the local probes with or without Consul, and is never assumed", async () => {
     const { registry, state, shown, probed } = fixture();
     const n2 = async () => (await shown())[1];
-    registry.sidecars = sidecarNodes([checked("n2", "serfHealth")]);
+    registry.sidecars = sidecarFaultsByNode([checked("n2", "serfHealth")]);
     probed("n2", { answeredAtMs: NOW_MS });
     expect(await n2()).toEqual(["n2", true, "agent-down"]);
     state.knowsNodes = false;

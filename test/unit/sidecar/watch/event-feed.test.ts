@@ -4,7 +4,7 @@
 import { Backoff } from "../../../../src/runtime/backoff.js";
 import type { Clock } from "../../../../src/runtime/clock.js";
 import type { UserEvent } from "../../../../src/agents/consul/api.js";
-import { eventFeed, essentialEvents } from "../../../../src/sidecar/watch/event-feed.js";
+import { eventFeed, ownAndNewestEvents } from "../../../../src/sidecar/watch/event-feed.js";
 import { identity, verifiedBeacon } from "../../../harness/records.js";
 import {
   type Behaviour,
@@ -182,7 +182,7 @@ describe("eventFeed", () => {
   });
 });
 
-describe("essentialEvents", () => {
+describe("ownAndNewestEvents", () => {
   test("keeps the newest event of each other node, and all with this node's key", () => {
     const by = (n: number, id: string) => ({
       id,
@@ -191,7 +191,7 @@ describe("essentialEvents", () => {
     });
     const events = [by(1, "1"), by(2, "2"), by(3, "3"), by(1, "4"), by(2, "5")];
     const chosenBy = (own: number) =>
-      essentialEvents(events, Buffer.from(identity(own).publicKey).toString("hex")).map(({ id }) => id);
+      ownAndNewestEvents(events, Buffer.from(identity(own).publicKey).toString("hex")).map(({ id }) => id);
     expect(chosenBy(1)).toEqual(["1", "3", "4", "5"]);
     expect(chosenBy(2)).toEqual(["2", "3", "4", "5"]);
   });

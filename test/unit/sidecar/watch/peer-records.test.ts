@@ -54,7 +54,7 @@ function cluster() {
       { cas: "0" },
     );
     await store.kvPut(stateKey(node), stateDocument(state));
-    await store.kvTxn(await new DigestWriter(store).operationsFor(state));
+    await store.kvTxn(await new DigestWriter(store).planUpdate(state));
   };
   /** Advances the clock, polls once, and returns the nodes whose records were read. */
   const poll = async ({ afterMs = 60_000, linked = [] as string[], unresponsive = [] as string[] } = {}): Promise<
@@ -290,7 +290,7 @@ describe("digestsIn and DigestWriter", () => {
     await store.kvPut(`${digestPrefix("n1")}of-an-earlier-process`, "");
     const state = verifiedState({ node: "n1", probe });
     const write = async () => {
-      const due = await digests.operationsFor(state);
+      const due = await digests.planUpdate(state);
       if (due.length > 0) await store.kvTxn(due);
     };
     for (let i = 0; i < 3; i += 1) await write();

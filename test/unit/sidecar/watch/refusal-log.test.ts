@@ -1,10 +1,10 @@
-import { RefusalLog } from "../../../../src/sidecar/watch/refusal-log.js";
+import { RateLimitedWarnings } from "../../../../src/sidecar/watch/refusal-log.js";
 
-describe("RefusalLog", () => {
+describe("RateLimitedWarnings", () => {
   test("logs each kind at once, then once a minute with a count, until it stops", () => {
     const clock = { elapsedMs: 0, monoMs: () => clock.elapsedMs };
     const lines: [object, string][] = [];
-    const log = new RefusalLog({
+    const log = new RateLimitedWarnings({
       clock,
       logger: { warn: (fields: object, message: string) => void lines.push([fields, message]) } as never,
     });
@@ -30,7 +30,7 @@ describe("RefusalLog", () => {
 
   test("limits the number of kinds that it distinguishes", () => {
     const lines: string[] = [];
-    const log = new RefusalLog({
+    const log = new RateLimitedWarnings({
       clock: { monoMs: () => 0 },
       logger: { warn: (_: object, message: string) => void lines.push(message) } as never,
     });
