@@ -7,7 +7,7 @@ export const VERSION_OF_RELEASE_0_1 = "earlier";
 export const LARGE_CLUSTER_PROBE_HINT =
   "In a cluster of more than 100 hosts, a sidecar of an older release answers only some of them.";
 
-/** Completes the message for a 0.1 sidecar, which lacks the Probe call. */
+/** Returns the part of an error message which says that a sidecar of release 0.1 lacks the gRPC call Probe. */
 export function sidecarCannotProbeText(address: string): string {
   return `the one at ${address} is of an older release. Update it. \`hypercore cluster links\` shows what it measures.`;
 }

@@ -1,4 +1,7 @@
-/** `hypercore dev` runs the local cluster of `npm start` until Ctrl-C, or causes a fault in a cluster that runs. */
+/**
+ * `hypercore dev` runs the local cluster of `npm start` until Ctrl-C, or injects a fault into a local cluster that is
+ * already running.
+ */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
@@ -147,7 +150,7 @@ export default class Dev extends BaseCommand {
         jobNode,
         nomad: canRunWorkloads && "later",
         addressing: flags.addressing ?? defaultAddressing(),
-        // The short period lets the user see a traffic report within a minute.
+        // A reporting period of one minute lets the user see a traffic report soon after the start.
         sidecarEnv: () => ({ IBRL_USAGE_PERIOD: "1m", ...settings }),
         packetFaults: true,
         env: process.env,

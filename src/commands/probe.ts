@@ -38,7 +38,10 @@ import { sidecarCannotProbeText } from "../cli/earlier-releases.js";
 const DURATION_LIMITS_MS = { min: 10, max: 60_000 };
 /** Without --count, the command gives up if this many probes get no reply. */
 const MAX_UNANSWERED_PROBES = 10;
-/** This many probes are sent for a quick check: of small packets, or of a node that the sidecar refuses to probe. */
+/**
+ * This many probes are sent to check whether small packets pass, or whether a node that the sidecar refuses to probe
+ * replies directly.
+ */
 const QUICK_CHECK_PROBES = 3;
 
 interface ProbeOptions {
@@ -58,7 +61,10 @@ interface ProbeRunResult {
   findings: ProbeFindings;
 }
 
-/** Checks silently whether small probes get a reply where large ones got none. It uses the same sender as they did. */
+/**
+ * Checks, without printing, whether small probes get a reply after large ones got none. They are sent from the same
+ * place as the large ones: the sidecar or this process.
+ */
 async function doSmallProbesPass(
   { address, port, node = address }: ProbedTarget,
   { timeoutMs }: ProbeOptions,

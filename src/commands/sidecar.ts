@@ -21,7 +21,7 @@ export default class Sidecar extends BaseCommand {
     "<%= config.bin %> sidecar --beacon-price 0.02 --capability gpu",
     "CONSUL_HTTP_ADDR=unix:///run/consul.sock <%= config.bin %> sidecar --config /etc/hypercore-ibrl.json",
   ];
-  /** What --help shows. `--help all` shows the others too (cli/command/help.ts). */
+  /** --help shows only these flags, and `--help all` shows every flag (cli/command/help.ts). */
   static mainFlags: readonly SettingName[] = [
     "consul-http-addr",
     "consul-token-file",

@@ -88,7 +88,10 @@ export interface NodeContext {
 /** The local cluster also allows raw_exec, because that driver works without root. */
 const JOB_DRIVER_FLAGS = ["docker", "exec", "raw_exec", "java"].map((driver) => `--job-drivers=${driver}`);
 
-/** Loopback has no meaningful bandwidth limit. This one lets users try bandwidth reservations. */
+/**
+ * Loopback has no meaningful bandwidth limit, so each node declares 1,000 Mbit/s. That lets users try bandwidth
+ * reservations.
+ */
 const BANDWIDTH_LIMIT_ENV = { IBRL_BANDWIDTH_LIMIT: "1000" };
 
 /** Removes the variables that would point our programs at another cluster, or give them its tokens. */

@@ -27,7 +27,8 @@ export function nextSteps(cluster: LocalCluster, program: string): string {
         ]),
     "In a second terminal, print the table again:",
     `  ${program} cluster metrics`,
-    // Packet loss is named without a baseline. A delay that begins this early would become the link's usual latency.
+    // The suggested fault is packet loss, because its detection needs no baseline. A delay added this early would be
+    // learned as the link's usual latency.
     target && `Make ${target} lose packets. The web UI names it after about 30 s:`,
     target && `  ${program} dev --lossy ${target}`,
     "List more commands to try:",
@@ -171,7 +172,7 @@ function faultLines(program: string, node: string): string[] {
 function workloadLines(cluster: LocalCluster, program: string): string[] {
   return [
     "When Nomad is ready, run a workload on the best node:",
-    // A cluster on other ports has printed the token with its other variables.
+    // If the cluster is not on the default ports, the token's variable was already printed with the addresses.
     ...(cluster.shift === 0 ? exportLines(cluster, 0).filter((line) => line.includes("IBRL_API_TOKEN_FILE")) : []),
     `  ${program} cluster spawn --image-ref 'raw_exec:///bin/sh?arg=-c&arg=while+date;+do+sleep+1;+done' --cpu 1 --mem 32`,
     `  ${program} cluster list`,

@@ -103,21 +103,20 @@ export class LocalCluster {
     return this.run.path;
   }
 
-  /**
-   * The number of the port set in use, where 0 means the default ports. `taken` lists the busy ports that forced a
-   * shift.
-   */
+  /** Returns the number of the port set in use. Set 0 has the default ports, and each further set is 1,000 higher. */
   get shift(): number {
     return this.portSet.shift;
   }
 
+  /** Returns the busy addresses, such as "127.0.0.1:8500", that ruled out the lower port sets. */
   get taken(): string[] {
     return this.portSet.taken;
   }
 
   /**
-   * Starts Consul first, because the other programs need it. A sidecar finds Nomad whenever it appears. In a secured
-   * cluster the servers start alone, because a client needs a token to register and only a leader can create it.
+   * Starts Consul first, because the other programs need it. Nomad and the sidecars can start in any order. In a
+   * secured cluster the Consul servers start before the clients, because a client needs a token to register and only a
+   * leader can create it.
    */
   async start(progress: Progress, signal: AbortSignal | undefined): Promise<void> {
     const agents = this.nodes.map(({ consul }) => consul);
@@ -201,8 +200,8 @@ export class LocalCluster {
   }
 
   /**
-   * Reports programs that exit unexpectedly, until stop() is called. Only those restarted by startNode() are watched
-   * again.
+   * Calls the listener when programs exit unexpectedly, until stop() is called. A program that has exited is watched
+   * again only if startNode() restarts it.
    */
   onDeath(listener: (death: UnexpectedExit) => void): void {
     this.#exitWatcher = new ExitWatcher((death) => {
@@ -227,7 +226,7 @@ export class LocalCluster {
   async #stop(): Promise<void> {
     this.#ending.abort();
     await this.#spawning;
-    await this.#addingNomad?.catch(() => {}); // After this, no further process is started.
+    await this.#addingNomad?.catch(() => {}); // Once addNomad() has settled, no further process is started.
     await Promise.all(this.nodes.map(async ({ sidecar }) => sidecar?.stop(SIDECAR_GRACE_MS)));
     await this.run.remove();
     this.portSet.release();

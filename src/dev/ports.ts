@@ -37,8 +37,8 @@ const DEFAULT_PORTS = {
   nomadSerf: 4648,
 };
 /**
- * With "ports" addressing, the base ports must differ modulo 100. Only 8000 and 8500 do not, and collide from the sixth
- * node on.
+ * With "ports" addressing each node adds 100 to these base ports, so they must differ modulo 100. The exception is 8000
+ * and 8500, which would collide from the sixth node on.
  */
 const SINGLE_ADDRESS_PORTS = { ...DEFAULT_PORTS, consulDns: 8553, consulRpc: 8530, consulSerf: 8531 };
 const MAX_NODES = { addresses: 60, ports: 5 };
@@ -46,8 +46,8 @@ const UDP_PORTS = ["consulDns", "consulSerf", "nomadSerf", "sidecarProbe"] as co
 
 const PORTS_PER_SHIFT = 1_000;
 /**
- * The highest port set ends below 29000, where the dynamic ranges start. Those end below Linux's ephemeral ports
- * (32768).
+ * With this many shifts, the highest port set ends below 29000, where Nomad's dynamic port ranges start. Those ranges
+ * end below Linux's ephemeral ports (32768).
  */
 export const MAX_SHIFTS = 19;
 const FIRST_DYNAMIC_PORT = 29_000;
@@ -97,8 +97,8 @@ export interface PortSet {
 }
 
 /**
- * Reserves the first set from `firstShift` on whose ports are all free, until it is released. Rejects with
- * `no-free-ports` if there is none.
+ * Reserves the first port set that is entirely free, starting at set `firstShift`, until the caller releases it.
+ * Rejects with `no-free-ports` if there is none.
  */
 export async function reservePorts(nodes: number, addressing: Addressing, firstShift = 0): Promise<PortSet> {
   const taken: string[] = [];

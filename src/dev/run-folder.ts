@@ -32,7 +32,10 @@ const KILL_TIMEOUT_MS = 5_000;
 
 interface RunRecord {
   owner: ProcessIdentity;
-  /** The parent test runner, if the owner is one of its workers. A worker that outlives its runner counts as stale. */
+  /**
+   * If the owner is a worker process of a test runner, this is the runner. The directory counts as stale once the
+   * runner has ended.
+   */
   worksFor?: ProcessIdentity;
   children: ProcessIdentity[];
 }
@@ -164,7 +167,10 @@ function hasLiveOwner({ owner, worksFor = owner }: RunRecord): boolean {
   return isSameProcess(owner) && isSameProcess(worksFor);
 }
 
-/** Returns the PIDs of the processes that still run. Without /proc, it adds their descendants. */
+/**
+ * Returns the PIDs of the processes that still run. On systems other than Linux it adds their descendants, which cannot
+ * be found through /proc there.
+ */
 function runningPids(children: readonly ProcessIdentity[]): number[] {
   const pids = children.filter(isSameProcess).map(({ pid }) => pid);
   return process.platform === "linux" || pids.length === 0 ? pids : [...pids, ...descendantsOf(pids)];

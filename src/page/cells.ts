@@ -20,7 +20,7 @@ import { milliseconds, shortText, sinceText, troubleText, linkValue, valueText }
 export interface Cell {
   /**
    * This is the cell's CSS class. `wait` means too few probes so far, and `was` means bad until a moment ago. `tint`
-   * marks a cell without a fault in a suspect's row or column, such as the return path of a lossy link.
+   * marks a fault-free cell in the row or column of a suspected host, such as the return path of a lossy link.
    */
   look: "self" | "none" | "wait" | "good-1" | "good-2" | "good-3" | FaultLevel | "tint" | "was";
   /** The field is true if a link's values date from before the current Consul outage. */
@@ -84,7 +84,7 @@ export function cellsOf(
     if (link.isUnanswered) cell.unanswered += 1;
     const bad = issueBetween(a, b);
     const lossRatio = linkValue(link, "loss", isBack) ?? 0;
-    // Loss can be in one direction only.
+    // A link can lose packets in one direction only, so the cell of the other direction is not marked as bad.
     if (bad !== undefined && (bad.kind !== "loss" || bad.level !== "bad" || bad.from.name === a || isLossy(lossRatio)))
       cell.bad.push({
         level: bad.level,
@@ -124,7 +124,7 @@ function cellOf(
     members.every((index) => unresponsiveHosts.value.has(nameAt(index))),
   );
   if (lost !== undefined) return { look: "bad", isOld: false, text: "×", description: unresponsiveText(lost) };
-  // The operator knows that the host is down, so the cell has no colour.
+  // An operator has acknowledged that the host is down, so the cell has no colour.
   if (unanswered > 0 && unanswered === links)
     return { look: "none", isOld: false, text: "×", description: "no answer" };
   values.sort((a, b) => a - b);

@@ -32,7 +32,9 @@ import { clockText, milliseconds, percent, shortMs, troubleText } from "./words.
 const HISTORY_STEP_MS = 300_000;
 const STEPS_PER_DAY = 288;
 const DAY_MS = STEPS_PER_DAY * HISTORY_STEP_MS;
-/** The history is polled more often than it gains a step, because the current step still changes. */
+/**
+ * The history is polled more often than it gains a 5-minute step, because the values of the current step still change.
+ */
 const HISTORY_POLL_INTERVAL_MS = 60_000;
 /** At most this many links are charted until the user asks for more. */
 const MAX_INITIAL_CHARTS = 5;
@@ -187,7 +189,8 @@ export function HistoryCharts() {
           <ClusterChart zoom={zoom} />
         </li>
         {shown.map(({ from, to }) => {
-          // Beside the time of a fault, present values would mislead.
+          // While the charts are zoomed to a fault, the link's current values are hidden, because they would be read as
+          // those of the fault.
           const issue = fault ? undefined : issueBetween(from, to);
           const rtt = fault ? undefined : linkBetween(from, to)?.rtt;
           return (
@@ -227,7 +230,7 @@ export function highestUs(days: readonly LinkHistory[]): number {
   return Math.max(1_000, ...days.flatMap((moments) => moments.map((moment) => moment?.p95Us ?? 0)));
 }
 
-/** Charts how many links were faulty at each time, according to the faults that their ends signed. */
+/** Charts how many links were faulty at each time, according to the fault records that the links' hosts signed. */
 function ClusterChart({ zoom }: { zoom: TimeRange | undefined }) {
   const { atMs = 0, verdict } = cluster.value ?? {};
   const { hosts = 0, past = [], pastDegraded = [] } = verdict ?? {};
@@ -275,8 +278,8 @@ export function LinkChart({
   const high = (us: number): number => (CHART_HEIGHT - 1) * Math.min(1, us / highest);
   const columns = zoom === undefined ? wholeDayColumns(atMs) : columnsOf(zoom);
   const moments = columns.map(({ sinceMs }) => ofDay[stepIndexOf(sinceMs, atMs)] ?? null);
-  // Signed faults take precedence, because their times are exact. Five-minute averages miss a short fault and outlast a
-  // long one.
+  // The faults that hosts signed take precedence over the history, because their times are exact. The history's
+  // five-minute averages miss a short fault and outlast a long one.
   const faults = faultsOf(from, to);
   const levels = columns.map((column, i): FaultLevel | undefined => {
     const own = faults.filter((fault) => overlaps(fault, column));
@@ -316,7 +319,7 @@ export function LinkChart({
   );
 }
 
-/** Splits the range into chart columns. A chart always has as many columns as the day has steps. */
+/** Splits the time range into 288 chart columns, as many as a day has 5-minute steps. */
 function columnsOf({ sinceMs, untilMs }: TimeRange): TimeRange[] {
   const widthMs = (untilMs - sinceMs) / STEPS_PER_DAY;
   return Array.from({ length: STEPS_PER_DAY }, (_, i) => ({
@@ -339,7 +342,10 @@ function stepIndexOf(ms: number, atMs: number): number {
   return STEPS_PER_DAY - 1 + Math.floor(ms / HISTORY_STEP_MS) - Math.floor(atMs / HISTORY_STEP_MS);
 }
 
-/** Returns the indexes of the history steps that overlap the range. The day's last step contains `atMs`. */
+/**
+ * Returns the indexes of the 5-minute history steps that overlap the range. The last of the day's 288 steps contains
+ * `atMs`.
+ */
 function stepIndexesIn({ sinceMs, untilMs }: TimeRange, atMs: number): number[] {
   const first = Math.max(0, stepIndexOf(sinceMs, atMs));
   return Array.from({ length: Math.max(0, stepIndexOf(untilMs, atMs) - first + 1) }, (_, i) => first + i);

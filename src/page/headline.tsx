@@ -35,17 +35,23 @@ function headerContent(): Omit<Sentence, "look"> & { mark: StatusIcon; isBand: b
       title: "No news",
     };
   const sentence = statusLineOf(state.verdict, state.atMs);
-  // A single bad link is less serious than a bad host, so it gets no coloured band.
+  // A single bad link is less serious than a bad host, so the header gets no coloured background.
   const { state: name, findings } = state.verdict;
   const isBand = sentence.look === "bad" && (name !== "links-bad" || findings[0]?.scope !== "link");
   return { ...sentence, mark: sentence.look, isBand, title: sentence.suspect };
 }
 
-/** Texts with more characters than these get a smaller font, so that the header keeps its height. */
+/**
+ * If the header's suspected cause, evidence or advice is longer than its limit here, it gets a smaller font, so that
+ * the header keeps its height.
+ */
 const LONG_SUSPECT_CHARS = 36;
 const LONG_EVIDENCE_CHARS = 170;
 const LONG_ADVICE_CHARS = 80;
-/** A suspect of more than 52 characters takes two lines, which leaves one line for evidence in the normal font. */
+/**
+ * A suspected cause of more than 52 characters takes two lines, which leaves one line for the evidence in the normal
+ * font.
+ */
 const TWO_LINE_SUSPECT_CHARS = 52;
 const ONE_LINE_EVIDENCE_CHARS = 80;
 

@@ -1,7 +1,7 @@
 /**
- * Shows the matrix of links, in which each row sends to each column. One red cell is a bad link, a cross is a bad host,
- * and a broad cross is a group of hosts. The table has one Tab stop: arrow keys move, Enter opens a cell, and Escape
- * goes back.
+ * Shows the matrix of links, in which the row's host sends and the column's host receives. One red cell is a bad link,
+ * a red row and column are a bad host, and several are a group of hosts. The table has one Tab stop: arrow keys move,
+ * Enter opens a cell, and Escape goes back.
  */
 import { computed, signal } from "@preact/signals";
 import { useLayoutEffect, useRef } from "preact/hooks";
@@ -22,7 +22,7 @@ import { megabits } from "./words.js";
 
 /** This stack has one entry for each group cell that the user has opened: the host names of its row and its column. */
 const drillDownStack = signal<readonly (readonly [rows: readonly string[], columns: readonly string[]])[]>([]);
-/** This cell has the Tab stop. Column -1 holds the row names. */
+/** The Tab key moves the focus to this cell of the matrix. Column -1 holds the row names. */
 const focusedCell = signal<readonly [row: number, column: number]>([0, 0]);
 const pointedCell = signal<readonly [row: number, column: number] | undefined>(undefined);
 const widthRem = signal(36);
@@ -105,7 +105,7 @@ export function Matrix() {
       const rem = Number.parseFloat(getComputedStyle(document.documentElement).fontSize);
       widthRem.value = (table.current?.parentElement?.clientWidth ?? 0) / rem;
     };
-    fit(); // measuring before the first paint keeps the columns from moving after it
+    fit(); // Measuring before the first paint keeps the columns from moving after it.
     const watcher = new ResizeObserver(fit);
     if (table.current?.parentElement) watcher.observe(table.current.parentElement);
     return () => watcher.disconnect();
@@ -254,7 +254,10 @@ interface MatrixLayout {
   heightRem: number;
   /** If the names do not fit above the columns, these letters stand for them. The field is absent otherwise. */
   letters?: readonly (string | undefined)[];
-  /** These columns show their name above the letters: centred, or right-aligned at the table's edge. */
+  /**
+   * If the columns are headed by letters, these columns show their full name too: centred, or right-aligned at the
+   * table's edge.
+   */
   flags: ReadonlyMap<number, "middle" | "end">;
 }
 

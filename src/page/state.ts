@@ -40,7 +40,7 @@ export function openDetails(what: DetailsTarget): void {
 /** Closes the details panel and returns the focus to the element that opened it. */
 export function closeDetails(): void {
   detailsTarget.value = undefined;
-  // That element can be hidden until the next render.
+  // The focus is set later, because the element that opened the panel can be hidden until the next render.
   setTimeout(() => opener instanceof HTMLElement && opener.focus());
 }
 
@@ -86,7 +86,10 @@ export const badLinks = computed((): LinkIssue[] => {
 });
 const issuesByPair = computed(() => new Map(badLinks.value.map((bad) => [pairKey(bad.from.name, bad.to.name), bad])));
 
-/** Returns the issue of the link, or of an unresponsive end. The order of the two names does not matter. */
+/**
+ * Returns the issue of the link, or of one of its two hosts if that host is unresponsive. The order of the two names
+ * does not matter.
+ */
 export function issueBetween(a: string, b: string): LinkIssue | undefined {
   return unresponsiveHosts.value.get(a) ?? unresponsiveHosts.value.get(b) ?? issuesByPair.value.get(pairKey(a, b));
 }

@@ -45,8 +45,8 @@ export abstract class BaseCommand extends Command {
   }
 
   /**
-   * Shows the command's help. This is needed because another oclif CLI handles only `--help`, and not its other
-   * spellings.
+   * Shows the command's help. If this package is a plug-in of another oclif CLI, that CLI handles `--help`, but not
+   * `-h` or `-help`.
    */
   async #showHelp(): Promise<void> {
     const Help = await loadHelpClass(this.config);

@@ -47,7 +47,7 @@ export async function runDaemon<S extends CoreSettings>(
   } catch (error) {
     if (!(error instanceof Error) || !EXPECTED_ERRORS.has(error.name)) throw error;
     const reason = messageWithSource(error, settings?.places);
-    // A LoopError has already been logged.
+    // The code that threw a LoopError (a failed background loop) has already logged it.
     if (error.name !== "LoopError") logger?.error({ reason }, `the ${name} does not start`);
     command.error(withProgramName(reason, command.config), { exit: error.name === "SettingsError" ? 2 : 1 });
   }

@@ -14,7 +14,10 @@ export interface Failure {
   exitCode: number;
 }
 
-/** All other errors exit with 1. Most commands set the code for a failed verification themselves. */
+/**
+ * An error that is neither a usage error nor a failed verification exits with 1. Most commands set the exit code for a
+ * failed verification themselves.
+ */
 export const EXIT = { usage: 2, verification: 3 } as const;
 
 /** Reports wrong flags or arguments. The message should say what is expected. */
@@ -24,7 +27,10 @@ export class UsageError extends Errors.CLIError {
   }
 }
 
-/** Advice may name only the flags that the command has. */
+/**
+ * The type gives access to a command's flag definitions, because the advice for an error must name only flags that the
+ * command has.
+ */
 export type CommandFlags = Pick<typeof Command, "flags" | "baseFlags">;
 
 /** Advice is a list of sentences, so that a command can leave out each sentence that names a flag which it lacks. */
@@ -70,7 +76,7 @@ export function failureOf(error: unknown, command: CommandFlags): Failure {
   };
 }
 
-/** Matches errors by name, for the same reason as adviceOf(). */
+/** Matches errors by name and not by class, so that the gRPC and Consul clients need not be imported. */
 function exitCodeOf(error: Error): number {
   if (error instanceof Errors.CLIError) return error.oclif.exit ?? 1;
   if (error.name === "MergeError" && codeOf(error) === "unverified") return EXIT.verification;

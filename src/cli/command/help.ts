@@ -1,6 +1,6 @@
 /**
- * The help of `hypercore` shows the few commands and flags that most people need, and everything only on request.
- * Another oclif CLI uses its own help.
+ * The help of `hypercore` shows the few commands and flags that most people need, and everything only on request. If
+ * this package is a plug-in of another oclif CLI, that CLI's help is used instead.
  */
 import type { Command, Interfaces } from "@oclif/core";
 import { Config } from "@oclif/core/config";

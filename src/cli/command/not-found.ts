@@ -18,7 +18,8 @@ const SYNONYMS: readonly [RegExp, ...string[]][] = [
 ];
 
 const notFound: Hook<"command_not_found"> = async function ({ id, config }) {
-  // The host CLI may have such a hook too, and the user would then get two messages.
+  // If this package is a plug-in, the other CLI might have its own `command_not_found` hook, and the user would get two
+  // messages.
   if (config.getPluginsList().flatMap(({ hooks }) => hooks["command_not_found"] ?? []).length > 1) return;
   const separator = id.includes(":") && process.argv.includes(id) ? ":" : config.topicSeparator;
   const asTyped = (name: string, more = ""): string => `\`${config.bin} ${name.replaceAll(":", separator)}${more}\``;

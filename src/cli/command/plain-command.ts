@@ -40,7 +40,10 @@ export abstract class PlainCommand extends BaseCommand {
     return document;
   }
 
-  /** Writes to the file, or to standard output if there is none. `what` names the content in the message. */
+  /**
+   * Writes the text to `path` and prints "Saved <what> to <path>". Without a path, it writes the text to standard
+   * output.
+   */
   protected save(text: string, path: string | undefined, what: string): void {
     if (path === undefined) return void process.stdout.write(text);
     writeFileSync(path, text);

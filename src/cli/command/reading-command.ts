@@ -2,8 +2,8 @@
  * The commands that list nodes extend this class. It reads, filters and prints the nodes, implements --watch, and exits
  * with 3 under --strict or --fail-on. A subclass supplies the text and JSON formats.
  *
- * The verdict always covers the whole cluster, even if a filter is set. On a terminal it is printed first. If stdout is
- * a pipe, it goes to stderr, but only if something is wrong or stderr is a terminal.
+ * The health verdict always covers the whole cluster, even if a filter is set. On a terminal it is printed first. If
+ * stdout is a pipe, it goes to stderr, but only if something is wrong or stderr is a terminal.
  */
 import {
   isCurrent,
@@ -30,7 +30,10 @@ import { PlainCommand } from "./plain-command.js";
 import { type Source, withSource } from "../sources/source.js";
 
 interface Presentation<D> {
-  /** Reads additional data, concurrently with each read of the nodes. */
+  /**
+   * Reads what the command shows besides the nodes, such as Nomad's workloads. It runs concurrently with each read of
+   * the nodes.
+   */
   readExtra?: (source: Source, signal: AbortSignal) => Promise<void>;
   /** Throws if these nodes cannot be shown as requested. That counts as a failed read. */
   check?: (nodes: readonly NodeView[]) => void;
@@ -40,7 +43,7 @@ interface Presentation<D> {
   document: (nodes: readonly NodeView[], outages: readonly DependencyOutage[], verdict: ClusterHealth) => D;
 }
 
-/** Holds the result of one read. */
+/** Holds the result of reading the cluster once. */
 interface Snapshot {
   all: readonly NodeView[];
   /** These are the nodes that pass --node and --filter, sorted. */

@@ -68,7 +68,9 @@ function commonPrefixLength(a: string, b: string): number {
 }
 
 export type NodeFilter = ((view: NodeView) => boolean) & {
-  /** Returns a message with the existing values for each filter whose value no node has. */
+  /**
+   * Returns a hint for each filter that asks for a value which no node has. The hint lists the values that do occur.
+   */
   hints?: (nodes: readonly NodeView[]) => string[];
 };
 
@@ -97,7 +99,7 @@ const millisecondsField = {
 const NUMBER_FIELDS = {
   latency: { read: ({ latencyMs }) => latencyMs, ...millisecondsField },
   jitter: { read: ({ jitterMs }) => jitterMs, ...millisecondsField },
-  // The % is required, because 0.5 could also mean half.
+  // A loss must be written with a % sign, because a bare 0.5 could mean 0.5% or 50%.
   loss: {
     read: ({ lossRatio }) => lossRatio,
     expects: "percent, such as 0.5%",

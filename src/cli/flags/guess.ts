@@ -67,7 +67,7 @@ function flagAdvice(name: string, flags: KnownFlags): string {
     known.filter((flag) => `-${flag}-`.includes(`-${name}-`)),
     similarNames(name, known),
   ].find(({ length }) => length > 0 && length <= MAX_GUESSES);
-  // A command with --datacenter can talk to Consul itself.
+  // Only a command that has --datacenter connects to Consul itself, so only it can use a CONSUL_* variable.
   const variable = flags.has("datacenter") ? equivalents?.consulVariable : undefined;
   const advice = [meant && didYouMean(meant.map((flag) => `--${flag}`)), variable && `For Consul, set ${variable}.`];
   return advice.filter(Boolean).join(" ") || "To list the flags, add --help.";

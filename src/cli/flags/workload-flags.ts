@@ -15,7 +15,7 @@ import { withPlacementSource } from "../sources/placement-source.js";
 import { repeatable } from "./flags.js";
 import type { SidecarFlags } from "./sidecar-flags.js";
 
-/** Defines a flag that takes an integer with an optional unit. readSpawn checks its range. */
+/** Defines a flag that takes an integer with an optional unit. parseSpawnRequest checks its range later. */
 const quantityFlag = (unit: QuantityUnit, examples: string) =>
   Flags.custom<number>({
     parse: async (text) => {
@@ -102,7 +102,8 @@ export async function spawnRequest(
 }
 
 /**
- * Parses --cpu. `cores` is an integer field, so a fraction is rounded up there and sent in `cpu_mhz`. Throws UsageError.
+ * Parses --cpu. The request's `cores` field is an integer, so a fractional value is rounded up in `cores`, and is also
+ * sent as MHz in `cpu_mhz`. Throws UsageError.
  */
 function parseCpu(text: string): { cores: number; cpu_mhz?: number } {
   const cores = /^-?(\d{1,6}\.?|\d{0,6}\.\d{1,3})$/.test(trimAndUnquote(text)) ? Number(trimAndUnquote(text)) : NaN;
@@ -111,7 +112,10 @@ function parseCpu(text: string): { cores: number; cpu_mhz?: number } {
   return Number.isInteger(cores) ? { cores } : { cores: Math.ceil(cores), cpu_mhz: Math.round(cores * MHZ_PER_CORE) };
 }
 
-/** Parses HOST:WORKLOAD port pairs such as `443:3000,auto:8080`. readSpawn checks the ranges. Throws UsageError. */
+/**
+ * Parses HOST:WORKLOAD port pairs such as `443:3000,auto:8080`. parseSpawnRequest checks the ranges later. Throws
+ * UsageError.
+ */
 function parsePorts(flags: readonly string[]): { ports: Record<string, number>; dynamicPorts: number[] } {
   const ports: Record<string, number> = {};
   const dynamicPorts: number[] = [];

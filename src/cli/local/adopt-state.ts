@@ -83,7 +83,8 @@ export function moveState({ from, to, owner, replace }: StateMove): string | und
   if (hasOtherKey) refuseIfTargetKeyIsPinned(from, to);
   const aside = hasOtherKey ? join(to, `replaced-${targetKey.id}`) : undefined;
   if (aside !== undefined) asUser(owner, () => moveStateAside(to, aside));
-  // Both directories have the same key after an interrupted move or a manual copy. The higher epoch is the newer state.
+  // Both directories have the same key after an interrupted move or a manual copy. The one with the higher epoch (start
+  // counter) has the newer state.
   if (hasOtherKey || targetKey === undefined || (sourceKey?.epoch ?? 0) > targetKey.epoch) copyState(from, to, owner);
   if (readKeyInfo(to)?.key !== sourceKey?.key) {
     throw new CommandError(

@@ -54,7 +54,10 @@ export function serviceStateDir(given: string | undefined): string {
   return configuredStateDir(given, process.env) ?? SERVICE_STATE_DIR;
 }
 
-/** Returns the state directories of manual runs: the sudo caller's if it has a key, or else those of all users. */
+/**
+ * Returns the state directories of sidecars that were started by hand: the sudo caller's if it has a key, or else those
+ * of all users.
+ */
 export function manualRunStateDirs(service: string): string[] {
   const used = (dirs: string[]): string[] =>
     [...new Set(dirs)].filter((dir) => dir !== service && hasState(dir, [IDENTITY_FILE]));

@@ -1,10 +1,10 @@
 /**
- * Hands the state of a manual run over to a sidecar in a Nomad job. Such a sidecar cannot see home directories and
- * cannot be stopped on a single host.
+ * Hands the state of a sidecar that was started by hand over to a sidecar in a Nomad job. The job's sidecar cannot see
+ * home directories and cannot be stopped on a single host.
  *
- * 1. The sidecar creates the directory awaited-KEYID/ in its state directory.
+ * 1. The job's sidecar creates the directory awaited-KEYID/ in its state directory.
  * 2. `identity adopt` moves the state with that key ID into it.
- * 3. The sidecar stops its loops, adopts the files, and restarts in the same process.
+ * 3. The job's sidecar stops its loops, adopts the files, and restarts in the same process.
  */
 import { existsSync, lstatSync, rmdirSync } from "node:fs";
 import { join } from "node:path";

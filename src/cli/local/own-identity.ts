@@ -12,9 +12,9 @@ import { CommandError } from "../command/command-error.js";
 export interface OwnIdentity {
   stateDir: string;
   publicKey: Uint8Array;
-  /** Holds the epoch of the sidecar's last start, or 0 if it has never started. */
+  /** Holds the epoch, a counter that rises with each start of the sidecar. It is 0 if the sidecar has never started. */
   epoch: number;
-  /** Holds the pins of this key, which give the node names that it signs for. */
+  /** Holds the pins (bindings of a node name to a key) that name this sidecar's own key. */
   ownPins: Pin[];
   /** Counts the pins of other keys that are stored in this directory. */
   otherPins: number;

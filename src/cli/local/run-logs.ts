@@ -57,7 +57,8 @@ function readRunLog(series: SeriesDirectory<RunLog>, allocation: string): Stored
  * Builds the export for a job ID or an allocation ID prefix (8 characters or more). Throws StateError or CommandError.
  */
 export function exportProofs(stateDir: string, workload: string): { file: ProofFile; found: StoredRunLog[] } {
-  // The Merkle root is read first, because a chain may be newer than the root but must not be older.
+  // The Merkle root over all run logs is read before the logs, because verification accepts a log that is newer than
+  // the root, but not one that is older.
   const root = readRoot(stateDir);
   const kept = readRunLogs(stateDir, workload.length >= 8 ? workload : undefined);
   const byJob = kept.filter(({ newest }) => newest.record.job === workload);
@@ -90,7 +91,10 @@ export function exportProofs(stateDir: string, workload: string): { file: ProofF
   return { file, found };
 }
 
-/** Returns the Merkle inclusion proof of the segment that the root covers, or undefined if it covers none. */
+/**
+ * Returns the Merkle inclusion proof of the run log's signed segment that is a leaf of this root, or undefined if no
+ * segment is.
+ */
 function inclusionUnderRoot(
   root: { sealed: Uint8Array; leaves: readonly string[] },
   segments: readonly Signed<ProofSegment>[],

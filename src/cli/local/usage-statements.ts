@@ -131,7 +131,10 @@ function withoutContradictions(read: CheckedStatements): CheckedStatements {
   };
 }
 
-/** Returns the reports whose `previousHash` does not match the node's preceding report, which was thus replaced. */
+/**
+ * Returns the traffic reports whose `previousHash` is not the hash of the node's preceding report. A mismatch means
+ * that the preceding report was replaced.
+ */
 export function hashChainBreaks(
   statements: readonly Signed<UsageStatement>[],
 ): { node: string; datacenter: string; periodStartMs: number }[] {

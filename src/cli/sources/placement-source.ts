@@ -1,6 +1,6 @@
 /**
- * Adds the reads that only placement commands need to a Source. They are kept out of source.ts, so that the commands
- * that show the network do not load placement.
+ * Extends a Source (the connection to a sidecar or to Consul) with the reads that only placement commands need. These
+ * reads are kept out of source.ts, so that the other commands do not load the placement code.
  */
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { ConsulApi } from "../../agents/consul/api.js";

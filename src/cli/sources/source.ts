@@ -21,9 +21,15 @@ export interface Source {
    * direct read from Consul fails instead. Rejects with ApiError or ConsulError.
    */
   read(signal: AbortSignal, onProgress: (step: string) => void): Promise<Listing>;
-  /** Holds the links of the last read. Joining them again would take about 150 ms with 1,000 nodes. */
+  /**
+   * Caches the links of the last read. Building them again from both nodes' link reports would take about 150 ms with
+   * 1,000 nodes.
+   */
   readonly cache: ClusterCache;
-  /** Lets a feature make its own calls to the same sidecar or Consul agent. */
+  /**
+   * Exposes the connection to the sidecar or Consul agent, so that other modules, such as placement, can make their own
+   * calls.
+   */
   readonly endpoint: { kind: "sidecar"; options: CallOptions } | { kind: "consul"; consul: ConsulConnection };
   close(): void;
 }

@@ -101,7 +101,10 @@ export async function withFoundDecision<T>(
   return withReplay(record, source.stored.policyBytes, (replayed) => use(found, replayed, signer));
 }
 
-/** Returns undefined if Nomad is unreachable, because the other lookups may still find the decision. */
+/**
+ * Returns Nomad's status of the workload. If Nomad is unreachable it returns undefined, so that the caller can search
+ * the nodes' records and Consul KV instead.
+ */
 async function workloadStatusIfAvailable(
   workloads: PlacementSource["workloads"],
   id: string,

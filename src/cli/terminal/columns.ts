@@ -24,7 +24,10 @@ export function keyIdLabel(): string {
   return process.stdout.isTTY ? "Key ID" : "Beacon ID";
 }
 
-/** This width keeps every column. Unlike Infinity, which stands for a pipe, it keeps the terminal format. */
+/**
+ * No column is dropped at this table width. A width of Infinity would also keep all columns, but it selects the format
+ * for pipes.
+ */
 export const UNLIMITED_WIDTH = Number.MAX_SAFE_INTEGER;
 
 /** Defines one column of a table whose rows have the type `R`. */

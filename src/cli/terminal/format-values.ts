@@ -7,7 +7,7 @@ export function formatScore(ratio: number): string {
   return text.endsWith("0") ? text.slice(0, -1) : text;
 }
 
-/** Formats milliseconds with two decimals, as Vistara Hypercore does. */
+/** Formats milliseconds with two decimals, like Vistara Hypercore, whose output format this CLI keeps. */
 export function formatMs(ms: number): string {
   return `${ms.toFixed(2)} ms`;
 }

@@ -1,7 +1,7 @@
 /** Measures, pads and truncates text by its width on a terminal. The text must not contain escape sequences. */
 import { eastAsianWidth } from "get-east-asian-width";
 
-// The package string-width does the same, but V8 takes 40 ms to load it, which every command would pay.
+// This file replaces the npm package string-width, because loading that package would add 40 ms to every command.
 
 /** Matches text in which every character is one column wide: ASCII and the symbols µ · … ← →. */
 const NARROW = /^[ -~\u00b5\u00b7\u2026\u2190\u2192]*$/;

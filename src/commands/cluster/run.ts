@@ -80,7 +80,7 @@ export default class ClusterRun extends WorkloadCommand {
     let errorsSinceMs: number | undefined;
     let failedSinceMs = Infinity;
     while (!signal.aborted) {
-      /** This is set once the program has finished. */
+      /** The final status is set once the workload has finished. */
       let finalStatus: WorkloadStatus | undefined;
       try {
         const now = await client.status(id, timeoutMs);
@@ -91,7 +91,8 @@ export default class ClusterRun extends WorkloadCommand {
         const hasFailed =
           now.status === "failed" && (now.exitCode !== undefined || respondedAtMs - failedSinceMs > RETRY_TIMEOUT_MS);
         const isOver = now.status === "ended" || now.status === "stopped" || hasFailed;
-        // While the program runs, a successful status call resets the timeout, so its log is retried indefinitely.
+        // While the workload runs, each successful status call restarts the retry timeout, so reading its log is
+        // retried indefinitely.
         if (isOver) finalStatus = now;
         else errorsSinceMs = undefined;
         const allocation = now.allocationId ?? "";

@@ -81,9 +81,9 @@ export default class IdentityAdopt extends PlainCommand {
     );
   }
 
-  /** Moves nothing, and only gives the service's existing files to the service's user. */
+  /** Keeps the key that the service already has, and only makes the service's user the owner of its files. */
   async #keepServiceKey(serviceDir: string, isCreate: boolean) {
-    // Installations repeat --create, so it must succeed while a correctly set up service runs.
+    // Installers run --create each time, so it must also succeed while a correctly set up service is running.
     const isAlreadySetUp = isCreate && statSync(serviceDir).uid === intendedOwnerOf(serviceDir).uid;
     if (!isAlreadySetUp && (await isSidecarRunning(serviceDir))) throw sidecarRunningError(serviceDir);
     const owner = intendedOwnerOf(serviceDir);

@@ -13,7 +13,10 @@ import { sidecarFromFlags, sidecarFlags } from "../../cli/flags/sidecar-flags.js
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { attestationDocument, attestationText } from "../../cli/views/trust/attestation.js";
 
-/** A retry is needed if the node signs a newer state record between the attestation and the listing. */
+/**
+ * The attestation is requested again if the node signs a newer state record before the command has read the one that
+ * was attested.
+ */
 const MAX_ATTEMPTS = 5;
 
 const verificationError = (code: string, detail: string) =>

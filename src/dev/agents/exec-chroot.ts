@@ -27,7 +27,10 @@ export function execChroot(more: readonly string[] = []): Record<string, string>
   return Object.fromEntries(all.map((path) => [realpathSync(path), path]));
 }
 
-/** Returns the libraries that the tarball's Node.js needs. They are in the directory of the C library. */
+/**
+ * Returns the shared libraries that the Node.js in this project's release tarball needs. They are in the directory of
+ * the C library.
+ */
 export function nodeLibraries(): string[] {
   const libc = librariesOf("/bin/sh").find((path) => path.endsWith("/libc.so.6"));
   const names = ["libdl.so.2", "libstdc++.so.6", "libm.so.6", "libgcc_s.so.1", "libpthread.so.0"];

@@ -21,8 +21,8 @@ export function removeNomadLeftovers(folder: string): void {
     rmSync(join(NETNS_DIRECTORY, id), { force: true });
   }
   for (const [parent, isOurs] of [
-    // These are the run's own parent groups: Nomad's under cgroup v2 (see nomad-agent.ts), and those of a test's
-    // containers, which also exist in each cgroup v1 hierarchy.
+    // These parent cgroups are named after the local cluster's directory. Nomad creates one under cgroup v2 (see
+    // nomad-agent.ts), and a test's containers create one in each cgroup v1 hierarchy too.
     ...[CGROUP_ROOT, ...cgroupV1Hierarchies()].map(
       (path) => [path, (entry: string) => entry.startsWith(`${basename(folder)}-`)] as const,
     ),

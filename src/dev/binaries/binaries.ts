@@ -57,7 +57,8 @@ export async function findBinary(name: BinaryName, options: FindBinaryOptions): 
     const message = `${variable} is ${resolve(own)}, which cannot be used: ${found}. Correct or unset it.`;
     throw new DevError("binary-unusable", message);
   }
-  // The project's own tests set this, because their claims hold for the pinned versions.
+  // The project's own tests set IBRL_AGENTS_PINNED=1, because they assert the behaviour of the pinned Consul and Nomad
+  // versions.
   const exactly = env["IBRL_AGENTS_PINNED"] === "1";
   const wanted: BinaryRequest = { name, pinned: pinnedVersion(name, root), exactly, env, progress, root, signal };
   const sources = chosenSources(env);

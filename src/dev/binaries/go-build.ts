@@ -22,9 +22,9 @@ export async function fromGo(wanted: BinaryRequest): Promise<Program | null> {
 }
 
 /**
- * Copies the module, overwrites files with those in testbed/NAME/replaced, and returns the flags to build from that
- * copy. We build only open-source code, and three files of Nomad's module are not. Go refuses `-overlay` for downloaded
- * modules.
+ * Copies the Go module, overwrites files with those in testbed/NAME/replaced, and returns the flags to build from that
+ * copy. Three files of Nomad's module are replaced because they are not open source. The copy is needed because Go
+ * refuses `-overlay` for downloaded modules.
  */
 async function replaceFiles(go: string, wanted: BinaryRequest, folder: string): Promise<string[]> {
   const { name, pinned, root } = wanted;

@@ -3,7 +3,7 @@ import type { TestCoverage } from "../../../beacon/diagnosis/test-coverage.js";
 import { bytesText, percentText, timeText } from "../../../beacon/diagnosis/wording.js";
 import { pluralize } from "../../terminal/format-values.js";
 
-/** A round-trip time of this length slows most programs down, even if it is normal for the link. */
+/** A round-trip time of 20 ms or more slows most programs down, even if it is normal for the link. */
 const HIGH_RTT_US = 20_000;
 
 /** Returns a line such as `Tested: loss above 0.5 %, 32 paths, TCP. Slowest link: 0.7 ms, node-2 to node-3.` */

@@ -26,7 +26,10 @@ function linkJson(link: LinkView) {
     probedBy: link.probedBy,
     ageMs: link.ageMs,
     ...valuesJson(omitUndefined({ state, estimateUs, ...fiveMinutes })),
-    /** Tables and policies use these current values. The latency, jitter and loss above cover five minutes. */
+    /**
+     * `present` has the current values, which tables and policies use. The sibling fields `latency`, `jitter` and
+     * `loss` cover the last five minutes.
+     */
     present: { noAnswer: hasNoAnswer(link), ...valuesJson(link) },
     estimate: timeJson(estimateUs),
     /** Gives the throughput in each direction, as measured by the latest bandwidth test. */
@@ -55,7 +58,7 @@ function valuesJson(link: LinkValues & Pick<LinkView, "state" | "estimateUs">) {
 function bandwidthTestJson(test: TestedLink | undefined) {
   if (test === undefined) return undefined;
   const { state, kbit, isSteady, endedAtMs } = test;
-  /** // `mbit` is unknown if the node refused the test. */
+  // `mbit` is unknown if the node refused the test.
   return { state, mbit: kbit === undefined ? undefined : kbit / 1_000, atLeast: !isSteady, endedAtMs };
 }
 
@@ -79,7 +82,7 @@ function linkEndJson({ half, ageMs, loss, joined }: LinkEnd) {
     },
     jitter: timeJson(half.jitterUs),
     pdv: pdv && { p95Ms: usToMs(pdv.p95Us), p99Ms: usToMs(pdv.p99Us) },
-    /** The loss is null for an end that sends no probes. */
+    /** The loss is null if this node only reflects the link's probes and sends none. */
     loss: loss && {
       ratio: roundRatio(loss.ratio),
       forwardRatio: roundRatio(loss.out),

@@ -95,8 +95,8 @@ function directionBandwidthText(arrow: string, test: TestedLink | undefined): st
 }
 
 /**
- * Renders the table without a trailing newline. The verdict decides which links are marked. `unprobed` counts the
- * omitted pairs. The last parameter is set if only one node's links are shown.
+ * Renders the table without a trailing newline. The verdict decides which links are marked as faulty. `unprobed` counts
+ * the omitted pairs of nodes. `onlyNode` is set if only that node's links are shown.
  */
 export function linkList(
   links: readonly LinkView[],

@@ -31,13 +31,13 @@ export interface MatrixBand {
 export interface HighlightedNodes {
   /** Names the faulty nodes, worst first. */
   suspects: readonly string[];
-  /** Names both ends of each bad link that no suspect explains, worst first. */
+  /** Names the two nodes of each bad link whose fault cannot be attributed to one faulty node, worst first. */
   ends: readonly string[];
 }
 
 const MAX_UNGROUPED_NODES = 24;
 const [MIN_GROUPS, MAX_GROUPS] = [8, 12];
-/** At most this many nodes get their own row: per group, and in total. */
+/** At most 2 nodes per group, and 6 in total, are taken out of their group and given their own matrix row. */
 const [MAX_OWN_ROWS_PER_GROUP, MAX_OWN_ROWS] = [2, 6];
 const CHUNK_SIZES = [5, 10, 20, 50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000];
 const SUSPECT_ROW_HEIGHT = 0.6;
@@ -110,7 +110,7 @@ function nodesWithOwnRow(groups: readonly (readonly string[])[], names: readonly
 
 /**
  * Groups the nodes by zone, or else by datacenter, and splits the groups further if there are only a few. If neither
- * gives a usable number of groups, the sorted list of all nodes is split into chunks.
+ * gives a usable number of groups, the sorted list of all nodes is split into groups of a fixed size.
  */
 function groupsOf(hosts: readonly MatrixNode[], inOrder: readonly number[]): Group[] {
   for (const placeOf of [(host?: MatrixNode) => host?.zone, (host?: MatrixNode) => host?.datacenter]) {
@@ -130,7 +130,7 @@ function groupsOf(hosts: readonly MatrixNode[], inOrder: readonly number[]): Gro
   return splitIntoChunks([{ place: "", members: inOrder }]);
 }
 
-/** Splits the groups into chunks of the smallest size that yields at most MAX_GROUPS chunks. */
+/** Splits the groups into subgroups. It uses the smallest subgroup size that yields at most MAX_GROUPS subgroups. */
 function splitIntoChunks(groups: readonly Group[]): Group[] {
   const pieces = (step: number): Group[] =>
     groups.flatMap(({ place, members }) =>

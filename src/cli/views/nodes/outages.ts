@@ -21,7 +21,10 @@ export function documentHeader(silent: readonly DependencyOutage[]) {
   };
 }
 
-/** Returns the lines above a listing that describe each outage and how stale the values are. It can be empty. */
+/**
+ * Returns the lines printed above the node list, which describe each Consul outage and how stale the values are. The
+ * result can be empty.
+ */
 export function outageLines(silent: readonly DependencyOutage[], nowMs: number): string[] {
   if (silent.length === 0) return [];
   const staleForMs = silent.filter((one) => hidesNodes(one, silent)).map(({ forMs }) => forMs);
@@ -50,10 +53,16 @@ export function consulAdvice({ source, reason, detail = "" }: DependencyOutage):
     : "Look at Consul's servers.";
 }
 
-/** More lines would push the listing off the screen, and each node's own row shows its fault anyway. */
+/**
+ * At most this many faulty nodes are named above the node list. More would push the list off the screen, and each
+ * node's row shows its fault anyway.
+ */
 const MAX_NODES_NAMED = 5;
 
-/** Returns the lines above a listing that name the nodes that are down or have a key conflict. It can be empty. */
+/**
+ * Returns the lines printed above the node list, which name the nodes that are down or have a key conflict. The result
+ * can be empty.
+ */
 export function nodeFaultLines(nodes: readonly NodeView[], nowMs: number): string[] {
   const away = nodes.flatMap((view) => {
     const isConflict = view.trust === "pin-conflict" && view.detail !== undefined;
@@ -69,8 +78,8 @@ export function nodeFaultLines(nodes: readonly NodeView[], nowMs: number): strin
 }
 
 /**
- * Returns the warnings for stderr: why a node is not trusted, what is wrong with a trusted one, and which "known" keys
- * in Consul KV have an invalid date. Nodes without a sidecar get no warning.
+ * Returns the warnings for stderr: why a node is not trusted, what is wrong with a trusted one, and which
+ * acknowledgements of a fault ("known" keys in Consul KV) have an invalid date. Nodes without a sidecar get no warning.
  */
 export function nodeWarnings(nodes: readonly NodeView[]): string[] {
   const untrusted = nodes.flatMap(({ name, trust, detail }) => {

@@ -306,7 +306,8 @@ const OUTAGE_PHRASES = {
 function unresponsiveNodesTexts(missed: readonly UnresponsiveHost[]): [suspect: string, advice: string] {
   const names = namesOf(missed);
   const [s, is, does, runs] = missed.length === 1 ? ["", "is", "does", "it runs"] : ["s", "are", "do", "they run"];
-  // The advice repeats the names, because the evidence printed before it can mention other nodes.
+  // The advice names the nodes instead of saying "it", because the evidence printed before the advice can mention other
+  // nodes.
   const which = missed.length > 2 ? `the ${names}` : names;
   const [kind, ...others] = new Set(
     missed.map(({ what, isDown }) =>
@@ -367,7 +368,7 @@ function worstLinkText([worst]: readonly LinkIssue[] = [], nowMs: number): Optio
 /** Describes an ended fault, for example `node-3 was slow for 14 min`. */
 export function endedFaultText(past: PastFault): string {
   const { kind, scope, to, sinceMs, untilMs, isCutShort, becameUsual } = past;
-  // A stall is a fault of one node, so the text names that end instead of the link.
+  // A stalled host is a fault of one node, so the text names that node instead of the link.
   const place = kind === "host-stalled" && scope === "link" ? to : locationText(past);
   const verb = isInterruption(past) ? "was interrupted" : KIND_WORDS[kind].past;
   const time = `${isCutShort ? "at least " : ""}${formatDuration(untilMs - sinceMs)}`;
@@ -412,7 +413,7 @@ function reachedText({ reached, hosts, missed }: ClusterHealth): OptionalText {
   return `This sidecar still reaches ${others === hosts - 1 - missed.length ? all : pluralize(others, "other host")}.`;
 }
 
-/** Describes the remaining faults, or says that the other links are good. */
+/** Describes the faults that the status line has not named yet, or says that the other links are good. */
 function otherFaultsText({ measured, suspects, findings, bad, missed, refused }: ClusterHealth): OptionalText {
   const [worst, ...more] = findings.filter(
     ({ nodes, scope }) => scope !== "host" || !missed.some(({ node }) => node === nodes[0]),

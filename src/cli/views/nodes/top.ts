@@ -43,7 +43,10 @@ export interface ClusterSnapshot {
   nowMs: number;
 }
 
-/** A tab renders a table and gives the node or job that Enter opens for each row. Its first letter selects it. */
+/**
+ * Describes a tab of `cluster top`. `text` renders its table, and `ids` lists the node or job that Enter opens for each
+ * row. The first letter of the tab's name selects it.
+ */
 interface Tab {
   text: (cluster: ClusterSnapshot, options: NodeTableOptions & { verdict: ClusterHealth }, sort: SortKey) => string;
   ids: (cluster: ClusterSnapshot, sort: SortKey) => string[];

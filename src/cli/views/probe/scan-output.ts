@@ -38,12 +38,18 @@ interface CheckResult {
 
 const STATUS_MARKS: Record<CheckResult["status"], string> = { passed: "ok", failed: "FAIL", "not-tested": "--" };
 
-/** A monitored link is judged by the same loss threshold. Fewer than MIN_LOST_PROBES losses can be chance. */
+/**
+ * The sidecar's continuous monitoring uses the same loss threshold. Fewer than MIN_LOST_PROBES lost probes can be due
+ * to chance.
+ */
 const BAD_LOSS_RATIO = 0.0075;
 const MIN_LOST_PROBES = 5;
-/** With fewer rounds, missing replies prove neither that the node is unresponsive nor that new flows fail. */
+/**
+ * Each round of a scan sends one probe per UDP flow. With fewer rounds than this, missing replies prove neither that
+ * the node is unresponsive nor that new flows fail.
+ */
 const MIN_ROUNDS = 3;
-/** Fewer probes cannot show that the loss is below the threshold. */
+/** A scan needs at least this many probes to show that the loss is below BAD_LOSS_RATIO. */
 const MIN_PROBES = 300;
 const TOO_FEW_PROBES_TEXT = "too few probes could be sent in time";
 
@@ -191,7 +197,10 @@ function tcpCheck(host: ProbedHost, { tcp, tcpPort }: ScanFigures): CheckResult 
   );
 }
 
-/** Returns the advice for a faulty link, because a scan from one end cannot tell which end is at fault. */
+/**
+ * Returns advice that blames the link rather than one node, because a scan from one node cannot tell which of the two
+ * is at fault.
+ */
 function adviceFor(kind: FindingKind, { node }: ProbedHost, packetBytes = 0): string {
   const ends = { from: { name: "this host", publicKey: "" }, to: { name: node, publicKey: "" } };
   const worst: LinkIssue = {

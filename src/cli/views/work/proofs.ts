@@ -84,7 +84,10 @@ export function verifiedDocument(
   return {
     schemaVersion: 1,
     verified: verdict.ok,
-    /** Describes the first error, or is null if there is none. Chains and entries are numbered from 1. */
+    /**
+     * Describes the first verification error, or is null if there is none. Chains (one per allocation) and their
+     * entries are numbered from 1.
+     */
     broken: verdict.ok
       ? null
       : undefinedToNull({ step: verdict.step, chain: verdict.chain, entry: verdict.position, detail: verdict.detail }),
@@ -167,7 +170,8 @@ export function verifiedText({ broken, chains, notProved, aggregate }: VerifiedD
     const place = [chain === null ? [] : `chain ${chain}`, entry === null ? [] : `entry ${entry}`].flat().join(", ");
     return joinLines(`fails verification: ${step}${place && ` (${place})`}: ${detail}`);
   }
-  // The chains are not spread into arguments, because a merged file can exceed the argument limit.
+  // The lines are passed as one array and not spread, because a merged file can have more lines than a call can have
+  // arguments.
   return joinLines(
     aggregate && rootLines(aggregate),
     chains.flatMap(chainLines),

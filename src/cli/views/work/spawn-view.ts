@@ -5,7 +5,10 @@ import { labelledLines, joinLines } from "../../terminal/printable.js";
 
 export type SpawnDocument = ReturnType<typeof spawnDocument>;
 
-/** Builds the JSON output. `why` explains the choice of node, unless an earlier call placed it or the replay failed. */
+/**
+ * Builds the JSON output. `why` explains the choice of node. It is undefined if an earlier request placed the workload,
+ * or if the decision could not be replayed.
+ */
 export function spawnDocument(response: SpawnResponse, why?: string) {
   return {
     schemaVersion: 1,

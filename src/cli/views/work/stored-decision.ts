@@ -26,7 +26,10 @@ const RULE_RESULT_TEXTS: Readonly<Record<RuleOutcome, string>> = {
 
 const MAX_OTHER_NODES_NAMED = 12;
 
-/** Summarizes why a workload is on its node. decisionDetailsText gives the full version and explains `signer`. */
+/**
+ * Summarizes why a workload is on its node. `signer` is the node that the decision names as its signer, if the cluster
+ * has it.
+ */
 export function explanationText(
   { kept, workload }: DecisionWithWorkload,
   replayed: ReplayResult,

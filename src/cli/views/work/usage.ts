@@ -101,14 +101,17 @@ function sumUsage(group: readonly AllocationUsage[]) {
     amountUsd: amounts.every((amount) => amount !== undefined)
       ? femtoUsdText(amounts.reduce<bigint>((total, amount) => total + amount, 0n))
       : null,
-    /** The field is true if any part used the default price. The table then shows neither price nor amount. */
+    /**
+     * The field is true if any allocation in the group was charged at the default price. The table then shows neither
+     * price nor amount.
+     */
     isDefaultPrice: group.some((usage) => usage.isDefaultPrice === true),
     /** Gives the traffic that a peer node also counted, taking the smaller of the two counts. */
     confirmed: {
       bytesIn: plus(({ confirmed }) => confirmed.bytesIn),
       bytesOut: plus(({ confirmed }) => confirmed.bytesOut),
     },
-    /** Counts the pairs of workload and peer node by how their byte counts compare. */
+    /** Counts the (workload, peer node) pairs by whether the two sides' byte counts agree. */
     peers,
   };
 }
