@@ -8,7 +8,7 @@ import type { Workload } from "./beacon/records/record.js";
 import { workloadName } from "./beacon/records/workload-name.js";
 import { isCurrent, type NodeView } from "./beacon/trust/node-view.js";
 import { readCluster as readViews } from "./cli/sources/consul-reader.js";
-import { figuresOf } from "./cli/terminal/figures.js";
+import { nodeDisplayValues } from "./cli/terminal/figures.js";
 
 /** The defaults come from the same variables as in Consul's CLI, such as `CONSUL_HTTP_ADDR` and `CONSUL_HTTP_TOKEN`. */
 export interface ReadClusterOptions {
@@ -110,7 +110,7 @@ export async function readCluster({ consulAddress, consulToken, datacenter, sign
 
 function clusterNode(view: NodeView): ClusterNode {
   const { name, id, address, datacenter, trust, detail, beacon } = view;
-  const { publicKey, pricePerGb, setPricePerGb, bandwidth, workloads, ...figures } = figuresOf(view);
+  const { publicKey, pricePerGb, setPricePerGb, bandwidth, workloads, ...figures } = nodeDisplayValues(view);
   const { latencyMs, jitterMs, lossRatio, measuredBy, queueDepth, reputation, capabilities, version } = figures;
   const node: { [name in keyof Required<ClusterNode>]: ClusterNode[name] | undefined } = {
     name,

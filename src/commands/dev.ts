@@ -8,17 +8,17 @@ import { writeFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import { Args, Flags } from "@oclif/core";
 import { BaseCommand } from "../cli/command/base-command.js";
-import { ENDING_SIGNALS, runUntilInterrupted } from "../cli/command/daemon.js";
+import { SHUTDOWN_SIGNALS, runUntilInterrupted } from "../cli/command/daemon.js";
 import { DevError } from "../dev/dev-error.js";
 import {
-  deathNotice,
+  unexpectedExitNotice,
   jobNotice,
-  moreCommands,
+  moreCommandsText,
   moreCommandsFile,
   nextSteps,
   nomadNotice,
   noNomadNotice,
-  startedLine,
+  clusterStartedLine,
 } from "../dev/guide.js";
 import { type Disturbance, disturbNode, killNode } from "../dev/disturb-node.js";
 import {
@@ -37,13 +37,13 @@ import { waitFor } from "../dev/agents/readiness.js";
 import { SETTINGS } from "../settings.js";
 
 /** The start fails if the first node does not list all sidecars within this time. */
-const LISTING_TIMEOUT_MS = 60_000;
+const ALL_NODES_LISTED_TIMEOUT_MS = 60_000;
 /** After this time, the table is printed even if some nodes have no measurements yet. */
 const MEASUREMENT_TIMEOUT_MS = 20_000;
 /** Two signals within this time count as one Ctrl-C, because both the terminal and npm send a signal. */
 const SIGNAL_DEBOUNCE_MS = 500;
 
-const FAULTS = ["large-packets", "some-paths", "host-stalled"] as const satisfies readonly Disturbance[];
+const FAULT_FLAG_CHOICES = ["large-packets", "some-paths", "host-stalled"] as const satisfies readonly Disturbance[];
 /** The message that confirms a fault is the node's name followed by one of these texts. */
 const FAULT_DESCRIPTIONS: Record<Disturbance, string> = {
   slow: "is slow",
@@ -94,7 +94,7 @@ export default class Dev extends BaseCommand {
       summary:
         "Give NODE of the running cluster this fault until Ctrl-C. large-packets: probes above 1,400 bytes are lost. " +
         "some-paths: one of 8 paths is dead. host-stalled: its sidecar is paused again and again.",
-      options: FAULTS,
+      options: FAULT_FLAG_CHOICES,
       helpValue: "KIND",
       exclusive: ["kill", "slow", "lossy"],
     })(),
@@ -112,16 +112,16 @@ export default class Dev extends BaseCommand {
   async run(): Promise<void> {
     const { args, flags } = await this.parse(Dev);
     if (flags.fault !== undefined) {
-      if (args.node !== undefined) return this.#disturb(args.node, flags.fault);
+      if (args.node !== undefined) return this.#injectFault(args.node, flags.fault);
       throw new DevError("bad-option", `--fault needs a node, for example: --fault ${flags.fault} node-3`);
     }
     if (args.node !== undefined)
       throw new DevError("bad-option", `Unexpected argument ${JSON.stringify(args.node)}. Only --fault takes one.`);
-    if (flags.start !== undefined) return this.#start(flags.start);
+    if (flags.start !== undefined) return this.#restartNode(flags.start);
     if (flags.kill !== undefined)
       return this.log(`${flags.kill}: killed ${killNode(flags.kill, DEV_FOLDER_PREFIX).length} processes`);
-    if (flags.slow !== undefined) return this.#disturb(flags.slow, "slow");
-    if (flags.lossy !== undefined) return this.#disturb(flags.lossy, "lossy");
+    if (flags.slow !== undefined) return this.#injectFault(flags.slow, "slow");
+    if (flags.lossy !== undefined) return this.#injectFault(flags.lossy, "lossy");
     const jobNode = flags["try-job"];
     if (jobNode) checkJobNode(flags);
     const progress = createProgress();
@@ -134,7 +134,7 @@ export default class Dev extends BaseCommand {
       firstSignalAt ??= now;
       shutdown.abort();
     };
-    for (const signal of ENDING_SIGNALS) process.on(signal, onSignal);
+    for (const signal of SHUTDOWN_SIGNALS) process.on(signal, onSignal);
 
     let canRunWorkloads = flags.nomad && !flags.once;
     const settings = sidecarSettings(process.env);
@@ -158,16 +158,16 @@ export default class Dev extends BaseCommand {
         signal: shutdown.signal,
       });
       const running = cluster;
-      running.onDeath((death) => this.logToStderr(`\n${deathNotice(running, death)}`));
+      running.onDeath((death) => this.logToStderr(`\n${unexpectedExitNotice(running, death)}`));
       // Nomad starts in the background, because building it can take minutes and the table does not need it.
       if (canRunWorkloads)
         void this.#addNomad(running, progress, jobNode).then((hasNomad) => (canRunWorkloads = hasNomad));
       await waitForMeasurements(cluster, progress, shutdown.signal);
-      this.logToStderr(startedLine(cluster, performance.now() - startedAt));
+      this.logToStderr(clusterStartedLine(cluster, performance.now() - startedAt));
       // Scripts read the output of --once, so it keeps the default format, which in a pipe is the long listing.
       await printNodes(cluster, flags.once ? [] : ["--format=table"], shutdown.signal);
       if (!flags.once) {
-        writeFileSync(moreCommandsFile(cluster), moreCommands(cluster, this.#programName(), canRunWorkloads));
+        writeFileSync(moreCommandsFile(cluster), moreCommandsText(cluster, this.#programName(), canRunWorkloads));
         this.log(nextSteps(cluster, this.#programName()));
         await serveStartRequests(cluster, ({ name }) => this.logToStderr(`\n${name} runs again.`), shutdown.signal);
       }
@@ -177,7 +177,7 @@ export default class Dev extends BaseCommand {
       if (flags.once) this.exit(130);
     } finally {
       await stopCluster(cluster, progress);
-      for (const signal of ENDING_SIGNALS) process.removeListener(signal, onSignal);
+      for (const signal of SHUTDOWN_SIGNALS) process.removeListener(signal, onSignal);
     }
   }
 
@@ -196,12 +196,12 @@ export default class Dev extends BaseCommand {
     }
   }
 
-  async #start(name: string): Promise<void> {
+  async #restartNode(name: string): Promise<void> {
     const started = await requestStart(name, DEV_FOLDER_PREFIX);
     this.log(started === 0 ? `${name} runs already` : `${name} runs again`);
   }
 
-  async #disturb(name: string, how: Disturbance): Promise<void> {
+  async #injectFault(name: string, how: Disturbance): Promise<void> {
     await runUntilInterrupted((signal) => {
       const disturbing = disturbNode(name, how, DEV_FOLDER_PREFIX, signal);
       this.log(`${name} ${FAULT_DESCRIPTIONS[how]} until you press Ctrl-C`);
@@ -254,7 +254,7 @@ async function waitForMeasurements(cluster: LocalCluster, progress: Progress, si
         step.update(`${measured} of ${wanted} nodes`);
         return measured >= wanted || (beacons.length >= wanted && performance.now() >= deadlineMs) || undefined;
       },
-      { timeoutMs: LISTING_TIMEOUT_MS, signal },
+      { timeoutMs: ALL_NODES_LISTED_TIMEOUT_MS, signal },
     );
     step.done(`${measured} of ${wanted} nodes measured`);
   } catch (error) {

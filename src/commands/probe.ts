@@ -15,7 +15,7 @@ import { PlainCommand } from "../cli/command/plain-command.js";
 import type { CallOptions } from "../api/client/grpc-call.js";
 import type { ProbedHost } from "../api/client/probe-client.js";
 import { parseProbeAddress, resolveProbeAddress } from "../cli/flags/probe-address.js";
-import { callOptionsFromFlags, callerFlags, sidecarFlags } from "../cli/flags/sidecar-flags.js";
+import { callOptionsFromFlags, apiTokenFlags, sidecarFlags } from "../cli/flags/sidecar-flags.js";
 import { safeJson } from "../cli/terminal/printable.js";
 import {
   probeDocument,
@@ -25,7 +25,7 @@ import {
   summaryDocument,
 } from "../cli/views/probe/probe-output.js";
 import {
-  hostNotes,
+  notesBeforeProbing,
   overLimitsText,
   type ProbedTarget,
   type ProbeFindings,
@@ -154,7 +154,7 @@ export default class Probe extends PlainCommand {
       helpValue: "FILE",
     }),
     ...sidecarFlags,
-    ...callerFlags,
+    ...apiTokenFlags,
   };
 
   async run() {
@@ -164,7 +164,7 @@ export default class Probe extends PlainCommand {
       throw new UsageError(
         `${JSON.stringify(args.host)} is not HOST or HOST:PORT, such as 192.0.2.9:862 or [2001:db8::1]:862`,
       );
-    const key = await this.#readKey(flags["key-file"]);
+    const key = await this.#readHmacKey(flags["key-file"]);
     const { baseBytes } = key === undefined ? UNAUTHENTICATED : AUTHENTICATED;
     const sizeBytes = flags.size ?? baseBytes;
     if (sizeBytes < baseBytes) {
@@ -193,7 +193,12 @@ export default class Probe extends PlainCommand {
       const measured =
         key === undefined
           ? await this.#measure(target, port, run, sidecarUntil(signal))
-          : await this.#ping({ ...target, address: await resolveProbeAddress(given.host, family) }, run, signal, key);
+          : await this.#probeDirectly(
+              { ...target, address: await resolveProbeAddress(given.host, family) },
+              run,
+              signal,
+              key,
+            );
       const { summary, unreachable } = measured.findings;
       const hasNoReply = !wasAnswered(measured.findings) && summary.sent > 0 && unreachable === undefined;
       if (hasNoReply && sizeBytes > baseBytes && !signal.aborted) {
@@ -215,7 +220,7 @@ export default class Probe extends PlainCommand {
     ] = await Promise.all([import("../api/client/probe-client.js"), import("../cli/views/probe/scan-output.js")]);
     const { address: at, signal } = sidecar;
     const onHost = (found: ProbedHost): void => {
-      for (const line of [scanHead(found, at), ...(found.isGuest ? hostNotes(found) : [])]) this.log(line);
+      for (const line of [scanHead(found, at), ...(found.isGuest ? notesBeforeProbing(found) : [])]) this.log(line);
     };
     const ask = (name: string) =>
       askToScan({ host: name, port }, onHost, sidecar).catch((error: unknown) => {
@@ -245,7 +250,7 @@ export default class Probe extends PlainCommand {
     run: ProbeOptions,
     sidecar: SidecarCallOptions,
   ): Promise<ProbeRunResult> {
-    let asked = await this.#askSidecar(target, { ...run, host: target.host, port }, sidecar);
+    let asked = await this.#probeThroughSidecar(target, { ...run, host: target.host, port }, sidecar);
     const address =
       asked.sidecarReport.address ||
       (await resolveProbeAddress(target.host, run.family).catch((error: Error) => {
@@ -254,11 +259,11 @@ export default class Probe extends PlainCommand {
       }));
     // Consul may know the host by another name, so the request is repeated with its IP address.
     if (asked.sidecarReport.refusal === "unknown-host" && address !== target.host)
-      asked = await this.#askSidecar(target, { ...run, host: address, port }, sidecar);
+      asked = await this.#probeThroughSidecar(target, { ...run, host: address, port }, sidecar);
     if (asked.measured !== undefined) return asked.measured;
     const isRefused = asked.sidecarReport.node !== undefined && asked.sidecarReport.refusal !== "other-port";
     const count = isRefused ? Math.min(run.count ?? QUICK_CHECK_PROBES, QUICK_CHECK_PROBES) : run.count;
-    const measured = await this.#ping({ ...target, address }, { ...run, count }, sidecar.signal);
+    const measured = await this.#probeDirectly({ ...target, address }, { ...run, count }, sidecar.signal);
     return { ...measured, findings: { ...measured.findings, sidecarReport: asked.sidecarReport } };
   }
 
@@ -275,7 +280,7 @@ export default class Probe extends PlainCommand {
    * Asks the sidecar to send the probes. `measured` is absent if it refused or was unreachable. Rejects with
    * UsageError, or with ApiError if the sidecar stops during the run.
    */
-  async #askSidecar(
+  async #probeThroughSidecar(
     of: Target,
     order: ProbeOptions & { host: string; port: number },
     sidecar: SidecarCallOptions,
@@ -292,7 +297,7 @@ export default class Probe extends PlainCommand {
       if (order.family !== undefined && isIP(address) !== order.family)
         throw new UsageError(`${node} answers probes at ${address}, which is not an IPv${order.family} address`);
       target = { ...of, address, port, sizeBytes, authenticated: true, node, sidecar: at };
-      for (const line of [probeHeaderLine(target), ...hostNotes(host)]) this.log(line);
+      for (const line of [probeHeaderLine(target), ...notesBeforeProbing(host)]) this.log(line);
     };
     const giveUpAfter = order.count === undefined ? MAX_UNANSWERED_PROBES : 0;
     try {
@@ -321,7 +326,7 @@ export default class Probe extends PlainCommand {
   }
 
   /** Sends the probes from this process. */
-  async #ping(
+  async #probeDirectly(
     target: ProbedTarget,
     { count, intervalMs, timeoutMs }: ProbeOptions,
     signal: AbortSignal,
@@ -342,7 +347,7 @@ export default class Probe extends PlainCommand {
     return { target, findings };
   }
 
-  async #readKey(path: string | undefined): Promise<Uint8Array | undefined> {
+  async #readHmacKey(path: string | undefined): Promise<Uint8Array | undefined> {
     if (path === undefined) return undefined;
     const { readKeyFile } = await import("../runtime/key-files.js");
     try {

@@ -26,7 +26,11 @@ export function nodeEnvironment(nodeFolder: string): Record<string, string> {
 export function killNode(node: string, prefix: string): number[] {
   const { run, folder } = findNode(node, prefix);
   const pids = [
-    ...new Set([...pidsWithVariable(NODE_MARKER_VARIABLE, folder), ...run.recordedWithin(folder), ...taskPids(folder)]),
+    ...new Set([
+      ...pidsWithVariable(NODE_MARKER_VARIABLE, folder),
+      ...run.recordedPidsUnder(folder),
+      ...taskPids(folder),
+    ]),
   ];
   for (const pid of pids) signalIfAlive(pid, "SIGKILL");
   return pids;
@@ -44,9 +48,9 @@ export const STALL_CYCLE = { stopMs: 100, runMs: 25 } as const;
  */
 export function disturbNode(node: string, how: Disturbance, prefix: string, signal: AbortSignal): Promise<void> {
   const { run, folder } = findNode(node, prefix);
-  const pids = run.recordedWithin(join(folder, "sidecar"));
+  const pids = run.recordedPidsUnder(join(folder, "sidecar"));
   if (pids.length === 0) throw new DevError("bad-option", `The sidecar of ${basename(folder)} does not run`);
-  if (how === "host-stalled") return stall(pids, signal);
+  if (how === "host-stalled") return suspendRepeatedly(pids, signal);
   const directory = faultDirectory(folder);
   if (!existsSync(directory))
     throw new DevError("bad-option", `The cluster of ${basename(folder)} was started without packet faults`);
@@ -55,7 +59,7 @@ export function disturbNode(node: string, how: Disturbance, prefix: string, sign
   return every(systemClock, 60_000, () => {})(signal).finally(endFault);
 }
 
-function stall(pids: readonly number[], signal: AbortSignal): Promise<void> {
+function suspendRepeatedly(pids: readonly number[], signal: AbortSignal): Promise<void> {
   const { stopMs, runMs } = STALL_CYCLE;
   const send = (name: "SIGSTOP" | "SIGCONT"): void => pids.forEach((pid) => signalIfAlive(pid, name));
   return every(systemClock, runMs, async () => {

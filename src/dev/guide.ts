@@ -1,6 +1,6 @@
 /** The texts that `hypercore dev` prints around the node table. Every command in them can be pasted into a shell. */
 import { join } from "node:path";
-import { isAtLeast } from "./binaries/program.js";
+import { isVersionAtLeast } from "./binaries/program.js";
 import { type UnexpectedExit, isFullyStopped, isFullyRunning } from "./exit-watcher.js";
 import { DevError, reasonOf } from "./dev-error.js";
 import { formatElapsed } from "./progress.js";
@@ -23,7 +23,7 @@ export function nextSteps(cluster: LocalCluster, program: string): string {
       : [
           `This cluster uses other ports, because ${cluster.taken.join(", ")} is in use.`,
           "Run this in each new terminal first:",
-          ...exportLines(cluster, 0),
+          ...shellExportLines(cluster, 0),
         ]),
     "In a second terminal, print the table again:",
     `  ${program} cluster metrics`,
@@ -44,7 +44,7 @@ export function moreCommandsFile(cluster: LocalCluster): string {
 }
 
 /** Returns the content of `moreCommandsFile()`. `withNomad` is true if Nomad runs or is still starting. */
-export function moreCommands(cluster: LocalCluster, program: string, withNomad: boolean): string {
+export function moreCommandsText(cluster: LocalCluster, program: string, withNomad: boolean): string {
   const first = cluster.nodes[0] as LocalNode;
   const port = first.ports.sidecarHttp;
   const target = faultTarget(cluster);
@@ -54,14 +54,14 @@ export function moreCommands(cluster: LocalCluster, program: string, withNomad: 
     `  ${program} cluster top`,
     `  ${program} cluster faults`,
     "",
-    ...(target === undefined ? [] : faultLines(program, target)),
+    ...(target === undefined ? [] : faultExampleLines(program, target)),
     `Kill ${victim}, and start it again:`,
     `  ${program} dev --kill ${victim}`,
     `  ${program} dev --start ${victim}`,
     serversOf(cluster).length > 1 && "You can kill any one node, even the leader.",
     withNomad && "Its workloads restart on another node. `cluster spawn` prints how soon.",
     "",
-    ...(withNomad ? workloadLines(cluster, program) : []),
+    ...(withNomad ? workloadExampleLines(cluster, program) : []),
     "Find the sidecars in Consul:",
     cluster.consulBinary.source === "path" && "  consul catalog nodes -service=ibrl-beacon",
     `  curl '${first.consul.httpUrl}/v1/catalog/service/ibrl-beacon'`,
@@ -78,11 +78,11 @@ export function moreCommands(cluster: LocalCluster, program: string, withNomad: 
 
 /** Returns the URL of the sidecars' service in Consul's web UI. In Consul 1.7, the tab `instances` has no URL. */
 export function consulPageUrl({ nodes, consulBinary }: LocalCluster): string {
-  const tab = isAtLeast(consulBinary.version, "1.8") ? "/instances" : "";
+  const tab = isVersionAtLeast(consulBinary.version, "1.8") ? "/instances" : "";
   return `${(nodes[0] as LocalNode).consul.httpUrl}/ui/dc1/services/ibrl-beacon${tab}`;
 }
 
-export function startedLine(cluster: LocalCluster, elapsedMs: number): string {
+export function clusterStartedLine(cluster: LocalCluster, elapsedMs: number): string {
   const nomad = cluster.nomadBinary === null ? "" : ` and Nomad ${cluster.nomadBinary.version}`;
   return `✓ ${cluster.nodes.length} nodes with Consul ${cluster.consulBinary.version}${nomad}, up in ${formatElapsed(elapsedMs)}`;
 }
@@ -111,7 +111,7 @@ export function noNomadNotice(error: unknown): string {
 }
 
 /** Reports which processes of a node exited unexpectedly, and tells the user how to reach a node that still runs. */
-export function deathNotice(cluster: LocalCluster, { node, ended }: UnexpectedExit): string {
+export function unexpectedExitNotice(cluster: LocalCluster, { node, ended }: UnexpectedExit): string {
   const lines = isFullyStopped(node)
     ? [`${node.name} is dead: all its programs have ended.`]
     : ended.map(
@@ -130,7 +130,7 @@ export function deathNotice(cluster: LocalCluster, { node, ended }: UnexpectedEx
   if (next !== undefined && next.index > node.index) {
     lines.push(
       `The commands above ask ${node.name}. To ask ${next.name} instead, run this in the other terminal:`,
-      ...exportLines(cluster, next.index),
+      ...shellExportLines(cluster, next.index),
     );
     if (next.address !== node.address)
       lines.push(`In the addresses above, replace ${node.address} with ${next.address}.`);
@@ -157,7 +157,7 @@ function faultTarget(cluster: LocalCluster): string | undefined {
   return withSidecar.length > 1 ? withSidecar.at(-1)?.name : undefined;
 }
 
-function faultLines(program: string, node: string): string[] {
+function faultExampleLines(program: string, node: string): string[] {
   return [
     `Give ${node} a fault until you press Ctrl-C:`,
     `  ${program} dev --fault large-packets ${node}`,
@@ -169,11 +169,11 @@ function faultLines(program: string, node: string): string[] {
   ];
 }
 
-function workloadLines(cluster: LocalCluster, program: string): string[] {
+function workloadExampleLines(cluster: LocalCluster, program: string): string[] {
   return [
     "When Nomad is ready, run a workload on the best node:",
     // If the cluster is not on the default ports, the token's variable was already printed with the addresses.
-    ...(cluster.shift === 0 ? exportLines(cluster, 0).filter((line) => line.includes("IBRL_API_TOKEN_FILE")) : []),
+    ...(cluster.shift === 0 ? shellExportLines(cluster, 0).filter((line) => line.includes("IBRL_API_TOKEN_FILE")) : []),
     `  ${program} cluster spawn --image-ref 'raw_exec:///bin/sh?arg=-c&arg=while+date;+do+sleep+1;+done' --cpu 1 --mem 32`,
     `  ${program} cluster list`,
     `  ${program} cluster logs -f ID`,
@@ -181,7 +181,7 @@ function workloadLines(cluster: LocalCluster, program: string): string[] {
   ];
 }
 
-function exportLines(cluster: LocalCluster, nodeIndex: number): string[] {
+function shellExportLines(cluster: LocalCluster, nodeIndex: number): string[] {
   return Object.entries(cluster.environment(nodeIndex)).map(([name, value]) => `  export ${name}=${value}`);
 }
 

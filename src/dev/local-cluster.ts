@@ -81,9 +81,9 @@ function createNomadAgents(nodes: readonly LocalNode[], binary: Binary): void {
 
 export class LocalCluster {
   #stopping: Promise<void> | null = null;
-  readonly #ending = new AbortController();
+  readonly #stopController = new AbortController();
   #addingNomad: Promise<Binary> | null = null;
-  #spawning: Promise<unknown> | null = null;
+  #pendingSpawns: Promise<unknown> | null = null;
   #exitWatcher: ExitWatcher | null = null;
 
   constructor(
@@ -160,7 +160,7 @@ export class LocalCluster {
    * ready. If it rejects, the cluster continues without Nomad. stop() cancels it.
    */
   addNomad(progress: Progress): Promise<Binary> {
-    this.#addingNomad = this.#addNomad(progress, this.#ending.signal);
+    this.#addingNomad = this.#addNomad(progress, this.#stopController.signal);
     return this.#addingNomad;
   }
 
@@ -186,12 +186,12 @@ export class LocalCluster {
    * If it rejects, the programs that it started keep running.
    */
   async startNode(node: LocalNode): Promise<number> {
-    const { signal } = this.#ending;
+    const { signal } = this.#stopController;
     const ended = programsOf(node).filter(({ running }) => !running);
     for (const service of ended) {
       signal.throwIfAborted();
       const spawned = service.start();
-      this.#spawning = Promise.allSettled([this.#spawning, spawned]);
+      this.#pendingSpawns = Promise.allSettled([this.#pendingSpawns, spawned]);
       await spawned;
       this.#exitWatcher?.watch(node, service);
     }
@@ -224,8 +224,8 @@ export class LocalCluster {
 
   /** Kills the agents, because a graceful leave takes seconds and their data is deleted anyway. */
   async #stop(): Promise<void> {
-    this.#ending.abort();
-    await this.#spawning;
+    this.#stopController.abort();
+    await this.#pendingSpawns;
     await this.#addingNomad?.catch(() => {}); // Once addNomad() has settled, no further process is started.
     await Promise.all(this.nodes.map(async ({ sidecar }) => sidecar?.stop(SIDECAR_GRACE_MS)));
     await this.run.remove();

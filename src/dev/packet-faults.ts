@@ -29,19 +29,23 @@ export interface Datagram {
 }
 
 /** Returns the datagram's delay in milliseconds, or "lost". `random` returns a number in [0, 1). */
-export function fateOf(datagram: Datagram, faults: ReadonlySet<PacketFault>, random: () => number): number | "lost" {
-  if (faults.has("large-packets") && ipBytes(datagram) > MTU_BYTES) return "lost";
-  if (faults.has("some-paths") && pathOf(datagram) === 0) return "lost";
+export function delayOrLoss(
+  datagram: Datagram,
+  faults: ReadonlySet<PacketFault>,
+  random: () => number,
+): number | "lost" {
+  if (faults.has("large-packets") && ipPacketBytes(datagram) > MTU_BYTES) return "lost";
+  if (faults.has("some-paths") && simulatedPathIndex(datagram) === 0) return "lost";
   if (faults.has("lossy") && random() < ONE_WAY_LOSS_RATIO) return "lost";
   return faults.has("slow") ? ONE_WAY_DELAY_MS : 0;
 }
 
-function ipBytes({ payloadBytes, remoteAddress }: Datagram): number {
+function ipPacketBytes({ payloadBytes, remoteAddress }: Datagram): number {
   return (isIPv6(remoteAddress) ? 40 : 20) + UDP_HEADER_BYTES + payloadBytes;
 }
 
 /** Maps a flow to one of the simulated paths. The hash is symmetric, so a reply takes the path of its probe. */
-function pathOf({ localPort, remotePort }: Datagram): number {
+function simulatedPathIndex({ localPort, remotePort }: Datagram): number {
   const flow = `${Math.min(localPort, remotePort)} ${Math.max(localPort, remotePort)}`;
   return createHash("sha256").update(flow).digest().readUInt8(0) % SIMULATED_PATHS;
 }
@@ -58,13 +62,13 @@ export function beginFault(directory: string, fault: PacketFault): () => void {
 }
 
 export function activeFaults(directory: string): Set<PacketFault> {
-  const requests = entriesOf(directory).map((name) => name.split("."));
+  const requests = listDirectoryOrEmpty(directory).map((name) => name.split("."));
   return new Set(
     PACKET_FAULTS.filter((fault) => requests.some(([kind, pid]) => kind === fault && isRunning(Number(pid)))),
   );
 }
 
-function entriesOf(directory: string): string[] {
+function listDirectoryOrEmpty(directory: string): string[] {
   try {
     return readdirSync(directory);
   } catch {

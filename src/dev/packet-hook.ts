@@ -6,15 +6,15 @@
  * of all STAMP timestamps, like time on the wire.
  */
 import { type RemoteInfo, Socket } from "node:dgram";
-import { activeFaults, FAULT_DIRECTORY_VARIABLE, fateOf, type PacketFault } from "./packet-faults.js";
+import { activeFaults, FAULT_DIRECTORY_VARIABLE, delayOrLoss, type PacketFault } from "./packet-faults.js";
 
 const FAULT_POLL_INTERVAL_MS = 250;
 
-type Method = (this: Socket, ...args: unknown[]) => unknown;
-type Remote = Pick<RemoteInfo, "address" | "port">;
+type SocketMethod = (this: Socket, ...args: unknown[]) => unknown;
+type RemoteEndpoint = Pick<RemoteInfo, "address" | "port">;
 
-function install(directory: string): void {
-  const prototype = Socket.prototype as unknown as Record<"send" | "emit", Method>;
+function installPacketHook(directory: string): void {
+  const prototype = Socket.prototype as unknown as Record<"send" | "emit", SocketMethod>;
   const { send, emit } = prototype;
   let faults: ReadonlySet<PacketFault> = new Set();
   let polling: NodeJS.Timeout | undefined;
@@ -29,10 +29,10 @@ function install(directory: string): void {
     polling = setInterval(() => (faults = activeFaults(directory)), FAULT_POLL_INTERVAL_MS).unref();
   }
 
-  function transmit(socket: Socket, payloadBytes: number, remote: Remote, deliver: () => unknown): void {
+  function transmit(socket: Socket, payloadBytes: number, remote: RemoteEndpoint, deliver: () => unknown): void {
     const localPort = socket.address().port;
     const datagram = { payloadBytes, localPort, remotePort: remote.port, remoteAddress: remote.address };
-    const fate = fateOf(datagram, faults, Math.random);
+    const fate = delayOrLoss(datagram, faults, Math.random);
     if (fate === 0) deliver();
     else if (fate !== "lost") setTimeout(() => isOpen(socket) && deliver(), fate).unref();
   }
@@ -71,4 +71,4 @@ function isOpen(socket: Socket): boolean {
 }
 
 const directory = process.env[FAULT_DIRECTORY_VARIABLE];
-if (directory !== undefined) install(directory);
+if (directory !== undefined) installPacketHook(directory);

@@ -44,12 +44,12 @@ const SINGLE_ADDRESS_PORTS = { ...DEFAULT_PORTS, consulDns: 8553, consulRpc: 853
 const MAX_NODES = { addresses: 60, ports: 5 };
 const UDP_PORTS = ["consulDns", "consulSerf", "nomadSerf", "sidecarProbe"] as const;
 
-const PORTS_PER_SHIFT = 1_000;
+const PORT_SET_SPACING = 1_000;
 /**
  * With this many shifts, the highest port set ends below 29000, where Nomad's dynamic port ranges start. Those ranges
  * end below Linux's ephemeral ports (32768).
  */
-export const MAX_SHIFTS = 19;
+export const MAX_PORT_SET_SHIFTS = 19;
 const FIRST_DYNAMIC_PORT = 29_000;
 const DYNAMIC_PORTS_PER_SET = 150;
 /**
@@ -76,7 +76,7 @@ export function nodeEndpoints(nodes: number, addressing: Addressing, shift = 0):
   const width = Math.floor(DYNAMIC_PORTS_PER_SET / nodes);
   return Array.from({ length: nodes }, (_, index) => {
     const base = addressing === "addresses" ? DEFAULT_PORTS : SINGLE_ADDRESS_PORTS;
-    const moved = shift * PORTS_PER_SHIFT + (addressing === "addresses" ? 0 : index * 100);
+    const moved = shift * PORT_SET_SPACING + (addressing === "addresses" ? 0 : index * 100);
     const from = FIRST_DYNAMIC_PORT + shift * DYNAMIC_PORTS_PER_SET + index * width;
     const ports = Object.fromEntries(
       Object.entries(base).map(([role, port]) => [role, port + moved]),
@@ -102,15 +102,15 @@ export interface PortSet {
  */
 export async function reservePorts(nodes: number, addressing: Addressing, firstShift = 0): Promise<PortSet> {
   const taken: string[] = [];
-  for (let shift = firstShift; shift <= MAX_SHIFTS; shift += 1) {
+  for (let shift = firstShift; shift <= MAX_PORT_SET_SHIFTS; shift += 1) {
     const endpoints = nodeEndpoints(nodes, addressing, shift);
-    const guardPort = LOCK_PORT + shift * PORTS_PER_SHIFT;
+    const guardPort = LOCK_PORT + shift * PORT_SET_SPACING;
     const guard = await listen("127.0.0.1", guardPort);
     if (guard === null) {
       taken.push(`127.0.0.1:${guardPort} (another local cluster)`);
       continue;
     }
-    const busy = await firstBusy(endpoints);
+    const busy = await firstBusyAddress(endpoints);
     if (busy === null) return { shift, endpoints, taken, release: () => guard.close() };
     guard.close();
     taken.push(busy);
@@ -118,7 +118,7 @@ export async function reservePorts(nodes: number, addressing: Addressing, firstS
   throw new DevError("no-free-ports", `No set of ports is free. In use: ${taken.join(", ")}`);
 }
 
-async function firstBusy(endpoints: readonly NodeEndpoints[]): Promise<string | null> {
+async function firstBusyAddress(endpoints: readonly NodeEndpoints[]): Promise<string | null> {
   for (const { address, ports } of endpoints) {
     for (const [role, port] of Object.entries(ports)) {
       if (typeof port !== "number") continue;

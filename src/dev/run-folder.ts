@@ -19,7 +19,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { removeNomadLeftovers, taskPids } from "./agents/nomad-leftovers.js";
 import {
   identifyProcess,
-  isSameProcess,
+  isStillRunning,
   pidsWithVariable,
   type ProcessIdentity,
   signalIfAlive,
@@ -42,7 +42,7 @@ interface RunRecord {
 
 export class RunFolder {
   readonly #record: RunRecord;
-  readonly #atExit = (): void => this.#endAtExit();
+  readonly #exitListener = (): void => this.#killAndDeleteSync();
 
   private constructor(
     readonly path: string,
@@ -61,8 +61,8 @@ export class RunFolder {
     if (owner === null) throw new Error("Cannot identify this process: neither /proc nor ps works");
     const worksFor = process.send === undefined ? null : identifyProcess(process.ppid);
     const folder = new RunFolder(path, { owner, ...(worksFor && { worksFor }), children: [] });
-    folder.#write();
-    process.once("exit", folder.#atExit);
+    folder.#writeRunRecord();
+    process.once("exit", folder.#exitListener);
     return folder;
   }
 
@@ -72,7 +72,7 @@ export class RunFolder {
     for (const [path, record] of stale) {
       const folder = new RunFolder(path, { ...record, children: [record.owner, ...record.children] });
       await folder.endProcesses();
-      folder.#delete();
+      folder.#deleteDirectory();
     }
     return stale.map(([path]) => path);
   }
@@ -92,7 +92,7 @@ export class RunFolder {
   }
 
   /** Returns the PIDs of the running recorded processes whose command line names a path below `path`. */
-  recordedWithin(path: string): number[] {
+  recordedPidsUnder(path: string): number[] {
     return runningPids(this.#record.children.filter(({ pid }) => identifyProcess(pid)?.command.includes(`${path}/`)));
   }
 
@@ -105,9 +105,9 @@ export class RunFolder {
   record(pid: number): void {
     const child = identifyProcess(pid);
     if (child === null) return; // The child has already exited.
-    this.#record.children = this.#record.children.filter(isSameProcess);
+    this.#record.children = this.#record.children.filter(isStillRunning);
     this.#record.children.push(child);
-    this.#write();
+    this.#writeRunRecord();
   }
 
   /** Returns the PIDs of the run's processes that are still running. */
@@ -137,26 +137,26 @@ export class RunFolder {
 
   async remove(): Promise<void> {
     await this.endProcesses();
-    this.#delete();
-    process.removeListener("exit", this.#atExit);
+    this.#deleteDirectory();
+    process.removeListener("exit", this.#exitListener);
   }
 
   /**
    * Cleans up synchronously, because process.exit() from anywhere (an uncaught error, a closed pipe) must not leave a
    * cluster running.
    */
-  #endAtExit(): void {
+  #killAndDeleteSync(): void {
     for (const pid of this.survivors()) signalIfAlive(pid, "SIGKILL");
-    this.#delete();
+    this.#deleteDirectory();
   }
 
-  #delete(): void {
+  #deleteDirectory(): void {
     removeNomadLeftovers(this.path);
     // The removal is retried, because a process that was just killed may still be closing a file.
     rmSync(this.path, { recursive: true, force: true, maxRetries: 10, retryDelay: 50 });
   }
 
-  #write(): void {
+  #writeRunRecord(): void {
     const next = join(this.path, `${RUN_RECORD_FILE}.new`);
     writeFileSync(next, JSON.stringify(this.#record, null, 2));
     renameSync(next, join(this.path, RUN_RECORD_FILE));
@@ -164,7 +164,7 @@ export class RunFolder {
 }
 
 function hasLiveOwner({ owner, worksFor = owner }: RunRecord): boolean {
-  return isSameProcess(owner) && isSameProcess(worksFor);
+  return isStillRunning(owner) && isStillRunning(worksFor);
 }
 
 /**
@@ -172,7 +172,7 @@ function hasLiveOwner({ owner, worksFor = owner }: RunRecord): boolean {
  * be found through /proc there.
  */
 function runningPids(children: readonly ProcessIdentity[]): number[] {
-  const pids = children.filter(isSameProcess).map(({ pid }) => pid);
+  const pids = children.filter(isStillRunning).map(({ pid }) => pid);
   return process.platform === "linux" || pids.length === 0 ? pids : [...pids, ...descendantsOf(pids)];
 }
 

@@ -11,11 +11,11 @@ import {
   recentlyEndedFaults,
   type LinkMetric,
   unresponsiveHosts,
-  nameAt,
-  nodeAt,
+  nodeNameByIndex,
+  nodeByIndex,
   issueBetween,
 } from "./state.js";
-import { milliseconds, shortText, sinceText, troubleText, linkValue, valueText } from "./words.js";
+import { milliseconds, compactValueText, sinceText, troubleText, linkValue, valueText } from "./words.js";
 
 export interface Cell {
   /**
@@ -51,7 +51,7 @@ interface CellLinks {
   isSettled: boolean;
 }
 
-export function cellsOf(
+export function computeMatrixCells(
   rows: readonly MatrixBand[],
   columns: readonly MatrixBand[],
   state: LiveState,
@@ -76,7 +76,7 @@ export function cellsOf(
   const add = (from: number, to: number, link: LiveLink, isBack: boolean): void => {
     const cell = gathered[rowOf?.get(from) ?? -1]?.[columnOf?.get(to) ?? -1];
     if (cell === undefined) return;
-    const [a, b] = [nameAt(from), nameAt(to)];
+    const [a, b] = [nodeNameByIndex(from), nodeNameByIndex(to)];
     const value = linkValue(link, measure, isBack);
     cell.links += 1;
     cell.isSettled ||= link.ends.some(({ sent }) => sent >= SETTLED_PROBES);
@@ -99,19 +99,19 @@ export function cellsOf(
     add(link.b, link.a, link, true);
   }
   return gathered.map((line, row) =>
-    line.map((cell, column) => cellOf(rows[row] as MatrixBand, columns[column] as MatrixBand, cell, measure)),
+    line.map((cell, column) => computeCell(rows[row] as MatrixBand, columns[column] as MatrixBand, cell, measure)),
   );
 }
 
 /** Returns the value that makes a link bad, or a symbol for the kind of fault. */
 function faultCellText({ kind, rttUs = 0, packetBytes }: LinkIssue, lossRatio: number): string {
-  if (kind === "loss") return shortText(lossRatio, "loss");
-  if (kind === "slow" || kind === "late-tail") return shortText(rttUs / 1_000, "latency");
+  if (kind === "loss") return compactValueText(lossRatio, "loss");
+  if (kind === "slow" || kind === "late-tail") return compactValueText(rttUs / 1_000, "latency");
   if (kind === "large-packets") return `≤${packetBytes}`;
   return kind === "tcp" ? "TCP" : kind === "no-answer" || kind === "probe-port" ? "×" : "!";
 }
 
-function cellOf(
+function computeCell(
   row: MatrixBand,
   column: MatrixBand,
   { links, values, bad, recentlyBad, unanswered, isOld, isSettled }: CellLinks,
@@ -121,7 +121,7 @@ function cellOf(
   const isSelf = !row.isGroup && !column.isGroup && row.members[0] === column.members[0];
   if (isSelf) return { look: row.isSuspect ? "bad" : "self", isOld: false, text: "", description: "the host itself" };
   const lost = [row, column].find(({ members }) =>
-    members.every((index) => unresponsiveHosts.value.has(nameAt(index))),
+    members.every((index) => unresponsiveHosts.value.has(nodeNameByIndex(index))),
   );
   if (lost !== undefined) return { look: "bad", isOld: false, text: "×", description: unresponsiveText(lost) };
   // An operator has acknowledged that the host is down, so the cell has no colour.
@@ -142,7 +142,7 @@ function cellOf(
             ...(median === undefined ? [] : [`median ${valueText(median, measure)}`]),
           ].join(", ");
   if (worst !== undefined) return { look: worst.level, isOld, text: worst.text, description };
-  const text = median === undefined ? "" : shortText(median, measure);
+  const text = median === undefined ? "" : compactValueText(median, measure);
   if (isCross) return { look: "tint", isOld: isOld && links > 0, text, description };
   if (recentlyBad > 0) return { look: "was", isOld, text, description: `${description}, was bad a moment ago` };
   if (median === undefined) return { look: "none", isOld: false, text, description };
@@ -152,14 +152,14 @@ function cellOf(
 }
 
 function unresponsiveText({ label, members: [index = -1] }: MatrixBand): string {
-  const issue = unresponsiveHosts.value.get(nameAt(index));
+  const issue = unresponsiveHosts.value.get(nodeNameByIndex(index));
   return issue === undefined || issue.kind === "no-answer" ? `${label} does not answer` : troubleText(issue);
 }
 
 /** Describes a cell without links. Two single hosts get a latency estimate if both have signed coordinates. */
 function unmeasuredText(row: MatrixBand, column: MatrixBand): string {
   if (row.isGroup || column.isGroup) return "no link is measured";
-  const [a, b] = [row, column].map(({ members }) => nodeAt(members[0] ?? -1)?.coordinate);
+  const [a, b] = [row, column].map(({ members }) => nodeByIndex(members[0] ?? -1)?.coordinate);
   const us = a === undefined || b === undefined ? undefined : signedDistanceUs(a, b);
   return `these two do not probe each other${us === undefined ? "" : `, about ${milliseconds(us / 1_000)} by Consul's coordinates`}`;
 }

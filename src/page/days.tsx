@@ -16,18 +16,18 @@ import {
   openDetails,
   detailsTarget,
   cluster,
-  faultsOf,
+  linkFaultPeriods,
   faultAffectsLink,
   recentlyEndedFaults,
   linkBetween,
   unresponsiveHosts,
-  nameAt,
+  nodeNameByIndex,
   chartPeriod,
   shortName,
   issueBetween,
   verdictKey,
 } from "./state.js";
-import { clockText, milliseconds, percent, shortMs, troubleText } from "./words.js";
+import { clockText, milliseconds, percent, compactLatencyText, troubleText } from "./words.js";
 
 const HISTORY_STEP_MS = 300_000;
 const STEPS_PER_DAY = 288;
@@ -78,7 +78,7 @@ function affectedLinks({ scope, nodes, sides }: ListedFault): HostPair[] {
   const { links = [], nodes: hosts = [], self = "" } = cluster.value ?? {};
   const [first = "", second = ""] = nodes;
   if (scope === "link") return [{ from: first, to: second }];
-  const all = links.map(({ a, b }) => ({ from: nameAt(a), to: nameAt(b) }));
+  const all = links.map(({ a, b }) => ({ from: nodeNameByIndex(a), to: nodeNameByIndex(b) }));
   if (scope !== "host")
     return all.filter(({ from, to }) => (sides ?? []).every((side) => side.nodes.some((n) => n === from || n === to)));
   const linked = all.flatMap(({ from, to }) => (from === first ? [to] : to === first ? [from] : []));
@@ -123,7 +123,7 @@ function useWorstLinks(): { pairs: HostPair[]; isBad: boolean } {
     const others = (): HostPair[] =>
       links
         .map(({ a, b, rtt }) => {
-          const [from, to] = [nameAt(a), nameAt(b)];
+          const [from, to] = [nodeNameByIndex(a), nodeNameByIndex(b)];
           return {
             from,
             to,
@@ -138,7 +138,7 @@ function useWorstLinks(): { pairs: HostPair[]; isBad: boolean } {
   return { pairs: kept.current.pairs, isBad: bad.length > 0 };
 }
 
-const isAllShown = signal(false);
+const showsAllCharts = signal(false);
 
 export function HistoryCharts() {
   const { atMs = 0, verdict } = cluster.value ?? {};
@@ -147,11 +147,11 @@ export function HistoryCharts() {
   const zoom = zoomRange(chartPeriod.value, atMs);
   const [pairs, isBad] = fault === undefined ? [worst.pairs, worst.isBad] : [affectedLinks(fault), false];
   const rows = (cluster.value?.nodes.length ?? 0) > 8 ? MAX_INITIAL_CHARTS : MAX_INITIAL_CHARTS - 2;
-  const shown = isAllShown.value && isBad ? pairs.slice(0, 50) : pairs.slice(0, rows);
+  const shown = showsAllCharts.value && isBad ? pairs.slice(0, 50) : pairs.slice(0, rows);
   const dayOf = useLinkHistories(shown);
   const { sinceMs, untilMs } = zoom ?? { sinceMs: atMs - DAY_MS, untilMs: atMs };
-  const steps = stepIndexesIn({ sinceMs, untilMs }, atMs);
-  const highest = highestUs(shown.map((pair) => steps.map((step) => dayOf(pair)[step] ?? null)));
+  const steps = overlappingHistorySteps({ sinceMs, untilMs }, atMs);
+  const highest = chartScaleMaxUs(shown.map((pair) => steps.map((step) => dayOf(pair)[step] ?? null)));
   const timeText = (ms: number): string => clockText(ms, ms).slice(0, 5);
   return (
     <section class="days" aria-labelledby="days" hidden={detailsTarget.value !== undefined}>
@@ -159,7 +159,7 @@ export function HistoryCharts() {
         <h2 id="days" tabIndex={-1}>
           {fault ? `Around ${timeText(faultRange(fault, atMs).sinceMs)}` : zoom ? "Last hour" : "Last 24 hours"}
         </h2>
-        <span class="unit">UTC, 0 to {shortMs(highest)}</span>
+        <span class="unit">UTC, 0 to {compactLatencyText(highest)}</span>
         <div class="choice" role="radiogroup" aria-label="Time">
           {(["day", "hour"] as const).map((name) => (
             <label key={name}>
@@ -184,7 +184,7 @@ export function HistoryCharts() {
         <li>
           <strong>{fault?.text ?? "Whole cluster"}</strong>
           <span class={isBad ? (verdict?.isBad === true ? "bad" : "degraded") : ""}>
-            {fault?.worst ?? clusterText(verdict)}
+            {fault?.worst ?? clusterChartCaption(verdict)}
           </span>
           <ClusterChart zoom={zoom} />
         </li>
@@ -199,7 +199,7 @@ export function HistoryCharts() {
                 {shortName(from)} → {shortName(to)}
               </button>
               <span class={issue?.level ?? ""}>
-                {issue !== undefined ? troubleText(issue) : rtt === undefined ? "" : shortMs(rtt.p50Us)}
+                {issue !== undefined ? troubleText(issue) : rtt === undefined ? "" : compactLatencyText(rtt.p50Us)}
               </span>
               <LinkChart from={from} to={to} moments={dayOf({ from, to })} highest={highest} zoom={zoom} />
             </li>
@@ -207,15 +207,15 @@ export function HistoryCharts() {
         })}
       </ul>
       {isBad && pairs.length > rows && (
-        <button onClick={() => (isAllShown.value = !isAllShown.value)}>
-          {isAllShown.value ? "fewer" : `${pairs.length - rows} more`}
+        <button onClick={() => (showsAllCharts.value = !showsAllCharts.value)}>
+          {showsAllCharts.value ? "fewer" : `${pairs.length - rows} more`}
         </button>
       )}
     </section>
   );
 }
 
-function clusterText(verdict: ClusterHealth | undefined): string {
+function clusterChartCaption(verdict: ClusterHealth | undefined): string {
   if (verdict === undefined) return "";
   const { hosts, measured, bad, degraded, state, waiting } = verdict;
   if (unresponsiveHosts.value.size > 0)
@@ -226,7 +226,7 @@ function clusterText(verdict: ClusterHealth | undefined): string {
 }
 
 /** Returns the top of the charts' scale: the highest 95th percentile, but at least 1 ms. */
-export function highestUs(days: readonly LinkHistory[]): number {
+export function chartScaleMaxUs(days: readonly LinkHistory[]): number {
   return Math.max(1_000, ...days.flatMap((moments) => moments.map((moment) => moment?.p95Us ?? 0)));
 }
 
@@ -245,7 +245,7 @@ function ClusterChart({ zoom }: { zoom: TimeRange | undefined }) {
       untilMs: atMs,
     })),
   ];
-  const columns = zoom === undefined ? wholeDayColumns(atMs) : columnsOf(zoom);
+  const columns = zoom === undefined ? wholeDayColumns(atMs) : splitIntoChartColumns(zoom);
   const countsOf = (level: FaultLevel): number[] =>
     columns.map((column) =>
       faults.reduce((sum, fault) => sum + (fault.level === level && overlaps(fault, column) ? fault.links : 0), 0),
@@ -276,11 +276,11 @@ export function LinkChart({
   const times = ofDay.flatMap((moment) => moment?.p50Us ?? []).sort((a, b) => a - b);
   const usualUs = times[Math.floor(times.length / 2)];
   const high = (us: number): number => (CHART_HEIGHT - 1) * Math.min(1, us / highest);
-  const columns = zoom === undefined ? wholeDayColumns(atMs) : columnsOf(zoom);
-  const moments = columns.map(({ sinceMs }) => ofDay[stepIndexOf(sinceMs, atMs)] ?? null);
+  const columns = zoom === undefined ? wholeDayColumns(atMs) : splitIntoChartColumns(zoom);
+  const moments = columns.map(({ sinceMs }) => ofDay[historyStepIndex(sinceMs, atMs)] ?? null);
   // The faults that hosts signed take precedence over the history, because their times are exact. The history's
   // five-minute averages miss a short fault and outlast a long one.
-  const faults = faultsOf(from, to);
+  const faults = linkFaultPeriods(from, to);
   const levels = columns.map((column, i): FaultLevel | undefined => {
     const own = faults.filter((fault) => overlaps(fault, column));
     if (own.length > 0) return own.some(({ level }) => level === "bad") ? "bad" : "degraded";
@@ -320,7 +320,7 @@ export function LinkChart({
 }
 
 /** Splits the time range into 288 chart columns, as many as a day has 5-minute steps. */
-function columnsOf({ sinceMs, untilMs }: TimeRange): TimeRange[] {
+function splitIntoChartColumns({ sinceMs, untilMs }: TimeRange): TimeRange[] {
   const widthMs = (untilMs - sinceMs) / STEPS_PER_DAY;
   return Array.from({ length: STEPS_PER_DAY }, (_, i) => ({
     sinceMs: sinceMs + i * widthMs,
@@ -331,14 +331,14 @@ function columnsOf({ sinceMs, untilMs }: TimeRange): TimeRange[] {
 /** Returns the columns of the whole-day view. The last one contains `atMs`. */
 function wholeDayColumns(atMs: number): TimeRange[] {
   const untilMs = (Math.floor(atMs / HISTORY_STEP_MS) + 1) * HISTORY_STEP_MS;
-  return columnsOf({ sinceMs: untilMs - DAY_MS, untilMs });
+  return splitIntoChartColumns({ sinceMs: untilMs - DAY_MS, untilMs });
 }
 
 function overlaps(fault: TimeRange, column: TimeRange): boolean {
   return fault.sinceMs <= column.untilMs && fault.untilMs >= column.sinceMs;
 }
 
-function stepIndexOf(ms: number, atMs: number): number {
+function historyStepIndex(ms: number, atMs: number): number {
   return STEPS_PER_DAY - 1 + Math.floor(ms / HISTORY_STEP_MS) - Math.floor(atMs / HISTORY_STEP_MS);
 }
 
@@ -346,9 +346,9 @@ function stepIndexOf(ms: number, atMs: number): number {
  * Returns the indexes of the 5-minute history steps that overlap the range. The last of the day's 288 steps contains
  * `atMs`.
  */
-function stepIndexesIn({ sinceMs, untilMs }: TimeRange, atMs: number): number[] {
-  const first = Math.max(0, stepIndexOf(sinceMs, atMs));
-  return Array.from({ length: Math.max(0, stepIndexOf(untilMs, atMs) - first + 1) }, (_, i) => first + i);
+function overlappingHistorySteps({ sinceMs, untilMs }: TimeRange, atMs: number): number[] {
+  const first = Math.max(0, historyStepIndex(sinceMs, atMs));
+  return Array.from({ length: Math.max(0, historyStepIndex(untilMs, atMs) - first + 1) }, (_, i) => first + i);
 }
 
 /** Describes the bad periods, such as `bad 06:20 to 06:35 and since 08:40 UTC`. */

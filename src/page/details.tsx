@@ -3,14 +3,14 @@ import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { INVALID_KNOWN_DATE_WARNING } from "../cli/views/nodes/outages.js";
 import type { LiveLink, LiveNode } from "../sidecar/view/live-state.js";
-import { LinkChart, highestUs, useLinkHistories } from "./days.js";
+import { LinkChart, chartScaleMaxUs, useLinkHistories } from "./days.js";
 import {
   openDetails,
   detailsTarget,
   closeDetails,
   cluster,
   linkBetween,
-  nameAt,
+  nodeNameByIndex,
   nowMs,
   issueBetween,
 } from "./state.js";
@@ -65,7 +65,7 @@ export function Details() {
   );
 }
 
-function Facts({ all }: { all: readonly (readonly [string, ComponentChildren])[] }) {
+function DefinitionList({ all }: { all: readonly (readonly [string, ComponentChildren])[] }) {
   return (
     <dl>
       {all.map(([name, value]) =>
@@ -82,7 +82,7 @@ function Facts({ all }: { all: readonly (readonly [string, ComponentChildren])[]
 
 function LinkDetails({ from, to }: { from: string; to: string }) {
   const link = linkBetween(from, to);
-  const isBack = link !== undefined && nameAt(link.a) !== from;
+  const isBack = link !== undefined && nodeNameByIndex(link.a) !== from;
   const bad = issueBetween(from, to);
   const moments = useLinkHistories([{ from, to }])({ from, to });
   const ends = isBack ? [...(link?.ends ?? [])].reverse() : (link?.ends ?? []);
@@ -106,11 +106,11 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
           {troubleText(bad)} {bad.sinceMs === undefined ? "" : sinceText(bad.sinceMs, nowMs.value)}
         </p>
       )}
-      <LinkChart from={from} to={to} moments={moments} highest={highestUs([moments])} />
+      <LinkChart from={from} to={to} moments={moments} highest={chartScaleMaxUs([moments])} />
       {link === undefined ? (
         <p>These two hosts do not probe each other.</p>
       ) : (
-        <Facts
+        <DefinitionList
           all={[
             [
               "Round trip",
@@ -151,7 +151,7 @@ function HostDetails({ name }: { name: string }) {
       <h2 id="details" tabIndex={-1}>
         {name}
       </h2>
-      <Facts
+      <DefinitionList
         all={[
           ["State", hostStateText(node, verdict)[0]],
           ["Warning", node.hasUndatedKey && INVALID_KNOWN_DATE_WARNING],

@@ -3,7 +3,7 @@
  * height in every state, so that nothing below it moves.
  */
 import { useEffect } from "preact/hooks";
-import { ageMs, cluster, isStale, nowMs, shortName } from "./state.js";
+import { stateAgeMs, cluster, isStale, nowMs, shortName } from "./state.js";
 import { age, clockText, type Sentence, statusLineOf } from "./words.js";
 
 type StatusIcon = "good" | "wait" | "over" | "degraded" | "bad" | "lost";
@@ -26,7 +26,7 @@ function headerContent(): Omit<Sentence, "look"> & { mark: StatusIcon; isBand: b
   }
   if (isLost)
     return {
-      suspect: `This page has had no news for ${age(ageMs.value)}.`,
+      suspect: `This page has had no news for ${age(stateAgeMs.value)}.`,
       proof: `All below is as it was at ${clockText(state.atMs, state.atMs)} UTC.`,
       advice: `Is the sidecar on ${state.self} running?`,
       basis: "",
@@ -62,7 +62,7 @@ function withUnbreakableSpans(text: string) {
     .map((part, i) => (i % 2 === 0 ? part : <span key={i}>{part}</span>));
 }
 
-export function Headline() {
+export function StatusHeader() {
   const { suspect, proof, advice, basis, mark, isBand, title } = headerContent();
   const isLong =
     proof.length > (suspect.length > TWO_LINE_SUSPECT_CHARS ? ONE_LINE_EVIDENCE_CHARS : LONG_EVIDENCE_CHARS);
@@ -95,7 +95,7 @@ export function Headline() {
           <div class="clock">
             <time>{clockText(nowMs.value, nowMs.value)} UTC</time>
             <span>
-              seen by {shortName(cluster.value.self)}, {age(ageMs.value)} ago
+              seen by {shortName(cluster.value.self)}, {age(stateAgeMs.value)} ago
             </span>
           </div>
         )}

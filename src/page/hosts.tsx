@@ -4,7 +4,7 @@ import { useRef } from "preact/hooks";
 import type { LiveNode } from "../sidecar/view/live-state.js";
 import { formatDollars } from "../cli/terminal/format-values.js";
 import { openDetails, cluster, verdictKey } from "./state.js";
-import { megabits, shortMs, shortText, hostStateText } from "./words.js";
+import { megabits, compactLatencyText, compactValueText, hostStateText } from "./words.js";
 
 interface Column {
   name: string;
@@ -45,14 +45,14 @@ const COLUMNS: readonly Column[] = [
   numberColumn({
     name: "latency",
     value: ({ latencyUs }) => latencyUs,
-    write: (us, { isEstimated }) => `${isEstimated === true ? "~" : ""}${shortMs(us)}`,
+    write: (us, { isEstimated }) => `${isEstimated === true ? "~" : ""}${compactLatencyText(us)}`,
     widthRem: 5.5,
   }),
-  numberColumn({ name: "jitter", value: ({ jitterUs }) => jitterUs, write: shortMs, widthRem: 5.5 }),
+  numberColumn({ name: "jitter", value: ({ jitterUs }) => jitterUs, write: compactLatencyText, widthRem: 5.5 }),
   numberColumn({
     name: "loss",
     value: ({ lossRatio }) => lossRatio,
-    write: (ratio) => shortText(ratio, "loss"),
+    write: (ratio) => compactValueText(ratio, "loss"),
     widthRem: 5,
   }),
   {
@@ -162,7 +162,7 @@ export function Hosts() {
   );
 }
 
-function sorted(nodes: readonly LiveNode[]): LiveNode[] {
+function sortHosts(nodes: readonly LiveNode[]): LiveNode[] {
   const { by, isDown } = sortOrder.value;
   const column = COLUMNS.find(({ name }) => name === by);
   return [...nodes].sort((a, b) => {
@@ -187,7 +187,7 @@ function useStableOrder(nodes: readonly LiveNode[], at: Element | null): LiveNod
   const reason = `${verdictKey.value}\n${nodes.length}`;
   const isTouched = at?.matches(":hover, :focus-within") === true && kept.current.choice === choice;
   if (!isTouched && (kept.current.reason !== reason || kept.current.choice !== choice))
-    kept.current = { reason, choice, names: sorted(nodes).map(({ name }) => name) };
+    kept.current = { reason, choice, names: sortHosts(nodes).map(({ name }) => name) };
   const { names } = kept.current;
   const byName = new Map(nodes.map((node) => [node.name, node]));
   const isKept = new Set(names);

@@ -6,7 +6,7 @@ import { render } from "preact";
 import { HistoryCharts } from "./days.js";
 import { Details } from "./details.js";
 import { Faults, faults } from "./faults.js";
-import { Headline } from "./headline.js";
+import { StatusHeader } from "./headline.js";
 import { Hosts } from "./hosts.js";
 import { Matrix } from "./matrix.js";
 import { cluster, subscribeToState } from "./state.js";
@@ -57,7 +57,7 @@ function Tabs() {
 function Page() {
   return (
     <>
-      <Headline />
+      <StatusHeader />
       {cluster.value !== undefined && (
         <main>
           <div class="columns">

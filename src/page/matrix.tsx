@@ -5,8 +5,8 @@
  */
 import { computed, signal } from "@preact/signals";
 import { useLayoutEffect, useRef } from "preact/hooks";
-import { type MatrixBand, foldIntoBands } from "../cli/views/nodes/matrix-bands.js";
-import { type Cell, cellsOf, SHADE_THRESHOLDS } from "./cells.js";
+import { type MatrixBand, buildMatrixBands } from "../cli/views/nodes/matrix-bands.js";
+import { type Cell, computeMatrixCells, SHADE_THRESHOLDS } from "./cells.js";
 import {
   openDetails,
   cluster,
@@ -15,7 +15,7 @@ import {
   type LinkMetric,
   selectedMetric,
   LINK_METRICS,
-  nameAt,
+  nodeNameByIndex,
   commonNamePrefix,
 } from "./state.js";
 import { megabits } from "./words.js";
@@ -25,7 +25,7 @@ const drillDownStack = signal<readonly (readonly [rows: readonly string[], colum
 /** The Tab key moves the focus to this cell of the matrix. Column -1 holds the row names. */
 const focusedCell = signal<readonly [row: number, column: number]>([0, 0]);
 const pointedCell = signal<readonly [row: number, column: number] | undefined>(undefined);
-const widthRem = signal(36);
+const matrixWidthRem = signal(36);
 
 /** These hosts get their own row instead of staying in a group. A host keeps it for five minutes after its fault. */
 const highlightedHosts = computed(() => {
@@ -59,17 +59,17 @@ const grid = computed((): Grid | undefined => {
     (publicKey === undefined && !missed.has(name)) || trust === "federated" ? [] : [index],
   );
   const [rows, columns] = (drillDownStack.value.at(-1) ?? [undefined, undefined]).map((names) =>
-    foldIntoBands(
+    buildMatrixBands(
       hosts,
       names === undefined ? all : all.filter((index) => names.includes(hosts[index]?.name ?? "")),
       highlightedHosts.value,
       commonNamePrefix.value,
     ),
   ) as [MatrixBand[], MatrixBand[]];
-  return { rows, columns, cells: cellsOf(rows, columns, state, selectedMetric.value) };
+  return { rows, columns, cells: computeMatrixCells(rows, columns, state, selectedMetric.value) };
 });
 
-const namesOf = ({ members }: MatrixBand): string[] => members.map(nameAt);
+const bandHostNames = ({ members }: MatrixBand): string[] => members.map(nodeNameByIndex);
 
 /** Opens the details of a link or a host, or drills down into a group. */
 function openCell([row, column]: readonly [number, number]): void {
@@ -77,9 +77,9 @@ function openCell([row, column]: readonly [number, number]): void {
   const from = rows[row];
   const to = column < 0 ? from : columns[column];
   if (from === undefined || to === undefined) return;
-  const [a = "", b = ""] = [namesOf(from)[0], namesOf(to)[0]];
+  const [a = "", b = ""] = [bandHostNames(from)[0], bandHostNames(to)[0]];
   if (from.isGroup || to.isGroup) {
-    drillDownStack.value = [...drillDownStack.value, [namesOf(from), namesOf(to)]];
+    drillDownStack.value = [...drillDownStack.value, [bandHostNames(from), bandHostNames(to)]];
     focusedCell.value = [0, 0];
   } else openDetails(a === b ? { node: a } : { from: a, to: b });
 }
@@ -103,7 +103,7 @@ export function Matrix() {
   useLayoutEffect(() => {
     const fit = (): void => {
       const rem = Number.parseFloat(getComputedStyle(document.documentElement).fontSize);
-      widthRem.value = (table.current?.parentElement?.clientWidth ?? 0) / rem;
+      matrixWidthRem.value = (table.current?.parentElement?.clientWidth ?? 0) / rem;
     };
     fit(); // Measuring before the first paint keeps the columns from moving after it.
     const watcher = new ResizeObserver(fit);
@@ -112,8 +112,8 @@ export function Matrix() {
   }, []);
   const { rows: all, columns, cells } = grid.value ?? { rows: [], columns: [], cells: [] };
   const rows =
-    widthRem.value < NARROW_SCREEN_REM ? all.map((band) => ({ ...band, label: band.short ?? band.label })) : all;
-  const sizes = layoutMatrix(rows, columns, widthRem.value);
+    matrixWidthRem.value < NARROW_SCREEN_REM ? all.map((band) => ({ ...band, label: band.short ?? band.label })) : all;
+  const sizes = layoutMatrix(rows, columns, matrixWidthRem.value);
   const [atRow, atColumn] = [
     Math.min(focusedCell.value[0], rows.length - 1),
     Math.min(focusedCell.value[1], columns.length - 1),
@@ -172,11 +172,11 @@ export function Matrix() {
             <tr class={sizes.letters === undefined ? "" : "letters"}>
               <td>{commonNamePrefix.value === "" ? "" : `${commonNamePrefix.value}…`}</td>
               {columns.map((band, column) => (
-                <th key={band.key} scope="col" class={nameClass(band)} title={band.label}>
+                <th key={band.key} scope="col" class={hostLabelCssClass(band)} title={band.label}>
                   {sizes.letters === undefined ? (
                     band.label
-                  ) : sizes.flags.has(column) ? (
-                    <span class={`flag${sizes.flags.get(column) === "end" ? " end" : ""}`}>{band.label}</span>
+                  ) : sizes.namedColumns.has(column) ? (
+                    <span class={`flag${sizes.namedColumns.get(column) === "end" ? " end" : ""}`}>{band.label}</span>
                   ) : (
                     (sizes.letters[column] ?? <span class="hidden">{band.label}</span>)
                   )}
@@ -187,14 +187,14 @@ export function Matrix() {
           <tbody>
             {rows.map((band, row) => (
               <tr key={band.key} style={{ height: `${band.share * sizes.heightRem}rem` }}>
-                <th scope="row" class={nameClass(band)} title={band.label} {...cellProps(row, -1)}>
+                <th scope="row" class={hostLabelCssClass(band)} title={band.label} {...cellProps(row, -1)}>
                   {sizes.letters !== undefined && rows.length === columns.length && (
                     <span class="letter">{sizes.letters[row]} </span>
                   )}
                   {band.label}
                 </th>
                 {columns.map(({ key, share }, column) => {
-                  const { look, isOld: isCellOld, text } = cells[row]?.[column] ?? NO_CELL;
+                  const { look, isOld: isCellOld, text } = cells[row]?.[column] ?? EMPTY_CELL;
                   const spaceRem = Math.min(share * sizes.widthRem, band.share * sizes.heightRem * 4);
                   return (
                     <td
@@ -217,8 +217,8 @@ export function Matrix() {
   );
 }
 
-const NO_CELL: Cell = { look: "none", isOld: false, text: "", description: "" };
-const nameClass = ({ isSuspect }: MatrixBand): string => (isSuspect ? "suspect" : "");
+const EMPTY_CELL: Cell = { look: "none", isOld: false, text: "", description: "" };
+const hostLabelCssClass = ({ isSuspect }: MatrixBand): string => (isSuspect ? "suspect" : "");
 
 const canvasContext = document.createElement("canvas").getContext("2d");
 /** Measuring text is slow, so each glyph's width in rem is cached, keyed by font weight and glyph. */
@@ -258,7 +258,7 @@ interface MatrixLayout {
    * If the columns are headed by letters, these columns show their full name too: centred, or right-aligned at the
    * table's edge.
    */
-  flags: ReadonlyMap<number, "middle" | "end">;
+  namedColumns: ReadonlyMap<number, "middle" | "end">;
 }
 
 /** Row names get at most this fraction of the width and are cut off beyond it. Narrow screens give them more. */
@@ -274,13 +274,13 @@ function layoutMatrix(rows: readonly MatrixBand[], columns: readonly MatrixBand[
   const widthFor = (nameRem: number): number => (allRem - nameRem) / Math.max(1, sum(columns));
   const nameRem = Math.min(longest + 0.5, allRem * nameShare);
   if (columns.every(({ label, share, isSuspect }) => textWidthRem(label, isSuspect) + 0.3 <= widthFor(nameRem) * share))
-    return { nameRem, widthRem: widthFor(nameRem), heightRem, flags: new Map() };
+    return { nameRem, widthRem: widthFor(nameRem), heightRem, namedColumns: new Map() };
   const withLetters = Math.min(longest + 1.5, allRem * nameShare);
   let letter = 0;
   const letters = columns.map(({ isGroup, isSuspect }) =>
     isGroup || (!isSuspect && columns.every((band) => !band.isGroup)) ? String.fromCharCode(65 + letter++) : undefined,
   );
-  const flags = new Map<number, "middle" | "end">();
+  const namedColumns = new Map<number, "middle" | "end">();
   const widthRem = widthFor(withLetters);
   let atRem = 0;
   let freeRem = -Infinity;
@@ -289,10 +289,10 @@ function layoutMatrix(rows: readonly MatrixBand[], columns: readonly MatrixBand[
     const halfRem = textWidthRem(label, true) / 2;
     atRem += share * widthRem;
     if (isGroup || letters[column] !== undefined || middleRem - halfRem < freeRem) return;
-    flags.set(column, middleRem + halfRem > allRem - withLetters ? "end" : "middle");
+    namedColumns.set(column, middleRem + halfRem > allRem - withLetters ? "end" : "middle");
     freeRem = middleRem + halfRem + 0.3;
   });
-  return { nameRem: withLetters, widthRem, heightRem, letters, flags };
+  return { nameRem: withLetters, widthRem, heightRem, letters, namedColumns };
 }
 
 function Legend() {
@@ -351,7 +351,7 @@ function CellDescription() {
     at === undefined || row === undefined
       ? ""
       : column === undefined
-        ? namesOf(row).join(", ")
+        ? bandHostNames(row).join(", ")
         : `${row.label} → ${column.label}: ${cells[at[0]]?.[at[1]]?.description ?? ""}`;
   return (
     <p class="pointed">

@@ -9,18 +9,18 @@ import type { LiveLink, LiveNode, LiveState } from "../sidecar/view/live-state.j
 
 export const cluster = signal<LiveState | undefined>(undefined);
 /** These two times are by the browser's clock: when the last state arrived, and the latest one-second tick. */
-const receivedAtMs = signal(Date.now());
+const stateReceivedAtMs = signal(Date.now());
 const tickMs = signal(Date.now());
 /** This is the time since the last state arrived. */
-export const ageMs = computed(() => Math.max(0, tickMs.value - receivedAtMs.value));
+export const stateAgeMs = computed(() => Math.max(0, tickMs.value - stateReceivedAtMs.value));
 /** The current time follows the sidecar's clock, because the browser's may be wrong. */
-export const nowMs = computed(() => (cluster.value?.atMs ?? tickMs.value) + ageMs.value);
+export const nowMs = computed(() => (cluster.value?.atMs ?? tickMs.value) + stateAgeMs.value);
 
 const STALE_AFTER_MS = 10_000;
 const STALE_EXTRA_MS_PER_HOST = 30;
 /** The state is stale if none has arrived for several update intervals. Large clusters are updated less often. */
 export const isStale = computed(
-  () => ageMs.value > STALE_AFTER_MS + STALE_EXTRA_MS_PER_HOST * (cluster.value?.nodes.length ?? 0),
+  () => stateAgeMs.value > STALE_AFTER_MS + STALE_EXTRA_MS_PER_HOST * (cluster.value?.nodes.length ?? 0),
 );
 
 export const LINK_METRICS = ["latency", "loss", "jitter", "bandwidth"] as const;
@@ -30,10 +30,10 @@ export const selectedMetric = signal<LinkMetric>("latency");
 /** The details panel shows this host or link. */
 export type DetailsTarget = { node: string } | { from: string; to: string };
 export const detailsTarget = signal<DetailsTarget | undefined>(undefined);
-let opener: Element | null = null;
+let detailsOpener: Element | null = null;
 
 export function openDetails(what: DetailsTarget): void {
-  if (detailsTarget.value === undefined) opener = document.activeElement;
+  if (detailsTarget.value === undefined) detailsOpener = document.activeElement;
   detailsTarget.value = what;
 }
 
@@ -41,7 +41,7 @@ export function openDetails(what: DetailsTarget): void {
 export function closeDetails(): void {
   detailsTarget.value = undefined;
   // The focus is set later, because the element that opened the panel can be hidden until the next render.
-  setTimeout(() => opener instanceof HTMLElement && opener.focus());
+  setTimeout(() => detailsOpener instanceof HTMLElement && detailsOpener.focus());
 }
 
 /** The charts show the last day, the last hour, or the time around this fault. */
@@ -56,7 +56,7 @@ export const recentlyEndedFaults = computed((): readonly PastFault[] => {
 
 const linksByPair = computed(() => {
   const { links: all = [] } = cluster.value ?? {};
-  return new Map(all.map((link) => [pairKey(nameAt(link.a), nameAt(link.b)), link]));
+  return new Map(all.map((link) => [pairKey(nodeNameByIndex(link.a), nodeNameByIndex(link.b)), link]));
 });
 
 /** The order of the two names does not matter. */
@@ -103,7 +103,7 @@ export const commonNamePrefix = computed(() => sharedNamePrefix(cluster.value?.n
 export const shortName = (name: string): string => name.slice(commonNamePrefix.value.length);
 
 /** Returns the periods of the last day in which the link was bad or degraded, including a current one. */
-export function faultsOf(from: string, to: string): Pick<PastFault, "level" | "sinceMs" | "untilMs">[] {
+export function linkFaultPeriods(from: string, to: string): Pick<PastFault, "level" | "sinceMs" | "untilMs">[] {
   const { verdict, atMs = 0 } = cluster.value ?? {};
   const now = issueBetween(from, to);
   return [
@@ -122,12 +122,12 @@ export function faultAffectsLink(past: PastFault, from: string, to: string): boo
     : past.node === from || past.node === to;
 }
 
-export function nodeAt(index: number): LiveNode | undefined {
+export function nodeByIndex(index: number): LiveNode | undefined {
   return cluster.value?.nodes[index];
 }
 
-export function nameAt(index: number): string {
-  return nodeAt(index)?.name ?? "";
+export function nodeNameByIndex(index: number): string {
+  return nodeByIndex(index)?.name ?? "";
 }
 
 /** The key changes with the verdict but not with each new measurement. Lists are sorted again when it changes. */
@@ -147,7 +147,7 @@ export function subscribeToState(): void {
   const source = new EventSource("/page/live");
   source.onmessage = ({ data }) => {
     cluster.value = JSON.parse(String(data)) as LiveState;
-    receivedAtMs.value = tickMs.value = Date.now();
+    stateReceivedAtMs.value = tickMs.value = Date.now();
   };
   setInterval(() => (tickMs.value = Date.now()), 1_000);
 }

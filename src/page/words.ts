@@ -42,14 +42,14 @@ export function valueText(value: number | undefined, measure: LinkMetric): strin
 }
 
 /** Formats a value for a matrix cell, such as `0.45`, `33` or `12%`. The unit is shown once above the matrix. */
-export function shortText(value: number, measure: LinkMetric): string {
+export function compactValueText(value: number, measure: LinkMetric): string {
   if (measure === "loss") return `${Number((100 * value).toPrecision(value < 0.01 ? 1 : 2))}%`;
   return value < 10 ? value.toFixed(value < 1 ? 2 : 1) : value.toFixed(0);
 }
 
 /** Formats a latency with few digits, because more would only flicker in a list. */
-export function shortMs(us: number): string {
-  return `${shortText(us / 1_000, "latency")} ms`;
+export function compactLatencyText(us: number): string {
+  return `${compactValueText(us / 1_000, "latency")} ms`;
 }
 
 /** Describes a host's state according to the verdict. A host without a sidecar gets its status from Consul. */

@@ -12,7 +12,7 @@ import { printableLines } from "../terminal/printable.js";
 export type FlagValues = Interfaces.OutputFlags<Interfaces.FlagInput>;
 
 export abstract class BaseCommand extends Command {
-  #problem: UsageError | undefined;
+  #usageError: UsageError | undefined;
 
   protected override async _run<T>(): Promise<T> {
     if (hasHelpFlag(this.argv)) return (await this.#showHelp()) as T;
@@ -23,7 +23,7 @@ export abstract class BaseCommand extends Command {
       hasArgs: !strict || Object.keys(args).length > 0,
     });
     this.argv = argv;
-    this.#problem = problem;
+    this.#usageError = problem;
     return this.jsonEnabled() ? super._run<T>() : withLocaleSafeOutput(() => super._run<T>());
   }
 
@@ -33,7 +33,7 @@ export abstract class BaseCommand extends Command {
     A extends Interfaces.OutputArgs<Interfaces.ArgInput>,
   >(options?: Interfaces.Input<F, B, A>, argv?: string[]): Promise<Interfaces.ParserOutput<F, B, A>> {
     this.parsed = true; // Without this, oclif warns after an early error that the command never parsed its flags.
-    if (this.#problem !== undefined) throw this.#problem;
+    if (this.#usageError !== undefined) throw this.#usageError;
     try {
       return await super.parse(options, argv);
     } catch (error) {

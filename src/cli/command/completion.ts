@@ -12,7 +12,7 @@ export async function extendCompletion(options: Interfaces.LoadOptions): Promise
   const { bin, cacheDir, commands } = await Config.load(options);
   const path = join(cacheDir, "autocomplete/functions/bash", `${bin}.bash`);
   if (!existsSync(path) || readFileSync(path, "utf8").includes(`_${bin}_arguments`)) return;
-  const cases = commands.filter(({ hidden }) => !hidden).flatMap(casesOf);
+  const cases = commands.filter(({ hidden }) => !hidden).flatMap(bashCasePatterns);
   appendFileSync(
     path,
     `
@@ -35,7 +35,7 @@ complete -o default -F _${bin}_arguments ${bin}
   );
 }
 
-function casesOf({ id, flags }: Command.Loadable): string[] {
+function bashCasePatterns({ id, flags }: Command.Loadable): string[] {
   const command = `"${id.replaceAll(":", " ")} "*`;
   const shown = Object.entries(flags).filter(([, { hidden }]) => !hidden);
   const values = shown.flatMap(([name, flag]) => {

@@ -11,18 +11,18 @@ import { every } from "../../runtime/loops.js";
 import type { SettingSpec, CoreSettings } from "../../runtime/settings.js";
 import { withProgramName } from "./program-name.js";
 
-export const ENDING_SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
+export const SHUTDOWN_SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 /** These errors are shown without a stack trace, because their message says what is wrong and what to do. */
 const EXPECTED_ERRORS = new Set(["SettingsError", "StateError", "BindError", "LoopError"]);
 
 /** Returns a flag for each setting. Secrets get none, because other users can read a command line. */
 export function settingFlags(settings: readonly SettingSpec[]) {
   const shown = settings.filter(({ secret }) => secret !== true);
-  return Object.fromEntries(shown.map((spec) => [spec.name, flagOf(spec)]));
+  return Object.fromEntries(shown.map((spec) => [spec.name, flagFromSetting(spec)]));
 }
 
 /** The flag has no oclif default, because that would override the environment and the settings file. */
-function flagOf(spec: SettingSpec) {
+function flagFromSetting(spec: SettingSpec) {
   const summary = `${spec.help} [env: ${spec.env}${spec.default === undefined || spec.default === "" ? "" : `, default: ${spec.default}`}]`;
   if (spec.kind === "boolean") return Flags.boolean({ summary, helpGroup: spec.group, allowNo: true });
   const helpValue = spec.choices?.join("|") ?? (spec.kind === "duration" ? "TIME" : "VALUE");
@@ -78,12 +78,12 @@ async function runUntilStopped(logger: Logger, run: (signal: AbortSignal) => Pro
 export async function runUntilInterrupted<T>(run: (signal: AbortSignal) => Promise<T>): Promise<T> {
   const ending = new AbortController();
   const end = (): void => ending.abort();
-  for (const name of ENDING_SIGNALS) process.once(name, end);
+  for (const name of SHUTDOWN_SIGNALS) process.once(name, end);
   process.stdout.once("error", end);
   try {
     return await run(ending.signal);
   } finally {
-    for (const name of ENDING_SIGNALS) process.off(name, end);
+    for (const name of SHUTDOWN_SIGNALS) process.off(name, end);
     process.stdout.off("error", end);
   }
 }

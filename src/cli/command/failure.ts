@@ -8,7 +8,7 @@ import type { ConsulError, ConsulErrorCode } from "../../agents/consul/api.js";
 import type { ApiErrorCode } from "../../api/messages/api-error.js";
 import { printableLines } from "../terminal/printable.js";
 
-export interface Failure {
+export interface CommandFailure {
   code: string;
   message: string;
   exitCode: number;
@@ -58,7 +58,7 @@ export const CONSUL_ADVICE: Partial<Record<ConsulErrorCode, readonly string[]>> 
   "no-leader": ["Consul has no leader at the moment. Try again when its servers have elected one."],
 };
 
-export function failureOf(error: unknown, command: CommandFlags): Failure {
+export function failureOf(error: unknown, command: CommandFlags): CommandFailure {
   if (!(error instanceof Error)) return { code: "error", message: printableLines(String(error)), exitCode: 1 };
   const exitCode = exitCodeOf(error);
   const code = exitCode === EXIT.usage ? "usage" : (codeOf(error) ?? "error");

@@ -29,7 +29,7 @@ const notFound: Hook<"command_not_found"> = async function ({ id, config }) {
   const shown = id.replace(/=.*/s, "=");
 
   const topics = config.topics.map(({ name }) => name).filter((name) => !config.commandIDs.includes(name));
-  const meant = suggestions(shown, config.commandIDs, topics);
+  const meant = suggestCommands(shown, config.commandIDs, topics);
   const [first = ""] = meant;
   if (config.commandIDs.includes(first) && id.startsWith(`${first}:`))
     return fail(`${asTyped(first)} takes no such argument. To list its flags, run ${asTyped(first, " --help")}.`);
@@ -45,7 +45,7 @@ export default notFound;
  * colons, so it can include arguments. Each word is compared separately, because a long topic name would otherwise make
  * all of its commands look alike.
  */
-export function suggestions(id: string, commands: readonly string[], topics: readonly string[]): string[] {
+export function suggestCommands(id: string, commands: readonly string[], topics: readonly string[]): string[] {
   const words = id.split(":");
   let prefix = "";
   for (const [at, word] of words.entries()) {

@@ -44,7 +44,7 @@ export abstract class PlainCommand extends BaseCommand {
    * Writes the text to `path` and prints "Saved <what> to <path>". Without a path, it writes the text to standard
    * output.
    */
-  protected save(text: string, path: string | undefined, what: string): void {
+  protected writeToFileOrStdout(text: string, path: string | undefined, what: string): void {
     if (path === undefined) return void process.stdout.write(text);
     writeFileSync(path, text);
     this.log(`Saved ${what} to ${path}`);

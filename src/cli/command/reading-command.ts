@@ -27,14 +27,14 @@ import { EXIT, failureOf } from "./failure.js";
 import { parseFilters, selectNodes, sortNodes } from "../flags/choose-nodes.js";
 import { parseIntervalMs, type ReadingFlags, readingFlags } from "../flags/flags.js";
 import { PlainCommand } from "./plain-command.js";
-import { type Source, withSource } from "../sources/source.js";
+import { type ClusterSource, withSource } from "../sources/source.js";
 
-interface Presentation<D> {
+interface OutputRenderers<D> {
   /**
    * Reads what the command shows besides the nodes, such as Nomad's workloads. It runs concurrently with each read of
    * the nodes.
    */
-  readExtra?: (source: Source, signal: AbortSignal) => Promise<void>;
+  readAlongside?: (source: ClusterSource, signal: AbortSignal) => Promise<void>;
   /** Throws if these nodes cannot be shown as requested. That counts as a failed read. */
   check?: (nodes: readonly NodeView[]) => void;
   /** Returns the text output, without a final newline. */
@@ -44,7 +44,7 @@ interface Presentation<D> {
 }
 
 /** Holds the result of reading the cluster once. */
-interface Snapshot {
+interface ClusterReadResult {
   all: readonly NodeView[];
   /** These are the nodes that pass --node and --filter, sorted. */
   nodes: readonly NodeView[];
@@ -60,11 +60,11 @@ export abstract class ReadingCommand extends PlainCommand {
    * Reads and prints the nodes. Returns the document that oclif prints under --json, or undefined under --watch, which
    * prints its own.
    */
-  protected present<D>(flags: ReadingFlags, { text, document, check, readExtra: also }: Presentation<D>) {
+  protected readAndPrint<D>(flags: ReadingFlags, { text, document, check, readAlongside: also }: OutputRenderers<D>) {
     const passes = parseFilters(flags.filter ?? []);
     const everyMs = parseIntervalMs(flags.interval);
     return withSource(flags, async (source) => {
-      const read = async (signal: AbortSignal): Promise<Snapshot> => {
+      const read = async (signal: AbortSignal): Promise<ClusterReadResult> => {
         const [{ views: all, silent }] = await Promise.all([readWithProgress(source, signal), also?.(source, signal)]);
         const nodes = sortNodes(selectNodes(all, flags.node ?? []).filter(passes), flags.sort);
         if (nodes.length === 0 && !flags.watch) for (const hint of passes.hints?.(all) ?? []) this.logToStderr(hint);
@@ -73,11 +73,11 @@ export abstract class ReadingCommand extends PlainCommand {
         const links = source.cache.links(all, nowMs);
         return { all, nodes, silent, verdict: clusterHealthOf({ nodes: all, links, silent, nowMs }) };
       };
-      const documentOf = ({ nodes, silent, verdict }: Snapshot) => ({
+      const documentOf = ({ nodes, silent, verdict }: ClusterReadResult) => ({
         ...document(nodes, silent, verdict),
         verdict: verdictJson(verdict, Date.now()),
       });
-      const textOf = (snapshot: Snapshot): string => {
+      const textOf = (snapshot: ClusterReadResult): string => {
         const { nodes, silent, verdict } = snapshot;
         const [nowMs, options] = [Date.now(), stdoutTableOptions()];
         const head =
@@ -86,7 +86,7 @@ export abstract class ReadingCommand extends PlainCommand {
             : [...statusHeaderLines({ ...snapshot, nodes: snapshot.all, nowMs }, options), ""];
         return [...head, text(nodes, { ...options, verdict })].join("\n");
       };
-      const print = (snapshot: Snapshot): void => {
+      const print = (snapshot: ClusterReadResult): void => {
         const { nodes, verdict } = snapshot;
         // The verdict goes to stderr, because a program may be parsing stdout.
         if (!process.stdout.isTTY && (process.stderr.isTTY || failsOn("degraded", verdict)))
@@ -95,12 +95,12 @@ export abstract class ReadingCommand extends PlainCommand {
         for (const line of nodeWarnings(nodes)) this.logToStderr(line);
         if (nodes.length === 0) this.logToStderr("No nodes to show.");
       };
-      const faultsOf = (snapshot: Snapshot): string[] => [
-        ...(flags.strict ? strictFaults(snapshot).map((fault) => `--strict: ${fault}`) : []),
+      const faultsOf = (snapshot: ClusterReadResult): string[] => [
+        ...(flags.strict ? strictFailureReasons(snapshot).map((fault) => `--strict: ${fault}`) : []),
         ...(failsOn(flags["fail-on"], snapshot.verdict) ? [`--fail-on: the cluster is ${snapshot.verdict.level}`] : []),
       ];
 
-      let last: Snapshot | undefined;
+      let last: ClusterReadResult | undefined;
       if (!flags.watch) {
         last = await read(new AbortController().signal);
         if (!this.jsonEnabled()) print(last);
@@ -111,7 +111,7 @@ export abstract class ReadingCommand extends PlainCommand {
           screen?.draw(() =>
             last === undefined ? "" : [textOf(last), ...nodeWarnings(last.nodes), ...notes].join("\n"),
           );
-        const show = (next: Snapshot): boolean => {
+        const show = (next: ClusterReadResult): boolean => {
           last = next;
           if (screen !== undefined) draw();
           else if (this.jsonEnabled()) process.stdout.write(`${safeJson(documentOf(next))}\n`);
@@ -146,7 +146,7 @@ export function failsOn(level: FaultLevel | undefined, verdict: Pick<ClusterHeal
   return level !== undefined && (verdict.level === "bad" || verdict.level === level);
 }
 
-async function readWithProgress(source: Source, signal: AbortSignal): ReturnType<Source["read"]> {
+async function readWithProgress(source: ClusterSource, signal: AbortSignal): ReturnType<ClusterSource["read"]> {
   const line = progressLine(process.stderr, `Reading from ${source.name}`);
   try {
     return await source.read(signal, (step) => line.update(`${source.name}: ${step}`));
@@ -159,7 +159,7 @@ async function readWithProgress(source: Source, signal: AbortSignal): ReturnType
  * Returns the reasons why --strict fails. A trusted node has a `detail` only if one of its records failed verification,
  * such as its state in KV.
  */
-function strictFaults({ nodes, silent }: Snapshot): string[] {
+function strictFailureReasons({ nodes, silent }: ClusterReadResult): string[] {
   const faultFor = (what: string, applies: (view: NodeView) => boolean): string[] => {
     const names = nodes.filter(applies).map(({ name }) => printable(name));
     return names.length === 0 ? [] : [`${what} for ${names.join(", ")}`];

@@ -3,7 +3,7 @@
  */
 import { Flags, type Interfaces } from "@oclif/core";
 import { findStateDir } from "../local/find-state-dir.js";
-import { asOwnerOf } from "../local/host-users.js";
+import { runAsDirectoryOwner } from "../local/host-users.js";
 import { requireStateDir } from "../local/own-identity.js";
 import { PlainCommand } from "./plain-command.js";
 
@@ -31,6 +31,6 @@ export abstract class StateCommand extends PlainCommand {
   ): T {
     const { path, note } = findStateDir(flags["state-dir"]);
     if (note !== undefined) this.logToStderr(note);
-    return asOwnerOf(path, () => act(requireStateDir(path, file)));
+    return runAsDirectoryOwner(path, () => act(requireStateDir(path, file)));
   }
 }

@@ -2,13 +2,13 @@
 import { Args, Flags, type Interfaces } from "@oclif/core";
 import type { WorkloadClient } from "../../features/placement/api/workload-client.js";
 import { parseDuration } from "../../runtime/setting-values.js";
-import { callerFlags, callerTokens, sidecarFromFlags, sidecarFlags } from "../flags/sidecar-flags.js";
+import { apiTokenFlags, callerTokens, sidecarFromFlags, sidecarFlags } from "../flags/sidecar-flags.js";
 import { UsageError } from "./failure.js";
 import { PlainCommand } from "./plain-command.js";
 
-const workloadFlags = {
+const workloadApiFlags = {
   ...sidecarFlags,
-  ...callerFlags,
+  ...apiTokenFlags,
   timeout: Flags.custom<number>({
     summary: "Timeout for the sidecar's response, such as 90s or 5m. A number without a unit means seconds.",
     helpGroup: "SIDECAR",
@@ -21,7 +21,7 @@ const workloadFlags = {
 };
 
 /** A command that acts on one workload takes its ID as an argument, or as a hidden flag. */
-export const workloadId = {
+export const workloadIdArgument = {
   args: {
     id: Args.string({
       description: "Workload ID or name, or at least 8 characters of an allocation ID.",
@@ -32,10 +32,10 @@ export const workloadId = {
 };
 
 export abstract class WorkloadCommand extends PlainCommand {
-  static override baseFlags = workloadFlags;
+  static override baseFlags = workloadApiFlags;
 
-  protected async call<T>(
-    flags: Interfaces.InferredFlags<typeof workloadFlags>,
+  protected async withWorkloadClient<T>(
+    flags: Interfaces.InferredFlags<typeof workloadApiFlags>,
     act: (client: WorkloadClient, timeoutMs: number) => Promise<T>,
   ): Promise<T> {
     const { address, tls } = sidecarFromFlags(flags);

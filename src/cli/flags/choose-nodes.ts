@@ -9,7 +9,7 @@ import { TRUST_STATES } from "../../beacon/trust/trust-state.js";
 import { parseDuration } from "../../runtime/setting-values.js";
 import { CommandError } from "../command/command-error.js";
 import { UsageError } from "../command/failure.js";
-import { type NodeFigures, figuresOf } from "../terminal/figures.js";
+import { type NodeDisplayValues, nodeDisplayValues } from "../terminal/figures.js";
 import { printable } from "../terminal/printable.js";
 
 const MIN_ID_PREFIX_LENGTH = 4;
@@ -21,7 +21,7 @@ function matchesName(view: NodeView, wanted: string): boolean {
   const prefix = wanted.toLowerCase();
   return (
     prefix.length >= MIN_ID_PREFIX_LENGTH &&
-    [view.id, figuresOf(view).beaconId ?? ""].some((id) => id.toLowerCase().startsWith(prefix))
+    [view.id, nodeDisplayValues(view).beaconId ?? ""].some((id) => id.toLowerCase().startsWith(prefix))
   );
 }
 
@@ -75,7 +75,7 @@ export type NodeFilter = ((view: NodeView) => boolean) & {
 };
 
 interface NumberField {
-  read: (figures: NodeFigures) => number | undefined;
+  read: (figures: NodeDisplayValues) => number | undefined;
   /** Describes the valid values for error messages. `parse` returns NaN for an invalid one. */
   expects: string;
   parse: (text: string) => number;
@@ -125,15 +125,15 @@ const NUMBER_FIELDS = {
   },
 } satisfies Record<string, NumberField>;
 
-const yesNo = { values: ["true", "false"], expects: "true or false" };
+const booleanField = { values: ["true", "false"], expects: "true or false" };
 const TEXT_FIELDS: Record<string, TextField> = {
   node: { expects: "a node's name or ID", read: ({ name }) => [name], matches: matchesName },
   datacenter: { expects: "a datacenter's name", read: ({ datacenter }) => [datacenter.toLowerCase()] },
-  capability: { expects: "a capability's name, such as vm", read: (view) => figuresOf(view).capabilities },
+  capability: { expects: "a capability's name, such as vm", read: (view) => nodeDisplayValues(view).capabilities },
   trust: { values: TRUST_STATES, expects: `one of ${TRUST_STATES.join(", ")}`, read: ({ trust }) => [trust] },
-  verified: { ...yesNo, read: ({ trust }) => [String(isTrusted(trust))] },
+  verified: { ...booleanField, read: ({ trust }) => [String(isTrusted(trust))] },
   alive: {
-    values: [...yesNo.values, "unknown"],
+    values: [...booleanField.values, "unknown"],
     expects: "true, false or unknown",
     read: ({ alive = "unknown" }) => [String(alive)],
     matches: ({ alive }, value) =>
@@ -144,7 +144,7 @@ const TEXT_FIELDS: Record<string, TextField> = {
 const FIELD_NAMES = [...Object.keys(NUMBER_FIELDS), ...Object.keys(TEXT_FIELDS)].join(", ");
 export const FILTER_HELP = `Fields of --filter: ${FIELD_NAMES}.`;
 
-const COMPARE: Record<string, (a: number, b: number) => boolean> = {
+const COMPARISON_OPERATORS: Record<string, (a: number, b: number) => boolean> = {
   "<=": (a, b) => a <= b,
   ">=": (a, b) => a >= b,
   "!=": (a, b) => a !== b,
@@ -179,14 +179,14 @@ function parseFilter(expression: string): NodeFilter | string {
 
   if (Object.hasOwn(NUMBER_FIELDS, name)) {
     const { read, expects, parse }: NumberField = NUMBER_FIELDS[name as keyof typeof NUMBER_FIELDS];
-    const valueOf = (view: NodeView): number | undefined => read(figuresOf(view));
+    const valueOf = (view: NodeView): number | undefined => read(nodeDisplayValues(view));
     if (value === "unknown")
       return isEquality ? (view) => (valueOf(view) === undefined) === (operator === "=") : noOrder("unknown");
     const limit = parse(value);
     if (Number.isNaN(limit)) return wrong(`the value must be ${expects}, or unknown`);
     return (view) => {
       const actual = valueOf(view);
-      return actual !== undefined && COMPARE[operator]?.(actual, limit) === true;
+      return actual !== undefined && COMPARISON_OPERATORS[operator]?.(actual, limit) === true;
     };
   }
 
@@ -234,7 +234,7 @@ export function sortNodes(nodes: readonly NodeView[], by: SortKey): NodeView[] {
     compareNames(a.name, b.name) || compareCodeUnits(a.name, b.name) || compareCodeUnits(a.id, b.id);
   const sign = HIGHER_IS_BETTER.has(by) ? -1 : 1;
   return nodes
-    .map((view) => ({ view, rank: by === "name" ? undefined : NUMBER_FIELDS[by].read(figuresOf(view)) }))
+    .map((view) => ({ view, rank: by === "name" ? undefined : NUMBER_FIELDS[by].read(nodeDisplayValues(view)) }))
     .sort(
       (a, b) => compareUnknownLast(a.rank, b.rank) || sign * ((a.rank ?? 0) - (b.rank ?? 0)) || byName(a.view, b.view),
     )

@@ -11,7 +11,7 @@ import { SORT_KEYS } from "./choose-nodes.js";
 
 export const repeatable = { multiple: true, multipleNonGreedy: true } as const;
 
-const consulGroup = { helpGroup: "CONSUL", dependsOn: ["consul"] };
+const consulHelpGroup = { helpGroup: "CONSUL", dependsOn: ["consul"] };
 
 /** These flags make a command read and verify records directly from Consul (docs/explain/trust.md). */
 const consulFlags = {
@@ -24,25 +24,25 @@ const consulFlags = {
   datacenter: Flags.string({
     summary: "Datacenter to read. Default: the Consul agent's datacenter.",
     helpValue: "NAME",
-    ...consulGroup,
+    ...consulHelpGroup,
   }),
   "trust-mode": Flags.option({
     summary:
       "Which node keys to trust: first-use (the pinned keys in Consul KV), allow-list, or open (no keys). Default: " +
       "first-use.",
     options: TRUST_MODES,
-    ...consulGroup,
+    ...consulHelpGroup,
   })(),
   "operator-key": Flags.string({
     summary: "Public key of an operator who signs allow-lists: 64 hex digits or a file. Repeatable.",
     helpValue: "HEX|FILE",
     ...repeatable,
-    ...consulGroup,
+    ...consulHelpGroup,
   }),
   "allow-list": Flags.file({
     summary: "File with a signed allow-list. If Consul KV has an older list, that list is ignored.",
     helpValue: "FILE",
-    ...consulGroup,
+    ...consulHelpGroup,
   }),
 };
 
@@ -61,7 +61,7 @@ export const watchFlags = {
   }),
 };
 
-const selectionGroup = { helpGroup: "SELECTION" };
+const selectionHelpGroup = { helpGroup: "SELECTION" };
 
 /** Every command that prints the status line has this flag. */
 export const failOnFlag = {
@@ -86,7 +86,7 @@ export const readingFlags = {
     summary: "Show only this node: name, node ID or key ID (at least 4 characters of an ID). Repeatable.",
     helpValue: "NAME|ID",
     ...repeatable,
-    ...selectionGroup,
+    ...selectionHelpGroup,
   }),
   filter: Flags.string({
     summary:
@@ -94,20 +94,21 @@ export const readingFlags = {
       "If you repeat the flag, a node must match all expressions.",
     helpValue: "EXPR",
     ...repeatable,
-    ...selectionGroup,
+    ...selectionHelpGroup,
   }),
   sort: Flags.option({
     summary: "Field to sort by. The best value comes first, and unknown values come last.",
     options: SORT_KEYS,
     default: "name" as const,
-    ...selectionGroup,
+    ...selectionHelpGroup,
   })(),
 };
 
 const output = { char: "o", helpValue: "FILE" } as const;
-/** `outputFlag` requires an output file, while `saveFlag` defaults to standard output. */
-export const outputFlag = { output: Flags.string({ ...output, summary: "Output file.", required: true }) };
-export const saveFlag = { output: Flags.string({ ...output, summary: "Output file. Default: standard output." }) };
+export const requiredOutputFlag = { output: Flags.string({ ...output, summary: "Output file.", required: true }) };
+export const optionalOutputFlag = {
+  output: Flags.string({ ...output, summary: "Output file. Default: standard output." }),
+};
 
 /** The commands that verify run records take the trusted node keys from this flag. */
 export const trustedKeysFlag = {

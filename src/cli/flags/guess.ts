@@ -15,7 +15,7 @@ export function didYouMean(names: readonly string[]): string {
   return `Did you mean ${new Intl.ListFormat("en", { type: "disjunction" }).format(names)}?`;
 }
 
-interface Equivalents {
+interface FlagEquivalents {
   /** Lists the closest flags of this CLI. A command suggests those that it has. */
   flags?: readonly string[];
   /** Names the environment variable that replaces the flag in commands that read from Consul. */
@@ -23,7 +23,7 @@ interface Equivalents {
 }
 
 /** Maps the flags of `consul` and `nomad` that this CLI lacks to what a user should write instead. */
-const FOREIGN_FLAGS = new Map<string, Equivalents>([
+const FOREIGN_FLAGS = new Map<string, FlagEquivalents>([
   ["address", { flags: ["grpc-addr", "nomad-addr"] }],
   ["bind", { flags: ["probe-bind-addr", "http-bind-addr", "grpc-bind-addr"] }],
   ["ca-file", { flags: ["tls-ca", "consul-ca-file", "nomad-ca-file"], consulVariable: "CONSUL_CACERT" }],
@@ -43,15 +43,15 @@ const FOREIGN_FLAGS = new Map<string, Equivalents>([
   ["token-file", { consulVariable: "CONSUL_HTTP_TOKEN_FILE" }],
 ]);
 
-const MAX_GUESSES = 3;
+const MAX_SUGGESTED_FLAGS = 3;
 
 /** Returns the error message for an unknown flag. `word` is the flag as typed, possibly with `=value`. */
 export function unknownFlagText(word: string, flags: KnownFlags): string {
   const [shown = "", name = ""] = /^-*([\w-]*)/.exec(word) ?? [];
-  return `Nonexistent flag: ${shown}. ${secretAdvice(name, flags) ?? flagAdvice(name, flags)}`;
+  return `Nonexistent flag: ${shown}. ${secretFlagAdvice(name, flags) ?? flagAdvice(name, flags)}`;
 }
 
-function secretAdvice(name: string, flags: KnownFlags): string | undefined {
+function secretFlagAdvice(name: string, flags: KnownFlags): string | undefined {
   const why = "Secrets have no flag, because every user of the host can see a command line.";
   if (/(auth|password)$/i.test(name)) return `${why} Set CONSUL_HTTP_AUTH or NOMAD_HTTP_AUTH.`;
   if (!/(token|secret)$/i.test(name)) return undefined;
@@ -66,7 +66,7 @@ function flagAdvice(name: string, flags: KnownFlags): string {
     (equivalents?.flags ?? []).filter((flag) => known.includes(flag)),
     known.filter((flag) => `-${flag}-`.includes(`-${name}-`)),
     similarNames(name, known),
-  ].find(({ length }) => length > 0 && length <= MAX_GUESSES);
+  ].find(({ length }) => length > 0 && length <= MAX_SUGGESTED_FLAGS);
   // Only a command that has --datacenter connects to Consul itself, so only it can use a CONSUL_* variable.
   const variable = flags.has("datacenter") ? equivalents?.consulVariable : undefined;
   const advice = [meant && didYouMean(meant.map((flag) => `--${flag}`)), variable && `For Consul, set ${variable}.`];

@@ -36,14 +36,14 @@ export const sidecarFlags = {
 };
 export type SidecarFlags = Interfaces.InferredFlags<typeof sidecarFlags>;
 
-export const callerFlags = {
+export const apiTokenFlags = {
   "api-token-file": fileFlag(
     "IBRL_API_TOKEN_FILE",
     "File with the sidecar's API token (api.token in its state directory). " +
       "Alternatively, set NOMAD_TOKEN to a Nomad token.",
   ),
 };
-export interface CallerFlags {
+export interface ApiTokenFlags {
   "api-token-file"?: string | undefined;
 }
 
@@ -66,7 +66,7 @@ export function sidecarFromFlags(flags: SidecarFlags): SidecarAddress {
 }
 
 /** Returns the sidecar's address, TLS settings and authentication headers. Throws UsageError or SettingsError. */
-export function callOptionsFromFlags(flags: SidecarFlags & CallerFlags) {
+export function callOptionsFromFlags(flags: SidecarFlags & ApiTokenFlags) {
   return { ...sidecarFromFlags(flags), headers: callerHeaders(flags) };
 }
 
@@ -96,7 +96,7 @@ function tlsFromFlags(flags: SidecarFlags): ClientTls | undefined {
 
 /** Reads the tokens from --api-token-file and NOMAD_TOKEN, if given. Throws UsageError or SettingsError. */
 export function callerTokens(
-  flags: CallerFlags,
+  flags: ApiTokenFlags,
   env: NodeJS.ProcessEnv = process.env,
 ): { apiToken?: string; nomadToken?: string } {
   const path = flags["api-token-file"];
@@ -112,7 +112,7 @@ export function callerTokens(
 }
 
 /** Returns the caller's tokens as gRPC metadata. */
-export function callerHeaders(flags: CallerFlags, env?: NodeJS.ProcessEnv): Record<string, string> {
+export function callerHeaders(flags: ApiTokenFlags, env?: NodeJS.ProcessEnv): Record<string, string> {
   const { apiToken, nomadToken } = callerTokens(flags, env);
   return omitUndefined({ authorization: apiToken && `Bearer ${apiToken}`, "x-nomad-token": nomadToken });
 }

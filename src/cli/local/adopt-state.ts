@@ -32,7 +32,7 @@ import { LAST_POLICY_HASH_FILE } from "../../features/placement/earlier-releases
 import { PROBE_KEY_FILE } from "../../sidecar/probe/probe-keys.js";
 import { ALLOW_LIST_FILE } from "../../sidecar/watch/allow-list-watch.js";
 import { CommandError } from "../command/command-error.js";
-import { asOwnerOf, asUser, type HostUser } from "./host-users.js";
+import { runAsDirectoryOwner, asUser, type HostUser } from "./host-users.js";
 
 /** Only these entries are moved, because a state directory can also hold unrelated files. The key file must be last. */
 const STATE_ENTRIES = [
@@ -71,7 +71,7 @@ export interface StateMove {
 export function moveState({ from, to, owner, replace }: StateMove): string | undefined {
   makeStateDir(to);
   if (process.geteuid?.() === 0) chownSync(to, owner.uid, owner.gid);
-  const [sourceKey, targetKey] = [readKeyInfo(from), readKeyInfo(to)];
+  const [sourceKey, targetKey] = [readPublicKeyAndEpoch(from), readPublicKeyAndEpoch(to)];
   const hasOtherKey = targetKey !== undefined && targetKey.key !== sourceKey?.key;
   if (hasOtherKey && !replace) {
     const found = `${to} has another key already (key ID ${targetKey.id}): a sidecar has run with it.`;
@@ -86,7 +86,7 @@ export function moveState({ from, to, owner, replace }: StateMove): string | und
   // Both directories have the same key after an interrupted move or a manual copy. The one with the higher epoch (start
   // counter) has the newer state.
   if (hasOtherKey || targetKey === undefined || (sourceKey?.epoch ?? 0) > targetKey.epoch) copyState(from, to, owner);
-  if (readKeyInfo(to)?.key !== sourceKey?.key) {
+  if (readPublicKeyAndEpoch(to)?.key !== sourceKey?.key) {
     throw new CommandError(
       "other-key",
       `A sidecar was started with ${to} at the same time. Stop it, then repeat the command with --replace.`,
@@ -101,8 +101,10 @@ export function moveState({ from, to, owner, replace }: StateMove): string | und
  * expects the key of `to`, and replacing it would get the node rejected.
  */
 export function refuseIfTargetKeyIsPinned(from: string, to: string): void {
-  const pinned = asOwnerOf(from, () => readPins(from)).map(({ publicKey }) => publicKey);
-  const [isSourcePinned, isTargetPinned] = [from, to].map((dir) => pinned.includes(readKeyInfo(dir)?.key ?? ""));
+  const pinned = runAsDirectoryOwner(from, () => readPins(from)).map(({ publicKey }) => publicKey);
+  const [isSourcePinned, isTargetPinned] = [from, to].map((dir) =>
+    pinned.includes(readPublicKeyAndEpoch(dir)?.key ?? ""),
+  );
   if (isTargetPinned === true && isSourcePinned === false)
     throw new CommandError(
       "other-key",
@@ -127,8 +129,8 @@ export function chownState(dir: string, { uid, gid }: StateMove["owner"]): void 
 }
 
 /** Returns the public key (hex), key ID and epoch in a directory, or undefined if it has no key. Throws StateError. */
-export function readKeyInfo(dir: string): { key: string; id: string; epoch: number } | undefined {
-  return asOwnerOf(dir, () => {
+export function readPublicKeyAndEpoch(dir: string): { key: string; id: string; epoch: number } | undefined {
+  return runAsDirectoryOwner(dir, () => {
     const identity = readIdentity(dir);
     if (identity === null) return undefined;
     return { key: Buffer.from(identity.publicKey).toString("hex"), id: identity.beaconId, epoch: readEpoch(dir) };
@@ -138,13 +140,13 @@ export function readKeyInfo(dir: string): { key: string; id: string; epoch: numb
 function moveStateAside(dir: string, aside: string): void {
   makeStateDir(aside);
   for (const entry of STATE_ENTRIES)
-    if (statOf(join(dir, entry)) !== undefined) renameSync(join(dir, entry), join(aside, entry));
+    if (lstatIfExists(join(dir, entry)) !== undefined) renameSync(join(dir, entry), join(aside, entry));
 }
 
 /** Copies a file or directory, reading as its owner and writing as the new owner. Symbolic links are refused. */
 function copyEntry(from: string, to: string, entry: string, owner: StateMove["owner"]): void {
   const [source, target] = [join(from, entry), join(to, entry)];
-  const stat = statOf(source);
+  const stat = lstatIfExists(source);
   if (stat === undefined) return;
   if (stat.isDirectory()) {
     asUser(owner, () => makeStateDir(target));
@@ -162,11 +164,11 @@ function copyEntry(from: string, to: string, entry: string, owner: StateMove["ow
 
 /** Returns the path and all paths below it, or an empty list if it does not exist. */
 function pathsUnder(path: string): string[] {
-  const stat = statOf(path);
+  const stat = lstatIfExists(path);
   if (stat === undefined) return [];
   return [path, ...(stat.isDirectory() ? readdirSync(path).flatMap((name) => pathsUnder(join(path, name))) : [])];
 }
 
-function statOf(path: string): Stats | undefined {
+function lstatIfExists(path: string): Stats | undefined {
   return lstatSync(path, { throwIfNoEntry: false });
 }

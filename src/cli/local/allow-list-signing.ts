@@ -17,7 +17,7 @@ import type { Pin } from "../../beacon/trust/pins.js";
 import { CommandError } from "../command/command-error.js";
 import { parseNodeName, parsePublicKeyArgument } from "../command/trust-command.js";
 
-export interface SigningInput {
+export interface AllowListSigningRequest {
   operator: { publicKey: Uint8Array; privateKey: Parameters<typeof signRecord>[2]["privateKey"] };
   /** Holds the public keys (lower-case hex) of other operators whose list may be edited. */
   others: ReadonlySet<string>;
@@ -31,7 +31,7 @@ export interface SigningInput {
   nowMs: number;
 }
 
-export interface SignedEdit extends EditedList {
+export interface SignedAllowListEdit extends EditedList {
   /** Holds the signed list to write, or null if nothing changed. */
   document: string | null;
   warnings: string[];
@@ -41,7 +41,7 @@ export interface SignedEdit extends EditedList {
  * Applies the edit and signs the result. Throws CommandError if an unknown operator signed the list in KV, and
  * RecordError or RecordSizeError if the new list cannot be signed.
  */
-export function signAllowList(input: SigningInput): SignedEdit {
+export function signAllowList(input: AllowListSigningRequest): SignedAllowListEdit {
   const { operator, others, datacenter, last, inCluster, replace, edit, nowMs } = input;
   const store = new AllowListStore(new Set([...others, Buffer.from(operator.publicKey).toString("hex")]));
   const warnings: string[] = [];

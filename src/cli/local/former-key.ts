@@ -8,9 +8,9 @@ import { readPrivate, writeAtomically } from "../../sidecar/disk/atomic-file.js"
 import { StateDirLock } from "../../sidecar/disk/state-dir-lock.js";
 import { IDENTITY_FILE } from "../../sidecar/disk/identity.js";
 import { ROTATIONS_FILE } from "../../sidecar/disk/rotation-files.js";
-import { readKeyInfo } from "./adopt-state.js";
+import { readPublicKeyAndEpoch } from "./adopt-state.js";
 import { sudoCallerStateDirs, SERVICE_STATE_DIR } from "./find-state-dir.js";
-import { asOwnerOf } from "./host-users.js";
+import { runAsDirectoryOwner } from "./host-users.js";
 
 /**
  * Looks for `publicKey` (lower-case hex) in the default state directories that no sidecar is using, and copies the key
@@ -41,11 +41,11 @@ async function readKeyFilesIfUnlocked(
 ): Promise<{ epoch: number; files: [string, string | null][] } | undefined> {
   const lock = new StateDirLock(dir);
   try {
-    const found = readKeyInfo(dir);
+    const found = readPublicKeyAndEpoch(dir);
     if (found?.key !== publicKey) return undefined;
     await lock.take();
     const read = (file: string): [string, string | null] => [file, readPrivate(join(dir, file))];
-    return { epoch: found.epoch, files: asOwnerOf(dir, () => [ROTATIONS_FILE, IDENTITY_FILE].map(read)) };
+    return { epoch: found.epoch, files: runAsDirectoryOwner(dir, () => [ROTATIONS_FILE, IDENTITY_FILE].map(read)) };
   } catch {
     return undefined;
   } finally {

@@ -39,8 +39,8 @@ export function userName(uid: number): string {
  * as for the sidecar, gives new files the right owner, and stops symbolic links from reaching files that the owner
  * cannot access. Throws StateError if the directory cannot be opened.
  */
-export function asOwnerOf<T>(dir: string, act: () => T): T {
-  const owner = statOf(join(dir, IDENTITY_FILE)) ?? statOf(dir);
+export function runAsDirectoryOwner<T>(dir: string, act: () => T): T {
+  const owner = statIfAccessible(join(dir, IDENTITY_FILE)) ?? statIfAccessible(dir);
   if (owner === undefined) return act();
   const isRoot = process.geteuid?.() === 0;
   return asUser(owner, () => {
@@ -76,7 +76,7 @@ function assertCanOpen(dir: string, { uid }: Stats, isRoot: boolean): void {
 }
 
 /** Returns undefined if the path does not exist or is not accessible. */
-function statOf(path: string): Stats | undefined {
+function statIfAccessible(path: string): Stats | undefined {
   try {
     return lstatSync(path, { throwIfNoEntry: false });
   } catch {

@@ -14,7 +14,7 @@ import { every } from "../../runtime/loops.js";
 import { makeStateDir, listDirectory } from "../../sidecar/disk/atomic-file.js";
 import { StateDirLock } from "../../sidecar/disk/state-dir-lock.js";
 import { IDENTITY_FILE } from "../../sidecar/disk/identity.js";
-import { copyState, readKeyInfo, moveState, refuseIfTargetKeyIsPinned, removeState } from "./adopt-state.js";
+import { copyState, readPublicKeyAndEpoch, moveState, refuseIfTargetKeyIsPinned, removeState } from "./adopt-state.js";
 
 const HANDOVER_DIR_PREFIX = "awaited-";
 const HANDOVER_POLL_INTERVAL_MS = 5_000;
@@ -31,7 +31,7 @@ export function prepareHandover(stateDir: string, publicKey: string | undefined)
  * is not waiting for this key. Throws like moveState.
  */
 export function handOver(from: string, to: string): number | undefined {
-  const dir = join(to, `${HANDOVER_DIR_PREFIX}${readKeyInfo(from)?.id}`);
+  const dir = join(to, `${HANDOVER_DIR_PREFIX}${readPublicKeyAndEpoch(from)?.id}`);
   const owner = lstatSync(dir, { throwIfNoEntry: false });
   if (owner === undefined) return undefined;
   refuseIfTargetKeyIsPinned(from, to);

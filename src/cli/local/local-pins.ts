@@ -5,7 +5,7 @@ import { readPins, writePins } from "../../sidecar/disk/pin-file.js";
 import { StateError } from "../../sidecar/disk/atomic-file.js";
 import { UsageError } from "../command/failure.js";
 import { type HostStateDir, findStateDir } from "./find-state-dir.js";
-import { asOwnerOf } from "./host-users.js";
+import { runAsDirectoryOwner } from "./host-users.js";
 import { noIdentityError } from "./own-identity.js";
 
 /**
@@ -40,7 +40,7 @@ export function changeLocalPin(
   if (!stateDir.hasState) return null;
   let before: string | null = null;
   const change = (): void => {
-    before = asOwnerOf(stateDir.path, () => writePin(stateDir, at, pin)) ?? null;
+    before = runAsDirectoryOwner(stateDir.path, () => writePin(stateDir, at, pin)) ?? null;
   };
   const error = kvChanged ? catchStateError(change) : (change(), null);
   return { folder: stateDir.path, before, error };

@@ -34,7 +34,7 @@ export function readOperatorKey(path: string): Identity {
 }
 
 /** Returns the last list that this key signed on this machine, or null if there is none. */
-export function readLastList(path: string): Uint8Array | null {
+export function readLastAllowList(path: string): Uint8Array | null {
   try {
     return readFileSync(`${path}.list`);
   } catch (error) {
@@ -50,6 +50,6 @@ export function readLastList(path: string): Uint8Array | null {
 }
 
 /** Saves a copy of the signed list. It is not secret, and sidecars can be started with it (`--allow-list`). */
-export function writeLastList(path: string, document: string): void {
+export function writeLastAllowList(path: string, document: string): void {
   writeAtomically(`${path}.list`, document);
 }

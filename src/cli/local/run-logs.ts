@@ -83,7 +83,7 @@ export function exportProofs(stateDir: string, workload: string): { file: ProofF
         segments: segments.map(base64),
         beacons: beacons.length === named.size ? beacons.map(base64) : undefined,
         decision: decision && base64(decision),
-        root: root === null ? undefined : inclusionUnderRoot(root, signed),
+        root: root === null ? undefined : merkleInclusionProof(root, signed),
       });
     }),
     rotations: readOwnRotations(stateDir).map(({ sealed }) => [base64(sealed.byOld), base64(sealed.byNew)]),
@@ -95,7 +95,7 @@ export function exportProofs(stateDir: string, workload: string): { file: ProofF
  * Returns the Merkle inclusion proof of the run log's signed segment that is a leaf of this root, or undefined if no
  * segment is.
  */
-function inclusionUnderRoot(
+function merkleInclusionProof(
   root: { sealed: Uint8Array; leaves: readonly string[] },
   segments: readonly Signed<ProofSegment>[],
 ): RootProof | undefined {

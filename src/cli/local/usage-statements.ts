@@ -22,7 +22,7 @@ import type { PlacementSource } from "../sources/placement-source.js";
 import { readNodes } from "../sources/source.js";
 import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../agents/read-file.js";
 import { SeriesDirectory, TRAFFIC_REPORTS } from "../../features/run-records/signed-series.js";
-import { asOwnerOf } from "./host-users.js";
+import { runAsDirectoryOwner } from "./host-users.js";
 import { readOwnIdentity } from "./own-identity.js";
 import { UsageError } from "../command/failure.js";
 
@@ -48,7 +48,7 @@ export async function readStatementsFromCluster(
       read.rejected.push({ name, reason: "is not a traffic report" });
       continue;
     }
-    acceptOrReject(read, name, verifyStatement(USAGE, sealed), ({ record }) => {
+    acceptOrRejectStatement(read, name, verifyStatement(USAGE, sealed), ({ record }) => {
       const trusted = new Set(
         views.flatMap((view) =>
           view.name === record.node && view.datacenter === record.datacenter ? (view.beacon?.key.hex ?? []) : [],
@@ -62,7 +62,7 @@ export async function readStatementsFromCluster(
 
 /** Reads the reports that this host's sidecar keeps on disk for a month. Throws StateError or CommandError. */
 export function readStatementsFromStateDir(stateDir: string, query: UsageQuery): CheckedStatements {
-  return asOwnerOf(stateDir, () => {
+  return runAsDirectoryOwner(stateDir, () => {
     const { publicKey, rotations } = readOwnIdentity(stateDir);
     const trust = { trusted: new Set([Buffer.from(publicKey).toString("hex")]), rotations };
     const read: CheckedStatements = { statements: [], rejected: [], rotations };
@@ -72,7 +72,7 @@ export function readStatementsFromStateDir(stateDir: string, query: UsageQuery):
       // Only the period is checked, because all reports here belong to this node.
       if (!matchesUsageQuery({ fromMs: query.fromMs, toMs: query.toMs }, place)) continue;
       const opened = verifyStatement(USAGE, series.read(name) ?? new Uint8Array());
-      acceptOrReject(read, `${stateDir}/usage/${name}`, opened, () => trust);
+      acceptOrRejectStatement(read, `${stateDir}/usage/${name}`, opened, () => trust);
     }
     return sortStatements(read);
   });
@@ -97,19 +97,24 @@ export async function readStatementsFromFile(
   for (const [i, { sealed }] of statements.entries()) {
     const opened = verifyStatement(USAGE, Buffer.from(sealed, "base64"));
     if (opened.ok && !matchesUsageQuery(query, opened.signed.record)) continue;
-    acceptOrReject(read, opened.ok ? usageKey(opened.signed.record) : `statement ${i + 1} of ${path}`, opened, () => ({
-      trusted,
-      rotations,
-    }));
+    acceptOrRejectStatement(
+      read,
+      opened.ok ? usageKey(opened.signed.record) : `statement ${i + 1} of ${path}`,
+      opened,
+      () => ({
+        trusted,
+        rotations,
+      }),
+    );
   }
-  return sortStatements(withoutContradictions(read));
+  return sortStatements(rejectAmbiguousSigners(read));
 }
 
 /**
  * Rejects the reports of a key that signs for two nodes, and of a node that two unrelated keys sign for. This check is
  * needed because the keys given with --trust are not bound to node names.
  */
-function withoutContradictions(read: CheckedStatements): CheckedStatements {
+function rejectAmbiguousSigners(read: CheckedStatements): CheckedStatements {
   const first = lineageOf(read.rotations);
   const pairs = new Set(
     read.statements.map(({ record, key }) => JSON.stringify([`${record.datacenter}/${record.node}`, first(key.hex)])),
@@ -149,7 +154,7 @@ export function hashChainBreaks(
 }
 
 /** Adds a report to the accepted or the rejected list. `trustOf` returns the trusted keys, or a reason to reject it. */
-function acceptOrReject(
+function acceptOrRejectStatement(
   read: CheckedStatements,
   name: string,
   opened: VerifiedStatement<UsageStatement>,

@@ -20,7 +20,7 @@ export interface InstanceSource {
 }
 
 /** Creates the source, which connects on its first read. Rejects with SettingsError. */
-export async function openInstances(service: string, datacenter: string | undefined): Promise<InstanceSource> {
+export async function openInstanceSource(service: string, datacenter: string | undefined): Promise<InstanceSource> {
   const { consul } = await openConsul(datacenter);
   const { sleep } = systemClock;
   let index: string | undefined;

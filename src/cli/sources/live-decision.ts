@@ -25,7 +25,7 @@ export const clusterPolicyFlag = Flags.string({
     "Cluster-wide policy that applies in addition. Default: the sidecar's cluster policy, or none with --consul.",
   helpValue: "FILE|NAME",
 });
-export const liveFlags = {
+export const policyEvaluationFlags = {
   ...sourceFlags,
   "cluster-policy": clusterPolicyFlag,
   job: Flags.string({
@@ -34,12 +34,12 @@ export const liveFlags = {
   }),
 };
 
-export interface LiveOptions extends SourceFlags {
+export interface PolicyEvaluationFlags extends SourceFlags {
   "cluster-policy"?: string | undefined;
   job?: string | undefined;
 }
 
-export interface LiveCluster {
+export interface LiveDecisionSource {
   policies: Policies;
   /** Reads the nodes, and which of them run the services that the policies refer to. */
   read(signal?: AbortSignal): Promise<{ nodes: NodeView[]; services: ServiceNodes }>;
@@ -50,10 +50,10 @@ export interface LiveCluster {
  * Opens the source and the policies, calls `use`, and closes them. If there is no policy at all, the default spawn
  * policy applies. Rejects with WasmPolicyError, UsageError, ApiError or ConsulError.
  */
-export function withLiveCluster<T>(
+export function withLiveDecisionSource<T>(
   policy: string | undefined,
-  options: LiveOptions,
-  use: (live: LiveCluster) => Promise<T>,
+  options: PolicyEvaluationFlags,
+  use: (live: LiveDecisionSource) => Promise<T>,
 ): Promise<T> {
   return withPlacementSource(options, async (source) => {
     const policies: Policies = {};
@@ -71,7 +71,7 @@ export function withLiveCluster<T>(
             readNodes(source, signal),
             names.length === 0 ? new Map<string, string[]>() : source.services(names),
           ]);
-          const missing = policies.cluster === undefined && !warned ? clusterPoliciesOf(nodes) : [];
+          const missing = policies.cluster === undefined && !warned ? reportedClusterPolicyIds(nodes) : [];
           if (missing.length > 0) {
             const advice = "Ask a sidecar that has it, or add --cluster-policy FILE.";
             process.stderr.write(`warning: the cluster's policy was not applied (${missing.join(", ")}). ${advice}\n`);
@@ -88,14 +88,14 @@ export function withLiveCluster<T>(
 
 /**
  * Computes what a spawn would decide now, and calls `use` while the policies are still open. Rejects like
- * withLiveCluster.
+ * withLiveDecisionSource.
  */
 export async function withLiveDecision<T>(
   policy: string,
-  options: LiveOptions,
+  options: PolicyEvaluationFlags,
   use: (decision: Decision) => Promise<T> | T,
 ): Promise<T> {
-  return withLiveCluster(policy, options, async ({ policies, read, freeCapacity }) => {
+  return withLiveDecisionSource(policy, options, async ({ policies, read, freeCapacity }) => {
     const [{ nodes, services }, known, job] = await Promise.all([read(), freeCapacity(), resolveJobFlag(options)]);
     const usable = known.filter(({ problem }) => problem === undefined);
     const leftOut = known.flatMap(({ node, problem }) => (problem === undefined ? [] : [{ node, reason: problem }]));
@@ -117,7 +117,7 @@ async function openClusterPolicy(given: string | undefined, source: PlacementSou
 }
 
 /** Returns the IDs of the cluster policies that the trusted nodes report in their signed states. */
-function clusterPoliciesOf(nodes: readonly NodeView[]): string[] {
+function reportedClusterPolicyIds(nodes: readonly NodeView[]): string[] {
   return [...new Set(nodes.flatMap(({ trust, state }) => (isTrusted(trust) ? (state?.record.policy?.id ?? []) : [])))]
     .sort()
     .map(printable);

@@ -1,6 +1,6 @@
 /**
- * Extends a Source (the connection to a sidecar or to Consul) with the reads that only placement commands need. These
- * reads are kept out of source.ts, so that the other commands do not load the placement code.
+ * Extends a ClusterSource (the connection to a sidecar or to Consul) with the reads that only placement commands need.
+ * These reads are kept out of source.ts, so that the other commands do not load the placement code.
  */
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
@@ -9,7 +9,7 @@ import type { StoredDocument, StoredRecords } from "../../features/placement/cho
 import type { WorkloadStatus } from "../../features/placement/workload-status.js";
 import type { NodeAvailability, ServiceNodes } from "../../policy/evaluate/candidates.js";
 import type { SourceFlags } from "../flags/flags.js";
-import { type Source, withSource } from "./source.js";
+import { type ClusterSource, withSource } from "./source.js";
 
 /** This timeout is short because the nodes can be listed without Nomad if it is slow or down. */
 const NOMAD_TIMEOUT_MS = 3_000;
@@ -30,21 +30,23 @@ export interface PlacementReader {
   clusterPolicy(): Promise<StoredDocument | undefined>;
 }
 
-export interface PlacementSource extends Source, PlacementReader {}
+export interface PlacementSource extends ClusterSource, PlacementReader {}
 
 /** Works like withSource, but the source can also read workloads, policies and decisions. */
 export function withPlacementSource<T>(flags: SourceFlags, use: (source: PlacementSource) => Promise<T>): Promise<T> {
-  return withSource(flags, async (source) => use(await addPlacement(source)));
+  return withSource(flags, async (source) => use(await toPlacementSource(source)));
 }
 
 /** Extends a source that is already open. The result shares its connection. */
-export async function addPlacement(source: Source): Promise<PlacementSource> {
+export async function toPlacementSource(source: ClusterSource): Promise<PlacementSource> {
   const { endpoint } = source;
-  const reader = await (endpoint.kind === "sidecar" ? sidecarReader(endpoint.options) : consulReader(endpoint.consul));
+  const reader = await (endpoint.kind === "sidecar"
+    ? sidecarPlacementReader(endpoint.options)
+    : consulPlacementReader(endpoint.consul));
   return { ...source, ...reader };
 }
 
-async function sidecarReader(sidecar: CallOptions): Promise<PlacementReader> {
+async function sidecarPlacementReader(sidecar: CallOptions): Promise<PlacementReader> {
   const [
     { fetchFreeCapacity: nodeRooms, fetchWorkloadStatuses: workloadStatuses },
     { fetchClusterPolicy: askForClusterPolicy, findServices, storedRecordsViaSidecar: storedAt },
@@ -62,7 +64,7 @@ async function sidecarReader(sidecar: CallOptions): Promise<PlacementReader> {
   };
 }
 
-async function consulReader(consul: ConsulApi): Promise<PlacementReader> {
+async function consulPlacementReader(consul: ConsulApi): Promise<PlacementReader> {
   const [{ storedRecordsInConsul: storedIn }, { findServiceNodes: serviceNodes }] = await Promise.all([
     import("../../features/placement/choose/stored-records.js"),
     import("../../features/placement/choose/service-nodes.js"),

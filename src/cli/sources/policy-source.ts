@@ -44,13 +44,16 @@ export type LoadedPolicy = Extract<OpenedPolicy, { ok: true }> & RawPolicy;
  */
 export async function loadPolicy(given: string, stored: StoredRecords): Promise<LoadedPolicy> {
   const what = parsePathSetting("policy", given);
-  const loaded = openOrThrow(what, existsSync(what) ? readPolicyFile(what) : await fetchStoredPolicy(what, stored));
+  const loaded = openPolicyOrThrow(
+    what,
+    existsSync(what) ? readPolicyFile(what) : await fetchStoredPolicy(what, stored),
+  );
   for (const warning of loaded.warnings)
     process.stderr.write(`warning: ${printable(`${what}: ${problemText(warning)}`)}\n`);
   return loaded;
 }
 
-function openOrThrow(what: string, found: RawPolicy): LoadedPolicy {
+function openPolicyOrThrow(what: string, found: RawPolicy): LoadedPolicy {
   const result = openPolicy(found.bytes, found.name);
   if (!result.ok) throw invalidPolicyError(what, result.problems);
   return { ...result, ...found };
@@ -105,7 +108,7 @@ function singleProblemError(what: string, message: string): UsageError {
  * batch. Rejects like loadPolicy.
  */
 export async function checkPolicy(path: string, found = readPolicyFile(path)): Promise<LoadedPolicy> {
-  const loaded = openOrThrow(path, found);
+  const loaded = openPolicyOrThrow(path, found);
   const evaluator: Evaluator = loaded.evaluator;
   try {
     await evaluator.evaluate({ table: new CandidateTable([]), job: undefined, prior: new Uint8Array() });

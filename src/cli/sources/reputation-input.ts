@@ -2,7 +2,7 @@
 import { trustedRecords, type TrustedRecords } from "../../beacon/quality/reputation.js";
 import { CommandError } from "../command/command-error.js";
 import type { SourceFlags } from "../flags/flags.js";
-import { readListing, withSource } from "./source.js";
+import { readNodesAndOutages, withSource } from "./source.js";
 
 export interface ReputationInput extends TrustedRecords {
   datacenter: string;
@@ -12,10 +12,10 @@ export interface ReputationInput extends TrustedRecords {
   servedSha256: string | undefined;
 }
 
-/** Rejects with CommandError if no trusted node has a record, and otherwise like withSource and Source.read. */
+/** Rejects with CommandError if no trusted node has a record, and otherwise like withSource and ClusterSource.read. */
 export function readReputationInput(flags: SourceFlags): Promise<ReputationInput> {
   return withSource(flags, async (source) => {
-    const { views, servedReputationSha256: servedSha256 } = await readListing(source);
+    const { views, servedReputationSha256: servedSha256 } = await readNodesAndOutages(source);
     const trusted = trustedRecords(views);
     const [first] = trusted.states;
     if (first === undefined)

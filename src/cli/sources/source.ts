@@ -13,7 +13,7 @@ import { UsageError } from "../command/failure.js";
 import type { SourceFlags } from "../flags/flags.js";
 import { type SidecarAddress, sidecarFromFlags } from "../flags/sidecar-flags.js";
 
-export interface Source {
+export interface ClusterSource {
   /** Names the source in messages, for example "the sidecar at 127.0.0.1:8000". */
   readonly name: string;
   /**
@@ -36,10 +36,10 @@ export interface Source {
 
 /**
  * Reads the cluster once and prints any Consul outage to stderr, for commands whose own output does not show it.
- * Rejects like Source.read.
+ * Rejects like ClusterSource.read.
  */
-export async function readListing(
-  source: Source,
+export async function readNodesAndOutages(
+  source: ClusterSource,
   signal: AbortSignal = new AbortController().signal,
 ): Promise<Listing> {
   const listing = await source.read(signal, () => {});
@@ -48,16 +48,16 @@ export async function readListing(
   return listing;
 }
 
-/** Works like readListing, but returns only the nodes. */
-export async function readNodes(source: Source, signal?: AbortSignal): Promise<NodeView[]> {
-  return (await readListing(source, signal)).views;
+/** Works like readNodesAndOutages, but returns only the nodes. */
+export async function readNodes(source: ClusterSource, signal?: AbortSignal): Promise<NodeView[]> {
+  return (await readNodesAndOutages(source, signal)).views;
 }
 
 /**
  * Opens the source, calls `use`, and closes it. The source connects on its first read. Rejects with UsageError, with
  * SettingsError if a CONSUL_* variable is invalid, and with the errors of `use`.
  */
-export async function withSource<T>(flags: SourceFlags, use: (source: Source) => Promise<T>): Promise<T> {
+export async function withSource<T>(flags: SourceFlags, use: (source: ClusterSource) => Promise<T>): Promise<T> {
   const source = await (flags.consul === true ? consulSource(flags) : sidecarSource(sidecarFromFlags(flags)));
   try {
     return await use(source);
@@ -66,7 +66,7 @@ export async function withSource<T>(flags: SourceFlags, use: (source: Source) =>
   }
 }
 
-async function sidecarSource({ address, tls }: SidecarAddress): Promise<Source> {
+async function sidecarSource({ address, tls }: SidecarAddress): Promise<ClusterSource> {
   const { listCluster } = await import("../../api/client/client.js");
   const sidecar = { address, tls, quiet: true };
   const cache = new ClusterCache();
@@ -79,7 +79,7 @@ async function sidecarSource({ address, tls }: SidecarAddress): Promise<Source> 
   };
 }
 
-async function consulSource(flags: SourceFlags): Promise<Source> {
+async function consulSource(flags: SourceFlags): Promise<ClusterSource> {
   const [{ readCluster }, trust, { consul, datacenter }] = await Promise.all([
     import("./consul-reader.js"),
     readerTrustFromFlags(flags),

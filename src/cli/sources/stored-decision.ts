@@ -14,8 +14,8 @@ import type { StoredRecords } from "../../features/placement/choose/stored-recor
 import type { WorkloadStatus } from "../../features/placement/workload-status.js";
 import { CommandError } from "../command/command-error.js";
 import { UsageError } from "../command/failure.js";
-import { callOptionsFromFlags, type CallerFlags } from "../flags/sidecar-flags.js";
-import type { LiveOptions } from "./live-decision.js";
+import { callOptionsFromFlags, type ApiTokenFlags } from "../flags/sidecar-flags.js";
+import type { PolicyEvaluationFlags } from "./live-decision.js";
 import { whyChosen } from "../../policy/why.js";
 import { type RawPolicy, loadPolicy } from "./policy-source.js";
 import { type PlacementSource, withPlacementSource } from "./placement-source.js";
@@ -35,7 +35,7 @@ export interface VerifiedDecision {
  */
 export async function recordDecision(
   policyRef: string,
-  options: LiveOptions & CallerFlags,
+  options: PolicyEvaluationFlags & ApiTokenFlags,
 ): Promise<{ kept: VerifiedDecision; policy: RawPolicy }> {
   const { requestDecision: askToDecide } = await import("../../features/placement/api/policy-client.js");
   const call = { ...callOptionsFromFlags(options), quiet: true };
@@ -89,7 +89,7 @@ export async function findDecision(
  * Finds a decision, replays it and passes both to `use`, with the signing node if it is among `nodes`. Rejects like
  * findDecision.
  */
-export async function withFoundDecision<T>(
+export async function findAndReplayDecision<T>(
   decisionOrWorkload: string,
   source: PlacementSource,
   nodes: readonly NodeView[],

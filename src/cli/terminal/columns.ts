@@ -60,7 +60,7 @@ export interface TableLayout {
   cells: Readonly<Record<string, readonly string[]>>;
 }
 
-const GAP = "  ";
+const COLUMN_GAP = "  ";
 const MIN_TRUNCATED_WIDTH = 8;
 
 /** Lays out the rows as a table. Columns named in `hidden` are omitted and are not reported as dropped. */
@@ -86,7 +86,7 @@ export function layOutTable<R>(
     );
   const shown = (): typeof all => all.filter(({ isDropped }) => !isDropped);
   const excessWidth = (): number =>
-    shown().reduce((sum, { width }) => sum + GAP.length + width, -GAP.length) - maxWidth;
+    shown().reduce((sum, { width }) => sum + COLUMN_GAP.length + width, -COLUMN_GAP.length) - maxWidth;
 
   const inDropOrder = all
     .filter(({ dropOrder }) => dropOrder !== undefined)
@@ -115,7 +115,7 @@ export function layOutTable<R>(
         const [on, off] = row < 0 ? [1, 22] : [codeOf?.(cell, rows[row] as R), 39];
         return color && on !== undefined ? `\u001b[${on}m${cell}\u001b[${off}m` : cell;
       })
-      .join(GAP);
+      .join(COLUMN_GAP);
   return {
     lines: [-1, ...rows.keys()].map(line),
     dropped: inDropOrder.filter(({ isDropped }) => isDropped).map(({ name }) => name),
@@ -127,7 +127,7 @@ export function layOutTable<R>(
 export const warningMarkColor = (cell: string): number | undefined => (cell.includes("!") ? 31 : undefined);
 
 /** Returns the table as text, followed by the notes and a line that names the dropped columns. */
-export function withNotes(
+export function renderTableWithNotes(
   { lines, dropped, hasWideFormat = false }: TableLayout & { hasWideFormat?: boolean },
   ...notes: readonly (string | false)[]
 ): string {

@@ -6,9 +6,9 @@ import { bandwidthOf, hasVisibleValues, networkOf, type NodeView } from "../../b
 import { bandwidthKbit, freeBandwidthKbit, type LatencySource } from "../../beacon/records/record.js";
 import { VERSION_OF_RELEASE_0_1 } from "../earlier-releases.js";
 
-export type NodeFigures = ReturnType<typeof figuresOf>;
+export type NodeDisplayValues = ReturnType<typeof nodeDisplayValues>;
 
-export function figuresOf(view: NodeView) {
+export function nodeDisplayValues(view: NodeView) {
   const seen: Partial<NodeView> = hasVisibleValues(view.trust) ? view : {};
   const { beacon, capacity } = seen;
   const [record, state] = [beacon?.record, seen.state?.record];

@@ -8,8 +8,8 @@ import { isLossy } from "../../beacon/diagnosis/link-issue.js";
 import { isCurrent, type NodeView } from "../../beacon/trust/node-view.js";
 import { type NodeTableOptions, nodeStates, STATE_COLUMN, type StateText } from "../views/nodes/node-state.js";
 import { trustText } from "../views/nodes/outages.js";
-import { type Columns, layOutTable, warningMarkColor, withNotes } from "./columns.js";
-import { type NodeFigures, figuresOf } from "./figures.js";
+import { type Columns, layOutTable, warningMarkColor, renderTableWithNotes } from "./columns.js";
+import { type NodeDisplayValues, nodeDisplayValues } from "./figures.js";
 import {
   formatDuration,
   formatDollars,
@@ -20,7 +20,7 @@ import {
   formatOrDash,
 } from "./format-values.js";
 
-interface Row extends NodeFigures {
+interface Row extends NodeDisplayValues {
   view: NodeView;
   nowMs: number;
   /** The state is undefined in a pipe, where the table has no STATE column. */
@@ -42,7 +42,7 @@ export const NODE_COLUMNS: Columns<Row> = {
     dropOrder: 11,
     color: warningMarkColor,
   },
-  queue: { cell: (row) => formatCurrentOrLast(row, row.queueDepth, String), dropOrder: 5 },
+  queue: { cell: (row) => formatCurrentOrLastKnown(row, row.queueDepth, String), dropOrder: 5 },
   bandwidth: { cell: bandwidthText, dropOrder: 2 },
   price: {
     heading: "PRICE/GB",
@@ -56,7 +56,7 @@ export const NODE_COLUMNS: Columns<Row> = {
     isLeftAligned: true,
     dropOrder: 1,
   },
-  workloads: { cell: (row) => formatCurrentOrLast(row, row.workloads?.length, String), dropOrder: 9 },
+  workloads: { cell: (row) => formatCurrentOrLastKnown(row, row.workloads?.length, String), dropOrder: 9 },
   trust: {
     cell: ({ view, state, nowMs }) => (state === undefined ? trustText(view, nowMs) : view.trust),
     isLeftAligned: true,
@@ -71,13 +71,13 @@ export const NODE_COLUMNS: Columns<Row> = {
 export function metricsTable(nodes: readonly NodeView[], options: NodeTableOptions, nowMs = Date.now()): string {
   const isTerminal = options.columns !== Infinity;
   const states = isTerminal ? nodeStates(nodes, nowMs, options.verdict) : [];
-  const rows = nodes.map((view, i) => ({ view, nowMs, state: states[i], ...figuresOf(view) }));
+  const rows = nodes.map((view, i) => ({ view, nowMs, state: states[i], ...nodeDisplayValues(view) }));
   const laidOut = layOutTable(NODE_COLUMNS, rows, options, isTerminal ? [] : ["state", "version"]);
   const has = (sign: string, ...columns: string[]): boolean =>
     columns.some(
       (column) => !laidOut.dropped.includes(column) && laidOut.cells[column]?.some((cell) => cell.includes(sign)),
     );
-  return withNotes(
+  return renderTableWithNotes(
     { ...laidOut, hasWideFormat: true },
     has("~", "latency") && "~ estimated from Consul's coordinates",
     has("!", "loss") && "! too much loss: `hypercore cluster top` shows which links",
@@ -88,19 +88,19 @@ export function metricsTable(nodes: readonly NodeView[], options: NodeTableOptio
 }
 
 /** Formats a value, in parentheses if it is only the node's last known value. */
-function formatCurrentOrLast<T>({ view }: Row, value: T | undefined, write: (value: T) => string): string {
+function formatCurrentOrLastKnown<T>({ view }: Row, value: T | undefined, write: (value: T) => string): string {
   return formatOrDash(value, (known) => (isCurrent(view) ? write(known) : `(${write(known)})`));
 }
 
 function formatMeasurement(row: Row, value: number | undefined, write: (value: number) => string): string {
   const isSelfReported = row.state !== undefined && isCurrent(row.view) && row.measuredBy === "itself";
-  return formatCurrentOrLast(row, value, (known) => `${write(known)}${isSelfReported ? "*" : ""}`);
+  return formatCurrentOrLastKnown(row, value, (known) => `${write(known)}${isSelfReported ? "*" : ""}`);
 }
 
 /** Returns a text such as `free 740 of 940 Mbit/s`, or only the usage if the node's limit is unknown. */
 function bandwidthText({
   bandwidth: { limitMbit, usedMbit, freeMbit, limitSource, atLeast },
-}: NodeFigures): string | undefined {
+}: NodeDisplayValues): string | undefined {
   if (limitMbit === undefined) return formatOrDash(usedMbit, (mbit) => `uses ${formatMbit(mbit)}`);
   const limit = `of ${atLeast ? "at least " : ""}${formatMbit(limitMbit)}${limitSource === "declared" ? "*" : ""}`;
   return freeMbit === undefined ? limit : `free ${formatMbit(freeMbit).replace(" Mbit/s", "")} ${limit}`;

@@ -48,8 +48,8 @@ export class LogWriter {
  */
 export class ResumableLogPrinter {
   isComplete = false;
-  readonly #printed = { stdout: 0, stderr: 0 };
-  readonly #texts = { stdout: new LogWriter(process.stdout), stderr: new LogWriter(process.stderr) };
+  readonly #printedBytes = { stdout: 0, stderr: 0 };
+  readonly #writers = { stdout: new LogWriter(process.stdout), stderr: new LogWriter(process.stderr) };
 
   async print(
     log: AsyncIterable<{ stream?: string | null; data?: Uint8Array | null }>,
@@ -59,10 +59,10 @@ export class ResumableLogPrinter {
     for await (const { stream, data } of log) {
       const name = stream === "stderr" ? "stderr" : "stdout";
       const bytes = data ?? new Uint8Array();
-      const fresh = bytes.subarray(Math.max(0, this.#printed[name] - read[name]));
+      const fresh = bytes.subarray(Math.max(0, this.#printedBytes[name] - read[name]));
       read[name] += bytes.length;
-      this.#printed[name] = Math.max(this.#printed[name], read[name]);
-      if (fresh.length > 0 && !this.#texts[name].write(fresh))
+      this.#printedBytes[name] = Math.max(this.#printedBytes[name], read[name]);
+      if (fresh.length > 0 && !this.#writers[name].write(fresh))
         await once(process[name], "drain", { signal }).catch(() => {});
     }
     this.isComplete = true;

@@ -21,33 +21,33 @@ const CLEAR_LINE = "\u001b[K";
 const CLEAR_BELOW = "\u001b[J";
 
 export class Screen {
-  #frame: (() => string) | undefined;
+  #renderFrame: (() => string) | undefined;
   readonly #redraw = (): void => this.#paint();
 
   constructor(private readonly terminal: Terminal) {}
 
   /** Draws a frame. The `frame` callback is called again whenever the terminal is resized. */
   draw(frame: () => string): void {
-    if (this.#frame === undefined) {
+    if (this.#renderFrame === undefined) {
       this.terminal.write(ENTER_ALTERNATE_SCREEN);
       this.terminal.on("resize", this.#redraw);
     }
-    this.#frame = frame;
+    this.#renderFrame = frame;
     this.#paint();
   }
 
   /** Restores the normal screen and prints the last frame. It is safe to call twice, or before the first `draw`. */
   leave(): void {
-    if (this.#frame === undefined) return;
-    const last = this.#frame();
-    this.#frame = undefined;
+    if (this.#renderFrame === undefined) return;
+    const last = this.#renderFrame();
+    this.#renderFrame = undefined;
     this.terminal.off("resize", this.#redraw);
     this.terminal.write(`${LEAVE_ALTERNATE_SCREEN}${last}\n`);
   }
 
   #paint(): void {
-    if (this.#frame === undefined) return;
-    const lines = this.#frame().split("\n");
+    if (this.#renderFrame === undefined) return;
+    const lines = this.#renderFrame().split("\n");
     const maxLines = Math.max(2, this.terminal.rows);
     const over = lines.length - maxLines;
     const shown = over > 0 ? [...lines.slice(0, maxLines - 1), `… ${over + 1} more lines`] : lines;

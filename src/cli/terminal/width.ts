@@ -4,11 +4,11 @@ import { eastAsianWidth } from "get-east-asian-width";
 // This file replaces the npm package string-width, because loading that package would add 40 ms to every command.
 
 /** Matches text in which every character is one column wide: ASCII and the symbols µ · … ← →. */
-const NARROW = /^[ -~\u00b5\u00b7\u2026\u2190\u2192]*$/;
+const SINGLE_WIDTH_TEXT = /^[ -~\u00b5\u00b7\u2026\u2190\u2192]*$/;
 const EMOJI = /^\p{Emoji_Presentation}|^\p{Emoji}(\ufe0f|\u20e3|\p{Emoji_Modifier})|\u200d\p{Extended_Pictographic}/u;
 const ZERO_WIDTH = /[\p{Default_Ignorable_Code_Point}\p{Cc}\p{Cf}\p{Cs}\p{Mn}\p{Me}]/gu;
 /** After the first character of a grapheme, only spacing marks and halfwidth forms take more columns. */
-const SPACING = /[\p{Mc}\uff00-\uffef]/u;
+const SPACING_CHARACTER = /[\p{Mc}\uff00-\uffef]/u;
 
 /** The segmenter is created on first use, because it is slow to create and rarely needed. */
 let segmenter: Intl.Segmenter | undefined;
@@ -19,14 +19,14 @@ function graphemesOf(text: string): string[] {
 }
 
 export function displayWidth(text: string): number {
-  if (NARROW.test(text)) return text.length;
+  if (SINGLE_WIDTH_TEXT.test(text)) return text.length;
   return graphemesOf(text).reduce((width, grapheme) => width + graphemeWidth(grapheme), 0);
 }
 
 function graphemeWidth(grapheme: string): number {
   if (EMOJI.test(grapheme)) return 2;
   return Array.from(grapheme.replace(ZERO_WIDTH, ""))
-    .filter((character, index) => index === 0 || SPACING.test(character))
+    .filter((character, index) => index === 0 || SPACING_CHARACTER.test(character))
     .reduce((width, character) => width + eastAsianWidth(character.codePointAt(0) ?? 0), 0);
 }
 

@@ -1,5 +1,5 @@
 import { Args, Flags } from "@oclif/core";
-import { withFoundDecision } from "../../cli/sources/stored-decision.js";
+import { findAndReplayDecision } from "../../cli/sources/stored-decision.js";
 import { sourceFlags } from "../../cli/flags/flags.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { withPlacementSource } from "../../cli/sources/placement-source.js";
@@ -32,7 +32,7 @@ export default class ClusterExplain extends PlainCommand {
   async run() {
     const { args, flags } = await this.parse(ClusterExplain);
     return withPlacementSource(flags, async (source) =>
-      withFoundDecision(args.decision, source, await readNodes(source), (found, replayed, signer) => {
+      findAndReplayDecision(args.decision, source, await readNodes(source), (found, replayed, signer) => {
         const { kept, workload = null } = found;
         this.log(
           flags.verbose ? decisionDetailsText(kept, replayed, signer) : explanationText(found, replayed, signer),

@@ -4,8 +4,8 @@ import type { NodeView } from "../../beacon/trust/node-view.js";
 import { ReadingCommand } from "../../cli/command/reading-command.js";
 import { selectNodes } from "../../cli/flags/choose-nodes.js";
 import { failOnFlag, type readingFlags, sourceFlags, watchFlags } from "../../cli/flags/flags.js";
-import { addPlacement } from "../../cli/sources/placement-source.js";
-import { type Columns, layOutTable, type TableOptions, withNotes } from "../../cli/terminal/columns.js";
+import { toPlacementSource } from "../../cli/sources/placement-source.js";
+import { type Columns, layOutTable, type TableOptions, renderTableWithNotes } from "../../cli/terminal/columns.js";
 import { printable } from "../../cli/terminal/printable.js";
 import { formatIsoTime } from "../../cli/terminal/format-values.js";
 import { involvesNode, faultListOf, type ListedFault } from "../../cli/views/nodes/fault-list.js";
@@ -68,10 +68,10 @@ export default class ClusterFaults extends ReadingCommand {
       );
       return all.filter(({ node }) => node === name);
     };
-    return this.present(
+    return this.readAndPrint(
       { ...flags, sort: "name" },
       {
-        readExtra: async (source) => actions.read((await addPlacement(source)).stored),
+        readAlongside: async (source) => actions.read((await toPlacementSource(source)).stored),
         check: (nodes) =>
           args.node !== undefined && selectedFaults(nodes, clusterHealthOf({ nodes, silent: [], nowMs: Date.now() })),
         text: (nodes, options) => {
@@ -80,7 +80,7 @@ export default class ClusterFaults extends ReadingCommand {
           const done = selectedActions(nodes) ?? [];
           // During a Consul outage the status line already explains why the read failed.
           const problem = options.verdict.silent.length === 0 ? actions.problem : undefined;
-          const second = done.length === 0 ? problem : actionTable(done, timeTextFor(options), options);
+          const second = done.length === 0 ? problem : actionTable(done, chooseTimeFormatter(options), options);
           return second === undefined ? first : `${first}\n\n${second}`;
         },
         document: (nodes, silent, verdict) => ({
@@ -103,12 +103,12 @@ function resolveNodeName(given: string, nodes: readonly NodeView[], faults: read
 }
 
 /** Returns the time formatter. A pipe gets full ISO timestamps, which suit tickets and log searches. */
-function timeTextFor({ columns }: TableOptions): (ms: number) => string {
+function chooseTimeFormatter({ columns }: TableOptions): (ms: number) => string {
   return (ms) => (columns === Infinity ? formatIsoTime(ms) : clockText(ms, Date.now()));
 }
 
 function faultTable(faults: readonly ListedFault[], options: TableOptions): string {
-  const timeText = timeTextFor(options);
+  const timeText = chooseTimeFormatter(options);
   const columns: Columns<ListedFault> = {
     since: {
       heading: "SINCE (UTC)",
@@ -124,5 +124,5 @@ function faultTable(faults: readonly ListedFault[], options: TableOptions): stri
     text: { heading: "FAULT", isLeftAligned: true, shrinkOrder: 2 },
     worst: { isLeftAligned: true, shrinkOrder: 1, cell: ({ worst }) => worst || "-" },
   };
-  return withNotes(layOutTable(columns, faults, options));
+  return renderTableWithNotes(layOutTable(columns, faults, options));
 }

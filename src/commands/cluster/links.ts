@@ -6,7 +6,7 @@ import type { NodeView } from "../../beacon/trust/node-view.js";
 import { ReadingCommand } from "../../cli/command/reading-command.js";
 import { selectNodes } from "../../cli/flags/choose-nodes.js";
 import { linksDocument } from "../../cli/views/nodes/link-document.js";
-import { linkList, worstFirst } from "../../cli/views/nodes/link-list.js";
+import { linkList, sortLinksWorstFirst } from "../../cli/views/nodes/link-list.js";
 import { linkMatrix } from "../../cli/views/nodes/link-matrix.js";
 
 /** In a larger cluster, unprobed pairs are counted instead of listed, unless the user asks for them. */
@@ -59,7 +59,7 @@ export default class ClusterLinks extends ReadingCommand {
             : listedLinks(nodes, verdict, nowMs);
       return { links, unprobed: isAll ? 0 : countPairs(nodes, node) - links.length };
     };
-    return this.present(flags, {
+    return this.readAndPrint(flags, {
       check: (nodes) => void named(nodes),
       text: (nodes, options) => {
         if (flags.matrix) return linkMatrix(linksAmong(nodes, options.verdict, true).links, options, named(nodes));
@@ -69,7 +69,7 @@ export default class ClusterLinks extends ReadingCommand {
           options.verdict,
           !isTerminal && nodes.length <= MAX_NODES_FOR_ALL_PAIRS,
         );
-        const shown = isTerminal && !isSorted ? worstFirst(links, options.verdict) : links;
+        const shown = isTerminal && !isSorted ? sortLinksWorstFirst(links, options.verdict) : links;
         return linkList(shown, { ...options, unprobed }, named(nodes));
       },
       document: (nodes, silent, verdict) => {

@@ -1,7 +1,7 @@
 import { FILTER_HELP } from "../../cli/flags/choose-nodes.js";
 import { formatFlag, rendererForFormat, nodesArgument } from "../../cli/flags/flags.js";
 import { ReadingCommand } from "../../cli/command/reading-command.js";
-import { addPlacement } from "../../cli/sources/placement-source.js";
+import { toPlacementSource } from "../../cli/sources/placement-source.js";
 import { listDocument } from "../../cli/views/nodes/list-document.js";
 import { nodeList } from "../../cli/views/nodes/node-list.js";
 import { type NotRunningWorkloads, workloadListing } from "../../cli/views/nodes/workload-listing.js";
@@ -19,9 +19,9 @@ export default class ClusterList extends ReadingCommand {
   async run() {
     const { flags } = await this.parse(ClusterList);
     let notRunning: NotRunningWorkloads;
-    return this.present(flags, {
-      readExtra: async (source, signal) => {
-        const placement = await addPlacement(source);
+    return this.readAndPrint(flags, {
+      readAlongside: async (source, signal) => {
+        const placement = await toPlacementSource(source);
         notRunning = await placement.workloads(undefined, signal).catch((error: unknown) => {
           if (error instanceof Error && error.name === "ApiError") return error.message;
           throw error;

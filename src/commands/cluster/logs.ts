@@ -2,7 +2,7 @@ import { Flags } from "@oclif/core";
 import type { LogsRequest } from "../../features/placement/api/workload-client.js";
 import { ResumableLogPrinter, LogWriter } from "../../cli/terminal/printable.js";
 import { runUntilInterrupted } from "../../cli/command/daemon.js";
-import { WorkloadCommand, workloadId } from "../../cli/command/workload-command.js";
+import { WorkloadCommand, workloadIdArgument } from "../../cli/command/workload-command.js";
 
 export default class ClusterLogs extends WorkloadCommand {
   static override summary = "Print the output of a workload.";
@@ -10,9 +10,9 @@ export default class ClusterLogs extends WorkloadCommand {
     "The command prints the workload's stdout to stdout and its stderr to stderr, at most the last 256 KiB of each. " +
     "In a terminal, control characters are shown as escape sequences.";
   static override examples = this.examplesWith("ibrl-1f2e3d4c5b6a79880011 -f", "3f2a9c11 --stream stderr");
-  static override args = workloadId.args;
+  static override args = workloadIdArgument.args;
   static override flags = {
-    ...workloadId.flags,
+    ...workloadIdArgument.flags,
     follow: Flags.boolean({
       char: "f",
       summary: "Keep printing new output until the workload ends or you press Ctrl-C.",
@@ -29,11 +29,15 @@ export default class ClusterLogs extends WorkloadCommand {
     const request: LogsRequest = { id: args.id, task: flags.task ?? "", stream: flags.stream ?? "" };
     if (flags.follow) {
       await runUntilInterrupted((signal) =>
-        this.call(flags, (client) => new ResumableLogPrinter().print(client.follow(request, signal), signal)),
+        this.withWorkloadClient(flags, (client) =>
+          new ResumableLogPrinter().print(client.follow(request, signal), signal),
+        ),
       );
       return undefined;
     }
-    const { stdout, stderr } = await this.call(flags, (client, timeoutMs) => client.logs(request, timeoutMs));
+    const { stdout, stderr } = await this.withWorkloadClient(flags, (client, timeoutMs) =>
+      client.logs(request, timeoutMs),
+    );
     if (!this.jsonEnabled()) {
       new LogWriter(process.stdout).write(Buffer.from(stdout ?? ""));
       new LogWriter(process.stderr).write(Buffer.from(stderr ?? ""));

@@ -24,7 +24,7 @@ export default class ClusterMetrics extends ReadingCommand {
 
   async run() {
     const { flags } = await this.parse(ClusterMetrics);
-    return this.present(flags, {
+    return this.readAndPrint(flags, {
       text: rendererForFormat(flags.format, { table: metricsTable, listing: metricsListing }),
       document: metricsDocument,
     });

@@ -6,8 +6,8 @@ import { CommandError } from "../../cli/command/command-error.js";
 import { failureOf } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { parseIntervalMs, sourceFlags, watchFlags } from "../../cli/flags/flags.js";
-import { openInstances } from "../../cli/sources/instances.js";
-import { clusterPolicyFlag, policyFlag, withLiveCluster } from "../../cli/sources/live-decision.js";
+import { openInstanceSource } from "../../cli/sources/instances.js";
+import { clusterPolicyFlag, policyFlag, withLiveDecisionSource } from "../../cli/sources/live-decision.js";
 import { safeJson } from "../../cli/terminal/printable.js";
 import { routeDocument, routeLine } from "../../cli/views/work/ranking.js";
 
@@ -45,9 +45,9 @@ export default class ClusterRoute extends PlainCommand {
       flags,
     } = await this.parse(ClusterRoute);
     const refreshIntervalMs = parseIntervalMs(flags.interval);
-    const live = await openInstances(service, flags.datacenter);
+    const live = await openInstanceSource(service, flags.datacenter);
     try {
-      return await withLiveCluster(flags.policy, flags, async ({ policies, read }) => {
+      return await withLiveDecisionSource(flags.policy, flags, async ({ policies, read }) => {
         const current = async (signal?: AbortSignal): Promise<Route> => {
           const [{ nodes, services }, instances] = await Promise.all([read(signal), live.read(signal)]);
           return route(instances, { nodes, policies, services, nowMs: Date.now() });

@@ -33,7 +33,7 @@ export default class ClusterRun extends WorkloadCommand {
   async run() {
     const { flags } = await this.parse(ClusterRun);
     const request = await spawnRequest(flags, { batch: true });
-    return this.call(flags, async (client, timeoutMs) => {
+    return this.withWorkloadClient(flags, async (client, timeoutMs) => {
       const response = await client.spawn(request, timeoutMs);
       const id = response.id ?? "";
       const why = await explainSpawn(response, request.policy);

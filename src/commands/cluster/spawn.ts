@@ -30,7 +30,7 @@ export default class ClusterSpawn extends WorkloadCommand {
   async run() {
     const { flags } = await this.parse(ClusterSpawn);
     const request = await spawnRequest(flags, { dry_run: flags["dry-run"], allow_overlap: flags["allow-overlap"] });
-    const answer = await this.call(flags, (client, timeoutMs) => client.spawn(request, timeoutMs));
+    const answer = await this.withWorkloadClient(flags, (client, timeoutMs) => client.spawn(request, timeoutMs));
     return this.show(spawnDocument(answer, await explainSpawn(answer, request.policy)), spawnLines);
   }
 }

@@ -1,15 +1,15 @@
 import { printable } from "../../cli/terminal/printable.js";
-import { WorkloadCommand, workloadId } from "../../cli/command/workload-command.js";
+import { WorkloadCommand, workloadIdArgument } from "../../cli/command/workload-command.js";
 
 export default class ClusterStop extends WorkloadCommand {
   static override summary = "Stop a workload.";
   static override examples = this.examplesWith("ibrl-1f2e3d4c5b6a79880011");
-  static override args = workloadId.args;
-  static override flags = workloadId.flags;
+  static override args = workloadIdArgument.args;
+  static override flags = workloadIdArgument.flags;
 
   async run() {
     const { args, flags } = await this.parse(ClusterStop);
-    const node = await this.call(flags, (client, timeoutMs) => client.stop(args.id, timeoutMs));
+    const node = await this.withWorkloadClient(flags, (client, timeoutMs) => client.stop(args.id, timeoutMs));
     this.log(printable(`stopped ${args.id}${node.name ? ` on ${node.name}` : ""}`));
     return { schemaVersion: 1, id: args.id, node: node.name ?? "", nodeId: node.id ?? "" };
   }

@@ -6,9 +6,9 @@ import { EXIT, failureOf } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { failsOn } from "../../cli/command/reading-command.js";
 import { failOnFlag, parseIntervalMs, sourceFlags } from "../../cli/flags/flags.js";
-import { withFoundDecision } from "../../cli/sources/stored-decision.js";
-import { addPlacement } from "../../cli/sources/placement-source.js";
-import { type Source, withSource } from "../../cli/sources/source.js";
+import { findAndReplayDecision } from "../../cli/sources/stored-decision.js";
+import { toPlacementSource } from "../../cli/sources/placement-source.js";
+import { type ClusterSource, withSource } from "../../cli/sources/source.js";
 import { Screen } from "../../cli/terminal/screen.js";
 import { invalidKnownDateWarnings } from "../../cli/views/nodes/outages.js";
 import {
@@ -61,7 +61,7 @@ export default class ClusterTop extends PlainCommand {
     });
   }
 
-  async #runInteractive(refreshIntervalMs: number, source: Source, signal: AbortSignal): Promise<void> {
+  async #runInteractive(refreshIntervalMs: number, source: ClusterSource, signal: AbortSignal): Promise<void> {
     const { stdin, stdout } = process;
     const screen = new Screen(stdout);
     const ending = new AbortController();
@@ -89,8 +89,8 @@ export default class ClusterTop extends PlainCommand {
       draw();
     };
     const explain = async (of: string, nodes: ClusterSnapshot["nodes"]): Promise<void> => {
-      const text = await addPlacement(source)
-        .then((placement) => withFoundDecision(of, placement, nodes, explanationText))
+      const text = await toPlacementSource(source)
+        .then((placement) => findAndReplayDecision(of, placement, nodes, explanationText))
         .catch((error: unknown) => failureOf(error, this.ctor).message);
       if (top.detail?.of === of) top = { ...top, detail: { of, text } };
       draw();
@@ -119,7 +119,7 @@ export default class ClusterTop extends PlainCommand {
   }
 }
 
-async function readWithVerdict(source: Source, signal: AbortSignal): Promise<ClusterSnapshot> {
+async function readWithVerdict(source: ClusterSource, signal: AbortSignal): Promise<ClusterSnapshot> {
   const { views: nodes, silent } = await source.read(signal, () => {});
   const nowMs = Date.now();
   return {

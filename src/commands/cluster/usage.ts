@@ -17,7 +17,7 @@ import { printable, safeJson } from "../../cli/terminal/printable.js";
 import {
   type Dimension,
   DIMENSIONS,
-  rejectedLine,
+  rejectedReportLine,
   usageCsv,
   usageDocument,
   usageTable,
@@ -121,7 +121,7 @@ export default class ClusterUsage extends PlainCommand {
     if (flags.output !== undefined) await writeFile(flags.output, text);
     else if (!this.jsonEnabled()) process.stdout.write(text);
     if (flags.csv || flags.output !== undefined)
-      for (const report of document.rejected) this.logToStderr(rejectedLine(report));
+      for (const report of document.rejected) this.logToStderr(rejectedReportLine(report));
     return flags.output === undefined ? document : undefined;
   }
 }

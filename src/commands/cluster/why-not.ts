@@ -4,8 +4,8 @@ import type { Decision } from "../../policy/decide.js";
 import { DECISION_ID_RULE } from "../../policy/decision/decision-document.js";
 import { whyNot } from "../../policy/why-not.js";
 import { CommandError } from "../../cli/command/command-error.js";
-import { withFoundDecision } from "../../cli/sources/stored-decision.js";
-import { liveFlags, policyFlag, withLiveDecision } from "../../cli/sources/live-decision.js";
+import { findAndReplayDecision } from "../../cli/sources/stored-decision.js";
+import { policyEvaluationFlags, policyFlag, withLiveDecision } from "../../cli/sources/live-decision.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { withPlacementSource } from "../../cli/sources/placement-source.js";
 import { readNodes } from "../../cli/sources/source.js";
@@ -31,7 +31,7 @@ export default class ClusterWhyNot extends PlainCommand {
       description: "Decision ID, or the ID or name of a workload. You cannot combine it with --policy.",
     }),
   };
-  static override flags = { ...liveFlags, policy: Flags.string(policyFlag) };
+  static override flags = { ...policyEvaluationFlags, policy: Flags.string(policyFlag) };
 
   async run() {
     const { args, flags } = await this.parse(ClusterWhyNot);
@@ -65,7 +65,7 @@ function showStoredDecision(
 ): Promise<object> {
   return withPlacementSource(options, async (source) => {
     const nodes = DECISION_ID_RULE.test(id) ? [] : await readNodes(source);
-    return withFoundDecision(id, source, nodes, ({ workload }, replayed) => {
+    return findAndReplayDecision(id, source, nodes, ({ workload }, replayed) => {
       if (replayed.ok && replayed.same) return show(replayed.decision, workload?.passedOver);
       const why = replayed.ok
         ? `is not the result of its own data: ${replayed.differences.join("; ")}`

@@ -13,7 +13,7 @@ import {
   serviceStateDir,
   manualRunStateDirs,
 } from "../../cli/local/find-state-dir.js";
-import { asOwnerOf, type HostUser, hostUsers, userName } from "../../cli/local/host-users.js";
+import { runAsDirectoryOwner, type HostUser, hostUsers, userName } from "../../cli/local/host-users.js";
 import { SettingsError } from "../../runtime/settings.js";
 import { makeStateDir } from "../../sidecar/disk/atomic-file.js";
 import { StateDirLock } from "../../sidecar/disk/state-dir-lock.js";
@@ -151,7 +151,7 @@ function hasKey(dir: string): boolean {
 }
 
 function readIdentityAsOwner(dir: string): OwnIdentity {
-  return asOwnerOf(dir, () => readOwnIdentity(dir));
+  return runAsDirectoryOwner(dir, () => readOwnIdentity(dir));
 }
 
 function isSameDirectory(a: string, b: string): boolean {

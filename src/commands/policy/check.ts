@@ -28,11 +28,11 @@ export default class PolicyCheck extends PlainCommand {
   async run() {
     const { args } = await this.parse(PolicyCheck);
     const [first = "", ...others] = args.file;
-    if (others.length === 0) return { schemaVersion: 1, ...(await this.#check(first, "")) };
+    if (others.length === 0) return { schemaVersion: 1, ...(await this.#checkFile(first, "")) };
     const files = [];
     for (const file of args.file) {
       try {
-        files.push({ file, ...(await this.#check(file, `${printable(file)}: `)) });
+        files.push({ file, ...(await this.#checkFile(file, `${printable(file)}: `)) });
       } catch (error) {
         const failure = failureOf(error, this.ctor);
         process.exitCode = failure.exitCode;
@@ -44,7 +44,7 @@ export default class PolicyCheck extends PlainCommand {
   }
 
   /** Checks one file and prints the result, with `prefix` at the start of each line. */
-  async #check(file: string, prefix: string) {
+  async #checkFile(file: string, prefix: string) {
     const { evaluator, warnings } = await (file === "-"
       ? checkPolicy("standard input", await readPolicyFromStdin())
       : checkPolicy(file));

@@ -1,7 +1,7 @@
 import { Args, Flags } from "@oclif/core";
 import { verifyStoredPolicy, POLICY_NAME_RULE, policyHash } from "../../policy/stored-policy.js";
 import { UsageError } from "../../cli/command/failure.js";
-import { callOptionsFromFlags, callerFlags, type SidecarFlags, sidecarFlags } from "../../cli/flags/sidecar-flags.js";
+import { callOptionsFromFlags, apiTokenFlags, type SidecarFlags, sidecarFlags } from "../../cli/flags/sidecar-flags.js";
 import { withLiveDecision } from "../../cli/sources/live-decision.js";
 import { printableLines } from "../../cli/terminal/printable.js";
 import { NoMatchError, requireMatch } from "../../policy/no-match.js";
@@ -30,7 +30,7 @@ export default class PolicyPut extends PlainCommand {
       helpValue: "NAME",
     }),
     ...sidecarFlags,
-    ...callerFlags,
+    ...apiTokenFlags,
   };
 
   async run() {

@@ -1,7 +1,7 @@
 import { Args, Flags } from "@oclif/core";
-import { callerFlags } from "../../cli/flags/sidecar-flags.js";
+import { apiTokenFlags } from "../../cli/flags/sidecar-flags.js";
 import { policyLookupByHash, recordDecision, withReplay } from "../../cli/sources/stored-decision.js";
-import { liveFlags, policyFlag, withLiveDecision } from "../../cli/sources/live-decision.js";
+import { policyEvaluationFlags, policyFlag, withLiveDecision } from "../../cli/sources/live-decision.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { stdoutTableOptions } from "../../cli/terminal/columns.js";
 import { decisionDocument, decisionDetailsText } from "../../cli/views/work/stored-decision.js";
@@ -20,12 +20,12 @@ export default class PolicyRank extends PlainCommand {
   );
   static override args = { policy: Args.string({ description: policyFlag.summary, required: true }) };
   static override flags = {
-    ...liveFlags,
+    ...policyEvaluationFlags,
     record: Flags.boolean({
       summary: "Have the sidecar make, sign and store the decision.",
       exclusive: ["consul", "cluster-policy"],
     }),
-    ...callerFlags,
+    ...apiTokenFlags,
   };
 
   async run() {

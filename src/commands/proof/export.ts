@@ -2,7 +2,7 @@ import { Args } from "@oclif/core";
 import { proofFileText } from "../../beacon/proofs/proof-file.js";
 import { exportProofs } from "../../cli/local/run-logs.js";
 import { StateCommand } from "../../cli/command/state-command.js";
-import { saveFlag } from "../../cli/flags/flags.js";
+import { optionalOutputFlag } from "../../cli/flags/flags.js";
 import { CommandError } from "../../cli/command/command-error.js";
 import { sidecarFlags } from "../../cli/flags/sidecar-flags.js";
 import { UNKNOWN_NAME_HINT, resolveWorkloadName } from "../../cli/sources/workload-id.js";
@@ -22,7 +22,7 @@ export default class ProofExport extends StateCommand {
       required: true,
     }),
   };
-  static override flags = { ...saveFlag, ...sidecarFlags };
+  static override flags = { ...optionalOutputFlag, ...sidecarFlags };
 
   async run(): Promise<void> {
     const { args, flags } = await this.parse(ProofExport);
@@ -34,6 +34,10 @@ export default class ProofExport extends StateCommand {
       if (id === undefined) throw new CommandError(error.code, `${error.message} ${UNKNOWN_NAME_HINT}`);
       return exported(id);
     });
-    this.save(proofFileText(file), flags.output, `the run records of ${pluralize(found.length, "allocation")}`);
+    this.writeToFileOrStdout(
+      proofFileText(file),
+      flags.output,
+      `the run records of ${pluralize(found.length, "allocation")}`,
+    );
   }
 }

@@ -2,9 +2,9 @@ import { writeFile } from "node:fs/promises";
 import { Args } from "@oclif/core";
 import { extractProof, mergedFileText } from "../../beacon/proofs/proof-merge.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { outputFlag } from "../../cli/flags/flags.js";
+import { requiredOutputFlag } from "../../cli/flags/flags.js";
 import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../agents/read-file.js";
-import { mergedDocument, mergedText } from "../../cli/views/work/proofs.js";
+import { proofMergeDocument, proofMergeText } from "../../cli/views/work/proofs.js";
 
 export default class ProofExtract extends PlainCommand {
   static override summary = "Extract the run records of one allocation from a merged file.";
@@ -19,12 +19,12 @@ export default class ProofExtract extends PlainCommand {
       required: true,
     }),
   };
-  static override flags = outputFlag;
+  static override flags = requiredOutputFlag;
 
   async run() {
     const { args, flags } = await this.parse(ProofExtract);
     const extracted = extractProof(readJsonFile(args.merged, MAX_EXPORT_FILE_BYTES), args.allocation);
     await writeFile(flags.output, mergedFileText(extracted));
-    return this.show(mergedDocument(extracted), (document) => mergedText(flags.output, document));
+    return this.show(proofMergeDocument(extracted), (document) => proofMergeText(flags.output, document));
   }
 }

@@ -3,10 +3,10 @@ import { Args } from "@oclif/core";
 import { mergedFileText, mergeProofs } from "../../beacon/proofs/proof-merge.js";
 import { openDecision } from "../../policy/decision/decision-document.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { outputFlag, trustedKeysFlag } from "../../cli/flags/flags.js";
+import { requiredOutputFlag, trustedKeysFlag } from "../../cli/flags/flags.js";
 import { readPublicKeys } from "../../runtime/key-files.js";
 import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../agents/read-file.js";
-import { mergedDocument, mergedText } from "../../cli/views/work/proofs.js";
+import { proofMergeDocument, proofMergeText } from "../../cli/views/work/proofs.js";
 
 export default class ProofMerge extends PlainCommand {
   static override summary = "Merge exported run records into one file with one hash.";
@@ -21,7 +21,7 @@ export default class ProofMerge extends PlainCommand {
   static override args = {
     files: Args.string({ description: "Files from `proof export`.", required: true }),
   };
-  static override flags = { ...trustedKeysFlag, ...outputFlag };
+  static override flags = { ...trustedKeysFlag, ...requiredOutputFlag };
 
   async run() {
     const { argv, flags } = await this.parse(ProofMerge);
@@ -29,6 +29,6 @@ export default class ProofMerge extends PlainCommand {
     const inputs = (argv as string[]).map((name) => ({ name, content: readJsonFile(name, MAX_EXPORT_FILE_BYTES) }));
     const merged = mergeProofs(inputs, trusted, openDecision);
     await writeFile(flags.output, mergedFileText(merged));
-    return this.show(mergedDocument(merged), (document) => mergedText(flags.output, document));
+    return this.show(proofMergeDocument(merged), (document) => proofMergeText(flags.output, document));
   }
 }

@@ -9,7 +9,7 @@ import { readPublicKeys } from "../../runtime/key-files.js";
 import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../agents/read-file.js";
 import { verifiedDocument, verifiedText } from "../../cli/views/work/proofs.js";
 
-const NO_ROOT_FAILURE = {
+const NO_MERKLE_ROOT_FAILURE = {
   ok: false,
   step: "aggregate",
   detail: "the file is not from `proof merge` or `proof extract`, so that it has no root",
@@ -51,7 +51,7 @@ export default class ProofVerify extends PlainCommand {
       ? verifyMerged(content, root, trusted, openDecision)
       : root === undefined
         ? verifyProofFile(content, trusted, openDecision)
-        : NO_ROOT_FAILURE;
+        : NO_MERKLE_ROOT_FAILURE;
     if (!verdict.ok) process.exitCode = EXIT.verification;
     return this.show(verifiedDocument(verdict, trusted, root !== undefined), verifiedText);
   }

@@ -13,12 +13,12 @@ import { UsageError } from "../../cli/command/failure.js";
 import {
   createOperatorKey,
   defaultOperatorFile,
-  readLastList,
+  readLastAllowList,
   readOperatorKey,
-  writeLastList,
+  writeLastAllowList,
 } from "../../cli/local/operator-file.js";
 import { catchStateError } from "../../cli/local/local-pins.js";
-import { allowDocument, allowListChangeText } from "../../cli/views/trust/allow-list-change.js";
+import { allowListChangeDocument, allowListChangeText } from "../../cli/views/trust/allow-list-change.js";
 
 const DAY_MS = 86_400_000;
 
@@ -77,7 +77,7 @@ export default class TrustAllow extends TrustCommand {
   async run() {
     const { argv, flags } = await this.parse(TrustAllow);
     const path = flags["key-file"] ?? defaultOperatorFile();
-    if (flags["new-key"]) return this.#newKey(path);
+    if (flags["new-key"]) return this.#createAndPrintOperatorKey(path);
     const remove = (flags.remove ?? []).map(parseNodeName);
     const days = flags["expires-days"];
     if (argv.length === 0 && !flags.pinned && remove.length === 0 && days === undefined)
@@ -100,7 +100,7 @@ export default class TrustAllow extends TrustCommand {
         datacenter,
         nowMs,
         others: readOperatorKeys(flags["operator-key"] ?? []),
-        last: readLastList(path),
+        last: readLastAllowList(path),
         inCluster: stored?.document ?? null,
         replace: flags.replace,
         edit: {
@@ -113,14 +113,14 @@ export default class TrustAllow extends TrustCommand {
       let refusal: string | null = null;
       if (written !== null) {
         await putAllowListDocument(consul, datacenter, written, stored?.modifyIndex ?? null);
-        refusal = catchStateError(() => writeLastList(path, written));
+        refusal = catchStateError(() => writeLastAllowList(path, written));
       }
       if (refusal !== null) process.exitCode = 1;
       const warnings = [
         ...signed.warnings,
         ...(refusal === null ? [] : [`the list is stored in Consul KV, but not on this host. ${refusal}`]),
       ];
-      const document = allowDocument(signed, operatorKey, written !== null, warnings);
+      const document = allowListChangeDocument(signed, operatorKey, written !== null, warnings);
       for (const warning of warnings) this.logToStderr(`warning: ${warning}`);
       this.log(
         allowListChangeText(document, `${allowListKey(datacenter)}${refusal === null ? ` and ${path}.list` : ""}`),
@@ -131,7 +131,7 @@ export default class TrustAllow extends TrustCommand {
     });
   }
 
-  #newKey(path: string) {
+  #createAndPrintOperatorKey(path: string) {
     const operatorKey = Buffer.from(createOperatorKey(path).publicKey).toString("hex");
     this.log(
       `Created ${path} (private, do not store it on a node) and ${path}.pub:\n${operatorKey}\nStart the sidecars with this --operator-key. Then \`hypercore trust allow NODE=KEY\` says which key a node has.`,

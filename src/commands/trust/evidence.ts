@@ -2,7 +2,7 @@ import { Args } from "@oclif/core";
 import { EXIT } from "../../cli/command/failure.js";
 import { StateCommand } from "../../cli/command/state-command.js";
 import { EVIDENCE_FILE, readEvidence } from "../../sidecar/disk/evidence-file.js";
-import { evidenceDocumentOf, evidenceText } from "../../cli/views/trust/evidence.js";
+import { evidenceListDocument, evidenceText } from "../../cli/views/trust/evidence.js";
 
 export default class TrustEvidence extends StateCommand {
   static override summary = "Show conflicting signed records that this node's sidecar has stored.";
@@ -19,7 +19,7 @@ export default class TrustEvidence extends StateCommand {
     const kept = this.withStateDir(flags, readEvidence, EVIDENCE_FILE).filter(
       ({ node }) => args.node === undefined || node === args.node,
     );
-    const document = evidenceDocumentOf(kept);
+    const document = evidenceListDocument(kept);
     if (document.evidence.some(({ verified }) => !verified)) process.exitCode = EXIT.verification;
     return this.show(document, evidenceText);
   }

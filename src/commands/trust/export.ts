@@ -1,6 +1,6 @@
 import { exportOf } from "../../beacon/quality/reputation-document.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { saveFlag, sourceFlags } from "../../cli/flags/flags.js";
+import { optionalOutputFlag, sourceFlags } from "../../cli/flags/flags.js";
 import { readReputationInput } from "../../cli/sources/reputation-input.js";
 
 export default class TrustExport extends PlainCommand {
@@ -8,12 +8,12 @@ export default class TrustExport extends PlainCommand {
   static override description = "The file contains no secrets.";
   static override examples = this.examplesWith("-o records.json", "--consul --datacenter dc2");
   static override enableJsonFlag = false; // The output is always JSON.
-  static override flags = { ...sourceFlags, ...saveFlag };
+  static override flags = { ...sourceFlags, ...optionalOutputFlag };
 
   async run(): Promise<void> {
     const { flags } = await this.parse(TrustExport);
     const { datacenter, readAtMs, servedSha256, ...trusted } = await readReputationInput(flags);
     const text = `${JSON.stringify(exportOf(trusted, { datacenter, readAtMs, servedSha256 }), undefined, 1)}\n`;
-    this.save(text, flags.output, `${trusted.states.length} records`);
+    this.writeToFileOrStdout(text, flags.output, `${trusted.states.length} records`);
   }
 }

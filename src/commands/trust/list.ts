@@ -20,6 +20,6 @@ export default class TrustList extends ReadingCommand {
 
   async run() {
     const { flags } = await this.parse(TrustList);
-    return this.present(flags, { text: trustTable, document: trustListDocument });
+    return this.readAndPrint(flags, { text: trustTable, document: trustListDocument });
   }
 }

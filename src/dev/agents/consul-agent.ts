@@ -1,6 +1,6 @@
 /** Runs a real Consul agent with production timings. It avoids `-dev` mode, whose gossip is much faster. */
 import { join } from "node:path";
-import { isAtLeast, type Program } from "../binaries/program.js";
+import { isVersionAtLeast, type Program } from "../binaries/program.js";
 import type { NodeSecurity } from "./consul-security.js";
 import { type AgentSpec, ManagedService } from "./managed-service.js";
 import type { NodePorts } from "../ports.js";
@@ -68,7 +68,7 @@ export class ConsulAgent extends ManagedService {
         serf_wan: -1,
         grpc: -1,
         // Consul refuses to start with a configuration key that it does not know.
-        ...(isAtLeast(binary.version, "1.14") && { grpc_tls: -1 }),
+        ...(isVersionAtLeast(binary.version, "1.14") && { grpc_tls: -1 }),
       },
       encrypt: this.spec.gossipKey,
       retry_join: this.spec.retryJoin,
@@ -76,7 +76,7 @@ export class ConsulAgent extends ManagedService {
       // Consul recommends 1 for production. The default of 5 makes elections and failure detection five times slower.
       performance: { raft_multiplier: 1, leave_drain_time: "500ms" },
       leave_on_terminate: true,
-      ...(isAtLeast(binary.version, "1.9")
+      ...(isVersionAtLeast(binary.version, "1.9")
         ? {
             ui_config: {
               enabled: true,

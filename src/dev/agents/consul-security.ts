@@ -8,7 +8,7 @@
 import { randomUUID } from "node:crypto";
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { execute, isAtLeast, type Program } from "../binaries/program.js";
+import { execute, isVersionAtLeast, type Program } from "../binaries/program.js";
 import type { HttpsAccess, HttpsRequest } from "./https-access.js";
 
 /** The rules of the Consul ACL policies that IBRL needs, in HCL. */
@@ -62,18 +62,18 @@ export class ConsulSecurity {
     await mkdir(this.directory, { mode: 0o700 });
     await this.#consulTls(this.directory, "ca", "create");
     await this.#consulTls(this.directory, "cert", "create", "-cli");
-    await writeFile(this.#file("reader.token"), this.#sharedTokens.reader, { mode: 0o600 });
+    await writeFile(this.#filePath("reader.token"), this.#sharedTokens.reader, { mode: 0o600 });
   }
 
   /** Creates a node's certificate and token secrets. The tokens work only after `provision`. */
   async issue(node: string, address: string, isServer: boolean): Promise<NodeSecurity> {
     const tokens = { agent: randomUUID(), sidecar: randomUUID() };
     this.#tokens.set(node, tokens);
-    await mkdir(this.#file(node), { mode: 0o700 });
+    await mkdir(this.#filePath(node), { mode: 0o700 });
     const kind = isServer ? "server" : "client";
-    const authority = ["-ca", this.#file("consul-agent-ca.pem"), "-key", this.#file("consul-agent-ca-key.pem")];
+    const authority = ["-ca", this.#filePath("consul-agent-ca.pem"), "-key", this.#filePath("consul-agent-ca-key.pem")];
     await this.#consulTls(
-      this.#file(node),
+      this.#filePath(node),
       "cert",
       "create",
       `-${kind}`,
@@ -83,7 +83,8 @@ export class ConsulSecurity {
       ...authority,
     );
     await writeFile(this.tokenFile(node), tokens.sidecar, { mode: 0o600 });
-    const pem = (suffix: string): string => join(this.#file(node), `${this.datacenter}-${kind}-consul-0${suffix}.pem`);
+    const pem = (suffix: string): string =>
+      join(this.#filePath(node), `${this.datacenter}-${kind}-consul-0${suffix}.pem`);
     const { ca, cert, key } = this.#clientCertFiles;
     const read = (path: string): Promise<string> => readFile(path, "utf8");
     return {
@@ -94,7 +95,7 @@ export class ConsulSecurity {
           enable_key_list_policy: true,
           tokens: {
             agent: tokens.agent,
-            [dnsTokenKey(this.binary.version)]: this.#sharedTokens.dns,
+            [dnsTokenConfigKey(this.binary.version)]: this.#sharedTokens.dns,
             ...(isServer && { initial_management: this.#sharedTokens.management }),
           },
         },
@@ -115,19 +116,19 @@ export class ConsulSecurity {
         key: await read(key),
         token: this.#sharedTokens.management,
       },
-      sidecarEnv: this.#envWith(this.tokenFile(node)),
+      sidecarEnv: this.#clientEnvironment(this.tokenFile(node)),
       nomadConsul: { ssl: true, ca_file: ca, cert_file: cert, key_file: key, token: this.#sharedTokens.nomad },
     };
   }
 
   /** The CONSUL_* variables for a program that reads the cluster, except the address. */
   get readerEnv(): Record<string, string> {
-    return this.#envWith(this.#file("reader.token"));
+    return this.#clientEnvironment(this.#filePath("reader.token"));
   }
 
   /** Returns the path of the file with the token of the node's sidecar. */
   tokenFile(node: string): string {
-    return join(this.#file(node), "sidecar.token");
+    return join(this.#filePath(node), "sidecar.token");
   }
 
   /** Returns the name of the ACL policy for the node's sidecar. */
@@ -140,31 +141,31 @@ export class ConsulSecurity {
     const [server] = servers;
     if (server === undefined) throw new RangeError("a cluster without a server");
     const token = async (secret: string, name: string, rules: string): Promise<void> => {
-      await put(server, "/v1/acl/policy", { Name: name, Rules: rules });
-      await put(server, "/v1/acl/token", { SecretID: secret, Description: name, Policies: [{ Name: name }] });
+      await putJson(server, "/v1/acl/policy", { Name: name, Rules: rules });
+      await putJson(server, "/v1/acl/token", { SecretID: secret, Description: name, Policies: [{ Name: name }] });
     };
     await token(this.#sharedTokens.reader, "ibrl-reader", this.rules.reader);
     await token(this.#sharedTokens.dns, "dns", DNS_RULES);
     await token(this.#sharedTokens.nomad, "nomad", NOMAD_RULES);
     for (const [node, secrets] of this.#tokens) {
       await token(secrets.sidecar, this.policyName(node), this.rules.sidecar(node, this.datacenter));
-      await put(server, "/v1/acl/token", {
+      await putJson(server, "/v1/acl/token", {
         SecretID: secrets.agent,
         Description: `agent ${node}`,
         NodeIdentities: [{ NodeName: node, Datacenter: this.datacenter }],
       });
     }
     for (const agent of servers)
-      await put(agent, "/v1/agent/token/agent", { Token: this.#tokens.get(agent.nodeName)?.agent });
+      await putJson(agent, "/v1/agent/token/agent", { Token: this.#tokens.get(agent.nodeName)?.agent });
   }
 
   /** The paths of the CA certificate, and of the certificate and key that all API clients share. */
   get #clientCertFiles(): Pick<HttpsAccess, "ca" | "cert" | "key"> {
-    const client = this.#file(`${this.datacenter}-cli-consul-0`);
-    return { ca: this.#file("consul-agent-ca.pem"), cert: `${client}.pem`, key: `${client}-key.pem` };
+    const client = this.#filePath(`${this.datacenter}-cli-consul-0`);
+    return { ca: this.#filePath("consul-agent-ca.pem"), cert: `${client}.pem`, key: `${client}-key.pem` };
   }
 
-  #envWith(tokenFile: string): Record<string, string> {
+  #clientEnvironment(tokenFile: string): Record<string, string> {
     const { ca, cert, key } = this.#clientCertFiles;
     return {
       CONSUL_CACERT: ca,
@@ -174,7 +175,7 @@ export class ConsulSecurity {
     };
   }
 
-  #file(name: string): string {
+  #filePath(name: string): string {
     return join(this.directory, name);
   }
 
@@ -188,11 +189,11 @@ export class ConsulSecurity {
  * Returns the configuration key for the DNS token. Before Consul 1.17 it is `default`, which also applies to requests
  * without a token. Consul refuses to start with an unknown key.
  */
-export function dnsTokenKey(version: string): "dns" | "default" {
-  return isAtLeast(version, "1.17") ? "dns" : "default";
+export function dnsTokenConfigKey(version: string): "dns" | "default" {
+  return isVersionAtLeast(version, "1.17") ? "dns" : "default";
 }
 
-async function put(agent: ConsulServer, path: string, body: unknown): Promise<void> {
+async function putJson(agent: ConsulServer, path: string, body: unknown): Promise<void> {
   const response = await agent.request(path, { method: "PUT", body: JSON.stringify(body) });
   if (!response.ok) throw new Error(`${path}: ${response.status} ${await response.text()}`);
 }

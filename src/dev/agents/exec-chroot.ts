@@ -31,7 +31,7 @@ export function execChroot(more: readonly string[] = []): Record<string, string>
  * Returns the shared libraries that the Node.js in this project's release tarball needs. They are in the directory of
  * the C library.
  */
-export function nodeLibraries(): string[] {
+export function nodeJsLibraries(): string[] {
   const libc = librariesOf("/bin/sh").find((path) => path.endsWith("/libc.so.6"));
   const names = ["libdl.so.2", "libstdc++.so.6", "libm.so.6", "libgcc_s.so.1", "libpthread.so.0"];
   return libc === undefined ? [] : names.map((name) => join(dirname(libc), name));

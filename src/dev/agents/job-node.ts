@@ -8,7 +8,7 @@ import { chownSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { DevError } from "../dev-error.js";
 import type { NodeEndpoints } from "../ports.js";
-import { execChroot, nodeLibraries } from "./exec-chroot.js";
+import { execChroot, nodeJsLibraries } from "./exec-chroot.js";
 
 /** The node on which the sidecar's Nomad job is to run. */
 interface JobNode extends NodeEndpoints {
@@ -36,7 +36,7 @@ export function prepareJobClient(nodeFolder: string, address: string, probePort:
   );
   for (const each of [path, settings]) chownSync(each, uid, gid);
   // Nomad's JSON syntax expects labelled blocks as lists.
-  return { host_volume: [{ "hypercore-ibrl-state": [{ path }] }], chroot_env: execChroot(nodeLibraries()) };
+  return { host_volume: [{ "hypercore-ibrl-state": [{ path }] }], chroot_env: execChroot(nodeJsLibraries()) };
 }
 
 /** Writes a file for the user's shell, with the `nomad` command and the job's variables for this node. Returns its path. */
@@ -58,7 +58,7 @@ export function writeJobEnvironment(runFolder: string, node: JobNode, nomadBinar
   mkdirSync(bin);
   symlinkSync(nomadBinary, join(bin, "nomad"));
   const lines = [
-    `PATH=${quoted(bin)}:$PATH`,
+    `PATH=${shellQuote(bin)}:$PATH`,
     `NOMAD_ADDR=${nomadUrl}`,
     ...Object.entries(variables).map(([name, value]) => `NOMAD_VAR_${name}=${value}`),
   ];
@@ -67,6 +67,6 @@ export function writeJobEnvironment(runFolder: string, node: JobNode, nomadBinar
   return file;
 }
 
-function quoted(text: string): string {
+function shellQuote(text: string): string {
   return `'${text.replaceAll("'", "'\\''")}'`;
 }

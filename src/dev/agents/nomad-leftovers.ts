@@ -16,7 +16,7 @@ export function removeNomadLeftovers(folder: string): void {
   if (process.platform !== "linux") return;
   for (const mount of mountsUnder(folder)) execFileSync("umount", ["-l", mount], { stdio: "ignore" });
   const allocations = allocationsUnder(folder);
-  for (const id of entriesOf(NETNS_DIRECTORY).filter((name) => allocations.includes(name))) {
+  for (const id of listDirectoryOrEmpty(NETNS_DIRECTORY).filter((name) => allocations.includes(name))) {
     execFileSync("umount", ["-l", join(NETNS_DIRECTORY, id)], { stdio: "ignore" });
     rmSync(join(NETNS_DIRECTORY, id), { force: true });
   }
@@ -31,7 +31,7 @@ export function removeNomadLeftovers(folder: string): void {
       (path) => [join(path, "nomad"), (entry: string) => allocations.some((id) => entry.startsWith(id))] as const,
     ),
   ] as const) {
-    for (const entry of entriesOf(parent).filter(isOurs)) removeCgroup(join(parent, entry));
+    for (const entry of listDirectoryOrEmpty(parent).filter(isOurs)) removeCgroup(join(parent, entry));
   }
 }
 
@@ -59,19 +59,19 @@ function mountsUnder(folder: string): string[] {
 
 /** Returns the allocation IDs of a run, which are the directory names in NODE/nomad/data/alloc. */
 function allocationsUnder(folder: string): string[] {
-  return entriesOf(folder).flatMap((node) => allocationsOfNode(join(folder, node)));
+  return listDirectoryOrEmpty(folder).flatMap((node) => allocationsOfNode(join(folder, node)));
 }
 
 function allocationsOfNode(folder: string): string[] {
-  return entriesOf(join(folder, "nomad", "data", "alloc"));
+  return listDirectoryOrEmpty(join(folder, "nomad", "data", "alloc"));
 }
 
 function cgroupV1Hierarchies(): string[] {
-  return entriesOf(CGROUP_ROOT).map((controller) => join(CGROUP_ROOT, controller));
+  return listDirectoryOrEmpty(CGROUP_ROOT).map((controller) => join(CGROUP_ROOT, controller));
 }
 
 /** Returns an empty list if the path is not a readable directory. */
-function entriesOf(folder: string): string[] {
+function listDirectoryOrEmpty(folder: string): string[] {
   try {
     return readdirSync(folder);
   } catch {

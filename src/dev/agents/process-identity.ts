@@ -24,7 +24,7 @@ export function identifyProcess(pid: number): ProcessIdentity | null {
   }
 }
 
-export function isSameProcess(recorded: ProcessIdentity): boolean {
+export function isStillRunning(recorded: ProcessIdentity): boolean {
   return identifyProcess(recorded.pid)?.startedAt === recorded.startedAt;
 }
 
@@ -32,16 +32,18 @@ export function isSameProcess(recorded: ProcessIdentity): boolean {
  * Returns the PIDs of this user's processes with `variable=value` in their environment. It finds none except on Linux.
  */
 export function pidsWithVariable(variable: string, value: string): number[] {
-  return pidsWhere("environ", (environment) => environment.split("\0").includes(`${variable}=${value}`));
+  return pidsMatchingProcFile("environ", (environment) => environment.split("\0").includes(`${variable}=${value}`));
 }
 
 /** Returns the PIDs of processes in a cgroup whose path contains one of these names. It finds none except on Linux. */
 export function pidsInCgroups(names: readonly string[]): number[] {
-  return names.length === 0 ? [] : pidsWhere("cgroup", (groups) => names.some((name) => groups.includes(name)));
+  return names.length === 0
+    ? []
+    : pidsMatchingProcFile("cgroup", (groups) => names.some((name) => groups.includes(name)));
 }
 
 /** Returns the PIDs of the other processes whose file `/proc/PID/<file>` passes the test. */
-function pidsWhere(file: string, matches: (content: string) => boolean): number[] {
+function pidsMatchingProcFile(file: string, matches: (content: string) => boolean): number[] {
   return (onLinux ? readdirSync("/proc") : [])
     .filter((entry) => /^\d+$/.test(entry))
     .map(Number)

@@ -66,7 +66,7 @@ export async function findBinary(name: BinaryName, options: FindBinaryOptions): 
     const found = await SOURCES[source](wanted, releases);
     if (found !== null) return { ...found, source };
   }
-  throw new DevError("binary-missing", missingMessage(name, variable, sources));
+  throw new DevError("binary-missing", missingProgramMessage(name, variable, sources));
 }
 
 /** Returns the program version that testbed/NAME/go.mod requires, without the leading `v`. */
@@ -94,7 +94,7 @@ async function fromPath(wanted: BinaryRequest): Promise<Program | null> {
 }
 
 /** Returns the error message for a missing program. It lists the remedies that these sources allow, easiest first. */
-function missingMessage(name: BinaryName, variable: string, sources: readonly SourceName[]): string {
+function missingProgramMessage(name: BinaryName, variable: string, sources: readonly SourceName[]): string {
   const title = DISPLAY_NAMES[name];
   const remedies = [
     ...(name === "nomad" ? ["add --no-nomad: everything but workloads works without it"] : []),

@@ -5,7 +5,7 @@
  */
 import { existsSync, linkSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { identifyProcess, isSameProcess, type ProcessIdentity } from "../agents/process-identity.js";
+import { identifyProcess, isStillRunning, type ProcessIdentity } from "../agents/process-identity.js";
 import type { BinaryRequest } from "./program.js";
 
 const LOCK_POLL_INTERVAL_MS = 500;
@@ -18,13 +18,13 @@ export async function withCacheLock<T>(
 ): Promise<T> {
   let waited = false;
   while (!tryLock(lockFile)) {
-    const holder = readHolder(lockFile);
-    if (holder === null || !isSameProcess(holder)) {
+    const holder = readLockHolder(lockFile);
+    if (holder === null || !isStillRunning(holder)) {
       rmSync(lockFile, { force: true });
       continue;
     }
     const step = progress.step(`Waiting for process ${holder.pid}, which gets the same program`);
-    while (existsSync(lockFile) && isSameProcess(holder)) await sleep(LOCK_POLL_INTERVAL_MS, undefined, { signal });
+    while (existsSync(lockFile) && isStillRunning(holder)) await sleep(LOCK_POLL_INTERVAL_MS, undefined, { signal });
     step.done("The other process has ended");
     waited = true;
   }
@@ -52,7 +52,7 @@ function tryLock(lockFile: string): boolean {
   }
 }
 
-function readHolder(lockFile: string): ProcessIdentity | null {
+function readLockHolder(lockFile: string): ProcessIdentity | null {
   try {
     return JSON.parse(readFileSync(lockFile, "utf8")) as ProcessIdentity | null;
   } catch {

@@ -16,7 +16,7 @@ export async function fromGo(wanted: BinaryRequest): Promise<Program | null> {
   const title = `Building ${DISPLAY_NAMES[name]} ${pinned} with Go`;
   return addToCache(wanted, title, "about 5 minutes on 2 free cores, only once", async (folder, step) => {
     const program = join(folder, name);
-    await build(go, wanted, program, await replaceFiles(go, wanted, folder), step);
+    await build(go, wanted, program, await patchModuleCopy(go, wanted, folder), step);
     return program;
   });
 }
@@ -26,7 +26,7 @@ export async function fromGo(wanted: BinaryRequest): Promise<Program | null> {
  * copy. Three files of Nomad's module are replaced because they are not open source. The copy is needed because Go
  * refuses `-overlay` for downloaded modules.
  */
-async function replaceFiles(go: string, wanted: BinaryRequest, folder: string): Promise<string[]> {
+async function patchModuleCopy(go: string, wanted: BinaryRequest, folder: string): Promise<string[]> {
   const { name, pinned, root } = wanted;
   const pins = join(root, "testbed", name);
   const ours = join(pins, "replaced");

@@ -56,7 +56,7 @@ export async function usableProgram({ name, progress }: BinaryRequest, path: str
 }
 
 /** Compares the major and minor numbers of a version such as "1.16.3" with a minimum such as "1.14". */
-export function isAtLeast(version: string, minimum: string): boolean {
+export function isVersionAtLeast(version: string, minimum: string): boolean {
   const [major = 0, minor = 0] = version.split(".").map(Number);
   const [minMajor = 0, minMinor = 0] = minimum.split(".").map(Number);
   return major > minMajor || (major === minMajor && minor >= minMinor);

@@ -6,7 +6,13 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Worker } from "node:worker_threads";
 import { preparePacketHook } from "../../../src/dev/cluster-nodes.js";
-import { activeFaults, beginFault, fateOf, faultDirectory, type PacketFault } from "../../../src/dev/packet-faults.js";
+import {
+  activeFaults,
+  beginFault,
+  delayOrLoss,
+  faultDirectory,
+  type PacketFault,
+} from "../../../src/dev/packet-faults.js";
 import { ping, type PingResult } from "../../../src/sidecar/probe/ping.js";
 import type { ProbeEndpoint } from "../../../src/sidecar/probe/probe-settings.js";
 import { UdpSocket } from "../../../src/sidecar/probe/stamp/udp-socket.js";
@@ -14,7 +20,7 @@ import { eventually } from "../../harness/cluster.js";
 
 const DATAGRAM = { payloadBytes: 112, localPort: 8862, remotePort: 40_000, remoteAddress: "127.0.0.1" };
 const fate = (fault: PacketFault, fields: Partial<typeof DATAGRAM>, random = 0.5) =>
-  fateOf({ ...DATAGRAM, ...fields }, new Set([fault]), () => random);
+  delayOrLoss({ ...DATAGRAM, ...fields }, new Set([fault]), () => random);
 
 let folder: string;
 let hook: ReturnType<typeof preparePacketHook>;
@@ -44,7 +50,7 @@ async function openClient() {
   return { socket, received };
 }
 
-describe("fateOf", () => {
+describe("delayOrLoss", () => {
   test.each([
     ["127.0.0.1", 1_372],
     ["::1", 1_352],

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { createServer } from "node:net";
 import {
   type Addressing,
-  MAX_SHIFTS,
+  MAX_PORT_SET_SHIFTS,
   type NodeEndpoints,
   nodeEndpoints,
   reservePorts,
@@ -32,7 +32,7 @@ const ADDRESSINGS: [Addressing, number][] = [
 
 describe.each(ADDRESSINGS)("nodeEndpoints with addressing by %s", (addressing, most) => {
   it("gives no port to two nodes or to two sets", () => {
-    const sets = Array.from({ length: MAX_SHIFTS + 1 }, (_, shift) => nodeEndpoints(most, addressing, shift));
+    const sets = Array.from({ length: MAX_PORT_SET_SHIFTS + 1 }, (_, shift) => nodeEndpoints(most, addressing, shift));
     const all = sets.flatMap(sockets);
     expect(new Set(all).size).toBe(all.length);
     const dynamic = sets.flatMap(dynamicPorts);
@@ -90,8 +90,8 @@ describe("reservePorts", () => {
   });
 
   it("rejects with no-free-ports if the last set is taken", async () => {
-    const last = await reservePorts(1, "ports", MAX_SHIFTS);
-    await expect(reservePorts(1, "ports", MAX_SHIFTS)).rejects.toMatchObject({ code: "no-free-ports" });
+    const last = await reservePorts(1, "ports", MAX_PORT_SET_SHIFTS);
+    await expect(reservePorts(1, "ports", MAX_PORT_SET_SHIFTS)).rejects.toMatchObject({ code: "no-free-ports" });
     last.release();
   });
 });

@@ -4,7 +4,7 @@ import { chmodSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, wr
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { identifyProcess, isSameProcess, descendantsOf } from "../../../src/dev/agents/process-identity.js";
+import { identifyProcess, isStillRunning, descendantsOf } from "../../../src/dev/agents/process-identity.js";
 import { RunFolder } from "../../../src/dev/run-folder.js";
 
 let parent: string;
@@ -109,26 +109,26 @@ describe("RunFolder", () => {
     writeFileSync(log, "");
     const child = spawn("sh", ["-c", 'read file; exec tail -f "$file"'], { stdio: ["pipe", "ignore", "ignore"] });
     folder.record(child.pid as number);
-    expect(folder.recordedWithin(one as string)).toEqual([]);
+    expect(folder.recordedPidsUnder(one as string)).toEqual([]);
     child.stdin.write(`${log}\n`);
-    while (folder.recordedWithin(one as string).length === 0) await sleep(5);
-    expect(folder.recordedWithin(one as string)).toEqual([child.pid]);
-    expect(folder.recordedWithin(other as string)).toEqual([]);
+    while (folder.recordedPidsUnder(one as string).length === 0) await sleep(5);
+    expect(folder.recordedPidsUnder(one as string)).toEqual([child.pid]);
+    expect(folder.recordedPidsUnder(other as string)).toEqual([]);
     const exited = once(child, "exit");
     await folder.remove();
     expect(await exited).toEqual([null, "SIGKILL"]);
   });
 });
 
-describe("isSameProcess", () => {
+describe("isStillRunning", () => {
   it("is true only while the process runs", async () => {
     const child = await sleeper();
     const recorded = identifyProcess(child.pid);
     if (recorded === null) throw new Error("it runs");
-    expect(isSameProcess(recorded)).toBe(true);
+    expect(isStillRunning(recorded)).toBe(true);
     process.kill(child.pid, "SIGKILL");
     await child.exited;
-    expect(isSameProcess(recorded)).toBe(false);
+    expect(isStillRunning(recorded)).toBe(false);
   });
 });
 

@@ -7,7 +7,7 @@ import { pluralize } from "../../terminal/format-values.js";
 const HIGH_RTT_US = 20_000;
 
 /** Returns a line such as `Tested: loss above 0.5 %, 32 paths, TCP. Slowest link: 0.7 ms, node-2 to node-3.` */
-export function basisText({ maxLossRatio, unscanned, packetBytes, paths, tcp, slowest }: TestCoverage): string {
+export function testCoverageText({ maxLossRatio, unscanned, packetBytes, paths, tcp, slowest }: TestCoverage): string {
   const scanned =
     packetBytes === undefined
       ? []

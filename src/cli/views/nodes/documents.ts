@@ -11,7 +11,7 @@ import {
   type DependencyOutage,
 } from "../../../beacon/trust/node-view.js";
 import { withoutHeader } from "../../../beacon/records/beacon-codec.js";
-import { figuresOf } from "../../terminal/figures.js";
+import { nodeDisplayValues } from "../../terminal/figures.js";
 import { undefinedToNull } from "../../terminal/printable.js";
 import { documentHeader } from "./outages.js";
 
@@ -20,7 +20,7 @@ export function metricsDocument(nodes: readonly NodeView[], silent: readonly Dep
 }
 
 function metricsNodeJson(view: NodeView) {
-  const figures = figuresOf(view);
+  const figures = nodeDisplayValues(view);
   const { latencyMs, latencySource, jitterMs, lossRatio, pricePerGb, reputation, bandwidth } = figures;
   return undefinedToNull({
     ...nodeIdentityJson(view),
@@ -46,7 +46,7 @@ function metricsNodeJson(view: NodeView) {
 }
 
 export function nodeIdentityJson(view: NodeView) {
-  const { beaconId, publicKey, policy, version } = figuresOf(view);
+  const { beaconId, publicKey, policy, version } = nodeDisplayValues(view);
   const { trust, fault } = view;
   return undefinedToNull({
     node: view.name,

@@ -9,7 +9,7 @@ import type { UnresponsiveHost, PastFault, ClusterHealth } from "../../../beacon
 import { findingText, linkIssueText } from "../../../beacon/diagnosis/wording.js";
 import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { printable } from "../../terminal/printable.js";
-import { endedFaults, figuresJson, sidesJson } from "./faults.js";
+import { endedFaults, faultMeasurementsJson, faultSidesJson } from "./faults.js";
 import { unresponsiveNodeText, endedFaultText, outageText } from "./status-line.js";
 
 /** Describes one fault in the JSON output. Unknown values are null. */
@@ -17,13 +17,13 @@ export interface ListedFault extends Pick<Finding, "scope" | "nodes" | "links"> 
   kind: string;
   /** The level is `info` for a brief interruption that needed no action. */
   level: FaultLevel | "info";
-  sides: ReturnType<typeof sidesJson>;
+  sides: ReturnType<typeof faultSidesJson>;
   sinceMs: number | null;
   /** The end time is null while the fault is ongoing. */
   untilMs: number | null;
   /** The field is true if the fault was still ongoing at `untilMs`, when its links were last probed. */
   cutShort: boolean;
-  figures: ReturnType<typeof figuresJson>;
+  figures: ReturnType<typeof faultMeasurementsJson>;
   text: string;
   /** Describes the measurements of the fault's worst link in words. It is empty if there are none. */
   worst: string;
@@ -51,7 +51,7 @@ const ONGOING_FAULT_DEFAULTS = {
   sides: null,
   untilMs: null,
   cutShort: false,
-  figures: figuresJson(),
+  figures: faultMeasurementsJson(),
   worst: "",
 } as const;
 
@@ -94,8 +94,8 @@ function faultFromFinding(finding: Finding): ListedFault {
     links,
     text: printable(findingText(finding)),
     ...ONGOING_FAULT_DEFAULTS,
-    sides: sidesJson(sides),
-    figures: figuresJson(worst, shareRatio),
+    sides: faultSidesJson(sides),
+    figures: faultMeasurementsJson(worst, shareRatio),
     worst: worst === undefined ? "" : worstLinkText(worst),
   };
 }
@@ -110,10 +110,10 @@ function faultFromHistory(past: PastFault): ListedFault {
     sinceMs,
     links,
     text: printable(`${endedFaultText(past)}.`),
-    sides: sidesJson(sides),
+    sides: faultSidesJson(sides),
     untilMs,
     cutShort: past.isCutShort === true,
-    figures: figuresJson(isInterruption(past) ? undefined : past, shareRatio),
+    figures: faultMeasurementsJson(isInterruption(past) ? undefined : past, shareRatio),
     worst: worstLinkText(past),
   };
 }

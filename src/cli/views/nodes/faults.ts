@@ -30,8 +30,8 @@ export function verdictJson(verdict: ClusterHealth, nowMs: number) {
     basis,
     links: { measured, bad: bad.length, degraded: degraded.length, waiting },
     findings: findings.map(findingJson),
-    tested: tested === undefined ? null : testedJson(tested),
-    faults: faultsOf(verdict, "bad"),
+    tested: tested === undefined ? null : testCoverageJson(tested),
+    faults: ongoingAndEndedFaults(verdict, "bad"),
   };
 }
 
@@ -42,24 +42,24 @@ function findingJson(finding: Finding) {
     scope,
     level,
     nodes,
-    sides: sidesJson(sides),
+    sides: faultSidesJson(sides),
     sinceMs: sinceMs ?? null,
     links,
     /** These measurements are those of the finding's worst link. */
-    figures: figuresJson(worst, shareRatio),
+    figures: faultMeasurementsJson(worst, shareRatio),
     text: printable(findingText(finding)),
     advice: printable(adviceText(finding)),
   };
 }
 
-export function sidesJson(sides: Finding["sides"]) {
+export function faultSidesJson(sides: Finding["sides"]) {
   return (
     sides?.map(({ label, nodes }) => ({ zone: null, rack: null, ...(label && { [label.type]: label.name }), nodes })) ??
     null
   );
 }
 
-export function figuresJson(worst?: Omit<LinkIssue, "from" | "to" | "signers">, shareRatio?: number) {
+export function faultMeasurementsJson(worst?: Omit<LinkIssue, "from" | "to" | "signers">, shareRatio?: number) {
   return {
     lossPercent: ratioToPercent(worst?.lossRatio),
     latencyMs: usToMs(worst?.rttUs),
@@ -70,7 +70,7 @@ export function figuresJson(worst?: Omit<LinkIssue, "from" | "to" | "signers">, 
   };
 }
 
-function testedJson({ maxLossRatio, unscanned, packetBytes, paths, tcp, slowest }: TestCoverage) {
+function testCoverageJson({ maxLossRatio, unscanned, packetBytes, paths, tcp, slowest }: TestCoverage) {
   return {
     maxLossPercent: ratioToPercent(maxLossRatio),
     packetBytes: packetBytes ?? null,
@@ -90,7 +90,7 @@ function usToMs(us: number | undefined): number | null {
 }
 
 /** Returns the ongoing faults, then those that ended in the last 24 hours, newest first. `level` filters them. */
-export function faultsOf(verdict: ClusterHealth, level?: "bad") {
+export function ongoingAndEndedFaults(verdict: ClusterHealth, level?: "bad") {
   const { silent, missed, findings } = verdict;
   const past = level === undefined ? endedFaults(verdict) : verdict.past;
   const isMissed = ({ scope, nodes }: Finding): boolean =>
@@ -124,7 +124,7 @@ export function endedFaults({ past, pastDegraded }: ClusterHealth): PastFault[] 
 
 /** Returns one line per fault, without the heading. */
 export function faultLines(verdict: ClusterHealth, nowMs: number): string[] {
-  return faultsOf(verdict).map(({ sinceMs, untilMs, text }) => {
+  return ongoingAndEndedFaults(verdict).map(({ sinceMs, untilMs, text }) => {
     const since = sinceMs === null ? "unknown" : clockText(sinceMs, nowMs);
     const until = untilMs === null ? "now" : clockText(untilMs, nowMs);
     return `${since.padEnd(TIME_COLUMN_WIDTH)}  ${until.padEnd(TIME_COLUMN_WIDTH)}  ${text}`;

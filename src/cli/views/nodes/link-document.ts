@@ -25,13 +25,13 @@ function linkJson(link: LinkView) {
     reason: link.reason,
     probedBy: link.probedBy,
     ageMs: link.ageMs,
-    ...valuesJson(omitUndefined({ state, estimateUs, ...fiveMinutes })),
+    ...linkMeasurementsJson(omitUndefined({ state, estimateUs, ...fiveMinutes })),
     /**
      * `present` has the current values, which tables and policies use. The sibling fields `latency`, `jitter` and
      * `loss` cover the last five minutes.
      */
-    present: { noAnswer: hasNoAnswer(link), ...valuesJson(link) },
-    estimate: timeJson(estimateUs),
+    present: { noAnswer: hasNoAnswer(link), ...linkMeasurementsJson(link) },
+    estimate: durationJson(estimateUs),
     /** Gives the throughput in each direction, as measured by the latest bandwidth test. */
     bandwidth: { aToB: bandwidthTestJson(link.aToBTest), bToA: bandwidthTestJson(link.bToATest) },
     fromA: link.fromA && linkEndJson(link.fromA),
@@ -39,11 +39,11 @@ function linkJson(link: LinkView) {
   });
 }
 
-function valuesJson(link: LinkValues & Pick<LinkView, "state" | "estimateUs">) {
+function linkMeasurementsJson(link: LinkValues & Pick<LinkView, "state" | "estimateUs">) {
   const latency = linkLatency(link);
   return {
     latency: latency && { ms: latency.ms, p95Ms: usToMs(link.rtt?.p95Us), source: latency.source },
-    jitter: timeJson(link.jitterUs),
+    jitter: durationJson(link.jitterUs),
     loss:
       link.lossRatio === undefined
         ? undefined
@@ -80,7 +80,7 @@ function linkEndJson({ half, ageMs, loss, joined }: LinkEnd) {
       p95Ms: usToMs(rtt.p95Us),
       p99Ms: usToMs(rtt.p99Us),
     },
-    jitter: timeJson(half.jitterUs),
+    jitter: durationJson(half.jitterUs),
     pdv: pdv && { p95Ms: usToMs(pdv.p95Us), p99Ms: usToMs(pdv.p99Us) },
     /** The loss is null if this node only reflects the link's probes and sends none. */
     loss: loss && {
@@ -95,12 +95,12 @@ function linkEndJson({ half, ageMs, loss, joined }: LinkEnd) {
   };
 }
 
-function timeJson(us: number | undefined) {
+function durationJson(us: number | undefined) {
   return us === undefined ? undefined : { ms: us / 1_000 };
 }
 
 function usToMs(us: number | undefined): number | undefined {
-  return timeJson(us)?.ms;
+  return durationJson(us)?.ms;
 }
 
 /** Rounds to six decimals, which is the precision of ratios in signed records. */

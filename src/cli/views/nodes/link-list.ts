@@ -8,7 +8,13 @@ import { compareIssues, type LinkIssue } from "../../../beacon/diagnosis/link-is
 import { linkIssueLookup, type ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import { KIND_WORDS } from "../../../beacon/diagnosis/wording.js";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
-import { type Columns, layOutTable, warningMarkColor, type TableOptions, withNotes } from "../../terminal/columns.js";
+import {
+  type Columns,
+  layOutTable,
+  warningMarkColor,
+  type TableOptions,
+  renderTableWithNotes,
+} from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
 import {
   formatDuration,
@@ -123,7 +129,7 @@ export function linkList(
     [...(isTested ? [] : ["bandwidth"]), ...(needsFaultColumn ? [] : ["fault"])],
   );
   const { p50 = [], loss = [], ...others } = laidOut.cells;
-  return withNotes(
+  return renderTableWithNotes(
     laidOut,
     [...p50, ...loss].some((cell) => cell.includes("!")) && "! much slower than usual, or too much loss",
     links.some(({ state }) => state === "estimated") && "~ estimated from Consul's coordinates, not probed",
@@ -133,7 +139,10 @@ export function linkList(
 }
 
 /** Sorts the links: first those of dead nodes, then the faulty ones by severity, then the rest by falling latency. */
-export function worstFirst(links: readonly LinkView[], verdict: Pick<ClusterHealth, "bad" | "degraded">): LinkView[] {
+export function sortLinksWorstFirst(
+  links: readonly LinkView[],
+  verdict: Pick<ClusterHealth, "bad" | "degraded">,
+): LinkView[] {
   const troubleOf = linkIssueLookup(verdict);
   const found = links.map((link) => ({ link, trouble: troubleOf(link) }));
   const worse = (x: LinkIssue | undefined, y: LinkIssue | undefined): number =>

@@ -10,7 +10,7 @@ import { displayWidth, padTo, truncate } from "../../terminal/width.js";
 
 /** If any node name is wider than this, the columns are headed by row numbers instead of names. */
 const MAX_HEADING_WIDTH = 12;
-const GAP = "  ";
+const COLUMN_GAP = "  ";
 const LEGEND =
   "median latency in ms, the worse of both hosts' measurements · ~ estimated · ! disputed · x no answer · ? not measured";
 
@@ -26,7 +26,7 @@ export function linkMatrix(links: readonly LinkView[], { columns }: { columns: n
   const labels = down.map((name, i) => printable(isNumbered ? `${i + 1} ${name}` : name));
   const labelWidth = Math.min(widthOf(labels), Math.max(MAX_HEADING_WIDTH, Math.floor(columns / 2)));
 
-  const cells = new Map(links.map((link) => [pairKey(link.a.name, link.b.name), cellOf(link)]));
+  const cells = new Map(links.map((link) => [pairKey(link.a.name, link.b.name), latencyCellText(link)]));
   const texts = across.map((name, i) => [
     isNumbered ? String(i + 1) : printable(name),
     ...down.map((row) => (row === name ? "" : (cells.get(pairKey(row, name)) ?? "?"))),
@@ -38,7 +38,7 @@ export function linkMatrix(links: readonly LinkView[], { columns }: { columns: n
           padTo(truncate(label, labelWidth), labelWidth),
           ...block.map((column) => padTo(column[row] ?? "", widthOf(column), "right")),
         ]
-          .join(GAP)
+          .join(COLUMN_GAP)
           .trimEnd(),
       )
       .join("\n"),
@@ -46,7 +46,7 @@ export function linkMatrix(links: readonly LinkView[], { columns }: { columns: n
   return [...blocks, LEGEND].join("\n\n");
 }
 
-function cellOf(link: LinkView): string {
+function latencyCellText(link: LinkView): string {
   const latency = linkLatency(link);
   const mark = plainState(link).state === "disputed" ? "!" : "";
   // A link whose replies came too late to be measured is shown as "?", since the peer did reply.
@@ -64,7 +64,7 @@ function splitIntoBlocks(texts: readonly string[][], maxWidth: number): string[]
   const blocks: string[][][] = [];
   let left = 0;
   for (const column of texts) {
-    const needed = GAP.length + widthOf(column);
+    const needed = COLUMN_GAP.length + widthOf(column);
     const block = blocks.at(-1);
     if (block === undefined || needed > left) {
       blocks.push([column]);

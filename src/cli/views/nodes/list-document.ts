@@ -1,7 +1,7 @@
 /** Builds the JSON output of `cluster list` (schemas/cluster-list.schema.json), by the conventions of documents.ts. */
 import type { DependencyOutage, NodeView } from "../../../beacon/trust/node-view.js";
 import { workloadName } from "../../../beacon/records/workload-name.js";
-import { figuresOf } from "../../terminal/figures.js";
+import { nodeDisplayValues } from "../../terminal/figures.js";
 import { pick, undefinedToNull } from "../../terminal/printable.js";
 import { nodeIdentityJson } from "./documents.js";
 import { documentHeader } from "./outages.js";
@@ -32,7 +32,7 @@ function listNodeJson(view: NodeView) {
   return {
     ...nodeIdentityJson(view),
     workloads: undefinedToNull(
-      figuresOf(view).workloads?.map((workload) => ({
+      nodeDisplayValues(view).workloads?.map((workload) => ({
         id: workload.id,
         /** The display name is the name given by the user, or else the image or command, or else the Nomad job. */
         name: workloadName(workload),

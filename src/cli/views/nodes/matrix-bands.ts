@@ -39,7 +39,7 @@ const MAX_UNGROUPED_NODES = 24;
 const [MIN_GROUPS, MAX_GROUPS] = [8, 12];
 /** At most 2 nodes per group, and 6 in total, are taken out of their group and given their own matrix row. */
 const [MAX_OWN_ROWS_PER_GROUP, MAX_OWN_ROWS] = [2, 6];
-const CHUNK_SIZES = [5, 10, 20, 50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000];
+const SUBGROUP_SIZES = [5, 10, 20, 50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000];
 const SUSPECT_ROW_HEIGHT = 0.6;
 
 interface Group {
@@ -49,7 +49,7 @@ interface Group {
 }
 
 /** Returns the rows of the matrix. `shown` holds the indexes into `hosts` of the nodes to display. */
-export function foldIntoBands(
+export function buildMatrixBands(
   hosts: readonly MatrixNode[],
   shown: readonly number[],
   { suspects, ends }: HighlightedNodes,
@@ -68,7 +68,7 @@ export function foldIntoBands(
   });
   if (shown.length <= MAX_UNGROUPED_NODES) return inOrder.map((place) => single(place, 1));
 
-  const groups = groupsOf(hosts, inOrder);
+  const groups = groupNodes(hosts, inOrder);
   const hasManySuspects = ({ members }: Group): boolean =>
     members.filter((place) => suspects.includes(nameOf(place))).length > MAX_OWN_ROWS_PER_GROUP;
   const out = nodesWithOwnRow(
@@ -112,7 +112,7 @@ function nodesWithOwnRow(groups: readonly (readonly string[])[], names: readonly
  * Groups the nodes by zone, or else by datacenter, and splits the groups further if there are only a few. If neither
  * gives a usable number of groups, the sorted list of all nodes is split into groups of a fixed size.
  */
-function groupsOf(hosts: readonly MatrixNode[], inOrder: readonly number[]): Group[] {
+function groupNodes(hosts: readonly MatrixNode[], inOrder: readonly number[]): Group[] {
   for (const placeOf of [(host?: MatrixNode) => host?.zone, (host?: MatrixNode) => host?.datacenter]) {
     const places = new Map<string, number[]>();
     for (const host of inOrder) {
@@ -125,13 +125,13 @@ function groupsOf(hosts: readonly MatrixNode[], inOrder: readonly number[]): Gro
     const groups = [...places]
       .map(([place, members]) => ({ place, members }))
       .sort((a, b) => compareNames(a.place, b.place));
-    return places.size < MIN_GROUPS ? splitIntoChunks(groups) : groups;
+    return places.size < MIN_GROUPS ? splitIntoSubgroups(groups) : groups;
   }
-  return splitIntoChunks([{ place: "", members: inOrder }]);
+  return splitIntoSubgroups([{ place: "", members: inOrder }]);
 }
 
 /** Splits the groups into subgroups. It uses the smallest subgroup size that yields at most MAX_GROUPS subgroups. */
-function splitIntoChunks(groups: readonly Group[]): Group[] {
+function splitIntoSubgroups(groups: readonly Group[]): Group[] {
   const pieces = (step: number): Group[] =>
     groups.flatMap(({ place, members }) =>
       Array.from({ length: Math.ceil(members.length / step) }, (_, i) => ({
@@ -139,7 +139,7 @@ function splitIntoChunks(groups: readonly Group[]): Group[] {
         members: members.slice(i * step, (i + 1) * step),
       })),
     );
-  const step = CHUNK_SIZES.find((each) => pieces(each).length <= MAX_GROUPS);
+  const step = SUBGROUP_SIZES.find((each) => pieces(each).length <= MAX_GROUPS);
   return step === undefined ? [...groups] : pieces(step);
 }
 

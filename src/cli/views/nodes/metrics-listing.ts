@@ -7,7 +7,7 @@
  * price or reputation as unknown.
  */
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
-import { figuresOf } from "../../terminal/figures.js";
+import { nodeDisplayValues } from "../../terminal/figures.js";
 import { keyIdLabel } from "../../terminal/columns.js";
 import { labelledLines, joinLines } from "../../terminal/printable.js";
 import { formatDollars, staleSuffix, formatMs, formatPercent, formatScore } from "../../terminal/format-values.js";
@@ -25,19 +25,19 @@ export function metricsListing(
     "IBRL Cluster Metrics:",
     "====================",
     "",
-    nodes.flatMap((view, i) => nodeBlock(view, isTerminal, states[i]?.text)),
+    nodes.flatMap((view, i) => nodeMetricsLines(view, isTerminal, states[i]?.text)),
   );
 }
 
 /** Returns the line with a node's key ID. If the node is not trusted (open mode), its trust state is appended. */
-export function beaconLine({ trust }: NodeView, beaconId: string | undefined): string {
+export function keyIdLine({ trust }: NodeView, beaconId: string | undefined): string {
   return beaconId === undefined
     ? "  Beacon: Not available"
     : `${`  ${keyIdLabel()}:`.padEnd(19)}${beaconId}${isTrusted(trust) ? "" : ` (${trust})`}`;
 }
 
-function nodeBlock(view: NodeView, isTerminal: boolean, state: string | undefined): string[] {
-  const figures = figuresOf(view);
+function nodeMetricsLines(view: NodeView, isTerminal: boolean, state: string | undefined): string[] {
+  const figures = nodeDisplayValues(view);
   const { beaconId, latencySource, declaredReputation: declared } = figures;
   const last = staleSuffix(view);
   const measured = last === "" && isTerminal && figures.measuredBy === "itself" ? " (declared)" : last;
@@ -51,7 +51,7 @@ function nodeBlock(view: NodeView, isTerminal: boolean, state: string | undefine
   return [
     // Nodes that were registered in the catalog by hand have no ID.
     `Node: ${isTerminal && view.id !== "" ? `${view.name} (${view.id})` : view.id || view.name}`,
-    beaconLine(view, beaconId),
+    keyIdLine(view, beaconId),
     ...(beaconId === undefined
       ? []
       : labelledLines(19, {

@@ -1,14 +1,20 @@
 /** Renders `cluster list` for a terminal: a table of nodes, a table of workloads, and why any are not running. */
 import { workloadName } from "../../../beacon/records/workload-name.js";
 import { isCurrent, type NodeView } from "../../../beacon/trust/node-view.js";
-import { type Columns, keyIdLabel, layOutTable, type TableOptions, withNotes } from "../../terminal/columns.js";
-import { type NodeFigures, figuresOf } from "../../terminal/figures.js";
+import {
+  type Columns,
+  keyIdLabel,
+  layOutTable,
+  type TableOptions,
+  renderTableWithNotes,
+} from "../../terminal/columns.js";
+import { type NodeDisplayValues, nodeDisplayValues } from "../../terminal/figures.js";
 import { printable } from "../../terminal/printable.js";
 import { formatDuration } from "../../terminal/format-values.js";
 import { type NodeTableOptions, nodeStates, STATE_COLUMN, type StateText } from "./node-state.js";
 import { taskGroupName, type NotRunningWorkloads } from "./workload-listing.js";
 
-const COLUMNS: Columns<NodeFigures & { view: NodeView; state: StateText | undefined }> = {
+const COLUMNS: Columns<NodeDisplayValues & { view: NodeView; state: StateText | undefined }> = {
   node: { cell: ({ view }) => view.name, isLeftAligned: true, shrinkOrder: 1 },
   state: STATE_COLUMN,
   workloads: {
@@ -30,11 +36,12 @@ export function nodeList(
   notRunning: NotRunningWorkloads = [],
 ): string {
   const states = nodeStates(nodes, nowMs, options.verdict);
-  const rows = nodes.map((view, i) => ({ view, state: states[i], ...figuresOf(view) }));
+  const rows = nodes.map((view, i) => ({ view, state: states[i], ...nodeDisplayValues(view) }));
   const laidOut = layOutTable(COLUMNS, rows, options, rows.some(({ policy }) => policy) ? [] : ["policy"]);
-  return [withNotes({ ...laidOut, hasWideFormat: true }), ...workloadLines(nodes, options, nowMs, notRunning)].join(
-    "\n",
-  );
+  return [
+    renderTableWithNotes({ ...laidOut, hasWideFormat: true }),
+    ...workloadLines(nodes, options, nowMs, notRunning),
+  ].join("\n");
 }
 
 function workloadLines(
@@ -74,7 +81,11 @@ export function listedWorkloads(
   failing: Exclude<NotRunningWorkloads, string> = [],
 ): ListedWorkload[] {
   const signed = nodes.flatMap((view) =>
-    (figuresOf(view).workloads ?? []).map((workload) => ({ ...workload, node: view.name, isNow: isCurrent(view) })),
+    (nodeDisplayValues(view).workloads ?? []).map((workload) => ({
+      ...workload,
+      node: view.name,
+      isNow: isCurrent(view),
+    })),
   );
   // A job placed by a sidecar gets one row: its failure, or else where it runs, or else where it last ran. Other jobs
   // can run on many nodes and get a row for each.

@@ -4,9 +4,9 @@ import { type ClusterHealth, clusterHealthOf } from "../../../beacon/diagnosis/v
 import { isCurrent, isRejected, isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import { KIND_WORDS } from "../../../beacon/diagnosis/wording.js";
 import type { Column, TableOptions } from "../../terminal/columns.js";
-import { figuresOf } from "../../terminal/figures.js";
+import { nodeDisplayValues } from "../../terminal/figures.js";
 import { formatDuration, pluralize } from "../../terminal/format-values.js";
-import { shortFault, trustText } from "./outages.js";
+import { shortFaultText, trustText } from "./outages.js";
 
 export interface NodeTableOptions extends TableOptions {
   /** The verdict should cover the whole cluster. By default it is computed from the displayed nodes only. */
@@ -36,7 +36,7 @@ export function nodeStates(
   const byNode = new Map(findings.flatMap((one) => (one.scope === "host" && one.worst ? [[one.nodes[0], one]] : [])));
   const others = [...bad, ...degraded].filter((trouble) => !endsOf(trouble).some((end) => byNode.has(end)));
   return nodes.map((view) => {
-    const fault = shortFault(view, nowMs);
+    const fault = shortFaultText(view, nowMs);
     if (!isTrusted(view.trust)) return { text: trustText(view, nowMs), look: isRejected(view.trust) ? "bad" : "wait" };
     if (view.fault?.isMaintenance === true) return { text: "maintenance", look: "wait" };
     const expected = known.find(({ node }) => node === view.name)?.what;
@@ -52,7 +52,7 @@ export function nodeStates(
     const links = others.filter((trouble) => endsOf(trouble).includes(view.name));
     const worst = links.filter(({ level }) => level === links[0]?.level);
     if (worst[0] !== undefined) return { text: pluralize(worst.length, `${worst[0].level} link`), look: "wait" };
-    if (figuresOf(view).measuredBy === "others") return { text: "good", look: "good" };
+    if (nodeDisplayValues(view).measuredBy === "others") return { text: "good", look: "good" };
     return { text: waiting > 0 ? "measuring" : "not measured", look: "wait" };
   });
 }

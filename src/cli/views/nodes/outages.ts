@@ -129,7 +129,7 @@ function faultText({ fault, alive }: NodeView, nowMs: number): string | undefine
 }
 
 /** Returns a table cell such as "down 2 min", or undefined if no fault is known. */
-export function shortFault({ fault, alive, beacon }: NodeView, nowMs: number): string | undefined {
+export function shortFaultText({ fault, alive, beacon }: NodeView, nowMs: number): string | undefined {
   if (fault === undefined)
     return alive === false ? "down" : alive === undefined && beacon !== undefined ? "alive unknown" : undefined;
   const { text, short = text } = NODE_FAULT_TEXTS[fault.what];
@@ -138,7 +138,7 @@ export function shortFault({ fault, alive, beacon }: NodeView, nowMs: number): s
 
 /** Returns a table cell with the node's trust state, followed by its fault if it has one. */
 export function trustText(view: NodeView, nowMs: number): string {
-  const fault = shortFault(view, nowMs);
+  const fault = shortFaultText(view, nowMs);
   return fault === undefined ? view.trust : `${view.trust}, ${fault}`;
 }
 

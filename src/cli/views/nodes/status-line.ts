@@ -22,7 +22,7 @@ import { printable } from "../../terminal/printable.js";
 import { displayWidth } from "../../terminal/width.js";
 import { formatDuration, pluralize, formatIsoTime } from "../../terminal/format-values.js";
 import { nodeFaultLines, consulAdvice, outageLines } from "./outages.js";
-import { basisText, adviceWhenHealthy } from "./basis.js";
+import { testCoverageText, adviceWhenHealthy } from "./basis.js";
 
 export interface StatusLine {
   suspect: string;
@@ -41,9 +41,9 @@ export function statusLineOf(verdict: ClusterHealth, nowMs: number): StatusLine 
   const look = level === "unknown" ? "wait" : level === "good" && state === "over" ? state : level;
   return {
     suspect: printable(suspect),
-    proof: joinSentences([...proof, knownIssuesText(verdict), excludedNodesText(verdict)]),
+    proof: joinSentences([...proof, acknowledgedFaultsText(verdict), excludedNodesText(verdict)]),
     advice: joinSentences(advice),
-    basis: look === "good" && tested !== undefined ? printable(basisText(tested)) : "",
+    basis: look === "good" && tested !== undefined ? printable(testCoverageText(tested)) : "",
     look,
   };
 }
@@ -116,13 +116,15 @@ const STATUS_LINE_BY_STATE: Record<ClusterHealth["state"], (verdict: ClusterHeal
       if (missed.length > 0) {
         const isAll = hosts > 2 && missed.length === hosts - 1;
         const isOne = missed.length === 1;
-        const who = isOne ? namesOf(missed) : capitalize(`${NUMBER_WORDS[missed.length] ?? missed.length} hosts`);
+        const who = isOne
+          ? nodeNamesOrCountText(missed)
+          : capitalize(`${NUMBER_WORDS[missed.length] ?? missed.length} hosts`);
         return [
           `${who} and Consul do not answer.`,
           [
             unresponsiveSinceText(missed, nowMs),
             `Consul ${OUTAGE_PHRASES[reason].since} ${sinceWhen}, and cannot say if ${isOne ? "it is" : "they are"} down.`,
-            reachedText(verdict),
+            reachableNodesText(verdict),
             otherFaultsText(verdict),
           ],
           ...(isAll
@@ -138,7 +140,7 @@ const STATUS_LINE_BY_STATE: Record<ClusterHealth["state"], (verdict: ClusterHeal
         outageText(cause),
         [
           `${capitalize(sinceWhen)}.`,
-          reachedText(verdict),
+          reachableNodesText(verdict),
           reached > 0 ? `Other values are up to ${formatDuration(oldestMs)} old.` : undefined,
           otherFaultsText(verdict),
         ],
@@ -149,7 +151,7 @@ const STATUS_LINE_BY_STATE: Record<ClusterHealth["state"], (verdict: ClusterHeal
       const { cause } = verdict.missed[0] ?? {};
       if (cause !== undefined && verdict.missed.every((host) => host.cause?.kind === cause.kind))
         return [
-          `${namesOf(verdict.missed)} ${KIND_WORDS[cause.kind].verbs[verdict.missed.length === 1 ? 0 : 1]}.`,
+          `${nodeNamesOrCountText(verdict.missed)} ${KIND_WORDS[cause.kind].verbs[verdict.missed.length === 1 ? 0 : 1]}.`,
           [
             `That is why Consul calls ${verdict.missed.length === 1 ? "it" : "them"} failed.`,
             worstLinkText(cause.worst && [cause.worst], nowMs),
@@ -160,7 +162,7 @@ const STATUS_LINE_BY_STATE: Record<ClusterHealth["state"], (verdict: ClusterHeal
       const [suspect, advice] = unresponsiveNodesTexts(verdict.missed);
       return [
         suspect,
-        [witnessText(verdict.missed, nowMs), otherFaultsText(verdict)],
+        [whoReportsUnresponsiveText(verdict.missed, nowMs), otherFaultsText(verdict)],
         advice,
         affectedWorkloadsText(verdict.missed, "ran"),
       ];
@@ -186,7 +188,7 @@ const STATUS_LINE_BY_STATE: Record<ClusterHealth["state"], (verdict: ClusterHeal
         ],
         first !== undefined && isAlike && !isPlain
           ? adviceText(first)
-          : `Look at ${isMany ? "these hosts" : namesOf(suspects)} first.`,
+          : `Look at ${isMany ? "these hosts" : nodeNamesOrCountText(suspects)} first.`,
         affectedWorkloadsText(suspects, "run"),
       ];
     },
@@ -196,7 +198,7 @@ const STATUS_LINE_BY_STATE: Record<ClusterHealth["state"], (verdict: ClusterHeal
       const [is, them] = refused.length === 1 ? ["is", "it"] : ["are", "them"];
       const reasons = [...new Set(refused.map(({ trust }) => trust))].join(", ");
       return [
-        `${namesOf(refused)} ${is} not trusted.`,
+        `${nodeNamesOrCountText(refused)} ${is} not trusted.`,
         [`What Consul has of ${them} is refused: ${reasons}.`, otherFaultsText(verdict)],
         TRUST_LIST_ADVICE,
       ];
@@ -206,7 +208,7 @@ const STATUS_LINE_BY_STATE: Record<ClusterHealth["state"], (verdict: ClusterHeal
       [
         measured === 0 ? undefined : measured === 1 ? "It is good." : `All ${measured} are good.`,
         measured > 0 && unlinked.length > 0
-          ? `${namesOf(unlinked.map((node) => ({ node })))} ${unlinked.length === 1 ? "has" : "have"} no link yet.`
+          ? `${nodeNamesOrCountText(unlinked.map((node) => ({ node })))} ${unlinked.length === 1 ? "has" : "have"} no link yet.`
           : undefined,
         `${measured === 0 ? "They" : "The others"} need 20 probes each${readyInMs === undefined ? "" : `: about ${formatDuration(readyInMs + 999)} more`}.`,
       ],
@@ -276,7 +278,7 @@ function findingStatusLine(
     const isAlike = others.every((other) => other.kind === kind) && !KINDS_WITHOUT_ADVICE.has(kind);
     return [
       share(faulty.length),
-      [commonEndText(faulty), worstLinkText(faulty, nowMs)],
+      [commonNodeOfLinksText(faulty), worstLinkText(faulty, nowMs)],
       isAlike ? adviceText(first) : "Look at what these links have in common: switches, routes, uplinks.",
     ];
   }
@@ -304,7 +306,7 @@ const OUTAGE_PHRASES = {
 
 /** Describes what is wrong with the unresponsive nodes, and what to do about it. */
 function unresponsiveNodesTexts(missed: readonly UnresponsiveHost[]): [suspect: string, advice: string] {
-  const names = namesOf(missed);
+  const names = nodeNamesOrCountText(missed);
   const [s, is, does, runs] = missed.length === 1 ? ["", "is", "does", "it runs"] : ["s", "are", "do", "they run"];
   // The advice names the nodes instead of saying "it", because the evidence printed before the advice can mention other
   // nodes.
@@ -348,14 +350,14 @@ function suspectText(suspects: ClusterHealth["suspects"]): string {
   const [kind, ...others] = new Set(suspects.map((suspect) => suspect.kind));
   const verbs =
     kind === undefined || others.length > 0 ? (["has bad links", "have bad links"] as const) : KIND_WORDS[kind].verbs;
-  return `${namesOf(suspects)} ${verbs[isOne ? 0 : 1]}.`;
+  return `${nodeNamesOrCountText(suspects)} ${verbs[isOne ? 0 : 1]}.`;
 }
 
 function directionText({ from, to }: Pick<LinkIssue, "from" | "to">): string {
   return `${from.name} → ${to.name}`;
 }
 
-function commonEndText(bad: readonly LinkIssue[]): OptionalText {
+function commonNodeOfLinksText(bad: readonly LinkIssue[]): OptionalText {
   const [first, ...others] = bad.map(({ from, to }) => [from.name, to.name]);
   const common = first?.find((name) => others.every((ends) => ends.includes(name)));
   return common && `${bad.length === 2 ? "Both" : "All"} have ${common} at one end.`;
@@ -382,7 +384,7 @@ function lastFaultText([last]: readonly PastFault[], nowMs: number): OptionalTex
   return `The last fault ended ${when} ${clockText(last.untilMs, nowMs)} UTC: ${endedFaultText(last)}.`;
 }
 
-function witnessText(missed: readonly UnresponsiveHost[], nowMs: number): string {
+function whoReportsUnresponsiveText(missed: readonly UnresponsiveHost[], nowMs: number): string {
   const observers = Math.min(...missed.map((host) => host.observers));
   const witnesses = Math.min(...missed.map((host) => host.witnesses));
   const who = [
@@ -406,7 +408,7 @@ function unresponsiveSinceText(missed: readonly UnresponsiveHost[], nowMs: numbe
 }
 
 /** Says how many other nodes this sidecar's probes reach, which is all that is known during a Consul outage. */
-function reachedText({ reached, hosts, missed }: ClusterHealth): OptionalText {
+function reachableNodesText({ reached, hosts, missed }: ClusterHealth): OptionalText {
   const others = reached - 1;
   if (others <= 0) return undefined;
   const all = others === 1 ? "the other host" : others === 2 ? "both other hosts" : `all ${others} other hosts`;
@@ -428,7 +430,7 @@ function otherFaultsText({ measured, suspects, findings, bad, missed, refused }:
     : `${isAll ? "All" : "The other"} ${measured} links are good.`;
 }
 
-function knownIssuesText({ known }: ClusterHealth): OptionalText {
+function acknowledgedFaultsText({ known }: ClusterHealth): OptionalText {
   if (known.length > 2) return `${known.length} other hosts have a known trouble.`;
   return joinSentences(
     known.map(({ node, untilMs, what }) => {
@@ -457,7 +459,7 @@ function excludedNodesText({ aside }: ClusterHealth): OptionalText {
 }
 
 /** Names up to two nodes. More are given as a count, with their zone if they share one. */
-function namesOf(hosts: readonly { node: string; zone?: string }[]): string {
+function nodeNamesOrCountText(hosts: readonly { node: string; zone?: string }[]): string {
   if (hosts.length <= 2) return hosts.map(({ node }) => node).join(" and ");
   const [zone, ...others] = new Set(hosts.map((host) => host.zone));
   return `${hosts.length} hosts${zone === undefined || others.length > 0 ? "" : ` in ${zone}`}`;

@@ -9,8 +9,8 @@ import { UNLIMITED_WIDTH } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
 import { metricsTable } from "../../terminal/metrics-table.js";
 import { displayWidth, padTo, truncate } from "../../terminal/width.js";
-import { faultLines, faultsOf, FAULTS_HEADING, verdictJson } from "./faults.js";
-import { linkList, worstFirst } from "./link-list.js";
+import { faultLines, ongoingAndEndedFaults, FAULTS_HEADING, verdictJson } from "./faults.js";
+import { linkList, sortLinksWorstFirst } from "./link-list.js";
 import { metricsListing } from "./metrics-listing.js";
 import type { NodeTableOptions } from "./node-state.js";
 import { documentHeader, invalidKnownDateWarnings } from "./outages.js";
@@ -57,8 +57,8 @@ const TABS = {
     ids: ({ nodes }, sort) => sortNodes(nodes, sort).map(({ name }) => name),
   },
   links: {
-    text: (cluster, options) => linkList(linksByTrouble(cluster), options),
-    ids: (cluster) => linksByTrouble(cluster).map(({ a }) => a.name),
+    text: (cluster, options) => linkList(linksWorstFirst(cluster), options),
+    ids: (cluster) => linksWorstFirst(cluster).map(({ a }) => a.name),
   },
   workloads: {
     text: ({ nodes, nowMs }, options) => workloadTable(listedWorkloads(nodes), options, nowMs).join("\n"),
@@ -67,7 +67,7 @@ const TABS = {
   faults: {
     text: ({ verdict, nowMs }, { columns }) =>
       [FAULTS_HEADING, ...faultLines(verdict, nowMs).map((line) => truncate(line, columns))].join("\n"),
-    ids: ({ verdict }) => faultsOf(verdict).map(({ hosts: [host = ""] }) => host),
+    ids: ({ verdict }) => ongoingAndEndedFaults(verdict).map(({ hosts: [host = ""] }) => host),
   },
 } satisfies Record<string, Tab>;
 const TAB_NAMES = Object.keys(TABS) as TopState["tab"][];
@@ -189,8 +189,8 @@ function tabContent({ tab, sort, filter }: TopState, cluster: ClusterSnapshot, c
   };
 }
 
-function linksByTrouble({ nodes, verdict, nowMs }: ClusterSnapshot): LinkView[] {
-  return worstFirst(listedLinks(nodes, verdict, nowMs), verdict);
+function linksWorstFirst({ nodes, verdict, nowMs }: ClusterSnapshot): LinkView[] {
+  return sortLinksWorstFirst(listedLinks(nodes, verdict, nowMs), verdict);
 }
 
 function detailLines(

@@ -2,9 +2,9 @@
 import { isCurrent, type NodeView } from "../../../beacon/trust/node-view.js";
 import type { WorkloadStatus } from "../../../features/placement/workload-status.js";
 import type { Workload } from "../../../beacon/records/record.js";
-import { figuresOf } from "../../terminal/figures.js";
+import { nodeDisplayValues } from "../../terminal/figures.js";
 import { labelledLines, joinLines, printable } from "../../terminal/printable.js";
-import { beaconLine } from "./metrics-listing.js";
+import { keyIdLine } from "./metrics-listing.js";
 import { aliveText } from "./outages.js";
 import { padTo, displayWidth } from "../../terminal/width.js";
 import { formatDuration, staleSuffix } from "../../terminal/format-values.js";
@@ -22,7 +22,7 @@ export function workloadListing(
   notRunning: NotRunningWorkloads = [],
 ): string {
   const unknown =
-    typeof notRunning === "string" && nodes.some((view) => figuresOf(view).workloads !== undefined)
+    typeof notRunning === "string" && nodes.some((view) => nodeDisplayValues(view).workloads !== undefined)
       ? [`Workloads that do not run: unknown. ${notRunning}`, ""]
       : [];
   const rows = (typeof notRunning === "string" ? [] : notRunning).map(({ id, status, node, sinceMs, reason }) => [
@@ -36,14 +36,14 @@ export function workloadListing(
     "IBRL Cluster Nodes:",
     "==================",
     "",
-    nodes.flatMap((view) => nodeBlock(view, nowMs)),
+    nodes.flatMap((view) => nodeWorkloadLines(view, nowMs)),
     unknown,
     rows.length > 0 && ["Workloads that do not run:", ...alignColumns(rows), ""],
   );
 }
 
-function nodeBlock(view: NodeView, nowMs: number): string[] {
-  const { beaconId, workloads, policy } = figuresOf(view);
+function nodeWorkloadLines(view: NodeView, nowMs: number): string[] {
+  const { beaconId, workloads, policy } = nodeDisplayValues(view);
   const isNow = isCurrent(view);
   const rows = (workloads ?? []).map((workload) => [
     workload.id.slice(0, 8), // Nomad's CLI shortens allocation IDs in the same way.
@@ -54,7 +54,7 @@ function nodeBlock(view: NodeView, nowMs: number): string[] {
   return [
     `Node: ${view.id || view.name}`,
     ...labelledLines(19, { "  Name:": view.name, "  Address:": view.address, "  Datacenter:": view.datacenter }),
-    beaconLine(view, beaconId),
+    keyIdLine(view, beaconId),
     ...labelledLines(19, {
       "  Trust:": view.trust,
       "  Alive:": aliveText(view, nowMs),

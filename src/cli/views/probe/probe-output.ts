@@ -5,7 +5,7 @@
  */
 import type { LinkSummary, ProbeSample } from "../../../beacon/quality/statistics.js";
 import { labelledLines, undefinedToNull, joinLines, pick, printable } from "../../terminal/printable.js";
-import { type ProbedTarget, type ProbeFindings, probeProblem, wasAnswered } from "./probe-problem.js";
+import { type ProbedTarget, type ProbeFindings, diagnoseUnansweredRun, wasAnswered } from "./probe-problem.js";
 import { pluralize, formatPercent } from "../../terminal/format-values.js";
 
 export function probeHeaderLine(target: ProbedTarget): string {
@@ -46,7 +46,7 @@ export function probeSummary(target: ProbedTarget, findings: ProbeFindings): str
       window: leftOut > 0 && `only the last ${sent} probes; ${leftOut} samples before them are left out`,
     }),
     received === 0 && summary.late > 0 && "All answers were too late. Set a longer time with -W.",
-    probeProblem(target, findings)?.message.split("\n"),
+    diagnoseUnansweredRun(target, findings)?.message.split("\n"),
   );
 }
 
@@ -114,7 +114,7 @@ export function summaryDocument(target: ProbedTarget, findings: ProbeFindings) {
     },
     jitter: jitterUs === undefined ? undefined : { ms: usToMs(jitterUs) },
     pdv: pdv && { p95Ms: usToMs(pdv.p95Us), p99Ms: usToMs(pdv.p99Us) },
-    problem: probeProblem(target, findings),
+    problem: diagnoseUnansweredRun(target, findings),
   });
 }
 

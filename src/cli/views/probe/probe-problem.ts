@@ -52,7 +52,7 @@ export function wasAnswered({ summary }: Pick<ProbeFindings, "summary">): boolea
 }
 
 /** Diagnoses a run without replies. Returns undefined if any probe got a reply. */
-export function probeProblem(target: ProbedTarget, findings: ProbeFindings): ProbeProblem | undefined {
+export function diagnoseUnansweredRun(target: ProbedTarget, findings: ProbeFindings): ProbeProblem | undefined {
   if (wasAnswered(findings)) return undefined;
   const { address, port } = target;
   const { summary, refused, unreachable, sidecarReport } = findings;
@@ -166,7 +166,7 @@ export function whySidecarDidNotProbe(
 }
 
 /** Returns the notes printed before the first probe, which say why a cluster node may not reply at once. */
-export function hostNotes({ node, consulStatus, isKnown }: ProbedHost): string[] {
+export function notesBeforeProbing({ node, consulStatus, isKnown }: ProbedHost): string[] {
   if (isDown(consulStatus)) return [consulStatusText(node, consulStatus)];
   return isKnown
     ? []

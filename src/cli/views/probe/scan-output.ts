@@ -48,7 +48,7 @@ const MIN_LOST_PROBES = 5;
  * Each round of a scan sends one probe per UDP flow. With fewer rounds than this, missing replies prove neither that
  * the node is unresponsive nor that new flows fail.
  */
-const MIN_ROUNDS = 3;
+const MIN_SCAN_ROUNDS = 3;
 /** A scan needs at least this many probes to show that the loss is below BAD_LOSS_RATIO. */
 const MIN_PROBES = 300;
 const TOO_FEW_PROBES_TEXT = "too few probes could be sent in time";
@@ -65,7 +65,7 @@ export type ScanDocument = ReturnType<typeof scanDocument>;
 
 export function scanDocument(given: string, sidecar: string, host: ProbedHost, figures: ScanFigures) {
   const { rounds, replies, rttUs, badPaths, mtu, packetBytes } = figures;
-  const found = checksOf(host, figures);
+  const found = evaluateScan(host, figures);
   const checks = TEST_NAMES.map((test) => ({ test, ...found[test], advice: found[test].advice }));
   const has = (status: CheckResult["status"]): boolean => checks.some((check) => check.status === status);
   return undefinedToNull({
@@ -110,17 +110,18 @@ export function scanRefusalText(given: string, report: SidecarReport): string {
   return clusterNodeRefusalText(report) ?? whySidecarDidNotProbe(given, report);
 }
 
-function checksOf(host: ProbedHost, figures: ScanFigures): Record<TestName, CheckResult> {
+function evaluateScan(host: ProbedHost, figures: ScanFigures): Record<TestName, CheckResult> {
   const { rounds, replies, rttUs, badPaths } = figures;
   const [steady = 0, ...ofNewFlows] = replies;
-  if (sum(replies) === 0) return checksWithoutReplies(host, figures);
+  if (sum(replies) === 0) return evaluateUnansweredScan(host, figures);
   const newFlows = ofNewFlows.filter((count) => count > 0).length;
   const reply = passed(rttUs === undefined ? "replies arrive" : `round trip ${timeText(rttUs)}`);
-  const size = sizeCheck(host, figures);
+  const size = packetSizeCheck(host, figures);
   if (newFlows === 0) {
     const rest = untested("no new flow passes");
     const message = `the old flow passes, and none of ${ofNewFlows.length} new ones`;
-    const flows = steady < MIN_ROUNDS ? untested(TOO_FEW_PROBES_TEXT) : failed(message, adviceFor("new-flows", host));
+    const flows =
+      steady < MIN_SCAN_ROUNDS ? untested(TOO_FEW_PROBES_TEXT) : failed(message, linkFaultAdvice("new-flows", host));
     const tcp = { ...tcpCheck(host, figures), ...(flows.status === "failed" && { advice: undefined }) };
     return { reply, loss: rest, "new-flows": flows, paths: rest, "large-packets": size, tcp };
   }
@@ -135,9 +136,9 @@ function checksOf(host: ProbedHost, figures: ScanFigures): Record<TestName, Chec
   };
 }
 
-function checksWithoutReplies(host: ProbedHost, figures: ScanFigures): Record<TestName, CheckResult> {
+function evaluateUnansweredScan(host: ProbedHost, figures: ScanFigures): Record<TestName, CheckResult> {
   const { rounds, replies, tcp } = figures;
-  const isUnresponsive = rounds >= MIN_ROUNDS;
+  const isUnresponsive = rounds >= MIN_SCAN_ROUNDS;
   const rest = untested(isUnresponsive ? "no probe gets a reply" : TOO_FEW_PROBES_TEXT);
   const message = `none of ${rounds * replies.length} probes got a reply`;
   return {
@@ -155,41 +156,41 @@ function checksWithoutReplies(host: ProbedHost, figures: ScanFigures): Record<Te
 function noReplyAdvice(host: ProbedHost, tcp: ScanFigures["tcp"]): string {
   const { node, consulStatus } = host;
   if (tcp === "connected" || tcp === "refused")
-    return `${node} is up. Check that its sidecar runs.\n${adviceFor("probe-port", host)}\n${STATELESS_FIREWALL_HINT}`;
+    return `${node} is up. Check that its sidecar runs.\n${linkFaultAdvice("probe-port", host)}\n${STATELESS_FIREWALL_HINT}`;
   const status = consulStatus === "" || consulStatus === "alive" ? "" : `Consul reports ${node} as ${consulStatus}. `;
-  return `${status}Check that ${node} is up, and that its connection table is not full.\n${adviceFor("no-answer", host)}`;
+  return `${status}Check that ${node} is up, and that its connection table is not full.\n${linkFaultAdvice("no-answer", host)}`;
 }
 
 function lossCheck(host: ProbedHost, sent: number, received: number): CheckResult {
   const lost = sent - received;
   const message = `${lost} of ${sent} probes lost${lost === 0 ? "" : ` (${percentText(lost / sent)})`}`;
   if (lost / sent < BAD_LOSS_RATIO) return sent < MIN_PROBES ? untested(TOO_FEW_PROBES_TEXT) : passed(message);
-  return lost < MIN_LOST_PROBES ? untested(TOO_FEW_PROBES_TEXT) : failed(message, adviceFor("loss", host));
+  return lost < MIN_LOST_PROBES ? untested(TOO_FEW_PROBES_TEXT) : failed(message, linkFaultAdvice("loss", host));
 }
 
 function pathsCheck(host: ProbedHost, { rounds, replies, badPaths }: ScanFigures): CheckResult {
   if (badPaths !== undefined) {
     const { shareRatio, lossRatio } = badPaths;
     const what = lossRatio > 0.9 ? "fail" : `have ${percentText(lossRatio)} loss`;
-    return failed(`${percentText(shareRatio)} of the flows ${what}`, adviceFor("some-paths", host));
+    return failed(`${percentText(shareRatio)} of the flows ${what}`, linkFaultAdvice("some-paths", host));
   }
   if (rounds * replies.length < MIN_PROBES) return untested(TOO_FEW_PROBES_TEXT);
   if (replies.includes(0)) return untested("too many probes are lost");
   return passed(`each of ${replies.length} flows gets replies`);
 }
 
-function sizeCheck(host: ProbedHost, { mtu, packetBytes }: ScanFigures): CheckResult {
+function packetSizeCheck(host: ProbedHost, { mtu, packetBytes }: ScanFigures): CheckResult {
   if (packetBytes === undefined) return untested("too many small probes are lost, or the time ran out");
   if (packetBytes >= mtu) return passed(`${bytesText(packetBytes)} pass`);
   const message = `no packet above ${bytesText(packetBytes)} passes, and the hosts' MTU is ${bytesText(mtu)}`;
-  return failed(message, adviceFor("large-packets", host, packetBytes));
+  return failed(message, linkFaultAdvice("large-packets", host, packetBytes));
 }
 
 function tcpCheck(host: ProbedHost, { tcp, tcpPort }: ScanFigures): CheckResult {
   if (tcpPort === undefined) return untested(`the sidecar does not know the gossip port of ${host.node}`);
   const port = `Consul's gossip port ${tcpPort}`;
   if (tcp === "connected") return passed(`${port} accepts a connection`);
-  if (tcp === "blocked") return failed(`no connection to ${port}`, adviceFor("tcp", host));
+  if (tcp === "blocked") return failed(`no connection to ${port}`, linkFaultAdvice("tcp", host));
   if (tcp === "unknown") return untested("the handshakes gave no clear result");
   return failed(
     `${port} refuses the connection`,
@@ -201,7 +202,7 @@ function tcpCheck(host: ProbedHost, { tcp, tcpPort }: ScanFigures): CheckResult 
  * Returns advice that blames the link rather than one node, because a scan from one node cannot tell which of the two
  * is at fault.
  */
-function adviceFor(kind: FindingKind, { node }: ProbedHost, packetBytes = 0): string {
+function linkFaultAdvice(kind: FindingKind, { node }: ProbedHost, packetBytes = 0): string {
   const ends = { from: { name: "this host", publicKey: "" }, to: { name: node, publicKey: "" } };
   const worst: LinkIssue = {
     kind,

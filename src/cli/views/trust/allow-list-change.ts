@@ -7,7 +7,7 @@ import { pluralize, formatIsoTime } from "../../terminal/format-values.js";
 const keyIdOf = (publicKey: string): string => beaconId(Buffer.from(publicKey, "hex"));
 
 /** Builds the JSON output. `written` is false with --dry-run or if nothing changed. */
-export function allowDocument(
+export function allowListChangeDocument(
   { list, changes }: EditedList,
   operatorKey: string,
   written: boolean,
@@ -28,7 +28,7 @@ export function allowDocument(
 }
 
 /** Renders the changes without a trailing newline. `destination` names where the list was written. */
-export function allowListChangeText(document: ReturnType<typeof allowDocument>, destination: string): string {
+export function allowListChangeText(document: ReturnType<typeof allowListChangeDocument>, destination: string): string {
   const { datacenter, operatorKey, serial, expiresAtMs, written, changes, nodes } = document;
   const end = expiresAtMs === null ? "does not expire" : `expires ${formatIsoTime(expiresAtMs)}`;
   return joinLines(

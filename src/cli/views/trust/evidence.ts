@@ -5,7 +5,7 @@ import { type Evidence, verifyEvidence } from "../../../beacon/trust/evidence.js
 import { undefinedToNull, joinLines } from "../../terminal/printable.js";
 import { formatIsoTime } from "../../terminal/format-values.js";
 
-export function evidenceDocumentOf(kept: readonly Evidence[]) {
+export function evidenceListDocument(kept: readonly Evidence[]) {
   return { schemaVersion: 1, evidence: kept.map(evidenceJson) };
 }
 
@@ -38,7 +38,7 @@ function evidenceJson(evidence: Evidence) {
 }
 
 /** Renders the evidence without a trailing newline. */
-export function evidenceText({ evidence }: ReturnType<typeof evidenceDocumentOf>): string {
+export function evidenceText({ evidence }: ReturnType<typeof evidenceListDocument>): string {
   if (evidence.length === 0) return "No conflicting records.";
   return joinLines(
     ...evidence.map(({ kind, node, datacenter, seenAt, reason, pinnedKey, records }) => [

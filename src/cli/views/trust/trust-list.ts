@@ -4,7 +4,7 @@
 import { isRejected, type NodeView } from "../../../beacon/trust/node-view.js";
 import { type Columns, keyIdLabel, layOutTable, type TableOptions } from "../../terminal/columns.js";
 import { nodeIdentityJson as nodeJson } from "../nodes/documents.js";
-import { figuresOf } from "../../terminal/figures.js";
+import { nodeDisplayValues } from "../../terminal/figures.js";
 import { labelledLines, joinLines } from "../../terminal/printable.js";
 import type { TrustState } from "../../../beacon/trust/trust-state.js";
 
@@ -63,7 +63,11 @@ const COLUMNS: Columns<NodeView> = {
     isLeftAligned: true,
     color: (_, { trust }) => (isRejected(trust) ? 31 : undefined),
   },
-  beaconId: { heading: keyIdLabel().toUpperCase(), cell: (view) => figuresOf(view).beaconId, isLeftAligned: true },
+  beaconId: {
+    heading: keyIdLabel().toUpperCase(),
+    cell: (view) => nodeDisplayValues(view).beaconId,
+    isLeftAligned: true,
+  },
   why: { cell: ({ detail = "" }) => detail, isLeftAligned: true, shrinkOrder: 1 },
 };
 
@@ -91,7 +95,7 @@ export function trustShowDocument(view: NodeView, records: TrustRecords) {
 
 /** Renders the output of `trust show` without a trailing newline. */
 export function trustShowText(view: NodeView, { pin, list }: TrustRecords): string {
-  const { beaconId = "unknown", publicKey = "unknown" } = figuresOf(view);
+  const { beaconId = "unknown", publicKey = "unknown" } = nodeDisplayValues(view);
   const { means, todo } = TRUST_MEANING[view.trust];
   return joinLines(
     labelledLines(13, {

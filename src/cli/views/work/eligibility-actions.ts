@@ -6,7 +6,7 @@ import {
   parseLedger,
 } from "../../../features/placement/eligibility/ledger.js";
 import type { StoredRecords } from "../../../features/placement/choose/stored-records.js";
-import { type Columns, layOutTable, type TableOptions, withNotes } from "../../terminal/columns.js";
+import { type Columns, layOutTable, type TableOptions, renderTableWithNotes } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
 
 const ACTION_TEXTS: ReadonlyMap<string, readonly [done: string, dryRun: string]> = new Map([
@@ -66,5 +66,5 @@ export function actionTable(actions: readonly LedgerAction[], timeText: (ms: num
     },
     reason: { heading: "DETAIL", isLeftAligned: true, shrinkOrder: 1, cell: ({ reason }) => printable(reason) },
   };
-  return withNotes(layOutTable(columns, actions, options));
+  return renderTableWithNotes(layOutTable(columns, actions, options));
 }

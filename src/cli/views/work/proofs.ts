@@ -6,17 +6,17 @@ import type { StoredRunLog } from "../../local/run-logs.js";
 import { labelledLines, undefinedToNull, joinLines, pick } from "../../terminal/printable.js";
 import { bytesText, pluralize, formatDollars, formatIsoTime, formatMs } from "../../terminal/format-values.js";
 
-type VerifiedDocument = ReturnType<typeof verifiedDocument>;
-type Chain = VerifiedDocument["chains"][number];
+type ProofVerifyDocument = ReturnType<typeof verifiedDocument>;
+type Chain = ProofVerifyDocument["chains"][number];
 
-const NOT_PROVED = [
+const UNPROVEN_CLAIMS = [
   "that the node reported the truth: only that its key signed this, and that nothing was changed since",
   "what the job was or did: only its hash is recorded",
   "what happened between two samples: memory and CPU are measured at each sample",
   "that other nodes counted the same traffic: `cluster usage` shows that",
   "that there are no newer entries, if the allocation had not ended",
 ];
-const NOT_PROVED_IF_MERGED =
+const UNPROVEN_CLAIM_IF_MERGED =
   "that the merged file has everything that ran, or who merged it and when: the root is not signed";
 
 export function proofListDocument(kept: readonly StoredRunLog[]) {
@@ -56,7 +56,7 @@ export function proofListText({ proofs }: ReturnType<typeof proofListDocument>):
  * Builds the JSON output. `count` is the number of allocations under the Merkle root, and `places` lists those in the
  * file.
  */
-export function mergedDocument({ aggregate, proofs }: MergedProofs) {
+export function proofMergeDocument({ aggregate, proofs }: MergedProofs) {
   return {
     schemaVersion: 1,
     ...pick(aggregate, "root", "count"),
@@ -65,7 +65,7 @@ export function mergedDocument({ aggregate, proofs }: MergedProofs) {
 }
 
 /** Returns the one-line summary of a merged file. `path` is not escaped. */
-export function mergedText(path: string, { root, count, places }: ReturnType<typeof mergedDocument>): string {
+export function proofMergeText(path: string, { root, count, places }: ReturnType<typeof proofMergeDocument>): string {
   const [only, ...others] = places;
   const what =
     only !== undefined && others.length === 0 && count > 1
@@ -92,7 +92,7 @@ export function verifiedDocument(
       ? null
       : undefinedToNull({ step: verdict.step, chain: verdict.chain, entry: verdict.position, detail: verdict.detail }),
     chains: verdict.ok ? verdict.chains.map((chain) => chainDocument(chain, trusted)) : [],
-    notProved: merged === undefined ? NOT_PROVED : [...NOT_PROVED, NOT_PROVED_IF_MERGED],
+    notProved: merged === undefined ? UNPROVEN_CLAIMS : [...UNPROVEN_CLAIMS, UNPROVEN_CLAIM_IF_MERGED],
     /** The field is null if the file comes from `proof export` or fails verification. */
     aggregate:
       merged === undefined
@@ -164,7 +164,7 @@ function maxOrUndefined(figures: readonly number[]): number | undefined {
 }
 
 /** Renders the result of `proof verify` without a trailing newline. */
-export function verifiedText({ broken, chains, notProved, aggregate }: VerifiedDocument): string {
+export function verifiedText({ broken, chains, notProved, aggregate }: ProofVerifyDocument): string {
   if (broken !== null) {
     const { step, chain, entry, detail } = broken;
     const place = [chain === null ? [] : `chain ${chain}`, entry === null ? [] : `entry ${entry}`].flat().join(", ");
@@ -173,14 +173,19 @@ export function verifiedText({ broken, chains, notProved, aggregate }: VerifiedD
   // The lines are passed as one array and not spread, because a merged file can have more lines than a call can have
   // arguments.
   return joinLines(
-    aggregate && rootLines(aggregate),
+    aggregate && merkleRootLines(aggregate),
     chains.flatMap(chainLines),
     "Not proved:",
     ...notProved.map((line) => `  ${line}`),
   );
 }
 
-function rootLines({ root, count, inFile, heldAgainst }: NonNullable<VerifiedDocument["aggregate"]>): string[] {
+function merkleRootLines({
+  root,
+  count,
+  inFile,
+  heldAgainst,
+}: NonNullable<ProofVerifyDocument["aggregate"]>): string[] {
   const found = inFile === count ? "all are in the file and verified" : `${inFile} of them in the file, verified`;
   const compared =
     heldAgainst === null ? "not compared; to compare it with yours, add --root" : "the same as the one that you gave";

@@ -60,7 +60,7 @@ export function routeDocument(service: string, { instances, decision }: Route): 
   return {
     schemaVersion: 1,
     service,
-    policies: policiesOf(decision),
+    policies: appliedPoliciesJson(decision),
     instances: instances.map((instance) => ({
       ...pick(instance, "node", "id", "address", "port", "status", "scorePpm"),
       asGoodAsFirst: areEquallyGood(decision, instance.node, instances[0]?.node ?? instance.node),
@@ -78,13 +78,13 @@ export function routeDocument(service: string, { instances, decision }: Route): 
 export function rankingDocument(decision: Decision): object {
   return {
     schemaVersion: 1,
-    policies: policiesOf(decision),
+    policies: appliedPoliciesJson(decision),
     nodes: rankedNodes(decision),
     leftOut: decision.request.leftOut ?? [],
   };
 }
 
-function policiesOf({ applied }: Decision): object[] {
+function appliedPoliciesJson({ applied }: Decision): object[] {
   return applied.map(({ role, evaluator: { identity } }) => ({ role, ...identity }));
 }
 
@@ -150,7 +150,7 @@ export function whyNotText(
       (placeIfMet === undefined
         ? "Even if it met these rules, it would break another one."
         : `If it just met these rules, it would be number ${placeIfMet}.`),
-    changes.map(changeText),
+    changes.map(winningChangeText),
     changes.length === 0 &&
       placeIfMet !== undefined &&
       placeIfMet > 1 &&
@@ -158,7 +158,7 @@ export function whyNotText(
   );
 }
 
-function changeText({ fact, unit, from, to, higherIsBetter, orBetter }: WinningChange): string {
+function winningChangeText({ fact, unit, from, to, higherIsBetter, orBetter }: WinningChange): string {
   const limit =
     from !== undefined && Math.abs(from - to) === 1
       ? `${higherIsBetter ? "above" : "below"} that`

@@ -59,7 +59,7 @@ export function explanationText(
     chosenNode !== undefined &&
       replayed.ok &&
       `Why ${chosenNode}: ${whyChosen(replayed.decision, chosenNode, record.counts.eligible + record.counts.violating)}.`,
-    record.move && `Moved ${moveText(record.move)}.`,
+    record.move && `Moved ${moveReasonText(record.move)}.`,
     passedOver.map(({ node, reason }) => `Could not run on ${node}: ${reason}`),
     others.length > 0 && ["Other nodes:", ...others.slice(0, MAX_OTHER_NODES_NAMED)],
     more > 0 && `  and ${more} more`,
@@ -100,7 +100,7 @@ export function decisionDetailsText(kept: VerifiedDecision, replayed: ReplayResu
     `Decision ${kept.id}`,
     labelledLines(12, {
       "  decided": `${formatIsoTime(record.decidedAtMs)} by ${record.node} in ${record.datacenter}${ofJob}`,
-      "  moved": record.move && moveText(record.move),
+      "  moved": record.move && moveReasonText(record.move),
       "  signed": `by key ${key.hex}: ${signerText(kept, signer)}`,
       "  policy": record.policies.map(({ role, name, mode, hash }) => `${name} (${role}'s, ${mode}), sha256 ${hash}`),
       "  verdict": `${eligible} eligible, ${violating} violating, ${excluded} excluded; ${first} is first`,
@@ -125,7 +125,7 @@ const MOVE_CAUSE_TEXTS: Readonly<Record<string, string>> = {
   rebalance: "another node was better for the time that the policy requires",
 } satisfies Record<MoveCause, string>;
 
-function moveText({ from, cause, broken, brokenForMs }: MoveReason): string {
+function moveReasonText({ from, cause, broken, brokenForMs }: MoveReason): string {
   const rules = broken.length === 0 ? "" : `: ${broken.join("; ")}`;
   const time = brokenForMs === undefined ? "" : ` for ${(brokenForMs / 1_000).toFixed(1)} s`;
   return `away from ${from}: ${MOVE_CAUSE_TEXTS[cause] ?? cause}${time}${rules}`;
@@ -204,7 +204,7 @@ function reasonLines(decision: Decision): string[] {
         .reasonsFor(candidate.node)
         .flatMap(({ role, reasons: { rules, terms, said = [] } }) => [
           ...rules.map((result) => `    rule  ${role}  ${ruleText(result, candidate)}`),
-          ...terms.map((result) => `    term  ${role}  ${termText(result, candidate)}`),
+          ...terms.map((result) => `    term  ${role}  ${scoringTermText(result, candidate)}`),
           ...said.map((line) => `    said  ${role}  ${line}`),
         ]),
       `    from  beacon ${candidate.beaconHash ?? "none"}, state ${candidate.stateHash ?? "none"}`,
@@ -224,7 +224,7 @@ function ruleText(result: RuleResult, of: Candidate): string {
   return `${found}: ${RULE_RESULT_TEXTS[verdict]}`;
 }
 
-function termText({ term, value, score }: TermResult, of: Candidate): string {
+function scoringTermText({ term, value, score }: TermResult, of: Candidate): string {
   const { name, unit, weight, best, worst } = term;
   const scale =
     best === undefined || worst === undefined

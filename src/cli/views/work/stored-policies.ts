@@ -12,21 +12,21 @@ export interface ListedPolicy {
   node: string | undefined;
 }
 
-const cellOf =
+const verifiedPolicyCell =
   (write: (record: StoredPolicy) => string) =>
   ({ opened }: ListedPolicy): string | undefined =>
     opened.ok ? write(opened.signed.record) : undefined;
 const COLUMNS: Columns<ListedPolicy> = {
   name: { isLeftAligned: true },
-  kind: { cell: cellOf(({ kind }) => kind), isLeftAligned: true },
-  bytes: { cell: cellOf(({ sizeBytes }) => `${sizeBytes}`) },
-  sha256: { cell: cellOf(({ hash }) => hash), isLeftAligned: true, shrinkOrder: 1 },
+  kind: { cell: verifiedPolicyCell(({ kind }) => kind), isLeftAligned: true },
+  bytes: { cell: verifiedPolicyCell(({ sizeBytes }) => `${sizeBytes}`) },
+  sha256: { cell: verifiedPolicyCell(({ hash }) => hash), isLeftAligned: true, shrinkOrder: 1 },
   put: {
-    cell: cellOf(({ putAtMs }) => formatIsoTime(putAtMs).replace(/\.\d+Z$/, "Z")),
+    cell: verifiedPolicyCell(({ putAtMs }) => formatIsoTime(putAtMs).replace(/\.\d+Z$/, "Z")),
     isLeftAligned: true,
     dropOrder: 2,
   },
-  by: { cell: cellOf(({ putBy }) => putBy), isLeftAligned: true, dropOrder: 1 },
+  by: { cell: verifiedPolicyCell(({ putBy }) => putBy), isLeftAligned: true, dropOrder: 1 },
   signed: {
     heading: "SIGNED BY",
     cell: ({ opened, node }) =>

@@ -2,7 +2,7 @@
 import { type AllocationUsage, type PeerVerdict, usageOf } from "../../../beacon/proofs/usage.js";
 import { isClosed } from "../../../beacon/proofs/usage-record.js";
 import { hashChainBreaks, type CheckedStatements } from "../../local/usage-statements.js";
-import { type Columns, layOutTable, type TableOptions, withNotes } from "../../terminal/columns.js";
+import { type Columns, layOutTable, type TableOptions, renderTableWithNotes } from "../../terminal/columns.js";
 import { pick, printable } from "../../terminal/printable.js";
 import { bytesText, formatIsoTime } from "../../terminal/format-values.js";
 
@@ -150,15 +150,15 @@ export function usageTable({ rows, total, by, rejected, broken }: UsageDocument,
   return [
     rows.length === 0
       ? "No traffic was reported in this time. docs/how-to/report-traffic.md explains how to count it."
-      : withNotes(layOutTable(COLUMNS, all, options, hidden)),
-    ...rejected.map(rejectedLine),
+      : renderTableWithNotes(layOutTable(COLUMNS, all, options, hidden)),
+    ...rejected.map(rejectedReportLine),
     ...broken.map(({ node, period }) =>
       printable(`${node}: the report of ${period} does not follow the one before it. A report was replaced.`),
     ),
   ].join("\n");
 }
 
-export function rejectedLine({ name, reason }: CheckedStatements["rejected"][number]): string {
+export function rejectedReportLine({ name, reason }: CheckedStatements["rejected"][number]): string {
   return printable(`not used: ${name}: ${reason}`);
 }
 

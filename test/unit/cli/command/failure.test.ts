@@ -18,7 +18,7 @@ const errors = [
 const messageFor = (error: Error, flags: CommandFlags["flags"]): string =>
   failureOf(error, { flags, baseFlags: {} }).message;
 
-describe("failureOf", () => {
+describe("describeFailure", () => {
   test.each(Object.entries(commands))("advises only flags that %s accepts", (_, { flags }) => {
     const advised = errors.flatMap((error) =>
       [...messageFor(error, flags).matchAll(/--([a-z-]+)/g)].map(([, flag]) => flag),

@@ -7,7 +7,7 @@ import {
   sortNodes,
   type SortKey,
 } from "../../../../src/cli/flags/choose-nodes.js";
-import { type NodeFigures, figuresOf } from "../../../../src/cli/terminal/figures.js";
+import { type NodeDisplayValues, nodeDisplayValues } from "../../../../src/cli/terminal/figures.js";
 import { bareView, fullView, type OptionalBeaconField, unobserved } from "../../../harness/node-views.js";
 
 /** Signing is slow, so the property tests sample from a fixed pool with extremes, ties and these unknown values. */
@@ -42,7 +42,7 @@ const pool: readonly NodeView[] = [
   bareView("bare-2", { id: "aaaa0000-0000-4000-8000-000000000002", trust: "unverified", alive: true }),
 ];
 const someNodes = fc.shuffledSubarray([...pool]);
-const RANK: Record<Exclude<SortKey, "name">, (f: NodeFigures) => number | undefined> = {
+const RANK: Record<Exclude<SortKey, "name">, (f: NodeDisplayValues) => number | undefined> = {
   latency: (f) => f.latencyMs,
   jitter: (f) => f.jitterMs,
   loss: (f) => f.lossRatio,
@@ -68,7 +68,10 @@ describe("sortNodes", () => {
     (by) => {
       fc.assert(
         fc.property(someNodes, (nodes) => {
-          const sorted = sortNodes(nodes, by).map((view) => ({ rank: RANK[by](figuresOf(view)), name: view.name }));
+          const sorted = sortNodes(nodes, by).map((view) => ({
+            rank: RANK[by](nodeDisplayValues(view)),
+            name: view.name,
+          }));
           const byName = sortNodes(nodes, "name").map(({ name }) => name);
           for (const [i, next] of sorted.slice(1).entries()) {
             const before = sorted[i];
@@ -135,7 +138,7 @@ describe("parseFilters", () => {
     expect(names("latency<=0.02s")).toEqual(names("latency<=20000us"));
     expect(names("price<0.02")).toEqual(names("price<$0.02"));
     expect(names("loss<=1%")).toEqual(
-      pool.filter((view) => (figuresOf(view).lossRatio ?? 1) <= 0.01).map(({ name }) => name),
+      pool.filter((view) => (nodeDisplayValues(view).lossRatio ?? 1) <= 0.01).map(({ name }) => name),
     );
   });
 
@@ -189,7 +192,7 @@ describe("selectNodes", () => {
     const three = pool[3] as NodeView;
     expect(names("node-3", "node-1")).toEqual(["node-1", "node-3"]);
     expect(names(three.id.toUpperCase())).toEqual(["node-3"]);
-    expect(names((figuresOf(three).beaconId ?? "").slice(0, 6))).toEqual(["node-3"]);
+    expect(names((nodeDisplayValues(three).beaconId ?? "").slice(0, 6))).toEqual(["node-3"]);
     expect(names()).toHaveLength(pool.length);
   });
 

@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { BaseCommand } from "../../../../src/cli/command/base-command.js";
-import { suggestions } from "../../../../src/cli/command/not-found.js";
+import { suggestCommands } from "../../../../src/cli/command/not-found.js";
 import { type FlagShape, normalizeArgv } from "../../../../src/cli/flags/go-style.js";
 import { projectRoot } from "../../../../src/dev/project-root.js";
 
@@ -78,7 +78,7 @@ describe("normalizeArgv", () => {
   });
 });
 
-describe("suggestions", () => {
+describe("suggestCommands", () => {
   test.each([
     ["status", ["cluster:metrics"]],
     ["members", ["cluster:metrics"]],
@@ -93,6 +93,6 @@ describe("suggestions", () => {
     ["cluster:restart", []],
   ])("for the unknown command %s are %j", (id, meant) => {
     const topics = ["cluster", "policy", "proof", "trust"];
-    expect(suggestions(id, Object.keys(commands), topics)).toEqual(meant);
+    expect(suggestCommands(id, Object.keys(commands), topics)).toEqual(meant);
   });
 });

@@ -3,7 +3,7 @@ import { chmodSync, chownSync, mkdirSync, mkdtempSync, realpathSync, rmSync, sta
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { findStateDir } from "../../../../src/cli/local/find-state-dir.js";
-import { asOwnerOf } from "../../../../src/cli/local/host-users.js";
+import { runAsDirectoryOwner } from "../../../../src/cli/local/host-users.js";
 import { prepareRotation, readOwnIdentity } from "../../../../src/cli/local/own-identity.js";
 import { changeLocalPin, stateDirForPins } from "../../../../src/cli/local/local-pins.js";
 import { NEXT_KEY_FILE } from "../../../../src/sidecar/disk/rotation-files.js";
@@ -57,7 +57,7 @@ describe("findStateDir", () => {
   });
 });
 
-describe("asOwnerOf", () => {
+describe("runAsDirectoryOwner", () => {
   beforeEach(() => {
     loadOrCreateIdentity(service);
     if (process.geteuid?.() !== 0) return;
@@ -68,8 +68,8 @@ describe("asOwnerOf", () => {
   asRoot("lets root read another user's directory and gives new files to that user", () => {
     // The sidecar applies the same ownership check.
     expect(() => readOwnIdentity(service)).toThrow(`belongs to uid ${String(SERVICE)}, not to uid 0`);
-    const { publicKey } = asOwnerOf(service, () => readOwnIdentity(service));
-    asOwnerOf(service, () => prepareRotation(service));
+    const { publicKey } = runAsDirectoryOwner(service, () => readOwnIdentity(service));
+    runAsDirectoryOwner(service, () => prepareRotation(service));
     const pin = {
       node: "n1",
       datacenter: "dc1",
@@ -84,7 +84,7 @@ describe("asOwnerOf", () => {
 
   asRoot("tells root if the owner cannot traverse a parent directory", () => {
     chmodSync(dir, 0o700);
-    expect(() => asOwnerOf(service, () => readOwnIdentity(service))).toThrow(
+    expect(() => runAsDirectoryOwner(service, () => readOwnIdentity(service))).toThrow(
       "belongs to uid 54321, who cannot get there. Let that user pass the directories above it",
     );
   });
@@ -92,7 +92,9 @@ describe("asOwnerOf", () => {
   asRoot("tells other users to use sudo", () => {
     process.seteuid?.(SERVICE + 1);
     try {
-      expect(() => asOwnerOf(service, () => readOwnIdentity(service))).toThrow(/belongs to uid 54321\. Use sudo\.$/);
+      expect(() => runAsDirectoryOwner(service, () => readOwnIdentity(service))).toThrow(
+        /belongs to uid 54321\. Use sudo\.$/,
+      );
       expect(findStateDir(undefined, NO_FILE, [own, service])).toMatchObject({ path: own, hasState: true });
     } finally {
       process.seteuid?.(0);

@@ -5,9 +5,13 @@ import { join } from "node:path";
 import { AllowListStore } from "../../../../src/beacon/trust/allow-list.js";
 import { pinKey } from "../../../../src/beacon/records/consul-documents.js";
 import { formatPin, type Pin } from "../../../../src/beacon/trust/pins.js";
-import { nodesToAllow, signAllowList, type SigningInput } from "../../../../src/cli/local/allow-list-signing.js";
+import {
+  nodesToAllow,
+  signAllowList,
+  type AllowListSigningRequest,
+} from "../../../../src/cli/local/allow-list-signing.js";
 import { changeLocalPin, stateDirForPins } from "../../../../src/cli/local/local-pins.js";
-import { allowDocument, allowListChangeText } from "../../../../src/cli/views/trust/allow-list-change.js";
+import { allowListChangeDocument, allowListChangeText } from "../../../../src/cli/views/trust/allow-list-change.js";
 import { pinChangeText } from "../../../../src/cli/views/trust/pin-change.js";
 import {
   TRUST_MEANING,
@@ -34,7 +38,7 @@ const pin = (node: string, seed: number): Pin => ({
   origin: "cluster",
 });
 
-const sign = (more: Partial<SigningInput> = {}) =>
+const sign = (more: Partial<AllowListSigningRequest> = {}) =>
   signAllowList({
     operator,
     others: new Set(),
@@ -69,7 +73,7 @@ describe("signAllowList", () => {
       { node: "n2", before: keyOf(2) },
       { node: "n3", after: keyOf(3) },
     ]);
-    const document = allowDocument(next, hex(operator.publicKey), true, []);
+    const document = allowListChangeDocument(next, hex(operator.publicKey), true, []);
     expect(allowListChangeText(document, "KV")).toBe(
       [
         `Allow-list of dc1, serial 2, does not expire, signed by ${hex(operator.publicKey)}`,

@@ -1,9 +1,9 @@
 /** Tests the version-dependent configuration of a secured Consul, which refuses to start with an unknown key. */
-import { dnsTokenKey } from "../../../../src/dev/agents/consul-security.js";
+import { dnsTokenConfigKey } from "../../../../src/dev/agents/consul-security.js";
 
-describe("dnsTokenKey", () => {
+describe("dnsTokenConfigKey", () => {
   test("returns `dns` from Consul 1.17 on, and `default` before", () => {
-    expect(["1.9.0", "1.16.1", "1.17.0", "1.20.6", "1.20.6+ent", "2.0.0"].map(dnsTokenKey)).toEqual([
+    expect(["1.9.0", "1.16.1", "1.17.0", "1.20.6", "1.20.6+ent", "2.0.0"].map(dnsTokenConfigKey)).toEqual([
       "default",
       "default",
       "dns",

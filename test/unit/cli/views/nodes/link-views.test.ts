@@ -15,7 +15,7 @@ import { clusterHealthOf } from "../../../../../src/beacon/diagnosis/verdict.js"
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import { layOutTable } from "../../../../../src/cli/terminal/columns.js";
 import { linksDocument } from "../../../../../src/cli/views/nodes/link-document.js";
-import { LINK_COLUMNS, linkList, worstFirst } from "../../../../../src/cli/views/nodes/link-list.js";
+import { LINK_COLUMNS, linkList, sortLinksWorstFirst } from "../../../../../src/cli/views/nodes/link-list.js";
 import { linkMatrix } from "../../../../../src/cli/views/nodes/link-matrix.js";
 import { safeJson } from "../../../../../src/cli/terminal/printable.js";
 import { projectRoot } from "../../../../../src/dev/project-root.js";
@@ -54,7 +54,7 @@ const DROP_ORDER = Object.entries(LINK_COLUMNS)
   .sort(([, a], [, b]) => (a.dropOrder ?? 0) - (b.dropOrder ?? 0))
   .map(([name]) => name);
 
-describe("linkList", () => {
+describe("linkTable", () => {
   test("prints one line per pair and never shows an unmeasured value as 0", () => {
     expect(linkList(links, pipe)).toBe(
       [
@@ -72,15 +72,15 @@ describe("linkList", () => {
     );
   });
 
-  test("with worstFirst orders faulty links first, then the slowest, then the unprobed", () => {
+  test("with sortLinksWorstFirst orders faulty links first, then the slowest, then the unprobed", () => {
     const names = (shown: typeof links) => shown.map(({ a, b }) => `${a.name} ${b.name}`);
-    expect(names(worstFirst(links, verdict)).slice(0, 4)).toEqual([
+    expect(names(sortLinksWorstFirst(links, verdict)).slice(0, 4)).toEqual([
       "node-1 node-4",
       "node-1 node-2",
       "node-1 node-3",
       "node-2 node-3",
     ]);
-    expect(names(worstFirst(links, { bad: [], degraded: [] }))[0]).toBe("node-1 node-3");
+    expect(names(sortLinksWorstFirst(links, { bad: [], degraded: [] }))[0]).toBe("node-1 node-3");
   });
 
   test("counts the omitted pairs", () => {
@@ -217,7 +217,7 @@ describe("linkMatrix", () => {
   });
 });
 
-describe("linkList and linkMatrix", () => {
+describe("linkTable and linkMatrix", () => {
   test("show a link with replies but no timings as unmeasured, not lost", () => {
     const { rtt: _, jitterUs: __, pdv: ___, ...untimed } = linkReportAbout(2);
     const nodes = [linkedView(1, [untimed]), linkedView(2, [])];

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import {
   type MatrixBand,
-  foldIntoBands,
+  buildMatrixBands,
   type MatrixNode,
   sharedNamePrefix,
 } from "../../../../../src/cli/views/nodes/matrix-bands.js";
@@ -19,15 +19,18 @@ function cluster(hosts: number, zones = 0, before = "web-"): MatrixNode[] {
     host(`${before}${String(i + 1).padStart(3, "0")}`, zones === 0 ? undefined : ZONES[i % zones]),
   );
 }
-const fold = (hosts: readonly MatrixNode[], pulled: Partial<Parameters<typeof foldIntoBands>[2]> = {}): MatrixBand[] =>
-  foldIntoBands(
+const fold = (
+  hosts: readonly MatrixNode[],
+  pulled: Partial<Parameters<typeof buildMatrixBands>[2]> = {},
+): MatrixBand[] =>
+  buildMatrixBands(
     hosts,
     hosts.map((_, place) => place),
     { ...NO_HIGHLIGHTS, ...pulled },
   );
 const labels = (bands: readonly MatrixBand[]): string[] => bands.map(({ label }) => label);
 
-describe("foldIntoBands", () => {
+describe("buildMatrixBands", () => {
   test("gives up to 24 nodes a row each, in natural order", () => {
     const hosts = [10, 9, 1].map((i) => host(`node-${String(i)}`));
     expect(labels(fold(hosts, { suspects: ["node-9"] }))).toEqual(["node-1", "node-9", "node-10"]);
@@ -89,7 +92,7 @@ describe("commonNamePrefix", () => {
   });
 });
 
-describe("foldIntoBands, for any cluster", () => {
+describe("buildMatrixBands, for any cluster", () => {
   test("puts each node in exactly one row, keeps the total height, and makes at most 18 rows when grouping", () => {
     fc.assert(
       fc.property(

@@ -13,7 +13,7 @@ import {
 import {
   type ProbedTarget,
   type ProbeFindings,
-  probeProblem,
+  diagnoseUnansweredRun,
   type SidecarReport,
 } from "../../../../../src/cli/views/probe/probe-problem.js";
 import { projectRoot } from "../../../../../src/dev/project-root.js";
@@ -99,7 +99,7 @@ describe("probeSummary", () => {
   });
 });
 
-describe("probeProblem", () => {
+describe("diagnoseUnansweredRun", () => {
   test.each<[string, Partial<ProbeFindings>, Partial<ProbedTarget>, string, string]>([
     ["no reply", {}, {}, "no-answer", "the host is down, or a firewall blocks UDP port 8862"],
     ["no reply to an unauthenticated probe", {}, {}, "no-answer", "answers only if you use its key"],
@@ -122,7 +122,7 @@ describe("probeProblem", () => {
     ],
     ["another program on the port", { refused: { short: 1, unmatched: 2 } }, {}, "no-stamp", "short 1, unmatched 2"],
   ])("diagnoses %s and gives advice", (_, more, of, code, message) => {
-    const problem = probeProblem({ ...target, ...of }, findings([lost(0)], more));
+    const problem = diagnoseUnansweredRun({ ...target, ...of }, findings([lost(0)], more));
     expect(problem).toEqual({ code, message: expect.stringContaining(message) });
     expect(probeSummary({ ...target, ...of }, findings([lost(0)], more))).toContain(message);
   });
@@ -229,16 +229,18 @@ describe("probeProblem", () => {
     ],
   ])("uses the sidecar's report to explain %s", (_, sidecarReport, more, code, message) => {
     const found = findings([lost(0), lost(1)], { ...more, sidecarReport });
-    expect(probeProblem(target, found)).toEqual({ code, message: expect.stringContaining(message) });
+    expect(diagnoseUnansweredRun(target, found)).toEqual({ code, message: expect.stringContaining(message) });
     const text = probeSummary(target, found);
     expect(text).toContain(`not measured: 2 probes sent, none answered\n`);
     expect(text).not.toMatch(/%|undefined/);
   });
 
   test("reports no loss if no probe finished, and no problem if one got a reply", () => {
-    expect(probeProblem(target, findings([]))?.code).toBe("none-finished");
+    expect(diagnoseUnansweredRun(target, findings([]))?.code).toBe("none-finished");
     expect(probeSummary(target, findings([]))).toContain("not measured: 0 probes sent, none answered\n");
-    expect(probeProblem(target, findings([lost(0), received(1, 5)], { unreachable: "ECONNREFUSED" }))).toBeUndefined();
+    expect(
+      diagnoseUnansweredRun(target, findings([lost(0), received(1, 5)], { unreachable: "ECONNREFUSED" })),
+    ).toBeUndefined();
   });
 });
 
