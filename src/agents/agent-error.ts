@@ -1,6 +1,6 @@
 /**
- * The base class of errors in calls to a local agent. Its subclasses, ConsulError and NomadError, say which agent
- * failed.
+ * Defines the base class of errors in calls to the local Consul or Nomad agent. The subclass, ConsulError or
+ * NomadError, says which agent failed.
  */
 
 export type AgentErrorCode =

@@ -1,7 +1,7 @@
 /**
- * The HTTP client for a local agent, over TCP, TLS or a Unix socket. Each call has a timeout, an abort signal and a
- * limit on the response size. Every failure becomes an AgentError. Redirects are not followed, because they could send
- * the token to another host.
+ * Implements the HTTP client for the local Consul or Nomad agent, over TCP, TLS or a Unix socket. Each call has a
+ * timeout, an abort signal and a limit on the response size. Every failure becomes an AgentError. Redirects are not
+ * followed, because they could send the token to another host.
  */
 import type { ClientRequest, IncomingHttpHeaders, IncomingMessage } from "node:http";
 import { Agent as TlsAgent } from "node:https";
@@ -21,7 +21,7 @@ export interface HttpCall {
   query?: Readonly<Record<string, string>>;
   body?: string | Uint8Array;
   token?: string | null;
-  /** The call needs this ACL rule. Error messages name it if the agent does not. */
+  /** The call needs this ACL rule. A permission error names it if the agent's own message names no rule. */
   needs: string;
   timeoutMs: number;
   maxBytes: number;
@@ -103,7 +103,7 @@ export class AgentHttp {
   async #exchange<T>(call: HttpCall, use: (response: IncomingMessage) => Promise<T>): Promise<T> {
     let sent: ClientRequest | undefined;
     let interruption: AgentError | undefined;
-    // The request is destroyed directly, because an AbortSignal per request would add a tenth to its cost.
+    // The request is destroyed directly, because an AbortSignal for each request would cost 10% more CPU time.
     const end = (code: AgentErrorCode, problem: string) => {
       interruption = this.#error(call, code, problem);
       sent?.destroy(interruption);
@@ -233,7 +233,8 @@ export class AgentHttp {
 }
 
 /**
- * Servers send some refusals with status 500, so the error code must be derived from the fixed texts of their messages.
+ * Consul and Nomad send many different errors with status 500, so the error code is derived from the text of the
+ * message.
  */
 const ERROR_CODES_BY_MESSAGE: readonly [RegExp, AgentErrorCode][] = [
   [/Permission denied|ACL not found|ACL token expired/, "permission"],

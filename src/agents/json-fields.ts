@@ -1,4 +1,7 @@
-/** Field codecs (see beacon/records/fields.ts) for values that are stored as JSON in job metadata and in Consul KV. */
+/**
+ * Provides field codecs (see beacon/records/fields.ts) for values that are stored as JSON in Nomad job metadata and in
+ * Consul KV.
+ */
 import { type Field, type Fields, message, type RecordOf, RecordError } from "../beacon/records/fields.js";
 
 /** Returns a codec that stores the field's value as a JSON string. */
@@ -18,7 +21,10 @@ export function jsonObject<F extends Fields>(fields: F): Field<RecordOf<F>> {
   );
 }
 
-/** Rejects an absent or null value for a required field. Only protobuf omits 0, the empty string and the empty list. */
+/**
+ * Wraps a codec so that it throws if a required JSON field is absent or null. The plain codec would read that as 0 or
+ * empty, as protobuf does.
+ */
 function rejectMissing<T>(field: Field<T>): Field<T> {
   return {
     ...field,

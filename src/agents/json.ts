@@ -59,7 +59,10 @@ export interface SkippedEntry {
   reason: string;
 }
 
-/** The client calls this for each malformed entry that it skips in the response to `operation`. */
+/**
+ * The Consul or Nomad client calls this function for each malformed list entry that it skips in the response to
+ * `operation`.
+ */
 export type OnSkipped = (operation: string, skipped: SkippedEntry) => void;
 
 /**
@@ -142,7 +145,8 @@ export function base64(from: Json, name: string): Uint8Array {
   const value = from[name];
   if (value === null) return new Uint8Array(0);
   const bytes = Buffer.from(typeof value === "string" ? value : "", "base64");
-  // Node.js ignores invalid characters. Encoding the bytes again finds them faster than a check of each character.
+  // Buffer.from() ignores invalid base64 characters. Encoding the bytes again and comparing detects them faster than a
+  // check of each character.
   if (bytes.toString("base64") !== value) throw new ShapeError(`${name} is not base64`);
   return new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length);
 }

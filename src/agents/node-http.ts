@@ -1,6 +1,6 @@
 /**
- * The values that we use from node:http. An `import` of that module evaluates all its exports, and since Node.js 22
- * its `WebSocket` export loads undici, which takes 12 MB of memory.
+ * Re-exports what the project needs from node:http without importing it. An `import` evaluates all exports of that
+ * module, and since Node.js 22 its `WebSocket` export loads undici, which takes 12 MB of memory.
  */
 import type http from "node:http";
 

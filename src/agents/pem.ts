@@ -7,7 +7,7 @@ import { SettingsError } from "./setting-text.js";
  * that it cannot parse, and then trust no server. Throws SettingsError.
  */
 export function readPemFile(where: string, path: string, kind: "certificate" | "private key"): Buffer {
-  // It is loaded late because most commands need no TLS.
+  // node:crypto is loaded on first use because most commands need no TLS.
   const { X509Certificate, createPrivateKey } = process.getBuiltinModule("node:crypto");
   const content = readFileUpTo(path, MAX_SMALL_FILE_BYTES, where);
   let problem = `${path} has no valid ${kind} in PEM`;

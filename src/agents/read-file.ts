@@ -5,7 +5,7 @@ import { parsePathSetting, SettingsError, parseTokenSetting } from "./setting-te
 
 /** This limit applies to settings, job templates, allow-lists, keys, certificates and tokens. */
 export const MAX_SMALL_FILE_BYTES = 4_000_000;
-/** This limit applies to exported files: run records, traffic reports, decisions and the records of all nodes. */
+/** This limit applies to files that the CLI has exported and reads back, such as signed records and traffic reports. */
 export const MAX_EXPORT_FILE_BYTES = 256_000_000;
 
 const MESSAGES_BY_ERRNO: Partial<Record<string, string>> = {

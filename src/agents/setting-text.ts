@@ -24,8 +24,8 @@ export class SettingsError extends Error {
 }
 
 /**
- * Returns the error's message. If it starts with a flag or variable that is a key of `places`, that name is replaced by
- * the place where the value was really set.
+ * Returns the error's message with the setting's real source in it. `places` maps a flag or variable name to where its
+ * value was set, such as a configuration file.
  */
 export function messageWithSource(error: Error, places?: ReadonlyMap<string, string>): string {
   const [named = ""] = error instanceof SettingsError ? error.where.split(": ") : [];
@@ -45,8 +45,8 @@ export function parseGoBoolean(text: string): boolean | undefined {
 }
 
 /**
- * Parses a path and expands a leading `~/` that no shell has expanded. A path that exists exactly as given is used
- * unchanged, because an earlier run may have created it. Throws SettingsError.
+ * Parses a path and expands a leading `~/` that no shell has expanded. A path that exists exactly as typed is used
+ * unchanged, because an earlier run might have stored data there. Throws SettingsError.
  */
 export function parsePathSetting(where: string, text: string, home: string = homedir()): string {
   if (existsSync(text)) return text;

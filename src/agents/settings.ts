@@ -2,7 +2,7 @@
  * Parses the settings that Consul and Nomad have in common. They come from the environment variables of the `consul`
  * and `nomad` commands and mean the same here. An empty variable counts as unset.
  *
- * An invalid boolean is an error here, although those commands only warn, because they would continue without TLS. No
+ * Those commands only warn about an invalid boolean. Here it is an error, because ignoring it could turn TLS off. No
  * message quotes a value, because it could be a token in the wrong variable.
  */
 import { existsSync } from "node:fs";
@@ -117,7 +117,10 @@ export function tlsFromEnv(env: Environment, prefix: "CONSUL" | "NOMAD", verify:
   };
 }
 
-/** A port is accepted and dropped, as the `consul` command does (SetupTLSConfig). */
+/**
+ * Reads the TLS server name from a variable. A port after the name is ignored, as in the `consul` command
+ * (SetupTLSConfig).
+ */
 function serverNameFromEnv(env: Environment, variable: string): string | null {
   const value = textFromEnv(env, variable);
   if (value === null) return null;

@@ -16,7 +16,8 @@ export function tlsOptions(
   { verify, caFile, caPath, certFile, keyFile, serverName, alsoTrusted = [] }: AgentTls,
   prefix: string,
 ): AgentOptions {
-  // The `consul` and `nomad` commands use the same precedence (go-rootcerts).
+  // The CA file takes precedence over the CA directory, and that over the system's CAs, as in the `consul` and `nomad`
+  // commands (go-rootcerts).
   const ca =
     caFile !== null
       ? [readPemFile(`${prefix}_CACERT`, caFile, "certificate")]
@@ -32,7 +33,7 @@ export function tlsOptions(
         };
   return {
     rejectUnauthorized: verify,
-    // All connections share one context. Plain options would be parsed again for each connection.
+    // All connections share one TLS context, so that the certificates are not parsed again for each connection.
     secureContext: orSettingsError(`${prefix}_CLIENT_KEY`, `${keyFile} is not the PEM key of ${certFile}`, () =>
       createSecureContext({ ca, ...pair }),
     ),
@@ -67,8 +68,8 @@ function orSettingsError<T>(variable: string, problem: string, attempt: () => T)
 }
 
 /**
- * Reads the certificates in a file or directory. Other files are ignored, as in Go and Node.js, because the path comes
- * from a variable that all programs share.
+ * Reads the certificates in a file or directory. Files that are not certificates are ignored, as in Go and Node.js,
+ * because the path comes from a variable such as SSL_CERT_DIR that other programs use too.
  */
 function findCertificates(path: string): string[] {
   try {

@@ -5,8 +5,8 @@ import { errorResponse } from "./server/http-response.js";
 import type { ReadHandler, Route } from "./server/http-route.js";
 
 /**
- * Serves a gRPC method over HTTP, with the same path and protobuf bytes. The CLI of release 0.1 tries this on the port
- * after the gRPC port, and accepts the response only if its header names that gRPC port.
+ * Serves a gRPC method over HTTP, with the same path and protobuf bytes. The CLI of release 0.1 first tries HTTP on the
+ * gRPC port plus one, and accepts the response only if the header `ibrl-grpc-port` names that gRPC port.
  */
 export function protobufRoute<Request, Response>(
   { requestDeserialize, responseSerialize }: MethodDefinition<Request, Response>,

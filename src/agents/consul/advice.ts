@@ -1,12 +1,12 @@
 /**
- * Turns a failed connection to the Consul agent into advice for the operator: the cause, and the variable to set. The
- * log, /readyz, the listings and the commands all use these sentences.
+ * Turns a failed connection to the Consul agent into advice for the operator: the cause, and the environment variable
+ * to set. The log, /readyz and the CLI's output all use these sentences.
  */
 import type { ConsulError } from "./api.js";
 
 export interface ConnectionAdvice {
   text: string;
-  /** This is true if the agent is running and a TLS setting is wrong, and false if the agent may simply be down. */
+  /** This is true if the agent is running and a TLS setting is wrong, and false if the agent might simply be down. */
   isMisconfigured: boolean;
 }
 
@@ -36,7 +36,7 @@ const TLS_FAILURES: readonly [RegExp, (address: string) => string][] = [
   ],
 ];
 
-/** Returns undefined if the connection itself works, for example if a permission or the leader is missing. */
+/** Returns undefined if the error is not a connection problem, such as a missing ACL permission or a missing leader. */
 export function connectionAdvice({ code, message, fields, cause }: ConsulError): ConnectionAdvice | undefined {
   const { address = "its address", errno = "", status } = fields;
   // Go's HTTP server and nginx respond to plain HTTP on a TLS port with status 400 and a message that names HTTPS.
@@ -62,7 +62,10 @@ function addressAdvice(errno: string, address: string): string {
   return `The connection to ${address} fails. If the Consul agent runs, set CONSUL_HTTP_ADDR to its HTTP address.`;
 }
 
-/** The advice is appended to the `detail` text of an outage, so that clients of every release can show it. */
+/**
+ * This text separates the error from the advice in an outage's `detail`. Both share one field so that older clients
+ * show the advice too.
+ */
 const ADVICE_SEPARATOR = ". Advice: ";
 
 export function withAdvice(failure: string, advice: string | undefined): string {

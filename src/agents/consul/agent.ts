@@ -60,7 +60,8 @@ export function agentCalls(transport: Transport): AgentCalls {
         options,
       ),
     registerService: ({ check: first, otherChecks = [], ...service }, options) => {
-      // Checks start as passing. A critical start would cost a second write, and the service would briefly look down.
+      // Checks are registered as passing. Starting as critical would cost a second write, and the service would briefly
+      // look down.
       const checks = [first, ...otherChecks].map((check) => ({
         checkid: check.id,
         name: check.name,
@@ -143,12 +144,12 @@ export function agentCalls(transport: Transport): AgentCalls {
       const needs = `event:read on "${name}"`;
       const request = { method: "GET", path: "/event/list", query: name === "" ? {} : { name } };
       const decode = (response: ConsulResponse) => {
-        // The agent sends its last 256 events in every response, so those of the previous response are not decoded
-        // again.
+        // The agent sends its last 256 events in every response, so events that the previous response also had are
+        // reused instead of decoded again.
         const events = response.list((raw) => previousEvents.get(object(raw, "event")["ID"]) ?? decodeUserEvent(raw));
         previousEvents = new Map(events.map((event) => [event.id, event]));
-        // Consul omits events that the token may not read. If one name was requested, filtering means that all are
-        // missing.
+        // Consul omits events that the token may not read. ACLs apply per event name, so a filtered response for one
+        // name has lost all its events.
         if (name === "" || !response.isFiltered) return response.read(events, true);
         throw new ConsulError("permission", "event.list", `event.list: the Consul ACL token lacks ${needs}`, {
           permission: needs,
@@ -202,7 +203,10 @@ export function agentCalls(transport: Transport): AgentCalls {
   };
 }
 
-/** Consul responds with 200 and no body. Any other content means that a different server responded. */
+/**
+ * Throws ShapeError if the response has content. Consul sends none for these calls, so content means that some other
+ * server responded.
+ */
 function expectEmptyBody({ text: body }: ConsulResponse): void {
   if (!/^\s*(true|null)?\s*$/.test(body)) throw new ShapeError("a body where Consul sends none");
 }
@@ -243,8 +247,8 @@ function decodeAgentSelf(raw: unknown): AgentSelf {
     ...(typeof rack === "string" && rack !== "" && { rack: sanitizeText(rack) }),
     ...(typeof DNSDomain === "string" && { dnsDomain: DNSDomain.replace(/\.$/, "") }),
     serfQueues: { intent: count("intent_queue"), event: count("event_queue"), query: count("query_queue") },
-    // Serf remembers members that left for a day, so they are subtracted. Failed members count, because Serf still
-    // contacts them.
+    // Members that left stay in Serf's count for a day, so they are subtracted. Failed members count, because Serf
+    // still contacts them.
     lanMembers: Math.max(1, count("members") - count("left")),
   };
 }

@@ -1,6 +1,6 @@
 /**
- * The part of Consul's API that the sidecar uses. connect.ts implements it. Tests that need no agent implement it in
- * memory, and one contract suite runs against both.
+ * Declares the part of Consul's API that the sidecar uses. connect.ts implements it, and tests have an in-memory
+ * implementation. One contract test suite runs against both.
  *
  * Times are in milliseconds. Indexes are opaque strings, because `/v1/event/list` returns hashes above 2^53 that can
  * only be compared for equality.
@@ -31,7 +31,10 @@ export interface ReadResult<T> {
   index: string;
   /** This is the time since the responding server last heard from the leader, or null if Consul does not report it. */
   lastContactMs: number | null;
-  /** This is also true for reads that the local agent serves without a server (events). */
+  /**
+   * This is true if the responding server knows a leader. It is always true for user events, which the local agent
+   * serves itself.
+   */
   knownLeader: boolean;
   /** The field is set if Consul omitted entries that the token may not read. Consul still responds with 200. */
   filteredByAcl?: true;
@@ -47,7 +50,7 @@ export interface AgentSelf {
   version: string;
   isServer: boolean;
   hasAcls?: true;
-  /** Consul's default domain is `consul`. */
+  /** The agent serves DNS names under this domain, which is `consul` by default. */
   dnsDomain?: string;
   /** The zone comes from the agent's locality, or else from its node metadata. It is absent if neither has one. */
   zone?: string;
@@ -111,8 +114,8 @@ export interface ServiceInstance {
   /** The list has the checks of this service and all node checks, including serfHealth. */
   checks: { id: string; status: CheckStatus }[];
   /**
-   * The field is set if the node's catalog data is too large to read. The service fields are then empty
-   * (complete-read.ts).
+   * The field is true if the node's services and checks exceed the response size limit. The instance is then a
+   * placeholder with empty service fields (complete-read.ts).
    */
   excessive?: true;
 }
@@ -228,8 +231,8 @@ export interface SessionSpec {
 }
 
 /**
- * Placement uses Consul's sessions and locks so that only one sidecar acts at a time. Every call rejects with
- * ConsulError.
+ * The scheduler that places workloads uses Consul's sessions and locks to elect one sidecar as its leader. Every call
+ * rejects only with ConsulError.
  */
 export interface ConsulSessions {
   /**

@@ -106,8 +106,8 @@ export function catalogCalls(transport: Transport): CatalogCalls {
 }
 
 /**
- * Builds an expression in Consul's filter language. Its strings follow Go's syntax but lack `\"`, so special bytes are
- * written as hexadecimal escapes.
+ * Builds a Consul filter expression that requires each field to equal its value. The filter language has Go's string
+ * escapes except `\"`, so special bytes are written in hexadecimal.
  */
 function filterExpression(equal: Readonly<Record<string, string | undefined>>): string {
   const quoted = (value: string) =>

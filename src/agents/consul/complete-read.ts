@@ -15,15 +15,22 @@ import {
 
 /** This limit allows a node about 200 checks, each with the longest output that Consul keeps. */
 const MAX_NODE_CATALOG_BYTES = 1024 * 1024;
-/** The batched records of 10,000 workloads, with their placements and run records, take about 14 MB. */
+/**
+ * This limits the KV data that is read for one node. The signed records of a node with 10,000 workloads take about 14
+ * MB.
+ */
 const MAX_NODE_PREFIX_BYTES = 16 * 1024 * 1024;
 const MAX_CONCURRENT_READS = 4;
-/** A list that was read in parts gets this index, because it has no single index for a blocking query. */
+/**
+ * A list that was read with several requests gets this placeholder, because it has no single Consul index for a
+ * blocking query.
+ */
 export const NO_INDEX = "0";
 
 /**
  * Rejects with ConsulError if Consul omitted entries that the token may not read. Consul responds with 200 and the
- * remaining entries, so nodes would seem to be gone. `permission` names the missing ACL rule for the message.
+ * remaining entries, so the omitted nodes would otherwise seem to be gone. `permission` is the ACL rule that the error
+ * message names.
  */
 export async function requireComplete<R extends { filteredByAcl?: true }>(
   reading: R | Promise<R>,
@@ -87,18 +94,24 @@ export async function readServiceInstances(
   return { ...head, value, index: NO_INDEX };
 }
 
-/** The KV entries of all nodes, or of one node. `excessive` names a node whose entries were too large to read. */
+/**
+ * Holds the KV entries of all nodes, or of one node. `oversized` lists the keys whose values were too large, and
+ * `excessive` names a node whose entries together were too large to read.
+ */
 export type NodeKvEntries = Pick<ReadResult<KvEntry[]>, "value" | "filteredByAcl"> & {
   oversized: readonly string[];
   excessive?: string;
 };
 
-/** If a larger share of the per-node prefixes belongs to unwanted nodes, the wanted prefixes are read one by one. */
+/**
+ * If more than this fraction of the per-node KV prefixes belongs to nodes that the caller does not want, the wanted
+ * prefixes are read one by one instead of in one request.
+ */
 const MAX_UNWANTED_SHARE = 0.1;
 
 /**
- * Reads the KV entries under `PREFIX/NODE/` for every node. `only` limits the read to these nodes, because Consul keeps
- * the entries of dead nodes. Rejects with ConsulError.
+ * Reads the KV entries under `PREFIX/NODE/` for every node. `only` limits the read to the given node names, which is
+ * useful because Consul keeps the entries of dead nodes. Rejects with ConsulError.
  */
 export async function* readNodePrefixes(
   consul: Pick<ConsulApi, "kvList" | "kvKeys">,

@@ -4,11 +4,11 @@
  */
 import type { CallOptions, ConsulApi, KvOperation } from "./api.js";
 
-/** Consul accepts 128 operations (agent/txn_endpoint.go), but only 64 before 1.14. */
+/** Consul accepts 128 operations in one transaction (agent/txn_endpoint.go), but only 64 before version 1.14. */
 const MAX_OPERATIONS = 64;
 /** This is Consul's default for `txn_max_req_len` and for `kv_max_value_size`. */
 const MAX_REQUEST_BYTES = 512 * 1024;
-/** This bounds the JSON syntax around an operation's key and value. A set operation needs 40 bytes. */
+/** This is an upper bound for the JSON syntax around one operation's key and value. A set operation needs 40 bytes. */
 const OPERATION_OVERHEAD_BYTES = 48;
 
 /**
@@ -22,14 +22,18 @@ export async function applyInOrder(
 ): Promise<void> {
   for (const transaction of splitIntoTransactions(operations)) {
     const [only] = transaction;
-    // A single operation is sent without a transaction, where base64 would add a third and could exceed the size limit.
+    // A single operation is sent as a plain KV call. In a transaction, base64 would make its value a third larger,
+    // which could exceed the size limit.
     if (only === undefined || transaction.length > 1) await consul.kvTxn(transaction, options);
     else if ("set" in only) await consul.kvPut(only.set, only.value, options);
     else await consul.kvDelete(only.delete, options);
   }
 }
 
-/** Groups the operations in order. An operation that exceeds the size limit by itself gets a group of its own. */
+/**
+ * Splits the operations into transactions and keeps their order. An operation that exceeds the size limit by itself
+ * gets a transaction of its own.
+ */
 export function splitIntoTransactions(operations: readonly KvOperation[]): KvOperation[][] {
   const transactions: KvOperation[][] = [];
   let current: KvOperation[] = [];

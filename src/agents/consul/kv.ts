@@ -137,8 +137,8 @@ function encodeTxnOperation(operation: KvOperation): unknown {
 }
 
 /**
- * Parses the entries with each ModifyIndex as a string, because JSON.parse would round numbers above 2^53. The pattern
- * cannot match inside a JSON string, where every quote is escaped.
+ * Parses the KV entries with each ModifyIndex turned into a string, because JSON.parse would round numbers above 2^53.
+ * The regular expression cannot match inside a key or value, where every quote is escaped.
  */
 function parseWithExactIndexes(response: ConsulResponse): unknown {
   return response.json(response.text.replace(/"ModifyIndex":(\s*)(\d{1,20})(?=\s*[,}])/g, '"ModifyIndex":$1"$2"'));

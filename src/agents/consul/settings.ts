@@ -32,7 +32,7 @@ export interface ConsulSettings {
 /** Throws SettingsError if a variable is invalid. */
 export function consulSettingsFrom(env: Environment): ConsulSettings {
   for (const variable of ["CONSUL_NAMESPACE", "CONSUL_PARTITION"]) {
-    // Open-source Consul has only the namespace and the partition "default".
+    // Open-source Consul has only one namespace and one admin partition, both named "default".
     if (![null, "default"].includes(textFromEnv(env, variable)))
       throw new SettingsError(
         variable,

@@ -32,7 +32,10 @@ export class TokenSource {
     return this.#cached.token ?? this.staticToken;
   }
 
-  /** Reads the file regardless of its timestamp, and returns true if its token differs from `used`. */
+  /**
+   * Reads the token file again regardless of its timestamp, and returns true if its token differs from the token
+   * `used`.
+   */
   async changedSince(used: string | null): Promise<boolean> {
     if (this.file === null) return false;
     this.#cached = this.#cached === null ? null : { ...this.#cached, fingerprint: "" };

@@ -1,7 +1,7 @@
 /**
- * Sends calls to Consul. The `consul` package builds each request, because it knows Consul's paths, parameters and
- * fields. http.ts sends the request, because the package would read a response of any size and use it before it can be
- * validated. If Consul refuses the token, the token is read again.
+ * Sends calls to Consul. The npm package `consul` builds each request, because it knows Consul's paths, parameters and
+ * fields. http.ts sends the request, because the package has no limit on the response size and does not validate
+ * responses. If Consul refuses the ACL token, the token file is read again.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import Consul from "consul";
@@ -13,9 +13,15 @@ import { TokenSource } from "./token.js";
 
 /** This timeout is longer than the 7 s for which Consul holds a call while it has no leader. */
 const DEFAULT_TIMEOUT_MS = 10_000;
-/** Consul's own default wait is five minutes, which would make the call's timeout too long. */
+/**
+ * Blocking queries wait this long by default. Consul's own default of five minutes would make the call's timeout too
+ * long.
+ */
 const DEFAULT_BLOCKING_WAIT_MS = 60_000;
-/** This limit fits one KV value (512 KiB, about 700 KiB in base64), the agent's description, or its event buffer. */
+/**
+ * This limit fits one KV value (512 KiB, about 700 KiB in base64), the response of /v1/agent/self, or the agent's list
+ * of user events.
+ */
 const DEFAULT_MAX_RESPONSE_BYTES = 2 * 1024 * 1024;
 /** This limit fits a list that covers a cluster of thousands of nodes. */
 export const MAX_LIST_RESPONSE_BYTES = 32 * 1024 * 1024;
@@ -27,7 +33,10 @@ const MAX_RATE_LIMIT_RETRIES = 3;
 /** The local agent serves these paths itself, so they take no `dc` parameter. */
 const AGENT_LOCAL_PATHS = /^\/v1\/(agent\/|event\/list)/;
 
-/** The methods of the `consul` package pass this object to `_request` of their base class, papi. */
+/**
+ * Describes an HTTP request as the npm package `consul` builds it. The package passes it to `_request`, a method of its
+ * HTTP library papi.
+ */
 interface ConsulRequest {
   method: string;
   /** The path has a `{name}` placeholder for each entry of `params`. */
@@ -37,7 +46,7 @@ interface ConsulRequest {
   body?: unknown;
 }
 
-/** This subclass makes the package's methods resolve with the request instead of sending it. */
+/** This subclass makes the methods of the npm package `consul` resolve with the request instead of sending it. */
 class RequestBuilder extends Consul {
   async _request(request: ConsulRequest): Promise<ConsulRequest> {
     return request;
@@ -46,21 +55,30 @@ class RequestBuilder extends Consul {
 
 export interface CallSpec<T> {
   operation: string;
-  /** The call needs this ACL rule. Error messages name it if Consul does not. */
+  /** The call needs this ACL rule. A permission error names it if Consul's own message names no rule. */
   needs: string;
-  /** The request comes from a method of Transport.requests, or is written out if the package has no such method. */
+  /**
+   * The request is built by the npm package `consul` (Transport.requests), or by hand if the package lacks the
+   * endpoint.
+   */
   request: Promise<unknown> | ConsulRequest;
   /** These parameters are added to the request's own query. */
   query?: Record<string, string>;
   maxBytes?: number;
-  /** If this is set, status 404 is not an error. It means that the item does not exist at the response's index. */
+  /**
+   * If this is set, status 404 is not an error. It is passed to `decode` and means that the requested item does not
+   * exist.
+   */
   mayBeAbsent?: true;
   decode: (response: ConsulResponse) => T;
 }
 
 export interface ConnectOptions {
   onSkipped?: OnSkipped;
-  /** If this is true, a rate-limited call is retried. Commands set it; the sidecar's loops have their own backoff. */
+  /**
+   * If this is true, a rate-limited call is retried. CLI commands set it; the sidecar's polling loops have their own
+   * backoff.
+   */
   retriesRateLimit?: boolean;
 }
 
@@ -160,8 +178,8 @@ function readQuery({ consistency, index, waitMs = DEFAULT_BLOCKING_WAIT_MS }: Bl
 }
 
 /**
- * Converts the package's request to method, path, query and body. Rejects with ConsulError if the package refuses the
- * arguments, or if a name cannot be part of a path.
+ * Converts a request of the npm package `consul` to method, path, query and body. Rejects with ConsulError if the
+ * package refuses the arguments, or if a path parameter is empty.
  */
 async function toHttpRequest(operation: string, request: CallSpec<unknown>["request"]) {
   try {
@@ -185,8 +203,8 @@ async function toHttpRequest(operation: string, request: CallSpec<unknown>["requ
 }
 
 /**
- * Encodes a name as one path segment, including any `/`. Consul decodes it again. Its router would redirect a path with
- * an unencoded `a//b`, `.` or `..` (observed on 1.20.6).
+ * Encodes a name as one path segment, including any `/`. Without this, Consul would redirect a path that contains
+ * `a//b`, `.` or `..` (observed on 1.20.6).
  */
 function encodePathSegment(name = ""): string {
   if (name === "") throw new Error("a name is empty");
@@ -242,8 +260,8 @@ export class ConsulResponse {
   }
 
   /**
-   * Returns true if the list is empty and ACLs deny by default. Consul does not flag filtered results for requests
-   * without a token, so this is the only sign of filtering in a list that cannot be empty.
+   * Returns true if the response is an empty list and Consul's default ACL policy is deny. Consul does not flag
+   * filtered results for requests without a token, so an empty node list is then the only sign of filtering.
    */
   get isEmptyUnderDenyPolicy(): boolean {
     return /^\s*(\[\s*\]|null)\s*$/.test(this.text) && this.#hasHeader("default-acl-policy", "deny");

@@ -1,4 +1,6 @@
-/** The types and errors of the Nomad client. connect.ts makes the calls, and decode.ts decodes their responses. */
+/**
+ * Exports the types and errors of the Nomad client. connect.ts makes the calls, and decode.ts decodes their responses.
+ */
 import type { NomadConnection } from "./connect.js";
 import type * as decode from "./decode.js";
 
@@ -15,12 +17,15 @@ export type NodeAllocation = ReturnType<typeof decode.decodeNodeAllocation>;
 export type TaskState = ReturnType<typeof decode.decodeTask>;
 export type TaskEvent = ReturnType<typeof decode.decodeEvent>;
 export type AllocationUsage = ReturnType<typeof decode.decodeUsage>;
-/** An evaluation that stands for work on this node that Nomad has not placed yet. */
+/**
+ * Describes a blocked or pending Nomad evaluation for the local node, which means that work is waiting to be placed
+ * there.
+ */
 export type NomadEvaluation = ReturnType<typeof decode.decodeWaitingEvaluations>[number];
 export type ReservedWork = Awaited<ReturnType<NomadConnection["reservedWork"]>>[number];
 
 /** These calls read the local Nomad node and its allocations. */
 export type NomadApi = Pick<NomadConnection, "self" | "node" | "allocations" | "usage" | "waitingEvaluations">;
-/** Placement uses these calls to submit, read and stop jobs. */
+/** The scheduler that places workloads uses these calls to submit, read and stop Nomad jobs. */
 export type NomadJobs = Omit<NomadConnection, Exclude<keyof NomadApi, "node"> | "eligibility">;
 export type NomadTokenCheck = NomadConnection["checkToken"];

@@ -1,4 +1,7 @@
-/** The arguments, results and errors that all calls to Nomad share. Code outside this directory imports them from api.ts. */
+/**
+ * Defines the arguments, results and errors that all calls to Nomad share. Code outside this directory imports them
+ * from api.ts.
+ */
 import { AgentError } from "../agent-error.js";
 
 /** A change to the dynamic metadata of a Nomad node. A null value removes the key. */
@@ -12,7 +15,8 @@ export interface NomadCall {
   query?: Record<string, string>;
   body?: unknown;
   /**
-   * If this is true, any server can respond, even without a leader. The data may be old, so decisions must not use it.
+   * If this is true, any Nomad server can respond, even without a leader. The data might be old, so scheduling
+   * decisions must not rely on it.
    */
   stale?: boolean;
   maxBytes?: number;
@@ -35,10 +39,13 @@ export interface Indexed<T> {
   index: string;
 }
 
-/** A job in the format of Nomad's JSON API. Only placement's job.ts depends on its fields. */
+/** Holds a job in the format of Nomad's JSON API. The client passes it through and reads only its ID. */
 export type JobDocument = Readonly<Record<string, unknown>> & { readonly ID: string };
 
-/** Returns true if the error concerns only the requested job or allocation, so that others can still be read. */
+/**
+ * Returns true if the error concerns only the requested job or allocation, so that the caller can go on to read other
+ * ones.
+ */
 export function isItemError(error: unknown): error is NomadError {
   return error instanceof NomadError && ["too-large", "protocol", "not-found"].includes(error.code);
 }
@@ -47,7 +54,7 @@ export class NomadError extends AgentError {
   override readonly name = "NomadError";
 
   /**
-   * Returns true if nothing listens at Nomad's address. This is not logged as an error, because many nodes run no
+   * Returns true if nothing listens at Nomad's address. Callers do not log that as an error, because many nodes run no
    * Nomad.
    */
   get absent(): boolean {

@@ -1,4 +1,7 @@
-/** The client for the parts of Nomad's HTTP API that this project uses. It is tested with Nomad 1.6.1 and 1.10.5. */
+/**
+ * Implements the client for the parts of Nomad's HTTP API that this project uses. It is tested with Nomad 1.6.1 and
+ * 1.10.5.
+ */
 import { undefinedOnError } from "../agent-error.js";
 import { AgentHttp } from "../http.js";
 import { forEachConcurrently } from "../for-each-concurrently.js";
@@ -64,12 +67,15 @@ const permissionTestJob = (Driver: string) => ({
 
 export interface NomadLimits {
   timeoutMs: number;
-  /** This limits the size of a response. An agent, a node, or an allocation with its job takes about 10 kB. */
+  /** This limits the size of a response. The JSON of one node, or of one allocation with its job, takes about 10 kB. */
   maxBytes: number;
 }
 
 const DEFAULT_LIMITS: NomadLimits = { timeoutMs: 5_000, maxBytes: 16 * 1024 * 1024 };
-/** If a node's allocations are read one by one, they share `maxBytes` equally, but each gets at least this fraction. */
+/**
+ * If a node's allocations are read one by one, the response size limit `maxBytes` is divided equally among them, but
+ * each gets at least this fraction of it.
+ */
 const MIN_ALLOCATION_SHARE = 1 / 128;
 const MAX_CONCURRENT_READS = 4;
 
@@ -164,8 +170,8 @@ export function connectNomad(
     path: `/v1/allocation/${encodeURIComponent(id)}`,
   });
   /**
-   * Reads a node's allocations one by one if their list is too large. Each contains its whole job, so only those of
-   * large jobs are skipped.
+   * Reads a node's allocations with one request each, for use when their list exceeds the size limit. An allocation
+   * contains its whole job, and is skipped if it is too large by itself.
    */
   const readAllocationsSingly = async (nodeId: string, skip: SkipHandler, options: NomadCallOptions) => {
     const query = { namespace: "*", filter: `NodeID == ${JSON.stringify(nodeId)}` };
@@ -213,9 +219,7 @@ export function connectNomad(
 
   return {
     self: fixedCall({ operation: "self", needs: "agent:read", path: "/v1/agent/self", stale: true }, decodeSelf),
-    /**
-     * Reads a node. With `stale`, any server can respond, even without a leader, so decisions must not use that option.
-     */
+    /** Reads a Nomad node. With `stale`, any server can respond, even without a leader, so the data might be old. */
     node: (nodeId: string, options?: BlockingCallOptions & { stale?: boolean }) =>
       get(
         { operation: "node", needs: "node:read", path: nodePath(nodeId), stale: options?.stale ?? false },
@@ -301,7 +305,10 @@ export function connectNomad(
       { operation: "servers", needs: "node:read", path: "/v1/agent/members" },
       decodeServerVersions,
     ),
-    /** Returns the stop-on-disconnect settings of a node's allocations, as far as the token may read them. */
+    /**
+     * Returns how long a node's allocations keep running after it disconnects from the Nomad servers. Allocations that
+     * the token may not read are omitted.
+     */
     stopsOnClient: callById(
       (nodeId) => ({
         operation: "node allocations",

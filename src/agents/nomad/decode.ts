@@ -1,9 +1,9 @@
 /**
- * Decodes Nomad's JSON responses. api.ts names the result types. The functions throw ShapeError. Times are in
+ * Decodes Nomad's JSON responses, and throws ShapeError for malformed ones. api.ts names the result types. Times are in
  * milliseconds.
  *
- * Nomad accepts names and numbers that a signed record cannot contain. Only this file bounds the values that go into
- * records: see decodeNodeAllocation(), decodeUsage() and a node's zone.
+ * Nomad accepts names and numbers that the sidecar's signed records cannot contain. decodeNodeAllocation(),
+ * decodeUsage() and decodeNode() are the only places that sanitize and limit them.
  */
 import { MAX_U32, sanitizeText } from "../../beacon/records/fields.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
@@ -33,8 +33,8 @@ function decodeEach<T>(value: unknown, path: string, decode: (entry: Json) => T,
 }
 
 /**
- * Decodes `GET /v1/agent/self`. The statistics are strings, and only a Nomad client has `stats.client`. An agent that
- * is only a server has no node.
+ * Decodes `GET /v1/agent/self`, whose statistics are strings. An agent that is only a Nomad server has no
+ * `stats.client`, and so no node ID.
  */
 export function decodeSelf(value: unknown) {
   const self = object(value, "self");
@@ -86,7 +86,7 @@ export function decodeNode(value: unknown, index: string | undefined) {
     meta,
     ...(zone !== undefined && { zone: sanitizeText(zone) }),
     eligible: isSchedulable(node),
-    /** The time comes from the servers' clock and has a resolution of one second. */
+    /** The node's status last changed at this time, by the Nomad servers' clock and with a resolution of one second. */
     statusChangedAtMs: count(node, "StatusUpdatedAt") * 1_000,
     /** A blocking query uses this index to wait for the node's next change. */
     index: decodeIndexHeader(index),
@@ -178,8 +178,8 @@ function resourcesOf(value: unknown, path: string): Resources {
 }
 
 /**
- * Decodes `GET /v1/node/ID/allocations`. Only allocations that the client stops when it is disconnected from the
- * servers count.
+ * Decodes `GET /v1/node/ID/allocations` into the delays after which a disconnected Nomad client stops its allocations.
+ * Allocations without such a delay are ignored.
  */
 export function decodeDisconnectStops(value: unknown) {
   const stops = objects(value, "allocations").flatMap((entry) => {
@@ -193,11 +193,11 @@ export function decodeDisconnectStops(value: unknown) {
   });
   return omitUndefined({
     /**
-     * The newest of these allocations was created at this time, by the servers' clock. The field is absent if there are
-     * none.
+     * This is the creation time, by the Nomad servers' clock, of the newest allocation that stops on a disconnect. The
+     * field is absent if there is none.
      */
     newestAtMs: stops.length === 0 ? undefined : Math.max(...stops.map(({ atMs }) => atMs)),
-    /** The list has each allocation's delay from the disconnect to its stop. */
+    /** The list has, for each allocation, the delay between the client's disconnect and the allocation's stop. */
     timesMs: stops.map(({ stopMs }) => stopMs),
   });
 }
@@ -250,7 +250,7 @@ export function decodeListedJob(job: Json) {
     name: string(job, "Name"),
     /** This is true if the job was stopped, and false if it runs or ended by itself. */
     stopped: job["Stop"] === true,
-    /** register() needs this index for its check-and-set. */
+    /** The job's modify index must be passed to register(), which uses it for a check-and-set. */
     modifyIndex: count(job, "JobModifyIndex"),
   };
 }
@@ -316,7 +316,7 @@ export function decodeJobAllocation(entry: Json) {
     clientStatus: text(entry, "ClientStatus"),
     desiredStatus: text(entry, "DesiredStatus"),
     createdAtMs: timeMs(entry, "CreateTime"),
-    /** The allocation's client or a server last changed it at this time. */
+    /** The allocation was last changed at this time, by its Nomad client or by a server. */
     modifiedAtMs: timeMs(entry, "ModifyTime"),
     /** The map is keyed by task name. It is empty until the client has reported the tasks' states. */
     tasks: new Map(
@@ -325,7 +325,10 @@ export function decodeJobAllocation(entry: Json) {
   };
 }
 
-/** These limits exist because a run record joins the names of an allocation's drivers into one string. */
+/**
+ * The length and number of driver names are limited because the signed record of a workload's run stores them all in
+ * one string.
+ */
 const MAX_DRIVER_NAME_LENGTH = 63;
 const MAX_DRIVERS = 16;
 
@@ -335,8 +338,8 @@ export function decodeNodeAllocations(value: unknown, skip: SkipHandler) {
 }
 
 /**
- * Decodes an allocation and sanitizes its names for signed records. Only the ID is sure to be unchanged, so use only
- * the ID in further requests.
+ * Decodes an allocation and sanitizes its names so that signed records can contain them. Sanitizing can change every
+ * name except the ID, so use only the ID in further requests to Nomad.
  */
 export function decodeNodeAllocation(entry: Json) {
   const job = object(entry["Job"], "Job");
@@ -366,8 +369,8 @@ export function decodeNodeAllocation(entry: Json) {
 }
 
 /**
- * Sanitizes the task names for signed records. A changed name that collides with another task's gets a number as
- * prefix.
+ * Sanitizes the task names so that signed records can contain them. If a sanitized name collides with another task's
+ * name, it gets a numeric prefix.
  */
 function withRecordableNames<T>(tasks: ReadonlyMap<string, T>): Map<string, T> {
   const named = new Map<string, T>();
@@ -414,7 +417,7 @@ export function decodeEvent(entry: Json) {
   return omitUndefined({
     type,
     message: typeof DisplayMessage === "string" ? DisplayMessage : "",
-    /** The time keeps the full precision of a double, because it is used to order a task's events. */
+    /** The time stays in nanoseconds because it is used to order a task's events. */
     atNs: timeNs(entry, "Time"),
     /** The code is normalized to a signed 32-bit integer, because Windows reports the same bits as unsigned. */
     exitCode: hasEnded && Number.isSafeInteger(ExitCode) ? (ExitCode as number) | 0 : undefined,
@@ -442,8 +445,8 @@ export function decodePorts(value: unknown) {
 }
 
 /**
- * Validates the X-Nomad-Index header. Index 0, of a table that was never written, becomes 1, because a query with 0
- * would not block.
+ * Validates and returns the X-Nomad-Index header. Nomad sends 0 if the data was never written. That becomes 1, because
+ * a query with index 0 would not block.
  */
 export function decodeIndexHeader(header: string | undefined): string {
   if (header === undefined || !/^\d{1,20}$/.test(header)) throw new ShapeError("X-Nomad-Index is not an index");

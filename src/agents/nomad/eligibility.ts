@@ -1,13 +1,13 @@
 /**
- * The Nomad calls that keep jobs off a bad node: they set a client's scheduling eligibility and move its allocations.
- * They need the ACL policy nomad/acl/nomad-eligibility.hcl. Times are Unix milliseconds by the clock of Nomad's
- * servers.
+ * Implements the Nomad calls that keep jobs off a node with a bad network: they set a client's scheduling eligibility
+ * and move its allocations. They need the ACL policy nomad/acl/nomad-eligibility.hcl. Times are Unix milliseconds by
+ * the clock of Nomad's servers.
  */
 import { count, type Json, list, object, objects, optionalObject, text } from "../json.js";
 import type { NomadCall, NomadCallOptions } from "./call.js";
 import { decodePlan } from "./decode.js";
 
-/** A job sets this key in its `meta` to "true" to have its allocations moved off bad nodes. */
+/** A job sets this key in its `meta` to "true" to have its allocations moved off nodes with a bad network. */
 const MOVE_OPT_IN_META_KEY = "ibrl_leave_bad_hosts";
 
 export type NomadEligibility = ReturnType<typeof eligibilityCalls>;
@@ -118,7 +118,10 @@ function decodeClient(value: unknown) {
     consulNode: attribute("unique.consul.name"),
     consulDatacenter: attribute("consul.datacenter"),
     isDraining: node["Drain"] === true || (node["DrainStrategy"] ?? null) !== null,
-    /** The start time identifies the client's last drain. The string is empty if the client was never drained. */
+    /**
+     * This is the start time of the client's last drain, which serves as that drain's ID. It is empty if the client was
+     * never drained.
+     */
     lastDrain: typeof StartedAt === "string" ? StartedAt : "",
     /** This is the Raft index of the client's last change. */
     index: count(node, "ModifyIndex"),

@@ -1,6 +1,7 @@
 /**
- * Encodes and decodes the `meta` block of the Nomad jobs that the sidecar places. It holds the request and the decision
- * that chose the node. The job is the only record of a placement, so any sidecar can take over from one that is killed.
+ * Encodes and decodes the `meta` block of the Nomad jobs that the sidecar places. The block holds the user's request
+ * and the decision that chose the node. All state of a placement is in the job, so any sidecar can take over from one
+ * that is killed.
  *
  * Nomad passes the block to the task as NOMAD_META_… variables. The request's environment is not stored in it, because
  * it can contain secrets.
@@ -21,7 +22,10 @@ import { NAME_RULE } from "../../beacon/records/record.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { jsonString, absentIfInvalid, jsonObject } from "../json-fields.js";
 
-/** The ID of every job that the sidecar places starts with this prefix. The rest is derived from the request ID. */
+/**
+ * The ID of every Nomad job that the sidecar places starts with this prefix. The rest is derived from the ID of the
+ * Spawn request.
+ */
 export const JOB_PREFIX = "ibrl-";
 /** All of the sidecar's keys in a job's `meta` start with this prefix. */
 const META_PREFIX = "ibrl_";
@@ -29,7 +33,7 @@ const META_PREFIX = "ibrl_";
 /** This is the default `kill_timeout` of Nomad and of the job templates. */
 export const DEFAULT_KILL_TIMEOUT_MS = 5_000;
 
-/** This `meta` key holds the request's policy file, in base64. */
+/** This key in a job's `meta` holds, in base64, the placement policy file that came with the Spawn request. */
 export const POLICY_META_KEY = "ibrl_policy";
 
 /** This `meta` key reserves outgoing bandwidth, in Mbit/s, for each allocation of a job. Any Nomad job can set it. */
@@ -50,8 +54,8 @@ function parseMbitAsKbit(text = "0"): number {
 export const IMAGE_REF = /^[\x21-\x7e]{1,1024}$/;
 export const REQUEST_ID = /^[A-Za-z0-9][A-Za-z0-9._:-]{0,63}$/;
 /**
- * A user chooses this name. The pattern excludes anything that looks like the ID of a workload, an allocation or a
- * decision.
+ * Matches the name that a user can give a workload. The pattern excludes anything that looks like the ID of a job, an
+ * allocation or a placement decision.
  */
 export const WORKLOAD_NAME = /^(?!ibrl-|[0-9a-f-]{8,}$)[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 const DECISION_ID = /^[0-9a-f]{32}$/;
@@ -73,19 +77,28 @@ const placedFields = {
   node: name,
   /** The job was placed at this time, in Unix milliseconds by the clock of the placing sidecar. */
   atMs: int(),
-  /** This counts the job's moves since it last ran for a longer time. It is 0 for the first placement. */
+  /**
+   * This is 0 for the first placement and at least 1 after a move to another node. It grows with each consecutive move
+   * that the job's own failure caused.
+   */
   moves: count,
-  /** The job was on these nodes during those moves. */
+  /** The job failed on these nodes in its current series of failures. */
   tried: list(name, MAX_TRIED_NODES),
   /**
-   * A client that is disconnected from the servers stops the job after this time. It is 0 if two copies may overlap.
+   * A Nomad client that is disconnected from the servers stops the job after this time. The value is 0 if the job may
+   * run twice at once, and so is never stopped.
    */
   stopAfterMs: count,
-  /** After that stop, the tasks have this time to exit before they are killed. */
+  /** When a disconnected Nomad client stops the job, its tasks have this time to exit before they are killed. */
   killMs: count,
-  /** If Nomad restarts the job on the same node, the new allocation has this job version and this stop delay. */
+  /**
+   * The field is set if the job was restarted on the same node. It has the job version of that restart, and the delay
+   * after which a disconnected client stops that version.
+   */
   again: absentIfInvalid(jsonObject({ version: count, stopAfterMs: count })),
-  /** These nodes ranked higher but could not run the job. The field is absent if there were none. */
+  /**
+   * These nodes ranked higher than the chosen node but could not run the job. The field is absent if there were none.
+   */
   passedOver: {
     read: (value: unknown) => parsePassedOver(value).passedOver,
     write: (value: readonly PassedOverNode[]) => value,
@@ -100,7 +113,10 @@ const orderCodec = jsonObject({
   memoryMb: count,
   ports: list(jsonObject({ host: port, workload: port }), MAX_PORTS),
 });
-/** This codec reads and writes the request as the WorkloadSource that signed records contain. */
+/**
+ * Converts between the keys of a job's `meta` and the Spawn request, in the form (WorkloadSource) that signed records
+ * use.
+ */
 const source = converted(
   message(
     {
@@ -133,7 +149,7 @@ const fields = {
     read: (text) => text === "true" || undefined,
     write: (isBatch) => (isBatch ? "true" : undefined),
   } as Field<boolean | undefined>,
-  /** These are the bytes of the policy file that came with the request, if any. */
+  /** These are the bytes of the placement policy file that came with the Spawn request, if any. */
   policy: optional<Uint8Array>({
     read: (text) => Buffer.from(text as string, "base64"),
     write: (bytes) => Buffer.from(bytes).toString("base64"),
@@ -149,16 +165,16 @@ export function encodeJobMeta(meta: JobMeta): Record<string, string> {
 }
 
 /**
- * Returns undefined if the `meta` is not that of a placed job. The result is untrusted: anyone who may submit jobs can
- * write it.
+ * Returns undefined if the `meta` does not belong to a job that a sidecar placed. The result is untrusted: anyone who
+ * may submit jobs can write it.
  */
 export function decodeJobMeta(meta: ReadonlyMap<string, string>): JobMeta | undefined {
   return absentIfInvalid(META_CODEC).read(Object.fromEntries(meta));
 }
 
 /**
- * Validates and truncates the list of skipped nodes. It must be short, because Nomad passes `meta` to the task as
- * environment variables.
+ * Validates and truncates the list of higher-ranked nodes that could not run the job. The list must be short, because
+ * Nomad passes it to the task in an environment variable.
  */
 export function parsePassedOver(value: unknown): { passedOver?: readonly PassedOverNode[] } {
   const all = (Array.isArray(value) ? value : []).flatMap((each: unknown) => {

@@ -9,7 +9,7 @@ import { EventsDefinition } from "../messages/service-definition.js";
 const { BeaconAttestation, ClusterEvent } = cluster.services.api;
 const ATTESTATION_TYPE_URL = "type.googleapis.com/cluster.services.api.BeaconAttestation";
 
-/** Resolves with the sealed attestation, which the caller must verify. Rejects with ApiError. */
+/** Resolves with the attestation's signed bytes, which the caller must verify. Rejects with ApiError. */
 export async function requestAttestation(
   { type, nonce, workload = "" }: ExpectedAttestation,
   options: CallOptions,

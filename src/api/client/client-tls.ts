@@ -40,8 +40,8 @@ export function channelOptions(address: string, tls: ClientTls | undefined): Cli
 }
 
 /**
- * Returns the name to send in SNI, which allows neither IP addresses (RFC 6066) nor URIs. The certificate is checked
- * against the real name in `checkServerName`.
+ * Returns the name to send in SNI. SNI allows neither IP addresses (RFC 6066) nor URIs, so those become "localhost".
+ * `checkServerName` still checks the certificate against the real name.
  */
 function sniNameFor(tls: ClientTls, address: string): string {
   const expected = tls.serverName ?? hostOf(address);

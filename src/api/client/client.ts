@@ -1,6 +1,6 @@
 /**
- * The command line's calls to a sidecar. The sidecar is not trusted, so each node of a listing is verified here
- * (view-of.ts). Calls are in plain text to a sidecar on this host, and use mTLS to any other.
+ * Implements the CLI's calls to a sidecar. The sidecar is not trusted, so the signed records of each listed node are
+ * verified here (view-of.ts). Calls are in plain text to a sidecar on this host, and use mTLS to any other.
  */
 import { setImmediate } from "node:timers/promises";
 import type { MethodDefinition } from "@grpc/grpc-js";
@@ -16,24 +16,28 @@ import { dependencyOutagesOf, viewOf } from "./view-of.js";
 export interface ListOptions extends CallOptions {
   /** Returns Unix milliseconds. The default is the system clock. */
   nowMs?: () => number;
-  /** The cache receives the links of the listing, so that the caller need not join them again. */
+  /** The cache keeps the network links that are computed from the nodes' reports, so that the caller can reuse them. */
   cache?: ClusterCache;
 }
 
 type States = cluster.services.api.NodesStateResponse.$Properties;
 
-/** This is ten times the size of a listing of 10,000 nodes with ten workloads each. */
+/** This limit is ten times the size of a List response for 10,000 nodes with ten workloads each. */
 export const MAX_ANSWER_BYTES = 256 * 1024 * 1024;
 const DEFAULT_TIMEOUT_MS = 10_000;
 /** Verification yields to the event loop after this many nodes, so that Ctrl-C is handled. */
 const VERIFY_BATCH_SIZE = 32;
 
 export interface Listing {
-  /** The nodes are in the server's order, and their scores are computed here. */
+  /** The nodes are in the server's order. Their reputation scores are computed by this client, not by the server. */
   views: NodeView[];
-  /** The server reports these about its own dependencies, so they cannot be verified. */
+  /**
+   * The server reports these outages of its own Consul or Nomad agent. They are not signed, so they cannot be verified.
+   */
   silent: DependencyOutage[];
-  /** The hex SHA-256 of the scores that the server computed, if it sends one. */
+  /**
+   * This is the hex SHA-256 of the reputation scores that the server computed. The field is absent if it sends none.
+   */
   servedReputationSha256?: string;
 }
 

@@ -1,4 +1,4 @@
-/** Calls to a sidecar with grpc-js. */
+/** Makes unary and server-streaming calls to a sidecar with grpc-js. */
 import { Client, Metadata, type MethodDefinition, type ServiceError, status } from "@grpc/grpc-js";
 import { channelOptions, type ClientTls, credentialsFor } from "./client-tls.js";
 import { apiErrorOf } from "./grpc-error.js";
@@ -6,16 +6,18 @@ import { silenceGrpcLog } from "./grpc-log.js";
 import { diagnoseWrongPort } from "./wrong-port.js";
 
 export interface CallOptions {
-  /** HOST:PORT of a sidecar's gRPC server. */
+  /** This is the HOST:PORT of a sidecar's gRPC server. */
   address: string;
-  /** This limits the call alone. The response is verified afterwards. */
+  /** The timeout covers only the gRPC call, and not the verification of the response's signatures afterwards. */
   timeoutMs?: number;
-  /** Without it, the call is in plain text. */
+  /** If the field is absent, the call is made in plain text. */
   tls?: ClientTls | undefined;
-  /** The caller's credentials (caller.ts). They may go in plain text only to a loopback address. */
+  /** These headers carry the caller's tokens (caller.ts). Without TLS, they must be sent only to a loopback address. */
   headers?: Readonly<Record<string, string>>;
   signal?: AbortSignal;
-  /** Turns off the log of grpc-js, because commands print every failure themselves. */
+  /**
+   * If this is true, the log of grpc-js is turned off. CLI commands set it because they print every failure themselves.
+   */
   quiet?: boolean;
 }
 

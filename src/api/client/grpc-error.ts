@@ -21,7 +21,10 @@ const CODES: Readonly<Record<Exclude<status, status.OK>, ApiErrorCode>> = {
   [status.UNAUTHENTICATED]: "denied",
 };
 
-/** `details` comes from the server or from grpc-js, which omits it for a message that it cannot decompress. */
+/**
+ * Converts a failed call's gRPC status to an ApiError. `details` is absent if grpc-js could not decompress the
+ * response.
+ */
 export function apiErrorOf(
   address: string,
   failure: { code: status; details?: string; metadata?: Metadata },

@@ -1,4 +1,4 @@
-/** Sends the log of grpc-js to our logger instead of the console. It applies to the whole process, so call it once. */
+/** Redirects or silences the log of grpc-js, which goes to the console by default. Both apply to the whole process. */
 import { logVerbosity, setLogger, setLogVerbosity } from "@grpc/grpc-js";
 import type { Logger } from "pino";
 

@@ -1,6 +1,6 @@
 /**
- * Asks a sidecar to probe or scan a node of its cluster, because only the sidecar has the probe keys. The results are
- * not signed.
+ * Asks a sidecar to probe or scan a node of its cluster. The CLI cannot do so itself, because only sidecars have the
+ * keys that authenticate probes. The results are not signed.
  */
 import type { ProbeSample } from "../../beacon/quality/statistics.js";
 import type { ibrl } from "../../proto/messages.js";
@@ -11,7 +11,10 @@ import { PROBE_ORDER, PROBED_HOST, type ProbedHost, SCAN_FIGURES } from "../mess
 import { type CallOptions, streamOverGrpc } from "./grpc-call.js";
 
 export type { ProbedHost };
-/** proto/ibrl.proto lists the values of `refusal`. A sidecar of a later release can send others. */
+/**
+ * `refusal` says why the sidecar refused to probe. proto/ibrl.proto lists the values, and a later release can send
+ * others.
+ */
 type ProbeRefusal = { refusal: string; host?: ProbedHost };
 export type ProbeRunResult = ProbeRefusal | { samples: ProbeSample[]; host: ProbedHost; end: ProbeRunEnd };
 /** `unreachable` is the operating system's error code if no reply arrived. */
@@ -60,7 +63,8 @@ export async function requestProbes(
 }
 
 /**
- * Resolves with an empty refusal if the signal aborts. Rejects with ApiError, or with an error that `onHost` throws.
+ * Asks the sidecar to scan the path to a node. Resolves with `{ refusal: "" }` if the signal aborts. Rejects with
+ * ApiError, or with an error that `onHost` throws.
  */
 export async function requestScan(
   request: { host: string; port: number },

@@ -1,8 +1,10 @@
 /**
- * Converts a NodeStateResponse to a NodeView in a client. All measured values come from signed records, which are
- * verified here. A plain field that differs from its signed record shows that the response was altered. The node ID,
- * the address, `alive`, the former states and a worse trust state cannot be verified, and are taken from the server,
- * which knows earlier keys and records. client.ts computes the reputation itself.
+ * Converts one node of a List response to a NodeView in a client. All measured values come from signed records, which
+ * are verified here. The response also has unsigned copies of them, and a copy that differs shows that it was altered.
+ *
+ * Some fields cannot be verified and are taken from the server: the node ID, the address, `alive` and the expired node
+ * states. The server's trust state is taken if it is worse than the client's, because the server knows the node's
+ * earlier keys. client.ts computes the reputation itself.
  */
 import {
   BEACON,
@@ -88,7 +90,8 @@ export function viewOf(message: NodeStateMessage, nowMs: number): NodeView {
   const detail = records.ok ? claim.detail : `${records.reason}: ${records.detail}`;
   if (detail !== undefined) view.detail = printable(detail);
   if (!isTrusted(trust)) {
-    // An untrusted node keeps its records only if they verify and the sidecar itself shows them, as in trust mode open.
+    // An untrusted node keeps its records only if their signatures are valid and the server's trust state allows
+    // showing them.
     if (!records.ok || !hasVisibleValues(trust) || message.trust !== trust) return view;
   }
   if (records.ok && records.beacon !== undefined) view.beacon = records.beacon;
@@ -247,7 +250,7 @@ function verifyRotations(
     : reject("readable-mismatch", "the key rotations do not lead to the key of the beacon");
 }
 
-/** Returns a rejection if a message without a signed beacon has plain values, and otherwise undefined. */
+/** Returns a rejection if a message without a signed beacon still has unsigned values, and otherwise undefined. */
 function rejectUnsignedValues(message: NodeStateMessage): Rejection | undefined {
   if (message.beacon !== null && message.beacon !== undefined) {
     return reject("readable-mismatch", "the beacon is not signed");

@@ -18,7 +18,10 @@ import { identitiesOf } from "./certificate-identity.js";
 type InterceptedCall = Parameters<ServerInterceptor>[1];
 
 const HEALTH_CHECK_PATH = "/grpc.health.v1.Health/Check";
-/** Some clients accept only 8 KB of trailers, in which a space is encoded as three bytes. */
+/**
+ * The status text is limited because some gRPC clients accept only 8 KB of trailers, and percent-encoding makes the
+ * text longer.
+ */
 const MAX_DETAILS_BYTES = 4 * 1024;
 
 export interface CallGuardDeps {
@@ -85,7 +88,10 @@ export class CallGuard {
      */
     let endRequest: (() => void) | undefined;
     let timer: NodeJS.Timeout | undefined;
-    /** The timeout runs only while the server waits for the client. A client that only reads a stream need not send. */
+    /**
+     * Restarts the timeout, which runs only while the server waits for the client to send or to read. It does not run
+     * on an idle server-streaming call.
+     */
     const restartTimeout = () => {
       clearTimeout(timer);
       if (hasEnded || endRequest !== undefined) return;

@@ -1,7 +1,7 @@
 /**
  * Limits the open calls, in total and per client, and each client's rate of new calls. A client is identified by its
  * certificate or its address. A call over a limit is refused before its message is read. Streams can stay open forever,
- * so the oldest stream is closed if a unary call needs its slot.
+ * so at the limit the oldest stream is closed to admit a unary call.
  */
 import type { Clock } from "../../runtime/clock.js";
 import { clientKeyOf } from "../../runtime/connections.js";
@@ -28,7 +28,10 @@ interface ClientUsage {
   streams: Set<() => void>;
 }
 
-/** `open` bounds the memory that slow clients can hold: a request can be 1 MB, and a list of 10,000 nodes 25 MB. */
+/**
+ * The limit on open calls bounds the memory that slow clients can hold: a request can take 1 MB, and a list of 10,000
+ * nodes 25 MB.
+ */
 export const CALL_BUDGET: CallBudget = { open: 32, openPerClient: 16, perS: 50, burst: 100, callMs: 60_000 };
 
 /** Returns the name under which a client's calls are counted: its certificate's first identity, or else its address. */
@@ -50,7 +53,7 @@ export class CallLimits {
 
   /**
    * Admits a call of the client `name`, or returns undefined if it is over a limit. Call `end` when the call is over. A
-   * stream passes `onEvicted`, which must close it when a unary call needs its slot.
+   * stream passes `onEvicted`, which must close the stream when it is evicted in favor of a unary call.
    */
   begin(name: string, onEvicted?: () => void): { end: () => void } | undefined {
     const client = this.#clients.get(name) ?? {

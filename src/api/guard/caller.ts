@@ -47,8 +47,8 @@ export interface CallerGuardOptions {
   apiToken: string;
   nomadToken: NomadTokenCheck;
   /**
-   * Only certificates with one of these names may make changes. A signature of the client CA is not enough, because
-   * every node has such a certificate.
+   * Only client certificates with one of these names may make changes. Being signed by the client CA is not enough,
+   * because every node's certificate is.
    */
   allowed: readonly string[];
   logger: Logger;
@@ -61,17 +61,17 @@ export class CallerGuard {
   constructor(private readonly options: CallerGuardOptions) {}
 
   /**
-   * Authorizes a call that changes nothing but makes the sidecar send packets. It admits any client on this host and
-   * any client with a verified certificate. Other clients need the same credentials as for a change. `address` is the
-   * client's IP address. Rejects with CallerError.
+   * Authorizes a call, such as Probe, that changes nothing but makes the sidecar send packets. It admits any client on
+   * this host and any client with a verified certificate. Other clients need an API token or a Nomad token. `address`
+   * is the client's IP address. Rejects with CallerError.
    */
   async admitLocal(credentials: Credentials, address: string, signal?: AbortSignal): Promise<void> {
     if (credentials.identities.length === 0 && !isLocalAddress(address)) await this.admit(credentials, signal);
   }
 
   /**
-   * Authenticates the caller of a change, or rejects with CallerError. A wrong API token is refused even with a valid
-   * certificate.
+   * Authenticates the caller of a call that changes something, or rejects with CallerError. A wrong API token is
+   * refused even with a valid certificate.
    */
   async admit(credentials: Credentials, signal?: AbortSignal): Promise<Caller> {
     try {

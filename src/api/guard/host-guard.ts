@@ -23,8 +23,8 @@ export function hostnameOf(header: string | undefined): string | undefined {
 }
 
 /**
- * Returns the names of this host that no web site can own: its host name, and the names of its node and of the
- * sidecar's service in Consul DNS. `domain` is Consul's DNS domain.
+ * Returns this host's names that an attacker's web site cannot have: its host name, and the names of its node and of
+ * the sidecar's service in Consul DNS. `domain` is Consul's DNS domain.
  */
 export function ownNames(
   { hostname, node, datacenter }: { hostname: string; node: string; datacenter: string },

@@ -4,16 +4,16 @@
  */
 
 /**
- * The server sets this trailer if its call limits refuse a call. A response that is too large for the client has the
- * same gRPC status, but not the trailer.
+ * The server sets this trailer if it refuses a call because of its rate or concurrency limits. The client needs it to
+ * tell that from an oversized response, because both have the status RESOURCE_EXHAUSTED.
  */
 export const OVER_LIMIT_TRAILER = "ibrl-over-limit";
 
 /** Each error code has a message, to which the caller can add details. */
 const ERROR_MESSAGES = {
-  /** A sidecar that is shutting down also gives this code. */
+  /** Nothing listens at the address, or the sidecar is shutting down. */
   unreachable: "no sidecar answers at ADDRESS",
-  /** Only one side uses TLS, or a certificate was rejected. */
+  /** Only one of client and server uses TLS, or a certificate was rejected. */
   tls: "no TLS connection with ADDRESS",
   /** The call exceeded the server's call limits. */
   busy: "the sidecar at ADDRESS is too busy for this call",
@@ -26,7 +26,7 @@ const ERROR_MESSAGES = {
   denied: "the sidecar at ADDRESS does not allow this call",
   /** The server found the request invalid. */
   invalid: "the sidecar at ADDRESS rejected this call",
-  /** An invalid response also gives this code. */
+  /** The address is not a gRPC server, or its response is invalid. */
   protocol: "ADDRESS is not a sidecar's gRPC port",
   server: "the sidecar at ADDRESS failed",
 };

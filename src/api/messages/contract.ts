@@ -1,8 +1,8 @@
 /**
- * Converts NodeViews to Vistara Hypercore's NodesStateResponse. Its clients read the plain fields, which are copied
- * from the verified records. IBRL's clients verify the signed bytes that are sent along (view-of.ts). An unknown value
- * is absent, and a known 0 is written. The units are Vistara Hypercore's: milliseconds, percent, dollars per GB and
- * Unix seconds.
+ * Converts NodeViews to NodesStateResponse, the List response of Vistara Hypercore, whose API the sidecar is compatible
+ * with. Hypercore's clients read unsigned fields, which are copied from the verified records. IBRL's clients verify the
+ * signed bytes that are sent along (view-of.ts). An unknown value is absent, and a known 0 is written. The units are
+ * Hypercore's: milliseconds, percent, dollars per GB and Unix seconds.
  */
 import type { Verified } from "../../beacon/records/envelope.js";
 import {
@@ -100,8 +100,8 @@ function outageMessage({ source, reason, detail, sinceMs, forMs }: DependencyOut
 }
 
 /**
- * Converts one node. An untrusted node gets no plain `beacon` and no workloads, because clients of Vistara Hypercore
- * ignore the field `trust`. Its signed bytes are still included.
+ * Converts one node to its protobuf message. An untrusted node gets no unsigned `beacon` and no workloads, because
+ * clients of Vistara Hypercore ignore the field `trust` and would use them. Its signed bytes are still included.
  */
 export function messageOf(view: NodeView): NodeStateMessage {
   const { trust, detail, alive, fault, knownUntilMs, beacon, state, rotations, reputation } = view;
@@ -139,7 +139,10 @@ function beaconMessage(beacon: Verified<Beacon>, reputation: Reputation | undefi
   });
 }
 
-/** Returns the plain fields that are copied from a signed beacon. A client checks that they match the signed bytes. */
+/**
+ * Returns the unsigned message fields that are copied from a signed beacon. A client checks that they match the signed
+ * bytes.
+ */
 export function signedBeaconFields({ record, beaconId, signature }: Verified<Beacon>) {
   const { issuedAtMs, capabilities, latency, jitterUs, lossRatio, queueDepth, priceMicroUsdPerGb: price } = record;
   return {
@@ -160,8 +163,8 @@ export function workloadMessages(state: NodeState): WorkloadMessage[] {
 }
 
 /**
- * If IBRL placed the workload, its ID is the job's, which survives a change of allocation. Otherwise it is the
- * allocation's.
+ * Converts a workload to its protobuf message. A workload that IBRL placed is identified by its Nomad job ID, which
+ * survives a move. Any other workload is identified by its allocation ID.
  */
 function workloadMessage({ id, job, source, proof: reference }: Workload): WorkloadMessage {
   const proof = reference === undefined ? {} : { proof: proofMessage(reference) };
@@ -185,7 +188,10 @@ function workloadMessage({ id, job, source, proof: reference }: Workload): Workl
   };
 }
 
-/** Converts a reference to a run record. Its metrics are sent as decimal strings, and unknown ones are omitted. */
+/**
+ * Converts the summary of a workload's signed run record to a WorkloadProof. Its metrics are sent as decimal strings,
+ * and unknown ones are omitted.
+ */
 function proofMessage({
   hash,
   signature,

@@ -27,7 +27,7 @@ type MethodRow<M> = readonly [
   response: MessageName<M> | `stream ${MessageName<M>}`,
   access: AccessLevel,
 ];
-/** Resolves a message name, with or without the prefix `stream `, to the type that its codec encodes. */
+/** Looks up the TypeScript type of the protobuf message named T in the namespace M. T can have the prefix `stream `. */
 type Message<M, T extends string> = T extends `stream ${infer N}`
   ? Message<M, N>
   : T extends keyof M

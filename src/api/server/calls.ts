@@ -1,4 +1,4 @@
-/** Defines the types of gRPC handlers, and maps the errors of the core to gRPC statuses. */
+/** Defines the types of gRPC handlers, and maps errors to gRPC statuses. Optional features map their own errors. */
 import { type ServiceDefinition, status, type StatusObject } from "@grpc/grpc-js";
 import { AgentError } from "../../agents/agent-error.js";
 import { ConsulError } from "../../agents/consul/api.js";
@@ -15,7 +15,10 @@ export interface CallContext extends Partial<Caller> {
   certificate?: Buffer | undefined;
 }
 
-/** `send` writes one response of a stream, and waits while the client does not read. */
+/**
+ * This is the handler type of the gRPC method M. A server-streaming handler also gets `send`, which writes one response
+ * and waits while the client does not read.
+ */
 type Handler<M> =
   M extends Method<infer Request, infer Response, infer IsRequestStream, infer IsResponseStream>
     ? (

@@ -14,7 +14,8 @@ import { type HttpResponse, errorResponse } from "./http-response.js";
 const STATUS_BY_CALLER_FAULT = { unauthenticated: 401, denied: 403, unavailable: 503 } as const;
 
 /**
- * Checks the headers only, and resolves with the caller or with an error response. Rejects only for internal errors.
+ * Authorizes an HTTP request from its headers, without reading its body. Resolves with the caller or with an error
+ * response, and rejects only for internal errors.
  */
 export async function admitChange(
   request: IncomingMessage,

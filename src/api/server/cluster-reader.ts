@@ -10,21 +10,22 @@ export interface ClusterReader {
    * Returns the dependencies, such as Consul, that currently do not respond. If there are any, the list may be stale.
    */
   outages?(): DependencyOutage[];
-  /** The cache saves computing the reputations of a list a second time. */
+  /** The cache holds the reputation scores that list() has computed, so that a response can reuse them. */
   readonly cache?: ClusterCache;
 }
 
 /** /readyz responds with this object as JSON. */
 export interface ReadyStatus {
-  /** It is true once the sidecar has read the cluster, and stays true during an outage of Consul. */
+  /** This is true once the sidecar has read the cluster, and stays true during an outage of Consul. */
   ready: boolean;
   consul: "connecting" | "connected" | "unreachable";
-  /** It is true while the sidecar has not found a Consul agent yet, and so knows only its own node. */
+  /** This is true while the sidecar has not found a Consul agent yet, and so knows only its own node. */
   standalone: boolean;
   /** The field lists the dependencies that do not respond, and is absent if all of them do. */
   silent?: readonly DependencyOutage[];
   /**
-   * The field lists the items that the sidecar skips because of an error, if there are any. It does not affect `ready`.
+   * The field lists the items, such as malformed entries from Consul or Nomad, that the sidecar skips because of an
+   * error. It does not affect `ready`.
    */
   leftOut?: readonly LeftOutItem[];
   /** The field is the state of the connection to the federation, if one is configured. It does not affect `ready`. */

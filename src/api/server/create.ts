@@ -32,7 +32,7 @@ export interface ServerDeps {
   attestor: Attestor;
   probes: Probe["onDemand"];
   calls: readonly FeatureCalls[];
-  /** Returns the fields that features add to the response of /readyz. */
+  /** Returns the fields that optional features, such as federation, add to the response of /readyz. */
   featureStatus: () => Partial<ReadyStatus>;
 }
 
@@ -111,8 +111,9 @@ function ownHostNames({ node }: Self, { consulHealth }: Agents): string[] {
 }
 
 /**
- * The sidecar stays ready during an outage of Consul, because it then serves its last values and reports the outage. It
- * is not ready if it has stopped publishing because another process uses its key.
+ * Builds the response of /readyz. The sidecar stays ready during an outage of Consul, because it then serves its last
+ * values and reports the outage. It is not ready if it has stopped publishing because another process uses its signing
+ * key.
  */
 function readyStatus(self: Self, { consulHealth, leftOut }: Agents): ReadyStatus {
   const silent = consulHealth.outages();

@@ -13,11 +13,11 @@ import { CallError, type Handlers } from "./calls.js";
 const api = cluster.services.api;
 
 export interface EventHandler {
-  /** The event's Any must contain a message with this fully qualified name. */
+  /** The event's payload, a protobuf Any, must contain a message with this fully qualified name. */
   request: string;
   /**
-   * Resolves with the response as an Any. `audience` is the hash of the caller's certificate. Rejects with CallError if
-   * the request cannot be decoded.
+   * Resolves with the response as a protobuf Any. `audience` is the hash of the caller's TLS certificate. Rejects with
+   * CallError if the request cannot be decoded.
    */
   respond: (
     request: Uint8Array,
@@ -70,7 +70,7 @@ export function eventCalls(handlers: ReadonlyMap<Event, EventHandler>): Handlers
         );
       }
       const { type_url: type = "", value } = wrappedMessage ?? {};
-      // The part before the last / is a host name, which is ignored.
+      // In a protobuf type URL, the part before the last / is a host name, which is ignored.
       if (type?.slice(type.lastIndexOf("/") + 1) !== handler.request)
         throw new CallError(`wrappedMessage is ${JSON.stringify(type)}, but must be ${handler.request}`);
       try {
@@ -85,8 +85,9 @@ export function eventCalls(handlers: ReadonlyMap<Event, EventHandler>): Handlers
 }
 
 /**
- * Handles BEACON_ATTEST, which asks this node for a signed attestation. If `node_id` is set, it must identify this
- * node. `attestation_data` is an ibrl.v1.AttestationRequest in the request, and a sealed Attestation in the response.
+ * Handles the event BEACON_ATTEST, which asks this node for a signed attestation. If `node_id` is set, it must identify
+ * this node. `attestation_data` is an ibrl.v1.AttestationRequest in the request, and the signed Attestation in the
+ * response.
  */
 export function beaconAttestEvent(attestor: Attestor): EventEntry {
   const names = ["BeaconAttestation", "BeaconAttestation"] as const;

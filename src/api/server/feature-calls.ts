@@ -1,4 +1,6 @@
-/** A feature adds its calls to the sidecar's gRPC and HTTP servers through this interface. */
+/**
+ * An optional feature, such as placement, adds its calls to the sidecar's gRPC and HTTP servers through this interface.
+ */
 import type { ErrorMapper, GrpcService } from "./calls.js";
 import type { EventEntry } from "./event-calls.js";
 import type { Routes } from "./http-route.js";

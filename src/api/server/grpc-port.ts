@@ -1,6 +1,6 @@
 /**
- * A gRPC server with limits, health checks and a graceful shutdown. It listens on its own socket and passes accepted
- * connections to grpc-js, because grpc-js cannot limit connections.
+ * Implements a gRPC server with limits, health checks and a graceful shutdown. It listens on its own socket and passes
+ * accepted connections to grpc-js, because grpc-js cannot limit connections.
  */
 import { once } from "node:events";
 import { createServer as createTcpServer, type Server as TcpServer, type AddressInfo } from "node:net";
@@ -45,7 +45,7 @@ export interface GrpcPortOptions {
    * calls.
    */
   streams?: Pick<CallBudget, "open" | "openPerClient">;
-  /** The default is 1 MiB, which is ample: a Spawn request has a few kilobytes. */
+  /** The default limit is 1 MiB, which is ample: a request to start a workload has a few kilobytes. */
   maxRequestBytes?: number;
   /** Maps errors that `statusOf` in calls.ts does not know to gRPC statuses. */
   statusOf?: ErrorMapper;
@@ -74,7 +74,7 @@ export class GrpcPort {
   readonly #connections: Connections;
   #listener: TcpServer | undefined;
 
-  /** Health checks report the same status for the name `service` as for the whole server. */
+  /** `service` is a gRPC service name. Health checks report the same status for it as for the whole server. */
   constructor(
     private readonly options: GrpcPortOptions,
     private readonly service: string,
@@ -94,7 +94,7 @@ export class GrpcPort {
       interceptors: [this.#callGuard.interceptor],
       "grpc.max_receive_message_length": maxRequestBytes,
       "grpc.max_concurrent_streams": 100,
-      // To find and close connections of clients that are gone or idle.
+      // These options detect and close the connections of clients that are gone or idle.
       "grpc.keepalive_time_ms": 60_000,
       "grpc.keepalive_timeout_ms": 20_000,
       "grpc.max_connection_idle_ms": 600_000,
@@ -133,7 +133,7 @@ export class GrpcPort {
     const { signal } = callEnded;
     call.once("cancelled", () => callEnded.abort()); // grpc-js emits this at the end of every call.
     const send = async (response: unknown) => {
-      // The wait rejects only if the call has ended.
+      // The wait for "drain" rejects only if the call has ended, so its error is ignored.
       if (!call.write(response)) await once(call, "drain", { signal }).catch(() => {});
     };
     try {

@@ -1,6 +1,6 @@
 /**
- * The sidecar's gRPC server. It serves ClusterService, which clients of Vistara Hypercore also use, IBRL's own
- * services, and reflection.
+ * Implements the sidecar's gRPC server. It serves IBRL's own services, reflection, and ClusterService, which clients of
+ * Vistara Hypercore also use.
  */
 import type { OnDemandProbes } from "../../sidecar/probe/on-demand-probes.js";
 import { EventsDefinition, ProbesDefinition, SERVICE_NAME } from "../messages/service-definition.js";

@@ -14,7 +14,10 @@ const SECURITY_HEADERS = {
 };
 const PAGE_DIRECTORY = join(import.meta.dirname, "../../page");
 
-/** The favicon has one variant for each state of the web UI. A request selects one with a query such as `?look=bad`. */
+/**
+ * The favicon has one variant for each cluster status that the web UI shows. A request selects one with a query such as
+ * `?look=bad`.
+ */
 const ICON_VARIANTS = ["good", "wait", "over", "degraded", "bad", "lost"];
 
 export function pageFile(name: string, contentType: string): ReadHandler {
@@ -41,7 +44,10 @@ export function streamLiveState({ page }: RouteContext): HttpResponse {
   return { status: 200, body: "", contentType: "text/event-stream", stream };
 }
 
-/** Responds with the last 24 hours of the link that the query names, as in `?a=node-1&b=node-2`. */
+/**
+ * Responds with the last 24 hours of measurements between the two nodes that the query names, as in
+ * `?a=node-1&b=node-2`.
+ */
 export function serveLinkHistory({ page }: RouteContext, { query }: HttpRequest): HttpResponse {
   if (page === undefined) return WEB_UI_NOT_FOUND;
   return jsonResponse(200, {

@@ -1,4 +1,4 @@
-/** Defines the types of HTTP routes, which the core and the features share. */
+/** Defines the types of HTTP routes, for the built-in routes and those that optional features add. */
 import type { Registry } from "prom-client";
 import type { LinkHistory } from "../../sidecar/probe/links/link-history.js";
 import type { LiveView } from "../../sidecar/view/live-state.js";
@@ -6,7 +6,7 @@ import type { Caller } from "../guard/caller.js";
 import type { ClusterReader, Readiness } from "./cluster-reader.js";
 import { errorResponse, type HttpResponse } from "./http-response.js";
 
-/** The web UI reads its data from here. */
+/** The routes of the web UI read their data through this interface. */
 export interface PageSource {
   live: LiveView;
   history: LinkHistory;
@@ -20,7 +20,8 @@ export interface RouteContext {
   /** The field is absent in a server without the web UI. */
   page?: PageSource;
   /**
-   * Returns this sidecar's gRPC port, or undefined if that port uses mTLS. gRPC methods are then not served over HTTP.
+   * Returns this sidecar's gRPC port, or undefined if that port uses mTLS. With undefined, the HTTP server refuses gRPC
+   * methods, so that it does not bypass mTLS.
    */
   grpcPort?: () => number | undefined;
 }
@@ -39,13 +40,16 @@ export type HttpMethod = "GET" | "HEAD" | "POST";
 
 export type Route = {
   methods: readonly HttpMethod[];
-  /** A 405 response gives this reason, because clients of Vistara Hypercore expect other methods to work. */
+  /**
+   * A 405 response adds this explanation. It is for clients of Vistara Hypercore, whose server accepted other HTTP
+   * methods on this path.
+   */
   methodNotAllowedReason?: string;
   /** The response stays open for as long as the client wants. */
   isStream?: true;
 } & ({ read: ReadHandler } | { change: ChangeHandler });
 
-/** The keys are paths. */
+/** Maps each URL path to its route. */
 export type Routes = Readonly<Record<string, Route>>;
 
 export const READ_METHODS: readonly HttpMethod[] = ["GET", "HEAD"];

@@ -1,5 +1,5 @@
 /**
- * Defines the HTTP routes of the core, and looks up a request's route. As in Vistara Hypercore, a success is status 200
+ * Defines the built-in HTTP routes, and looks up a request's route. As in Vistara Hypercore, a success is status 200
  * with {"response": …}, and an error is {"error": "…"} with status 400, unless another status fits better.
  */
 import { protobufRoute } from "../earlier-releases.js";

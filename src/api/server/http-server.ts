@@ -1,6 +1,6 @@
 /**
- * The sidecar's HTTP server, built on node:http with size limits and timeouts. It never sends CORS headers, so that web
- * pages of other sites cannot read its responses.
+ * Implements the sidecar's HTTP server on node:http, with size limits and timeouts. It never sends CORS headers, so
+ * that web pages of other sites cannot read its responses.
  */
 import type { IncomingMessage, RequestListener, Server, ServerOptions, ServerResponse } from "node:http";
 import { createServer as createTlsServer } from "node:https";
@@ -143,7 +143,7 @@ export class HttpApi {
         );
     response.once("close", () => slot?.end());
     const result = slot === undefined ? TOO_MANY_REQUESTS : await this.#route(request, path, closed.signal);
-    // Unknown paths share one label, so that clients cannot create many time series.
+    // Unknown paths share one metric label, so that clients cannot create many time series.
     onResponse?.(this.#routes.has(path) ? path : "other", result.status);
     // An error is not logged if the client has disconnected or the server is stopping.
     if (result.failure !== undefined && !closed.signal.aborted) {
@@ -232,7 +232,8 @@ export class HttpApi {
     setHeaders(response, result);
     if (result.status === 429) response.setHeader("Retry-After", "1");
     if (result.allow !== undefined) response.setHeader("Allow", result.allow);
-    // The rest of an unread body would look like the next request, and an open connection would delay close().
+    // The connection is closed if the request's body is unread, because the rest would look like the next request. It
+    // is also closed at shutdown, which it would delay.
     if (!request.complete || this.#draining) response.setHeader("Connection", "close");
     response.setHeader("Content-Length", Buffer.byteLength(result.body));
     response.writeHead(result.status);

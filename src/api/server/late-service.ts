@@ -14,7 +14,7 @@ import type {
 type ServiceRegistry = Pick<Server, "addService">;
 type Method = MethodDefinition<unknown, unknown>;
 
-/** Whether a method's request and response are streams. */
+/** Says whether a method's request and response are streams. */
 type Streaming = Pick<Method, "requestStream" | "responseStream">;
 const UNARY: Streaming = { requestStream: false, responseStream: false };
 
@@ -28,7 +28,10 @@ export const REFLECTION: Readonly<Record<string, Streaming>> = {
   "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo": { requestStream: true, responseStream: true },
 };
 
-/** `methods` is keyed by path. `createService` runs once, at the first call of any of them. */
+/**
+ * Registers the gRPC methods at once, but calls `createService` only when the first of them is called. `methods` is
+ * keyed by path.
+ */
 export function addLater(
   server: ServiceRegistry,
   methods: Readonly<Record<string, Streaming>>,
@@ -54,7 +57,7 @@ export function addLater(
       responseSerialize: (message) => method(path).responseSerialize(message),
       responseDeserialize: (bytes) => method(path).responseDeserialize(bytes),
     };
-    // A stream's handler gets no `done`.
+    // grpc-js passes no `done` to the handler of a stream, so this one wrapper serves both kinds of method.
     const handle: handleUnaryCall<unknown, unknown> = (call, done) =>
       (method(path).handle as typeof handle)(call, done);
     server.addService({ [path]: definition }, { [path]: handle });

@@ -18,7 +18,10 @@ const IMPORTS: Readonly<Record<string, readonly string[]>> = {
   "cluster_services_api.proto": ["google_protobuf.proto"],
 };
 
-/** Throws if the directory proto/ is missing. The packages are loaded on this call to save memory (late-service.ts). */
+/**
+ * Builds the reflection service, and throws if the directory proto/ is missing. Its npm packages are loaded only by
+ * this call, to save memory (late-service.ts).
+ */
 export function reflectionService(): ReflectionService {
   const { ReflectionService } = packages.reflection();
   const { protoPath: healthProto } = packages.health();
@@ -39,7 +42,7 @@ export function reflectionService(): ReflectionService {
   });
 }
 
-/** Searches upwards, because dist/ and build/ have different depths. */
+/** Searches the parent directories for proto/, because this file is at different depths in dist/ and build/. */
 function findProtoDirectory(from: string): string {
   for (let directory = from; ; directory = dirname(directory)) {
     const candidate = join(directory, "proto");
