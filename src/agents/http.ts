@@ -59,7 +59,7 @@ const MAX_FREE_SOCKETS = 8;
 export class AgentHttp {
   /** The address contains no secret, so it can be logged. */
   readonly address: string;
-  readonly #connections: Agent;
+  readonly #connectionPool: Agent;
 
   /** Reads the certificate files, and throws SettingsError if one cannot be used. It opens no connection. */
   constructor(private readonly options: HttpOptions) {
@@ -67,7 +67,7 @@ export class AgentHttp {
     const keep = { keepAlive: true, maxFreeSockets: MAX_FREE_SOCKETS };
     this.address = displayAddress(address);
     const secure = () => ({ ...keep, ...tlsOptions(tls, agent.toUpperCase()) });
-    this.#connections = !address.secure
+    this.#connectionPool = !address.secure
       ? new Agent(keep)
       : address.proxy === undefined
         ? new TlsAgent(secure())
@@ -75,17 +75,17 @@ export class AgentHttp {
   }
 
   close(): void {
-    this.#connections.destroy();
+    this.#connectionPool.destroy();
   }
 
   /** Sends the request and decodes the response. Rejects with an AgentError, also if `decode` throws ShapeError. */
   async call<T>(call: HttpCall, decode: (result: HttpResponse) => T): Promise<T> {
-    const result = await this.#exchange(call, (response) => this.#readBody(call, response));
+    const result = await this.#sendWithTimeout(call, (response) => this.#readBody(call, response));
     try {
       return decode(result);
     } catch (error) {
       if (!(error instanceof ShapeError)) throw error;
-      throw this.#error(call, "protocol", `not an answer of ${this.options.agent}: ${error.message}`);
+      throw this.#createError(call, "protocol", `not an answer of ${this.options.agent}: ${error.message}`);
     }
   }
 
@@ -94,18 +94,18 @@ export class AgentHttp {
    * stops iterating or the signal aborts.
    */
   stream(call: HttpCall): Promise<AsyncIterable<Uint8Array>> {
-    return this.#exchange(call, async (response) => {
+    return this.#sendWithTimeout(call, async (response) => {
       if (response.statusCode !== 200) await this.#readBody(call, response);
-      return this.#chunks(call, response);
+      return this.#streamBody(call, response);
     });
   }
 
-  async #exchange<T>(call: HttpCall, use: (response: IncomingMessage) => Promise<T>): Promise<T> {
+  async #sendWithTimeout<T>(call: HttpCall, use: (response: IncomingMessage) => Promise<T>): Promise<T> {
     let sent: ClientRequest | undefined;
     let interruption: AgentError | undefined;
     // The request is destroyed directly, because an AbortSignal for each request would cost 10% more CPU time.
     const end = (code: AgentErrorCode, problem: string) => {
-      interruption = this.#error(call, code, problem);
+      interruption = this.#createError(call, code, problem);
       sent?.destroy(interruption);
     };
     const onAbort = () => end("aborted", "aborted");
@@ -115,9 +115,9 @@ export class AgentHttp {
     );
     call.signal?.addEventListener("abort", onAbort, { once: true });
     try {
-      if (call.signal?.aborted === true) throw this.#error(call, "aborted", "aborted");
+      if (call.signal?.aborted === true) throw this.#createError(call, "aborted", "aborted");
       const response = await new Promise<IncomingMessage>((resolve, reject) => {
-        sent = this.#request(call).on("response", resolve).on("error", reject).end(call.body);
+        sent = this.#createRequest(call).on("response", resolve).on("error", reject).end(call.body);
       });
       return await use(response);
     } catch (error) {
@@ -128,7 +128,7 @@ export class AgentHttp {
     }
   }
 
-  #request({ method = "GET", path, query = {}, token }: HttpCall): ClientRequest {
+  #createRequest({ method = "GET", path, query = {}, token }: HttpCall): ClientRequest {
     const { agent, address, basicAuth } = this.options;
     const { secure, host, port, socketPath, pathPrefix } = address;
     const search = new URLSearchParams(query).toString();
@@ -137,7 +137,7 @@ export class AgentHttp {
     return request({
       protocol: secure ? "https:" : "http:",
       ...(proxy ?? (socketPath === null ? { host, port } : { socketPath })),
-      agent: this.#connections,
+      agent: this.#connectionPool,
       method,
       path: `${target}${pathPrefix}${path}${search === "" ? "" : `?${search}`}`,
       headers: {
@@ -158,15 +158,15 @@ export class AgentHttp {
       sizeBytes += chunk.length;
       if (!isSuccess && sizeBytes > MAX_ERROR_BODY_BYTES) break;
       if (sizeBytes > call.maxBytes)
-        throw this.#error(call, "too-large", `the answer has more than ${call.maxBytes} bytes`);
+        throw this.#createError(call, "too-large", `the answer has more than ${call.maxBytes} bytes`);
     }
     const text = Buffer.concat(chunks).toString();
     if (!isSuccess) throw this.#statusError(call, status, text);
     return { status, headers, text };
   }
 
-  async *#chunks(call: HttpCall, response: IncomingMessage): AsyncGenerator<Uint8Array> {
-    const end = (): void => void response.destroy(this.#error(call, "aborted", "aborted"));
+  async *#streamBody(call: HttpCall, response: IncomingMessage): AsyncGenerator<Uint8Array> {
+    const end = (): void => void response.destroy(this.#createError(call, "aborted", "aborted"));
     call.signal?.addEventListener("abort", end, { once: true });
     try {
       if (call.signal?.aborted === true) end();
@@ -179,7 +179,7 @@ export class AgentHttp {
     }
   }
 
-  #error(
+  #createError(
     { operation }: HttpCall,
     code: AgentErrorCode,
     problem: string,
@@ -202,10 +202,16 @@ export class AgentHttp {
     if (error instanceof AgentError) return error;
     const { code: errno = "unknown error", message } = error as NodeJS.ErrnoException;
     if (errno.startsWith("HPE_"))
-      return this.#error(call, "protocol", `${this.address} does not answer in HTTP (${errno})`, { errno }, error);
+      return this.#createError(
+        call,
+        "protocol",
+        `${this.address} does not answer in HTTP (${errno})`,
+        { errno },
+        error,
+      );
     if (errno === "ERR_INVALID_CHAR")
-      return this.#error(call, "rejected", "a header contains a character that is not allowed");
-    return this.#error(
+      return this.#createError(call, "rejected", "a header contains a character that is not allowed");
+    return this.#createError(
       call,
       "unreachable",
       `cannot reach ${agent} at ${this.address}: ${excerpt(message) || errno}`,
@@ -221,14 +227,17 @@ export class AgentHttp {
     const reason = what === undefined ? body : String(JSON.parse(what));
     // The token is redacted because a proxy can echo the request in its response.
     const text = call.token ? reason.replaceAll(call.token, "<token>") : reason;
-    const code = errorCodeFor(status, text);
+    const code = classifyErrorResponse(status, text);
     const detail = excerpt(text) || "no reason given";
-    if (code !== "permission") return this.#error(call, code, `${agent} answered ${status}: ${detail}`, { status });
+    if (code !== "permission")
+      return this.#createError(call, code, `${agent} answered ${status}: ${detail}`, { status });
     if (/ACL (token )?(not found|expired)/.test(text))
-      return this.#error(call, code, `${agent} does not know the ACL token (expired, deleted or mistyped)`, { status });
+      return this.#createError(call, code, `${agent} does not know the ACL token (expired, deleted or mistyped)`, {
+        status,
+      });
     const permission = parseMissingPermission(text) ?? (/Permission denied/.test(text) ? call.needs : undefined);
-    if (permission === undefined) return this.#error(call, code, `${agent} refused: ${detail}`, { status });
-    return this.#error(call, code, `the ${agent} ACL token lacks ${permission}`, { status, permission });
+    if (permission === undefined) return this.#createError(call, code, `${agent} refused: ${detail}`, { status });
+    return this.#createError(call, code, `the ${agent} ACL token lacks ${permission}`, { status, permission });
   }
 }
 
@@ -245,7 +254,7 @@ const ERROR_CODES_BY_MESSAGE: readonly [RegExp, AgentErrorCode][] = [
   [/exceeds (configured )?limit of \d+ bytes|validation failed|not allowed in namespace/i, "rejected"],
 ];
 
-function errorCodeFor(status: number, text: string): AgentErrorCode {
+function classifyErrorResponse(status: number, text: string): AgentErrorCode {
   if (status === 429) return "rate-limited";
   if (status === 403 || (status === 409 && /Permission denied/.test(text))) return "permission";
   // An agent's 404 names the unknown item in plain text. A generic or HTML 404 comes from some other server.

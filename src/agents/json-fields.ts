@@ -7,7 +7,7 @@ import { type Field, type Fields, message, type RecordOf, RecordError } from "..
 /** Returns a codec that stores the field's value as a JSON string. */
 export function jsonString<T>(field: Field<T>): Field<T> {
   return {
-    read: (text) => rejectMissing(field).read(JSON.parse(text as string)),
+    read: (text) => withPresenceCheck(field).read(JSON.parse(text as string)),
     write: (value) => JSON.stringify(field.write(value)),
   };
 }
@@ -16,7 +16,7 @@ export function jsonString<T>(field: Field<T>): Field<T> {
 export function jsonObject<F extends Fields>(fields: F): Field<RecordOf<F>> {
   return message(
     Object.fromEntries(
-      Object.entries(fields).map(([key, field]) => [key, { ...rejectMissing(field), wire: key }]),
+      Object.entries(fields).map(([key, field]) => [key, { ...withPresenceCheck(field), wire: key }]),
     ) as F,
   );
 }
@@ -25,7 +25,7 @@ export function jsonObject<F extends Fields>(fields: F): Field<RecordOf<F>> {
  * Wraps a codec so that it throws if a required JSON field is absent or null. The plain codec would read that as 0 or
  * empty, as protobuf does.
  */
-function rejectMissing<T>(field: Field<T>): Field<T> {
+function withPresenceCheck<T>(field: Field<T>): Field<T> {
   return {
     ...field,
     read(value) {

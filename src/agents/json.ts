@@ -38,7 +38,7 @@ export function object(value: unknown, path: string): Json {
   return value as Json;
 }
 
-export function array(value: unknown, path: string): readonly unknown[] {
+export function asArray(value: unknown, path: string): readonly unknown[] {
   if (!Array.isArray(value)) throw new ShapeError(`${path} is not a list`);
   return value as readonly unknown[];
 }
@@ -48,8 +48,8 @@ export function optionalObject(from: Json, name: string): Json {
   return object(from[name] ?? {}, name);
 }
 
-export function objects(value: unknown, path: string): Json[] {
-  return array(value, path).map((item) => object(item, `an entry of ${path}`));
+export function asObjectArray(value: unknown, path: string): Json[] {
+  return asArray(value, path).map((item) => object(item, `an entry of ${path}`));
 }
 
 /** Describes a list entry that was skipped because it is malformed. */
@@ -76,13 +76,13 @@ export function decodeEntries<T>(
   skip: (skipped: SkippedEntry) => void,
 ): T[] {
   let problem: ShapeError | undefined;
-  const decoded = array(value, path).flatMap((entry) => {
+  const decoded = asArray(value, path).flatMap((entry) => {
     try {
       return [decode(entry)];
     } catch (error) {
       if (!(error instanceof ShapeError)) throw error;
       problem = error;
-      skip({ item: nameOf(entry), reason: error.message });
+      skip({ item: entryLabel(entry), reason: error.message });
       return [];
     }
   });
@@ -90,7 +90,7 @@ export function decodeEntries<T>(
   return decoded;
 }
 
-function nameOf(entry: unknown): string {
+function entryLabel(entry: unknown): string {
   const { Node, Key, ID, Name } = (entry ?? {}) as Json;
   const names = [Node, (Node as Json | null | undefined)?.["Node"], Key, ID, Name];
   return excerpt(names.find((name): name is string => typeof name === "string" && name !== "") ?? "an unnamed entry");
@@ -98,7 +98,7 @@ function nameOf(entry: unknown): string {
 
 /** Reads an array of objects. An absent or null value becomes an empty array. */
 export function list(from: Json, name: string): Json[] {
-  return objects(from[name] ?? [], name);
+  return asObjectArray(from[name] ?? [], name);
 }
 
 /** Reads a string that must not be empty. */
@@ -115,7 +115,7 @@ export function string(from: Json, name: string): string {
   return value;
 }
 
-export function finite(from: Json, name: string): number {
+export function readNumber(from: Json, name: string): number {
   const value = from[name];
   if (typeof value !== "number" || !Number.isFinite(value)) throw new ShapeError(`${name} is not a number`);
   return value;
@@ -123,25 +123,25 @@ export function finite(from: Json, name: string): number {
 
 /** Reads a non-negative integer. */
 export function count(from: Json, name: string): number {
-  const value = finite(from, name);
+  const value = readNumber(from, name);
   if (!Number.isSafeInteger(value) || value < 0) throw new ShapeError(`${name} is not a count`);
   return value;
 }
 
 /** Reads an array of strings. Null is accepted, because Go writes an empty slice as null. */
-export function strings(from: Json, name: string): string[] {
-  const all = from[name] === null ? [] : array(from[name], name);
+export function readStrings(from: Json, name: string): string[] {
+  const all = from[name] === null ? [] : asArray(from[name], name);
   return all.map((item) => string({ [name]: item }, name));
 }
 
-export function stringMap(from: Json, name: string): Record<string, string> {
+export function readStringMap(from: Json, name: string): Record<string, string> {
   const all = from[name] === null ? {} : object(from[name], name);
   // fromEntries defines properties, so a key such as __proto__ stays a plain key.
   return Object.fromEntries(Object.keys(all).map((key) => [key, string(all, key)]));
 }
 
 /** Decodes standard, padded base64. Null is accepted, because Go writes an empty byte slice as null. */
-export function base64(from: Json, name: string): Uint8Array {
+export function readBase64(from: Json, name: string): Uint8Array {
   const value = from[name];
   if (value === null) return new Uint8Array(0);
   const bytes = Buffer.from(typeof value === "string" ? value : "", "base64");

@@ -23,7 +23,7 @@ export function tlsOptions(
       ? [readPemFile(`${prefix}_CACERT`, caFile, "certificate")]
       : caPath !== null
         ? readCaDirectory(`${prefix}_CAPATH`, caPath)
-        : [...rootCertificates, ...systemBundle(), ...alsoTrusted.flatMap(findCertificates)];
+        : [...rootCertificates, ...readSystemCaBundle(), ...alsoTrusted.flatMap(findCertificates)];
   const pair =
     certFile === null || keyFile === null
       ? {}
@@ -34,7 +34,7 @@ export function tlsOptions(
   return {
     rejectUnauthorized: verify,
     // All connections share one TLS context, so that the certificates are not parsed again for each connection.
-    secureContext: orSettingsError(`${prefix}_CLIENT_KEY`, `${keyFile} is not the PEM key of ${certFile}`, () =>
+    secureContext: rethrowAsSettingsError(`${prefix}_CLIENT_KEY`, `${keyFile} is not the PEM key of ${certFile}`, () =>
       createSecureContext({ ca, ...pair }),
     ),
     // RFC 6066 forbids IP addresses in SNI. The certificate is still checked against such an address.
@@ -47,7 +47,7 @@ export function tlsOptions(
 
 /** Reads a CA directory recursively. Every file must be a certificate, as the `consul` and `nomad` commands require. */
 function readCaDirectory(variable: string, directory: string): Buffer[] {
-  const names = orSettingsError(variable, `cannot read the folder ${directory}`, () =>
+  const names = rethrowAsSettingsError(variable, `cannot read the folder ${directory}`, () =>
     readdirSync(directory, { recursive: true, encoding: "utf8" }).sort(),
   );
   const files = names
@@ -57,7 +57,7 @@ function readCaDirectory(variable: string, directory: string): Buffer[] {
   return files.map((path) => readPemFile(variable, path, "certificate"));
 }
 
-function orSettingsError<T>(variable: string, problem: string, attempt: () => T): T {
+function rethrowAsSettingsError<T>(variable: string, problem: string, attempt: () => T): T {
   try {
     return attempt();
   } catch (cause) {
@@ -88,7 +88,7 @@ function findCertificates(path: string): string[] {
  * Go looks for the system's CAs in these files (crypto/x509/root_linux.go). Node.js by itself uses only its built-in
  * list.
  */
-const SYSTEM_BUNDLES = [
+const SYSTEM_CA_BUNDLE_PATHS = [
   "/etc/ssl/certs/ca-certificates.crt",
   "/etc/pki/tls/certs/ca-bundle.crt",
   "/etc/ssl/ca-bundle.pem",
@@ -96,6 +96,6 @@ const SYSTEM_BUNDLES = [
   "/etc/ssl/cert.pem",
 ];
 
-function systemBundle(): string[] {
-  return SYSTEM_BUNDLES.map(findCertificates).find((found) => found.length > 0) ?? [];
+function readSystemCaBundle(): string[] {
+  return SYSTEM_CA_BUNDLE_PATHS.map(findCertificates).find((found) => found.length > 0) ?? [];
 }

@@ -11,7 +11,7 @@ export interface ConnectionAdvice {
 }
 
 /** Each pattern is matched against the error codes and messages of Node.js and OpenSSL. The first match wins. */
-const TLS_FAILURES: readonly [RegExp, (address: string) => string][] = [
+const ADVICE_BY_TLS_ERROR: readonly [RegExp, (address: string) => string][] = [
   [
     /wrong.version.number|packet.length.too.long/i,
     (address) =>
@@ -50,7 +50,7 @@ export function connectionAdvice({ code, message, fields, cause }: ConsulError):
     return { text: "CONSUL_HTTP_ADDR must be the HTTP address of a Consul agent.", isMisconfigured: false };
   if (code !== "unreachable") return undefined;
   const reported = `${errno} ${(cause as Error | undefined)?.message ?? ""}`;
-  const [, tlsAdvice] = TLS_FAILURES.find(([pattern]) => pattern.test(reported)) ?? [];
+  const [, tlsAdvice] = ADVICE_BY_TLS_ERROR.find(([pattern]) => pattern.test(reported)) ?? [];
   return { text: tlsAdvice?.(address) ?? addressAdvice(errno, address), isMisconfigured: tlsAdvice !== undefined };
 }
 

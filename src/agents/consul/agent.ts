@@ -4,7 +4,7 @@
  */
 import { sanitizeText } from "../../beacon/records/fields.js";
 import { undefinedOnError } from "../agent-error.js";
-import { array, base64, finite, object, optionalObject, ShapeError, stringMap, text } from "../json.js";
+import { asArray, readBase64, readNumber, object, optionalObject, ShapeError, readStringMap, text } from "../json.js";
 import {
   type AgentSelf,
   type ConsulApi,
@@ -33,7 +33,7 @@ type AgentCalls = Pick<
 const SESSION_PERMISSION = "session:write on this node";
 
 export function agentCalls(transport: Transport): AgentCalls {
-  const { requests } = transport;
+  const requests = transport.requestBuilder;
   let previousEvents: ReadonlyMap<unknown, UserEvent> = new Map();
   return {
     self: (options) =>
@@ -55,7 +55,7 @@ export function agentCalls(transport: Transport): AgentCalls {
           // A Consul Enterprise client in a named network segment refuses the request without this parameter.
           query: { segment: "_all" },
           maxBytes: MAX_LIST_RESPONSE_BYTES,
-          decode: (response) => response.list(decodeMember),
+          decode: (response) => response.decodeList(decodeMember),
         },
         options,
       ),
@@ -103,7 +103,7 @@ export function agentCalls(transport: Transport): AgentCalls {
           mayBeAbsent: true,
           request: { method: "GET", path: "/agent/service/{id}", params: { id } },
           decode: (response) =>
-            response.status === 404 ? null : stringMap(object(response.json(), "the answer"), "Meta"),
+            response.status === 404 ? null : readStringMap(object(response.json(), "the answer"), "Meta"),
         },
         options,
       ),
@@ -146,11 +146,13 @@ export function agentCalls(transport: Transport): AgentCalls {
       const decode = (response: ConsulResponse) => {
         // The agent sends its last 256 events in every response, so events that the previous response also had are
         // reused instead of decoded again.
-        const events = response.list((raw) => previousEvents.get(object(raw, "event")["ID"]) ?? decodeUserEvent(raw));
+        const events = response.decodeList(
+          (raw) => previousEvents.get(object(raw, "event")["ID"]) ?? decodeUserEvent(raw),
+        );
         previousEvents = new Map(events.map((event) => [event.id, event]));
         // Consul omits events that the token may not read. ACLs apply per event name, so a filtered response for one
         // name has lost all its events.
-        if (name === "" || !response.isFiltered) return response.read(events, true);
+        if (name === "" || !response.isFilteredByAcl) return response.toReadResult(events, true);
         throw new ConsulError("permission", "event.list", `event.list: the Consul ACL token lacks ${needs}`, {
           permission: needs,
           address: transport.address,
@@ -178,7 +180,7 @@ export function agentCalls(transport: Transport): AgentCalls {
     },
     renewSession: (id, options) => {
       const decode = (response: ConsulResponse) =>
-        response.status !== 404 && decodeId(array(response.json(), "the answer")[0]) !== "";
+        response.status !== 404 && decodeId(asArray(response.json(), "the answer")[0]) !== "";
       return transport.call(
         {
           operation: "session.renew",
@@ -254,17 +256,17 @@ function decodeAgentSelf(raw: unknown): AgentSelf {
 }
 
 /** The array index is Serf's status number (serf.go, MemberStatus). */
-const MEMBER_STATUS: readonly MemberStatus[] = ["none", "alive", "leaving", "left", "failed"];
+const MEMBER_STATUS_BY_NUMBER: readonly MemberStatus[] = ["none", "alive", "leaving", "left", "failed"];
 
 function decodeMember(raw: unknown): Member {
   const entry = object(raw, "member");
   const { role, id } = optionalObject(entry, "Tags");
-  const status = MEMBER_STATUS[finite(entry, "Status")];
+  const status = MEMBER_STATUS_BY_NUMBER[readNumber(entry, "Status")];
   if (status === undefined) throw new ShapeError("Status is not a member's status");
   return {
     name: text(entry, "Name"),
     address: text(entry, "Addr"),
-    port: finite(entry, "Port"),
+    port: readNumber(entry, "Port"),
     status,
     ...(role === "consul" && typeof id === "string" ? { serverId: id } : {}),
   };
@@ -272,5 +274,5 @@ function decodeMember(raw: unknown): Member {
 
 function decodeUserEvent(raw: unknown): UserEvent {
   const event = object(raw, "event");
-  return { id: text(event, "ID"), name: text(event, "Name"), payload: base64(event, "Payload") };
+  return { id: text(event, "ID"), name: text(event, "Name"), payload: readBase64(event, "Payload") };
 }

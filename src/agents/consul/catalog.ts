@@ -1,15 +1,15 @@
 /** Implements the reads of Consul's catalog: service instances with their checks, nodes and network coordinates. */
 import {
-  array,
+  asArray,
   count,
-  finite,
+  readNumber,
   type Json,
   object,
-  objects,
+  asObjectArray,
   ShapeError,
   string,
-  stringMap,
-  strings,
+  readStringMap,
+  readStrings,
   text,
 } from "../json.js";
 import type {
@@ -26,7 +26,7 @@ import { type CallSpec, MAX_LIST_RESPONSE_BYTES, type Transport } from "./transp
 type CatalogCalls = Pick<ConsulApi, "serviceInstances" | "nodes" | "nodeEntry" | "failedNodes" | "coordinate">;
 
 export function catalogCalls(transport: Transport): CatalogCalls {
-  const { requests } = transport;
+  const requests = transport.requestBuilder;
   const list = <T>(
     spec: Pick<CallSpec<T>, "operation" | "needs" | "request">,
     entry: (raw: unknown) => T,
@@ -39,7 +39,7 @@ export function catalogCalls(transport: Transport): CatalogCalls {
         query: filter === "" ? {} : { filter },
         maxBytes: options.maxAnswerBytes ?? MAX_LIST_RESPONSE_BYTES,
         decode: (response) => ({
-          ...response.read(response.list(entry)),
+          ...response.toReadResult(response.decodeList(entry)),
           ...(spec.operation === "catalog.nodes" &&
             response.isEmptyUnderDenyPolicy && { filteredByAcl: true as const }),
         }),
@@ -98,7 +98,7 @@ export function catalogCalls(transport: Transport): CatalogCalls {
           decode: (response) =>
             response.status === 404
               ? null
-              : (response.list(decodeCoordinate).find(({ segment }) => segment === "")?.coordinate ?? null),
+              : (response.decodeList(decodeCoordinate).find(({ segment }) => segment === "")?.coordinate ?? null),
         },
         options,
       ),
@@ -142,10 +142,10 @@ function decodeInstance(raw: unknown): ServiceInstance {
     serviceId: text(service, "ID"),
     address: string(service, "Address"),
     port: Port as number,
-    tags: strings(service, "Tags"),
-    meta: stringMap(service, "Meta"),
+    tags: readStrings(service, "Tags"),
+    meta: readStringMap(service, "Meta"),
     // A malformed check invalidates the whole instance, because the node could look healthy without that check.
-    checks: objects(Checks, "Checks").map(decodeCheck),
+    checks: asObjectArray(Checks, "Checks").map(decodeCheck),
     nodeAddress,
     ...node,
   };
@@ -165,14 +165,14 @@ function decodeCheck(check: Json): { id: string; status: CheckStatus } {
 function decodeCoordinate(raw: unknown): { segment: string; coordinate: NodeCoordinate } {
   const entry: Json = { Segment: "", ...object(raw, "coordinate") };
   const at = object(entry["Coord"], "Coord");
-  const vector = array(at["Vec"], "Vec").map((Vec) => finite({ Vec }, "Vec"));
+  const vector = asArray(at["Vec"], "Vec").map((Vec) => readNumber({ Vec }, "Vec"));
   if (vector.length === 0) throw new ShapeError("Vec is empty");
   const coordinate = {
     node: text(entry, "Node"),
     vector,
-    error: finite(at, "Error"),
-    adjustment: finite(at, "Adjustment"),
-    height: finite(at, "Height"),
+    error: readNumber(at, "Error"),
+    adjustment: readNumber(at, "Adjustment"),
+    height: readNumber(at, "Height"),
   };
   return { segment: string(entry, "Segment"), coordinate };
 }

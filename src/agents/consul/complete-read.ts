@@ -14,12 +14,12 @@ import {
 } from "./api.js";
 
 /** This limit allows a node about 200 checks, each with the longest output that Consul keeps. */
-const MAX_NODE_CATALOG_BYTES = 1024 * 1024;
+const MAX_CATALOG_BYTES_PER_NODE = 1024 * 1024;
 /**
  * This limits the KV data that is read for one node. The signed records of a node with 10,000 workloads take about 14
  * MB.
  */
-const MAX_NODE_PREFIX_BYTES = 16 * 1024 * 1024;
+const MAX_KV_BYTES_PER_NODE = 16 * 1024 * 1024;
 const MAX_CONCURRENT_READS = 4;
 /**
  * A list that was read with several requests gets this placeholder, because it has no single Consul index for a
@@ -47,7 +47,7 @@ export async function requireComplete<R extends { filteredByAcl?: true }>(
   );
 }
 
-type InstanceOptions = BlockingOptions & { serviceId?: string; node?: string };
+type ServiceInstanceQuery = BlockingOptions & { serviceId?: string; node?: string };
 
 /**
  * Lists the instances of a service with their nodes' checks. A node whose data is too large to read is returned as one
@@ -57,9 +57,9 @@ export async function readServiceInstances(
   consul: Pick<ConsulApi, "serviceInstances" | "nodes">,
   service: string,
   permission: string,
-  options: InstanceOptions = {},
+  options: ServiceInstanceQuery = {},
 ): Promise<ReadResult<ServiceInstance[]>> {
-  const read = (more: InstanceOptions & { maxAnswerBytes?: number }) =>
+  const read = (more: ServiceInstanceQuery & { maxAnswerBytes?: number }) =>
     requireComplete(consul.serviceInstances(service, more), "health.service", permission);
   const all = await undefinedOnError("too-large", read(options));
   if (all !== undefined) return all;
@@ -73,7 +73,7 @@ export async function readServiceInstances(
         (
           await undefinedOnError(
             "too-large",
-            read({ ...plain, node: node.node, maxAnswerBytes: MAX_NODE_CATALOG_BYTES }),
+            read({ ...plain, node: node.node, maxAnswerBytes: MAX_CATALOG_BYTES_PER_NODE }),
           )
         )?.value ?? [
           {
@@ -107,7 +107,7 @@ export type NodeKvEntries = Pick<ReadResult<KvEntry[]>, "value" | "filteredByAcl
  * If more than this fraction of the per-node KV prefixes belongs to nodes that the caller does not want, the wanted
  * prefixes are read one by one instead of in one request.
  */
-const MAX_UNWANTED_SHARE = 0.1;
+const MAX_UNWANTED_PREFIX_RATIO = 0.1;
 
 /**
  * Reads the KV entries under `PREFIX/NODE/` for every node. `only` limits the read to the given node names, which is
@@ -124,7 +124,7 @@ export async function* readNodePrefixes(
   const isWanted = (key: string): boolean => only?.has(key.slice(prefix.length).split("/", 1)[0] ?? "") !== false;
   const folders = only === undefined ? [] : await listSubPrefixes(consul, prefix, options);
   const others = folders.filter((node) => only?.has(node) === false).length;
-  if (others <= folders.length * MAX_UNWANTED_SHARE) {
+  if (others <= folders.length * MAX_UNWANTED_PREFIX_RATIO) {
     const all = await undefinedOnError("too-large", consul.kvList(prefix, { ...options, only: isWanted }));
     if (all !== undefined) {
       yield all;
@@ -159,7 +159,7 @@ export async function readNodePrefix(
   return (
     (await undefinedOnError(
       "too-large",
-      consul.kvList(`${prefix}${node}/`, { ...options, maxAnswerBytes: MAX_NODE_PREFIX_BYTES }),
+      consul.kvList(`${prefix}${node}/`, { ...options, maxAnswerBytes: MAX_KV_BYTES_PER_NODE }),
     )) ?? {
       value: [],
       oversized: [],

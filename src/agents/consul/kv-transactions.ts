@@ -5,7 +5,7 @@
 import type { CallOptions, ConsulApi, KvOperation } from "./api.js";
 
 /** Consul accepts 128 operations in one transaction (agent/txn_endpoint.go), but only 64 before version 1.14. */
-const MAX_OPERATIONS = 64;
+const MAX_OPERATIONS_PER_TXN = 64;
 /** This is Consul's default for `txn_max_req_len` and for `kv_max_value_size`. */
 const MAX_REQUEST_BYTES = 512 * 1024;
 /** This is an upper bound for the JSON syntax around one operation's key and value. A set operation needs 40 bytes. */
@@ -39,8 +39,8 @@ export function splitIntoTransactions(operations: readonly KvOperation[]): KvOpe
   let current: KvOperation[] = [];
   let sizeBytes = 0;
   for (const operation of operations) {
-    const bytes = requestBytes(operation);
-    if (current.length === 0 || current.length === MAX_OPERATIONS || sizeBytes + bytes > MAX_REQUEST_BYTES) {
+    const bytes = encodedOperationBytes(operation);
+    if (current.length === 0 || current.length === MAX_OPERATIONS_PER_TXN || sizeBytes + bytes > MAX_REQUEST_BYTES) {
       current = [];
       transactions.push(current);
       sizeBytes = 2; // The brackets of the JSON array take two bytes.
@@ -51,7 +51,7 @@ export function splitIntoTransactions(operations: readonly KvOperation[]): KvOpe
   return transactions;
 }
 
-function requestBytes(operation: KvOperation): number {
+function encodedOperationBytes(operation: KvOperation): number {
   const isSet = "set" in operation;
   const valueBytes = isSet ? Buffer.byteLength(operation.value) : 0;
   return (

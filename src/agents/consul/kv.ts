@@ -1,5 +1,5 @@
 /** Implements the calls to Consul's key/value store. Indexes are decimal strings, so they stay exact above 2^53. */
-import { array, base64, object, type Json, ShapeError, text } from "../json.js";
+import { asArray, readBase64, object, type Json, ShapeError, text } from "../json.js";
 import { expectTrue } from "./agent.js";
 import type { ConsulApi, ConsulSessions, KvEntry, KvOperation } from "./api.js";
 import { type ConsulResponse, MAX_LIST_RESPONSE_BYTES, type Transport } from "./transport.js";
@@ -8,14 +8,14 @@ type KvCalls = Pick<ConsulApi, "kvGet" | "kvList" | "kvKeys" | "kvPut" | "kvDele
   Pick<ConsulSessions, "acquireLock">;
 
 export function kvCalls(transport: Transport): KvCalls {
-  const { requests } = transport;
+  const requests = transport.requestBuilder;
   return {
     kvGet: (key, options) => {
       const decode = (response: ConsulResponse) => {
-        if (response.status === 404) return response.read(null);
-        const [entry] = array(parseWithExactIndexes(response), "the answer").map((raw) => decodeKvEntry(raw).entry);
+        if (response.status === 404) return response.toReadResult(null);
+        const [entry] = asArray(parseWithExactIndexes(response), "the answer").map((raw) => decodeKvEntry(raw).entry);
         if (entry?.key !== key) throw new ShapeError("another key than the one asked for");
-        return response.read(entry);
+        return response.toReadResult(entry);
       };
       return transport.call(
         {
@@ -36,10 +36,10 @@ export function kvCalls(transport: Transport): KvCalls {
         const raw =
           response.status === 404
             ? []
-            : array(parseWithExactIndexes(response), "the answer").filter((entry) => only(keyOf(entry)));
-        const found = response.list((entry) => decodeKvEntry(entry, maxValueBytes), raw);
+            : asArray(parseWithExactIndexes(response), "the answer").filter((entry) => only(readEntryKey(entry)));
+        const found = response.decodeList((entry) => decodeKvEntry(entry, maxValueBytes), raw);
         return {
-          ...response.read(found.map(({ entry }) => entry)),
+          ...response.toReadResult(found.map(({ entry }) => entry)),
           oversized: found.flatMap(({ entry, isOversized }) => (isOversized ? [entry.key] : [])),
         };
       };
@@ -57,10 +57,10 @@ export function kvCalls(transport: Transport): KvCalls {
     },
     kvKeys: (prefix, { separator = "", maxAnswerBytes = MAX_LIST_RESPONSE_BYTES, ...options } = {}) => {
       const decode = (response: ConsulResponse) =>
-        response.read(
+        response.toReadResult(
           response.status === 404
             ? []
-            : response.list((key) => text({ key }, "key")).filter((key) => key.startsWith(prefix)),
+            : response.decodeList((key) => text({ key }, "key")).filter((key) => key.startsWith(prefix)),
         );
       return transport.call(
         {
@@ -144,7 +144,7 @@ function parseWithExactIndexes(response: ConsulResponse): unknown {
   return response.json(response.text.replace(/"ModifyIndex":(\s*)(\d{1,20})(?=\s*[,}])/g, '"ModifyIndex":$1"$2"'));
 }
 
-function keyOf(entry: unknown): string {
+function readEntryKey(entry: unknown): string {
   const key = (entry as Json | null)?.["Key"];
   return typeof key === "string" ? key : "";
 }
@@ -156,7 +156,7 @@ function decodeKvEntry(raw: unknown, maxValueBytes = Infinity): { entry: KvEntry
   const [key, modifyIndex] = [text(stored, "Key"), text(stored, "ModifyIndex")];
   if (!/^\d+$/.test(modifyIndex)) throw new ShapeError("ModifyIndex is not an index");
   const isOversized = typeof Value === "string" && Buffer.byteLength(Value, "base64") > maxValueBytes;
-  const value = isOversized ? new Uint8Array(0) : base64(stored, "Value");
+  const value = isOversized ? new Uint8Array(0) : readBase64(stored, "Value");
   const isLocked = typeof Session === "string" && Session !== "";
   return { entry: { key, value, modifyIndex, ...(isLocked && { session: Session }) }, isOversized };
 }

@@ -36,7 +36,7 @@ export class TokenSource {
    * Reads the token file again regardless of its timestamp, and returns true if its token differs from the token
    * `used`.
    */
-  async changedSince(used: string | null): Promise<boolean> {
+  async reloadAndCheckChanged(used: string | null): Promise<boolean> {
     if (this.file === null) return false;
     this.#cached = this.#cached === null ? null : { ...this.#cached, fingerprint: "" };
     return (await this.current()) !== used;

@@ -58,7 +58,7 @@ export interface CallSpec<T> {
   /** The call needs this ACL rule. A permission error names it if Consul's own message names no rule. */
   needs: string;
   /**
-   * The request is built by the npm package `consul` (Transport.requests), or by hand if the package lacks the
+   * The request is built by the npm package `consul` (Transport.requestBuilder), or by hand if the package lacks the
    * endpoint.
    */
   request: Promise<unknown> | ConsulRequest;
@@ -83,7 +83,7 @@ export interface ConnectOptions {
 }
 
 export class Transport {
-  readonly requests = new RequestBuilder();
+  readonly requestBuilder = new RequestBuilder();
   readonly #http: AgentHttp;
   readonly #tokens: TokenSource;
 
@@ -129,7 +129,7 @@ export class Transport {
     const { signal, timeoutMs = DEFAULT_TIMEOUT_MS, datacenter = this.settings.datacenter } = options;
     const startedMs = performance.now();
     const httpRequest = await toHttpRequest(operation, request);
-    const { query: readParams, maxBlockMs } = readQuery(options);
+    const { query: readParams, maxBlockMs } = blockingQueryParams(options);
     const dc = datacenter === null || AGENT_LOCAL_PATHS.test(httpRequest.path) ? {} : { dc: datacenter };
     const send = (token: string | null, spentMs = 0) =>
       this.#http.call(
@@ -145,17 +145,17 @@ export class Transport {
         },
         (response) => decode(new ConsulResponse(response, (skipped) => this.options.onSkipped?.(operation, skipped))),
       );
-    const token = await this.#token(operation);
+    const token = await this.#currentToken(operation);
     try {
       return await send(token);
     } catch (error) {
       if (!(error instanceof ConsulError) || error.code !== "permission") throw error;
-      if (!(await this.#tokens.changedSince(token).catch(() => false))) throw error;
-      return send(await this.#token(operation), performance.now() - startedMs);
+      if (!(await this.#tokens.reloadAndCheckChanged(token).catch(() => false))) throw error;
+      return send(await this.#currentToken(operation), performance.now() - startedMs);
     }
   }
 
-  async #token(operation: string): Promise<string | null> {
+  async #currentToken(operation: string): Promise<string | null> {
     try {
       return await this.#tokens.current();
     } catch (error) {
@@ -167,7 +167,7 @@ export class Transport {
 }
 
 /** Returns the query parameters for consistency and blocking, and the longest time for which Consul may block. */
-function readQuery({ consistency, index, waitMs = DEFAULT_BLOCKING_WAIT_MS }: BlockingOptions): {
+function blockingQueryParams({ consistency, index, waitMs = DEFAULT_BLOCKING_WAIT_MS }: BlockingOptions): {
   query: Record<string, string>;
   maxBlockMs: number;
 } {
@@ -229,7 +229,7 @@ export class ConsulResponse {
   }
 
   /** Decodes a JSON array, and skips and reports malformed entries. Throws ShapeError if all entries are malformed. */
-  list<T>(decode: (entry: unknown) => T, raw = this.json()): T[] {
+  decodeList<T>(decode: (entry: unknown) => T, raw = this.json()): T[] {
     return decodeEntries(raw, "the answer", decode, this.onSkipped);
   }
 
@@ -238,7 +238,7 @@ export class ConsulResponse {
    * number would be rounded above 2^53. `agentLocal` means that no server was involved, so the response has no leader
    * header.
    */
-  read<T>(value: T, agentLocal = false): ReadResult<T> {
+  toReadResult<T>(value: T, agentLocal = false): ReadResult<T> {
     const {
       "x-consul-index": index,
       "x-consul-lastcontact": lastContact,
@@ -250,12 +250,12 @@ export class ConsulResponse {
       index,
       lastContactMs: typeof lastContact === "string" && /^\d{1,15}$/.test(lastContact) ? Number(lastContact) : null,
       knownLeader: agentLocal || knownLeader === "true",
-      ...(this.isFiltered && { filteredByAcl: true }),
+      ...(this.isFilteredByAcl && { filteredByAcl: true }),
     };
   }
 
   /** Returns true if Consul omitted entries that the token may not read. */
-  get isFiltered(): boolean {
+  get isFilteredByAcl(): boolean {
     return this.#hasHeader("results-filtered-by-acls", "true");
   }
 

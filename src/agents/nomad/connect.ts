@@ -19,9 +19,9 @@ import {
 import {
   decodeAllocations,
   decodeCapacities,
-  decodeDocument,
+  decodeJobDocument,
   decodeIndexHeader,
-  decodeIsQueued,
+  decodeHasPendingEvaluation,
   decodeJobAllocations,
   decodeJobs,
   decodeNode,
@@ -30,8 +30,8 @@ import {
   decodePlan,
   decodePorts,
   decodeBandwidthReservations,
-  decodeRegistered,
-  decodeReservedWork,
+  decodeRegisteredJobIndex,
+  decodeAllocationReservations,
   decodeSelf,
   decodeServerVersions,
   decodeDisconnectStops,
@@ -76,7 +76,7 @@ const DEFAULT_LIMITS: NomadLimits = { timeoutMs: 5_000, maxBytes: 16 * 1024 * 10
  * If a node's allocations are read one by one, the response size limit `maxBytes` is divided equally among them, but
  * each gets at least this fraction of it.
  */
-const MIN_ALLOCATION_SHARE = 1 / 128;
+const MIN_SIZE_LIMIT_SHARE_PER_ALLOCATION = 1 / 128;
 const MAX_CONCURRENT_READS = 4;
 
 export interface LogRequest {
@@ -89,10 +89,10 @@ export interface LogRequest {
 }
 
 /** Decodes the JSON of a response. The second parameter is the response's X-Nomad-Index header. */
-type Decode<T> = (value: unknown, next: string | undefined) => T;
+type ResponseDecoder<T> = (value: unknown, next: string | undefined) => T;
 
 /** Wraps a decoder so that it also returns the index for the next blocking query. */
-function indexed<T>(of: (value: unknown) => T): Decode<Indexed<T>> {
+function withBlockingIndex<T>(of: (value: unknown) => T): ResponseDecoder<Indexed<T>> {
   return (value, next) => ({ value: of(value), index: decodeIndexHeader(next) });
 }
 
@@ -120,7 +120,7 @@ export function connectNomad(
     maxBytes: call.maxBytes ?? limits.maxBytes,
     ...(body !== undefined && { body: JSON.stringify(body) }),
   });
-  const get = <T>(call: NomadCall, read: Decode<T>, options: BlockingCallOptions = {}): Promise<T> => {
+  const get = <T>(call: NomadCall, read: ResponseDecoder<T>, options: BlockingCallOptions = {}): Promise<T> => {
     const { index, waitMs = 0, timeoutMs = limits.timeoutMs } = options;
     const request =
       index === undefined
@@ -150,12 +150,12 @@ export function connectNomad(
   });
   /** Makes a client method that takes no argument except the options. */
   const fixedCall =
-    <T>(call: NomadCall, read: Decode<T>) =>
+    <T>(call: NomadCall, read: ResponseDecoder<T>) =>
     (options?: NomadCallOptions) =>
       get(call, read, options);
   /** Makes a client method that takes an ID or an ID prefix. */
   const callById =
-    <T>(call: (id: string) => NomadCall, read: Decode<T>) =>
+    <T>(call: (id: string) => NomadCall, read: ResponseDecoder<T>) =>
     (id: string, options?: BlockingCallOptions) =>
       get(call(id), read, options);
 
@@ -175,9 +175,9 @@ export function connectNomad(
    */
   const readAllocationsSingly = async (nodeId: string, skip: SkipHandler, options: NomadCallOptions) => {
     const query = { namespace: "*", filter: `NodeID == ${JSON.stringify(nodeId)}` };
-    const read = indexed((value) => decodeAllocations(value, skip));
+    const read = withBlockingIndex((value) => decodeAllocations(value, skip));
     const { value: listed, index } = await get({ ...allocationList(query), stale: true }, read, options);
-    const maxBytes = Math.floor(limits.maxBytes * Math.max(MIN_ALLOCATION_SHARE, 1 / listed.length));
+    const maxBytes = Math.floor(limits.maxBytes * Math.max(MIN_SIZE_LIMIT_SHARE_PER_ALLOCATION, 1 / listed.length));
     const decode = (value: unknown) => decodeNodeAllocation(object(value, "allocation"));
     const found = new Map<string, NodeAllocation>();
     await forEachConcurrently(listed, MAX_CONCURRENT_READS, async ({ id }) => {
@@ -193,7 +193,7 @@ export function connectNomad(
 
   const readDocument = callById(
     (id) => ({ operation: "job", needs: READ_JOB_PERMISSION, path: jobPath(id) }),
-    decodeDocument,
+    decodeJobDocument,
   );
   /**
    * Returns the whole job and its version, so that it can be changed and registered again. Returns null for an unknown
@@ -214,7 +214,7 @@ export function connectNomad(
       path: "/v1/jobs",
       body,
     } as const;
-    return get(call, decodeRegistered, options);
+    return get(call, decodeRegisteredJobIndex, options);
   };
 
   return {
@@ -241,7 +241,7 @@ export function connectNomad(
       };
       const path = `${nodePath(nodeId)}/allocations`;
       const call = { operation: "allocations", needs: `node:read, ${READ_JOB_PERMISSION}`, path, stale: true };
-      const decode = indexed((value) => decodeNodeAllocations(value, skip));
+      const decode = withBlockingIndex((value) => decodeNodeAllocations(value, skip));
       const { index: _, waitMs: __, ...plain } = options;
       const read =
         (await undefinedOnError("too-large", get(call, decode, options))) ??
@@ -289,7 +289,7 @@ export function connectNomad(
         ),
         get(
           allocationList({ resources: "true", namespace: "*", filter }),
-          reportingSkips("allocations", decodeReservedWork),
+          reportingSkips("allocations", decodeAllocationReservations),
           options,
         ),
       ]);
@@ -339,10 +339,10 @@ export function connectNomad(
      */
     isQueued: callById(
       (jobId) => ({ operation: "job evaluations", needs: READ_JOB_PERMISSION, path: `${jobPath(jobId)}/evaluations` }),
-      decodeIsQueued,
+      decodeHasPendingEvaluation,
     ),
     /** Lists the jobs whose ID starts with the prefix. */
-    jobs: callById((prefix) => jobList({ prefix }), indexed(reportingSkips("jobs", decodeJobs))),
+    jobs: callById((prefix) => jobList({ prefix }), withBlockingIndex(reportingSkips("jobs", decodeJobs))),
     /** Runs Nomad's scheduler on the job as a dry run. Rejects with `rejected` if the job is invalid. */
     plan: (job: JobDocument, options?: NomadCallOptions) => {
       const body = { Job: job, Diff: true };
@@ -372,12 +372,12 @@ export function connectNomad(
     /** Lists a job's allocations, newest first. */
     jobAllocations: callById(
       (jobId) => ({ operation: "job allocations", needs: READ_JOB_PERMISSION, path: `${jobPath(jobId)}/allocations` }),
-      indexed(decodeJobAllocations),
+      withBlockingIndex(decodeJobAllocations),
     ),
     /** Lists the allocations of all jobs whose ID starts with the prefix, newest first and without task states. */
     allocationsOf: callById(
       (prefix) => allocationList({ filter: `JobID matches ${JSON.stringify(`^${prefix}`)}` }),
-      indexed(reportingSkips("allocations", decodeAllocations)),
+      withBlockingIndex(reportingSkips("allocations", decodeAllocations)),
     ),
     /** Lists the allocations whose ID starts with the prefix, which is normally the ID's first eight characters. */
     allocationsByPrefix: callById((prefix) => allocationList({ prefix }), decodeJobAllocations),

@@ -8,14 +8,14 @@
 import { MAX_U32, sanitizeText } from "../../beacon/records/fields.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import {
-  array,
+  asArray,
   count,
   decodeEntries,
-  finite,
+  readNumber,
   type Json,
   list,
   object,
-  objects,
+  asObjectArray,
   optionalObject,
   ShapeError,
   type SkippedEntry,
@@ -28,7 +28,7 @@ import { reservedBandwidthKbit } from "./job-meta.js";
 export type SkipHandler = (skipped: SkippedEntry) => void;
 
 /** Decodes a list of objects and skips the malformed ones. */
-function decodeEach<T>(value: unknown, path: string, decode: (entry: Json) => T, skip: SkipHandler): T[] {
+function decodeObjectList<T>(value: unknown, path: string, decode: (entry: Json) => T, skip: SkipHandler): T[] {
   return decodeEntries(value, path, (entry) => decode(object(entry, `an entry of ${path}`)), skip);
 }
 
@@ -98,7 +98,7 @@ export function decodeNode(value: unknown, index: string | undefined) {
  * `pending` one for a scheduler. Any other status means that Nomad ignored the filter.
  */
 export function decodeWaitingEvaluations(value: unknown) {
-  return objects(value, "evaluations").map((entry) => {
+  return asObjectArray(value, "evaluations").map((entry) => {
     const status = text(entry, "Status");
     if (status !== "blocked" && status !== "pending") throw new ShapeError("Status is not of an evaluation that waits");
     return { id: text(entry, "ID"), jobId: text(entry, "JobID"), status };
@@ -106,8 +106,8 @@ export function decodeWaitingEvaluations(value: unknown) {
 }
 
 /** Decodes `GET /v1/job/ID/evaluations`, and returns true if an evaluation is pending. */
-export function decodeIsQueued(value: unknown): boolean {
-  return objects(value, "evaluations").some((entry) => text(entry, "Status") === "pending");
+export function decodeHasPendingEvaluation(value: unknown): boolean {
+  return asObjectArray(value, "evaluations").some((entry) => text(entry, "Status") === "pending");
 }
 
 /** Decodes a map of strings. Null becomes an empty map, and values that are not strings are dropped. */
@@ -125,11 +125,11 @@ function decodeMeta(value: unknown): ReadonlyMap<string, string> {
 export function decodeCapacities(value: unknown, skip: SkipHandler) {
   const decode = (node: Json): [string, Resources][] => {
     if (!isSchedulable(node)) return [];
-    const all = resourcesOf(node["NodeResources"], "NodeResources");
-    const reserved = resourcesOf(node["ReservedResources"] ?? {}, "ReservedResources");
+    const all = decodeResources(node["NodeResources"], "NodeResources");
+    const reserved = decodeResources(node["ReservedResources"] ?? {}, "ReservedResources");
     return [[text(node, "ID"), { cpuMhz: all.cpuMhz - reserved.cpuMhz, memoryMb: all.memoryMb - reserved.memoryMb }]];
   };
-  return new Map(decodeEach(value, "nodes", decode, skip).flat());
+  return new Map(decodeObjectList(value, "nodes", decode, skip).flat());
 }
 
 /** Decodes `GET /v1/jobs?meta=true` into the bandwidth that each job reserves, in kbit/s. */
@@ -139,15 +139,15 @@ export function decodeBandwidthReservations(value: unknown, skip: SkipHandler) {
     jobId: text(job, "ID"),
     kbit: reservedBandwidthKbit(decodeMeta(job["Meta"])),
   });
-  return decodeEach(value, "jobs", decode, skip);
+  return decodeObjectList(value, "jobs", decode, skip);
 }
 
 /** Decodes `GET /v1/allocations?resources=true` into the resources that each allocation reserves. */
-export function decodeReservedWork(value: unknown, skip: SkipHandler) {
+export function decodeAllocationReservations(value: unknown, skip: SkipHandler) {
   const decode = (entry: Json) => {
     const resources = object(entry["AllocatedResources"], "AllocatedResources");
     const ports = list(optionalObject(resources, "Shared"), "Ports");
-    const tasks = Object.values(optionalObject(resources, "Tasks")).map((task) => resourcesOf(task, "Tasks entry"));
+    const tasks = Object.values(optionalObject(resources, "Tasks")).map((task) => decodeResources(task, "Tasks entry"));
     const sum = (key: keyof Resources): number => tasks.reduce((total, task) => total + task[key], 0);
     return {
       nodeId: text(entry, "NodeID"),
@@ -161,7 +161,7 @@ export function decodeReservedWork(value: unknown, skip: SkipHandler) {
       ),
     };
   };
-  return decodeEach(value, "allocations", decode, skip);
+  return decodeObjectList(value, "allocations", decode, skip);
 }
 
 export interface Resources {
@@ -169,7 +169,7 @@ export interface Resources {
   memoryMb: number;
 }
 
-function resourcesOf(value: unknown, path: string): Resources {
+function decodeResources(value: unknown, path: string): Resources {
   const resources = object(value, path);
   return {
     cpuMhz: count({ CpuShares: 0, ...optionalObject(resources, "Cpu") }, "CpuShares"),
@@ -182,13 +182,13 @@ function resourcesOf(value: unknown, path: string): Resources {
  * Allocations without such a delay are ignored.
  */
 export function decodeDisconnectStops(value: unknown) {
-  const stops = objects(value, "allocations").flatMap((entry) => {
+  const stops = asObjectArray(value, "allocations").flatMap((entry) => {
     const group =
       list(optionalObject(entry, "Job"), "TaskGroups").find(({ Name }) => Name === entry["TaskGroup"]) ?? {};
     // Before Nomad 1.8, the setting was called StopAfterClientDisconnect.
     const stopNs = group["StopAfterClientDisconnect"] ?? optionalObject(group, "Disconnect")["StopOnClientAfter"];
     return typeof stopNs === "number"
-      ? [{ atMs: timeMs(entry, "CreateTime"), stopMs: timeMs({ stopNs }, "stopNs") }]
+      ? [{ atMs: readNanosAsMs(entry, "CreateTime"), stopMs: readNanosAsMs({ stopNs }, "stopNs") }]
       : [];
   });
   return omitUndefined({
@@ -208,7 +208,7 @@ export function decodeDisconnectStops(value: unknown) {
  */
 export function decodeServerVersions(value: unknown): string[] {
   const { ServerRegion, Members } = object(value, "members");
-  return objects(Members, "Members")
+  return asObjectArray(Members, "Members")
     .map(({ Status, Tags }) => ({ status: Status, tags: object(Tags, "Tags") }))
     .filter(({ status, tags }) => status !== "left" && tags["region"] === ServerRegion)
     .map(({ tags }) => text(tags, "build"));
@@ -230,7 +230,7 @@ export function decodeJob(value: unknown) {
 }
 
 /** Decodes `GET /v1/job/ID` and keeps the whole JSON, so that the job can be registered again. */
-export function decodeDocument(value: unknown) {
+export function decodeJobDocument(value: unknown) {
   const document = object(value, "job");
   return {
     job: decodeJob(document),
@@ -241,7 +241,7 @@ export function decodeDocument(value: unknown) {
 
 /** Decodes `GET /v1/jobs`. */
 export function decodeJobs(value: unknown, skip: SkipHandler) {
-  return decodeEach(value, "jobs", decodeListedJob, skip);
+  return decodeObjectList(value, "jobs", decodeListedJob, skip);
 }
 
 export function decodeListedJob(job: Json) {
@@ -259,7 +259,7 @@ export function decodeListedJob(job: Json) {
 export function decodePlan(value: unknown) {
   const answer = object(value, "plan");
   /** These texts say why a new allocation cannot be placed. The list is empty if the job would run. */
-  const problems = objects(Object.values(optionalObject(answer, "FailedTGAllocs")), "FailedTGAllocs").flatMap(
+  const problems = asObjectArray(Object.values(optionalObject(answer, "FailedTGAllocs")), "FailedTGAllocs").flatMap(
     placementProblems,
   );
   return { problems, answer };
@@ -282,7 +282,7 @@ function placementProblems(metric: Json): string[] {
 }
 
 /** Decodes `PUT /v1/jobs` into the job's new modify index. */
-export function decodeRegistered(value: unknown): number {
+export function decodeRegisteredJobIndex(value: unknown): number {
   return count(object(value, "registration"), "JobModifyIndex");
 }
 
@@ -291,12 +291,12 @@ export function decodeRegistered(value: unknown): number {
  * allocation could cause the job to be started twice.
  */
 export function decodeJobAllocations(value: unknown) {
-  return objects(value, "allocations").map(decodeJobAllocation).sort(newestFirst);
+  return asObjectArray(value, "allocations").map(decodeJobAllocation).sort(newestFirst);
 }
 
 /** Decodes `GET /v1/allocations`, newest first. The list covers many jobs, so malformed entries are skipped. */
 export function decodeAllocations(value: unknown, skip: SkipHandler) {
-  return decodeEach(value, "allocations", decodeJobAllocation, skip).sort(newestFirst);
+  return decodeObjectList(value, "allocations", decodeJobAllocation, skip).sort(newestFirst);
 }
 
 function newestFirst(a: { createdAtMs: number }, b: { createdAtMs: number }): number {
@@ -315,9 +315,9 @@ export function decodeJobAllocation(entry: Json) {
     jobVersion: count(entry, "JobVersion"),
     clientStatus: text(entry, "ClientStatus"),
     desiredStatus: text(entry, "DesiredStatus"),
-    createdAtMs: timeMs(entry, "CreateTime"),
+    createdAtMs: readNanosAsMs(entry, "CreateTime"),
     /** The allocation was last changed at this time, by its Nomad client or by a server. */
-    modifiedAtMs: timeMs(entry, "ModifyTime"),
+    modifiedAtMs: readNanosAsMs(entry, "ModifyTime"),
     /** The map is keyed by task name. It is empty until the client has reported the tasks' states. */
     tasks: new Map(
       Object.entries(optionalObject(entry, "TaskStates")).map(([name, state]) => [name, decodeTask(state)]),
@@ -334,7 +334,7 @@ const MAX_DRIVERS = 16;
 
 /** Decodes `GET /v1/node/ID/allocations`, in which each allocation contains its whole job. */
 export function decodeNodeAllocations(value: unknown, skip: SkipHandler) {
-  return decodeEach(value, "allocations", decodeNodeAllocation, skip);
+  return decodeObjectList(value, "allocations", decodeNodeAllocation, skip);
 }
 
 /**
@@ -346,7 +346,7 @@ export function decodeNodeAllocation(entry: Json) {
   const own = optionalObject(entry, "NetworkStatus")["Address"];
   const given = decodeJobAllocation({ ...entry, JobVersion: job["Version"] });
   if (sanitizeText(given.id) !== given.id) throw new ShapeError("ID is not an allocation ID");
-  const drivers = tasksOf(job, given.taskGroup).map((task) =>
+  const drivers = readGroupTasks(job, given.taskGroup).map((task) =>
     sanitizeText(string(task, "Driver"), MAX_DRIVER_NAME_LENGTH),
   );
   return {
@@ -354,7 +354,7 @@ export function decodeNodeAllocation(entry: Json) {
     jobId: sanitizeText(given.jobId),
     namespace: sanitizeText(given.namespace),
     taskGroup: sanitizeText(given.taskGroup),
-    tasks: withRecordableNames(given.tasks),
+    tasks: sanitizeTaskNames(given.tasks),
     /** This is the job's unmodified JSON. */
     job,
     /** The list has the drivers of the allocation's tasks, sorted and without duplicates. */
@@ -372,7 +372,7 @@ export function decodeNodeAllocation(entry: Json) {
  * Sanitizes the task names so that signed records can contain them. If a sanitized name collides with another task's
  * name, it gets a numeric prefix.
  */
-function withRecordableNames<T>(tasks: ReadonlyMap<string, T>): Map<string, T> {
+function sanitizeTaskNames<T>(tasks: ReadonlyMap<string, T>): Map<string, T> {
   const named = new Map<string, T>();
   for (const [given, task] of tasks) {
     let name = sanitizeText(given);
@@ -383,7 +383,7 @@ function withRecordableNames<T>(tasks: ReadonlyMap<string, T>): Map<string, T> {
   return named;
 }
 
-function tasksOf(job: Json, taskGroup: unknown): Json[] {
+function readGroupTasks(job: Json, taskGroup: unknown): Json[] {
   const group = list(job, "TaskGroups").find(({ Name }) => Name === taskGroup);
   return list(group ?? {}, "Tasks");
 }
@@ -396,15 +396,15 @@ export function decodeTask(value: unknown) {
     failed: task["Failed"] === true,
     restarts: Math.min(MAX_U32, count(task, "Restarts")),
     /** This is the time of the task's last start. The field is absent if the task never started. */
-    startedAtMs: dateMs(task, "StartedAt"),
+    startedAtMs: readDateAsMs(task, "StartedAt"),
     /** The field is absent while the task runs. */
-    finishedAtMs: dateMs(task, "FinishedAt"),
+    finishedAtMs: readDateAsMs(task, "FinishedAt"),
     /** Nomad keeps the task's last ten events, oldest first. */
     events: list(task, "Events").map(decodeEvent),
   });
 }
 
-const MAX_SIGNAL = 255;
+const MAX_SIGNAL_NUMBER = 255;
 
 /**
  * Decodes a task event. Nomad gives every event an exit code and a signal, but they are valid only for `Terminated`.
@@ -418,10 +418,10 @@ export function decodeEvent(entry: Json) {
     type,
     message: typeof DisplayMessage === "string" ? DisplayMessage : "",
     /** The time stays in nanoseconds because it is used to order a task's events. */
-    atNs: timeNs(entry, "Time"),
+    atNs: readNanos(entry, "Time"),
     /** The code is normalized to a signed 32-bit integer, because Windows reports the same bits as unsigned. */
     exitCode: hasEnded && Number.isSafeInteger(ExitCode) ? (ExitCode as number) | 0 : undefined,
-    signal: hasEnded && isWithin(Signal, 1, MAX_SIGNAL) ? Signal : undefined,
+    signal: hasEnded && isIntegerInRange(Signal, 1, MAX_SIGNAL_NUMBER) ? Signal : undefined,
   });
 }
 
@@ -432,7 +432,7 @@ const MAX_ADDRESS_LENGTH = 64;
 export function decodePorts(value: unknown) {
   const shared = optionalObject(optionalObject(object(value, "allocation"), "AllocatedResources"), "Shared");
   return list(shared, "Ports").flatMap((port) =>
-    port["HostIP"] === "" || !isWithin(port["Value"], 1, 65_535)
+    port["HostIP"] === "" || !isIntegerInRange(port["Value"], 1, 65_535)
       ? []
       : [
           {
@@ -454,25 +454,25 @@ export function decodeIndexHeader(header: string | undefined): string {
 }
 
 /** Converts Unix nanoseconds to milliseconds. JSON.parse rounds such large numbers, but by less than a microsecond. */
-function timeMs(from: Json, name: string): number {
-  return Math.floor(timeNs(from, name) / 1e6);
+function readNanosAsMs(from: Json, name: string): number {
+  return Math.floor(readNanos(from, name) / 1e6);
 }
 
 /** Nomad stores times as signed 64-bit integers. */
 const MAX_TIME_NS = 2 ** 63;
 
-function timeNs(from: Json, name: string): number {
-  const value = finite(from, name);
+function readNanos(from: Json, name: string): number {
+  const value = readNumber(from, name);
   if (value < 0 || value > MAX_TIME_NS) throw new ShapeError(`${name} is not a time`);
   return value;
 }
 
-function isWithin(value: unknown, min: number, max: number): value is number {
+function isIntegerInRange(value: unknown, min: number, max: number): value is number {
   return typeof value === "number" && Number.isInteger(value) && value >= min && value <= max;
 }
 
 /** Parses an RFC 3339 time. Returns undefined for null and for Go's zero time, the year 1. */
-function dateMs(from: Json, name: string): number | undefined {
+function readDateAsMs(from: Json, name: string): number | undefined {
   if (from[name] === null || from[name] === undefined) return undefined;
   const ms = Date.parse(text(from, name));
   if (Number.isNaN(ms) || ms > MAX_TIME_NS / 1e6) throw new ShapeError(`${name} is not a time`);
@@ -486,8 +486,8 @@ function dateMs(from: Json, name: string): number | undefined {
 export function decodeUsage(value: unknown) {
   const usage = optionalObject(object(value, "stats"), "ResourceUsage");
   const [cpu, memory] = [
-    measuredValues(optionalObject(usage, "CpuStats")),
-    measuredValues(optionalObject(usage, "MemoryStats")),
+    measuredStatReader(optionalObject(usage, "CpuStats")),
+    measuredStatReader(optionalObject(usage, "MemoryStats")),
   ];
   // A value near 2^64 is dropped, because it comes from a kernel counter that wrapped around.
   const toSafeInteger = (figure: number | undefined, factor = 1) =>
@@ -499,8 +499,8 @@ export function decodeUsage(value: unknown) {
   });
 }
 
-function measuredValues(stats: Json): (name: string) => number | undefined {
-  const names = array(stats["Measured"] ?? [], "Measured");
+function measuredStatReader(stats: Json): (name: string) => number | undefined {
+  const names = asArray(stats["Measured"] ?? [], "Measured");
   return (name) => {
     const figure = stats[name];
     return names.includes(name) && typeof figure === "number" && figure >= 0 ? figure : undefined;

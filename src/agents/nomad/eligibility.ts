@@ -3,7 +3,7 @@
  * and move its allocations. They need the ACL policy nomad/acl/nomad-eligibility.hcl. Times are Unix milliseconds by
  * the clock of Nomad's servers.
  */
-import { count, type Json, list, object, objects, optionalObject, text } from "../json.js";
+import { count, type Json, list, object, asObjectArray, optionalObject, text } from "../json.js";
 import type { NomadCall, NomadCallOptions } from "./call.js";
 import { decodePlan } from "./decode.js";
 
@@ -21,11 +21,11 @@ export interface JobName {
   jobId: string;
 }
 
-type Send = <T>(call: NomadCall, decode: (value: unknown) => T, options?: NomadCallOptions) => Promise<T>;
+type SendNomadCall = <T>(call: NomadCall, decode: (value: unknown) => T, options?: NomadCallOptions) => Promise<T>;
 
 const READ_JOB_PERMISSION = "namespace:read-job";
 
-export function eligibilityCalls(send: Send) {
+export function eligibilityCalls(send: SendNomadCall) {
   const nodePath = (id: string) => `/v1/node/${encodeURIComponent(id)}`;
   const jobEndpoint = ({ namespace, jobId }: JobName, rest = "") => ({
     path: `/v1/job/${encodeURIComponent(jobId)}${rest}`,
@@ -35,7 +35,7 @@ export function eligibilityCalls(send: Send) {
     clients: (options?: NomadCallOptions) =>
       send(
         { operation: "nodes", needs: "node:read", path: "/v1/nodes" },
-        (value) => objects(value, "nodes").map(decodeListedClient),
+        (value) => asObjectArray(value, "nodes").map(decodeListedClient),
         options,
       ),
     /** Rejects with `not-found` if the client was purged. */
@@ -51,7 +51,7 @@ export function eligibilityCalls(send: Send) {
     movableJobs: (options?: NomadCallOptions): Promise<JobName[]> => {
       const query = { meta: "true", namespace: "*", filter: `"${MOVE_OPT_IN_META_KEY}" in Meta` };
       const decode = (value: unknown) =>
-        objects(value, "jobs")
+        asObjectArray(value, "jobs")
           .filter(
             (job) =>
               job["Type"] === "service" &&
@@ -66,7 +66,7 @@ export function eligibilityCalls(send: Send) {
     allocations: (job: JobName, options?: NomadCallOptions) =>
       send(
         { operation: "job allocations", needs: READ_JOB_PERMISSION, ...jobEndpoint(job, "/allocations") },
-        (value) => objects(value, "allocations").map(decodeGroupAllocation),
+        (value) => asObjectArray(value, "allocations").map(decodeGroupAllocation),
         options,
       ),
     /**
@@ -80,7 +80,7 @@ export function eligibilityCalls(send: Send) {
       );
       const body = { Job: { ...job.document, TaskGroups } };
       const call = { operation: "plan", needs: "namespace:submit-job", method: "PUT", body } as const;
-      return send({ ...call, ...jobEndpoint(job, "/plan") }, decodeObstacles, options);
+      return send({ ...call, ...jobEndpoint(job, "/plan") }, decodePlacementObstacles, options);
     },
     /** Stops an allocation, for which Nomad then places a replacement. */
     stopAllocation: (namespace: string, id: string, options?: NomadCallOptions): Promise<void> => {
@@ -100,7 +100,7 @@ function decodeListedClient(node: Json) {
 }
 
 /** Nomad's node events have no type, so changes of eligibility are recognized by their messages. */
-const ELIGIBILITY_EVENTS: ReadonlyMap<unknown, boolean> = new Map([
+const ELIGIBILITY_BY_EVENT_MESSAGE: ReadonlyMap<unknown, boolean> = new Map([
   ["Node marked as eligible for scheduling", true],
   ["Node marked as ineligible for scheduling", false],
 ]);
@@ -127,7 +127,7 @@ function decodeClient(value: unknown) {
     index: count(node, "ModifyIndex"),
     /** The list has the changes of eligibility among the client's last ten events, oldest first. */
     changes: list(node, "Events").flatMap((event) => {
-      const isEligible = ELIGIBILITY_EVENTS.get(event["Message"]);
+      const isEligible = ELIGIBILITY_BY_EVENT_MESSAGE.get(event["Message"]);
       if (isEligible === undefined) return [];
       return [{ isEligible, index: count(event, "CreateIndex"), atMs: Date.parse(text(event, "Timestamp")) }];
     }),
@@ -161,7 +161,7 @@ function decodeGroupAllocation(entry: Json) {
   };
 }
 
-function decodeObstacles(value: unknown): string[] {
+function decodePlacementObstacles(value: unknown): string[] {
   const { problems, answer } = decodePlan(value);
   const preempts = list(optionalObject(answer, "Annotations"), "PreemptedAllocs").length > 0;
   return preempts ? [...problems, "it would preempt other allocations"] : problems;

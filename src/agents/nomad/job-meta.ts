@@ -58,21 +58,21 @@ export const REQUEST_ID = /^[A-Za-z0-9][A-Za-z0-9._:-]{0,63}$/;
  * allocation or a placement decision.
  */
 export const WORKLOAD_NAME = /^(?!ibrl-|[0-9a-f-]{8,}$)[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
-const DECISION_ID = /^[0-9a-f]{32}$/;
+const DECISION_ID_PATTERN = /^[0-9a-f]{32}$/;
 export const MAX_PORTS = 64;
-const MAX_TRIED_NODES = 64;
+const MAX_FAILED_NODES = 64;
 const MAX_PASSED_OVER_NODES = 10;
-const MAX_REASON_LENGTH = 300;
+const MAX_PASSED_OVER_REASON_LENGTH = 300;
 
 export interface PassedOverNode {
   node: string;
   reason: string;
 }
 
-const count = int(MAX_U32);
-const port = int(65_535, 1);
+const uint32Field = int(MAX_U32);
+const portField = int(65_535, 1);
 
-const placedFields = {
+const PLACEMENT_META_FIELDS = {
   /** This is the node's name in Consul. */
   node: name,
   /** The job was placed at this time, in Unix milliseconds by the clock of the placing sidecar. */
@@ -81,21 +81,21 @@ const placedFields = {
    * This is 0 for the first placement and at least 1 after a move to another node. It grows with each consecutive move
    * that the job's own failure caused.
    */
-  moves: count,
+  moves: uint32Field,
   /** The job failed on these nodes in its current series of failures. */
-  tried: list(name, MAX_TRIED_NODES),
+  tried: list(name, MAX_FAILED_NODES),
   /**
    * A Nomad client that is disconnected from the servers stops the job after this time. The value is 0 if the job may
    * run twice at once, and so is never stopped.
    */
-  stopAfterMs: count,
+  stopAfterMs: uint32Field,
   /** When a disconnected Nomad client stops the job, its tasks have this time to exit before they are killed. */
-  killMs: count,
+  killMs: uint32Field,
   /**
    * The field is set if the job was restarted on the same node. It has the job version of that restart, and the delay
    * after which a disconnected client stops that version.
    */
-  again: absentIfInvalid(jsonObject({ version: count, stopAfterMs: count })),
+  again: absentIfInvalid(jsonObject({ version: uint32Field, stopAfterMs: uint32Field })),
   /**
    * These nodes ranked higher than the chosen node but could not run the job. The field is absent if there were none.
    */
@@ -105,26 +105,26 @@ const placedFields = {
   } as Field<readonly PassedOverNode[] | undefined>,
 };
 /** Records the node on which a job is placed, and the moves that led there. */
-export interface PlacementMeta extends RecordOf<typeof placedFields> {}
+export interface PlacementMeta extends RecordOf<typeof PLACEMENT_META_FIELDS> {}
 
-const orderCodec = jsonObject({
+const WORKLOAD_SPEC_CODEC = jsonObject({
   imageRef: matching(IMAGE_REF),
-  cores: count,
-  memoryMb: count,
-  ports: list(jsonObject({ host: port, workload: port }), MAX_PORTS),
+  cores: uint32Field,
+  memoryMb: uint32Field,
+  ports: list(jsonObject({ host: portField, workload: portField }), MAX_PORTS),
 });
 /**
  * Converts between the keys of a job's `meta` and the Spawn request, in the form (WorkloadSource) that signed records
  * use.
  */
-const source = converted(
+const WORKLOAD_SOURCE_CODEC = converted(
   message(
     {
       requestId: matching(REQUEST_ID),
       name: absentIfInvalid(matching(WORKLOAD_NAME)),
-      decisionId: matching(DECISION_ID),
+      decisionId: matching(DECISION_ID_PATTERN),
       generation: jsonString(int(MAX_U32, 1)),
-      order: jsonString(orderCodec),
+      order: jsonString(WORKLOAD_SPEC_CODEC),
       allowOverlap: { read: (text: unknown) => text === "true", write: String } as Field<boolean>,
     },
     undefined,
@@ -134,11 +134,11 @@ const source = converted(
   ({ imageRef, cores, memoryMb, ports, ...others }) => ({ ...others, order: { imageRef, cores, memoryMb, ports } }),
 );
 
-const fields = {
-  source: { ...source, wire: "" },
+const JOB_META_FIELDS = {
+  source: { ...WORKLOAD_SOURCE_CODEC, wire: "" },
   orderHash: matching(/^\w+$/),
   /** The job reserves this much CPU. If the field is absent, the job reserves 1,000 MHz per core. */
-  cpuMhz: absentIfInvalid(jsonString(count)),
+  cpuMhz: absentIfInvalid(jsonString(uint32Field)),
   /** The field is absent or 0 if the job reserves no bandwidth. */
   bandwidthMbit: {
     read: (text) => parseMbitAsKbit(text as string | undefined) / 1_000 || undefined,
@@ -155,10 +155,10 @@ const fields = {
     write: (bytes) => Buffer.from(bytes).toString("base64"),
   }),
   /** The field is absent in jobs that other programs wrote. The sidecar does not move those jobs. */
-  placed: absentIfInvalid(jsonString(jsonObject(placedFields))),
+  placed: absentIfInvalid(jsonString(jsonObject(PLACEMENT_META_FIELDS))),
 };
-export interface JobMeta extends RecordOf<typeof fields> {}
-const META_CODEC = message(fields, undefined, META_PREFIX);
+export interface JobMeta extends RecordOf<typeof JOB_META_FIELDS> {}
+const META_CODEC = message(JOB_META_FIELDS, undefined, META_PREFIX);
 
 export function encodeJobMeta(meta: JobMeta): Record<string, string> {
   return omitUndefined(META_CODEC.write(meta) as Record<string, string>);
@@ -180,7 +180,7 @@ export function parsePassedOver(value: unknown): { passedOver?: readonly PassedO
   const all = (Array.isArray(value) ? value : []).flatMap((each: unknown) => {
     const { node, reason } = (each ?? {}) as Record<string, unknown>;
     return typeof node === "string" && NAME_RULE.test(node) && typeof reason === "string"
-      ? [{ node, reason: reason.slice(0, MAX_REASON_LENGTH) }]
+      ? [{ node, reason: reason.slice(0, MAX_PASSED_OVER_REASON_LENGTH) }]
       : [];
   });
   return all.length === 0 ? {} : { passedOver: all.slice(-MAX_PASSED_OVER_NODES) };

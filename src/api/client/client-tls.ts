@@ -5,7 +5,7 @@
 import { isIP } from "node:net";
 import { checkServerIdentity, type PeerCertificate } from "node:tls";
 import { type ChannelCredentials, type ClientOptions, credentials } from "@grpc/grpc-js";
-import { identitiesOf } from "../guard/certificate-identity.js";
+import { certificateIdentities } from "../guard/certificate-identity.js";
 
 /** The certificates and the key are in PEM format. */
 export interface ClientTls {
@@ -21,9 +21,9 @@ export interface ClientTls {
  * Returns plain-text credentials if `tls` is undefined. Throws OpenSSL's error if the key does not match the
  * certificate.
  */
-export function credentialsFor(address: string, tls: ClientTls | undefined): ChannelCredentials {
+export function createChannelCredentials(address: string, tls: ClientTls | undefined): ChannelCredentials {
   if (tls === undefined) return credentials.createInsecure();
-  const expected = tls.serverName ?? hostOf(address);
+  const expected = tls.serverName ?? stripPort(address);
   return credentials.createSsl(tls.ca ?? null, tls.key ?? null, tls.cert ?? null, {
     checkServerIdentity: (_name, certificate) => checkServerName(expected, certificate),
   });
@@ -35,7 +35,7 @@ export function channelOptions(address: string, tls: ClientTls | undefined): Cli
     "grpc.enable_http_proxy": 0,
     // Report errors at once. The caller can try again.
     "grpc.enable_retries": 0,
-    ...(tls === undefined ? {} : { "grpc.ssl_target_name_override": sniNameFor(tls, address) }),
+    ...(tls === undefined ? {} : { "grpc.ssl_target_name_override": chooseSniName(tls, address) }),
   };
 }
 
@@ -43,19 +43,19 @@ export function channelOptions(address: string, tls: ClientTls | undefined): Cli
  * Returns the name to send in SNI. SNI allows neither IP addresses (RFC 6066) nor URIs, so those become "localhost".
  * `checkServerName` still checks the certificate against the real name.
  */
-function sniNameFor(tls: ClientTls, address: string): string {
-  const expected = tls.serverName ?? hostOf(address);
+function chooseSniName(tls: ClientTls, address: string): string {
+  const expected = tls.serverName ?? stripPort(address);
   return isIP(expected) !== 0 || expected.includes("/") ? "localhost" : expected;
 }
 
 function checkServerName(expected: string, certificate: PeerCertificate): Error | undefined {
   if (!expected.includes("://")) return checkServerIdentity(expected, certificate);
-  const names = identitiesOf(certificate);
+  const names = certificateIdentities(certificate);
   return names.includes(expected)
     ? undefined
     : new Error(`the server's certificate is for ${names.join(", ") || "no name"}, not for ${expected}`);
 }
 
-function hostOf(address: string): string {
+function stripPort(address: string): string {
   return address.slice(0, address.lastIndexOf(":")).replace(/^\[|\]$/g, "");
 }

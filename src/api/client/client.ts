@@ -11,7 +11,7 @@ import type { cluster } from "../../proto/messages.js";
 import { ApiError } from "../messages/api-error.js";
 import { ClusterServiceDefinition } from "../messages/service-definition.js";
 import { type CallOptions, GrpcConnection } from "./grpc-call.js";
-import { dependencyOutagesOf, viewOf } from "./view-of.js";
+import { readDependencyOutages, viewOf } from "./view-of.js";
 
 export interface ListOptions extends CallOptions {
   /** Returns Unix milliseconds. The default is the system clock. */
@@ -20,7 +20,7 @@ export interface ListOptions extends CallOptions {
   cache?: ClusterCache;
 }
 
-type States = cluster.services.api.NodesStateResponse.$Properties;
+type ListResponse = cluster.services.api.NodesStateResponse.$Properties;
 
 /** This limit is ten times the size of a List response for 10,000 nodes with ten workloads each. */
 export const MAX_ANSWER_BYTES = 256 * 1024 * 1024;
@@ -48,7 +48,7 @@ export async function listNodes(options: ListOptions): Promise<NodeView[]> {
 /** Rejects with ApiError, whose code is `cancelled` if the signal aborted. */
 export async function listCluster(options: ListOptions): Promise<Listing> {
   const { address, signal, nowMs = Date.now } = options;
-  const response: States = await callSidecar(ClusterServiceDefinition.List, {}, options);
+  const response: ListResponse = await callSidecar(ClusterServiceDefinition.List, {}, options);
   const { states, reputation_sha256: served } = response;
   const views: NodeView[] = [];
   for (const message of states ?? []) {
@@ -56,7 +56,10 @@ export async function listCluster(options: ListOptions): Promise<Listing> {
     if (signal?.aborted === true) throw new ApiError("cancelled", address, `the listing from ${address} was cancelled`);
     views.push(viewOf(message, nowMs()));
   }
-  const listing = { views: withPeerMeasurements(views, nowMs(), options.cache), silent: dependencyOutagesOf(response) };
+  const listing = {
+    views: withPeerMeasurements(views, nowMs(), options.cache),
+    silent: readDependencyOutages(response),
+  };
   return served === undefined || served === null || served === ""
     ? listing
     : { ...listing, servedReputationSha256: served };

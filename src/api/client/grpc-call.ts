@@ -1,7 +1,7 @@
 /** Makes unary and server-streaming calls to a sidecar with grpc-js. */
 import { Client, Metadata, type MethodDefinition, type ServiceError, status } from "@grpc/grpc-js";
-import { channelOptions, type ClientTls, credentialsFor } from "./client-tls.js";
-import { apiErrorOf } from "./grpc-error.js";
+import { channelOptions, type ClientTls, createChannelCredentials } from "./client-tls.js";
+import { toApiError } from "./grpc-error.js";
 import { silenceGrpcLog } from "./grpc-log.js";
 import { diagnoseWrongPort } from "./wrong-port.js";
 
@@ -48,7 +48,7 @@ export class GrpcConnection {
     const { address, tls, headers = {}, quiet } = options;
     if (quiet === true) silenceGrpcLog();
     for (const [name, value] of Object.entries(headers)) this.#metadata.set(name, value);
-    this.client = new Client(address, credentialsFor(address, tls), {
+    this.client = new Client(address, createChannelCredentials(address, tls), {
       ...channelOptions(address, tls),
       "grpc.max_receive_message_length": maxBytes,
     });
@@ -120,7 +120,7 @@ export class GrpcConnection {
 
   protected failure(error: ServiceError): Promise<Error> {
     const { address, tls } = this.options;
-    return diagnoseWrongPort(apiErrorOf(address, error, error), tls !== undefined);
+    return diagnoseWrongPort(toApiError(address, error, error), tls !== undefined);
   }
 }
 

@@ -7,7 +7,7 @@ import type { ibrl } from "../../proto/messages.js";
 import type { OnDemandProbeRequest } from "../../sidecar/probe/on-demand-probes.js";
 import type { ScanFigures } from "../../sidecar/probe/scan/on-demand-scan.js";
 import { ProbesDefinition } from "../messages/service-definition.js";
-import { PROBE_ORDER, PROBED_HOST, type ProbedHost, SCAN_FIGURES } from "../messages/message-codecs.js";
+import { PROBE_REQUEST_CODEC, PROBED_HOST_CODEC, type ProbedHost, SCAN_FIGURES } from "../messages/message-codecs.js";
 import { type CallOptions, streamOverGrpc } from "./grpc-call.js";
 
 export type { ProbedHost };
@@ -16,14 +16,14 @@ export type { ProbedHost };
  * others.
  */
 type ProbeRefusal = { refusal: string; host?: ProbedHost };
-export type ProbeRunResult = ProbeRefusal | { samples: ProbeSample[]; host: ProbedHost; end: ProbeRunEnd };
+export type ProbeRunResult = ProbeRefusal | { samples: ProbeSample[]; host: ProbedHost; end: ProbeRunSummary };
 /** `unreachable` is the operating system's error code if no reply arrived. */
-type ProbeRunEnd = { refused: Readonly<Record<string, number>>; unreachable?: string };
+type ProbeRunSummary = { refused: Readonly<Record<string, number>>; unreachable?: string };
 
 /** Before its first response, the sidecar may need up to 5 s to read the target node's record. */
 const FIRST_RESPONSE_TIMEOUT_MS = 10_000;
 const MAX_RESPONSE_BYTES = 64 * 1_024;
-const OUTCOMES = [
+const PROBE_OUTCOMES = [
   "received",
   "discarded",
   "lost",
@@ -41,20 +41,20 @@ export async function requestProbes(
 ): Promise<ProbeRunResult> {
   const samples: ProbeSample[] = [];
   let probed: ProbedHost | undefined;
-  let ended: ProbeRunEnd = { refused: {} };
+  let ended: ProbeRunSummary = { refused: {} };
   for await (const { host, refusal, sample: message, end } of streamOverGrpc(
     ProbesDefinition.Probe,
-    PROBE_ORDER.write(request),
+    PROBE_REQUEST_CODEC.write(request),
     options,
     {
       maxBytes: MAX_RESPONSE_BYTES,
       firstMs: FIRST_RESPONSE_TIMEOUT_MS,
     },
   )) {
-    if (refusal) return refusalOf(refusal);
-    if (host) onHost((probed = PROBED_HOST.read(host)));
+    if (refusal) return decodeProbeRefusal(refusal);
+    if (host) onHost((probed = PROBED_HOST_CODEC.read(host)));
     if (end) ended = { refused: end.refused ?? {}, ...(end.unreachable ? { unreachable: end.unreachable } : {}) };
-    const sample = message ? sampleOf(message) : undefined;
+    const sample = message ? decodeProbeSample(message) : undefined;
     if (sample === undefined) continue;
     samples.push(sample);
     onSample(sample);
@@ -74,18 +74,18 @@ export async function requestScan(
   let scanned: ProbedHost | undefined;
   const limits = { maxBytes: MAX_RESPONSE_BYTES, firstMs: FIRST_RESPONSE_TIMEOUT_MS };
   for await (const { host, refusal, scan } of streamOverGrpc(ProbesDefinition.Scan, request, options, limits)) {
-    if (refusal) return refusalOf(refusal);
-    if (host) onHost((scanned = PROBED_HOST.read(host)));
+    if (refusal) return decodeProbeRefusal(refusal);
+    if (host) onHost((scanned = PROBED_HOST_CODEC.read(host)));
     if (scan && scanned) return { host: scanned, figures: SCAN_FIGURES.read(scan) };
   }
   return { refusal: "" };
 }
 
-function refusalOf({ reason, host }: ibrl.v1.ProbeRefusal.$Properties): ProbeRefusal {
-  return { refusal: reason ?? "", ...(host ? { host: PROBED_HOST.read(host) } : {}) };
+function decodeProbeRefusal({ reason, host }: ibrl.v1.ProbeRefusal.$Properties): ProbeRefusal {
+  return { refusal: reason ?? "", ...(host ? { host: PROBED_HOST_CODEC.read(host) } : {}) };
 }
 
-function sampleOf({
+function decodeProbeSample({
   outcome: name,
   sequence,
   sent_at_ms,
@@ -93,7 +93,7 @@ function sampleOf({
   reflector_sequence,
   reordered,
 }: ibrl.v1.ProbeSample.$Properties): ProbeSample | undefined {
-  const outcome = OUTCOMES.find((known) => known === name);
+  const outcome = PROBE_OUTCOMES.find((known) => known === name);
   const head = { sequence: sequence ?? 0, sentAtMs: sent_at_ms ?? 0 };
   if (outcome === undefined) return undefined;
   if (outcome === "lost") return { outcome, ...head };

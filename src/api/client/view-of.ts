@@ -37,13 +37,13 @@ import {
   type BeaconMessage,
   type NodesStateMessage,
   type NodeStateMessage,
-  proofText,
-  signatureText,
+  canonicalProofText,
+  signatureBase64,
   signedBeaconFields,
   workloadMessages,
 } from "../messages/contract.js";
 
-interface NodeRef {
+interface NodeIdentity {
   name: string;
   id: string;
   address: string;
@@ -57,7 +57,7 @@ type VerifiedRecords =
 /**
  * If the sidecar and this client arrive at different trust states for a node, the state with the higher number wins.
  */
-const SEVERITY: Readonly<Record<TrustState, number>> = {
+const TRUST_SEVERITY: Readonly<Record<TrustState, number>> = {
   pinned: 0,
   "first-use": 1,
   federated: 2,
@@ -75,20 +75,20 @@ const SEVERITY: Readonly<Record<TrustState, number>> = {
  * node with the reason in `detail`.
  */
 export function viewOf(message: NodeStateMessage, nowMs: number): NodeView {
-  const node = nodeRefOf(message);
-  const claim = claimedTrustOf(message);
+  const node = readNodeIdentity(message);
+  const claim = readClaimedTrust(message);
   const records = verifyRecords(message, node, claim.trust, nowMs);
   const verifiedTrust: TrustState = records.ok ? "pinned" : records.reason === "expired" ? "expired" : "unverified";
-  const trust = SEVERITY[claim.trust] >= SEVERITY[verifiedTrust] ? claim.trust : verifiedTrust;
+  const trust = TRUST_SEVERITY[claim.trust] >= TRUST_SEVERITY[verifiedTrust] ? claim.trust : verifiedTrust;
 
   const view: NodeView = { trust, ...node };
   if (typeof message.alive === "boolean") view.alive = message.alive;
-  const fault = faultOf(message);
+  const fault = readNodeFault(message);
   if (fault !== undefined) view.fault = fault;
   const knownUntilMs = Number(message.known_until_ms ?? 0);
   if (knownUntilMs > 0 || knownUntilMs === NO_DATE) view.knownUntilMs = knownUntilMs;
   const detail = records.ok ? claim.detail : `${records.reason}: ${records.detail}`;
-  if (detail !== undefined) view.detail = printable(detail);
+  if (detail !== undefined) view.detail = sanitizeServerText(detail);
   if (!isTrusted(trust)) {
     // An untrusted node keeps its records only if their signatures are valid and the server's trust state allows
     // showing them.
@@ -97,12 +97,12 @@ export function viewOf(message: NodeStateMessage, nowMs: number): NodeView {
   if (records.ok && records.beacon !== undefined) view.beacon = records.beacon;
   if (records.ok && records.state !== undefined) view.state = records.state;
   if (records.ok && records.rotations !== undefined) view.rotations = records.rotations;
-  const formerStates = (message.former_states ?? []).flatMap(decodedOrNone);
+  const formerStates = (message.former_states ?? []).flatMap(decodeStateOrSkip);
   if (isTrusted(trust) && formerStates.length > 0) view.formerStates = formerStates;
   return view;
 }
 
-function decodedOrNone(payload: Uint8Array): NodeState[] {
+function decodeStateOrSkip(payload: Uint8Array): NodeState[] {
   try {
     return [decodeState(payload)];
   } catch {
@@ -111,7 +111,7 @@ function decodedOrNone(payload: Uint8Array): NodeState[] {
 }
 
 /** Ignores an unknown kind of fault, which a sidecar of a later release can send. */
-function faultOf({ fault, fault_since_ms: since, in_maintenance }: NodeStateMessage): NodeFault | undefined {
+function readNodeFault({ fault, fault_since_ms: since, in_maintenance }: NodeStateMessage): NodeFault | undefined {
   const what = NODE_FAULTS.find((name) => name === fault);
   if (what === undefined) return undefined;
   const sinceMs = Number(since ?? 0);
@@ -119,7 +119,7 @@ function faultOf({ fault, fault_since_ms: since, in_maintenance }: NodeStateMess
 }
 
 /** Returns the outages of Consul or Nomad that the server reports. Ignores unknown sources and never throws. */
-export function dependencyOutagesOf({ silent_sources: outages }: NodesStateMessage): DependencyOutage[] {
+export function readDependencyOutages({ silent_sources: outages }: NodesStateMessage): DependencyOutage[] {
   return (outages ?? []).flatMap(({ source, reason, detail, since_ms: sinceMs, for_ms: forMs }) => {
     const name = SOURCE_NAMES.find((known) => known === source);
     const knownReason = OUTAGE_REASONS.find((known) => known === reason) ?? "no-answer";
@@ -130,24 +130,24 @@ export function dependencyOutagesOf({ silent_sources: outages }: NodesStateMessa
         reason: knownReason,
         sinceMs: Number(sinceMs ?? 0),
         forMs: Math.max(0, Number(forMs ?? 0)),
-        ...(detail ? { detail: printable(detail) } : {}),
+        ...(detail ? { detail: sanitizeServerText(detail) } : {}),
       },
     ];
   });
 }
 
-function nodeRefOf(message: NodeStateMessage): NodeRef {
-  const id = printable(message.node?.id ?? "");
+function readNodeIdentity(message: NodeStateMessage): NodeIdentity {
+  const id = sanitizeServerText(message.node?.id ?? "");
   return {
-    name: printable(message.node?.name ?? "") || id, // A Vistara Hypercore server sends only IDs.
+    name: sanitizeServerText(message.node?.name ?? "") || id, // A Vistara Hypercore server sends only IDs.
     id,
-    address: printable(message.node?.ip ?? ""),
-    datacenter: printable(message.node?.datacenter ?? ""),
+    address: sanitizeServerText(message.node?.ip ?? ""),
+    datacenter: sanitizeServerText(message.node?.datacenter ?? ""),
   };
 }
 
 /** Returns the trust state that the server claims for the node. A missing or unknown state becomes `unverified`. */
-function claimedTrustOf(message: NodeStateMessage): { trust: TrustState; detail?: string } {
+function readClaimedTrust(message: NodeStateMessage): { trust: TrustState; detail?: string } {
   const text = message.trust ?? "";
   const trust = TRUST_STATES.find((state) => state === text);
   if (trust === undefined) {
@@ -161,7 +161,12 @@ function claimedTrustOf(message: NodeStateMessage): { trust: TrustState; detail?
   return { trust, detail: `${message.trust_detail || "no reason was sent"} (decided by the sidecar)` };
 }
 
-function verifyRecords(message: NodeStateMessage, node: NodeRef, claimed: TrustState, nowMs: number): VerifiedRecords {
+function verifyRecords(
+  message: NodeStateMessage,
+  node: NodeIdentity,
+  claimed: TrustState,
+  nowMs: number,
+): VerifiedRecords {
   const context = { nowMs, datacenter: node.datacenter, ...(claimed === "federated" ? {} : { node: node.name }) };
   const sealedBeacon = message.sealed_beacon ?? new Uint8Array();
   const sealedState = message.sealed_state ?? new Uint8Array();
@@ -176,7 +181,7 @@ function verifyRecords(message: NodeStateMessage, node: NodeRef, claimed: TrustS
   if (claimed === "federated" && node.name !== federatedName(beacon.verified.record))
     return reject("wrong-node", `the beacon is from ${federatedName(beacon.verified.record)}, not from ${node.name}`);
   const differing = isTrusted(claimed)
-    ? differingField(message.beacon, signedBeaconFields(beacon.verified))
+    ? findDifferingField(message.beacon, signedBeaconFields(beacon.verified))
     : undefined;
   if (differing !== undefined) return reject("readable-mismatch", `beacon.${differing} differs from the signed beacon`);
   const chain = verifyRotations(message, beacon.verified);
@@ -192,24 +197,27 @@ function verifyRecords(message: NodeStateMessage, node: NodeRef, claimed: TrustS
     );
   }
   if (isTrusted(claimed)) {
-    if (message.state_signature !== signatureText(state.verified)) {
+    if (message.state_signature !== signatureBase64(state.verified)) {
       return reject("readable-mismatch", "state_signature differs from the signed record");
     }
     const listed = (message.workloads ?? []).map(({ id, allocation_id, proof }) => [
       id ?? "",
       allocation_id ?? "",
-      proofText(proof),
+      canonicalProofText(proof),
     ]);
     const sealed = workloadMessages(state.verified.record).map(({ id, allocation_id, proof }) => [
       id,
       allocation_id,
-      proofText(proof),
+      canonicalProofText(proof),
     ]);
     if (JSON.stringify(listed) !== JSON.stringify(sealed)) {
       return reject("readable-mismatch", "workloads differ from the signed record");
     }
     const { policy } = state.verified.record;
-    if (policyText(message.policy) !== policyText(policy === undefined ? undefined : policyMessage(policy))) {
+    if (
+      canonicalPolicyText(message.policy) !==
+      canonicalPolicyText(policy === undefined ? undefined : policyMessage(policy))
+    ) {
       return reject("readable-mismatch", "policy differs from the signed record");
     }
   }
@@ -262,30 +270,30 @@ function rejectUnsignedState(message: NodeStateMessage): Rejection | undefined {
   return (message.workloads ?? []).length > 0 ||
     (message.workload_batches ?? []).length > 0 ||
     (message.state_signature ?? "") !== "" ||
-    policyText(message.policy) !== ""
+    canonicalPolicyText(message.policy) !== ""
     ? reject("readable-mismatch", "workloads, policy or state_signature are not signed")
     : undefined;
 }
 
-function policyText(policy: NodeStateMessage["policy"]): string {
+function canonicalPolicyText(policy: NodeStateMessage["policy"]): string {
   return policy === null || policy === undefined
     ? ""
     : JSON.stringify([policy.policy_id ?? "", policy.tags ?? [], policy.enforcement_level ?? ""]);
 }
 
-function differingField(received: BeaconMessage | null | undefined, expected: BeaconMessage): string | undefined {
+function findDifferingField(received: BeaconMessage | null | undefined, expected: BeaconMessage): string | undefined {
   const fields = Object.keys(expected) as (keyof BeaconMessage)[];
-  return fields.find((field) => comparable(received?.[field]) !== comparable(expected[field]));
+  return fields.find((field) => toComparableText(received?.[field]) !== toComparableText(expected[field]));
 }
 
 /** Values are compared as text, because a 64-bit integer can arrive as a Long or as a number. */
-function comparable(value: BeaconMessage[keyof BeaconMessage]): string {
+function toComparableText(value: BeaconMessage[keyof BeaconMessage]): string {
   if (value instanceof Uint8Array) return Buffer.from(value).toString("hex");
   if (Array.isArray(value)) return JSON.stringify(value);
   return String(typeof value === "object" ? (value?.toNumber() ?? "") : (value ?? ""));
 }
 
 /** Sanitizes and truncates a text from the server, because it will be printed on a terminal. */
-function printable(text: string): string {
+function sanitizeServerText(text: string): string {
   return sanitizeText(text, 512);
 }

@@ -32,7 +32,7 @@ async function detectProtocol(address: string): Promise<"nothing" | "http" | "ht
   const [, bracketed, plain, port] = /^(?:\[([^\]]+)\]|([^:]+)):(\d+)$/.exec(address) ?? [];
   const target = { host: bracketed ?? plain ?? "", port: Number(port) };
   if (!(target.port <= MAX_PORT)) return "nothing";
-  const response = await firstResponse(
+  const response = await readFirstResponseBytes(
     connect(target),
     "connect",
     "GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n",
@@ -42,12 +42,12 @@ async function detectProtocol(address: string): Promise<"nothing" | "http" | "ht
   const name = isIP(target.host) === 0 ? { servername: target.host } : {};
   // The certificate is not checked, because nothing is sent. This only tests if there is a handshake.
   const socket = connectTls({ ...target, ...name, rejectUnauthorized: false, ALPNProtocols: ["h2", "http/1.1"] });
-  const handshake = await firstResponse(socket, "secureConnect", undefined);
+  const handshake = await readFirstResponseBytes(socket, "secureConnect", undefined);
   return handshake === undefined ? "other" : socket.alpnProtocol === "http/1.1" ? "https" : "tls";
 }
 
 /** Returns the first bytes of the response to `text`, "" if none came, or undefined if the socket did not connect. */
-function firstResponse(
+function readFirstResponseBytes(
   socket: Socket,
   connectEvent: "connect" | "secureConnect",
   text: string | undefined,

@@ -8,12 +8,12 @@ import type { Logger } from "pino";
 import { isLoopback } from "../../runtime/loopback.js";
 import type { HostPort } from "../../runtime/settings.js";
 
-export type BindFault = "not-loopback" | "in-use" | "not-available" | "permission" | "failed";
+export type BindErrorCode = "not-loopback" | "in-use" | "not-available" | "permission" | "failed";
 
 export class BindError extends Error {
   override readonly name = "BindError";
   constructor(
-    readonly code: BindFault,
+    readonly code: BindErrorCode,
     readonly address: string,
     message: string,
     options?: ErrorOptions,
@@ -52,20 +52,20 @@ export function checkBind(
 /** Starts listening, and rejects with BindError if that fails. Later errors of the server are logged. */
 export async function listen(kind: "grpc" | "http", server: Server, bind: HostPort, logger: Logger): Promise<void> {
   await once(server.listen(bind.port, bind.host), "listening").catch((error: Error) => {
-    throw bindErrorOf(kind, bind, error);
+    throw toBindError(kind, bind, error);
   });
   server.on("error", (error) => logger.error({ err: error, server: kind }, "server failed"));
 }
 
 /** Converts the error of a failed listen() into a BindError that tells the operator what to do. */
-export function bindErrorOf(server: "grpc" | "http", bind: HostPort, cause: NodeJS.ErrnoException): BindError {
+export function toBindError(server: "grpc" | "http", bind: HostPort, cause: NodeJS.ErrnoException): BindError {
   const address = formatHostPort(bind);
   const option = `--${server}-bind-addr`;
   const notAvailable = [
     "not-available",
     `this host does not have the address ${bind.host}: correct ${option}`,
   ] as const;
-  const known: Partial<Record<string, readonly [BindFault, string]>> = {
+  const known: Partial<Record<string, readonly [BindErrorCode, string]>> = {
     EADDRINUSE: ["in-use", `another process uses ${address}: stop it, or choose another port with ${option}`],
     EADDRNOTAVAIL: notAvailable,
     ENOTFOUND: notAvailable,

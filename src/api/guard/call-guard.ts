@@ -13,7 +13,7 @@ import type { Connections } from "../../runtime/connections.js";
 import { TokenBucket } from "../../runtime/token-bucket.js";
 import { OVER_LIMIT_TRAILER } from "../messages/api-error.js";
 import { type CallLimits, clientName } from "./call-limits.js";
-import { identitiesOf } from "./certificate-identity.js";
+import { certificateIdentities } from "./certificate-identity.js";
 
 type InterceptedCall = Parameters<ServerInterceptor>[1];
 
@@ -22,7 +22,7 @@ const HEALTH_CHECK_PATH = "/grpc.health.v1.Health/Check";
  * The status text is limited because some gRPC clients accept only 8 KB of trailers, and percent-encoding makes the
  * text longer.
  */
-const MAX_DETAILS_BYTES = 4 * 1024;
+const MAX_STATUS_DETAILS_BYTES = 4 * 1024;
 
 export interface CallGuardDeps {
   /** `calls` limits the unary calls and `streams` the streaming ones. Both can be the same object. */
@@ -35,7 +35,7 @@ export interface CallGuardDeps {
 }
 
 export class CallGuard {
-  readonly #open = new Map<InterceptedCall, { isStream: boolean; end: (code: status, details: string) => void }>();
+  readonly #openCalls = new Map<InterceptedCall, { isStream: boolean; end: (code: status, details: string) => void }>();
 
   constructor(private readonly deps: CallGuardDeps) {}
 
@@ -43,8 +43,8 @@ export class CallGuard {
    * Ends the open calls, or only the streams, with the given status. At shutdown, grpc-js would either wait forever for
    * a health watch or drop the calls without a status.
    */
-  end(which: "streams" | "all", code: status, details: string): void {
-    for (const { isStream, end } of this.#open.values()) if (isStream || which === "all") end(code, details);
+  endOpenCalls(which: "streams" | "all", code: status, details: string): void {
+    for (const { isStream, end } of this.#openCalls.values()) if (isStream || which === "all") end(code, details);
   }
 
   readonly interceptor: ServerInterceptor = ({ path, requestStream, responseStream }, call) => {
@@ -53,18 +53,18 @@ export class CallGuard {
     const limits = isStream ? this.deps.streams : this.deps.calls;
     const { perS, burst, callMs } = limits.budget;
     const reportStatus = (code: number) => {
-      if (this.#open.delete(call)) onResponse?.(path, code);
+      if (this.#openCalls.delete(call)) onResponse?.(path, code);
     };
     /** Ends the call early. Anything that the handler sends afterwards goes to a closed call. */
     const end = (code: status, details: string, metadata: Metadata | null = null) => {
       reportStatus(code);
       call.sendStatus({ code, details, metadata });
     };
-    this.#open.set(call, { isStream, end });
+    this.#openCalls.set(call, { isStream, end });
     const onEvicted = () =>
       end(status.RESOURCE_EXHAUSTED, "this stream was closed to make room for another call: try again");
     const client = clientName(
-      identitiesOf(call.getAuthContext().sslPeerCertificate),
+      certificateIdentities(call.getAuthContext().sslPeerCertificate),
       call.getConnectionInfo().remoteAddress,
     );
     const slot =
@@ -162,9 +162,9 @@ export class CallGuard {
  */
 function sanitizeDetails(details: string): string {
   const bytes = Buffer.from(details, "utf8"); // A lone surrogate becomes U+FFFD.
-  if (bytes.length <= MAX_DETAILS_BYTES) return bytes.toString("utf8");
+  if (bytes.length <= MAX_STATUS_DETAILS_BYTES) return bytes.toString("utf8");
   return `${bytes
-    .subarray(0, MAX_DETAILS_BYTES)
+    .subarray(0, MAX_STATUS_DETAILS_BYTES)
     .toString("utf8")
     .replace(/\uFFFD$/, "")} …`;
 }

@@ -44,7 +44,7 @@ const MAX_CLIENTS = 1_024;
 
 export class CallLimits {
   readonly #clients = new Map<string, ClientUsage>();
-  #open = 0;
+  #openCallCount = 0;
 
   constructor(
     readonly budget: CallBudget,
@@ -65,15 +65,15 @@ export class CallLimits {
     this.#clients.set(name, client);
     if (this.#clients.size > MAX_CLIENTS) this.#dropIdleClient();
     if (!client.bucket.tryTake(this.clock.monoMs())) return undefined;
-    if (this.#isFull(client) && onEvicted === undefined) this.#evictStream(client);
-    if (this.#isFull(client)) return undefined;
-    this.#open += 1;
+    if (this.#isAtOpenCallLimit(client) && onEvicted === undefined) this.#evictStream(client);
+    if (this.#isAtOpenCallLimit(client)) return undefined;
+    this.#openCallCount += 1;
     client.open += 1;
     let ended = false;
     const end = () => {
       if (ended) return;
       ended = true;
-      this.#open -= 1;
+      this.#openCallCount -= 1;
       client.open -= 1;
       client.streams.delete(evict);
     };
@@ -85,8 +85,8 @@ export class CallLimits {
     return { end };
   }
 
-  #isFull({ open }: ClientUsage): boolean {
-    return this.#open >= this.budget.open || open >= this.budget.openPerClient;
+  #isAtOpenCallLimit({ open }: ClientUsage): boolean {
+    return this.#openCallCount >= this.budget.open || open >= this.budget.openPerClient;
   }
 
   /**

@@ -27,7 +27,7 @@ export interface Credentials {
   nomadToken?: string | undefined;
 }
 
-export type CallerFault =
+export type CallerErrorCode =
   | "unauthenticated" // The credentials are missing or not valid.
   | "denied" // The caller is known but lacks the permission.
   | "unavailable"; // Nomad cannot be reached to check the token.
@@ -35,7 +35,7 @@ export type CallerFault =
 export class CallerError extends Error {
   override readonly name = "CallerError";
   constructor(
-    readonly code: CallerFault,
+    readonly code: CallerErrorCode,
     message: string,
     options?: ErrorOptions,
   ) {
@@ -105,7 +105,7 @@ export class CallerGuard {
   #hasApiToken(authorization: string): boolean {
     const [, token = ""] = /^Bearer +(\S+)$/i.exec(authorization) ?? [];
     // The digests are compared because timingSafeEqual needs inputs of equal length.
-    return timingSafeEqual(digest(token), digest(this.options.apiToken));
+    return timingSafeEqual(sha256(token), sha256(this.options.apiToken));
   }
 
   async #authenticateWithNomad(nomadToken: string, signal?: AbortSignal): Promise<Caller> {
@@ -132,6 +132,6 @@ function isLocalAddress(address: string): boolean {
   );
 }
 
-function digest(text: string): Buffer {
+function sha256(text: string): Buffer {
   return createHash("sha256").update(text).digest();
 }

@@ -12,7 +12,9 @@ const ALT_NAME_ENTRY = /(?:^|, )([A-Za-z ]+):("(?:[^"\\]|\\.)*"|[^,"]*)/gy;
  * Returns the certificate's URIs (SPIFFE, Consul Connect) followed by its DNS names, or its common name if it has
  * neither. Returns an empty list if there is no certificate.
  */
-export function identitiesOf(certificate: Pick<PeerCertificate, "subject" | "subjectaltname"> | undefined): string[] {
+export function certificateIdentities(
+  certificate: Pick<PeerCertificate, "subject" | "subjectaltname"> | undefined,
+): string[] {
   if (certificate === undefined) return [];
   const text = certificate.subjectaltname ?? "";
   const entries = [...text.matchAll(ALT_NAME_ENTRY)];

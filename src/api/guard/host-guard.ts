@@ -11,13 +11,17 @@ import { isLoopback } from "../../runtime/loopback.js";
  * IP address is always safe, because a page has it as its origin only if it was loaded from that address.
  */
 export function isOwnHost(host: string | undefined, names: readonly string[]): boolean {
-  const hostname = hostnameOf(host);
+  const hostname = parseHostHeader(host);
   if (hostname === undefined) return false;
-  return isIP(hostname) > 0 || isLoopback(hostname) || names.some((name) => canonical(name) === canonical(hostname));
+  return (
+    isIP(hostname) > 0 ||
+    isLoopback(hostname) ||
+    names.some((name) => normalizeHostName(name) === normalizeHostName(hostname))
+  );
 }
 
 /** Returns the Host header's name without port and brackets, or undefined if it is not `host [":" port]` (RFC 9110). */
-export function hostnameOf(header: string | undefined): string | undefined {
+export function parseHostHeader(header: string | undefined): string | undefined {
   const match = /^(?:\[([0-9a-f:.]+)\]|([a-z0-9._-]+))(?::\d{1,5})?$/i.exec(header ?? "");
   return match?.[1] ?? match?.[2];
 }
@@ -26,7 +30,7 @@ export function hostnameOf(header: string | undefined): string | undefined {
  * Returns this host's names that an attacker's web site cannot have: its host name, and the names of its node and of
  * the sidecar's service in Consul DNS. `domain` is Consul's DNS domain.
  */
-export function ownNames(
+export function ownDnsNames(
   { hostname, node, datacenter }: { hostname: string; node: string; datacenter: string },
   service: string,
   domain: string,
@@ -35,7 +39,7 @@ export function ownNames(
   return [hostname, ...inConsul.map((name) => `${name}.${domain}`)];
 }
 
-function canonical(host: string): string {
+function normalizeHostName(host: string): string {
   return host.toLowerCase().replace(/\.$/, "");
 }
 

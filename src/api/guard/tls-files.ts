@@ -31,16 +31,16 @@ interface PemFiles {
 export class TlsFiles {
   readonly #servers = new Set<Server>();
   #pem: PemFiles;
-  #fileStamp: string;
+  #loadedFingerprint: string;
   /** The field is set while the files on disk are invalid. */
-  #failure: { stamp: string; isLogged: boolean } | undefined;
+  #reloadFailure: { stamp: string; isLogged: boolean } | undefined;
 
   /** Throws a SettingsError that names the invalid file. */
   constructor(
     private readonly paths: TlsPaths,
     private readonly logger: Logger,
   ) {
-    this.#fileStamp = fileStampOf(paths);
+    this.#loadedFingerprint = statFingerprint(paths);
     this.#pem = readPemFiles(paths);
     this.#logCertificate("serving mTLS");
   }
@@ -70,26 +70,26 @@ export class TlsFiles {
   }
 
   reloadIfChanged(): void {
-    const stamp = fileStampOf(this.paths);
-    if (stamp === this.#fileStamp) {
-      this.#failure = undefined;
+    const stamp = statFingerprint(this.paths);
+    if (stamp === this.#loadedFingerprint) {
+      this.#reloadFailure = undefined;
       return;
     }
     try {
       this.#pem = readPemFiles(this.paths);
       for (const server of this.#servers) server.setSecureContext({ ...this.#pem, minVersion: "TLSv1.2" });
-      this.#fileStamp = stamp;
-      this.#failure = undefined;
+      this.#loadedFingerprint = stamp;
+      this.#reloadFailure = undefined;
       this.#logCertificate("using the new TLS files for new connections");
     } catch (error) {
-      const isSameFailure = this.#failure?.stamp === stamp;
-      if (isSameFailure && this.#failure?.isLogged !== true) {
+      const isSameFailure = this.#reloadFailure?.stamp === stamp;
+      if (isSameFailure && this.#reloadFailure?.isLogged !== true) {
         this.logger.error(
           { reason: error instanceof Error ? error.message : String(error) },
           "the new TLS files are not valid: still using the old ones",
         );
       }
-      this.#failure = { stamp, isLogged: isSameFailure };
+      this.#reloadFailure = { stamp, isLogged: isSameFailure };
     }
   }
 
@@ -108,7 +108,7 @@ export class TlsFiles {
  * Returns a string that changes whenever one of the files, or the target of a symlink, changes. Never throws, because
  * reading the files reports the error.
  */
-function fileStampOf({ certFile, keyFile, clientCaFile }: TlsPaths): string {
+function statFingerprint({ certFile, keyFile, clientCaFile }: TlsPaths): string {
   return [certFile, keyFile, clientCaFile]
     .map((path) => {
       try {

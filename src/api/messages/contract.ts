@@ -25,7 +25,7 @@ type WorkloadMessage = cluster.services.api.WorkloadState.$Properties;
 
 const { NodesStateResponse } = cluster.services.api;
 
-type SilentSourceMessage = cluster.services.api.SilentSource.$Properties;
+type OutageMessage = cluster.services.api.SilentSource.$Properties;
 
 /**
  * Returns the response of List. It includes a hash of the reputation scores, which clients can compare with their own.
@@ -35,10 +35,10 @@ export function listMessageOf(
   outages: readonly DependencyOutage[] = [],
   cache?: ClusterCache,
 ): NodesStateMessage {
-  return { states: views.map(messageOf), ...clusterFieldsOf(views, outages, cache) };
+  return { states: views.map(messageOf), ...buildClusterWideFields(views, outages, cache) };
 }
 
-function clusterFieldsOf(
+function buildClusterWideFields(
   views: readonly NodeView[],
   outages: readonly DependencyOutage[],
   cache = new ClusterCache(),
@@ -55,11 +55,11 @@ export class ListEncoder {
   /** The key is the node's latest signed record, so an entry is garbage-collected together with that record. */
   readonly #encodedNodes = new WeakMap<object, { view: NodeView; bytes: Uint8Array }>();
 
-  /** Returns the same bytes as encoding the result of `listMessageOf`. */
+  /** Returns the same bytes as encoding the result of `buildListResponse`. */
   encode(views: readonly NodeView[], outages: readonly DependencyOutage[] = [], cache?: ClusterCache): Buffer {
     const nodes = views.map((view) => this.#encodeNode(view));
     // Protobuf decodes concatenated messages as one message whose repeated fields are joined.
-    return Buffer.concat([...nodes, NodesStateResponse.encode(clusterFieldsOf(views, outages, cache)).finish()]);
+    return Buffer.concat([...nodes, NodesStateResponse.encode(buildClusterWideFields(views, outages, cache)).finish()]);
   }
 
   #encodeNode(view: NodeView): Uint8Array {
@@ -95,7 +95,7 @@ function isShallowEqual(a: object, b: object, isNested = false): boolean {
   );
 }
 
-function outageMessage({ source, reason, detail, sinceMs, forMs }: DependencyOutage): SilentSourceMessage {
+function outageMessage({ source, reason, detail, sinceMs, forMs }: DependencyOutage): OutageMessage {
   return { source, reason, detail: detail ?? "", since_ms: sinceMs, for_ms: forMs };
 }
 
@@ -124,7 +124,7 @@ export function messageOf(view: NodeView): NodeStateMessage {
     sealed_rotations: (rotations ?? []).flatMap(({ sealed }) => [sealed.byOld, sealed.byNew]),
     beacon: beacon === undefined ? null : beaconMessage(beacon, reputation),
     workloads: state === undefined ? [] : workloadMessages(state.record),
-    state_signature: state === undefined ? null : signatureText(state),
+    state_signature: state === undefined ? null : signatureBase64(state),
     policy: state?.record.policy === undefined ? null : policyMessage(state.record.policy),
     version: state?.record.version ?? null,
     ...(view.formerStates && { former_states: view.formerStates.map(encodeState) }),
@@ -225,7 +225,7 @@ function proofMessage({
 /**
  * Returns a canonical string for a WorkloadProof, so that a client can compare the received one with the signed one.
  */
-export function proofText(proof: cluster.services.api.WorkloadProof.$Properties | null | undefined): string {
+export function canonicalProofText(proof: cluster.services.api.WorkloadProof.$Properties | null | undefined): string {
   if (proof === null || proof === undefined) return "";
   const { proof_hash, proof_signature, metrics, proof_timestamp, hypervisor_type, bytes_in, bytes_out, metered_ms } =
     proof;
@@ -240,7 +240,7 @@ export function proofText(proof: cluster.services.api.WorkloadProof.$Properties 
   ]);
 }
 
-export function signatureText(state: Verified<NodeState>): string {
+export function signatureBase64(state: Verified<NodeState>): string {
   return Buffer.from(state.signature).toString("base64");
 }
 

@@ -10,20 +10,20 @@ export type Json = string | number | boolean | Json[] | { [name: string]: Json }
 export function legacyJson(value: object): { [name: string]: Json } {
   const json: { [name: string]: Json } = {};
   for (const name of Object.keys(value)) {
-    const written = jsonOf(value[name as keyof object]);
+    const written = toJsonValue(value[name as keyof object]);
     if (written !== undefined) json[name] = written;
   }
   return json;
 }
 
-function jsonOf(value: unknown): Json | undefined {
+function toJsonValue(value: unknown): Json | undefined {
   if (value === undefined || value === null || value === "") return undefined;
   if (typeof value === "string" || typeof value === "number" || typeof value === "boolean") return value;
   if (Long.isLong(value)) return value.toNumber();
   if (value instanceof Uint8Array) return value.length === 0 ? undefined : Buffer.from(value).toString("base64");
   if (Array.isArray(value)) {
     // Empty elements of a list are kept, as in Go's encoding/json.
-    return value.length === 0 ? undefined : value.map((element) => jsonOf(element) ?? "");
+    return value.length === 0 ? undefined : value.map((element) => toJsonValue(element) ?? "");
   }
   return typeof value === "object" ? legacyJson(value) : undefined;
 }

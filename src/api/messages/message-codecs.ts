@@ -20,7 +20,7 @@ export const messageCodec = <M, T>(fields: Fields): MessageCodec<M, T> =>
 export const text: Field<string> = { read: (value) => (value ?? "") as string, write: (value) => value };
 export const number: Field<number> = { read: (value) => Number(value ?? 0), write: (value) => value };
 
-export const PROBE_ORDER = messageCodec<ibrl.v1.ProbeRequest.$Properties, OnDemandProbeRequest>({
+export const PROBE_REQUEST_CODEC = messageCodec<ibrl.v1.ProbeRequest.$Properties, OnDemandProbeRequest>({
   host: text,
   port: number,
   count: number,
@@ -30,7 +30,7 @@ export const PROBE_ORDER = messageCodec<ibrl.v1.ProbeRequest.$Properties, OnDema
   giveUpAfter: number,
 });
 
-export const PROBED_HOST = messageCodec<ibrl.v1.ProbedHost.$Properties, ProbedHost>({
+export const PROBED_HOST_CODEC = messageCodec<ibrl.v1.ProbedHost.$Properties, ProbedHost>({
   node: text,
   address: text,
   port: number,

@@ -22,7 +22,7 @@ export type Method<Request, Response, IsRequestStream = boolean, IsResponseStrea
 };
 
 type MessageName<M> = keyof M & string;
-type MethodRow<M> = readonly [
+type MethodSignature<M> = readonly [
   request: MessageName<M> | `stream ${MessageName<M>}`,
   response: MessageName<M> | `stream ${MessageName<M>}`,
   access: AccessLevel,
@@ -77,11 +77,11 @@ export const BeaconNetworkDefinition = defineService(FEDERATION_SERVICE_NAME, ib
   VerifyProof: ["NetworkProof", "NetworkProofVerdict", "public"],
 });
 
-const identity = (bytes: Buffer) => bytes;
+const passBytesThrough = (bytes: Buffer) => bytes;
 /** A method with these serializers sends bytes that its handler has already encoded, so the handler can cache them. */
-export const PRE_ENCODED_RESPONSE = { responseSerialize: identity, responseDeserialize: identity };
+export const PRE_ENCODED_RESPONSE = { responseSerialize: passBytesThrough, responseDeserialize: passBytesThrough };
 
-function defineService<M, const T extends Readonly<Record<string, MethodRow<M>>>>(
+function defineService<M, const T extends Readonly<Record<string, MethodSignature<M>>>>(
   name: string,
   messages: M,
   calls: T,
@@ -90,16 +90,19 @@ function defineService<M, const T extends Readonly<Record<string, MethodRow<M>>>
 } {
   /** Codecs are built on first access (scripts/proto.mjs), so they are looked up only when a call needs them. */
   const codec = (type: string) => messages[type.replace("stream ", "") as keyof M] as Codec<unknown>;
-  const method = ([call, [request, response, access]]: [string, MethodRow<M>]): [string, Method<unknown, unknown>] => [
+  const method = ([call, [request, response, access]]: [string, MethodSignature<M>]): [
+    string,
+    Method<unknown, unknown>,
+  ] => [
     call,
     {
       access,
       path: `/${name}/${call}`,
       requestStream: request.startsWith("stream "),
       responseStream: response.startsWith("stream "),
-      requestSerialize: (message) => bufferOf(codec(request).encode(message).finish()),
+      requestSerialize: (message) => wrapAsBuffer(codec(request).encode(message).finish()),
       requestDeserialize: (bytes) => codec(request).decode(bytes),
-      responseSerialize: (message) => bufferOf(codec(response).encode(message).finish()),
+      responseSerialize: (message) => wrapAsBuffer(codec(response).encode(message).finish()),
       responseDeserialize: (bytes) => codec(response).decode(bytes),
     },
   ];
@@ -107,6 +110,6 @@ function defineService<M, const T extends Readonly<Record<string, MethodRow<M>>>
 }
 
 /** Wraps the bytes without copying them, because a list of 10,000 nodes takes tens of megabytes. */
-function bufferOf(bytes: Uint8Array): Buffer {
+function wrapAsBuffer(bytes: Uint8Array): Buffer {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }

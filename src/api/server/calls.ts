@@ -29,16 +29,16 @@ type Handler<M> =
     : never;
 export type Handlers<D> = { [K in keyof D]: Handler<D[K]> };
 
-export type Definition = Readonly<Record<string, ServiceDefinition[string] & { access: AccessLevel }>>;
+export type ServiceDefinitionWithAccess = Readonly<Record<string, ServiceDefinition[string] & { access: AccessLevel }>>;
 
 /** Pairs the methods of a gRPC service, or some of them, with their handlers. */
 export interface GrpcService {
-  definition: Definition;
+  definition: ServiceDefinitionWithAccess;
   handlers: Readonly<Record<string, unknown>>;
 }
 
 /** Lets the compiler check that the handlers fit the definition. */
-export function grpcService<D extends Definition>(definition: D, handlers: Handlers<D>): GrpcService {
+export function grpcService<D extends ServiceDefinitionWithAccess>(definition: D, handlers: Handlers<D>): GrpcService {
   return { definition, handlers };
 }
 
@@ -55,7 +55,7 @@ export class CallError extends Error {
   }
 }
 
-const STATUS_BY_CODE = {
+const GRPC_STATUS_BY_ERROR_CODE = {
   unauthenticated: status.UNAUTHENTICATED,
   denied: status.PERMISSION_DENIED,
   unavailable: status.UNAVAILABLE,
@@ -64,10 +64,10 @@ const STATUS_BY_CODE = {
 } as const;
 
 /** Returns the gRPC status for a known error, or undefined for an internal error. */
-export function statusOf(error: unknown): Partial<StatusObject> | undefined {
+export function toGrpcStatus(error: unknown): Partial<StatusObject> | undefined {
   if (error instanceof CallError) return { code: error.code, details: error.message };
   if (error instanceof CallerError || error instanceof AttestError)
-    return { code: STATUS_BY_CODE[error.code], details: error.message };
+    return { code: GRPC_STATUS_BY_ERROR_CODE[error.code], details: error.message };
   if (!(error instanceof AgentError)) return undefined;
   const isConsul = error instanceof ConsulError;
   if (isConsul && !error.transient && error.code !== "permission") return undefined;

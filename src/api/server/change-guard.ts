@@ -7,17 +7,17 @@ import type { IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
 import { type Caller, CallerError, type CallerGuard } from "../guard/caller.js";
-import { identitiesOf } from "../guard/certificate-identity.js";
+import { certificateIdentities } from "../guard/certificate-identity.js";
 import { isOwnOrigin } from "../guard/host-guard.js";
 import { type HttpResponse, errorResponse } from "./http-response.js";
 
-const STATUS_BY_CALLER_FAULT = { unauthenticated: 401, denied: 403, unavailable: 503 } as const;
+const HTTP_STATUS_BY_CALLER_ERROR = { unauthenticated: 401, denied: 403, unavailable: 503 } as const;
 
 /**
  * Authorizes an HTTP request from its headers, without reading its body. Resolves with the caller or with an error
  * response, and rejects only for internal errors.
  */
-export async function admitChange(
+export async function authorizeChangeRequest(
   request: IncomingMessage,
   guard: CallerGuard,
   signal: AbortSignal,
@@ -37,7 +37,7 @@ export async function admitChange(
   try {
     const caller = await guard.admit(
       {
-        identities: identitiesOfPeer(request.socket),
+        identities: clientCertificateIdentities(request.socket),
         authorization,
         nomadToken: Array.isArray(nomadToken) ? nomadToken[0] : nomadToken,
       },
@@ -46,11 +46,11 @@ export async function admitChange(
     return { caller };
   } catch (error) {
     if (!(error instanceof CallerError)) throw error;
-    return { refusal: errorResponse(STATUS_BY_CALLER_FAULT[error.code], error.message) };
+    return { refusal: errorResponse(HTTP_STATUS_BY_CALLER_ERROR[error.code], error.message) };
   }
 }
 
 /** Returns the names in the client's certificate, or an empty list if the connection has no verified certificate. */
-export function identitiesOfPeer(socket: Socket): string[] {
-  return socket instanceof TLSSocket && socket.authorized ? identitiesOf(socket.getPeerCertificate()) : [];
+export function clientCertificateIdentities(socket: Socket): string[] {
+  return socket instanceof TLSSocket && socket.authorized ? certificateIdentities(socket.getPeerCertificate()) : [];
 }

@@ -13,7 +13,7 @@ import type { LiveView } from "../../sidecar/view/live-state.js";
 import type { ClusterView } from "../../sidecar/view/cluster-view.js";
 import { formatHostPort } from "../guard/bind-address.js";
 import { CallerGuard } from "../guard/caller.js";
-import { ownNames } from "../guard/host-guard.js";
+import { ownDnsNames } from "../guard/host-guard.js";
 import type { TlsFiles } from "../guard/tls-files.js";
 import type { ReadyStatus } from "./cluster-reader.js";
 import { beaconAttestEvent } from "./event-calls.js";
@@ -99,7 +99,7 @@ export function createServers({ settings, runtime, agents, self }: SidecarContex
     /** Makes the gRPC health check report SERVING. */
     serve: () => grpc.setServing(true),
     /** Returns the gRPC port if other nodes can reach it at `address` with mTLS, and otherwise 0. */
-    grpcPort: (address: string) => grpc.portAt(address),
+    grpcPort: (address: string) => grpc.reachableMtlsPort(address),
     close: async () => void (await Promise.all([grpc.close(SHUTDOWN_GRACE_MS), http.close(SHUTDOWN_GRACE_MS)])),
     loops: { "TLS files": (signal) => tls?.run(clock, signal) } satisfies Loops,
   };
@@ -107,7 +107,7 @@ export function createServers({ settings, runtime, agents, self }: SidecarContex
 
 function ownHostNames({ node }: Self, { consulHealth }: Agents): string[] {
   const { node: name, datacenter } = node ?? { node: hostname(), datacenter: "" };
-  return ownNames({ hostname: hostname(), node: name, datacenter }, SERVICE_NAME, consulHealth.dnsDomain);
+  return ownDnsNames({ hostname: hostname(), node: name, datacenter }, SERVICE_NAME, consulHealth.dnsDomain);
 }
 
 /**

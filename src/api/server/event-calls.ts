@@ -28,7 +28,7 @@ export interface EventHandler {
 type Event = cluster.services.api.ClusterEvent;
 export type EventEntry = readonly [Event, EventHandler];
 
-const PACKAGE = "cluster.services.api";
+const PROTO_PACKAGE = "cluster.services.api";
 type EventMessageName = "PolicyQuery" | "PolicyContext" | "BeaconAttestation" | "ProofVerification";
 
 /**
@@ -47,11 +47,11 @@ export function eventHandler<const Q extends EventMessageName, const S extends E
   return [
     event,
     {
-      request: `${PACKAGE}.${request}`,
+      request: `${PROTO_PACKAGE}.${request}`,
       respond: async (bytes, ...more) => {
         const message = decodeOrThrow(request, () => api[request].decode(bytes) as InstanceType<(typeof api)[Q]>);
         const value = api[response].encode((await respond(message, ...more)) as object).finish();
-        return { type_url: `type.googleapis.com/${PACKAGE}.${response}`, value };
+        return { type_url: `type.googleapis.com/${PROTO_PACKAGE}.${response}`, value };
       },
     },
   ];

@@ -24,12 +24,18 @@ import { checkBind, listen } from "../guard/bind-address.js";
 import { CallGuard } from "../guard/call-guard.js";
 import { CALL_BUDGET, type CallBudget, CallLimits } from "../guard/call-limits.js";
 import type { Caller, CallerGuard, Credentials } from "../guard/caller.js";
-import { identitiesOf } from "../guard/certificate-identity.js";
+import { certificateIdentities } from "../guard/certificate-identity.js";
 import { CONNECTION_LIMITS, type ConnectionLimits, Connections } from "../../runtime/connections.js";
 import type { TlsFiles } from "../guard/tls-files.js";
 import type { AccessLevel } from "../messages/service-definition.js";
-import { type CallContext, type Definition, type ErrorMapper, type GrpcService, statusOf } from "./calls.js";
-import { addLater, HEALTH } from "./late-service.js";
+import {
+  type CallContext,
+  type ServiceDefinitionWithAccess,
+  type ErrorMapper,
+  type GrpcService,
+  toGrpcStatus,
+} from "./calls.js";
+import { addLazyService, HEALTH_METHODS } from "./late-service.js";
 // oxlint-disable-next-line import/default -- The exports of a CommonJS file are its default export.
 import packages from "./lazy-packages.cjs";
 
@@ -47,7 +53,7 @@ export interface GrpcPortOptions {
   streams?: Pick<CallBudget, "open" | "openPerClient">;
   /** The default limit is 1 MiB, which is ample: a request to start a workload has a few kilobytes. */
   maxRequestBytes?: number;
-  /** Maps errors that `statusOf` in calls.ts does not know to gRPC statuses. */
+  /** Maps errors that `toGrpcStatus` in calls.ts does not know to gRPC statuses. */
   statusOf?: ErrorMapper;
   logger: Logger;
   clock?: Clock;
@@ -63,7 +69,7 @@ type Handler = (request: unknown, call: CallContext, send: (response: unknown) =
 
 const MAX_REQUEST_BYTES = 1024 * 1024;
 /** At shutdown, the final statuses get this long to reach the clients before the connections are closed. */
-const STATUS_FLUSH_MS = 250;
+const STATUS_FLUSH_TIMEOUT_MS = 250;
 
 export class GrpcPort {
   readonly server: Server;
@@ -99,7 +105,7 @@ export class GrpcPort {
       "grpc.keepalive_timeout_ms": 20_000,
       "grpc.max_connection_idle_ms": 600_000,
     });
-    addLater(this.server, HEALTH, () => {
+    addLazyService(this.server, HEALTH_METHODS, () => {
       const { HealthImplementation } = packages.health();
       this.#health = new HealthImplementation();
       this.setServing(this.#isServing);
@@ -109,7 +115,7 @@ export class GrpcPort {
 
   /** Adds a service. If a handler throws an error that has no known status, only its own call fails, with INTERNAL. */
   serve({ definition, handlers }: GrpcService): void {
-    const implement = ([name, method]: [string, Definition[string]]) => [
+    const implement = ([name, method]: [string, ServiceDefinitionWithAccess[string]]) => [
       name,
       (call: AnyServerCall, done?: UnaryCallback) =>
         void this.#handleCall(name, method, handlers[name] as Handler, call, done).catch((error: unknown) =>
@@ -124,7 +130,7 @@ export class GrpcPort {
 
   async #handleCall(
     name: string,
-    { access, requestStream }: Definition[string],
+    { access, requestStream }: ServiceDefinitionWithAccess[string],
     handler: Handler,
     call: AnyServerCall,
     done: UnaryCallback | undefined,
@@ -137,15 +143,15 @@ export class GrpcPort {
       if (!call.write(response)) await once(call, "drain", { signal }).catch(() => {});
     };
     try {
-      const caller = await this.#admit(access, call, signal);
+      const caller = await this.#authorizeCall(access, call, signal);
       // Without `destroyOnReturn: false`, a handler that throws would destroy the stream before its status is sent.
       const request = requestStream ? call.iterator({ destroyOnReturn: false }) : call.request;
-      const response = await handler(request, { ...callContextOf(call, signal), ...caller }, send);
+      const response = await handler(request, { ...buildCallContext(call, signal), ...caller }, send);
       if (done === undefined) call.end();
       else done(null, response);
     } catch (error) {
       const errorStatus =
-        this.options.statusOf?.(error) ?? statusOf(error) ?? this.#statusOfUnknownError(name, error, signal);
+        this.options.statusOf?.(error) ?? toGrpcStatus(error) ?? this.#statusOfUnknownError(name, error, signal);
       // On a stream, grpc-js sends the status that is emitted as an error event.
       if (done === undefined) call.emit("error", errorStatus);
       else done(errorStatus, null);
@@ -159,10 +165,10 @@ export class GrpcPort {
   }
 
   /** Enforces the method's access level, and rejects with CallerError if the client does not meet it. */
-  async #admit(access: AccessLevel, call: AnyServerCall, signal: AbortSignal): Promise<Caller | void> {
+  async #authorizeCall(access: AccessLevel, call: AnyServerCall, signal: AbortSignal): Promise<Caller | void> {
     const { guard } = this.options;
-    if (access === "authenticated") return guard.admit(credentialsOf(call), signal);
-    if (access === "local") return guard.admitLocal(credentialsOf(call), call.getPeer().replace(/:\d+$/, ""), signal);
+    if (access === "authenticated") return guard.admit(readCredentials(call), signal);
+    if (access === "local") return guard.admitLocal(readCredentials(call), call.getPeer().replace(/:\d+$/, ""), signal);
   }
 
   /**
@@ -187,7 +193,7 @@ export class GrpcPort {
   }
 
   /** Returns the port if other nodes can reach this server at `address` with mTLS, and otherwise 0. */
-  portAt(address: string): number {
+  reachableMtlsPort(address: string): number {
     const { bind, tls } = this.options;
     const isReachable = tls !== undefined && !isLoopback(bind.host) && [address, "0.0.0.0", "::"].includes(bind.host);
     return isReachable ? ((this.#listener?.address() as AddressInfo | null | undefined)?.port ?? 0) : 0;
@@ -207,7 +213,7 @@ export class GrpcPort {
     const clock = this.options.clock ?? systemClock;
     const grace = new AbortController();
     const end = (which: "streams" | "all") =>
-      this.#callGuard.end(which, status.UNAVAILABLE, "the sidecar is shutting down");
+      this.#callGuard.endOpenCalls(which, status.UNAVAILABLE, "the sidecar is shutting down");
     this.setServing(false);
     // The listener closes after the last call has ended. On Node.js 24, `tryShutdown` itself does not wait for calls.
     if (this.#listener?.listening === true) this.#listener.close(() => grace.abort());
@@ -217,22 +223,22 @@ export class GrpcPort {
     await clock.sleep(graceMs, grace.signal);
     end("all");
     this.#closing.abort();
-    if (!grace.signal.aborted) await clock.sleep(STATUS_FLUSH_MS, grace.signal);
+    if (!grace.signal.aborted) await clock.sleep(STATUS_FLUSH_TIMEOUT_MS, grace.signal);
     this.server.forceShutdown();
     this.#connections.destroyAll();
   }
 }
 
-function callContextOf(call: AnyServerCall, signal: AbortSignal): CallContext {
+function buildCallContext(call: AnyServerCall, signal: AbortSignal): CallContext {
   const deadlineMs = Number(call.getDeadline());
   const certificate = call.getAuthContext().sslPeerCertificate?.raw;
   return { signal, certificate, ...(Number.isFinite(deadlineMs) ? { deadlineMs } : {}) };
 }
 
-function credentialsOf(call: AnyServerCall): Credentials {
+function readCredentials(call: AnyServerCall): Credentials {
   const header = (name: string) => call.metadata.get(name)[0]?.toString();
   return {
-    identities: identitiesOf(call.getAuthContext().sslPeerCertificate),
+    identities: certificateIdentities(call.getAuthContext().sslPeerCertificate),
     authorization: header("authorization"),
     nomadToken: header("x-nomad-token"),
   };

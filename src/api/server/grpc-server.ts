@@ -10,7 +10,7 @@ import type { ClusterReader } from "./cluster-reader.js";
 import { eventCalls, type EventEntry } from "./event-calls.js";
 import type { FeatureCalls } from "./feature-calls.js";
 import { GrpcPort, type GrpcPortOptions } from "./grpc-port.js";
-import { addLater, REFLECTION } from "./late-service.js";
+import { addLazyService, REFLECTION_METHODS } from "./late-service.js";
 import { probeCalls } from "./probe-calls.js";
 import { reflectionService } from "./reflection.js";
 
@@ -33,6 +33,6 @@ export class GrpcApi extends GrpcPort {
     this.serve(grpcService(EventsDefinition, eventCalls(allEvents)));
     if (probes !== undefined) this.serve(grpcService(ProbesDefinition, probeCalls(probes)));
     for (const service of calls.flatMap((feature) => feature.services ?? [])) this.serve(service);
-    addLater(this.server, REFLECTION, reflectionService);
+    addLazyService(this.server, REFLECTION_METHODS, reflectionService);
   }
 }

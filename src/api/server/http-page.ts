@@ -20,7 +20,7 @@ const PAGE_DIRECTORY = join(import.meta.dirname, "../../page");
  */
 const ICON_VARIANTS = ["good", "wait", "over", "degraded", "bad", "lost"];
 
-export function pageFile(name: string, contentType: string): ReadHandler {
+export function staticFileHandler(name: string, contentType: string): ReadHandler {
   return async ({ page }, { query }) => {
     if (page === undefined) return WEB_UI_NOT_FOUND;
     const variant = ICON_VARIANTS.find((each) => each === query.get("look"));

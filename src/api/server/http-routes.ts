@@ -6,17 +6,17 @@ import { protobufRoute } from "../earlier-releases.js";
 import { listMessageOf } from "../messages/contract.js";
 import { legacyJson } from "../messages/legacy-json.js";
 import type { ClusterReader } from "./cluster-reader.js";
-import { serveLinkHistory, streamLiveState, pageFile } from "./http-page.js";
+import { serveLinkHistory, streamLiveState, staticFileHandler } from "./http-page.js";
 import { errorResponse, type HttpResponse, jsonResponse } from "./http-response.js";
 import { type HttpRequest, READ_METHODS, type Route, type RouteContext, type Routes } from "./http-route.js";
 import { listCall, ListDefinition } from "./list-call.js";
 
 export function coreRoutes(reader: ClusterReader): Routes {
   return {
-    "/": { methods: READ_METHODS, read: pageFile("index.html", "text/html; charset=utf-8") },
-    "/page/app.js": { methods: READ_METHODS, read: pageFile("app.js", "text/javascript; charset=utf-8") },
-    "/page/style.css": { methods: READ_METHODS, read: pageFile("style.css", "text/css; charset=utf-8") },
-    "/page/icon.svg": { methods: READ_METHODS, read: pageFile("icons/any.svg", "image/svg+xml") },
+    "/": { methods: READ_METHODS, read: staticFileHandler("index.html", "text/html; charset=utf-8") },
+    "/page/app.js": { methods: READ_METHODS, read: staticFileHandler("app.js", "text/javascript; charset=utf-8") },
+    "/page/style.css": { methods: READ_METHODS, read: staticFileHandler("style.css", "text/css; charset=utf-8") },
+    "/page/icon.svg": { methods: READ_METHODS, read: staticFileHandler("icons/any.svg", "image/svg+xml") },
     "/page/live": { methods: ["GET"], isStream: true, read: streamLiveState },
     "/page/day": { methods: READ_METHODS, read: serveLinkHistory },
     "/list": { methods: [...READ_METHODS, "POST"], read: serveList },
@@ -28,7 +28,7 @@ export function coreRoutes(reader: ClusterReader): Routes {
 }
 
 /** Returns the route for `path`, which must not include the query, or else a 404 or 405 response. */
-export function routeFor(
+export function findRoute(
   routes: ReadonlyMap<string, Route>,
   method: string,
   path: string,

@@ -13,13 +13,13 @@ import type { HostPort } from "../../runtime/settings.js";
 import { checkBind, listen } from "../guard/bind-address.js";
 import { CALL_BUDGET, type CallBudget, CallLimits, clientName } from "../guard/call-limits.js";
 import type { CallerGuard } from "../guard/caller.js";
-import { admitChange, identitiesOfPeer } from "./change-guard.js";
+import { authorizeChangeRequest, clientCertificateIdentities } from "./change-guard.js";
 import { CONNECTION_LIMITS, type ConnectionLimits, Connections } from "../../runtime/connections.js";
-import { hostnameOf, isOwnHost } from "../guard/host-guard.js";
+import { parseHostHeader, isOwnHost } from "../guard/host-guard.js";
 import { type HttpResponse, errorResponse } from "./http-response.js";
 import type { FeatureCalls } from "./feature-calls.js";
 import type { Route, RouteContext } from "./http-route.js";
-import { runHandler, coreRoutes, routeFor } from "./http-routes.js";
+import { runHandler, coreRoutes, findRoute } from "./http-routes.js";
 import type { TlsFiles } from "../guard/tls-files.js";
 
 export interface HttpLimits extends ConnectionLimits, CallBudget {
@@ -47,12 +47,12 @@ export const HTTP_LIMITS: HttpLimits = {
 };
 
 /** Health checks are exempt from the call limits, so that a node does not look dead when a client exhausts them. */
-const UNLIMITED_PATHS = new Set(["/healthz", "/readyz"]);
+const PATHS_WITHOUT_CALL_LIMITS = new Set(["/healthz", "/readyz"]);
 /**
  * These paths accept any Host header, because load balancers and Prometheus use their own names for the server. A DNS
  * rebinding attack learns nothing useful from them.
  */
-const ANY_HOST_PATHS = new Set([...UNLIMITED_PATHS, "/metrics"]);
+const PATHS_WITHOUT_HOST_CHECK = new Set([...PATHS_WITHOUT_CALL_LIMITS, "/metrics"]);
 const TOO_MANY_REQUESTS = errorResponse(429, "too many calls from this client or in total: try again in a second");
 
 export interface HttpApiOptions extends RouteContext {
@@ -76,8 +76,8 @@ export class HttpApi {
   readonly #limits: HttpLimits;
   readonly #closing = new AbortController();
   readonly #connections: Connections;
-  readonly #calls: CallLimits;
-  #draining = false;
+  readonly #callLimits: CallLimits;
+  #isShuttingDown = false;
 
   constructor(private readonly options: HttpApiOptions) {
     const routes = [coreRoutes(options.reader), ...(options.calls ?? []).map((feature) => feature.routes ?? {})];
@@ -85,7 +85,7 @@ export class HttpApi {
     this.#limits = { ...HTTP_LIMITS, ...options.limits };
     const limits = this.#limits;
     this.#connections = new Connections(limits);
-    this.#calls = new CallLimits(limits, options.clock ?? systemClock);
+    this.#callLimits = new CallLimits(limits, options.clock ?? systemClock);
     this.#server = createHttpServer(
       options.tls,
       {
@@ -98,7 +98,7 @@ export class HttpApi {
         requireHostHeader: false,
       },
       (request, response) =>
-        void this.#serve(request, response).catch((error: unknown) => {
+        void this.#handleRequest(request, response).catch((error: unknown) => {
           options.logger.error({ err: error }, "http request failed");
           response.destroy();
         }),
@@ -118,7 +118,7 @@ export class HttpApi {
 
   /** Stops accepting connections. Requests in progress get `graceMs` to finish before their connections are closed. */
   async close(graceMs: number): Promise<void> {
-    this.#draining = true;
+    this.#isShuttingDown = true;
     const grace = new AbortController();
     const closed = new Promise<void>((resolve) => this.#server.close(() => resolve())).finally(() => grace.abort());
     this.#server.closeIdleConnections();
@@ -129,16 +129,16 @@ export class HttpApi {
     await closed;
   }
 
-  async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #handleRequest(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const { logger, onResponse } = this.options;
     const closed = childController(this.#closing.signal);
     response.once("close", () => closed.abort());
     response.once("error", (error) => logger.debug({ err: error }, "http client went away"));
     const path = (request.url ?? "").split("?", 1)[0] ?? "";
-    const slot = UNLIMITED_PATHS.has(path)
+    const slot = PATHS_WITHOUT_CALL_LIMITS.has(path)
       ? { end: () => {} }
-      : this.#calls.begin(
-          clientName(identitiesOfPeer(request.socket), request.socket.remoteAddress),
+      : this.#callLimits.begin(
+          clientName(clientCertificateIdentities(request.socket), request.socket.remoteAddress),
           this.#routes.get(path)?.isStream === true ? () => response.destroy() : undefined,
         );
     response.once("close", () => slot?.end());
@@ -150,17 +150,17 @@ export class HttpApi {
       logger.error({ err: result.failure, path }, "http request failed");
     }
     if (response.destroyed) return;
-    if (result.stream !== undefined) return this.#stream(response, result, result.stream, closed.signal);
+    if (result.stream !== undefined) return this.#sendStream(response, result, result.stream, closed.signal);
     const timer = setTimeout(() => request.socket.destroy(), this.#limits.callMs);
     response.once("close", () => clearTimeout(timer));
-    this.#send(request, response, result);
+    this.#sendResponse(request, response, result);
   }
 
   async #route(request: IncomingMessage, path: string, signal: AbortSignal): Promise<HttpResponse> {
     const { bind, hostNames = () => [] } = this.options;
     const { host } = request.headers;
-    if (!ANY_HOST_PATHS.has(path) && !isOwnHost(host, [bind.host, ...hostNames()])) {
-      const name = hostnameOf(host);
+    if (!PATHS_WITHOUT_HOST_CHECK.has(path) && !isOwnHost(host, [bind.host, ...hostNames()])) {
+      const name = parseHostHeader(host);
       return errorResponse(
         403,
         name === undefined
@@ -168,13 +168,13 @@ export class HttpApi {
           : `"${name}" is not known as a name of this host. If it is one, start the sidecar with --http-host-name ${name}`,
       );
     }
-    const match = routeFor(this.#routes, request.method ?? "", path);
+    const match = findRoute(this.#routes, request.method ?? "", path);
     if ("refusal" in match) return this.#readBodyAndRespond(request, match.refusal);
     const { route } = match;
     const query = new URLSearchParams((request.url ?? "").split("?", 2)[1]);
     if ("read" in route)
       return this.#readBodyAndRespond(request, (body) => route.read(this.options, { body, query, signal }));
-    const admitted = await admitChange(request, this.options.guard, signal);
+    const admitted = await authorizeChangeRequest(request, this.options.guard, signal);
     if ("refusal" in admitted) return this.#readBodyAndRespond(request, admitted.refusal);
     return this.#readBodyAndRespond(request, (body) => route.change({ body, query, signal }, admitted.caller));
   }
@@ -200,7 +200,7 @@ export class HttpApi {
   }
 
   /** Sends a streaming response. A client that does not read for `callMs` is disconnected. */
-  async #stream(
+  async #sendStream(
     response: ServerResponse,
     result: HttpResponse,
     stream: NonNullable<HttpResponse["stream"]>,
@@ -228,13 +228,13 @@ export class HttpApi {
     }
   }
 
-  #send(request: IncomingMessage, response: ServerResponse, result: HttpResponse): void {
+  #sendResponse(request: IncomingMessage, response: ServerResponse, result: HttpResponse): void {
     setHeaders(response, result);
     if (result.status === 429) response.setHeader("Retry-After", "1");
     if (result.allow !== undefined) response.setHeader("Allow", result.allow);
     // The connection is closed if the request's body is unread, because the rest would look like the next request. It
     // is also closed at shutdown, which it would delay.
-    if (!request.complete || this.#draining) response.setHeader("Connection", "close");
+    if (!request.complete || this.#isShuttingDown) response.setHeader("Connection", "close");
     response.setHeader("Content-Length", Buffer.byteLength(result.body));
     response.writeHead(result.status);
     response.end(result.body, () => {

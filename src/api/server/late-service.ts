@@ -15,15 +15,15 @@ type ServiceRegistry = Pick<Server, "addService">;
 type Method = MethodDefinition<unknown, unknown>;
 
 /** Says whether a method's request and response are streams. */
-type Streaming = Pick<Method, "requestStream" | "responseStream">;
-const UNARY: Streaming = { requestStream: false, responseStream: false };
+type StreamingMode = Pick<Method, "requestStream" | "responseStream">;
+const UNARY: StreamingMode = { requestStream: false, responseStream: false };
 
-export const HEALTH: Readonly<Record<string, Streaming>> = {
+export const HEALTH_METHODS: Readonly<Record<string, StreamingMode>> = {
   "/grpc.health.v1.Health/Check": UNARY,
   "/grpc.health.v1.Health/List": UNARY,
   "/grpc.health.v1.Health/Watch": { requestStream: false, responseStream: true },
 };
-export const REFLECTION: Readonly<Record<string, Streaming>> = {
+export const REFLECTION_METHODS: Readonly<Record<string, StreamingMode>> = {
   "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo": { requestStream: true, responseStream: true },
   "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo": { requestStream: true, responseStream: true },
 };
@@ -32,9 +32,9 @@ export const REFLECTION: Readonly<Record<string, Streaming>> = {
  * Registers the gRPC methods at once, but calls `createService` only when the first of them is called. `methods` is
  * keyed by path.
  */
-export function addLater(
+export function addLazyService(
   server: ServiceRegistry,
-  methods: Readonly<Record<string, Streaming>>,
+  methods: Readonly<Record<string, StreamingMode>>,
   createService: () => { addToServer(server: Server): void },
 ): void {
   let loaded: Map<string, Method & { handle: unknown }> | undefined;

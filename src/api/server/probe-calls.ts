@@ -12,7 +12,7 @@ import type {
   OnDemandScanRequest,
 } from "../../sidecar/probe/on-demand-probes.js";
 import type { ProbesDefinition } from "../messages/service-definition.js";
-import { PROBE_ORDER, PROBED_HOST, SCAN_FIGURES } from "../messages/message-codecs.js";
+import { PROBE_REQUEST_CODEC, PROBED_HOST_CODEC, SCAN_FIGURES } from "../messages/message-codecs.js";
 import { CallError, type Handlers } from "./calls.js";
 
 type ProbeResponse = ibrl.v1.ProbeAnswer.$Properties;
@@ -24,18 +24,18 @@ export function probeCalls(probes: Pick<OnDemandProbes, "run">): Handlers<typeof
     signal: AbortSignal,
   ) => {
     try {
-      await probes.run(request, (event) => void send(responseOf(event)), signal);
+      await probes.run(request, (event) => void send(toProbeResponse(event)), signal);
     } catch (error) {
       throw new CallError(error instanceof Error ? error.message : String(error), status.UNAVAILABLE);
     }
   };
   return {
-    Probe: (request, { signal }, send) => run(PROBE_ORDER.read(request), send, signal),
+    Probe: (request, { signal }, send) => run(PROBE_REQUEST_CODEC.read(request), send, signal),
     Scan: ({ host, port }, { signal }, send) => run({ isScan: true, host: host ?? "", port: port ?? 0 }, send, signal),
   };
 }
 
-function responseOf(event: OnDemandEvent): ProbeResponse {
+function toProbeResponse(event: OnDemandEvent): ProbeResponse {
   if ("refusal" in event)
     return {
       refusal: { reason: event.refusal, ...(event.host === undefined ? {} : { host: probedHostMessage(event.host) }) },
@@ -56,5 +56,5 @@ function responseOf(event: OnDemandEvent): ProbeResponse {
 }
 
 function probedHostMessage(host: ProbedNode): ibrl.v1.ProbedHost.$Properties {
-  return PROBED_HOST.write({ ...host, consulStatus: host.consulStatus ?? "" });
+  return PROBED_HOST_CODEC.write({ ...host, consulStatus: host.consulStatus ?? "" });
 }

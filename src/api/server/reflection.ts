@@ -14,7 +14,7 @@ const CLUSTER_PROTO_FILE = "cluster.proto";
 /**
  * Lists the imports of each file descriptor. protobufjs creates one descriptor per package, named after the package.
  */
-const IMPORTS: Readonly<Record<string, readonly string[]>> = {
+const IMPORTS_BY_PROTO_FILE: Readonly<Record<string, readonly string[]>> = {
   "cluster_services_api.proto": ["google_protobuf.proto"],
 };
 
@@ -54,7 +54,7 @@ function findProtoDirectory(from: string): string {
 
 function withImportsAndMapNames(file: IFileDescriptorProto): IFileDescriptorProto {
   for (const message of file.messageType ?? []) nameMapEntries(message);
-  return { ...file, dependency: [...(IMPORTS[file.name ?? ""] ?? [])] };
+  return { ...file, dependency: [...(IMPORTS_BY_PROTO_FILE[file.name ?? ""] ?? [])] };
 }
 
 /** Names map entries as descriptor.proto requires: the entry type of `map<…> my_field` is `MyFieldEntry`. */

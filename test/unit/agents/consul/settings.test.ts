@@ -129,11 +129,11 @@ describe("TokenSource", () => {
       utimesSync(file, atime, mtime);
       const source = new TokenSource(null, file);
       expect(await source.current()).toBe("token-a");
-      expect(await source.changedSince("token-a")).toBe(false);
+      expect(await source.reloadAndCheckChanged("token-a")).toBe(false);
       writeFileSync(file, "token-b");
       utimesSync(file, atime, mtime);
       expect(await source.current()).toBe("token-a");
-      expect(await source.changedSince("token-a")).toBe(true);
+      expect(await source.reloadAndCheckChanged("token-a")).toBe(true);
       expect(await source.current()).toBe("token-b");
     } finally {
       rmSync(folder, { recursive: true });

@@ -1,7 +1,7 @@
 import { pino } from "pino";
-import { bindErrorOf, checkBind, formatHostPort } from "../../../../src/api/guard/bind-address.js";
+import { toBindError, checkBind, formatHostPort } from "../../../../src/api/guard/bind-address.js";
 import { isLoopback } from "../../../../src/runtime/loopback.js";
-import { isOwnHost, ownNames } from "../../../../src/api/guard/host-guard.js";
+import { isOwnHost, ownDnsNames } from "../../../../src/api/guard/host-guard.js";
 
 describe("isLoopback", () => {
   test.each([
@@ -67,14 +67,14 @@ describe("bindErrorOf", () => {
     ["EOTHER", "failed"],
   ])("maps %s to the code %s", (systemCode, code) => {
     const cause = Object.assign(new Error(`listen ${systemCode}`), { code: systemCode });
-    expect(bindErrorOf("http", { host: "127.0.0.1", port: 8000 }, cause)).toMatchObject({ code, name: "BindError" });
+    expect(toBindError("http", { host: "127.0.0.1", port: 8000 }, cause)).toMatchObject({ code, name: "BindError" });
   });
 });
 
 describe("isOwnHost", () => {
   const own = [
     "node-a.internal",
-    ...ownNames({ hostname: "web-17", node: "web-17-agent", datacenter: "dc2" }, "ibrl-beacon", "corp"),
+    ...ownDnsNames({ hostname: "web-17", node: "web-17-agent", datacenter: "dc2" }, "ibrl-beacon", "corp"),
   ];
   test.each([
     "localhost",

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pino } from "pino";
 import { type Credentials } from "../../../../src/api/guard/caller.js";
-import { identitiesOf } from "../../../../src/api/guard/certificate-identity.js";
+import { certificateIdentities } from "../../../../src/api/guard/certificate-identity.js";
 import { connectNomad } from "../../../../src/agents/nomad/connect.js";
 import { nomadSettingsFrom } from "../../../../src/agents/nomad/settings.js";
 import { API_TOKEN_FILE, loadOrCreateApiToken } from "../../../../src/sidecar/disk/api-token.js";
@@ -122,7 +122,10 @@ describe("CallerGuard.admit: invalid credentials", () => {
 
 describe("identitiesOf", () => {
   const names = (subjectaltname: string | undefined, CN?: string) =>
-    identitiesOf({ subject: { CN } as never, ...(subjectaltname === undefined ? {} : { subjectaltname }) } as never);
+    certificateIdentities({
+      subject: { CN } as never,
+      ...(subjectaltname === undefined ? {} : { subjectaltname }),
+    } as never);
 
   test("returns URIs, then DNS names, falls back to the common name, and ignores IP addresses", () => {
     expect(names("DNS:a.example, IP Address:10.0.0.1, URI:spiffe://t/ns/default/dc/dc1/svc/web", "cn")).toEqual([
