@@ -6,13 +6,17 @@ import { type DiscardedProbe, type LostProbe, median, percentile, type ReceivedP
 import type { LinkFault } from "../records/record.js";
 import { isSlow } from "./link-issue.js";
 
-/** Each probe appears once in this form. A lost probe has `isLate` if its reply came after the timeout. */
+/**
+ * The detectors see one entry per probe, without duplicate replies. A lost probe has `isLate` if its reply came after
+ * the timeout.
+ */
 export type CountedProbe = ReceivedProbe | DiscardedProbe | (LostProbe & { isLate?: true });
 
 /** The detectors need at least this many probes. */
 export const MIN_PROBES = 20;
 /**
- * With this window, a slow link is reported within half a minute, including the time to publish and read the record.
+ * The detectors judge a link by the probes of this window. It is short enough that a slow link is reported within half
+ * a minute, including the time to publish and read the record.
  */
 const RECENT_WINDOW_MS = 24_000;
 /** An outage needs both this time and this many probes without a reply. A sidecar restarts faster than that. */
@@ -23,11 +27,14 @@ const LOSS_DRIFT = 0.01;
 /** The CUSUM reaches this threshold if 3 of 30 probes are lost, or 6 of 300. */
 const LOSS_THRESHOLD = 2.7;
 /**
- * A scanned link has twice the threshold, because its scans detect smaller losses. A background loss of 0.3 % never
- * reaches it.
+ * A link that also gets scans (bursts of extra probes) has twice the CUSUM threshold, because the scans detect smaller
+ * losses. A background loss of 0.3 % never reaches this threshold.
  */
 const SCANNED_LOSS_THRESHOLD = 5.5;
-/** A loss has ended if the run of replies since the last lost probe is less likely than this at the same loss rate. */
+/**
+ * A packet-loss fault has ended if, at the fault's loss rate, the current run of replies would be less likely than
+ * this.
+ */
 const LOSS_END_P_VALUE = 0.05;
 /** A slow link has recovered if at most this share of its recent replies is slow. */
 const MAX_SLOW_SHARE_AT_RECOVERY = 1 / 4;
@@ -37,8 +44,8 @@ const SCATTER_FACTOR = 1.25;
 const INTERRUPTION_PROBES = 3;
 const REPLIES_BEFORE_INTERRUPTION = 10;
 /**
- * An interruption is a stall of the peer if its first probe, or this many probes, got a late reply. A dead link loses
- * the first probe, and ARP queues only the last few.
+ * A run of lost probes counts as a stall of the peer if its first probe, or this many of its probes, got a late reply.
+ * A dead link causes fewer late replies, because ARP queues only the last few probes.
  */
 const MIN_STALL_LATE_REPLIES = 5;
 /**
@@ -48,7 +55,10 @@ const MIN_STALL_LATE_REPLIES = 5;
 const DELAY_PROBES = 48;
 const DELAY_FACTOR = 3;
 const DELAY_US = 2_000;
-/** A link has a late tail if its last TAIL_PROBES replies include TAIL_EPISODES separate runs that are TAIL_US late. */
+/**
+ * A link has a `late-tail` fault (tail latency) if its last TAIL_PROBES replies include TAIL_EPISODES separate runs of
+ * replies that are TAIL_US late.
+ */
 const TAIL_PROBES = 100;
 const TAIL_US = 20_000;
 const TAIL_EPISODES = 8;
@@ -85,8 +95,9 @@ export function outageEnd(probes: readonly CountedProbe[]): CountedProbe | undef
 }
 
 /**
- * Detects packet loss with a CUSUM. An interruption alone is not loss, so only its first two probes count. On a scanned
- * link none of them counts, because repeated interruptions are reported as flapping.
+ * Detects packet loss with a CUSUM. A long run of lost probes is an interruption rather than loss, so only its first
+ * two probes count. On a link that is also scanned, none of the run counts, because repeated interruptions are reported
+ * as flapping.
  */
 export function detectLoss(probes: readonly CountedProbe[], isScanned: boolean): LinkFault | undefined {
   const isThird = (i: number): boolean => i >= 2 && probes.slice(i - 2, i + 1).filter(isLost).length === 3;
@@ -105,7 +116,10 @@ export function lossEnd(probes: readonly CountedProbe[]): CountedProbe | undefin
   return good.length >= recentCount(probes) && (1 - lossRatio) ** good.length < LOSS_END_P_VALUE ? good[0] : undefined;
 }
 
-/** Returns the interruptions that have ended, oldest first. A run of lost probes on a lossy link does not count. */
+/**
+ * Returns the interruptions (runs of lost probes) that have ended, oldest first. A run that closely follows another
+ * lost probe does not count, because the link is then lossy.
+ */
 export function detectInterruptions(probes: readonly CountedProbe[]): Interruption[] {
   const found: Interruption[] = [];
   let replies = 0;
@@ -142,8 +156,8 @@ export function detectSlowness(probes: readonly CountedProbe[], usualUs: number)
 }
 
 /**
- * Returns whether the slow replies come in at least `runs` separate runs and vary widely. They then waited in a queue
- * or for a busy node, which is a late tail. A longer path would delay all replies equally.
+ * Returns whether the slow replies come in at least `runs` separate runs and vary widely. Such replies waited in a
+ * queue or for a busy node, whereas a longer path would delay all replies equally.
  */
 function isScattered(replies: readonly ReceivedProbe[], usualUs: number, runs: number): boolean {
   const isLate = (reply: ReceivedProbe | undefined): boolean => reply !== undefined && isSlow(reply.rttUs, usualUs);
@@ -155,7 +169,7 @@ function isScattered(replies: readonly ReceivedProbe[], usualUs: number, runs: n
   return percentile(lateUs, 0.75) > SCATTER_FACTOR * percentile(lateUs, 0.25);
 }
 
-/** Checks for scattered delays over a longer window, in which chance cannot hide them. */
+/** Applies `isScattered` to a longer window of replies, because a short one can look uniform by chance. */
 function hasBeenScattered(probes: readonly CountedProbe[], usualUs: number): boolean {
   return isScattered(probes.filter(hasRtt).slice(-DELAY_PROBES), usualUs, TAIL_EPISODES / 2);
 }
@@ -168,9 +182,7 @@ export function slownessEnd(probes: readonly CountedProbe[], usualUs = 0): Count
   return changePoint(replies, ({ rttUs }) => (isSlow(rttUs, usualUs) ? -1 : 1)).since[0];
 }
 
-/**
- * Detects a delay that is too small for `slow`. If the fault is already active, lower thresholds keep it (hysteresis).
- */
+/** Detects a delay that is too small for the fault `slow`. An active fault is kept at lower thresholds (hysteresis). */
 export function detectSlightDelay(
   probes: readonly CountedProbe[],
   usualUs: number,
@@ -184,7 +196,8 @@ export function detectSlightDelay(
   const recent = replies.slice(isActive ? -DELAY_PROBES / 2 : -DELAY_PROBES);
   const needed = isActive ? recent.length / 4 : DELAY_PROBES * (3 / 4);
   if (recent.filter(isDelayed).length < needed) return undefined;
-  // A fast reply weighs heavily against a delay, because it shows that the node is busy and the path is not longer.
+  // One fast reply outweighs nine delayed ones, because it shows that the delay comes from a busy node rather than a
+  // longer path.
   const { since } = changePoint(replies, (reply) => (isDelayed(reply) ? 1 : -9));
   const first = (isActive ? recent : since.length >= needed ? since : [])[0];
   const rttUs = median(recent.filter(isDelayed).map((reply) => reply.rttUs));

@@ -1,4 +1,7 @@
-/** An episode is one fault of one location over time, built from the faults that the ends of its links signed. Pure. */
+/**
+ * Builds episodes from the link faults that nodes signed. An episode is one period during which one link, node or part
+ * of the network was faulty. Pure.
+ */
 import type { FaultLocation } from "./places.js";
 import type { SignedFault } from "./signed-faults.js";
 
@@ -9,13 +12,19 @@ export interface TimeSpan {
 
 export interface Episode extends TimeSpan {
   place: Omit<FaultLocation, "issues">;
-  /** These signed faults give the episode its figures. Outliers in time are left out. */
+  /**
+   * The episode's figures come from these signed faults. Faults that began much earlier or ended much later than the
+   * rest are left out.
+   */
   faults: readonly SignedFault[];
-  /** The set has the keys of all links that the episode explains, including the outliers. */
+  /** The set has the keys of all links that the episode explains, including those whose faults are not in `faults`. */
   pairs: ReadonlySet<string>;
 }
 
-/** The links of one fault begin and end within about this time. Episodes with a shorter pause between them are merged. */
+/**
+ * Link faults with a common cause begin and end within about this time of each other. Episodes with a shorter pause
+ * between them are merged.
+ */
 const SAME_FAULT_MS = 60_000;
 
 export function episodeOf(place: Episode["place"], all: readonly SignedFault[]): Episode {
@@ -37,8 +46,9 @@ export function beginningOf(timesMs: readonly number[]): number {
 }
 
 /**
- * Returns when a fault of several links ended, ignoring recoveries long after the median. A fault that was cut short
- * gives only a lower bound, so if fewer than a third were seen to recover, the latest end is used.
+ * Returns when a fault of several links ended, ignoring recoveries long after the median. A link whose probing stopped
+ * during the fault gives only a lower bound, so the latest end is used if fewer than a third of the links were seen to
+ * recover.
  */
 function endOf(faults: readonly SignedFault[]): number {
   const recovered = faults.filter(({ isCutShort }) => isCutShort !== true);

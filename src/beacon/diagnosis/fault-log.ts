@@ -32,18 +32,26 @@ import { cutShort } from "./signed-faults.js";
 
 export type { CountedProbe };
 
-/** This is the current result of a link's scans. */
+/**
+ * A scan tests a link with extra probes: from many source ports, with large packets and with TCP. This is what a link's
+ * scans have found so far.
+ */
 export interface ScanResult {
   faults: readonly LinkFault[];
   /** The field is absent until a scan has succeeded. */
   coverage?: ScanCoverage;
-  /** `sent` counts all probes since the link's loss last changed, and `events` the losses that count (link-loss.ts). */
+  /**
+   * `sent` counts the probes since the link's last loss fault began or ended. `events` counts the lost ones, but at
+   * most two per scan round (link-loss.ts).
+   */
   counts?: { sent: number; events: number };
   /** The field is true if a TCP handshake succeeded although no probe got a reply. */
   tcpPasses: boolean;
   /** The field is true while a burst of probes measures how much the link loses, and on which paths. */
   isBursting?: boolean;
-  /** The field is true while this link is scanned for a fault that another link of this node has. */
+  /**
+   * The field is true while this link is being scanned to see whether it shares a fault of another link of this node.
+   */
   isUndecided?: true;
 }
 
@@ -61,9 +69,12 @@ export interface ProbedLink {
 interface LinkState {
   watchedSinceMs: number;
   judgedMs: number;
-  /** This is the lowest median round-trip time so far. It replaces the usual one while that is unknown. */
+  /** This is the lowest median round-trip time so far. It serves as the baseline until `usualUs` is known. */
   minUs: number;
-  /** The list has the interruptions of the current flapping series, or only the last interruption. */
+  /**
+   * The list has the link's latest interruptions that were close enough together to count as flapping, or else only the
+   * last one.
+   */
   interruptions: Interruption[];
   isUndecided: boolean;
 }
@@ -73,8 +84,8 @@ const COMMON_FAULT_HOLD_DOWN_MS = 60_000;
 export const FAULT_MERGE_WINDOW_MS = 120_000;
 const DAY_MS = 86_400_000;
 /**
- * A link flaps if interruptions begin within this time of each other. One longer than MAX_INTERRUPTION_MS is an outage
- * instead.
+ * A link flaps if its interruptions begin within this time of each other. An interruption longer than
+ * MAX_INTERRUPTION_MS is an outage instead.
  */
 const MAX_FLAP_PERIOD_MS = 1_800_000;
 const MAX_INTERRUPTION_MS = 60_000;
@@ -99,7 +110,10 @@ export class FaultLog {
     return (this.#faults.get(peer) ?? []).filter(({ what }) => what !== "interruption").slice(0, MAX_FAULTS);
   }
 
-  /** Returns all faults of the last day. If a peer is not in `probed`, its active faults end at its last evaluation. */
+  /**
+   * Returns all faults of the last day. The active faults of a peer that is not in `probed` are returned as having
+   * ended when its link was last evaluated.
+   */
   all(probed: ReadonlySet<string>, nowMs: number): PeerFault[] {
     return [...this.#faults].flatMap(([peer, faults]) => {
       const { judgedMs = nowMs } = this.#links.get(peer) ?? {};
@@ -130,16 +144,16 @@ export class FaultLog {
   }
 
   /**
-   * Returns whether the link is currently slower than usual. A new link to that peer would mistake the delay for
-   * normal.
+   * Returns whether the link to this peer is currently slower than usual. Such a link must be kept, because a fresh one
+   * would take the delay as its baseline.
    */
   isDelayed(peer: string): boolean {
     return this.of(peer).some((fault) => isActive(fault) && FAULT_CLASSIFICATION[fault.what].kind === "slow");
   }
 
   /**
-   * Updates the faults from the links' probes. If `canJudge` is false, as after a stall of this process, only faults
-   * that a scan found can begin, because a stall does not affect scans.
+   * Begins, updates and ends faults from the links' probes. If `canJudge` is false, as after a stall of this process,
+   * only faults that a scan found can begin, because a stall does not affect scans.
    */
   judge(links: readonly ProbedLink[], nowMs: number, canJudge: boolean): void {
     const judged = links.map((link) => this.#evaluateLink(link, nowMs));
@@ -170,7 +184,8 @@ export class FaultLog {
     const known = this.#recentFaults(link.peer, nowMs);
     const [firstBefore] = this.#links.get(link.peer)?.interruptions ?? [];
     const state = this.#updateLinkState(link, nowMs);
-    // Only the first interruption of a series is signed by itself. The later ones are signed as flapping.
+    // If a link is interrupted repeatedly, only the first interruption is signed as such. The rest are signed as
+    // flapping.
     const [first] = state.interruptions;
     const interruption = first === firstBefore || first?.isStall === true ? undefined : first;
     if (known.some(({ untilMs, becameUsual }) => becameUsual === true && untilMs === nowMs))
@@ -343,7 +358,7 @@ function addOrReopen(known: readonly LinkFault[], begun: LinkFault): LinkFault[]
   return [...known.filter((fault) => fault !== same), withFigures(before, begun)];
 }
 
-/** Updates the fault with newly measured values. A `loss` or `slow` fault keeps its worst value. */
+/** Returns the fault with the newly measured values of `now`. A `loss` or `slow` fault keeps its worst value. */
 function withFigures(fault: LinkFault, now: LinkFault): LinkFault {
   const isBetter = (fault.what === "loss" || fault.what === "slow") && severity(now) <= severity(fault);
   return isBetter ? fault : { ...now, sinceMs: fault.sinceMs };
@@ -387,7 +402,7 @@ function endMsOf(fault: LinkFault, link: ProbedLink, isFound: boolean, nowMs: nu
   }
 }
 
-/** The result is comparable only between faults of the same kind. */
+/** Returns a number that is larger for a worse fault. It is comparable only between faults of the same kind. */
 function severity({ lossRatio = 0, rttUs = 0 }: LinkFault): number {
   return lossRatio + rttUs;
 }

@@ -31,7 +31,7 @@ export interface Finding extends Omit<FaultLocation, "issues"> {
    */
   links: number;
   worst?: LinkIssue;
-  /** This is the links' median share of affected flows or late replies. */
+  /** This is the median, over the finding's links, of the share of flows that fail or of replies that are late. */
   shareRatio?: number;
   /** The hint comes from what the nodes report about themselves. It refines the advice, but never the level. */
   hint?: Hint;
@@ -53,7 +53,10 @@ export interface DiagnosisInputs {
   nodes: ReadonlyMap<string, NodeView>;
 }
 
-/** A link report must end this long after an outage began to show whether probes still arrive. */
+/**
+ * A peer's link report shows whether probes still reach it only if the report's window ends this long after the outage
+ * began.
+ */
 const MIN_REPORT_AFTER_OUTAGE_MS = 10_000;
 /** All links that share a fault recover within this time of each other. */
 const RECOVERY_SPREAD_MS = 90_000;
@@ -73,8 +76,8 @@ export function findingsOf(inputs: DiagnosisInputs): Finding[] {
   const placesFor = (faulty: readonly LinkIssue[]): FaultLocation[] => {
     const [mildest] = faulty.toSorted(compareKinds).slice(-1);
     if (mildest === undefined) return [];
-    // A link reports only its worst fault. A worse fault can hide this kind and a milder one cannot, so only links with
-    // a milder fault are counter-evidence. A link without replies shows nothing.
+    // A link reports only its worst fault, so a link with a worse fault might also have this kind. Only good links and
+    // links with a milder fault are evidence against it. A link without replies shows nothing.
     const others = links.filter(({ a, b }) => {
       const issue = byPair.get(linkKeyOf({ from: a, to: b }));
       if (issue === undefined) return true;
@@ -92,7 +95,7 @@ export function findingsOf(inputs: DiagnosisInputs): Finding[] {
   const mixed = placesFor(single.filter(isBad)).filter(({ scope }) => scope === "host");
   const wide = [...byKind.filter((place) => !isSingle(place)), ...mixed];
   const findings = worstPerNode(wide, issues).map((place) => ({ place, finding: findingOf(place, inputs) }));
-  // A link is explained by a finding that is at least as bad as the link.
+  // A finding explains a link's fault only if the finding's level is at least as bad as the link's.
   const explained = new Set(
     findings.flatMap(({ place, finding }) => place.issues.filter((one) => finding.level === "bad" || !isBad(one))),
   );
@@ -117,7 +120,7 @@ function isBad({ level }: LinkIssue): boolean {
   return level === "bad";
 }
 
-/** Collects the evidence for locating a fault. `others` are the links that do not have it. */
+/** Collects the evidence for locating the fault of the `faulty` links. `others` are the links without that fault. */
 function evidenceFor(
   faulty: readonly LinkIssue[],
   others: readonly LinkView[],
@@ -161,10 +164,13 @@ function evidenceFor(
   };
 }
 
-/** Only scans can detect these kinds of faults. */
+/** The regular probes cannot detect these kinds of faults. Only scans (many flows, large packets, TCP) can. */
 const SCANNED_KINDS: ReadonlySet<FindingKind> = new Set(["large-packets", "some-paths", "new-flows", "tcp"]);
 
-/** Keeps only the worst location of each node, and adds the node's links with other faults to it. */
+/**
+ * Keeps one location for each faulty node, the one with the most bad links, and adds the node's other faulty links to
+ * it.
+ */
 function worstPerNode(places: readonly FaultLocation[], issues: readonly LinkIssue[]): FaultLocation[] {
   const taken = new Set(places.flatMap(({ scope, issues: own }) => (scope === "host" ? [] : own)));
   const badLinks = ({ issues: own }: FaultLocation): number => own.filter(isBad).length;

@@ -2,8 +2,8 @@
 import type { FaultCode } from "../records/record.js";
 
 /**
- * If a link has several faults of one level, the first kind in this list is reported, because it explains the later
- * ones.
+ * If a link has several faults of one level, the kind that comes first in this list is reported, because it can cause
+ * the later ones.
  */
 export const FINDING_KINDS = [
   "some-paths",

@@ -12,7 +12,7 @@ export interface LinkIssue extends Omit<LinkFault, "what" | "sinceMs"> {
   kind: FindingKind;
   level: FaultLevel;
   what: CoarseKind;
-  /** `from` and `to` give the worse direction. If that is unknown, `from` is an end that sends probes. */
+  /** `from` and `to` give the direction with more loss. If that is unknown, `from` is a node that probes the link. */
   from: LinkNode;
   to: LinkNode;
   /** The ratio is between 0 and 1. */
@@ -23,17 +23,20 @@ export interface LinkIssue extends Omit<LinkFault, "what" | "sinceMs"> {
   signers: readonly { node: string; level: FaultLevel }[];
 }
 
-/** A claim is a fault as one end of the link reports it. */
+/** This is a link's fault as one of its two nodes reports it. */
 type ReportedFault = Partial<Omit<LinkFault, "what">> & Pick<LinkIssue, "kind" | "level">;
 
 export interface LinkIssueOptions {
   /** This usual round-trip time is needed only if both ends run release 0.1, which signs no faults. */
   usualUs?: number | undefined;
-  /** A fault that ended after this time still counts as active, because it may be intermittent. Outages are exempt. */
+  /**
+   * A fault that ended after this time still counts as active, because it might be intermittent. An outage that has
+   * ended never counts.
+   */
   badAfterMs?: number | undefined;
   /**
-   * Returns whether the node's sidecar has been running since that time. If so and TCP works, its probe port is
-   * blocked.
+   * Returns whether the node's sidecar has been running since `sinceMs`. If a running sidecar accepts TCP but replies
+   * to no probe, its probe port is blocked.
    */
   hasRunSince?: (node: string, sinceMs: number) => boolean;
 }
@@ -55,8 +58,8 @@ export function isSlow(rttUs: number, usualUs: number): boolean {
 }
 
 /**
- * Returns the link's worst fault, or undefined if it has none. If neither end's release signs faults, its values
- * decide.
+ * Returns the link's worst fault, or undefined if it has none. If both nodes run release 0.1, which signs no faults,
+ * the link's loss and round-trip time decide.
  */
 export function linkIssueOf(link: LinkView, options: LinkIssueOptions = {}): LinkIssue | undefined {
   const { a, b, fromA, fromB, rtt, lossRatio = 0, aToBLossRatio = 0, bToALossRatio = 0, probedBy } = link;
@@ -96,7 +99,10 @@ export function issueFromFault({ what, ...fault }: LinkFault, from: LinkNode, to
   return { kind, level, what: coarseKindOf(kind), from, to, lossRatio: 0, ...fault, signers };
 }
 
-/** Drops outages and losses that overlap a bad-path fault. They only mean that the regular probes took the bad path. */
+/**
+ * Drops outages and losses that overlap in time with a fault of some parallel paths (ECMP). They only mean that the
+ * regular probes took a faulty path.
+ */
 export function withoutPathSymptoms(faults: readonly LinkFault[]): LinkFault[] {
   const paths = faults.filter(({ what }) => FAULT_CLASSIFICATION[what].kind === "some-paths");
   const isExplained = ({ what, sinceMs, untilMs = Infinity }: LinkFault): boolean =>

@@ -54,7 +54,7 @@ export function diagnoseHost({ own, peers, isMember, isEnding, nowMs }: HostInpu
   const ofHost = findings.find(({ scope }) => scope === "host");
   if (ofHost !== undefined) return { state: ofHost.level, findings, troubles };
 
-  // From here on only faults that the node signed itself count, so that one lying peer changes nothing.
+  // From here on only faults that the node signed itself count, so that one lying peer cannot degrade the node.
   const blamed = new Set(verdict.findings.flatMap(({ scope, nodes }) => (scope === "host" ? nodes : [])));
   const unexplained = signed.filter((issue) => !endsOf(issue).some((node) => node !== own.name && blamed.has(node)));
   const probed = links.filter(({ a, fromA }) => a.name === own.name && fromA !== undefined && fromA.half.sent > 0);

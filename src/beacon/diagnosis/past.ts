@@ -27,7 +27,7 @@ export interface PastFault
   untilMs: number;
 }
 
-/** The list has at most this many faults of each level. */
+/** The list of past faults has at most this many bad ones and this many degraded ones. */
 const MAX_PAST_FAULTS = 100;
 
 /** Returns the faults that have ended, newest first. */
@@ -84,7 +84,10 @@ class EpisodeList {
     }
   }
 
-  /** Leaves out each fault of which an episode on the same link covers more than half. */
+  /**
+   * Returns the faults that are not covered yet. A fault is covered if an episode on its link spans over half of its
+   * time.
+   */
   uncovered(faults: readonly SignedFault[]): SignedFault[] {
     return faults.filter((fault) => {
       const durationMs = fault.untilMs - fault.sinceMs;
@@ -101,7 +104,10 @@ function linkEpisodeOf(fault: SignedFault): Episode {
   return episodeOf({ scope: "link", nodes: endsOf(fault) }, [fault]);
 }
 
-/** The past fault has the figures of the episode's worst link, and is cut short if its last signed fault was. */
+/**
+ * Converts an episode to a past fault with the figures of its worst link. The result has `isCutShort` if probing
+ * stopped before the last link recovered.
+ */
 function pastFaultOf({ place, faults, pairs, sinceMs, untilMs }: Episode): PastFault {
   const [worst] = [...faults].sort(compareIssues) as [SignedFault];
   const { from, to, signers: _signers, pair: _pair, isLasting: _isLasting, isCutShort: _cutShort, ...figures } = worst;
@@ -109,7 +115,7 @@ function pastFaultOf({ place, faults, pairs, sinceMs, untilMs }: Episode): PastF
   return {
     ...figures,
     ...place,
-    // A link is listed in the direction of its worse end.
+    // The two nodes of a single link are listed in the direction of its worst fault.
     ...(place.scope === "link" && { nodes: endsOf(worst) }),
     ...omitUndefined({
       node: place.scope === "host" ? place.nodes[0] : undefined,

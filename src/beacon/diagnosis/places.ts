@@ -36,7 +36,7 @@ export interface FaultLocation {
    * cluster.
    */
   nodes: readonly string[];
-  /** The smaller side of a boundary comes first. */
+  /** A boundary fault lies between two groups of nodes. The smaller group comes first. */
   sides?: readonly [BoundarySide, BoundarySide];
   /** This location explains these faulty links. */
   issues: readonly LinkIssue[];
@@ -99,10 +99,10 @@ function withoutLocated(evidence: LinkEvidence, { issues }: FaultLocation): Link
 function findFaultyNodes({ faulty, good, undecided, probes = () => true }: LinkEvidence): FaultLocation[] {
   const peers = { faulty: adjacencyOf(faulty.map(endsOf)), good: adjacencyOf(good), undecided: adjacencyOf(undecided) };
   const suspects = new Set<string>();
-  // A link to a suspect is not evidence about its other end.
+  // A link to a node that is already suspected says nothing about the node at its other end.
   const count = (kind: keyof typeof peers, node: string): number =>
     peers[kind].get(node)?.filter((peer) => !suspects.has(peer)).length ?? 0;
-  // A node cannot clear itself with links that only it probes.
+  // A good link speaks for a node only if the peer probes it, because the node's own reports could be false.
   const clearingLinks = (node: string): number =>
     peers.good.get(node)?.filter((peer) => !suspects.has(peer) && probes(peer, node)).length ?? 0;
   const isSuspect = (node: string): boolean =>
@@ -141,8 +141,8 @@ function findBoundary(evidence: LinkEvidence): FaultLocation | undefined {
 type Cut = readonly [ReadonlySet<string>, ReadonlySet<string>];
 
 /**
- * Returns candidate cuts: each zone or rack against all other nodes, and against each one to which it has a faulty
- * link.
+ * Returns the ways to split the nodes by label: each zone or rack against all other nodes, and against each zone or
+ * rack to which it has a faulty link.
  */
 function labelledCuts(hosts: readonly string[], { faulty, labelsOf }: LinkEvidence): Cut[] {
   return (["zone", "rack"] as const).flatMap((type) => {

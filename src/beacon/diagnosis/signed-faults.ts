@@ -30,7 +30,7 @@ export interface SignedFaults {
 }
 
 const DAY_MS = 86_400_000;
-/** After an outage, an end needs this long to notice that an earlier fault has also ended. */
+/** After an outage, a node needs this long to notice that a fault from before the outage has also ended. */
 const RECOVERY_DETECTION_MS = 60_000;
 
 /** Collects the last day's signed faults. Outages towards a node for which `isDown` returns true stay active. */

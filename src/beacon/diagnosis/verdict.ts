@@ -1,7 +1,7 @@
 /**
  * Assesses the health of the cluster's network: which nodes and links are bad, how, and since when. It adds what Consul
- * and the operator know about the nodes to the diagnosis of findings.ts. The web page, `top`, the status line of the
- * listings and the alerts all show this result. Pure.
+ * and the operator know about the nodes to the diagnosis of findings.ts. The web page, `top`, the status line above the
+ * CLI's tables and the alerts all show this result. Pure.
  */
 import { workloadName } from "../records/workload-name.js";
 import { isTrusted, type NodeFault, type NodeView, type DependencyOutage } from "../trust/node-view.js";
@@ -44,7 +44,7 @@ export interface ClusterHealth {
   findings: readonly Finding[];
   /** This counts the trusted nodes with a sidecar, including unresponsive ones. */
   hosts: number;
-  /** This counts the nodes that Consul or the reader's own probes know to be up. */
+  /** This counts the nodes that are up according to Consul or to this sidecar's own probes. */
   reached: number;
   silent: readonly DependencyOutage[];
   /** These nodes had a sidecar and are unresponsive. */
@@ -55,9 +55,15 @@ export interface ClusterHealth {
   bad: readonly LinkIssue[];
   /** The list has all degraded links, worst first, except those of unresponsive nodes. */
   degraded: readonly LinkIssue[];
-  /** This says what the measured links were tested for. It is absent if no link is measured. */
+  /**
+   * This summarizes which tests (loss, packet size, paths, TCP) the measured links had. It is absent if no link is
+   * measured.
+   */
   tested?: TestCoverage;
-  /** These nodes have a pin conflict or an ID collision, or have equivocated. */
+  /**
+   * The records of these nodes are refused, because of a key that differs from the pinned one, a duplicate ID, or two
+   * contradicting signed states.
+   */
   refused: readonly { node: string; trust: TrustState }[];
   /**
    * `measured` counts the links with a result. `waiting` counts those that are undecided, need more probes or are still
@@ -66,7 +72,8 @@ export interface ClusterHealth {
   measured: number;
   waiting: number;
   /**
-   * The waiting links need about this much more time. The field is absent unless all of them are already being probed.
+   * The links that are not measured yet need about this much more time. The field is absent unless all of them are
+   * already being probed.
    */
   readyInMs?: number;
   /** These nodes have no link yet. */
@@ -95,7 +102,10 @@ export interface UnresponsiveHost extends HostDetails {
   /** The field is true if Consul reports the node as down. Otherwise the node is only unresponsive. */
   isDown: boolean;
   sinceMs?: number;
-  /** The peers' signed faults say that replies stopped at this time. `sinceMs` is when this reader noticed it. */
+  /**
+   * According to the peers' signed faults, the node stopped replying at this time. `sinceMs` is when this process
+   * noticed it.
+   */
   silentSinceMs?: number;
   /** `observers` counts the nodes that probe this one, and `witnesses` those of them that get no reply. */
   witnesses: number;
@@ -129,7 +139,7 @@ export interface ClusterHealthInputs {
 
 /** Only these trust states raise an alarm. The others are trusted or temporary, as for a new or returning node. */
 const CONFLICT_STATES: ReadonlySet<TrustState> = new Set(["pin-conflict", "id-collision", "equivocation"]);
-/** A recovered fault is still reported for this long. */
+/** The cluster's state still mentions a fault for this long after the fault has ended. */
 const RECOVERY_SHOWN_MS = 300_000;
 /**
  * The Consul check of a stopped sidecar turns critical within this time. If it still passes then, the sidecar is
@@ -260,8 +270,8 @@ export function linkIssueLookup({
 }
 
 /**
- * Returns whether this outage hides the nodes' current state. An agent that only refuses to describe itself still
- * forwards requests.
+ * Returns whether this outage of Consul makes the nodes' current state unknown. That is not so if the local agent only
+ * refuses requests about itself, because it still forwards the others.
  */
 export function hidesNodes({ source, reason }: DependencyOutage, all: readonly DependencyOutage[]): boolean {
   const ofConsul = all.filter((one) => one.source !== "this-host");
@@ -286,8 +296,9 @@ function exclusionOf({ trust, fault, beacon }: NodeView): (typeof EXCLUSION_REAS
 }
 
 /**
- * Returns whether the node, its agent or its sidecar is down. Consul lists only sidecars that ran within the last day.
- * A live node that only this reader's probes cannot reach is left to the diagnosis of its links.
+ * Returns whether the node, its Consul agent or its sidecar is down. A node that is alive in Consul and only fails to
+ * reply to this sidecar's probes is not: its links are diagnosed instead. Consul lists only sidecars that ran within
+ * the last day.
  */
 function isUnresponsive({ alive, fault }: NodeView): boolean {
   if (alive === false) return true;
@@ -316,8 +327,8 @@ function unresponsiveHostOf(view: NodeView, nodes: readonly NodeView[]): Unrespo
 }
 
 /**
- * Returns whether the sidecar has been running long enough since that time to have replied to probes. After a start or
- * a stall, its peers' records still show the outage for some seconds.
+ * Returns whether the node's sidecar has been running long enough since `sinceMs` to have replied to probes. After a
+ * start or a stall, its peers' records still show the outage for some seconds.
  */
 function hasRun(view: NodeView | undefined, sinceMs: number, nowMs: number): boolean {
   if (view?.state === undefined) return false;
@@ -334,7 +345,8 @@ function hasRun(view: NodeView | undefined, sinceMs: number, nowMs: number): boo
 function attachNetworkCause(host: UnresponsiveHost, findings: readonly Finding[], issues: readonly LinkIssue[]): void {
   const cause = findings.find(({ scope, nodes }) => scope === "host" && nodes[0] === host.node);
   if (cause === undefined || cause.kind === "no-answer" || cause.kind === "disputed") return;
-  // Only some faults prove that the node is running. The others may be from before it died.
+  // Only the faults `consul-port` and `some-paths` prove that the node is running. Others might date from before it
+  // died.
   const isSilent = issues.some((issue) => issue.kind === "no-answer" && endsOf(issue).includes(host.node));
   const needsReplies = cause.kind === "consul-port" || cause.kind === "some-paths";
   if (host.what === "agent-down" || (needsReplies && !isSilent)) host.cause = cause;
@@ -392,7 +404,7 @@ function waitingLinks(
     ? unlinkedCount * (hosts.length - unlinkedCount) + (unlinkedCount * (unlinkedCount - 1)) / 2
     : unlinkedCount * LINKS_PER_NODE;
   const readyInMs = unsettled.reduce((longest, link) => Math.max(longest, settlesInMs(link)), 0);
-  // A very long estimate is dropped, because one or two probes do not show the probe rate.
+  // An estimated waiting time of a minute or more is dropped, because it comes from too few probes to show their rate.
   const isKnown = expectedLinks === 0 && readyInMs > 0 && readyInMs < 60_000;
   return { waiting: unsettled.length + expectedLinks, unlinked, ...(isKnown ? { readyInMs } : {}) };
 }

@@ -11,7 +11,10 @@ import type { ProbedPair, SignedFault, SignedFaults } from "./signed-faults.js";
 const DETECTION_LAG_MS = 120_000;
 /** The nodes' clocks and probe times differ by up to this much. */
 const SAME_MOMENT_MS = 5_000;
-/** Locating one moment visits all links. This limit on the visits makes a large cluster locate only its newest moments. */
+/**
+ * Locating the faults of one past moment visits every link. This limits the total, so in a large cluster only the
+ * newest moments are examined.
+ */
 const MAX_LINK_VISITS = 400_000;
 
 /** Returns the episodes that span several links, and the faults that they do not fully explain. */
@@ -65,7 +68,7 @@ function includesLink({ place, pairs }: Episode, fault: SignedFault): boolean {
   return pairs.has(fault.pair) || (place.scope === "host" && touchesAny(endsOf(fault), place.nodes));
 }
 
-/** Returns the parts of `span` that lie more than the detection lag before or after the episode. */
+/** Returns the parts of `span` that lie more than DETECTION_LAG_MS before or after the episode. */
 function partsOutside(span: TimeSpan, episode: Episode): TimeSpan[] {
   const before = { sinceMs: span.sinceMs, untilMs: Math.min(span.untilMs, episode.sinceMs - DETECTION_LAG_MS) };
   const after = { sinceMs: Math.max(span.sinceMs, episode.untilMs + DETECTION_LAG_MS), untilMs: span.untilMs };
@@ -122,8 +125,9 @@ function locateWithDownNodes(
 }
 
 /**
- * Locates single faulty links again. A good link that was first probed after `atMs` must not clear a node that had
- * several faulty links then. Such links between other nodes stay, because they show that the witnesses are reliable.
+ * Tries again to blame a node for the faults that were left as single links. A good link that was first probed after
+ * `atMs` is ignored if its node had several faulty links then. Other good links stay, because they show that the
+ * reporting peers are reliable.
  */
 function locateWithoutLaterLinks(
   faulty: readonly LinkIssue[],

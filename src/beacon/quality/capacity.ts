@@ -38,7 +38,7 @@ export function lastTestOf(subject: TestParticipant, tester: TestParticipant): T
   if (sent === undefined || sent.length === 0) return undefined;
   const signed = new Map(sent.filter(({ peer }) => peer === tester.node).map((test) => [test.id, test]));
   const own = recentTests(tester).filter(({ peer, hasSent }) => !hasSent && peer === subject.node);
-  // The newest test that both signed is preferred, because the subject may not have published the last one yet.
+  // The newest test that both signed is preferred, because the tested node might not have published the last one yet.
   const test = own.findLast(({ id }) => signed.has(id)) ?? own.at(-1);
   return test === undefined ? undefined : joinTestResults(test, signed.get(test.id));
 }

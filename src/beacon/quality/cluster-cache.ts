@@ -15,7 +15,10 @@ interface CachedReputations {
 }
 
 export class ClusterCache {
-  /** The map is keyed by the first view of a listing, so that an entry is freed together with its listing. */
+  /**
+   * The map is keyed by the first element of each array of node views, so that an entry is garbage-collected with its
+   * array.
+   */
   readonly #links = new WeakMap<NodeView, { views: readonly NodeView[]; links: readonly LinkView[] }>();
   #reputations: CachedReputations | undefined;
 

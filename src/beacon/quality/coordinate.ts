@@ -59,7 +59,10 @@ export function signedDistanceUs(a: Coordinate, b: Coordinate): number | undefin
   return ns === undefined ? undefined : durationUs(ns);
 }
 
-/** Converts a coordinate from Consul's seconds to the signed form. Returns undefined if it is not usable. */
+/**
+ * Converts a coordinate from Consul's seconds to the nanoseconds of a state record. Returns undefined if it is not
+ * usable.
+ */
 export function signedCoordinate(seconds: Vivaldi): Coordinate | undefined {
   if (!isUsable(seconds)) return undefined;
   const ns = (value: number): number => Math.round(value * NS_PER_S) + 0; // Adding 0 turns -0 into 0.

@@ -18,7 +18,7 @@ export interface LossDirection {
   undetermined: number;
 }
 
-/** The anchor is the last reply before the window, from which the first gap is counted. */
+/** This is the last reply before the measurement window. The first lost probes in the window are counted from it. */
 export interface DirectionAnchor {
   sequence: number;
   reflectorSequence: number;
@@ -65,8 +65,8 @@ export function lossDirection(
 }
 
 /**
- * Adds one gap's lost probes to `direction`. `answered` counts the reflector's replies in the gap. If it is undefined
- * or negative, the direction is unknown.
+ * Adds a run of `lost` probes to `direction`. `answered` is the number of replies that the reflector sent during that
+ * run. If it is undefined or negative, the direction is unknown.
  */
 function attributeGap(direction: LossDirection, lost: number, answered: number | undefined): void {
   if (answered === undefined || answered < 0) {

@@ -18,36 +18,45 @@ import { hash } from "node:crypto";
 
 export const CHUNK_PROBES = 16;
 const HASH_DOMAIN = "hypercore-ibrl exchange v1";
-/** A chunk is a bitmap, in which bit i stands for sequence 16·index + i, followed by the first 8 bytes of a SHA-256. */
+/**
+ * A chunk covers 16 probes. It is a bitmap, in which bit i stands for sequence 16·index + i, followed by the first 8
+ * bytes of a SHA-256.
+ */
 const BITMAP_BYTES = 2;
 export const CHUNK_BYTES = BITMAP_BYTES + 8;
 const DEFAULT_CAPACITY = 32;
 
-/** A record contains only closed chunks, which do not change any more. */
+/**
+ * A record says which probes one end of a link saw, in chunks of 16 probes. It contains only finished chunks, which do
+ * not change any more.
+ */
 export interface ExchangeRecord {
   /** This is the STAMP session identifier. */
   session: number;
   firstChunk: number;
   lastChunk: number;
   /**
-   * Each chunk takes CHUNK_BYTES and is all zeros if empty. They share one array because a reader holds thousands of
-   * links.
+   * Each chunk of 16 probes takes CHUNK_BYTES, and is all zeros if none of them was seen. The chunks share one array
+   * because a sidecar can hold thousands of links.
    */
   chunks: Uint8Array;
 }
 
-/** This is the loss of one end's probes, counted over the chunks that both ends have recorded. */
+/**
+ * This is the loss of one end's probes, counted over the probes that both the sender's and the reflector's record
+ * cover.
+ */
 export interface JoinedLoss {
   sent: number;
   /** These probes were lost on the way to the reflector. */
   forwardLost: number;
   /** The replies to these probes were lost or arrived too late. */
   backwardLost: number;
-  /** This counts the probes in chunks whose hashes were compared and matched. */
+  /** This counts the probes whose timestamps the two ends agree on, as equal hashes show. */
   compared: number;
 }
 
-/** Counts the chunks that contain at least one exchange. */
+/** Counts the record's chunks of 16 probes in which at least one probe got a reply. */
 export function countNonEmptyChunks(record: ExchangeRecord): number {
   let filled = 0;
   for (let index = record.firstChunk; index <= record.lastChunk; index += 1)
@@ -55,7 +64,9 @@ export function countNonEmptyChunks(record: ExchangeRecord): number {
   return filled;
 }
 
-/** Compares the sender's and the reflector's record of the same probes. Returns undefined if they share no chunk. */
+/**
+ * Compares the sender's and the reflector's record of the same probes. Returns undefined if the records do not overlap.
+ */
 export function compareExchanges(
   sender?: ExchangeRecord,
   reflector?: ExchangeRecord,
@@ -110,23 +121,29 @@ export function newestChunks(record: ExchangeRecord | undefined, maxChunks: numb
 }
 
 export class ExchangeLog {
-  /** Both maps are keyed by chunk index. An open chunk holds T1 and T3 for each of its sequence numbers. */
+  /**
+   * Both maps are keyed by the index of a chunk of 16 probes. An open chunk holds the send times of each probe (T1) and
+   * of its reply (T3).
+   */
   private readonly open = new Map<number, { bitmap: number; times: bigint[] }>();
   private readonly closed = new Map<number, Uint8Array>();
   private first: number | undefined;
   private nextToClose = 0;
 
-  /** The log keeps the newest `capacity` closed chunks. */
+  /** The log keeps the newest `capacity` finished chunks of 16 probes. */
   constructor(
     private readonly session: number,
     private readonly capacity = DEFAULT_CAPACITY,
   ) {}
 
-  /** Adds an exchange with its raw 64-bit timestamps. It is ignored if it is a duplicate or its chunk is closed. */
+  /**
+   * Adds a probe and its reply with their raw 64-bit timestamps. A duplicate is ignored, and so is a probe whose chunk
+   * is already closed.
+   */
   add(sequence: number, sentTimestamp: bigint, answeredTimestamp: bigint): void {
     const index = Math.floor(sequence / CHUNK_PROBES);
     if (index < this.nextToClose) return;
-    // An end that joins a running session skips the first chunk, because it saw only a part of it.
+    // A reflector that joins a running session skips the first chunk of 16 probes, because it saw only a part of it.
     this.first ??= sequence === 0 ? 0 : index + 1;
     if (index < this.first) return;
     let chunk = this.open.get(index);
@@ -146,7 +163,9 @@ export class ExchangeLog {
     this.first ??= 0;
   }
 
-  /** Closes the chunks that lie entirely below `sequence`. The caller expects no more exchanges for them. */
+  /**
+   * Finishes the chunks of 16 probes that lie entirely below `sequence`. The caller expects no more replies for them.
+   */
   closeBelow(sequence: number): void {
     const end = Math.floor(sequence / CHUNK_PROBES);
     if (end <= this.nextToClose) return;
@@ -159,7 +178,7 @@ export class ExchangeLog {
     for (const index of this.closed.keys()) if (index < end - this.capacity) this.closed.delete(index);
   }
 
-  /** Returns the closed chunks, or undefined until the first one is closed. */
+  /** Returns the finished chunks of 16 probes, or undefined until the first one is finished. */
   record(): ExchangeRecord | undefined {
     if (this.first === undefined) return undefined;
     const firstChunk = Math.max(this.first, this.nextToClose - this.capacity);
@@ -172,8 +191,8 @@ export class ExchangeLog {
 }
 
 /**
- * Encodes a chunk. Its hash covers the domain, a header and each exchange in sequence order, as big-endian fixed-width
- * numbers.
+ * Encodes a chunk of 16 probes as its bitmap and hash. The hash covers HASH_DOMAIN, a header and each probe's
+ * timestamps in sequence order, as big-endian fixed-width numbers.
  */
 function encodeChunk(session: number, index: number, bitmap: number, times: readonly bigint[]): Uint8Array {
   const bytes = Buffer.allocUnsafe(HASH_DOMAIN.length + 8 + 20 * bitCount(bitmap));

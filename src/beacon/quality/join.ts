@@ -12,7 +12,8 @@ import { compareExchanges, type JoinedLoss } from "./exchange.js";
 export type { JoinedLoss };
 
 /**
- * `outgoing` has the exchanges in which this end was the sender, and `incoming` those in which it was the reflector.
+ * `outgoing` records the probes that this node sent and got replies to, and `incoming` the peer's probes that it
+ * replied to.
  */
 export type LinkReport = Pick<SignedLinkHalf, "startMs" | "endMs" | "received" | "rtt" | "outgoing" | "incoming">;
 
@@ -37,7 +38,8 @@ export interface JoinedLink {
   /** The field is present only if the link is disputed. */
   reason?: DisputeReason;
   /**
-   * `fromA` is the loss of a's probes, and `fromB` of b's. Each is absent if the two reports share no chunk of them.
+   * `fromA` is the loss of the probes that node a sent, and `fromB` of those that node b sent. Each is absent if the
+   * two reports cover none of the same probes.
    */
   fromA?: JoinedLoss;
   fromB?: JoinedLoss;

@@ -29,7 +29,8 @@ export interface LinkNode {
 }
 
 /**
- * This holds one end's signed report. An end that only replies to probes has `sent` 0 and no `loss`, but has exchanges.
+ * This holds the report that one of a link's two nodes signed. A node that only replies to probes has `sent` 0 and no
+ * `loss`, but still records which probes it saw.
  */
 export interface LinkEnd {
   half: SignedLinkHalf;
@@ -38,11 +39,11 @@ export interface LinkEnd {
    */
   ageMs: number;
   loss?: ProbeLoss;
-  /** This is the loss of this end's probes according to both ends' exchanges. */
+  /** This is the loss of this node's probes, found by comparing which probes the sender and the reflector recorded. */
   joined?: JoinedLoss;
 }
 
-/** Each value is the worse of the two ends' values. */
+/** Each value is the worse of those that the link's two nodes report. */
 export interface LinkValues {
   /** The round-trip time is absent if neither end probes, or if no reply could be timed. */
   rtt?: { p50Us: number; p95Us: number };
@@ -54,7 +55,9 @@ export interface LinkValues {
   bToALossRatio?: number;
 }
 
-/** The inherited values describe the link's current condition (present.ts), not its five-minute window. */
+/**
+ * The fields from LinkValues describe the link's current condition (present.ts). `fiveMinutes` has the longer window.
+ */
 export interface LinkView extends LinkValues {
   a: LinkNode;
   b: LinkNode;
@@ -117,7 +120,7 @@ function probedLinksBetween(reporters: readonly Reporter[]): LinkView[] {
     for (const peer of reporter.reports.keys()) {
       const peerIndex = indexByKey.get(peer) ?? -1;
       const other = reporters[peerIndex];
-      // If both ends have a report, the link was already added for the earlier one.
+      // If both nodes report the link, it was already added for the node that comes first in `reporters`.
       if (other === undefined || (peerIndex < own && other.reports.has(reporter.node.publicKey))) continue;
       links.push(own < peerIndex ? linkOf(reporter, other) : linkOf(other, reporter));
     }
@@ -288,8 +291,8 @@ function currentValuesOfEnd(end: LinkEnd | undefined, other: LinkEnd | undefined
 }
 
 /**
- * Returns the report of `from` about the given node. A report with its key but another name is about a clone and is
- * ignored.
+ * Returns the link report that `from` signed about the first argument's node. A report with that node's key but another
+ * name is about a clone, and is ignored.
  */
 function reportAbout({ isSupersededClone, node }: Reporter, from: Reporter): LinkEnd | undefined {
   const end = from.reports.get(node.publicKey);
@@ -308,8 +311,8 @@ function worseWindowValues(fromA?: LinkEnd, fromB?: LinkEnd): LinkValues {
   const lossRatio = maxDefined(fromA?.loss?.ratio, fromB?.loss?.ratio);
   const aToB = maxDefined(fromA?.loss?.out, fromB?.loss?.back);
   const bToA = maxDefined(fromA?.loss?.back, fromB?.loss?.out);
-  // The one-way values can be too low: one end lost many probes in an unknown direction, and the other sent few and
-  // lost none.
+  // The one-way losses can add up to far less than the total, if one node lost many probes in an unknown direction
+  // while the other sent few and lost none.
   const isExplained = explainsLoss(1 - (1 - (aToB ?? 0)) * (1 - (bToA ?? 0)), lossRatio ?? 0);
   return omitUndefined({
     rtt: p50Us === undefined || p95Us === undefined ? undefined : { p50Us, p95Us },
@@ -327,10 +330,10 @@ function maxDefined(x: number | undefined, y: number | undefined): number | unde
 /**
  * This is the loss of one end's probes, split by direction if possible. All ratios are between 0 and 1.
  *
- * The split has two sources: the end's own counts from the reflector's sequence numbers, and both ends' exchanges. The
- * source that explains more loss is used, so that an end cannot hide loss that its own exchanges show. Up to twice the
- * explained loss is split in the same proportion. Beyond that, the source covers another period, and no direction is
- * given.
+ * The split has two sources: the sender's own counts from the reflector's sequence numbers, and a comparison of the
+ * probes that both ends recorded. The source that explains more loss is used, so that an end cannot hide loss that its
+ * own record shows. If that source explains at least half of the total loss, the total is split in the same proportion.
+ * Otherwise the source covers another period, and no direction is given.
  */
 export interface ProbeLoss {
   /** This is the share of probes that got no reply in time. */
@@ -345,8 +348,8 @@ export interface ProbeLoss {
 const MAX_LOSS_EXTRAPOLATION = 2;
 
 /**
- * Returns whether one-way losses that add up to `explained` account for enough of the total loss `ratio`. They often do
- * not if they were counted over fewer or other probes.
+ * Returns whether one-way losses that add up to `explained` account for enough of the total loss `ratio`. They can fall
+ * short if they were counted over fewer or other probes.
  */
 export function explainsLoss(explained: number, ratio: number): boolean {
   return ratio <= explained * MAX_LOSS_EXTRAPOLATION;
@@ -376,7 +379,7 @@ interface LossSplit {
 }
 const NO_LOSS: LossSplit = { out: 0, back: 0 };
 
-/** Returns the split that the end reports itself. It is ignored if it adds up to more than the total loss. */
+/** Returns the loss by direction as the sender reports it. It is ignored if it adds up to more than the total loss. */
 function selfReportedSplit({ sent, received, direction }: SignedLinkHalf): LossSplit {
   if (direction === undefined || direction.forwardLost + direction.backwardLost > sent - received) return NO_LOSS;
   return splitOf(direction, sent);

@@ -49,7 +49,7 @@ export function summarizeNode(links: readonly LinkSummary[]): NodeSummary {
     ...summary,
     latencyUs: median(responsive.map((link) => link.rtt?.p50Us)),
     jitterUs: median(responsive.map((link) => link.jitterUs)),
-    // Trailing losses are left out, because they can be from a peer that has just died.
+    // The probes lost since a peer's last reply are left out, because that peer might have just died.
     lossRatio: lossWithoutOutliers(
       (steady.length * 2 >= responsive.length ? steady : responsive).map(({ sent, lost, bursts }) => ({
         sent: sent - bursts.open,

@@ -14,7 +14,10 @@ import type { ClusterCache } from "./cluster-cache.js";
 /** A link needs this many probes in its window before its values count. */
 export const SETTLED_PROBES = 20;
 
-/** Returns whether an end has sent enough probes to judge the link. An active signed fault implies that it has. */
+/**
+ * Returns whether either node has sent enough probes to judge the link. That is also so if it has signed an active
+ * fault.
+ */
 export function isSettled({ fromA, fromB }: Pick<LinkView, "fromA" | "fromB">): boolean {
   return hasEnoughProbes(fromA) || hasEnoughProbes(fromB);
 }

@@ -13,14 +13,20 @@ import { omitUndefined } from "../omit-undefined.js";
 import { lossDirection } from "./direction.js";
 import { median, percentile } from "./statistics.js";
 
-/** The detector of slow links uses the same window. */
+/**
+ * The current round-trip time comes from the replies in this window. diagnosis/detectors.ts detects slow links in the
+ * same window.
+ */
 const RECENT_WINDOW_MS = 24_000;
 /**
  * This many lost probes in a row are an interruption, and this many unusual round-trip times in a row are a level
  * shift.
  */
 const MIN_RUN_LENGTH = 3;
-/** An active loss has changed if the newest probes contradict its rate with this log-likelihood ratio. */
+/**
+ * The rate of an active loss fault has changed if the newest probes contradict it with at least this log-likelihood
+ * ratio.
+ */
 const MIN_LOG_LIKELIHOOD_RATIO = 8;
 /** An active fault is published again if its value rises or falls by more than this factor. */
 const REPUBLISH_FACTOR = 2;
@@ -41,7 +47,8 @@ export function currentValuesOf(
   const paths = findActiveFault(faults, ...PATH_LOSS_FAULTS);
   if (isOutage && paths === undefined) return { lossRatio: 1 };
   const times = roundTrips(probes, faults);
-  // The loss comes from the scan, because the regular probes are a single flow, which either takes the bad path or not.
+  // With a faulty ECMP path the loss comes from the scan, because the regular probes are one flow and see only one
+  // path.
   if (paths !== undefined) return { lossRatio: (paths.shareRatio ?? 1) * (paths.lossRatio ?? 1), ...times };
   const fault = findActiveFault(faults, "loss", "slight-loss", "flapping");
   if (fault === undefined) return { lossRatio: backgroundLoss(probes, faults, scan?.counts), ...times };
@@ -83,7 +90,8 @@ function roundTrips(
   const timesUs = atCurrentLevel(recent, faults);
   if (timesUs.length === 0) return {};
   const sorted = timesUs.toSorted((a, b) => a - b);
-  // This uses the plain mean, because the RFC 3550 filter needs a minute to forget a step.
+  // The jitter is the plain mean of the differences, because the RFC 3550 filter needs a minute to forget a jump in
+  // latency.
   const stepsUs = timesUs.slice(1).map((us, i) => Math.abs(us - (timesUs[i] ?? us)));
   return omitUndefined({
     rtt: { p50Us: percentile(sorted, 0.5), p95Us: percentile(sorted, 0.95) },
@@ -92,8 +100,8 @@ function roundTrips(
 }
 
 /**
- * Leaves out the round-trip times from before or after a level shift. Single late replies stay, because they are
- * jitter.
+ * Keeps the round-trip times that belong to the link's current latency, and drops runs from before or after a jump in
+ * latency. Single late replies stay, because they are jitter.
  */
 function atCurrentLevel(timesUs: readonly number[], faults: readonly LinkFault[]): readonly number[] {
   const delay = findActiveFault(faults, "slow") ?? findActiveFault(faults, "slight-delay");
@@ -112,7 +120,7 @@ function withoutOtherLevels(timesUs: readonly number[]): number[] {
 
 function withoutRuns<T>(all: readonly T[], isOutlier: (one: T) => boolean): T[] {
   const kept: T[] = [];
-  // A run at the start of the window counts as long, because it may have begun earlier.
+  // A run of outliers at the start of the list is dropped even if it is short, because it might have begun earlier.
   let run = MIN_RUN_LENGTH;
   for (const one of all) {
     run = isOutlier(one) ? run + 1 : 0;
@@ -139,7 +147,7 @@ function backgroundLoss(
     probes.filter(({ sentAtMs }) => sentAtMs >= changedMs),
     isLost,
   );
-  // The scans' counts can include a loss that has ended, so they are used only if probes were also lost since then.
+  // The scan's counts can include a loss fault that has ended, so they are used only if probes were also lost after it.
   if (!since.some(isLost) && changedMs > (probes[0]?.sentAtMs ?? 0)) return 0;
   return counts !== undefined && counts.sent > since.length ? counts.events / counts.sent : lossOf(since);
 }
@@ -154,7 +162,7 @@ function activeLoss(
   if (fault.what === "flapping") return { lossRatio: fault.lossRatio ?? lossOf(since), since };
   // The scan's loss ratio is preferred, because the signed fault keeps its worst value.
   let lossRatio = scanned.find(({ what }) => what === fault.what)?.lossRatio;
-  // The probes after the last lost one are left out, because they may follow a repair that is not confirmed yet.
+  // The probes after the last lost one are left out, because the link might have been repaired since.
   const lossy = since.slice(0, 1 + since.findLastIndex(isLost));
   lossRatio ??= lossy.length > MIN_PROBES ? lossOf(lossy) : (fault.lossRatio ?? 0);
   const changed = sinceChangeOfLoss(lossy, lossRatio);

@@ -32,7 +32,8 @@ export interface RecordExport {
   /** The records were read at this time (Unix milliseconds). Their validity is checked against it. */
   readAtMs: number;
   /**
-   * The serving sidecar computed this reputation hash from the records. It is null if they came directly from Consul.
+   * The sidecar that served the records computed this reputation hash from them. The field is null if the records came
+   * directly from Consul.
    */
   servedSha256: string | null;
   /** This is the version of the scoring rules. Release 0.1 does not write it, and used version 1. */

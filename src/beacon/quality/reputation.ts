@@ -136,8 +136,8 @@ function reportersOf(states: readonly Verified<NodeState>[], identityOf: (key: s
 }
 
 /**
- * Returns the newest report about each peer. It skips reports whose window ended long before the state was signed, or
- * after.
+ * Returns the newest report about each peer. It skips a report whose window ended long before the state was signed, or
+ * later than that.
  */
 function reportsByPeer(
   { links = [], issuedAtMs, validityMs }: NodeState,
@@ -156,8 +156,9 @@ function reportsByPeer(
 }
 
 /**
- * Returns the observer's vote on each node that it knows. A compared link replaces an older observation. If the
- * observer also placed work on the node, the work's outcome is half of the vote.
+ * Returns the observer's vote on each node that it knows. A link whose two reports could be compared takes precedence
+ * over a score from earlier probing. If the observer also placed workloads on the node, their outcome is half of the
+ * vote.
  */
 function votesBy(
   observer: Reporter,
@@ -198,8 +199,8 @@ function linkScorePpm(report: SignedLinkHalf): number {
 }
 
 /**
- * Returns the share (in ppm) of 16-probe chunks with at least one reply. Without chunks, the whole window counts as
- * one.
+ * Returns the share (in ppm) of the report's 16-probe chunks that have at least one reply. A report without chunks gets
+ * 100 % if it has any reply, and otherwise 0.
  */
 function uptimePpm({ outgoing, received }: SignedLinkHalf): number {
   if (outgoing === undefined) return received > 0 ? PPM : 0;

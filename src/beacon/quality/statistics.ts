@@ -104,7 +104,8 @@ export interface WindowBounds {
   startMs: number;
   endMs: number;
   /**
-   * A `stateful` reflector numbers its replies itself. `detect` assumes that once its numbers differ from the sender's.
+   * A `stateful` reflector numbers its replies itself. In mode `detect`, a reflector counts as stateful once its
+   * numbers differ from the sender's.
    */
   reflector?: ReflectorMode;
 }

@@ -26,14 +26,17 @@ export interface SamplingInput {
 export const DEFAULT_PEER_COUNT = 8;
 export const RESAMPLE_EPOCHS = 4;
 const NEAR_SHARE = 1 / 4;
-/** Near peers are chosen from this many successive salts of each ring, including the current one. */
+/**
+ * Nearby peers are chosen from a node's successors in this many recent orderings of each hash ring, including the
+ * current one.
+ */
 const RECENT_SALTS = 4;
 /**
- * If a successor is unusable or already chosen, the next ring is tried. Nodes read the records of their neighbours in
- * this many extra rings, so that such a link works at once.
+ * If a node's successor in a hash ring is unusable or already chosen, the next ring is tried. Nodes read the records of
+ * their neighbours in this many extra rings, so that such a link works at once.
  */
 const SPARE_RINGS = 8;
-/** The search for usable successors gives up after this many rings for each wanted peer. */
+/** The search for peers gives up after trying this many hash rings for each wanted peer. */
 const MAX_RINGS_PER_PEER = 50;
 const { imul } = Math;
 
@@ -67,12 +70,12 @@ export function choosePeers(draw: SamplingInput, usable: ReadonlyMap<string, num
   return [...chosen].sort();
 }
 
-/** Returns the nodes that `self` may probe, and the nodes that may probe `self`. */
+/** Returns the nodes that `self` might probe, and the nodes that might probe `self`. */
 export function possiblePeers(draw: SamplingInput): Set<string> {
   return new Set(recentNeighbours(draw).flatMap(({ next, previous }) => [next, previous]));
 }
 
-/** Returns the neighbours of `self` in every ring, under each of the ring's recent salts. */
+/** Returns the neighbours of `self` in every hash ring, in each of the ring's recent orderings. */
 function recentNeighbours(draw: SamplingInput): Neighbours[] {
   const rings = (draw.count ?? DEFAULT_PEER_COUNT) + SPARE_RINGS;
   return Array.from({ length: rings * RECENT_SALTS }, (_, i) => neighbours(draw, i % rings, Math.floor(i / rings)));
@@ -84,8 +87,8 @@ interface Neighbours {
 }
 
 /**
- * Returns the nodes before and after `self` in a ring, as it was ordered `ago` salts ago. Names break ties between
- * hashes.
+ * Returns the nodes before and after `self` in a hash ring, as it was ordered `ago` reshuffles ago. Names break ties
+ * between hashes.
  */
 function neighbours({ self, members, seed, epoch }: SamplingInput, ring: number, ago: number): Neighbours {
   const salt = hash(`${seed}/${ring}/${Math.floor((epoch + ring) / RESAMPLE_EPOCHS) - ago}`, 0);
@@ -105,7 +108,7 @@ function neighbours({ self, members, seed, epoch }: SamplingInput, ring: number,
   return found;
 }
 
-/** Computes FNV-1a with the finaliser of MurmurHash3. The 32 bits are well mixed, but do not resist chosen names. */
+/** Computes FNV-1a with the finaliser of MurmurHash3. The 32 bits are well mixed, but the hash is not cryptographic. */
 function hash(text: string, salt: number): number {
   let value = (0x811c9dc5 ^ salt) >>> 0;
   for (let index = 0; index < text.length; index += 1) {

@@ -36,7 +36,7 @@ export interface Probe extends Pick<SignedLinks, "summary" | "reach" | "linkRepo
       "probe" | "links" | "observations" | "draws" | "scanMtu" | "stalledAtMs" | "unknownSender" | "otherFaults"
     >
   >;
-  /** The history covers the last day of each link, and gives its baseline. */
+  /** The history covers the last day of each link, and gives the link's usual round-trip time. */
   history: LinkHistory;
   /** Returns the states of the trusted nodes that this node probes or is probed by. */
   peers: () => readonly Verified<NodeState>[];
@@ -47,7 +47,7 @@ export interface Probe extends Pick<SignedLinks, "summary" | "reach" | "linkRepo
 
 const WARM_UP_PROBES = 17;
 
-/** Throws StateError. */
+/** Throws StateError if the probing key or the saved measurements in the state directory cannot be used. */
 export function createProbe(
   { settings, inputs, runtime, agents, self }: SidecarContext,
   peerRecords: PeerRecords,

@@ -41,8 +41,8 @@ export function hostAddresses(
   const any = isIP(host) === 6 ? ANY_ADDRESS.ipv6 : ANY_ADDRESS.ipv4;
   const given = bind === undefined || isWildcard(bind.host) ? undefined : bind.host;
   const own = bind === undefined && isHere(member) ? member : any;
-  // On a host with two networks, peers must use the bound address. Behind NAT they cannot reach it, and use the
-  // agent's.
+  // On a host with two networks, peers must use the address of --probe-bind-addr. Behind NAT they cannot reach that
+  // address, and use the Consul agent's.
   const contact = advertise ?? (given !== undefined && isHere(member) ? given : member);
   return {
     host,
@@ -67,8 +67,8 @@ export async function isAgentOnThisHost(
 }
 
 /**
- * Reports a problem if the host loses its Consul agent's address. A host behind 1:1 NAT never had it, and reports
- * nothing.
+ * Reports a problem if the Consul agent's address disappears from this host's interfaces. A host behind 1:1 NAT never
+ * had that address, and reports nothing.
  */
 export class AddressWatch {
   #member: string | undefined;

@@ -1,10 +1,11 @@
 /**
  * Tracks the nodes whose records this node has read, and which it can therefore probe and answer. In a small cluster
- * these are all other nodes. In a large one they are the nodes that it may probe or be probed by (choose-peers.ts,
+ * these are all other nodes. In a large one they are the nodes that it might probe or be probed by (choose-peers.ts,
  * beacon/quality/draw.ts), and temporarily the nodes that a user probes.
  *
- * A known peer is linked while the sample selects it. A linked peer that is unresponsive, and that Consul reports as
- * dead, moves to `dead` and is still probed. It returns when it replies or Consul reports it alive.
+ * A known peer is `linked` (probed continuously) while choose-peers.ts selects it. A linked peer that is unresponsive,
+ * and that Consul reports as dead, moves to `dead` and is still probed. It returns when it replies or Consul reports it
+ * alive.
  */
 import { isSampledObserver, OBSERVERS_PER_NODE } from "../../beacon/quality/draw.js";
 import { signedDistanceUs } from "../../beacon/quality/coordinate.js";
@@ -55,13 +56,14 @@ export interface KnownPeersDeps {
  */
 const MIN_LIST_INTERVAL_MS = 15_000;
 const LIST_INTERVAL_PER_NODE_MS = 1_500;
-/** The nodes are listed sooner after a probe from an unknown sender, which may be a node that has just joined. */
+/** The nodes are listed sooner after a probe from an unknown sender, which might be a node that has just joined. */
 const MIN_EARLY_LIST_INTERVAL_MS = 2_000;
 const EARLY_LIST_INTERVAL_PER_NODE_MS = 50;
 /** A quarter of the peers is resampled in each epoch. Epochs follow Unix time, so all nodes agree on them. */
 const SAMPLE_EPOCH_MS = 1_800_000;
 /**
- * A guest is a node whose record is read only temporarily, because a user probes it from here or this node from there.
+ * A guest is a node whose record is read only temporarily, because a user runs `hypercore probe` between it and this
+ * node.
  */
 const MAX_GUESTS = 8;
 const GUEST_TTL_MS = 600_000;
@@ -76,12 +78,15 @@ export class KnownPeers {
   dead: ReadonlySet<string> = new Set();
   /** An unresponsive peer stays in this map, so that it is still probed. */
   #byKey = new Map<string, ProbePeer>();
-  /** The names of the nodes that this node may probe or be probed by. Their records are read. */
+  /** This node reads the records of these nodes, because it might probe them or be probed by them. */
   #relatedNodes: readonly string[] = [];
-  /** Maps each guest's node name to the monotonic time at which it expires. */
+  /** Maps the name of each temporarily known node (guest) to the monotonic time at which it is forgotten. */
   readonly #guests = new Map<string, number>();
   #listedAtMs = Number.NEGATIVE_INFINITY;
-  /** The reflector's count of probes from unknown senders or with a wrong HMAC, as of the last listing. */
+  /**
+   * This was the reflector's count of probes from unknown senders or with a wrong HMAC when the nodes were last listed
+   * from KV.
+   */
   #unknownSenderProbes = 0;
 
   constructor(private readonly deps: KnownPeersDeps) {}
@@ -101,8 +106,8 @@ export class KnownPeers {
   }
 
   /**
-   * Returns whether `observer` is selected to observe the named node. Any of that node's seeds counts, because the next
-   * period's observers start early.
+   * Returns whether `observer` is selected to score the named node for its reputation. Both the node's current and its
+   * next random seed count, because the next day's observers start probing early.
    */
   observes(
     { name, draws = [] }: { name: string; draws?: readonly string[] | undefined },
@@ -113,8 +118,8 @@ export class KnownPeers {
   }
 
   /**
-   * Whether the cluster is so large that a peer may need longer to discover a new node than it takes to report a
-   * missing reply as a fault.
+   * The value is true if the cluster is so large that a peer can take longer to discover a new node than that node
+   * takes to report the missing replies as a fault.
    */
   get isDiscoverySlow(): boolean {
     return (this.deps.peerRecords.nodes?.size ?? 0) * EARLY_LIST_INTERVAL_PER_NODE_MS > MIN_LIST_INTERVAL_MS;
@@ -126,7 +131,7 @@ export class KnownPeers {
     return servers.includes(node) && servers.includes(this.deps.self.nodeRef?.node ?? "");
   }
 
-  /** Adds the node as a guest, so that its record is read for the next ten minutes. */
+  /** Makes the node temporarily known (a guest), so that its record is read for the next ten minutes. */
   addGuest(node: string): void {
     if (this.#relatedNodes.includes(node)) return;
     this.#guests.delete(node);
@@ -150,8 +155,8 @@ export class KnownPeers {
   }
 
   /**
-   * Reads new peer records, and returns whether the peers may have changed. `isNewSlot` means that a new observation
-   * slot has begun, so the peer sample may differ. Rejects with ConsulError, and then leaves the peers unchanged.
+   * Reads new peer records, and returns whether the peers might have changed. `isNewSlot` is true about once a minute,
+   * when the peers are chosen again. Rejects with ConsulError, and then leaves the peers unchanged.
    */
   async read(isNewSlot: boolean, signal: AbortSignal): Promise<boolean> {
     const { clock, prober, peerRecords } = this.deps;
@@ -224,7 +229,7 @@ export class KnownPeers {
     });
   }
 
-  /** Returns the nodes that this node may probe or be probed by. In a small cluster these are all other nodes. */
+  /** Returns the nodes that this node might probe or be probed by. In a small cluster these are all other nodes. */
   #findRelated(): string[] {
     const { self, peerRecords } = this.deps;
     const own = self.nodeRef?.node ?? "";
@@ -233,7 +238,8 @@ export class KnownPeers {
     const me = { name: own, draws: self.published?.draws };
     const servers = peerRecords.servers.map(({ name }) => name);
     const receiving = this.deps.prober.report?.receiving ?? [];
-    // Either end can keep a link after the sample that selected it has changed.
+    // This node or its peer can keep probing a link after the random choice of peers has moved on, so such peers stay
+    // known.
     const linked = [...this.linked, ...receiving].flatMap((key) => this.get(key)?.name ?? []);
     const kept = new Set([...(servers.includes(own) ? servers : []), ...linked.filter((name) => !this.isGuest(name))]);
     return others

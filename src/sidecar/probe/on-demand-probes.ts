@@ -4,8 +4,8 @@
  * time and within ON_DEMAND_LIMITS, so that a sidecar cannot be used to send packets elsewhere. api/guard authorizes
  * the caller.
  *
- * Two nodes of a large cluster may not know each other. This sidecar then reads the other's record, and the other reads
- * this one's when the first probe arrives.
+ * Two nodes of a large cluster might not know each other. This sidecar then reads the other's record, and the other
+ * reads this one's when the first probe arrives.
  */
 import type { ProbeSample } from "../../beacon/quality/statistics.js";
 import { type ConsulApi, ConsulError, type Member } from "../../agents/consul/api.js";
@@ -77,7 +77,8 @@ export type OnDemandEvent =
   | { end: Pick<PingResult, "refused" | "unreachable"> };
 
 /**
- * Lost probes are not counted for this long while the target does not know this node, and has yet to read its record.
+ * A target that has never replied drops probes until it has read this node's record, so losses are not counted for this
+ * long.
  */
 const WARM_UP_MS = 15_000;
 const SCAN_WARM_UP = { count: 1, intervalMs: 1_000, timeoutMs: 1_000, giveUpAfter: 0 };
@@ -102,8 +103,8 @@ export interface OnDemandProbesDeps {
 export class OnDemandProbes {
   #isBusy = false;
   /**
-   * An address of no cluster node that has sent probes, and when it was last seen. `isSteady` means that two lookups in
-   * a row saw it.
+   * Probes came from this address, which belongs to no cluster node, and were last seen at `atMs`. `isSteady` means
+   * that two lookups in a row saw it.
    */
   #unknownSender: { address: string; atMs: number; isSteady: boolean } | undefined;
   #lookedUpAtMs = Number.NEGATIVE_INFINITY;
@@ -149,15 +150,15 @@ export class OnDemandProbes {
     const { prober, scanTargetOf } = this.deps;
     const target = scanTargetOf(peer);
     if (target === undefined) throw new ProberError("NO-SCANS", "one of the two hosts takes no scans");
-    // A guest drops probes until it has read this node's record. A warm-up probe keeps those drops out of the scan's
-    // loss.
+    // A node that does not know this one drops probes until it has read this node's record. A warm-up probe keeps those
+    // drops out of the scan's loss.
     if (host.isGuest) await prober.ping(pingOptions(SCAN_WARM_UP, host, peer.keys), () => {}, signal);
     return prober.scan(target, signal);
   }
 
   /**
-   * Handles the addresses from which unknown senders have probed this node. A cluster node at such an address becomes a
-   * guest, so that its record is read. It never rejects.
+   * Handles the addresses from which unknown senders have probed this node. If a cluster node has such an address, its
+   * record is read, so that its probes get replies. It never rejects.
    */
   async onUnknownSenders(addresses: readonly string[]): Promise<void> {
     const { clock, peers } = this.deps;
@@ -180,7 +181,8 @@ export class OnDemandProbes {
   }
 
   /**
-   * An address of no cluster node from which probes keep arriving, which suggests NAT on the path. The node signs it.
+   * Probes keep arriving from this address, which belongs to no cluster node. That suggests NAT on the path, so the
+   * node publishes the address in its state.
    */
   get unknownSender(): string | undefined {
     const { address, atMs = -Infinity, isSteady = false } = this.#unknownSender ?? {};

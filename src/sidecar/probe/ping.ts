@@ -53,7 +53,7 @@ export interface PingResult {
   unreachable?: string;
 }
 
-/** This holds more than a day at one probe per second. Beyond it, the oldest tenth is dropped. */
+/** This many samples cover more than a day at one probe per second. Beyond that, the oldest tenth is dropped. */
 const MAX_SAMPLES = 100_000;
 
 /** Rejects with the system's error if no socket can be opened, such as EAFNOSUPPORT on a host without IPv6. */
@@ -88,7 +88,7 @@ export async function ping(
   const settings = { ...DEFAULT_PROBE_SETTINGS, listen: [], spacingJitter: 0, ...probing };
   if (warmUpProbes > 0) {
     unreachableCheck = unreachableReason(options, timeoutMs, signal);
-    // A warm-up is pointless if the target is unreachable.
+    // If the system reports the target as unreachable, the run ends without waiting for the warm-up probes.
     void unreachableCheck.then((reason) => reason === undefined || finish());
   }
   const engine = new ProbeEngine(settings, { onSample: ({ sample }) => addSample(sample), onReport: () => {} });

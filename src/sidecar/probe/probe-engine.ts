@@ -23,7 +23,8 @@ import { SessionSender } from "./stamp/session-sender.js";
 
 const FIRST_REPORT_DELAY_MS = 1_000;
 /**
- * A report is made this long before the tick on which the main thread signs it. Both threads share one monotonic clock.
+ * The worker reports this long before the main thread's periodic tick, which signs the results. Both threads share one
+ * monotonic clock.
  */
 const REPORT_LEAD_MS = 20;
 /** A link's window is minutes long and costly to summarize, so its summary is reused for this many reports. */
@@ -34,7 +35,10 @@ export interface ProbePeers {
   senders: KnownSender[];
   /** The subset of the targets whose links are scanned. */
   scans?: ScanTarget[];
-  /** Peers that probe this node and accept scans, but that this node has no link to. A sweep asks them to scan back. */
+  /**
+   * These peers probe this node and accept scans, but are not scanned from here. After a new fault, they are asked to
+   * scan their link to this node.
+   */
   callers?: ScanTarget[];
 }
 
@@ -218,7 +222,7 @@ export class ProbeEngine {
     const socket = await openSourceSocket(this.settings, family, (bytes, from, receivedNs) => {
       if (!this.scanNetwork.receive(bytes)) this.sender.receive(bytes, from, receivedNs);
     });
-    // A scan and new peers can ask for a socket at the same time.
+    // An on-demand scan and a change of peers can open a socket at the same time. The second socket is closed.
     if (this.sources.has(family) || !this.running) await socket.close();
     else this.sources.set(family, socket);
   }
@@ -240,8 +244,8 @@ export class ProbeEngine {
   }
 
   /**
-   * Restarts all links once this node is no longer cut off, because the loss during its own outage says nothing about
-   * the peers. The short window is kept, because it describes this node.
+   * Clears each link's five-minute window once this node is no longer cut off, because the loss during its own outage
+   * says nothing about the peers. The 30-second window is kept, because it describes this node.
    */
   private restartLinksAfterOutage({ outgoing }: ProbeReport): void {
     const wasCutOff = this.isCutOff;

@@ -31,8 +31,8 @@ export class ProbePort {
   /** The address on which the reflector listens, or undefined while it is not bound. */
   listening: HostPort | undefined;
   /**
-   * The MTU of that interface, which the node signs to announce that it accepts scans. It is undefined if scans are
-   * off.
+   * This is the MTU of the reflector's network interface. The node publishes it to announce that it accepts scans. It
+   * is undefined if scans are off.
    */
   scanMtu: number | undefined;
   /** The address at which peers reach the reflector. */
@@ -45,7 +45,9 @@ export class ProbePort {
 
   constructor(
     private readonly deps: ProbePortDeps,
-    /** Runs after each successful bind except the first attempt. */
+    /**
+     * Runs after the port has been bound again, or after a retry has succeeded. It does not run for the first attempt.
+     */
     private readonly onRebound: () => void,
   ) {
     this.#wasClockStepped = clockStepDetector(deps.clock);
@@ -58,8 +60,8 @@ export class ProbePort {
   }
 
   /**
-   * Whether the contact is in Consul. Probing waits for that, because peers read this node's record when its first
-   * probe arrives.
+   * The value is true once the reflector's address and key are in this node's record in Consul. Probing waits for that,
+   * because peers read the record when the first probe arrives.
    */
   get isPublished(): boolean {
     return this.contact !== undefined && this.deps.self.published?.probe?.publicKey === this.deps.publicKey;

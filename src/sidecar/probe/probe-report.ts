@@ -9,7 +9,10 @@ import type { SenderCounters } from "./stamp/session-sender.js";
 export interface OutgoingLink {
   /** The target ID, which is the peer's public key in hex. */
   id: string;
-  /** The statistics of the short window, for the node's summary. `link` covers the long window, for the link report. */
+  /**
+   * `summary` covers the last 30 s, for the node's own latency and loss. `link` covers five minutes, for the link
+   * report.
+   */
   summary: LinkSummary;
   link: LinkSummary;
   exchanges?: ExchangeRecord;

@@ -73,8 +73,8 @@ export interface ProbeSettings {
   /** The length of the sliding window for the node's summary. It is short, so that a broken link shows soon. */
   windowMs: number;
   /**
-   * The length of the sliding window for link reports. The two ends publish up to one heartbeat apart, and their
-   * windows must overlap by half to be compared, so this is three heartbeats.
+   * This is the length of the sliding window for link reports. The two nodes of a link publish up to one publish
+   * interval apart, and their windows must overlap by half to be compared, so the window spans three intervals.
    */
   linkWindowMs: number;
   /** The time between two reports of the prober. They come more often just after the start. */
@@ -114,8 +114,8 @@ const MIN_WINDOW_PROBES = 4;
 const MIN_LINK_WINDOW_PROBES = 30;
 
 /**
- * Returns the window lengths. With a long probe interval they grow, so that they hold enough probes for a value and a
- * verdict.
+ * Returns the lengths of the two sliding windows. With a long probe interval they grow, so that they hold enough probes
+ * to compute statistics and to judge a link.
  */
 export function windowsFor(intervalMs: number, windowMs: number): Pick<ProbeSettings, "windowMs" | "linkWindowMs"> {
   return {

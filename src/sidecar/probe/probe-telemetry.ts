@@ -48,7 +48,8 @@ export class ProbeTelemetry {
   }
 
   /**
-   * Updates the metrics from a report. The node's summary is the signed one, and is undefined while nothing is probed.
+   * Updates the metrics from the prober's report. `nodeSummary` has the values that this node publishes, and is
+   * undefined while nothing is probed.
    */
   onReport(
     nodeSummary: NodeSummary | undefined,

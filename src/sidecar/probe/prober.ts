@@ -98,7 +98,8 @@ export class Prober {
   }
 
   setPeers(peers: ProbePeers): void {
-    // This runs even if the peers are unchanged, because a target's last samples can arrive after its removal.
+    // The history of removed targets is dropped even if the peers are unchanged, because a target's last samples can
+    // arrive after its removal.
     this.reach.keep(new Set(peers.targets.map(({ id }) => id)));
     if (isDeepStrictEqual(peers, this.#peers)) return;
     this.#peers = peers;
@@ -123,7 +124,9 @@ export class Prober {
     );
   }
 
-  /** Runs a full scan of one host at once. It excludes a concurrent `ping`, and rejects in the same cases. */
+  /**
+   * Runs a full scan of one host immediately. It cannot run beside a `ping`, and rejects in the same cases as `ping`.
+   */
   scan(target: ScanTarget, signal: AbortSignal): Promise<ScanFigures> {
     return this.#runOnDemand({ type: "scan", target }, () => {}, signal);
   }

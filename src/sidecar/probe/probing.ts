@@ -107,11 +107,12 @@ export class Probing {
     // A peer without valid keys, such as a copy of this node, must not take another peer's place.
     const known = peers.all().filter((peer): peer is ProbePeer & { keys: AgreedKeys } => peer.keys !== undefined);
     // The reflector answers every known peer, because a failed Consul agent does not mean that the sidecar is down.
-    // Dead peers get no link, unless all seem dead: this node may then be the one that is cut off.
+    // Dead peers are not chosen for links, unless all seem dead: this node might then be the one that is cut off.
     const isReplying = ({ key }: ProbePeer): boolean => {
       const { answeredAtMs, silentSinceMs } = prober.reach.of(key);
       if (answeredAtMs !== undefined && silentSinceMs === undefined) return true;
-      // The steady flow can be on a dead path, like Consul's gossip, while the scans' other flows get replies.
+      // The regular probes, like Consul's gossip, can take a dead ECMP path while scan probes from other ports get
+      // replies.
       const { scan } = prober.report?.outgoing.find(({ id }) => id === key) ?? {};
       return scan?.faults.some(({ what }) => what === "dead-paths") === true;
     };

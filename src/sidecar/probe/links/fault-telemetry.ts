@@ -20,7 +20,10 @@ interface FaultEntry extends PeerFault {
 
 /** A log line waits this long, so that other links with the same change can share it. */
 const BATCH_DELAY_MS = 5_000;
-/** A fault that returns within this time is recurring. Its end is logged only after it has stayed away this long. */
+/**
+ * A fault that returns within this time is recurring. The end of a recurring fault is logged only after it has stayed
+ * away this long.
+ */
 const HOLD_DOWN_MS = 1_800_000;
 const MAX_PEER_NAMES = 16;
 
@@ -93,7 +96,7 @@ function logFieldsOf(entries: readonly FaultEntry[]) {
   const isInterruption = what === "interruption";
   return omitUndefined({
     kind: isInterruption ? what : FAULT_CLASSIFICATION[what].kind,
-    // pino has a field `level` of its own.
+    // The field is called `severity`, because pino has a field `level` of its own.
     severity: isInterruption ? "info" : FAULT_CLASSIFICATION[what].level,
     peers: entries.slice(0, MAX_PEER_NAMES).map(({ peer }) => peer),
     links: entries.length,

@@ -1,7 +1,7 @@
 /**
  * Keeps one day of round-trip times and loss for each link, in steps of five minutes. Every sidecar keeps its own
  * links. A sidecar that places jobs keeps those of the whole cluster, because it reads them anyway. One step of a link
- * takes 4 bytes: each value is one byte on a logarithmic scale, which resolves 6 % for times.
+ * takes 4 bytes: each value is one byte on a logarithmic scale, so times are accurate to 6 %.
  */
 import { measuredLinks, type LinkView } from "../../../beacon/quality/links.js";
 import type { SignedLinkHalf } from "../../../beacon/records/record.js";
@@ -27,7 +27,10 @@ export interface LinkStepStats {
 }
 
 export interface SavedHistory {
-  /** The step number that each position of the ring buffer holds. A step's position is its number modulo STEPS. */
+  /**
+   * The list says which 5-minute step, counted from 1970, each position of the ring buffer holds. A step's position is
+   * its number modulo STEPS_PER_DAY.
+   */
   steps: readonly number[];
   /** Each link's encoded values. The key is the two node names in alphabetical order, separated by a space. */
   links: ReadonlyMap<string, Uint8Array>;
@@ -36,11 +39,11 @@ export interface SavedHistory {
 export class LinkHistory {
   readonly #links: Map<string, Uint8Array>;
   /**
-   * The step number at each ring position. It keeps values that were written under a wrong clock out of the day's
-   * results.
+   * The list says which 5-minute step each position of the ring buffer holds. It keeps values that were written under a
+   * wrong clock out of the day's results.
    */
   readonly #steps: number[];
-  /** The step that was written last. */
+  /** This is the number of the 5-minute step that was written last. */
   #step: number;
 
   constructor(kept: SavedHistory = { steps: [], links: new Map() }) {
@@ -50,8 +53,8 @@ export class LinkHistory {
   }
 
   /**
-   * Stores link values in the step that contains `atMs`. A later value for the same link and step replaces the earlier
-   * one.
+   * Stores link values in the 5-minute step that contains `atMs`. A later value for the same link and step replaces the
+   * earlier one.
    */
   add(atMs: number, moments: Iterable<readonly [a: string, b: string, LinkStepStats]>): void {
     const place = this.#beginStep(stepOf(atMs));
@@ -71,8 +74,8 @@ export class LinkHistory {
   }
 
   /**
-   * Returns the day up to `atMs` for the link from `a` to `b`, oldest step first. A step without a measurement is
-   * undefined.
+   * Returns the 5-minute steps of the day up to `atMs` for the link from `a` to `b`, oldest first. A step without a
+   * measurement is undefined.
    */
   daySeries(a: string, b: string, atMs: number): (LinkStepStats | undefined)[] {
     const values = this.#links.get(keyOf(a, b)) ?? new Uint8Array();
@@ -105,7 +108,8 @@ export class LinkHistory {
   }
 
   /**
-   * Returns the step's ring position, and clears it if it held another step. Links left without any value are removed.
+   * Returns the position of a 5-minute step in the ring buffer, and clears that position if it held another step. Links
+   * left without any value are removed.
    */
   #beginStep(step: number): number {
     const place = step % STEPS_PER_DAY;
@@ -129,17 +133,19 @@ export interface HistoryKeeperDeps {
   nodes: (() => Promise<NodeView[]>) | undefined;
   /** Writes the history to disk. It throws StateError. */
   keep: (all: SavedHistory) => void;
-  /** Receives the outcome of each step: the error, or undefined after a success. */
+  /** Receives the outcome of each save: the error, or undefined after a success. */
   onKept: (error: unknown) => void;
 }
 
-/** Adds a value to each link in each step and saves the history, until the signal aborts. It never rejects. */
+/**
+ * Adds each link's values to the history every five minutes and saves it, until the signal aborts. It never rejects.
+ */
 export function recordHistory(
   { history, clock, own, nodes, keep, onKept }: HistoryKeeperDeps,
   signal: AbortSignal,
 ): Promise<void> {
   const recordStep = async (): Promise<void> => {
-    // The values cover the last five minutes, so they are taken just before the step ends.
+    // The link reports cover the last five minutes, so they are read just before the history's 5-minute step ends.
     await clock.sleep(HISTORY_STEP_MS - (clock.nowMs() % HISTORY_STEP_MS) - 1_000, signal);
     const nowMs = clock.nowMs();
     const all = (await nodes?.().catch(() => undefined)) ?? [];

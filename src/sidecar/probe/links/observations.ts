@@ -1,28 +1,34 @@
 /**
- * Stores the scores that this node gives other nodes for their reputation. A node has links with few peers but observes
- * many (beacon/quality/draw.ts). It probes the others a few at a time, each for one time slot, and signs one score for
- * each. Such a score also stands in for a link that has just begun, as after a restart.
+ * Stores the scores that this node gives other nodes for their reputation. A node probes few peers continuously but
+ * scores many (beacon/quality/draw.ts). It probes the others a few at a time, each for one slot of about a minute, and
+ * signs one score for each. Such a score also stands in for a link that has just begun, as after a restart.
  */
 import { MAX_LINKS, type Observation } from "../../../beacon/records/record.js";
 
 const PEERS_PER_SLOT = 4;
-/** An observation expires after this many slots, about twice as many as it takes to probe all observed nodes once. */
+/**
+ * A peer's score expires after this many one-minute slots, about twice as many as it takes to probe all scored nodes
+ * once.
+ */
 const MAX_AGE_SLOTS = 60;
 
 export interface SlotObservation extends Observation {
-  /** The number of the last time slot in which the peer was probed. */
+  /** This is the number of the last one-minute slot in which the peer was probed. */
   slot: number;
 }
 
 interface LastObservation {
   slot: number;
   scorePpm?: number;
-  /** Whether the score comes from a link that has just begun. Such a score is signed only after a restart. */
+  /**
+   * The field is true if the score comes from a link that has just begun. Such a score is saved to disk, but is signed
+   * only after a restart has read it back.
+   */
   isNew?: boolean;
 }
 
 export class Observations {
-  /** The last slot in which each peer was probed, and its score. The map is keyed by node name. */
+  /** The map has, by node name, each peer's score and the last one-minute slot in which it was probed. */
   readonly #byPeer: Map<string, LastObservation>;
   #slot = Infinity;
 
@@ -39,9 +45,9 @@ export class Observations {
   }
 
   /**
-   * Chooses the peers to probe in this slot from `candidates`. Peers already chosen for it come first, then those never
-   * observed, then those observed longest ago, so all nodes observe a new node at once. Ties go to the names that
-   * follow `self` in the alphabet.
+   * Chooses the `candidates` to probe in this one-minute slot. Peers already chosen for it come first, then those never
+   * scored, then those scored longest ago, so all nodes score a new node at once. Ties go to the names that follow
+   * `self` in the alphabet.
    */
   choose(self: string, slot: number, candidates: readonly string[]): string[] {
     this.#slot = slot;
@@ -66,8 +72,8 @@ export class Observations {
   }
 
   /**
-   * Returns the newest observations to sign. It omits those dated in the future, and `linked` peers, whose link reports
-   * say more.
+   * Returns the newest scores to sign. It omits those dated in the future, and those of `linked` peers, for which the
+   * node signs full link reports.
    */
   list(linked: ReadonlySet<string | undefined>): Observation[] {
     return this.all()

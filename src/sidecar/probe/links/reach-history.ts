@@ -1,6 +1,6 @@
 /**
- * Keeps the newest probes to each peer, and tells which peers reply at this moment. It works on single samples, because
- * a report covers half a minute, during which a dead peer would still seem to reply.
+ * Keeps the newest probes to each peer, and tells which peers reply at this moment. It works on single probes, because
+ * the prober's periodic summary covers half a minute, during which a dead peer would still seem to reply.
  */
 import type { CountedProbe } from "../../../beacon/diagnosis/fault-log.js";
 import { UNRESPONSIVE_AFTER_PROBES } from "../../../beacon/quality/node-summary.js";
@@ -30,7 +30,7 @@ interface TargetHistory {
   unanswered: number;
 }
 
-/** This covers five minutes at the default probe interval. */
+/** This many probes cover five minutes at the default probe interval. */
 const MAX_PROBES_PER_TARGET = 300;
 
 export class ReachHistory {

@@ -45,7 +45,10 @@ export interface SignedLinksDeps {
   diskHealth: Pick<HealthLog, "onResult">;
 }
 
-/** An observation slot lasts this many probe intervals. A peer without a link is probed for one slot at a time. */
+/**
+ * Peers that are not probed continuously are probed in rotation for their reputation. Each turn (a slot) lasts this
+ * many probe intervals.
+ */
 const SLOT_PROBES = 60;
 /**
  * The last measured summary stays in use this long while most peers are unresponsive. Consul needs about 7 s to report
@@ -57,7 +60,7 @@ const STALL_TIME_STEP_MS = 100_000;
 export class SignedLinks {
   /** Detects long stalls of this process, during which the node publishes no latency, jitter or loss. */
   readonly stallMonitor = new StallMonitor();
-  /** The scores of peers that are probed only in observation slots, or whose link is still new. */
+  /** This holds the reputation scores of peers that are probed only in rotation, or whose link is still new. */
   readonly observed: Observations;
   readonly #faults: FaultLog;
   /**
@@ -84,7 +87,7 @@ export class SignedLinks {
     );
   }
 
-  /** Whether a new observation slot has begun, in which other peers are probed. */
+  /** The value is true if the current one-minute slot has ended, so that the next peers in the rotation are due. */
   get isSlotOver(): boolean {
     return this.#slot !== this.#slotAt(this.deps.clock.nowMs());
   }
@@ -98,9 +101,9 @@ export class SignedLinks {
   }
 
   /**
-   * Returns whether each linked or dead peer replies to probes, keyed by its public key in hex. It works without
-   * Consul. Peers of observation slots are omitted, because they change every minute. If all peers are unresponsive at
-   * once, this node may be the one that is cut off.
+   * Returns whether each continuously probed peer, alive or dead, replies to probes, keyed by its public key in hex. It
+   * works without Consul. Peers that are probed in rotation are omitted, because they change every minute. If all peers
+   * are unresponsive at once, this node might be the one that is cut off.
    */
   reach(): ReadonlyMap<string, PeerReach> {
     const { linked, dead } = this.known;
@@ -108,8 +111,9 @@ export class SignedLinks {
   }
 
   /**
-   * Returns this node's latency, jitter and loss over all its links, or only the peer counts after a long stall.
-   * Returns undefined while nothing is probed, the only case in which the caller may use an estimate.
+   * Returns this node's latency, jitter and loss over all its links, or only the peer counts after a long stall of this
+   * process. Returns undefined while nothing is probed. Only then may the caller use an estimate from Consul's
+   * coordinates.
    */
   summary(): NodeSummary | undefined {
     const links = this.linked();
@@ -118,7 +122,7 @@ export class SignedLinks {
     const alive = links.filter(
       ({ peer, measured }) => !isPeerUnresponsive(measured.summary) || this.deps.peerRecords.isAlive(peer.name),
     );
-    // If all seem dead, it may be this node that is cut off.
+    // If all peers seem dead, none is ignored, because this node might be the one that is cut off.
     const summary = summarizeNode((alive.length > 0 ? alive : links).map(({ measured }) => measured.summary));
     const monoMs = this.deps.clock.monoMs();
     const { peersProbed, peersAnswering } = summary;
@@ -226,8 +230,8 @@ export class SignedLinks {
   }
 
   /**
-   * Records the scores of the peers being probed, before the caller chooses others. Returns the current observation
-   * slot.
+   * Records the reputation scores of the peers being probed, before the caller chooses others. Returns the number of
+   * the current one-minute slot of the rotation.
    */
   advanceSlot(): number {
     this.#recordScores();
@@ -235,7 +239,7 @@ export class SignedLinks {
     return (this.#slot = this.#slotAt(this.deps.clock.nowMs()));
   }
 
-  /** Records nothing if most peers are unresponsive, because this node may then be the one that is cut off. */
+  /** Records no scores if most peers are unresponsive, because this node might then be the one that is cut off. */
   #recordScores(): void {
     const links = (this.deps.prober.report?.outgoing ?? []).filter(({ id }) => !this.known.dead.has(id));
     if (links.filter(({ summary }) => isPeerUnresponsive(summary)).length * 2 > links.length) return;
@@ -248,8 +252,8 @@ export class SignedLinks {
   }
 
   /**
-   * Saves observations and faults once per slot (a minute by default) and when a fault begins or ends. An ongoing fault
-   * is saved as ending at this moment, and resumes after a restart if it persists.
+   * Saves the reputation scores and faults to disk. This runs about once a minute, and when a fault begins or ends. An
+   * active fault is saved as ending at this moment, and resumes after a restart if it persists.
    */
   #save(): void {
     const { clock, saved: kept, diskHealth, intervalMs } = this.deps;
@@ -273,19 +277,19 @@ export class SignedLinks {
     return Math.floor(atMs / (SLOT_PROBES * this.deps.intervalMs));
   }
 
-  /** Returns whether the peer probes this node continuously, rather than for one observation slot. */
+  /** Returns whether the peer probes this node continuously, rather than for one minute of its rotation. */
   #isContinuous({ lastChunk }: ExchangeRecord): boolean {
     return this.known.all().length <= this.deps.peers || lastChunk * CHUNK_PROBES > SLOT_PROBES;
   }
 
-  /** Returns whether the link is so new that the peer may not have published the report to compare it with. */
+  /** Returns whether the link is so new that the peer might not have published its own report on it yet. */
   #isNew({ exchanges }: OutgoingLink): boolean {
     return (exchanges?.lastChunk ?? 0) < this.#publishedChunks();
   }
 
   /**
-   * Returns the maximum number of probe chunks in a link report. Two nodes publish up to 1.1 intervals apart, and their
-   * reports must overlap by a minute of probes.
+   * Returns how many chunks of 16 probes a link report holds at most. Two nodes publish up to 1.1 publish intervals
+   * apart, and their reports must overlap by a minute of probes.
    */
   #publishedChunks(): number {
     const { self, intervalMs } = this.deps;

@@ -8,7 +8,7 @@
  */
 const WINDOW_MS = 60_000;
 const MAX_STALLED_SHARE = 0.1;
-/** A smaller delay is no stall, because timers on a busy machine are up to 10 ms late. */
+/** A timer that is less late than this is not a stall, because timers on a busy machine are up to 10 ms late. */
 const MIN_STALL_MS = 50;
 /** The process counts as starved of CPU if STARVED_SLEEPS sleeps of the last minute ended at least this late. */
 const STARVED_LATE_MS = 15;
@@ -50,7 +50,8 @@ export class StallMonitor {
   }
 
   /**
-   * Whether the process was frozen or starved of CPU in the last minute. The threshold is lower than that of `hasLongStall`.
+   * The value is true if the process was frozen or starved of CPU in the last minute. It takes less stalling than
+   * `hasLongStall` does.
    */
   get hasStalled(): boolean {
     return this.#lateWakeUps.length >= STARVED_SLEEPS || this.#lateWakeUps.some(({ ms }) => ms >= FROZEN_MS);

@@ -17,8 +17,8 @@ export interface BadPaths {
 const MAX_P_VALUE = 1e-4;
 
 /**
- * Returns undefined unless the loss is concentrated on some flows. `rounds[i][flow]` says whether that probe got a
- * reply.
+ * Returns undefined unless the loss is concentrated on some flows (source ports). `rounds[i][flow]` says whether the
+ * i-th probe on that flow got a reply.
  */
 export function findBadPaths(rounds: readonly (readonly boolean[])[]): BadPaths | undefined {
   const flows = rounds[0]?.length ?? 0;
@@ -29,7 +29,7 @@ export function findBadPaths(rounds: readonly (readonly boolean[])[]): BadPaths 
   const onSuspects = testing.filter((_, flow) => (naming[flow] ?? 0) > mean);
   if (binomialTail(sum(onSuspects), sum(testing), onSuspects.length / flows) > MAX_P_VALUE) return undefined;
   const lossRatio = sum(onSuspects) / (onSuspects.length * Math.floor(rounds.length / 2));
-  // The suspects are a sample of the bad flows. All losses together say how many there are.
+  // The suspect flows are only a sample of the bad ones, so the share of bad flows is estimated from the total loss.
   const shareRatio = (sum(naming) + sum(testing)) / (rounds.length * flows * lossRatio);
   return { shareRatio: Math.min(1, shareRatio), lossRatio };
 }

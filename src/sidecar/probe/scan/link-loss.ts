@@ -12,7 +12,9 @@ import type { LinkFault } from "../../../beacon/records/record.js";
 export interface LossCounts {
   sent: number;
   lost: number;
-  /** The number of lost probes, counting at most two per round, because one hiccup of a host can lose a whole round. */
+  /**
+   * This counts the lost probes, but at most two per round of 33, because one hiccup of a host can lose a whole round.
+   */
   events: number;
 }
 
@@ -26,35 +28,39 @@ interface Trial extends LossCounts {
 /** A link with this loss is bad. The threshold is between 1 %, which must be bad, and 0.3 %, which must never be. */
 const BAD_LOSS_RATIO = 0.0075;
 /**
- * A link is called bad only after this many lost probes. The loss is then known to within a sixth, and bad-paths.ts can
- * locate it.
+ * A link is called bad only after this many lost probes. The loss rate is then known to within a sixth, and
+ * bad-paths.ts can tell whether only some paths have it.
  */
 const MIN_LOST_FOR_BAD = 40;
 const MIN_EVENTS_FOR_BAD = 12;
-/** A trial also ends after this many loss events if its loss is far below the bad threshold. */
+/** A trial (a burst of test probes) also ends after this many losses if its loss rate is far below BAD_LOSS_RATIO. */
 const SLIGHT_TRIAL_END_EVENTS = 10;
 const MIN_SLIGHT_EVENTS = 5;
-/** After this many loss events, a trial can raise the suspicion of a fault. */
+/** After this many losses, a running trial (a burst of test probes) can report a suspected fault. */
 const SUSPECT_EVENTS = 4;
-/** On a link without baseline loss, a trial starts with this many probes. Each loss event adds PROBES_PER_EVENT. */
+/**
+ * A trial (a burst of test probes) starts with this many probes on a link without baseline loss. Each loss adds
+ * PROBES_PER_EVENT.
+ */
 const INITIAL_TRIAL_PROBES = 1_024;
 const PROBES_PER_EVENT = 2_500;
 const MAX_TRIAL_PROBES = 12_000;
 /** A baseline loss below this ratio counts as zero. */
 const NEGLIGIBLE_RATIO = 0.0002;
 /**
- * A lost probe starts a trial if, at the baseline loss, it follows the previous one this soon with less than this
- * probability.
+ * A lost probe starts a trial (a burst of test probes) if two losses so close together are less likely than this at the
+ * link's baseline loss.
  */
 const TRIAL_TRIGGER_PROBABILITY = 0.02;
 /**
- * A slight loss is a fault only if it is this many times the loss of the node's other links, at SLIGHT_SIGNIFICANCE.
+ * A slight loss is a fault only if it exceeds this many times the loss of the node's other links, with a p-value below
+ * SLIGHT_SIGNIFICANCE.
  */
 const SLIGHT_FACTOR = 2;
 const SLIGHT_SIGNIFICANCE = 0.005;
 /**
- * These are thresholds of the CUSUM, a log-likelihood ratio for the loss having fallen to a quarter. The first starts a
- * confirming burst, and the second ends the fault.
+ * A CUSUM adds up the log-likelihood ratio that a fault's loss has fallen to a quarter. At the first threshold a burst
+ * of probes starts to confirm that, and at the second the fault ends.
  */
 const CUSUM_RECOVERY_SUSPECTED = 1.5;
 const CUSUM_RECOVERY_PROVEN = 10;
@@ -62,7 +68,7 @@ const CUSUM_RECOVERY_PROVEN = 10;
 const MAX_BASELINE_PROBES = 40_000;
 
 export class LinkLoss {
-  /** The counts since the last fault began or ended, excluding the running trial. */
+  /** These are the counts since the last fault began or ended, without the running trial (a burst of test probes). */
   #baseline = noCounts();
   #trial: Trial | undefined;
   #fault: { sinceMs: number; isBad: boolean } | undefined;
@@ -75,7 +81,7 @@ export class LinkLoss {
     return { what: isBad ? "loss" : "slight-loss", sinceMs, lossRatio: ratioOf(this.#baseline) };
   }
 
-  /** The counts since the last fault began or ended, including the running trial. */
+  /** These are the counts since the last fault began or ended, including the running trial (a burst of test probes). */
   get counts(): LossCounts {
     return sum([this.#baseline, this.#trial ?? noCounts()]);
   }
@@ -84,31 +90,34 @@ export class LinkLoss {
     return this.#trial !== undefined;
   }
 
-  /** Whether the trial needs more probes. */
+  /** The value is true while the running trial (a burst of test probes) needs more probes to decide. */
   get needsProbes(): boolean {
     const trial = this.#trial;
     if (trial === undefined || isBad(trial)) return false;
     if (trial.events >= SLIGHT_TRIAL_END_EVENTS && ratioOf(trial) < BAD_LOSS_RATIO / 2) return false;
-    // A link that loses no more than its baseline uses up this allowance, which ends the trial.
+    // Each loss extends the trial by this many probes. At the baseline loss rate, losses are too rare to keep it going.
     const perEvent = Math.min(PROBES_PER_EVENT, 0.5 / this.#baselineRatio());
-    // A link without loss is the reference for the others, so it gets all the probes that a sweep requests.
+    // A link without loss is the reference for the node's other links, so its trial is not capped.
     const maxProbes = trial.events === 0 ? Infinity : MAX_TRIAL_PROBES;
     return trial.sent < Math.min(maxProbes, trial.minProbes + perEvent * trial.events);
   }
 
-  /** The trial's loss ratio, or undefined while the baseline loss could still explain it. */
+  /**
+   * This is the loss ratio of the running trial (a burst of test probes), or undefined while the baseline loss could
+   * explain it.
+   */
   get suspectedRatio(): number | undefined {
     const trial = this.#trial;
     if (trial === undefined || trial.events < SUSPECT_EVENTS) return undefined;
     return binomialTail(trial.events, trial.sent, 2 * this.#baselineRatio()) < 0.01 ? ratioOf(trial) : undefined;
   }
 
-  /** Whether the fault seems to be over, which a burst should confirm. */
+  /** The value is true if the loss fault seems to have ended. A burst of probes should then confirm that. */
   get mayBeOver(): boolean {
     return this.#fault !== undefined && this.#recovery.score > CUSUM_RECOVERY_SUSPECTED;
   }
 
-  /** Counts a round or a single probe. A lost probe can start a trial. */
+  /** Counts `sent` probes, of which `lost` got no reply. A lost probe can start a trial (a burst of test probes). */
   add(sent: number, lost: number, atMs: number): void {
     const counts = { sent, lost, events: Math.min(lost, 2) };
     Object.assign(this.#trial ?? this.#baseline, sum([this.#trial ?? this.#baseline, counts]));
@@ -126,12 +135,18 @@ export class LinkLoss {
     this.#trial.minProbes = Math.max(this.#trial.minProbes, minProbes);
   }
 
-  /** Ends the trial early if it has shown a bad link, which needs no comparison with other links. */
+  /**
+   * Ends the trial (a burst of test probes) early if it has shown a bad link, which needs no comparison with other
+   * links.
+   */
   concludeIfBad(): void {
     if (this.#trial !== undefined && isBad(this.#trial)) this.#beginFault(this.#trial, true);
   }
 
-  /** Ends the trial. `others` holds the counts of this node's other links, against which a slight loss is measured. */
+  /**
+   * Ends the trial (a burst of test probes). `others` holds the counts of this node's other links, with which a slight
+   * loss is compared.
+   */
   conclude(others: readonly LossCounts[]): void {
     this.concludeIfBad();
     const trial = this.#trial;

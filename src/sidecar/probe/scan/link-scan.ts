@@ -1,8 +1,9 @@
 /**
- * Scans one link. Two activities run side by side, so that neither waits for the other:
+ * Scans one link in rounds, each of which is one small probe from each of 33 source ports. Two activities run side by
+ * side, so that neither waits for the other:
  *
- *   check   one round, one packet of the full size, one TCP handshake. It is routine, and follows each lost probe
- *   burst   as many rounds as it takes to tell loss from chance, and from the loss of some paths (link-loss.ts)
+ *   check   One round, one full-size packet and one TCP handshake. It runs routinely, and after lost probes.
+ *   burst   As many rounds as it takes to tell loss from chance, and from the loss of some paths (link-loss.ts).
  *
  * scanner.ts decides when a link is checked.
  */
@@ -28,19 +29,23 @@ export interface LinkScanDeps {
 /** `silent` means that no probe got a reply. `unfinished` means that the check must be repeated soon. */
 export type CheckOutcome = "done" | "silent" | "unfinished";
 
-/** Each check tests packets up to this size. */
+/** Every routine check of a link tests packets up to this size. */
 const STANDARD_MTU = 1_500;
-/** Only every fifth check tries a jumbo frame, because one has as many bytes as two rounds. */
+/** Only every fifth check of a link tries a jumbo frame, because one has as many bytes as 66 small probes. */
 const CHECKS_PER_JUMBO = 5;
-/** The fault `new-flows` needs this many rounds in which only the steady flow gets replies. */
+/**
+ * The fault `new-flows` needs this many rounds of probes in which only the regular probes' source port gets replies.
+ */
 const NEW_FLOW_ROUNDS = 3;
-/** After this many rounds a burst counts as long, and may not use the reserved budget. */
+/**
+ * After this many rounds of probes, a burst may not use the part of the probe budget that is reserved for short bursts.
+ */
 const SHORT_BURST_ROUNDS = 64;
 /** Paths with at least this loss count as dead. */
 const DEAD_PATH_LOSS = 0.5;
 /**
- * A check is clean if its rounds lose nothing where the bad paths would have lost this many probes. A repair needs
- * several clean checks, because the source ports of one check can all miss a bad path.
+ * Faulty paths look repaired in one check if no probe is lost where the fault would have lost this many. The fault ends
+ * only after REPAIRED_PATH_CHECKS such checks, because the source ports of one check can all miss a faulty path.
  */
 const REPAIRED_PATH_LOSSES = 6;
 const REPAIRED_PATH_CHECKS = 3;
@@ -70,14 +75,17 @@ export class LinkScan {
     });
   }
 
-  /** Whether the link's loss is known to be that of some paths, so that it needs no trial. */
+  /**
+   * The value is true if the link's loss is known to come from some of its parallel paths, so that it needs no further
+   * measuring.
+   */
   get hasBadPaths(): boolean {
     return this.#paths !== undefined;
   }
 
   /**
-   * Runs one check. If `askRounds` is not 0, the peer is asked to scan back with that many rounds. `isThorough` forces
-   * a test of the full MTU.
+   * Checks the link's flows, packet size and TCP once. If `askRounds` is not 0, the peer is asked to scan the link from
+   * its side with that many rounds of probes. `isThorough` forces a test of the full MTU.
    */
   async check(askRounds: number, isThorough: boolean): Promise<CheckOutcome> {
     const { network, clock } = this.deps;
@@ -100,7 +108,10 @@ export class LinkScan {
     return arePathsDecided && packetBytes !== undefined ? "done" : "unfinished";
   }
 
-  /** Sends rounds until the link needs no more, the peer stops replying, or the budget is spent. */
+  /**
+   * Sends rounds of probes until the link's loss is measured, the peer stops replying, or the daily probe budget is
+   * spent.
+   */
   async burst(): Promise<void> {
     const { rounds, clock, signal } = this.deps;
     const sinceMs = clock.nowMs();
@@ -109,7 +120,7 @@ export class LinkScan {
     let isBroken = false;
     let hasWarned = false;
     const count = (replies: boolean[] | undefined): void => {
-      // If no new flow gets a reply, the link's fault is something other than loss.
+      // If none of the scan's own source ports gets a reply, the link's fault is something other than loss.
       isBroken ||= replies === undefined || replies.lastIndexOf(true) <= STEADY_FLOW;
       if (isBroken || replies === undefined) return;
       results.push(replies);
@@ -124,7 +135,8 @@ export class LinkScan {
       const { started, replies } = await rounds.send(this.target);
       const counted = replies.then(count);
       underWay.push(counted);
-      // A trial does not wait for the timeouts of lost probes. One lost probe already ends the check of a repair.
+      // While loss is being measured, the next round starts after the first reply. While a repair is being confirmed,
+      // it waits for all replies, because one lost probe ends the burst.
       await (this.loss.needsProbes ? started : counted);
     }
     await Promise.all(underWay);
@@ -138,7 +150,7 @@ export class LinkScan {
     return (await this.deps.rounds.send(this.target, askRounds)).replies;
   }
 
-  /** Tries TCP after a round without replies. If TCP connects, the host is up and something blocks the probes. */
+  /** Tries TCP after no scan probe got a reply. If TCP connects, the host is up and something blocks the probes. */
   async #checkTcpOnly(): Promise<CheckOutcome> {
     const { gossip } = this.target;
     this.#paths = undefined;

@@ -12,9 +12,12 @@ import type { RoundScheduler } from "./round-scheduler.js";
 import { type Handshake, NEW_FLOWS, type ScanNetwork, type ScanTarget, STEADY_FLOW } from "./scan-network.js";
 
 export interface ScanFigures {
-  /** The number of valid rounds. Each has one probe on the steady flow and one on each new flow. */
+  /**
+   * This counts the valid rounds. Each has one probe from the regular probes' source port and one from each of the
+   * scan's ports.
+   */
   rounds: number;
-  /** The number of replies on each flow. The steady flow comes first. */
+  /** The list has the number of replies on each flow (source port). The regular probes' flow comes first. */
   replies: number[];
   /** The median round trip, including the time in the peer's reflector. */
   rttUs?: number;
@@ -40,27 +43,31 @@ export interface OnDemandScanDeps {
   signal: AbortSignal;
 }
 
-/** This gives about 1,000 probes, enough to show a loss of 1 %. They take 6 s if no other link is scanned meanwhile. */
+/**
+ * This many rounds are about 1,000 probes, enough to show a loss of 1 %. They take 6 s if no other link is scanned
+ * meanwhile.
+ */
 const MAX_ROUNDS = 30;
 /** No test starts after this time. Including running tests and the command's startup, a scan then ends within 15 s. */
 const SCAN_DEADLINE_MS = 9_000;
-/** This many rounds are queued at once, so that bursts on the node's own links do not starve this scan. */
+/** This many rounds of probes are queued at once, so that the node's routine scans do not starve this one. */
 const QUEUED_ROUNDS = 4;
 /** The scan gives up on a peer after this many rounds without any reply. */
 const MAX_UNANSWERED_ROUNDS = 12;
 const RTT_PROBES = 7;
 const RTT_PROBE_SPACING_MS = 20;
 /**
- * A large probe is lost after this time plus two round trips. With the regular timeout, a bisection could take 17 s.
+ * A large probe counts as lost after this time plus two round trips. With the regular timeout, the binary search for
+ * the path MTU could take 17 s.
  */
 const LARGE_PROBE_TIMEOUT_MS = 250;
 /**
- * Above this loss, a failed size or TCP test is discarded, because all copies of a large probe or a SYN can be lost by
- * chance.
+ * If small probes lose more than this, a failed packet size or TCP test is discarded, because all copies of a large
+ * probe or a SYN can then be lost by chance.
  */
 const MAX_CONTROL_LOSS = 1 / 3;
 
-/** Rejects if the new flows cannot be opened. If the signal aborts, it resolves with the figures so far. */
+/** Rejects if the scan's source ports cannot be opened. If the signal aborts, it resolves with the figures so far. */
 export function scanNow(target: ScanTarget, deps: OnDemandScanDeps): Promise<ScanFigures> {
   return deps.network.withFlows(target, () => new OnDemandScan(target, deps).run());
 }
@@ -103,7 +110,10 @@ class OnDemandScan {
     return this.deps.signal.aborted || this.deps.clock.monoMs() >= this.#endMs;
   }
 
-  /** Sends rounds until the scan has enough. After each round with a reply, it passes a working flow to `onFlow`. */
+  /**
+   * Sends rounds of probes until the scan has enough. After each round with a reply, it passes a flow that got one to
+   * `onFlow`.
+   */
   async #sendRounds(onFlow: (flow: number) => void): Promise<void> {
     const results = this.#results;
     const isSilent = (): boolean =>

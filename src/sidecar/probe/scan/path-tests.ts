@@ -4,7 +4,7 @@
  */
 import { type Handshake, type ScanNetwork, type ScanTarget, STEADY_FLOW } from "./scan-network.js";
 
-/** This is the approximate IP size of a small probe, and the lower bound of the bisection. */
+/** This is the approximate IP size of a small probe, and the lower bound of the binary search for the path MTU. */
 const SMALL_PACKET_BYTES = 160;
 /**
  * Each entry is one attempt, and gives the number of copies of the large probe. If ICMP reports a smaller MTU, this

@@ -1,4 +1,7 @@
-/** A round is one small probe on each flow of a link. The rounds of all links share one rate and one daily budget. */
+/**
+ * Paces the rounds of scans. A round is one small probe from each of 33 source ports (flows) to one peer. The rounds of
+ * all links share one rate limit and one daily budget.
+ */
 import type { Clock } from "../../../runtime/clock.js";
 import { TokenBucket } from "../../../runtime/token-bucket.js";
 import { NEW_FLOWS, type ScanNetwork, type ScanTarget } from "./scan-network.js";
@@ -7,19 +10,22 @@ export const ROUND_PROBES = NEW_FLOWS + 1;
 /** This spacing keeps the rounds of all links below 200 probes per second. */
 const ROUND_SPACING_MS = 200;
 /**
- * The budget for bursts earns this many probes for each steady probe. It can also save up one day of steady probes, so
- * a day's bursts total at most three times those.
+ * The token bucket for bursts of scan probes earns this many probes for each regular probe. It can also hold one day's
+ * number of regular probes, so a day's bursts are at most three times the regular traffic.
  */
 const BURST_PROBES_PER_STEADY = 2;
 const MAX_SAVED_PROBES = 90_000;
-/** Long bursts leave this share of the budget to short ones, which confirm the worst faults. */
+/** Long bursts of scan probes leave this share of the daily budget to short ones, which confirm the worst faults. */
 const RESERVED_SHARE = 0.1;
 const DAY_S = 86_400;
 
 export interface Round {
   /** Resolves with the first reply. Waiting for it keeps a stalled peer from being flooded. */
   started: Promise<void>;
-  /** Says for each flow whether its probe got a reply. It is undefined if the round says nothing about the network. */
+  /**
+   * Says for each flow whether its probe got a reply. It is undefined if a sidecar's rate limit or a bandwidth test
+   * spoiled the round.
+   */
   replies: Promise<boolean[] | undefined>;
 }
 
@@ -38,7 +44,7 @@ export class RoundScheduler {
 
   constructor(private readonly deps: RoundSchedulerDeps) {}
 
-  /** Sizes the token bucket for bursts from the rate of steady probes on the scanned links. */
+  /** Sizes the token bucket for bursts of scan probes from the rate of regular probes on the scanned links. */
   setSteadyRate(probesPerS: number): void {
     if (probesPerS === 0) return;
     const perS = (BURST_PROBES_PER_STEADY * probesPerS) / ROUND_PROBES;
@@ -66,8 +72,8 @@ export class RoundScheduler {
   }
 
   /**
-   * Shuffles the flows, because a full queue drops the end of a round. In a fixed order, that would look like a bad
-   * path.
+   * Shuffles the order of a round's flows, because a full queue drops the last probes. In a fixed order, the same flows
+   * would always lose, which looks like a bad path.
    */
   #shuffledFlows(): number[] {
     const flows: number[] = [];

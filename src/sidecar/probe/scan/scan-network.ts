@@ -18,13 +18,15 @@ export interface ScanTarget extends ProbeEndpoint {
 }
 
 /**
- * This is the flow of the regular probes. Every connection table on the path knows it, so it serves as a scan's
- * control.
+ * This is the number of the flow (source port) that the regular probes use. Every connection table on the path already
+ * knows that flow, so a scan compares its new flows with it.
  */
 export const STEADY_FLOW = 0;
-/** A scan opens this many flows beside the steady one, numbered from 1. Each has its own source port. */
+/** A scan opens this many flows beside that of the regular probes, numbered from 1. Each has its own source port. */
 export const NEW_FLOWS = 32;
-/** A probe can ask the peer to scan back with at most this many rounds, because the field has 10 bits. */
+/**
+ * A probe can ask the peer to scan the link from its side with at most this many rounds, because the field has 10 bits.
+ */
 export const MAX_ASKED_ROUNDS = 1_023;
 
 export interface ScanProbe {
@@ -51,12 +53,13 @@ export type Handshake = "connected" | "refused" | "blocked" | "unknown";
 
 export interface ScanNetwork {
   /**
-   * Runs `scan` while the new flows are open. Scans that overlap share them, and later ones get other source ports.
-   * Rejects if they cannot be opened.
+   * Runs `scan` while the sockets of the scan's extra source ports are open. Scans that overlap share them, and later
+   * ones get other ports. Rejects if the sockets cannot be opened.
    */
   withFlows<T>(target: ScanTarget, scan: () => Promise<T>): Promise<T>;
   /**
-   * Sends the probes at once, in this order. With `askRounds`, they ask the peer to scan back with that many rounds.
+   * Sends the probes at once, in this order. With `askRounds`, they ask the peer to scan the link from its side with
+   * that many rounds.
    */
   exchange(target: ScanTarget, probes: readonly ScanProbe[], askRounds?: number): Exchange;
   handshake(to: ProbeEndpoint): Promise<Handshake>;

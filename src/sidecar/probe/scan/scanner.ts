@@ -13,7 +13,7 @@ import { ROUND_PROBES, RoundScheduler, type RoundSchedulerDeps } from "./round-s
 import { MAX_ASKED_ROUNDS, type ScanTarget, STEADY_FLOW } from "./scan-network.js";
 
 export interface ScannerDeps extends RoundSchedulerDeps {
-  /** The time between two steady probes to one peer. */
+  /** This is the time between two regular probes to one peer. */
   intervalMs: number;
   /** Runs after each scan. It gets the error if the scan could not run, for example because no source port was free. */
   onResult(error?: Error): void;
@@ -21,7 +21,7 @@ export interface ScannerDeps extends RoundSchedulerDeps {
 
 interface ScannedLink {
   scan: LinkScan;
-  /** Aborts when the link is dropped. */
+  /** This controller aborts the link's running scans when the peer stops being a target. */
   ending: AbortController;
   isChecking: boolean;
   isBursting: boolean;
@@ -30,32 +30,34 @@ interface ScannedLink {
   /** The delay before a check is retried. It doubles while the peer is unresponsive. */
   retryMs: number;
   /**
-   * The number of rounds with which the next check asks the peer to scan back. It is absent unless a sweep or the peer
-   * requested the check.
+   * The next check asks the peer to scan the link from its side with this many rounds of probes. The field is absent
+   * for a routine check.
    */
   askRounds?: number;
   /** When the peer last asked for a scan, on the monotonic clock. */
   askedAtMs: number;
-  /** Whether the link is part of a sweep that is still running. */
+  /** The field is true while the link is being scanned because one of this node's links has a new fault. */
   isSwept: boolean;
   lostInRow: number;
 }
 
-/** With this many steady probes between two checks, the checks add less than half to a link's traffic. */
+/** With this many regular probes between two routine checks, the checks add less than 50 % to a link's traffic. */
 const PROBES_PER_CHECK = 120;
 const MIN_CHECK_INTERVAL_MS = 120_000;
 const FIRST_RETRY_MS = 5_000;
-/** A node sweeps its links, or scans back for one peer, at most this often. */
+/**
+ * At most this often, a node scans all its links after a new fault (a sweep), or scans one link at the peer's request.
+ */
 const SWEEP_INTERVAL_MS = 30_000;
 /**
- * A sweep is sized so that, at the suspected loss, it would lose this many probes on each link and SWEEP_LOSSES on all
- * links together.
+ * A scan of all links after a new fault (a sweep) sends enough probes that the suspected loss would lose this many on
+ * each link, and SWEEP_LOSSES on all links together.
  */
 const SWEEP_LOSSES_PER_LINK = 5;
 const SWEEP_LOSSES = 30;
-/** The request to scan back is sent three times, since the link may lose packets. */
+/** The request that a peer scan the link from its side is sent three times, since the link might lose packets. */
 const SCAN_BACK_REQUEST_PROBES = [{ flow: STEADY_FLOW }, { flow: STEADY_FLOW }, { flow: STEADY_FLOW }];
-/** This many lost steady probes in a row are an interruption. Its start and its end each trigger a check. */
+/** This many lost regular probes in a row are an interruption. The link is checked when one starts and when it ends. */
 const INTERRUPTION_PROBES = 3;
 
 export class Scanner {
@@ -75,7 +77,8 @@ export class Scanner {
 
   /**
    * Replaces the targets, and keeps the scans of those whose address is unchanged. `callers` are peers that probe this
-   * node without being targets, as in a large cluster. A sweep asks them to scan back too.
+   * node without being targets, as in a large cluster. After a new fault, they too are asked to scan their link to this
+   * node.
    */
   setTargets(targets: readonly ScanTarget[], callers: readonly ScanTarget[] = []): void {
     this.#callers = callers;
@@ -94,7 +97,7 @@ export class Scanner {
     this.rounds.setSteadyRate((targets.length * 1_000) / this.deps.intervalMs);
   }
 
-  /** Counts the outcome of a steady probe, and starts a check or a burst if it calls for one. */
+  /** Counts the outcome of a regular probe, and starts a scan of the link if the outcome calls for one. */
   onSample(id: string, { outcome, sequence, sentAtMs }: ProbeSample): void {
     const link = this.#links.get(id);
     if (link === undefined || outcome === "late" || outcome === "duplicate") return;
@@ -109,7 +112,8 @@ export class Scanner {
   }
 
   /**
-   * Handles a peer's request to scan back. It runs a check and, with more than one round, a loss trial of that length.
+   * Handles a peer's request that this node scan their link. It checks the link, and if `rounds` is more than 1 also
+   * measures its loss with that many rounds of probes.
    */
   onScanRequest(id: string, rounds: number): void {
     const link = this.#links.get(id);
@@ -135,8 +139,8 @@ export class Scanner {
   results(): Map<string, ScanResult> {
     const results = new Map<string, ScanResult>();
     for (const [id, { scan, isBursting }] of this.#links) results.set(id, { isBursting, ...scan.result() });
-    // Swept links are marked undecided only if some link has a fault, so that a sweep without findings leaves a good
-    // verdict alone.
+    // Links that are still being scanned count as undecided only if some link has a fault, so that a false alarm leaves
+    // the cluster's health at good.
     if (![...results.values()].some(({ faults }) => faults.length > 0)) return results;
     for (const [id, result] of results) if (this.#links.get(id)?.isSwept === true) result.isUndecided = true;
     return results;
@@ -156,7 +160,7 @@ export class Scanner {
       ending,
       isChecking: false,
       isBursting: false,
-      // The first reply of the peer brings the first check forward.
+      // The first check is due at this time, or earlier when the peer first replies.
       dueMs: clock.monoMs() + 2 * FIRST_RETRY_MS,
       retryMs: FIRST_RETRY_MS,
       askedAtMs: -Infinity,
@@ -183,7 +187,7 @@ export class Scanner {
 
   #scheduleScan(link: ScannedLink, rounds: number, askRounds: number): void {
     const { scan } = link;
-    // A link whose loss is already known needs no new trial.
+    // A link that already has a loss fault needs no new measurement of its loss.
     if (rounds > 1 && !scan.hasBadPaths && scan.loss.fault === undefined)
       scan.loss.beginTrial(rounds * ROUND_PROBES, this.deps.clock.nowMs());
     this.#checkSoon(link, askRounds);
@@ -223,7 +227,8 @@ export class Scanner {
   }
 
   /**
-   * Runs a scan with the new flows open. It never rejects: an error goes to `onResult`, and the result is undefined.
+   * Runs a scan with its extra source ports open. It never rejects: an error goes to `onResult`, and the result is
+   * undefined.
    */
   async #withFlows<T>({ scan }: ScannedLink, run: () => Promise<T>): Promise<T | undefined> {
     try {
@@ -237,7 +242,8 @@ export class Scanner {
   }
 
   /**
-   * Ends all trials together after the last burst, because a slight loss shows only in comparison with the other links.
+   * Ends the loss measurements (trials) of all links together after the last burst of probes, because a slight loss
+   * shows only in comparison with the other links.
    */
   #concludeTrials(): void {
     const links = [...this.#links.values()];

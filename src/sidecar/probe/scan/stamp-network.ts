@@ -25,7 +25,7 @@ import {
 export interface StampNetworkDeps {
   settings: Pick<ProbeSettings, "source" | "sourcePorts" | "timeoutMs">;
   clock: Clock;
-  /** The socket of the steady probes. Its owner passes the replies of scans to `receive`. */
+  /** Returns the socket of the regular probes. The caller must pass the scan replies that arrive on it to `receive`. */
   steadySocket(family: AddressFamily): UdpSocket | undefined;
   signal: AbortSignal;
 }
@@ -41,7 +41,7 @@ interface PendingProbe {
 const HEADER_BYTES: Record<AddressFamily, number> = { ipv4: 28, ipv6: 48 };
 /** The timeout allows for one retransmitted SYN, which the kernel sends after a second. */
 const HANDSHAKE_TIMEOUT_MS = 1_500;
-/** After a timeout, this extra wait lets the event loop read its sockets. After a stall, timers run first. */
+/** This extra wait after a timeout lets the event loop read its sockets, because after a stall it runs timers first. */
 const SOCKET_READ_GRACE_MS = 2;
 const BLOCKED_CODES: ReadonlySet<string | undefined> = new Set(["EHOSTUNREACH", "ENETUNREACH", "ETIMEDOUT"]);
 
@@ -51,7 +51,8 @@ export class StampNetwork implements ScanNetwork {
   readonly #flows = new Map<AddressFamily, { users: number; opening: Promise<void>; sockets: UdpSocket[] }>();
   readonly #pending = new Map<number, PendingProbe>();
   /**
-   * The last drop count that each peer reported, keyed by its HMAC key. An exchange during which it changes is invalid.
+   * The map has, by HMAC key, each peer's last count of probes that its rate limit dropped. If the count changes during
+   * a batch of probes, their result is discarded.
    */
   readonly #dropped = new WeakMap<Uint8Array, number>();
   #nextNumber = 0;
@@ -59,7 +60,10 @@ export class StampNetwork implements ScanNetwork {
 
   constructor(private readonly deps: StampNetworkDeps) {}
 
-  /** Discards all exchanges for this time, because a bandwidth test saturates the link. */
+  /**
+   * Sends no scan probes for this time and discards the results of pending ones, because a bandwidth test saturates the
+   * link.
+   */
   pause(forMs: number): void {
     this.#pausedUntilMs = this.deps.clock.monoMs() + forMs;
   }

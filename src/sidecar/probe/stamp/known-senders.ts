@@ -12,8 +12,8 @@ import type { SenderPacket } from "./stamp-packet.js";
 import { TokenBucket } from "../../../runtime/token-bucket.js";
 
 /**
- * A peer's address may cause this many HMAC checks for each reply that it is allowed, which bounds the CPU cost of
- * forged packets.
+ * Packets from a peer's address may cause this many HMAC checks for each reply that its rate limit allows. That bounds
+ * the CPU cost of forged packets.
  */
 const HMAC_CHECKS_PER_REPLY = 20;
 

@@ -112,7 +112,7 @@ export class PeerSession {
     const probe = this.probes[sequence % REMEMBERED_PROBES];
     // A reflector older than RFC 8972 returns 0 for the session identifier.
     const isOurs = packet.ssid === this.ssid || packet.ssid === 0;
-    // T1 comes back as it was sent, which a blind forger would have to guess.
+    // The reply must echo the probe's exact timestamp, which an off-path forger would have to guess.
     if (probe?.sequence !== sequence || probe.timestamp !== packet.senderTimestamp || !isOurs) {
       return { ok: false, reason: "unmatched" };
     }

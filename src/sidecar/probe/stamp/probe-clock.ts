@@ -31,8 +31,8 @@ export class SystemProbeClock implements ProbeClock {
   }
 
   /**
-   * Updates the offset after the wall clock was stepped or has drifted. Call it periodically, but never between a
-   * probe's T2 and T3.
+   * Updates the offset between the monotonic and the wall clock after a step or drift. Call it periodically, but never
+   * between receiving a probe and timestamping its reply.
    */
   reanchor(): void {
     const offsetNs = readOffsetNs();

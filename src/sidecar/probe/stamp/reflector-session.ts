@@ -1,13 +1,13 @@
 /**
  * Holds a stateful reflector's data for one session: the number of its next reply, which of the last 16 probes were
- * answered (the anti-replay window of RFC 4303, 3.4.3), and the exchanges. Whatever arrives, it takes a few hundred
- * bytes plus the closed chunks of exchanges.
+ * answered (the anti-replay window of RFC 4303, 3.4.3), and a log of the answered probes. Its memory is bounded to a
+ * few hundred bytes plus that log.
  */
 import { ExchangeLog } from "../../../beacon/quality/exchange.js";
 
 /**
- * A wider window would keep chunks of exchanges open for longer, and is not needed because a sender has one probe in
- * flight.
+ * A wider anti-replay window would delay the finishing of the log's 16-probe chunks. It is not needed, because a sender
+ * has one probe in flight.
  */
 const REPLAY_WINDOW = 16;
 
@@ -49,7 +49,7 @@ export class ReflectorSession {
     return this.counters.answered++;
   }
 
-  /** Records an exchange, with the probe's timestamp and the timestamp that was sent in the reply. */
+  /** Logs an answered probe, with the probe's timestamp and the timestamp that was sent in the reply. */
   recordExchange(sequence: number, sentTimestamp: bigint, answeredTimestamp: bigint): void {
     this.exchanges.add(sequence, sentTimestamp, answeredTimestamp);
     this.exchanges.closeBelow(Math.max(0, this.highest - REPLAY_WINDOW + 1));

@@ -42,7 +42,10 @@ export interface IncomingSession extends ReflectorSessionCounters {
   exchanges?: ExchangeRecord;
 }
 
-/** A peer that has not probed for this long, the length of the link window, has no link with this node any more. */
+/**
+ * A peer that has not probed for this long, the five minutes that a link report covers, is left out of this node's
+ * reports.
+ */
 const INCOMING_SESSION_TTL_NS = 300_000_000_000n;
 
 /** A peer's probes count as arriving for this long after the last one. */
@@ -55,7 +58,7 @@ export class Reflector {
     answered: 0,
     dropped: { short: 0, long: 0, "bad-hmac": 0, malformed: 0, "unknown-peer": 0, replay: 0, rate: 0 },
   };
-  /** The addresses from which unknown senders have probed. The owner clears the set after each report. */
+  /** Unknown senders have probed from these addresses. The probe engine clears the set after each report. */
   readonly unknownSenders = new Set<string>();
   private readonly known: KnownSenders;
   private readonly openModeBudget?: TokenBucket;
@@ -63,7 +66,7 @@ export class Reflector {
   constructor(
     settings: ReflectorSettings,
     private readonly clock: ProbeClock,
-    /** Runs when the peer with this ID asks to be scanned back with this many rounds. */
+    /** Runs when the peer with this ID asks this node to scan their link with this many rounds of probes. */
     private readonly onScanRequest: (id: string, rounds: number) => void = () => {},
   ) {
     this.known = new KnownSenders(settings);
@@ -86,7 +89,7 @@ export class Reflector {
     });
   }
 
-  /** Returns the IDs of the peers whose steady probes are arriving. */
+  /** Returns the IDs of the peers whose regular probes are arriving. */
   receiving(): string[] {
     const sinceNs = this.clock.monotonicNs() - RECEIVING_WINDOW_NS;
     return this.known

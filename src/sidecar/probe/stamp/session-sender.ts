@@ -44,9 +44,9 @@ interface TargetState {
   session: PeerSession;
   /** The target's address in canonical form, for comparison with the source of a reply. */
   address: string;
-  /** Whether the last wake-up found the probe in flight past its timeout. */
+  /** The field is true if the probe in flight was already past its timeout when the timer last fired. */
   overdue: boolean;
-  /** How many more probes may be lost without being counted, until the first reply arrives. */
+  /** Until the peer's first reply, this many more probes may be lost without being counted. */
   warmUpsLeft: number;
 }
 
@@ -64,8 +64,8 @@ export class SessionSender {
   private readonly slots = new Map<string, TargetState>();
   private readonly stalls = new StallDetector();
   /**
-   * `gridNs` advances by exactly one interval per round. The next round starts at `roundNs`, which is `gridNs` plus
-   * jitter.
+   * `gridNs` advances by exactly one interval per round of probes. The next round starts at `roundNs`, which is
+   * `gridNs` plus jitter.
    */
   private gridNs: bigint;
   private roundNs: bigint;
@@ -141,8 +141,8 @@ export class SessionSender {
       if (result.ok) {
         slot.warmUpsLeft = 0;
         this.deps.onSample(session.target, result.sample);
-        // The pending timer fires before anything that this probe makes due, so it is not rescheduled. It also stays
-        // after the last reply, because Node wakes up even for a cleared timer.
+        // The next probe leaves without rescheduling the timer, which fires before that probe's timeout anyway. The
+        // timer is also kept after the round's last reply, because Node wakes up even for a cleared timer.
         if (this.running && slot === this.latest) this.probeNext();
         return;
       }
@@ -165,7 +165,7 @@ export class SessionSender {
 
   private schedule(): void {
     this.cancelWake?.();
-    // The `onSample` callback may have stopped the sender.
+    // The `onSample` callback might have stopped the sender.
     if (!this.running || this.slots.size === 0) return;
     const nowNs = this.deps.clock.monotonicNs();
     const dueNs = [this.waiting.length > 0 ? this.nextProbeNs : this.roundNs];
@@ -181,7 +181,7 @@ export class SessionSender {
 
   /**
    * Declares a probe lost only when it is found overdue twice, with a read of the sockets in between. After a stall,
-   * timers run before the replies that wait in the sockets are seen.
+   * the event loop runs timers before it reads the replies that are waiting.
    */
   private expire(slot: TargetState, nowNs: bigint): void {
     const { session } = slot;
@@ -191,7 +191,7 @@ export class SessionSender {
     slot.overdue = overdue && !isLost;
     if (!isLost) return;
     if (slot.warmUpsLeft > 0) {
-      // The peer may not know this node yet, so the session starts over until the first reply.
+      // The peer might not know this node yet, so the session starts over until the first reply.
       slot.session = this.newSession(session.target);
       slot.warmUpsLeft -= 1;
       return;

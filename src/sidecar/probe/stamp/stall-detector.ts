@@ -38,12 +38,13 @@ export class StallDetector {
   onWake(nowNs: bigint): void {
     if (this.expectedNs === undefined || nowNs - this.expectedNs <= TOLERANCE_NS) return;
     this.lastStallEndNs = nowNs;
-    this.expectedNs = nowNs + MIN_WAKE_INTERVAL_NS; // The overdue timer runs next.
+    // The overdue timer fires next, so the following wake-up is expected soon.
+    this.expectedNs = nowNs + MIN_WAKE_INTERVAL_NS;
   }
 
   /**
-   * Returns whether a packet read at `nowNs` may have waited for the thread, because a stall ended just before and its
-   * probe left earlier.
+   * Returns whether a reply read at `nowNs` might have waited in the socket, because a stall of this thread ended just
+   * before and its probe left earlier.
    */
   mayHaveDelayed(sentNs: bigint | undefined, nowNs: bigint): boolean {
     const endNs = this.lastStallEndNs;

@@ -10,7 +10,7 @@ import { isIP, SocketAddress } from "node:net";
 /** RFC 5357 (4.2.1) sends test packets with the largest hop limit, so that the receiver can count the hops. */
 const PROBE_TTL = 255;
 
-/** Linux doubles this size. The buffer then holds the rounds that eight scanning peers can have in flight. */
+/** Linux doubles this size. The buffer then holds the scan probes that eight peers can have in flight at once. */
 const RECEIVE_BUFFER_BYTES = 212_992;
 
 export interface UdpSocketOptions {
