@@ -25,11 +25,11 @@ export interface Episode extends TimeSpan {
  * Link faults with a common cause begin and end within about this time of each other. Episodes with a shorter pause
  * between them are merged.
  */
-const SAME_FAULT_MS = 60_000;
+const SAME_FAULT_TOLERANCE_MS = 60_000;
 
-export function episodeOf(place: Episode["place"], all: readonly SignedFault[]): Episode {
-  const sinceMs = beginningOf(all.map((fault) => fault.sinceMs));
-  const untilMs = endOf(all);
+export function buildEpisode(place: Episode["place"], all: readonly SignedFault[]): Episode {
+  const sinceMs = commonStartMs(all.map((fault) => fault.sinceMs));
+  const untilMs = commonEndMs(all);
   const within = all.filter((fault) => fault.sinceMs >= sinceMs && fault.untilMs <= untilMs);
   const faults = within.length > 0 ? within : all;
   return { place, faults, pairs: new Set(all.map(({ pair }) => pair)), sinceMs, untilMs };
@@ -39,10 +39,10 @@ export function episodeOf(place: Episode["place"], all: readonly SignedFault[]):
  * Returns when a fault of several links began, given each link's start. Starts long before the median are ignored,
  * because such a link had another fault then, for example one of the node at its other end.
  */
-export function beginningOf(timesMs: readonly number[]): number {
+export function commonStartMs(timesMs: readonly number[]): number {
   const sorted = [...timesMs].sort((a, b) => a - b);
   const medianMs = sorted[Math.floor(sorted.length / 2)] ?? 0;
-  return sorted.find((ms) => ms >= medianMs - SAME_FAULT_MS) ?? medianMs;
+  return sorted.find((ms) => ms >= medianMs - SAME_FAULT_TOLERANCE_MS) ?? medianMs;
 }
 
 /**
@@ -50,11 +50,11 @@ export function beginningOf(timesMs: readonly number[]): number {
  * during the fault gives only a lower bound, so the latest end is used if fewer than a third of the links were seen to
  * recover.
  */
-function endOf(faults: readonly SignedFault[]): number {
+function commonEndMs(faults: readonly SignedFault[]): number {
   const recovered = faults.filter(({ isCutShort }) => isCutShort !== true);
   if (recovered.length * 3 < faults.length) return faults.reduce((last, fault) => Math.max(last, fault.untilMs), 0);
   // With negated times, the rule for the beginning finds the end.
-  return -beginningOf(recovered.map((fault) => -fault.untilMs));
+  return -commonStartMs(recovered.map((fault) => -fault.untilMs));
 }
 
 /** Merges the episodes of one location that overlap or follow each other closely. */
@@ -63,8 +63,8 @@ export function mergeEpisodes(episodes: readonly Episode[]): Episode[] {
     const merged: Episode[] = [];
     for (const next of ofLocation.sort((a, b) => a.sinceMs - b.sinceMs)) {
       const last = merged.at(-1);
-      if (last === undefined || next.sinceMs > last.untilMs + SAME_FAULT_MS) merged.push(next);
-      else merged[merged.length - 1] = extend(last, next);
+      if (last === undefined || next.sinceMs > last.untilMs + SAME_FAULT_TOLERANCE_MS) merged.push(next);
+      else merged[merged.length - 1] = extendEpisode(last, next);
     }
     return merged;
   });
@@ -74,7 +74,7 @@ function locationKey({ place: { scope, nodes, sides } }: Episode): string {
   return JSON.stringify([scope, sides?.map((side) => side.label ?? side.nodes) ?? [...nodes].sort()]);
 }
 
-function extend(earlier: Episode, later: Episode): Episode {
+function extendEpisode(earlier: Episode, later: Episode): Episode {
   return {
     ...earlier,
     faults: [...earlier.faults, ...later.faults],

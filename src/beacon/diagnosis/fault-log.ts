@@ -15,20 +15,20 @@ import {
   detectInterruptions,
   isClearlyHealthy,
   isLost,
-  lastBadMs,
+  lastBadProbeMs,
   detectLateTail,
-  lossEnd,
+  firstProbeAfterLoss,
   detectLoss,
   MIN_PROBES,
-  recentMedianUs,
-  outageEnd,
+  recentMedianRttUs,
+  firstProbeAfterOutage,
   detectOutage,
   detectSlightDelay,
-  slownessEnd,
+  firstProbeAfterSlowness,
   detectSlowness,
 } from "./detectors.js";
 import { FAULT_CLASSIFICATION } from "./kinds.js";
-import { cutShort } from "./signed-faults.js";
+import { endFaultAsUnobserved } from "./signed-faults.js";
 
 export type { CountedProbe };
 
@@ -66,9 +66,9 @@ export interface ProbedLink {
   scan?: ScanResult | undefined;
 }
 
-interface LinkState {
+interface LinkTrackingState {
   watchedSinceMs: number;
-  judgedMs: number;
+  evaluatedAtMs: number;
   /** This is the lowest median round-trip time so far. It serves as the baseline until `usualUs` is known. */
   minUs: number;
   /**
@@ -79,7 +79,7 @@ interface LinkState {
   isUndecided: boolean;
 }
 
-const COMMON_FAULT_HOLD_DOWN_MS = 60_000;
+const WIDESPREAD_FAULT_HOLD_DOWN_MS = 60_000;
 /** A fault that returns within this time counts as the same fault. */
 export const FAULT_MERGE_WINDOW_MS = 120_000;
 const DAY_MS = 86_400_000;
@@ -90,7 +90,7 @@ const DAY_MS = 86_400_000;
 const MAX_FLAP_PERIOD_MS = 1_800_000;
 const MAX_INTERRUPTION_MS = 60_000;
 /** Flapping has ended if the link has been stable for this many times its longest period between interruptions. */
-const FLAP_PERIODS = 2.5;
+const STABLE_PERIODS_TO_END_FLAPPING = 2.5;
 /** One link keeps at most this many faults, so that the record has space for those of other links. */
 const MAX_LINK_FAULTS = 32;
 const DELAY_FAULTS: ReadonlySet<FaultCode> = new Set(["slow", "slight-delay", "late-tail"]);
@@ -99,7 +99,7 @@ const DELAY_FAULTS: ReadonlySet<FaultCode> = new Set(["slow", "slight-delay", "l
 export class FaultLog {
   /** Maps each peer to its faults. Active faults come first, then the most recently ended ones. */
   readonly #faults: Map<string, readonly LinkFault[]>;
-  readonly #links = new Map<string, LinkState>();
+  readonly #links = new Map<string, LinkTrackingState>();
 
   constructor(before: Iterable<readonly [peer: string, faults: readonly LinkFault[]]> = []) {
     this.#faults = new Map(before);
@@ -116,10 +116,10 @@ export class FaultLog {
    */
   all(probed: ReadonlySet<string>, nowMs: number): PeerFault[] {
     return [...this.#faults].flatMap(([peer, faults]) => {
-      const { judgedMs = nowMs } = this.#links.get(peer) ?? {};
+      const { evaluatedAtMs = nowMs } = this.#links.get(peer) ?? {};
       return faults
-        .map((fault) => ({ peer, fault: probed.has(peer) ? fault : cutShort(fault, judgedMs) }))
-        .filter(({ fault }) => isOfLastDay(fault, nowMs));
+        .map((fault) => ({ peer, fault: probed.has(peer) ? fault : endFaultAsUnobserved(fault, evaluatedAtMs) }))
+        .filter(({ fault }) => isWithinLastDay(fault, nowMs));
     });
   }
 
@@ -127,7 +127,7 @@ export class FaultLog {
    * Returns the faults that are not in the link reports of the `linked` peers. If there are too many, the worst are
    * kept.
    */
-  others(linked: ReadonlySet<string>, probed: ReadonlySet<string>, nowMs: number): PeerFault[] {
+  faultsOutsideLinkReports(linked: ReadonlySet<string>, probed: ReadonlySet<string>, nowMs: number): PeerFault[] {
     const signed = new Set([...linked].flatMap((peer) => this.of(peer)));
     return this.all(probed, nowMs)
       .filter(({ peer, fault }) => !linked.has(peer) || !signed.has(fault))
@@ -163,17 +163,17 @@ export class FaultLog {
     const isCommon = bad > 1 && bad * 2 > links.length;
     for (const { link, memory: state, followed, begun, badAtMs, interruption } of judged) {
       const isHeldBack = (fault: LinkFault): boolean =>
-        isCommon && !isConfirmed(fault) && badAtMs - fault.sinceMs < COMMON_FAULT_HOLD_DOWN_MS;
+        isCommon && !isConfirmed(fault) && badAtMs - fault.sinceMs < WIDESPREAD_FAULT_HOLD_DOWN_MS;
       const named = begun.filter(
         (fault) => link.scan?.faults.includes(fault) === true || (canJudge && !isHeldBack(fault)),
       );
-      const all = named.reduce(addOrReopen, followed);
+      const all = named.reduce(addOrReopenFault, followed);
       if (canJudge && interruption !== undefined && !all.some((fault) => coversInterruption(fault, interruption)))
         all.push({ what: "interruption", sinceMs: interruption.sinceMs, untilMs: interruption.untilMs });
       const kept = all.sort(comparePriority).slice(0, MAX_LINK_FAULTS);
       this.#faults.set(
         link.peer,
-        kept.sort((a, b) => endOf(b) - endOf(a)),
+        kept.sort((a, b) => endMsForSorting(b) - endMsForSorting(a)),
       );
       state.isUndecided = !all.some(isActive) && (begun.some(isAlarm) || link.scan?.isUndecided === true);
     }
@@ -189,20 +189,20 @@ export class FaultLog {
     const [first] = state.interruptions;
     const interruption = first === firstBefore || first?.isStall === true ? undefined : first;
     if (known.some(({ untilMs, becameUsual }) => becameUsual === true && untilMs === nowMs))
-      state.minUs = recentMedianUs(link.probes) ?? Infinity;
+      state.minUs = recentMedianRttUs(link.probes) ?? Infinity;
     // While a link is delayed, it keeps the usual round-trip time from before the delay.
     const delay = known.find((fault) => DELAY_FAULTS.has(fault.what) && isActive(fault));
     const usualUs = delay?.usualUs ?? link.usualUs ?? state.minUs;
     const found = detectFaults(link, usualUs, state.interruptions, nowMs, known);
     const followed = known.map((fault) => updateFault(fault, link, found, state.interruptions, nowMs));
-    const begun = found.filter(({ what }) => !hasActive(followed, what));
+    const begun = found.filter(({ what }) => !hasActiveFault(followed, what));
     return {
       link,
       memory: state,
       followed,
       begun,
       interruption,
-      badAtMs: begun.length === 0 ? 0 : lastBadMs(link.probes, usualUs),
+      badAtMs: begun.length === 0 ? 0 : lastBadProbeMs(link.probes, usualUs),
     };
   }
 
@@ -211,30 +211,32 @@ export class FaultLog {
    * last evaluation. A delay ends after a day, because it has then become the usual round-trip time.
    */
   #recentFaults(peer: string, nowMs: number): LinkFault[] {
-    const { judgedMs = nowMs } = this.#links.get(peer) ?? {};
+    const { evaluatedAtMs = nowMs } = this.#links.get(peer) ?? {};
     const isUsual = (fault: LinkFault): boolean =>
       isActive(fault) && FAULT_CLASSIFICATION[fault.what].kind === "slow" && nowMs - fault.sinceMs >= DAY_MS;
     return (this.#faults.get(peer) ?? [])
-      .map((fault) => (nowMs - judgedMs < FAULT_MERGE_WINDOW_MS ? fault : cutShort(fault, judgedMs)))
+      .map((fault) =>
+        nowMs - evaluatedAtMs < FAULT_MERGE_WINDOW_MS ? fault : endFaultAsUnobserved(fault, evaluatedAtMs),
+      )
       .map((fault): LinkFault => (isUsual(fault) ? { ...fault, untilMs: nowMs, becameUsual: true } : fault))
-      .filter((fault) => isOfLastDay(fault, nowMs));
+      .filter((fault) => isWithinLastDay(fault, nowMs));
   }
 
-  #updateLinkState({ peer, probes }: ProbedLink, nowMs: number): LinkState {
+  #updateLinkState({ peer, probes }: ProbedLink, nowMs: number): LinkTrackingState {
     const state = this.#links.get(peer) ?? {
       watchedSinceMs: probes[0]?.sentAtMs ?? nowMs,
-      judgedMs: nowMs,
+      evaluatedAtMs: nowMs,
       minUs: Infinity,
       interruptions: [],
       isUndecided: false,
     };
     this.#links.set(peer, state);
-    state.judgedMs = nowMs;
-    state.minUs = Math.min(state.minUs, recentMedianUs(probes) ?? Infinity);
+    state.evaluatedAtMs = nowMs;
+    state.minUs = Math.min(state.minUs, recentMedianRttUs(probes) ?? Infinity);
     for (const next of detectInterruptions(probes)) {
       const last = state.interruptions.at(-1);
       if (next.sinceMs <= (last?.sinceMs ?? 0)) continue;
-      if (last === undefined || !isSameSeries(last, next)) state.interruptions = [];
+      if (last === undefined || !isSameFlappingSeries(last, next)) state.interruptions = [];
       state.interruptions.push(next);
     }
     return state;
@@ -244,13 +246,14 @@ export class FaultLog {
    * Drops peers that were not probed for a day, because autoscaling would otherwise make the maps grow without limit.
    */
   #dropOldPeers(nowMs: number): void {
-    for (const [peer, { judgedMs }] of this.#links) {
-      if (nowMs - judgedMs < DAY_MS) continue;
+    for (const [peer, { evaluatedAtMs }] of this.#links) {
+      if (nowMs - evaluatedAtMs < DAY_MS) continue;
       this.#links.delete(peer);
       this.#faults.delete(peer);
     }
     for (const [peer, faults] of this.#faults)
-      if (!this.#links.has(peer) && faults.every((fault) => nowMs - endOf(fault) >= DAY_MS)) this.#faults.delete(peer);
+      if (!this.#links.has(peer) && faults.every((fault) => nowMs - endMsForSorting(fault) >= DAY_MS))
+        this.#faults.delete(peer);
   }
 }
 
@@ -261,7 +264,7 @@ function detectFaults(
   nowMs: number,
   known: readonly LinkFault[],
 ): LinkFault[] {
-  const isKindActive = (what: FaultCode): boolean => hasActive(known, what);
+  const isKindActive = (what: FaultCode): boolean => hasActiveFault(known, what);
   const scanned = scan?.faults ?? [];
   const outage = detectOutage(probes);
   // The TCP handshake shows that the peer is up, so this outage is reported even before there are MIN_PROBES probes.
@@ -289,7 +292,7 @@ function detectFaults(
   return [...scanned, ...steady.filter((fault) => fault !== undefined)];
 }
 
-function isSameSeries(last: Interruption, next: Interruption): boolean {
+function isSameFlappingSeries(last: Interruption, next: Interruption): boolean {
   const isFlap = ({ sinceMs, untilMs, isStall }: Interruption): boolean =>
     !isStall && untilMs - sinceMs <= MAX_INTERRUPTION_MS;
   return isFlap(last) && isFlap(next) && next.sinceMs - last.sinceMs <= MAX_FLAP_PERIOD_MS;
@@ -299,7 +302,8 @@ function detectFlapping(series: readonly Interruption[], nowMs: number): LinkFau
   const [first, last] = [series[0], series.at(-1)];
   if (first === undefined || last === undefined || first === last) return undefined;
   const periodMs = series.reduce((max, { sinceMs }, i) => Math.max(max, sinceMs - (series[i - 1] ?? first).sinceMs), 0);
-  if (nowMs - last.untilMs > Math.max(FAULT_MERGE_WINDOW_MS, FLAP_PERIODS * periodMs)) return undefined;
+  if (nowMs - last.untilMs > Math.max(FAULT_MERGE_WINDOW_MS, STABLE_PERIODS_TO_END_FLAPPING * periodMs))
+    return undefined;
   const deadMs = series.reduce((sum, { sinceMs, untilMs }) => sum + untilMs - sinceMs, 0);
   const lossRatio = deadMs / (last.untilMs - first.sinceMs);
   return { what: "flapping", sinceMs: first.sinceMs, interruptions: series.length, lossRatio };
@@ -320,7 +324,7 @@ function isConfirmed(fault: LinkFault): boolean {
   return !isSimple || fault.tcpPasses === true;
 }
 
-function hasActive(faults: readonly LinkFault[], what: FaultCode): boolean {
+function hasActiveFault(faults: readonly LinkFault[], what: FaultCode): boolean {
   return faults.some((fault) => isActive(fault) && fault.what === what);
 }
 
@@ -328,11 +332,11 @@ function isActive({ untilMs }: LinkFault): boolean {
   return untilMs === undefined;
 }
 
-function endOf({ untilMs }: LinkFault): number {
+function endMsForSorting({ untilMs }: LinkFault): number {
   return untilMs ?? Number.MAX_SAFE_INTEGER;
 }
 
-function isOfLastDay({ sinceMs, untilMs }: LinkFault, nowMs: number): boolean {
+function isWithinLastDay({ sinceMs, untilMs }: LinkFault, nowMs: number): boolean {
   return isNotInFuture(untilMs ?? sinceMs, nowMs) && nowMs - (untilMs ?? nowMs) < DAY_MS;
 }
 
@@ -340,26 +344,26 @@ function isOfLastDay({ sinceMs, untilMs }: LinkFault, nowMs: number): boolean {
 function comparePriority(a: LinkFault, b: LinkFault): number {
   const rank = (fault: LinkFault): number =>
     isActive(fault) ? 0 : FAULT_CLASSIFICATION[fault.what].level === "bad" ? 1 : fault.what === "interruption" ? 3 : 2;
-  return rank(a) - rank(b) || endOf(b) - endOf(a);
+  return rank(a) - rank(b) || endMsForSorting(b) - endMsForSorting(a);
 }
 
 function coversInterruption(fault: LinkFault, { sinceMs, untilMs }: Interruption): boolean {
   const { kind, level } = FAULT_CLASSIFICATION[fault.what];
-  return level === "bad" && kind !== "slow" && fault.sinceMs <= untilMs && endOf(fault) >= sinceMs;
+  return level === "bad" && kind !== "slow" && fault.sinceMs <= untilMs && endMsForSorting(fault) >= sinceMs;
 }
 
-function addOrReopen(known: readonly LinkFault[], begun: LinkFault): LinkFault[] {
+function addOrReopenFault(known: readonly LinkFault[], begun: LinkFault): LinkFault[] {
   const same = known.find(
     ({ what, untilMs = 0, becameUsual }) =>
       what === begun.what && !becameUsual && begun.sinceMs - untilMs < FAULT_MERGE_WINDOW_MS,
   );
   if (same === undefined) return [...known, begun];
   const { untilMs: _, isCutShort: __, ...before } = same;
-  return [...known.filter((fault) => fault !== same), withFigures(before, begun)];
+  return [...known.filter((fault) => fault !== same), withUpdatedValues(before, begun)];
 }
 
 /** Returns the fault with the newly measured values of `now`. A `loss` or `slow` fault keeps its worst value. */
-function withFigures(fault: LinkFault, now: LinkFault): LinkFault {
+function withUpdatedValues(fault: LinkFault, now: LinkFault): LinkFault {
   const isBetter = (fault.what === "loss" || fault.what === "slow") && severity(now) <= severity(fault);
   return isBetter ? fault : { ...now, sinceMs: fault.sinceMs };
 }
@@ -374,7 +378,7 @@ function updateFault(
 ): LinkFault {
   if (!isActive(fault)) return fault;
   const now = found.find(({ what }) => what === fault.what);
-  const untilMs = endMsOf(fault, link, now !== undefined, nowMs);
+  const untilMs = detectFaultEndMs(fault, link, now !== undefined, nowMs);
   if (untilMs !== undefined) {
     // Stalls and flapping stay active for a while after their last interruption, but their end is that interruption's
     // end.
@@ -383,19 +387,19 @@ function updateFault(
   }
   // The loss is not updated from probes to a node that has just died, because they would overstate it.
   const isOutageBeginning = fault.what === "loss" && link.probes.slice(-UNRESPONSIVE_AFTER_PROBES).every(isLost);
-  return now === undefined || isOutageBeginning ? fault : withFigures(fault, now);
+  return now === undefined || isOutageBeginning ? fault : withUpdatedValues(fault, now);
 }
 
 /** Returns when the fault ended, or undefined if it is still active. */
-function endMsOf(fault: LinkFault, link: ProbedLink, isFound: boolean, nowMs: number): number | undefined {
+function detectFaultEndMs(fault: LinkFault, link: ProbedLink, isFound: boolean, nowMs: number): number | undefined {
   const since = link.probes.filter(({ sentAtMs }) => sentAtMs >= fault.sinceMs);
   switch (fault.what) {
     case "no-answer":
-      return outageEnd(since)?.sentAtMs;
+      return firstProbeAfterOutage(since)?.sentAtMs;
     case "slow":
-      return slownessEnd(since, fault.usualUs)?.sentAtMs;
+      return firstProbeAfterSlowness(since, fault.usualUs)?.sentAtMs;
     case "loss":
-      if (link.scan === undefined) return lossEnd(since)?.sentAtMs;
+      if (link.scan === undefined) return firstProbeAfterLoss(since)?.sentAtMs;
       return isFound ? undefined : (since[1 + since.findLastIndex(isLost)]?.sentAtMs ?? nowMs);
     default:
       return isFound ? undefined : nowMs;

@@ -2,17 +2,17 @@
  * Turns the faults that the ends of all links signed into findings, each with a kind, a location and a level. Every
  * output gets its findings from here, through verdict.ts. Pure.
  */
-import { isSettled } from "../quality/peer-measurements.js";
+import { hasEnoughProbesToJudge } from "../quality/peer-measurements.js";
 import type { LinkView } from "../quality/links.js";
 import { median } from "../quality/statistics.js";
 import type { NodeView } from "../trust/node-view.js";
 import { omitUndefined } from "../omit-undefined.js";
 import { compareKinds, type FindingKind, type FaultLevel, FAULT_CLASSIFICATION } from "./kinds.js";
-import { beginningOf } from "./episodes.js";
+import { commonStartMs } from "./episodes.js";
 import {
   type LinkEndNames,
   endsOf,
-  isWitnessed,
+  isBlamedByEnoughPeers,
   type LinkEvidence,
   type FaultLocation,
   locateFaults,
@@ -34,10 +34,10 @@ export interface Finding extends Omit<FaultLocation, "issues"> {
   /** This is the median, over the finding's links, of the share of flows that fail or of replies that are late. */
   shareRatio?: number;
   /** The hint comes from what the nodes report about themselves. It refines the advice, but never the level. */
-  hint?: Hint;
+  hint?: CauseHint;
 }
 
-export type Hint =
+export type CauseHint =
   /** The node's sidecar stalled or gets too little CPU time. */
   | { type: "stalled"; node: string }
   /** The probes arrive, but their replies do not. */
@@ -45,7 +45,7 @@ export type Hint =
   /** The node receives probes from an address that belongs to no node. */
   | { type: "unknown-sender"; node: string; address: string };
 
-export interface DiagnosisInputs {
+export interface LinksToDiagnose {
   /** These are the links between the nodes that are being diagnosed. */
   links: readonly LinkView[];
   /** The list has the worst fault of each faulty link. */
@@ -65,11 +65,11 @@ const STALL_REPORT_INTERVAL_MS = 120_000;
 
 /** Returns whether the link has enough probes and neither end is still confirming a suspected fault. */
 export function isDecided(link: LinkView): boolean {
-  return isSettled(link) && link.fromA?.half.isUndecided !== true && link.fromB?.half.isUndecided !== true;
+  return hasEnoughProbesToJudge(link) && link.fromA?.half.isUndecided !== true && link.fromB?.half.isUndecided !== true;
 }
 
 /** Returns the findings, worst first. */
-export function findingsOf(inputs: DiagnosisInputs): Finding[] {
+export function findingsOf(inputs: LinksToDiagnose): Finding[] {
   const { links, issues, nodes } = inputs;
   if (issues.length === 0) return [];
   const byPair = new Map(issues.map((issue) => [linkKeyOf(issue), issue]));
@@ -83,7 +83,7 @@ export function findingsOf(inputs: DiagnosisInputs): Finding[] {
       if (issue === undefined) return true;
       return issue.kind !== mildest.kind && issue.kind !== "no-answer" && compareKinds(issue, mildest) > 0;
     });
-    return locateFaults(evidenceFor(faulty, others, nodes));
+    return locateFaults(collectLinkEvidence(faulty, others, nodes));
   };
   // Each kind is located separately first, so that a cluster-wide fault does not hide a node's fault of another kind.
   const byKind = [...new Set(issues.map(({ kind }) => kind))].flatMap((kind) =>
@@ -94,14 +94,14 @@ export function findingsOf(inputs: DiagnosisInputs): Finding[] {
   const single = byKind.filter(isSingle).flatMap((place) => place.issues);
   const mixed = placesFor(single.filter(isBad)).filter(({ scope }) => scope === "host");
   const wide = [...byKind.filter((place) => !isSingle(place)), ...mixed];
-  const findings = worstPerNode(wide, issues).map((place) => ({ place, finding: findingOf(place, inputs) }));
+  const findings = worstLocationPerNode(wide, issues).map((place) => ({ place, finding: buildFinding(place, inputs) }));
   // A finding explains a link's fault only if the finding's level is at least as bad as the link's.
   const explained = new Set(
     findings.flatMap(({ place, finding }) => place.issues.filter((one) => finding.level === "bad" || !isBad(one))),
   );
   const ofLinks = issues
     .filter((issue) => !explained.has(issue))
-    .map((issue) => findingOf({ scope: "link", nodes: endsOf(issue), issues: [issue] }, inputs));
+    .map((issue) => buildFinding({ scope: "link", nodes: endsOf(issue), issues: [issue] }, inputs));
   return [...findings.map(({ finding }) => finding), ...ofLinks].sort(compareFindings);
 }
 
@@ -121,14 +121,14 @@ function isBad({ level }: LinkIssue): boolean {
 }
 
 /** Collects the evidence for locating the fault of the `faulty` links. `others` are the links without that fault. */
-function evidenceFor(
+function collectLinkEvidence(
   faulty: readonly LinkIssue[],
   others: readonly LinkView[],
-  nodes: DiagnosisInputs["nodes"],
+  nodes: LinksToDiagnose["nodes"],
 ): LinkEvidence {
   const isDelay = faulty.every(({ kind }) => kind === "slow");
   const sinceMs = faulty.reduce((first, issue) => Math.min(first, issue.sinceMs ?? Infinity), Infinity);
-  const isScanned = faulty.every(({ kind }) => SCANNED_KINDS.has(kind));
+  const isScanned = faulty.every(({ kind }) => SCAN_ONLY_KINDS.has(kind));
   // A good link is evidence only if its measurements could have shown the fault.
   const couldShow = ({ fromA, fromB }: LinkView): boolean =>
     [fromA?.half, fromB?.half].some(
@@ -159,19 +159,19 @@ function evidenceFor(
     faulty,
     probes: (node, peer) => !unprobed.has(`${node} ${peer}`),
     good: others.filter((link) => isGood(link) && couldShow(link)).map(ends),
-    undecided: others.filter((link) => isSettled(link) && !isGood(link)).map(ends),
+    undecided: others.filter((link) => hasEnoughProbesToJudge(link) && !isGood(link)).map(ends),
     labelsOf: (node) => nodes.get(node)?.state?.record ?? {},
   };
 }
 
 /** The regular probes cannot detect these kinds of faults. Only scans (many flows, large packets, TCP) can. */
-const SCANNED_KINDS: ReadonlySet<FindingKind> = new Set(["large-packets", "some-paths", "new-flows", "tcp"]);
+const SCAN_ONLY_KINDS: ReadonlySet<FindingKind> = new Set(["large-packets", "some-paths", "new-flows", "tcp"]);
 
 /**
  * Keeps one location for each faulty node, the one with the most bad links, and adds the node's other faulty links to
  * it.
  */
-function worstPerNode(places: readonly FaultLocation[], issues: readonly LinkIssue[]): FaultLocation[] {
+function worstLocationPerNode(places: readonly FaultLocation[], issues: readonly LinkIssue[]): FaultLocation[] {
   const taken = new Set(places.flatMap(({ scope, issues: own }) => (scope === "host" ? [] : own)));
   const badLinks = ({ issues: own }: FaultLocation): number => own.filter(isBad).length;
   const hosts = new Map<string | undefined, FaultLocation>();
@@ -184,15 +184,15 @@ function worstPerNode(places: readonly FaultLocation[], issues: readonly LinkIss
 }
 
 /** Builds the finding for a location. Its kind is that of the location's first link issue. */
-function findingOf({ issues, ...place }: FaultLocation, inputs: DiagnosisInputs): Finding {
+function buildFinding({ issues, ...place }: FaultLocation, inputs: LinksToDiagnose): Finding {
   const alike = issues.filter(({ kind }) => kind === issues[0]?.kind).sort(compareIssues);
   const worst = alike[0] as LinkIssue;
   const [node = ""] = place.nodes;
   // A single node's report cannot make another node bad.
-  const level = place.scope === "host" && !isWitnessed(node, issues, "bad") ? "degraded" : worst.level;
+  const level = place.scope === "host" && !isBlamedByEnoughPeers(node, issues, "bad") ? "degraded" : worst.level;
   const times = alike.flatMap(({ sinceMs }) => sinceMs ?? []);
-  const sinceMs = times.length === 0 ? undefined : beginningOf(times);
-  const hint = hintOf(place, worst.kind, alike, inputs);
+  const sinceMs = times.length === 0 ? undefined : commonStartMs(times);
+  const hint = findCauseHint(place, worst.kind, alike, inputs);
   const isFailed = place.scope === "host" && isFailedInConsul(inputs.nodes.get(node));
   const kind =
     worst.kind === "late-tail" && hint?.type === "stalled"
@@ -208,12 +208,12 @@ export function isFailedInConsul(view: NodeView | undefined): boolean {
   return view?.fault?.what === "agent-down" || view?.fault?.what === "node-down";
 }
 
-function hintOf(
+function findCauseHint(
   place: Omit<FaultLocation, "issues">,
   kind: FindingKind,
   issues: readonly LinkIssue[],
-  { links, nodes }: DiagnosisInputs,
-): Hint | undefined {
+  { links, nodes }: LinksToDiagnose,
+): CauseHint | undefined {
   const sinceMs = issues[0]?.sinceMs ?? 0;
   if (kind === "probe-port") {
     for (const node of new Set(issues.flatMap(endsOf))) {

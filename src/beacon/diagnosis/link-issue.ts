@@ -44,17 +44,18 @@ export interface LinkIssueOptions {
 /** At this loss, a TCP transfer takes about twice as long. */
 const BAD_LOSS_RATIO = 0.02;
 /**
- * A round trip is slow if it takes this many times as long as usual, and also SLOW_US longer, so that users notice it.
+ * A round trip is slow if it takes this many times as long as usual, and also MIN_SLOW_EXTRA_US longer, so that users
+ * notice it.
  */
-const SLOW_FACTOR = 2;
-const SLOW_US = 10_000;
+const SLOW_RTT_FACTOR = 2;
+const MIN_SLOW_EXTRA_US = 10_000;
 
 export function isLossy(lossRatio: number): boolean {
   return lossRatio >= BAD_LOSS_RATIO;
 }
 
 export function isSlow(rttUs: number, usualUs: number): boolean {
-  return rttUs >= SLOW_FACTOR * usualUs && rttUs - usualUs >= SLOW_US;
+  return rttUs >= SLOW_RTT_FACTOR * usualUs && rttUs - usualUs >= MIN_SLOW_EXTRA_US;
 }
 
 /**
@@ -66,11 +67,11 @@ export function linkIssueOf(link: LinkView, options: LinkIssueOptions = {}): Lin
   if (probedBy === undefined) return undefined;
   const isJudged = fromA?.half.faults !== undefined || fromB?.half.faults !== undefined;
   const claims = [
-    ...[worstClaim(fromA, b, options), worstClaim(fromB, a, options)].flatMap((claim, i) =>
+    ...[worstReportedFault(fromA, b, options), worstReportedFault(fromB, a, options)].flatMap((claim, i) =>
       claim === undefined ? [] : [{ node: (i === 0 ? a : b).name, claim }],
     ),
     // A fault that is computed from both reports counts as signed by both ends.
-    ...[isJudged ? undefined : claimByValues(link, options.usualUs), disputeOf(link)].flatMap((claim) =>
+    ...[isJudged ? undefined : inferFaultFromValues(link, options.usualUs), faultFromDispute(link)].flatMap((claim) =>
       claim === undefined ? [] : [a, b].map(({ name }) => ({ node: name, claim })),
     ),
   ].sort((x, y) => compareKinds(x.claim, y.claim) || (x.claim.sinceMs ?? 0) - (y.claim.sinceMs ?? 0));
@@ -103,7 +104,7 @@ export function issueFromFault({ what, ...fault }: LinkFault, from: LinkNode, to
  * Drops outages and losses that overlap in time with a fault of some parallel paths (ECMP). They only mean that the
  * regular probes took a faulty path.
  */
-export function withoutPathSymptoms(faults: readonly LinkFault[]): LinkFault[] {
+export function withoutFaultsCausedByBadPaths(faults: readonly LinkFault[]): LinkFault[] {
   const paths = faults.filter(({ what }) => FAULT_CLASSIFICATION[what].kind === "some-paths");
   const isExplained = ({ what, sinceMs, untilMs = Infinity }: LinkFault): boolean =>
     (what === "no-answer" || what === "loss") &&
@@ -111,7 +112,7 @@ export function withoutPathSymptoms(faults: readonly LinkFault[]): LinkFault[] {
   return faults.filter((fault) => !isExplained(fault));
 }
 
-function worstClaim(
+function worstReportedFault(
   end: LinkEnd | undefined,
   peer: LinkNode,
   { badAfterMs = Infinity, hasRunSince }: LinkIssueOptions,
@@ -121,7 +122,7 @@ function worstClaim(
       untilMs === undefined || (what !== "no-answer" && becameUsual !== true && untilMs > badAfterMs),
   );
   if (active.length === 0) return undefined;
-  const claims = withoutPathSymptoms(active).map(({ what, ...fault }): ReportedFault => {
+  const claims = withoutFaultsCausedByBadPaths(active).map(({ what, ...fault }): ReportedFault => {
     const isBlocked = fault.tcpPasses === true && hasRunSince?.(peer.name, fault.sinceMs) === true;
     return { ...fault, ...FAULT_CLASSIFICATION[what], ...(isBlocked && { kind: "probe-port" }) };
   });
@@ -129,7 +130,10 @@ function worstClaim(
 }
 
 /** Judges a link by its values. This is needed only if both ends run release 0.1, which signs no faults. */
-function claimByValues({ rtt, lossRatio = 0 }: LinkView, usualUs: number | undefined): ReportedFault | undefined {
+function inferFaultFromValues(
+  { rtt, lossRatio = 0 }: LinkView,
+  usualUs: number | undefined,
+): ReportedFault | undefined {
   if (rtt === undefined && lossRatio === 1) return FAULT_CLASSIFICATION["no-answer"];
   if (isLossy(lossRatio)) return FAULT_CLASSIFICATION.loss;
   return rtt && usualUs !== undefined && isSlow(rtt.p50Us, usualUs)
@@ -137,7 +141,7 @@ function claimByValues({ rtt, lossRatio = 0 }: LinkView, usualUs: number | undef
     : undefined;
 }
 
-function disputeOf({ reason }: LinkView): ReportedFault | undefined {
+function faultFromDispute({ reason }: LinkView): ReportedFault | undefined {
   return provesFalseReport(reason) ? { kind: "disputed", level: "bad" } : undefined;
 }
 

@@ -2,7 +2,7 @@
  * Lets a node diagnose its own network from its own state and those of its peers. The peers' links to other nodes are
  * evidence too, because a peer counts as a witness only if its other links are good. Pure.
  */
-import { isSettled } from "../quality/peer-measurements.js";
+import { hasEnoughProbesToJudge } from "../quality/peer-measurements.js";
 import { type LinkView, measuredLinks, probeLoss } from "../quality/links.js";
 import type { NetworkState } from "../records/consul-documents.js";
 import type { NodeView } from "../trust/node-view.js";
@@ -22,7 +22,7 @@ export interface HostDiagnosis {
   troubles: readonly LinkIssue[];
 }
 
-export interface HostInputs {
+export interface OwnHostDiagnosisInput {
   own: NodeView;
   /** The list has only the peers whose current state is known. */
   peers: readonly NodeView[];
@@ -33,7 +33,7 @@ export interface HostInputs {
   nowMs: number;
 }
 
-export function diagnoseHost({ own, peers, isMember, isEnding, nowMs }: HostInputs): HostDiagnosis {
+export function diagnoseHost({ own, peers, isMember, isEnding, nowMs }: OwnHostDiagnosisInput): HostDiagnosis {
   const read = [own, ...peers];
   const names = new Set(read.map(({ name }) => name));
   const outer = read.flatMap((view) => linksToUnreadNodes(view, (node) => !names.has(node) && isMember(node), nowMs));
@@ -58,7 +58,7 @@ export function diagnoseHost({ own, peers, isMember, isEnding, nowMs }: HostInpu
   const blamed = new Set(verdict.findings.flatMap(({ scope, nodes }) => (scope === "host" ? nodes : [])));
   const unexplained = signed.filter((issue) => !endsOf(issue).some((node) => node !== own.name && blamed.has(node)));
   const probed = links.filter(({ a, fromA }) => a.name === own.name && fromA !== undefined && fromA.half.sent > 0);
-  if (!probed.some(isSettled)) return { findings, troubles };
+  if (!probed.some(hasEnoughProbesToJudge)) return { findings, troubles };
   const isAffected = unexplained.length * 2 > probed.length || (unexplained.length > 0 && findings.some(isWide));
   return { state: isAffected ? "degraded" : "good", findings, troubles };
 }

@@ -5,12 +5,12 @@
  * or the whole cluster explains become one episode (wide-episodes.ts). Each remaining fault is an episode of its link.
  */
 import { omitUndefined } from "../omit-undefined.js";
-import { beginningOf, type Episode, episodeOf, groupBy, mergeEpisodes, overlapMs } from "./episodes.js";
+import { commonStartMs, type Episode, buildEpisode, groupBy, mergeEpisodes, overlapMs } from "./episodes.js";
 import { compareKinds, FAULT_LEVELS } from "./kinds.js";
 import { compareIssues, type LinkIssue } from "./link-issue.js";
 import { endsOf, type FaultLocation } from "./places.js";
 import type { SignedFault, SignedFaults } from "./signed-faults.js";
-import { findWideEpisodes } from "./wide-episodes.js";
+import { findMultiLinkEpisodes } from "./wide-episodes.js";
 
 export interface PastFault
   extends
@@ -32,9 +32,9 @@ const MAX_PAST_FAULTS = 100;
 
 /** Returns the faults that have ended, newest first. */
 export function pastFaults(signed: SignedFaults, nowMs: number): PastFault[] {
-  const ended = episodesOf(signed)
+  const ended = groupIntoEpisodes(signed)
     .filter(({ faults, sinceMs }) => sinceMs <= nowMs && !faults.some(({ isLasting }) => isLasting))
-    .map(pastFaultOf)
+    .map(episodeToPastFault)
     .sort((a, b) => b.untilMs - a.untilMs);
   const newest = new Set(groupBy(ended, ({ level }) => level).flatMap((all) => all.slice(0, MAX_PAST_FAULTS)));
   return ended.filter((fault) => newest.has(fault));
@@ -43,7 +43,7 @@ export function pastFaults(signed: SignedFaults, nowMs: number): PastFault[] {
 /** Returns since when the node's peers have had no reply from it. The result is empty until a peer signs that. */
 export function outageStartOf(node: string, { faults }: SignedFaults): { silentSinceMs?: number } {
   const outages = faults.filter(({ kind, to, isLasting }) => isLasting && kind === "no-answer" && to.name === node);
-  return outages.length === 0 ? {} : { silentSinceMs: beginningOf(outages.map(({ sinceMs }) => sinceMs)) };
+  return outages.length === 0 ? {} : { silentSinceMs: commonStartMs(outages.map(({ sinceMs }) => sinceMs)) };
 }
 
 /** Returns whether the fault is a single outage that was too short to raise an alarm. */
@@ -51,28 +51,31 @@ export function isInterruption({ kind, level }: Pick<PastFault, "kind" | "level"
   return kind === "no-answer" && level !== "bad";
 }
 
-function episodesOf(signed: SignedFaults): readonly Episode[] {
+function groupIntoEpisodes(signed: SignedFaults): readonly Episode[] {
   const worstFirst = [...signed.faults].sort((a, b) => compareKinds(a, b) || b.untilMs - a.untilMs);
   const found = new EpisodeList();
 
   /** Adds the episodes that span several links, and returns the faults that they do not explain. */
-  function addWideEpisodes(faults: readonly SignedFault[]): SignedFault[] {
-    const { episodes, unexplained } = findWideEpisodes(found.uncovered(faults), signed);
+  function addMultiLinkEpisodes(faults: readonly SignedFault[]): SignedFault[] {
+    const { episodes, unexplained } = findMultiLinkEpisodes(found.withoutCoveredFaults(faults), signed);
     found.add(episodes);
     return unexplained;
   }
 
   for (const level of FAULT_LEVELS) {
     const ofLevel = worstFirst.filter((fault) => fault.level === level);
-    let remaining = groupByKind(ofLevel).flatMap(addWideEpisodes);
+    let remaining = groupByKind(ofLevel).flatMap(addMultiLinkEpisodes);
     // One node's links can also be bad in different ways, such as some dead and some lossy.
-    if (level === "bad") remaining = addWideEpisodes(remaining);
-    for (const ofKind of groupByKind(remaining)) found.add(mergeEpisodes(found.uncovered(ofKind).map(linkEpisodeOf)));
+    if (level === "bad") remaining = addMultiLinkEpisodes(remaining);
+    for (const ofKind of groupByKind(remaining))
+      found.add(mergeEpisodes(found.withoutCoveredFaults(ofKind).map(singleLinkEpisode)));
   }
   return found.all;
 }
 
-/** Collects episodes and indexes them by link. Worse ones are added first, and hide the milder faults that they cover. */
+/**
+ * Collects episodes and indexes them by link. Worse ones are added first, and hide the milder faults that they cover.
+ */
 class EpisodeList {
   readonly all: Episode[] = [];
   readonly #byLink = new Map<string, Episode[]>();
@@ -88,7 +91,7 @@ class EpisodeList {
    * Returns the faults that are not covered yet. A fault is covered if an episode on its link spans over half of its
    * time.
    */
-  uncovered(faults: readonly SignedFault[]): SignedFault[] {
+  withoutCoveredFaults(faults: readonly SignedFault[]): SignedFault[] {
     return faults.filter((fault) => {
       const durationMs = fault.untilMs - fault.sinceMs;
       return !this.#byLink.get(fault.pair)?.some((episode) => overlapMs(fault, episode) * 2 > durationMs);
@@ -100,15 +103,15 @@ function groupByKind(faults: readonly SignedFault[]): SignedFault[][] {
   return groupBy(faults, ({ kind }) => kind);
 }
 
-function linkEpisodeOf(fault: SignedFault): Episode {
-  return episodeOf({ scope: "link", nodes: endsOf(fault) }, [fault]);
+function singleLinkEpisode(fault: SignedFault): Episode {
+  return buildEpisode({ scope: "link", nodes: endsOf(fault) }, [fault]);
 }
 
 /**
  * Converts an episode to a past fault with the figures of its worst link. The result has `isCutShort` if probing
  * stopped before the last link recovered.
  */
-function pastFaultOf({ place, faults, pairs, sinceMs, untilMs }: Episode): PastFault {
+function episodeToPastFault({ place, faults, pairs, sinceMs, untilMs }: Episode): PastFault {
   const [worst] = [...faults].sort(compareIssues) as [SignedFault];
   const { from, to, signers: _signers, pair: _pair, isLasting: _isLasting, isCutShort: _cutShort, ...figures } = worst;
   const last = faults.reduce((latest, fault) => (fault.untilMs > latest.untilMs ? fault : latest));

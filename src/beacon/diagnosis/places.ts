@@ -52,23 +52,23 @@ export interface LinkEvidence {
 }
 
 /** Two witnesses are needed because a single node can lie, and a single faulty link can be the fault of either end. */
-const MIN_WITNESSES = 2;
-const MIN_SIDE_HOSTS = 2;
-const MIN_CLUSTER_LINKS = 3;
+const MIN_PEERS_TO_BLAME_NODE = 2;
+const MIN_NODES_PER_BOUNDARY_SIDE = 2;
+const MIN_LINKS_FOR_CLUSTER_FAULT = 3;
 
 export function locateFaults(evidence: LinkEvidence): FaultLocation[] {
   const places: FaultLocation[] = [];
   let left = evidence;
   for (let boundary = findBoundary(left); boundary !== undefined; boundary = findBoundary(left)) {
     places.push(boundary);
-    left = withoutLocated(left, boundary);
+    left = withoutExplainedLinks(left, boundary);
   }
   for (const host of findFaultyNodes(left)) {
     places.push(host);
-    left = withoutLocated(left, host);
+    left = withoutExplainedLinks(left, host);
   }
   const { faulty, good, undecided } = left;
-  if (faulty.length >= MIN_CLUSTER_LINKS && faulty.length > 2 * (good.length + undecided.length))
+  if (faulty.length >= MIN_LINKS_FOR_CLUSTER_FAULT && faulty.length > 2 * (good.length + undecided.length))
     return [...places, { scope: "cluster", nodes: [], issues: faulty }];
   return [...places, ...faulty.map((link): FaultLocation => ({ scope: "link", nodes: endsOf(link), issues: [link] }))];
 }
@@ -76,21 +76,21 @@ export function locateFaults(evidence: LinkEvidence): FaultLocation[] {
 /**
  * Returns the other nodes that signed a fault of their link with `node`. If `level` is given, only that level counts.
  */
-export function witnessesOf(node: string, issues: readonly LinkIssue[], level?: FaultLevel): string[] {
+export function peersBlamingNode(node: string, issues: readonly LinkIssue[], level?: FaultLevel): string[] {
   const signers = issues.flatMap((issue) => (endsOf(issue).includes(node) ? issue.signers : []));
   const others = signers.filter((signer) => signer.node !== node && signer.level === (level ?? signer.level));
   return [...new Set(others.map((signer) => signer.node))];
 }
 
-export function isWitnessed(node: string, issues: readonly LinkIssue[], level: FaultLevel): boolean {
-  return witnessesOf(node, issues, level).length >= MIN_WITNESSES;
+export function isBlamedByEnoughPeers(node: string, issues: readonly LinkIssue[], level: FaultLevel): boolean {
+  return peersBlamingNode(node, issues, level).length >= MIN_PEERS_TO_BLAME_NODE;
 }
 
 export function endsOf({ from, to }: Pick<LinkIssue, "from" | "to">): LinkEndNames {
   return [from.name, to.name];
 }
 
-function withoutLocated(evidence: LinkEvidence, { issues }: FaultLocation): LinkEvidence {
+function withoutExplainedLinks(evidence: LinkEvidence, { issues }: FaultLocation): LinkEvidence {
   const explained = new Set(issues);
   return { ...evidence, faulty: evidence.faulty.filter((issue) => !explained.has(issue)) };
 }
@@ -106,7 +106,7 @@ function findFaultyNodes({ faulty, good, undecided, probes = () => true }: LinkE
   const clearingLinks = (node: string): number =>
     peers.good.get(node)?.filter((peer) => !suspects.has(peer) && probes(peer, node)).length ?? 0;
   const isSuspect = (node: string): boolean =>
-    count("faulty", node) >= MIN_WITNESSES && count("faulty", node) > clearingLinks(node);
+    count("faulty", node) >= MIN_PEERS_TO_BLAME_NODE && count("faulty", node) > clearingLinks(node);
   for (;;) {
     const [next] = [...peers.faulty.keys()]
       .filter((node) => !suspects.has(node) && isSuspect(node))
@@ -120,7 +120,7 @@ function findFaultyNodes({ faulty, good, undecided, probes = () => true }: LinkE
   if (suspects.size * 2 > hosts.size) return [];
   return [...suspects].flatMap((node): FaultLocation[] => {
     const issues = faulty.filter((issue) => endsOf(issue).includes(node));
-    const isProven = witnessesOf(node, issues).filter(isSound).length >= MIN_WITNESSES;
+    const isProven = peersBlamingNode(node, issues).filter(isSound).length >= MIN_PEERS_TO_BLAME_NODE;
     // The links between two faulty nodes must be faulty too. Otherwise the nodes form one side of a boundary.
     const withSuspects = (kind: keyof typeof peers): number => (peers[kind].get(node)?.length ?? 0) - count(kind, node);
     const isApart = withSuspects("faulty") >= withSuspects("good") + withSuspects("undecided");
@@ -130,21 +130,21 @@ function findFaultyNodes({ faulty, good, undecided, probes = () => true }: LinkE
 
 /** Returns the boundary that best explains the faulty links. On a tie, a zone or rack wins over an unnamed group. */
 function findBoundary(evidence: LinkEvidence): FaultLocation | undefined {
-  if (evidence.faulty.length < 2 * MIN_SIDE_HOSTS - 1) return undefined;
+  if (evidence.faulty.length < 2 * MIN_NODES_PER_BOUNDARY_SIDE - 1) return undefined;
   const hosts = [...adjacencyOf([...evidence.faulty.map(endsOf), ...evidence.good]).keys()];
-  const found = [...labelledCuts(hosts, evidence), cutByLinks(evidence)].flatMap(
-    (cut) => scoreCut(cut, evidence) ?? [],
+  const found = [...partitionsByZoneOrRack(hosts, evidence), partitionByFaultyLinks(evidence)].flatMap(
+    (cut) => scorePartitionAsBoundary(cut, evidence) ?? [],
   );
   return found.sort((a, b) => b.score - a.score)[0]?.place;
 }
 
-type Cut = readonly [ReadonlySet<string>, ReadonlySet<string>];
+type NodePartition = readonly [ReadonlySet<string>, ReadonlySet<string>];
 
 /**
  * Returns the ways to split the nodes by label: each zone or rack against all other nodes, and against each zone or
  * rack to which it has a faulty link.
  */
-function labelledCuts(hosts: readonly string[], { faulty, labelsOf }: LinkEvidence): Cut[] {
+function partitionsByZoneOrRack(hosts: readonly string[], { faulty, labelsOf }: LinkEvidence): NodePartition[] {
   return (["zone", "rack"] as const).flatMap((type) => {
     const hostsWhere = (test: (label: string | undefined) => boolean): Set<string> =>
       new Set(hosts.filter((host) => test(labelsOf(host)[type])));
@@ -154,7 +154,7 @@ function labelledCuts(hosts: readonly string[], { faulty, labelsOf }: LinkEviden
       for (const pair of [[one], [other], [one, other]] as [string | undefined, string?][])
         if (pair[0] !== undefined && one !== other) pairs.set(JSON.stringify(pair), [pair[0], pair[1]]);
     }
-    return [...pairs.values()].map(([one, other]): Cut => {
+    return [...pairs.values()].map(([one, other]): NodePartition => {
       const isOther = (label: string | undefined): boolean => (other === undefined ? label !== one : label === other);
       return [hostsWhere((label) => label === one), hostsWhere(isOther)];
     });
@@ -162,7 +162,7 @@ function labelledCuts(hosts: readonly string[], { faulty, labelsOf }: LinkEviden
 }
 
 /** Two-colours the graph of faulty links by breadth-first search, beginning at the node with the most faulty links. */
-function cutByLinks({ faulty }: LinkEvidence): Cut {
+function partitionByFaultyLinks({ faulty }: LinkEvidence): NodePartition {
   const peers = adjacencyOf(faulty.map(endsOf));
   const [[first] = [""]] = [...peers].sort(([, a], [, b]) => b.length - a.length);
   const colours = new Map([[first, 0]]);
@@ -172,8 +172,8 @@ function cutByLinks({ faulty }: LinkEvidence): Cut {
   return [side(0), side(1)];
 }
 
-function scoreCut(
-  cut: Cut,
+function scorePartitionAsBoundary(
+  cut: NodePartition,
   { faulty, good, undecided, labelsOf }: LinkEvidence,
 ): { place: FaultLocation; score: number } | undefined {
   const [one, other] = cut;
@@ -181,7 +181,7 @@ function scoreCut(
   const issues = faulty.filter((issue) => crosses(endsOf(issue)));
   const score = issues.length - good.filter(crosses).length;
   const peers = adjacencyOf(issues.map(endsOf));
-  const sides = cut.map((hosts, i) => sideOf(hosts, cut[1 - i] as Set<string>, labelsOf)) as [
+  const sides = cut.map((hosts, i) => describeBoundarySide(hosts, cut[1 - i] as Set<string>, labelsOf)) as [
     BoundarySide,
     BoundarySide,
   ];
@@ -193,14 +193,14 @@ function scoreCut(
     const isWhole = goodLinks > otherLinks || (goodLinks + otherLinks === 0 && sides[i]?.label !== undefined);
     // If one node has nearly all of the faulty links, it is faulty or lying, and there is no boundary.
     const hit = [...hosts].map((host) => peers.get(host)?.length ?? 0).filter((links) => links > 0);
-    return isWhole && hit.length >= MIN_SIDE_HOSTS && Math.max(...hit) * 4 <= issues.length * 3;
+    return isWhole && hit.length >= MIN_NODES_PER_BOUNDARY_SIDE && Math.max(...hit) * 4 <= issues.length * 3;
   };
   if (score <= 0 || !cut.every(isSound)) return undefined;
   sides.sort((a, b) => a.nodes.length - b.nodes.length || ((a.nodes[0] ?? "") < (b.nodes[0] ?? "") ? -1 : 1));
   return { place: { scope: "boundary", nodes: [...peers.keys()].sort(), sides, issues }, score };
 }
 
-function sideOf(
+function describeBoundarySide(
   hosts: ReadonlySet<string>,
   others: ReadonlySet<string>,
   labelsOf: LinkEvidence["labelsOf"],

@@ -5,7 +5,7 @@
 import type { LinkFault, NodeState } from "../records/record.js";
 import { isTrusted, type NodeView } from "../trust/node-view.js";
 import type { LinkEndNames, HostLabels } from "./places.js";
-import { linkKeyOf, type LinkIssue, issueFromFault, withoutPathSymptoms } from "./link-issue.js";
+import { linkKeyOf, type LinkIssue, issueFromFault, withoutFaultsCausedByBadPaths } from "./link-issue.js";
 
 /** The node `from` signed this fault. While the fault is active, `untilMs` is the current time. */
 export interface SignedFault extends LinkIssue {
@@ -31,7 +31,7 @@ export interface SignedFaults {
 
 const DAY_MS = 86_400_000;
 /** After an outage, a node needs this long to notice that a fault from before the outage has also ended. */
-const RECOVERY_DETECTION_MS = 60_000;
+const RECOVERY_DETECTION_LAG_MS = 60_000;
 
 /** Collects the last day's signed faults. Outages towards a node for which `isDown` returns true stay active. */
 export function signedFaultsOf(
@@ -52,10 +52,13 @@ export function signedFaultsOf(
       const ended = (fault: LinkFault): LinkFault => {
         const isDownPeerOutage = fault.what === "no-answer" && isDown(peer);
         // The outage of a node that is still down did not end when its peer stopped probing it.
-        if (isDownPeerOutage && fault.isCutShort === true && fault === signed.find(isOutage)) return withoutEnd(fault);
-        return !isDownPeerOutage && (isGone(signer) || isGone(peer)) ? cutShort(fault, state.issuedAtMs) : fault;
+        if (isDownPeerOutage && fault.isCutShort === true && fault === signed.find(isOutage))
+          return withoutEndTime(fault);
+        return !isDownPeerOutage && (isGone(signer) || isGone(peer))
+          ? endFaultAsUnobserved(fault, state.issuedAtMs)
+          : fault;
       };
-      return withCorrectedEnds(withoutPathSymptoms(signed))
+      return withCorrectedEnds(withoutFaultsCausedByBadPaths(signed))
         .map(ended)
         .filter(({ untilMs = nowMs }) => untilMs >= nowMs - DAY_MS)
         .map((fault): SignedFault => ({
@@ -103,14 +106,16 @@ function withCorrectedEnds(faults: readonly LinkFault[]): LinkFault[] {
     const { sinceMs, untilMs = Infinity } = fault;
     const outage = outages.find(
       (one) =>
-        sinceMs <= one.sinceMs && one.sinceMs < untilMs && untilMs <= (one.untilMs ?? Infinity) + RECOVERY_DETECTION_MS,
+        sinceMs <= one.sinceMs &&
+        one.sinceMs < untilMs &&
+        untilMs <= (one.untilMs ?? Infinity) + RECOVERY_DETECTION_LAG_MS,
     );
-    return [outage === undefined ? fault : cutShort(withoutEnd(fault), outage.sinceMs)];
+    return [outage === undefined ? fault : endFaultAsUnobserved(withoutEndTime(fault), outage.sinceMs)];
   });
 }
 
 /** Ends an active fault at the given time and marks it as cut short, because the link is not probed any more. */
-export function cutShort(fault: LinkFault, untilMs: number): LinkFault {
+export function endFaultAsUnobserved(fault: LinkFault, untilMs: number): LinkFault {
   return fault.untilMs === undefined
     ? { ...fault, untilMs: Math.max(untilMs, fault.sinceMs), isCutShort: true }
     : fault;
@@ -120,7 +125,7 @@ function isOutage({ what }: LinkFault): boolean {
   return what === "no-answer";
 }
 
-function withoutEnd(fault: LinkFault): LinkFault {
+function withoutEndTime(fault: LinkFault): LinkFault {
   const { untilMs: _, isCutShort: __, ...lasting } = fault;
   return lasting;
 }

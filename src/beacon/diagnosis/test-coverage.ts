@@ -16,7 +16,7 @@ export interface TestCoverage {
 }
 
 /** Returns undefined if there is no link. */
-export function testCoverageOf(links: readonly LinkView[]): TestCoverage | undefined {
+export function summarizeLinkTests(links: readonly LinkView[]): TestCoverage | undefined {
   if (links.length === 0) return undefined;
   const tested: TestCoverage = { maxLossRatio: 0, unscanned: 0, tcp: true };
   let packetBytes = Infinity;

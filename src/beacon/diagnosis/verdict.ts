@@ -6,14 +6,14 @@
 import { workloadName } from "../records/workload-name.js";
 import { isTrusted, type NodeFault, type NodeView, type DependencyOutage } from "../trust/node-view.js";
 import type { TrustState } from "../trust/trust-state.js";
-import { isSettled, settlesInMs } from "../quality/peer-measurements.js";
+import { hasEnoughProbesToJudge, msUntilEnoughProbes } from "../quality/peer-measurements.js";
 import { type LinkView, measuredLinks } from "../quality/links.js";
 import { compareFindings, type Finding, findingsOf, isDecided, isFailedInConsul } from "./findings.js";
 import type { FindingKind, FaultLevel } from "./kinds.js";
 import { type PastFault, pastFaults, outageStartOf } from "./past.js";
 import { type LinkEndNames, endsOf } from "./places.js";
 import { signedFaultsOf } from "./signed-faults.js";
-import { type TestCoverage, testCoverageOf } from "./test-coverage.js";
+import { type TestCoverage, summarizeLinkTests } from "./test-coverage.js";
 import { compareIssues, linkKeyOf, type LinkIssue, linkIssueOf } from "./link-issue.js";
 
 export type { PastFault };
@@ -138,9 +138,9 @@ export interface ClusterHealthInputs {
 }
 
 /** Only these trust states raise an alarm. The others are trusted or temporary, as for a new or returning node. */
-const CONFLICT_STATES: ReadonlySet<TrustState> = new Set(["pin-conflict", "id-collision", "equivocation"]);
+const TRUST_CONFLICT_STATES: ReadonlySet<TrustState> = new Set(["pin-conflict", "id-collision", "equivocation"]);
 /** The cluster's state still mentions a fault for this long after the fault has ended. */
-const RECOVERY_SHOWN_MS = 300_000;
+const SHOW_ENDED_FAULT_FOR_MS = 300_000;
 /**
  * The Consul check of a stopped sidecar turns critical within this time. If it still passes then, the sidecar is
  * running.
@@ -166,11 +166,11 @@ export function clusterHealthOf({
   const present = new Map<string, NodeView>();
   for (const view of nodes) {
     const { name, trust } = view;
-    const reason = exclusionOf(view);
-    const untilMs = knownUntilMs(view, nowMs);
+    const reason = exclusionReasonOf(view);
+    const untilMs = acknowledgedUntilMs(view, nowMs);
     if (reason !== undefined) aside[reason] += 1;
     else if (!isUnresponsive(view)) {
-      if (CONFLICT_STATES.has(trust)) refused.push({ node: name, trust });
+      if (TRUST_CONFLICT_STATES.has(trust)) refused.push({ node: name, trust });
       else present.set(name, view);
     } else if (untilMs === undefined) missed.push(unresponsiveHostOf(view, nodes));
     else known.set(name, { node: name, untilMs, what: "down" });
@@ -180,14 +180,14 @@ export function clusterHealthOf({
   const isCounted = (name: string): boolean => present.has(name) || failed.has(name);
   const isOwn = ([a, b]: LinkEndNames): boolean => present.has(a) && present.has(b);
   const counted = links.filter(({ a, b }) => isCounted(a.name) && isCounted(b.name));
-  const hasRunSince = (node: string, sinceMs: number): boolean => hasRun(present.get(node), sinceMs, nowMs);
+  const hasRunSince = (node: string, sinceMs: number): boolean => hasSidecarRunSince(present.get(node), sinceMs, nowMs);
   const signed = counted
-    .filter(isSettled)
+    .filter(hasEnoughProbesToJudge)
     .flatMap((link) => withCurrentValue(linkIssueOf(link, { usualUs: link.estimateUs, badAfterMs, hasRunSince }), link))
     .sort(compareIssues);
   const issues = signed.filter((issue) => {
     const ends = endsOf(issue).flatMap((node) => {
-      const untilMs = knownUntilMs(byName.get(node), nowMs);
+      const untilMs = acknowledgedUntilMs(byName.get(node), nowMs);
       return untilMs === undefined ? [] : [{ node, untilMs, what: issue.kind }];
     });
     for (const end of ends) if (!known.has(end.node)) known.set(end.node, end);
@@ -200,14 +200,14 @@ export function clusterHealthOf({
   const ofPresent = findingsOf({ links: own, issues: ownIssues, nodes: byName });
   const withFailed = failed.size === 0 ? [] : findingsOf({ links: counted, issues, nodes: byName });
   for (const host of missed) attachNetworkCause(host, withFailed, issues);
-  const findings = [...missed.flatMap(findingOfUnresponsive), ...ofPresent].sort(compareFindings);
+  const findings = [...missed.flatMap(unresponsiveNodeFindings), ...ofPresent].sort(compareFindings);
   const bad = ownIssues.filter(({ level }) => level === "bad");
   const suspects = ofPresent.flatMap(({ scope, level, nodes: [node = ""], worst, ...finding }) =>
     scope === "host" && level === "bad" && worst
       ? [{ node, worst, ...finding, ...hostDetailsOf(byName.get(node)) }]
       : [],
   );
-  const waiting = waitingLinks([...present.keys()], own, new Set(judged));
+  const waiting = countUnmeasuredLinks([...present.keys()], own, new Set(judged));
   const isDown = (node: string): boolean =>
     known.get(node)?.what === "down" ||
     missed.some((host) => host.node === node && host.cause === undefined && host.what !== "agent-down");
@@ -215,8 +215,8 @@ export function clusterHealthOf({
   for (const host of missed) Object.assign(host, outageStartOf(host.node, ofLastDay));
   const ended = pastFaults(ofLastDay, nowMs);
   const past = ended.filter(({ level }) => level === "bad");
-  const tested = testCoverageOf(judged.filter(({ a, b }) => !known.has(a.name) && !known.has(b.name)));
-  const state = stateOf({
+  const tested = summarizeLinkTests(judged.filter(({ a, b }) => !known.has(a.name) && !known.has(b.name)));
+  const state = firstApplicableState({
     "consul-silent": outages.length > 0,
     "hosts-down": missed.length > 0,
     "hosts-bad": suspects.length > 0,
@@ -224,7 +224,7 @@ export function clusterHealthOf({
     "hosts-refused": refused.length > 0,
     "nothing-measured": present.size < 2,
     measuring: waiting.waiting > 0,
-    over: past[0] !== undefined && past[0].isCutShort !== true && past[0].untilMs > nowMs - RECOVERY_SHOWN_MS,
+    over: past[0] !== undefined && past[0].isCutShort !== true && past[0].untilMs > nowMs - SHOW_ENDED_FAULT_FOR_MS,
   });
   const isBad = CLUSTER_STATES.indexOf(state) < CLUSTER_STATES.indexOf("measuring");
   const isKnown = state === "good" || state === "over";
@@ -278,13 +278,13 @@ export function hidesNodes({ source, reason }: DependencyOutage, all: readonly D
   return source !== "this-host" && (source !== "consul-agent" || reason === "no-answer" || ofConsul.length > 1);
 }
 
-function stateOf(applies: Partial<Record<ClusterHealth["state"], boolean>>): ClusterHealth["state"] {
+function firstApplicableState(applies: Partial<Record<ClusterHealth["state"], boolean>>): ClusterHealth["state"] {
   // With fewer than two nodes there is no link to wait for.
   const order = CLUSTER_STATES.filter((state) => state !== "measuring" || applies["nothing-measured"] !== true);
   return order.find((state) => applies[state]) ?? "good";
 }
 
-function exclusionOf({ trust, fault, beacon }: NodeView): (typeof EXCLUSION_REASONS)[number] | undefined {
+function exclusionReasonOf({ trust, fault, beacon }: NodeView): (typeof EXCLUSION_REASONS)[number] | undefined {
   if (trust === "federated") return "other-cluster";
   // A dead server also has no sidecar, because Consul removes it from the catalog, but it must count as down.
   if (trust === "no-sidecar" && fault?.what !== "node-down" && fault?.what !== "agent-down")
@@ -330,7 +330,7 @@ function unresponsiveHostOf(view: NodeView, nodes: readonly NodeView[]): Unrespo
  * Returns whether the node's sidecar has been running long enough since `sinceMs` to have replied to probes. After a
  * start or a stall, its peers' records still show the outage for some seconds.
  */
-function hasRun(view: NodeView | undefined, sinceMs: number, nowMs: number): boolean {
+function hasSidecarRunSince(view: NodeView | undefined, sinceMs: number, nowMs: number): boolean {
   if (view?.state === undefined) return false;
   const { issuedAtMs, stalledAtMs = 0, links = [] } = view.state.record;
   const startedMs = Math.min(issuedAtMs, ...links.map(({ watchedSinceMs = Infinity }) => watchedSinceMs));
@@ -356,14 +356,14 @@ function attachNetworkCause(host: UnresponsiveHost, findings: readonly Finding[]
  * Returns the finding for an unresponsive node. There is none if only its Consul agent is down, which is not a network
  * fault.
  */
-function findingOfUnresponsive({ node, what, sinceMs, witnesses, cause }: UnresponsiveHost): Finding[] {
+function unresponsiveNodeFindings({ node, what, sinceMs, witnesses, cause }: UnresponsiveHost): Finding[] {
   if (cause !== undefined) return [cause];
   if (what === "agent-down") return [];
   const since = sinceMs === undefined ? {} : { sinceMs };
   return [{ kind: "no-answer", scope: "host", level: "bad", nodes: [node], links: witnesses, ...since }];
 }
 
-function knownUntilMs(view: NodeView | undefined, nowMs: number): number | undefined {
+function acknowledgedUntilMs(view: NodeView | undefined, nowMs: number): number | undefined {
   return (view?.knownUntilMs ?? 0) > nowMs ? view?.knownUntilMs : undefined;
 }
 
@@ -380,7 +380,7 @@ function hostDetailsOf(view: NodeView | undefined): HostDetails {
  * nodes do not have yet. A larger cluster resamples a quarter of its links regularly, so there a node's new links count
  * only until most of its links are settled.
  */
-function waitingLinks(
+function countUnmeasuredLinks(
   hosts: readonly string[],
   links: readonly LinkView[],
   settled: ReadonlySet<LinkView>,
@@ -396,14 +396,16 @@ function waitingLinks(
     const count = counts.get(name) ?? { settled: 0, new: 0 };
     return isSmall || count.settled <= count.new;
   };
-  const unsettled = links.filter((link) => !settled.has(link) && (isSettled(link) || isNew(link.a) || isNew(link.b)));
+  const unsettled = links.filter(
+    (link) => !settled.has(link) && (hasEnoughProbesToJudge(link) || isNew(link.a) || isNew(link.b)),
+  );
   const unlinked = hosts.filter((name) => counts.get(name)?.settled === 0 && counts.get(name)?.new === 0);
   const unlinkedCount = unlinked.length;
   // In a small cluster, each unlinked node will get a link to every other node. Each pair counts once.
   const expectedLinks = isSmall
     ? unlinkedCount * (hosts.length - unlinkedCount) + (unlinkedCount * (unlinkedCount - 1)) / 2
     : unlinkedCount * LINKS_PER_NODE;
-  const readyInMs = unsettled.reduce((longest, link) => Math.max(longest, settlesInMs(link)), 0);
+  const readyInMs = unsettled.reduce((longest, link) => Math.max(longest, msUntilEnoughProbes(link)), 0);
   // An estimated waiting time of a minute or more is dropped, because it comes from too few probes to show their rate.
   const isKnown = expectedLinks === 0 && readyInMs > 0 && readyInMs < 60_000;
   return { waiting: unsettled.length + expectedLinks, unlinked, ...(isKnown ? { readyInMs } : {}) };

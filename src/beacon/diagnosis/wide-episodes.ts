@@ -1,8 +1,8 @@
 /**
- * Finds the past faults that affected several links: those of a node, a boundary or the whole cluster. It samples moments
- * in time, and locates the faults of each moment by the same rules as current faults (places.ts). Pure.
+ * Finds the past faults that affected several links: those of a node, a boundary or the whole cluster. It samples
+ * moments in time, and locates the faults of each moment by the same rules as current faults (places.ts). Pure.
  */
-import { type Episode, episodeOf, groupBy, mergeEpisodes, overlapMs, type TimeSpan } from "./episodes.js";
+import { type Episode, buildEpisode, groupBy, mergeEpisodes, overlapMs, type TimeSpan } from "./episodes.js";
 import type { LinkIssue } from "./link-issue.js";
 import { endsOf, type FaultLocation, locateFaults } from "./places.js";
 import type { ProbedPair, SignedFault, SignedFaults } from "./signed-faults.js";
@@ -10,7 +10,7 @@ import type { ProbedPair, SignedFault, SignedFaults } from "./signed-faults.js";
 /** One link can notice the beginning or the end of an episode this much later than the others. */
 const DETECTION_LAG_MS = 120_000;
 /** The nodes' clocks and probe times differ by up to this much. */
-const SAME_MOMENT_MS = 5_000;
+const SAME_MOMENT_TOLERANCE_MS = 5_000;
 /**
  * Locating the faults of one past moment visits every link. This limits the total, so in a large cluster only the
  * newest moments are examined.
@@ -18,7 +18,7 @@ const SAME_MOMENT_MS = 5_000;
 const MAX_LINK_VISITS = 400_000;
 
 /** Returns the episodes that span several links, and the faults that they do not fully explain. */
-export function findWideEpisodes(
+export function findMultiLinkEpisodes(
   faults: readonly SignedFault[],
   signed: SignedFaults,
 ): { episodes: Episode[]; unexplained: SignedFault[] } {
@@ -30,11 +30,11 @@ export function findWideEpisodes(
     const [span] = unexplainedSpans(fault, episodes);
     if (span === undefined) continue;
     const atMs = (span.sinceMs + span.untilMs) / 2;
-    if (sampledMs.some((ms) => Math.abs(ms - atMs) < SAME_MOMENT_MS / 2)) continue;
+    if (sampledMs.some((ms) => Math.abs(ms - atMs) < SAME_MOMENT_TOLERANCE_MS / 2)) continue;
     const concurrent = faults.filter((other) => wasActiveAt(other, atMs));
     if (!concurrent.some((other) => areAdjacent(fault, other))) continue;
     sampledMs.push(atMs);
-    episodes.push(...episodesAt(atMs, concurrent, signed));
+    episodes.push(...locateConcurrentFaults(atMs, concurrent, signed));
   }
   return {
     episodes: mergeEpisodes(episodes),
@@ -43,15 +43,15 @@ export function findWideEpisodes(
 }
 
 function wasActiveAt({ sinceMs, untilMs }: TimeSpan, atMs: number): boolean {
-  return sinceMs - SAME_MOMENT_MS <= atMs && atMs <= untilMs + SAME_MOMENT_MS;
+  return sinceMs - SAME_MOMENT_TOLERANCE_MS <= atMs && atMs <= untilMs + SAME_MOMENT_TOLERANCE_MS;
 }
 
 /** Returns whether the faults are on different links that share a node. Only then can they have a common cause. */
 function areAdjacent(a: SignedFault, b: SignedFault): boolean {
-  return a.pair !== b.pair && touchesAny(endsOf(a), endsOf(b));
+  return a.pair !== b.pair && includesAnyNode(endsOf(a), endsOf(b));
 }
 
-function touchesAny(ends: readonly string[], nodes: readonly string[]): boolean {
+function includesAnyNode(ends: readonly string[], nodes: readonly string[]): boolean {
   return ends.some((end) => nodes.includes(end));
 }
 
@@ -59,29 +59,35 @@ function touchesAny(ends: readonly string[], nodes: readonly string[]): boolean 
 function unexplainedSpans(fault: SignedFault, episodes: readonly Episode[]): TimeSpan[] {
   let spans: TimeSpan[] = [fault];
   for (const episode of episodes)
-    if (includesLink(episode, fault) && overlapMs(fault, episode) >= -SAME_MOMENT_MS)
-      spans = spans.flatMap((span) => partsOutside(span, episode));
+    if (includesLink(episode, fault) && overlapMs(fault, episode) >= -SAME_MOMENT_TOLERANCE_MS)
+      spans = spans.flatMap((span) => spansOutsideEpisode(span, episode));
   return spans;
 }
 
 function includesLink({ place, pairs }: Episode, fault: SignedFault): boolean {
-  return pairs.has(fault.pair) || (place.scope === "host" && touchesAny(endsOf(fault), place.nodes));
+  return pairs.has(fault.pair) || (place.scope === "host" && includesAnyNode(endsOf(fault), place.nodes));
 }
 
 /** Returns the parts of `span` that lie more than DETECTION_LAG_MS before or after the episode. */
-function partsOutside(span: TimeSpan, episode: Episode): TimeSpan[] {
+function spansOutsideEpisode(span: TimeSpan, episode: Episode): TimeSpan[] {
   const before = { sinceMs: span.sinceMs, untilMs: Math.min(span.untilMs, episode.sinceMs - DETECTION_LAG_MS) };
   const after = { sinceMs: Math.max(span.sinceMs, episode.untilMs + DETECTION_LAG_MS), untilMs: span.untilMs };
   return [before, after].filter(({ sinceMs, untilMs }) => sinceMs < untilMs);
 }
 
 /** Locates the faults that were all active at one moment. Faults of single links are left out. */
-function episodesAt(atMs: number, faults: readonly SignedFault[], { links, labelsOf }: SignedFaults): Episode[] {
-  const faultsByIssue = issuesOf(faults);
+function locateConcurrentFaults(
+  atMs: number,
+  faults: readonly SignedFault[],
+  { links, labelsOf }: SignedFaults,
+): Episode[] {
+  const faultsByIssue = mergeFaultsPerLink(faults);
   const faultyPairs = new Set(faults.map(({ pair }) => pair));
-  const down = downNodesIn(faults);
-  const good = [...links].flatMap(([pair, link]) => (faultyPairs.has(pair) || touchesAny(link.ends, down) ? [] : link));
-  const locate: Locate = (faulty, goodLinks) =>
+  const down = inferDownNodes(faults);
+  const good = [...links].flatMap(([pair, link]) =>
+    faultyPairs.has(pair) || includesAnyNode(link.ends, down) ? [] : link,
+  );
+  const locate: FaultLocator = (faulty, goodLinks) =>
     locateFaults({ faulty, good: goodLinks.map(({ ends }) => ends), undecided: [], labelsOf });
 
   const places = locateWithDownNodes([...faultsByIssue.keys()], good, down, locate);
@@ -90,14 +96,14 @@ function episodesAt(atMs: number, faults: readonly SignedFault[], { links, label
     .filter(({ scope }) => scope !== "link")
     .map(({ issues, ...place }) => {
       const signedFaults = issues.flatMap((issue) => faultsByIssue.get(issue) ?? []);
-      return episodeOf(place, signedFaults);
+      return buildEpisode(place, signedFaults);
     });
 }
 
-type Locate = (faulty: readonly LinkIssue[], good: readonly ProbedPair[]) => FaultLocation[];
+type FaultLocator = (faulty: readonly LinkIssue[], good: readonly ProbedPair[]) => FaultLocation[];
 
 /** Combines the faults of each link into one issue with all their signers, and maps that issue back to the faults. */
-function issuesOf(faults: readonly SignedFault[]): Map<LinkIssue, SignedFault[]> {
+function mergeFaultsPerLink(faults: readonly SignedFault[]): Map<LinkIssue, SignedFault[]> {
   return new Map(
     groupBy(faults, ({ pair }) => pair).map((ofLink) => [
       { ...ofLink[0], signers: ofLink.flatMap(({ signers }) => signers) },
@@ -111,7 +117,7 @@ function locateWithDownNodes(
   faulty: readonly LinkIssue[],
   good: readonly ProbedPair[],
   down: readonly string[],
-  locate: Locate,
+  locate: FaultLocator,
 ): FaultLocation[] {
   if (down.length > 1) {
     const places = locate(faulty, good);
@@ -120,7 +126,7 @@ function locateWithDownNodes(
   const outages = down.map((node): FaultLocation => {
     return { scope: "host", nodes: [node], issues: faulty.filter((issue) => endsOf(issue).includes(node)) };
   });
-  const betweenLiveNodes = faulty.filter((issue) => !touchesAny(endsOf(issue), down));
+  const betweenLiveNodes = faulty.filter((issue) => !includesAnyNode(endsOf(issue), down));
   return [...outages, ...locate(betweenLiveNodes, good)];
 }
 
@@ -133,7 +139,7 @@ function locateWithoutLaterLinks(
   faulty: readonly LinkIssue[],
   good: readonly ProbedPair[],
   atMs: number,
-  locate: Locate,
+  locate: FaultLocator,
 ): FaultLocation[] {
   const byNode = groupBy(faulty.flatMap(endsOf), (node) => node);
   const suspects = new Set(byNode.filter((ends) => ends.length > 1).map(([node]) => node));
@@ -145,7 +151,7 @@ function locateWithoutLaterLinks(
  * Returns the nodes that were down: at least two peers got no reply from them, and they signed no outage towards a
  * running node. A node that is only cut off keeps running, and so signs the outage too.
  */
-function downNodesIn(faults: readonly SignedFault[]): string[] {
+function inferDownNodes(faults: readonly SignedFault[]): string[] {
   const outages = faults.filter(({ kind, level }) => kind === "no-answer" && level === "bad");
   const signers = new Set(outages.map(({ from }) => from.name));
   const running = new Set(outages.filter(({ to }) => signers.has(to.name)).map(({ from }) => from.name));

@@ -4,7 +4,7 @@ import type { FindingKind } from "./kinds.js";
 import type { FaultLocation, BoundarySide } from "./places.js";
 import type { LinkIssue } from "./link-issue.js";
 
-interface KindWords {
+interface FindingKindPhrases {
   verbs: readonly [one: string, several: string];
   /** This verb phrase describes a fault that has ended. */
   past: string;
@@ -12,26 +12,36 @@ interface KindWords {
   short: string;
 }
 
-const words = (one: string, several: string, past: string, short = one): KindWords => ({
+const kindPhrases = (one: string, several: string, past: string, short = one): FindingKindPhrases => ({
   verbs: [one, several],
   past,
   short,
 });
 
-export const KIND_WORDS: Readonly<Record<FindingKind, KindWords>> = {
-  "no-answer": words("does not answer", "do not answer", "did not answer", "no answer"),
-  "probe-port": words("cannot be probed", "cannot be probed", "could not be probed", "probes blocked"),
-  loss: words("loses packets", "lose packets", "lost packets"),
-  slow: words("is slow", "are slow", "was slow", "slow"),
-  flapping: words("fails again and again", "fail again and again", "failed again and again", "flapping"),
-  "late-tail": words("delays some packets", "delay some packets", "delayed some packets", "late packets"),
-  "large-packets": words("drops large packets", "drop large packets", "dropped large packets"),
-  "some-paths": words("has a bad path", "have bad paths", "had a bad path", "bad path"),
-  "new-flows": words("takes no new flows", "take no new flows", "took no new flows", "no new flows"),
-  tcp: words("drops TCP", "drop TCP", "dropped TCP"),
-  "consul-port": words("blocks Consul's gossip", "block Consul's gossip", "blocked Consul's gossip", "gossip blocked"),
-  "host-stalled": words("stalls", "stall", "stalled"),
-  disputed: words("measures what others contradict", "measure what others contradict", "was disputed", "contradicted"),
+export const KIND_WORDS: Readonly<Record<FindingKind, FindingKindPhrases>> = {
+  "no-answer": kindPhrases("does not answer", "do not answer", "did not answer", "no answer"),
+  "probe-port": kindPhrases("cannot be probed", "cannot be probed", "could not be probed", "probes blocked"),
+  loss: kindPhrases("loses packets", "lose packets", "lost packets"),
+  slow: kindPhrases("is slow", "are slow", "was slow", "slow"),
+  flapping: kindPhrases("fails again and again", "fail again and again", "failed again and again", "flapping"),
+  "late-tail": kindPhrases("delays some packets", "delay some packets", "delayed some packets", "late packets"),
+  "large-packets": kindPhrases("drops large packets", "drop large packets", "dropped large packets"),
+  "some-paths": kindPhrases("has a bad path", "have bad paths", "had a bad path", "bad path"),
+  "new-flows": kindPhrases("takes no new flows", "take no new flows", "took no new flows", "no new flows"),
+  tcp: kindPhrases("drops TCP", "drop TCP", "dropped TCP"),
+  "consul-port": kindPhrases(
+    "blocks Consul's gossip",
+    "block Consul's gossip",
+    "blocked Consul's gossip",
+    "gossip blocked",
+  ),
+  "host-stalled": kindPhrases("stalls", "stall", "stalled"),
+  disputed: kindPhrases(
+    "measures what others contradict",
+    "measure what others contradict",
+    "was disputed",
+    "contradicted",
+  ),
 };
 
 /** The text for one side of a boundary lists at most this many nodes. */
@@ -39,7 +49,7 @@ const MAX_LISTED_NODES = 3;
 
 /** Returns a text such as `node-3`, `node-1 → node-4`, `The line between zone a and zone b` or `The whole network`. */
 export function locationText({ scope, nodes, sides }: Pick<FaultLocation, "scope" | "nodes" | "sides">): string {
-  if (sides !== undefined) return `The line between ${sides.map(sideText).join(" and ")}`;
+  if (sides !== undefined) return `The line between ${sides.map(boundarySideText).join(" and ")}`;
   return scope === "cluster" ? "The whole network" : nodes.join(" → ");
 }
 
@@ -131,18 +141,18 @@ function probePortAdvice({ scope, hint }: Finding, where: string): string {
   return `Open the probe port (UDP 8862 by default) ${scope === "cluster" ? "between all hosts" : `in the firewall ${where}`}.`;
 }
 
-function sideText({ label, nodes }: BoundarySide): string {
+function boundarySideText({ label, nodes }: BoundarySide): string {
   if (label !== undefined) return `${label.type} ${label.name}`;
   const more = nodes.length - MAX_LISTED_NODES + 1;
   return `(${more > 1 ? `${nodes.slice(0, MAX_LISTED_NODES - 1).join(", ")} and ${more} more` : nodes.join(", ")})`;
 }
 
 export function percentText(ratio: number): string {
-  return `${rounded(ratio * 100)} %`;
+  return `${roundForDisplay(ratio * 100)} %`;
 }
 
 export function timeText(us: number): string {
-  return `${rounded(us / 1_000)} ms`;
+  return `${roundForDisplay(us / 1_000)} ms`;
 }
 
 export function bytesText(bytes: number): string {
@@ -150,6 +160,6 @@ export function bytesText(bytes: number): string {
 }
 
 /** Rounds for display. Two significant digits are enough to see what is wrong. */
-function rounded(value: number): number {
+function roundForDisplay(value: number): number {
   return value >= 10 ? Math.round(value) : Number(value.toPrecision(value < 1 ? 1 : 2));
 }

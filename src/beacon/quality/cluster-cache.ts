@@ -1,6 +1,6 @@
 /**
- * Caches the results that take long to compute for a large cluster: its probed links and its reputations. A sidecar owns
- * one cache, because it lists the cluster again and again from mostly the same records.
+ * Caches the results that take long to compute for a large cluster: its probed links and its reputations. A sidecar
+ * owns one cache, because it lists the cluster again and again from mostly the same records.
  */
 import type { NodeView } from "../trust/node-view.js";
 import { type LinkView, measuredLinks } from "./links.js";
@@ -35,15 +35,15 @@ export class ClusterCache {
 
   /** Computes the reputations again only if the records differ from those of the last call. */
   reputations(records: TrustedRecords): Reputations {
-    return this.#entryFor(records).reputations;
+    return this.#getOrComputeReputations(records).reputations;
   }
 
   reputationHash(records: TrustedRecords): string {
-    const entry = this.#entryFor(records);
+    const entry = this.#getOrComputeReputations(records);
     return (entry.hash ??= reputationHash(entry.reputations));
   }
 
-  #entryFor(records: TrustedRecords): CachedReputations {
+  #getOrComputeReputations(records: TrustedRecords): CachedReputations {
     const { states, rotations, rules = SCORING_RULES_VERSION } = records;
     const inputs = [
       rules,

@@ -55,7 +55,7 @@ export function durationUs(ns: number): number | undefined {
 
 /** Returns the round-trip time that two signed coordinates predict, or undefined if they allow no estimate. */
 export function signedDistanceUs(a: Coordinate, b: Coordinate): number | undefined {
-  const ns = distance(vivaldiNs(a), vivaldiNs(b));
+  const ns = distance(toVivaldiInNs(a), toVivaldiInNs(b));
   return ns === undefined ? undefined : durationUs(ns);
 }
 
@@ -74,6 +74,6 @@ export function signedCoordinate(seconds: Vivaldi): Coordinate | undefined {
   };
 }
 
-function vivaldiNs({ vectorNs, heightNs, adjustmentNs, errorRatio }: Coordinate): Vivaldi {
+function toVivaldiInNs({ vectorNs, heightNs, adjustmentNs, errorRatio }: Coordinate): Vivaldi {
   return { vector: vectorNs, height: heightNs, adjustment: adjustmentNs, error: errorRatio };
 }

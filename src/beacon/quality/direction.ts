@@ -19,7 +19,7 @@ export interface LossDirection {
 }
 
 /** This is the last reply before the measurement window. The first lost probes in the window are counted from it. */
-export interface DirectionAnchor {
+export interface LastReplyBeforeWindow {
   sequence: number;
   reflectorSequence: number;
 }
@@ -41,11 +41,11 @@ export type ReflectorMode = "stateful" | "stateless" | "detect";
 export function lossDirection(
   evidence: readonly DirectionEvidence[],
   mode: ReflectorMode,
-  anchor?: DirectionAnchor,
+  anchor?: LastReplyBeforeWindow,
 ): LossDirection | undefined {
   if (mode === "stateless") return undefined;
   const probes = mergeBySequence(evidence);
-  if (mode === "detect" && !probes.some(hasOwnSequence)) return undefined;
+  if (mode === "detect" && !probes.some(hasReflectorOwnSequence)) return undefined;
 
   const direction: LossDirection = { forwardLost: 0, backwardLost: 0, undetermined: 0 };
   let previous = anchor?.reflectorSequence;
@@ -56,7 +56,7 @@ export function lossDirection(
       continue;
     }
     if (lost) direction.backwardLost += 1;
-    attributeGap(direction, lostInGap, previous === undefined ? undefined : reflectorSequence - previous - 1);
+    attributeLostRun(direction, lostInGap, previous === undefined ? undefined : reflectorSequence - previous - 1);
     lostInGap = 0;
     previous = reflectorSequence;
   }
@@ -68,7 +68,7 @@ export function lossDirection(
  * Adds a run of `lost` probes to `direction`. `answered` is the number of replies that the reflector sent during that
  * run. If it is undefined or negative, the direction is unknown.
  */
-function attributeGap(direction: LossDirection, lost: number, answered: number | undefined): void {
+function attributeLostRun(direction: LossDirection, lost: number, answered: number | undefined): void {
   if (answered === undefined || answered < 0) {
     direction.undetermined += lost;
     return;
@@ -78,7 +78,7 @@ function attributeGap(direction: LossDirection, lost: number, answered: number |
   direction.forwardLost += lost - backward;
 }
 
-function hasOwnSequence(probe: DirectionEvidence): boolean {
+function hasReflectorOwnSequence(probe: DirectionEvidence): boolean {
   return probe.reflectorSequence !== undefined && probe.reflectorSequence !== probe.sequence;
 }
 

@@ -24,7 +24,7 @@ const HASH_DOMAIN = "hypercore-ibrl exchange v1";
  */
 const BITMAP_BYTES = 2;
 export const CHUNK_BYTES = BITMAP_BYTES + 8;
-const DEFAULT_CAPACITY = 32;
+const DEFAULT_MAX_CLOSED_CHUNKS = 32;
 
 /**
  * A record says which probes one end of a link saw, in chunks of 16 probes. It contains only finished chunks, which do
@@ -46,7 +46,7 @@ export interface ExchangeRecord {
  * This is the loss of one end's probes, counted over the probes that both the sender's and the reflector's record
  * cover.
  */
-export interface JoinedLoss {
+export interface LossFromBothEnds {
   sent: number;
   /** These probes were lost on the way to the reflector. */
   forwardLost: number;
@@ -60,7 +60,7 @@ export interface JoinedLoss {
 export function countNonEmptyChunks(record: ExchangeRecord): number {
   let filled = 0;
   for (let index = record.firstChunk; index <= record.lastChunk; index += 1)
-    if (bitmapOf(record, index) !== 0) filled += 1;
+    if (readChunkBitmap(record, index) !== 0) filled += 1;
   return filled;
 }
 
@@ -70,18 +70,18 @@ export function countNonEmptyChunks(record: ExchangeRecord): number {
 export function compareExchanges(
   sender?: ExchangeRecord,
   reflector?: ExchangeRecord,
-): { loss: JoinedLoss; dispute?: "hash-mismatch" | "unanswered-claim" } | undefined {
+): { loss: LossFromBothEnds; dispute?: "hash-mismatch" | "unanswered-claim" } | undefined {
   if (sender === undefined || reflector === undefined || sender.session !== reflector.session) return undefined;
   const first = Math.max(sender.firstChunk, reflector.firstChunk);
   const last = Math.min(sender.lastChunk, reflector.lastChunk);
   if (last < first) return undefined;
   const sent = (last - first + 1) * CHUNK_PROBES;
-  const loss: JoinedLoss = { sent, forwardLost: sent, backwardLost: 0, compared: 0 };
+  const loss: LossFromBothEnds = { sent, forwardLost: sent, backwardLost: 0, compared: 0 };
   let isFalseClaim = false;
   let isMismatch = false;
   for (let index = first; index <= last; index += 1) {
-    const senderBitmap = bitmapOf(sender, index);
-    const reflectorBitmap = bitmapOf(reflector, index);
+    const senderBitmap = readChunkBitmap(sender, index);
+    const reflectorBitmap = readChunkBitmap(reflector, index);
     loss.forwardLost -= bitCount(reflectorBitmap);
     loss.backwardLost += bitCount(reflectorBitmap & ~senderBitmap);
     if ((senderBitmap & ~reflectorBitmap) !== 0) isFalseClaim = true;
@@ -93,7 +93,7 @@ export function compareExchanges(
   return isFalseClaim ? { loss, dispute: "unanswered-claim" } : { loss };
 }
 
-function bitmapOf({ firstChunk, chunks }: ExchangeRecord, index: number): number {
+function readChunkBitmap({ firstChunk, chunks }: ExchangeRecord, index: number): number {
   const at = (index - firstChunk) * CHUNK_BYTES;
   return ((chunks[at] ?? 0) << 8) | (chunks[at + 1] ?? 0);
 }
@@ -125,15 +125,15 @@ export class ExchangeLog {
    * Both maps are keyed by the index of a chunk of 16 probes. An open chunk holds the send times of each probe (T1) and
    * of its reply (T3).
    */
-  private readonly open = new Map<number, { bitmap: number; times: bigint[] }>();
-  private readonly closed = new Map<number, Uint8Array>();
-  private first: number | undefined;
-  private nextToClose = 0;
+  private readonly openChunks = new Map<number, { bitmap: number; times: bigint[] }>();
+  private readonly closedChunks = new Map<number, Uint8Array>();
+  private firstChunkIndex: number | undefined;
+  private nextChunkToClose = 0;
 
   /** The log keeps the newest `capacity` finished chunks of 16 probes. */
   constructor(
     private readonly session: number,
-    private readonly capacity = DEFAULT_CAPACITY,
+    private readonly capacity = DEFAULT_MAX_CLOSED_CHUNKS,
   ) {}
 
   /**
@@ -142,12 +142,12 @@ export class ExchangeLog {
    */
   add(sequence: number, sentTimestamp: bigint, answeredTimestamp: bigint): void {
     const index = Math.floor(sequence / CHUNK_PROBES);
-    if (index < this.nextToClose) return;
+    if (index < this.nextChunkToClose) return;
     // A reflector that joins a running session skips the first chunk of 16 probes, because it saw only a part of it.
-    this.first ??= sequence === 0 ? 0 : index + 1;
-    if (index < this.first) return;
-    let chunk = this.open.get(index);
-    if (chunk === undefined) this.open.set(index, (chunk = { bitmap: 0, times: [] }));
+    this.firstChunkIndex ??= sequence === 0 ? 0 : index + 1;
+    if (index < this.firstChunkIndex) return;
+    let chunk = this.openChunks.get(index);
+    if (chunk === undefined) this.openChunks.set(index, (chunk = { bitmap: 0, times: [] }));
     const at = sequence % CHUNK_PROBES;
     if ((chunk.bitmap >> at) & 1) return;
     chunk.bitmap |= 1 << at;
@@ -160,7 +160,7 @@ export class ExchangeLog {
    * probes.
    */
   startAtZero(): void {
-    this.first ??= 0;
+    this.firstChunkIndex ??= 0;
   }
 
   /**
@@ -168,24 +168,24 @@ export class ExchangeLog {
    */
   closeBelow(sequence: number): void {
     const end = Math.floor(sequence / CHUNK_PROBES);
-    if (end <= this.nextToClose) return;
-    this.nextToClose = end;
-    for (const [index, { bitmap, times }] of this.open) {
+    if (end <= this.nextChunkToClose) return;
+    this.nextChunkToClose = end;
+    for (const [index, { bitmap, times }] of this.openChunks) {
       if (index >= end) continue;
-      this.open.delete(index);
-      this.closed.set(index, encodeChunk(this.session, index, bitmap, times));
+      this.openChunks.delete(index);
+      this.closedChunks.set(index, encodeChunk(this.session, index, bitmap, times));
     }
-    for (const index of this.closed.keys()) if (index < end - this.capacity) this.closed.delete(index);
+    for (const index of this.closedChunks.keys()) if (index < end - this.capacity) this.closedChunks.delete(index);
   }
 
   /** Returns the finished chunks of 16 probes, or undefined until the first one is finished. */
   record(): ExchangeRecord | undefined {
-    if (this.first === undefined) return undefined;
-    const firstChunk = Math.max(this.first, this.nextToClose - this.capacity);
-    const lastChunk = this.nextToClose - 1;
+    if (this.firstChunkIndex === undefined) return undefined;
+    const firstChunk = Math.max(this.firstChunkIndex, this.nextChunkToClose - this.capacity);
+    const lastChunk = this.nextChunkToClose - 1;
     if (lastChunk < firstChunk) return undefined;
     const chunks = new Uint8Array((lastChunk - firstChunk + 1) * CHUNK_BYTES);
-    for (const [index, chunk] of this.closed) chunks.set(chunk, (index - firstChunk) * CHUNK_BYTES);
+    for (const [index, chunk] of this.closedChunks) chunks.set(chunk, (index - firstChunk) * CHUNK_BYTES);
     return { session: this.session, firstChunk, lastChunk, chunks };
   }
 }

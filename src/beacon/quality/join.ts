@@ -7,9 +7,9 @@
  * honest ends differ only because they measured at different moments.
  */
 import type { SignedLinkHalf } from "../records/record.js";
-import { compareExchanges, type JoinedLoss } from "./exchange.js";
+import { compareExchanges, type LossFromBothEnds } from "./exchange.js";
 
-export type { JoinedLoss };
+export type { LossFromBothEnds as JoinedLoss };
 
 /**
  * `outgoing` records the probes that this node sent and got replies to, and `incoming` the peer's probes that it
@@ -41,17 +41,17 @@ export interface JoinedLink {
    * `fromA` is the loss of the probes that node a sent, and `fromB` of those that node b sent. Each is absent if the
    * two reports cover none of the same probes.
    */
-  fromA?: JoinedLoss;
-  fromB?: JoinedLoss;
+  fromA?: LossFromBothEnds;
+  fromB?: LossFromBothEnds;
 }
 
 const RTT_TOLERANCE_US = 10_000;
 const RTT_TOLERANCE_RATIO = 0.2;
 /** The median of fewer replies is too unreliable to compare. */
-const MIN_REPLIES = 20;
+const MIN_REPLIES_TO_COMPARE_RTT = 20;
 
 /** Compares both ends' reports. `areApart` decides whether their median round-trip times differ too much. */
-export function joinReports(a: LinkReport, b: LinkReport, areApart = rttsApart): JoinedLink {
+export function joinReports(a: LinkReport, b: LinkReport, areApart = rttsDisagree): JoinedLink {
   const fromA = compareExchanges(a.outgoing, b.incoming);
   const fromB = compareExchanges(b.outgoing, a.incoming);
   const reason = fromA?.dispute ?? fromB?.dispute ?? (areApart(a, b) ? "rtt-apart" : undefined);
@@ -63,10 +63,10 @@ export function joinReports(a: LinkReport, b: LinkReport, areApart = rttsApart):
   return link;
 }
 
-export function rttsApart(
+export function rttsDisagree(
   a: LinkReport,
   b: LinkReport,
-  { toleranceUs = RTT_TOLERANCE_US, minReplies = MIN_REPLIES } = {},
+  { toleranceUs = RTT_TOLERANCE_US, minReplies = MIN_REPLIES_TO_COMPARE_RTT } = {},
 ): boolean {
   if (a.rtt === undefined || b.rtt === undefined || Math.min(a.received, b.received) < minReplies) return false;
   const overlapMs = Math.min(a.endMs, b.endMs) - Math.max(a.startMs, b.startMs);

@@ -86,20 +86,20 @@ export interface LinkView extends LinkValues {
 
 /** Returns a link for each pair of trusted nodes, with `a` the earlier one in `views`. `nowMs` is Unix time. */
 export function linksOf(views: readonly NodeView[], nowMs: number): LinkView[] {
-  const reporters = reportersOf(views, nowMs);
-  return reporters.flatMap((a, i) => reporters.slice(i + 1).map((b) => linkOf(a, b)));
+  const reporters = collectReportingNodes(views, nowMs);
+  return reporters.flatMap((a, i) => reporters.slice(i + 1).map((b) => buildLinkView(a, b)));
 }
 
 /** Returns the links from `node` (as end `a`) to all other trusted nodes, or none if `node` is not trusted. */
 export function linksOfNode(node: NodeView, views: readonly NodeView[], nowMs: number): LinkView[] {
-  const reporters = reportersOf(views, nowMs);
+  const reporters = collectReportingNodes(views, nowMs);
   const a = reporters.find((reporter) => reporter.view === node);
-  return a === undefined ? [] : reporters.filter((reporter) => reporter !== a).map((b) => linkOf(a, b));
+  return a === undefined ? [] : reporters.filter((reporter) => reporter !== a).map((b) => buildLinkView(a, b));
 }
 
 /** Returns only the links that are probed. Their number grows linearly with the cluster, not quadratically. */
 export function measuredLinks(views: readonly NodeView[], nowMs: number): LinkView[] {
-  return probedLinksBetween(reportersOf(views, nowMs));
+  return probedLinksBetween(collectReportingNodes(views, nowMs));
 }
 
 /** Counts the pairs of trusted nodes. If `node` is given, it counts only the pairs that include it. */
@@ -109,7 +109,7 @@ export function countPairs(views: readonly NodeView[], node?: NodeView): number 
   return trusted.includes(node) ? trusted.length - 1 : 0;
 }
 
-function probedLinksBetween(reporters: readonly Reporter[]): LinkView[] {
+function probedLinksBetween(reporters: readonly ReportingNode[]): LinkView[] {
   const indexByKey = new Map(
     reporters.flatMap(({ node, isSupersededClone }, peerIndex) =>
       isSupersededClone ? [] : [[node.publicKey, peerIndex]],
@@ -122,7 +122,7 @@ function probedLinksBetween(reporters: readonly Reporter[]): LinkView[] {
       const other = reporters[peerIndex];
       // If both nodes report the link, it was already added for the node that comes first in `reporters`.
       if (other === undefined || (peerIndex < own && other.reports.has(reporter.node.publicKey))) continue;
-      links.push(own < peerIndex ? linkOf(reporter, other) : linkOf(other, reporter));
+      links.push(own < peerIndex ? buildLinkView(reporter, other) : buildLinkView(other, reporter));
     }
   });
   return links.filter(({ probedBy }) => probedBy !== undefined);
@@ -130,7 +130,7 @@ function probedLinksBetween(reporters: readonly Reporter[]): LinkView[] {
 
 /** Counts for each trusted node, by name, the links on which the two ends contradict each other. */
 export function disputedLinks(views: readonly NodeView[], nowMs: number): Map<string, number> {
-  const reporters = reportersOf(views, nowMs);
+  const reporters = collectReportingNodes(views, nowMs);
   const counts = new Map(reporters.map(({ node }) => [node.name, 0]));
   for (const { a, b, reason } of probedLinksBetween(reporters)) {
     if (provesFalseReport(reason)) for (const { name } of [a, b]) counts.set(name, (counts.get(name) ?? 0) + 1);
@@ -138,7 +138,7 @@ export function disputedLinks(views: readonly NodeView[], nowMs: number): Map<st
   return counts;
 }
 
-interface Reporter {
+interface ReportingNode {
   view: NodeView;
   node: LinkNode;
   /** The map is keyed by the peer's public key. */
@@ -158,9 +158,9 @@ interface Reporter {
  * If two nodes share a key, as after copying a state directory, the links belong to the one that signed last. The other
  * one has stopped publishing (duplicate-key-guard.ts).
  */
-function reportersOf(views: readonly NodeView[], nowMs: number): Reporter[] {
-  const reporters = views.flatMap((view) => reporterOf(view, nowMs) ?? []);
-  const holders = new Map<string, Reporter>();
+function collectReportingNodes(views: readonly NodeView[], nowMs: number): ReportingNode[] {
+  const reporters = views.flatMap((view) => toReportingNode(view, nowMs) ?? []);
+  const holders = new Map<string, ReportingNode>();
   for (const reporter of reporters) {
     const { publicKey } = reporter.node;
     const holder = holders.get(publicKey);
@@ -178,10 +178,10 @@ function trustedKeyOf({ trust, beacon, state }: NodeView): string | undefined {
   return isTrusted(trust) ? (beacon?.key.hex ?? state?.key.hex) : undefined;
 }
 
-function reporterOf(view: NodeView, nowMs: number): Reporter | undefined {
+function toReportingNode(view: NodeView, nowMs: number): ReportingNode | undefined {
   const publicKey = trustedKeyOf(view);
   if (publicKey === undefined) return undefined;
-  const reporter: Reporter = {
+  const reporter: ReportingNode = {
     view,
     node: { name: view.name, publicKey },
     reports: new Map(),
@@ -210,14 +210,14 @@ function reporterOf(view: NodeView, nowMs: number): Reporter | undefined {
   return reporter;
 }
 
-function linkOf(a: Reporter, b: Reporter): LinkView {
+function buildLinkView(a: ReportingNode, b: ReportingNode): LinkView {
   const link: LinkView = { a: a.node, b: b.node, state: "unknown" };
   const ofA = reportAbout(b, a);
   const ofB = reportAbout(a, b);
   const joined: JoinedLink =
     ofA === undefined || ofB === undefined ? { state: "unconfirmed" } : joinReports(ofA.half, ofB.half);
-  if (ofA !== undefined) link.fromA = withLoss(ofA, joined.fromA);
-  if (ofB !== undefined) link.fromB = withLoss(ofB, joined.fromB);
+  if (ofA !== undefined) link.fromA = withProbeLoss(ofA, joined.fromA);
+  if (ofB !== undefined) link.fromB = withProbeLoss(ofB, joined.fromB);
   const estimateUs =
     a.coordinate === undefined || b.coordinate === undefined ? undefined : signedDistanceUs(a.coordinate, b.coordinate);
   if (estimateUs !== undefined) link.estimateUs = estimateUs;
@@ -294,12 +294,12 @@ function currentValuesOfEnd(end: LinkEnd | undefined, other: LinkEnd | undefined
  * Returns the link report that `from` signed about the first argument's node. A report with that node's key but another
  * name is about a clone, and is ignored.
  */
-function reportAbout({ isSupersededClone, node }: Reporter, from: Reporter): LinkEnd | undefined {
+function reportAbout({ isSupersededClone, node }: ReportingNode, from: ReportingNode): LinkEnd | undefined {
   const end = from.reports.get(node.publicKey);
   return !isSupersededClone && end?.half.peer === node.name ? end : undefined;
 }
 
-function withLoss({ half, ageMs }: LinkEnd, joined: JoinedLoss | undefined): LinkEnd {
+function withProbeLoss({ half, ageMs }: LinkEnd, joined: JoinedLoss | undefined): LinkEnd {
   return omitUndefined({ half, ageMs, loss: probeLoss(half, joined), joined });
 }
 
@@ -345,22 +345,22 @@ export interface ProbeLoss {
   back?: number;
 }
 
-const MAX_LOSS_EXTRAPOLATION = 2;
+const MAX_TOTAL_TO_EXPLAINED_LOSS_RATIO = 2;
 
 /**
  * Returns whether one-way losses that add up to `explained` account for enough of the total loss `ratio`. They can fall
  * short if they were counted over fewer or other probes.
  */
 export function explainsLoss(explained: number, ratio: number): boolean {
-  return ratio <= explained * MAX_LOSS_EXTRAPOLATION;
+  return ratio <= explained * MAX_TOTAL_TO_EXPLAINED_LOSS_RATIO;
 }
 
 /** Returns undefined for an end that sends no probes. */
 export function probeLoss(half: SignedLinkHalf, joined?: JoinedLoss): ProbeLoss | undefined {
   if (half.sent === 0) return undefined;
   const claimed = (half.sent - half.received) / half.sent;
-  const own = selfReportedSplit(half);
-  const shown = joined === undefined ? NO_LOSS : splitOf(joined, joined.sent);
+  const own = selfReportedLossSplit(half);
+  const shown = joined === undefined ? NO_LOSS : lossSplitFromCounts(joined, joined.sent);
   const split = own.out + own.back > shown.out + shown.back ? own : shown;
   const explained = split.out + split.back;
   const ratio = Math.max(claimed, explained);
@@ -380,11 +380,11 @@ interface LossSplit {
 const NO_LOSS: LossSplit = { out: 0, back: 0 };
 
 /** Returns the loss by direction as the sender reports it. It is ignored if it adds up to more than the total loss. */
-function selfReportedSplit({ sent, received, direction }: SignedLinkHalf): LossSplit {
+function selfReportedLossSplit({ sent, received, direction }: SignedLinkHalf): LossSplit {
   if (direction === undefined || direction.forwardLost + direction.backwardLost > sent - received) return NO_LOSS;
-  return splitOf(direction, sent);
+  return lossSplitFromCounts(direction, sent);
 }
 
-function splitOf(lost: { forwardLost: number; backwardLost: number }, sent: number): LossSplit {
+function lossSplitFromCounts(lost: { forwardLost: number; backwardLost: number }, sent: number): LossSplit {
   return sent === 0 ? NO_LOSS : { out: lost.forwardLost / sent, back: lost.backwardLost / sent };
 }

@@ -71,9 +71,9 @@ function lossWithoutOutliers(links: readonly Pick<LinkSummary, "sent" | "lost">[
   const agreeing = byLoss.filter(
     (link, at) => at < better.length || binomialTail(link.lost, link.sent, expected) >= OUTLIER_P_VALUE,
   );
-  return links.length > 1 && agreeing.filter(({ lost }) => lost > 0).length < 2 ? 0 : lossOf(agreeing);
+  return links.length > 1 && agreeing.filter(({ lost }) => lost > 0).length < 2 ? 0 : totalLossRatio(agreeing);
 }
 
-function lossOf(links: readonly Pick<LinkSummary, "sent" | "lost">[]): number {
+function totalLossRatio(links: readonly Pick<LinkSummary, "sent" | "lost">[]): number {
   return links.reduce((sum, { lost }) => sum + lost, 0) / links.reduce((sum, { sent }) => sum + sent, 0);
 }

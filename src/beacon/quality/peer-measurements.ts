@@ -18,7 +18,7 @@ export const SETTLED_PROBES = 20;
  * Returns whether either node has sent enough probes to judge the link. That is also so if it has signed an active
  * fault.
  */
-export function isSettled({ fromA, fromB }: Pick<LinkView, "fromA" | "fromB">): boolean {
+export function hasEnoughProbesToJudge({ fromA, fromB }: Pick<LinkView, "fromA" | "fromB">): boolean {
   return hasEnoughProbes(fromA) || hasEnoughProbes(fromB);
 }
 
@@ -28,7 +28,7 @@ function hasEnoughProbes(end: LinkEnd | undefined): boolean {
 }
 
 /** Estimates the time until the link has enough probes, from the rate at which they are sent. */
-export function settlesInMs({ fromA, fromB }: Pick<LinkView, "fromA" | "fromB">): number {
+export function msUntilEnoughProbes({ fromA, fromB }: Pick<LinkView, "fromA" | "fromB">): number {
   const left = [fromA, fromB].flatMap((end) => {
     if (end === undefined || end.half.sent === 0) return [];
     const { sent, startMs, endMs } = end.half;
@@ -38,8 +38,8 @@ export function settlesInMs({ fromA, fromB }: Pick<LinkView, "fromA" | "fromB">)
 }
 
 /**
- * Returns copies of the views with each node's reputation, measured capacity and network values. A caller that does this
- * repeatedly passes its cache, which then also has the links of the returned views.
+ * Returns copies of the views with each node's reputation, measured capacity and network values. A caller that does
+ * this repeatedly passes its cache, which then also has the links of the returned views.
  */
 export function withPeerMeasurements(views: readonly NodeView[], nowMs: number, cache?: ClusterCache): NodeView[] {
   const records = trustedRecords(views);
@@ -58,7 +58,7 @@ export function withNetworkValues(
 ): NodeView[] {
   const byNode = new Map(views.map(({ name }): [string, LinkView[]] => [name, []]));
   const gone = new Set(views.filter((view) => !isCurrent(view)).map(({ name }) => name));
-  for (const link of links.filter(isSettled)) {
+  for (const link of links.filter(hasEnoughProbesToJudge)) {
     // A link to a dead node says nothing about the live end, and the dead node keeps its last values.
     if (link.lossRatio === 1 && (gone.has(link.a.name) || gone.has(link.b.name))) continue;
     byNode.get(link.a.name)?.push(link);

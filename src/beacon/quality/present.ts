@@ -22,7 +22,7 @@ const RECENT_WINDOW_MS = 24_000;
  * This many lost probes in a row are an interruption, and this many unusual round-trip times in a row are a level
  * shift.
  */
-const MIN_RUN_LENGTH = 3;
+const MIN_OUTLIER_RUN_LENGTH = 3;
 /**
  * The rate of an active loss fault has changed if the newest probes contradict it with at least this log-likelihood
  * ratio.
@@ -46,14 +46,14 @@ export function currentValuesOf(
   const isOutage = findActiveFault(faults, "no-answer") !== undefined;
   const paths = findActiveFault(faults, ...PATH_LOSS_FAULTS);
   if (isOutage && paths === undefined) return { lossRatio: 1 };
-  const times = roundTrips(probes, faults);
+  const times = currentRttAndJitter(probes, faults);
   // With a faulty ECMP path the loss comes from the scan, because the regular probes are one flow and see only one
   // path.
   if (paths !== undefined) return { lossRatio: (paths.shareRatio ?? 1) * (paths.lossRatio ?? 1), ...times };
   const fault = findActiveFault(faults, "loss", "slight-loss", "flapping");
   if (fault === undefined) return { lossRatio: backgroundLoss(probes, faults, scan?.counts), ...times };
-  const { lossRatio, since } = activeLoss(probes, fault, scan?.faults ?? []);
-  return omitUndefined({ lossRatio, direction: directionOf(probes, since.length), ...times });
+  const { lossRatio, since } = lossDuringFault(probes, fault, scan?.faults ?? []);
+  return omitUndefined({ lossRatio, direction: recentLossByDirection(probes, since.length), ...times });
 }
 
 /** Returns whether an active loss or delay has become much worse or much better than its published value. */
@@ -78,7 +78,7 @@ function findActiveFault(faults: readonly LinkFault[], ...codes: FaultCode[]): L
   return faults.find(({ what, untilMs }) => untilMs === undefined && codes.includes(what));
 }
 
-function roundTrips(
+function currentRttAndJitter(
   probes: readonly CountedProbe[],
   faults: readonly LinkFault[],
 ): Pick<LinkPresent, "rtt" | "jitterUs"> {
@@ -87,7 +87,7 @@ function roundTrips(
   const recent = replies
     .filter(({ sentAtMs }, i) => sentAtMs > fromMs || i >= replies.length - MIN_PROBES)
     .map(({ rttUs }) => rttUs);
-  const timesUs = atCurrentLevel(recent, faults);
+  const timesUs = rttsAtCurrentLatency(recent, faults);
   if (timesUs.length === 0) return {};
   const sorted = timesUs.toSorted((a, b) => a - b);
   // The jitter is the plain mean of the differences, because the RFC 3550 filter needs a minute to forget a jump in
@@ -103,29 +103,29 @@ function roundTrips(
  * Keeps the round-trip times that belong to the link's current latency, and drops runs from before or after a jump in
  * latency. Single late replies stay, because they are jitter.
  */
-function atCurrentLevel(timesUs: readonly number[], faults: readonly LinkFault[]): readonly number[] {
+function rttsAtCurrentLatency(timesUs: readonly number[], faults: readonly LinkFault[]): readonly number[] {
   const delay = findActiveFault(faults, "slow") ?? findActiveFault(faults, "slight-delay");
   if (delay !== undefined) {
     const { what, usualUs = 0, rttUs = 0 } = delay;
     const delayed = timesUs.filter((us) => (what === "slow" ? isSlow(us, usualUs) : us > (usualUs + rttUs) / 2));
-    return delayed.length === 0 ? [rttUs] : withoutOtherLevels(delayed);
+    return delayed.length === 0 ? [rttUs] : withoutLatencyShifts(delayed);
   }
-  return findActiveFault(faults, "late-tail") === undefined ? withoutOtherLevels(timesUs) : timesUs;
+  return findActiveFault(faults, "late-tail") === undefined ? withoutLatencyShifts(timesUs) : timesUs;
 }
 
-function withoutOtherLevels(timesUs: readonly number[]): number[] {
+function withoutLatencyShifts(timesUs: readonly number[]): number[] {
   const medianUs = median(timesUs) ?? 0;
-  return withoutRuns(timesUs, (us) => isSlow(us, medianUs) || isSlow(medianUs, us));
+  return withoutOutlierRuns(timesUs, (us) => isSlow(us, medianUs) || isSlow(medianUs, us));
 }
 
-function withoutRuns<T>(all: readonly T[], isOutlier: (one: T) => boolean): T[] {
+function withoutOutlierRuns<T>(all: readonly T[], isOutlier: (one: T) => boolean): T[] {
   const kept: T[] = [];
   // A run of outliers at the start of the list is dropped even if it is short, because it might have begun earlier.
-  let run = MIN_RUN_LENGTH;
+  let run = MIN_OUTLIER_RUN_LENGTH;
   for (const one of all) {
     run = isOutlier(one) ? run + 1 : 0;
-    if (run < MIN_RUN_LENGTH) kept.push(one);
-    else if (run === MIN_RUN_LENGTH) kept.length -= MIN_RUN_LENGTH - 1;
+    if (run < MIN_OUTLIER_RUN_LENGTH) kept.push(one);
+    else if (run === MIN_OUTLIER_RUN_LENGTH) kept.length -= MIN_OUTLIER_RUN_LENGTH - 1;
   }
   return kept;
 }
@@ -143,37 +143,37 @@ function backgroundLoss(
     LOSS_FAULTS.has(what) || PATH_LOSS_FAULTS.has(what) ? untilMs : 0,
   );
   const changedMs = Math.max(0, ...ends);
-  const since = withoutRuns(
+  const since = withoutOutlierRuns(
     probes.filter(({ sentAtMs }) => sentAtMs >= changedMs),
     isLost,
   );
   // The scan's counts can include a loss fault that has ended, so they are used only if probes were also lost after it.
   if (!since.some(isLost) && changedMs > (probes[0]?.sentAtMs ?? 0)) return 0;
-  return counts !== undefined && counts.sent > since.length ? counts.events / counts.sent : lossOf(since);
+  return counts !== undefined && counts.sent > since.length ? counts.events / counts.sent : lossRatioOf(since);
 }
 
 /** Returns the loss over the longest window that the newest probes do not contradict, and the probes in that window. */
-function activeLoss(
+function lossDuringFault(
   probes: readonly CountedProbe[],
   fault: LinkFault,
   scanned: readonly LinkFault[],
 ): { lossRatio: number; since: readonly CountedProbe[] } {
   const since = probes.filter(({ sentAtMs }) => sentAtMs >= fault.sinceMs);
-  if (fault.what === "flapping") return { lossRatio: fault.lossRatio ?? lossOf(since), since };
+  if (fault.what === "flapping") return { lossRatio: fault.lossRatio ?? lossRatioOf(since), since };
   // The scan's loss ratio is preferred, because the signed fault keeps its worst value.
   let lossRatio = scanned.find(({ what }) => what === fault.what)?.lossRatio;
   // The probes after the last lost one are left out, because the link might have been repaired since.
   const lossy = since.slice(0, 1 + since.findLastIndex(isLost));
-  lossRatio ??= lossy.length > MIN_PROBES ? lossOf(lossy) : (fault.lossRatio ?? 0);
-  const changed = sinceChangeOfLoss(lossy, lossRatio);
+  lossRatio ??= lossy.length > MIN_PROBES ? lossRatioOf(lossy) : (fault.lossRatio ?? 0);
+  const changed = probesSinceLossChange(lossy, lossRatio);
   if (changed.length === 0) return { lossRatio, since };
-  return { lossRatio: lossOf(changed), since: since.slice(lossy.length - changed.length) };
+  return { lossRatio: lossRatioOf(changed), since: since.slice(lossy.length - changed.length) };
 }
 
 /**
  * Returns the probes since the likeliest change point (generalized likelihood ratio test), or none if `ratio` fits all.
  */
-function sinceChangeOfLoss(probes: readonly CountedProbe[], ratio: number): readonly CountedProbe[] {
+function probesSinceLossChange(probes: readonly CountedProbe[], ratio: number): readonly CountedProbe[] {
   const term = (count: number, expected: number): number => (count === 0 ? 0 : count * Math.log(count / expected));
   let best = { evidence: MIN_LOG_LIKELIHOOD_RATIO, size: 0 };
   let lost = 0;
@@ -186,12 +186,12 @@ function sinceChangeOfLoss(probes: readonly CountedProbe[], ratio: number): read
   return probes.slice(probes.length - best.size);
 }
 
-function lossOf(probes: readonly CountedProbe[]): number {
+function lossRatioOf(probes: readonly CountedProbe[]): number {
   return probes.filter(isLost).length / Math.max(1, probes.length);
 }
 
 /** Splits the losses among the newest `count` probes by direction, counting from the last reply before them. */
-function directionOf(probes: readonly CountedProbe[], count: number): LinkPresent["direction"] {
+function recentLossByDirection(probes: readonly CountedProbe[], count: number): LinkPresent["direction"] {
   const anchor = probes.findLastIndex((probe, i) => i < probes.length - count && !isLost(probe));
   const evidence = probes.slice(Math.max(0, anchor)).map((probe) => ({ lost: isLost(probe), ...probe }));
   const { forwardLost = 0, backwardLost = 0 } = lossDirection(evidence, "stateful") ?? {};

@@ -69,7 +69,7 @@ export class ExportError extends Error {
 
 /** Checks that parsed JSON has the shape of an export. Throws ExportError if it does not. */
 export function parseExport(content: unknown): RecordExport {
-  if (!isExport(content)) throw new ExportError("it is not a file of `trust export`");
+  if (!isRecordExport(content)) throw new ExportError("it is not a file of `trust export`");
   return content;
 }
 
@@ -102,7 +102,7 @@ export function verifyExport(
   };
 }
 
-function isExport(value: unknown): value is RecordExport {
+function isRecordExport(value: unknown): value is RecordExport {
   const { schemaVersion, datacenter, readAtMs, servedSha256, rules, records, rotations } = (value ?? {}) as Record<
     string,
     unknown
@@ -113,12 +113,12 @@ function isExport(value: unknown): value is RecordExport {
     Number.isSafeInteger(readAtMs) &&
     (servedSha256 === null || (typeof servedSha256 === "string" && /^[0-9a-f]{64}$/.test(servedSha256))) &&
     (rules === undefined || Number.isSafeInteger(rules)) &&
-    areRows(records, ["node", "sealedState"]) &&
-    areRows(rotations, ["node", "byOld", "byNew"])
+    isArrayOfStringRecords(records, ["node", "sealedState"]) &&
+    isArrayOfStringRecords(rotations, ["node", "byOld", "byNew"])
   );
 }
 
-function areRows(value: unknown, fields: readonly string[]): boolean {
+function isArrayOfStringRecords(value: unknown, fields: readonly string[]): boolean {
   return (
     Array.isArray(value) &&
     value.every((row: unknown) =>

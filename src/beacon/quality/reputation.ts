@@ -12,7 +12,7 @@
 import type { Verified } from "../records/envelope.js";
 import { isSampledObserver, OBSERVERS_PER_NODE } from "./draw.js";
 import { countNonEmptyChunks } from "./exchange.js";
-import { joinReports, rttsApart } from "./join.js";
+import { joinReports, rttsDisagree } from "./join.js";
 import { compareOrder, DEFAULT_SKEW_MS, type NodeState, type SignedLinkHalf } from "../records/record.js";
 import { isTrusted, type NodeView } from "../trust/node-view.js";
 import type { Rotation } from "../records/rotation.js";
@@ -21,12 +21,12 @@ import { RELEASE_0_1_RTT_COMPARISON } from "../earlier-releases.js";
 
 const PPM = 1_000_000;
 /** An observer votes on a link only after it has sent this many probes. */
-const MIN_PROBES = 10;
+const MIN_PROBES_TO_VOTE = 10;
 /** With only two observers, a single liar would decide the score. */
 const MIN_OBSERVERS = 3;
 /** An observer whose own score is below this loses its vote, if enough other observers remain. */
 const MIN_OBSERVER_SCORE_PPM = PPM / 2;
-const PROBE_WEIGHT = 3;
+const REPLY_SHARE_WEIGHT = 3;
 const UPTIME_WEIGHT = 1;
 
 export interface ReputationOptions {
@@ -42,8 +42,8 @@ export interface ReputationOptions {
 /** This is the version of the current scoring rules. */
 export const SCORING_RULES_VERSION = 2;
 /** Only version 1 of the rules counts differing round-trip times as a dispute. */
-const RTT_DISPUTE_BY_RULES_VERSION: Partial<Record<number, typeof rttsApart>> = {
-  1: (a, b) => rttsApart(a, b, RELEASE_0_1_RTT_COMPARISON),
+const RTT_DISPUTE_BY_RULES_VERSION: Partial<Record<number, typeof rttsDisagree>> = {
+  1: (a, b) => rttsDisagree(a, b, RELEASE_0_1_RTT_COMPARISON),
 };
 
 export interface ScoredNode {
@@ -68,7 +68,7 @@ export interface Reputations {
   nodes: readonly ScoredNode[];
 }
 
-interface Reporter {
+interface ReportingNode {
   identity: string;
   state: Verified<NodeState>;
   /** The map is keyed by the peer's identity. */
@@ -82,13 +82,13 @@ type Votes = ReadonlyMap<string, number>;
 export function reputationsOf(states: readonly Verified<NodeState>[], options: ReputationOptions = {}): Reputations {
   const { identityOf = (key) => key, rules = SCORING_RULES_VERSION } = options;
   const areApart = RTT_DISPUTE_BY_RULES_VERSION[rules] ?? (() => false);
-  const reporters = reportersOf(states, identityOf);
+  const reporters = collectReportingNodes(states, identityOf);
   const byIdentity = new Map(reporters.map((reporter) => [reporter.identity, reporter]));
   const byName = new Map(reporters.map((reporter) => [reporter.state.record.node, reporter]));
   const votesOn = new Map(reporters.map(({ identity }) => [identity, new Map<string, number>()]));
   let observing = 0;
   for (const observer of reporters) {
-    const votes = votesBy(observer, byIdentity, byName, areApart);
+    const votes = votesCastBy(observer, byIdentity, byName, areApart);
     if (votes.size > 0) observing += 1;
     for (const [{ identity, state }, vote] of votes) {
       if (isSampledObserver(observer.state.record.node, state.record.node, state.record.draws?.[0], reporters.length))
@@ -113,7 +113,10 @@ export function reputationsOf(states: readonly Verified<NodeState>[], options: R
  * Returns one reporter per identity, with its newest state. An identity that signs for two nodes is left out, because
  * nobody can tell which of them was observed.
  */
-function reportersOf(states: readonly Verified<NodeState>[], identityOf: (key: string) => string): Reporter[] {
+function collectReportingNodes(
+  states: readonly Verified<NodeState>[],
+  identityOf: (key: string) => string,
+): ReportingNode[] {
   const byIdentity = new Map<string, Verified<NodeState>[]>();
   for (const state of states) {
     const identity = identityOf(state.key.hex);
@@ -160,14 +163,14 @@ function reportsByPeer(
  * over a score from earlier probing. If the observer also placed workloads on the node, their outcome is half of the
  * vote.
  */
-function votesBy(
-  observer: Reporter,
-  byIdentity: ReadonlyMap<string, Reporter>,
-  byName: ReadonlyMap<string, Reporter>,
-  areApart: typeof rttsApart,
-): Map<Reporter, number> {
-  const votes = new Map<Reporter, number>();
-  const vote = (subject: Reporter | undefined, ppm: number): void => {
+function votesCastBy(
+  observer: ReportingNode,
+  byIdentity: ReadonlyMap<string, ReportingNode>,
+  byName: ReadonlyMap<string, ReportingNode>,
+  areApart: typeof rttsDisagree,
+): Map<ReportingNode, number> {
+  const votes = new Map<ReportingNode, number>();
+  const vote = (subject: ReportingNode | undefined, ppm: number): void => {
     if (subject !== undefined && subject !== observer) votes.set(subject, ppm);
   };
   for (const { peer, scorePpm } of observer.state.record.observations ?? []) vote(byName.get(peer), scorePpm);
@@ -187,14 +190,14 @@ function votesBy(
 }
 
 /** Returns the score that a node signs for a peer when it stops probing it, or undefined if it sent too few probes. */
-export function observationOf(report: SignedLinkHalf): number | undefined {
+export function peerScoreFromReport(report: SignedLinkHalf): number | undefined {
   return hasEnoughProbes(report) ? linkScorePpm(report) : undefined;
 }
 
 function linkScorePpm(report: SignedLinkHalf): number {
   return Math.floor(
-    (PROBE_WEIGHT * sharePpm(report.received, report.sent) + UPTIME_WEIGHT * uptimePpm(report)) /
-      (PROBE_WEIGHT + UPTIME_WEIGHT),
+    (REPLY_SHARE_WEIGHT * sharePpm(report.received, report.sent) + UPTIME_WEIGHT * uptimePpm(report)) /
+      (REPLY_SHARE_WEIGHT + UPTIME_WEIGHT),
   );
 }
 
@@ -223,7 +226,7 @@ function median(votes: Votes, quorum: number): number | undefined {
 }
 
 function hasEnoughProbes({ sent }: SignedLinkHalf): boolean {
-  return sent >= MIN_PROBES;
+  return sent >= MIN_PROBES_TO_VOTE;
 }
 
 /** The result is exact, because counts below 2^32 keep the product below 2^53. */

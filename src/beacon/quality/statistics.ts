@@ -7,7 +7,7 @@
  * round-trip time minus the window's minimum. A loss burst is a run of lost probes with consecutive sequence numbers.
  */
 import {
-  type DirectionAnchor,
+  type LastReplyBeforeWindow,
   type DirectionEvidence,
   lossDirection,
   type LossDirection,
@@ -46,13 +46,13 @@ export interface LostProbe extends ProbeBase {
  * This is an extra reply to a probe that was already counted: a `duplicate`, or a `late` reply after the timeout. A
  * probe with a late reply still counts as lost.
  */
-export interface ProbeNote extends ProbeBase {
+export interface LateOrDuplicateReply extends ProbeBase {
   outcome: "duplicate" | "late";
   reordered: boolean;
   reflectorSequence: number;
 }
 
-export type ProbeSample = ReceivedProbe | DiscardedProbe | LostProbe | ProbeNote;
+export type ProbeSample = ReceivedProbe | DiscardedProbe | LostProbe | LateOrDuplicateReply;
 
 export interface LossBursts {
   count: number;
@@ -95,9 +95,9 @@ export interface LinkSummary {
 }
 
 /** This state is carried over from the samples before the window, so that jitter and loss direction have no gap. */
-export interface WindowCarry {
+export interface StateBeforeWindow {
   jitter?: JitterState | undefined;
-  direction?: DirectionAnchor;
+  direction?: LastReplyBeforeWindow;
 }
 
 export interface WindowBounds {
@@ -114,7 +114,7 @@ export interface WindowBounds {
 export function summarizeProbes(
   samples: readonly ProbeSample[],
   bounds: WindowBounds,
-  carry: WindowCarry = {},
+  carry: StateBeforeWindow = {},
 ): LinkSummary {
   const counts = { discarded: 0, lost: 0, late: 0, duplicate: 0 };
   const rttsUs: number[] = [];

@@ -3,7 +3,13 @@
  * jitter state and last reply behind, so that the summary continues the whole series. The caller passes in all times as
  * Unix milliseconds.
  */
-import { jitterAfter, type LinkSummary, type ProbeSample, summarizeProbes, type WindowCarry } from "./statistics.js";
+import {
+  jitterAfter,
+  type LinkSummary,
+  type ProbeSample,
+  summarizeProbes,
+  type StateBeforeWindow,
+} from "./statistics.js";
 import type { ReflectorMode } from "./direction.js";
 import { isNotInFuture } from "../records/record.js";
 
@@ -18,14 +24,14 @@ const DEFAULT_MAX_SAMPLES = 8192;
 
 export class ProbeWindow {
   private samples: ProbeSample[] = [];
-  private readonly carry: WindowCarry = {};
+  private readonly stateBeforeWindow: StateBeforeWindow = {};
 
   constructor(private readonly settings: ProbeWindowSettings) {}
 
   /** Samples must be added in order of arrival. */
   add(sample: ProbeSample): void {
     this.samples.push(sample);
-    if (this.samples.length > (this.settings.maxSamples ?? DEFAULT_MAX_SAMPLES)) this.drop(1);
+    if (this.samples.length > (this.settings.maxSamples ?? DEFAULT_MAX_SAMPLES)) this.dropOldestSamples(1);
   }
 
   /** Summarizes the probes that were sent in the `windowMs` before `nowMs`, and drops older ones. */
@@ -33,16 +39,17 @@ export class ProbeWindow {
     const startMs = nowMs - this.settings.windowMs;
     // If the clock was set back, leading samples with a future time are dropped together with the old ones.
     const firstInside = this.samples.findIndex(({ sentAtMs }) => sentAtMs >= startMs && isNotInFuture(sentAtMs, nowMs));
-    this.drop(firstInside === -1 ? this.samples.length : firstInside);
+    this.dropOldestSamples(firstInside === -1 ? this.samples.length : firstInside);
     const bounds = { startMs, endMs: nowMs, reflector: this.settings.reflector };
-    return summarizeProbes(this.samples, bounds, this.carry);
+    return summarizeProbes(this.samples, bounds, this.stateBeforeWindow);
   }
 
-  private drop(count: number): void {
+  private dropOldestSamples(count: number): void {
     for (const sample of this.samples.splice(0, count)) {
       if (sample.outcome !== "received" && sample.outcome !== "discarded") continue;
-      if (sample.outcome === "received") this.carry.jitter = jitterAfter(this.carry.jitter, [sample.rttUs]);
-      this.carry.direction = { sequence: sample.sequence, reflectorSequence: sample.reflectorSequence };
+      if (sample.outcome === "received")
+        this.stateBeforeWindow.jitter = jitterAfter(this.stateBeforeWindow.jitter, [sample.rttUs]);
+      this.stateBeforeWindow.direction = { sequence: sample.sequence, reflectorSequence: sample.reflectorSequence };
     }
   }
 }

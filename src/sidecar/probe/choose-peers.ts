@@ -11,7 +11,7 @@
  * coordinates.
  */
 
-export interface SamplingInput {
+export interface PeerSamplingParams {
   self: string;
   /** The names of the cluster's nodes, in any order. The list may include `self`. */
   members: readonly string[];
@@ -25,17 +25,17 @@ export interface SamplingInput {
 
 export const DEFAULT_PEER_COUNT = 8;
 export const RESAMPLE_EPOCHS = 4;
-const NEAR_SHARE = 1 / 4;
+const NEARBY_PEER_SHARE = 1 / 4;
 /**
  * Nearby peers are chosen from a node's successors in this many recent orderings of each hash ring, including the
  * current one.
  */
-const RECENT_SALTS = 4;
+const RECENT_RING_ORDERINGS = 4;
 /**
  * If a node's successor in a hash ring is unusable or already chosen, the next ring is tried. Nodes read the records of
  * their neighbours in this many extra rings, so that such a link works at once.
  */
-const SPARE_RINGS = 8;
+const SPARE_HASH_RINGS = 8;
 /** The search for peers gives up after trying this many hash rings for each wanted peer. */
 const MAX_RINGS_PER_PEER = 50;
 const { imul } = Math;
@@ -44,7 +44,7 @@ const { imul } = Math;
  * Returns the sorted names of `count` peers from `usable`, or all of them if there are no more. `usable` maps each name
  * to its estimated round-trip time in µs, if there is one.
  */
-export function choosePeers(draw: SamplingInput, usable: ReadonlyMap<string, number | undefined>): string[] {
+export function choosePeers(draw: PeerSamplingParams, usable: ReadonlyMap<string, number | undefined>): string[] {
   const { self, members, count = DEFAULT_PEER_COUNT } = draw;
   const others = new Set(members.filter((name) => name !== self && usable.has(name)));
   if (others.size <= count) return [...others].sort();
@@ -52,13 +52,13 @@ export function choosePeers(draw: SamplingInput, usable: ReadonlyMap<string, num
   let ring = 0;
   const fill = (size: number): void => {
     for (; chosen.size < size && ring < MAX_RINGS_PER_PEER * count; ring += 1) {
-      const { next } = neighbours(draw, ring, 0);
+      const { next } = findRingNeighbours(draw, ring, 0);
       if (others.has(next)) chosen.add(next);
     }
   };
-  fill(count - Math.floor(count * NEAR_SHARE));
+  fill(count - Math.floor(count * NEARBY_PEER_SHARE));
   const before = [...usable.values()].some((us) => us !== undefined)
-    ? new Set(recentNeighbours(draw).map(({ next }) => next))
+    ? new Set(recentRingNeighbours(draw).map(({ next }) => next))
     : [];
   const near = [...before].flatMap((name) => {
     const us = usable.get(name);
@@ -71,17 +71,19 @@ export function choosePeers(draw: SamplingInput, usable: ReadonlyMap<string, num
 }
 
 /** Returns the nodes that `self` might probe, and the nodes that might probe `self`. */
-export function possiblePeers(draw: SamplingInput): Set<string> {
-  return new Set(recentNeighbours(draw).flatMap(({ next, previous }) => [next, previous]));
+export function possiblePeers(draw: PeerSamplingParams): Set<string> {
+  return new Set(recentRingNeighbours(draw).flatMap(({ next, previous }) => [next, previous]));
 }
 
 /** Returns the neighbours of `self` in every hash ring, in each of the ring's recent orderings. */
-function recentNeighbours(draw: SamplingInput): Neighbours[] {
-  const rings = (draw.count ?? DEFAULT_PEER_COUNT) + SPARE_RINGS;
-  return Array.from({ length: rings * RECENT_SALTS }, (_, i) => neighbours(draw, i % rings, Math.floor(i / rings)));
+function recentRingNeighbours(draw: PeerSamplingParams): RingNeighbours[] {
+  const rings = (draw.count ?? DEFAULT_PEER_COUNT) + SPARE_HASH_RINGS;
+  return Array.from({ length: rings * RECENT_RING_ORDERINGS }, (_, i) =>
+    findRingNeighbours(draw, i % rings, Math.floor(i / rings)),
+  );
 }
 
-interface Neighbours {
+interface RingNeighbours {
   next: string;
   previous: string;
 }
@@ -90,7 +92,11 @@ interface Neighbours {
  * Returns the nodes before and after `self` in a hash ring, as it was ordered `ago` reshuffles ago. Names break ties
  * between hashes.
  */
-function neighbours({ self, members, seed, epoch }: SamplingInput, ring: number, ago: number): Neighbours {
+function findRingNeighbours(
+  { self, members, seed, epoch }: PeerSamplingParams,
+  ring: number,
+  ago: number,
+): RingNeighbours {
   const salt = hash(`${seed}/${ring}/${Math.floor((epoch + ring) / RESAMPLE_EPOCHS) - ago}`, 0);
   const own = hash(self, salt);
   const found = { next: self, previous: self };

@@ -16,7 +16,7 @@ import { LinkHistory } from "./links/link-history.js";
 import { OnDemandProbes } from "./on-demand-probes.js";
 import type { SignedLinks } from "./links/signed-links.js";
 import { agreeProbeKeys, loadOrCreateProbeKeys } from "./probe-keys.js";
-import { DEFAULT_PROBE_SETTINGS, windowsFor } from "./probe-settings.js";
+import { DEFAULT_PROBE_SETTINGS, slidingWindowLengths } from "./probe-settings.js";
 import { Prober } from "./prober.js";
 import { Probing } from "./probing.js";
 import { hostMtu } from "./scan/host-mtu.js";
@@ -64,7 +64,7 @@ export function createProbe(
     {
       ...DEFAULT_PROBE_SETTINGS,
       intervalMs,
-      ...windowsFor(intervalMs, settings.probeWindowMs),
+      ...slidingWindowLengths(intervalMs, settings.probeWindowMs),
       ...(sourcePorts && { sourcePorts }),
       warmUpProbes: WARM_UP_PROBES,
       reflector: reflectorSettings(settings),

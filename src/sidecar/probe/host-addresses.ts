@@ -14,7 +14,7 @@ import type { OwnProblems } from "../self/own-problems.js";
 import { DEFAULT_PROBE_PORT } from "./probe-settings.js";
 import { ANY_ADDRESS, canonicalAddress } from "./stamp/udp-socket.js";
 
-export interface AddressInputs {
+export interface ConfiguredAddresses {
   /** The agent's address in its gossip pool. */
   member: string;
   /** The value of --advertise-addr. */
@@ -33,7 +33,7 @@ export interface HostAddresses {
 }
 
 export function hostAddresses(
-  { member, advertise, bind }: AddressInputs,
+  { member, advertise, bind }: ConfiguredAddresses,
   isHere: (address: string) => boolean = isOnThisHost,
 ): HostAddresses {
   const host = advertise ?? member;
@@ -71,8 +71,8 @@ export async function isAgentOnThisHost(
  * had that address, and reports nothing.
  */
 export class AddressWatch {
-  #member: string | undefined;
-  #wasHere = false;
+  #agentAddress: string | undefined;
+  #wasAddressOnHost = false;
 
   constructor(
     private readonly problems: Pick<OwnProblems, "set">,
@@ -83,9 +83,9 @@ export class AddressWatch {
   async check(member: string | undefined): Promise<void> {
     if (member === undefined) return;
     const isHere = await this.isHere(member);
-    this.#wasHere = isHere || (this.#wasHere && member === this.#member);
-    this.#member = member;
-    this.problems.set("address", this.#wasHere && !isHere ? member : undefined);
+    this.#wasAddressOnHost = isHere || (this.#wasAddressOnHost && member === this.#agentAddress);
+    this.#agentAddress = member;
+    this.problems.set("address", this.#wasAddressOnHost && !isHere ? member : undefined);
   }
 }
 

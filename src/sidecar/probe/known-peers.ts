@@ -14,7 +14,7 @@ import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Self } from "../self/self.js";
 import type { PeerRecords } from "../watch/peer-records.js";
-import { type SamplingInput, possiblePeers } from "./choose-peers.js";
+import { type PeerSamplingParams, possiblePeers } from "./choose-peers.js";
 import type { AgreedKeys } from "./probe-keys.js";
 import type { Prober } from "./prober.js";
 
@@ -79,10 +79,10 @@ export class KnownPeers {
   /** An unresponsive peer stays in this map, so that it is still probed. */
   #byKey = new Map<string, ProbePeer>();
   /** This node reads the records of these nodes, because it might probe them or be probed by them. */
-  #relatedNodes: readonly string[] = [];
+  #possiblePeerNames: readonly string[] = [];
   /** Maps the name of each temporarily known node (guest) to the monotonic time at which it is forgotten. */
-  readonly #guests = new Map<string, number>();
-  #listedAtMs = Number.NEGATIVE_INFINITY;
+  readonly #guestExpiryByNode = new Map<string, number>();
+  #nodesListedAtMs = Number.NEGATIVE_INFINITY;
   /**
    * This was the reflector's count of probes from unknown senders or with a wrong HMAC when the nodes were last listed
    * from KV.
@@ -133,17 +133,18 @@ export class KnownPeers {
 
   /** Makes the node temporarily known (a guest), so that its record is read for the next ten minutes. */
   addGuest(node: string): void {
-    if (this.#relatedNodes.includes(node)) return;
-    this.#guests.delete(node);
-    this.#guests.set(node, this.deps.clock.monoMs() + GUEST_TTL_MS);
-    for (const oldest of this.#guests.keys()) if (this.#guests.size > MAX_GUESTS) this.#guests.delete(oldest);
+    if (this.#possiblePeerNames.includes(node)) return;
+    this.#guestExpiryByNode.delete(node);
+    this.#guestExpiryByNode.set(node, this.deps.clock.monoMs() + GUEST_TTL_MS);
+    for (const oldest of this.#guestExpiryByNode.keys())
+      if (this.#guestExpiryByNode.size > MAX_GUESTS) this.#guestExpiryByNode.delete(oldest);
   }
 
   isGuest(node: string): boolean {
-    return this.#guests.has(node);
+    return this.#guestExpiryByNode.has(node);
   }
 
-  get samplingInput(): SamplingInput {
+  get samplingInput(): PeerSamplingParams {
     const { clock, self, peers: count, peerRecords } = this.deps;
     return {
       self: self.nodeRef?.node ?? "",
@@ -166,17 +167,17 @@ export class KnownPeers {
     const waitMs = hasUnknownSender
       ? Math.max(MIN_EARLY_LIST_INTERVAL_MS, size * EARLY_LIST_INTERVAL_PER_NODE_MS)
       : Math.max(MIN_LIST_INTERVAL_MS, size * LIST_INTERVAL_PER_NODE_MS);
-    if (clock.monoMs() - this.#listedAtMs < waitMs) {
-      if (isNewSlot) this.#relatedNodes = this.#findRelated();
+    if (clock.monoMs() - this.#nodesListedAtMs < waitMs) {
+      if (isNewSlot) this.#possiblePeerNames = this.#findPossiblePeers();
       const hasNews = await this.#readRecords(signal);
       if (hasNews) this.#rebuildPeers();
       return hasNews;
     }
-    this.#listedAtMs = clock.monoMs();
+    this.#nodesListedAtMs = clock.monoMs();
     this.#unknownSenderProbes = unknown + otherKey;
     await peerRecords.list(signal);
     if (hasUnknownSender) peerRecords.retry();
-    this.#relatedNodes = this.#findRelated();
+    this.#possiblePeerNames = this.#findPossiblePeers();
     await this.#readRecords(signal);
     this.#rebuildPeers();
     return true;
@@ -184,11 +185,11 @@ export class KnownPeers {
 
   #readRecords(signal: AbortSignal): Promise<boolean> {
     const { clock, prober, peerRecords } = this.deps;
-    for (const [name, untilMs] of this.#guests)
-      if (clock.monoMs() >= untilMs || this.#relatedNodes.includes(name)) this.#guests.delete(name);
+    for (const [name, untilMs] of this.#guestExpiryByNode)
+      if (clock.monoMs() >= untilMs || this.#possiblePeerNames.includes(name)) this.#guestExpiryByNode.delete(name);
     const keys = new Map(this.all().map(({ name, key }) => [name, key]));
     return peerRecords.read(
-      [...this.#relatedNodes, ...this.#guests.keys()],
+      [...this.#possiblePeerNames, ...this.#guestExpiryByNode.keys()],
       {
         linked: (node) => this.linked.has(keys.get(node) ?? ""),
         unresponsive: (node) => prober.reach.of(keys.get(node) ?? "").silentSinceMs !== undefined,
@@ -202,7 +203,7 @@ export class KnownPeers {
     const before = this.#byKey;
     this.#byKey = new Map();
     for (const { key, record } of peerRecords.records()) {
-      const [peer, sameKeyPeer] = [this.#peerOf(key.hex, record, before.get(key.hex)), this.#byKey.get(key.hex)];
+      const [peer, sameKeyPeer] = [this.#buildPeer(key.hex, record, before.get(key.hex)), this.#byKey.get(key.hex)];
       // Two nodes share a key if a state directory was copied. The one that was known first stays, as long as it is
       // alive.
       const takesKey =
@@ -211,7 +212,7 @@ export class KnownPeers {
     }
   }
 
-  #peerOf(
+  #buildPeer(
     key: string,
     { node, probe, coordinate, draws, scanMtu }: NodeState,
     before?: ProbePeer,
@@ -230,7 +231,7 @@ export class KnownPeers {
   }
 
   /** Returns the nodes that this node might probe or be probed by. In a small cluster these are all other nodes. */
-  #findRelated(): string[] {
+  #findPossiblePeers(): string[] {
     const { self, peerRecords } = this.deps;
     const own = self.nodeRef?.node ?? "";
     const others = [...(peerRecords.nodes ?? [])].filter(([name]) => name !== own);

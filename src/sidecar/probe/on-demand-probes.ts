@@ -81,7 +81,7 @@ export type OnDemandEvent =
  * long.
  */
 const WARM_UP_MS = 15_000;
-const SCAN_WARM_UP = { count: 1, intervalMs: 1_000, timeoutMs: 1_000, giveUpAfter: 0 };
+const SCAN_WARM_UP_PING = { count: 1, intervalMs: 1_000, timeoutMs: 1_000, giveUpAfter: 0 };
 /** A request waits this long for the record of a node that is not yet a known peer. */
 const RECORD_TIMEOUT_MS = 5_000;
 /** The addresses of unknown senders are looked up in Consul at most this often. */
@@ -107,7 +107,7 @@ export class OnDemandProbes {
    * that two lookups in a row saw it.
    */
   #unknownSender: { address: string; atMs: number; isSteady: boolean } | undefined;
-  #lookedUpAtMs = Number.NEGATIVE_INFINITY;
+  #sendersLookedUpAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly deps: OnDemandProbesDeps) {}
 
@@ -120,7 +120,7 @@ export class OnDemandProbes {
     const found = await this.#resolveTarget(order, signal);
     if ("refusal" in found) return emit(found);
     const { peer, host } = found;
-    const refusal = this.#refusalOf(order, peer);
+    const refusal = this.#findRefusalReason(order, peer);
     if (refusal !== undefined) return emit({ refusal, host });
     this.#isBusy = true;
     try {
@@ -138,7 +138,7 @@ export class OnDemandProbes {
     }
   }
 
-  #refusalOf(order: OnDemandProbeRequest | OnDemandScanRequest, peer: ProbePeer): RefusalReason | undefined {
+  #findRefusalReason(order: OnDemandProbeRequest | OnDemandScanRequest, peer: ProbePeer): RefusalReason | undefined {
     if ("isScan" in order) {
       if (this.deps.port.scanMtu === undefined) return "scans-off";
       if (peer.scanMtu === undefined) return "peer-takes-no-scans";
@@ -152,7 +152,7 @@ export class OnDemandProbes {
     if (target === undefined) throw new ProberError("NO-SCANS", "one of the two hosts takes no scans");
     // A node that does not know this one drops probes until it has read this node's record. A warm-up probe keeps those
     // drops out of the scan's loss.
-    if (host.isGuest) await prober.ping(pingOptions(SCAN_WARM_UP, host, peer.keys), () => {}, signal);
+    if (host.isGuest) await prober.ping(pingOptions(SCAN_WARM_UP_PING, host, peer.keys), () => {}, signal);
     return prober.scan(target, signal);
   }
 
@@ -162,9 +162,9 @@ export class OnDemandProbes {
    */
   async onUnknownSenders(addresses: readonly string[]): Promise<void> {
     const { clock, peers } = this.deps;
-    if (addresses.length === 0 || clock.monoMs() - this.#lookedUpAtMs < SENDER_LOOKUP_INTERVAL_MS) return;
-    this.#lookedUpAtMs = clock.monoMs();
-    const members = await this.#members().catch(() => undefined);
+    if (addresses.length === 0 || clock.monoMs() - this.#sendersLookedUpAtMs < SENDER_LOOKUP_INTERVAL_MS) return;
+    this.#sendersLookedUpAtMs = clock.monoMs();
+    const members = await this.#fetchConsulMembers().catch(() => undefined);
     for (const { name, address } of members ?? [])
       if (addresses.includes(canonicalAddress(address) ?? "")) peers.addGuest(name);
     const isMember = (caller: string): boolean =>
@@ -196,7 +196,7 @@ export class OnDemandProbes {
     const { self, peerRecords, port: own, peers, prober } = this.deps;
     const sidecars = peerRecords.nodes;
     if (own.listening === undefined || sidecars === undefined) return { refusal: "not-ready" };
-    const members = new Map((await this.#members(signal))?.map((member) => [member.name, member]));
+    const members = new Map((await this.#fetchConsulMembers(signal))?.map((member) => [member.name, member]));
     const peerOf = (name: string): ProbePeer | undefined => peers.all().find((peer) => peer.name === name);
     const matches = nodeMatcher(host);
     const names = [...new Set([...members.keys(), ...sidecars.keys()])].filter((name) =>
@@ -237,7 +237,7 @@ export class OnDemandProbes {
   }
 
   /** Returns undefined if Consul is unreachable or the token may not read members. */
-  async #members(signal?: AbortSignal): Promise<Member[] | undefined> {
+  async #fetchConsulMembers(signal?: AbortSignal): Promise<Member[] | undefined> {
     try {
       return await this.deps.consul.members(signal === undefined ? {} : { signal });
     } catch (error) {

@@ -58,14 +58,14 @@ export class ProbeEngine {
   private readonly stopping = childController(undefined);
   private scanError: string | undefined;
   /** The IDs of the targets whose address family has no socket. */
-  private skipped: string[] = [];
+  private skippedTargetIds: string[] = [];
   private readonly windows = new Map<
     string,
     { target: ProbeTarget; window: ProbeWindow; link: ProbeWindow; linkSummary?: LinkSummary }
   >();
-  private readonly sources = new Map<AddressFamily, UdpSocket>();
+  private readonly sourceSockets = new Map<AddressFamily, UdpSocket>();
   private readonly listeners: UdpSocket[] = [];
-  private cancelReport: (() => void) | undefined;
+  private cancelReportTimer: (() => void) | undefined;
   private running = false;
   /** Whether all peers were unresponsive at the last report. */
   private isCutOff = false;
@@ -76,7 +76,7 @@ export class ProbeEngine {
   ) {
     const { signal } = this.stopping;
     const clock = systemClock;
-    const steadySocket = (family: AddressFamily) => this.sources.get(family);
+    const steadySocket = (family: AddressFamily) => this.sourceSockets.get(family);
     this.scanNetwork = new StampNetwork({ settings, clock, steadySocket, signal });
     this.scanner = new Scanner({
       network: this.scanNetwork,
@@ -94,7 +94,7 @@ export class ProbeEngine {
       clock: this.clock,
       timers: systemTimers,
       random: Math.random,
-      send: (packet, to) => this.sources.get(to.address.includes(":") ? "ipv6" : "ipv4")?.send(packet, to),
+      send: (packet, to) => this.sourceSockets.get(to.address.includes(":") ? "ipv6" : "ipv4")?.send(packet, to),
       onSample: (target, sample) => {
         const windows = this.windows.get(target.id);
         windows?.window.add(sample);
@@ -117,12 +117,12 @@ export class ProbeEngine {
 
   async stop(): Promise<void> {
     this.running = false;
-    this.cancelReport?.();
+    this.cancelReportTimer?.();
     this.sender.stop();
     this.scanner.setTargets([]);
     this.stopping.abort();
-    const sockets = [...this.listeners.splice(0), ...this.sources.values()];
-    this.sources.clear();
+    const sockets = [...this.listeners.splice(0), ...this.sourceSockets.values()];
+    this.sourceSockets.clear();
     await Promise.all(sockets.map((socket) => socket.close()));
   }
 
@@ -132,10 +132,10 @@ export class ProbeEngine {
     await this.openSources(targets);
     const isSkipped = ({ address }: ProbeEndpoint): boolean => {
       const family = familyOf(address);
-      return family !== undefined && !this.sources.has(family);
+      return family !== undefined && !this.sourceSockets.has(family);
     };
     const usable = targets.filter((target) => !isSkipped(target));
-    this.skipped = targets.filter(isSkipped).map(({ id }) => id);
+    this.skippedTargetIds = targets.filter(isSkipped).map(({ id }) => id);
     this.updateWindows(usable);
     this.sender.setTargets(usable);
     this.scanner.setTargets(
@@ -190,7 +190,7 @@ export class ProbeEngine {
       callers,
       receiving: reflector.receiving(),
       scans: omitUndefined({ error: this.scanError, ...this.scanNetwork.sent }),
-      ...(this.openError && { skipped: { ids: this.skipped, error: this.openError.message } }),
+      ...(this.openError && { skipped: { ids: this.skippedTargetIds, error: this.openError.message } }),
     };
   }
 
@@ -218,13 +218,13 @@ export class ProbeEngine {
   }
 
   private async openSource(family: AddressFamily): Promise<void> {
-    if (this.sources.has(family)) return;
+    if (this.sourceSockets.has(family)) return;
     const socket = await openSourceSocket(this.settings, family, (bytes, from, receivedNs) => {
       if (!this.scanNetwork.receive(bytes)) this.sender.receive(bytes, from, receivedNs);
     });
     // An on-demand scan and a change of peers can open a socket at the same time. The second socket is closed.
-    if (this.sources.has(family) || !this.running) await socket.close();
-    else this.sources.set(family, socket);
+    if (this.sourceSockets.has(family) || !this.running) await socket.close();
+    else this.sourceSockets.set(family, socket);
   }
 
   /**
@@ -238,7 +238,9 @@ export class ProbeEngine {
     for (const target of targets) {
       const known = before.get(target.id);
       const isSame = known?.target.address === target.address && known.target.port === target.port;
-      const windows = isSame ? known : { window: windowOf(target, windowMs), link: windowOf(target, linkWindowMs) };
+      const windows = isSame
+        ? known
+        : { window: createProbeWindow(target, windowMs), link: createProbeWindow(target, linkWindowMs) };
       this.windows.set(target.id, { ...windows, target });
     }
   }
@@ -252,7 +254,7 @@ export class ProbeEngine {
     this.isCutOff = outgoing.length > 1 && outgoing.every(({ summary }) => isPeerUnresponsive(summary));
     if (!wasCutOff || this.isCutOff) return;
     for (const known of this.windows.values()) {
-      known.link = windowOf(known.target, this.settings.linkWindowMs);
+      known.link = createProbeWindow(known.target, this.settings.linkWindowMs);
       delete known.linkSummary;
     }
     this.sender.setTargets([]);
@@ -263,7 +265,7 @@ export class ProbeEngine {
     const nowMs = performance.now();
     const soonMs = FIRST_REPORT_DELAY_MS + (nowMs - startedMs) / 4;
     const tickMs = msUntilTick(nowMs + REPORT_LEAD_MS, this.settings.reportMs);
-    this.cancelReport = systemTimers.after(Math.min(tickMs, soonMs), () => {
+    this.cancelReportTimer = systemTimers.after(Math.min(tickMs, soonMs), () => {
       this.clock.reanchor();
       const report = this.report();
       this.events.onReport(report);
@@ -274,6 +276,6 @@ export class ProbeEngine {
   }
 }
 
-function windowOf({ reflector }: ProbeTarget, windowMs: number): ProbeWindow {
+function createProbeWindow({ reflector }: ProbeTarget, windowMs: number): ProbeWindow {
   return new ProbeWindow({ windowMs, reflector });
 }

@@ -36,11 +36,11 @@ export class ProbePort {
    */
   scanMtu: number | undefined;
   /** The address at which peers reach the reflector. */
-  #address: string | undefined;
+  #advertisedAddress: string | undefined;
   /** The Consul agent's gossip address at the time of the last bind. */
   #agentAddressAtBind: string | undefined;
-  #binding: Promise<void> | undefined;
-  #nextCheckMs = Number.NEGATIVE_INFINITY;
+  #pendingBind: Promise<void> | undefined;
+  #nextAddressCheckMs = Number.NEGATIVE_INFINITY;
   readonly #wasClockStepped: () => boolean;
 
   constructor(
@@ -55,8 +55,8 @@ export class ProbePort {
 
   /** The reflector's address and key as the node signs them. It is undefined while peers cannot reach a reflector. */
   get contact(): ProbeContact | undefined {
-    if (this.listening === undefined || this.#address === undefined) return undefined;
-    return { address: this.#address, port: this.listening.port, publicKey: this.deps.publicKey };
+    if (this.listening === undefined || this.#advertisedAddress === undefined) return undefined;
+    return { address: this.#advertisedAddress, port: this.listening.port, publicKey: this.deps.publicKey };
   }
 
   /**
@@ -73,15 +73,15 @@ export class ProbePort {
    * never rejects.
    */
   bind(): Promise<void> {
-    return (this.#binding ??= this.#bind().finally(() => (this.#binding = undefined)));
+    return (this.#pendingBind ??= this.#bind().finally(() => (this.#pendingBind = undefined)));
   }
 
   async #bind(): Promise<void> {
     const { clock, prober, self, bind, advertiseAddr: advertise, portHealth } = this.deps;
     const { memberAddress: member, problems } = self;
     const isSame = !this.#wasClockStepped() && this.#agentAddressAtBind === member;
-    if (member === undefined || (isSame && clock.monoMs() < this.#nextCheckMs)) return;
-    this.#nextCheckMs = clock.monoMs() + ADDRESS_CHECK_INTERVAL_MS;
+    if (member === undefined || (isSame && clock.monoMs() < this.#nextAddressCheckMs)) return;
+    this.#nextAddressCheckMs = clock.monoMs() + ADDRESS_CHECK_INTERVAL_MS;
     this.scanMtu = this.deps.readMtu?.([...(bind ? [bind.host] : []), member]);
     const bound = this.listening?.host;
     if (isSame && bound !== undefined && (isWildcard(bound) || isOnThisHost(bound))) return;
@@ -93,7 +93,7 @@ export class ProbePort {
     this.listening = undefined;
     try {
       if (isRebind) await prober.stop();
-      this.#address = contact;
+      this.#advertisedAddress = contact;
       const [at] = await prober.start({
         listen: [{ address: host, port }],
         source: family === undefined ? {} : { [family]: host }, // Peers drop probes from any other source address.
@@ -103,7 +103,7 @@ export class ProbePort {
       problems.set("port", contact === undefined ? `only this host reaches ${host}. ${SET_ADDRESS_ADVICE}` : undefined);
       if (isRebind) this.onRebound();
     } catch (error) {
-      this.#nextCheckMs = clock.monoMs() + BIND_RETRY_MS;
+      this.#nextAddressCheckMs = clock.monoMs() + BIND_RETRY_MS;
       portHealth.onResult(error);
       const code = (error as NodeJS.ErrnoException).code ?? String(error);
       problems.set(

@@ -117,7 +117,10 @@ const MIN_LINK_WINDOW_PROBES = 30;
  * Returns the lengths of the two sliding windows. With a long probe interval they grow, so that they hold enough probes
  * to compute statistics and to judge a link.
  */
-export function windowsFor(intervalMs: number, windowMs: number): Pick<ProbeSettings, "windowMs" | "linkWindowMs"> {
+export function slidingWindowLengths(
+  intervalMs: number,
+  windowMs: number,
+): Pick<ProbeSettings, "windowMs" | "linkWindowMs"> {
   return {
     windowMs: Math.max(windowMs, MIN_WINDOW_PROBES * intervalMs),
     linkWindowMs: Math.max(DEFAULT_PROBE_SETTINGS.linkWindowMs, MIN_LINK_WINDOW_PROBES * intervalMs),

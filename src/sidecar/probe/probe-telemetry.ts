@@ -15,7 +15,7 @@ interface ReflectorTotals {
  * A new number of peers is logged only after this many reports in a row (about a minute), because peers appear one by
  * one after a start.
  */
-const STEADY_REPORTS = 12;
+const UNCHANGED_REPORTS_BEFORE_LOGGING = 12;
 
 export interface ProbeTelemetryDeps {
   metrics: Metrics;
@@ -25,13 +25,13 @@ export interface ProbeTelemetryDeps {
 }
 
 export class ProbeTelemetry {
-  #totals: ReflectorTotals = { answered: 0, dropped: {} };
+  #lastReflectorTotals: ReflectorTotals = { answered: 0, dropped: {} };
   #scanBytes = 0;
   #scanError: string | undefined;
-  #peerStatus = "";
-  #loggedPeerStatus = "";
+  #peerCountFingerprint = "";
+  #loggedPeerCountFingerprint = "";
   #unchangedReports = 0;
-  #hasWarnedOfOtherKey = false;
+  #hasWarnedOfKeyMismatch = false;
 
   constructor(private readonly deps: ProbeTelemetryDeps) {}
 
@@ -62,7 +62,7 @@ export class ProbeTelemetry {
     metrics.probePeersAnswering.set(peersAnswering);
     metrics.jitter.set(jitterUs && jitterUs / 1e6);
     metrics.lossRatio.set(lossRatio);
-    this.#countReflected(totals);
+    this.#updateReflectorMetrics(totals);
     this.#logPeerCount(peersProbed, peersAnswering);
     const probed = links.filter(({ measured }) => measured.summary.sent > 0);
     metrics.setLinks(
@@ -99,10 +99,10 @@ export class ProbeTelemetry {
     const { logger } = this.deps;
     const isSilent = peers > 0 && answering === 0;
     const found = `${peers} ${isSilent}`;
-    this.#unchangedReports = found === this.#peerStatus ? this.#unchangedReports + 1 : 1;
-    this.#peerStatus = found;
-    if (this.#unchangedReports < STEADY_REPORTS || found === this.#loggedPeerStatus) return;
-    this.#loggedPeerStatus = found;
+    this.#unchangedReports = found === this.#peerCountFingerprint ? this.#unchangedReports + 1 : 1;
+    this.#peerCountFingerprint = found;
+    if (this.#unchangedReports < UNCHANGED_REPORTS_BEFORE_LOGGING || found === this.#loggedPeerCountFingerprint) return;
+    this.#loggedPeerCountFingerprint = found;
     if (isSilent)
       logger.warn(
         { peers },
@@ -114,7 +114,7 @@ export class ProbeTelemetry {
 
   onCrash(error: Error, respawnMs: number): void {
     this.deps.metrics.proberRestarts.inc();
-    this.#totals = { answered: 0, dropped: {} };
+    this.#lastReflectorTotals = { answered: 0, dropped: {} };
     this.#scanBytes = 0;
     this.deps.logger.error({ err: error, respawnMs }, "the prober stopped unexpectedly: starting it again");
   }
@@ -123,15 +123,15 @@ export class ProbeTelemetry {
    * Adds the increase of the reflector's counters to the metrics. The counters restart at 0 with the worker, but a
    * metric must not decrease.
    */
-  #countReflected(totals: ReflectorTotals): void {
+  #updateReflectorMetrics(totals: ReflectorTotals): void {
     const { metrics } = this.deps;
-    metrics.reflectorAnswered.inc(Math.max(0, totals.answered - this.#totals.answered));
+    metrics.reflectorAnswered.inc(Math.max(0, totals.answered - this.#lastReflectorTotals.answered));
     for (const [reason, count] of Object.entries(totals.dropped)) {
-      metrics.reflectorDropped(reason, Math.max(0, count - (this.#totals.dropped[reason] ?? 0)));
+      metrics.reflectorDropped(reason, Math.max(0, count - (this.#lastReflectorTotals.dropped[reason] ?? 0)));
     }
-    this.#totals = totals;
-    if (this.deps.sharesKey !== true || this.#hasWarnedOfOtherKey || !totals.dropped["bad-hmac"]) return;
-    this.#hasWarnedOfOtherKey = true;
+    this.#lastReflectorTotals = totals;
+    if (this.deps.sharesKey !== true || this.#hasWarnedOfKeyMismatch || !totals.dropped["bad-hmac"]) return;
+    this.#hasWarnedOfKeyMismatch = true;
     this.deps.logger.warn(
       {},
       "a known host probes with another key: --probe-key-file must have the same content on all hosts",

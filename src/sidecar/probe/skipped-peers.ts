@@ -3,7 +3,7 @@ import type { ProbeReport } from "./probe-report.js";
 import type { LeftOut } from "../self/left-out.js";
 
 export class SkippedPeers {
-  #items: readonly string[] = [];
+  #reportedPeers: readonly string[] = [];
 
   constructor(
     private readonly leftOut: Pick<LeftOut, "add" | "remove">,
@@ -13,8 +13,8 @@ export class SkippedPeers {
 
   update({ ids, error }: ProbeReport["skipped"] = { ids: [], error: "" }): void {
     const items = ids.flatMap((id) => this.nameOf(id) ?? []).map((name) => `node ${name}`);
-    for (const item of this.#items) if (!items.includes(item)) this.leftOut.remove("probes", item);
+    for (const item of this.#reportedPeers) if (!items.includes(item)) this.leftOut.remove("probes", item);
     for (const item of items) this.leftOut.add("probes", item, `cannot send to its address: ${error}`);
-    this.#items = items;
+    this.#reportedPeers = items;
   }
 }

@@ -17,7 +17,7 @@ const post = (message: FromWorker): void => port.postMessage(message);
 
 const batch: TargetSample[] = [];
 /** The IDs of the targets whose last probe was lost. The set is cleared when the peers change. */
-const unanswered = new Set<string>();
+const targetsWithLostProbe = new Set<string>();
 const flush = (): void => {
   if (batch.length > 0) post({ type: "samples", samples: batch.splice(0) });
 };
@@ -30,8 +30,8 @@ const engine = new ProbeEngine(settings, {
   onSample: (of) => {
     batch.push(of);
     const { outcome, sequence } = of.sample;
-    if (outcome === "lost") unanswered.add(of.id);
-    if (outcome === "lost" || unanswered.delete(of.id) || sequence === 0) flush();
+    if (outcome === "lost") targetsWithLostProbe.add(of.id);
+    if (outcome === "lost" || targetsWithLostProbe.delete(of.id) || sequence === 0) flush();
   },
   onReport: (report) => {
     flush();
@@ -62,7 +62,7 @@ async function runOnDemand(request: Extract<ToWorker, { type: "ping" | "scan" }>
 
 async function handle(message: ToWorker): Promise<void> {
   if (message.type === "peers") {
-    unanswered.clear();
+    targetsWithLostProbe.clear();
     return engine.setPeers(message.peers);
   }
   if (message.type === "ping" || message.type === "scan") return void runOnDemand(message);

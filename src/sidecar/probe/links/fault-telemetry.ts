@@ -25,7 +25,7 @@ const BATCH_DELAY_MS = 5_000;
  * away this long.
  */
 const HOLD_DOWN_MS = 1_800_000;
-const MAX_PEER_NAMES = 16;
+const MAX_PEER_NAMES_PER_LINE = 16;
 
 export class FaultTelemetry {
   /** The map is keyed by peer name and fault code. */
@@ -42,13 +42,13 @@ export class FaultTelemetry {
     const seen = new Set<string>();
     for (const { peer, fault } of faults) {
       const key = `${peer} ${fault.what}`;
-      if (!seen.has(key)) this.#track(key, { peer, fault }, nowMs);
+      if (!seen.has(key)) this.#updateEntry(key, { peer, fault }, nowMs);
       seen.add(key);
     }
     for (const key of this.#entries.keys()) if (!seen.has(key)) this.#entries.delete(key);
     const entries = [...this.#entries.values()];
     const begun = entries.filter(({ logged }) => logged === "none");
-    for (const alike of dueGroups(begun, nowMs)) {
+    for (const alike of groupsDueForLogging(begun, nowMs)) {
       const isOver = alike[0]?.fault.what === "interruption";
       if (isOver) this.logger.info(logFieldsOf(alike), "links were interrupted briefly");
       else this.logger.warn(logFieldsOf(alike), "a network fault began");
@@ -58,14 +58,14 @@ export class FaultTelemetry {
       ({ logged, fault, isRecurring, changedMs }) =>
         logged === "begin" && fault.untilMs !== undefined && (!isRecurring || nowMs - changedMs >= HOLD_DOWN_MS),
     );
-    for (const alike of dueGroups(ended, nowMs)) {
+    for (const alike of groupsDueForLogging(ended, nowMs)) {
       const isCutShort = alike[0]?.fault.isCutShort === true;
       this.logger.info(logFieldsOf(alike), isCutShort ? "faulty links are no longer probed" : "a network fault ended");
       for (const entry of alike) entry.logged = "end";
     }
   }
 
-  #track(key: string, now: PeerFault, nowMs: number): void {
+  #updateEntry(key: string, now: PeerFault, nowMs: number): void {
     const entry = this.#entries.get(key);
     const { sinceMs, untilMs } = now.fault;
     const isNews = entry === undefined ? (untilMs ?? Infinity) > this.startedMs : entry.fault.untilMs !== untilMs;
@@ -79,7 +79,7 @@ export class FaultTelemetry {
 }
 
 /** Groups the entries that share a log line, and returns the groups whose oldest entry has waited long enough. */
-function dueGroups(entries: readonly FaultEntry[], nowMs: number): FaultEntry[][] {
+function groupsDueForLogging(entries: readonly FaultEntry[], nowMs: number): FaultEntry[][] {
   const keyOf = ({ fault }: FaultEntry): string => `${fault.what} ${fault.isCutShort}`;
   return [...new Set(entries.map(keyOf))]
     .map((key) => entries.filter((entry) => keyOf(entry) === key))
@@ -98,7 +98,7 @@ function logFieldsOf(entries: readonly FaultEntry[]) {
     kind: isInterruption ? what : FAULT_CLASSIFICATION[what].kind,
     // The field is called `severity`, because pino has a field `level` of its own.
     severity: isInterruption ? "info" : FAULT_CLASSIFICATION[what].level,
-    peers: entries.slice(0, MAX_PEER_NAMES).map(({ peer }) => peer),
+    peers: entries.slice(0, MAX_PEER_NAMES_PER_LINE).map(({ peer }) => peer),
     links: entries.length,
     since: new Date(sinceMs).toISOString(),
     ...(untilMs < Infinity && { until: new Date(untilMs).toISOString(), durationMs: Math.round(untilMs - sinceMs) }),

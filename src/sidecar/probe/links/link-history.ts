@@ -42,14 +42,14 @@ export class LinkHistory {
    * The list says which 5-minute step each position of the ring buffer holds. It keeps values that were written under a
    * wrong clock out of the day's results.
    */
-  readonly #steps: number[];
+  readonly #stepAtPosition: number[];
   /** This is the number of the 5-minute step that was written last. */
-  #step: number;
+  #lastWrittenStep: number;
 
   constructor(kept: SavedHistory = { steps: [], links: new Map() }) {
     this.#links = new Map([...kept.links].filter(([, values]) => values.length === STEPS_PER_DAY * BYTES_PER_STEP));
-    this.#steps = Array.from({ length: STEPS_PER_DAY }, (_, place) => kept.steps[place] ?? 0);
-    this.#step = Math.max(...this.#steps);
+    this.#stepAtPosition = Array.from({ length: STEPS_PER_DAY }, (_, place) => kept.steps[place] ?? 0);
+    this.#lastWrittenStep = Math.max(...this.#stepAtPosition);
   }
 
   /**
@@ -57,10 +57,10 @@ export class LinkHistory {
    * earlier one.
    */
   add(atMs: number, moments: Iterable<readonly [a: string, b: string, LinkStepStats]>): void {
-    const place = this.#beginStep(stepOf(atMs));
+    const place = this.#beginStep(stepNumberOf(atMs));
     for (const [a, b, moment] of moments) {
       const isBack = a > b;
-      const key = keyOf(a, b);
+      const key = linkKey(a, b);
       const values = this.#links.get(key) ?? new Uint8Array(STEPS_PER_DAY * BYTES_PER_STEP);
       const [to, from] = isBack
         ? [moment.fromLossRatio, moment.toLossRatio]
@@ -78,11 +78,11 @@ export class LinkHistory {
    * measurement is undefined.
    */
   daySeries(a: string, b: string, atMs: number): (LinkStepStats | undefined)[] {
-    const values = this.#links.get(keyOf(a, b)) ?? new Uint8Array();
+    const values = this.#links.get(linkKey(a, b)) ?? new Uint8Array();
     return Array.from({ length: STEPS_PER_DAY }, (_, i) => {
-      const step = stepOf(atMs) - STEPS_PER_DAY + 1 + i;
+      const step = stepNumberOf(atMs) - STEPS_PER_DAY + 1 + i;
       const place = step % STEPS_PER_DAY;
-      return this.#steps[place] === step
+      return this.#stepAtPosition[place] === step
         ? decodeStepStats(values.subarray(place * BYTES_PER_STEP, (place + 1) * BYTES_PER_STEP), a > b)
         : undefined;
     });
@@ -92,11 +92,13 @@ export class LinkHistory {
    * Returns the link's baseline, the median of the day's round-trip times, or undefined with fewer than three values.
    */
   usualUs(a: string, b: string): number | undefined {
-    const values = this.#links.get(keyOf(a, b));
+    const values = this.#links.get(linkKey(a, b));
     if (values === undefined) return undefined;
-    const times = this.#steps
+    const times = this.#stepAtPosition
       .map((step, place) =>
-        step > this.#step - STEPS_PER_DAY && step <= this.#step ? (values[place * BYTES_PER_STEP] ?? 0) : 0,
+        step > this.#lastWrittenStep - STEPS_PER_DAY && step <= this.#lastWrittenStep
+          ? (values[place * BYTES_PER_STEP] ?? 0)
+          : 0,
       )
       .filter((byte) => byte > 0)
       .sort((x, y) => x - y);
@@ -104,7 +106,7 @@ export class LinkHistory {
   }
 
   all(): SavedHistory {
-    return { steps: this.#steps, links: this.#links };
+    return { steps: this.#stepAtPosition, links: this.#links };
   }
 
   /**
@@ -113,9 +115,9 @@ export class LinkHistory {
    */
   #beginStep(step: number): number {
     const place = step % STEPS_PER_DAY;
-    this.#step = step;
-    if (this.#steps[place] === step) return place;
-    this.#steps[place] = step;
+    this.#lastWrittenStep = step;
+    if (this.#stepAtPosition[place] === step) return place;
+    this.#stepAtPosition[place] = step;
     for (const [key, values] of this.#links) {
       values.fill(0, place * BYTES_PER_STEP, (place + 1) * BYTES_PER_STEP);
       if (values.every((byte) => byte === 0)) this.#links.delete(key);
@@ -179,31 +181,34 @@ function stepStatsOfReport({ rtt, sent, received, direction }: SignedLinkHalf): 
   });
 }
 
-function stepOf(atMs: number): number {
+function stepNumberOf(atMs: number): number {
   return Math.floor(atMs / HISTORY_STEP_MS);
 }
 
-function keyOf(a: string, b: string): string {
+function linkKey(a: string, b: string): string {
   return a < b ? `${a} ${b}` : `${b} ${a}`;
 }
 
 /** A byte encodes 10 µs to 20 s on a logarithmic scale. The value 0 means not measured, and 255 means no reply. */
-const MIN_TIME_US = 10;
-const TIME_STEP_FACTOR = 1.06;
+const MIN_ENCODED_TIME_US = 10;
+const TIME_ENCODING_BASE = 1.06;
 const NO_REPLY_BYTE = 255;
 
 function encodeTime(us: number | undefined): number {
   return us === undefined
     ? NO_REPLY_BYTE
-    : Math.min(NO_REPLY_BYTE - 1, Math.max(1, 1 + Math.round(Math.log(us / MIN_TIME_US) / Math.log(TIME_STEP_FACTOR))));
+    : Math.min(
+        NO_REPLY_BYTE - 1,
+        Math.max(1, 1 + Math.round(Math.log(us / MIN_ENCODED_TIME_US) / Math.log(TIME_ENCODING_BASE))),
+      );
 }
 
 function decodeTime(byte: number): number | undefined {
-  return byte === 0 || byte === NO_REPLY_BYTE ? undefined : MIN_TIME_US * TIME_STEP_FACTOR ** (byte - 1);
+  return byte === 0 || byte === NO_REPLY_BYTE ? undefined : MIN_ENCODED_TIME_US * TIME_ENCODING_BASE ** (byte - 1);
 }
 
 /** A byte encodes a loss of 0.01 % to 100 % on a logarithmic scale. The value 0 means no loss. */
-const MIN_LOSS_RATIO = 0.0001;
+const MIN_ENCODED_LOSS_RATIO = 0.0001;
 const MAX_LOSS_BYTE = 254;
 
 function encodeLoss(ratio: number): number {
@@ -213,13 +218,16 @@ function encodeLoss(ratio: number): number {
         MAX_LOSS_BYTE,
         Math.max(
           1,
-          1 + Math.round((Math.log(ratio / MIN_LOSS_RATIO) / Math.log(1 / MIN_LOSS_RATIO)) * (MAX_LOSS_BYTE - 1)),
+          1 +
+            Math.round(
+              (Math.log(ratio / MIN_ENCODED_LOSS_RATIO) / Math.log(1 / MIN_ENCODED_LOSS_RATIO)) * (MAX_LOSS_BYTE - 1),
+            ),
         ),
       );
 }
 
 function decodeLoss(byte: number): number {
-  return byte === 0 ? 0 : MIN_LOSS_RATIO ** (1 - (byte - 1) / (MAX_LOSS_BYTE - 1));
+  return byte === 0 ? 0 : MIN_ENCODED_LOSS_RATIO ** (1 - (byte - 1) / (MAX_LOSS_BYTE - 1));
 }
 
 function decodeStepStats([p50 = 0, p95 = 0, to = 0, from = 0]: Uint8Array, isBack: boolean): LinkStepStats | undefined {

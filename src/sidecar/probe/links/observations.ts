@@ -5,12 +5,12 @@
  */
 import { MAX_LINKS, type Observation } from "../../../beacon/records/record.js";
 
-const PEERS_PER_SLOT = 4;
+const ROTATING_PEERS_PER_SLOT = 4;
 /**
  * A peer's score expires after this many one-minute slots, about twice as many as it takes to probe all scored nodes
  * once.
  */
-const MAX_AGE_SLOTS = 60;
+const MAX_SCORE_AGE_SLOTS = 60;
 
 export interface SlotObservation extends Observation {
   /** This is the number of the last one-minute slot in which the peer was probed. */
@@ -30,7 +30,7 @@ interface LastObservation {
 export class Observations {
   /** The map has, by node name, each peer's score and the last one-minute slot in which it was probed. */
   readonly #byPeer: Map<string, LastObservation>;
-  #slot = Infinity;
+  #currentSlot = Infinity;
 
   /** `before` holds the observations that an earlier run of this sidecar saved. */
   constructor(before: readonly SlotObservation[] = []) {
@@ -50,8 +50,8 @@ export class Observations {
    * `self` in the alphabet.
    */
   choose(self: string, slot: number, candidates: readonly string[]): string[] {
-    this.#slot = slot;
-    for (const [peer, last] of this.#byPeer) if (slot - last.slot > MAX_AGE_SLOTS) this.#byPeer.delete(peer);
+    this.#currentSlot = slot;
+    for (const [peer, last] of this.#byPeer) if (slot - last.slot > MAX_SCORE_AGE_SLOTS) this.#byPeer.delete(peer);
     const rank = (peer: string): number => {
       const last = this.#byPeer.get(peer)?.slot ?? 0;
       if (last === slot) return -1;
@@ -59,7 +59,7 @@ export class Observations {
     };
     const chosen = [...candidates]
       .sort((a, b) => rank(a) - rank(b) || Number(a < self) - Number(b < self) || (a < b ? -1 : 1))
-      .slice(0, PEERS_PER_SLOT);
+      .slice(0, ROTATING_PEERS_PER_SLOT);
     for (const peer of chosen) this.#byPeer.set(peer, { ...this.#byPeer.get(peer), slot });
     return chosen;
   }
@@ -77,7 +77,9 @@ export class Observations {
    */
   list(linked: ReadonlySet<string | undefined>): Observation[] {
     return this.all()
-      .filter(({ peer, slot }) => slot <= this.#slot && !linked.has(peer) && this.#byPeer.get(peer)?.isNew !== true)
+      .filter(
+        ({ peer, slot }) => slot <= this.#currentSlot && !linked.has(peer) && this.#byPeer.get(peer)?.isNew !== true,
+      )
       .sort((a, b) => b.slot - a.slot)
       .slice(0, MAX_LINKS)
       .map(({ peer, scorePpm }) => ({ peer, scorePpm }))

@@ -1,10 +1,10 @@
 /** Turns the prober's measurements into what this node signs: its summary, link reports, faults and observations. */
 import { CHUNK_PROBES, type ExchangeRecord, newestChunks } from "../../../beacon/quality/exchange.js";
 import { FaultLog } from "../../../beacon/diagnosis/fault-log.js";
-import { cutShort } from "../../../beacon/diagnosis/signed-faults.js";
+import { endFaultAsUnobserved } from "../../../beacon/diagnosis/signed-faults.js";
 import { type NodeSummary, summarizeNode, isPeerUnresponsive } from "../../../beacon/quality/node-summary.js";
 import { currentValuesOf } from "../../../beacon/quality/present.js";
-import { observationOf } from "../../../beacon/quality/reputation.js";
+import { peerScoreFromReport } from "../../../beacon/quality/reputation.js";
 import {
   type LinkFault,
   MAX_LINKS,
@@ -49,13 +49,13 @@ export interface SignedLinksDeps {
  * Peers that are not probed continuously are probed in rotation for their reputation. Each turn (a slot) lasts this
  * many probe intervals.
  */
-const SLOT_PROBES = 60;
+const PROBES_PER_ROTATION_SLOT = 60;
 /**
  * The last measured summary stays in use this long while most peers are unresponsive. Consul needs about 7 s to report
  * a dead node, and longer if several die at once.
  */
 const SUMMARY_HOLD_MS = 30_000;
-const STALL_TIME_STEP_MS = 100_000;
+const STALL_TIME_UPDATE_INTERVAL_MS = 100_000;
 
 export class SignedLinks {
   /** Detects long stalls of this process, during which the node publishes no latency, jitter or loss. */
@@ -66,13 +66,13 @@ export class SignedLinks {
   /**
    * Identifies the newest probe and report at the last evaluation, so that an evaluation without new data is skipped.
    */
-  #lastEvaluated = "";
+  #lastEvaluatedFingerprint = "";
   /** Identifies the faults on disk and their end times, so that the file is rewritten only after a change. */
-  #savedFaults: string | undefined;
+  #savedFaultsFingerprint: string | undefined;
   #stalledAtMs: number | undefined;
-  #slot = 0;
+  #rotationSlot = 0;
   /** The last summary that had measured values, and when it was computed. */
-  #lastMeasured: { summary: NodeSummary; monoMs: number } | undefined;
+  #lastMeasuredSummary: { summary: NodeSummary; monoMs: number } | undefined;
 
   constructor(
     private readonly deps: SignedLinksDeps,
@@ -83,13 +83,13 @@ export class SignedLinks {
     for (const { peer, fault } of faults) byPeer.set(peer, [...(byPeer.get(peer) ?? []), fault]);
     this.#faults = new FaultLog(byPeer);
     this.observed = new Observations(
-      observations.map(({ atMs, ...observation }) => ({ ...observation, slot: this.#slotAt(atMs) })),
+      observations.map(({ atMs, ...observation }) => ({ ...observation, slot: this.#rotationSlotNumber(atMs) })),
     );
   }
 
   /** The value is true if the current one-minute slot has ended, so that the next peers in the rotation are due. */
   get isSlotOver(): boolean {
-    return this.#slot !== this.#slotAt(this.deps.clock.nowMs());
+    return this.#rotationSlot !== this.#rotationSlotNumber(this.deps.clock.nowMs());
   }
 
   /** Returns each continuously probed peer with its measurements. */
@@ -127,10 +127,11 @@ export class SignedLinks {
     const monoMs = this.deps.clock.monoMs();
     const { peersProbed, peersAnswering } = summary;
     if (this.stallMonitor.hasLongStall(monoMs)) return { peersProbed, peersAnswering };
-    if (summary.lossRatio !== undefined) this.#lastMeasured = { summary, monoMs };
+    if (summary.lossRatio !== undefined) this.#lastMeasuredSummary = { summary, monoMs };
     // If most peers stop replying at once, the earlier values apply until Consul can tell whether those peers are dead.
-    if (this.#lastMeasured === undefined || monoMs - this.#lastMeasured.monoMs > SUMMARY_HOLD_MS) return summary;
-    return { ...this.#lastMeasured.summary, peersProbed, peersAnswering };
+    if (this.#lastMeasuredSummary === undefined || monoMs - this.#lastMeasuredSummary.monoMs > SUMMARY_HOLD_MS)
+      return summary;
+    return { ...this.#lastMeasuredSummary.summary, peersProbed, peersAnswering };
   }
 
   /** Returns whether the link to the named peer is slower than its baseline. */
@@ -144,14 +145,14 @@ export class SignedLinks {
    */
   stalledAtMs(): number | undefined {
     const nowMs = this.deps.clock.nowMs();
-    if (this.stallMonitor.hasStalled && nowMs - (this.#stalledAtMs ?? 0) >= STALL_TIME_STEP_MS)
+    if (this.stallMonitor.hasStalled && nowMs - (this.#stalledAtMs ?? 0) >= STALL_TIME_UPDATE_INTERVAL_MS)
       this.#stalledAtMs = nowMs;
     return this.#stalledAtMs;
   }
 
   /** Returns the scores to sign for peers with which this node has no link, or only a new one. */
   observations(): Observation[] {
-    const settled = this.linked().filter(({ measured }) => !this.#isNew(measured));
+    const settled = this.linked().filter(({ measured }) => !this.#isNewLink(measured));
     return this.observed.list(new Set(settled.map(({ peer }) => peer.name)));
   }
 
@@ -159,7 +160,7 @@ export class SignedLinks {
   linkReports(): SignedLinkHalf[] {
     const { report } = this.deps.prober;
     if (report === undefined) return [];
-    const chunks = this.#publishedChunks();
+    const chunks = this.#maxChunksPerReport();
     const incoming = new Map(report.incoming.map(({ id, exchanges }) => [id, newestChunks(exchanges, chunks)]));
     const probed = this.linked().filter(
       ({ peer, measured }) => measured.link.sent > 0 && !this.known.isGuest(peer.name),
@@ -181,7 +182,12 @@ export class SignedLinks {
     // If this node only answers a peer, it reports the probes that it saw, which confirms the peer's own report.
     for (const peer of this.known.all()) {
       const seen = incoming.get(peer.key);
-      if (isProbed.has(peer) || seen === undefined || !this.#isContinuous(seen) || this.known.isGuest(peer.name))
+      if (
+        isProbed.has(peer) ||
+        seen === undefined ||
+        !this.#isProbedContinuouslyByPeer(seen) ||
+        this.known.isGuest(peer.name)
+      )
         continue;
       const none = { sent: 0, received: 0, duplicates: 0, reordered: 0, longestBurst: 0 };
       const at = { startMs: report.atMs, endMs: report.atMs };
@@ -193,7 +199,7 @@ export class SignedLinks {
   /** Returns the last day's faults that the given link reports do not contain. */
   otherFaults(reports: readonly SignedLinkHalf[]): PeerFault[] {
     const linked = reports.filter(({ faults }) => faults !== undefined).map(({ peer }) => peer);
-    return this.#faults.others(new Set(linked), this.#evaluatedPeers(), this.deps.clock.nowMs());
+    return this.#faults.faultsOutsideLinkReports(new Set(linked), this.#evaluatedPeers(), this.deps.clock.nowMs());
   }
 
   /**
@@ -205,8 +211,8 @@ export class SignedLinks {
     const { linked, dead } = this.known;
     const newestMs = Math.max(...[...linked, ...dead].map((key) => prober.reach.probes(key).at(-1)?.sentAtMs ?? 0));
     const judged = `${newestMs} ${prober.report?.atMs}`;
-    if (judged === this.#lastEvaluated) return;
-    this.#lastEvaluated = judged;
+    if (judged === this.#lastEvaluatedFingerprint) return;
+    this.#lastEvaluatedFingerprint = judged;
     const scans = new Map(prober.report?.outgoing.map(({ id, scan }) => [id, scan]));
     const canJudge = !this.stallMonitor.hasLongStall(clock.monoMs());
     for (const keys of [linked, dead]) {
@@ -220,8 +226,8 @@ export class SignedLinks {
     const faults = this.#faults.all(this.#evaluatedPeers(), clock.nowMs());
     this.deps.onJudged?.(faults, clock.nowMs());
     const kept = faults.map(({ peer, fault }) => `${peer} ${fault.what} ${fault.untilMs}`).join();
-    if (kept !== (this.#savedFaults ?? kept)) this.#save();
-    this.#savedFaults = kept;
+    if (kept !== (this.#savedFaultsFingerprint ?? kept)) this.#saveScoresAndFaults();
+    this.#savedFaultsFingerprint = kept;
   }
 
   #evaluatedPeers(): Set<string> {
@@ -234,20 +240,25 @@ export class SignedLinks {
    * the current one-minute slot of the rotation.
    */
   advanceSlot(): number {
-    this.#recordScores();
-    if (this.isSlotOver) this.#save();
-    return (this.#slot = this.#slotAt(this.deps.clock.nowMs()));
+    this.#recordPeerScores();
+    if (this.isSlotOver) this.#saveScoresAndFaults();
+    return (this.#rotationSlot = this.#rotationSlotNumber(this.deps.clock.nowMs()));
   }
 
   /** Records no scores if most peers are unresponsive, because this node might then be the one that is cut off. */
-  #recordScores(): void {
+  #recordPeerScores(): void {
     const links = (this.deps.prober.report?.outgoing ?? []).filter(({ id }) => !this.known.dead.has(id));
     if (links.filter(({ summary }) => isPeerUnresponsive(summary)).length * 2 > links.length) return;
     for (const link of links) {
       const name = this.known.get(link.id)?.name;
-      const scorePpm = name === undefined ? undefined : observationOf(linkReportOf(link, name));
+      const scorePpm = name === undefined ? undefined : peerScoreFromReport(linkReportOf(link, name));
       if (name !== undefined && scorePpm !== undefined)
-        this.observed.record(name, this.#slot, scorePpm, this.known.linked.has(link.id) && this.#isNew(link));
+        this.observed.record(
+          name,
+          this.#rotationSlot,
+          scorePpm,
+          this.known.linked.has(link.id) && this.#isNewLink(link),
+        );
     }
   }
 
@@ -255,17 +266,17 @@ export class SignedLinks {
    * Saves the reputation scores and faults to disk. This runs about once a minute, and when a fault begins or ends. An
    * active fault is saved as ending at this moment, and resumes after a restart if it persists.
    */
-  #save(): void {
+  #saveScoresAndFaults(): void {
     const { clock, saved: kept, diskHealth, intervalMs } = this.deps;
     const untilMs = clock.nowMs();
     try {
       kept.write({
         observations: this.observed
           .all()
-          .map(({ slot, ...observation }) => ({ ...observation, atMs: slot * SLOT_PROBES * intervalMs })),
+          .map(({ slot, ...observation }) => ({ ...observation, atMs: slot * PROBES_PER_ROTATION_SLOT * intervalMs })),
         faults: this.#faults
           .all(this.#evaluatedPeers(), untilMs)
-          .map(({ peer, fault }) => ({ peer, fault: cutShort(fault, untilMs) })),
+          .map(({ peer, fault }) => ({ peer, fault: endFaultAsUnobserved(fault, untilMs) })),
       });
       diskHealth.onResult(undefined);
     } catch (error) {
@@ -273,25 +284,25 @@ export class SignedLinks {
     }
   }
 
-  #slotAt(atMs: number): number {
-    return Math.floor(atMs / (SLOT_PROBES * this.deps.intervalMs));
+  #rotationSlotNumber(atMs: number): number {
+    return Math.floor(atMs / (PROBES_PER_ROTATION_SLOT * this.deps.intervalMs));
   }
 
   /** Returns whether the peer probes this node continuously, rather than for one minute of its rotation. */
-  #isContinuous({ lastChunk }: ExchangeRecord): boolean {
-    return this.known.all().length <= this.deps.peers || lastChunk * CHUNK_PROBES > SLOT_PROBES;
+  #isProbedContinuouslyByPeer({ lastChunk }: ExchangeRecord): boolean {
+    return this.known.all().length <= this.deps.peers || lastChunk * CHUNK_PROBES > PROBES_PER_ROTATION_SLOT;
   }
 
   /** Returns whether the link is so new that the peer might not have published its own report on it yet. */
-  #isNew({ exchanges }: OutgoingLink): boolean {
-    return (exchanges?.lastChunk ?? 0) < this.#publishedChunks();
+  #isNewLink({ exchanges }: OutgoingLink): boolean {
+    return (exchanges?.lastChunk ?? 0) < this.#maxChunksPerReport();
   }
 
   /**
    * Returns how many chunks of 16 probes a link report holds at most. Two nodes publish up to 1.1 publish intervals
    * apart, and their reports must overlap by a minute of probes.
    */
-  #publishedChunks(): number {
+  #maxChunksPerReport(): number {
     const { self, intervalMs } = this.deps;
     return Math.ceil((self.cadence.publishIntervalMs * 1.1 + 80_000) / (CHUNK_PROBES * intervalMs));
   }

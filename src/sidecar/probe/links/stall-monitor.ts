@@ -10,12 +10,15 @@ const WINDOW_MS = 60_000;
 const MAX_STALLED_SHARE = 0.1;
 /** A timer that is less late than this is not a stall, because timers on a busy machine are up to 10 ms late. */
 const MIN_STALL_MS = 50;
-/** The process counts as starved of CPU if STARVED_SLEEPS sleeps of the last minute ended at least this late. */
-const STARVED_LATE_MS = 15;
-const STARVED_SLEEPS = 10;
+/**
+ * The process counts as starved of CPU if LATE_WAKE_UPS_FOR_STARVATION sleeps of the last minute ended at least this
+ * late.
+ */
+const MIN_LATE_WAKE_UP_MS = 15;
+const LATE_WAKE_UPS_FOR_STARVATION = 10;
 /** A single wake-up this late means that the process was frozen. */
-const FROZEN_MS = 2_000;
-const GOLDEN_RATIO = 0.618;
+const MIN_FREEZE_MS = 2_000;
+const SLEEP_PHASE_INCREMENT = 0.618;
 
 interface Stall {
   untilMs: number;
@@ -26,7 +29,7 @@ interface Stall {
 export class StallMonitor {
   #stalls: readonly Stall[] = [];
   #pendingSleep: { dueMs: number; ms: number } | undefined;
-  #phase = 0;
+  #sleepLengthPhase = 0;
   /** The last minute's late wake-ups, each with its time and delay. */
   #lateWakeUps: readonly Stall[] = [];
 
@@ -35,17 +38,17 @@ export class StallMonitor {
    * periodic stalls.
    */
   beginSleep(nowMs: number): number {
-    this.#phase = (this.#phase + GOLDEN_RATIO) % 1;
-    const ms = Math.round(1_000 * (0.5 + this.#phase));
+    this.#sleepLengthPhase = (this.#sleepLengthPhase + SLEEP_PHASE_INCREMENT) % 1;
+    const ms = Math.round(1_000 * (0.5 + this.#sleepLengthPhase));
     this.#pendingSleep = { dueMs: nowMs + ms, ms };
     return ms;
   }
 
   endSleep(nowMs: number): void {
     const ms = nowMs - (this.#pendingSleep?.dueMs ?? nowMs);
-    const late = ms < STARVED_LATE_MS ? [] : [{ untilMs: nowMs, ms }];
+    const late = ms < MIN_LATE_WAKE_UP_MS ? [] : [{ untilMs: nowMs, ms }];
     this.#lateWakeUps = [...this.#lateWakeUps.filter(({ untilMs }) => nowMs - untilMs < WINDOW_MS), ...late];
-    this.#stalls = this.#stallsUntil(nowMs);
+    this.#stalls = this.#stallsInLastMinute(nowMs);
     this.#pendingSleep = undefined;
   }
 
@@ -54,15 +57,18 @@ export class StallMonitor {
    * `hasLongStall` does.
    */
   get hasStalled(): boolean {
-    return this.#lateWakeUps.length >= STARVED_SLEEPS || this.#lateWakeUps.some(({ ms }) => ms >= FROZEN_MS);
+    return (
+      this.#lateWakeUps.length >= LATE_WAKE_UPS_FOR_STARVATION ||
+      this.#lateWakeUps.some(({ ms }) => ms >= MIN_FREEZE_MS)
+    );
   }
 
   /** Returns whether stalls took over a tenth of the last minute, including a sleep that is overdue at this moment. */
   hasLongStall(nowMs: number): boolean {
-    return this.#stallsUntil(nowMs).reduce((sum, { ms }) => sum + ms, 0) > WINDOW_MS * MAX_STALLED_SHARE;
+    return this.#stallsInLastMinute(nowMs).reduce((sum, { ms }) => sum + ms, 0) > WINDOW_MS * MAX_STALLED_SHARE;
   }
 
-  #stallsUntil(nowMs: number): Stall[] {
+  #stallsInLastMinute(nowMs: number): Stall[] {
     const { dueMs, ms } = this.#pendingSleep ?? { dueMs: nowMs, ms: 0 };
     const lateMs = nowMs - dueMs;
     const stop = lateMs < MIN_STALL_MS ? [] : [{ untilMs: nowMs, ms: ms / 2 + Math.max(ms / 2, lateMs) }];

@@ -14,7 +14,7 @@ import type { Clock } from "../../../runtime/clock.js";
 import { type BadPaths, findBadPaths } from "./bad-paths.js";
 import { LinkLoss } from "./link-loss.js";
 import { largestPacket, testTcp } from "./path-tests.js";
-import { ROUND_PROBES, type RoundScheduler } from "./round-scheduler.js";
+import { PROBES_PER_ROUND, type RoundScheduler } from "./round-scheduler.js";
 import { NEW_FLOWS, type ScanNetwork, type ScanTarget, STEADY_FLOW } from "./scan-network.js";
 
 export interface LinkScanDeps {
@@ -32,33 +32,34 @@ export type CheckOutcome = "done" | "silent" | "unfinished";
 /** Every routine check of a link tests packets up to this size. */
 const STANDARD_MTU = 1_500;
 /** Only every fifth check of a link tries a jumbo frame, because one has as many bytes as 66 small probes. */
-const CHECKS_PER_JUMBO = 5;
+const CHECKS_PER_JUMBO_FRAME_TEST = 5;
 /**
  * The fault `new-flows` needs this many rounds of probes in which only the regular probes' source port gets replies.
  */
-const NEW_FLOW_ROUNDS = 3;
+const ROUNDS_TO_CONFIRM_BLOCKED_FLOWS = 3;
 /**
  * After this many rounds of probes, a burst may not use the part of the probe budget that is reserved for short bursts.
  */
-const SHORT_BURST_ROUNDS = 64;
+const MAX_SHORT_BURST_ROUNDS = 64;
 /** Paths with at least this loss count as dead. */
-const DEAD_PATH_LOSS = 0.5;
+const MIN_DEAD_PATH_LOSS_RATIO = 0.5;
 /**
  * Faulty paths look repaired in one check if no probe is lost where the fault would have lost this many. The fault ends
- * only after REPAIRED_PATH_CHECKS such checks, because the source ports of one check can all miss a faulty path.
+ * only after CLEAN_CHECKS_TO_END_PATH_FAULT such checks, because the source ports of one check can all miss a faulty
+ * path.
  */
-const REPAIRED_PATH_LOSSES = 6;
-const REPAIRED_PATH_CHECKS = 3;
+const EXPECTED_LOSSES_PER_REPAIR_CHECK = 6;
+const CLEAN_CHECKS_TO_END_PATH_FAULT = 3;
 
 export class LinkScan {
   readonly loss = new LinkLoss();
   readonly #faults = new Map<FaultCode, LinkFault>();
-  #paths: (BadPaths & { sinceMs: number; cleanChecks: number }) | undefined;
-  #coverage: ScanCoverage | undefined;
+  #badPaths: (BadPaths & { sinceMs: number; cleanChecks: number }) | undefined;
+  #passedTests: ScanCoverage | undefined;
   #tcpPasses = false;
-  #checks = 0;
+  #checkCount = 0;
   /** The size of the largest packet that passed in the last check that tried the full MTU. */
-  #jumboBytes = 0;
+  #largestPassedBytes = 0;
 
   constructor(
     public target: ScanTarget,
@@ -69,7 +70,7 @@ export class LinkScan {
     const faults = [...this.#faults.values(), this.loss.fault, this.#pathFault()];
     return omitUndefined({
       faults: faults.filter((fault) => fault !== undefined),
-      coverage: this.#coverage,
+      coverage: this.#passedTests,
       counts: this.loss.counts,
       tcpPasses: this.#tcpPasses,
     });
@@ -80,7 +81,7 @@ export class LinkScan {
    * measuring.
    */
   get hasBadPaths(): boolean {
-    return this.#paths !== undefined;
+    return this.#badPaths !== undefined;
   }
 
   /**
@@ -90,7 +91,7 @@ export class LinkScan {
   async check(askRounds: number, isThorough: boolean): Promise<CheckOutcome> {
     const { network, clock } = this.deps;
     const sinceMs = clock.nowMs();
-    const replies = await this.#round(askRounds);
+    const replies = await this.#sendRound(askRounds);
     if (replies === undefined) return "unfinished";
     if (!replies.includes(true)) return this.#checkTcpOnly();
     this.#tcpPasses = false;
@@ -99,12 +100,12 @@ export class LinkScan {
     this.#faults.delete("new-flows");
     const arePathsDecided = await this.#checkPaths(replies, sinceMs);
     const [packetBytes, tcp] = await Promise.all([
-      this.#checkSize(flow, isThorough, sinceMs),
+      this.#checkPacketSize(flow, isThorough, sinceMs),
       testTcp(network, this.target),
     ]);
     if (tcp === "blocked") this.#recordFault({ what: "tcp", sinceMs });
     else if (tcp !== "unknown") this.#faults.delete("tcp");
-    this.#coverage = omitUndefined({ paths: NEW_FLOWS, packetBytes, tcp: tcp === "connected" || undefined });
+    this.#passedTests = omitUndefined({ paths: NEW_FLOWS, packetBytes, tcp: tcp === "connected" || undefined });
     return arePathsDecided && packetBytes !== undefined ? "done" : "unfinished";
   }
 
@@ -124,14 +125,14 @@ export class LinkScan {
       isBroken ||= replies === undefined || replies.lastIndexOf(true) <= STEADY_FLOW;
       if (isBroken || replies === undefined) return;
       results.push(replies);
-      this.loss.add(ROUND_PROBES, countLost(replies), clock.nowMs());
+      this.loss.add(PROBES_PER_ROUND, countLost(replies), clock.nowMs());
       const { suspectedRatio } = this.loss;
       if (suspectedRatio === undefined || hasWarned) return;
       hasWarned = true;
       this.deps.onSuspicion(suspectedRatio);
     };
-    const isNeeded = (): boolean => (this.loss.needsProbes || this.loss.mayBeOver) && !isBroken && !signal.aborted;
-    while (isNeeded() && rounds.tryBurst(underWay.length > SHORT_BURST_ROUNDS)) {
+    const isNeeded = (): boolean => (this.loss.needsProbes || this.loss.seemsRecovered) && !isBroken && !signal.aborted;
+    while (isNeeded() && rounds.tryTakeBurstRound(underWay.length > MAX_SHORT_BURST_ROUNDS)) {
       const { started, replies } = await rounds.send(this.target);
       const counted = replies.then(count);
       underWay.push(counted);
@@ -141,61 +142,61 @@ export class LinkScan {
     }
     await Promise.all(underWay);
     const paths = findBadPaths(results);
-    if (paths === undefined) return this.loss.concludeIfBad();
-    this.#paths = { sinceMs, cleanChecks: 0, ...paths };
+    if (paths === undefined) return this.loss.concludeTrialIfLinkIsBad();
+    this.#badPaths = { sinceMs, cleanChecks: 0, ...paths };
     this.loss.reset();
   }
 
-  async #round(askRounds = 0): Promise<boolean[] | undefined> {
+  async #sendRound(askRounds = 0): Promise<boolean[] | undefined> {
     return (await this.deps.rounds.send(this.target, askRounds)).replies;
   }
 
   /** Tries TCP after no scan probe got a reply. If TCP connects, the host is up and something blocks the probes. */
   async #checkTcpOnly(): Promise<CheckOutcome> {
     const { gossip } = this.target;
-    this.#paths = undefined;
+    this.#badPaths = undefined;
     this.#tcpPasses = gossip !== undefined && (await this.deps.network.handshake(gossip)) === "connected";
     return "silent";
   }
 
   async #checkNewFlows(sinceMs: number): Promise<CheckOutcome> {
-    for (let round = 1; round < NEW_FLOW_ROUNDS && !this.#faults.has("new-flows"); round += 1)
-      if ((await this.#round())?.lastIndexOf(true) !== STEADY_FLOW) return "unfinished";
+    for (let round = 1; round < ROUNDS_TO_CONFIRM_BLOCKED_FLOWS && !this.#faults.has("new-flows"); round += 1)
+      if ((await this.#sendRound())?.lastIndexOf(true) !== STEADY_FLOW) return "unfinished";
     this.#recordFault({ what: "new-flows", sinceMs });
     return "done";
   }
 
   /** Returns false while bad paths seem to be repaired, and another check has to confirm that. */
   async #checkPaths(replies: readonly boolean[], atMs: number): Promise<boolean> {
-    const paths = this.#paths;
+    const paths = this.#badPaths;
     if (paths === undefined) {
-      this.loss.add(ROUND_PROBES, countLost(replies), atMs);
+      this.loss.add(PROBES_PER_ROUND, countLost(replies), atMs);
       return true;
     }
-    const expectedPerRound = ROUND_PROBES * paths.shareRatio * paths.lossRatio;
+    const expectedPerRound = PROBES_PER_ROUND * paths.shareRatio * paths.lossRatio;
     let isClean = countLost(replies) === 0;
-    for (let rounds = 1; isClean && rounds * expectedPerRound < REPAIRED_PATH_LOSSES; rounds += 1)
-      isClean = this.deps.rounds.tryBurst(false) && (await this.#round())?.includes(false) === false;
+    for (let rounds = 1; isClean && rounds * expectedPerRound < EXPECTED_LOSSES_PER_REPAIR_CHECK; rounds += 1)
+      isClean = this.deps.rounds.tryTakeBurstRound(false) && (await this.#sendRound())?.includes(false) === false;
     paths.cleanChecks = isClean ? paths.cleanChecks + 1 : 0;
-    if (paths.cleanChecks >= REPAIRED_PATH_CHECKS) this.#paths = undefined;
-    return !isClean || this.#paths === undefined;
+    if (paths.cleanChecks >= CLEAN_CHECKS_TO_END_PATH_FAULT) this.#badPaths = undefined;
+    return !isClean || this.#badPaths === undefined;
   }
 
   /** Returns the size of the largest packet that is known to pass. */
-  async #checkSize(flow: number, isThorough: boolean, sinceMs: number): Promise<number | undefined> {
+  async #checkPacketSize(flow: number, isThorough: boolean, sinceMs: number): Promise<number | undefined> {
     const { mtu } = this.target;
     const known = this.#faults.get("large-packets")?.packetBytes;
-    const isWhole = this.#checks++ % CHECKS_PER_JUMBO === 0 || isThorough || known !== undefined;
+    const isWhole = this.#checkCount++ % CHECKS_PER_JUMBO_FRAME_TEST === 0 || isThorough || known !== undefined;
     const bytes = isWhole ? mtu : Math.min(mtu, STANDARD_MTU);
     const packetBytes = await largestPacket(this.deps.network, this.target, { flow, bytes, known });
     if (packetBytes === undefined) return undefined;
-    if (isWhole) this.#jumboBytes = packetBytes;
+    if (isWhole) this.#largestPassedBytes = packetBytes;
     if (packetBytes < bytes) {
       this.#recordFault({ what: "large-packets", sinceMs, packetBytes });
       return packetBytes;
     }
     this.#faults.delete("large-packets");
-    return Math.min(mtu, Math.max(packetBytes, this.#jumboBytes));
+    return Math.min(mtu, Math.max(packetBytes, this.#largestPassedBytes));
   }
 
   #recordFault(fault: LinkFault): void {
@@ -205,9 +206,14 @@ export class LinkScan {
   }
 
   #pathFault(): LinkFault | undefined {
-    if (this.#paths === undefined) return undefined;
-    const { sinceMs, shareRatio, lossRatio } = this.#paths;
-    return { what: lossRatio >= DEAD_PATH_LOSS ? "dead-paths" : "lossy-paths", sinceMs, shareRatio, lossRatio };
+    if (this.#badPaths === undefined) return undefined;
+    const { sinceMs, shareRatio, lossRatio } = this.#badPaths;
+    return {
+      what: lossRatio >= MIN_DEAD_PATH_LOSS_RATIO ? "dead-paths" : "lossy-paths",
+      sinceMs,
+      shareRatio,
+      lossRatio,
+    };
   }
 }
 

@@ -65,7 +65,7 @@ const LARGE_PROBE_TIMEOUT_MS = 250;
  * If small probes lose more than this, a failed packet size or TCP test is discarded, because all copies of a large
  * probe or a SYN can then be lost by chance.
  */
-const MAX_CONTROL_LOSS = 1 / 3;
+const MAX_SMALL_PROBE_LOSS_RATIO = 1 / 3;
 
 /** Rejects if the scan's source ports cannot be opened. If the signal aborts, it resolves with the figures so far. */
 export function scanNow(target: ScanTarget, deps: OnDemandScanDeps): Promise<ScanFigures> {
@@ -74,7 +74,7 @@ export function scanNow(target: ScanTarget, deps: OnDemandScanDeps): Promise<Sca
 
 class OnDemandScan {
   readonly #endMs: number;
-  readonly #results: boolean[][] = [];
+  readonly #roundReplies: boolean[][] = [];
   #sentRounds = 0;
 
   constructor(
@@ -94,16 +94,19 @@ class OnDemandScan {
     const found = flow === undefined ? { tcp: await this.#handshake() } : await this.#testFlow(flow);
     await sending;
 
-    const rounds = this.#results.length;
-    const replies = Array.from({ length: NEW_FLOWS + 1 }, (_, at) => this.#results.filter((round) => round[at]).length);
+    const rounds = this.#roundReplies.length;
+    const replies = Array.from(
+      { length: NEW_FLOWS + 1 },
+      (_, at) => this.#roundReplies.filter((round) => round[at]).length,
+    );
     const figures: ScanFigures = omitUndefined({ rounds, replies, mtu, tcpPort: gossip?.port, ...found });
     if (flow === undefined) return figures;
-    if (1 - (replies[flow] ?? 0) / rounds > MAX_CONTROL_LOSS) {
+    if (1 - (replies[flow] ?? 0) / rounds > MAX_SMALL_PROBE_LOSS_RATIO) {
       if (figures.packetBytes !== mtu) delete figures.packetBytes;
       if (figures.tcp === "blocked") figures.tcp = "unknown";
     }
     const hasNewFlows = replies.findLastIndex((count) => count > 0) > STEADY_FLOW;
-    return omitUndefined({ badPaths: hasNewFlows ? findBadPaths(this.#results) : undefined, ...figures });
+    return omitUndefined({ badPaths: hasNewFlows ? findBadPaths(this.#roundReplies) : undefined, ...figures });
   }
 
   get #isOver(): boolean {
@@ -115,7 +118,7 @@ class OnDemandScan {
    * `onFlow`.
    */
   async #sendRounds(onFlow: (flow: number) => void): Promise<void> {
-    const results = this.#results;
+    const results = this.#roundReplies;
     const isSilent = (): boolean =>
       results.length >= MAX_UNANSWERED_ROUNDS && !results.some((round) => round.includes(true));
     const underWay: Promise<void>[] = [];
@@ -144,10 +147,12 @@ class OnDemandScan {
   async #testFlow(flow: number): Promise<Pick<ScanFigures, "rttUs" | "packetBytes" | "tcp">> {
     const { target } = this;
     const rttUs = await this.#roundTripUs(flow);
-    const network = this.#withShortTimeout(flow, LARGE_PROBE_TIMEOUT_MS + (2 * (rttUs ?? 0)) / 1_000);
+    const network = this.#networkWithShortTimeout(flow, LARGE_PROBE_TIMEOUT_MS + (2 * (rttUs ?? 0)) / 1_000);
     const [packetBytes, tcp] = await Promise.all([
-      this.#repeat(() => largestPacket(network, target, { flow, bytes: target.mtu }), undefined),
-      target.gossip === undefined ? this.#handshake() : this.#repeat(() => testTcp(network, target), "unknown"),
+      this.#retryUntilResult(() => largestPacket(network, target, { flow, bytes: target.mtu }), undefined),
+      target.gossip === undefined
+        ? this.#handshake()
+        : this.#retryUntilResult(() => testTcp(network, target), "unknown"),
     ]);
     return omitUndefined({ rttUs, packetBytes, tcp });
   }
@@ -164,7 +169,7 @@ class OnDemandScan {
   }
 
   /** Repeats a test until it has a result or the deadline has passed. */
-  async #repeat<T>(test: () => Promise<T>, noResult: T): Promise<T> {
+  async #retryUntilResult<T>(test: () => Promise<T>, noResult: T): Promise<T> {
     while (!this.#isOver) {
       const result = await test();
       if (result !== noResult) return result;
@@ -178,7 +183,7 @@ class OnDemandScan {
    * `timeoutMs`, and has no result after the deadline. A short timeout is safe, because a large probe counts as lost
    * only if a small one sent after it was answered in time.
    */
-  #withShortTimeout(flow: number, timeoutMs: number): ScanNetwork {
+  #networkWithShortTimeout(flow: number, timeoutMs: number): ScanNetwork {
     const { network, clock, signal } = this.deps;
     return {
       withFlows: (target, scan) => network.withFlows(target, scan),

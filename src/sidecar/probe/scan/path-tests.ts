@@ -10,10 +10,10 @@ const SMALL_PACKET_BYTES = 160;
  * Each entry is one attempt, and gives the number of copies of the large probe. If ICMP reports a smaller MTU, this
  * host learns it from the first attempt and the peer from the second. The third is then fragmented, and passes.
  */
-const SIZE_ATTEMPTS = [1, 3, 3, 3];
-const BISECTION_ATTEMPTS = [3];
+const COPIES_PER_FULL_SIZE_ATTEMPT = [1, 3, 3, 3];
+const COPIES_PER_BISECTION_ATTEMPT = [3];
 /** Each entry is one attempt, and gives the number of parallel handshakes. */
-const TCP_ATTEMPTS = [1, 3, 3];
+const HANDSHAKES_PER_TCP_ATTEMPT = [1, 3, 3];
 
 /**
  * Returns the size of the largest IP packet, up to `bytes`, that passes on this flow, or undefined if the link failed
@@ -34,14 +34,14 @@ export async function largestPacket(
     }
     return false;
   };
-  const doesFullPass = await passes(bytes, SIZE_ATTEMPTS);
+  const doesFullPass = await passes(bytes, COPIES_PER_FULL_SIZE_ATTEMPT);
   if (doesFullPass !== false) return doesFullPass && bytes;
   let passing = SMALL_PACKET_BYTES;
   let failing = bytes;
   const guesses = known === undefined ? [] : [known, known + 1];
   while (failing - passing > 1) {
     const size = guesses.find((guess) => guess > passing && guess < failing) ?? Math.floor((passing + failing) / 2);
-    const result = await passes(size, BISECTION_ATTEMPTS);
+    const result = await passes(size, COPIES_PER_BISECTION_ATTEMPT);
     if (result === undefined) return undefined;
     if (result) passing = size;
     else failing = size;
@@ -53,7 +53,7 @@ export async function largestPacket(
 export async function testTcp(network: ScanNetwork, target: ScanTarget): Promise<Handshake> {
   const { gossip } = target;
   if (gossip === undefined) return "unknown";
-  for (const copies of TCP_ATTEMPTS) {
+  for (const copies of HANDSHAKES_PER_TCP_ATTEMPT) {
     const results = await Promise.all(Array.from({ length: copies }, () => network.handshake(gossip)));
     const result = results.find((each) => each !== "blocked");
     if (result !== undefined) return result;

@@ -6,17 +6,17 @@ import type { Clock } from "../../../runtime/clock.js";
 import { TokenBucket } from "../../../runtime/token-bucket.js";
 import { NEW_FLOWS, type ScanNetwork, type ScanTarget } from "./scan-network.js";
 
-export const ROUND_PROBES = NEW_FLOWS + 1;
+export const PROBES_PER_ROUND = NEW_FLOWS + 1;
 /** This spacing keeps the rounds of all links below 200 probes per second. */
 const ROUND_SPACING_MS = 200;
 /**
  * The token bucket for bursts of scan probes earns this many probes for each regular probe. It can also hold one day's
  * number of regular probes, so a day's bursts are at most three times the regular traffic.
  */
-const BURST_PROBES_PER_STEADY = 2;
-const MAX_SAVED_PROBES = 90_000;
+const BURST_PROBES_PER_REGULAR_PROBE = 2;
+const MAX_BURST_BUDGET_PROBES = 90_000;
 /** Long bursts of scan probes leave this share of the daily budget to short ones, which confirm the worst faults. */
-const RESERVED_SHARE = 0.1;
+const SHORT_BURST_BUDGET_SHARE = 0.1;
 const DAY_S = 86_400;
 
 export interface Round {
@@ -38,31 +38,33 @@ export interface RoundSchedulerDeps {
 }
 
 export class RoundScheduler {
-  #nextMs = 0;
-  #budget: TokenBucket | undefined;
-  #reserved = 0;
+  #nextRoundMs = 0;
+  #burstBudget: TokenBucket | undefined;
+  #roundsReservedForShortBursts = 0;
 
   constructor(private readonly deps: RoundSchedulerDeps) {}
 
   /** Sizes the token bucket for bursts of scan probes from the rate of regular probes on the scanned links. */
   setSteadyRate(probesPerS: number): void {
     if (probesPerS === 0) return;
-    const perS = (BURST_PROBES_PER_STEADY * probesPerS) / ROUND_PROBES;
-    const saved = Math.min(MAX_SAVED_PROBES, probesPerS * DAY_S) / ROUND_PROBES;
-    (this.#budget ??= new TokenBucket(perS, saved)).setRate(perS, saved);
-    this.#reserved = saved * RESERVED_SHARE;
+    const perS = (BURST_PROBES_PER_REGULAR_PROBE * probesPerS) / PROBES_PER_ROUND;
+    const saved = Math.min(MAX_BURST_BUDGET_PROBES, probesPerS * DAY_S) / PROBES_PER_ROUND;
+    (this.#burstBudget ??= new TokenBucket(perS, saved)).setRate(perS, saved);
+    this.#roundsReservedForShortBursts = saved * SHORT_BURST_BUDGET_SHARE;
   }
 
   /** Takes one round from the budget for bursts, and returns false if none is left. */
-  tryBurst(isLong: boolean): boolean {
-    return this.#budget?.tryTake(this.deps.clock.monoMs(), isLong ? this.#reserved : 0) === true;
+  tryTakeBurstRound(isLong: boolean): boolean {
+    return (
+      this.#burstBudget?.tryTake(this.deps.clock.monoMs(), isLong ? this.#roundsReservedForShortBursts : 0) === true
+    );
   }
 
   /** Waits for the shared rate limit, sends one round, and resolves without waiting for the replies. */
   async send(target: ScanTarget, askRounds = 0): Promise<Round> {
     const { network, clock, signal } = this.deps;
-    const waitMs = Math.max(0, this.#nextMs - clock.monoMs());
-    this.#nextMs = clock.monoMs() + waitMs + ROUND_SPACING_MS;
+    const waitMs = Math.max(0, this.#nextRoundMs - clock.monoMs());
+    this.#nextRoundMs = clock.monoMs() + waitMs + ROUND_SPACING_MS;
     if (waitMs > 0) await clock.sleep(waitMs, signal);
     const flows = this.#shuffledFlows();
     const probes = flows.map((flow) => ({ flow }));
@@ -77,7 +79,7 @@ export class RoundScheduler {
    */
   #shuffledFlows(): number[] {
     const flows: number[] = [];
-    for (let flow = 0; flow < ROUND_PROBES; flow += 1)
+    for (let flow = 0; flow < PROBES_PER_ROUND; flow += 1)
       flows.splice(Math.floor(this.deps.random() * (flow + 1)), 0, flow);
     return flows;
   }

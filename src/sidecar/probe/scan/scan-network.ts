@@ -27,7 +27,7 @@ export const NEW_FLOWS = 32;
 /**
  * A probe can ask the peer to scan the link from its side with at most this many rounds, because the field has 10 bits.
  */
-export const MAX_ASKED_ROUNDS = 1_023;
+export const MAX_REQUESTED_SCAN_ROUNDS = 1_023;
 
 export interface ScanProbe {
   flow: number;
@@ -35,7 +35,7 @@ export interface ScanProbe {
   bytes?: number;
 }
 
-export interface Exchange {
+export interface PendingProbeBatch {
   /** Resolves with the first reply, or at the timeout. */
   started: Promise<void>;
   /**
@@ -61,6 +61,6 @@ export interface ScanNetwork {
    * Sends the probes at once, in this order. With `askRounds`, they ask the peer to scan the link from its side with
    * that many rounds.
    */
-  exchange(target: ScanTarget, probes: readonly ScanProbe[], askRounds?: number): Exchange;
+  exchange(target: ScanTarget, probes: readonly ScanProbe[], askRounds?: number): PendingProbeBatch;
   handshake(to: ProbeEndpoint): Promise<Handshake>;
 }

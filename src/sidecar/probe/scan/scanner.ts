@@ -9,8 +9,8 @@
 import type { ScanResult } from "../../../beacon/diagnosis/fault-log.js";
 import type { ProbeSample } from "../../../beacon/quality/statistics.js";
 import { LinkScan } from "./link-scan.js";
-import { ROUND_PROBES, RoundScheduler, type RoundSchedulerDeps } from "./round-scheduler.js";
-import { MAX_ASKED_ROUNDS, type ScanTarget, STEADY_FLOW } from "./scan-network.js";
+import { PROBES_PER_ROUND, RoundScheduler, type RoundSchedulerDeps } from "./round-scheduler.js";
+import { MAX_REQUESTED_SCAN_ROUNDS, type ScanTarget, STEADY_FLOW } from "./scan-network.js";
 
 export interface ScannerDeps extends RoundSchedulerDeps {
   /** This is the time between two regular probes to one peer. */
@@ -42,7 +42,7 @@ interface ScannedLink {
 }
 
 /** With this many regular probes between two routine checks, the checks add less than 50 % to a link's traffic. */
-const PROBES_PER_CHECK = 120;
+const REGULAR_PROBES_BETWEEN_CHECKS = 120;
 const MIN_CHECK_INTERVAL_MS = 120_000;
 const FIRST_RETRY_MS = 5_000;
 /**
@@ -51,28 +51,28 @@ const FIRST_RETRY_MS = 5_000;
 const SWEEP_INTERVAL_MS = 30_000;
 /**
  * A scan of all links after a new fault (a sweep) sends enough probes that the suspected loss would lose this many on
- * each link, and SWEEP_LOSSES on all links together.
+ * each link, and EXPECTED_SWEEP_LOSSES_TOTAL on all links together.
  */
-const SWEEP_LOSSES_PER_LINK = 5;
-const SWEEP_LOSSES = 30;
+const EXPECTED_SWEEP_LOSSES_PER_LINK = 5;
+const EXPECTED_SWEEP_LOSSES_TOTAL = 30;
 /** The request that a peer scan the link from its side is sent three times, since the link might lose packets. */
 const SCAN_BACK_REQUEST_PROBES = [{ flow: STEADY_FLOW }, { flow: STEADY_FLOW }, { flow: STEADY_FLOW }];
 /** This many lost regular probes in a row are an interruption. The link is checked when one starts and when it ends. */
-const INTERRUPTION_PROBES = 3;
+const MIN_INTERRUPTION_PROBES = 3;
 
 export class Scanner {
   /** The round scheduler is public, so that on-demand scans share its rate limit. */
   readonly rounds: RoundScheduler;
   readonly #links = new Map<string, ScannedLink>();
   readonly #checkIntervalMs: number;
-  #callers: readonly ScanTarget[] = [];
-  #nextRoutineMs: number;
-  #sweptAtMs = -Infinity;
+  #inboundOnlyPeers: readonly ScanTarget[] = [];
+  #nextRoutineCheckMs: number;
+  #allLinksScannedAtMs = -Infinity;
 
   constructor(private readonly deps: ScannerDeps) {
     this.rounds = new RoundScheduler(deps);
-    this.#checkIntervalMs = Math.max(MIN_CHECK_INTERVAL_MS, PROBES_PER_CHECK * deps.intervalMs);
-    this.#nextRoutineMs = deps.clock.monoMs() + this.#checkIntervalMs * (0.5 + deps.random() / 2);
+    this.#checkIntervalMs = Math.max(MIN_CHECK_INTERVAL_MS, REGULAR_PROBES_BETWEEN_CHECKS * deps.intervalMs);
+    this.#nextRoutineCheckMs = deps.clock.monoMs() + this.#checkIntervalMs * (0.5 + deps.random() / 2);
   }
 
   /**
@@ -81,7 +81,7 @@ export class Scanner {
    * node.
    */
   setTargets(targets: readonly ScanTarget[], callers: readonly ScanTarget[] = []): void {
-    this.#callers = callers;
+    this.#inboundOnlyPeers = callers;
     for (const [id, { scan, ending }] of this.#links) {
       const { address, port } = scan.target;
       if (targets.some((target) => target.id === id && target.address === address && target.port === port)) continue;
@@ -89,7 +89,7 @@ export class Scanner {
       this.#links.delete(id);
     }
     for (const target of targets) {
-      const link = this.#links.get(target.id) ?? this.#add(target);
+      const link = this.#links.get(target.id) ?? this.#addLink(target);
       const before = link.scan.target;
       if (before.isFailed !== target.isFailed || before.mtu !== target.mtu) this.#checkSoon(link, 0);
       link.scan.target = target;
@@ -106,7 +106,7 @@ export class Scanner {
     link.lostInRow = isLost ? lostInRow + 1 : 0;
     // An interruption counts as one lost probe, however long it is.
     if (!scan.hasBadPaths && link.lostInRow <= 1) scan.loss.add(1, Number(isLost), sentAtMs);
-    const hasChanged = isLost ? link.lostInRow === INTERRUPTION_PROBES : lostInRow >= INTERRUPTION_PROBES;
+    const hasChanged = isLost ? link.lostInRow === MIN_INTERRUPTION_PROBES : lostInRow >= MIN_INTERRUPTION_PROBES;
     if (hasChanged || (sequence === 0 && !isLost)) this.#checkSoon(link);
     this.#startDueScans(link);
   }
@@ -127,8 +127,8 @@ export class Scanner {
   tick(): void {
     const nowMs = this.deps.clock.monoMs();
     // All links are checked together, so that they share one set of source ports.
-    const isRoutine = nowMs >= this.#nextRoutineMs;
-    if (isRoutine) this.#nextRoutineMs = nowMs + this.#checkIntervalMs;
+    const isRoutine = nowMs >= this.#nextRoutineCheckMs;
+    if (isRoutine) this.#nextRoutineCheckMs = nowMs + this.#checkIntervalMs;
     for (const link of this.#links.values()) {
       if (isRoutine) link.dueMs = 0;
       this.#startDueScans(link);
@@ -146,7 +146,7 @@ export class Scanner {
     return results;
   }
 
-  #add(target: ScanTarget): ScannedLink {
+  #addLink(target: ScanTarget): ScannedLink {
     const { network, clock } = this.deps;
     const ending = new AbortController();
     const link: ScannedLink = {
@@ -155,7 +155,7 @@ export class Scanner {
         clock,
         rounds: this.rounds,
         signal: ending.signal,
-        onSuspicion: (lossRatio) => this.#sweep(lossRatio),
+        onSuspicion: (lossRatio) => this.#scanAllLinks(lossRatio),
       }),
       ending,
       isChecking: false,
@@ -171,25 +171,28 @@ export class Scanner {
     return link;
   }
 
-  #sweep(lossRatio: number | undefined): void {
+  #scanAllLinks(lossRatio: number | undefined): void {
     const nowMs = this.deps.clock.monoMs();
-    if (nowMs - this.#sweptAtMs < SWEEP_INTERVAL_MS) return;
-    this.#sweptAtMs = nowMs;
-    const losses = Math.max(SWEEP_LOSSES_PER_LINK, SWEEP_LOSSES / Math.max(1, this.#links.size - 1));
-    const needed = lossRatio === undefined ? 1 : Math.max(2, Math.ceil(losses / lossRatio / ROUND_PROBES));
-    const rounds = Math.min(needed, MAX_ASKED_ROUNDS);
+    if (nowMs - this.#allLinksScannedAtMs < SWEEP_INTERVAL_MS) return;
+    this.#allLinksScannedAtMs = nowMs;
+    const losses = Math.max(
+      EXPECTED_SWEEP_LOSSES_PER_LINK,
+      EXPECTED_SWEEP_LOSSES_TOTAL / Math.max(1, this.#links.size - 1),
+    );
+    const needed = lossRatio === undefined ? 1 : Math.max(2, Math.ceil(losses / lossRatio / PROBES_PER_ROUND));
+    const rounds = Math.min(needed, MAX_REQUESTED_SCAN_ROUNDS);
     for (const link of this.#links.values()) {
       link.isSwept = true;
       this.#scheduleScan(link, rounds, rounds);
     }
-    for (const caller of this.#callers) this.deps.network.exchange(caller, SCAN_BACK_REQUEST_PROBES, rounds);
+    for (const caller of this.#inboundOnlyPeers) this.deps.network.exchange(caller, SCAN_BACK_REQUEST_PROBES, rounds);
   }
 
   #scheduleScan(link: ScannedLink, rounds: number, askRounds: number): void {
     const { scan } = link;
     // A link that already has a loss fault needs no new measurement of its loss.
     if (rounds > 1 && !scan.hasBadPaths && scan.loss.fault === undefined)
-      scan.loss.beginTrial(rounds * ROUND_PROBES, this.deps.clock.nowMs());
+      scan.loss.beginTrial(rounds * PROBES_PER_ROUND, this.deps.clock.nowMs());
     this.#checkSoon(link, askRounds);
   }
 
@@ -201,12 +204,12 @@ export class Scanner {
   }
 
   #startDueScans(link: ScannedLink): void {
-    if (!link.isChecking && this.deps.clock.monoMs() >= link.dueMs) void this.#check(link);
-    const { needsProbes, mayBeOver } = link.scan.loss;
-    if (!link.isBursting && (needsProbes || (mayBeOver && link.lostInRow === 0))) void this.#burst(link);
+    if (!link.isChecking && this.deps.clock.monoMs() >= link.dueMs) void this.#checkLink(link);
+    const { needsProbes, seemsRecovered: mayBeOver } = link.scan.loss;
+    if (!link.isBursting && (needsProbes || (mayBeOver && link.lostInRow === 0))) void this.#sendProbeBurst(link);
   }
 
-  async #check(link: ScannedLink): Promise<void> {
+  async #checkLink(link: ScannedLink): Promise<void> {
     const { askRounds } = link;
     delete link.askRounds;
     link.isChecking = true;
@@ -216,14 +219,14 @@ export class Scanner {
     if (outcome !== "done") link.dueMs = Math.min(link.dueMs, this.deps.clock.monoMs() + link.retryMs);
     link.retryMs = outcome === "done" ? FIRST_RETRY_MS : 2 * link.retryMs;
     if (!link.ending.signal.aborted) this.#startDueScans(link);
-    this.#concludeTrials();
+    this.#concludeLossTrials();
   }
 
-  async #burst(link: ScannedLink): Promise<void> {
+  async #sendProbeBurst(link: ScannedLink): Promise<void> {
     link.isBursting = true;
     await this.#withFlows(link, () => link.scan.burst());
     link.isBursting = false;
-    this.#concludeTrials();
+    this.#concludeLossTrials();
   }
 
   /**
@@ -245,12 +248,12 @@ export class Scanner {
    * Ends the loss measurements (trials) of all links together after the last burst of probes, because a slight loss
    * shows only in comparison with the other links.
    */
-  #concludeTrials(): void {
+  #concludeLossTrials(): void {
     const links = [...this.#links.values()];
     if (!links.some(({ isBursting }) => isBursting)) {
       const counts = links.map(({ scan }) => scan.loss.counts);
-      for (const [at, { scan }] of links.entries()) scan.loss.conclude(counts.toSpliced(at, 1));
+      for (const [at, { scan }] of links.entries()) scan.loss.concludeTrial(counts.toSpliced(at, 1));
     }
-    for (const link of links) link.isSwept &&= link.isChecking || link.scan.loss.isOnTrial;
+    for (const link of links) link.isSwept &&= link.isChecking || link.scan.loss.isMeasuringLoss;
   }
 }

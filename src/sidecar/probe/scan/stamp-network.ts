@@ -8,12 +8,18 @@ import type { Clock } from "../../../runtime/clock.js";
 import type { ProbeEndpoint, ProbeSettings } from "../probe-settings.js";
 import { openSourceSocket } from "../stamp/source-socket.js";
 import { ntpFromUnixNs } from "../stamp/ntp-time.js";
-import { dropCountOf, isScanPacket, SCAN_NUMBER_MODULUS, scanNumberOf, scanSequence } from "../stamp/scan-packet.js";
+import {
+  decodeDropCount,
+  isScanPacket,
+  SCAN_NUMBER_MODULUS,
+  decodeScanProbeNumber,
+  encodeScanSequence,
+} from "../stamp/scan-packet.js";
 import { CLOCK_ERROR, decodeReflectorPacket, encodeSenderPacket } from "../stamp/stamp-packet.js";
 import { AUTHENTICATED } from "../stamp/stamp-layout.js";
 import { type AddressFamily, familyOf, type UdpSocket } from "../stamp/udp-socket.js";
 import {
-  type Exchange,
+  type PendingProbeBatch,
   type Handshake,
   NEW_FLOWS,
   type ScanNetwork,
@@ -43,19 +49,23 @@ const HEADER_BYTES: Record<AddressFamily, number> = { ipv4: 28, ipv6: 48 };
 const HANDSHAKE_TIMEOUT_MS = 1_500;
 /** This extra wait after a timeout lets the event loop read its sockets, because after a stall it runs timers first. */
 const SOCKET_READ_GRACE_MS = 2;
-const BLOCKED_CODES: ReadonlySet<string | undefined> = new Set(["EHOSTUNREACH", "ENETUNREACH", "ETIMEDOUT"]);
+const BLOCKED_CONNECT_ERROR_CODES: ReadonlySet<string | undefined> = new Set([
+  "EHOSTUNREACH",
+  "ENETUNREACH",
+  "ETIMEDOUT",
+]);
 
 export class StampNetwork implements ScanNetwork {
   /** The number of scan probes sent so far, and their bytes including IP headers. */
   readonly sent = { probes: 0, bytes: 0 };
-  readonly #flows = new Map<AddressFamily, { users: number; opening: Promise<void>; sockets: UdpSocket[] }>();
+  readonly #flowSockets = new Map<AddressFamily, { users: number; opening: Promise<void>; sockets: UdpSocket[] }>();
   readonly #pending = new Map<number, PendingProbe>();
   /**
    * The map has, by HMAC key, each peer's last count of probes that its rate limit dropped. If the count changes during
    * a batch of probes, their result is discarded.
    */
-  readonly #dropped = new WeakMap<Uint8Array, number>();
-  #nextNumber = 0;
+  readonly #peerDropCounts = new WeakMap<Uint8Array, number>();
+  #lastProbeNumber = 0;
   #pausedUntilMs = 0;
 
   constructor(private readonly deps: StampNetworkDeps) {}
@@ -71,21 +81,25 @@ export class StampNetwork implements ScanNetwork {
   async withFlows<T>(target: ScanTarget, scan: () => Promise<T>): Promise<T> {
     const family = familyOf(target.address) ?? "ipv4";
     const sockets: UdpSocket[] = [];
-    const flows = this.#flows.get(family) ?? { users: 0, sockets, opening: this.#open(family, sockets) };
-    this.#flows.set(family, flows);
+    const flows = this.#flowSockets.get(family) ?? {
+      users: 0,
+      sockets,
+      opening: this.#openFlowSockets(family, sockets),
+    };
+    this.#flowSockets.set(family, flows);
     flows.users += 1;
     try {
       await flows.opening;
       return await scan();
     } finally {
       if ((flows.users -= 1) === 0) {
-        this.#flows.delete(family);
+        this.#flowSockets.delete(family);
         await Promise.all(flows.sockets.map((socket) => socket.close()));
       }
     }
   }
 
-  exchange(target: ScanTarget, probes: readonly ScanProbe[], askRounds = 0): Exchange {
+  exchange(target: ScanTarget, probes: readonly ScanProbe[], askRounds = 0): PendingProbeBatch {
     const { clock, settings, signal } = this.deps;
     const startMs = clock.monoMs();
     if (signal.aborted || startMs < this.#pausedUntilMs)
@@ -97,8 +111,8 @@ export class StampNetwork implements ScanNetwork {
     const started = new Promise<void>((resolve) => (onStarted = resolve));
     const numbers = probes.map((probe, at) =>
       this.#send(target, probe, askRounds, (dropped) => {
-        isValid &&= dropped !== undefined && dropped === (this.#dropped.get(target.key) ?? dropped);
-        if (dropped !== undefined) this.#dropped.set(target.key, dropped);
+        isValid &&= dropped !== undefined && dropped === (this.#peerDropCounts.get(target.key) ?? dropped);
+        if (dropped !== undefined) this.#peerDropCounts.set(target.key, dropped);
         replies[at] = true;
         onStarted();
         if (!replies.includes(false)) complete.abort();
@@ -119,12 +133,12 @@ export class StampNetwork implements ScanNetwork {
   receive(bytes: Uint8Array): boolean {
     if (!isScanPacket(bytes)) return false;
     const view = new DataView(bytes.buffer, bytes.byteOffset);
-    const number = scanNumberOf(view.getUint32(AUTHENTICATED.reflector.senderSequence));
+    const number = decodeScanProbeNumber(view.getUint32(AUTHENTICATED.reflector.senderSequence));
     const pending = this.#pending.get(number);
     const decoded = pending && decodeReflectorPacket(bytes, pending.target.key);
     if (decoded?.ok !== true || decoded.packet.senderTimestamp !== pending?.timestamp) return false;
     this.#pending.delete(number);
-    pending.onReply(dropCountOf(decoded.packet.sequence));
+    pending.onReply(decodeDropCount(decoded.packet.sequence));
     return true;
   }
 
@@ -139,7 +153,7 @@ export class StampNetwork implements ScanNetwork {
     };
     const socket = connect({ host: address, port }, () => settle("connected"));
     socket.on("error", ({ code }: NodeJS.ErrnoException) =>
-      settle(code === "ECONNREFUSED" ? "refused" : BLOCKED_CODES.has(code) ? "blocked" : "unknown"),
+      settle(code === "ECONNREFUSED" ? "refused" : BLOCKED_CONNECT_ERROR_CODES.has(code) ? "blocked" : "unknown"),
     );
     await clock.sleep(HANDSHAKE_TIMEOUT_MS, settled.signal);
     await clock.sleep(SOCKET_READ_GRACE_MS, settled.signal);
@@ -148,7 +162,7 @@ export class StampNetwork implements ScanNetwork {
     return signal.aborted ? "unknown" : result;
   }
 
-  async #open(family: AddressFamily, sockets: UdpSocket[]): Promise<void> {
+  async #openFlowSockets(family: AddressFamily, sockets: UdpSocket[]): Promise<void> {
     while (sockets.length < NEW_FLOWS)
       sockets.push(await openSourceSocket(this.deps.settings, family, (bytes) => void this.receive(bytes)));
   }
@@ -161,11 +175,12 @@ export class StampNetwork implements ScanNetwork {
     onReply: PendingProbe["onReply"],
   ): number {
     const family = familyOf(target.address) ?? "ipv4";
-    const number = (this.#nextNumber = (this.#nextNumber + 1) % SCAN_NUMBER_MODULUS);
+    const number = (this.#lastProbeNumber = (this.#lastProbeNumber + 1) % SCAN_NUMBER_MODULUS);
     const timestamp = ntpFromUnixNs(BigInt(this.deps.clock.nowMs()) * 1_000_000n);
-    const head = { sequence: scanSequence(number, askRounds), timestamp, error: CLOCK_ERROR, ssid: 0 };
+    const head = { sequence: encodeScanSequence(number, askRounds), timestamp, error: CLOCK_ERROR, ssid: 0 };
     const packet = encodeSenderPacket(head, target.key, bytes - HEADER_BYTES[family]);
-    const socket = flow === STEADY_FLOW ? this.deps.steadySocket(family) : this.#flows.get(family)?.sockets[flow - 1];
+    const socket =
+      flow === STEADY_FLOW ? this.deps.steadySocket(family) : this.#flowSockets.get(family)?.sockets[flow - 1];
     this.#pending.set(number, { target, timestamp, onReply });
     socket?.send(packet, target);
     this.sent.probes += 1;

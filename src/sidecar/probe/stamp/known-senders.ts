@@ -7,7 +7,7 @@ import { isDeepStrictEqual } from "node:util";
 import { canonicalAddress } from "./udp-socket.js";
 import type { KnownSender, ReflectorSettings } from "../probe-settings.js";
 import { ReflectorSession } from "./reflector-session.js";
-import { scanNumberOf } from "./scan-packet.js";
+import { decodeScanProbeNumber } from "./scan-packet.js";
 import type { SenderPacket } from "./stamp-packet.js";
 import { TokenBucket } from "../../../runtime/token-bucket.js";
 
@@ -23,28 +23,28 @@ const SESSION_IDLE_TIMEOUT_NS = 10_000_000_000n;
 /** The limit leaves room for a peer's 200 scan probes per second and a few large ones. */
 const SCAN_REPLIES_PER_S = 250;
 /** The replay check tolerates scan probes that are reordered by up to this many. */
-const SCAN_REPLAY_SLOTS = 256;
+const SCAN_REPLAY_WINDOW = 256;
 
 export class SenderEntry {
-  readonly replies: TokenBucket;
-  readonly scanReplies = new TokenBucket(SCAN_REPLIES_PER_S, SCAN_REPLIES_PER_S);
+  readonly replyRateLimit: TokenBucket;
+  readonly scanReplyRateLimit = new TokenBucket(SCAN_REPLIES_PER_S, SCAN_REPLIES_PER_S);
   /**
    * How many of the peer's packets a rate limit has dropped. Scan replies carry the count, so that the peer does not
    * take the drops for loss.
    */
   rateDrops = 0;
   /** The timestamp of the newest accepted scan probe, indexed by probe number modulo the array's length. */
-  readonly #scanTimestamps = new BigUint64Array(SCAN_REPLAY_SLOTS);
+  readonly #scanTimestamps = new BigUint64Array(SCAN_REPLAY_WINDOW);
   /**
    * All source ports without a verified packet share this budget of HMAC checks, because anyone can spoof the peer's
    * address.
    */
-  readonly #unverifiedBudget: TokenBucket;
+  readonly #unverifiedHmacBudget: TokenBucket;
   /**
    * Each source port with a verified packet has its own budget of HMAC checks, since a forger would have to guess the
    * port. The map is in LRU order.
    */
-  readonly #verifiedPorts = new Map<number, TokenBucket>();
+  readonly #hmacBudgetByVerifiedPort = new Map<number, TokenBucket>();
   /** The map is keyed by source port and session identifier, in LRU order. */
   private readonly sessions = new Map<number, ReflectorSession>();
 
@@ -52,25 +52,25 @@ export class SenderEntry {
     readonly sender: KnownSender,
     private readonly settings: ReflectorSettings,
   ) {
-    this.replies = this.#newBucket(1);
-    this.#unverifiedBudget = this.#newBucket(HMAC_CHECKS_PER_REPLY);
+    this.replyRateLimit = this.#newBucket(1);
+    this.#unverifiedHmacBudget = this.#newBucket(HMAC_CHECKS_PER_REPLY);
   }
 
   /** When the peer's last probe was answered, on the monotonic clock. */
   answeredNs = 0n;
 
   isVerified(sourcePort: number): boolean {
-    return this.#verifiedPorts.has(sourcePort);
+    return this.#hmacBudgetByVerifiedPort.has(sourcePort);
   }
 
   /** Takes one HMAC check from the source port's budget, and returns false if none is left. */
   tryTakeHmacCheck(sourcePort: number, monoMs: number): boolean {
-    return (this.#verifiedPorts.get(sourcePort) ?? this.#unverifiedBudget).tryTake(monoMs);
+    return (this.#hmacBudgetByVerifiedPort.get(sourcePort) ?? this.#unverifiedHmacBudget).tryTake(monoMs);
   }
 
   /** Records that a packet from this source port had a valid HMAC, which gives the port its own budget. */
   markVerified(sourcePort: number): void {
-    this.#touchLru(this.#verifiedPorts, sourcePort, () => this.#newBucket(HMAC_CHECKS_PER_REPLY));
+    this.#touchLru(this.#hmacBudgetByVerifiedPort, sourcePort, () => this.#newBucket(HMAC_CHECKS_PER_REPLY));
   }
 
   #newBucket(perAnswer: number): TokenBucket {
@@ -88,7 +88,7 @@ export class SenderEntry {
 
   /** Returns false if the scan probe is a replay. Otherwise it remembers the probe and returns true. */
   acceptScan({ sequence, timestamp }: SenderPacket): boolean {
-    const slot = scanNumberOf(sequence) % SCAN_REPLAY_SLOTS;
+    const slot = decodeScanProbeNumber(sequence) % SCAN_REPLAY_WINDOW;
     if (timestamp <= (this.#scanTimestamps[slot] ?? 0n)) return false;
     this.#scanTimestamps[slot] = timestamp;
     return true;
@@ -143,7 +143,7 @@ export class KnownSenders {
   }
 
   /** Returns the senders with this address. A sender that has been verified on this source port comes first. */
-  at(address: string, port: number): SenderEntry[] {
+  findByAddress(address: string, port: number): SenderEntry[] {
     const entries = this.byAddress.get(address) ?? [];
     return entries.length < 2
       ? entries

@@ -8,7 +8,7 @@ const NS_PER_SECOND = 1_000_000_000n;
 /** Seconds between 1900-01-01 and 1970-01-01, 17 leap days included. */
 const NTP_UNIX_OFFSET_SECONDS = 2_208_988_800n;
 const LOW_32_BITS = 0xffff_ffffn;
-const HALF_FRACTION = 1n << 31n;
+const FRACTION_ROUNDING_OFFSET = 1n << 31n;
 const PTP_FORMAT_BIT = 0x4000;
 
 /**
@@ -27,7 +27,7 @@ export function ntpFromUnixNs(unixNs: bigint): bigint {
  */
 export function timestampDifferenceNs(later: bigint, earlier: bigint, error: number): bigint {
   if ((error & PTP_FORMAT_BIT) === 0)
-    return (BigInt.asIntN(64, later - earlier) * NS_PER_SECOND + HALF_FRACTION) >> 32n;
+    return (BigInt.asIntN(64, later - earlier) * NS_PER_SECOND + FRACTION_ROUNDING_OFFSET) >> 32n;
   const seconds = BigInt.asIntN(32, (later >> 32n) - (earlier >> 32n));
   return seconds * NS_PER_SECOND + ((later & LOW_32_BITS) - (earlier & LOW_32_BITS));
 }

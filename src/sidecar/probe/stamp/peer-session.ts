@@ -43,7 +43,7 @@ export class PeerSession {
   /** The recent probes, in a ring buffer indexed by sequence number. */
   private readonly probes: SentProbe[] = [];
   private nextSequence = 0;
-  private highestAnswered = -1;
+  private highestAnsweredSequence = -1;
   private inFlight: SentProbe | undefined;
 
   constructor(
@@ -83,7 +83,7 @@ export class PeerSession {
   }
 
   /** Records that the packet left between the two monotonic times. */
-  sent(earliestNs: bigint, latestNs: bigint): void {
+  recordSendTime(earliestNs: bigint, latestNs: bigint): void {
     if (this.inFlight === undefined) return;
     this.inFlight.sentNs = (earliestNs + latestNs) / 2n;
     this.inFlight.earliestNs = earliestNs;
@@ -117,13 +117,13 @@ export class PeerSession {
       return { ok: false, reason: "unmatched" };
     }
     const { sentAtMs, state } = probe;
-    const reordered = sequence < this.highestAnswered;
+    const reordered = sequence < this.highestAnsweredSequence;
     const untimed = (outcome: "duplicate" | "late" | "discarded"): ReplyResult => ({
       ok: true,
       sample: { outcome, sequence, sentAtMs, reflectorSequence, reordered },
     });
     if (state === "answered") return untimed("duplicate");
-    this.highestAnswered = Math.max(this.highestAnswered, sequence);
+    this.highestAnsweredSequence = Math.max(this.highestAnsweredSequence, sequence);
     if (state === "lost") {
       probe.state = "answered";
       return untimed("late");

@@ -22,9 +22,9 @@ export class ReflectorSession {
   readonly exchanges: ExchangeLog;
   /** When the session's last probe was answered, on the monotonic clock. */
   answeredNs = 0n;
-  private highest = -1;
+  private highestSequence = -1;
   /** In this bitmap, bit i is set if the probe with sequence number `highest - i` was answered. */
-  private seen = 0;
+  private answeredBitmap = 0;
 
   constructor(readonly ssid: number) {
     this.exchanges = new ExchangeLog(ssid);
@@ -32,19 +32,19 @@ export class ReflectorSession {
 
   /** Returns whether the probe was answered before, or is older than the anti-replay window. */
   isReplay(sequence: number): boolean {
-    const age = this.highest - sequence;
-    return age >= REPLAY_WINDOW || (age >= 0 && ((this.seen >>> age) & 1) === 1);
+    const age = this.highestSequence - sequence;
+    return age >= REPLAY_WINDOW || (age >= 0 && ((this.answeredBitmap >>> age) & 1) === 1);
   }
 
   /** Marks a probe that is not a replay as seen, and returns the sequence number for its reply. */
   accept(sequence: number): number {
-    const age = this.highest - sequence;
+    const age = this.highestSequence - sequence;
     if (age >= 0) {
-      this.seen |= 1 << age;
+      this.answeredBitmap |= 1 << age;
       this.counters.reordered += 1;
     } else {
-      this.seen = -age >= REPLAY_WINDOW ? 1 : (this.seen << -age) | 1;
-      this.highest = sequence;
+      this.answeredBitmap = -age >= REPLAY_WINDOW ? 1 : (this.answeredBitmap << -age) | 1;
+      this.highestSequence = sequence;
     }
     return this.counters.answered++;
   }
@@ -52,6 +52,6 @@ export class ReflectorSession {
   /** Logs an answered probe, with the probe's timestamp and the timestamp that was sent in the reply. */
   recordExchange(sequence: number, sentTimestamp: bigint, answeredTimestamp: bigint): void {
     this.exchanges.add(sequence, sentTimestamp, answeredTimestamp);
-    this.exchanges.closeBelow(Math.max(0, this.highest - REPLAY_WINDOW + 1));
+    this.exchanges.closeBelow(Math.max(0, this.highestSequence - REPLAY_WINDOW + 1));
   }
 }

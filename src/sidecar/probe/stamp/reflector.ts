@@ -16,7 +16,7 @@ import { ntpFromUnixNs } from "./ntp-time.js";
 import type { ProbeClock } from "./probe-clock.js";
 import type { KnownSender, ProbeEndpoint, ReflectorSettings } from "../probe-settings.js";
 import type { ReflectorSessionCounters } from "./reflector-session.js";
-import { askedRoundsOf, replySequence } from "./scan-packet.js";
+import { decodeRequestedRounds, encodeScanReplySequence } from "./scan-packet.js";
 import {
   CLOCK_ERROR,
   decodeSenderPacket,
@@ -113,7 +113,7 @@ export class Reflector {
   }
 
   private answer(bytes: Uint8Array, from: ProbeEndpoint, receivedNs: bigint): Reflection {
-    const entries = this.known.at(from.address, from.port);
+    const entries = this.known.findByAddress(from.address, from.port);
     if (entries.length === 0) {
       if (this.unknownSenders.size < MAX_UNKNOWN_SENDERS) this.unknownSenders.add(from.address);
       return this.answerUnknown(bytes, receivedNs);
@@ -137,7 +137,7 @@ export class Reflector {
       const session = entry.session(from.port, packet.ssid);
       if (session.isReplay(packet.sequence)) return { ok: false, reason: "replay" };
       if (key !== undefined) entry.markVerified(from.port);
-      if (!entry.replies.tryTake(receivedMs)) return { ok: false, reason: "rate" };
+      if (!entry.replyRateLimit.tryTake(receivedMs)) return { ok: false, reason: "rate" };
       entry.answeredNs = session.answeredNs = receivedNs;
       const { reply, timestamp } = this.encode(packet, session.accept(packet.sequence), bytes, receivedNs, key);
       session.recordExchange(packet.sequence, packet.timestamp, timestamp);
@@ -148,13 +148,19 @@ export class Reflector {
 
   private answerScan(entry: SenderEntry, packet: SenderPacket, bytes: Uint8Array, receivedNs: bigint): Reflection {
     if (!entry.acceptScan(packet)) return { ok: false, reason: "replay" };
-    if (!entry.scanReplies.tryTake(Number(receivedNs) / 1e6)) {
+    if (!entry.scanReplyRateLimit.tryTake(Number(receivedNs) / 1e6)) {
       entry.rateDrops += 1;
       return { ok: false, reason: "rate" };
     }
-    const rounds = askedRoundsOf(packet.sequence);
+    const rounds = decodeRequestedRounds(packet.sequence);
     if (rounds > 0) this.onScanRequest(entry.sender.id, rounds);
-    const { reply } = this.encode(packet, replySequence(entry.rateDrops), bytes, receivedNs, entry.sender.key);
+    const { reply } = this.encode(
+      packet,
+      encodeScanReplySequence(entry.rateDrops),
+      bytes,
+      receivedNs,
+      entry.sender.key,
+    );
     return { ok: true, reply };
   }
 

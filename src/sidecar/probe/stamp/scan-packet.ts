@@ -19,19 +19,19 @@ export function isScanPacket(bytes: Uint8Array): boolean {
   return bytes.length >= AUTHENTICATED.baseBytes && bytes[at] === 0 && bytes[at + 1] === 0;
 }
 
-export function scanSequence(number: number, askRounds: number): number {
+export function encodeScanSequence(number: number, askRounds: number): number {
   return askRounds * SCAN_NUMBER_MODULUS + number;
 }
 
-export function scanNumberOf(sequence: number): number {
+export function decodeScanProbeNumber(sequence: number): number {
   return sequence % SCAN_NUMBER_MODULUS;
 }
 
-export function askedRoundsOf(sequence: number): number {
+export function decodeRequestedRounds(sequence: number): number {
   return Math.floor(sequence / SCAN_NUMBER_MODULUS);
 }
 
-export function replySequence(dropped: number): number {
+export function encodeScanReplySequence(dropped: number): number {
   return SCAN_REPLY_BIT + (dropped % SCAN_REPLY_BIT);
 }
 
@@ -39,6 +39,6 @@ export function replySequence(dropped: number): number {
  * Returns the drop count in a scan reply's sequence number. It is undefined if the reflector does not accept scans, as
  * after a downgrade.
  */
-export function dropCountOf(sequence: number): number | undefined {
+export function decodeDropCount(sequence: number): number | undefined {
   return sequence < SCAN_REPLY_BIT ? undefined : sequence - SCAN_REPLY_BIT;
 }

@@ -61,7 +61,7 @@ export class SessionSender {
     skipped: 0,
     refused: { short: 0, long: 0, "bad-hmac": 0, malformed: 0, unmatched: 0, "bad-residence": 0, "unknown-peer": 0 },
   };
-  private readonly slots = new Map<string, TargetState>();
+  private readonly targetStates = new Map<string, TargetState>();
   private readonly stalls = new StallDetector();
   /**
    * `gridNs` advances by exactly one interval per round of probes. The next round starts at `roundNs`, which is
@@ -70,10 +70,10 @@ export class SessionSender {
   private gridNs: bigint;
   private roundNs: bigint;
   /** The IDs of the targets that this round has yet to probe. */
-  private waiting: string[] = [];
+  private targetsLeftInRound: string[] = [];
   /** When the next target is probed if the latest one has not replied by then. */
   private nextProbeNs = 0n;
-  private latest: TargetState | undefined;
+  private lastProbedTarget: TargetState | undefined;
   private cancelWake: (() => void) | undefined;
   private running = false;
   private pausedUntilNs = 0n;
@@ -100,21 +100,21 @@ export class SessionSender {
    * link.
    */
   pause(forMs: number): void {
-    this.pausedUntilNs = this.deps.clock.monotonicNs() + nsOf(forMs);
-    this.waiting = [];
+    this.pausedUntilNs = this.deps.clock.monotonicNs() + msToNs(forMs);
+    this.targetsLeftInRound = [];
   }
 
   /** Replaces the targets. Unchanged targets keep their sessions, and targets without a numeric address are skipped. */
   setTargets(targets: readonly ProbeTarget[]): void {
-    const before = new Map(this.slots);
-    this.slots.clear();
+    const before = new Map(this.targetStates);
+    this.targetStates.clear();
     for (const target of targets) {
       const address = canonicalAddress(target.address);
       if (address === undefined) continue;
       const known = before.get(target.id);
       const isSame = known !== undefined && isDeepStrictEqual(known.session.target, target);
       const { warmUpProbes: warmUpsLeft } = this.settings;
-      this.slots.set(
+      this.targetStates.set(
         target.id,
         isSame ? known : { session: this.newSession(target), address, overdue: false, warmUpsLeft },
       );
@@ -123,14 +123,14 @@ export class SessionSender {
   }
 
   sessions(): PeerSession[] {
-    return [...this.slots.values()].map((slot) => slot.session);
+    return [...this.targetStates.values()].map((slot) => slot.session);
   }
 
   /** Handles a datagram that was read at the monotonic time `receivedNs`. */
   receive(bytes: Uint8Array, from: ProbeEndpoint, receivedNs: bigint): void {
     let reason: RefusalReason = "unknown-peer";
     this.stalls.onWake(receivedNs);
-    for (const slot of this.slots.values()) {
+    for (const slot of this.targetStates.values()) {
       const { session, address } = slot;
       if (address !== from.address || session.target.port !== from.port) continue;
       const result = session.handleReply(
@@ -143,7 +143,7 @@ export class SessionSender {
         this.deps.onSample(session.target, result.sample);
         // The next probe leaves without rescheduling the timer, which fires before that probe's timeout anyway. The
         // timer is also kept after the round's last reply, because Node wakes up even for a cleared timer.
-        if (this.running && slot === this.latest) this.probeNext();
+        if (this.running && slot === this.lastProbedTarget) this.probeNext();
         return;
       }
       reason = result.reason;
@@ -154,11 +154,11 @@ export class SessionSender {
   private wake(): void {
     const nowNs = this.deps.clock.monotonicNs();
     this.stalls.onWake(nowNs);
-    for (const slot of this.slots.values()) this.expire(slot, nowNs);
-    if (this.waiting.length === 0 && this.roundNs <= nowNs) this.beginRound(nowNs);
+    for (const slot of this.targetStates.values()) this.expireOverdueProbe(slot, nowNs);
+    if (this.targetsLeftInRound.length === 0 && this.roundNs <= nowNs) this.beginRound(nowNs);
     // With many peers and a short interval, several probes leave at once, so that a round ends within half the
     // interval.
-    const atOnce = Math.ceil((2 * PROBE_GAP_MS * this.slots.size) / this.settings.intervalMs);
+    const atOnce = Math.ceil((2 * PROBE_GAP_MS * this.targetStates.size) / this.settings.intervalMs);
     if (this.nextProbeNs <= nowNs) for (let count = 0; count < atOnce; count += 1) this.probeNext();
     this.schedule();
   }
@@ -166,12 +166,12 @@ export class SessionSender {
   private schedule(): void {
     this.cancelWake?.();
     // The `onSample` callback might have stopped the sender.
-    if (!this.running || this.slots.size === 0) return;
+    if (!this.running || this.targetStates.size === 0) return;
     const nowNs = this.deps.clock.monotonicNs();
-    const dueNs = [this.waiting.length > 0 ? this.nextProbeNs : this.roundNs];
-    for (const { session, overdue } of this.slots.values()) {
+    const dueNs = [this.targetsLeftInRound.length > 0 ? this.nextProbeNs : this.roundNs];
+    for (const { session, overdue } of this.targetStates.values()) {
       if (session.sentNs === undefined) continue;
-      dueNs.push(overdue ? nowNs + nsOf(SOCKET_READ_GRACE_MS) : session.sentNs + nsOf(this.settings.timeoutMs));
+      dueNs.push(overdue ? nowNs + msToNs(SOCKET_READ_GRACE_MS) : session.sentNs + msToNs(this.settings.timeoutMs));
       dueNs.push(nowNs + wakeIntervalNs(nowNs - session.sentNs));
     }
     const delayNs = dueNs.reduce((first, next) => (next < first ? next : first)) - nowNs;
@@ -183,10 +183,10 @@ export class SessionSender {
    * Declares a probe lost only when it is found overdue twice, with a read of the sockets in between. After a stall,
    * the event loop runs timers before it reads the replies that are waiting.
    */
-  private expire(slot: TargetState, nowNs: bigint): void {
+  private expireOverdueProbe(slot: TargetState, nowNs: bigint): void {
     const { session } = slot;
     const { sentNs } = session;
-    const overdue = sentNs !== undefined && nowNs - sentNs >= nsOf(this.settings.timeoutMs);
+    const overdue = sentNs !== undefined && nowNs - sentNs >= msToNs(this.settings.timeoutMs);
     const isLost = overdue && slot.overdue;
     slot.overdue = overdue && !isLost;
     if (!isLost) return;
@@ -202,24 +202,24 @@ export class SessionSender {
 
   private beginRound(nowNs: bigint): void {
     const { intervalMs, spacingJitter } = this.settings;
-    const intervalNs = nsOf(intervalMs);
+    const intervalNs = msToNs(intervalMs);
     // After a pause, the missed rounds are skipped instead of being sent in a burst.
     this.gridNs += intervalNs;
     if (this.gridNs < nowNs) this.gridNs += ((nowNs - this.gridNs) / intervalNs + 1n) * intervalNs;
-    this.roundNs = this.gridNs + nsOf(intervalMs * spacingJitter * (this.deps.random() - 0.5));
+    this.roundNs = this.gridNs + msToNs(intervalMs * spacingJitter * (this.deps.random() - 0.5));
     if (nowNs < this.pausedUntilNs) return;
     // The first probe of a round is slowed by cold caches, so each round starts with a random peer.
-    const ids = [...this.slots.keys()];
+    const ids = [...this.targetStates.keys()];
     const first = Math.floor(this.deps.random() * ids.length);
-    this.waiting = [...ids.slice(first), ...ids.slice(0, first)];
+    this.targetsLeftInRound = [...ids.slice(first), ...ids.slice(0, first)];
     this.nextProbeNs = nowNs;
   }
 
   /** Probes the next target that has no probe in flight. */
   private probeNext(): void {
     const { clock } = this.deps;
-    for (let id = this.waiting.shift(); id !== undefined; id = this.waiting.shift()) {
-      const slot = this.slots.get(id);
+    for (let id = this.targetsLeftInRound.shift(); id !== undefined; id = this.targetsLeftInRound.shift()) {
+      const slot = this.targetStates.get(id);
       if (slot === undefined) continue;
       const packet = slot.session.nextPacket(clock.unixNsAt(clock.monotonicNs()));
       if (packet === undefined) {
@@ -229,9 +229,9 @@ export class SessionSender {
       const beforeNs = clock.monotonicNs();
       this.deps.send(packet, slot.session.target);
       this.counters.sent += 1;
-      slot.session.sent(beforeNs, clock.monotonicNs());
-      this.latest = slot;
-      this.nextProbeNs = beforeNs + nsOf(PROBE_GAP_MS);
+      slot.session.recordSendTime(beforeNs, clock.monotonicNs());
+      this.lastProbedTarget = slot;
+      this.nextProbeNs = beforeNs + msToNs(PROBE_GAP_MS);
       return;
     }
   }
@@ -245,6 +245,6 @@ export class SessionSender {
   }
 }
 
-function nsOf(ms: number): bigint {
+function msToNs(ms: number): bigint {
   return BigInt(Math.round(ms * 1e6));
 }

@@ -9,9 +9,9 @@
 
 const MIN_WAKE_INTERVAL_NS = 4_000_000n;
 /** Timers fire up to 2 ms late on a quiet machine. The rest of the tolerance is for a busy one. */
-const TOLERANCE_NS = 4_000_000n;
+const WAKE_DELAY_TOLERANCE_NS = 4_000_000n;
 /** Packets that waited in the sockets are read within this time after a stall. */
-const DRAIN_AFTER_STALL_NS = 2_000_000n;
+const SOCKET_DRAIN_TIME_NS = 2_000_000n;
 
 /**
  * Returns how soon to wake up, given the age of the youngest probe in flight. The interval grows with that age, so a
@@ -22,12 +22,12 @@ export function wakeIntervalNs(ageNs: bigint): bigint {
 }
 
 export class StallDetector {
-  private expectedNs: bigint | undefined;
+  private expectedWakeNs: bigint | undefined;
   private lastStallEndNs: bigint | undefined;
 
   /** Announces that the thread will wake within `delayNs`. The delay is undefined while no reply is expected. */
   expectWake(nowNs: bigint, delayNs: bigint | undefined): void {
-    this.expectedNs =
+    this.expectedWakeNs =
       delayNs === undefined ? undefined : nowNs + (delayNs > MIN_WAKE_INTERVAL_NS ? delayNs : MIN_WAKE_INTERVAL_NS);
   }
 
@@ -36,10 +36,10 @@ export class StallDetector {
    * the event loop may read sockets before it runs timers.
    */
   onWake(nowNs: bigint): void {
-    if (this.expectedNs === undefined || nowNs - this.expectedNs <= TOLERANCE_NS) return;
+    if (this.expectedWakeNs === undefined || nowNs - this.expectedWakeNs <= WAKE_DELAY_TOLERANCE_NS) return;
     this.lastStallEndNs = nowNs;
     // The overdue timer fires next, so the following wake-up is expected soon.
-    this.expectedNs = nowNs + MIN_WAKE_INTERVAL_NS;
+    this.expectedWakeNs = nowNs + MIN_WAKE_INTERVAL_NS;
   }
 
   /**
@@ -48,6 +48,6 @@ export class StallDetector {
    */
   mayHaveDelayed(sentNs: bigint | undefined, nowNs: bigint): boolean {
     const endNs = this.lastStallEndNs;
-    return endNs !== undefined && nowNs - endNs <= DRAIN_AFTER_STALL_NS && (sentNs === undefined || sentNs < endNs);
+    return endNs !== undefined && nowNs - endNs <= SOCKET_DRAIN_TIME_NS && (sentNs === undefined || sentNs < endNs);
   }
 }

@@ -52,18 +52,18 @@ export type HmacKey = Uint8Array;
 export function encodeSenderPacket(packet: SenderPacket, key?: HmacKey, lengthBytes = 0): Buffer {
   const layout = layoutOf(key);
   const maxBytes = key !== undefined && packet.ssid === 0 ? MAX_SCAN_MTU : MAX_PACKET_BYTES;
-  const bytes = zeros(Math.min(maxBytes, Math.max(layout.baseBytes, lengthBytes)));
-  writeHead(viewOf(bytes), layout.sender, packet);
+  const bytes = allocateZeroed(Math.min(maxBytes, Math.max(layout.baseBytes, lengthBytes)));
+  writeCommonFields(toDataView(bytes), layout.sender, packet);
   return writeHmac(bytes, key);
 }
 
 /** Encodes the reply to `received`. The reply has the same length, and the same content after the base packet. */
 export function encodeReflectorPacket(packet: ReflectorPacket, received: Uint8Array, key?: HmacKey): Buffer {
   const { baseBytes, reflector: at } = layoutOf(key);
-  const bytes = zeros(Math.max(baseBytes, received.length));
+  const bytes = allocateZeroed(Math.max(baseBytes, received.length));
   if (received.length > baseBytes) bytes.set(received.subarray(baseBytes), baseBytes);
-  const view = viewOf(bytes);
-  writeHead(view, at, packet);
+  const view = toDataView(bytes);
+  writeCommonFields(view, at, packet);
   view.setBigUint64(at.receiveTimestamp, packet.receiveTimestamp);
   view.setUint32(at.senderSequence, packet.senderSequence);
   view.setBigUint64(at.senderTimestamp, packet.senderTimestamp);
@@ -73,12 +73,12 @@ export function encodeReflectorPacket(packet: ReflectorPacket, received: Uint8Ar
 }
 
 export function decodeSenderPacket(bytes: Uint8Array, key?: HmacKey): Decoded<SenderPacket> {
-  return decode(bytes, key, (view, { sender }) => readHead(view, sender));
+  return decode(bytes, key, (view, { sender }) => readCommonFields(view, sender));
 }
 
 export function decodeReflectorPacket(bytes: Uint8Array, key?: HmacKey): Decoded<ReflectorPacket> {
   return decode(key === undefined ? padShortReply(bytes) : bytes, key, (view, { reflector: at }) => {
-    const { sequence, timestamp, error, ssid } = readHead(view, at);
+    const { sequence, timestamp, error, ssid } = readCommonFields(view, at);
     return {
       sequence,
       timestamp,
@@ -108,14 +108,14 @@ function layoutOf(key: HmacKey | undefined): ModeLayout {
 }
 
 /** Allocates from Node's buffer pool, because Buffer.alloc asks the system for memory each time. */
-function zeros(length: number): Buffer {
+function allocateZeroed(length: number): Buffer {
   return Buffer.allocUnsafe(length).fill(0);
 }
 
 /**
  * DataView's methods are built into V8. Buffer's are JavaScript, which is slow in a thread that wakes once a second.
  */
-function viewOf({ buffer, byteOffset, byteLength }: Uint8Array): DataView {
+function toDataView({ buffer, byteOffset, byteLength }: Uint8Array): DataView {
   return new DataView(buffer, byteOffset, byteLength);
 }
 
@@ -130,19 +130,19 @@ function decode<T extends SenderPacket>(
   const maxBytes = key !== undefined && isScanPacket(bytes) ? MAX_SCAN_MTU : MAX_PACKET_BYTES;
   if (bytes.length > maxBytes) return { ok: false, reason: "long" };
   if (key !== undefined && !verifyHmac(bytes, key)) return { ok: false, reason: "bad-hmac" };
-  const packet = read(viewOf(bytes), layout);
+  const packet = read(toDataView(bytes), layout);
   // RFC 4656 (4.1.2) calls a packet with a Multiplier of 0 corrupt.
   return (packet.error & 0xff) === 0 ? { ok: false, reason: "malformed" } : { ok: true, packet };
 }
 
-function writeHead(view: DataView, at: SenderLayout, packet: SenderPacket): void {
+function writeCommonFields(view: DataView, at: SenderLayout, packet: SenderPacket): void {
   view.setUint32(at.sequence, packet.sequence);
   view.setBigUint64(at.timestamp, packet.timestamp);
   view.setUint16(at.error, packet.error);
   view.setUint16(at.ssid, packet.ssid);
 }
 
-function readHead(view: DataView, at: SenderLayout): SenderPacket {
+function readCommonFields(view: DataView, at: SenderLayout): SenderPacket {
   return {
     sequence: view.getUint32(at.sequence),
     timestamp: view.getBigUint64(at.timestamp),

@@ -219,16 +219,16 @@ describe("FaultLog", () => {
   test("signs eight faults in the link report and the day's other faults outside it", () => {
     const { log } = probed(3_500, ["b"], (s) => (s % 300 >= 100 && s % 300 < 160 ? 42 : 1));
     expect(log.of("b")).toHaveLength(MAX_FAULTS);
-    expect(log.others(only("b"), only("b"), at(3_500)).map(({ fault }) => fault.sinceMs)).toEqual(
+    expect(log.faultsOutsideLinkReports(only("b"), only("b"), at(3_500)).map(({ fault }) => fault.sinceMs)).toEqual(
       [1_000, 700, 400, 100].map(at),
     );
-    expect(log.others(only(), only(), at(3_500))).toHaveLength(12);
-    expect(log.others(only(), only(), at(3_500 + 86_400))).toEqual([]);
+    expect(log.faultsOutsideLinkReports(only(), only(), at(3_500))).toHaveLength(12);
+    expect(log.faultsOutsideLinkReports(only(), only(), at(3_500 + 86_400))).toEqual([]);
   });
 
   test("keeps the loss ratio when a lossy peer dies, and cuts both faults short when probing stops", () => {
     const { log } = probed(401, ["b"], (s) => (s >= 300 || (s >= 100 && s % 10 === 0) ? undefined : 1));
-    const faults = log.others(only(), only(), at(900)).map(({ fault }) => fault);
+    const faults = log.faultsOutsideLinkReports(only(), only(), at(900)).map(({ fault }) => fault);
     const cut = { untilMs: at(400), isCutShort: true };
     expect(faults).toMatchObject([
       { what: "loss", sinceMs: at(100), ...cut },
@@ -239,7 +239,7 @@ describe("FaultLog", () => {
 
   test("signs a single interruption outside the link report, which triggers one publication", () => {
     const { log, lines } = probed(200, ["b"], (s) => (s >= 100 && s < 104 ? undefined : 1));
-    const otherFaults = log.others(only("b"), only("b"), at(200));
+    const otherFaults = log.faultsOutsideLinkReports(only("b"), only("b"), at(200));
     expect([log.of("b"), otherFaults]).toEqual([
       [],
       [{ peer: "b", fault: { what: "interruption", ...during(100, 104) } }],
@@ -254,7 +254,7 @@ describe("FaultLog", () => {
     const peers = Array.from({ length: 100 }, (_, i) => `prod-worker-${i}`);
     const brief: LinkFault = { what: "interruption", ...during(500, 504) };
     const log = new FaultLog(peers.map((peer, i) => [peer, [brief, slow(0, 100 + i)]]));
-    const otherFaults = log.others(only(), only(), NOW_MS);
+    const otherFaults = log.faultsOutsideLinkReports(only(), only(), NOW_MS);
     expect(otherFaults.map(({ peer, fault }) => [peer, fault.what])).toEqual(
       peers
         .toReversed()

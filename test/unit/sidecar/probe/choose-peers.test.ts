@@ -2,7 +2,7 @@ import fc from "fast-check";
 import {
   choosePeers,
   DEFAULT_PEER_COUNT,
-  type SamplingInput,
+  type PeerSamplingParams,
   RESAMPLE_EPOCHS,
   possiblePeers,
 } from "../../../../src/sidecar/probe/choose-peers.js";
@@ -24,7 +24,7 @@ function estimatesOf(self: string, of: Iterable<string> = members): Map<string, 
   );
 }
 const withoutEstimates = (of: readonly string[]): Map<string, undefined> => new Map(of.map((id) => [id, undefined]));
-const samplingInputOf = (self: string, epoch: number): SamplingInput => ({ self, members, seed: "dc1", epoch });
+const samplingInputOf = (self: string, epoch: number): PeerSamplingParams => ({ self, members, seed: "dc1", epoch });
 const choose = (
   self: string,
   epoch: number,

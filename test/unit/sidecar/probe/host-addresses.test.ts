@@ -1,7 +1,7 @@
 /** Tests where the probe ports are bound, and which address is published for them. */
 import { OwnProblems } from "../../../../src/sidecar/self/own-problems.js";
 import {
-  type AddressInputs,
+  type ConfiguredAddresses,
   AddressWatch,
   hostAddresses,
   isAgentOnThisHost,
@@ -12,64 +12,66 @@ const MEMBER = "10.99.0.5";
 const at = (host: string, port = 8862) => ({ host, port });
 
 describe("hostAddresses", () => {
-  test.each<[string, Partial<AddressInputs>, readonly string[], { listen: object; contact: string | undefined }]>([
-    ["uses the agent's address without flags", {}, [MEMBER], { listen: at(MEMBER), contact: MEMBER }],
-    ["binds the wildcard behind 1:1 NAT", {}, ["10.98.0.5"], { listen: at("0.0.0.0"), contact: MEMBER }],
+  test.each<[string, Partial<ConfiguredAddresses>, readonly string[], { listen: object; contact: string | undefined }]>(
     [
-      "binds the IPv6 wildcard behind 1:1 NAT",
-      { member: "fd00::5" },
-      ["fd01::5"],
-      { listen: at("::"), contact: "fd00::5" },
+      ["uses the agent's address without flags", {}, [MEMBER], { listen: at(MEMBER), contact: MEMBER }],
+      ["binds the wildcard behind 1:1 NAT", {}, ["10.98.0.5"], { listen: at("0.0.0.0"), contact: MEMBER }],
+      [
+        "binds the IPv6 wildcard behind 1:1 NAT",
+        { member: "fd00::5" },
+        ["fd01::5"],
+        { listen: at("::"), contact: "fd00::5" },
+      ],
+      [
+        "binds a given wildcard, but does not publish it",
+        { bind: at("0.0.0.0", 9000) },
+        [MEMBER],
+        { listen: at("0.0.0.0", 9000), contact: MEMBER },
+      ],
+      [
+        "changes a wildcard to the family of the agent's address",
+        { bind: at("::") },
+        [MEMBER],
+        { listen: at("0.0.0.0"), contact: MEMBER },
+      ],
+      [
+        "does not publish the bound address behind NAT",
+        { bind: at("10.98.0.5") },
+        ["10.98.0.5"],
+        { listen: at("10.98.0.5"), contact: MEMBER },
+      ],
+      [
+        "publishes the bound address on a host with two networks",
+        { bind: at("172.16.0.5") },
+        [MEMBER, "172.16.0.5"],
+        { listen: at("172.16.0.5"), contact: "172.16.0.5" },
+      ],
+      [
+        "prefers the advertised address to all others",
+        { bind: at("10.98.0.5"), advertise: "192.0.2.7" },
+        ["10.98.0.5"],
+        { listen: at("10.98.0.5"), contact: "192.0.2.7" },
+      ],
+      [
+        "does not publish a bound loopback address",
+        { bind: at("127.0.0.1") },
+        [MEMBER],
+        { listen: at("127.0.0.1"), contact: undefined },
+      ],
+      [
+        "does not publish an advertised loopback address",
+        { advertise: "127.0.0.1" },
+        [MEMBER],
+        { listen: at(MEMBER), contact: undefined },
+      ],
+      [
+        "publishes a loopback address in a cluster on loopback",
+        { member: "127.0.0.3", bind: at("127.0.0.3", 9003) },
+        ["127.0.0.3"],
+        { listen: at("127.0.0.3", 9003), contact: "127.0.0.3" },
+      ],
     ],
-    [
-      "binds a given wildcard, but does not publish it",
-      { bind: at("0.0.0.0", 9000) },
-      [MEMBER],
-      { listen: at("0.0.0.0", 9000), contact: MEMBER },
-    ],
-    [
-      "changes a wildcard to the family of the agent's address",
-      { bind: at("::") },
-      [MEMBER],
-      { listen: at("0.0.0.0"), contact: MEMBER },
-    ],
-    [
-      "does not publish the bound address behind NAT",
-      { bind: at("10.98.0.5") },
-      ["10.98.0.5"],
-      { listen: at("10.98.0.5"), contact: MEMBER },
-    ],
-    [
-      "publishes the bound address on a host with two networks",
-      { bind: at("172.16.0.5") },
-      [MEMBER, "172.16.0.5"],
-      { listen: at("172.16.0.5"), contact: "172.16.0.5" },
-    ],
-    [
-      "prefers the advertised address to all others",
-      { bind: at("10.98.0.5"), advertise: "192.0.2.7" },
-      ["10.98.0.5"],
-      { listen: at("10.98.0.5"), contact: "192.0.2.7" },
-    ],
-    [
-      "does not publish a bound loopback address",
-      { bind: at("127.0.0.1") },
-      [MEMBER],
-      { listen: at("127.0.0.1"), contact: undefined },
-    ],
-    [
-      "does not publish an advertised loopback address",
-      { advertise: "127.0.0.1" },
-      [MEMBER],
-      { listen: at(MEMBER), contact: undefined },
-    ],
-    [
-      "publishes a loopback address in a cluster on loopback",
-      { member: "127.0.0.3", bind: at("127.0.0.3", 9003) },
-      ["127.0.0.3"],
-      { listen: at("127.0.0.3", 9003), contact: "127.0.0.3" },
-    ],
-  ])("%s", (_, given, here, expected) => {
+  )("%s", (_, given, here, expected) => {
     const inputs = { member: MEMBER, advertise: undefined, bind: undefined, ...given };
     expect(hostAddresses(inputs, (address) => here.includes(address))).toEqual({
       host: inputs.advertise ?? inputs.member,

@@ -9,7 +9,7 @@ import { systemClock } from "../../../../../src/runtime/clock.js";
 import { resolveSettings } from "../../../../../src/settings.js";
 import { DEFAULT_PROBE_SETTINGS, type ProbeEndpoint } from "../../../../../src/sidecar/probe/probe-settings.js";
 import {
-  MAX_ASKED_ROUNDS,
+  MAX_REQUESTED_SCAN_ROUNDS,
   NEW_FLOWS,
   type ScanProbe,
   type ScanTarget,
@@ -17,14 +17,14 @@ import {
 import { StampNetwork } from "../../../../../src/sidecar/probe/scan/stamp-network.js";
 import { Reflector } from "../../../../../src/sidecar/probe/stamp/reflector.js";
 import {
-  askedRoundsOf,
-  dropCountOf,
+  decodeRequestedRounds,
+  decodeDropCount,
   isScanPacket,
   MAX_SCAN_MTU,
-  replySequence,
+  encodeScanReplySequence,
   SCAN_NUMBER_MODULUS,
-  scanNumberOf,
-  scanSequence,
+  decodeScanProbeNumber,
+  encodeScanSequence,
 } from "../../../../../src/sidecar/probe/stamp/scan-packet.js";
 import { openSourceSocket } from "../../../../../src/sidecar/probe/stamp/source-socket.js";
 import {
@@ -102,24 +102,24 @@ async function loopbackLink() {
 describe("scan-packet", () => {
   test("encodes the probe's number and the requested rounds in a 32-bit sequence number", () => {
     fc.assert(
-      fc.property(fc.nat(SCAN_NUMBER_MODULUS - 1), fc.nat(MAX_ASKED_ROUNDS), (number, rounds) => {
-        const decoded = decodeSenderPacket(probeOf(scanSequence(number, rounds)), KEY);
+      fc.property(fc.nat(SCAN_NUMBER_MODULUS - 1), fc.nat(MAX_REQUESTED_SCAN_ROUNDS), (number, rounds) => {
+        const decoded = decodeSenderPacket(probeOf(encodeScanSequence(number, rounds)), KEY);
         const sequence = decoded.ok ? decoded.packet.sequence : NaN;
-        expect([scanNumberOf(sequence), askedRoundsOf(sequence)]).toEqual([number, rounds]);
+        expect([decodeScanProbeNumber(sequence), decodeRequestedRounds(sequence)]).toEqual([number, rounds]);
       }),
       { seed: 1 },
     );
-    expect(scanSequence(SCAN_NUMBER_MODULUS - 1, MAX_ASKED_ROUNDS)).toBe(2 ** 32 - 1);
+    expect(encodeScanSequence(SCAN_NUMBER_MODULUS - 1, MAX_REQUESTED_SCAN_ROUNDS)).toBe(2 ** 32 - 1);
   });
 
   test("wraps a reply's drop count, and keeps the bit that marks a scan reply", () => {
-    expect([0, 5, 2 ** 31 - 1, 2 ** 31 + 3].map((count) => dropCountOf(replySequence(count)))).toEqual([
+    expect([0, 5, 2 ** 31 - 1, 2 ** 31 + 3].map((count) => decodeDropCount(encodeScanReplySequence(count)))).toEqual([
       0,
       5,
       2 ** 31 - 1,
       3,
     ]);
-    expect([0, 2 ** 31 - 1].map(dropCountOf)).toEqual([undefined, undefined]);
+    expect([0, 2 ** 31 - 1].map(decodeDropCount)).toEqual([undefined, undefined]);
   });
 
   test("takes only a complete packet with session identifier 0 as a scan probe, and allows only those to be jumbo frames", () => {
@@ -161,7 +161,7 @@ describe("Reflector with scan probes", () => {
   test("drops a probe whose requested rounds were altered in transit", async () => {
     const { asked, reflect } = await loopbackLink();
     const forged = probeOf(1);
-    forged.writeUInt32BE(scanSequence(1, 100));
+    forged.writeUInt32BE(encodeScanSequence(1, 100));
     expect([reflect(forged), asked]).toEqual([{ ok: false, reason: "bad-hmac" }, []]);
   });
 
