@@ -4,15 +4,15 @@ import { omitUndefined } from "./omit-undefined.js";
 import type { LinkPresent, SignedLinkHalf } from "./records/record.js";
 
 /**
- * Release 0.1 scored a link as 0 if its ends' round-trip times differed by more than 1 ms and 20 %. Its exports are
- * recomputed with these options.
+ * Release 0.1 scored a link as 0 if the round-trip times that its two nodes measured differed by more than 1 ms and 20
+ * %. Scores in files that release 0.1 exported are recomputed with these options.
  */
 export const RELEASE_0_1_RTT_COMPARISON = { toleranceUs: 1_000, minReplies: 0 };
 
 /** Release 0.2 knows only these faults, and treats a link with any of them as bad. The worst is first. */
 export const LINK_FAULTS = ["no-answer", "loss", "slow"] as const;
 
-/** Programs written for release 0.2 know only these kinds of findings. */
+/** Programs written for release 0.2 know only these kinds of findings (diagnosed network problems). */
 export type CoarseKind = (typeof LINK_FAULTS)[number] | "disputed";
 
 /** Maps a kind of finding to the closest one that release 0.2 has. */
@@ -33,9 +33,9 @@ export function coarseKindOf(kind: FindingKind): CoarseKind {
 }
 
 /**
- * Derives a link's current values from a report of release 0.1 or 0.2, which signs none. Its active faults are used, or
- * else its five-minute window with the loss `windowLossRatio`. Returns undefined if that window includes a fault that
- * has ended and the other end signs current values.
+ * Derives a link's current loss, round-trip time and jitter for a report of release 0.1 or 0.2, which lacks them. They
+ * come from the report's active faults, or else from its five-minute averages, whose loss is `windowLossRatio`. Returns
+ * undefined if an ended fault still distorts those averages and the link's other node reports current values.
  */
 export function deriveCurrentValues(
   { faults = [], startMs, rtt, jitterUs }: SignedLinkHalf,

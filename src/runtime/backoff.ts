@@ -8,7 +8,7 @@ export interface BackoffLimits {
 }
 
 /**
- * All nodes must have published again within 30 s of a Consul leader election, so the longest delay is half of that.
+ * The longest delay is 15 s, so that every node publishes its records again within 30 s of a Consul leader election.
  */
 export const DEFAULT_BACKOFF: BackoffLimits = { initialMs: 500, maxMs: 15_000 };
 

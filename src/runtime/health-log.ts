@@ -25,7 +25,10 @@ export interface HealthLogDeps {
   dependency: string;
   logger: HealthLogger;
   clock: Pick<Clock, "monoMs">;
-  /** Returns true if another dependency caused the failure and logs it. This log then ignores the failure. */
+  /**
+   * Returns true if another dependency caused the failure and has its own HealthLog, which reports it. The failure is
+   * then ignored here.
+   */
   isLoggedElsewhere?: (error: unknown) => boolean;
   /**
    * Returns advice for the operator about an error. A misconfiguration is logged even if the dependency is already

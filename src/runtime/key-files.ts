@@ -77,7 +77,8 @@ function pemToHex(pem: string): string | undefined {
 }
 
 /**
- * This limits the shared secret that authenticates probes. HMAC-SHA-256 itself accepts a key of any length (RFC 2104).
+ * This limits the length of the shared secret that authenticates probes. HMAC-SHA-256 itself accepts a key of any
+ * length (RFC 2104).
  */
 const MAX_KEY_BYTES = 1_024;
 /** A file of this size can hold the longest key in hex, with its prefix and line endings. */
@@ -86,11 +87,12 @@ const GROUP_AND_OTHER_MODE_BITS = 0o077;
 
 export interface KeyFile {
   key: Uint8Array;
-  /** It is true if other users of the host have any access to the file. */
+  /** The field is true if other users of the host have any access to the file. */
   exposed: boolean;
   /**
-   * It is true if the file looks like a hex key but does not begin exactly with `hex:`, for example after an invisible
-   * character. The raw bytes are still used as the key, because other nodes with the same file already use them.
+   * The field is true if the file looks like a hex key but does not begin exactly with `hex:`, for example after an
+   * invisible character. The raw bytes are still used as the key, because other nodes with the same file already use
+   * them.
    */
   isNearlyHex: boolean;
 }

@@ -88,7 +88,8 @@ export function watchBlocking<T extends { index: string }>(
       await clock.sleep(Math.min(ms, MAX_SLEEP_STEP_MS), signal);
     if (signal.aborted) return;
     const blocking = index === "0" ? {} : { index, waitMs: BLOCKING_QUERY_WAIT_MS };
-    index = "0"; // If this query fails, the next one may reach another agent, which has another index.
+    // The index is reset in case this query fails, because the next one might reach an agent with another index.
+    index = "0";
     lastQueryMs = clock.monoMs();
     const response = await query({ signal, ...blocking });
     await onResponse(response);

@@ -71,7 +71,10 @@ export interface LinkSample {
 export interface FaultSources {
   /** Returns this node's links, each with the faults that this node currently reports for it. */
   links: () => { peer: string; found: readonly LinkFault["what"][] }[];
-  /** Returns the counts of the status line, or undefined while this sidecar does not read the whole cluster. */
+  /**
+   * Returns the numbers of down nodes, bad nodes and bad links in the cluster, or undefined while this sidecar does not
+   * read the whole cluster.
+   */
   cluster: () => Promise<Record<"hosts-down" | "hosts-bad" | "links-bad", number> | undefined>;
   findings: () => Promise<readonly Pick<Finding, "kind" | "scope" | "level" | "nodes">[]>;
 }
@@ -230,7 +233,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
     registry,
     ...createAlwaysZeroMetrics(registry, CARRIERS),
 
-    // These four metrics keep their names from Vistara Hypercore.
+    // The next four metrics have the same names as in Vistara Hypercore, so that its dashboards work.
     serfQueueDepth: gauge(
       "hypercore_serf_queue_depth",
       "Number of messages that are waiting in the Serf (gossip) queues of the local Consul agent.",
@@ -432,7 +435,9 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
       "hypercore_ibrl_reflector_answered_total",
       "Probes from other nodes that this node replied to.",
     ),
-    /** A reason that REFLECTOR_DROP_REASONS does not list gets its sample at its first drop. */
+    /**
+     * This counter accepts any reason. One that is not in REFLECTOR_DROP_REASONS is not exported until its first drop.
+     */
     reflectorDropped: countBy<string>(
       "hypercore_ibrl_reflector_dropped_total",
       "Incoming probes that this node dropped without a reply, by reason.",

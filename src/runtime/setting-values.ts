@@ -28,8 +28,9 @@ export interface SettingSpec {
   group: string;
   default?: string;
   /**
-   * The field is set if a list's items can contain commas. Such a list is split at commas only if it is given as one
-   * string, as in an environment variable. Items of the type `keys` are parsed later, by key-files.ts.
+   * The field is set for a list whose items can contain commas: `names` are plain texts, and `keys` are public keys
+   * that key-files.ts parses later. Such a list is split at commas only if it is given as one string, as in an
+   * environment variable.
    */
   items?: "keys" | "names";
   /** A setting of the kind `choice` must have one of these values. */
@@ -66,7 +67,7 @@ export interface SettingSources {
   isRoot: boolean;
 }
 
-/** A setting's unparsed value, together with its source. */
+/** This is a setting's unparsed value, together with its source. */
 export interface RawSetting {
   spec: SettingSpec;
   /** Error messages name the source with this text: a flag, a variable, or a key in the config file. */
@@ -118,8 +119,8 @@ const PATH_MISTAKES: readonly (readonly [RegExp, string])[] = [
 
 /**
  * Returns the path, or throws SettingsError if it looks mistyped. A mistyped state directory would give the node a new
- * key. Only the part that does not exist yet is checked, because an earlier start may have stored the key under such a
- * name.
+ * key. Only the part of the path that does not exist yet is checked, because an earlier start might have stored the key
+ * in a directory with a mistyped name.
  */
 function checkPathForTypos(where: string, path: string): string {
   let existing = path;
@@ -189,7 +190,7 @@ const QUANTITY_SUFFIXES = {
     [/^mi?b?$/i, 1],
     [/^gi?b?$/i, 1_024],
   ],
-  // MB and MB/s mean bytes, so they are not accepted here.
+  // The suffixes MB and MB/s mean megabytes, so they are not accepted for a rate in megabits.
   "Mbit/s": [
     [/^[Mm]((b|[Bb]its?)(ps|\/s)?)?$/, 1],
     [/^[Gg]((b|[Bb]its?)(ps|\/s)?)?$/, 1_000],

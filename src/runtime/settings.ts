@@ -382,7 +382,7 @@ export function coreSettings(values: SettingValues<CoreSettingName>, sources: Se
     probeOpenRate: parseWholeNumber(get("probe-open-rate")),
     beaconPrice: text("beacon-price"),
     beaconPriceTo: text("beacon-price-to"),
-    /** The schedule and the script are never both set. */
+    /** A price comes from a schedule or a script, so this setting and `beaconPriceScript` are never both set. */
     beaconPriceSchedule: text("beacon-price-schedule"),
     beaconPriceScript: text("beacon-price-script"),
     beaconReputation: number("beacon-reputation"),
@@ -427,7 +427,10 @@ function parseProbeBind(setting: RawSetting): HostPort | null | undefined {
   );
 }
 
-/** A scan uses 32 source ports. The regular probes and `hypercore probe` need a few more. */
+/**
+ * A scan, which probes a link's network paths, uses 32 source ports. The regular probes and `hypercore probe` need a
+ * few more.
+ */
 const MIN_SOURCE_PORTS = 40;
 
 function parseSourcePorts(setting: RawSetting): { first: number; last: number } | undefined {

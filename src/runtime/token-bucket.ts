@@ -1,4 +1,4 @@
-/** A token bucket that refills at `perS` tokens per second and holds at most `burst` tokens. */
+/** This token bucket refills at `perS` tokens per second and holds at most `burst` tokens. */
 export class TokenBucket {
   #tokens: number;
   #lastRefillMs: number | undefined;

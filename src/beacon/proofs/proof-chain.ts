@@ -6,14 +6,14 @@ import type { Signed } from "../records/envelope.js";
 import { addSpans, endOf, type ProofSegment, type ProofSpan, type ProofSubject } from "./proof-record.js";
 import type { ProofTotals } from "../records/record.js";
 
-/** This is the content of a segment before it gets its subject and its position in a chain. */
+/** This is the content of a run record (segment) before the allocation's identity and the chain position are added. */
 export type NewSegment = Pick<ProofSegment, "epoch" | "issuedAtMs" | "beaconHash" | "spans" | "events" | "ended"> & {
   restarts: number;
 };
 
 /**
- * Returns the segment that follows `last`, or the first one of a chain that starts at `startedMs`. At most `keep`
- * segments are retained.
+ * Builds the run record (segment) that follows `last` in the hash chain, or the first one of a chain that starts at
+ * `startedMs`. The record states that the node retains at most `keep` segments.
  */
 export function nextSegment(
   subject: ProofSubject,
@@ -49,13 +49,14 @@ export type ChainCheckResult =
   | { ok: false; position: number; detail: string };
 
 /**
- * These fields must be equal in all segments. The job's version and hash can change, because Nomad updates jobs in
- * place.
+ * These fields identify the allocation, so they must be equal in all run records of its chain. The job's version and
+ * hash are not listed, because Nomad updates jobs in place.
  */
 const SUBJECT_FIELDS = ["node", "datacenter", "allocation", "job", "namespace", "taskGroup"] as const;
 
 /**
- * Checks that the segments, oldest first, form one unbroken chain. The caller has verified their signatures and keys.
+ * Checks that an allocation's run records (segments), oldest first, form one unbroken hash chain. The caller has
+ * verified their signatures and keys.
  */
 export function checkChain(segments: readonly Signed<ProofSegment>[]): ChainCheckResult {
   const [first, final] = [segments[0], segments.at(-1)];

@@ -38,7 +38,10 @@ export interface RootProof extends RecordOf<typeof rootProofFields> {}
 
 const chain = {
   segments: list(base64),
-  /** The list has all signed beacons that the segments refer to, in the order of first reference, or is absent. */
+  /**
+   * The list has all signed beacons that the chain's run records refer to, in the order of first reference. It is
+   * absent if the node did not have all of them at the export.
+   */
   beacons: optional(list(base64)),
   /** This is the signed decision that placed the job. */
   decision: optional(base64),
@@ -46,7 +49,7 @@ const chain = {
 };
 const fields = {
   v: version,
-  /** The chains are sorted by allocation ID. */
+  /** The file has one hash chain of run records per allocation, sorted by allocation ID. */
   chains: list(message(chain)),
   /** Each rotation is a pair of envelopes, signed by the old key and by the new key. */
   rotations: list(list(base64, 2)),
@@ -92,7 +95,10 @@ export type DecisionVerifier = (
 
 export type ProofFileResult = { ok: true; chains: VerifiedChain[] } | VerificationFailure;
 
-/** This describes the first verification failure. `chain` and `position` count from 1. */
+/**
+ * This describes the first check that a proof file failed. `chain` numbers the allocation's hash chain in the file, and
+ * `position` the failing entry. Both count from 1.
+ */
 export interface VerificationFailure {
   ok: false;
   step: "file" | "rotations" | "signature" | "key" | "chain" | "beacon" | "decision" | "root" | "aggregate";
@@ -125,7 +131,10 @@ export function catchFailure<T extends object>(verify: () => T): ({ ok: true } &
   }
 }
 
-/** Verifies each chain, and adds the chain's number to a VerificationError. */
+/**
+ * Calls `verify` for each allocation's hash chain. If it throws a VerificationError, the error gets that chain's
+ * number, counted from 1.
+ */
 export function verifyEachChain<C, V>(chains: readonly C[], verify: (chain: C, i: number) => V): V[] {
   return chains.map((chain, i) => {
     try {
@@ -178,8 +187,8 @@ export function verifiedChainsOf(
 }
 
 /**
- * Verifies only the rotations that are connected to a trusted key, so that forged ones cost no signature checks.
- * `unreached` is the position of the first unconnected rotation, from 1.
+ * Verifies only the key rotations that are connected to a trusted key, so that forged ones cost no signature checks.
+ * `unreached` is the position of the first unconnected rotation in the file, counted from 1.
  */
 function verifyRotations(
   sealed: ProofFile["rotations"],
@@ -250,7 +259,7 @@ function verifyChain({ segments, beacons, decision, root }: RecordOf<typeof chai
   return omitUndefined({
     last,
     segments: verifiedRecords.length,
-    /** The list has the signing keys in hex, in the order of their first segments. */
+    /** The list has the keys (in hex) that signed the chain's run records, in the order of first use. */
     signers: [...new Set(verifiedRecords.map(({ key }) => key.hex))],
     verdict,
     events: verifiedRecords.flatMap(({ record }) => record.events),
@@ -259,8 +268,8 @@ function verifyChain({ segments, beacons, decision, root }: RecordOf<typeof chai
     beacons: beacons && verifyBeacons(beacons, verifiedRecords, trust),
     decision: decision === undefined ? undefined : verifyPlacementDecision(decision, last.record, trust),
     /**
-     * `position` says which segment the root covers, from 1. The field is absent if no published root covered the chain
-     * yet.
+     * `position` says which of the chain's run records the node's published Merkle root covers, counted from 1. The
+     * field is absent if no root covered the chain yet.
      */
     root: root && verifyRoot(root, verifiedRecords, trust),
   });
@@ -277,7 +286,9 @@ function verifyPlacementDecision(
   throw new VerificationError("decision", `decision ${found.decision.id}; the chain names ${decisionId ?? "none"}`);
 }
 
-/** Checks that the beacons are exactly those whose hashes the segments contain, and that the same node signed them. */
+/**
+ * Checks that the beacons are exactly those whose hashes the run records contain, and that the same node signed them.
+ */
 function verifyBeacons(
   beacons: readonly string[],
   verifiedRecords: readonly Signed<ProofSegment>[],
@@ -297,7 +308,10 @@ function verifyBeacons(
   throw new VerificationError("beacon", `the chain names ${named.length} beacons`, records.length + 1);
 }
 
-/** Checks that the signed Merkle root includes one of the segments, which was the newest when the root was signed. */
+/**
+ * Checks that the node's signed Merkle root includes one of the chain's run records: the one that was newest when the
+ * root was signed.
+ */
 function verifyRoot(
   { sealed, index, path: hashes }: RootProof,
   verifiedRecords: readonly Signed<ProofSegment>[],
@@ -319,8 +333,8 @@ function isSameNode(a: SignedFor, b: SignedFor | undefined): boolean {
 }
 
 /**
- * Returns why the record's key is not trusted, or undefined if it is. A key is valid only in its own epochs, so that
- * the holder of a replaced key cannot add later records.
+ * Returns why the record's key is not trusted, or undefined if it is. A key is valid only in the epochs between the
+ * rotation to it and the rotation away from it, so that the holder of a replaced key cannot add later records.
  */
 export function untrustedKeyReason(
   { record, key }: Signed<SignedFor>,

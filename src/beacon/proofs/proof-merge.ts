@@ -3,9 +3,9 @@
  * one Merkle root (RFC 6962). Extracting returns one of them with its inclusion proof. Nobody signs the root, so it is
  * useful only to a reader who got it from a trusted source.
  *
- * Leaves are sorted by allocation ID. Leaf i is the SHA-256 of the line `i COUNT` and the `proofFileText` of allocation
- * i alone. The leaf includes the index and the count because the root does not bind them: one path can be valid in
- * trees of several sizes.
+ * Leaves are sorted by allocation ID. Leaf i is the SHA-256 of the line `i COUNT` and the serialized proof file of
+ * allocation i alone. The leaf includes the index and the count because the root does not bind them: one path can be
+ * valid in trees of several sizes.
  */
 import { createHash } from "node:crypto";
 import { int, list, message, type RecordOf, text } from "../records/fields.js";
@@ -33,13 +33,15 @@ const proof = {
   index: int(),
   /** The path has the sibling hashes from the leaf to the root. */
   path: list(hash),
-  /** This proof file contains only this allocation's chain. */
+  /** This proof file contains only this allocation's run records. */
   file: PROOF_FILE,
 };
 const fields = {
   v: version,
   aggregate: message({ count: int(), root: hash }),
-  /** A merged file has all `count` proofs, and an extracted file has one. */
+  /**
+   * A file of `proof merge` has the proofs of all `aggregate.count` allocations, and a file of `proof extract` has one.
+   */
   proofs: list(message(proof)),
 };
 export interface MergedProofs extends RecordOf<typeof fields> {}

@@ -27,7 +27,10 @@ import type { ProofReference, ProofTotals, Traffic } from "../records/record.js"
 import { totals, traffic } from "../records/workload-codec.js";
 
 const wire = ibrl.v1;
-/** A segment has about ten spans, and Nomad keeps ten events per task, so these limits allow a group of fifty tasks. */
+/**
+ * A run record has about ten spans (intervals between two resource samples). Nomad keeps ten events per task, so
+ * MAX_EVENTS allows a group of fifty tasks.
+ */
 const MAX_SPANS = 64;
 const MAX_EVENTS = 512;
 const hash = hex(HASH_BYTES);
@@ -35,23 +38,23 @@ const hash = hex(HASH_BYTES);
 const span = {
   endMs: time,
   /**
-   * If the allocation was not sampled for more than a period, this gives the reason. It is absent if the span ends with
-   * a sample.
+   * If the allocation's resource use was not sampled during this time span, this gives the reason. It is absent if the
+   * span ends with a regular sample.
    */
   gap: nonEmpty(text),
   /**
-   * This is the CPU use of all tasks at the span's end, in millionths of a core. It is absent if Nomad does not report
-   * it.
+   * This is the CPU use of all the allocation's tasks at `endMs`, in millionths of a core. It is absent if Nomad does
+   * not report it.
    */
   cpuPpm: optional(int()),
   memoryBytes: optional(int()),
   /**
-   * The traffic within the span is absent if it was not metered. A gap can have traffic, because the kernel keeps
-   * counting.
+   * This is the allocation's traffic during the time span, and is absent if it was not metered. A span without a
+   * resource sample (a gap) can still have traffic, because the kernel keeps counting.
    */
   traffic,
 };
-/** A span lasts from the end of the previous span to `endMs`. */
+/** A span is one sampling interval in a run record. It lasts from the end of the previous span to `endMs`. */
 export interface ProofSpan extends RecordOf<typeof span> {}
 
 const event = {
@@ -77,10 +80,13 @@ const subject = {
    */
   jobHash: hash,
   driver: text,
-  /** This decision placed the job. The field is absent if no sidecar placed it. */
+  /** This is the ID of the placement decision that started the job. It is absent if no sidecar placed the job. */
   decisionId: { ...nonEmpty(text), wire: "decision" },
 };
-/** The subject identifies the allocation that a chain describes. Nomad can update its job in place to a new version. */
+/**
+ * The subject identifies the allocation that a chain of run records describes. Only the job's version and hash can
+ * change, when Nomad updates the job in place.
+ */
 export interface ProofSubject extends RecordOf<typeof subject> {}
 
 const segment = {
@@ -90,7 +96,7 @@ const segment = {
   /** This is the hash of the node's current signed beacon at the time of signing. */
   beaconHash: { ...hash, wire: "beacon" },
   index: int(MAX_U32),
-  /** This is the hash of the previous signed segment. It is absent at index 0. */
+  /** This is the hash of the allocation's previous signed run record. It is absent at index 0. */
   previousHash: { ...nonEmpty(hash), wire: "previous" },
   fromMs: time,
   spans: list(
@@ -104,7 +110,7 @@ const segment = {
   totals,
   /** This is Nomad's final status of the allocation. It is empty while the allocation runs. */
   ended: text,
-  /** This is the index of the oldest segment that the node had not pruned. */
+  /** This is the index of the allocation's oldest run record that the node still stored when it signed this one. */
   keptFrom: int(MAX_U32),
 };
 export interface ProofSegment extends RecordOf<typeof segment> {}
@@ -134,7 +140,7 @@ const aggregate = {
   epoch: int(),
   issuedAtMs: time,
   count: int(MAX_U32),
-  /** This is the Merkle root over the hashes of each chain's newest segment, in lower-case hex. */
+  /** This is the Merkle root over the hashes of each allocation's newest run record, in lower-case hex. */
   root: hash,
 };
 export interface ProofAggregate extends RecordOf<typeof aggregate> {}
@@ -146,7 +152,7 @@ export const PROOF_AGGREGATE: Purpose<ProofAggregate> = {
   ...payload(() => wire.ProofAggregate, message(aggregate)),
 };
 
-/** Returns the reference to this segment that the node includes in its signed state. */
+/** Returns the summary of a run record (its hash, signature and totals) that the node includes in its signed state. */
 export function referenceTo({ record, hash, signature }: Signed<ProofSegment>): ProofReference {
   const { issuedAtMs, driver, totals, spans } = record;
   const { cpuPpm, memoryBytes } = spans.at(-1) ?? {};
@@ -158,7 +164,7 @@ export function endOf(segment: { fromMs: number; spans: readonly ProofSpan[] }):
   return segment.spans.at(-1)?.endMs ?? segment.fromMs;
 }
 
-/** Adds the segment's watched time, gaps and traffic to the totals `before`. */
+/** Returns the totals `before` plus a run record's sampled time, its time without samples (gaps) and its traffic. */
 export function addSpans(
   before: Omit<ProofTotals, "restarts">,
   segment: Pick<ProofSegment, "fromMs" | "spans">,

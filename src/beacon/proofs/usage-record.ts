@@ -29,7 +29,10 @@ import { KEY_BYTES } from "../records/keys.js";
 import { HASH_BYTES } from "../merkle.js";
 
 const wire = ibrl.v1;
-/** The size limit of a report is reached before this one. A node with more traffic entries signs several parts. */
+/**
+ * This bounds each list in a traffic report. In practice the report's byte limit is reached first, and the node then
+ * signs the report in several parts.
+ */
 const MAX_ENTRIES = 10_000;
 const MAX_PERIOD_MS = 86_400_000;
 
@@ -45,7 +48,7 @@ const peer = {
 };
 const pricedPeer = {
   ...peer,
-  /** The price is present only if the traffic with this peer has another price than the row. */
+  /** The price is present only if traffic with this peer costs more or less than the allocation's other traffic. */
   priceMicroUsdPerGb: price,
 };
 export interface UsagePeer extends RecordOf<typeof pricedPeer> {}
@@ -54,12 +57,14 @@ const row = {
   allocation: text,
   job: text,
   namespace: text,
-  /** The allocation's packets were counted for this long within the period. */
+  /** The allocation's packets were counted for this long within the report's period. */
   meteredMs: int(),
   ...carried,
   /** This price applied to traffic with addresses outside the cluster. It is absent if the node had no price. */
   priceMicroUsdPerGb: price,
-  /** The list has the part of the row's bytes that was exchanged with each peer, sorted by key. */
+  /**
+   * The list says how many of the allocation's bytes were exchanged with each peer node. It is sorted by public key.
+   */
   peers: list(message(pricedPeer), MAX_ENTRIES, (a, b) => comparePeers(a, b) < 0),
 };
 export interface UsageRow extends RecordOf<typeof row> {}
@@ -67,7 +72,10 @@ export interface UsageRow extends RecordOf<typeof row> {}
 const seen = {
   ...peer,
   allocation: text,
-  /** A metered workload without traffic is listed with 0 bytes, so that a false claim by its node is contradicted. */
+  /**
+   * This is how long the signer counted its traffic with the peer's workload. A workload without traffic is still
+   * listed, with 0 bytes, which contradicts the peer if it claims traffic.
+   */
   meteredMs: int(),
 };
 /** This is the traffic that the signer exchanged with a workload on a peer. `key` and `node` identify that peer. */
@@ -75,7 +83,7 @@ export interface UsageSeen extends RecordOf<typeof seen> {}
 
 const ENTRY_FIELDS = { rows: message(row), seen: message(seen) };
 
-/** Throws RecordError if a report cannot contain this entry. */
+/** Throws RecordError if a field of this entry of a traffic report is out of range. */
 export function checkEntry(...[kind, entry]: ["rows", UsageRow] | ["seen", UsageSeen]): void {
   ENTRY_FIELDS[kind].read(ENTRY_FIELDS[kind].write(entry as UsageRow & UsageSeen));
 }
@@ -87,14 +95,17 @@ const statement = {
   issuedAtMs: time,
   periodStartMs: time,
   periodMs: seconds("period_s", MAX_PERIOD_MS),
-  /** If a period has more rows than fit into one report, its parts are numbered from 0. */
+  /** If one period's traffic does not fit into one report, it is split into parts, which are numbered from 0. */
   part: int(MAX_U32),
-  /** The figures cover the period up to this time. */
+  /**
+   * The byte counts cover the time from `periodStartMs` to this time. It is before the period's end in an interim
+   * report.
+   */
   untilMs: int(),
   /** This is the SHA-256 of the node's previous signed report in lower-case hex. It is absent in the first one. */
   previousHash: { ...nonEmpty(hex(HASH_BYTES)), wire: "previous" },
   rows: list(message(row), MAX_ENTRIES, (a, b) => compareRows(a, b) < 0),
-  /** The field is true if the operator set no price, so that the rows have the default price. */
+  /** The field is true if the operator set no price, so that the report uses the default price. */
   isDefaultPrice: { ...trueOrAbsent, wire: "default_price" },
   seen: list(message(seen), MAX_ENTRIES, (a, b) => compareSeen(a, b) < 0),
 };
@@ -140,7 +151,10 @@ export function compareStatements(a: UsageStatement, b: UsageStatement): number 
   return a.periodStartMs - b.periodStartMs || a.part - b.part || a.untilMs - b.untilMs;
 }
 
-/** Defines the canonical order of rows, so that the same figures always have the same encoding. */
+/**
+ * Defines the canonical order of a traffic report's rows (by allocation, then price), so that the same figures always
+ * have the same encoding.
+ */
 export function compareRows(a: UsageRow, b: UsageRow): number {
   return compareStrings(a.allocation, b.allocation) || (a.priceMicroUsdPerGb ?? -1) - (b.priceMicroUsdPerGb ?? -1);
 }
@@ -169,7 +183,10 @@ export function parseUsageKey(key: string): { node: string; periodStartMs: numbe
   return node === undefined || start === undefined ? undefined : { node, periodStartMs: Number(start) };
 }
 
-/** The query selects the periods that begin from `fromMs` until before `toMs`. A `toMs` of 0 means no end. */
+/**
+ * The query selects the traffic reports whose period starts at or after `fromMs` and before `toMs`. A `toMs` of 0 means
+ * no upper limit.
+ */
 export interface UsageQuery {
   /** If the field is absent, the query selects all nodes. */
   node?: string;

@@ -14,17 +14,17 @@ import {
 } from "./usage-record.js";
 
 /**
- * The two ends' counts may differ by this much. One end can count packets on the wire and the other before segmentation
- * offload, which omits a 52-byte header per 1,448 bytes (3.6 %). Packets in flight at the end of a period also fall
- * into different periods.
+ * The byte counts of two nodes for the same traffic may differ by this much. One node might count packets on the wire
+ * and the other before segmentation offload, which omits a 52-byte header per 1,448 bytes (3.6 %). Packets in flight at
+ * the end of a period also fall into different periods.
  */
 const TOLERANCE_RATIO = 0.05;
 const TOLERANCE_BYTES = 64 * 1024;
 
 /**
- * `agreed` means that both ends counted the same. `differs` means that packets were lost or one end reports false
- * counts. `unconfirmed` means that the peer counted for a shorter time or not at all. `open` means that the period has
- * not ended at both ends.
+ * This is the result of comparing a node's byte counts with its peer's. `agreed` means that both counted the same.
+ * `differs` means that packets were lost or one of them reports false counts. `unconfirmed` means that the peer counted
+ * for a shorter time or not at all. `open` means that one of them has not finished the period yet.
  */
 export type PeerVerdict = "agreed" | "differs" | "unconfirmed" | "open";
 
@@ -35,8 +35,8 @@ interface PeerCount extends ByteCounts {
 export type AllocationUsage = ReturnType<typeof usageOf>[number];
 
 /**
- * Returns the usage sorted by period, node and allocation. Only the latest report for each node, period and part
- * counts.
+ * Sums signed traffic reports into each allocation's usage, sorted by period, node and allocation. A report that the
+ * node later replaced with a more complete one is ignored.
  */
 export function usageOf(statements: readonly Signed<UsageStatement>[]) {
   const newest = newestOf(statements);
@@ -74,7 +74,7 @@ export function usageOf(statements: readonly Signed<UsageStatement>[]) {
        */
       return { ...peer, ...(seen && { seen }), verdict };
     });
-    /** The confirmed bytes are those that a peer counted too: the lower of the two ends' counts. */
+    /** The confirmed bytes are those that a peer counted too: the lower of the node's count and the peer's. */
     const confirmed = peers.reduce(
       (sum, { bytesIn, bytesOut, seen }) =>
         addBytes(sum, {
@@ -95,7 +95,7 @@ export function usageOf(statements: readonly Signed<UsageStatement>[]) {
   );
 }
 
-/** This is one report's row for an allocation at one price. */
+/** This is one allocation's traffic at one price, together with the signed traffic report that contains it. */
 interface ReportRow {
   record: UsageStatement;
   key: string;
@@ -134,7 +134,10 @@ function sumOf(parts: readonly ReportRow[]) {
   };
 }
 
-/** Returns the latest report for each node, period and part, whichever of the node's keys signed it. */
+/**
+ * Drops the traffic reports that a node has replaced with a more complete one for the same period and part, even if it
+ * signed that one with another key.
+ */
 export function newestOf(statements: readonly Signed<UsageStatement>[]): Signed<UsageStatement>[] {
   const newest = new Map<string, Signed<UsageStatement>>();
   for (const one of [...statements].sort((a, b) => compareStatements(a.record, b.record))) {

@@ -21,7 +21,10 @@ import {
   allOrNone,
 } from "./fields.js";
 
-/** A record is valid for at most a day. This is enough for three publish intervals with 100,000 nodes (9,375 s). */
+/**
+ * A record is valid for at most a day. The publish interval grows with the cluster, and a day covers three intervals
+ * even with 100,000 nodes (9,375 s).
+ */
 export const MAX_VALIDITY_MS = 86_400_000;
 export const MAX_RTT_US = 3_600_000_000; // No round trip takes longer than an hour.
 export const MAX_PRICE = 1_000_000 * PPM; // This is a million US dollars per GB, in millionths.
@@ -32,7 +35,8 @@ export const header = {
   node: name,
   datacenter: name,
   /**
-   * The epoch rises at each start of the sidecar and restarts the sequence. Records are ordered by (epoch, sequence).
+   * The epoch rises at each start of the sidecar, and the sequence number then starts again. Records are ordered by
+   * (epoch, sequence).
    */
   epoch: int(Number.MAX_SAFE_INTEGER, 1),
   /** 32 bits last for seven weeks at one record per millisecond, which is more than any process signs. */
@@ -46,7 +50,7 @@ export const header = {
 export interface RecordHeader extends RecordOf<typeof header> {}
 
 const optionalKbit = optional(int(MAX_U32));
-/** On the wire, known capabilities are bits and all others are names. */
+/** On the wire, the capabilities in KNOWN_CAPABILITIES are a bit mask, and all others are strings. */
 const capabilities = converted(
   message({
     capabilityBits: int(MAX_U32),
@@ -82,8 +86,8 @@ export const beaconFields = {
   bandwidthUsedKbit: optionalKbit,
   bandwidthPromisedKbit: optionalKbit,
   /**
-   * The node reports here what its peers measured. Readers replace the value with their own result
-   * (quality/capacity.ts).
+   * This is the node's outgoing bandwidth as its peers measured it, but as the node itself reports it. Readers replace
+   * it with their own result from the peers' tests (quality/capacity.ts).
    */
   bandwidthMeasuredKbit: optionalKbit,
 };

@@ -29,7 +29,7 @@ const BIT_BY_NAME: ReadonlyMap<string, number> = new Map(KNOWN_CAPABILITIES.map(
 export interface CapabilityBits {
   /** Bit n of this unsigned 32-bit number stands for KNOWN_CAPABILITIES[n]. */
   bits: number;
-  /** These names have no bit. They are sorted and unique. */
+  /** These capabilities are not in KNOWN_CAPABILITIES, so they are sent by name. They are sorted and unique. */
   others: string[];
 }
 

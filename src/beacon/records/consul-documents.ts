@@ -22,7 +22,10 @@ import { BATCH_SIZE, batchHash, decodeBatches } from "./workload-codec.js";
 export const SERVICE_NAME = "ibrl-beacon";
 /** The sidecar renews this TTL check at each measurement. */
 export const CHECK_ID = `service:${SERVICE_NAME}`;
-/** The check "Network" warns while a bad finding names the node. It does not show whether the sidecar runs. */
+/**
+ * The Consul check "Network" warns while the diagnosis blames this node for a serious network fault. It does not show
+ * whether the sidecar runs.
+ */
 export const NETWORK_CHECK_ID = "ibrl-network";
 export const EVENT_NAME = "ibrl";
 const KV_ROOT = "ibrl/v1";
@@ -92,10 +95,13 @@ export function rotationKey({ datacenter, node, epoch, newKey }: KeyRotation): s
 export const META_SEALED = "ibrl-beacon";
 const META_VERSION = "1";
 
-/** A node publishes this state of its network from its own diagnosis. */
+/** A node publishes this rating of its own network, which comes from its own diagnosis. */
 export type NetworkState = "good" | "degraded" | "bad";
 
-/** Each class has an upper limit in µs. Classes are needed because Consul's filters cannot compare numbers. */
+/**
+ * Each latency class is a Consul tag with its upper limit in µs. Classes are needed because Consul's filters cannot
+ * compare numbers.
+ */
 const LATENCY_CLASSES: readonly (readonly [string, number])[] = [
   ["latency-1ms", 1_000],
   ["latency-5ms", 5_000],
@@ -276,8 +282,8 @@ const MAX_BATCH_BYTES = 128 * 1024;
 export type StoredValue = Uint8Array | "oversized";
 
 /**
- * Adds the workloads from the given batches to the state. The state's signature covers the batches' hashes, so the
- * state is rejected if a batch is missing or changed.
+ * Returns the node's state with the workloads from the given batches (groups of ten that are stored separately). The
+ * state's signature covers the batches' hashes, so the state is rejected if a batch is missing or changed.
  */
 export function withBatches(state: Verified<NodeState>, received: readonly Uint8Array[]): VerifyResult<NodeState> {
   const { batches } = state.record;
@@ -304,7 +310,10 @@ export function withBatches(state: Verified<NodeState>, received: readonly Uint8
   }
 }
 
-/** Adds the workloads from the state's batches in KV, and also checks the batches' readable copies. */
+/**
+ * Returns the node's state with the workloads from its batches in KV, which `at` looks up. Rejects the state if a
+ * batch's human-readable copy differs from its signed bytes.
+ */
 export function withStoredBatches(
   state: Verified<NodeState>,
   at: (key: string) => StoredValue | undefined,
@@ -333,8 +342,8 @@ export function withStoredBatches(
 }
 
 /**
- * Returns the KV keys of the state's batches. A key contains the batch's hash, so new batches never overwrite those
- * that the state in KV still refers to.
+ * Returns the KV keys under which the node's workloads are stored in batches. A key contains the batch's hash, so new
+ * batches never overwrite those that the state in KV still refers to.
  */
 export function batchKeys({ node, batches }: NodeState): string[] {
   return (batches?.hashes ?? []).map((hash) => batchKey(node, hash));

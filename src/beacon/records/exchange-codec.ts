@@ -1,7 +1,8 @@
 /**
- * Encodes and decodes the chunks of probe exchanges in a state (quality/exchange.ts). A state has hundreds of chunks,
- * and protobufjs creates four objects for each. With 1,000 nodes that takes longer than verifying all signatures, so
- * this file replaces the generated decoder with one that fills a single array.
+ * Encodes and decodes the record of which probes two nodes exchanged (quality/exchange.ts). It consists of chunks: a
+ * bitmap and a hash for each block of 16 probes. A node's state has hundreds of chunks, and protobufjs creates four
+ * objects for each. With 1,000 nodes that takes longer than verifying all signatures, so this file replaces the
+ * generated decoder with one that fills a single array.
  */
 import type { Reader, Writer } from "protobufjs";
 import { ibrl } from "../../proto/messages.js";
@@ -10,7 +11,7 @@ import { type Field, int, MAX_U32, message, RecordError } from "./fields.js";
 
 const MAX_CHUNKS = 64;
 const BITMAP_BYTES = 2;
-/** This local copy exists because reading an imported constant takes longer than decoding a chunk. */
+/** This is a local copy of CHUNK_BYTES, because reading an imported constant is slow in the decoder's inner loop. */
 const CHUNK_SIZE = CHUNK_BYTES;
 const FULL_BITMAP = 2 ** CHUNK_PROBES - 1;
 const HASH_BYTES = CHUNK_SIZE - BITMAP_BYTES;
@@ -26,7 +27,9 @@ export const exchanges = message(
   },
 );
 
-/** This is the protobuf message, but with all its chunks in one array. */
+/**
+ * This is the protobuf message `Exchanges`, but its chunks (one per block of 16 probes) are packed into one byte array.
+ */
 type Exchanges = Record<"session" | "first_chunk" | "last_chunk", number> & Pick<ExchangeRecord, "chunks">;
 const { encode } = ibrl.v1.Exchanges;
 Object.assign(ibrl.v1.Exchanges, { decode: readExchanges, encode: writeExchanges });
@@ -40,7 +43,10 @@ function writeExchanges(found: Exchanges, writer: Writer): Writer {
   return encode({ ...found, chunks: listed.filter(({ bitmap }) => bitmap !== 0) }, writer);
 }
 
-/** Decodes the message, whose fields must be in the order of their numbers. Throws if the chunks are not valid. */
+/**
+ * Decodes an `Exchanges` message, whose fields must be in the order of their numbers. Throws if a chunk (the bitmap and
+ * hash of 16 probes) is incomplete, out of range or out of order.
+ */
 function readExchanges(reader: Reader, length: number): Exchanges {
   const { buf } = reader;
   const end = reader.pos + length;

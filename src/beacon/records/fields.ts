@@ -40,8 +40,8 @@ export interface Field<T> {
    */
   wire?: string;
   /**
-   * The service metadata has a readable copy of the field under this key, in the unit of the wire. Readers reject a
-   * record whose copy is missing, so a copy cannot be added to an existing field.
+   * Consul's service metadata has a human-readable copy of the field under this key, in the protobuf field's unit.
+   * Readers reject a record whose copy is missing, so adding a copy to an existing field would reject older sidecars.
    */
   copy?: string;
 }

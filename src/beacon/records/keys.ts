@@ -49,7 +49,8 @@ function yCoordinateOf(point: Uint8Array): string {
 }
 
 /**
- * Returns why the key is invalid, or null if it is valid. Only signature verification checks that it is on the curve.
+ * Returns why the Ed25519 key is invalid, or null if it is valid. It does not check that the key is on the curve, which
+ * signature verification does later.
  */
 export function keyFault(key: Uint8Array): KeyFault | null {
   if (key.length !== KEY_BYTES) return "not-32-bytes";
@@ -60,7 +61,7 @@ export function keyFault(key: Uint8Array): KeyFault | null {
 
 /** Parsed public keys are cached, because parsing one takes a tenth of the time of a verification. */
 const parsedKeys = new Map<string, KeyObject>();
-/** The cache has room for one key per node of the largest cluster. */
+/** The cache of parsed public keys can hold one key for each node of the largest supported cluster. */
 const MAX_PARSED_KEYS = 10_000;
 
 /**

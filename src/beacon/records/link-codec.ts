@@ -22,12 +22,15 @@ import {
 import { KEY_BYTES } from "./keys.js";
 import { FAULT_CODES, type FaultCode } from "./fault-codes.js";
 
-/** Serf uses 8 dimensions. */
+/** A network coordinate has 8 dimensions in Serf, so this limit is generous. */
 const MAX_DIMENSIONS = 16;
 const MAX_NS = 1e13;
 /** A link report has at most this many faults, because release 0.2 rejects a record with more. */
 export const MAX_FAULTS = 8;
-/** A node signs at most this many faults outside its link reports, which takes about 3 kB. */
+/**
+ * A node signs at most this many faults that belong to none of its link reports, such as those of departed peers. They
+ * take about 3 kB.
+ */
 export const MAX_OTHER_FAULTS = 64;
 const count = int(MAX_U32);
 const us = rounded(MAX_RTT_US);
@@ -79,12 +82,15 @@ const fault = {
   interruptions: optional(count),
   /** The field is true if a TCP handshake succeeds although no probe gets a reply. */
   tcpPasses: trueOrAbsent,
-  /** The field is true if a delay ended because it had lasted for a day and became the usual round-trip time. */
+  /**
+   * The field is true if the link never got faster again: after a day, its higher round-trip time was accepted as
+   * normal and the fault was closed.
+   */
   becameUsual: trueOrAbsent,
   /** The field is true if the fault was still active when probing stopped, so its end is not a recovery. */
   isCutShort: { ...trueOrAbsent, wire: "cut_short" },
 };
-/** One end of a link signs this fault. Its times are Unix milliseconds on that end's clock. */
+/** One of a link's two nodes signs this fault. Its times are Unix milliseconds on that node's clock. */
 export interface LinkFault extends RecordOf<typeof fault> {
   what: FaultCode;
 }
@@ -112,14 +118,14 @@ export const otherFaults = converted(
 );
 
 const coverageFields = {
-  /** The scan tried this many source ports. */
+  /** The scan of the link tried this many source ports, each of which can take another network path. */
   paths: count,
   /** This is the size of the largest IP packet that passed. */
   packetBytes: optional(packetBytes),
   /** The field is true if a TCP handshake with the peer's gossip port succeeded. */
   tcp: trueOrAbsent,
 };
-/** The last scan of a link tested these things successfully. */
+/** This says what the last scan (a test of many source ports and packet sizes) found to work on a link. */
 export interface ScanCoverage extends RecordOf<typeof coverageFields> {}
 
 const present = {
@@ -127,17 +133,17 @@ const present = {
   /** The round-trip time is absent if no probe got a reply. */
   rtt: allOrNone({ p50Us: us, p95Us: us }, "rtt_"),
   jitterUs: optional(us),
-  /** While a loss is active, this counts the regular probes that were lost in each direction. */
+  /** While the link has a packet loss fault, this counts the probes that were lost on the way to the peer and back. */
   direction: allOrNone({ forwardLost: count, backwardLost: count }),
 };
-/** One end of a link reports these current values (quality/present.ts). */
+/** One of a link's two nodes reports this current loss, round-trip time and jitter (quality/present.ts). */
 export interface CurrentLinkValues extends RecordOf<typeof present> {}
 
 const reportFields = {
   /** `peerKey` is the peer's whole public key in lower-case hex, and `peer` is its node name. */
   peerKey: hex(KEY_BYTES),
   peer: name,
-  /** The window's bounds are Unix milliseconds on the signer's clock. */
+  /** The report covers the time from `startMs` to `endMs`, in Unix milliseconds on the signer's clock. */
   startMs: time,
   endMs: time,
   sent: count,
@@ -146,7 +152,10 @@ const reportFields = {
   reordered: count,
   /** This is the length of the longest run of lost probes. */
   longestBurst: count,
-  /** The field is absent if the reflector does not number its replies itself. */
+  /**
+   * This splits the lost probes by direction. It is absent if the peer's STAMP reflector is stateless, and so does not
+   * number its replies.
+   */
   direction: allOrNone({ forwardLost: count, backwardLost: count }),
   /** The round-trip time is absent if no probe got a reply. */
   rtt: allOrNone({ minUs: us, p50Us: us, p95Us: us, p99Us: us }, "rtt_", ({ minUs, p50Us, p95Us, p99Us }) => {
@@ -157,13 +166,16 @@ const reportFields = {
   pdv: allOrNone({ p95Us: us, p99Us: us }, "pdv_"),
   outgoing: optional(exchanges),
   incoming: optional(exchanges),
-  /** The last day's faults are listed newest first, unless the signer does not probe or runs release 0.1. */
+  /**
+   * The list has the link's faults of the last day, newest first. It is absent if the signer does not probe the peer or
+   * runs release 0.1.
+   */
   faults: { ...faultList, wire: "" },
   /** The field is true if the signer suspects a fault but has not confirmed it, so the link is neither good nor bad. */
   isUndecided: { ...trueOrAbsent, wire: "undecided" },
   /**
-   * The signer has measured the link since this time. It mistakes a delay that began earlier for the usual round-trip
-   * time.
+   * The signer has measured the link since this time. It cannot detect a slowdown that began earlier, because it takes
+   * that round-trip time as normal.
    */
   watchedSinceMs: optional(time),
   /** The field is true if the peer's probes reach the signer. */

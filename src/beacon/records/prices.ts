@@ -5,7 +5,10 @@
 export const DESTINATIONS = ["same-zone", "other-zone", "other-datacenter", "internet"] as const;
 export type Destination = (typeof DESTINATIONS)[number];
 
-/** Prices are in millionths of a US dollar per 10^9 bytes. A destination without one has the price in the beacon. */
+/**
+ * Prices are in millionths of a US dollar per 10^9 bytes. A destination that is not listed has the node's general price
+ * from its beacon.
+ */
 export type Prices = Readonly<Partial<Record<Destination, number>>>;
 
 export interface Location {

@@ -12,7 +12,10 @@ import { NODES_PREFIX } from "./consul-documents.js";
 import type { Verified } from "./envelope.js";
 import type { NodeState } from "./record.js";
 
-/** A digest summarizes a node's state in short lower-case hex strings. */
+/**
+ * A digest is a few short hashes of a node's signed state, in lower-case hex. A reader compares them to decide whether
+ * to fetch the state again.
+ */
 export interface RecordDigest {
   /** The key ID is the first 8 bytes of the node's public key. */
   keyId: string;
@@ -20,19 +23,26 @@ export interface RecordDigest {
   contact: string;
   /** This hash changes if the host ports of the node's workloads change. */
   ports: string;
-  /** These are the state's random seeds, which select the node's observers (quality/draw.ts). */
+  /** The node publishes these random seeds, which select the peers that rate its reputation (quality/draw.ts). */
   draws: readonly string[];
   /**
-   * The list has the `peerId` of each peer with which the node reports an active fault. It is absent if there is none.
+   * The list has the hashed name of each peer with which the node reports an active fault. It is absent if there is
+   * none.
    */
   faults?: readonly string[];
 }
 
-/** Digest keys have their own prefix under a node, so that listing them does not list the many workload batches. */
+/**
+ * A node's digest keys (empty KV entries that name its state's version) have their own prefix, so that listing them
+ * does not list the node's many other keys.
+ */
 export const DIGEST_SUBPREFIX = "/digest/";
 const DIGEST_NAME_PATTERN = /^([0-9a-f]{16})\.([0-9a-f]{16})\.([0-9a-f]{8})((?:\.[0-9a-f]{16}){0,2})$/;
 const FAULTS_NAME_PATTERN = /^faults((?:\.[0-9a-f]{8})+)$/;
-/** This limit keeps a node's digest keys within the size that readers allow for them. */
+/**
+ * The peers with faults are listed in the name of a KV key. This limit keeps that name within the size that readers
+ * accept.
+ */
 const MAX_FAULTY_PEERS = 32;
 
 export function digestPrefix(node: string): string {

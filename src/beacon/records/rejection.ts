@@ -10,11 +10,11 @@ export const REJECT_REASONS = [
   "bad-key", // The public key is not canonical or has small order.
   "bad-signature",
   "malformed-payload", // The signature is valid, but a field is not.
-  "incomplete", // One of the state's workload batches is missing.
+  "incomplete", // The state refers to a separately stored batch of workloads, which is missing.
   "wrong-node", // The record names another node or datacenter than the one it was read for.
   "issued-in-future", // The time of issue is further ahead than the allowed clock skew.
   "expired", // The record is older than its validity.
-  "readable-mismatch", // A readable copy differs from the signed record.
+  "readable-mismatch", // The human-readable copy in Consul differs from the signed record.
   "unknown-node", // An event names a node that has no pin and no sidecar in Consul's catalog.
   "superseded", // The reader already has a newer record.
   "equivocation", // The reader has a different record with the same epoch and sequence.

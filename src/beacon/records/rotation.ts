@@ -32,7 +32,8 @@ export const ROTATION: Purpose<KeyRotation> = {
     () => wire.KeyRotation,
     message(fields, ({ oldKey, newKey, epoch, issuedAtMs }) => {
       if (oldKey === newKey) throw new RecordError("new_key", "is the old one");
-      // `verifyRecord` applies the same limit.
+      // An epoch counts the sidecar's starts, so it cannot exceed the seconds since 1970. `verifyRecord` checks the
+      // same.
       if (epoch > issuedAtMs / 1_000) throw new RecordError("epoch", `${epoch}; at most the second of its issue`);
     }),
   ),

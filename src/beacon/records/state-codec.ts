@@ -54,8 +54,8 @@ const outcome = {
   peerKey: hex(KEY_BYTES),
   ran: count,
   /**
-   * This counts workloads that failed on that node but then ran elsewhere. One that runs nowhere is not the node's
-   * fault.
+   * This counts the workloads that failed on the peer but then ran elsewhere. A workload that fails everywhere is not
+   * the peer's fault.
    */
   failed: count,
 };
@@ -102,9 +102,15 @@ const fields = {
   address: text,
   /** This is the UUID of the node's Nomad client. It is absent if no Nomad client responds. */
   nomadNodeId: nonEmpty(text),
-  /** The list is absent if Nomad does not respond, or if the batches were not added yet (consul-documents.ts). */
+  /**
+   * The list is absent if Nomad does not respond. It is also absent if the workloads are stored in separate batches
+   * that the reader has not fetched yet (consul-documents.ts).
+   */
   workloads: { ...workloads, wire: "" },
-  /** The field is present only if the node has more than ten workloads. */
+  /**
+   * With more than ten workloads, the state has only the hashes of separately stored batches of them. Otherwise the
+   * field is absent.
+   */
   batches: workloadBatches,
   /** Peers send their probes to this address. It is absent if the node does not reply to probes. */
   probe,
@@ -125,10 +131,14 @@ const fields = {
       (a, b) => a.peerKey < b.peerKey,
     ),
   ),
-  /** The list covers peers that have no link report in `links`, sorted by name. It is absent rather than empty. */
+  /**
+   * The list has the last reputation scores that this node gave to peers that are not in `links`, sorted by name. It is
+   * absent rather than empty.
+   */
   observations: nonEmpty(list(message(observation), MAX_LINKS, (a, b) => a.peer < b.peer)),
   /**
-   * These random seeds select the node's observers (quality/draw.ts). The current seed comes first, then the next one.
+   * These random seeds select the peers that rate this node's reputation (quality/draw.ts). The current seed comes
+   * first, then the next one.
    */
   draws: nonEmpty(list(hex(8), 2)),
   /** The tests are sorted by their end. The list is absent rather than empty. */
@@ -140,7 +150,8 @@ const fields = {
   /** This is the signing sidecar's version, such as 0.2.0. Release 0.1 does not set it. */
   version: optional(matching(/^[\w.+-]{1,64}$/)),
   /**
-   * The node replies to scans with IP packets of up to this many bytes. If the field is absent, it must not be scanned.
+   * The node replies to path MTU probes in IP packets of up to this many bytes. If the field is absent, peers must not
+   * scan it with such probes.
    */
   scanMtu: optional(packetBytes),
   /** The rack comes from the node's metadata in Consul. */

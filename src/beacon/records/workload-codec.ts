@@ -23,7 +23,7 @@ import {
 } from "./fields.js";
 import { HASH_BYTES } from "../merkle.js";
 
-/** A batch has this many workloads. A state without batches has at most this many. */
+/** A node with more workloads than this stores them outside its state, in batches of this size. */
 export const BATCH_SIZE = 10;
 /** The limit bounds the time to decode a state. It is far more than Nomad runs on one client. */
 export const MAX_WORKLOADS = 10_000;
@@ -66,7 +66,10 @@ export interface ProofReference extends RecordOf<typeof reference> {}
 
 const source = {
   requestId: text,
-  /** This placement decision started the workload. `generation` begins at 1 and rises with each move. */
+  /**
+   * `decisionId` names the placement decision that started the workload. `generation` begins at 1 and rises each time
+   * that the workload moves to another node.
+   */
   decisionId: text,
   generation: count,
   imageRef: text,

@@ -168,7 +168,10 @@ export interface ListEdit {
   expiresAtMs?: number | null | undefined;
 }
 
-/** `before` and `after` are the node's key in lower-case hex. Each is absent if the node is not on that list. */
+/**
+ * `before` and `after` are the node's key (in lower-case hex) in the old and the new allow-list. Each is absent if that
+ * list does not have the node.
+ */
 export interface ListChange {
   node: string;
   before?: string;

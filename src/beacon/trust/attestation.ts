@@ -56,7 +56,10 @@ const fields = {
     ),
   },
 };
-/** An attestation has the epoch and sequence of the state that it attests to. */
+/**
+ * An attestation is a node's signed response to a caller's nonce. It has the epoch and sequence number of the node
+ * state that it confirms.
+ */
 export interface Attestation extends RecordOf<typeof fields> {}
 
 export const ATTESTATION: Purpose<Attestation> = {

@@ -25,12 +25,15 @@ export interface EvidenceRecord {
 
 export interface Contradiction {
   kind: ContradictionKind;
-  /** This is the node that the later record names. */
+  /** This is the node that the later of the contradicting records names. */
   node: string;
   datacenter: string;
-  /** The earlier record is first. An ID collision has only the later one if no record by the pinned key is known. */
+  /**
+   * The earlier record is first. If two keys have the same short ID and no record by the pinned key is known, the list
+   * has only the other key's record.
+   */
   records: readonly EvidenceRecord[];
-  /** An ID collision names the pinned key here, in hex. */
+  /** If two keys have the same 8-byte ID (`id-collision`), this is the one that was pinned first, in hex. */
   pinnedKey?: string;
 }
 
@@ -97,7 +100,7 @@ export function verifyEvidence(evidence: Contradiction): EvidenceResult {
 
 function isEquivocation({ records: [a, b] }: Contradiction, first: SignedRecord, second: SignedRecord): boolean {
   const isSameNode = first.record.node === second.record.node && first.record.datacenter === second.record.datacenter;
-  // The purposes must match, because a beacon and a state that were signed together have the same sequence.
+  // Both records must be of one type, because a beacon and a state that were signed together have the same sequence.
   return (
     isSameNode &&
     a?.purpose === b?.purpose &&

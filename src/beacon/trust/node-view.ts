@@ -24,7 +24,8 @@ export interface Capacity {
 }
 
 /**
- * A reader's view of the cluster depends on these sources. `this-host` fails if peers cannot see or measure this node.
+ * A reader's view of the cluster depends on these sources, each of which can have an outage. `this-host` is the
+ * reader's own node, which has an outage while its peers cannot see or measure it.
  */
 export const SOURCE_NAMES = ["consul-agent", "consul-servers", "consul-catalog", "this-host"] as const;
 export type SourceName = (typeof SOURCE_NAMES)[number];
@@ -43,7 +44,10 @@ export interface DependencyOutage {
   forMs: number;
 }
 
-/** `knownUntilMs` has this value if the KV value is not a date. It lies in the past, so it acknowledges no fault. */
+/**
+ * An operator acknowledges a fault by writing an end date to KV. This value stands for an entry that is not a date. It
+ * lies in the past, so it acknowledges nothing.
+ */
 export const NO_DATE = -1;
 
 /** A node or its sidecar can have these faults. */
@@ -68,7 +72,10 @@ export interface NodeFault {
   isSilent?: true;
 }
 
-/** These values are computed from both ends of a node's links (quality/peer-measurements.ts). An unknown value is absent. */
+/**
+ * These values summarize a node's links, using the reports of both the node and its peers
+ * (quality/peer-measurements.ts). An unknown value is absent.
+ */
 export interface NetworkValues {
   latencyUs?: number;
   jitterUs?: number;
@@ -101,7 +108,8 @@ export interface NodeView {
   state?: Verified<NodeState>;
   reputation?: Reputation;
   /**
-   * The values come from the node's links. Until a peer has measured one, only the beacon's self-reported values exist.
+   * This is the node's latency, jitter and loss as computed from its links. It is absent until a peer has measured the
+   * node.
    */
   network?: NetworkValues;
   /** The field is absent if too few nodes have tested the node's bandwidth. */
@@ -109,13 +117,16 @@ export interface NodeView {
   /** The rotations lead from the node's first key to its current one. The field is absent if it never rotated. */
   rotations?: readonly Rotation[];
   /**
-   * These are the faults and links from other nodes' states that have expired or were deleted. They are used only to
-   * list past faults. Only the view of the local sidecar's own node has them.
+   * These states of other nodes have expired or were deleted, and are kept only to list their past faults. Only the
+   * view of the local sidecar's own node has them.
    */
   formerStates?: readonly NodeState[];
 }
 
-/** Returns the beacon's values with the self-reported measured bandwidth replaced by this reader's own result. */
+/**
+ * Returns the beacon's values, but `bandwidthMeasuredKbit` is what this reader computed from the peers' tests, not what
+ * the node reports.
+ */
 export function bandwidthOf({ beacon, capacity }: Pick<NodeView, "beacon" | "capacity">): Partial<Beacon> {
   const { bandwidthMeasuredKbit: _, ...record } = beacon?.record ?? {};
   return capacity === undefined ? record : { ...record, bandwidthMeasuredKbit: capacity.kbit };
@@ -153,8 +164,8 @@ export function isTrusted(trust: TrustState): boolean {
 }
 
 /**
- * Returns whether a node's values are displayed. Untrusted values from open mode and other clusters are shown with a
- * label.
+ * Returns whether a node's measurements are displayed in this trust state. Those of other clusters' nodes, and those
+ * read with `--trust-mode open`, are displayed with a label although they are not trusted.
  */
 export function hasVisibleValues(trust: TrustState): boolean {
   return isTrusted(trust) || trust === "unverified" || trust === "federated";

@@ -71,9 +71,12 @@ interface PinEntry {
   conflictingKey: string | null | undefined;
   /** The pinned key was rotated to two different keys, so none of the three keys is trusted. */
   fork: readonly [Rotation, Rotation] | undefined;
-  /** These rotations were applied last. They prove to others why the pin moved. */
+  /** These are the node's key rotations that were last applied to the pin. They prove to others why its key changed. */
   rotations: readonly Rotation[];
-  /** This was the pin after the rotations were applied. If both are unchanged, applying them again is skipped. */
+  /**
+   * This was the pin after the last call of `applyRotations`. The next call skips the node if neither its pin nor its
+   * rotations have changed.
+   */
   followed: Pin | undefined;
 }
 
@@ -81,8 +84,8 @@ export class PinStore {
   /** The map is keyed by `DATACENTER/NODE`. */
   readonly #nodes = new Map<string, PinEntry>();
   /**
-   * The map gives the first key with each 8-byte ID that signed an accepted record. A pin alone does not claim an ID,
-   * because anybody can write one.
+   * The map gives, for each 8-byte key ID, the first key that signed an accepted record. A pin alone does not claim an
+   * ID, because anybody can write a pin.
    */
   readonly #byId = new Map<string, { node: string; publicKey: string }>();
   /** These keys were trusted on first use since this process started. */
@@ -99,7 +102,10 @@ export class PinStore {
     for (const pin of pins) this.#store(pin);
   }
 
-  /** Decides by the pins alone. TrustPolicy adds the allow-list and the trust mode. */
+  /**
+   * Decides whether the key is trusted for the node, using only the pins. TrustPolicy adds the allow-list and the trust
+   * mode.
+   */
   trustOf({ record, key }: KeyClaim, accept = this.howToAccept(record.node, key.hex)): KeyTrustDecision {
     const { node, datacenter } = record;
     const { pin, fork, rotations = [] } = this.#entryOf(record) ?? {};
@@ -193,7 +199,10 @@ export class PinStore {
     if (corrected) this.onLearned(this.all());
   }
 
-  /** Moves each pin along its node's rotations, up to the last one or to a key that was rotated twice. */
+  /**
+   * Updates each pin to the newest key that its node's rotations lead to. It stops at a key that was rotated to two
+   * different keys.
+   */
   follow(rotations: readonly Rotation[]): RotationResult {
     const followed: RotationResult = { moved: [], forks: [] };
     let changed = false;
@@ -233,8 +242,8 @@ export class PinStore {
   }
 
   /**
-   * Returns the rotations that led to the node's current key, oldest first. If one is missing, the list begins after
-   * it.
+   * Returns the rotations that led to the node's current key, oldest first. If a rotation in between is unknown, only
+   * the later ones are returned.
    */
   rotationsOf(node: string, datacenter: string): Rotation[] {
     const { pin, rotations = [] } = this.#entryOf({ node, datacenter }) ?? {};

@@ -25,7 +25,10 @@ export interface RegistryEntry {
   /** The record expires at this time on the monotonic clock. */
   expiresMs: number;
   carrier: Carrier;
-  /** This is the second record of an equivocation. Only a restart of the node, which begins a new epoch, clears it. */
+  /**
+   * The field is set if the node equivocated: it signed this second, different record with the same sequence number.
+   * Only a restart of the node, which begins a new epoch, clears it.
+   */
   evidence: Signed<Beacon | NodeState> | undefined;
 }
 
@@ -56,7 +59,7 @@ export class Registry {
   #ownNode: string | undefined;
   /** The map says for each node name why its beacon in Consul's catalog was rejected. */
   readonly #catalogRejections = new Map<string, Rejection>();
-  /** This counts the calls of `forget`, so that each call changes `trustVersion`. */
+  /** This counts the calls of `dropRemoteEntries`, so that each call changes `trustVersion`. */
   #forgetCount = 0;
   /** `sweep` last ran at this time on the monotonic clock. */
   #lastSweepMs = Number.NEGATIVE_INFINITY;
@@ -121,7 +124,10 @@ export class Registry {
     this.onContradiction(equivocation("state", earlier, later));
   }
 
-  /** The version changes with the pins, the allow-list and `forget`. Rejected records should then be checked again. */
+  /**
+   * This string changes when the pins or the allow-list change, or entries are dropped. Callers should then check
+   * rejected records again.
+   */
   get trustVersion(): string {
     return `${this.trust.version} ${this.#forgetCount}`;
   }
@@ -135,7 +141,10 @@ export class Registry {
     for (const node of this.#catalogRejections.keys()) if (!nodes.has(node)) this.#catalogRejections.delete(node);
   }
 
-  /** Drops all entries when the catalog watch stops, except the reader's own node and nodes that equivocated. */
+  /**
+   * Drops the beacons of all other nodes, which is needed when the catalog watch stops. Nodes that signed two different
+   * records with one sequence number are kept, so that they stay untrusted.
+   */
   forget(): void {
     this.#forgetCount += 1;
     this.#sidecars = undefined;

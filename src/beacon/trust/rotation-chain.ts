@@ -24,7 +24,8 @@ export function followRotations(
   const steps: Rotation[] = [];
   const seen = new Set([...formerKeys, from]);
   let at = from;
-  // Only rotations from the node's former keys count, because anybody can sign one from their own key to a stolen key.
+  // The epoch at which `from` came into use is taken only from rotations by the node's own former keys. Anybody who has
+  // stolen `from` could sign a rotation to it from a key of their own.
   let epoch = Math.max(
     0,
     ...rotations
@@ -48,7 +49,10 @@ export function followRotations(
   }
 }
 
-/** Returns the keys that led to `key`, oldest first. Going back, it stops short of a key that was rotated twice. */
+/**
+ * Returns the node's earlier keys that were rotated to `key`, oldest first. A key that was rotated to two different
+ * keys is left out, and so are all keys before it.
+ */
 export function keysBefore(key: string, rotations: readonly Rotation[]): string[] {
   return keysBeforeIn(key, indexRotations(rotations));
 }

@@ -48,8 +48,8 @@ export class TrustPolicy {
   }
 
   /**
-   * Copies the allow-list's keys into the pins. A reinstalled node's rotations then start from the listed key, and its
-   * pin outlives the list.
+   * Copies the allow-list's keys into the pins. A reinstalled node's later key rotations are then followed from the
+   * listed key, and the node stays trusted after the list expires.
    */
   correctPins(): void {
     const list = this.lists.held?.record;
