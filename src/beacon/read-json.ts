@@ -35,15 +35,15 @@ export function readJson(
 
   /** Consumes and returns the next token if it matches `kind`. */
   function takeToken(kind: RegExp): string | undefined {
-    SPACE.lastIndex = at;
-    SPACE.test(text);
-    at = kind.lastIndex = SPACE.lastIndex;
+    WHITESPACE_PATTERN.lastIndex = at;
+    WHITESPACE_PATTERN.test(text);
+    at = kind.lastIndex = WHITESPACE_PATTERN.lastIndex;
     const token = kind.exec(text)?.[0];
     at += token?.length ?? 0;
     return token;
   }
   function expectToken(kind: RegExp): void {
-    if (takeToken(kind) === undefined) throw syntaxErrorAt(text, at);
+    if (takeToken(kind) === undefined) throw createSyntaxError(text, at);
   }
   /** Reads the rest of a string whose opening quote was already consumed. */
   function string(): string {
@@ -56,8 +56,8 @@ export function readJson(
       return value;
     } catch {
       for (const { 1: wrong, index } of text.slice(at).matchAll(STRING_ERROR_PATTERN))
-        if (wrong !== undefined) throw syntaxErrorAt(text, at + index);
-      throw syntaxErrorAt(text, text.length);
+        if (wrong !== undefined) throw createSyntaxError(text, at + index);
+      throw createSyntaxError(text, text.length);
     }
   }
   function object(depth: number): object {
@@ -68,7 +68,10 @@ export function readJson(
       const name = lowerCase ? string().toLowerCase() : string();
       expectToken(COLON);
       const value = read(depth);
-      fields.set(name, fields.has(name) ? twice(name, fields.get(name), value, lineAt(text, start)) : value);
+      fields.set(
+        name,
+        fields.has(name) ? twice(name, fields.get(name), value, describeLinePosition(text, start)) : value,
+      );
     } while (takeToken(COMMA) !== undefined);
     expectToken(OBJECT_END);
     return Object.fromEntries(fields); // Object.fromEntries treats __proto__ as an ordinary name.
@@ -82,9 +85,12 @@ export function readJson(
   }
   function read(depth: number): unknown {
     if (depth > MAX_DEPTH)
-      throw new JsonError(lineAt(text, at), `there are more than ${MAX_DEPTH} brackets inside each other`);
+      throw new JsonError(
+        describeLinePosition(text, at),
+        `there are more than ${MAX_DEPTH} brackets inside each other`,
+      );
     if (takeToken(QUOTE) !== undefined) return string();
-    const literal = takeToken(LITERAL);
+    const literal = takeToken(LITERAL_PATTERN);
     if (literal !== undefined) return JSON.parse(literal);
     if (takeToken(OBJECT) !== undefined) return takeToken(OBJECT_END) === undefined ? object(depth + 1) : {};
     expectToken(LIST);
@@ -96,10 +102,10 @@ export function readJson(
   return value;
 }
 
-const SPACE = /[ \t\r\n]*/y;
+const WHITESPACE_PATTERN = /[ \t\r\n]*/y;
 const [QUOTE, COLON, COMMA, END] = [/"/y, /:/y, /,/y, /$/y];
 const [OBJECT, OBJECT_END, LIST, LIST_END] = [/\{/y, /\}/y, /\[/y, /\]/y];
-const LITERAL = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null/y;
+const LITERAL_PATTERN = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null/y;
 /** This pattern skips valid escapes and captures a character that is not allowed in a JSON string. */
 const STRING_ERROR_PATTERN = /\\(?:["\\/bfnrt]|u[\da-fA-F]{4})|([^ !#-[\]-\uffff])/g;
 
@@ -113,7 +119,7 @@ function rejectDuplicate(name: string, _: unknown, __: unknown, where: string): 
   throw new JsonError(where, `${JSON.stringify(name)} is there twice. Join the two, or delete one`);
 }
 
-function lineAt(text: string, at: number): string {
+function describeLinePosition(text: string, at: number): string {
   return `line ${text.slice(0, at).split(/\r\n?|\n/).length}`;
 }
 
@@ -142,11 +148,11 @@ const SYNTAX_HINTS: readonly [before: RegExp, after: RegExp, fault: string][] = 
   [/(?:)/, /(?:)/, "this is not JSON. Is a bracket missing, or one too many?"],
 ];
 
-function syntaxErrorAt(text: string, at: number): JsonError {
+function createSyntaxError(text: string, at: number): JsonError {
   const before = text.slice(Math.max(0, at - 200), at);
   const after = text.slice(at, at + 200);
   const fault = SYNTAX_HINTS.find(([ends, begins]) => ends.test(before) && begins.test(after))?.[2] ?? "";
-  return new JsonError(text.trim() === "" ? "" : lineAt(text, at), fault);
+  return new JsonError(text.trim() === "" ? "" : describeLinePosition(text, at), fault);
 }
 
 /** Decodes UTF-8, or UTF-16 as Windows writes it, and drops the byte order mark. Throws JsonError. */

@@ -22,7 +22,7 @@ interface Connection {
 
 export class Connections {
   /** The map is keyed by the remote `address:port`. The connection that has been idle longest comes first. */
-  readonly #open = new Map<string, Connection>();
+  readonly #openByPeer = new Map<string, Connection>();
   readonly #countByClient = new Map<string, number>();
 
   constructor(
@@ -37,13 +37,13 @@ export class Connections {
   admit(socket: Socket): boolean {
     const { remoteAddress, remotePort } = socket;
     socket.on("error", () => {}); // A reset by the client must not crash the process.
-    if (remoteAddress === undefined || remotePort === undefined || !this.#ensureSlot(clientKeyOf(remoteAddress))) {
+    if (remoteAddress === undefined || remotePort === undefined || !this.#evictIfAtLimit(clientKeyOf(remoteAddress))) {
       socket.resetAndDestroy();
       return false;
     }
     const client = clientKeyOf(remoteAddress);
     const peer = `${remoteAddress}:${remotePort}`;
-    this.#open.set(peer, { socket, client, activeRequests: 0 });
+    this.#openByPeer.set(peer, { socket, client, activeRequests: 0 });
     this.#countByClient.set(client, this.#countOf(client) + 1);
     socket.once("close", () => this.#remove(peer, socket));
     return true;
@@ -51,34 +51,34 @@ export class Connections {
 
   /** Protects the connection from `peer` (`address:port`) against eviction until the returned function is called. */
   beginRequest(peer: string): () => void {
-    const connection = this.#open.get(peer);
+    const connection = this.#openByPeer.get(peer);
     if (connection === undefined) return () => {};
     connection.activeRequests += 1;
     return () => {
       connection.activeRequests -= 1;
-      if (this.#open.get(peer) !== connection) return;
-      this.#open.delete(peer);
-      this.#open.set(peer, connection); // Inserting it again moves it to the end of the eviction order.
+      if (this.#openByPeer.get(peer) !== connection) return;
+      this.#openByPeer.delete(peer);
+      this.#openByPeer.set(peer, connection); // Inserting it again moves it to the end of the eviction order.
     };
   }
 
   destroy(peer: string): void {
-    this.#open.get(peer)?.socket.destroy();
+    this.#openByPeer.get(peer)?.socket.destroy();
   }
 
   destroyAll(): void {
-    for (const { socket } of this.#open.values()) socket.destroy();
+    for (const { socket } of this.#openByPeer.values()) socket.destroy();
   }
 
-  #ensureSlot(client: string): boolean {
+  #evictIfAtLimit(client: string): boolean {
     if (this.#countOf(client) >= this.limits.perClient) return this.#evictIdle(client);
-    if (this.#open.size < this.limits.total) return true;
+    if (this.#openByPeer.size < this.limits.total) return true;
     const [busiestClient] = [...this.#countByClient].reduce((a, b) => (b[1] > a[1] ? b : a));
     return this.#evictIdle(busiestClient);
   }
 
   #evictIdle(client: string): boolean {
-    for (const [peer, connection] of this.#open) {
+    for (const [peer, connection] of this.#openByPeer) {
       if (connection.client !== client || connection.activeRequests > 0) continue;
       this.#remove(peer, connection.socket);
       connection.socket.resetAndDestroy();
@@ -89,9 +89,9 @@ export class Connections {
   }
 
   #remove(peer: string, socket: Socket): void {
-    const connection = this.#open.get(peer);
+    const connection = this.#openByPeer.get(peer);
     if (connection?.socket !== socket) return;
-    this.#open.delete(peer);
+    this.#openByPeer.delete(peer);
     const remaining = this.#countOf(connection.client) - 1;
     if (remaining === 0) this.#countByClient.delete(connection.client);
     else this.#countByClient.set(connection.client, remaining);

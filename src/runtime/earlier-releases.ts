@@ -3,7 +3,7 @@ import type { Registry } from "prom-client";
 import type { Carrier } from "../beacon/trust/registry.js";
 import { metricFactories } from "./metric-factories.js";
 
-const HELP = "Always 0. Exported only so that dashboards and alerts that query it keep working.";
+const ALWAYS_ZERO_HELP_TEXT = "Always 0. Exported only so that dashboards and alerts that query it keep working.";
 
 /**
  * Registers the metrics of the queue of key checks that release 0.1 had. Like any gauge, `keysWaiting` has
@@ -11,7 +11,7 @@ const HELP = "Always 0. Exported only so that dashboards and alerts that query i
  */
 export function createAlwaysZeroMetrics(registry: Registry, carriers: readonly Carrier[]) {
   const { countBy, gauge } = metricFactories(registry);
-  countBy("hypercore_ibrl_records_waiting_total", HELP, "carrier", carriers);
-  countBy("hypercore_ibrl_keys_judged_total", HELP, "verdict", ["sound", "torsion"]);
-  return { keysWaiting: gauge("hypercore_ibrl_keys_waiting", HELP) };
+  countBy("hypercore_ibrl_records_waiting_total", ALWAYS_ZERO_HELP_TEXT, "carrier", carriers);
+  countBy("hypercore_ibrl_keys_judged_total", ALWAYS_ZERO_HELP_TEXT, "verdict", ["sound", "torsion"]);
+  return { keysWaiting: gauge("hypercore_ibrl_keys_waiting", ALWAYS_ZERO_HELP_TEXT) };
 }

@@ -39,7 +39,7 @@ export interface HealthLogDeps {
 
 export class HealthLog {
   #state: HealthState = "unknown";
-  #reason = "";
+  #lastLoggedReason = "";
   #downSinceMs = 0;
   #failures = 0;
 
@@ -78,9 +78,9 @@ export class HealthLog {
     const state = transient ? "down" : "refused";
     const advice = this.deps.advice?.(error);
     const reason = advice?.isMisconfigured === true ? advice.text : transient ? "" : `${code} ${permission}`;
-    if (this.#state === state && (reason === "" || reason === this.#reason)) return;
+    if (this.#state === state && (reason === "" || reason === this.#lastLoggedReason)) return;
     this.#state = state;
-    this.#reason = reason;
+    this.#lastLoggedReason = reason;
     const logged = {
       dependency,
       reason: message,

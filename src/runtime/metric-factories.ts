@@ -8,7 +8,7 @@ const RTT_BUCKETS_S = [
 ];
 
 /** Wraps a gauge without labels so that it has a sample only while its value is known. */
-export class KnownGauge {
+export class OptionalGauge {
   constructor(private readonly gauge: Gauge) {
     gauge.remove(); // Otherwise prom-client would export 0 for a gauge that was never set.
   }
@@ -28,7 +28,7 @@ export function metricFactories(registry: Registry) {
     new Counter({ name, help, labelNames, registers });
   return {
     counter,
-    gauge: (name: string, help: string) => new KnownGauge(new Gauge({ name, help, registers })),
+    gauge: (name: string, help: string) => new OptionalGauge(new Gauge({ name, help, registers })),
     /** Creates a counter with one label, starts it at 0 for all `values`, and returns a function that increments it. */
     countBy: <V extends string>(name: string, help: string, label: string, values: readonly V[]) => {
       const counts = counter(name, help, label);

@@ -6,7 +6,7 @@
 import type { Finding } from "../beacon/diagnosis/findings.js";
 import { collectDefaultMetrics, Counter, Registry } from "prom-client";
 import { ATTESTATION_TYPES, type AttestationType } from "../beacon/trust/attestation.js";
-import { CONTRADICTIONS } from "../beacon/trust/evidence.js";
+import { CONTRADICTION_KINDS } from "../beacon/trust/evidence.js";
 import type { LatencySource, LinkFault } from "../beacon/records/record.js";
 import { LINK_FAULTS } from "../beacon/earlier-releases.js";
 import type { Carrier } from "../beacon/trust/registry.js";
@@ -27,10 +27,10 @@ export type WriteTarget = (typeof WRITE_TARGETS)[number];
 /**
  * These parts of the sidecar skip a faulty item, such as an entry in a Consul response, and continue with the others.
  */
-const LEFT_OUT_PARTS = ["consul", "nomad", "run-records", "traffic-reports", "placement", "probes"] as const;
-export type LeftOutPart = (typeof LEFT_OUT_PARTS)[number];
+const ITEM_SKIPPING_COMPONENTS = ["consul", "nomad", "run-records", "traffic-reports", "placement", "probes"] as const;
+export type LeftOutPart = (typeof ITEM_SKIPPING_COMPONENTS)[number];
 
-const CARRIERS = keysOf<Carrier>({ meta: 0, kv: 0, event: 0, self: 0 });
+const BEACON_CARRIERS = keysOf<Carrier>({ meta: 0, kv: 0, event: 0, self: 0 });
 const LATENCY_SOURCES = keysOf<LatencySource>({ measured: 0, estimated: 0 });
 const CONSUL_ERROR_CODES = keysOf<ConsulErrorCode>({
   unreachable: 0,
@@ -46,7 +46,7 @@ const CONSUL_ERROR_CODES = keysOf<ConsulErrorCode>({
   protocol: 0,
 });
 
-const CLOCK_OWNERS = ["own", "fleet", "peer"] as const;
+const CLOCK_FAULT_SCOPES = ["own", "fleet", "peer"] as const;
 
 /** The reflector (stamp/reflector.ts) drops a probe for one of these reasons. A test keeps the two lists equal. */
 const REFLECTOR_DROP_REASONS = ["short", "long", "bad-hmac", "malformed", "unknown-peer", "replay", "rate"] as const;
@@ -68,7 +68,7 @@ export interface LinkSample {
 }
 
 /** Each scrape calls these functions to get the current faults and findings. */
-export interface FaultSources {
+export interface FaultMetricCallbacks {
   /** Returns this node's links, each with the faults that this node currently reports for it. */
   links: () => { peer: string; found: readonly LinkFault["what"][] }[];
   /**
@@ -125,7 +125,8 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
     "reason",
     "carrier",
   );
-  for (const reason of REJECT_REASONS) for (const carrier of CARRIERS) recordsRejected.inc({ reason, carrier }, 0);
+  for (const reason of REJECT_REASONS)
+    for (const carrier of BEACON_CARRIERS) recordsRejected.inc({ reason, carrier }, 0);
   const consulErrors = countBy(
     "hypercore_ibrl_consul_request_errors_total",
     "Failed requests from this sidecar to its Consul agent, by error code.",
@@ -170,7 +171,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
     "peer",
     "direction",
   );
-  let faultSources: FaultSources | undefined;
+  let faultSources: FaultMetricCallbacks | undefined;
   scraped(
     "hypercore_ibrl_link_fault",
     "1 while this node reports a fault on its link to the peer, and otherwise 0. The label fault is " +
@@ -231,9 +232,9 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
 
   return {
     registry,
-    ...createAlwaysZeroMetrics(registry, CARRIERS),
+    ...createAlwaysZeroMetrics(registry, BEACON_CARRIERS),
 
-    // The next four metrics have the same names as in Vistara Hypercore, so that its dashboards work.
+    // The next four metrics have the same names as in Vistara Hypercore.
     serfQueueDepth: gauge(
       "hypercore_serf_queue_depth",
       "Number of messages that are waiting in the Serf (gossip) queues of the local Consul agent.",
@@ -257,22 +258,22 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
       "Signed records that this sidecar verified and accepted as a node's newest, by carrier, which is where " +
         "the record was read.",
       "carrier",
-      CARRIERS,
+      BEACON_CARRIERS,
     ),
     recordRejected: (reason: RejectReason, carrier: Carrier) => recordsRejected.inc({ reason, carrier }),
     evidenceKept: countBy(
       "hypercore_ibrl_evidence_kept_total",
       "Contradictions between signed records that this sidecar stored as evidence, by kind of contradiction.",
       "kind",
-      CONTRADICTIONS,
+      CONTRADICTION_KINDS,
     ),
     clockOffset: gauge(
       "hypercore_ibrl_clock_offset_seconds",
       "How far this node's clock is behind the median of its own and its peers' clocks. There is no sample if " +
         "the node has fewer than two peers.",
     ),
-    clockFaults: (counts: Record<(typeof CLOCK_OWNERS)[number], number>) => {
-      for (const whose of CLOCK_OWNERS) clockFaults.set({ whose }, counts[whose]);
+    clockFaults: (counts: Record<(typeof CLOCK_FAULT_SCOPES)[number], number>) => {
+      for (const whose of CLOCK_FAULT_SCOPES) clockFaults.set({ whose }, counts[whose]);
     },
     duplicateProcess: gauge(
       "hypercore_ibrl_duplicate_process",
@@ -468,7 +469,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
       }
     },
     /** Sets the functions from which each scrape reads the current faults and findings. */
-    setFaultSources: (sources: FaultSources) => void (faultSources = sources),
+    setFaultSources: (sources: FaultMetricCallbacks) => void (faultSources = sources),
     probePeers: gauge(
       "hypercore_ibrl_probe_peers",
       "Number of peers that this node probes, not counting nodes that are down.",
@@ -511,7 +512,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
       "Items that the sidecar skipped because of an error, such as Consul entries, jobs, allocations and peers. " +
         "The label part is the part of the sidecar that skipped the item. /readyz lists the skipped items.",
       "part",
-      LEFT_OUT_PARTS,
+      ITEM_SKIPPING_COMPONENTS,
     ),
     apiRequest: (api: "http" | "grpc", call: string, code: number) =>
       apiRequests.inc({ api, call, code: String(code) }),

@@ -4,13 +4,13 @@
  */
 import {
   type RawSetting,
-  listOf,
+  parseListSetting,
   lookUpSetting,
-  numberOf,
+  parseNumberSetting,
   type SettingSources,
   type SettingSpec,
   SettingsError,
-  textOf,
+  parseTextSetting,
 } from "./setting-values.js";
 
 /**
@@ -62,10 +62,10 @@ export function readSettingValues<Name extends string>(
   const given = all.filter(({ isDefault }) => isDefault !== true);
   return {
     get,
-    text: (name) => textOf(get(name)),
-    list: (name) => listOf(get(name)),
-    number: (name) => numberOf(get(name)),
-    isOn: (name) => textOf(get(name)) === "true",
+    text: (name) => parseTextSetting(get(name)),
+    list: (name) => parseListSetting(get(name)),
+    number: (name) => parseNumberSetting(get(name)),
+    isOn: (name) => parseTextSetting(get(name)) === "true",
     defaults: new Set(all.filter(({ isDefault }) => isDefault === true).map(({ spec }) => spec.name)),
     origins: new Map(given.flatMap(({ spec, where }) => [`--${spec.name}`, spec.env].map((name) => [name, where]))),
   };

@@ -148,7 +148,7 @@ const CHOICE_ALIASES = new Map([
   ["err", "error"],
 ]);
 
-export function textOf({ spec, where, value }: RawSetting): string {
+export function parseTextSetting({ spec, where, value }: RawSetting): string {
   if (typeof value !== "string") throw new SettingsError(where, "must be one value, not a list");
   if (spec.kind === "boolean") {
     const parsed = parseBoolean(value);
@@ -163,9 +163,9 @@ export function textOf({ spec, where, value }: RawSetting): string {
   return choice;
 }
 
-export function numberOf(found: RawSetting): number {
+export function parseNumberSetting(found: RawSetting): number {
   const { spec, where } = found;
-  const value = textOf(found);
+  const value = parseTextSetting(found);
   if (spec.kind === "duration") return parseDurationInRange(where, value, spec);
   const { min = 0, max = Number.MAX_SAFE_INTEGER, unit } = spec;
   const ungrouped = value.replace(/[.,]/, "");
@@ -254,7 +254,7 @@ function formatDuration(ms: number): string {
   return `${ms / size}${unit}`;
 }
 
-export function listOf({ value, spec }: RawSetting): readonly string[] {
+export function parseListSetting({ value, spec }: RawSetting): readonly string[] {
   if (typeof value !== "string" && spec.items === "keys") return value;
   const items = typeof value !== "string" && spec.items === "names" ? value : [value].flat().join().split(",");
   return items.map(trimAndUnquote).filter((item) => item !== "");
@@ -269,9 +269,9 @@ export function isWildcard(address: string): boolean {
  * Parses the IP address at which other nodes reach this one, or returns undefined if it is not set. A host name is
  * rejected, because a name such as localhost could resolve differently on each node.
  */
-export function advertiseAddressOf(found: RawSetting): string | undefined {
+export function parseAdvertiseAddress(found: RawSetting): string | undefined {
   if (found.isDefault === true) return undefined;
-  const value = textOf(found).replace(/^\[(.*)\]$/, "$1");
+  const value = parseTextSetting(found).replace(/^\[(.*)\]$/, "$1");
   if (isIP(value) > 0 && !isWildcard(value)) return value;
   throw new SettingsError(
     found.where,
@@ -280,14 +280,17 @@ export function advertiseAddressOf(found: RawSetting): string | undefined {
   );
 }
 
-export function hostPortOf(found: RawSetting): HostPort {
-  const value = textOf(found);
+export function parseHostPortSetting(found: RawSetting): HostPort {
+  const value = parseTextSetting(found);
   const { host, port } = parseHostAndPort(value) ?? {};
   if (host !== undefined && port !== undefined) return { host, port };
-  throw new SettingsError(found.where, `${JSON.stringify(value)} is not HOST:PORT. ${bindAdvice(value, found.spec)}`);
+  throw new SettingsError(
+    found.where,
+    `${JSON.stringify(value)} is not HOST:PORT. ${suggestBindAddressFix(value, found.spec)}`,
+  );
 }
 
-function bindAdvice(value: string, spec: SettingSpec): string {
+function suggestBindAddressFix(value: string, spec: SettingSpec): string {
   const port = /^:?(\d{1,5})$/.exec(value)?.[1];
   if (port !== undefined && Number(port) <= 65_535)
     return `Write 0.0.0.0:${port} for all IPv4 addresses, [::]:${port} for IPv6, or 127.0.0.1:${port} for this host only.`;

@@ -11,50 +11,54 @@ import { settingGroup, type SettingValues } from "./setting-table.js";
 import {
   type RawSetting,
   type HostPort,
-  hostPortOf,
-  numberOf,
-  advertiseAddressOf,
+  parseHostPortSetting,
+  parseNumberSetting,
+  parseAdvertiseAddress,
   type SettingSources,
   type SettingSpec,
   SettingsError,
-  textOf,
+  parseTextSetting,
 } from "./setting-values.js";
 
 export { type HostPort, type SettingSpec, SettingsError };
 export type { RawSettings } from "./setting-values.js";
 
-const node = settingGroup("Node");
-const trust = settingGroup("Trust");
-const serving = settingGroup("Serving");
-const measuring = settingGroup("Measuring");
-const beacon = settingGroup("Beacon");
-const consul = settingGroup("Consul", "");
-const nomad = settingGroup("Nomad", "");
-const placement = settingGroup("Placement");
-const logging = settingGroup("Logging");
-const timing = settingGroup("Timing");
+const nodeSetting = settingGroup("Node");
+const trustSetting = settingGroup("Trust");
+const servingSetting = settingGroup("Serving");
+const measuringSetting = settingGroup("Measuring");
+const beaconSetting = settingGroup("Beacon");
+const consulSetting = settingGroup("Consul", "");
+const nomadSetting = settingGroup("Nomad", "");
+const placementSetting = settingGroup("Placement");
+const loggingSetting = settingGroup("Logging");
+const timingSetting = settingGroup("Timing");
 
 export const CORE_SETTINGS = [
-  node(
+  nodeSetting(
     "state-dir",
     "path",
     "Directory for the node's private key, its epoch counter and the pinned keys of other nodes (mode 0700). " +
       "Default: /var/lib/hypercore-ibrl for root, otherwise ~/.local/state/hypercore-ibrl.",
   ),
-  node("node-name", "text", "Node name to use until the sidecar has found its Consul agent. Default: the host name."),
-  node(
+  nodeSetting(
+    "node-name",
+    "text",
+    "Node name to use until the sidecar has found its Consul agent. Default: the host name.",
+  ),
+  nodeSetting(
     "advertise-addr",
     "text",
     "IP address at which other nodes reach this node. Default: the address of the Consul agent.",
   ),
-  node(
+  nodeSetting(
     "capability",
     "list",
     "Capability to publish for this node, such as gpu, in addition to the detected capabilities. A name can " +
       "contain lower-case letters, digits, dots, dashes and underscores.",
     { env: "IBRL_CAPABILITIES" },
   ),
-  trust(
+  trustSetting(
     "trust-mode",
     "choice",
     "Which nodes the sidecar trusts. With first-use, it trusts a node that signs with its pinned key. With " +
@@ -62,23 +66,23 @@ export const CORE_SETTINGS = [
       "shows all nodes as unverified.",
     { default: "first-use", choices: TRUST_MODES },
   ),
-  trust(
+  trustSetting(
     "operator-key",
     "list",
     "Public key of an operator who signs allow-lists, as 64 hex digits or a file. In trust mode first-use, a " +
       "node's key on the allow-list overrides its pinned key.",
     { env: "IBRL_OPERATOR_KEYS", items: "keys" },
   ),
-  trust(
+  trustSetting(
     "allow-list",
     "path",
     "File with a signed allow-list from `hypercore trust allow`. The sidecar rejects any allow-list in Consul " +
       "KV that is older than this file's, even on its first start.",
   ),
-  serving("grpc-bind-addr", "text", "Address that the gRPC server listens on, as HOST:PORT.", {
+  servingSetting("grpc-bind-addr", "text", "Address that the gRPC server listens on, as HOST:PORT.", {
     default: "127.0.0.1:8000",
   }),
-  serving(
+  servingSetting(
     "http-bind-addr",
     "text",
     "Address that the HTTP server listens on, as HOST:PORT. The HTTP server serves the web UI, /list, " +
@@ -87,85 +91,85 @@ export const CORE_SETTINGS = [
       default: "127.0.0.1:8001",
     },
   ),
-  serving(
+  servingSetting(
     "http-host-name",
     "list",
     "Additional host name that the HTTP server accepts in requests, such as the name of a reverse proxy. The " +
       "server always accepts IP addresses, localhost, the host's own name, and the node's names in Consul DNS.",
     { env: "IBRL_HTTP_HOST_NAMES" },
   ),
-  measuring(
+  measuringSetting(
     "probe-bind-addr",
     "text",
     "IP address and UDP port for sending and receiving probes, such as 0.0.0.0:8862 for all addresses. The " +
       "value off disables probes. Default: the address of the Consul agent, with port 8862.",
   ),
-  measuring("probe-interval", "duration", "Time between two regular probes to the same peer.", {
+  measuringSetting("probe-interval", "duration", "Time between two regular probes to the same peer.", {
     default: "1s",
     min: 50,
     max: 60_000,
   }),
-  measuring(
+  measuringSetting(
     "probe-window",
     "duration",
     "Time window over which the sidecar computes this node's self-reported latency, jitter and packet loss. A " +
       "broken link shows in these values after this time.",
     { default: "30s", min: 2_000, max: 600_000 },
   ),
-  measuring(
+  measuringSetting(
     "probe-peers",
     "number",
     "Number of peers that this node probes continuously. The sidecar also probes the remaining nodes in " +
       "rotation, four at a time, to compute their reputation.",
     { default: "8", min: 1, max: 64 },
   ),
-  measuring(
+  measuringSetting(
     "probe-scans",
     "choice",
     "Whether to scan each link every two minutes with large packets, other source ports and TCP, and to " +
       "confirm packet loss with bursts of probes. With off, the sidecar neither sends nor accepts scans.",
     { default: "on", choices: ["on", "off"] },
   ),
-  measuring(
+  measuringSetting(
     "probe-source-ports",
     "text",
     "Range of UDP source ports for probes, such as 40000-40199, if a stateless firewall needs fixed ports. " +
       "The range must contain at least 40 ports. Default: the kernel chooses the ports.",
   ),
-  measuring(
+  measuringSetting(
     "probe-key-file",
     "path",
     "File with a secret that all nodes share to authenticate probes. The file contains raw bytes, or the " +
       "prefix hex: followed by hex digits. Default: each pair of nodes derives its own key.",
   ),
-  measuring(
+  measuringSetting(
     "probe-open-rate",
     "number",
     "Maximum number of unauthenticated probes per second that the sidecar replies to, from all unknown " +
       "senders together. With 0, the sidecar ignores unauthenticated probes.",
     { default: "0", min: 0, max: 1000 },
   ),
-  serving(
+  servingSetting(
     "insecure-bind",
     "boolean",
     "Allow the gRPC and HTTP servers to listen without TLS on an address other than loopback.",
     { default: "false" },
   ),
-  serving(
+  servingSetting(
     "tls-cert-file",
     "path",
     "Server certificate (PEM, with its chain) that turns on mTLS for the gRPC and HTTP ports. It requires " +
       "--tls-key-file and --tls-client-ca-file. The sidecar reloads these three files within two seconds of a " +
       "change.",
   ),
-  serving("tls-key-file", "path", "Private key (PEM) of the certificate in --tls-cert-file."),
-  serving(
+  servingSetting("tls-key-file", "path", "Private key (PEM) of the certificate in --tls-cert-file."),
+  servingSetting(
     "tls-client-ca-file",
     "path",
     "CA certificates (PEM) for verifying client certificates. The sidecar rejects a client that has no " +
       "certificate from one of these CAs.",
   ),
-  serving(
+  servingSetting(
     "tls-ports",
     "choice",
     "Ports that use mTLS if --tls-cert-file is set. With grpc or http, the other port stays unencrypted.",
@@ -174,68 +178,81 @@ export const CORE_SETTINGS = [
       choices: ["both", "grpc", "http"],
     },
   ),
-  serving(
+  servingSetting(
     "tls-allow",
     "list",
     "Name in a client certificate (SPIFFE URI, DNS name or common name) that allows the client to make " +
       "changes, such as starting and stopping workloads. Default: no certificate allows changes.",
     { items: "names" },
   ),
-  beacon(
+  beaconSetting(
     "beacon-price",
     "text",
     "Price of this node's network traffic, in US dollars per GB (10^9 bytes). If you set no price, the " +
       "default appears only in JSON and in piped output.",
     { default: "0.01" },
   ),
-  beacon(
+  beaconSetting(
     "beacon-price-to",
     "text",
     "Traffic prices by destination, such as same-zone=0,other-zone=0.01,other-datacenter=0.02,internet=0.09. " +
       "Traffic to any other destination has the price of --beacon-price.",
   ),
-  beacon(
+  beaconSetting(
     "beacon-price-schedule",
     "text",
     "Traffic prices by time of day in UTC, such as 00:00-06:00=0.005,18:00-23:00=0.02. Outside these times, " +
       "traffic has the price of --beacon-price.",
   ),
-  beacon(
+  beaconSetting(
     "beacon-price-script",
     "path",
     "Program that prints this node's current traffic price. The sidecar runs the program every minute, " +
       "without arguments and with a timeout of 10 s. If the program keeps failing, its last price stays valid " +
       "for an hour, and then the price is unknown.",
   ),
-  beacon(
+  beaconSetting(
     "beacon-reputation",
     "number",
     'Self-reported reputation of this node, from 0 to 1. Only policies that contain "reputation": "declared" ' +
       "use this value. Listings show it only if it is below 1.",
     { default: "1.0", min: 0, max: 1 },
   ),
-  consul(
+  consulSetting(
     "consul-http-addr",
     "text",
     "Address of the local Consul agent: HOST:PORT, URL or unix:///path. Default: 127.0.0.1:8500.",
   ),
-  consul("consul-http-ssl", "text", "Whether to connect to the Consul agent with HTTPS (true or false)."),
-  consul(
+  consulSetting("consul-http-ssl", "text", "Whether to connect to the Consul agent with HTTPS (true or false)."),
+  consulSetting(
     "consul-http-ssl-verify",
     "text",
     "Whether to verify the Consul agent's TLS certificate. Set it to false to skip the verification.",
   ),
-  consul("consul-ca-file", "path", "File with CA certificates for verifying the Consul agent's TLS certificate.", {
-    env: "CONSUL_CACERT",
+  consulSetting(
+    "consul-ca-file",
+    "path",
+    "File with CA certificates for verifying the Consul agent's TLS certificate.",
+    {
+      env: "CONSUL_CACERT",
+    },
+  ),
+  consulSetting(
+    "consul-ca-path",
+    "path",
+    "Directory with CA certificates for verifying the Consul agent's TLS certificate.",
+    {
+      env: "CONSUL_CAPATH",
+    },
+  ),
+  consulSetting("consul-client-cert", "path", "File with the client certificate to present to the Consul agent."),
+  consulSetting("consul-client-key", "path", "File with the private key of the certificate in --consul-client-cert."),
+  consulSetting("consul-tls-server-name", "text", "Server name to expect in the Consul agent's TLS certificate."),
+  consulSetting("consul-token", "text", "ACL token for requests to Consul.", {
+    env: "CONSUL_HTTP_TOKEN",
+    secret: true,
   }),
-  consul("consul-ca-path", "path", "Directory with CA certificates for verifying the Consul agent's TLS certificate.", {
-    env: "CONSUL_CAPATH",
-  }),
-  consul("consul-client-cert", "path", "File with the client certificate to present to the Consul agent."),
-  consul("consul-client-key", "path", "File with the private key of the certificate in --consul-client-cert."),
-  consul("consul-tls-server-name", "text", "Server name to expect in the Consul agent's TLS certificate."),
-  consul("consul-token", "text", "ACL token for requests to Consul.", { env: "CONSUL_HTTP_TOKEN", secret: true }),
-  consul(
+  consulSetting(
     "consul-token-file",
     "path",
     "File with the ACL token for requests to Consul. The file is reloaded when it changes.",
@@ -243,40 +260,50 @@ export const CORE_SETTINGS = [
       env: "CONSUL_HTTP_TOKEN_FILE",
     },
   ),
-  consul(
+  consulSetting(
     "consul-http-auth",
     "text",
     "Credentials for HTTP basic authentication to the Consul agent, as USER:PASSWORD.",
     { secret: true },
   ),
-  consul(
+  consulSetting(
     "consul-datacenter",
     "text",
     "Consul datacenter that commands with --consul read. A sidecar always uses the datacenter of its own " +
       "Consul agent.",
   ),
-  nomad("nomad-addr", "text", "Address of the local Nomad agent. Default: http://127.0.0.1:4646."),
-  nomad("nomad-region", "text", "Region for requests to Nomad."),
-  nomad("nomad-namespace", "text", "Namespace for requests to Nomad."),
-  nomad("nomad-ca-file", "path", "File with CA certificates for verifying the Nomad agent's TLS certificate.", {
+  nomadSetting("nomad-addr", "text", "Address of the local Nomad agent. Default: http://127.0.0.1:4646."),
+  nomadSetting("nomad-region", "text", "Region for requests to Nomad."),
+  nomadSetting("nomad-namespace", "text", "Namespace for requests to Nomad."),
+  nomadSetting("nomad-ca-file", "path", "File with CA certificates for verifying the Nomad agent's TLS certificate.", {
     env: "NOMAD_CACERT",
   }),
-  nomad("nomad-ca-path", "path", "Directory with CA certificates for verifying the Nomad agent's TLS certificate.", {
-    env: "NOMAD_CAPATH",
-  }),
-  nomad("nomad-client-cert", "path", "File with the client certificate to present to the Nomad agent."),
-  nomad("nomad-client-key", "path", "File with the private key of the certificate in --nomad-client-cert."),
-  nomad("nomad-tls-server-name", "text", "Server name to expect in the Nomad agent's TLS certificate."),
-  nomad(
+  nomadSetting(
+    "nomad-ca-path",
+    "path",
+    "Directory with CA certificates for verifying the Nomad agent's TLS certificate.",
+    {
+      env: "NOMAD_CAPATH",
+    },
+  ),
+  nomadSetting("nomad-client-cert", "path", "File with the client certificate to present to the Nomad agent."),
+  nomadSetting("nomad-client-key", "path", "File with the private key of the certificate in --nomad-client-cert."),
+  nomadSetting("nomad-tls-server-name", "text", "Server name to expect in the Nomad agent's TLS certificate."),
+  nomadSetting(
     "nomad-skip-verify",
     "text",
     "Whether to skip the verification of the Nomad agent's TLS certificate (true or false).",
   ),
-  nomad("nomad-token", "text", "ACL token for requests to Nomad.", { secret: true }),
-  nomad("nomad-http-auth", "text", "Credentials for HTTP basic authentication to the Nomad agent, as USER:PASSWORD.", {
-    secret: true,
-  }),
-  placement(
+  nomadSetting("nomad-token", "text", "ACL token for requests to Nomad.", { secret: true }),
+  nomadSetting(
+    "nomad-http-auth",
+    "text",
+    "Credentials for HTTP basic authentication to the Nomad agent, as USER:PASSWORD.",
+    {
+      secret: true,
+    },
+  ),
+  placementSetting(
     "nomad-metadata",
     "boolean",
     "Publish this node's measurements as Nomad client metadata, so that any job can use them in constraints " +
@@ -284,7 +311,7 @@ export const CORE_SETTINGS = [
       "draining nodes.",
     { default: "false" },
   ),
-  logging(
+  loggingSetting(
     "log-level",
     "choice",
     "Lowest level of messages to log. At the level debug, the sidecar logs every measurement.",
@@ -293,7 +320,7 @@ export const CORE_SETTINGS = [
       choices: ["debug", "info", "warn", "error"],
     },
   ),
-  logging(
+  loggingSetting(
     "log-format",
     "choice",
     "Format of the log. With auto, the sidecar writes text on a terminal and JSON otherwise.",
@@ -302,7 +329,7 @@ export const CORE_SETTINGS = [
       choices: ["auto", "json", "text"],
     },
   ),
-  timing(
+  timingSetting(
     "measure-interval",
     "duration",
     "How often the sidecar updates this node's measurements and renews its health check in Consul.",
@@ -312,14 +339,14 @@ export const CORE_SETTINGS = [
       max: 30_000,
     },
   ),
-  timing(
+  timingSetting(
     "publish-interval-min",
     "duration",
     "Minimum publish interval, which is the time after which the sidecar rewrites unchanged records in " +
       "Consul. Large clusters automatically use a longer interval.",
     { default: "100s", min: 1_000, max: 86_400_000 },
   ),
-  timing(
+  timingSetting(
     "validity-min",
     "duration",
     "Minimum lifetime of this node's signed records. The actual lifetime is always at least three publish " +
@@ -343,7 +370,7 @@ export function defaultStateDir(isRoot: boolean): string {
 /** Throws SettingsError for the first setting that is wrong. */
 export function coreSettings(values: SettingValues<CoreSettingName>, sources: SettingSources) {
   const { get, text, list, number, isOn } = values;
-  const advertiseAddr = advertiseAddressOf(get("advertise-addr"));
+  const advertiseAddr = parseAdvertiseAddress(get("advertise-addr"));
   /**
    * Returns a group's settings keyed by their CONSUL_* or NOMAD_* variable, even if a flag or the config file set them.
    */
@@ -363,8 +390,8 @@ export function coreSettings(values: SettingValues<CoreSettingName>, sources: Se
     /** Each entry is a public key in hex, or the path of a file that contains keys. */
     operatorKeys: list("operator-key"),
     allowListFile: text("allow-list"),
-    grpcBind: hostPortOf(get("grpc-bind-addr")),
-    httpBind: hostPortOf(get("http-bind-addr")),
+    grpcBind: parseHostPortSetting(get("grpc-bind-addr")),
+    httpBind: parseHostPortSetting(get("http-bind-addr")),
     httpHostNames: list("http-host-name"),
     insecureBind: isOn("insecure-bind"),
     /** This adds the field `tls`, which is absent if no port uses mTLS. */
@@ -407,7 +434,7 @@ export function coreSettings(values: SettingValues<CoreSettingName>, sources: Se
 }
 
 function parseWholeNumber(setting: RawSetting): number {
-  const number = numberOf(setting);
+  const number = parseNumberSetting(setting);
   if (Number.isInteger(number)) return number;
   throw new SettingsError(
     setting.where,
@@ -416,10 +443,10 @@ function parseWholeNumber(setting: RawSetting): number {
 }
 
 function parseProbeBind(setting: RawSetting): HostPort | null | undefined {
-  const value = textOf(setting);
+  const value = parseTextSetting(setting);
   if (value === "") return undefined;
   if (value.toLowerCase() === "off") return null;
-  const address = hostPortOf(setting);
+  const address = parseHostPortSetting(setting);
   if (isIP(address.host) > 0) return address;
   throw new SettingsError(
     setting.where,
@@ -434,7 +461,7 @@ function parseProbeBind(setting: RawSetting): HostPort | null | undefined {
 const MIN_SOURCE_PORTS = 40;
 
 function parseSourcePorts(setting: RawSetting): { first: number; last: number } | undefined {
-  const value = textOf(setting);
+  const value = parseTextSetting(setting);
   if (value === "") return undefined;
   const [first = 0, last = 0] = /^(\d+) *[-:] *(\d+)$/.exec(value)?.slice(1).map(Number) ?? [];
   if (first >= 1_024 && last <= 65_535 && last - first + 1 >= MIN_SOURCE_PORTS) return { first, last };
@@ -447,7 +474,7 @@ function parseSourcePorts(setting: RawSetting): { first: number; last: number } 
 /** Returns an empty object if no TLS file is set. Throws SettingsError if only some of the three files are set. */
 function parseTlsSettings(get: (name: CoreSettingName) => RawSetting) {
   const names = ["tls-cert-file", "tls-key-file", "tls-client-ca-file"] as const;
-  const [certFile = "", keyFile = "", clientCaFile = ""] = names.map((name) => textOf(get(name)));
+  const [certFile = "", keyFile = "", clientCaFile = ""] = names.map((name) => parseTextSetting(get(name)));
   const given = names.find((name) => get(name).value !== "");
   if (given === undefined) return {};
   const missing = names.find((name) => get(name).value === "");
@@ -456,6 +483,6 @@ function parseTlsSettings(get: (name: CoreSettingName) => RawSetting) {
       get(given).where,
       `needs --${missing} too. mTLS uses a certificate, its key and the clients' CA.`,
     );
-  const ports = textOf(get("tls-ports"));
+  const ports = parseTextSetting(get("tls-ports"));
   return { tls: { certFile, keyFile, clientCaFile, grpc: ports !== "http", http: ports !== "grpc" } };
 }

@@ -3,7 +3,7 @@
  * chain begins later, at an index that the last segment signs.
  */
 import type { Signed } from "../records/envelope.js";
-import { addSpans, endOf, type ProofSegment, type ProofSpan, type ProofSubject } from "./proof-record.js";
+import { addSpansToTotals, endOf, type ProofSegment, type ProofSpan, type ProofSubject } from "./proof-record.js";
 import type { ProofTotals } from "../records/record.js";
 
 /** This is the content of a run record (segment) before the allocation's identity and the chain position are added. */
@@ -31,7 +31,7 @@ export function nextSegment(
     index,
     ...(last === undefined ? {} : { previousHash: last.hash }),
     fromMs,
-    totals: { ...addSpans(last?.record.totals ?? { watchedMs: 0, gapMs: 0 }, { ...next, fromMs }), restarts },
+    totals: { ...addSpansToTotals(last?.record.totals ?? { watchedMs: 0, gapMs: 0 }, { ...next, fromMs }), restarts },
     keptFrom: Math.max(last?.record.keptFrom ?? 0, index + 1 - keep),
   };
 }
@@ -66,7 +66,7 @@ export function checkChain(segments: readonly Signed<ProofSegment>[]): ChainChec
   for (const [i, segment] of segments.entries()) {
     const problem = before === undefined ? checkFirstSegment(segment.record) : checkSuccessor(before, segment);
     if (problem !== undefined) return { ok: false, position: i + 1, detail: problem };
-    for (const [reason, ms] of gapsOf(segment.record)) gaps.set(reason, (gaps.get(reason) ?? 0) + ms);
+    for (const [reason, ms] of listSamplingGaps(segment.record)) gaps.set(reason, (gaps.get(reason) ?? 0) + ms);
     before = segment;
   }
   const { index } = first.record;
@@ -109,7 +109,7 @@ function checkSuccessor(before: Signed<ProofSegment>, { record }: Signed<ProofSe
 }
 
 function checkTotals(before: ProofTotals, record: ProofSegment): string | undefined {
-  const sums = addSpans(before, record);
+  const sums = addSpansToTotals(before, record);
   if (record.totals.watchedMs !== sums.watchedMs) return "total watchedMs is not the sum of its spans";
   if (record.totals.gapMs !== sums.gapMs) return "total gapMs is not the sum of its spans";
   const figure = (["bytesIn", "bytesOut", "meteredMs"] as const).find(
@@ -119,7 +119,7 @@ function checkTotals(before: ProofTotals, record: ProofSegment): string | undefi
   return record.totals.restarts < before.restarts ? "fewer restarts than before" : undefined;
 }
 
-function gapsOf(segment: { fromMs: number; spans: readonly ProofSpan[] }): [string, number][] {
+function listSamplingGaps(segment: { fromMs: number; spans: readonly ProofSpan[] }): [string, number][] {
   return segment.spans.flatMap(({ gap, endMs }, i): [string, number][] =>
     gap === undefined ? [] : [[gap, endMs - (segment.spans[i - 1]?.endMs ?? segment.fromMs)]],
   );

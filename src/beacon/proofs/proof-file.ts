@@ -13,10 +13,10 @@ import { checkChain } from "./proof-chain.js";
 import { PROOF, PROOF_AGGREGATE, type ProofAggregate, type ProofSegment } from "./proof-record.js";
 import type { Beacon } from "../records/record.js";
 import { verifyRotation, ROTATION, type Rotation } from "../records/rotation.js";
-import { followRotations, keysBefore } from "../trust/rotation-chain.js";
+import { followRotations, findEarlierKeys } from "../trust/rotation-chain.js";
 
 /** This field accepts only canonical base64. */
-const base64: Field<string> = {
+const base64Field: Field<string> = {
   read(value) {
     if (typeof value === "string" && Buffer.from(value, "base64").toString("base64") === value) return value;
     throw new RecordError("", "is not base64");
@@ -24,38 +24,38 @@ const base64: Field<string> = {
   write: (value) => value,
 };
 /** This field holds a SHA-256 in lower-case hex. */
-export const hash = matching(/^[0-9a-f]{64}$/);
-export const version = int(1, 1);
+export const sha256HexField = matching(/^[0-9a-f]{64}$/);
+export const formatVersionField = int(1, 1);
 
 const rootProofFields = {
   /** This is a signed ProofAggregate, which contains the root. */
-  sealed: base64,
+  sealed: base64Field,
   index: int(),
   /** The path has the sibling hashes from the leaf to the root. */
-  path: list(hash),
+  path: list(sha256HexField),
 };
 export interface RootProof extends RecordOf<typeof rootProofFields> {}
 
-const chain = {
-  segments: list(base64),
+const chainFields = {
+  segments: list(base64Field),
   /**
    * The list has all signed beacons that the chain's run records refer to, in the order of first reference. It is
    * absent if the node did not have all of them at the export.
    */
-  beacons: optional(list(base64)),
+  beacons: optional(list(base64Field)),
   /** This is the signed decision that placed the job. */
-  decision: optional(base64),
+  decision: optional(base64Field),
   root: optional(message(rootProofFields)),
 };
-const fields = {
-  v: version,
+const proofFileFields = {
+  v: formatVersionField,
   /** The file has one hash chain of run records per allocation, sorted by allocation ID. */
-  chains: list(message(chain)),
+  chains: list(message(chainFields)),
   /** Each rotation is a pair of envelopes, signed by the old key and by the new key. */
-  rotations: list(list(base64, 2)),
+  rotations: list(list(base64Field, 2)),
 };
-export interface ProofFile extends RecordOf<typeof fields> {}
-export const PROOF_FILE = message(fields);
+export interface ProofFile extends RecordOf<typeof proofFileFields> {}
+export const PROOF_FILE_CODEC = message(proofFileFields);
 
 /**
  * Parses JSON content and restores the canonical order of its properties. Returns undefined if it has extra properties
@@ -73,7 +73,7 @@ export function parseStrictly<T>(field: Field<T>, content: unknown): T | undefin
 export type VerifiedChain = ReturnType<typeof verifyChain>;
 
 /** This summarizes the signed decision that placed the job on the node. */
-export interface ProvedDecision {
+export interface VerifiedPlacementDecision {
   id: string;
   /**
    * This is the signer's public key in hex. It can belong to another node, and the caller decides whether to trust it.
@@ -91,7 +91,7 @@ export interface ProvedDecision {
 export type DecisionVerifier = (
   sealed: Uint8Array,
   node: string,
-) => { ok: true; decision: ProvedDecision } | { ok: false; detail: string };
+) => { ok: true; decision: VerifiedPlacementDecision } | { ok: false; detail: string };
 
 export type ProofFileResult = { ok: true; chains: VerifiedChain[] } | VerificationFailure;
 
@@ -109,7 +109,7 @@ export interface VerificationFailure {
 
 /** This error aborts the verification of a proof file, and names the step that failed. */
 export class VerificationError extends Error {
-  chain: number | undefined;
+  chainNumber: number | undefined;
 
   constructor(
     readonly step: VerificationFailure["step"],
@@ -121,12 +121,12 @@ export class VerificationError extends Error {
 }
 
 /** Runs `verify` and returns its result. If it throws a VerificationError, returns that as a failure instead. */
-export function catchFailure<T extends object>(verify: () => T): ({ ok: true } & T) | VerificationFailure {
+export function catchVerificationError<T extends object>(verify: () => T): ({ ok: true } & T) | VerificationFailure {
   try {
     return { ok: true, ...verify() };
   } catch (error) {
     if (!(error instanceof VerificationError)) throw error;
-    const { step, chain, position, message: detail } = error;
+    const { step, chainNumber: chain, position, message: detail } = error;
     return omitUndefined({ ok: false as const, step, chain, position, detail });
   }
 }
@@ -140,7 +140,7 @@ export function verifyEachChain<C, V>(chains: readonly C[], verify: (chain: C, i
     try {
       return verify(chain, i);
     } catch (error) {
-      if (error instanceof VerificationError) error.chain = i + 1;
+      if (error instanceof VerificationError) error.chainNumber = i + 1;
       throw error;
     }
   });
@@ -159,16 +159,16 @@ export function verifyProofFile(
   trusted: ReadonlySet<string>,
   verifyDecision: DecisionVerifier,
 ): ProofFileResult {
-  return catchFailure(() => ({ chains: verifiedChainsOf(content, trusted, verifyDecision) }));
+  return catchVerificationError(() => ({ chains: verifyProofFileOrThrow(content, trusted, verifyDecision) }));
 }
 
 /** Verifies the parsed JSON of a proof file and returns its chains. Throws VerificationError. */
-export function verifiedChainsOf(
+export function verifyProofFileOrThrow(
   content: unknown,
   trusted: ReadonlySet<string>,
   verifyDecision: DecisionVerifier,
 ): VerifiedChain[] {
-  const file = parseStrictly(PROOF_FILE, content);
+  const file = parseStrictly(PROOF_FILE_CODEC, content);
   if (file === undefined) throw new VerificationError("file", "is not a proof file");
   if (file.chains.length === 0) throw new VerificationError("file", "holds no chain");
   const { rotations, unreached } = verifyRotations(file.rotations, trusted);
@@ -225,17 +225,17 @@ export interface KeyTrust {
   rotations: readonly Rotation[];
 }
 
-interface ChainTrust extends KeyTrust {
+interface ChainVerificationContext extends KeyTrust {
   verifyDecision: DecisionVerifier;
 }
 
 /** These fields say for which node and in which epoch a record was signed. */
-type SignedFor = Pick<ProofSegment, "node" | "datacenter" | "epoch">;
+type NodeAndEpoch = Pick<ProofSegment, "node" | "datacenter" | "epoch">;
 
 /**
  * Verifies a base64 record's signature and key. `steps` names the step to report for a bad signature and for a bad key.
  */
-function verifyNodeRecord<R extends SignedFor>(
+function verifyNodeRecord<R extends NodeAndEpoch>(
   purpose: Purpose<R>,
   sealed: string,
   trust: KeyTrust,
@@ -249,7 +249,10 @@ function verifyNodeRecord<R extends SignedFor>(
   return one.signed;
 }
 
-function verifyChain({ segments, beacons, decision, root }: RecordOf<typeof chain>, trust: ChainTrust) {
+function verifyChain(
+  { segments, beacons, decision, root }: RecordOf<typeof chainFields>,
+  trust: ChainVerificationContext,
+) {
   const verifiedRecords = segments.map((sealed, i) =>
     verifyNodeRecord(PROOF, sealed, trust, ["signature", "key"], i + 1),
   );
@@ -278,8 +281,8 @@ function verifyChain({ segments, beacons, decision, root }: RecordOf<typeof chai
 function verifyPlacementDecision(
   sealed: string,
   { decisionId, node }: ProofSegment,
-  { verifyDecision }: ChainTrust,
-): ProvedDecision {
+  { verifyDecision }: ChainVerificationContext,
+): VerifiedPlacementDecision {
   const found = verifyDecision(Buffer.from(sealed, "base64"), node);
   if (!found.ok) throw new VerificationError("decision", found.detail);
   if (found.decision.id === decisionId) return found.decision;
@@ -328,7 +331,7 @@ function verifyRoot(
   return { aggregate: record, position: at + 1 };
 }
 
-function isSameNode(a: SignedFor, b: SignedFor | undefined): boolean {
+function isSameNode(a: NodeAndEpoch, b: NodeAndEpoch | undefined): boolean {
   return a.node === b?.node && a.datacenter === b.datacenter;
 }
 
@@ -337,12 +340,12 @@ function isSameNode(a: SignedFor, b: SignedFor | undefined): boolean {
  * rotation to it and the rotation away from it, so that the holder of a replaced key cannot add later records.
  */
 export function untrustedKeyReason(
-  { record, key }: Signed<SignedFor>,
+  { record, key }: Signed<NodeAndEpoch>,
   { trusted, rotations }: KeyTrust,
 ): string | undefined {
   const own = rotations.filter(({ node, datacenter }) => node === record.node && datacenter === record.datacenter);
   for (const start of trusted) {
-    const before = keysBefore(start, own);
+    const before = findEarlierKeys(start, own);
     const line = [...before, start, ...followRotations(start, own, before).steps.map(({ newKey }) => newKey)];
     const at = line.indexOf(key.hex);
     if (at === -1) continue;

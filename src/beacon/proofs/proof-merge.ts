@@ -12,39 +12,39 @@ import { int, list, message, type RecordOf, text } from "../records/fields.js";
 import { verifyInclusion, merkleTree } from "../merkle.js";
 import {
   type VerificationFailure,
-  verifiedChainsOf,
+  verifyProofFileOrThrow,
   type DecisionVerifier,
   verifyEachChain,
   VerificationError,
   parseStrictly,
-  hash,
-  PROOF_FILE,
+  sha256HexField,
+  PROOF_FILE_CODEC,
   type ProofFile,
   proofFileText,
   type VerifiedChain,
-  catchFailure,
+  catchVerificationError,
   verifyProofFile,
-  version,
+  formatVersionField,
 } from "./proof-file.js";
 
-const proof = {
+const allocationProofFields = {
   allocation: text,
   /** The leaf's index counts from 0. */
   index: int(),
   /** The path has the sibling hashes from the leaf to the root. */
-  path: list(hash),
+  path: list(sha256HexField),
   /** This proof file contains only this allocation's run records. */
-  file: PROOF_FILE,
+  file: PROOF_FILE_CODEC,
 };
-const fields = {
-  v: version,
-  aggregate: message({ count: int(), root: hash }),
+const mergedProofsFields = {
+  v: formatVersionField,
+  aggregate: message({ count: int(), root: sha256HexField }),
   /**
    * A file of `proof merge` has the proofs of all `aggregate.count` allocations, and a file of `proof extract` has one.
    */
-  proofs: list(message(proof)),
+  proofs: list(message(allocationProofFields)),
 };
-export interface MergedProofs extends RecordOf<typeof fields> {}
+export interface MergedProofs extends RecordOf<typeof mergedProofsFields> {}
 
 /** In a failure, `chain` is the position of the allocation in the merged file, counted from 1. */
 export type MergedProofsResult =
@@ -71,7 +71,7 @@ export function isMerged(content: unknown): boolean {
   return typeof content === "object" && content !== null && "aggregate" in content;
 }
 
-export interface MergeInput {
+export interface ProofFileToMerge {
   /** Error messages use this name for the file. */
   name: string;
   /** This is the parsed JSON of a proof file. */
@@ -83,7 +83,7 @@ export interface MergeInput {
  * differ about one allocation.
  */
 export function mergeProofs(
-  inputs: readonly MergeInput[],
+  inputs: readonly ProofFileToMerge[],
   trusted: ReadonlySet<string>,
   verifyDecision: DecisionVerifier,
 ): MergedProofs {
@@ -97,7 +97,7 @@ export function mergeProofs(
           : ` (chain ${verdict.chain}${verdict.position === undefined ? "" : `, entry ${verdict.position}`})`;
       throw new MergeError("unverified", `${name} does not verify: ${verdict.step}${at}: ${verdict.detail}`);
     }
-    const { chains, rotations } = parseStrictly(PROOF_FILE, content) as ProofFile;
+    const { chains, rotations } = parseStrictly(PROOF_FILE_CODEC, content) as ProofFile;
     for (const [i, chain] of chains.entries()) {
       const { allocation } = (verdict.chains[i] as VerifiedChain).last.record;
       const file: ProofFile = { v: 1, chains: [chain], rotations };
@@ -115,11 +115,11 @@ export function mergeProofs(
   const { root, proofs } = merkleTree(files.map(({ file }, index) => leafOf(file, index, files.length)));
   return {
     v: 1,
-    aggregate: { count: files.length, root: hexOf(root) },
+    aggregate: { count: files.length, root: toHex(root) },
     proofs: files.map(({ allocation, file }, index) => ({
       allocation,
       index,
-      path: (proofs[index] ?? []).map(hexOf),
+      path: (proofs[index] ?? []).map(toHex),
       file,
     })),
   };
@@ -130,7 +130,7 @@ export function mergeProofs(
  * inclusion proof, not the signatures. Throws MergeError.
  */
 export function extractProof(content: unknown, workload: string): MergedProofs {
-  const merged = parseMerged(content);
+  const merged = parseMergedProofs(content);
   if (merged === undefined) throw new MergeError("damaged-proof", "is not a file of `proof merge`");
   const found = merged.proofs.filter(({ allocation }) => workload.length >= 8 && allocation.startsWith(workload));
   const [proof] = found;
@@ -138,7 +138,7 @@ export function extractProof(content: unknown, workload: string): MergedProofs {
     throw new MergeError("no-proof", `no allocation ${workload} among the ${merged.proofs.length} of the file`);
   if (found.length > 1)
     throw new MergeError("ambiguous", `${workload} is the beginning of ${found.length} allocation IDs`);
-  if (!isUnderRoot(proof, merged.aggregate))
+  if (!isIncludedInMerkleRoot(proof, merged.aggregate))
     throw new MergeError("damaged-proof", `allocation ${proof.allocation} does not stand under the root of its file`);
   return { ...merged, proofs: [proof] };
 }
@@ -150,14 +150,14 @@ export function verifyMerged(
   trusted: ReadonlySet<string>,
   verifyDecision: DecisionVerifier,
 ): MergedProofsResult {
-  return catchFailure(() => {
-    const merged = parseMerged(content);
+  return catchVerificationError(() => {
+    const merged = parseMergedProofs(content);
     if (merged === undefined) throw new VerificationError("file", "is not a file of proofs under a root");
     const { aggregate, proofs } = merged;
     if (root !== undefined && root !== aggregate.root)
       throw new VerificationError("aggregate", `root ${aggregate.root}; the one that you gave is ${root}`);
     const chains = verifyEachChain(proofs, (proof, i) => {
-      const [chain, ...more] = verifiedChainsOf(proof.file, trusted, verifyDecision);
+      const [chain, ...more] = verifyProofFileOrThrow(proof.file, trusted, verifyDecision);
       if (chain === undefined || more.length > 0)
         throw new VerificationError("aggregate", "more than one allocation at one place");
       const { allocation } = chain.last.record;
@@ -166,7 +166,7 @@ export function verifyMerged(
       const before = proofs[i - 1];
       if (before !== undefined && (before.allocation >= allocation || before.index >= proof.index))
         throw new VerificationError("aggregate", `allocation ${allocation} stands after ${before.allocation}`);
-      if (isUnderRoot(proof, aggregate)) return chain;
+      if (isIncludedInMerkleRoot(proof, aggregate)) return chain;
       const place = `number ${proof.index} of the ${aggregate.count}`;
       throw new VerificationError("aggregate", `is not ${place} under root ${aggregate.root}`);
     });
@@ -178,7 +178,7 @@ export function leafOf(file: ProofFile, index: number, count: number): Uint8Arra
   return createHash("sha256").update(`${index} ${count}\n`).update(proofFileText(file)).digest();
 }
 
-function isUnderRoot(
+function isIncludedInMerkleRoot(
   { file, index, path }: MergedProofs["proofs"][number],
   { count, root }: MergedProofs["aggregate"],
 ): boolean {
@@ -186,11 +186,11 @@ function isUnderRoot(
   return verifyInclusion(leafOf(file, index, count), index, count, path.map(bytes), bytes(root));
 }
 
-function parseMerged(content: unknown): MergedProofs | undefined {
-  const merged = parseStrictly(message(fields), content);
+function parseMergedProofs(content: unknown): MergedProofs | undefined {
+  const merged = parseStrictly(message(mergedProofsFields), content);
   return merged?.proofs.length === 0 ? undefined : merged;
 }
 
-function hexOf(hash: Uint8Array): string {
+function toHex(hash: Uint8Array): string {
   return Buffer.from(hash).toString("hex");
 }

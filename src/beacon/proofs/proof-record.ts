@@ -24,18 +24,18 @@ import {
 } from "../records/fields.js";
 import { HASH_BYTES } from "../merkle.js";
 import type { ProofReference, ProofTotals, Traffic } from "../records/record.js";
-import { totals, traffic } from "../records/workload-codec.js";
+import { proofTotalsField, trafficField } from "../records/workload-codec.js";
 
-const wire = ibrl.v1;
+const protobufTypes = ibrl.v1;
 /**
  * A run record has about ten spans (intervals between two resource samples). Nomad keeps ten events per task, so
- * MAX_EVENTS allows a group of fifty tasks.
+ * MAX_EVENTS_PER_SEGMENT allows a group of fifty tasks.
  */
-const MAX_SPANS = 64;
-const MAX_EVENTS = 512;
-const hash = hex(HASH_BYTES);
+const MAX_SPANS_PER_SEGMENT = 64;
+const MAX_EVENTS_PER_SEGMENT = 512;
+const sha256Field = hex(HASH_BYTES);
 
-const span = {
+const spanFields = {
   endMs: time,
   /**
    * If the allocation's resource use was not sampled during this time span, this gives the reason. It is absent if the
@@ -52,12 +52,12 @@ const span = {
    * This is the allocation's traffic during the time span, and is absent if it was not metered. A span without a
    * resource sample (a gap) can still have traffic, because the kernel keeps counting.
    */
-  traffic,
+  traffic: trafficField,
 };
 /** A span is one sampling interval in a run record. It lasts from the end of the previous span to `endMs`. */
-export interface ProofSpan extends RecordOf<typeof span> {}
+export interface ProofSpan extends RecordOf<typeof spanFields> {}
 
-const event = {
+const taskEventFields = {
   task: text,
   type: text,
   atMs: time,
@@ -65,9 +65,9 @@ const event = {
   signal: optional(int(MAX_U32)),
 };
 /** This is a task event as Nomad reports it. */
-export interface ProofEvent extends RecordOf<typeof event> {}
+export interface ProofEvent extends RecordOf<typeof taskEventFields> {}
 
-const subject = {
+const subjectFields = {
   node: name,
   datacenter: name,
   allocation: text,
@@ -78,7 +78,7 @@ const subject = {
   /**
    * This is the job's SHA-256 in lower-case hex. src/features/run-records/allocation-run.ts says which parts it covers.
    */
-  jobHash: hash,
+  jobHash: sha256Field,
   driver: text,
   /** This is the ID of the placement decision that started the job. It is absent if no sidecar placed the job. */
   decisionId: { ...nonEmpty(text), wire: "decision" },
@@ -87,39 +87,39 @@ const subject = {
  * The subject identifies the allocation that a chain of run records describes. Only the job's version and hash can
  * change, when Nomad updates the job in place.
  */
-export interface ProofSubject extends RecordOf<typeof subject> {}
+export interface ProofSubject extends RecordOf<typeof subjectFields> {}
 
-const segment = {
-  ...subject,
+const segmentFields = {
+  ...subjectFields,
   epoch: int(),
   issuedAtMs: time,
   /** This is the hash of the node's current signed beacon at the time of signing. */
-  beaconHash: { ...hash, wire: "beacon" },
+  beaconHash: { ...sha256Field, wire: "beacon" },
   index: int(MAX_U32),
   /** This is the hash of the allocation's previous signed run record. It is absent at index 0. */
-  previousHash: { ...nonEmpty(hash), wire: "previous" },
+  previousHash: { ...nonEmpty(sha256Field), wire: "previous" },
   fromMs: time,
   spans: list(
-    message(span, ({ gap, cpuPpm, memoryBytes }) => {
+    message(spanFields, ({ gap, cpuPpm, memoryBytes }) => {
       if (gap !== undefined && (cpuPpm ?? memoryBytes) !== undefined)
         throw new RecordError("gap", "figures stand in a span at which nobody looked");
     }),
-    MAX_SPANS,
+    MAX_SPANS_PER_SEGMENT,
   ),
-  events: list(message(event), MAX_EVENTS),
-  totals,
+  events: list(message(taskEventFields), MAX_EVENTS_PER_SEGMENT),
+  totals: proofTotalsField,
   /** This is Nomad's final status of the allocation. It is empty while the allocation runs. */
   ended: text,
   /** This is the index of the allocation's oldest run record that the node still stored when it signed this one. */
   keptFrom: int(MAX_U32),
 };
-export interface ProofSegment extends RecordOf<typeof segment> {}
+export interface ProofSegment extends RecordOf<typeof segmentFields> {}
 
 export const PROOF: Purpose<ProofSegment> = {
   domain: "ibrl/v1/proof",
-  type: wire.PayloadType.PROOF,
+  type: protobufTypes.PayloadType.PROOF,
   maxBytes: 64 * 1024,
-  ...payload(() => wire.ProofSegment, message(segment, checkSegment)),
+  ...payload(() => protobufTypes.ProofSegment, message(segmentFields, checkSegment)),
 };
 
 function checkSegment({ index, previousHash, keptFrom, fromMs, spans }: ProofSegment): void {
@@ -134,22 +134,22 @@ function checkSegment({ index, previousHash, keptFrom, fromMs, spans }: ProofSeg
   }
 }
 
-const aggregate = {
+const aggregateFields = {
   node: name,
   datacenter: name,
   epoch: int(),
   issuedAtMs: time,
   count: int(MAX_U32),
   /** This is the Merkle root over the hashes of each allocation's newest run record, in lower-case hex. */
-  root: hash,
+  root: sha256Field,
 };
-export interface ProofAggregate extends RecordOf<typeof aggregate> {}
+export interface ProofAggregate extends RecordOf<typeof aggregateFields> {}
 
 export const PROOF_AGGREGATE: Purpose<ProofAggregate> = {
   domain: "ibrl/v1/proof-aggregate",
-  type: wire.PayloadType.PROOF_AGGREGATE,
+  type: protobufTypes.PayloadType.PROOF_AGGREGATE,
   maxBytes: 512,
-  ...payload(() => wire.ProofAggregate, message(aggregate)),
+  ...payload(() => protobufTypes.ProofAggregate, message(aggregateFields)),
 };
 
 /** Returns the summary of a run record (its hash, signature and totals) that the node includes in its signed state. */
@@ -165,7 +165,7 @@ export function endOf(segment: { fromMs: number; spans: readonly ProofSpan[] }):
 }
 
 /** Returns the totals `before` plus a run record's sampled time, its time without samples (gaps) and its traffic. */
-export function addSpans(
+export function addSpansToTotals(
   before: Omit<ProofTotals, "restarts">,
   segment: Pick<ProofSegment, "fromMs" | "spans">,
 ): Omit<ProofTotals, "restarts"> {

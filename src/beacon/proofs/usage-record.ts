@@ -28,7 +28,7 @@ import {
 import { KEY_BYTES } from "../records/keys.js";
 import { HASH_BYTES } from "../merkle.js";
 
-const wire = ibrl.v1;
+const protobufTypes = ibrl.v1;
 /**
  * This bounds each list in a traffic report. In practice the report's byte limit is reached first, and the node then
  * signs the report in several parts.
@@ -36,41 +36,41 @@ const wire = ibrl.v1;
 const MAX_ENTRIES = 10_000;
 const MAX_PERIOD_MS = 86_400_000;
 
-const carried = { bytesIn: int(), bytesOut: int() };
-export interface ByteCounts extends RecordOf<typeof carried> {}
-const price = { ...optional(int()), wire: "price_microusd_per_gb" };
+const byteCountFields = { bytesIn: int(), bytesOut: int() };
+export interface ByteCounts extends RecordOf<typeof byteCountFields> {}
+const priceField = { ...optional(int()), wire: "price_microusd_per_gb" };
 
-const peer = {
+const peerTrafficFields = {
   /** `key` is the peer's whole public key in lower-case hex, and `node` is its name. */
   key: hex(KEY_BYTES),
   node: name,
-  ...carried,
+  ...byteCountFields,
 };
-const pricedPeer = {
-  ...peer,
+const pricedPeerTrafficFields = {
+  ...peerTrafficFields,
   /** The price is present only if traffic with this peer costs more or less than the allocation's other traffic. */
-  priceMicroUsdPerGb: price,
+  priceMicroUsdPerGb: priceField,
 };
-export interface UsagePeer extends RecordOf<typeof pricedPeer> {}
+export interface UsagePeer extends RecordOf<typeof pricedPeerTrafficFields> {}
 
-const row = {
+const allocationRowFields = {
   allocation: text,
   job: text,
   namespace: text,
   /** The allocation's packets were counted for this long within the report's period. */
   meteredMs: int(),
-  ...carried,
+  ...byteCountFields,
   /** This price applied to traffic with addresses outside the cluster. It is absent if the node had no price. */
-  priceMicroUsdPerGb: price,
+  priceMicroUsdPerGb: priceField,
   /**
    * The list says how many of the allocation's bytes were exchanged with each peer node. It is sorted by public key.
    */
-  peers: list(message(pricedPeer), MAX_ENTRIES, (a, b) => comparePeers(a, b) < 0),
+  peers: list(message(pricedPeerTrafficFields), MAX_ENTRIES, (a, b) => comparePeers(a, b) < 0),
 };
-export interface UsageRow extends RecordOf<typeof row> {}
+export interface UsageRow extends RecordOf<typeof allocationRowFields> {}
 
-const seen = {
-  ...peer,
+const peerWorkloadTrafficFields = {
+  ...peerTrafficFields,
   allocation: text,
   /**
    * This is how long the signer counted its traffic with the peer's workload. A workload without traffic is still
@@ -79,16 +79,16 @@ const seen = {
   meteredMs: int(),
 };
 /** This is the traffic that the signer exchanged with a workload on a peer. `key` and `node` identify that peer. */
-export interface UsageSeen extends RecordOf<typeof seen> {}
+export interface UsageSeen extends RecordOf<typeof peerWorkloadTrafficFields> {}
 
-const ENTRY_FIELDS = { rows: message(row), seen: message(seen) };
+const ENTRY_CODECS = { rows: message(allocationRowFields), seen: message(peerWorkloadTrafficFields) };
 
 /** Throws RecordError if a field of this entry of a traffic report is out of range. */
 export function checkEntry(...[kind, entry]: ["rows", UsageRow] | ["seen", UsageSeen]): void {
-  ENTRY_FIELDS[kind].read(ENTRY_FIELDS[kind].write(entry as UsageRow & UsageSeen));
+  ENTRY_CODECS[kind].read(ENTRY_CODECS[kind].write(entry as UsageRow & UsageSeen));
 }
 
-const statement = {
+const usageStatementFields = {
   node: name,
   datacenter: name,
   epoch: int(),
@@ -104,21 +104,21 @@ const statement = {
   untilMs: int(),
   /** This is the SHA-256 of the node's previous signed report in lower-case hex. It is absent in the first one. */
   previousHash: { ...nonEmpty(hex(HASH_BYTES)), wire: "previous" },
-  rows: list(message(row), MAX_ENTRIES, (a, b) => compareRows(a, b) < 0),
+  rows: list(message(allocationRowFields), MAX_ENTRIES, (a, b) => compareRows(a, b) < 0),
   /** The field is true if the operator set no price, so that the report uses the default price. */
   isDefaultPrice: { ...trueOrAbsent, wire: "default_price" },
-  seen: list(message(seen), MAX_ENTRIES, (a, b) => compareSeen(a, b) < 0),
+  seen: list(message(peerWorkloadTrafficFields), MAX_ENTRIES, (a, b) => compareSeen(a, b) < 0),
 };
-export interface UsageStatement extends RecordOf<typeof statement> {}
+export interface UsageStatement extends RecordOf<typeof usageStatementFields> {}
 
 /** The size limit keeps a report, in base64 inside a JSON document, below Consul's 512 KiB for a KV value. */
 export const USAGE: Purpose<UsageStatement> = {
   domain: "ibrl/v1/usage",
-  type: wire.PayloadType.USAGE,
+  type: protobufTypes.PayloadType.USAGE,
   maxBytes: 320 * 1024,
   ...payload(
-    () => wire.UsageStatement,
-    message(statement, ({ periodStartMs, periodMs, untilMs, rows, seen: others }) => {
+    () => protobufTypes.UsageStatement,
+    message(usageStatementFields, ({ periodStartMs, periodMs, untilMs, rows, seen: others }) => {
       if (periodStartMs % periodMs !== 0) throw new RecordError("period_start_ms", "does not begin a period");
       if (untilMs < periodStartMs || untilMs > periodStartMs + periodMs)
         throw new RecordError("until_ms", "is not in its period");

@@ -28,7 +28,7 @@ const TOLERANCE_BYTES = 64 * 1024;
  */
 export type PeerVerdict = "agreed" | "differs" | "unconfirmed" | "open";
 
-interface PeerCount extends ByteCounts {
+interface MeteredByteCounts extends ByteCounts {
   meteredMs: number;
 }
 
@@ -45,7 +45,7 @@ export function usageOf(statements: readonly Signed<UsageStatement>[]) {
   // A report that a restart left incomplete is final once the node has signed a later period.
   const isFinal = (key: string, { periodStartMs, periodMs }: Period, untilMs: number): boolean =>
     isClosed({ untilMs, periodStartMs, periodMs }) || (latest.get(key) ?? 0) > periodStartMs;
-  const witnesses = witnessesIn(newest);
+  const witnesses = collectPeerTrafficCounts(newest);
   const found = new Map<string, ReportRow[]>();
   for (const { record, key, hash } of newest) {
     const { periodStartMs, periodMs, datacenter, node } = record;
@@ -57,12 +57,12 @@ export function usageOf(statements: readonly Signed<UsageStatement>[]) {
     }
   }
   const usages = [...found.values()].map((parts) => {
-    const usage = sumOf(parts);
+    const usage = sumAllocationRows(parts);
     const sums = new Map<string, ByteCounts & Pick<UsagePeer, "key" | "node">>();
     for (const { key, node, ...more } of parts.flatMap(({ row }) => row.peers))
       sums.set(key, { key, node, ...addBytes(sums.get(key), more) });
     const peers = [...sums.values()].map((peer) => {
-      const witness = witnesses.get(witnessKey(peer.key, usage));
+      const witness = witnesses.get(peerCountsKey(peer.key, usage));
       const seen = witness?.seen.get(`${usage.key} ${usage.allocation}`);
       const areFinal =
         isFinal(usage.key, usage, usage.untilMs) &&
@@ -103,7 +103,7 @@ interface ReportRow {
   row: UsageRow;
 }
 
-function sumOf(parts: readonly ReportRow[]) {
+function sumAllocationRows(parts: readonly ReportRow[]) {
   const [{ record, key, row }] = parts as [ReportRow];
   const { periodStartMs, periodMs, node, datacenter } = record;
   const { job, namespace, allocation } = row;
@@ -149,18 +149,18 @@ export function newestOf(statements: readonly Signed<UsageStatement>[]): Signed<
 
 type Period = Pick<UsageStatement, "periodStartMs" | "periodMs">;
 
-interface Witness {
+interface PeerTrafficCounts {
   untilMs: number;
   /** The map is keyed by the public key of the workload's node and the allocation ID. */
-  seen: ReadonlyMap<string, PeerCount>;
+  seen: ReadonlyMap<string, MeteredByteCounts>;
 }
 
 /** Collects what each node counted for its peers' workloads, keyed by the counting node's key and the period. */
-function witnessesIn(statements: readonly Signed<UsageStatement>[]): Map<string, Witness> {
-  const witnesses = new Map<string, Witness & { seen: Map<string, PeerCount> }>();
+function collectPeerTrafficCounts(statements: readonly Signed<UsageStatement>[]): Map<string, PeerTrafficCounts> {
+  const witnesses = new Map<string, PeerTrafficCounts & { seen: Map<string, MeteredByteCounts> }>();
   for (const { record, key } of statements) {
-    const id = witnessKey(key.hex, record);
-    const witness = witnesses.get(id) ?? { untilMs: 0, seen: new Map<string, PeerCount>() };
+    const id = peerCountsKey(key.hex, record);
+    const witness = witnesses.get(id) ?? { untilMs: 0, seen: new Map<string, MeteredByteCounts>() };
     witness.untilMs = Math.max(witness.untilMs, record.untilMs);
     for (const one of record.seen) {
       const of = `${one.key} ${one.allocation}`;
@@ -176,7 +176,7 @@ function witnessesIn(statements: readonly Signed<UsageStatement>[]): Map<string,
  * Compares the node's count of its traffic with a peer (`peer`) with that peer's own count (`seen`) for a finished
  * period.
  */
-function compareCounts(peer: ByteCounts, seen: PeerCount | undefined, meteredMs: number): PeerVerdict {
+function compareCounts(peer: ByteCounts, seen: MeteredByteCounts | undefined, meteredMs: number): PeerVerdict {
   if (seen === undefined) return "unconfirmed";
   if (isWithinTolerance(peer.bytesIn, seen.bytesIn) && isWithinTolerance(peer.bytesOut, seen.bytesOut)) return "agreed";
   // The peer misses traffic from before it learned of the workload, but it cannot have counted more than the node did.
@@ -187,7 +187,7 @@ function compareCounts(peer: ByteCounts, seen: PeerCount | undefined, meteredMs:
   return startedLater ? "unconfirmed" : "differs";
 }
 
-function witnessKey(key: string, { periodStartMs, periodMs }: Period): string {
+function peerCountsKey(key: string, { periodStartMs, periodMs }: Period): string {
   return `${key} ${periodStartMs} ${periodMs}`;
 }
 
@@ -200,14 +200,14 @@ function isWithinTolerance(a: number, b: number): boolean {
  * price. Returns undefined if the row has traffic but no price.
  */
 function costFemtoUsd({ priceMicroUsdPerGb: price, peers, ...carried }: UsageRow): bigint | undefined {
-  if (price === undefined) return bytesOf(carried) === 0n ? 0n : undefined;
+  if (price === undefined) return totalBytes(carried) === 0n ? 0n : undefined;
   return peers.reduce(
-    (sum, peer) => sum + BigInt((peer.priceMicroUsdPerGb ?? price) - price) * bytesOf(peer),
-    BigInt(price) * bytesOf(carried),
+    (sum, peer) => sum + BigInt((peer.priceMicroUsdPerGb ?? price) - price) * totalBytes(peer),
+    BigInt(price) * totalBytes(carried),
   );
 }
 
-function bytesOf({ bytesIn, bytesOut }: ByteCounts): bigint {
+function totalBytes({ bytesIn, bytesOut }: ByteCounts): bigint {
   return BigInt(bytesIn) + BigInt(bytesOut);
 }
 

@@ -27,10 +27,10 @@ import {
  */
 export const MAX_VALIDITY_MS = 86_400_000;
 export const MAX_RTT_US = 3_600_000_000; // No round trip takes longer than an hour.
-export const MAX_PRICE = 1_000_000 * PPM; // This is a million US dollars per GB, in millionths.
+export const MAX_PRICE_MICRO_USD_PER_GB = 1_000_000 * PPM; // This is a million US dollars per GB, in millionths.
 const MAX_CAPABILITIES = 64;
 
-export const header = {
+export const recordHeaderFields = {
   /** `node` and `datacenter` are the names that Consul uses. */
   node: name,
   datacenter: name,
@@ -47,11 +47,11 @@ export const header = {
   validityMs: seconds("validity_s", MAX_VALIDITY_MS),
 };
 /** Every record that a node signs begins with these fields. */
-export interface RecordHeader extends RecordOf<typeof header> {}
+export interface RecordHeader extends RecordOf<typeof recordHeaderFields> {}
 
-const optionalKbit = optional(int(MAX_U32));
+const optionalKbitField = optional(int(MAX_U32));
 /** On the wire, the capabilities in KNOWN_CAPABILITIES are a bit mask, and all others are strings. */
-const capabilities = converted(
+const capabilitiesField = converted(
   message({
     capabilityBits: int(MAX_U32),
     capabilityNames: list(matching(CAPABILITY_NAME_RULE), MAX_CAPABILITIES),
@@ -64,8 +64,8 @@ const capabilities = converted(
 );
 
 export const beaconFields = {
-  ...header,
-  capabilities: { ...capabilities, wire: "" },
+  ...recordHeaderFields,
+  capabilities: { ...capabilitiesField, wire: "" },
   /** The round-trip time is either measured by the node's probes or estimated from Consul's network coordinates. */
   latency: allOrNone({ us: int(MAX_RTT_US), source: numericEnum(["measured", "estimated"]) }, "latency_"),
   jitterUs: { ...optional(int(MAX_RTT_US)), copy: "ibrl-jitter-us" },
@@ -73,7 +73,11 @@ export const beaconFields = {
   lossRatio: { ...optional(ratio("loss_ppm")), copy: "ibrl-loss-ppm" },
   queueDepth: { ...optional(int(MAX_U32)), copy: "ibrl-queue" },
   /** The price is in millionths of a US dollar per 10^9 bytes. */
-  priceMicroUsdPerGb: { ...optional(int(MAX_PRICE)), wire: "price_microusd_per_gb", copy: "ibrl-price-microusd" },
+  priceMicroUsdPerGb: {
+    ...optional(int(MAX_PRICE_MICRO_USD_PER_GB)),
+    wire: "price_microusd_per_gb",
+    copy: "ibrl-price-microusd",
+  },
   /**
    * The field is true if the operator set no price. Policies and JSON use the default price, but tables do not show it.
    * Release 0.1 never sets the field.
@@ -82,14 +86,14 @@ export const beaconFields = {
   /** The node reports this reputation itself. It is between 0 and 1. */
   declaredReputation: optional(ratio("declared_reputation_ppm")),
   /** These three fields describe outgoing bandwidth: the declared limit, the use, and the workloads' reservations. */
-  bandwidthLimitKbit: optionalKbit,
-  bandwidthUsedKbit: optionalKbit,
-  bandwidthPromisedKbit: optionalKbit,
+  bandwidthLimitKbit: optionalKbitField,
+  bandwidthUsedKbit: optionalKbitField,
+  bandwidthPromisedKbit: optionalKbitField,
   /**
    * This is the node's outgoing bandwidth as its peers measured it, but as the node itself reports it. Readers replace
    * it with their own result from the peers' tests (quality/capacity.ts).
    */
-  bandwidthMeasuredKbit: optionalKbit,
+  bandwidthMeasuredKbit: optionalKbitField,
 };
 export interface Beacon extends RecordOf<typeof beaconFields> {}
 
@@ -97,7 +101,7 @@ export const { encode: encodeBeacon, decode: decodeBeacon } = payload(() => ibrl
 
 /** Returns the beacon without its header fields. */
 export function withoutHeader(beacon: Beacon): Omit<Beacon, keyof RecordHeader> {
-  return Object.fromEntries(Object.entries(beacon).filter(([key]) => !(key in header))) as Omit<
+  return Object.fromEntries(Object.entries(beacon).filter(([key]) => !(key in recordHeaderFields))) as Omit<
     Beacon,
     keyof RecordHeader
   >;

@@ -206,14 +206,14 @@ export function verifyDocument<S>(
   readable: (signed: Signed<S>) => object,
 ): VerifiedStatement<S> {
   const document = parseSignedDocument(value);
-  if (document === null) return reject("malformed-envelope", `not a signed document${jsonErrorText(value)}`);
+  if (document === null) return reject("malformed-envelope", `not a signed document${describeJsonError(value)}`);
   const result = verifyStatement(purpose, document.sealed);
-  if (!result.ok || isCopyOf(document.fields[field], readable(result.signed))) return result;
+  if (!result.ok || matchesReadableCopy(document.fields[field], readable(result.signed))) return result;
   return reject("readable-mismatch", `the readable ${field} differs from the signed one`);
 }
 
 /** Describes the JSON syntax error, which an edit by hand can cause. Returns "" if the value is valid JSON. */
-function jsonErrorText(value: Uint8Array): string {
+function describeJsonError(value: Uint8Array): string {
   try {
     readJson(value);
     return "";
@@ -244,7 +244,7 @@ export function parseSignedDocument(value: Uint8Array): SignedDocument | null {
 }
 
 export function stateMatchesCopy({ fields }: SignedDocument, verified: Verified<NodeState>): boolean {
-  return isCopyOf(fields["state"], readableState(verified));
+  return matchesReadableCopy(fields["state"], readableState(verified));
 }
 
 function readableState({ record, beaconId }: Verified<NodeState>) {
@@ -334,7 +334,7 @@ export function withStoredBatches(
   if (!whole.ok) return whole;
   const { workloads = [] } = whole.verified.record;
   const edited = documents.find(
-    ({ readable }, i) => !isCopyOf(readable, workloadsInBatch(workloads, i).map(readableWorkload)),
+    ({ readable }, i) => !matchesReadableCopy(readable, workloadsInBatch(workloads, i).map(readableWorkload)),
   );
   return edited === undefined
     ? whole
@@ -372,11 +372,11 @@ function workloadsInBatch(workloads: readonly Workload[], i: number): readonly W
  * properties are ignored, so that later releases can add some. A property that is undefined in `derived` must be absent
  * in the copy.
  */
-export function isCopyOf(copy: unknown, derived: unknown): boolean {
+export function matchesReadableCopy(copy: unknown, derived: unknown): boolean {
   if (typeof derived !== "object" || derived === null) return copy === derived;
   if (typeof copy !== "object" || copy === null || Array.isArray(copy) !== Array.isArray(derived)) return false;
   if (Array.isArray(derived) && (copy as unknown[]).length !== derived.length) return false;
   return Object.entries(derived).every(([key, value]) =>
-    isCopyOf(Object.hasOwn(copy, key) ? (copy as Record<string, unknown>)[key] : undefined, value),
+    matchesReadableCopy(Object.hasOwn(copy, key) ? (copy as Record<string, unknown>)[key] : undefined, value),
   );
 }

@@ -10,11 +10,11 @@ import { hash, type KeyObject, sign } from "node:crypto";
 import { ibrl } from "../../proto/messages.js";
 import { decodeBeacon, encodeBeacon } from "./beacon-codec.js";
 import { decodeState, encodeState } from "./state-codec.js";
-import { beaconId, verifySignature, keyFault } from "./keys.js";
+import { beaconId, verifySignature, invalidKeyReason } from "./keys.js";
 import { type Beacon, compareOrder, DEFAULT_SKEW_MS, type NodeState, type RecordHeader } from "./record.js";
 import { reject, type Rejection } from "./rejection.js";
 
-const wire = ibrl.v1;
+const protobufTypes = ibrl.v1;
 
 /** A purpose describes one type of signed record: its signature domain, payload type, size limit and codec. */
 export interface Purpose<R> {
@@ -33,7 +33,7 @@ type PurposeWithoutCodec = Pick<Purpose<unknown>, "domain" | "type" | "maxBytes"
  */
 export const BEACON: Purpose<Beacon> = {
   domain: "ibrl/v1/beacon",
-  type: wire.PayloadType.BEACON,
+  type: protobufTypes.PayloadType.BEACON,
   maxBytes: 350,
   encode: encodeBeacon,
   decode: decodeBeacon,
@@ -42,18 +42,18 @@ export const BEACON: Purpose<Beacon> = {
 /** The size limit keeps a state, in base64 inside a JSON document, below Consul's 512 KiB for a KV value. */
 export const STATE: Purpose<NodeState> = {
   domain: "ibrl/v1/state",
-  type: wire.PayloadType.STATE,
+  type: protobufTypes.PayloadType.STATE,
   maxBytes: 320 * 1024,
   encode: encodeState,
   decode: decodeState,
 };
 
-declare const signed: unique symbol;
-declare const verified: unique symbol;
+declare const signedBrand: unique symbol;
+declare const verifiedBrand: unique symbol;
 
 /** The record's key, signature and fields are valid. Its age and its node name were not checked. */
 export interface Signed<S> {
-  readonly [signed]: true;
+  readonly [signedBrand]: true;
   readonly record: S;
   /** `hex` is the signer's whole public key in lower-case hex. It identifies the node in maps and files. */
   readonly key: { bytes: Uint8Array; hex: string };
@@ -67,7 +67,7 @@ export interface Signed<S> {
 
 /** The record's signature, age, node name and datacenter were all checked. Only `verifyRecord` creates this type. */
 export interface Verified<R extends RecordHeader> extends Signed<R> {
-  readonly [verified]: true;
+  readonly [verifiedBrand]: true;
   /** This was the record's age at verification. It is negative if the signer's clock is ahead of the reader's. */
   readonly ageMs: number;
 }
@@ -107,8 +107,8 @@ export function signRecord<R>(
   identity: { publicKey: Uint8Array; privateKey: KeyObject },
 ): Uint8Array {
   const payload = purpose.encode(record);
-  const signature = sign(null, signedBytes(purpose, identity.publicKey, payload), identity.privateKey);
-  const sealed = wire.Envelope.encode({
+  const signature = sign(null, buildBytesToSign(purpose, identity.publicKey, payload), identity.privateKey);
+  const sealed = protobufTypes.Envelope.encode({
     public_key: identity.publicKey,
     payload_type: purpose.type,
     payload,
@@ -134,9 +134,9 @@ export function verifyStatement<S>(purpose: Purpose<S>, bytes: Uint8Array): Veri
     return reject("wrong-purpose", `payload type ${envelope.payload_type}; expected ${purpose.type}`);
   }
   const { public_key: key, payload, signature } = envelope;
-  const fault = keyFault(key);
+  const fault = invalidKeyReason(key);
   if (fault !== null) return reject("bad-key", fault);
-  if (!verifySignature(signedBytes(purpose, key, payload), key, signature)) {
+  if (!verifySignature(buildBytesToSign(purpose, key, payload), key, signature)) {
     return reject("bad-signature", `for ${purpose.domain} by key ${beaconId(key)}`);
   }
   let record: S;
@@ -145,7 +145,7 @@ export function verifyStatement<S>(purpose: Purpose<S>, bytes: Uint8Array): Veri
   } catch (error) {
     return reject("malformed-payload", error instanceof Error ? error.message : String(error));
   }
-  const result: Omit<Signed<S>, typeof signed> = {
+  const result: Omit<Signed<S>, typeof signedBrand> = {
     record,
     key: { bytes: key, hex: Buffer.from(key).toString("hex") },
     beaconId: beaconId(key),
@@ -186,7 +186,7 @@ export function verifyRecord<R extends RecordHeader>(
   if (ageMs < -skewMs) return reject("issued-in-future", `${-ageMs} ms ahead of this clock; at most ${skewMs}`);
   const expired = rejectIfExpired(record, nowMs);
   if (expired !== undefined) return expired;
-  const result: Omit<Verified<R>, typeof verified> = { ageMs, ...statement.signed };
+  const result: Omit<Verified<R>, typeof verifiedBrand> = { ageMs, ...statement.signed };
   return { ok: true, verified: result as Verified<R> };
 }
 
@@ -200,15 +200,18 @@ export function rejectIfExpired({ issuedAtMs, validityMs }: RecordHeader, nowMs:
 export function rejectIfOutOfOrder(stored: Signed<RecordHeader>, next: Signed<RecordHeader>): Rejection | undefined {
   const order = compareOrder(next.record, stored.record);
   if (order < 0)
-    return reject("superseded", `${orderText(next)} is older than ${orderText(stored)}, which was read before`);
+    return reject(
+      "superseded",
+      `${formatEpochAndSequence(next)} is older than ${formatEpochAndSequence(stored)}, which was read before`,
+    );
   if (order > 0 || next.hash === stored.hash) return undefined;
   return reject(
     "equivocation",
-    `two records of ${next.record.node} with ${orderText(next)}: ${stored.hash} and ${next.hash}`,
+    `two records of ${next.record.node} with ${formatEpochAndSequence(next)}: ${stored.hash} and ${next.hash}`,
   );
 }
 
-function orderText({ record: { epoch, sequence } }: Signed<RecordHeader>): string {
+function formatEpochAndSequence({ record: { epoch, sequence } }: Signed<RecordHeader>): string {
   return `epoch ${epoch} sequence ${sequence}`;
 }
 
@@ -221,17 +224,17 @@ export function unverifiedKeyOf(purpose: PurposeWithoutCodec, bytes: Uint8Array)
 /** Returns null unless the bytes are exactly the encoding that `signRecord` produces. */
 function parseEnvelope(bytes: Uint8Array) {
   try {
-    const { public_key, payload_type, payload, signature } = wire.Envelope.decode(bytes);
+    const { public_key, payload_type, payload, signature } = protobufTypes.Envelope.decode(bytes);
     // Only the canonical encoding is accepted. Otherwise anybody could change a record's hash without its key. The
     // fields are picked by name to drop unknown ones that the decoder may keep.
     const envelope = { public_key, payload_type, payload, signature };
-    return Buffer.compare(wire.Envelope.encode(envelope).finish(), bytes) === 0 ? envelope : null;
+    return Buffer.compare(protobufTypes.Envelope.encode(envelope).finish(), bytes) === 0 ? envelope : null;
   } catch {
     return null;
   }
 }
 
-function signedBytes({ domain, type }: PurposeWithoutCodec, ...rest: Uint8Array[]): Buffer {
+function buildBytesToSign({ domain, type }: PurposeWithoutCodec, ...rest: Uint8Array[]): Buffer {
   const typeBytes = Buffer.alloc(4);
   typeBytes.writeUInt32BE(type);
   const fields = [Buffer.from(domain), typeBytes, ...rest];

@@ -15,11 +15,11 @@ const BITMAP_BYTES = 2;
 const CHUNK_SIZE = CHUNK_BYTES;
 const FULL_BITMAP = 2 ** CHUNK_PROBES - 1;
 const HASH_BYTES = CHUNK_SIZE - BITMAP_BYTES;
-const chunkIndex = int(Math.floor(MAX_U32 / CHUNK_PROBES));
-const chunks: Field<Uint8Array> = { read: (value) => value as Uint8Array, write: (value) => value };
+const chunkIndexField = int(Math.floor(MAX_U32 / CHUNK_PROBES));
+const packedChunksField: Field<Uint8Array> = { read: (value) => value as Uint8Array, write: (value) => value };
 
-export const exchanges = message(
-  { session: int(0xffff), firstChunk: chunkIndex, lastChunk: chunkIndex, chunks },
+export const probeExchangesField = message(
+  { session: int(0xffff), firstChunk: chunkIndexField, lastChunk: chunkIndexField, chunks: packedChunksField },
   (record) => {
     const count = record.lastChunk - record.firstChunk + 1;
     if (count < 1 || count > MAX_CHUNKS || record.chunks.length > count * CHUNK_BYTES)
@@ -30,11 +30,11 @@ export const exchanges = message(
 /**
  * This is the protobuf message `Exchanges`, but its chunks (one per block of 16 probes) are packed into one byte array.
  */
-type Exchanges = Record<"session" | "first_chunk" | "last_chunk", number> & Pick<ExchangeRecord, "chunks">;
+type PackedExchangesMessage = Record<"session" | "first_chunk" | "last_chunk", number> & Pick<ExchangeRecord, "chunks">;
 const { encode } = ibrl.v1.Exchanges;
 Object.assign(ibrl.v1.Exchanges, { decode: readExchanges, encode: writeExchanges });
 
-function writeExchanges(found: Exchanges, writer: Writer): Writer {
+function writeExchanges(found: PackedExchangesMessage, writer: Writer): Writer {
   const listed = Array.from({ length: found.chunks.length / CHUNK_SIZE }, (_, i) => {
     const chunk = found.chunks.subarray(i * CHUNK_SIZE, (i + 1) * CHUNK_SIZE);
     const [high = 0, low = 0] = chunk;
@@ -47,7 +47,7 @@ function writeExchanges(found: Exchanges, writer: Writer): Writer {
  * Decodes an `Exchanges` message, whose fields must be in the order of their numbers. Throws if a chunk (the bitmap and
  * hash of 16 probes) is incomplete, out of range or out of order.
  */
-function readExchanges(reader: Reader, length: number): Exchanges {
+function readExchanges(reader: Reader, length: number): PackedExchangesMessage {
   const { buf } = reader;
   const end = reader.pos + length;
   const session = readVarintField(reader, 8, end);

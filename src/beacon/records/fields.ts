@@ -11,18 +11,18 @@ export class RecordError extends Error {
   override readonly name = "RecordError";
   constructor(
     readonly field: string,
-    private readonly why: string,
+    private readonly reason: string,
   ) {
-    super(`${field}: ${why}`);
+    super(`${field}: ${reason}`);
   }
 
   /** Returns the same error with the name of the enclosing field in front of its path. */
-  inside(outer: string): RecordError {
-    return new RecordError([outer, this.field].filter((part) => part !== "").join("."), this.why);
+  nestedUnder(outer: string): RecordError {
+    return new RecordError([outer, this.field].filter((part) => part !== "").join("."), this.reason);
   }
 }
 
-export type Message = Record<string, unknown>;
+export type ProtobufMessage = Record<string, unknown>;
 
 export interface Field<T> {
   /**
@@ -34,7 +34,7 @@ export interface Field<T> {
    * Converts the value for protobuf. A field that spans several protobuf fields writes them into the enclosing message
    * `to`.
    */
-  write(value: Exclude<T, undefined>, to?: Message): unknown;
+  write(value: Exclude<T, undefined>, to?: ProtobufMessage): unknown;
   /**
    * This overrides the protobuf name. An empty name means that the field spans several fields of the enclosing message.
    */
@@ -47,11 +47,11 @@ export interface Field<T> {
 }
 
 export type Fields = Readonly<Record<string, Field<unknown>>>;
-type Value<F extends Field<unknown>> = ReturnType<F["read"]>;
+type FieldValue<F extends Field<unknown>> = ReturnType<F["read"]>;
 /** This is the type of the record that a table of fields describes. */
 export type RecordOf<F extends Fields> = {
-  [K in keyof F as undefined extends Value<F[K]> ? never : K]: Value<F[K]>;
-} & { [K in keyof F as undefined extends Value<F[K]> ? K : never]?: Exclude<Value<F[K]>, undefined> };
+  [K in keyof F as undefined extends FieldValue<F[K]> ? never : K]: FieldValue<F[K]>;
+} & { [K in keyof F as undefined extends FieldValue<F[K]> ? K : never]?: Exclude<FieldValue<F[K]>, undefined> };
 
 export const PPM = 1_000_000;
 export const MAX_U32 = 0xffff_ffff;
@@ -59,7 +59,7 @@ export const MAX_U32 = 0xffff_ffff;
 const MAX_TIME_MS = 253_402_300_799_999;
 /** The longest signed text is a Nomad job ID, which can have 1,024 characters. */
 const MAX_TEXT_LENGTH = 1_024;
-const MAX_FAST_PROPERTIES = 16;
+const V8_MAX_FAST_PROPERTIES = 16;
 /** Signed texts must not contain these characters, because they can manipulate a terminal. */
 // oxlint-disable-next-line no-control-regex -- control characters are exactly what is refused
 const CONTROL_CHARACTERS = /[\u0000-\u001f\u007f-\u009f\u2028-\u202e\u2066-\u2069]/;
@@ -239,26 +239,26 @@ export function message<F extends Fields>(
   check?: (record: RecordOf<F>) => void,
   prefix = "",
 ): Field<RecordOf<F>> {
-  const entries = entriesOf(fields, prefix);
+  const entries = listFieldsWithWireNames(fields, prefix);
   return {
     read(value) {
-      const from = (value ?? {}) as Message;
-      const record: Message = {};
+      const from = (value ?? {}) as ProtobufMessage;
+      const record: ProtobufMessage = {};
       for (const { key, field, wire } of entries) {
         try {
           const known = field.read(wire === "" ? from : from[wire]);
           if (known !== undefined) record[key] = known;
         } catch (error) {
-          throw error instanceof RecordError ? error.inside(wire) : error;
+          throw error instanceof RecordError ? error.nestedUnder(wire) : error;
         }
       }
       check?.(record as RecordOf<F>);
       // V8 stores an object in slow dictionary mode if many properties are added one by one. A copy is fast again.
-      return (entries.length > MAX_FAST_PROPERTIES ? { ...record } : record) as RecordOf<F>;
+      return (entries.length > V8_MAX_FAST_PROPERTIES ? { ...record } : record) as RecordOf<F>;
     },
     write(record, to = {}) {
       for (const { key, field, wire } of entries) {
-        const value = (record as Message)[key];
+        const value = (record as ProtobufMessage)[key];
         if (value === undefined) continue;
         if (wire === "") field.write(value, to);
         else to[wire] = field.write(value);
@@ -278,12 +278,12 @@ export function allOrNone<F extends Fields>(
   check?: (record: RecordOf<F>) => void,
 ): Field<RecordOf<F> | undefined> {
   const all = message(fields, check, prefix);
-  const names = entriesOf(fields, prefix).map(({ wire }) => wire);
+  const names = listFieldsWithWireNames(fields, prefix).map(({ wire }) => wire);
   return {
     ...all,
     wire: "",
     read(value) {
-      const has = (wire: string): boolean => wasOnWire(value as Message, wire);
+      const has = (wire: string): boolean => wasOnWire(value as ProtobufMessage, wire);
       if (!names.some(has)) return undefined;
       if (names.every(has)) return all.read(value);
       throw new RecordError(names.find((wire) => !has(wire)) ?? "", `is missing beside ${names.join(", ")}`);
@@ -296,7 +296,7 @@ export function readableCopiesOf<F extends Fields>(fields: F, record: RecordOf<F
   const copies: Record<string, string | undefined> = {};
   for (const key in fields) {
     const field = fields[key];
-    const value = (record as Message)[key];
+    const value = (record as ProtobufMessage)[key];
     if (field?.copy !== undefined) copies[field.copy] = value === undefined ? value : String(field.write(value));
   }
   return copies;
@@ -306,7 +306,7 @@ export function readableCopiesOf<F extends Fields>(fields: F, record: RecordOf<F
 export function hasFields<F extends Fields>(fields: F, value: unknown): value is RecordOf<F> {
   try {
     return Object.entries(fields).every(([key, field]) => {
-      const found = (value as Message)[key];
+      const found = (value as ProtobufMessage)[key];
       return field.read(found) === found;
     });
   } catch {
@@ -323,7 +323,7 @@ export function payload<R>(
 ): { encode(record: R): Uint8Array; decode(payload: Uint8Array): R } {
   return {
     encode(value) {
-      const written = record.write(value as Exclude<R, undefined>) as Message;
+      const written = record.write(value as Exclude<R, undefined>) as ProtobufMessage;
       record.read(written); // Outgoing records are validated with the same limits as incoming ones.
       const unsent = Object.keys(written).find((wire) => !(wire in type().prototype));
       if (unsent !== undefined) throw new RecordError(unsent, "is missing in proto/ibrl.proto");
@@ -344,11 +344,11 @@ export function payload<R>(
 
 interface MessageClass {
   prototype: object;
-  encode(message: Message): { finish(): Uint8Array };
+  encode(message: ProtobufMessage): { finish(): Uint8Array };
   decode(payload: Uint8Array): unknown;
 }
 
-function entriesOf(fields: Fields, prefix: string) {
+function listFieldsWithWireNames(fields: Fields, prefix: string) {
   return Object.entries(fields).map(([key, field]) => {
     const wire = field.wire ?? prefix + key.replaceAll(/[A-Z]/g, "_$&").replaceAll("-", "_").toLowerCase();
     return { key, field, wire };
@@ -356,7 +356,7 @@ function entriesOf(fields: Fields, prefix: string) {
 }
 
 /** Returns whether the field was on the wire. A decoded message inherits its defaults and always has its lists. */
-function wasOnWire(from: Message, wire: string): boolean {
+function wasOnWire(from: ProtobufMessage, wire: string): boolean {
   const value = Object.hasOwn(from, wire) ? from[wire] : undefined;
   return !isAbsent(value) && !(Array.isArray(value) && value.length === 0);
 }

@@ -7,7 +7,7 @@ import { createPublicKey, type KeyObject, verify } from "node:crypto";
 
 export const KEY_BYTES = 32;
 
-export type KeyFault = "not-32-bytes" | "not-canonical" | "small-order";
+export type InvalidKeyReason = "not-32-bytes" | "not-canonical" | "small-order";
 
 /** The SubjectPublicKeyInfo of an Ed25519 key is this prefix followed by the 32 key bytes (RFC 8410). */
 const SPKI_PREFIX = Buffer.from("302a300506032b6570032100", "hex");
@@ -52,7 +52,7 @@ function yCoordinateOf(point: Uint8Array): string {
  * Returns why the Ed25519 key is invalid, or null if it is valid. It does not check that the key is on the curve, which
  * signature verification does later.
  */
-export function keyFault(key: Uint8Array): KeyFault | null {
+export function invalidKeyReason(key: Uint8Array): InvalidKeyReason | null {
   if (key.length !== KEY_BYTES) return "not-32-bytes";
   const y = yCoordinateOf(key);
   if (SMALL_ORDER_Y_COORDINATES.has(y)) return "small-order";

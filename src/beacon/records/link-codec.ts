@@ -1,6 +1,6 @@
 /** Declares the parts of a node's state that describe links: its probe address, its link reports and its coordinate. */
 import { MAX_RTT_US } from "./beacon-codec.js";
-import { exchanges } from "./exchange-codec.js";
+import { probeExchangesField } from "./exchange-codec.js";
 import {
   converted,
   hex,
@@ -23,8 +23,8 @@ import { KEY_BYTES } from "./keys.js";
 import { FAULT_CODES, type FaultCode } from "./fault-codes.js";
 
 /** A network coordinate has 8 dimensions in Serf, so this limit is generous. */
-const MAX_DIMENSIONS = 16;
-const MAX_NS = 1e13;
+const MAX_COORDINATE_DIMENSIONS = 16;
+const MAX_COORDINATE_NS = 1e13;
 /** A link report has at most this many faults, because release 0.2 rejects a record with more. */
 export const MAX_FAULTS = 8;
 /**
@@ -32,37 +32,37 @@ export const MAX_FAULTS = 8;
  * take about 3 kB.
  */
 export const MAX_OTHER_FAULTS = 64;
-const count = int(MAX_U32);
-const us = rounded(MAX_RTT_US);
+const uint32Field = int(MAX_U32);
+const microsecondsField = rounded(MAX_RTT_US);
 /** This field holds the size of an IP packet. */
-export const packetBytes = int(65_535);
+export const packetSizeField = int(65_535);
 
-const contactFields = {
+const probeContactFields = {
   address: text,
   port: int(65_535, 1),
   /** This is the node's X25519 key for probes, in lower-case hex. */
   publicKey: { ...hex(KEY_BYTES), wire: "probe_key" },
 };
-export interface ProbeContact extends RecordOf<typeof contactFields> {}
-export const probe = allOrNone(contactFields, "probe_", ({ address }) => {
+export interface ProbeContact extends RecordOf<typeof probeContactFields> {}
+export const probeContactField = allOrNone(probeContactFields, "probe_", ({ address }) => {
   if (address === "") throw new RecordError("probe_address", "is empty");
 });
 
 const coordinateFields = {
-  vectorNs: list(int(MAX_NS, -MAX_NS), MAX_DIMENSIONS),
-  adjustmentNs: int(MAX_NS, -MAX_NS),
-  heightNs: int(MAX_NS),
+  vectorNs: list(int(MAX_COORDINATE_NS, -MAX_COORDINATE_NS), MAX_COORDINATE_DIMENSIONS),
+  adjustmentNs: int(MAX_COORDINATE_NS, -MAX_COORDINATE_NS),
+  heightNs: int(MAX_COORDINATE_NS),
   /** This is Serf's error estimate, between 0 and 2. */
   errorRatio: ratio("error_ppm", MAX_U32),
 };
 /** This is a Consul network coordinate (Vivaldi, as Serf computes it) in integer nanoseconds. */
 export interface Coordinate extends RecordOf<typeof coordinateFields> {}
-export const coordinate = message(coordinateFields);
+export const coordinateField = message(coordinateFields);
 
-const fault = {
+const faultFields = {
   /** A fault code that a later release adds is decoded as undefined. */
   what: converted(
-    count,
+    uint32Field,
     (number) => FAULT_CODES[number - 1],
     (what) => FAULT_CODES.indexOf(what) + 1,
   ),
@@ -71,15 +71,15 @@ const fault = {
   untilMs: optional(time),
   /** This is the highest loss during the fault. */
   lossRatio: optional(ratio("loss_ppm")),
-  rttUs: optional(us),
+  rttUs: optional(microsecondsField),
   /** This is the usual round-trip time of a link that has become slow. */
-  usualUs: optional(us),
+  usualUs: optional(microsecondsField),
   /** If the link drops large packets, this is the size of the largest IP packet that passes. */
-  packetBytes: optional(packetBytes),
+  packetBytes: optional(packetSizeField),
   /** This is the share of the flows that are affected, or of the replies that are late. */
   shareRatio: optional(ratio("share_ppm")),
   /** This is the number of interruptions of a flapping link. */
-  interruptions: optional(count),
+  interruptions: optional(uint32Field),
   /** The field is true if a TCP handshake succeeds although no probe gets a reply. */
   tcpPasses: trueOrAbsent,
   /**
@@ -91,11 +91,11 @@ const fault = {
   isCutShort: { ...trueOrAbsent, wire: "cut_short" },
 };
 /** One of a link's two nodes signs this fault. Its times are Unix milliseconds on that node's clock. */
-export interface LinkFault extends RecordOf<typeof fault> {
+export interface LinkFault extends RecordOf<typeof faultFields> {
   what: FaultCode;
 }
-const faultList = converted(
-  message({ isJudged: { ...trueOrAbsent, wire: "judged" }, faults: list(message(fault), MAX_FAULTS) }),
+const faultListField = converted(
+  message({ isJudged: { ...trueOrAbsent, wire: "judged" }, faults: list(message(faultFields), MAX_FAULTS) }),
   ({ isJudged, faults }): readonly LinkFault[] | undefined =>
     isJudged ? faults.filter((each): each is LinkFault => each.what !== undefined) : undefined,
   (faults) => ({ isJudged: true as const, faults }),
@@ -106,8 +106,8 @@ export interface PeerFault {
   peer: string;
   fault: LinkFault;
 }
-export const peerFault = message({ peer: name, fault: message(fault) });
-export const otherFaults = converted(
+export const peerFault = message({ peer: name, fault: message(faultFields) });
+export const otherFaultsField = converted(
   // The limit is generous because later releases can sign more faults than this one.
   list(peerFault, 8 * MAX_OTHER_FAULTS),
   (all): readonly PeerFault[] | undefined => {
@@ -117,27 +117,27 @@ export const otherFaults = converted(
   (all) => all,
 );
 
-const coverageFields = {
+const scanCoverageFields = {
   /** The scan of the link tried this many source ports, each of which can take another network path. */
-  paths: count,
+  paths: uint32Field,
   /** This is the size of the largest IP packet that passed. */
-  packetBytes: optional(packetBytes),
+  packetBytes: optional(packetSizeField),
   /** The field is true if a TCP handshake with the peer's gossip port succeeded. */
   tcp: trueOrAbsent,
 };
 /** This says what the last scan (a test of many source ports and packet sizes) found to work on a link. */
-export interface ScanCoverage extends RecordOf<typeof coverageFields> {}
+export interface ScanCoverage extends RecordOf<typeof scanCoverageFields> {}
 
-const present = {
+const currentValuesFields = {
   lossRatio: ratio("loss_ppm"),
   /** The round-trip time is absent if no probe got a reply. */
-  rtt: allOrNone({ p50Us: us, p95Us: us }, "rtt_"),
-  jitterUs: optional(us),
+  rtt: allOrNone({ p50Us: microsecondsField, p95Us: microsecondsField }, "rtt_"),
+  jitterUs: optional(microsecondsField),
   /** While the link has a packet loss fault, this counts the probes that were lost on the way to the peer and back. */
-  direction: allOrNone({ forwardLost: count, backwardLost: count }),
+  direction: allOrNone({ forwardLost: uint32Field, backwardLost: uint32Field }),
 };
 /** One of a link's two nodes reports this current loss, round-trip time and jitter (quality/present.ts). */
-export interface CurrentLinkValues extends RecordOf<typeof present> {}
+export interface CurrentLinkValues extends RecordOf<typeof currentValuesFields> {}
 
 const reportFields = {
   /** `peerKey` is the peer's whole public key in lower-case hex, and `peer` is its node name. */
@@ -146,31 +146,35 @@ const reportFields = {
   /** The report covers the time from `startMs` to `endMs`, in Unix milliseconds on the signer's clock. */
   startMs: time,
   endMs: time,
-  sent: count,
-  received: count,
-  duplicates: count,
-  reordered: count,
+  sent: uint32Field,
+  received: uint32Field,
+  duplicates: uint32Field,
+  reordered: uint32Field,
   /** This is the length of the longest run of lost probes. */
-  longestBurst: count,
+  longestBurst: uint32Field,
   /**
    * This splits the lost probes by direction. It is absent if the peer's STAMP reflector is stateless, and so does not
    * number its replies.
    */
-  direction: allOrNone({ forwardLost: count, backwardLost: count }),
+  direction: allOrNone({ forwardLost: uint32Field, backwardLost: uint32Field }),
   /** The round-trip time is absent if no probe got a reply. */
-  rtt: allOrNone({ minUs: us, p50Us: us, p95Us: us, p99Us: us }, "rtt_", ({ minUs, p50Us, p95Us, p99Us }) => {
-    if (!(minUs <= p50Us && p50Us <= p95Us && p95Us <= p99Us))
-      throw new RecordError("rtt_p50_us", "percentiles out of order");
-  }),
-  jitterUs: optional(us),
-  pdv: allOrNone({ p95Us: us, p99Us: us }, "pdv_"),
-  outgoing: optional(exchanges),
-  incoming: optional(exchanges),
+  rtt: allOrNone(
+    { minUs: microsecondsField, p50Us: microsecondsField, p95Us: microsecondsField, p99Us: microsecondsField },
+    "rtt_",
+    ({ minUs, p50Us, p95Us, p99Us }) => {
+      if (!(minUs <= p50Us && p50Us <= p95Us && p95Us <= p99Us))
+        throw new RecordError("rtt_p50_us", "percentiles out of order");
+    },
+  ),
+  jitterUs: optional(microsecondsField),
+  pdv: allOrNone({ p95Us: microsecondsField, p99Us: microsecondsField }, "pdv_"),
+  outgoing: optional(probeExchangesField),
+  incoming: optional(probeExchangesField),
   /**
    * The list has the link's faults of the last day, newest first. It is absent if the signer does not probe the peer or
    * runs release 0.1.
    */
-  faults: { ...faultList, wire: "" },
+  faults: { ...faultListField, wire: "" },
   /** The field is true if the signer suspects a fault but has not confirmed it, so the link is neither good nor bad. */
   isUndecided: { ...trueOrAbsent, wire: "undecided" },
   /**
@@ -180,15 +184,15 @@ const reportFields = {
   watchedSinceMs: optional(time),
   /** The field is true if the peer's probes reach the signer. */
   isReceiving: { ...trueOrAbsent, wire: "receiving" },
-  scanned: optional(message(coverageFields)),
+  scanned: optional(message(scanCoverageFields)),
   /** The current values are absent if the signer does not probe the peer, or runs release 0.2 or older. */
-  present: optional(message(present)),
+  present: optional(message(currentValuesFields)),
 };
 /**
  * A link report has one node's measurements of a link over a time window. quality/statistics.ts explains each value.
  */
 export interface SignedLinkReport extends RecordOf<typeof reportFields> {}
-export const linkReport = message(reportFields, ({ sent, received, startMs, endMs, rtt }) => {
+export const linkReportField = message(reportFields, ({ sent, received, startMs, endMs, rtt }) => {
   if (received > sent) throw new RecordError("received", `${received} of ${sent} sent`);
   if (endMs < startMs) throw new RecordError("end_ms", "before start_ms");
   // The opposite case is valid: a reply has no round-trip time if the event loop stalled while it arrived.

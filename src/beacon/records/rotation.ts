@@ -10,9 +10,9 @@ import { verifyStatement, type Purpose, signRecord } from "./envelope.js";
 import { KEY_BYTES } from "./keys.js";
 import { reject, type Rejection } from "./rejection.js";
 
-const wire = ibrl.v1;
+const protobufTypes = ibrl.v1;
 
-const fields = {
+const keyRotationFields = {
   node: name,
   datacenter: name,
   /** Both keys are whole public keys in lower-case hex. */
@@ -22,15 +22,15 @@ const fields = {
   epoch: int(Number.MAX_SAFE_INTEGER, 2),
   issuedAtMs: time,
 };
-export interface KeyRotation extends RecordOf<typeof fields> {}
+export interface KeyRotation extends RecordOf<typeof keyRotationFields> {}
 
 export const ROTATION: Purpose<KeyRotation> = {
   domain: "ibrl/v1/key-rotation",
-  type: wire.PayloadType.KEY_ROTATION,
+  type: protobufTypes.PayloadType.KEY_ROTATION,
   maxBytes: 512,
   ...payload(
-    () => wire.KeyRotation,
-    message(fields, ({ oldKey, newKey, epoch, issuedAtMs }) => {
+    () => protobufTypes.KeyRotation,
+    message(keyRotationFields, ({ oldKey, newKey, epoch, issuedAtMs }) => {
       if (oldKey === newKey) throw new RecordError("new_key", "is the old one");
       // An epoch counts the sidecar's starts, so it cannot exceed the seconds since 1970. `verifyRecord` checks the
       // same.
@@ -47,10 +47,10 @@ export interface SealedRotation {
 
 /** Both signatures of this rotation were verified. Only `verifyRotation` creates this type. */
 export interface Rotation extends KeyRotation {
-  readonly [verified]: true;
+  readonly [verifiedBrand]: true;
   readonly sealed: SealedRotation;
 }
-declare const verified: unique symbol;
+declare const verifiedBrand: unique symbol;
 
 interface Signer {
   publicKey: Uint8Array;
@@ -94,7 +94,7 @@ export function verifyRotation(
   if (byOld.signed.key.hex !== record.oldKey || byNew.signed.key.hex !== record.newKey) {
     return reject("bad-signature", "the old and the new key must both sign a rotation");
   }
-  const rotation: Omit<Rotation, typeof verified> = {
+  const rotation: Omit<Rotation, typeof verifiedBrand> = {
     ...record,
     sealed: { byOld: byOld.signed.sealed, byNew: byNew.signed.sealed },
   };

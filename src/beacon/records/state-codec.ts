@@ -1,6 +1,6 @@
 /** Encodes and decodes a node's state: the large signed record with its links, workloads and other details. */
 import { ibrl } from "../../proto/messages.js";
-import { header, MAX_PRICE } from "./beacon-codec.js";
+import { recordHeaderFields, MAX_PRICE_MICRO_USD_PER_GB } from "./beacon-codec.js";
 import {
   converted,
   nonEmpty,
@@ -22,17 +22,29 @@ import {
   stringEnum,
 } from "./fields.js";
 import { KEY_BYTES } from "./keys.js";
-import { coordinate, linkReport, otherFaults, packetBytes, probe } from "./link-codec.js";
+import {
+  coordinateField,
+  linkReportField,
+  otherFaultsField,
+  packetSizeField,
+  probeContactField,
+} from "./link-codec.js";
 import { DESTINATIONS, type Prices } from "./prices.js";
 import { MAX_BANDWIDTH_TESTS, MAX_LINKS, MAX_WORK_OUTCOMES } from "./limits.js";
-import { encodeBatches, batchReferences, MAX_WORKLOADS, workload, workloadBatches } from "./workload-codec.js";
+import {
+  encodeBatches,
+  batchReferences,
+  MAX_WORKLOADS,
+  workloadField,
+  workloadBatchesField,
+} from "./workload-codec.js";
 
-const MAX_TAGS = 16;
-const count = int(MAX_U32);
+const MAX_POLICY_TAGS = 16;
+const uint32Field = int(MAX_U32);
 
 /** The count on the wire distinguishes an empty list of workloads from an unknown one. */
-const workloads = converted(
-  message({ workloadCount: optional(int(MAX_WORKLOADS)), workloads: list(workload, MAX_WORKLOADS) }, (counted) => {
+const workloadListField = converted(
+  message({ workloadCount: optional(int(MAX_WORKLOADS)), workloads: list(workloadField, MAX_WORKLOADS) }, (counted) => {
     if (counted.workloads.length !== (counted.workloadCount ?? 0))
       throw new RecordError("workload_count", `is not that of the ${counted.workloads.length} workloads`);
   }),
@@ -43,26 +55,26 @@ const workloads = converted(
 const policyFields = {
   /** The ID is `name@` and the first 16 hex digits of the policy's SHA-256, so equal IDs mean equal policies. */
   id: { ...text, wire: "policy_id" },
-  tags: list(text, MAX_TAGS),
+  tags: list(text, MAX_POLICY_TAGS),
   enforcement: { ...stringEnum(["enforce", "permissive"]), wire: "enforcement_level" },
 };
 export interface PolicyContext extends RecordOf<typeof policyFields> {}
-const policy = message(policyFields);
+const policyField = message(policyFields);
 
-const outcome = {
+const workOutcomeFields = {
   /** This is the public key of the node that was given the work, in lower-case hex. */
   peerKey: hex(KEY_BYTES),
-  ran: count,
+  ran: uint32Field,
   /**
    * This counts the workloads that failed on the peer but then ran elsewhere. A workload that fails everywhere is not
    * the peer's fault.
    */
-  failed: count,
+  failed: uint32Field,
 };
 /** The node that placed workloads on a peer reports how many of them ran or failed there. */
-export interface WorkOutcome extends RecordOf<typeof outcome> {}
+export interface WorkOutcome extends RecordOf<typeof workOutcomeFields> {}
 
-const observation = {
+const observationFields = {
   /** The peer is identified by its node name. */
   peer: name,
   scorePpm: int(PPM),
@@ -71,16 +83,16 @@ const observation = {
  * An observation is the reputation score that a node last measured for a peer that it has stopped probing
  * (quality/reputation.ts).
  */
-export interface Observation extends RecordOf<typeof observation> {}
+export interface Observation extends RecordOf<typeof observationFields> {}
 
 export const bandwidthTest = {
   /** Both nodes record the test under the same ID. */
-  id: count,
+  id: uint32Field,
   /** This is the other node's name. */
   peer: name,
   endedAtMs: time,
   /** This is the rate that the receiver measured. It is absent if the peer could not be tested. */
-  kbit: optional(count),
+  kbit: optional(uint32Field),
   /** The field is true if the rate had levelled off. Otherwise the sender may be faster than `kbit`. */
   isSteady: { ...flag, wire: "steady" },
   /** The field is true if the signer was the sender, which is the node under test. */
@@ -89,14 +101,16 @@ export const bandwidthTest = {
 /** In a bandwidth test, one node sends to another as fast as it can for about a second. Both sign the result. */
 export interface BandwidthTest extends RecordOf<typeof bandwidthTest> {}
 
-const prices = converted(
-  message(Object.fromEntries(DESTINATIONS.map((destination) => [destination, optional(int(MAX_PRICE))]))),
+const pricesField = converted(
+  message(
+    Object.fromEntries(DESTINATIONS.map((destination) => [destination, optional(int(MAX_PRICE_MICRO_USD_PER_GB))])),
+  ),
   (all): Prices | undefined => (Object.keys(all).length === 0 ? undefined : all),
   (all) => all,
 );
 
-const fields = {
-  ...header,
+const nodeStateFields = {
+  ...recordHeaderFields,
   /** This is the Consul node ID (a UUID). */
   nodeId: text,
   address: text,
@@ -106,25 +120,25 @@ const fields = {
    * The list is absent if Nomad does not respond. It is also absent if the workloads are stored in separate batches
    * that the reader has not fetched yet (consul-documents.ts).
    */
-  workloads: { ...workloads, wire: "" },
+  workloads: { ...workloadListField, wire: "" },
   /**
    * With more than ten workloads, the state has only the hashes of separately stored batches of them. Otherwise the
    * field is absent.
    */
-  batches: workloadBatches,
+  batches: workloadBatchesField,
   /** Peers send their probes to this address. It is absent if the node does not reply to probes. */
-  probe,
-  links: nonEmpty(list(linkReport, MAX_LINKS)),
-  coordinate: optional(coordinate),
+  probe: probeContactField,
+  links: nonEmpty(list(linkReportField, MAX_LINKS)),
+  coordinate: optional(coordinateField),
   /** The node applies this cluster policy. The field is absent if it has none. */
-  policy: optional(policy),
+  policy: optional(policyField),
   /**
    * The list has the results of the workloads that this node placed, sorted by peer key. It is absent rather than
    * empty.
    */
   workOutcomes: nonEmpty(
     list(
-      message(outcome, ({ ran, failed }) => {
+      message(workOutcomeFields, ({ ran, failed }) => {
         if (ran + failed === 0) throw new RecordError("ran", "there is no outcome");
       }),
       MAX_WORK_OUTCOMES,
@@ -135,7 +149,7 @@ const fields = {
    * The list has the last reputation scores that this node gave to peers that are not in `links`, sorted by name. It is
    * absent rather than empty.
    */
-  observations: nonEmpty(list(message(observation), MAX_LINKS, (a, b) => a.peer < b.peer)),
+  observations: nonEmpty(list(message(observationFields), MAX_LINKS, (a, b) => a.peer < b.peer)),
   /**
    * These random seeds select the peers that rate this node's reputation (quality/draw.ts). The current seed comes
    * first, then the next one.
@@ -146,14 +160,14 @@ const fields = {
   /** The zone comes from the node's metadata in Consul or Nomad. */
   zone: nonEmpty(text),
   /** The field is absent if no destination has a price of its own. */
-  prices: optional(prices),
+  prices: optional(pricesField),
   /** This is the signing sidecar's version, such as 0.2.0. Release 0.1 does not set it. */
   version: optional(matching(/^[\w.+-]{1,64}$/)),
   /**
    * The node replies to path MTU probes in IP packets of up to this many bytes. If the field is absent, peers must not
    * scan it with such probes.
    */
-  scanMtu: optional(packetBytes),
+  scanMtu: optional(packetSizeField),
   /** The rack comes from the node's metadata in Consul. */
   rack: nonEmpty(text),
   /** At this time the sidecar last detected that it had stalled or got too little CPU time. */
@@ -164,28 +178,28 @@ const fields = {
    * The list has the last day's faults that are not in `links`, such as those of departed peers. It is absent rather
    * than empty.
    */
-  otherFaults,
+  otherFaults: otherFaultsField,
 };
-export interface NodeState extends RecordOf<typeof fields> {}
+export interface NodeState extends RecordOf<typeof nodeStateFields> {}
 
-const codec = payload(
+const nodeStateCodec = payload(
   () => ibrl.v1.NodeState,
-  message(fields, (state) => {
+  message(nodeStateFields, (state) => {
     if (state.batches !== undefined && state.workloads !== undefined)
       throw new RecordError("workload_batches", "are with workloads in the state itself");
   }),
 );
 /** Throws RecordError if the payload is not a valid state. */
-export const decodeState = codec.decode;
+export const decodeState = nodeStateCodec.decode;
 
 export function encodeState({ workloads: all, ...state }: NodeState): Uint8Array {
-  if (all === undefined) return codec.encode(state);
+  if (all === undefined) return nodeStateCodec.encode(state);
   const { batches: _, ...rest } = state;
   const named = batchReferences(encodeBatches(all), all.length);
-  return codec.encode(named === undefined ? { ...rest, workloads: all } : { ...rest, batches: named });
+  return nodeStateCodec.encode(named === undefined ? { ...rest, workloads: all } : { ...rest, batches: named });
 }
 
 /** Converts the policy context to its protobuf message, which has the same fields as in Vistara Hypercore. */
 export function policyMessage(context: PolicyContext) {
-  return policy.write(context) as ibrl.v1.PolicyContext.$Properties;
+  return policyField.write(context) as ibrl.v1.PolicyContext.$Properties;
 }

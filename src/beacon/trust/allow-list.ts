@@ -22,7 +22,7 @@ import { KEY_BYTES } from "../records/keys.js";
 import { reject, type Rejection, type RejectReason } from "../records/rejection.js";
 import { omitUndefined } from "../omit-undefined.js";
 
-const wire = ibrl.v1;
+const protobufTypes = ibrl.v1;
 
 const allowedNodeFields = {
   node: name,
@@ -31,7 +31,7 @@ const allowedNodeFields = {
 };
 export interface AllowedNode extends RecordOf<typeof allowedNodeFields> {}
 
-const fields = {
+const allowListFields = {
   datacenter: name,
   /** The serial begins at 1 and rises with each edit. */
   serial: int(Number.MAX_SAFE_INTEGER, 1),
@@ -41,16 +41,16 @@ const fields = {
   expiresAtMs: optional(time),
   nodes: list(message(allowedNodeFields), Infinity, (a, b) => a.node < b.node),
 };
-export interface AllowList extends RecordOf<typeof fields> {}
+export interface AllowList extends RecordOf<typeof allowListFields> {}
 
 /** The size limit allows about 5,000 nodes, and keeps the list's document below Consul's 512 KiB for a KV value. */
 export const ALLOW_LIST: Purpose<AllowList> = {
   domain: "ibrl/v1/allow-list",
-  type: wire.PayloadType.ALLOW_LIST,
+  type: protobufTypes.PayloadType.ALLOW_LIST,
   maxBytes: 320 * 1024,
   ...payload(
-    () => wire.AllowList,
-    message(fields, ({ nodes }) => {
+    () => protobufTypes.AllowList,
+    message(allowListFields, ({ nodes }) => {
       if (new Set(nodes.map(({ publicKey }) => publicKey)).size !== nodes.length)
         throw new RecordError("nodes.public_key", "one key for two nodes");
     }),
@@ -91,7 +91,7 @@ export interface AllowListRejection {
 export class AllowListStore {
   #current: Signed<AllowList> | undefined;
   #lastRejection: AllowListRejection | undefined;
-  #keys: ReadonlyMap<string, string> = new Map();
+  #keyByNode: ReadonlyMap<string, string> = new Map();
 
   constructor(
     /** The set has the operators' whole public keys in lower-case hex. */
@@ -117,12 +117,12 @@ export class AllowListStore {
   }
 
   /** Returns why the last offered document was rejected, or undefined if it was accepted. */
-  get refusal(): AllowListRejection | undefined {
+  get lastRejection(): AllowListRejection | undefined {
     return this.#lastRejection;
   }
 
   keyOf(node: string): string | undefined {
-    return this.#keys.get(node);
+    return this.#keyByNode.get(node);
   }
 
   #verify(document: Uint8Array, datacenter: string): AllowListResult {
@@ -154,7 +154,7 @@ export class AllowListStore {
         );
     }
     this.#current = signed;
-    this.#keys = new Map(signed.record.nodes.map(({ node, publicKey }) => [node, publicKey]));
+    this.#keyByNode = new Map(signed.record.nodes.map(({ node, publicKey }) => [node, publicKey]));
     return { ok: true, taken: true, signed };
   }
 }
@@ -172,7 +172,7 @@ export interface ListEdit {
  * `before` and `after` are the node's key (in lower-case hex) in the old and the new allow-list. Each is absent if that
  * list does not have the node.
  */
-export interface ListChange {
+export interface AllowListChange {
   node: string;
   before?: string;
   after?: string;
@@ -180,7 +180,7 @@ export interface ListChange {
 
 export interface EditedList {
   list: AllowList;
-  changes: ListChange[];
+  changes: AllowListChange[];
   /** The field is true if the edit changed more than the serial and the time of issue. */
   differs: boolean;
 }

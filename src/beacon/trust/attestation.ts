@@ -3,7 +3,7 @@
  * or runs a workload. It contains the caller's nonce, so that a replayed response is detected. Pure.
  */
 import { ibrl } from "../../proto/messages.js";
-import { header } from "../records/beacon-codec.js";
+import { recordHeaderFields } from "../records/beacon-codec.js";
 import {
   converted,
   nonEmpty,
@@ -20,23 +20,23 @@ import { compareOrder, type NodeState, type RecordHeader } from "../records/reco
 import { HASH_BYTES } from "../merkle.js";
 import type { RejectReason } from "../records/rejection.js";
 
-const wire = ibrl.v1;
+const protobufTypes = ibrl.v1;
 /** The order gives each type its number on the wire, beginning at 1. */
 export const ATTESTATION_TYPES = ["NODE_IDENTITY", "STATE_HASH", "WORKLOAD"] as const;
 export type AttestationType = (typeof ATTESTATION_TYPES)[number];
 export const NONCE_BYTES = { min: 16, max: 64 } as const;
 
-const workload = {
+const attestedWorkloadFields = {
   allocation: text,
   job: text,
   namespace: text,
   /** This is Nomad's client status of the allocation in the attested state. */
   status: text,
 };
-export interface AttestedWorkload extends RecordOf<typeof workload> {}
+export interface AttestedWorkload extends RecordOf<typeof attestedWorkloadFields> {}
 
-const fields = {
-  ...header,
+const attestationFields = {
+  ...recordHeaderFields,
   type: numericEnum(ATTESTATION_TYPES),
   /** The caller chooses the nonce. It is in lower-case hex. */
   nonce: hex(NONCE_BYTES.min, NONCE_BYTES.max),
@@ -50,7 +50,7 @@ const fields = {
   workload: {
     wire: "",
     ...converted(
-      message(workload),
+      message(attestedWorkloadFields),
       (attested): AttestedWorkload | undefined => (attested.allocation === "" ? undefined : attested),
       (attested) => attested,
     ),
@@ -60,15 +60,15 @@ const fields = {
  * An attestation is a node's signed response to a caller's nonce. It has the epoch and sequence number of the node
  * state that it confirms.
  */
-export interface Attestation extends RecordOf<typeof fields> {}
+export interface Attestation extends RecordOf<typeof attestationFields> {}
 
 export const ATTESTATION: Purpose<Attestation> = {
   domain: "ibrl/v1/attestation",
-  type: wire.PayloadType.ATTESTATION,
+  type: protobufTypes.PayloadType.ATTESTATION,
   maxBytes: 8 * 1024,
   ...payload(
-    () => wire.Attestation,
-    message(fields, ({ type, workload: attested }) => {
+    () => protobufTypes.Attestation,
+    message(attestationFields, ({ type, workload: attested }) => {
       if ((type === "WORKLOAD") !== (attested !== undefined))
         throw new RecordError("allocation", `does not go with ${type}`);
     }),
@@ -88,7 +88,7 @@ export interface ExpectedAttestation {
   audience?: string;
 }
 
-export type AttestationReason =
+export type AttestationRejectReason =
   | RejectReason
   | "wrong-nonce"
   | "wrong-audience"
@@ -98,7 +98,7 @@ export type AttestationReason =
   | "wrong-workload";
 export type CheckedAttestation =
   | { ok: true; verified: Verified<Attestation> }
-  | { ok: false; reason: AttestationReason; detail: string };
+  | { ok: false; reason: AttestationRejectReason; detail: string };
 
 /**
  * Verifies an attestation against the request and against the caller's copy of the node's state, whose key must have
@@ -114,7 +114,11 @@ export function checkAttestation(
   const result = verifyRecord(ATTESTATION, bytes, context);
   if (!result.ok) return result;
   const { record, key } = result.verified;
-  const refuse = (reason: AttestationReason, detail: string): CheckedAttestation => ({ ok: false, reason, detail });
+  const refuse = (reason: AttestationRejectReason, detail: string): CheckedAttestation => ({
+    ok: false,
+    reason,
+    detail,
+  });
   if (record.nonce !== request.nonce)
     return refuse("wrong-nonce", `its nonce is ${record.nonce}, not ${request.nonce}`);
   if (record.audience !== request.audience)
@@ -129,7 +133,11 @@ export function checkAttestation(
     return refuse("wrong-node", `for the Consul node ${record.nodeId}; the state is that of ${state.record.nodeId}`);
   const order = compareOrder(record, state.record);
   if (order < 0) return refuse("superseded", "it is for an older state than the one that was read");
-  if (order > 0) return refuse("wrong-state", `it is for state ${orderText(record)}, not ${orderText(state.record)}`);
+  if (order > 0)
+    return refuse(
+      "wrong-state",
+      `it is for state ${formatEpochAndSequence(record)}, not ${formatEpochAndSequence(state.record)}`,
+    );
   if (record.stateHash !== state.hash)
     return refuse("wrong-state", `it is for a state with hash ${record.stateHash}, not ${state.hash}`);
   const { workload } = record;
@@ -148,6 +156,6 @@ export function checkAttestation(
   return result;
 }
 
-function orderText({ epoch, sequence }: RecordHeader): string {
+function formatEpochAndSequence({ epoch, sequence }: RecordHeader): string {
   return `${epoch}/${sequence}`;
 }

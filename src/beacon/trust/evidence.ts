@@ -13,8 +13,8 @@ import { beaconId } from "../records/keys.js";
 import { type Beacon, compareOrder, type NodeState } from "../records/record.js";
 import { omitUndefined } from "../omit-undefined.js";
 
-export const CONTRADICTIONS = ["equivocation", "id-collision", "duplicate-process"] as const;
-export type ContradictionKind = (typeof CONTRADICTIONS)[number];
+export const CONTRADICTION_KINDS = ["equivocation", "id-collision", "duplicate-process"] as const;
+export type ContradictionKind = (typeof CONTRADICTION_KINDS)[number];
 
 type SignedRecord = Signed<Beacon | NodeState>;
 
@@ -46,7 +46,7 @@ export function equivocation(
   earlier: SignedRecord,
   later: SignedRecord,
 ): Contradiction {
-  return contradiction("equivocation", later, [earlier], purpose);
+  return createContradiction("equivocation", later, [earlier], purpose);
 }
 
 export function idCollision(
@@ -54,11 +54,14 @@ export function idCollision(
   pinnedRecord: Signed<Beacon> | undefined,
   newcomer: Signed<Beacon>,
 ): Contradiction {
-  return { ...contradiction("id-collision", newcomer, pinnedRecord === undefined ? [] : [pinnedRecord]), pinnedKey };
+  return {
+    ...createContradiction("id-collision", newcomer, pinnedRecord === undefined ? [] : [pinnedRecord]),
+    pinnedKey,
+  };
 }
 
 export function duplicateProcess(own: Signed<Beacon>, other: Signed<Beacon>): Contradiction {
-  return contradiction("duplicate-process", other, [own]);
+  return createContradiction("duplicate-process", other, [own]);
 }
 
 /**
@@ -140,23 +143,23 @@ export function evidenceDocument({
   });
 }
 
-const document = {
+const evidenceDocumentFields = {
   v: int(1, 1),
-  kind: stringEnum(CONTRADICTIONS),
+  kind: stringEnum(CONTRADICTION_KINDS),
   node: name,
   datacenter: name,
   pinnedKey: optional(matching(/^[0-9a-f]{64}$/)),
 };
-const row = { purpose: stringEnum(["beacon", "state"]), sealed: matching(/^[\w+/=-]*$/) };
+const evidenceRecordFields = { purpose: stringEnum(["beacon", "state"]), sealed: matching(/^[\w+/=-]*$/) };
 
 /** Parses an evidence document without verifying it. Returns null if the value is not one. */
 export function readEvidenceDocument(value: unknown): Evidence | null {
-  if (!hasFields(document, value)) return null;
+  if (!hasFields(evidenceDocumentFields, value)) return null;
   const { kind, node, datacenter, pinnedKey } = value;
   const { seenAt, records } = value as { seenAt?: unknown; records?: unknown };
   const seenAtMs = Date.parse(String(seenAt));
   if (Number.isNaN(seenAtMs) || !Array.isArray(records)) return null;
-  const rows = (records as unknown[]).filter((each) => hasFields(row, each));
+  const rows = (records as unknown[]).filter((each) => hasFields(evidenceRecordFields, each));
   if (rows.length < records.length) return null;
   return omitUndefined({
     kind,
@@ -168,7 +171,7 @@ export function readEvidenceDocument(value: unknown): Evidence | null {
   });
 }
 
-function contradiction(
+function createContradiction(
   kind: ContradictionKind,
   later: SignedRecord,
   earlier: readonly SignedRecord[],

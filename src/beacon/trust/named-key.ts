@@ -3,11 +3,11 @@
  * errors.
  */
 import { Point } from "@noble/ed25519";
-import { keyFault, type KeyFault } from "../records/keys.js";
+import { invalidKeyReason, type InvalidKeyReason } from "../records/keys.js";
 
 /** Returns why the key is invalid, or null if an ordinary key generator could have produced it. */
-export function namedKeyFault(key: Uint8Array): KeyFault | "not-on-the-curve" | "torsion" | null {
-  const fault = keyFault(key);
+export function namedKeyFault(key: Uint8Array): InvalidKeyReason | "not-on-the-curve" | "torsion" | null {
+  const fault = invalidKeyReason(key);
   if (fault !== null) return fault;
   try {
     return Point.fromBytes(key, false).isTorsionFree() ? null : "torsion";

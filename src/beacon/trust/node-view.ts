@@ -97,7 +97,7 @@ export interface NodeView {
   fault?: NodeFault;
   /**
    * An operator has acknowledged the node's faults until this time (Unix milliseconds), with `consul kv put
-   * ibrl/v1/nodes/NODE/known DATE`. It is NO_DATE if that value is not a date.
+   * ibrl/v1/nodes/NODE/known DATE`. It is INVALID_ACKNOWLEDGEMENT_DATE if that value is not a date.
    */
   knownUntilMs?: number;
   /**

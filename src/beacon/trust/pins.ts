@@ -13,7 +13,7 @@ import { beaconId } from "../records/keys.js";
 import type { Rotation } from "../records/rotation.js";
 import type { RejectReason } from "../records/rejection.js";
 import { type TrustDecision, trustStateForRejection } from "./trust-state.js";
-import { rotationsByNode, followRotations, forkAt, keysBefore } from "./rotation-chain.js";
+import { rotationsByNode, followRotations, findRotationFork, findEarlierKeys } from "./rotation-chain.js";
 
 /** A `cluster` pin was read from KV. A `first-use` pin was taken from the first verified record of the node. */
 export type PinOrigin = "cluster" | "first-use";
@@ -56,10 +56,10 @@ export interface KeyClaim {
 /** Returns the decision for a key that is not the expected one. `accept` is the command that would approve the key. */
 export function pinConflict(expected: string, accept: string): KeyTrustDecision {
   const detail = `it has another key than ${expected.slice(0, 16)}, which is expected. If you reinstalled it, run ${accept}`;
-  return { ...rejectedStanding("pin-conflict", detail), expected };
+  return { ...createRejectionDecision("pin-conflict", detail), expected };
 }
 
-function rejectedStanding(refused: RejectReason, detail: string): KeyTrustDecision {
+function createRejectionDecision(refused: RejectReason, detail: string): KeyTrustDecision {
   return { trust: trustStateForRejection(refused), detail, refused };
 }
 
@@ -77,21 +77,21 @@ interface PinEntry {
    * This was the pin after the last call of `applyRotations`. The next call skips the node if neither its pin nor its
    * rotations have changed.
    */
-  followed: Pin | undefined;
+  pinAfterRotations: Pin | undefined;
 }
 
 export class PinStore {
   /** The map is keyed by `DATACENTER/NODE`. */
-  readonly #nodes = new Map<string, PinEntry>();
+  readonly #entryByNode = new Map<string, PinEntry>();
   /**
    * The map gives, for each 8-byte key ID, the first key that signed an accepted record. A pin alone does not claim an
    * ID, because anybody can write a pin.
    */
-  readonly #byId = new Map<string, { node: string; publicKey: string }>();
+  readonly #ownerByKeyId = new Map<string, { node: string; publicKey: string }>();
   /** These keys were trusted on first use since this process started. */
-  readonly #firstUsed = new Set<string>();
+  readonly #keysTrustedOnFirstUse = new Set<string>();
   /** The map has each datacenter whose pins were read, and says whether the token may read all of its pins. */
-  readonly #canReadAll = new Map<string, boolean>();
+  readonly #canReadAllPins = new Map<string, boolean>();
   #version = 0;
 
   /** `onLearned` is called with all pins after each change, so that the caller can store them. */
@@ -99,7 +99,7 @@ export class PinStore {
     pins: Iterable<Pin>,
     private readonly onLearned: (pins: readonly Pin[]) => void = () => {},
   ) {
-    for (const pin of pins) this.#store(pin);
+    for (const pin of pins) this.#storePin(pin);
   }
 
   /**
@@ -121,27 +121,27 @@ export class PinStore {
     }
     if (pin !== undefined && fork !== undefined) {
       const [one, other] = fork;
-      return rejectedStanding(
+      return createRejectionDecision(
         "equivocation",
         `key ${pin.publicKey} of ${node} was rotated to two keys, ${one.newKey} and ${other.newKey}`,
       );
     }
     if (pin !== undefined && pin.publicKey !== key.hex) return pinConflict(pin.publicKey, accept);
-    const idOwner = this.#byId.get(shortId(key.hex));
+    const idOwner = this.#ownerByKeyId.get(shortId(key.hex));
     if (idOwner !== undefined && idOwner.publicKey !== key.hex) {
       const detail = `key ${key.hex} has the 8-byte ID of ${idOwner.node}'s key ${idOwner.publicKey}`;
-      return { ...rejectedStanding("id-collision", detail), expected: idOwner.publicKey };
+      return { ...createRejectionDecision("id-collision", detail), expected: idOwner.publicKey };
     }
     if (pin !== undefined) {
       const { origin: by } = pin;
       const detail = this.dispute(node, datacenter);
       if (detail !== undefined) return { trust: "pin-conflict", detail, by };
-      return { trust: by === "first-use" && this.#firstUsed.has(key.hex) ? by : "pinned", by };
+      return { trust: by === "first-use" && this.#keysTrustedOnFirstUse.has(key.hex) ? by : "pinned", by };
     }
-    const canReadAll = this.#canReadAll.get(datacenter);
+    const canReadAll = this.#canReadAllPins.get(datacenter);
     // The token may not read pins, so trust on first use applies.
     if (canReadAll === false) return { trust: "first-use" };
-    return rejectedStanding(
+    return createRejectionDecision(
       "unpinned",
       canReadAll === undefined
         ? "the pins in KV were not read yet"
@@ -150,14 +150,14 @@ export class PinStore {
   }
 
   /** Pins the key of an accepted record. */
-  firstUse({ record: { node, datacenter }, key }: KeyClaim): void {
+  pinOnFirstUse({ record: { node, datacenter }, key }: KeyClaim): void {
     this.learn([{ node, datacenter, publicKey: key.hex, origin: "first-use" }]);
   }
 
   /** Reserves the key's 8-byte ID after its record was accepted, so that other keys with this ID are rejected. */
   claimId(node: string, publicKeyHex: string): void {
     const id = shortId(publicKeyHex);
-    if (!this.#byId.has(id)) this.#byId.set(id, { node, publicKey: publicKeyHex });
+    if (!this.#ownerByKeyId.has(id)) this.#ownerByKeyId.set(id, { node, publicKey: publicKeyHex });
   }
 
   /** Adds the pins of nodes that have none. If a node is already pinned to another key, this records a conflict. */
@@ -173,10 +173,10 @@ export class PinStore {
           entry,
           isSameKey || storedPin?.formerKeys?.includes(pin.publicKey) === true ? undefined : pin.publicKey,
         );
-      else if (pin.origin === "first-use") this.#firstUsed.add(pin.publicKey);
+      else if (pin.origin === "first-use") this.#keysTrustedOnFirstUse.add(pin.publicKey);
       if (storedPin !== undefined && !(isSameKey && storedPin.origin === "first-use" && pin.origin === "cluster"))
         continue;
-      this.#store({ ...pin, ...storedPin, origin: pin.origin });
+      this.#storePin({ ...pin, ...storedPin, origin: pin.origin });
       learned = true;
     }
     if (learned) this.onLearned(this.all());
@@ -186,14 +186,14 @@ export class PinStore {
    * Replaces pins with the keys from an operator's allow-list, unless the node has since rotated away from the listed
    * key.
    */
-  correct(datacenter: string, named: readonly Pick<Pin, "node" | "publicKey">[]): void {
+  overrideFromAllowList(datacenter: string, named: readonly Pick<Pin, "node" | "publicKey">[]): void {
     let corrected = false;
     for (const { node, publicKey } of named) {
       const entry = this.#entryOf({ node, datacenter });
       if (entry === undefined || entry.pin.publicKey === publicKey || this.isFormerKey(node, datacenter, publicKey))
         continue;
       entry.fork = undefined;
-      this.#store({ node, datacenter, publicKey, origin: "cluster" });
+      this.#storePin({ node, datacenter, publicKey, origin: "cluster" });
       corrected = true;
     }
     if (corrected) this.onLearned(this.all());
@@ -207,27 +207,31 @@ export class PinStore {
     const followed: RotationResult = { moved: [], forks: [] };
     let changed = false;
     for (const [at, own] of rotationsByNode(rotations)) {
-      const entry = this.#nodes.get(at);
+      const entry = this.#entryByNode.get(at);
       if (entry === undefined) continue;
       const { pin: storedPin, rotations: before } = entry;
-      if (entry.followed === storedPin && before.length === own.length && own.every((each, i) => each === before[i]))
+      if (
+        entry.pinAfterRotations === storedPin &&
+        before.length === own.length &&
+        own.every((each, i) => each === before[i])
+      )
         continue;
       const { steps, fork } = followRotations(storedPin.publicKey, own, storedPin.formerKeys);
       const end = steps.at(-1)?.newKey ?? storedPin.publicKey;
       const formerKeys = [
-        ...(storedPin.formerKeys ?? keysBefore(storedPin.publicKey, own)),
+        ...(storedPin.formerKeys ?? findEarlierKeys(storedPin.publicKey, own)),
         ...steps.map(({ oldKey }) => oldKey),
       ];
       if (entry.fork?.[0].newKey !== fork?.[0].newKey) this.#version += 1;
       Object.assign(entry, { rotations: own, followed: storedPin, fork });
       for (const key of [...formerKeys, end]) {
-        const pair = forkAt(key, own);
+        const pair = findRotationFork(key, own);
         if (pair !== undefined) followed.forks.push(pair);
       }
       if (formerKeys.length === (storedPin.formerKeys?.length ?? 0)) continue;
       const pin: Pin = { ...storedPin, publicKey: end, formerKeys };
-      this.#store(pin);
-      entry.followed = pin;
+      this.#storePin(pin);
+      entry.pinAfterRotations = pin;
       changed = true;
       if (steps.length > 0) followed.moved.push(pin);
       if (entry.conflictingKey === end) this.#setConflict(entry, undefined);
@@ -263,7 +267,7 @@ export class PinStore {
    * does not bring back trust on first use.
    */
   compare(datacenter: string, inCluster: readonly Pin[]): void {
-    this.#noteRead(datacenter, true);
+    this.#recordPinsRead(datacenter, true);
     this.learn(inCluster);
     for (const { node } of this.deletedPins(datacenter, inCluster)) this.compareOne(node, datacenter, null);
   }
@@ -277,13 +281,13 @@ export class PinStore {
 
   /** Reconciles the store with a list that ACLs have filtered, so a missing pin is not a conflict. */
   compareVisible(datacenter: string, visible: readonly Pin[]): void {
-    this.#noteRead(datacenter, false);
+    this.#recordPinsRead(datacenter, false);
     this.learn(visible);
   }
 
   /** Returns whether the node has no pin yet and another read of KV could find one. */
   isAwaitingPin(node: string, datacenter: string): boolean {
-    return this.#entryOf({ node, datacenter }) === undefined && this.#canReadAll.get(datacenter) !== false;
+    return this.#entryOf({ node, datacenter }) === undefined && this.#canReadAllPins.get(datacenter) !== false;
   }
 
   /** Returns the pins that were read from KV earlier and are missing from `inCluster`. */
@@ -308,10 +312,10 @@ export class PinStore {
 
   /** Replaces all pins after an operator edited them. */
   replace(pins: Iterable<Pin>): void {
-    this.#nodes.clear();
-    this.#byId.clear();
+    this.#entryByNode.clear();
+    this.#ownerByKeyId.clear();
     this.#version += 1; // The version must also change if the new list is empty.
-    for (const pin of pins) this.#store(pin);
+    for (const pin of pins) this.#storePin(pin);
   }
 
   /** The version changes whenever a trust decision can change, so that callers can cache decisions. */
@@ -320,16 +324,16 @@ export class PinStore {
   }
 
   all(): Pin[] {
-    return [...this.#nodes.values()].map(({ pin }) => pin);
+    return [...this.#entryByNode.values()].map(({ pin }) => pin);
   }
 
   #entryOf({ node, datacenter }: { node: string; datacenter: string }): PinEntry | undefined {
-    return this.#nodes.get(nodeKey(node, datacenter));
+    return this.#entryByNode.get(nodeKey(node, datacenter));
   }
 
-  #noteRead(datacenter: string, canReadAll: boolean): void {
-    if (this.#canReadAll.get(datacenter) === canReadAll) return;
-    this.#canReadAll.set(datacenter, canReadAll);
+  #recordPinsRead(datacenter: string, canReadAll: boolean): void {
+    if (this.#canReadAllPins.get(datacenter) === canReadAll) return;
+    this.#canReadAllPins.set(datacenter, canReadAll);
     this.#version += 1;
   }
 
@@ -339,17 +343,17 @@ export class PinStore {
     this.#version += 1;
   }
 
-  #store(pin: Pin): void {
+  #storePin(pin: Pin): void {
     this.#version += 1;
     const entry = this.#entryOf(pin);
     if (entry !== undefined) entry.pin = pin;
     else
-      this.#nodes.set(nodeKey(pin.node, pin.datacenter), {
+      this.#entryByNode.set(nodeKey(pin.node, pin.datacenter), {
         pin,
         conflictingKey: undefined,
         fork: undefined,
         rotations: [],
-        followed: undefined,
+        pinAfterRotations: undefined,
       });
   }
 }

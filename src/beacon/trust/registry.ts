@@ -45,7 +45,7 @@ const ROTATION_GRACE_MS = 60_000;
 /** The registry asks this source whether to trust a key. TrustPolicy implements it, and PinStore does for pins alone. */
 export interface KeyTrustSource {
   trustOf(claim: KeyClaim): KeyTrustDecision;
-  firstUse(claim: KeyClaim): void;
+  pinOnFirstUse(claim: KeyClaim): void;
   claimId(node: string, publicKeyHex: string): void;
   /** The version changes whenever a result of `trustOf` can change. */
   readonly version: string;
@@ -60,11 +60,11 @@ export class Registry {
   /** The map says for each node name why its beacon in Consul's catalog was rejected. */
   readonly #catalogRejections = new Map<string, Rejection>();
   /** This counts the calls of `dropRemoteEntries`, so that each call changes `trustVersion`. */
-  #forgetCount = 0;
+  #dropCount = 0;
   /** `sweep` last ran at this time on the monotonic clock. */
   #lastSweepMs = Number.NEGATIVE_INFINITY;
   /** The trust decision for each beacon is cached until the version of the pins and allow-list changes. */
-  #standingCache = { version: "", of: new WeakMap<Verified<Beacon>, KeyTrustDecision>() };
+  #keyDecisionCache = { version: "", of: new WeakMap<Verified<Beacon>, KeyTrustDecision>() };
 
   constructor(
     private readonly trust: KeyTrustSource,
@@ -75,7 +75,7 @@ export class Registry {
   admit(verified: Verified<Beacon>, carrier: Carrier, monoMs: number): Admission {
     const { record, key } = verified;
     if (carrier === "self") this.#ownNode = record.node;
-    const standing = this.#keyStanding(verified, carrier);
+    const standing = this.#decideKeyTrust(verified, carrier);
     const { refused, by, expected = "", detail = "" } = standing;
     if (refused === "id-collision") {
       const stored = [...this.#entries.values()].find((entry) => entry.verified.key.hex === expected);
@@ -103,7 +103,7 @@ export class Registry {
       if (fault !== undefined) return fault;
     }
 
-    if (standing.trust === "first-use") this.trust.firstUse(verified);
+    if (standing.trust === "first-use") this.trust.pinOnFirstUse(verified);
     this.trust.claimId(record.node, key.hex);
     const entry: RegistryEntry = {
       verified,
@@ -129,7 +129,7 @@ export class Registry {
    * rejected records again.
    */
   get trustVersion(): string {
-    return `${this.trust.version} ${this.#forgetCount}`;
+    return `${this.trust.version} ${this.#dropCount}`;
   }
 
   /** Returns the nodes with a sidecar in Consul's catalog, or undefined before the catalog was read. */
@@ -146,7 +146,7 @@ export class Registry {
    * records with one sequence number are kept, so that they stay untrusted.
    */
   forget(): void {
-    this.#forgetCount += 1;
+    this.#dropCount += 1;
     this.#sidecars = undefined;
     this.#catalogRejections.clear();
     for (const [node, { evidence }] of this.#entries)
@@ -211,7 +211,7 @@ export class Registry {
     const refusal = this.#catalogRejections.get(node);
     const isExpired = entry === undefined || monoMs > entry.expiresMs;
     if (refusal !== undefined && (isExpired || refusal.reason === "pin-conflict" || refusal.reason === "id-collision"))
-      return standingOf(refusal);
+      return rejectionToTrustDecision(refusal);
     if (entry === undefined)
       return {
         trust: "unverified",
@@ -220,7 +220,7 @@ export class Registry {
     const { evidence, verified, carrier } = entry;
     if (evidence !== undefined)
       return { trust: "equivocation", detail: `also signed ${evidence.hash} with the same sequence` };
-    const { trust, refused, detail: ofKey } = this.#keyStanding(verified, carrier);
+    const { trust, refused, detail: ofKey } = this.#decideKeyTrust(verified, carrier);
     if (isExpired && trust !== "equivocation")
       return {
         trust: "expired",
@@ -240,11 +240,11 @@ export class Registry {
     return this.#entries.size;
   }
 
-  #keyStanding(verified: Verified<Beacon>, carrier: Carrier): KeyTrustDecision {
+  #decideKeyTrust(verified: Verified<Beacon>, carrier: Carrier): KeyTrustDecision {
     const { version } = this.trust;
-    if (this.#standingCache.version !== version) this.#standingCache = { version, of: new WeakMap() };
-    const standing = this.#standingCache.of.get(verified) ?? this.trust.trustOf(verified);
-    this.#standingCache.of.set(verified, standing);
+    if (this.#keyDecisionCache.version !== version) this.#keyDecisionCache = { version, of: new WeakMap() };
+    const standing = this.#keyDecisionCache.of.get(verified) ?? this.trust.trustOf(verified);
+    this.#keyDecisionCache.of.set(verified, standing);
     // A sidecar trusts its own key even before its pin is written.
     if (standing.refused === "unpinned" && carrier === "self") return { trust: "first-use" };
     if (standing.refused !== "pin-conflict" || verified.record.node !== this.#ownNode) return standing;
@@ -267,7 +267,7 @@ export class Registry {
   }
 }
 
-function standingOf(refusal: Rejection): TrustDecision {
+function rejectionToTrustDecision(refusal: Rejection): TrustDecision {
   const trust = trustStateForRejection(refusal.reason);
   return { trust, detail: trust === "unverified" || trust === "expired" ? describeRejection(refusal) : refusal.detail };
 }

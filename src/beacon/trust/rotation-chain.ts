@@ -53,8 +53,8 @@ export function followRotations(
  * Returns the node's earlier keys that were rotated to `key`, oldest first. A key that was rotated to two different
  * keys is left out, and so are all keys before it.
  */
-export function keysBefore(key: string, rotations: readonly Rotation[]): string[] {
-  return keysBeforeIn(key, indexRotations(rotations));
+export function findEarlierKeys(key: string, rotations: readonly Rotation[]): string[] {
+  return findEarlierKeysInIndex(key, indexRotations(rotations));
 }
 
 interface RotationIndex {
@@ -67,11 +67,11 @@ interface RotationIndex {
 /** Builds an index that many lookups share, because a node can have hundreds of rotations. */
 function indexRotations(rotations: readonly Rotation[]): RotationIndex {
   const from = groupRotations(rotations, ({ oldKey }) => oldKey);
-  const forked = [...from].filter(([key, own]) => forkAt(key, own) !== undefined).map(([key]) => key);
+  const forked = [...from].filter(([key, own]) => findRotationFork(key, own) !== undefined).map(([key]) => key);
   return { into: groupRotations(rotations, ({ newKey }) => newKey), forked: new Set(forked) };
 }
 
-function keysBeforeIn(key: string, { into, forked }: RotationIndex): string[] {
+function findEarlierKeysInIndex(key: string, { into, forked }: RotationIndex): string[] {
   const seen = new Set([key]);
   let at = key;
   let epoch = Number.POSITIVE_INFINITY;
@@ -99,7 +99,7 @@ export function lineageOf(rotations: readonly Rotation[]): (key: string) => stri
   for (const own of rotationsByNode(rotations).values()) {
     const steps = indexRotations(own);
     for (const { newKey } of own) {
-      const root = keysBeforeIn(newKey, steps)[0] ?? newKey;
+      const root = findEarlierKeysInIndex(newKey, steps)[0] ?? newKey;
       first.set(newKey, (first.get(newKey) ?? root) === root ? root : newKey);
     }
   }
@@ -122,7 +122,10 @@ function groupRotations(rotations: readonly Rotation[], by: (rotation: Rotation)
 }
 
 /** Returns two rotations from `oldKey` to different keys, or undefined if there is no such pair. */
-export function forkAt(oldKey: string, rotations: readonly Rotation[]): readonly [Rotation, Rotation] | undefined {
+export function findRotationFork(
+  oldKey: string,
+  rotations: readonly Rotation[],
+): readonly [Rotation, Rotation] | undefined {
   const from = rotations
     .filter((rotation) => rotation.oldKey === oldKey)
     .sort((a, b) => (a.newKey < b.newKey ? -1 : 1));

@@ -39,8 +39,8 @@ export class TrustPolicy {
     return hasRotated ? byPin : pinConflict(listed, accept);
   }
 
-  firstUse(claim: KeyClaim): void {
-    this.pins.firstUse(claim);
+  pinOnFirstUse(claim: KeyClaim): void {
+    this.pins.pinOnFirstUse(claim);
   }
 
   claimId(node: string, publicKeyHex: string): void {
@@ -54,7 +54,7 @@ export class TrustPolicy {
   correctPins(): void {
     const list = this.lists.held?.record;
     if (list !== undefined && this.mode !== "open" && !this.#isListExpired())
-      this.pins.correct(list.datacenter, list.nodes);
+      this.pins.overrideFromAllowList(list.datacenter, list.nodes);
   }
 
   howToAccept(node: string, publicKeyHex: string): string {
@@ -64,7 +64,7 @@ export class TrustPolicy {
   }
 
   get version(): string {
-    const { held, refusal } = this.lists;
+    const { held, lastRejection: refusal } = this.lists;
     return `${this.pins.version} ${held?.hash ?? refusal?.detail ?? ""} ${this.#isListExpired()}`;
   }
 
@@ -81,7 +81,7 @@ export class TrustPolicy {
   #unlistedReason(node: string, datacenter: string): string {
     const list = this.lists.held?.record;
     if (list?.datacenter !== datacenter) {
-      const { refusal } = this.lists;
+      const { lastRejection: refusal } = this.lists;
       return `no valid allow-list was read${refusal === undefined ? "" : `: ${refusal.reason}: ${refusal.detail}`}`;
     }
     const { serial, expiresAtMs } = list;

@@ -36,7 +36,7 @@ export interface PeerRecordsDeps {
   clock: Pick<Clock, "monoMs">;
   self: Pick<Self, "nodeRef">;
   states: Pick<StateStore, "readNode" | "get" | "lastGood">;
-  trust: Pick<TrustPolicy, "trustOf" | "firstUse">;
+  trust: Pick<TrustPolicy, "trustOf" | "pinOnFirstUse">;
   /** Updates the node's local pin from KV. Rejects with ConsulError. */
   syncPin: (node: NodeRef, signal: AbortSignal) => Promise<void>;
 }
@@ -239,7 +239,7 @@ export class PeerRecords {
     const state = states.get(node);
     if (state?.ok === true) {
       await syncPin({ node, datacenter }, signal);
-      if (trust.trustOf(state.verified).trust === "first-use") trust.firstUse(state.verified);
+      if (trust.trustOf(state.verified).trust === "first-use") trust.pinOnFirstUse(state.verified);
     }
     const backoffMs = Math.min(MAX_BACKOFF_MS, 2 * (this.#entries.get(node)?.backoffMs ?? MIN_BACKOFF_MS / 2));
     const refused = state === undefined ? "unverified" : state.ok ? undefined : trustStateForRejection(state.reason);

@@ -1,7 +1,7 @@
 import { ConsulError } from "../../../src/agents/consul/api.js";
 import { REJECT_REASONS } from "../../../src/beacon/records/rejection.js";
 import { TRUST_STATES } from "../../../src/beacon/trust/trust-state.js";
-import { KnownGauge } from "../../../src/runtime/metric-factories.js";
+import { OptionalGauge } from "../../../src/runtime/metric-factories.js";
 import { WRITE_TARGETS } from "../../../src/runtime/metrics.js";
 import { SystemProbeClock } from "../../../src/sidecar/probe/stamp/probe-clock.js";
 import { DEFAULT_PROBE_SETTINGS } from "../../../src/sidecar/probe/probe-settings.js";
@@ -33,7 +33,7 @@ describe("createMetrics", () => {
 
   test("exports a gauge while its value is known, including 0, and removes it when it is unknown", async () => {
     const metrics = newMetrics();
-    const gauges = Object.values(metrics).filter((member) => member instanceof KnownGauge);
+    const gauges = Object.values(metrics).filter((member) => member instanceof OptionalGauge);
     expect(gauges.length).toBeGreaterThan(12);
     const count = async () =>
       (await metrics.registry.getMetricsAsJSON()).filter((m) => String(m.type) === "gauge").flatMap((m) => m.values)

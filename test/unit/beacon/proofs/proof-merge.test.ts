@@ -54,7 +54,7 @@ const merged = merge(FILES);
 const { root } = merged.aggregate;
 const extracted = extractProof(merged, idOf(3));
 
-describe("mergeProofs and verifyMerged", () => {
+describe("mergeProofs and verifyMergedProofs", () => {
   test("put each allocation once under one root, whatever the order of the files", () => {
     expect(merged.aggregate.count).toBe(5);
     expect(merged.proofs.map(({ allocation, index, file }) => [allocation, index, file.chains.length])).toEqual(
@@ -239,7 +239,7 @@ describe("extractProof", () => {
   });
 });
 
-describe("verifyMerged", () => {
+describe("verifyMergedProofs", () => {
   test("rejects a plain proof file and any other JSON without throwing", () => {
     expect(isMerged(FILES[0])).toBe(false);
     const { aggregate } = merged;

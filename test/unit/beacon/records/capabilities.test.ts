@@ -10,7 +10,7 @@ import {
 
 const name = fc.oneof(fc.constantFrom(...KNOWN_CAPABILITIES), fc.stringMatching(CAPABILITY_NAME_RULE));
 
-describe("toBits and fromBits", () => {
+describe("encodeCapabilities and decodeCapabilities", () => {
   test("keep the bit number of every known capability", () => {
     const bits = Object.fromEntries(KNOWN_CAPABILITIES.map((known) => [known, toBits([known])]));
     const expected = {

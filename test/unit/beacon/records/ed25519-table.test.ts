@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { hashes, Point, verify as nobleVerify } from "@noble/ed25519";
 import { projectRoot } from "../../../../src/dev/project-root.js";
 import { BEACON, verifyRecord } from "../../../../src/beacon/records/envelope.js";
-import { verifySignature, type KeyFault, keyFault } from "../../../../src/beacon/records/keys.js";
+import { verifySignature, type InvalidKeyReason, invalidKeyReason } from "../../../../src/beacon/records/keys.js";
 import { namedKeyFault } from "../../../../src/beacon/trust/named-key.js";
 import { ibrl } from "../../../../src/proto/messages.js";
 import { context } from "../../../harness/records.js";
@@ -33,7 +33,7 @@ interface KeyCase {
   what: string;
   key: string;
   /** The value is null if the key is valid, or if only a signature check shows that it is not. */
-  fault: KeyFault | null;
+  fault: InvalidKeyReason | null;
   named: ReturnType<typeof namedKeyFault>;
 }
 
@@ -59,9 +59,9 @@ const acceptedByNoble = ({ publicKey, message, signature }: SignatureCase) => {
   }
 };
 
-describe("keyFault and namedKeyFault", () => {
+describe("invalidKeyReason and invalidEnteredKeyReason", () => {
   test.each(keys)("classify the key of $what as $named", ({ key, fault, named }) => {
-    expect(keyFault(bytes(key))).toBe(fault);
+    expect(invalidKeyReason(bytes(key))).toBe(fault);
     expect(namedKeyFault(bytes(key))).toBe(named);
     const envelope = ibrl.v1.Envelope.encode({
       public_key: bytes(key),
@@ -95,7 +95,7 @@ describe("verifySignature", () => {
     if (vector.nodeCrypto !== null) expect(acceptedByNode(vector)).toBe(vector.nodeCrypto);
     expect(acceptedByNoble(vector)).toBe(vector.nobleStrict);
 
-    const accepted = keyFault(key) === null && verifySignature(message, key, signature);
+    const accepted = invalidKeyReason(key) === null && verifySignature(message, key, signature);
     expect(accepted).toBe(vector.accepted);
     expect(accepted).toBe(vector.libsodium);
     if (vector.published === "valid" || vector.published === "invalid")

@@ -1,6 +1,6 @@
 /** Tests the readable copies beside signed bytes. A reader compares the fields that it knows and ignores the others. */
 import {
-  isCopyOf,
+  matchesReadableCopy,
   metaMismatch,
   parseSignedDocument,
   serviceMeta,
@@ -11,7 +11,7 @@ import { verifiedBeacon, verifiedState } from "../../../harness/records.js";
 
 const workload = { id: "1", job: "j", namespace: "default", taskGroup: "g", status: "running", createdAtMs: 1_000 };
 
-describe("metaMismatch", () => {
+describe("describeMetaMismatch", () => {
   const measured = verifiedBeacon();
   const { latency: _latency, ...record } = measured.record;
   const beacon = { ...measured, record };
@@ -28,7 +28,7 @@ describe("metaMismatch", () => {
   });
 });
 
-describe("stateMatchesCopy", () => {
+describe("stateMatchesReadableCopy", () => {
   const state = verifiedState({ workloads: [workload] });
   type Readable = { workloads: object[]; [field: string]: unknown };
   const agrees = (change: (readable: Readable) => unknown): boolean => {
@@ -59,13 +59,13 @@ describe("stateMatchesCopy", () => {
   });
 });
 
-describe("isCopyOf", () => {
+describe("matchesReadableCopy", () => {
   test("rejects values of another JSON type, and ignores inherited properties", () => {
-    for (const shown of [null, undefined, 1, "x", [], [1]]) expect(isCopyOf(shown, { a: 1 })).toBe(false);
+    for (const shown of [null, undefined, 1, "x", [], [1]]) expect(matchesReadableCopy(shown, { a: 1 })).toBe(false);
     expect([
-      isCopyOf({}, { toString: undefined }),
-      isCopyOf([1], [1]),
-      isCopyOf({ a: null }, { a: undefined }),
+      matchesReadableCopy({}, { toString: undefined }),
+      matchesReadableCopy([1], [1]),
+      matchesReadableCopy({ a: null }, { a: undefined }),
     ]).toEqual([true, true, false]);
   });
 });

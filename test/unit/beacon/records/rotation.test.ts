@@ -12,7 +12,12 @@ import {
   rotationDocument,
   signRotation,
 } from "../../../../src/beacon/records/rotation.js";
-import { followRotations, forkAt, keysBefore, lineageOf } from "../../../../src/beacon/trust/rotation-chain.js";
+import {
+  followRotations,
+  findRotationFork,
+  findEarlierKeys,
+  lineageOf,
+} from "../../../../src/beacon/trust/rotation-chain.js";
 import { beacon, identity, NOW_MS, verifiedBeacon } from "../../../harness/records.js";
 import { keyHex, rotation } from "../../../harness/rotations.js";
 import { flipped } from "../../../harness/tampering.js";
@@ -103,7 +108,7 @@ describe("followRotations", () => {
     fc.assert(
       fc.property(fc.shuffledSubarray(chain, { minLength: 3 }), fc.integer({ min: 0, max: 3 }), (read, from) => {
         expect(followRotations(keyHex(from + 1), read).steps).toEqual(chain.slice(from));
-        expect(keysBefore(keyHex(from + 1), read)).toEqual([1, 2, 3].slice(0, from).map(keyHex));
+        expect(findEarlierKeys(keyHex(from + 1), read)).toEqual([1, 2, 3].slice(0, from).map(keyHex));
       }),
     );
   });
@@ -126,7 +131,7 @@ describe("followRotations", () => {
     expect(followRotations(keyHex(1), [rotation(1, 2, 5), rotation(2, 3, 4)]).steps).toHaveLength(1);
     // This also holds for a reader that starts in the middle of the chain.
     expect(followRotations(keyHex(2), [rotation(1, 2, 5), rotation(2, 3, 4)], [keyHex(1)]).steps).toHaveLength(0);
-    expect(keysBefore(keyHex(3), [rotation(1, 2, 5), rotation(2, 3, 5)])).toEqual([keyHex(2)]);
+    expect(findEarlierKeys(keyHex(3), [rotation(1, 2, 5), rotation(2, 3, 5)])).toEqual([keyHex(2)]);
   });
 
   test("ignores a rotation from an unrelated key to the node's key, which a thief can sign", () => {
@@ -136,7 +141,7 @@ describe("followRotations", () => {
   test("stops before returning to a former key", () => {
     expect(followRotations(keyHex(1), [...chain.slice(0, 2), back]).steps).toEqual(chain.slice(0, 2));
     expect(followRotations(keyHex(3), [back], [keyHex(1), keyHex(2)]).steps).toEqual([]);
-    expect(keysBefore(keyHex(1), [...chain.slice(0, 2), back])).toEqual([keyHex(2), keyHex(3)]);
+    expect(findEarlierKeys(keyHex(1), [...chain.slice(0, 2), back])).toEqual([keyHex(2), keyHex(3)]);
   });
 
   test("stops at a fork, and reports the same pair in any input order", () => {
@@ -145,8 +150,8 @@ describe("followRotations", () => {
         const { steps, fork } = followRotations(keyHex(1), read);
         expect(steps).toEqual([chain[0]]);
         expect(new Set(fork)).toEqual(new Set([chain[1], branch]));
-        expect(forkAt(keyHex(2), read)).toEqual(fork);
-        expect(keysBefore(keyHex(3), read)).toEqual([]);
+        expect(findRotationFork(keyHex(2), read)).toEqual(fork);
+        expect(findEarlierKeys(keyHex(3), read)).toEqual([]);
       }),
     );
   });
@@ -154,11 +159,11 @@ describe("followRotations", () => {
   test("does not treat the same rotation signed twice as a fork", () => {
     const twice = rotation(1, 2, 6);
     expect(followRotations(keyHex(1), [twice, ...chain])).toEqual({ steps: chain });
-    expect(forkAt(keyHex(1), [twice, ...chain])).toBeUndefined();
+    expect(findRotationFork(keyHex(1), [twice, ...chain])).toBeUndefined();
   });
 });
 
-describe("lineageOf", () => {
+describe("createFirstKeyLookup", () => {
   test("maps each key to its node's first key, and a key that two nodes rotated to onto itself", () => {
     const read = [rotation(1, 2, 5), rotation(2, 3, 7), rotation(11, 12, 5, "n2"), rotation(13, 3, 5, "n3")];
     for (const order of [read, [...read].reverse()]) {
@@ -171,7 +176,7 @@ describe("lineageOf", () => {
 
 const claim = (seed: number) => ({ record: { node: "n1", datacenter: "dc1" }, key: { hex: keyHex(seed) } });
 
-describe("PinStore.follow", () => {
+describe("PinStore.applyRotations", () => {
   test("moves a pin to the end of the chain, keeps the former keys, and stores the result once", () => {
     const written: (readonly Pin[])[] = [];
     const store = new PinStore([pin(1)], (all) => written.push(all));
@@ -225,7 +230,7 @@ describe("PinStore.follow", () => {
   test("keeps the pin at a fork, and trusts none of the three keys", () => {
     const store = new PinStore([pin(1)]);
     const pair = [rotation(1, 2, 5), rotation(1, 3, 5)] as const;
-    expect(store.follow(pair).forks).toEqual([forkAt(keyHex(1), pair)]);
+    expect(store.follow(pair).forks).toEqual([findRotationFork(keyHex(1), pair)]);
     const registry = new Registry(store);
     for (const by of [1, 2, 3]) {
       expect(registry.admit(n1(by), "meta", 0)).toMatchObject({
@@ -259,7 +264,7 @@ describe("PinStore.follow", () => {
   });
 });
 
-describe("lineageOf and PinStore.follow", () => {
+describe("createFirstKeyLookup and PinStore.applyRotations", () => {
   test("take at most quadratic time for 256 rotations, and none if nothing changed", () => {
     let reads = 0;
     const chain = Array.from({ length: 256 }, (_, i) => ({

@@ -126,7 +126,7 @@ describe("state codec: workload batches", () => {
   });
 });
 
-describe("withBatches", () => {
+describe("attachWorkloadBatches", () => {
   const whole = verifiedState({ workloads: placedWorkloads(23) });
   const bytes = whole.record.batches?.bytes ?? [];
   const alone = stateWithBatches(bytes, 23);

@@ -100,7 +100,7 @@ describe("Registry: pins", () => {
 
   test("shows a first-use key as first-use until the reader restarts, and then as pinned", () => {
     const pins = firstUsePins();
-    pins.firstUse(n1(1));
+    pins.pinOnFirstUse(n1(1));
     for (const [of, trust] of [
       [pins, "first-use"],
       [new PinStore(pins.all()), "pinned"],

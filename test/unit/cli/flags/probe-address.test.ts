@@ -63,7 +63,7 @@ describe("resolveProbeAddress", () => {
   });
 });
 
-describe("readKeyFile", () => {
+describe("readProbeSecretFile", () => {
   const folder = mkdtempSync(join(tmpdir(), "key-"));
   afterAll(() => rmSync(folder, { recursive: true }));
   const keyOf = (content: string | Buffer, mode = 0o600) => {

@@ -56,7 +56,7 @@ describe("networkLabels", () => {
   });
 });
 
-describe("faultsKey", () => {
+describe("faultyPeersKey", () => {
   test("names the peers with a lasting fault, in a form that digestsIn reads", () => {
     const state = verifiedState({ node: "a" }, identity(1));
     const links = [

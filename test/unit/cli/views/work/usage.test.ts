@@ -29,7 +29,7 @@ const peerReport = (
   statement({ node: "node-2", rows: [], seen: [seenOf(own, { bytesIn, bytesOut, ...more })], ...of }, peer);
 const verdict = (statements: readonly Signed<UsageStatement>[]) => usageOf(statements)[0]?.peers[0]?.verdict;
 
-describe("usageOf", () => {
+describe("summarizeUsage", () => {
   test.each([
     ["the same", 40 * MB, PERIOD_MS, "agreed"],
     ["what headers may make of it", 41.5 * MB, PERIOD_MS, "agreed"],
