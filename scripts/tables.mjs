@@ -12,7 +12,7 @@ const [
   { createMetrics },
   { TRUST_MEANING },
   { policySchema },
-  { VERSION_1, VERSION_2 },
+  { VERSION_1_FIELDS, VERSION_2_FIELDS },
   { describeValidValues },
 ] = await Promise.all(
   [
@@ -41,8 +41,8 @@ const TABLES = {
         return `## ${group}\n\n${table(["flag", "environment", "default", ""], rows)}`;
       })
       .join("\n\n"),
-  "policy fields, version 1": () => table(["field", "takes", ""], fieldRows(VERSION_1)),
-  "policy fields, version 2": () => table(["field", "takes", ""], fieldRows(VERSION_2)),
+  "policy fields, version 1": () => table(["field", "takes", ""], fieldRows(VERSION_1_FIELDS)),
+  "policy fields, version 2": () => table(["field", "takes", ""], fieldRows(VERSION_2_FIELDS)),
   "trust states": () =>
     table(
       ["trust", "means", "do"],

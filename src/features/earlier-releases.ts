@@ -28,7 +28,7 @@ const EARLIER_DEFAULTS = {
   },
 } as const;
 
-interface AffectedSettings {
+interface SettingsWithEarlierDefaults {
   stateDir: string;
   /** The set names the settings that the operator has not set. */
   defaults: ReadonlySet<string>;
@@ -40,7 +40,7 @@ interface AffectedSettings {
  * Returns the settings with the 0.1 defaults that still apply to this host. Once the operator has set a value, its 0.1
  * default never applies again. Throws StateError.
  */
-export function withEarlierDefaults<S extends AffectedSettings>(
+export function withEarlierDefaults<S extends SettingsWithEarlierDefaults>(
   settings: S,
   logger: { info(fields: object, message: string): void },
 ): S {

@@ -10,7 +10,7 @@ import type { NodeView } from "../beacon/trust/node-view.js";
 import { worseStatuses } from "./evaluate/apply-rules.js";
 import type { Candidate } from "./evaluate/candidate.js";
 import { CandidateTable } from "./evaluate/candidate-table.js";
-import { candidatesOf, areReputationsPending, type CandidateContext } from "./evaluate/candidates.js";
+import { buildCandidates, areReputationsPending, type CandidateContext } from "./evaluate/candidates.js";
 import {
   type Evaluation,
   type Evaluator,
@@ -31,7 +31,7 @@ export type PolicyRole = (typeof POLICY_ROLES)[number];
  * These score ranges and best values are computed over all candidates. A decision record that was shortened to fit into
  * KV lacks some candidates, so a replay takes these values from the record.
  */
-export interface RecordedScales {
+export interface RecordedScoreRanges {
   /** Each policy has a map from the name of a score term, such as `latency`, to the values that score 1 and 0. */
   scales: Partial<Record<PolicyRole, ReadonlyMap<string, ScoreRange> | undefined>>;
   /**
@@ -218,7 +218,7 @@ async function decideFromViews(input: DecideInput): Promise<Decision> {
   const filePolicies = POLICY_ROLES.flatMap((role) => policies[role]?.policy ?? []);
   const declared = policyInputsOf(filePolicies, request.job);
   const needed = request.traffic === undefined ? declared : { ...declared, traffic: request.traffic };
-  const all = candidatesOf(nodes, needed, input);
+  const all = buildCandidates(nodes, needed, input);
   const inputs = { ...needed, unrated: areReputationsPending(nodes) || undefined };
   const candidates = among === undefined ? all : all.filter(({ node }) => among.has(node));
   return decideAmong(new CandidateTable(candidates, inputs), policies, request, nowMs);
@@ -230,7 +230,7 @@ export async function decideAmong(
   policies: Policies,
   request: PlacementRequest,
   nowMs: number,
-  recorded?: RecordedScales,
+  recorded?: RecordedScoreRanges,
 ): Promise<Decision> {
   const applied: AppliedPolicy[] = [];
   let statuses: Uint8Array = new Uint8Array(table.size);

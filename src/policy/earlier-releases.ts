@@ -1,13 +1,13 @@
 /** Reads the policies and decision records of release 0.1, which can still be in jobs, in Consul KV and in proof files. */
 import { converted, int, MAX_U32 } from "../beacon/records/fields.js";
-import { readPolicyWith, type PolicyParseResult, readV1, readV2 } from "./file/policy-file.js";
+import { readPolicyWithParser, type PolicyParseResult, readV1, readV2 } from "./file/policy-file.js";
 import { isObject } from "./file/read-fields.js";
 
 /**
  * Release 0.1 decides by version 1 of the algorithm: a node's latency, jitter and loss are self-reported, and its free
  * bandwidth always counts.
  */
-const RULES_OF_RELEASE_0_1 = 1;
+const RULES_VERSION_OF_RELEASE_0_1 = 1;
 
 /**
  * This codec stores the version of the decision algorithm. Records of release 0.1 have no such field, so their version
@@ -15,8 +15,8 @@ const RULES_OF_RELEASE_0_1 = 1;
  */
 export const RULES_VERSION_CODEC = converted(
   int(MAX_U32),
-  (version) => version || RULES_OF_RELEASE_0_1,
-  (version) => (version === RULES_OF_RELEASE_0_1 ? 0 : version),
+  (version) => version || RULES_VERSION_OF_RELEASE_0_1,
+  (version) => (version === RULES_VERSION_OF_RELEASE_0_1 ? 0 : version),
 );
 
 /**
@@ -24,7 +24,7 @@ export const RULES_VERSION_CODEC = converted(
  * were placed with such a policy can still move, and their decisions can be replayed.
  */
 export function readEarlierPolicy(bytes: Uint8Array): PolicyParseResult {
-  return readPolicyWith(bytes, (text) => {
+  return readPolicyWithParser(bytes, (text) => {
     const value: unknown = JSON.parse(text);
     return isObject(value) && value["version"] === 2 ? readV2(value) : readV1(value);
   });

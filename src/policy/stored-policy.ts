@@ -30,7 +30,7 @@ export const MAX_STORED_POLICY_BYTES = 512 * 1024;
 export const POLICY_NAME_RULE = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 export const POLICY_HASH_RULE = /^[0-9a-f]{64}$/;
 
-const fields = {
+const storedPolicyFields = {
   name: matching(POLICY_NAME_RULE),
   kind: numericEnum(["file", "module"]),
   hash: hex(HASH_BYTES),
@@ -42,13 +42,13 @@ const fields = {
    */
   putBy: text,
 };
-export interface StoredPolicy extends RecordOf<typeof fields> {}
+export interface StoredPolicy extends RecordOf<typeof storedPolicyFields> {}
 
 export const POLICY: Purpose<StoredPolicy> = {
   domain: "ibrl/v1/policy",
   type: ibrl.v1.PayloadType.POLICY,
   maxBytes: 4 * 1024,
-  ...payload(() => ibrl.v1.Policy, message(fields)),
+  ...payload(() => ibrl.v1.Policy, message(storedPolicyFields)),
 };
 
 export function policyNameKey(name: string): string {

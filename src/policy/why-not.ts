@@ -43,7 +43,7 @@ export interface WhyNotResult {
   said: string[];
 }
 
-interface VariableValue {
+interface AdjustableValue {
   name: string;
   unit: Unit;
   higherIsBetter: boolean;
@@ -52,7 +52,7 @@ interface VariableValue {
   set: (candidate: Candidate, value: number) => Candidate;
 }
 
-const fact = (name: string, key: (typeof LIMITS)[LimitName], max: number): VariableValue => ({
+const adjustableValue = (name: string, key: (typeof LIMITS)[LimitName], max: number): AdjustableValue => ({
   name,
   unit: CANDIDATE_VALUES[key].unit,
   max,
@@ -65,14 +65,14 @@ const HOUR_US = 3_600_000_000;
  * The search for a change that makes a node rank first varies these numeric values. It does not vary capabilities or
  * allocation counts.
  */
-const NODE_VALUES: readonly VariableValue[] = [
-  fact("latency", "latencyUs", HOUR_US),
-  fact("jitter", "jitterUs", HOUR_US),
-  fact("packet loss", "lossPpm", 1_000_000),
-  fact("queue depth", "queueDepth", 0xffff_ffff),
-  fact("price", "priceMicroUsdPerGb", 1e12),
-  fact("reputation", "reputationPpm", 1_000_000),
-  fact("free bandwidth", "freeBandwidthKbit", 0xffff_ffff),
+const ADJUSTABLE_NODE_VALUES: readonly AdjustableValue[] = [
+  adjustableValue("latency", "latencyUs", HOUR_US),
+  adjustableValue("jitter", "jitterUs", HOUR_US),
+  adjustableValue("packet loss", "lossPpm", 1_000_000),
+  adjustableValue("queue depth", "queueDepth", 0xffff_ffff),
+  adjustableValue("price", "priceMicroUsdPerGb", 1e12),
+  adjustableValue("reputation", "reputationPpm", 1_000_000),
+  adjustableValue("free bandwidth", "freeBandwidthKbit", 0xffff_ffff),
 ];
 
 export async function whyNot(decision: Decision, node: string): Promise<WhyNotResult | undefined> {
@@ -85,7 +85,7 @@ export async function whyNot(decision: Decision, node: string): Promise<WhyNotRe
     const by = decision.applied.find((applied) => applied.role === role);
     return by?.evaluation.satisfying(result.rule.name, candidate) ?? candidate;
   }, standing.candidate);
-  const placeIfMet = await placeWith(decision, met);
+  const placeIfMet = await rankAfterChange(decision, met);
   return {
     standing,
     first,
@@ -94,7 +94,7 @@ export async function whyNot(decision: Decision, node: string): Promise<WhyNotRe
     changes:
       placeIfMet === undefined || placeIfMet === 1 || first?.node === node
         ? []
-        : await changesToFirst(decision, met, standing.candidate),
+        : await findWinningChanges(decision, met, standing.candidate),
     said: decision
       .reasonsFor(node)
       .flatMap(({ reasons: of }) => of.said ?? [])
@@ -102,12 +102,12 @@ export async function whyNot(decision: Decision, node: string): Promise<WhyNotRe
   };
 }
 
-async function changesToFirst(decision: Decision, met: Candidate, now: Candidate): Promise<WinningChange[]> {
+async function findWinningChanges(decision: Decision, met: Candidate, now: Candidate): Promise<WinningChange[]> {
   const changes: WinningChange[] = [];
   const orBetter = decision.applied.every(({ evaluator }) => evaluator.policy !== undefined);
   // A lower price is not suggested if some node has only the default price, which is no real basis for comparison.
   const isSomePriceUnset = decision.table.candidates.some(({ isDefaultPrice }) => isDefaultPrice === true);
-  const links = decision.table.inputs.targets.map((target, i): VariableValue => ({
+  const links = decision.table.inputs.targets.map((target, i): AdjustableValue => ({
     name: `latency to ${targetName(target)}`,
     unit: "us",
     max: HOUR_US,
@@ -115,7 +115,7 @@ async function changesToFirst(decision: Decision, met: Candidate, now: Candidate
     get: (candidate) => candidate.links[i]?.latencyUs,
     set: (candidate, latencyUs) => withLink(candidate, i, () => ({ latencyUs })),
   }));
-  for (const one of [...NODE_VALUES, ...links]) {
+  for (const one of [...ADJUSTABLE_NODE_VALUES, ...links]) {
     if (one.name === "price" && isSomePriceUnset) continue;
     const to = await findThreshold(decision, met, one);
     const { name, unit, higherIsBetter } = one;
@@ -131,9 +131,9 @@ async function changesToFirst(decision: Decision, met: Candidate, now: Candidate
 async function findThreshold(
   decision: Decision,
   met: Candidate,
-  { max, higherIsBetter, get, set }: VariableValue,
+  { max, higherIsBetter, get, set }: AdjustableValue,
 ): Promise<number | undefined> {
-  const isFirst = async (value: number): Promise<boolean> => (await placeWith(decision, set(met, value))) === 1;
+  const isFirst = async (value: number): Promise<boolean> => (await rankAfterChange(decision, set(met, value))) === 1;
   let good = higherIsBetter ? max : 0;
   if (!(await isFirst(good))) return undefined;
   let bad = get(met) ?? (higherIsBetter ? 0 : max);
@@ -147,7 +147,7 @@ async function findThreshold(
 }
 
 /** Returns the rank that the node would have with these values, or undefined if it would be excluded. */
-async function placeWith(decision: Decision, changed: Candidate): Promise<number | undefined> {
+async function rankAfterChange(decision: Decision, changed: Candidate): Promise<number | undefined> {
   const candidates = decision.table.candidates.map((candidate) =>
     candidate.node === changed.node ? changed : candidate,
   );

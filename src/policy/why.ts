@@ -57,7 +57,7 @@ export function reasonsRankedLower(decision: Decision, node: string, other: stri
   // With two policies, each reason names the policy whose rule is broken.
   const broken = failuresOf(decision, node).map(
     ({ role, policy, result }) =>
-      `${brokenText(result, decision, role)}${decision.applied.length === 1 ? "" : ` (policy ${policy})`}`,
+      `${describeBrokenRule(result, decision, role)}${decision.applied.length === 1 ? "" : ` (policy ${policy})`}`,
   );
   if (broken.length > 0) return broken;
   const [a = -1, b = -1] = [node, other].map((name = "") => decision.indexOf(name));
@@ -66,7 +66,7 @@ export function reasonsRankedLower(decision: Decision, node: string, other: stri
   if (equal !== undefined) return [equal];
   const termsOf = (name = "") => decision.reasonsFor(name).at(-1)?.reasons.terms ?? [];
 
-  const worse = worseTerms(termsOf(node), termsOf(other)).map(
+  const worse = worseScoreTerms(termsOf(node), termsOf(other)).map(
     ({ mine, others }) =>
       `${TERM_LABELS[mine.term.name] ?? mine.term.name} ${candidateValueText(mine.term, mine.value, own)} instead of ${candidateValueText(others.term, others.value, better)}`,
   );
@@ -141,7 +141,7 @@ function lessCapacityText(mine: Candidate, others: Candidate): string {
 }
 
 /** Returns the terms of the score in which `mine` is lower, with the largest weighted difference first. */
-function worseTerms(mine: readonly TermResult[], others: readonly TermResult[]) {
+function worseScoreTerms(mine: readonly TermResult[], others: readonly TermResult[]) {
   const lost = mine.flatMap((own, i) => {
     const other = others[i];
     const loss = other === undefined ? 0 : own.term.weight * (other.score - own.score);
@@ -151,7 +151,7 @@ function worseTerms(mine: readonly TermResult[], others: readonly TermResult[]) 
 }
 
 /** Describes a broken rule, as in `packet loss is 2.5%, at most 0.5% is allowed`. */
-function brokenText({ rule, value, note }: RuleResult, decision: Decision, role: PolicyRole): string {
+function describeBrokenRule({ rule, value, note }: RuleResult, decision: Decision, role: PolicyRole): string {
   const [, link, field] = /^links\[(\d+)\]\.(.+)$/.exec(rule.name) ?? [];
   const target =
     link === undefined

@@ -3,7 +3,7 @@
  * texts.
  */
 import type { Candidate } from "./evaluate/candidate.js";
-import type { RuleResult, RuleStatement, TermStatement } from "./evaluate/evaluator.js";
+import type { RuleResult, RuleDescription, ScoreTermDescription } from "./evaluate/evaluator.js";
 import type { PolicyProblem } from "./file/read-fields.js";
 import { UNITS_PER_DISPLAY_UNIT, type Unit } from "./file/values.js";
 
@@ -34,7 +34,7 @@ const PRICE_RULES_AND_TERMS: ReadonlySet<string> = new Set(["price", "max_price_
 
 /** Formats a candidate's value for a rule or term. A default price is shown as "not set". */
 export function candidateValueText(
-  { name, unit }: RuleStatement | TermStatement,
+  { name, unit }: RuleDescription | ScoreTermDescription,
   value: number | undefined,
   of: Candidate | undefined,
 ): string {
@@ -50,7 +50,7 @@ export function failureText({ rule, value, note }: RuleResult): string {
   return `${rule.name}: ${valueText(value, rule.unit)} ${rule.sense === "max" ? ">" : "<"} ${valueText(rule.limit, rule.unit)}`;
 }
 
-export function limitText({ unit, sense, limit }: RuleStatement): string {
+export function limitText({ unit, sense, limit }: RuleDescription): string {
   return unit === "yes-no"
     ? `must be ${valueText(limit, unit)}`
     : `${sense === "max" ? "at most" : "at least"} ${valueText(limit, unit)}`;

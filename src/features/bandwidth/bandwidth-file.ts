@@ -10,15 +10,15 @@ import { readDocument, writeDocument } from "../../sidecar/disk/atomic-file.js";
 
 export const BANDWIDTH_FILE = "bandwidth-tests.json";
 
-const transfer = { atMs: int(), octets: int() };
-export interface Transfer extends RecordOf<typeof transfer> {}
+const transferFields = { atMs: int(), octets: int() };
+export interface TestTransfer extends RecordOf<typeof transferFields> {}
 
 export interface StoredTests {
   tests: readonly BandwidthTest[];
   /** Each entry pairs a peer's node name with the time of its next bandwidth test. */
   turns: readonly (readonly [string, ScheduledTest])[];
   /** The bytes that recent tests sent and received count against the daily budget. */
-  transfers: readonly Transfer[];
+  transfers: readonly TestTransfer[];
 }
 
 /**
@@ -29,7 +29,7 @@ export function readBandwidthTests(stateDir: string): StoredTests {
   const read = ({ tests, turns, transfers }: Record<string, unknown>): StoredTests => ({
     tests: (tests as unknown[]).filter((row) => hasFields(bandwidthTest, row)),
     turns: (turns as unknown[]).filter(isScheduleEntry),
-    transfers: (transfers as unknown[]).filter((row) => hasFields(transfer, row)),
+    transfers: (transfers as unknown[]).filter((row) => hasFields(transferFields, row)),
   });
   return readDocument(join(stateDir, BANDWIDTH_FILE), read) ?? { tests: [], turns: [], transfers: [] };
 }

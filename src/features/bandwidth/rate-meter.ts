@@ -14,7 +14,7 @@ export interface MeasuredRate {
   isSteady: boolean;
 }
 
-interface Checkpoint {
+interface TransferCheckpoint {
   atMs: number;
   octets: number;
 }
@@ -36,7 +36,7 @@ const SLOW_LINK_OCTETS = 4_000_000;
 const HEADER_OVERHEAD_FACTOR = 1_500 / 1_448;
 
 export class RateMeter {
-  readonly #checkpoints: Checkpoint[] = [];
+  readonly #checkpoints: TransferCheckpoint[] = [];
 
   /** Records that `octets` have arrived in total by `atMs`. Returns true if this completes a measuring window. */
   count(atMs: number, octets: number): boolean {
@@ -71,7 +71,11 @@ export class RateMeter {
     if (marks.length <= COMPARED_WINDOWS) return undefined;
     const windows = marks
       .slice(1)
-      .map((end, i) => ({ begin: marks[i] as Checkpoint, end, kbit: kbitBetween(marks[i] as Checkpoint, end) }));
+      .map((end, i) => ({
+        begin: marks[i] as TransferCheckpoint,
+        end,
+        kbit: kbitBetween(marks[i] as TransferCheckpoint, end),
+      }));
     const byRate = [...windows].sort((a, b) => a.kbit - b.kbit);
     for (let i = 0; i + MIN_AGREEING_WINDOWS <= COMPARED_WINDOWS; i += 1) {
       const alike = byRate.slice(i, i + MIN_AGREEING_WINDOWS);
@@ -79,17 +83,17 @@ export class RateMeter {
       if (fastest - slowest > MAX_RATE_SPREAD * fastest) continue;
       // Outliers between the agreeing windows are included, because a delayed window makes the next one look too fast.
       const between = windows.filter((window) => alike.includes(window));
-      return rateBetween(between[0]?.begin as Checkpoint, between.at(-1)?.end as Checkpoint, true);
+      return rateBetween(between[0]?.begin as TransferCheckpoint, between.at(-1)?.end as TransferCheckpoint, true);
     }
     return undefined;
   }
 }
 
 /** Returns the rate in kbit/s, including IP and TCP headers. */
-export function kbitBetween(begin: Checkpoint, end: Checkpoint): number {
+export function kbitBetween(begin: TransferCheckpoint, end: TransferCheckpoint): number {
   return ((end.octets - begin.octets) * 8 * HEADER_OVERHEAD_FACTOR) / (end.atMs - begin.atMs);
 }
 
-function rateBetween(begin: Checkpoint, end: Checkpoint, isSteady: boolean): MeasuredRate {
+function rateBetween(begin: TransferCheckpoint, end: TransferCheckpoint, isSteady: boolean): MeasuredRate {
   return { from: begin.octets, to: end.octets, kbit: Math.round(kbitBetween(begin, end)), isSteady };
 }

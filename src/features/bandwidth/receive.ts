@@ -1,7 +1,7 @@
 /** Runs the tester's end of a bandwidth test: receives as much as the peer can send, until the rate is steady. */
 import { connect, type Socket } from "node:net";
 import { type MeasuredRate, RateMeter } from "./rate-meter.js";
-import { CONNECTIONS_PER_TEST, encodeLine, LineReader, macOf, type Message, TEST_TIMEOUT_MS } from "./wire.js";
+import { CONNECTIONS_PER_TEST, encodeLine, LineReader, macOf, type TestMessage, TEST_TIMEOUT_MS } from "./wire.js";
 
 export interface TestRequest {
   address: string;
@@ -45,7 +45,7 @@ export function receive(request: TestRequest, signal: AbortSignal): Promise<Test
       result = { ok: true, octets, ...span };
       sockets[0]?.write(encodeLine({ ...span })); // the sender closes the connections when it reads this line
     };
-    const handleMessage = (socket: Socket, message: Message): boolean => {
+    const handleMessage = (socket: Socket, message: TestMessage): boolean => {
       if (typeof message["salt"] === "string")
         socket.write(
           encodeLine({ key: request.publicKey, id: request.id, mac: macOf(request.key, message["salt"], request.id) }),
@@ -82,7 +82,7 @@ export function receive(request: TestRequest, signal: AbortSignal): Promise<Test
   });
 }
 
-function readLine(lines: LineReader, octets: Uint8Array): { message: Message; length: number } | undefined {
+function readLine(lines: LineReader, octets: Uint8Array): { message: TestMessage; length: number } | undefined {
   try {
     return lines.read(octets);
   } catch {

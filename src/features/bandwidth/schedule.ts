@@ -36,7 +36,9 @@ export class TestSchedule {
   next(names: readonly string[], nowMs: number): string | undefined {
     for (const name of names) {
       if (!this.#scheduled.has(name))
-        this.#scheduled.set(name, { dueMs: nowMs + this.random() * this.#stretchFactor(names) * FIRST_TEST_WINDOW_MS });
+        this.#scheduled.set(name, {
+          dueMs: nowMs + this.random() * this.#meanDaysBetweenTests(names) * FIRST_TEST_WINDOW_MS,
+        });
     }
     // A time later than any that could be scheduled comes from a clock that was ahead, so it counts as due.
     const latestMs = nowMs + this.#maxDaysBetweenTests(names) * DAY_MS;
@@ -76,11 +78,11 @@ export class TestSchedule {
   }
 
   #maxDaysBetweenTests(names: readonly string[]): number {
-    return 2 * this.#stretchFactor(names) - MIN_DAYS_BETWEEN_TESTS;
+    return 2 * this.#meanDaysBetweenTests(names) - MIN_DAYS_BETWEEN_TESTS;
   }
 
   /** Returns the factor that stretches the intervals, so that all peers together test a node three times a day. */
-  #stretchFactor(names: readonly string[]): number {
+  #meanDaysBetweenTests(names: readonly string[]): number {
     return Math.max(1, names.length / TESTS_PER_DAY);
   }
 }

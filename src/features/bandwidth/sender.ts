@@ -16,11 +16,11 @@ import {
   encodeLine,
   HANDSHAKE_TIMEOUT_MS,
   LineReader,
-  type Message,
+  type TestMessage,
   TEST_TIMEOUT_MS,
 } from "./wire.js";
 
-export interface SentTest {
+export interface SenderTestResult {
   /** This is the tester's public key, in hex. */
   tester: string;
   id: number;
@@ -34,7 +34,7 @@ export interface BandwidthSenderDeps {
   /** Returns the reason to refuse a test, or undefined to accept it. `ended` is called for each accepted test. */
   refuse(tester: string): string | undefined;
   /** `octets` is how much was sent. `result` is undefined if the test ended without a valid rate. */
-  ended(octets: number, result: SentTest | undefined): void;
+  ended(octets: number, result: SenderTestResult | undefined): void;
 }
 
 interface RunningTest {
@@ -61,7 +61,7 @@ const MAX_LINES_PER_TEST = 500;
 export class BandwidthSender {
   readonly #server = createServer({ noDelay: true }, (socket) => this.#onConnection(socket));
   readonly #connections = new Connections(CONNECTION_LIMITS);
-  #running: RunningTest | undefined;
+  #runningTest: RunningTest | undefined;
 
   constructor(private readonly deps: BandwidthSenderDeps) {}
 
@@ -72,7 +72,7 @@ export class BandwidthSender {
   }
 
   async close(): Promise<void> {
-    this.#end(this.#running, undefined);
+    this.#endTest(this.#runningTest, undefined);
     this.#connections.destroyAll();
     await new Promise((resolve) => this.#server.close(resolve));
   }
@@ -91,7 +91,7 @@ export class BandwidthSender {
           if (next === undefined) return;
           rest = rest.subarray(next.length);
           if (test !== undefined) this.#onTesterMessage(test, next.message);
-          else test = this.#admit(socket, salt, next.message);
+          else test = this.#admitTester(socket, salt, next.message);
           if (test === undefined) return;
           clearTimeout(deadline);
         }
@@ -102,7 +102,7 @@ export class BandwidthSender {
     socket.write(encodeLine({ salt }));
   }
 
-  #admit(socket: Socket, salt: string, { key: tester, id, mac }: Message): RunningTest | undefined {
+  #admitTester(socket: Socket, salt: string, { key: tester, id, mac }: TestMessage): RunningTest | undefined {
     const key = typeof tester === "string" ? this.deps.keyOf(tester) : undefined;
     if (
       typeof tester !== "string" ||
@@ -113,18 +113,18 @@ export class BandwidthSender {
       socket.end(encodeLine({ no: "unknown" }));
       return undefined;
     }
-    const running = this.#running;
+    const running = this.#runningTest;
     const isSame = running?.tester === tester && running.id === id && running.sockets.size < CONNECTIONS_PER_TEST;
     const reason = running === undefined ? this.deps.refuse(tester) : isSame ? undefined : "busy";
     if (reason !== undefined) {
       socket.end(encodeLine({ no: reason }));
       return undefined;
     }
-    const test = running ?? this.#begin(tester, id);
+    const test = running ?? this.#beginTest(tester, id);
     test.sockets.add(socket);
     // the connection counts as busy until it closes
     this.#connections.beginRequest(`${socket.remoteAddress ?? ""}:${socket.remotePort}`);
-    socket.on("close", () => this.#end(test, undefined));
+    socket.on("close", () => this.#endTest(test, undefined));
     socket.write(encodeLine({ go: true }));
     const octets = randomBytes(WRITE_CHUNK_OCTETS);
     // Each event loop iteration does one write. Otherwise a link that never blocks would starve all other work.
@@ -133,10 +133,10 @@ export class BandwidthSender {
     return test;
   }
 
-  #begin(tester: string, id: number): RunningTest {
-    const deadline = setTimeout(() => this.#end(this.#running, undefined), TEST_TIMEOUT_MS).unref();
+  #beginTest(tester: string, id: number): RunningTest {
+    const deadline = setTimeout(() => this.#endTest(this.#runningTest, undefined), TEST_TIMEOUT_MS).unref();
     const beganMs = performance.now();
-    return (this.#running = {
+    return (this.#runningTest = {
       tester,
       id,
       sockets: new Set(),
@@ -147,26 +147,26 @@ export class BandwidthSender {
     });
   }
 
-  #onTesterMessage(test: RunningTest, { octets, from, to, kbit, isSteady }: Message): void {
+  #onTesterMessage(test: RunningTest, { octets, from, to, kbit, isSteady }: TestMessage): void {
     test.linesReceived += 1;
-    if (test.linesReceived > MAX_LINES_PER_TEST) return this.#end(test, undefined);
+    if (test.linesReceived > MAX_LINES_PER_TEST) return this.#endTest(test, undefined);
     if (isNonNegativeInteger(octets)) test.ackTimes.set(octets, performance.now());
     if (!isNonNegativeInteger(from) || !isNonNegativeInteger(to) || !isNonNegativeInteger(kbit)) return;
     const [begin, end] = [test.ackTimes.get(from), test.ackTimes.get(to)];
     if (begin === undefined || end === undefined || end <= begin || to > octetsSent(test) || kbit > MAX_U32)
-      return this.#end(test, undefined);
+      return this.#endTest(test, undefined);
     const last = { atMs: end, octets: to };
     // Acknowledgements that are read together can yield an absurdly high rate. So the sender's measurement is capped at
     // the tester's rate or the mean rate of the whole test, whichever is higher.
     const maxKbit = Math.max(kbit, kbitBetween({ atMs: test.beganMs, octets: 0 }, last));
     const own = Math.round(Math.min(maxKbit, kbitBetween({ atMs: begin, octets: from }, last)));
     const isNear = Math.abs(own - kbit) <= RATE_TOLERANCE * kbit;
-    this.#end(test, { tester: test.tester, id: test.id, kbit: isNear ? kbit : own, isSteady: isSteady === true });
+    this.#endTest(test, { tester: test.tester, id: test.id, kbit: isNear ? kbit : own, isSteady: isSteady === true });
   }
 
-  #end(test: RunningTest | undefined, result: SentTest | undefined): void {
-    if (test === undefined || this.#running !== test) return;
-    this.#running = undefined;
+  #endTest(test: RunningTest | undefined, result: SenderTestResult | undefined): void {
+    if (test === undefined || this.#runningTest !== test) return;
+    this.#runningTest = undefined;
     clearTimeout(test.deadline);
     const octets = octetsSent(test);
     // a graceful close would send the kernel's buffer, for seconds on a slow link

@@ -1,17 +1,17 @@
 /** Declares the settings of bandwidth tests. */
 import { settingGroup, type SettingValues } from "../../runtime/setting-table.js";
 
-const measuring = settingGroup("Measuring");
+const measuringSetting = settingGroup("Measuring");
 
 export const BANDWIDTH_SETTINGS = [
-  measuring(
+  measuringSetting(
     "bandwidth-limit",
     "number",
     "Capacity that you declare for this node's outgoing traffic, in Mbit/s. If other nodes also measure the " +
       "capacity, the lower value is used. With 0, no capacity is declared.",
     { default: "0", min: 0, max: 4_000_000, unit: "Mbit/s" },
   ),
-  measuring(
+  measuringSetting(
     "bandwidth-test-mb",
     "number",
     "Daily traffic budget for bandwidth tests, in MB sent and received. With 0, bandwidth tests are off. A " +

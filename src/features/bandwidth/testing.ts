@@ -11,14 +11,14 @@ import type { HealthLog } from "../../runtime/health-log.js";
 import { isLoopback } from "../../runtime/loopback.js";
 import { every } from "../../runtime/loops.js";
 import type { HostPort } from "../../runtime/settings.js";
-import type { StoredTests, Transfer } from "./bandwidth-file.js";
+import type { StoredTests, TestTransfer } from "./bandwidth-file.js";
 import type { ProbePeer } from "../../sidecar/probe/known-peers.js";
 import type { Self } from "../../sidecar/self/self.js";
 import type { BandwidthMetrics } from "./metrics.js";
 import { QuietHours } from "./quiet-hours.js";
 import type { receive } from "./receive.js";
 import { DAY_MS, TestSchedule } from "./schedule.js";
-import type { BandwidthSender, BandwidthSenderDeps, SentTest } from "./sender.js";
+import type { BandwidthSender, BandwidthSenderDeps, SenderTestResult } from "./sender.js";
 import { TEST_TIMEOUT_MS } from "./wire.js";
 
 export interface BandwidthTestingDeps {
@@ -72,9 +72,9 @@ export class BandwidthTesting {
   readonly #quietHours = new QuietHours();
   readonly #schedule: TestSchedule;
   #tests: readonly BandwidthTest[];
-  #transfers: readonly Transfer[];
-  #listening: { at: HostPort; sender: ReturnType<BandwidthTestingDeps["sender"]> } | undefined;
-  #isBusy = false;
+  #transfers: readonly TestTransfer[];
+  #listener: { at: HostPort; sender: ReturnType<BandwidthTestingDeps["sender"]> } | undefined;
+  #isTestRunning = false;
 
   constructor(private readonly deps: BandwidthTestingDeps) {
     const { kept, random } = deps;
@@ -97,19 +97,19 @@ export class BandwidthTesting {
     await every(clock, POLL_INTERVAL_MS, async () => {
       const at = contact();
       if (at === undefined || isLoopback(at.host)) return; // a test over loopback says nothing about the network
-      await this.#listenAt(at);
+      await this.#listenForTesters(at);
       const recentKbit = uplink.recentKbit();
       if (recentKbit !== undefined) this.#quietHours.addSample(clock.nowMs(), recentKbit);
-      await this.#testNext(signal);
+      await this.#testNextDuePeer(signal);
     })(signal);
-    await this.#listening?.sender.close();
+    await this.#listener?.sender.close();
   }
 
   /** Listens on the probe port's current address, moving if that has changed. The next poll retries a failure. */
-  async #listenAt(at: HostPort): Promise<void> {
-    if (this.#listening?.at.host === at.host && this.#listening.at.port === at.port) return;
-    await this.#listening?.sender.close();
-    this.#listening = undefined;
+  async #listenForTesters(at: HostPort): Promise<void> {
+    if (this.#listener?.at.host === at.host && this.#listener.at.port === at.port) return;
+    await this.#listener?.sender.close();
+    this.#listener = undefined;
     const { known, port } = this.deps;
     const sender = this.deps.sender({
       keyOf: (publicKey) => known(publicKey)?.keys?.incoming,
@@ -122,14 +122,14 @@ export class BandwidthTesting {
     });
     try {
       await sender.listen(at);
-      this.#listening = { at, sender };
+      this.#listener = { at, sender };
       port.onResult(undefined);
     } catch (error) {
       port.onResult(error);
     }
   }
 
-  async #testNext(signal: AbortSignal): Promise<void> {
+  async #testNextDuePeer(signal: AbortSignal): Promise<void> {
     const { clock, self, observed, metrics, logger, random } = this.deps;
     const peers = observed().filter(({ contact }) => !isLoopback(contact.address));
     const names = peers.map(({ name }) => name);
@@ -140,11 +140,11 @@ export class BandwidthTesting {
     const id = Math.floor(random() * 2 ** 32);
     this.#beginTest();
     const result = await this.deps.receive(
-      { ...peer.contact, publicKey: self.key, key, id, maxOctets: this.#budgetLeft() },
+      { ...peer.contact, publicKey: self.key, key, id, maxOctets: this.#dailyOctetsLeft() },
       signal,
     );
     this.#endTest(result.octets);
-    if (signal.aborted) return this.#save();
+    if (signal.aborted) return this.#saveResultsToDisk();
     metrics.bandwidthTest("received", result.octets);
     if (result.ok)
       logger.debug(
@@ -164,16 +164,16 @@ export class BandwidthTesting {
     const failedForMs = this.#schedule.failed(peer.name, names, endedAtMs);
     if (this.deps.takesPart(peer.name) && failedForMs >= (wasTested ? DAY_MS : REFUSAL_THRESHOLD_MS))
       this.#addResult({ ...test, isSteady: false });
-    else this.#save();
+    else this.#saveResultsToDisk();
   }
 
-  #onSenderEnded(octets: number, result: SentTest | undefined): void {
+  #onSenderEnded(octets: number, result: SenderTestResult | undefined): void {
     const { clock, known, metrics, logger } = this.deps;
     this.#endTest(octets);
     const peer = known(result?.tester ?? "");
     metrics.bandwidthTest("sent", octets);
     logger.debug({ node: peer?.name ?? "", octets }, "a node measured what this one can send");
-    if (result === undefined || peer === undefined) return this.#save();
+    if (result === undefined || peer === undefined) return this.#saveResultsToDisk();
     const { id, kbit, isSteady } = result;
     this.#addResult({ id, peer: peer.name, endedAtMs: clock.nowMs(), kbit, isSteady, hasSent: true });
   }
@@ -182,26 +182,26 @@ export class BandwidthTesting {
   #refusalReason(): string | undefined {
     const recentKbit = this.deps.uplink.recentKbit();
     const idleKbit = Math.max(IDLE_FLOOR_KBIT, IDLE_CAPACITY_FRACTION * (this.deps.capacityKbit() ?? 0));
-    if (this.#isBusy || recentKbit === undefined || recentKbit > idleKbit) return "busy";
-    return this.#budgetLeft() < MIN_BUDGET_OCTETS ? "budget" : undefined;
+    if (this.#isTestRunning || recentKbit === undefined || recentKbit > idleKbit) return "busy";
+    return this.#dailyOctetsLeft() < MIN_BUDGET_OCTETS ? "budget" : undefined;
   }
 
   #beginTest(): void {
-    this.#isBusy = true;
+    this.#isTestRunning = true;
     this.deps.pauseProbes(TEST_TIMEOUT_MS);
     this.deps.uplink.restart();
   }
 
   #endTest(octets: number): void {
     const { clock, pauseProbes, uplink } = this.deps;
-    this.#isBusy = false;
+    this.#isTestRunning = false;
     pauseProbes(0);
     uplink.restart();
     const nowMs = clock.nowMs();
     this.#transfers = [...this.#transfers.filter(({ atMs }) => nowMs - atMs < DAY_MS), { atMs: nowMs, octets }];
   }
 
-  #budgetLeft(): number {
+  #dailyOctetsLeft(): number {
     const nowMs = this.deps.clock.nowMs();
     const recent = this.#transfers.filter(({ atMs }) => nowMs - atMs < DAY_MS && isNotInFuture(atMs, nowMs));
     return recent.reduce((left, { octets }) => left - octets, this.deps.budgetOctets);
@@ -211,10 +211,10 @@ export class BandwidthTesting {
     // Results dated in the future come from a wrong clock. They go first in the list, so they are dropped first.
     const later = this.#tests.filter(({ endedAtMs }) => !isNotInFuture(endedAtMs, this.deps.clock.nowMs()));
     this.#tests = [...later, ...this.tests(), test].slice(-MAX_BANDWIDTH_TESTS);
-    this.#save();
+    this.#saveResultsToDisk();
   }
 
-  #save(): void {
+  #saveResultsToDisk(): void {
     const { clock, keep, disk } = this.deps;
     try {
       keep({ tests: this.#tests, turns: this.#schedule.entriesToStore(clock.nowMs()), transfers: this.#transfers });

@@ -37,7 +37,7 @@ interface InterfaceSample {
 }
 
 export class Uplink {
-  readonly #rates: number[] = [];
+  readonly #unreservedSendRatesKbit: number[] = [];
   /** These rates include reserved traffic. Each is the higher of the send and the receive rate, in kbit/s. */
   #recentRates: number[] = [];
   #lastSample: InterfaceSample | undefined;
@@ -68,12 +68,12 @@ export class Uplink {
         reserved,
       );
     }
-    return this.#rates.length === 0
+    return this.#unreservedSendRatesKbit.length === 0
       ? unmeasured("uplink-first-count")
       : measured(
           Math.round(
             percentile(
-              [...this.#rates].sort((a, b) => a - b),
+              [...this.#unreservedSendRatesKbit].sort((a, b) => a - b),
               USAGE_QUANTILE,
             ),
           ),
@@ -106,8 +106,8 @@ export class Uplink {
         ? sum
         : sum + Math.min(limit, kbit(sent.bytesOut - before.bytesOut));
     }, 0);
-    this.#rates.push(Math.max(0, kbit(now.sentBytes - last.sentBytes) - withinReservations));
-    if (this.#rates.length > MAX_RATE_SAMPLES) this.#rates.shift();
+    this.#unreservedSendRatesKbit.push(Math.max(0, kbit(now.sentBytes - last.sentBytes) - withinReservations));
+    if (this.#unreservedSendRatesKbit.length > MAX_RATE_SAMPLES) this.#unreservedSendRatesKbit.shift();
     this.#recentRates = [
       ...this.#recentRates,
       kbit(Math.max(now.sentBytes - last.sentBytes, now.receivedBytes - last.receivedBytes)),

@@ -33,7 +33,7 @@ export function verifyMac(mac: unknown, key: Uint8Array, salt: string, id: numbe
   return given.length === expected.length && timingSafeEqual(given, expected);
 }
 
-export type Message = Readonly<Record<string, unknown>>;
+export type TestMessage = Readonly<Record<string, unknown>>;
 
 /** Splits a byte stream into JSON lines, and buffers an incomplete line until the rest arrives. */
 export class LineReader {
@@ -43,7 +43,7 @@ export class LineReader {
    * Returns the next complete line's message and how many of `octets` it used, or undefined if the line is incomplete.
    * Throws RangeError if the line is too long.
    */
-  read(octets: Uint8Array): { message: Message; length: number } | undefined {
+  read(octets: Uint8Array): { message: TestMessage; length: number } | undefined {
     const end = octets.indexOf(10);
     this.#partialLine += Buffer.from(end === -1 ? octets : octets.subarray(0, end)).toString("latin1");
     if (this.#partialLine.length > MAX_LINE_LENGTH)
@@ -55,16 +55,16 @@ export class LineReader {
   }
 }
 
-function parseMessage(line: string): Message {
+function parseMessage(line: string): TestMessage {
   try {
     const message = JSON.parse(line) as unknown;
-    return typeof message === "object" && message !== null ? (message as Message) : {};
+    return typeof message === "object" && message !== null ? (message as TestMessage) : {};
   } catch {
     return {};
   }
 }
 
-export function encodeLine(message: Message): string {
+export function encodeLine(message: TestMessage): string {
   return `${JSON.stringify(message)}\n`;
 }
 

@@ -78,8 +78,10 @@ export class FederationClient extends GrpcConnection {
       this.#pendingSend?.resolve(response);
       this.#pendingSend = undefined;
     });
-    this.#stream.on("error", (error: ServiceError) => this.#end(toFederationError(error)));
-    this.#stream.on("end", () => this.#end(new FederationError("ended", true, "the federation ended the stream")));
+    this.#stream.on("error", (error: ServiceError) => this.#endStream(toFederationError(error)));
+    this.#stream.on("end", () =>
+      this.#endStream(new FederationError("ended", true, "the federation ended the stream")),
+    );
   }
 
   /**
@@ -88,10 +90,10 @@ export class FederationClient extends GrpcConnection {
    */
   async send(statement: StatementMessage): Promise<Uint8Array> {
     const timer = setTimeout(
-      () => this.#end(new FederationError("timeout", true, "the federation did not answer within 10 s")),
+      () => this.#endStream(new FederationError("timeout", true, "the federation did not answer within 10 s")),
       RESPONSE_TIMEOUT_MS,
     );
-    const abort = () => this.#end(new FederationError("aborted", true, "stopping"));
+    const abort = () => this.#endStream(new FederationError("aborted", true, "stopping"));
     this.signal.addEventListener("abort", abort, { once: true });
     try {
       const { nonce } = await new Promise<ResponseMessage>((resolve, reject) => {
@@ -131,7 +133,7 @@ export class FederationClient extends GrpcConnection {
     return toFederationError(error);
   }
 
-  #end(error: Error): void {
+  #endStream(error: Error): void {
     this.#endError ??= error;
     this.#pendingSend?.reject(this.#endError);
     this.#pendingSend = undefined;

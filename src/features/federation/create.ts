@@ -11,7 +11,7 @@ import { FederationMember } from "./member.js";
 import { createFederationMetrics } from "./metrics.js";
 import type { FederationSettings } from "./settings.js";
 
-export interface FederationInputs {
+export interface FederationConfig {
   /** The URL is undefined if the sidecar joins no federation. */
   url: URL | undefined;
   tlsFiles: FederationSettings["beaconTls"];
@@ -23,7 +23,7 @@ export function readFederationInputs({
   beaconEndpoint,
   beaconTls,
   beaconNetworkKeys,
-}: FederationSettings): FederationInputs {
+}: FederationSettings): FederationConfig {
   const url = parseBeaconEndpoint(beaconEndpoint);
   if (beaconTls.caFile !== "") readPemFile("--beacon-ca-file", beaconTls.caFile, "certificate");
   if (beaconTls.certFile !== "") readPemFile("--beacon-cert-file", beaconTls.certFile, "certificate");
@@ -31,7 +31,7 @@ export function readFederationInputs({
   return { url, tlsFiles: beaconTls, serverKeys: readPublicKeys("--beacon-network-key", beaconNetworkKeys) };
 }
 
-export function createFederation(core: Core, { url, tlsFiles, serverKeys }: FederationInputs): Feature {
+export function createFederation(core: Core, { url, tlsFiles, serverKeys }: FederationConfig): Feature {
   const { self, attestor } = core;
   const { clock, logger, metrics: coreMetrics } = core.runtime;
   const metrics = createFederationMetrics(coreMetrics.registry);

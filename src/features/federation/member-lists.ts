@@ -24,7 +24,7 @@ export class MemberLists {
 
   /** Throws a SettingsError that names the file if a list is unusable. */
   constructor(private readonly deps: MemberListsDeps) {
-    this.#lists = deps.paths.map((path) => this.#read(path));
+    this.#lists = deps.paths.map((path) => this.#readAllowList(path));
   }
 
   get current(): readonly AllowList[] {
@@ -37,13 +37,16 @@ export class MemberLists {
     const next = paths.map((path, i) => {
       const before = this.#lists[i] as AllowList;
       try {
-        const read = this.#read(path);
+        const read = this.#readAllowList(path);
         const { datacenter, serial, issuedAtMs, nodes } = read;
         if (datacenter !== before.datacenter)
-          throw this.#listError(path, `is for datacenter ${datacenter}; before it was for ${before.datacenter}`);
+          throw this.#unusableListError(
+            path,
+            `is for datacenter ${datacenter}; before it was for ${before.datacenter}`,
+          );
         const isSame = serial === before.serial && issuedAtMs === before.issuedAtMs;
         if (!isSame && serial <= before.serial)
-          throw this.#listError(path, `has serial ${serial}; the list that counts has ${before.serial}`);
+          throw this.#unusableListError(path, `has serial ${serial}; the list that counts has ${before.serial}`);
         this.#loggedErrors.delete(path);
         if (isSame) return before;
         logger.info({ path, datacenter, serial, nodes: nodes.length }, "using a newer allow-list");
@@ -61,13 +64,15 @@ export class MemberLists {
     return changed;
   }
 
-  #read(path: string): AllowList {
+  #readAllowList(path: string): AllowList {
     const { operators } = this.deps;
     const result = verifyAllowList(readFileUpTo(path, MAX_SMALL_FILE_BYTES, "--admit"), undefined);
-    if (!result.ok) throw this.#listError(path, `is not a signed allow-list: ${result.reason}: ${result.detail}`);
+    if (!result.ok)
+      throw this.#unusableListError(path, `is not a signed allow-list: ${result.reason}: ${result.detail}`);
     const { record, key } = result.signed;
-    if (!operators.has(key.hex)) throw this.#listError(path, `is signed by ${key.hex}, which is not an --operator-key`);
-    if (this.#isExpired(record)) throw this.#listError(path, "has expired");
+    if (!operators.has(key.hex))
+      throw this.#unusableListError(path, `is signed by ${key.hex}, which is not an --operator-key`);
+    if (this.#isExpired(record)) throw this.#unusableListError(path, "has expired");
     return record;
   }
 
@@ -75,7 +80,7 @@ export class MemberLists {
     return this.deps.clock.nowMs() >= (expiresAtMs ?? Number.POSITIVE_INFINITY);
   }
 
-  #listError(path: string, problem: string): SettingsError {
+  #unusableListError(path: string, problem: string): SettingsError {
     return new SettingsError("--admit", `${path} ${problem}`);
   }
 }

@@ -36,8 +36,8 @@ export function queryCalls({
   clock,
   onRefused,
 }: QueryCallsDeps): Pick<Handlers<typeof BeaconNetworkDefinition>, "QueryPolicy" | "VerifyProof"> {
-  const policies = new QueryThread<RankRequest, RankResponse>("policies are being applied");
-  const proofs = new QueryThread<VerifyFileRequest, VerifyFileResponse>("run records are being verified");
+  const policies = new QueryWorkerThread<RankRequest, RankResponse>("policies are being applied");
+  const proofs = new QueryWorkerThread<VerifyFileRequest, VerifyFileResponse>("run records are being verified");
   // The members' keys are on an allow-list, so the server itself treats them as pinned.
   const views = () => memberStore.views("pinned");
   return {
@@ -66,10 +66,10 @@ export function queryCalls({
 /**
  * Runs queries one at a time in a worker thread. The thread starts with the first query, and again if it has exited.
  */
-class QueryThread<Q, A> {
+class QueryWorkerThread<Q, A> {
   #thread: { worker: Worker; ended: AbortSignal } | undefined;
   readonly #mutex = new Semaphore(1);
-  #pending = 0;
+  #pendingQueryCount = 0;
 
   constructor(private readonly work: string) {}
 
@@ -78,18 +78,18 @@ class QueryThread<Q, A> {
    * CallError if the queue is full, and also rejects if the worker exits before it responds.
    */
   async query(makeRequest: () => Q): Promise<A> {
-    if (this.#pending >= MAX_PENDING_QUERIES)
+    if (this.#pendingQueryCount >= MAX_PENDING_QUERIES)
       throw new CallError(`too many ${this.work}: try again in a second`, status.RESOURCE_EXHAUSTED);
-    this.#pending += 1;
+    this.#pendingQueryCount += 1;
     try {
-      return await this.#mutex.run(() => this.#exchange(makeRequest()));
+      return await this.#mutex.run(() => this.#sendToWorker(makeRequest()));
     } finally {
-      this.#pending -= 1;
+      this.#pendingQueryCount -= 1;
     }
   }
 
-  async #exchange(request: Q): Promise<A> {
-    const { worker, ended } = (this.#thread ??= this.#start());
+  async #sendToWorker(request: Q): Promise<A> {
+    const { worker, ended } = (this.#thread ??= this.#startWorker());
     worker.ref(); // the worker keeps the process alive only while a response is pending
     worker.postMessage(request);
     try {
@@ -100,7 +100,7 @@ class QueryThread<Q, A> {
     }
   }
 
-  #start(): { worker: Worker; ended: AbortSignal } {
+  #startWorker(): { worker: Worker; ended: AbortSignal } {
     // Most of this work's objects are short-lived. V8's default young generation would hold 13 MB more garbage.
     const worker = new Worker(new URL("./query-worker.js", import.meta.url), {
       resourceLimits: { maxYoungGenerationSizeMb: 4 },

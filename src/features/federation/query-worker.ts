@@ -30,7 +30,7 @@ export interface VerifyFileRequest {
 export type VerifyFileResponse = ibrl.v1.NetworkProofVerdict.$Properties;
 
 /** A signed decision names its decider. The federation server is not a node, so it uses this fixed name. */
-const DECIDER = { node: "beacon-network", datacenter: "beacon-network" };
+const FEDERATION_DECIDER = { node: "beacon-network", datacenter: "beacon-network" };
 
 const port = parentPort;
 if (port === null) throw new Error("this module runs as a worker");
@@ -46,7 +46,7 @@ async function rankNodes({ policy, nodes, identity, nowMs }: RankRequest): Promi
   const result = openPolicy(policy, "query");
   if (!result.ok) return { problems: result.problems.map(problemText).join("; ") };
   const decision = await decide({ nodes, policies: { spawn: result.evaluator }, nowMs });
-  const { id, document } = signDecision(decision, DECIDER, identity);
+  const { id, document } = signDecision(decision, FEDERATION_DECIDER, identity);
   return { name: id, value: Buffer.from(document), policy_warnings: result.warnings.map(problemText) };
 }
 

@@ -23,14 +23,14 @@ import { reject, type Rejection } from "../../beacon/records/rejection.js";
 
 const wire = ibrl.v1;
 
-const root = { issuedAtMs: time, count: int(MAX_U32), root: bytes(HASH_BYTES) };
-export interface FederationRoot extends RecordOf<typeof root> {}
+const rootFields = { issuedAtMs: time, count: int(MAX_U32), root: bytes(HASH_BYTES) };
+export interface FederationRoot extends RecordOf<typeof rootFields> {}
 
 export const FEDERATION_ROOT: Purpose<FederationRoot> = {
   domain: "ibrl/v1/network-root",
   type: wire.PayloadType.NETWORK_ROOT,
   maxBytes: 256,
-  ...payload(() => wire.NetworkRoot, message(root)),
+  ...payload(() => wire.NetworkRoot, message(rootFields)),
 };
 
 /** The federation server signs Merkle roots and decisions with this key pair. */

@@ -4,30 +4,30 @@
  */
 import { settingGroup, type SettingValues } from "../../runtime/setting-table.js";
 
-const beacon = settingGroup("Beacon");
+const beaconSetting = settingGroup("Beacon");
 
 export const FEDERATION_SETTINGS = [
-  beacon(
+  beaconSetting(
     "beacon-endpoint",
     "text",
     "URL of the federation server to join, beginning with grpc:// or grpcs://. With an http, https or tcp " +
       "URL, the sidecar joins no federation and only checks whether the endpoint responds.",
   ),
-  beacon(
+  beaconSetting(
     "beacon-network-key",
     "list",
     "Public key of the federation server, as 64 hex digits or a file. Give one key for each server if their " +
       "keys differ. Default: the sidecar trusts the first key that it sees after it starts.",
     { env: "IBRL_BEACON_NETWORK_KEYS", items: "keys" },
   ),
-  beacon(
+  beaconSetting(
     "beacon-ca-file",
     "path",
     "CA certificates (PEM) for verifying the TLS certificate of a grpcs federation server. Default: the CA " +
       "certificates that are built into Node.js.",
   ),
-  beacon("beacon-cert-file", "path", "Client certificate (PEM) to present to a grpcs federation server."),
-  beacon("beacon-key-file", "path", "Private key (PEM) of the certificate in --beacon-cert-file."),
+  beaconSetting("beacon-cert-file", "path", "Client certificate (PEM) to present to a grpcs federation server."),
+  beaconSetting("beacon-key-file", "path", "Private key (PEM) of the certificate in --beacon-cert-file."),
 ] as const;
 
 export interface FederationSettings {

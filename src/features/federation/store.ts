@@ -27,7 +27,7 @@ export interface FederationKvStoreDeps {
 
 export class FederationKvStore {
   /** These members' statements are waiting to be written to KV. The map is keyed by KV key. */
-  readonly #unwritten = new Map<string, VerifiedMember>();
+  readonly #unwrittenMembers = new Map<string, VerifiedMember>();
   /** The map records the last write of each KV key. */
   readonly #lastWrites = new Map<string, { epoch: number; atMs: number }>();
   #seenDocuments = new VerificationCache<{ ok: true }>();
@@ -36,7 +36,7 @@ export class FederationKvStore {
   constructor(private readonly deps: FederationKvStoreDeps) {}
 
   enqueue(member: VerifiedMember): void {
-    this.#unwritten.set(networkKey(member.beacon.record), member);
+    this.#unwrittenMembers.set(networkKey(member.beacon.record), member);
   }
 
   /** Makes the next read verify all documents again, because a new allow-list can admit nodes that were refused. */
@@ -84,14 +84,14 @@ export class FederationKvStore {
   async write(signal: AbortSignal): Promise<void> {
     const { consul, clock } = this.deps;
     let writes = 0;
-    for (const [key, member] of this.#unwritten) {
+    for (const [key, member] of this.#unwrittenMembers) {
       const { epoch } = member.beacon.record;
       const last = this.#lastWrites.get(key);
       if (last?.epoch === epoch && clock.monoMs() - last.atMs < MEMBER_WRITE_INTERVAL_MS) continue;
       if ((writes += 1) > MAX_WRITES_PER_SYNC) return;
       await consul.kvPut(key, kvDocumentOf(member), { signal });
       this.#lastWrites.set(key, { epoch, atMs: clock.monoMs() });
-      if (this.#unwritten.get(key) === member) this.#unwritten.delete(key);
+      if (this.#unwrittenMembers.get(key) === member) this.#unwrittenMembers.delete(key);
     }
   }
 }

@@ -13,13 +13,13 @@ import { SettingsError } from "../../runtime/settings.js";
 import { removeDeadRecordsIfLeader } from "../../sidecar/watch/dead-records.js";
 import { policyApi, workloadApi } from "./api/calls.js";
 import { createPeerCheck } from "./api/peer-call.js";
-import { createPolicies } from "./choose/create.js";
+import { createPolicyComponents } from "./choose/create.js";
 import { NodeSelection } from "./choose/node-selection.js";
-import { Recheck } from "./choose/recheck.js";
+import { ChosenNodeCheck } from "./choose/recheck.js";
 import { ReservationStore } from "./choose/reservations.js";
 import { EligibilityKeeper } from "./eligibility/eligibility-keeper.js";
 import { classifyNodes } from "./eligibility/node-conditions.js";
-import type { PlacementInputs } from "./inputs.js";
+import type { PlacementConfig } from "./inputs.js";
 import { JobPlacement } from "./job-placement.js";
 import { JobLocks } from "./job/job-locks.js";
 import { loadTemplates } from "./job/job-template.js";
@@ -39,12 +39,12 @@ const DEAD_RECORD_CLEANUP_INTERVAL_MS = 3_600_000;
  * Builds the placement feature. Without --enable-placement it runs no loop and refuses Spawn and Stop, but still serves
  * logs, workload status and policies. Throws SettingsError.
  */
-export function createPlacement(core: Core, inputs: PlacementInputs): Feature {
+export function createPlacement(core: Core, inputs: PlacementConfig): Feature {
   const { agents, self, watch, view, tls } = core;
   const { clock, logger } = core.runtime;
   const { consul, consulHealth, leftOut } = agents;
   const { settings, clusterPolicy } = inputs;
-  const { decisions, stored, wasm, service, queries } = createPolicies(core, inputs);
+  const { decisions, stored, wasm, service, queries } = createPolicyComponents(core, inputs);
 
   // Nomad can place jobs only on this cluster's nodes.
   const nodes = async () => (await view.list()).filter(({ trust }) => trust !== "federated");
@@ -56,13 +56,13 @@ export function createPlacement(core: Core, inputs: PlacementInputs): Feature {
   });
   // Stop, Logs and Workloads use a Nomad client that does not load jobs' policies from KV, so that they keep working if
   // such a policy is lost.
-  const nomadWithoutPolicies = releasingOnStop(agents.nomad, reservations);
+  const nomadWithoutPolicies = withReservationReleaseOnStop(agents.nomad, reservations);
   const nomad = withLargePolicies(nomadWithoutPolicies, consul);
 
   const locks = new JobLocks({ consul, clock, self });
   const selection = new NodeSelection({ nodes, cache: core.view.cache, nomad, reservations, decisions, stored, clock });
   const checkPeer = tls && createPeerCheck({ tls: () => tls.client, clock });
-  const recheck = new Recheck({ consul, nomad, clock, settings, checkPeer });
+  const recheck = new ChosenNodeCheck({ consul, nomad, clock, settings, checkPeer });
   const placement = new JobPlacement({ nomad, selection, recheck, decisions, reservations, locks, wasm, logger });
   const outcomes = new PlacementOutcomes({
     keyOf: (node) => watch.registry.byNode(node)?.verified.key.hex,
@@ -116,7 +116,7 @@ interface LeaderLoopDeps {
 /** Every sidecar with --enable-placement runs these loops, but they act only while it holds the leader lock. */
 function createLeaderLoops(
   { agents, self, view, runtime }: Core,
-  { settings, metrics, clusterPolicy }: PlacementInputs,
+  { settings, metrics, clusterPolicy }: PlacementConfig,
   { nomad, nodes, selection, placement, outcomes, wasm }: LeaderLoopDeps,
 ): Loops {
   const { clock, logger, random } = runtime;
@@ -164,7 +164,7 @@ function createLeaderLoops(
 }
 
 /** Wraps the Nomad client so that stopping a job also releases the job's reservation. */
-function releasingOnStop(nomad: NomadJobs, reservations: ReservationStore): NomadJobs {
+function withReservationReleaseOnStop(nomad: NomadJobs, reservations: ReservationStore): NomadJobs {
   return {
     ...nomad,
     stop: async (job, options) => {

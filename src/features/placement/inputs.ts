@@ -8,7 +8,7 @@ import { wasLastClusterPolicy } from "./earlier-releases.js";
 import { createPlacementMetrics, type PlacementMetrics } from "./metrics.js";
 import type { PlacementSettings } from "./settings.js";
 
-export interface PlacementInputs {
+export interface PlacementConfig {
   settings: PlacementSettings;
   /** The metrics are created here, because a WebAssembly policy reports to them from the moment it is opened. */
   metrics: PlacementMetrics;
@@ -19,7 +19,7 @@ export interface PlacementInputs {
 export function readPlacementInputs(
   { placement: settings, stateDir }: { placement: PlacementSettings; stateDir: string },
   runtime: Runtime,
-): PlacementInputs {
+): PlacementConfig {
   if (settings.jobTemplates !== "") checkDirectory("--job-templates", settings.jobTemplates);
   const metrics = createPlacementMetrics(runtime.metrics.registry);
   const clusterPolicy = readClusterPolicy(settings.clusterPolicy, wasmObserver(metrics), (hash) =>

@@ -15,7 +15,7 @@ import type { PassedOverNode } from "../../agents/nomad/job-meta.js";
 import type { WasmHostOptions } from "../../policy/wasm/wasm-host.js";
 import type { Decisions } from "./choose/decisions.js";
 import type { NodeChoice, SelectionRequest, NodeSelection } from "./choose/node-selection.js";
-import type { Recheck } from "./choose/recheck.js";
+import type { ChosenNodeCheck } from "./choose/recheck.js";
 import type { ReservationStore } from "./choose/reservations.js";
 import type { Deadline } from "./deadline.js";
 import type { JobLocks } from "./job/job-locks.js";
@@ -38,7 +38,7 @@ export interface JobToPlace extends SelectionRequest {
 export interface JobPlacementDeps {
   nomad: Pick<NomadJobs, "plan" | "job" | "register">;
   selection: Pick<NodeSelection, "select">;
-  recheck: Pick<Recheck, "check">;
+  recheck: Pick<ChosenNodeCheck, "check">;
   decisions: Pick<Decisions, "store">;
   reservations: Pick<ReservationStore, "release">;
   locks: Pick<JobLocks, "hold">;
@@ -70,7 +70,7 @@ export class JobPlacement {
   /**
    * Yields nodes that can run the job, the best first. The caller either leaves the loop, or adds to `rejected` why the
    * job does not run there and gets the next node. The reservation is released unless the job ends up registered.
-   * Rejects as NodeSelection.select() and Recheck.check() do.
+   * Rejects as NodeSelection.select() and ChosenNodeCheck.check() do.
    */
   async *choices(job: JobToPlace, deadline: Deadline): AsyncGenerator<NodeChoice, void, undefined> {
     const { selection, recheck, reservations, logger } = this.deps;

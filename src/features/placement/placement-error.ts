@@ -32,7 +32,7 @@ export function invalidFieldError(field: string, problem: string): PlacementErro
 export function toPlacementError(error: unknown, isPastDeadline = false): unknown {
   if (!(error instanceof AgentError)) return error;
   const text = isPastDeadline ? `no answer before the call's deadline: ${error.message}` : error.message;
-  return new PlacementError(placementCodeFor(error), text, { cause: error });
+  return new PlacementError(toPlacementErrorCode(error), text, { cause: error });
 }
 
 const OUTAGE_CODES: ReadonlySet<string> = new Set(["unreachable", "aborted", "no-leader", "rate-limited"]);
@@ -42,7 +42,7 @@ export function isOutage(error: unknown): boolean {
   return error instanceof AgentError && OUTAGE_CODES.has(error.code);
 }
 
-function placementCodeFor(error: AgentError): PlacementError["code"] {
+function toPlacementErrorCode(error: AgentError): PlacementError["code"] {
   if (error.code === "permission") return "denied";
   if (error.code === "rejected") return "refused";
   return error.code === "not-found" ? "not-found" : "unavailable";

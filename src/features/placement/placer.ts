@@ -11,7 +11,7 @@ import type { JobLocks } from "./job/job-locks.js";
 import type { PlacementOutcomes } from "./move/placement-outcomes.js";
 import { invalidFieldError, PlacementError } from "./placement-error.js";
 import type { PlacementSettings } from "./settings.js";
-import { orderHash, type SpawnSpec } from "./spawn-order.js";
+import { hashSpawnSpec, type SpawnSpec } from "./spawn-order.js";
 import { maxFailoverMs } from "./move/move-rules.js";
 import type { SpawnResult } from "./workloads.js";
 import type { Deadline } from "./deadline.js";
@@ -150,7 +150,7 @@ export class Placer {
     // reused.
     if (job.stopped && (await nomad.jobAllocations(job.id, deadline)).value[0]?.clientStatus === "failed")
       return attempt;
-    if (meta.orderHash !== orderHash(order))
+    if (meta.orderHash !== hashSpawnSpec(order))
       throw new PlacementError(
         "conflict",
         `request_id ${requestId} was used for another request, whose job is ${job.id}. Use a new request_id`,
@@ -234,7 +234,7 @@ export class Placer {
       ...parsePassedOver(rejected),
     };
     const source = { ...order, decisionId: sealed.id, generation };
-    const meta = { ...order, source, orderHash: orderHash(order), placed };
+    const meta = { ...order, source, orderHash: hashSpawnSpec(order), placed };
     return buildJob({ template, reference, order, meta, nomadNodeId, stop: stop?.clause });
   }
 

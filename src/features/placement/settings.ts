@@ -1,24 +1,24 @@
 /** Defines the flags of placement, and reads their values. */
 import { settingGroup, type SettingValues } from "../../runtime/setting-table.js";
 
-const policy = settingGroup("Policy");
-const placement = settingGroup("Placement");
+const policySetting = settingGroup("Policy");
+const placementSetting = settingGroup("Placement");
 
 export const PLACEMENT_SETTINGS = [
-  policy(
+  policySetting(
     "cluster-policy",
     "path",
     "Policy (JSON file or WebAssembly module) that applies to every placement decision of this sidecar, in " +
       "addition to the workload's own policy. The sidecar reads the file only at startup.",
   ),
-  placement(
+  placementSetting(
     "enable-placement",
     "boolean",
     "Let this sidecar start, stop and move workloads through Nomad. The sidecar's Nomad token then needs the " +
       "permission submit-job, unless each caller sends its own Nomad token.",
     { default: "false" },
   ),
-  placement(
+  placementSetting(
     "nomad-eligibility",
     "choice",
     "Whether to keep all Nomad jobs off bad nodes. With on, a node becomes ineligible in Nomad after it has " +
@@ -27,27 +27,27 @@ export const PLACEMENT_SETTINGS = [
       "Nomad ACL policy nomad-eligibility.hcl.",
     { default: "off", choices: ["off", "dry-run", "on"] },
   ),
-  placement(
+  placementSetting(
     "job-drivers",
     "list",
     "Nomad task drivers that `hypercore cluster spawn` can use. Add raw_exec or qemu only if you trust all " +
       "callers, because workloads with these drivers can read the host's files.",
     { default: "docker,exec,java,podman" },
   ),
-  placement(
+  placementSetting(
     "job-templates",
     "path",
     "Directory with your own Nomad job templates. A file named DRIVER.json replaces the built-in template for " +
       "that task driver.",
   ),
-  placement(
+  placementSetting(
     "stop-on-client-after",
     "duration",
     "Time after which a node that has lost its connection to the Nomad servers stops its workloads. Workloads " +
       "started with --allow-overlap keep running. The time must be longer than --nomad-down-after.",
     { default: "30s", min: 5_000, max: 86_400_000 },
   ),
-  placement(
+  placementSetting(
     "nomad-down-after",
     "duration",
     "Shortest time after which your Nomad servers mark an unresponsive client as down. Set it to the sum of " +

@@ -108,7 +108,7 @@ export function parseSpawnRequest(raw: RawSpawnRequest, newId: () => string) {
 }
 
 /** Returns the SHA-256 of the request in hex. Two requests with the same hash ask for the same workload. */
-export function orderHash({
+export function hashSpawnSpec({
   imageRef,
   cores,
   cpuMhz,

@@ -14,7 +14,7 @@ import { PlacementError, toPlacementError } from "./placement-error.js";
 import type { NodeAvailability } from "../../policy/evaluate/candidates.js";
 import { SharedReadQueue } from "./choose/stored-records.js";
 import type { SpawnSpec } from "./spawn-order.js";
-import { needsAttention, listNotRunning, workloadStatusOf, type WorkloadStatus } from "./workload-status.js";
+import { needsAttention, listWorkloadsNotRunning, workloadStatusOf, type WorkloadStatus } from "./workload-status.js";
 import type { LogPart, LogQuery, SpawnResult, WorkloadCallOptions, WorkloadNode, Workloads } from "./workloads.js";
 import { followLogs, readLogs } from "./log-reading.js";
 import type { Placer } from "./placer.js";
@@ -102,7 +102,9 @@ export class WorkloadCalls implements Workloads {
         return this.#statusReads.read(
           "",
           async () =>
-            withReasons(await listNotRunning({ nomad, leftOut }, { signal: AbortSignal.timeout(LIST_TIMEOUT_MS) })),
+            withReasons(
+              await listWorkloadsNotRunning({ nomad, leftOut }, { signal: AbortSignal.timeout(LIST_TIMEOUT_MS) }),
+            ),
           deadline.signal,
         );
       const found = await this.#findJob(id, deadline).catch((error: unknown) => {

@@ -92,7 +92,7 @@ export interface ListNotRunningDeps {
  * Lists up to 200 workloads that should be running but are not. It skips a job that cannot be read. Rejects with
  * NomadError.
  */
-export async function listNotRunning(
+export async function listWorkloadsNotRunning(
   { nomad, leftOut }: ListNotRunningDeps,
   deadline: Pick<Deadline, "signal">,
 ): Promise<WorkloadStatus[]> {

@@ -21,8 +21,10 @@ export interface TrafficDelta extends ByteCounts {
 }
 
 export class TrafficAccounts {
-  #groups: readonly { of: CounterGroup["of"]; counters: readonly (readonly [id: string, Counter["direction"]])[] }[] =
-    [];
+  #counterGroups: readonly {
+    of: CounterGroup["of"];
+    counters: readonly (readonly [id: string, Counter["direction"]])[];
+  }[] = [];
   /** The map holds the kernel's last value in bytes, keyed by counterId(). */
   readonly #lastCounts = new Map<string, number>();
   /** The map is keyed by allocation ID, with the least recently counted allocation first. */
@@ -39,7 +41,7 @@ export class TrafficAccounts {
    * Sets the groups of kernel counters that the next update() reads, and drops the oldest totals of ended allocations.
    */
   track(groups: readonly CounterGroup[]): void {
-    this.#groups = groups.map(({ of, counters }) => ({
+    this.#counterGroups = groups.map(({ of, counters }) => ({
       of,
       counters: counters.map((counter) => [counterId(counter), counter.direction]),
     }));
@@ -56,11 +58,14 @@ export class TrafficAccounts {
   update(counts: ReadonlyMap<string, number>, monoMs: number): TrafficDelta[] {
     const elapsedMs = this.#readAtMs === undefined ? 0 : Math.max(0, Math.round(monoMs - this.#readAtMs));
     this.#readAtMs = monoMs;
-    const deltas = this.#groups.flatMap(({ of, counters }): TrafficDelta[] => {
+    const deltas = this.#counterGroups.flatMap(({ of, counters }): TrafficDelta[] => {
       if (!counters.every(([id]) => counts.has(id))) return [];
       const known = counters.every(([id]) => this.#lastCounts.has(id));
       const sum = (direction: Counter["direction"]) =>
-        counters.reduce((bytes, [id, way]) => (way === direction ? bytes + this.#increase(id, counts) : bytes), 0);
+        counters.reduce(
+          (bytes, [id, way]) => (way === direction ? bytes + this.#bytesSinceLastRead(id, counts) : bytes),
+          0,
+        );
       return [{ of, bytesIn: sum("in"), bytesOut: sum("out"), meteredMs: known ? elapsedMs : 0 }];
     });
     for (const id of this.#counterIds) {
@@ -79,10 +84,10 @@ export class TrafficAccounts {
   }
 
   get #counterIds(): string[] {
-    return this.#groups.flatMap(({ counters }) => counters.map(([id]) => id));
+    return this.#counterGroups.flatMap(({ counters }) => counters.map(([id]) => id));
   }
 
-  #increase(id: string, counts: ReadonlyMap<string, number>): number {
+  #bytesSinceLastRead(id: string, counts: ReadonlyMap<string, number>): number {
     const [before, now] = [this.#lastCounts.get(id) ?? 0, counts.get(id) ?? 0];
     return now >= before ? now - before : now;
   }

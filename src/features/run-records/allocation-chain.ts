@@ -48,7 +48,7 @@ export class AllocationChain {
   #lastSegment: Signed<ProofSegment> | undefined;
   /** The list has, for each stored run record, the hash of the beacon that it references. */
   #beaconHashes: readonly string[] = [];
-  #unsignedSpans: ProofSpan[] = [];
+  #unsignedUsageSpans: ProofSpan[] = [];
   #run: AllocationRun | undefined;
   /** This traffic has been counted, and will be added to the next usage sample. */
   #pendingTraffic: Traffic | undefined;
@@ -104,27 +104,32 @@ export class AllocationChain {
     this.#run = run;
     const ended = TERMINAL_STATUSES.has(run.clientStatus);
     const finishedAtMs = run.tasks.flatMap(({ finishedAtMs: at }) => at ?? []);
-    if (ended) this.#addSpan(run, finishedAtMs.length > 0 ? Math.max(...finishedAtMs) : nowMs, {}, watched);
-    else if (run.clientStatus === "running" && usage !== undefined) this.#addSpan(run, nowMs, usage, watched);
+    if (ended) this.#addUsageSpan(run, finishedAtMs.length > 0 ? Math.max(...finishedAtMs) : nowMs, {}, watched);
+    else if (run.clientStatus === "running" && usage !== undefined) this.#addUsageSpan(run, nowMs, usage, watched);
     const hasNewEvents = this.#newEvents(run).length > 0;
-    if (this.#lastSegment === undefined || hasNewEvents || ended || this.#unsignedSpans.length >= SAMPLES_PER_SEGMENT)
+    if (
+      this.#lastSegment === undefined ||
+      hasNewEvents ||
+      ended ||
+      this.#unsignedUsageSpans.length >= SAMPLES_PER_SEGMENT
+    )
       this.#signSegments(run, nowMs, signing);
   }
 
   /** Signs the usage samples that are not in a run record yet. */
   flush(nowMs: number, signing: SignerWithBeacon): void {
-    if (this.#run !== undefined && !this.ended && this.#unsignedSpans.length > 0)
+    if (this.#run !== undefined && !this.ended && this.#unsignedUsageSpans.length > 0)
       this.#signSegments(this.#run, nowMs, signing);
   }
 
   get #endMs(): number | undefined {
     return (
-      this.#unsignedSpans.at(-1)?.endMs ??
+      this.#unsignedUsageSpans.at(-1)?.endMs ??
       (this.#lastSegment === undefined ? undefined : endOf(this.#lastSegment.record))
     );
   }
 
-  #addSpan(run: AllocationRun, untilMs: number, usage: AllocationUsage, watched: boolean): void {
+  #addUsageSpan(run: AllocationRun, untilMs: number, usage: AllocationUsage, watched: boolean): void {
     const fromMs = this.#endMs ?? firstTaskStartMs(run);
     if (untilMs <= fromMs) return; // the clock went back, or the allocation ended before the last sample
     const late = untilMs - fromMs > GAP_THRESHOLD_INTERVALS * this.sampleMs;
@@ -135,7 +140,7 @@ export class AllocationChain {
             traffic: { ...this.#pendingTraffic, meteredMs: Math.min(this.#pendingTraffic.meteredMs, untilMs - fromMs) },
           };
     this.#pendingTraffic = undefined;
-    this.#unsignedSpans.push({
+    this.#unsignedUsageSpans.push({
       endMs: untilMs,
       ...(late ? { gap: watched ? GAP_NO_ANSWER : GAP_NOT_WATCHED } : usage),
       ...traffic,
@@ -165,7 +170,7 @@ export class AllocationChain {
           issuedAtMs: nowMs,
           beaconHash: beacon.hash,
           ended: i === parts.length - 1 ? ended : "",
-          spans: i === 0 ? this.#unsignedSpans : [],
+          spans: i === 0 ? this.#unsignedUsageSpans : [],
           events,
           restarts: Math.max(before?.totals.restarts ?? 0, restarts),
         },
@@ -190,27 +195,28 @@ export class AllocationChain {
     this.write(log);
     // An ended allocation's log is never written again, so its records need not stay in memory.
     this.#log = ended === "" ? log : { ...log, segments: [] };
-    [this.#lastSegment, this.#unsignedSpans, this.#beaconHashes] = [signed, [], beaconHashes];
+    [this.#lastSegment, this.#unsignedUsageSpans, this.#beaconHashes] = [signed, [], beaconHashes];
   }
 
   #newEvents(run: AllocationRun): ProofEvent[] {
     return run.tasks
       .flatMap(({ name, events }) =>
         events
-          .filter(({ atNs }) => atNs > this.#recordedUntilNs(name))
+          .filter(({ atNs }) => atNs > this.#lastRecordedEventNs(name))
           .map(({ atNs, ...event }) => ({ task: name, atMs: Math.floor(atNs / 1e6), ...event })),
       )
       .sort((a, b) => a.atMs - b.atMs);
   }
 
   /** Uses hasOwn because a task can be named like an inherited property, such as `constructor`. */
-  #recordedUntilNs(task: string): number {
+  #lastRecordedEventNs(task: string): number {
     return (Object.hasOwn(this.#log.eventsUntilNs, task) ? this.#log.eventsUntilNs[task] : undefined) ?? 0;
   }
 
   #latestEventTimesNs(run: AllocationRun): Record<string, number> {
     const latest = run.tasks.map(
-      ({ name, events }) => [name, Math.max(this.#recordedUntilNs(name), ...events.map(({ atNs }) => atNs))] as const,
+      ({ name, events }) =>
+        [name, Math.max(this.#lastRecordedEventNs(name), ...events.map(({ atNs }) => atNs))] as const,
     );
     return { ...this.#log.eventsUntilNs, ...Object.fromEntries(latest) };
   }

@@ -84,7 +84,7 @@ export function peerAddresses(
 }
 
 /** Returns the counters to install. Invalid addresses and ports are dropped, because they go into nft commands. */
-export function countersFor(all: {
+export function planCounterGroups(all: {
   address: string;
   allocations: readonly LocalAllocation[];
   peers: readonly PeerNode[];

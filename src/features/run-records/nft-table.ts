@@ -8,24 +8,25 @@ import { isIPv6 } from "node:net";
 import { type Counter, counterId, type CounterKind } from "./counters.js";
 
 /** Each set names the chain that uses it and the packet fields to match. ADDR stands for `ip` or `ip6`. */
-const SETS: Readonly<Record<`${CounterKind}_${"in" | "out"}`, { hook: "before" | "after"; match: readonly string[] }>> =
-  {
-    served_in: { hook: "before", match: ["ADDR daddr", "th dport"] },
-    served_out: { hook: "after", match: ["ADDR saddr", "th sport"] },
-    // Traffic of a bridge-mode allocation is counted after the host port was translated to its address, and before its
-    // response is translated back.
-    own_in: { hook: "after", match: ["ADDR daddr"] },
-    own_out: { hook: "before", match: ["ADDR saddr"] },
-    peer_in: { hook: "before", match: ["ADDR daddr", "th dport", "ADDR saddr"] },
-    peer_out: { hook: "after", match: ["ADDR saddr", "th sport", "ADDR daddr"] },
-    far_in: { hook: "after", match: ["ADDR daddr", "th dport", "ADDR saddr"] },
-    far_out: { hook: "before", match: ["ADDR saddr", "th sport", "ADDR daddr"] },
-  };
+const COUNTER_SETS: Readonly<
+  Record<`${CounterKind}_${"in" | "out"}`, { hook: "before" | "after"; match: readonly string[] }>
+> = {
+  served_in: { hook: "before", match: ["ADDR daddr", "th dport"] },
+  served_out: { hook: "after", match: ["ADDR saddr", "th sport"] },
+  // Traffic of a bridge-mode allocation is counted after the host port was translated to its address, and before its
+  // response is translated back.
+  own_in: { hook: "after", match: ["ADDR daddr"] },
+  own_out: { hook: "before", match: ["ADDR saddr"] },
+  peer_in: { hook: "before", match: ["ADDR daddr", "th dport", "ADDR saddr"] },
+  peer_out: { hook: "after", match: ["ADDR saddr", "th sport", "ADDR daddr"] },
+  far_in: { hook: "after", match: ["ADDR daddr", "th dport", "ADDR saddr"] },
+  far_out: { hook: "before", match: ["ADDR saddr", "th sport", "ADDR daddr"] },
+};
 /**
  * The `before` chain runs ahead of connection tracking (priority -200) and destination NAT (-100). The `after` chain
  * runs behind source NAT (100).
  */
-const HOOKS = {
+const CHAIN_HOOKS = {
   before: "type filter hook prerouting priority -350",
   after: "type filter hook postrouting priority 350",
 } as const;
@@ -37,7 +38,7 @@ const ADDRESS_FAMILIES = [
 const NFT_TIMEOUT_MS = 5_000;
 const TABLE_POLL_INTERVAL_MS = 20;
 /** The output of `nft list table` has about 4 MB for 16,384 counters, which is well below this limit. */
-const MAX_LISTING_BYTES = 64 * 1024 * 1024;
+const MAX_NFT_OUTPUT_BYTES = 64 * 1024 * 1024;
 const MAX_ELEMENTS_PER_COMMAND = 200;
 const STDERR_TAIL_CHARS = 400;
 
@@ -85,7 +86,7 @@ export class NftTable {
     owner.stderr?.setEncoding("utf8").on("data", (text: string) => {
       this.#stderr = (this.#stderr + text).slice(-STDERR_TAIL_CHARS);
     });
-    this.#send(createTableCommands(this.name));
+    this.#sendNftCommands(createTableCommands(this.name));
     try {
       await Promise.race([failed, this.#waitForTable(signal)]);
     } catch (error) {
@@ -96,7 +97,7 @@ export class NftTable {
 
   /** Returns the byte counters, keyed by counterId(). They restart at 0 with each open(). Rejects with NftError. */
   async read(signal: AbortSignal): Promise<Map<string, number>> {
-    const listed = await this.#list(signal);
+    const listed = await this.#runNftList(signal);
     if (listed === undefined) throw this.#errorFromStderr();
     return parseCounters(listed);
   }
@@ -109,7 +110,7 @@ export class NftTable {
       for (const set of new Set(counters.map(setNameOf))) {
         const elements = counters.filter((counter) => setNameOf(counter) === set).map(elementText);
         for (let at = 0; at < elements.length; at += MAX_ELEMENTS_PER_COMMAND)
-          this.#send([
+          this.#sendNftCommands([
             `${verb} element inet ${this.name} ${set} { ${elements.slice(at, at + MAX_ELEMENTS_PER_COMMAND).join(", ")} }`,
           ]);
       }
@@ -127,14 +128,14 @@ export class NftTable {
     clearTimeout(timer);
   }
 
-  #send(lines: readonly string[]): void {
+  #sendNftCommands(lines: readonly string[]): void {
     this.#ownerProcess?.stdin?.write(`${lines.join("\n")}\n`);
   }
 
   async #waitForTable(signal: AbortSignal): Promise<void> {
     const until = performance.now() + NFT_TIMEOUT_MS;
     for (;;) {
-      if ((await this.#list(signal)) !== undefined) return;
+      if ((await this.#runNftList(signal)) !== undefined) return;
       if (this.#stderr !== "" || signal.aborted) throw this.#errorFromStderr();
       if (performance.now() > until)
         throw new NftError("timeout", `nft did not create the table within ${NFT_TIMEOUT_MS} ms`);
@@ -146,12 +147,12 @@ export class NftTable {
    * Returns nft's output for the table, or undefined if the table does not exist or reading it is not permitted. The
    * output is text, because nft 1.0.6 prints invalid JSON for a table with an owner.
    */
-  #list(signal: AbortSignal): Promise<string | undefined> {
+  #runNftList(signal: AbortSignal): Promise<string | undefined> {
     return new Promise((resolve, reject) => {
       execFile(
         "nft",
         ["-n", "list", "table", "inet", this.name],
-        { env: this.#environment(), timeout: NFT_TIMEOUT_MS, maxBuffer: MAX_LISTING_BYTES, signal },
+        { env: this.#environment(), timeout: NFT_TIMEOUT_MS, maxBuffer: MAX_NFT_OUTPUT_BYTES, signal },
         (error, stdout) => {
           if (error !== null && error.code === "ENOENT") return reject(nftMissingError());
           resolve(error === null ? stdout : undefined);
@@ -179,9 +180,9 @@ function nftMissingError(): NftError {
 
 function createTableCommands(table: string): string[] {
   const lines = [`add table inet ${table} { flags owner; }`];
-  for (const [hook, spec] of Object.entries(HOOKS))
+  for (const [hook, spec] of Object.entries(CHAIN_HOOKS))
     lines.push(`add chain inet ${table} ${hook} { ${spec}; policy accept; }`);
-  for (const [name, { hook, match }] of Object.entries(SETS)) {
+  for (const [name, { hook, match }] of Object.entries(COUNTER_SETS)) {
     for (const { suffix, addr, type } of ADDRESS_FAMILIES) {
       const types = match.map((field) => (field.startsWith("ADDR") ? type : "inet_service")).join(" . ");
       const ports = match.some((field) => field.startsWith("th")) ? "meta l4proto { tcp, udp } " : "";

@@ -50,12 +50,12 @@ export class RunRecorder {
   async run(signal: AbortSignal): Promise<void> {
     const { clock } = this.deps;
     await every(clock, this.deps.sampleIntervalMs, async () => {
-      const signing = this.#signing;
+      const signing = this.#currentSigner;
       if (signing === undefined) return;
       await this.#sampleAll(signal).catch((error: unknown) => this.#logErrorOnce(error, signal));
       await this.deps.rootPublisher.publishIfDue(signing, signal);
     })(signal);
-    const signing = this.#signing;
+    const signing = this.#currentSigner;
     if (signing !== undefined)
       for (const [allocation, chain] of this.#chains)
         await this.#isolateFailure(allocation, () =>
@@ -63,7 +63,7 @@ export class RunRecorder {
         );
   }
 
-  get #signing(): SignerWithBeacon | undefined {
+  get #currentSigner(): SignerWithBeacon | undefined {
     const { signing, newest } = this.deps.self;
     return signing && newest && { ...signing, beacon: newest.beacon };
   }
@@ -95,7 +95,7 @@ export class RunRecorder {
     const run = toAllocationRun(listed);
     if (run === undefined) return;
     const { allocation } = run;
-    const chain = this.#chainOf(allocation);
+    const chain = this.#getOrLoadChain(allocation);
     if (chain.ended) return;
     // If Nomad reports no usage, the next sample or the allocation's end can record this time as a gap.
     const usage =
@@ -108,7 +108,7 @@ export class RunRecorder {
       const decision = stored && extractSealedDecision(stored);
       if (decision !== undefined) chain.setDecision(decision);
     }
-    const signing = this.#signing; // the key can have changed during the requests above
+    const signing = this.#currentSigner; // the key can have changed during the requests above
     if (signing === undefined || signal.aborted) return;
     const traffic = trafficSince(this.#sampledTraffic.get(allocation), counted);
     if (counted !== undefined) this.#sampledTraffic.set(allocation, counted);
@@ -119,7 +119,7 @@ export class RunRecorder {
    * Returns the allocation's hash chain of run records, loading it on first use. Throws if the log on disk cannot be
    * continued.
    */
-  #chainOf(allocation: string): AllocationChain {
+  #getOrLoadChain(allocation: string): AllocationChain {
     const { sampleIntervalMs, runLogs, self } = this.deps;
     const chain =
       this.#chains.get(allocation) ??

@@ -25,7 +25,7 @@ export interface RootPublisherDeps {
 export class RootPublisher {
   /** The map holds the hash of each allocation's newest run record on disk, keyed by allocation ID. */
   readonly #newestHashes: Map<string, string>;
-  #changed = false;
+  #hasRootChanged = false;
   #writtenAtMs = Number.NEGATIVE_INFINITY;
 
   /** Throws StateError if the directory of run logs cannot be read. */
@@ -37,11 +37,11 @@ export class RootPublisher {
   setNewest(allocation: string, hash: string): void {
     if (this.#newestHashes.get(allocation) === hash) return;
     this.#newestHashes.set(allocation, hash);
-    this.#changed = true;
+    this.#hasRootChanged = true;
   }
 
   remove(allocation: string): void {
-    this.#changed = this.#newestHashes.delete(allocation) || this.#changed;
+    this.#hasRootChanged = this.#newestHashes.delete(allocation) || this.#hasRootChanged;
   }
 
   /**
@@ -51,12 +51,12 @@ export class RootPublisher {
   async publishIfDue({ node, datacenter, epoch, identity }: Signer, signal: AbortSignal): Promise<void> {
     const { stateDir, self, consul, clock, health } = this.deps;
     const monoMs = clock.monoMs();
-    const isDue = this.#changed && monoMs - this.#writtenAtMs >= self.cadence.publishIntervalMs;
+    const isDue = this.#hasRootChanged && monoMs - this.#writtenAtMs >= self.cadence.publishIntervalMs;
     if (!isDue || !self.writeBudget.tryTake(monoMs)) return;
     const leaves = [...this.#newestHashes].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, hash]) => hash);
     const root = Buffer.from(merkleRoot(leaves.map((hash) => Buffer.from(hash, "hex")))).toString("hex");
     const count = leaves.length;
-    this.#changed = false;
+    this.#hasRootChanged = false;
     this.#writtenAtMs = monoMs;
     try {
       const aggregate = { node, datacenter, epoch, issuedAtMs: clock.nowMs(), count, root };
@@ -66,7 +66,7 @@ export class RootPublisher {
       await consul.kvPut(proofRootKey(node), JSON.stringify(document, null, 1), { signal });
       health.up();
     } catch (error) {
-      this.#changed = true;
+      this.#hasRootChanged = true;
       health.down(error);
     }
   }

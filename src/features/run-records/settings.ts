@@ -2,23 +2,23 @@
 import { settingGroup, type SettingValues } from "../../runtime/setting-table.js";
 import { SettingsError } from "../../runtime/setting-values.js";
 
-const measuring = settingGroup("Measuring");
+const measuringSetting = settingGroup("Measuring");
 
 export const RUN_RECORD_SETTINGS = [
-  measuring(
+  measuringSetting(
     "run-records",
     "boolean",
     "Keep a run record (a signed log) of each Nomad allocation on this node. Run records are stored in the " +
       "state directory.",
     { default: "true" },
   ),
-  measuring(
+  measuringSetting(
     "proof-interval",
     "duration",
     "How often to sample each Nomad allocation on this node for its run record.",
     { default: "30s", min: 500, max: 600_000 },
   ),
-  measuring(
+  measuringSetting(
     "traffic-meter",
     "choice",
     "Method for counting the network traffic of each Nomad allocation. With nft, the sidecar counts traffic " +
@@ -26,7 +26,7 @@ export const RUN_RECORD_SETTINGS = [
       "counted.",
     { default: "off", choices: ["nft", "off"] },
   ),
-  measuring(
+  measuringSetting(
     "usage-period",
     "duration",
     "Length of the period that one traffic report covers. The period must be a whole number of seconds, must " +

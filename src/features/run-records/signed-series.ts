@@ -119,19 +119,19 @@ export class SeriesDirectory<F> {
       .map((file) => file.slice(0, file.length - extension.length));
     return sort(
       names.filter((name) => namePattern.test(name)),
-      (name) => lstatSync(this.#file(name), { throwIfNoEntry: false })?.mtimeMs ?? 0,
+      (name) => lstatSync(this.#filePath(name), { throwIfNoEntry: false })?.mtimeMs ?? 0,
     );
   }
 
   /** Returns the content without verifying signatures, or null if the file does not exist. Throws StateError. */
   read(name: string): F | null {
-    return this.series.read(this.#file(name));
+    return this.series.read(this.#filePath(name));
   }
 
   /** Returns when the file is on disk. Throws StateError. */
   write(name: string, content: F): void {
     makeStateDir(this.#path);
-    writeAtomically(this.#file(name), this.series.serialize(content));
+    writeAtomically(this.#filePath(name), this.series.serialize(content));
   }
 
   /** Deletes the oldest files if there are too many, but none that is still needed. Returns their names. */
@@ -139,11 +139,11 @@ export class SeriesDirectory<F> {
     const all = this.list();
     const surplus = Math.max(0, all.length - this.series.maxFiles);
     const old = all.filter((name) => !isNeeded(name)).slice(0, surplus);
-    for (const name of old) rmSync(this.#file(name), { force: true });
+    for (const name of old) rmSync(this.#filePath(name), { force: true });
     return old;
   }
 
-  #file(name: string): string {
+  #filePath(name: string): string {
     if (this.series.namePattern.test(name)) return join(this.#path, `${name}${this.series.extension}`);
     const [what, rule] = [
       `${JSON.stringify(name)} is not a name of ${this.series.title}s`,

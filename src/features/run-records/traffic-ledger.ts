@@ -54,7 +54,7 @@ export interface TrafficLedgerDeps {
  * A traffic report is continued in a new part once it reaches this estimated size. With its signature envelope and one
  * more entry, a part still fits the size limit of a signed report.
  */
-const FULL_PART_BYTES = 240 * 1024;
+const MAX_REPORT_PART_BYTES = 240 * 1024;
 /** An entry of a traffic report takes about this many bytes, including a UUID as its allocation ID but no names. */
 const ENTRY_BYTES = 112;
 const UUID_BYTES = 36;
@@ -67,18 +67,18 @@ interface OpenReport extends Pick<UsageStatement, "periodStartMs" | "part" | "un
 }
 
 export class TrafficLedger {
-  #open: OpenReport | undefined;
+  #openReport: OpenReport | undefined;
   /** The next traffic report references this most recently signed one by its hash. */
   #lastSigned: Signed<UsageStatement> | null;
   /** These reports are signed but not on disk yet. The map is keyed by file name. */
-  readonly #unwritten = new Map<string, Signed<UsageStatement>>();
+  readonly #unwrittenReports = new Map<string, Signed<UsageStatement>>();
 
   constructor(private readonly deps: TrafficLedgerDeps) {
     const { last, periodMs } = deps;
     this.#lastSigned = last;
     // A report that was made with another --usage-period is not continued.
     if (last !== null && last.record.periodMs === periodMs && !isClosed(last.record))
-      this.#open = reopenReport(last.record);
+      this.#openReport = reopenReport(last.record);
   }
 
   /**
@@ -89,14 +89,15 @@ export class TrafficLedger {
     // The counters can be read just after a period's end, so the traffic goes to the period that contains the middle of
     // the counted interval.
     const start = periodOf((Math.min(fromMs, toMs) + toMs) / 2, this.deps.periodMs);
-    if (this.#open !== undefined && start > this.#open.periodStartMs) {
-      const endMs = this.#open.periodStartMs + this.deps.periodMs;
-      if (fromMs <= endMs) this.#open.untilMs = endMs; // counting covered the period up to its end
-      this.#close();
+    if (this.#openReport !== undefined && start > this.#openReport.periodStartMs) {
+      const endMs = this.#openReport.periodStartMs + this.deps.periodMs;
+      if (fromMs <= endMs) this.#openReport.untilMs = endMs; // counting covered the period up to its end
+      this.#closeReport();
       // the clock had been ahead
-    } else if (this.#open !== undefined && !isNotInFuture(this.#open.periodStartMs, toMs)) this.#close();
-    if (this.#open === undefined && deltas.length === 0) return this.#writePending();
-    const report = (this.#open ??= this.#newPart(start, this.deps.partsOf?.(start) ?? 0));
+    } else if (this.#openReport !== undefined && !isNotInFuture(this.#openReport.periodStartMs, toMs))
+      this.#closeReport();
+    if (this.#openReport === undefined && deltas.length === 0) return this.#writePendingReports();
+    const report = (this.#openReport ??= this.#newReportPart(start, this.deps.partsOf?.(start) ?? 0));
     report.untilMs = Math.min(report.periodStartMs + this.deps.periodMs, Math.max(report.untilMs, toMs));
     for (const delta of deltas) {
       try {
@@ -106,15 +107,15 @@ export class TrafficLedger {
         this.deps.onLeftOut(describeDelta(delta), error);
       }
     }
-    if (toMs >= report.periodStartMs + this.deps.periodMs) this.#close();
-    else this.#sign();
-    this.#writePending();
+    if (toMs >= report.periodStartMs + this.deps.periodMs) this.#closeReport();
+    else this.#signOpenReport();
+    this.#writePendingReports();
   }
 
-  #writePending(): void {
-    for (const [id, report] of this.#unwritten) {
+  #writePendingReports(): void {
+    for (const [id, report] of this.#unwrittenReports) {
       this.deps.write(report);
-      this.#unwritten.delete(id);
+      this.#unwrittenReports.delete(id);
     }
   }
 
@@ -128,7 +129,7 @@ export class TrafficLedger {
     if ("far" in of) {
       checkEntry("seen", { ...of.far, ...traffic });
       const none = { ...of.far, meteredMs: 0, bytesIn: 0, bytesOut: 0 };
-      return count(this.#entryFor("seen", seenId(of.far), none));
+      return count(this.#getOrAddEntry("seen", peerAllocationEntryId(of.far), none));
     }
     const { id: allocation, job, namespace } = of.allocation;
     const price = this.deps.price();
@@ -148,7 +149,7 @@ export class TrafficLedger {
       ...traffic,
       peers: of.peer === undefined ? [] : [{ ...of.peer, bytesIn, bytesOut }],
     });
-    const row = this.#entryFor("rows", rowId(empty), empty);
+    const row = this.#getOrAddEntry("rows", localAllocationEntryId(empty), empty);
     if (of.peer === undefined) return count(row);
     const { key, node } = of.peer;
     const own = this.deps.price(key);
@@ -156,7 +157,7 @@ export class TrafficLedger {
     const peer = row.peers.find((known) => known.key === key && known.priceMicroUsdPerGb === priced.priceMicroUsdPerGb);
     if (peer === undefined) {
       row.peers.push({ key, node, ...priced, bytesIn, bytesOut });
-      (this.#open as OpenReport).sizeBytes += ENTRY_BYTES + node.length;
+      (this.#openReport as OpenReport).sizeBytes += ENTRY_BYTES + node.length;
     } else addBytes(peer, traffic);
   }
 
@@ -164,17 +165,17 @@ export class TrafficLedger {
    * Returns the report's entry with this ID, inserting `empty` if there is none. If the report is full, it is signed
    * and continued in a new part.
    */
-  #entryFor<K extends "rows" | "seen">(
+  #getOrAddEntry<K extends "rows" | "seen">(
     list: K,
     id: string,
     empty: K extends "rows" ? UsageRow & { peers: UsagePeer[] } : UsageSeen,
   ) {
-    let report = this.#open as OpenReport;
-    if (report.sizeBytes >= FULL_PART_BYTES) {
-      this.#sign();
+    let report = this.#openReport as OpenReport;
+    if (report.sizeBytes >= MAX_REPORT_PART_BYTES) {
+      this.#signOpenReport();
       const { periodStartMs, part, untilMs } = report;
-      report = { ...this.#newPart(periodStartMs, part + 1), untilMs };
-      this.#open = report;
+      report = { ...this.#newReportPart(periodStartMs, part + 1), untilMs };
+      this.#openReport = report;
     }
     const map = report[list] as Map<string, typeof empty>;
     const known = map.get(id);
@@ -184,7 +185,7 @@ export class TrafficLedger {
     return empty;
   }
 
-  #newPart(periodStartMs: number, part: number): OpenReport {
+  #newReportPart(periodStartMs: number, part: number): OpenReport {
     return {
       sizeBytes: 0,
       periodStartMs,
@@ -196,13 +197,13 @@ export class TrafficLedger {
     };
   }
 
-  #close(): void {
-    this.#sign();
-    this.#open = undefined;
+  #closeReport(): void {
+    this.#signOpenReport();
+    this.#openReport = undefined;
   }
 
-  #sign(): void {
-    const open = this.#open;
+  #signOpenReport(): void {
+    const open = this.#openReport;
     const signing = this.deps.signing();
     if (open === undefined || signing === undefined || open.rows.size + open.seen.size === 0) return;
     const { node, datacenter, epoch } = signing;
@@ -219,7 +220,7 @@ export class TrafficLedger {
       ...(this.deps.isDefaultPrice?.() === true && { isDefaultPrice: true as const }),
     };
     this.#lastSigned = signAndVerify(TRAFFIC_REPORTS, report, signing);
-    this.#unwritten.set(statementName(open), this.#lastSigned);
+    this.#unwrittenReports.set(statementName(open), this.#lastSigned);
   }
 }
 
@@ -241,11 +242,14 @@ function addBytes(to: ByteCounts, { bytesIn, bytesOut }: ByteCounts): void {
   [to.bytesIn, to.bytesOut] = [to.bytesIn + bytesIn, to.bytesOut + bytesOut];
 }
 
-function rowId({ allocation, priceMicroUsdPerGb }: Pick<UsageRow, "allocation" | "priceMicroUsdPerGb">): string {
+function localAllocationEntryId({
+  allocation,
+  priceMicroUsdPerGb,
+}: Pick<UsageRow, "allocation" | "priceMicroUsdPerGb">): string {
   return `${allocation} ${priceMicroUsdPerGb}`;
 }
 
-function seenId({ key, allocation }: Pick<UsageSeen, "key" | "allocation">): string {
+function peerAllocationEntryId({ key, allocation }: Pick<UsageSeen, "key" | "allocation">): string {
   return `${key} ${allocation}`;
 }
 
@@ -256,7 +260,9 @@ function reopenReport({ periodStartMs, part, untilMs, previousHash, rows, seen }
     part,
     untilMs,
     ...(previousHash === undefined ? {} : { previousHash }),
-    rows: new Map(rows.map((row) => [rowId(row), { ...row, peers: row.peers.map((peer) => ({ ...peer })) }])),
-    seen: new Map(seen.map((entry) => [seenId(entry), { ...entry }])),
+    rows: new Map(
+      rows.map((row) => [localAllocationEntryId(row), { ...row, peers: row.peers.map((peer) => ({ ...peer })) }]),
+    ),
+    seen: new Map(seen.map((entry) => [peerAllocationEntryId(entry), { ...entry }])),
   };
 }

@@ -13,7 +13,7 @@ import type { HealthLog } from "../../runtime/health-log.js";
 import type { Self } from "../../sidecar/self/self.js";
 import type { LeftOut } from "../../sidecar/self/left-out.js";
 import type { RunRecordMetrics } from "./metrics.js";
-import { type Counter, counterId, countersFor, type LocalAllocation, type PeerNode } from "./counters.js";
+import { type Counter, counterId, planCounterGroups, type LocalAllocation, type PeerNode } from "./counters.js";
 import { NftTable } from "./nft-table.js";
 import type { TrafficLedger } from "./traffic-ledger.js";
 import type { TrafficReportPublisher } from "./traffic-report-publisher.js";
@@ -45,7 +45,7 @@ export class TrafficMeter {
   #allocations: readonly LocalAllocation[] = [];
   /** These counters have been added to the kernel's sets. The map is keyed by counterId(). */
   #installedCounters = new Map<string, Counter>();
-  #retryAtMs = Number.NEGATIVE_INFINITY;
+  #tableRetryAtMs = Number.NEGATIVE_INFINITY;
   #readAtMs: number | undefined;
   #readQueue: Promise<void> = Promise.resolve();
   #wake: () => void = () => {};
@@ -57,14 +57,14 @@ export class TrafficMeter {
 
   /** Reads the counters, and returns the traffic since this process started, keyed by allocation ID. */
   async totals(signal: AbortSignal): Promise<ReadonlyMap<string, Traffic>> {
-    await this.#read(signal);
+    await this.#queueCounterRead(signal);
     return this.#accounts.totals;
   }
 
   /** Counts until the signal aborts, then reports the last counts and deletes the table. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
     await Promise.all([this.#watchAllocations(signal), this.#pollCounters(signal)]);
-    await this.#read(new AbortController().signal);
+    await this.#queueCounterRead(new AbortController().signal);
     await this.#table.close();
   }
 
@@ -74,11 +74,11 @@ export class TrafficMeter {
     const pauseMs = () =>
       Math.max(MIN_SLEEP_MS, Math.min(sampleIntervalMs, reportPeriodMs - (clock.nowMs() % reportPeriodMs)));
     return every(pause, pauseMs, async () => {
-      await this.#read(signal);
+      await this.#queueCounterRead(signal);
       if (this.#allocationsChanged) {
         this.#allocationsChanged = false;
         await clock.sleep(FIRST_READ_DELAY_MS, signal);
-        await this.#read(signal); // metered time starts at a counter's first read
+        await this.#queueCounterRead(signal); // metered time starts at a counter's first read
       }
       this.deps.metrics.trafficMetered.set(this.#table.isOpen);
       if (self.signing !== undefined) await this.deps.publisher.publishDue(self.signing, signal);
@@ -111,19 +111,19 @@ export class TrafficMeter {
   }
 
   /** Reads the counters after any read in progress, so that two reads never overlap. */
-  #read(signal: AbortSignal): Promise<void> {
-    this.#readQueue = this.#readQueue.then(() => this.#readOnce(signal));
+  #queueCounterRead(signal: AbortSignal): Promise<void> {
+    this.#readQueue = this.#readQueue.then(() => this.#readCounters(signal));
     return this.#readQueue;
   }
 
-  async #readOnce(signal: AbortSignal): Promise<void> {
+  async #readCounters(signal: AbortSignal): Promise<void> {
     const { clock } = this.deps;
     const own = this.deps.self.node;
     if (own === undefined) return; // the node is not known before the first measurement
     try {
       if (!this.#table.isOpen) {
-        if (clock.monoMs() < this.#retryAtMs) return;
-        this.#retryAtMs = clock.monoMs() + TABLE_RETRY_INTERVAL_MS;
+        if (clock.monoMs() < this.#tableRetryAtMs) return;
+        this.#tableRetryAtMs = clock.monoMs() + TABLE_RETRY_INTERVAL_MS;
         this.#accounts.reset();
         this.#installedCounters.clear();
         this.#readAtMs = undefined;
@@ -134,7 +134,7 @@ export class TrafficMeter {
       this.deps.health.up();
       // Counters that the kernel lacks are forgotten here, so that they are added again below.
       for (const id of this.#installedCounters.keys()) if (!counts.has(id)) this.#installedCounters.delete(id);
-      this.#report(this.#accounts.update(counts, clock.monoMs()), clock.nowMs());
+      this.#addToTrafficReport(this.#accounts.update(counts, clock.monoMs()), clock.nowMs());
     } catch (error) {
       if (!signal.aborted) this.deps.health.down(error);
       return;
@@ -142,7 +142,7 @@ export class TrafficMeter {
     this.#reconcileCounters(own.address);
   }
 
-  #report(deltas: readonly TrafficDelta[], nowMs: number): void {
+  #addToTrafficReport(deltas: readonly TrafficDelta[], nowMs: number): void {
     const { ledger, leftOut, metrics } = this.deps;
     for (const { of, bytesIn, bytesOut } of deltas) {
       if (!("allocation" in of) || of.peer !== undefined) continue;
@@ -160,7 +160,7 @@ export class TrafficMeter {
   }
 
   #reconcileCounters(address: string): void {
-    const counted = countersFor({ address, allocations: this.#allocations, peers: this.deps.peers() });
+    const counted = planCounterGroups({ address, allocations: this.#allocations, peers: this.deps.peers() });
     const wanted = new Map(
       counted.flatMap(({ counters }) => counters.map((counter) => [counterId(counter), counter] as const)),
     );

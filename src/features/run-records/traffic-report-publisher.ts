@@ -30,7 +30,7 @@ export class TrafficReportPublisher {
   readonly #reports = new Map<string, { record: UsageStatement; document: string }>();
   /** The map mirrors the documents in KV, keyed by report name. It is undefined until KV has been listed. */
   #documentsInKv: Map<string, string> | undefined;
-  #openWrittenAtMs = Number.NEGATIVE_INFINITY;
+  #openReportWrittenAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly deps: TrafficReportPublisherDeps) {}
 
@@ -64,7 +64,7 @@ export class TrafficReportPublisher {
           if (!mayWrite()) return;
           await consul.kvPut(prefix + name, document, { signal });
           this.#documentsInKv.set(name, document);
-          if (!isClosed(record)) this.#openWrittenAtMs = this.deps.clock.monoMs();
+          if (!isClosed(record)) this.#openReportWrittenAtMs = this.deps.clock.monoMs();
         }
       }
       for (const name of this.#documentsInKv.keys()) {
@@ -82,7 +82,7 @@ export class TrafficReportPublisher {
   #isDue(record: UsageStatement): boolean {
     return (
       isClosed(record) ||
-      (hasTraffic(record) && this.deps.clock.monoMs() - this.#openWrittenAtMs >= this.deps.publishIntervalMs())
+      (hasTraffic(record) && this.deps.clock.monoMs() - this.#openReportWrittenAtMs >= this.deps.publishIntervalMs())
     );
   }
 }

@@ -22,13 +22,13 @@ import {
   DECISION_FIELDS,
   type DecisionRecord,
   MAX_DECISION_BYTES,
-  RECORDED_CANDIDATE,
+  RECORDED_CANDIDATE_CODEC,
   type RecordedCandidate,
 } from "./decision-record.js";
 
 const wire = ibrl.v1;
 
-/** This margin covers the signature envelope and the few bytes that fitRecord() does not count. */
+/** This margin covers the signature envelope and the few bytes that shortenRecordToFit() does not count. */
 const SIZE_MARGIN_BYTES = 4 * 1024;
 const MAX_BRIEF_CANDIDATES = 5_000;
 const BRIEF_CANDIDATE_BYTES = 10;
@@ -52,7 +52,7 @@ export const DECISION: Purpose<DecisionRecord> = {
  * Shortens a record that exceeds `maxBytes`. As many of the best candidates as fit keep their full entries. Each of the
  * next 5,000 gets a 10-byte summary. One hash covers the full entries of all candidates that were dropped.
  */
-export function fitRecord(record: DecisionRecord, maxBytes = MAX_DECISION_BYTES): DecisionRecord {
+export function shortenRecordToFit(record: DecisionRecord, maxBytes = MAX_DECISION_BYTES): DecisionRecord {
   const entries = record.candidates.map((each) =>
     wire.DecisionCandidate.encode(encodeCandidate(each, record.datacenter)).finish(),
   );
@@ -81,7 +81,8 @@ export function fitRecord(record: DecisionRecord, maxBytes = MAX_DECISION_BYTES)
 }
 
 function encode({ rest, ...record }: DecisionRecord): Uint8Array {
-  const brief = rest === undefined ? {} : { rest: writeBrief(rest.brief, ruleNames(record)), restHash: rest.hash };
+  const brief =
+    rest === undefined ? {} : { rest: encodeBriefCandidates(rest.brief, ruleNames(record)), restHash: rest.hash };
   return wire.Decision.encode({
     ...(decisionCodec.write({ ...record, ...brief, candidates: [] }) as object),
     candidates: record.candidates.map((each) => encodeCandidate(each, record.datacenter)),
@@ -90,7 +91,7 @@ function encode({ rest, ...record }: DecisionRecord): Uint8Array {
 
 /** Encodes a candidate. Its datacenter is omitted if it is the decision's, as it usually is. */
 function encodeCandidate(recorded: RecordedCandidate, datacenter: string): ibrl.v1.DecisionCandidate.$Properties {
-  const entry = RECORDED_CANDIDATE.write(recorded) as ibrl.v1.DecisionCandidate.$Properties;
+  const entry = RECORDED_CANDIDATE_CODEC.write(recorded) as ibrl.v1.DecisionCandidate.$Properties;
   if (entry.datacenter === datacenter) entry.datacenter = "";
   return entry;
 }
@@ -113,14 +114,14 @@ function decode(bytesRead: Uint8Array): DecisionRecord {
   if (restHash === undefined ? counted !== candidates.length : counted <= candidates.length)
     throw new RecordError("candidates", `the record has ${candidates.length}, but counts ${counted}`);
   if (restHash === undefined) return record;
-  return { ...record, rest: { brief: readBrief(rest ?? new Uint8Array(), rules), hash: restHash } };
+  return { ...record, rest: { brief: decodeBriefCandidates(rest ?? new Uint8Array(), rules), hash: restHash } };
 }
 
 function ruleNames({ policies }: Pick<DecisionRecord, "policies">): string[] {
   return policies.flatMap((each) => each.rules.map((rule) => rule.name));
 }
 
-function writeBrief(brief: readonly BriefCandidate[], rules: readonly string[]): Uint8Array {
+function encodeBriefCandidates(brief: readonly BriefCandidate[], rules: readonly string[]): Uint8Array {
   return Buffer.concat(
     brief.map(({ beaconId, status, broken }) =>
       Buffer.concat([
@@ -131,7 +132,7 @@ function writeBrief(brief: readonly BriefCandidate[], rules: readonly string[]):
   );
 }
 
-function readBrief(bytes: Uint8Array, rules: readonly string[]): BriefCandidate[] {
+function decodeBriefCandidates(bytes: Uint8Array, rules: readonly string[]): BriefCandidate[] {
   if (bytes.length % BRIEF_CANDIDATE_BYTES !== 0)
     throw new RecordError("rest", `${bytes.length} bytes are not a multiple of ${BRIEF_CANDIDATE_BYTES}`);
   return Array.from({ length: bytes.length / BRIEF_CANDIDATE_BYTES }, (_, i) => {

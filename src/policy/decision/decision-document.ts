@@ -14,7 +14,7 @@ import { verifyStatement, signRecord, type Signed } from "../../beacon/records/e
 import type { DecisionVerifier } from "../../beacon/proofs/proof-file.js";
 import { reject, type Rejection } from "../../beacon/records/rejection.js";
 import type { Decision } from "../decide.js";
-import { DECISION, fitRecord } from "./decision-codec.js";
+import { DECISION, shortenRecordToFit } from "./decision-codec.js";
 import { chosenCandidate, type Decider, type DecisionRecord, buildDecisionRecord } from "./decision-record.js";
 
 /** An ID has 32 hex digits, half of a SHA-256 hash. That makes it impractical to find two decisions with one ID. */
@@ -38,7 +38,7 @@ export function signDecision(
 ): SealedDecision {
   const opened = verifyStatement(
     DECISION,
-    signRecord(DECISION, fitRecord(buildDecisionRecord(decision, decider)), identity),
+    signRecord(DECISION, shortenRecordToFit(buildDecisionRecord(decision, decider)), identity),
   );
   if (!opened.ok)
     throw new Error(`a decision that this node signed fails verification: ${opened.reason}: ${opened.detail}`);

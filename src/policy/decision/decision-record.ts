@@ -67,7 +67,7 @@ const MAX_CANDIDATES = 1_000_000;
 const MAX_RECORDED_SCORE_PPM = 1e13;
 
 const optionalInt = optional(int());
-const texts = list(text);
+const textListCodec = list(text);
 
 /** Returns a codec for a choice of two values. On the wire it is a boolean, and true means `yes`. */
 function booleanChoice<const A, const B extends string>(no: A, yes: B, field: string): Field<A | B> {
@@ -81,14 +81,14 @@ function booleanChoice<const A, const B extends string>(no: A, yes: B, field: st
   };
 }
 
-const rule = message({
+const ruleCodec = message({
   name: text,
   unit: stringEnum(UNITS),
   sense: booleanChoice("max", "min", "minimum"),
   limit: int(),
   unknown: booleanChoice("reject", "neutral", "unknown_passes"),
 });
-const term = message({
+const scoreTermCodec = message({
   name: text,
   unit: stringEnum(UNITS),
   weight: ratio("weight_ppm", Number.MAX_SAFE_INTEGER),
@@ -97,18 +97,18 @@ const term = message({
   best: optionalInt,
   worst: optionalInt,
 });
-const policy = message({
+const policyCodec = message({
   role: numericEnum(POLICY_ROLES),
   name: text,
   mode: booleanChoice("enforce", "permissive", "permissive"),
   hash: hex(HASH_BYTES),
   /** These are the policy file's bytes. They are absent for a WebAssembly module, which is too large to record. */
   file: nonEmpty(bytes(0, MAX_DECISION_BYTES)),
-  rules: list(rule),
-  terms: list(term),
+  rules: list(ruleCodec),
+  terms: list(scoreTermCodec),
 });
 
-const inputs: Field<PolicyInputs> = message({
+const policyInputsCodec: Field<PolicyInputs> = message({
   targets: list(
     converted(
       message({ node: nonEmpty(text), service: text }),
@@ -116,27 +116,29 @@ const inputs: Field<PolicyInputs> = message({
       (target) => ({ service: "", ...target }),
     ),
   ),
-  copies: list(message({ by: stringEnum(["node", "datacenter", "link"]), jobs: texts, nearerThanUs: optionalInt })),
+  copies: list(
+    message({ by: stringEnum(["node", "datacenter", "link"]), jobs: textListCodec, nearerThanUs: optionalInt }),
+  ),
   disputedLinks: flag,
   unrated: trueOrAbsent,
 });
 
-const verdicts = list(numericEnum(RULE_OUTCOMES, 0));
-export const RECORDED_CANDIDATE = message({
+const ruleOutcomesCodec = list(numericEnum(RULE_OUTCOMES, 0));
+export const RECORDED_CANDIDATE_CODEC = message({
   facts: { ...CANDIDATE_CODEC, wire: "" },
   status: numericEnum(STATUS_NAMES, 0),
   scorePpm: int(MAX_RECORDED_SCORE_PPM),
   /** The list has one outcome for each rule of each policy. On the wire, each takes one byte. */
   verdicts: {
-    read: (codes) => verdicts.read([...((codes ?? []) as Uint8Array)]),
-    write: (all) => Uint8Array.from(verdicts.write(all) as number[]),
-  } as typeof verdicts,
+    read: (codes) => ruleOutcomesCodec.read([...((codes ?? []) as Uint8Array)]),
+    write: (all) => Uint8Array.from(ruleOutcomesCodec.write(all) as number[]),
+  } as typeof ruleOutcomesCodec,
   /** The list has one unweighted score for each score term, such as latency or price, of each policy. */
   termScoresPpm: list(int(PPM)),
-  said: texts,
+  said: textListCodec,
 });
 
-const count = int(MAX_CANDIDATES);
+const candidateCountCodec = int(MAX_CANDIDATES);
 export const DECISION_FIELDS = {
   /** This is the version of the decision algorithm. */
   rules: RULES_VERSION_CODEC,
@@ -145,12 +147,15 @@ export const DECISION_FIELDS = {
   decidedAtMs: time,
   job: nonEmpty(text),
   limits: booleanChoice(undefined, "rank", "limits_rank") as Field<LimitMode | undefined>,
-  move: optional(message({ from: name, cause: text, broken: texts, brokenForMs: optionalInt })),
+  move: optional(message({ from: name, cause: text, broken: textListCodec, brokenForMs: optionalInt })),
   leftOut: list(message({ node: name, reason: text })),
-  policies: list(policy, 2),
-  inputs: { ...inputs, wire: "" },
-  candidates: list(RECORDED_CANDIDATE),
-  counts: { ...message({ eligible: count, violating: count, excluded: count }), wire: "" },
+  policies: list(policyCodec, 2),
+  inputs: { ...policyInputsCodec, wire: "" },
+  candidates: list(RECORDED_CANDIDATE_CODEC),
+  counts: {
+    ...message({ eligible: candidateCountCodec, violating: candidateCountCodec, excluded: candidateCountCodec }),
+    wire: "",
+  },
   /**
    * The list has the best score among the candidates, followed by the best value of each of the policy's `prefer`
    * tie-breakers.
@@ -173,7 +178,7 @@ export interface Decider {
   datacenter: string;
 }
 
-/** Builds the full record of a decision. If it is too large to store, fitRecord() shortens it. */
+/** Builds the full record of a decision. If it is too large to store, shortenRecordToFit() shortens it. */
 export function buildDecisionRecord(decision: Decision, decider: Decider): DecisionRecord {
   const { table, applied, ranking, request } = decision;
   const order = [...ranking.order()];

@@ -3,7 +3,7 @@
  * shortened to fit into KV, only the candidates with full entries are replayed, using the recorded score ranges.
  */
 import { CandidateTable } from "../evaluate/candidate-table.js";
-import { decideAmong, type Decision, type RecordedScales, type Policies } from "../decide.js";
+import { decideAmong, type Decision, type RecordedScoreRanges, type Policies } from "../decide.js";
 import { DECISION } from "./decision-codec.js";
 import {
   type DecisionRecord,
@@ -67,7 +67,7 @@ async function replayWithParser(
     policies,
     record,
     record.decidedAtMs,
-    record.rest === undefined ? undefined : { scales: scalesOf(record), bestValues: record.bestValues },
+    record.rest === undefined ? undefined : { scales: recordedScoreRanges(record), bestValues: record.bestValues },
   );
   const { rest, counts } = record;
   const recomputed = {
@@ -77,14 +77,14 @@ async function replayWithParser(
   // A record that was shortened to fit into KV lacks some candidates, so its totals and summaries are copied.
   const whole: DecisionRecord = rest === undefined ? recomputed : { ...recomputed, rest, counts };
   const same = Buffer.compare(DECISION.encode(whole), DECISION.encode(record)) === 0;
-  return { ok: true, decision, same, differences: same ? [] : differencesOf(record, whole) };
+  return { ok: true, decision, same, differences: same ? [] : describeDifferences(record, whole) };
 }
 
 function evaluatorOf(read: ReturnType<typeof readPolicy>): Evaluator | undefined {
   return read.ok ? new JsonEvaluator(read.file) : undefined;
 }
 
-function scalesOf(record: DecisionRecord): RecordedScales["scales"] {
+function recordedScoreRanges(record: DecisionRecord): RecordedScoreRanges["scales"] {
   return Object.fromEntries(
     record.policies.map(({ role, terms }) => [
       role,
@@ -97,7 +97,7 @@ function scalesOf(record: DecisionRecord): RecordedScales["scales"] {
   );
 }
 
-function differencesOf(record: DecisionRecord, recomputed: DecisionRecord): string[] {
+function describeDifferences(record: DecisionRecord, recomputed: DecisionRecord): string[] {
   const compare = (what: string, a: unknown, b: unknown): string[] =>
     JSON.stringify(a) === JSON.stringify(b)
       ? []

@@ -4,7 +4,7 @@
  */
 import type { Candidate } from "./candidate.js";
 import { type CandidateTable, type Column, UNKNOWN } from "./candidate-table.js";
-import { type AppliedRules, type RuleResult, type RuleStatement, STATUS_CODES } from "./evaluator.js";
+import { type AppliedRules, type RuleResult, type RuleDescription, STATUS_CODES } from "./evaluator.js";
 import type { PolicyMode } from "../file/policy.js";
 import type { Rule } from "./rules.js";
 
@@ -28,7 +28,7 @@ export function applyRules(
     violations,
     resultsFor: (index) =>
       applied.map(({ rule, values }) =>
-        resultOf(rule, values[index] ?? UNKNOWN, table.candidates[index] as Candidate, index),
+        buildRuleResult(rule, values[index] ?? UNKNOWN, table.candidates[index] as Candidate, index),
       ),
     satisfying: (name, candidate) =>
       rules.find(({ statement }) => statement.name === name)?.satisfying?.(candidate, table, job) ?? candidate,
@@ -71,7 +71,7 @@ export function boundsOf(values: Column, counted: Uint32Array): { min: number; m
   return min > max ? undefined : { min, max };
 }
 
-export function knownValue(column: number): number | undefined {
+export function undefinedIfUnknown(column: number): number | undefined {
   return column === UNKNOWN ? undefined : column;
 }
 
@@ -91,14 +91,14 @@ function markViolations(
   return count;
 }
 
-function breaksRule({ sense, limit, unknown }: RuleStatement, column: number): boolean {
+function breaksRule({ sense, limit, unknown }: RuleDescription, column: number): boolean {
   if (column === UNKNOWN) return unknown === "reject";
   return sense === "max" ? column > limit : column < limit;
 }
 
-function resultOf({ statement, note }: Rule, column: number, candidate: Candidate, index: number): RuleResult {
+function buildRuleResult({ statement, note }: Rule, column: number, candidate: Candidate, index: number): RuleResult {
   const isBroken = breaksRule(statement, column);
-  const value = knownValue(column);
+  const value = undefinedIfUnknown(column);
   const verdicts = value === undefined ? (["unknown-passes", "unknown-fails"] as const) : (["pass", "fail"] as const);
   return {
     rule: statement,

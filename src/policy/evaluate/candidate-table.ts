@@ -17,7 +17,7 @@ export type StandardColumns = Readonly<ReturnType<typeof buildStandardColumns>>;
 export class CandidateTable {
   readonly size: number;
   readonly #columns = new Map<string, Column>();
-  #facts: StandardColumns | undefined;
+  #standardColumns: StandardColumns | undefined;
 
   constructor(
     readonly candidates: readonly Candidate[],
@@ -31,7 +31,7 @@ export class CandidateTable {
    * part.
    */
   get facts(): StandardColumns {
-    return (this.#facts ??= buildStandardColumns(this.candidates));
+    return (this.#standardColumns ??= buildStandardColumns(this.candidates));
   }
 
   /**

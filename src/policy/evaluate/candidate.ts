@@ -29,22 +29,22 @@ import { isTrusted } from "../../beacon/trust/node-view.js";
  * Only append to this list, because decision records store the index. `here` means that the link's target is the node
  * itself. links.ts defines the other states.
  */
-export const LINK_FACT_STATES = ["unknown", "here", "agreed", "disputed", "unconfirmed", "estimated"] as const;
+export const CANDIDATE_LINK_STATES = ["unknown", "here", "agreed", "disputed", "unconfirmed", "estimated"] as const;
 
 const optionalInt = optional(int());
-const hash = nonEmpty(hex(HASH_BYTES));
+const optionalHashCodec = nonEmpty(hex(HASH_BYTES));
 
 /** These fields describe the link from the candidate to the target of a link rule. */
-const link = {
-  state: numericEnum(LINK_FACT_STATES, 0),
+const linkFields = {
+  state: numericEnum(CANDIDATE_LINK_STATES, 0),
   /** This is the median round-trip time. It is 0 if the target is the node itself. */
   latencyUs: optionalInt,
   /** This is the share of round trips that were lost. */
   lossPpm: optionalInt,
 };
-export interface LinkFact extends DecodedFields<typeof link> {}
+export interface CandidateLink extends DecodedFields<typeof linkFields> {}
 
-const facts = {
+const candidateFields = {
   node: name,
   /** On the wire, an empty string stands for the datacenter of the decision. */
   datacenter: nonEmpty(name) as Field<string>,
@@ -55,9 +55,9 @@ const facts = {
    * The public key and the SHA-256 hashes of the two signed records are in lower-case hex. They are undefined without a
    * trusted record.
    */
-  publicKey: hash,
-  beaconHash: hash,
-  stateHash: hash,
+  publicKey: optionalHashCodec,
+  beaconHash: optionalHashCodec,
+  stateHash: optionalHashCodec,
   /** This is true if the latency is estimated from Consul's network coordinates and not measured. */
   latencyEstimated: flag,
   latencyUs: optionalInt,
@@ -102,7 +102,7 @@ const facts = {
     ),
   },
   /** The list has one link for each entry of PolicyInputs.targets, in the same order. */
-  links: list(message(link) as Field<LinkFact>),
+  links: list(message(linkFields) as Field<CandidateLink>),
   /**
    * For each entry of PolicyInputs.copies, this counts the job's allocations on or near the candidate. A count is
    * undefined if the workloads are unknown. The wire has the count plus one, so that 0 means unknown.
@@ -113,8 +113,8 @@ const facts = {
   }),
 };
 type DecodedFields<F extends Record<string, Field<unknown>>> = { [K in keyof F]: ReturnType<F[K]["read"]> };
-export interface Candidate extends DecodedFields<typeof facts> {}
-export const CANDIDATE_CODEC = message(facts) as unknown as Field<Candidate>;
+export interface Candidate extends DecodedFields<typeof candidateFields> {}
+export const CANDIDATE_CODEC = message(candidateFields) as unknown as Field<Candidate>;
 
 export function isVerified({ trust, publicKey }: Candidate): boolean {
   return isTrusted(trust) && publicKey !== undefined;

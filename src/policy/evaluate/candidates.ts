@@ -7,7 +7,7 @@ import { OBSERVERS_PER_NODE } from "../../beacon/quality/draw.js";
 import { bandwidthOf, isTrusted, isInService, networkOf, type NodeView } from "../../beacon/trust/node-view.js";
 import { type Destination, destinationOf, type Location, priceTo } from "../../beacon/records/prices.js";
 import { bandwidthKbit, type Beacon, freeBandwidthKbit } from "../../beacon/records/record.js";
-import type { Candidate, LinkFact } from "./candidate.js";
+import type { Candidate, CandidateLink } from "./candidate.js";
 import type { PolicyInputs } from "./policy-inputs.js";
 import type { CopyGroup, LinkTarget, TrafficPart } from "../file/policy.js";
 
@@ -46,14 +46,14 @@ export interface CandidateContext {
   loads?: NodeLoads | undefined;
 }
 
-export function candidatesOf(
+export function buildCandidates(
   nodes: readonly NodeView[],
   inputs: PolicyInputs,
   { nowMs, services = new Map(), loads }: CandidateContext,
 ): Candidate[] {
-  const links = inputs.targets.map((target) => linksTo(target, nodes, nowMs, services));
+  const links = inputs.targets.map((target) => createNearestLinkLookup(target, nodes, nowMs, services));
   const jobs = new Map(nodes.map((view) => [view.name, loads?.get(view.name)?.jobs ?? signedJobs(view)]));
-  const copies = inputs.copies.map((asked) => copiesInGroup(asked, nodes, jobs, nowMs));
+  const copies = inputs.copies.map((asked) => createCopyCounter(asked, nodes, jobs, nowMs));
   const disputed = inputs.disputedLinks ? disputedLinks(nodes, nowMs) : undefined;
   const priceOf = inputs.traffic && priceForTraffic(inputs.traffic, nodes, services);
   return nodes.map((view) => {
@@ -65,7 +65,7 @@ export function candidatesOf(
       disputedLinks: view.state === undefined ? undefined : disputed?.get(view.name),
       links: links.map((of) => of(view.name)),
       copies: copies.map((of) => of(view)),
-      ...ownFacts(view),
+      ...policyIndependentValues(view),
       ...(priceOf && { priceMicroUsdPerGb: priceOf(view) }),
       ...(loads && { freeBandwidthKbit: load?.freeBandwidthKbit, freeBandwidthPpm: load?.freeBandwidthPpm }),
     };
@@ -107,7 +107,7 @@ export function areReputationsPending(nodes: readonly NodeView[]): boolean {
   );
 }
 
-function ownFacts(view: NodeView) {
+function policyIndependentValues(view: NodeView) {
   const trusted = isTrusted(view.trust);
   const beacon = trusted || view.trust === "federated" ? view.beacon : undefined;
   const state = trusted ? view.state : undefined;
@@ -130,13 +130,15 @@ function ownFacts(view: NodeView) {
     isDefaultPrice: state?.record.prices === undefined ? record?.isDefaultPrice : undefined,
     reputationPpm: beacon === undefined ? undefined : ppm(view.reputation?.score),
     declaredReputationPpm: ppm(record?.declaredReputation),
-    ...bandwidthFacts(beacon === undefined ? {} : bandwidthOf(view)),
+    ...freeBandwidthValues(beacon === undefined ? {} : bandwidthOf(view)),
     capabilities: record?.capabilities,
     workloads: state?.record.workloads?.length,
   };
 }
 
-export function bandwidthFacts(record: Partial<Beacon>): Pick<Candidate, "freeBandwidthKbit" | "freeBandwidthPpm"> {
+export function freeBandwidthValues(
+  record: Partial<Beacon>,
+): Pick<Candidate, "freeBandwidthKbit" | "freeBandwidthPpm"> {
   const freeKbit = freeBandwidthKbit(record);
   return {
     freeBandwidthKbit: freeKbit,
@@ -183,24 +185,24 @@ function locationOf({ datacenter, state }: NodeView): Location {
   return zone === undefined ? { datacenter } : { datacenter, zone };
 }
 
-const UNKNOWN_LINK: LinkFact = { state: "unknown", latencyUs: undefined, lossPpm: undefined };
-const LINK_TO_SELF: LinkFact = { state: "here", latencyUs: 0, lossPpm: 0 };
+const UNKNOWN_LINK: CandidateLink = { state: "unknown", latencyUs: undefined, lossPpm: undefined };
+const LINK_TO_SELF: CandidateLink = { state: "here", latencyUs: 0, lossPpm: 0 };
 
 /**
  * Returns a function that gives a node's link to the nearest node of the target. An unknown latency counts as the
  * farthest.
  */
-function linksTo(
+function createNearestLinkLookup(
   target: LinkTarget,
   nodes: readonly NodeView[],
   nowMs: number,
   services: ServiceNodes,
-): (node: string) => LinkFact {
+): (node: string) => CandidateLink {
   const ends = "node" in target ? [target.node] : (services.get(target.service) ?? []);
-  const nearest = new Map<string, LinkFact>();
+  const nearest = new Map<string, CandidateLink>();
   for (const end of nodes.filter(({ name }) => ends.includes(name))) {
     for (const link of linksOfNode(end, nodes, nowMs)) {
-      const fact = toLinkFact(link);
+      const fact = toCandidateLink(link);
       const closest = nearest.get(link.b.name);
       if (closest === undefined || (fact.latencyUs ?? Infinity) < (closest.latencyUs ?? Infinity))
         nearest.set(link.b.name, fact);
@@ -210,7 +212,7 @@ function linksTo(
 }
 
 /** The latency is an estimate only if the link is not probed. A link whose probes get no reply has no latency. */
-function toLinkFact(link: LinkView): LinkFact {
+function toCandidateLink(link: LinkView): CandidateLink {
   const { rtt, estimateUs, lossRatio } = link;
   const { state } = plainState(link);
   const latencyUs = state === "estimated" ? estimateUs : rtt?.p50Us;
@@ -221,7 +223,7 @@ function toLinkFact(link: LinkView): LinkFact {
  * Returns a function that counts the matching jobs' allocations on a node, in its datacenter or near it, as `copies.by`
  * says. The function returns undefined if the count is unknown.
  */
-function copiesInGroup(
+function createCopyCounter(
   copies: CopyGroup,
   nodes: readonly NodeView[],
   jobs: ReadonlyMap<string, readonly string[] | undefined>,
@@ -240,7 +242,10 @@ function copiesInGroup(
     return ({ name, datacenter }) => (own.get(name) === undefined ? undefined : sums.get(datacenter));
   }
   const holders = nodes.filter(({ name }) => (own.get(name) ?? 0) > 0);
-  const links = holders.map((holder) => ({ holder, to: linksTo({ node: holder.name }, nodes, nowMs, new Map()) }));
+  const links = holders.map((holder) => ({
+    holder,
+    to: createNearestLinkLookup({ node: holder.name }, nodes, nowMs, new Map()),
+  }));
   return ({ name }) =>
     links.reduce<number | undefined>((sum, { holder, to }) => {
       if (holder.name === name || sum === undefined) return sum;

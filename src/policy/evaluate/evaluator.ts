@@ -5,7 +5,7 @@
 import { sanitizeText } from "../../beacon/records/fields.js";
 import type { Candidate } from "./candidate.js";
 import type { CandidateTable } from "./candidate-table.js";
-import type { UnknownHandling, PolicyMode, Policy, ScoreRange } from "../file/policy.js";
+import type { MissingValueHandling, PolicyMode, Policy, ScoreRange } from "../file/policy.js";
 import type { Unit } from "../file/values.js";
 
 /**
@@ -24,28 +24,28 @@ export const RULE_OUTCOMES = ["pass", "fail", "unknown-passes", "unknown-fails"]
 export type RuleOutcome = (typeof RULE_OUTCOMES)[number];
 
 /** Describes a rule as it was applied. The description is the same for every candidate. */
-export interface RuleStatement {
+export interface RuleDescription {
   /** This is the rule's name in the policy file, such as `max_latency_ms` or `links[0].max_latency_ms`. */
   name: string;
   unit: Unit;
   /** With `max`, the value must be at most the limit. With `min`, it must be at least the limit. */
   sense: "max" | "min";
   limit: number;
-  unknown: UnknownHandling;
+  unknown: MissingValueHandling;
 }
 
-export interface TermStatement {
+export interface ScoreTermDescription {
   name: string;
   unit: Unit;
   weight: number;
   /** This term of the score is 1 at `best` and 0 at `worst`. Both are absent if no candidate has a known value. */
   best?: number;
   worst?: number;
-  unknown: UnknownHandling;
+  unknown: MissingValueHandling;
 }
 
 export interface RuleResult {
-  rule: RuleStatement;
+  rule: RuleDescription;
   value: number | undefined;
   verdict: RuleOutcome;
   /** The note adds what the value cannot say, such as the names of the missing capabilities. */
@@ -57,7 +57,7 @@ export function isBroken({ verdict }: Pick<RuleResult, "verdict">): boolean {
 }
 
 export interface TermResult {
-  term: TermStatement;
+  term: ScoreTermDescription;
   value: number | undefined;
   /** The score is from 0 to 1, before the term's weight is applied. */
   score: number;
@@ -151,6 +151,6 @@ export interface Evaluator {
 /** A decision record limits a policy name to this length. Only names in version 1 files can be longer. */
 const MAX_RECORDED_NAME_LENGTH = 128;
 
-export function recordableName(name: string): string {
+export function shortenPolicyName(name: string): string {
   return sanitizeText(name, MAX_RECORDED_NAME_LENGTH);
 }

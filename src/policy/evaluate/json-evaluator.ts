@@ -1,4 +1,4 @@
-import { applyRules, knownValue, worseStatuses } from "./apply-rules.js";
+import { applyRules, undefinedIfUnknown, worseStatuses } from "./apply-rules.js";
 import { UNKNOWN } from "./candidate-table.js";
 import {
   type EvaluationInput,
@@ -6,12 +6,12 @@ import {
   type Evaluator,
   type PolicyIdentity,
   type CandidateReasons,
-  recordableName,
+  shortenPolicyName,
 } from "./evaluator.js";
 import type { Policy } from "../file/policy.js";
 import type { PolicyFile } from "../file/policy-file.js";
-import { failoverRules, rulesOf } from "./rules.js";
-import { scoresOf, type ScoreTerm, termScore, termsOf, preferencesOf } from "./scoring.js";
+import { failoverRules, buildRules } from "./rules.js";
+import { computeScores, type ScoreTerm, termScore, buildScoreTerms, buildPreferenceCriteria } from "./scoring.js";
 
 export class JsonEvaluator implements Evaluator {
   readonly identity: PolicyIdentity;
@@ -19,7 +19,7 @@ export class JsonEvaluator implements Evaluator {
 
   constructor(readonly file: PolicyFile) {
     this.policy = file.policy;
-    this.identity = { name: recordableName(file.policy.name), mode: file.policy.mode, hash: file.hash };
+    this.identity = { name: shortenPolicyName(file.policy.name), mode: file.policy.mode, hash: file.hash };
   }
 
   evaluate({ table, job, limits, prior, scales }: EvaluationInput): Evaluation {
@@ -28,22 +28,22 @@ export class JsonEvaluator implements Evaluator {
     const [rules, mode] =
       limits === "rank"
         ? [failoverRules(policy, unrated), "permissive" as const]
-        : [rulesOf(policy, unrated), policy.mode];
+        : [buildRules(policy, unrated), policy.mode];
     const applied = applyRules(rules, mode, table, job);
     let terms: ScoreTerm[] | undefined;
     let scores: Float64Array | undefined;
     const madeTerms = (): ScoreTerm[] =>
-      (terms ??= termsOf(policy, { table, job, prior: worseStatuses(prior, applied.statuses), scales }));
+      (terms ??= buildScoreTerms(policy, { table, job, prior: worseStatuses(prior, applied.statuses), scales }));
     return {
       ...applied,
       equalWithinPpm: policy.scoring.equalWithinPpm,
-      preferences: preferencesOf(policy, table, job),
-      scoresPpm: () => (scores ??= scoresOf(policy, madeTerms(), table)),
+      preferences: buildPreferenceCriteria(policy, table, job),
+      scoresPpm: () => (scores ??= computeScores(policy, madeTerms(), table)),
       reasonsFor: (index): CandidateReasons => ({
         rules: applied.resultsFor(index),
         terms: madeTerms().map(({ statement, values }) => {
           const value = values[index] ?? UNKNOWN;
-          return { term: statement, value: knownValue(value), score: termScore(value, statement) };
+          return { term: statement, value: undefinedIfUnknown(value), score: termScore(value, statement) };
         }),
       }),
     };

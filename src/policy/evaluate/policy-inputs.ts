@@ -29,8 +29,8 @@ export function policyInputsOf(policies: readonly Policy[], job: string | undefi
       targetName,
     ),
     copies: distinct(
-      policies.flatMap((policy) => copiesIn(policy).map((copies) => withJob(copies, job))),
-      copiesKey,
+      policies.flatMap((policy) => copyGroupsOfPolicy(policy).map((copies) => withDefaultJob(copies, job))),
+      copyGroupKey,
     ),
     disputedLinks: policies.some(({ limits }) => limits.disputedLinks !== undefined),
     traffic: policies.findLast(({ traffic }) => traffic.length > 0)?.traffic,
@@ -41,8 +41,8 @@ export function targetIndex(inputs: PolicyInputs, target: LinkTarget): number {
   return inputs.targets.findIndex((other) => targetName(other) === targetName(target));
 }
 
-export function copiesIndex(inputs: PolicyInputs, copies: CopyGroup, job: string | undefined): number {
-  return inputs.copies.findIndex((other) => copiesKey(other) === copiesKey(withJob(copies, job)));
+export function copyGroupIndex(inputs: PolicyInputs, copies: CopyGroup, job: string | undefined): number {
+  return inputs.copies.findIndex((other) => copyGroupKey(other) === copyGroupKey(withDefaultJob(copies, job)));
 }
 
 /** The result is unique to the target, because a node name cannot contain a space. */
@@ -50,15 +50,15 @@ export function targetName(target: LinkTarget): string {
   return "node" in target ? target.node : `service ${target.service}`;
 }
 
-function copiesIn({ antiAffinity, spread }: Policy): CopyGroup[] {
+function copyGroupsOfPolicy({ antiAffinity, spread }: Policy): CopyGroup[] {
   return [antiAffinity, spread].filter((copies) => copies !== undefined);
 }
 
-function withJob({ by, nearerThanUs, jobs }: CopyGroup, job: string | undefined): CopyGroup {
+function withDefaultJob({ by, nearerThanUs, jobs }: CopyGroup, job: string | undefined): CopyGroup {
   return { by, nearerThanUs, jobs: jobs.length > 0 ? [...jobs].sort() : job === undefined ? [] : [job] };
 }
 
-function copiesKey({ by, nearerThanUs, jobs }: CopyGroup): string {
+function copyGroupKey({ by, nearerThanUs, jobs }: CopyGroup): string {
   return JSON.stringify([by, nearerThanUs ?? null, jobs]);
 }
 

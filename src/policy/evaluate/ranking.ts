@@ -13,7 +13,7 @@ import type { CandidateTable } from "./candidate-table.js";
 import { type SortCriterion, type Evaluation, STATUS_CODES } from "./evaluator.js";
 
 /** Free capacity is compared in steps of 10 %. */
-const FREE_STEP_PPM = 100_000;
+const FREE_CAPACITY_STEP_PPM = 100_000;
 
 interface SortLevel {
   name: string;
@@ -46,27 +46,30 @@ export class Ranking {
   readonly bestValues: readonly number[];
   readonly #candidates: readonly Candidate[];
   readonly #score: SortCriterion;
-  readonly #levels: readonly SortLevel[];
-  readonly #seed: number;
+  readonly #sortLevels: readonly SortLevel[];
+  readonly #tieBreakSeed: number;
   /** The tie-breaker hashes are computed on demand. An entry is 0 until then. */
   readonly #hashes: Uint32Array;
 
   constructor({ table, statuses, broken, scored, job, bestValues }: RankingInput) {
     this.statuses = statuses;
     this.#candidates = table.candidates;
-    this.#seed = fnv1a(`${job ?? ""} `, 0x811c9dc5);
+    this.#tieBreakSeed = fnv1a(`${job ?? ""} `, 0x811c9dc5);
     this.#hashes = new Uint32Array(table.size);
     this.#score = { name: "score", values: scored.scoresPpm(), sense: "max", equalWithin: scored.equalWithinPpm };
     const criteria = [this.#score, ...scored.preferences];
     const counted = indicesWithBestStatus(statuses);
     this.bestValues = bestValues ?? criteria.map(({ values, sense }) => boundsOf(values, counted)?.[sense] ?? 0);
-    this.#levels = [
+    this.#sortLevels = [
       { name: "status", key: (i) => statuses[i] as number },
       { name: "broken rules", key: (i) => broken[i] as number },
-      ...criteria.map((criterion, i) => ({ name: criterion.name, key: stepsFrom(this.bestValues[i] ?? 0, criterion) })),
-      { name: "free capacity", key: (i) => -freeSteps(this.#candidateAt(i)) },
-      { name: "workloads", key: (i) => workloadsOf(this.#candidateAt(i)) },
-      { name: "hash", key: (i) => this.#hashOf(i) },
+      ...criteria.map((criterion, i) => ({
+        name: criterion.name,
+        key: stepsFromBestKey(this.bestValues[i] ?? 0, criterion),
+      })),
+      { name: "free capacity", key: (i) => -freeCapacitySteps(this.#candidateAt(i)) },
+      { name: "workloads", key: (i) => workloadCountOf(this.#candidateAt(i)) },
+      { name: "hash", key: (i) => this.#tieBreakHash(i) },
     ];
   }
 
@@ -94,7 +97,7 @@ export class Ranking {
       if (
         (values[i] as number) < minScore ||
         statuses[i] === STATUS_CODES.excluded ||
-        (keys !== undefined && this.#isAfter(i, keys))
+        (keys !== undefined && this.#ranksBelow(i, keys))
       )
         continue;
       let at = selected.length;
@@ -103,7 +106,7 @@ export class Ranking {
       if (selected.length > count) selected.pop();
       const last = selected[count - 1];
       if (last === undefined) continue;
-      keys = this.#levels.map(({ key }) => key(last));
+      keys = this.#sortLevels.map(({ key }) => key(last));
       if (statuses[last] === STATUS_CODES.eligible) minScore = (values[last] as number) - Math.max(1, equalWithin);
     }
     return selected;
@@ -119,13 +122,13 @@ export class Ranking {
    * capacity", "workloads", "hash" or "name".
    */
   decidedBy(a: number, b: number): string {
-    return this.#levels.find(({ key }) => key(a) !== key(b))?.name ?? "name";
+    return this.#sortLevels.find(({ key }) => key(a) !== key(b))?.name ?? "name";
   }
 
   /** Returns true if the candidate ranks below a candidate with these sort keys. A tie in all keys returns false. */
-  #isAfter(index: number, keys: readonly number[]): boolean {
+  #ranksBelow(index: number, keys: readonly number[]): boolean {
     for (let level = 0; level < keys.length; level++) {
-      const difference = (this.#levels[level] as SortLevel).key(index) - (keys[level] as number);
+      const difference = (this.#sortLevels[level] as SortLevel).key(index) - (keys[level] as number);
       if (difference !== 0) return difference > 0;
     }
     return false;
@@ -133,7 +136,7 @@ export class Ranking {
 
   #compare(a: number, b: number): number {
     if (this.statuses[a] !== STATUS_CODES.excluded || this.statuses[b] !== STATUS_CODES.excluded) {
-      for (const { key } of this.#levels) {
+      for (const { key } of this.#sortLevels) {
         const difference = key(a) - key(b);
         if (difference !== 0) return difference;
       }
@@ -146,13 +149,13 @@ export class Ranking {
     return this.#candidates[index] as Candidate;
   }
 
-  #hashOf(index: number): number {
-    return (this.#hashes[index] ||= finalizeHash(fnv1a(this.#candidateAt(index).node, this.#seed)));
+  #tieBreakHash(index: number): number {
+    return (this.#hashes[index] ||= finalizeHash(fnv1a(this.#candidateAt(index).node, this.#tieBreakSeed)));
   }
 }
 
 /** Returns a sort key that counts whole steps from the best value. Unknown values sort last. */
-function stepsFrom(best: number, { values, sense, equalWithin }: SortCriterion): SortLevel["key"] {
+function stepsFromBestKey(best: number, { values, sense, equalWithin }: SortCriterion): SortLevel["key"] {
   const [sign, step] = [sense === "max" ? 1 : -1, Math.max(1, equalWithin)];
   return (index) => {
     const value = values[index] as number;
@@ -164,13 +167,13 @@ function stepsFrom(best: number, { values, sense, equalWithin }: SortCriterion):
  * Returns the free share of the node's scarcest resource, in steps of 10 %. Returns -1 if free CPU and memory are
  * unknown, as they are unless a job is being placed.
  */
-function freeSteps({ freeCpuPpm, freeMemoryPpm, freeBandwidthPpm }: Candidate): number {
+function freeCapacitySteps({ freeCpuPpm, freeMemoryPpm, freeBandwidthPpm }: Candidate): number {
   if (freeCpuPpm === undefined && freeMemoryPpm === undefined) return -1;
   const free = Math.min(freeCpuPpm ?? Infinity, freeMemoryPpm ?? Infinity, freeBandwidthPpm ?? Infinity);
-  return Math.floor(free / FREE_STEP_PPM);
+  return Math.floor(free / FREE_CAPACITY_STEP_PPM);
 }
 
-function workloadsOf({ workloadCount }: Candidate): number {
+function workloadCountOf({ workloadCount }: Candidate): number {
   return workloadCount ?? Number.MAX_SAFE_INTEGER;
 }
 

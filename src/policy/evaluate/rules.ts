@@ -3,15 +3,15 @@
  * is applied to every candidate, so that a decision names everything that is wrong with a node.
  */
 import { isRejected } from "../../beacon/trust/node-view.js";
-import { type Candidate, isVerified, type LinkFact } from "./candidate.js";
+import { type Candidate, isVerified, type CandidateLink } from "./candidate.js";
 import type { CandidateTable, Column, StandardColumns } from "./candidate-table.js";
-import type { RuleStatement } from "./evaluator.js";
-import { copiesIndex, targetIndex } from "./policy-inputs.js";
-import type { CopyGroup, UnknownHandling, LinkRule, Policy } from "../file/policy.js";
+import type { RuleDescription } from "./evaluator.js";
+import { copyGroupIndex, targetIndex } from "./policy-inputs.js";
+import type { CopyGroup, MissingValueHandling, LinkRule, Policy } from "../file/policy.js";
 import { isHigherBetter, LIMIT_NAMES, type LimitName, LIMITS, type Unit, CANDIDATE_VALUES } from "../file/values.js";
 
 export interface Rule {
-  statement: RuleStatement;
+  statement: RuleDescription;
   column: (table: CandidateTable, job: string | undefined) => Column;
   /** A hard rule excludes a node even in permissive mode. */
   hard?: true;
@@ -59,7 +59,7 @@ export const NEW_WORKLOAD_RULES: ReadonlySet<RuleKind> = new Set([
 ]);
 
 /** Builds the policy's rules. `unrated` is true if the cluster is too small or too young for reputations. */
-export function rulesOf(policy: Policy, unrated = false): Rule[] {
+export function buildRules(policy: Policy, unrated = false): Rule[] {
   return [
     ALIVE_RULE,
     trustRule(policy),
@@ -82,7 +82,7 @@ const FAILOVER_HARD_RULES: ReadonlySet<string> = new Set(["verified_only", "not_
  * marked `hard`.
  */
 export function failoverRules(policy: Policy, unrated: boolean): Rule[] {
-  const rules = rulesOf(policy, unrated);
+  const rules = buildRules(policy, unrated);
   if (policy.mode === "permissive") return rules;
   return rules.map((rule) => {
     // For example, links[0].max_latency_ms belongs to the field `links`.
@@ -91,7 +91,7 @@ export function failoverRules(policy: Policy, unrated: boolean): Rule[] {
   });
 }
 
-export function reputationFact({ reputation }: Policy): "declaredReputationPpm" | "reputationPpm" {
+export function reputationColumnName({ reputation }: Policy): "declaredReputationPpm" | "reputationPpm" {
   return reputation === "declared" ? "declaredReputationPpm" : "reputationPpm";
 }
 
@@ -112,7 +112,7 @@ export function linkColumn(policy: Policy, { target }: LinkRule, what: "latencyU
 
 export function copiesColumn(copies: CopyGroup): Rule["column"] {
   return (table, job) => {
-    const index = copiesIndex(table.inputs, copies, job);
+    const index = copyGroupIndex(table.inputs, copies, job);
     return table.column(`copies ${index}`, (c) => c.copies[index]);
   };
 }
@@ -125,13 +125,13 @@ function derivedColumn(name: string, valueOf: (candidate: Candidate) => number |
   return (table) => table.column(name, valueOf);
 }
 
-export function booleanRuleStatement(name: RuleKind, unknown: UnknownHandling = "reject"): RuleStatement {
+export function booleanRuleDescription(name: RuleKind, unknown: MissingValueHandling = "reject"): RuleDescription {
   return { name, unit: "yes-no", sense: "min", limit: 1, unknown };
 }
 
 /** This rule excludes a node that is down, in every mode. A node without a sidecar has an unknown value and passes. */
 export const ALIVE_RULE: Rule = {
-  statement: booleanRuleStatement("alive", "neutral"),
+  statement: booleanRuleDescription("alive", "neutral"),
   column: standardColumn("alive"),
   hard: true,
   satisfying: (candidate) => ({ ...candidate, alive: true }),
@@ -142,7 +142,7 @@ export const ALIVE_RULE: Rule = {
  */
 const PLACEHOLDER_KEY = "f".repeat(64);
 export const VERIFIED_RULE: Rule = {
-  statement: booleanRuleStatement("verified_only"),
+  statement: booleanRuleDescription("verified_only"),
   column: standardColumn("verified"),
   note: ({ trust }) => trust,
   satisfying: (c) => ({ ...c, trust: "pinned", publicKey: c.publicKey ?? PLACEHOLDER_KEY }),
@@ -153,7 +153,7 @@ export const VERIFIED_RULE: Rule = {
  */
 const NOT_REJECTED_RULE: Rule = {
   ...VERIFIED_RULE,
-  statement: booleanRuleStatement("not_rejected"),
+  statement: booleanRuleDescription("not_rejected"),
   column: standardColumn("notRejected"),
 };
 
@@ -193,7 +193,7 @@ function limitRule(policy: Policy, name: LimitName, unrated: boolean): Rule[] {
   if (limit === undefined) return [];
   const { unit, subject } = CANDIDATE_VALUES[of];
   const sense = isHigherBetter(of) ? "min" : "max";
-  const found = of === "reputationPpm" ? reputationFact(policy) : of;
+  const found = of === "reputationPpm" ? reputationColumnName(policy) : of;
   const rule: Rule = {
     statement: { name, unit, sense, limit, unknown: policy.unknown[subject] },
     column: standardColumn(found),
@@ -240,7 +240,7 @@ function linkRules(policy: Policy, link: LinkRule, name: string): Rule[] {
   const rules: Rule[] = [];
   const unknown = policy.unknown.link;
   const met =
-    (change: (now: LinkFact) => Partial<LinkFact>): Rule["satisfying"] =>
+    (change: (now: CandidateLink) => Partial<CandidateLink>): Rule["satisfying"] =>
     (candidate, { inputs }) =>
       withLink(candidate, targetIndex(inputs, link.target), (now) => ({ ...change(now), state: "agreed" }));
   if (policy.disputed === "reject") {
@@ -266,7 +266,11 @@ function linkRules(policy: Policy, link: LinkRule, name: string): Rule[] {
   return rules;
 }
 
-export function withLink(candidate: Candidate, index: number, change: (now: LinkFact) => Partial<LinkFact>): Candidate {
+export function withLink(
+  candidate: Candidate,
+  index: number,
+  change: (now: CandidateLink) => Partial<CandidateLink>,
+): Candidate {
   return { ...candidate, links: candidate.links.map((link, i) => (i === index ? { ...link, ...change(link) } : link)) };
 }
 
@@ -282,7 +286,7 @@ function copiesRule(
       statement: { name, unit: "count", sense: "max", limit, unknown: unknown.workloads },
       column: copiesColumn(copies),
       satisfying: (candidate, { inputs }, job) => {
-        const index = copiesIndex(inputs, copies, job);
+        const index = copyGroupIndex(inputs, copies, job);
         return {
           ...candidate,
           copies: candidate.copies.map((count, i) => (i === index ? clampToLimit(count, limit, "max") : count)),

@@ -5,10 +5,10 @@
  */
 import { indicesWithBestStatus, boundsOf } from "./apply-rules.js";
 import { type CandidateTable, type Column, UNKNOWN } from "./candidate-table.js";
-import type { EvaluationInput, SortCriterion, TermStatement } from "./evaluator.js";
+import type { EvaluationInput, SortCriterion, ScoreTermDescription } from "./evaluator.js";
 import type { Policy, ScoreRange } from "../file/policy.js";
-import { isHigherBetter, TERM_NAMES, type TermName, TERMS, CANDIDATE_VALUES } from "../file/values.js";
-import { copiesColumn, standardColumn, linkColumn, reputationFact, type Rule } from "./rules.js";
+import { isHigherBetter, TERM_NAMES, type TermName, SCORE_TERMS, CANDIDATE_VALUES } from "../file/values.js";
+import { copiesColumn, standardColumn, linkColumn, reputationColumnName, type Rule } from "./rules.js";
 import { PPM } from "../../beacon/records/fields.js";
 
 /** An unknown value gets this score if the policy treats it as neutral. */
@@ -18,15 +18,15 @@ const NEUTRAL_SCORE = 0.5;
  * A score range that is computed over the candidates is at least this many times as wide as the term's `minDifference`.
  * A difference below `minDifference` then changes the score by less than 1/50, which counts as a tie by default.
  */
-const MIN_SCALE_STEPS = 50;
+const MIN_RANGE_WIDTH_FACTOR = 50;
 
 export interface ScoreTerm {
-  statement: TermStatement;
+  statement: ScoreTermDescription;
   values: Column;
 }
 
-function columnOf(term: TermName, policy: Policy): Rule["column"] | undefined {
-  const { of } = TERMS[term];
+function scoreTermColumn(term: TermName, policy: Policy): Rule["column"] | undefined {
+  const { of } = SCORE_TERMS[term];
   if (of === "reputationPpm") return comparableReputation(policy);
   if (of === "copies") return policy.spread && copiesColumn(policy.spread);
   return of === "link" ? farthestLink(policy) : standardColumn(of);
@@ -36,19 +36,19 @@ function columnOf(term: TermName, policy: Policy): Rule["column"] | undefined {
  * Builds the score terms, such as latency or price, that have a weight. Their ranges are computed over the eligible
  * candidates or, if there are none, over those that violate a permissive policy.
  */
-export function termsOf(policy: Policy, { table, job, prior: statuses, scales }: EvaluationInput): ScoreTerm[] {
+export function buildScoreTerms(policy: Policy, { table, job, prior: statuses, scales }: EvaluationInput): ScoreTerm[] {
   const counted = indicesWithBestStatus(statuses);
   return TERM_NAMES.flatMap((name) => {
     const weight = policy.scoring.weights[name];
-    const { unit, subject } = CANDIDATE_VALUES[TERMS[name].of];
-    const values = columnOf(name, policy)?.(table, job);
+    const { unit, subject } = CANDIDATE_VALUES[SCORE_TERMS[name].of];
+    const values = scoreTermColumn(name, policy)?.(table, job);
     if (weight === 0 || values === undefined) return [];
-    const range = policy.scoring.ranges[name] ?? scales?.get(name) ?? rangeOver(values, counted, name);
+    const range = policy.scoring.ranges[name] ?? scales?.get(name) ?? computeScoreRange(values, counted, name);
     return [{ values, statement: { name, unit, weight, unknown: policy.unknown[subject], ...range } }];
   });
 }
 
-export function scoresOf(policy: Policy, terms: readonly ScoreTerm[], table: CandidateTable): Float64Array {
+export function computeScores(policy: Policy, terms: readonly ScoreTerm[], table: CandidateTable): Float64Array {
   const { mean, withoutBeaconPpm } = policy.scoring;
   const total = mean ? terms.reduce((sum, { statement }) => sum + statement.weight, 0) : 1;
   const scores = new Float64Array(table.size);
@@ -65,27 +65,33 @@ export function scoresOf(policy: Policy, terms: readonly ScoreTerm[], table: Can
 }
 
 /** Maps a column value to a score from 0 (at `worst`) to 1 (at `best`). */
-export function termScore(value: number, { best, worst, unknown }: TermStatement): number {
+export function termScore(value: number, { best, worst, unknown }: ScoreTermDescription): number {
   if (value === UNKNOWN || best === undefined || worst === undefined) return unknown === "neutral" ? NEUTRAL_SCORE : 0;
   if (best === worst) return 1; // All candidates have the same value.
   return Math.min(1, Math.max(0, (worst - value) / (worst - best)));
 }
 
-export function preferencesOf(policy: Policy, table: CandidateTable, job: string | undefined): SortCriterion[] {
+export function buildPreferenceCriteria(
+  policy: Policy,
+  table: CandidateTable,
+  job: string | undefined,
+): SortCriterion[] {
   return policy.scoring.prefer.flatMap((preference) => {
-    const term = TERM_NAMES.find((name) => TERMS[name].prefer === preference) as TermName;
-    const values = columnOf(term, policy)?.(table, job);
-    const sense: SortCriterion["sense"] = isHigherBetter(TERMS[term].of) ? "max" : "min";
-    return values === undefined ? [] : [{ name: preference, values, sense, equalWithin: TERMS[term].minDifference }];
+    const term = TERM_NAMES.find((name) => SCORE_TERMS[name].prefer === preference) as TermName;
+    const values = scoreTermColumn(term, policy)?.(table, job);
+    const sense: SortCriterion["sense"] = isHigherBetter(SCORE_TERMS[term].of) ? "max" : "min";
+    return values === undefined
+      ? []
+      : [{ name: preference, values, sense, equalWithin: SCORE_TERMS[term].minDifference }];
   });
 }
 
-function rangeOver(values: Column, counted: Uint32Array, term: TermName): ScoreRange | undefined {
+function computeScoreRange(values: Column, counted: Uint32Array, term: TermName): ScoreRange | undefined {
   const bounds = boundsOf(values, counted);
   if (bounds === undefined) return undefined;
   const { min, max } = bounds;
-  const width = Math.max(max - min, MIN_SCALE_STEPS * TERMS[term].minDifference);
-  if (!isHigherBetter(TERMS[term].of)) return { best: min, worst: min + width };
+  const width = Math.max(max - min, MIN_RANGE_WIDTH_FACTOR * SCORE_TERMS[term].minDifference);
+  if (!isHigherBetter(SCORE_TERMS[term].of)) return { best: min, worst: min + width };
   const best = Math.max(max, width); // This keeps the worst end of the scale from going below 0.
   return { best, worst: best - width };
 }
@@ -95,7 +101,7 @@ function rangeOver(values: Column, counted: Uint32Array, term: TermName): ScoreR
  * which nodes get theirs first.
  */
 function comparableReputation(policy: Policy): Rule["column"] {
-  const column = standardColumn(reputationFact(policy));
+  const column = standardColumn(reputationColumnName(policy));
   return (table, job) =>
     table.inputs.unrated === true && policy.reputation === "observed"
       ? table.column("no reputation", () => undefined)

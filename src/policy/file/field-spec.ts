@@ -31,18 +31,18 @@ export interface ObjectSpec extends BaseSpec {
 }
 export type FieldSpec = ValueSpec<unknown> | ListSpec | ObjectSpec;
 
-type ValueOf<S> =
+type ParsedValue<S> =
   S extends ValueSpec<infer T>
     ? T
     : S extends { of: infer I }
-      ? readonly ValueOf<I>[]
+      ? readonly ParsedValue<I>[]
       : S extends { fields: infer F }
-        ? FieldsOf<F>
+        ? ParsedFields<F>
         : never;
 
 /** Derives the type of a parsed object from the descriptions of its fields. */
-export type FieldsOf<F> = { [K in keyof F as F[K] extends { required: true } ? K : never]: ValueOf<F[K]> } & {
-  [K in keyof F as F[K] extends { required: true } ? never : K]?: ValueOf<F[K]> | undefined;
+export type ParsedFields<F> = { [K in keyof F as F[K] extends { required: true } ? K : never]: ParsedValue<F[K]> } & {
+  [K in keyof F as F[K] extends { required: true } ? never : K]?: ParsedValue<F[K]> | undefined;
 };
 
 /** Describes a string field. `means` explains the pattern in words, for error messages. */

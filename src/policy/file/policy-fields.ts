@@ -1,21 +1,21 @@
 /**
  * Lists the fields of a policy file. The parser, the types, schemas/policy.schema.json and the tables in
- * docs/reference/policy-fields.md are derived from this list. VERSION_1 is the format of Vistara Hypercore, which has
+ * docs/reference/policy-fields.md are derived from this list. VERSION_1_FIELDS is the format of Vistara Hypercore, which has
  * no `version` field. Packet loss is in percent, as in that format. rules.ts and scoring.ts apply the fields to nodes.
  */
 import { NAME_RULE } from "../../beacon/records/fields.js";
-import { choice, type FieldsOf, flag, list, number, object, required, text } from "./field-spec.js";
+import { choice, type ParsedFields, flag, list, number, object, required, text } from "./field-spec.js";
 import { LIMIT_NAMES } from "./values.js";
 
-const ms = (help: string) => number("milliseconds", help);
-const percent = (help: string) => number("percent", help, { max: 100 });
-const ratio = (help: string) => number("a score", help, { max: 1 });
-const count = (help: string, range?: { min?: number; max: number }) =>
+const millisecondsField = (help: string) => number("milliseconds", help);
+const percentField = (help: string) => number("percent", help, { max: 100 });
+const ratioField = (help: string) => number("a score", help, { max: 1 });
+const countField = (help: string, range?: { min?: number; max: number }) =>
   number("a count", help, { whole: true, ...range });
-const seconds = (help: string) => number("seconds", help, { max: 86_400 });
-const weight = (of: string) => number("a weight", `Weight of ${of} in the score.`, { max: 1_000_000 });
-const handling = (of: string) => choice(`What happens if ${of} unknown.`, ["reject", "neutral"]);
-const range = (what: string, unit: string) =>
+const secondsField = (help: string) => number("seconds", help, { max: 86_400 });
+const weightField = (of: string) => number("a weight", `Weight of ${of} in the score.`, { max: 1_000_000 });
+const missingValueHandlingField = (of: string) => choice(`What happens if ${of} unknown.`, ["reject", "neutral"]);
+const scoreRangeField = (what: string, unit: string) =>
   object(`Fixed scale for ${what}. By default, the scale runs from the best candidate to the worst.`, {
     best: required(number(unit, "This value and better ones score 1.")),
     worst: required(number(unit, "This value and worse ones score 0.")),
@@ -43,14 +43,14 @@ const jobs = list(
     means: 'a Nomad job ID, or its beginning followed by *, such as "web-*"',
   }),
 );
-const max_latency_ms = ms("Maximum latency of the node.");
-const max_packet_loss = percent("Maximum packet loss of the node.");
-const max_queue_depth = count("Maximum queue depth of the node.");
+const max_latency_ms = millisecondsField("Maximum latency of the node.");
+const max_packet_loss = percentField("Maximum packet loss of the node.");
+const max_queue_depth = countField("Maximum queue depth of the node.");
 const max_price_per_gb = number("US dollars for 10^9 bytes", "Maximum price of the node's outgoing traffic.");
-const min_reputation_score = ratio("Minimum reputation of the node.");
+const min_reputation_score = ratioField("Minimum reputation of the node.");
 
 /** In a version 1 file, a limit of zero means no limit. If all weights are zero, each counts as 0.25. */
-export const VERSION_1 = {
+export const VERSION_1_FIELDS = {
   name: name({ max: 1_024 }),
   description: description(65_536),
   mode,
@@ -63,17 +63,17 @@ export const VERSION_1 = {
       min_reputation_score,
       max_queue_depth,
       max_packet_loss,
-      max_jitter_ms: ms("Maximum jitter of the node."),
+      max_jitter_ms: millisecondsField("Maximum jitter of the node."),
       prefer_low_latency: flag("If scores are equal, the node with the lower latency comes first."),
       prefer_low_price: flag("If scores are equal, the node with the lower price comes first."),
       prefer_high_reputation: flag("If scores are equal, the node with the higher reputation comes first."),
     },
   ),
   scoring: object("The score is the weighted sum of four terms, as in Vistara Hypercore.", {
-    latency_weight: weight("max(0, 1 - latency_ms/200)"),
-    price_weight: weight("max(0, 1 - price)"),
-    reputation_weight: weight("the reputation"),
-    queue_weight: weight("max(0, 1 - queue/100)"),
+    latency_weight: weightField("max(0, 1 - latency_ms/200)"),
+    price_weight: weightField("max(0, 1 - price)"),
+    reputation_weight: weightField("the reputation"),
+    queue_weight: weightField("max(0, 1 - queue/100)"),
   }),
 };
 
@@ -95,7 +95,7 @@ const PREFERENCES = [
   "few_copies",
 ] as const;
 
-export const VERSION_2 = {
+export const VERSION_2_FIELDS = {
   $schema: text("Location of the JSON Schema, for editors.", { max: 1_024 }),
   version: required(number("the version of the file", "Must be 2.", { min: 2, max: 2, whole: true })),
   // The name is restricted because it becomes part of a KV key.
@@ -128,16 +128,16 @@ export const VERSION_2 = {
       "Default: reject in enforce mode, neutral in permissive mode. " +
       "The default for the reputation is neutral while the cluster is too small or too young to have reputations.",
     {
-      latency: handling("the latency is"),
-      jitter: handling("the jitter is"),
-      packet_loss: handling("the packet loss is"),
-      queue_depth: handling("the queue depth is"),
-      price: handling("the price is"),
-      reputation: handling("the reputation is"),
-      bandwidth: handling("the free bandwidth is"),
-      capabilities: handling("the capabilities are"),
-      link: handling("a link is"),
-      workloads: handling("the node's workloads are"),
+      latency: missingValueHandlingField("the latency is"),
+      jitter: missingValueHandlingField("the jitter is"),
+      packet_loss: missingValueHandlingField("the packet loss is"),
+      queue_depth: missingValueHandlingField("the queue depth is"),
+      price: missingValueHandlingField("the price is"),
+      reputation: missingValueHandlingField("the reputation is"),
+      bandwidth: missingValueHandlingField("the free bandwidth is"),
+      capabilities: missingValueHandlingField("the capabilities are"),
+      link: missingValueHandlingField("a link is"),
+      workloads: missingValueHandlingField("the node's workloads are"),
     },
   ),
   traffic: list(
@@ -165,7 +165,7 @@ export const VERSION_2 = {
       means: 'a capability\'s name, such as "vm": lower-case letters, digits, . _ -',
     }),
     max_latency_ms,
-    max_jitter_ms: ms("Maximum jitter of the node."),
+    max_jitter_ms: millisecondsField("Maximum jitter of the node."),
     max_packet_loss,
     max_queue_depth,
     max_price_per_gb,
@@ -174,7 +174,7 @@ export const VERSION_2 = {
       "Mbit/s",
       "Minimum free bandwidth for outgoing traffic. It is checked when a workload is placed, not while it runs.",
     ),
-    max_disputed_links: count("Maximum number of the node's links that are disputed."),
+    max_disputed_links: countField("Maximum number of the node's links that are disputed."),
     budget: object("Limits the cost of the workload's expected traffic at the node's price.", {
       expected_gb: required(
         number("10^9 bytes", "Amount of traffic that the workload will send.", { above: true, max: 1e9 }),
@@ -185,8 +185,8 @@ export const VERSION_2 = {
       ...object("The link to a node, or to the nearest node of a service.", {
         node: consulName("The Consul node at the other end of the link."),
         service: consulName("The Consul service at the other end of the link. Its nearest node is used."),
-        max_latency_ms: ms("Maximum median round-trip time of the link."),
-        max_packet_loss: percent("Maximum round-trip packet loss of the link."),
+        max_latency_ms: millisecondsField("Maximum median round-trip time of the link."),
+        max_packet_loss: percentField("Maximum round-trip packet loss of the link."),
       }),
       oneOf: ["node", "service"],
     }),
@@ -209,36 +209,39 @@ export const VERSION_2 = {
           above: true,
         },
       ),
-      max: count("Maximum number of copies that already run in the group. Without it, copies affect only the score.", {
-        max: 10_000,
-      }),
+      max: countField(
+        "Maximum number of copies that already run in the group. Without it, copies affect only the score.",
+        {
+          max: 10_000,
+        },
+      ),
       jobs,
     }),
   }),
   scoring: object(
     "The score is the weighted mean of the terms, from 0 to 1. If no weight is set, latency, price, reputation and queue each get 0.25.",
     {
-      latency_weight: weight("low latency"),
-      price_weight: weight("a low price"),
-      reputation_weight: weight("high reputation"),
-      queue_weight: weight("a short queue"),
-      jitter_weight: weight("low jitter"),
-      loss_weight: weight("low loss"),
-      link_weight: weight("low latency to the farthest target in rules.links"),
-      spread_weight: weight("few copies in the group (rules.spread)"),
-      bandwidth_weight: weight("high free bandwidth"),
+      latency_weight: weightField("low latency"),
+      price_weight: weightField("a low price"),
+      reputation_weight: weightField("high reputation"),
+      queue_weight: weightField("a short queue"),
+      jitter_weight: weightField("low jitter"),
+      loss_weight: weightField("low loss"),
+      link_weight: weightField("low latency to the farthest target in rules.links"),
+      spread_weight: weightField("few copies in the group (rules.spread)"),
+      bandwidth_weight: weightField("high free bandwidth"),
       ranges: object(
         "Fixed scales for the terms. A term without one is scaled over the candidates, with a minimum range so that negligible differences do not affect the ranking.",
         {
-          latency_ms: range("latency", "milliseconds"),
-          price_per_gb: range("price", "US dollars for 10^9 bytes"),
-          reputation: range("reputation", "a score"),
-          queue_depth: range("queue depth", "a count"),
-          jitter_ms: range("jitter", "milliseconds"),
-          packet_loss: range("packet loss", "percent"),
-          link_ms: range("link latency", "milliseconds"),
-          copies: range("copies in the group", "a count"),
-          bandwidth_mbit: range("free bandwidth", "Mbit/s"),
+          latency_ms: scoreRangeField("latency", "milliseconds"),
+          price_per_gb: scoreRangeField("price", "US dollars for 10^9 bytes"),
+          reputation: scoreRangeField("reputation", "a score"),
+          queue_depth: scoreRangeField("queue depth", "a count"),
+          jitter_ms: scoreRangeField("jitter", "milliseconds"),
+          packet_loss: scoreRangeField("packet loss", "percent"),
+          link_ms: scoreRangeField("link latency", "milliseconds"),
+          copies: scoreRangeField("copies in the group", "a count"),
+          bandwidth_mbit: scoreRangeField("free bandwidth", "Mbit/s"),
         },
       ),
       prefer: list(
@@ -246,7 +249,7 @@ export const VERSION_2 = {
         PREFERENCES.length,
         choice("A preference.", PREFERENCES),
       ),
-      decimals: count(
+      decimals: countField(
         "Precision for comparing scores. With 2, scores within 0.01 of the best one are equal. With 3, the tolerance is 0.001. " +
           "The default tolerance is 0.02.",
         { max: 6 },
@@ -259,16 +262,16 @@ export const VERSION_2 = {
     RANKING_RULES.length,
     choice("A field of rules.", RANKING_RULES),
   ),
-  grace_s: seconds(
+  grace_s: secondsField(
     "In enforce mode, workloads are moved off a node after it has broken a rule for this time. Default: 60.",
   ),
   rebalance: object(
     "Conditions for moving a running workload to a better node. Without this object, workloads are not rebalanced.",
     {
-      min_gain: required(ratio("Minimum amount by which the other node must score higher.")),
-      hold_s: seconds("How long the other node must score higher without interruption. Default: 300."),
-      cooldown_s: seconds("Minimum time between two moves of one workload. Default: 3600."),
-      max_parallel: count("Maximum number of workloads that move at the same time. Default: 1.", {
+      min_gain: required(ratioField("Minimum amount by which the other node must score higher.")),
+      hold_s: secondsField("How long the other node must score higher without interruption. Default: 300."),
+      cooldown_s: secondsField("Minimum time between two moves of one workload. Default: 3600."),
+      max_parallel: countField("Maximum number of workloads that move at the same time. Default: 1.", {
         min: 1,
         max: 1_000,
       }),
@@ -281,7 +284,7 @@ export const VERSION_2 = {
   ),
 };
 
-export type FileV1 = FieldsOf<typeof VERSION_1>;
-export type FileV2 = FieldsOf<typeof VERSION_2>;
+export type FileV1 = ParsedFields<typeof VERSION_1_FIELDS>;
+export type FileV2 = ParsedFields<typeof VERSION_2_FIELDS>;
 /** Names a kind of node value, such as `latency`, for which a policy can say what happens if the value is missing. */
-export type UnknownValueKind = keyof typeof VERSION_2.unknown.fields;
+export type MissingValueKind = keyof typeof VERSION_2_FIELDS.unknown.fields;

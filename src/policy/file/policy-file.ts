@@ -6,7 +6,7 @@ import { createHash } from "node:crypto";
 import { JsonError, readJson, decodeText } from "../../beacon/read-json.js";
 import { isCapabilityName } from "../../beacon/records/capabilities.js";
 import { findFieldConflicts, type Policy, policyOfV1, policyOfV2 } from "./policy.js";
-import { type FileV1, type FileV2, VERSION_1, VERSION_2 } from "./policy-fields.js";
+import { type FileV1, type FileV2, VERSION_1_FIELDS, VERSION_2_FIELDS } from "./policy-fields.js";
 import { type ValidationResult, isObject, type PolicyProblem, readFields } from "./read-fields.js";
 import { isDecidingField, isStrayRule } from "./stray-rules.js";
 
@@ -29,15 +29,15 @@ export type PolicyParseResult = { ok: true; file: PolicyFile } | { ok: false; pr
 const MAX_PROBLEMS = 20;
 
 export function readPolicy(bytes: Uint8Array): PolicyParseResult {
-  return readPolicyWith(bytes, readAnyVersion);
+  return readPolicyWithParser(bytes, readAnyVersion);
 }
 
 type ValidatedFile = ValidationResult & { ineffectiveRules: PolicyProblem[]; policy: () => Policy };
 
 /** Applies the size limit, runs `read` on the text, and turns syntax errors into problems. */
-export function readPolicyWith(bytes: Uint8Array, read: (text: string) => ValidatedFile): PolicyParseResult {
+export function readPolicyWithParser(bytes: Uint8Array, read: (text: string) => ValidatedFile): PolicyParseResult {
   if (bytes.length > MAX_POLICY_BYTES)
-    return failed("", `is too large: ${bytes.length} bytes, limit ${MAX_POLICY_BYTES}`);
+    return parseFailure("", `is too large: ${bytes.length} bytes, limit ${MAX_POLICY_BYTES}`);
   try {
     const { problems, unknown, ineffectiveRules, policy } = read(decodeText(bytes));
     if (problems.length > 0) return { ok: false, problems: truncateProblems(problems) };
@@ -45,8 +45,8 @@ export function readPolicyWith(bytes: Uint8Array, read: (text: string) => Valida
     const found = { warnings: truncateProblems(unknown), ineffectiveRules: truncateProblems(ineffectiveRules) };
     return { ok: true, file: { policy: policy(), bytes: Uint8Array.from(bytes), hash, ...found } };
   } catch (error) {
-    if (error instanceof JsonError) return failed(error.where, error.fault);
-    if (error instanceof SyntaxError) return failed("", error.message);
+    if (error instanceof JsonError) return parseFailure(error.where, error.fault);
+    if (error instanceof SyntaxError) return parseFailure("", error.message);
     throw error;
   }
 }
@@ -58,7 +58,7 @@ function readAnyVersion(text: string): ValidatedFile {
     lowerCase: true,
     twice: (path, earlier, later, where) => {
       repeated.push({ path, message: `is there twice (${where}). Both count, and the later value of each field` });
-      if (isDecidingField(path) && overrides(earlier, later))
+      if (isDecidingField(path) && discardsEarlierValue(earlier, later))
         overridden.push({ path, message: `is there twice (${where}), so an earlier value has no effect. Keep one` });
       return mergeDuplicate(earlier, later);
     },
@@ -79,8 +79,8 @@ function readAnyVersion(text: string): ValidatedFile {
 /** Validates a version 1 file, which is the format of Vistara Hypercore. */
 export function readV1(value: unknown): ValidatedFile {
   const file = withoutNulls(value);
-  const { problems, unknown } = readFields(VERSION_1, file);
-  const unknownIn2 = new Set(readFields(VERSION_2, value).unknown.map(({ path }) => path));
+  const { problems, unknown } = readFields(VERSION_1_FIELDS, file);
+  const unknownIn2 = new Set(readFields(VERSION_2_FIELDS, value).unknown.map(({ path }) => path));
   const warnings = [
     ...unknown.map(({ path, message }) => ({
       path,
@@ -112,7 +112,7 @@ function impossibleCapabilities({ rules }: FileV1): PolicyProblem[] {
 
 /** Validates a version 2 file, in which unknown and conflicting fields are errors. */
 export function readV2(file: unknown): ValidatedFile {
-  const { problems, unknown } = readFields(VERSION_2, file);
+  const { problems, unknown } = readFields(VERSION_2_FIELDS, file);
   const all = [...problems, ...unknown];
   return {
     problems: all.length > 0 ? all : findFieldConflicts(file as FileV2),
@@ -148,11 +148,13 @@ function mergeDuplicate(earlier: unknown, later: unknown): unknown {
 }
 
 /** Returns true if merging the later value discards any part of the earlier one. */
-function overrides(earlier: unknown, later: unknown): boolean {
+function discardsEarlierValue(earlier: unknown, later: unknown): boolean {
   if (earlier === null) return false;
   if (later === null) return Array.isArray(earlier);
   if (!isObject(earlier) || !isObject(later)) return JSON.stringify(earlier) !== JSON.stringify(later);
-  return Object.entries(later).some(([key, item]) => Object.hasOwn(earlier, key) && overrides(earlier[key], item));
+  return Object.entries(later).some(
+    ([key, item]) => Object.hasOwn(earlier, key) && discardsEarlierValue(earlier[key], item),
+  );
 }
 
 function truncateProblems(problems: readonly PolicyProblem[]): readonly PolicyProblem[] {
@@ -162,6 +164,6 @@ function truncateProblems(problems: readonly PolicyProblem[]): readonly PolicyPr
     : [...problems.slice(0, MAX_PROBLEMS), { path: "", message: `has ${more} more problems` }];
 }
 
-function failed(path: string, message: string): PolicyParseResult {
+function parseFailure(path: string, message: string): PolicyParseResult {
   return { ok: false, problems: [{ path, message }] };
 }

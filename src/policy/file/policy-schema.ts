@@ -1,6 +1,6 @@
 /** Generates schemas/policy.schema.json from the table of fields, so that editors can check policy files. */
 import { type FieldSpec, requiresUniqueItems, object } from "./field-spec.js";
-import { VERSION_1, VERSION_2 } from "./policy-fields.js";
+import { VERSION_1_FIELDS, VERSION_2_FIELDS } from "./policy-fields.js";
 
 type Schema = Record<string, unknown>;
 
@@ -12,18 +12,21 @@ export function policySchema(): Schema {
     type: "object",
     if: { required: ["version"], type: "object" },
     // oxlint-disable-next-line unicorn/no-thenable -- a keyword of JSON Schema; this object is never awaited
-    then: bareSchema(object("Version 2.", VERSION_2), true),
-    else: bareSchema(object("A policy of Vistara Hypercore. Unknown fields are allowed.", VERSION_1), false),
+    then: nonNullableSchema(object("Version 2.", VERSION_2_FIELDS), true),
+    else: nonNullableSchema(
+      object("A policy of Vistara Hypercore. Unknown fields are allowed.", VERSION_1_FIELDS),
+      false,
+    ),
   };
 }
 
 function schemaOf(spec: FieldSpec, strict: boolean): Schema {
-  const schema = bareSchema(spec, strict);
+  const schema = nonNullableSchema(spec, strict);
   // An optional field of version 1 can be null, because Vistara Hypercore reads null as absent.
   return strict || spec.required === true ? schema : { description: spec.help, anyOf: [schema, { type: "null" }] };
 }
 
-function bareSchema(spec: FieldSpec, strict: boolean): Schema {
+function nonNullableSchema(spec: FieldSpec, strict: boolean): Schema {
   const { help: description } = spec;
   if (spec.kind === "value") return { description, ...spec.schema };
   if (spec.kind === "list")
@@ -32,7 +35,7 @@ function bareSchema(spec: FieldSpec, strict: boolean): Schema {
       type: "array",
       maxItems: spec.maxItems,
       ...(requiresUniqueItems(spec) && { uniqueItems: true }),
-      items: bareSchema(spec.of, strict),
+      items: nonNullableSchema(spec.of, strict),
     };
   const fields = Object.entries(spec.fields);
   const required = fields.flatMap(([name, field]) => (field.required === true ? [name] : []));

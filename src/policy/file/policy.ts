@@ -2,7 +2,13 @@
  * Converts a policy file of either version into the Policy that the evaluation uses. A Policy has all defaults filled
  * in and uses the units of the signed records. Limits are rounded to those units: 1 µs, 1 ppm, a millionth of a dollar.
  */
-import { type FileV1, type FileV2, type UnknownValueKind, VERSION_1, VERSION_2 } from "./policy-fields.js";
+import {
+  type FileV1,
+  type FileV2,
+  type MissingValueKind,
+  VERSION_1_FIELDS,
+  VERSION_2_FIELDS,
+} from "./policy-fields.js";
 import type { PolicyProblem } from "./read-fields.js";
 import {
   LIMIT_NAMES,
@@ -11,14 +17,14 @@ import {
   UNITS_PER_DISPLAY_UNIT,
   TERM_NAMES,
   type TermName,
-  TERMS,
+  SCORE_TERMS,
   type Unit,
   CANDIDATE_VALUES,
 } from "./values.js";
 
 export type PolicyMode = FileV2["mode"];
 /** With `reject`, an unknown value breaks its rule and scores 0. With `neutral`, it passes and scores 0.5. */
-export type UnknownHandling = "reject" | "neutral";
+export type MissingValueHandling = "reject" | "neutral";
 
 /**
  * A term of the score, such as latency, is 1 at `best` and 0 at `worst`. Both are in the value's unit, such as µs or
@@ -75,9 +81,9 @@ export function policyOfV1({ name, description = "", mode, rules = {}, scoring =
     name,
     description,
     mode,
-    rules: own(VERSION_1.rules.fields, rules),
+    rules: own(VERSION_1_FIELDS.rules.fields, rules),
     scoring: {
-      ...own(VERSION_1.scoring.fields, scoring),
+      ...own(VERSION_1_FIELDS.scoring.fields, scoring),
       ranges: {
         latency_ms: { best: 0, worst: 200 },
         price_per_gb: { best: 0, worst: 1 },
@@ -120,7 +126,10 @@ export function policyOfV2(file: FileV2) {
      * reputations. Setting `unknown.reputation` turns it off.
      */
     allowsUnrated: file.unknown?.reputation === undefined,
-    unknown: { ...handlingByMode(file.mode), ...(file.unknown as Partial<Record<UnknownValueKind, UnknownHandling>>) },
+    unknown: {
+      ...defaultMissingValueHandling(file.mode),
+      ...(file.unknown as Partial<Record<MissingValueKind, MissingValueHandling>>),
+    },
     requiredCapabilities: rules.required_capabilities ?? [],
     /** The limits are keyed by the name of the candidate's value, such as `latencyUs`. */
     limits: Object.fromEntries(
@@ -137,14 +146,14 @@ export function policyOfV2(file: FileV2) {
       to: to ?? (service === undefined ? { node: node ?? "" } : { service }),
       share,
     })),
-    antiAffinity: antiAffinity && copies(antiAffinity.by ?? "node", antiAffinity.jobs),
-    spread: spread && { ...copies(spread.by, spread.jobs, spread.nearer_than_ms), max: spread.max },
+    antiAffinity: antiAffinity && toCopyGroup(antiAffinity.by ?? "node", antiAffinity.jobs),
+    spread: spread && { ...toCopyGroup(spread.by, spread.jobs, spread.nearer_than_ms), max: spread.max },
     /** These fields of `rules` still exclude nodes when a workload moves after a failure. */
     move: (file.move ?? []) as readonly string[],
-    scoring: scoringOf(file.scoring ?? {}),
+    scoring: toScoringSettings(file.scoring ?? {}),
     /** A running workload may stay for this time on a node that breaks a rule. */
     graceMs: file.grace_s === undefined ? DEFAULT_GRACE_MS : Math.round(file.grace_s * 1_000),
-    rebalance: file.rebalance && rebalanceOf(file.rebalance, budget?.expected_gb),
+    rebalance: file.rebalance && toRebalanceSettings(file.rebalance, budget?.expected_gb),
   };
 }
 
@@ -186,29 +195,29 @@ export function findFieldConflicts(file: FileV2): PolicyProblem[] {
   return problems;
 }
 
-function handlingByMode(mode: PolicyMode) {
+function defaultMissingValueHandling(mode: PolicyMode) {
   const handling = mode === "enforce" ? "reject" : "neutral";
-  const subjects = Object.keys(VERSION_2.unknown.fields);
+  const subjects = Object.keys(VERSION_2_FIELDS.unknown.fields);
   return Object.fromEntries(subjects.map((subject) => [subject, handling])) as Record<
-    UnknownValueKind,
-    UnknownHandling
+    MissingValueKind,
+    MissingValueHandling
   >;
 }
 
-function copies(by: CopyGroup["by"], jobs: CopyGroup["jobs"] = [], nearerThanMs?: number): CopyGroup {
+function toCopyGroup(by: CopyGroup["by"], jobs: CopyGroup["jobs"] = [], nearerThanMs?: number): CopyGroup {
   return { by, jobs, nearerThanUs: toRecordUnit(nearerThanMs, "us") };
 }
 
-function scoringOf({ ranges = {}, prefer = [], decimals, ...given }: NonNullable<FileV2["scoring"]>) {
-  const weights = eachTerm((term) => given[`${term}_weight`] ?? 0);
+function toScoringSettings({ ranges = {}, prefer = [], decimals, ...given }: NonNullable<FileV2["scoring"]>) {
+  const weights = mapScoreTerms((term) => given[`${term}_weight`] ?? 0);
   const hasWeight = Object.values(weights).some((weight) => weight > 0);
   return {
     weights: hasWeight ? weights : { ...weights, latency: 0.25, price: 0.25, reputation: 0.25, queue: 0.25 },
     /**
      * If the file gives no range for a score term, the range runs from the best candidate's value to the worst one's.
      */
-    ranges: eachTerm((term): ScoreRange | undefined => {
-      const { range, of } = TERMS[term];
+    ranges: mapScoreTerms((term): ScoreRange | undefined => {
+      const { range, of } = SCORE_TERMS[term];
       const { unit } = CANDIDATE_VALUES[of];
       const asked = ranges[range];
       return asked && { best: toRecordUnit(asked.best, unit), worst: toRecordUnit(asked.worst, unit) };
@@ -226,11 +235,11 @@ function scoringOf({ ranges = {}, prefer = [], decimals, ...given }: NonNullable
   };
 }
 
-function eachTerm<T>(of: (term: TermName) => T): Record<TermName, T> {
+function mapScoreTerms<T>(of: (term: TermName) => T): Record<TermName, T> {
   return Object.fromEntries(TERM_NAMES.map((term) => [term, of(term)])) as Record<TermName, T>;
 }
 
-function rebalanceOf(
+function toRebalanceSettings(
   {
     min_gain,
     hold_s = 300,

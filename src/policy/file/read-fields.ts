@@ -17,7 +17,7 @@ export interface ValidationResult {
   unknown: PolicyProblem[];
 }
 
-/** Validates the file. If there are no problems, the caller can cast it to the `FieldsOf` type of these fields. */
+/** Validates the file. If there are no problems, the caller can cast it to the `ParsedFields` type of these fields. */
 export function readFields(fields: ObjectSpec["fields"], file: unknown): ValidationResult {
   const problems: PolicyProblem[] = [];
   const unknown: PolicyProblem[] = [];
@@ -47,7 +47,7 @@ export function readFields(fields: ObjectSpec["fields"], file: unknown): Validat
     for (const [key, item] of Object.entries(value)) {
       const field = Object.hasOwn(known, key) ? known[key] : undefined;
       if (field !== undefined) read(field, item, at(key));
-      else unknown.push({ path: at(key), message: unknownField(key, Object.keys(known)) });
+      else unknown.push({ path: at(key), message: unknownFieldMessage(key, Object.keys(known)) });
     }
     for (const [key, field] of Object.entries(known))
       if (field.required === true && !Object.hasOwn(value, key))
@@ -64,7 +64,7 @@ export function isObject(value: unknown): value is Record<string, unknown> {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
-function unknownField(key: string, known: readonly string[]): string {
+function unknownFieldMessage(key: string, known: readonly string[]): string {
   const meant = nearestName(key, known);
   return `unknown field. ${meant === undefined ? `Use one of ${known.join(", ")}` : `Did you mean ${meant}?`}`;
 }

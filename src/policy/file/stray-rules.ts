@@ -2,14 +2,19 @@
  * Classifies the unknown fields of a policy without `version`. Some are harmless notes, such as `owner`. Others are
  * stray rules: they are meant to choose nodes, but have no effect because they are misspelled or misplaced.
  */
-import { VERSION_1, VERSION_2 } from "./policy-fields.js";
+import { VERSION_1_FIELDS, VERSION_2_FIELDS } from "./policy-fields.js";
 import { nearestName } from "../../beacon/nearest-name.js";
 import { isObject } from "./read-fields.js";
 
 const DESCRIPTIVE_FIELDS = ["$schema", "name", "description", "tags"];
 
 /** These fields of either version affect which node is chosen. */
-const DECIDING_FIELDS = [VERSION_2, VERSION_1.rules.fields, VERSION_2.rules.fields, VERSION_2.scoring.fields]
+const DECIDING_FIELDS = [
+  VERSION_2_FIELDS,
+  VERSION_1_FIELDS.rules.fields,
+  VERSION_2_FIELDS.rules.fields,
+  VERSION_2_FIELDS.scoring.fields,
+]
   .flatMap((fields) => Object.keys(fields))
   .filter((name) => !DESCRIPTIVE_FIELDS.includes(name));
 

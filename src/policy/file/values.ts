@@ -61,7 +61,7 @@ export const LIMIT_NAMES = Object.keys(LIMITS) as LimitName[];
  * file's `scoring` object. `minDifference` is the smallest difference that counts: a smaller one is measurement noise,
  * or does not affect a workload.
  */
-export const TERMS = {
+export const SCORE_TERMS = {
   // Within a datacenter, latency varies by up to 0.5 ms from one measurement to the next.
   latency: { of: "latencyUs", range: "latency_ms", prefer: "low_latency", minDifference: 500 },
   // A price is exact, so every difference counts.
@@ -79,5 +79,5 @@ export const TERMS = {
   // The bandwidth in use varies by more than 10 Mbit/s within an hour.
   bandwidth: { of: "freeBandwidthKbit", range: "bandwidth_mbit", prefer: "more_bandwidth", minDifference: 10_000 },
 } as const;
-export type TermName = keyof typeof TERMS;
-export const TERM_NAMES = Object.keys(TERMS) as TermName[];
+export type TermName = keyof typeof SCORE_TERMS;
+export const TERM_NAMES = Object.keys(SCORE_TERMS) as TermName[];

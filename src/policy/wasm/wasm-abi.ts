@@ -53,7 +53,7 @@ const RESULT_HEADER_BYTES = 8;
 const RESULT_BYTES = 24;
 const MAX_REASON_BYTES = 256;
 
-const FLAG = { verified: 1, alive: 2, latencyMeasured: 4 } as const;
+const CANDIDATE_FLAG_BITS = { verified: 1, alive: 2, latencyMeasured: 4 } as const;
 
 export function encodeBatch(candidates: readonly WasmCandidate[]): Uint8Array {
   const texts = candidates.map(({ node, datacenter, capabilities }) =>
@@ -79,9 +79,9 @@ export function encodeBatch(candidates: readonly WasmCandidate[]): Uint8Array {
 
 function numericValuesOf(candidate: WasmCandidate): bigint[] {
   const flags =
-    (candidate.verified ? FLAG.verified : 0) |
-    (candidate.alive === true ? FLAG.alive : 0) |
-    (candidate.latencySource === "measured" ? FLAG.latencyMeasured : 0);
+    (candidate.verified ? CANDIDATE_FLAG_BITS.verified : 0) |
+    (candidate.alive === true ? CANDIDATE_FLAG_BITS.alive : 0) |
+    (candidate.latencySource === "measured" ? CANDIDATE_FLAG_BITS.latencyMeasured : 0);
   return [
     ...NUMERIC_FIELDS.map((name) => BigInt(candidate[name] ?? -1)),
     BigInt(toBits(candidate.capabilities).bits),

@@ -12,10 +12,10 @@ import {
   type Evaluator,
   type PolicyIdentity,
   type CandidateReasons,
-  recordableName,
-  type TermStatement,
+  shortenPolicyName,
+  type ScoreTermDescription,
 } from "../evaluate/evaluator.js";
-import { ALIVE_RULE, booleanRuleStatement, type Rule, VERIFIED_RULE } from "../evaluate/rules.js";
+import { ALIVE_RULE, booleanRuleDescription, type Rule, VERIFIED_RULE } from "../evaluate/rules.js";
 
 import { DEFAULT_SCORE_TOLERANCE_PPM } from "../file/policy.js";
 import { NUMERIC_FIELDS, type WasmCandidate, type WasmVerdict } from "./wasm-abi.js";
@@ -27,7 +27,7 @@ import { PPM } from "../../beacon/records/fields.js";
  * A WebAssembly module's score is recorded as a score with one term, so that decision records have the same form as for
  * a policy file.
  */
-const MODULE_SCORE_TERM: TermStatement = {
+const MODULE_SCORE_TERM: ScoreTermDescription = {
   name: "module",
   unit: "score",
   weight: 1,
@@ -49,7 +49,7 @@ export class WasmEvaluator implements Evaluator {
    */
   constructor(module: Uint8Array, name: string, options: WasmHostOptions = {}) {
     this.#host = new WasmHost(module, options);
-    this.identity = { name: recordableName(name), mode: "enforce", hash: this.#host.hash };
+    this.identity = { name: shortenPolicyName(name), mode: "enforce", hash: this.#host.hash };
   }
 
   get profile(): WasmProfile {
@@ -64,7 +64,7 @@ export class WasmEvaluator implements Evaluator {
     }));
     const verdictAt = (index: number): WasmVerdict => verdicts[index] as WasmVerdict;
     const passes: Rule = {
-      statement: booleanRuleStatement("module"),
+      statement: booleanRuleDescription("module"),
       column: () => Float64Array.from(verdicts, ({ pass }) => Number(pass)),
       note: (_, index) => verdictAt(index).reason || undefined,
     };

@@ -56,7 +56,7 @@ export class WasmHost {
 
   /** Returns one verdict per candidate, in order. Concurrent calls run one at a time. Rejects with WasmPolicyError. */
   evaluate(candidates: readonly WasmCandidate[]): Promise<WasmVerdict[]> {
-    const result = this.#queueTail.then(() => this.#run(candidates));
+    const result = this.#queueTail.then(() => this.#evaluateBatch(candidates));
     this.#queueTail = result.catch(() => undefined);
     return result;
   }
@@ -67,7 +67,7 @@ export class WasmHost {
     await worker?.terminate();
   }
 
-  async #run(candidates: readonly WasmCandidate[]): Promise<WasmVerdict[]> {
+  async #evaluateBatch(candidates: readonly WasmCandidate[]): Promise<WasmVerdict[]> {
     const startedMs = performance.now();
     const ended = (fault?: WasmFault) => this.options.observer?.evaluated(performance.now() - startedMs, fault);
     try {
@@ -82,7 +82,7 @@ export class WasmHost {
 
   #sendToWorker(candidates: readonly WasmCandidate[]): Promise<WasmVerdict[]> {
     const { deadlineMs = 1_000, observer } = this.options;
-    const worker = (this.#worker ??= this.#start());
+    const worker = (this.#worker ??= this.#startWorker());
     worker.ref();
     return new Promise((resolve, reject) => {
       const settle = (): void => {
@@ -113,7 +113,7 @@ export class WasmHost {
     });
   }
 
-  #start(): Worker {
+  #startWorker(): Worker {
     return new Worker(new URL("./wasm-worker.js", import.meta.url), {
       workerData: { module: this.module, profile: this.profile, memoryPages: WASM_LIMITS.memoryPages },
       resourceLimits: WORKER_LIMITS,

@@ -42,7 +42,7 @@ export function inspectModule(bytes: Uint8Array): ModuleCheckResult {
   try {
     if (bytes.length > WASM_LIMITS.moduleBytes)
       throw new ModuleRefusedError(`is too large: ${bytes.length} bytes, limit ${WASM_LIMITS.moduleBytes}`);
-    return { ok: true, profile: profileOf(readSections(new Reader(bytes))) };
+    return { ok: true, profile: validateAndDetectProfile(readSections(new WasmByteReader(bytes))) };
   } catch (error) {
     return {
       ok: false,
@@ -51,7 +51,7 @@ export function inspectModule(bytes: Uint8Array): ModuleCheckResult {
   }
 }
 
-function profileOf({ imports, memories, tables }: ModuleDeclarations): WasmProfile {
+function validateAndDetectProfile({ imports, memories, tables }: ModuleDeclarations): WasmProfile {
   const isOpa =
     imports.length > 0 && imports.every(({ module, name }) => module === "env" && OPA_IMPORTS.includes(name));
   if (imports.length > 0 && !isOpa) {
@@ -81,38 +81,38 @@ function profileOf({ imports, memories, tables }: ModuleDeclarations): WasmProfi
 /** The message of this error completes a sentence that starts with "the module". */
 class ModuleRefusedError extends Error {}
 
-const SECTION = { import: 2, table: 4, memory: 5 } as const;
-const EXTERNAL = { function: 0, table: 1, memory: 2, global: 3 } as const;
+const SECTION_IDS = { import: 2, table: 4, memory: 5 } as const;
+const IMPORT_KINDS = { function: 0, table: 1, memory: 2, global: 3 } as const;
 
-function readSections(reader: Reader): ModuleDeclarations {
+function readSections(reader: WasmByteReader): ModuleDeclarations {
   if (reader.text(4) !== "\0asm" || reader.text(4) !== "\x01\0\0\0")
     throw new ModuleRefusedError("is not WebAssembly of version 1");
   const declared: ModuleDeclarations = { imports: [], memories: [], tables: [] };
   while (!reader.atEnd) {
     const id = reader.byte();
-    const section = reader.part(reader.u32());
-    if (id === SECTION.import) {
+    const section = reader.subReader(reader.u32());
+    if (id === SECTION_IDS.import) {
       for (let left = section.u32(); left > 0; left--) readImport(section, declared);
-    } else if (id === SECTION.table) {
+    } else if (id === SECTION_IDS.table) {
       for (let left = section.u32(); left > 0; left--) declared.tables.push(readTable(section));
-    } else if (id === SECTION.memory) {
+    } else if (id === SECTION_IDS.memory) {
       for (let left = section.u32(); left > 0; left--) declared.memories.push(readMaximum(section));
     }
   }
   return declared;
 }
 
-function readImport(section: Reader, declared: ModuleDeclarations): void {
+function readImport(section: WasmByteReader, declared: ModuleDeclarations): void {
   declared.imports.push({ module: section.text(section.u32()), name: section.text(section.u32()) });
   const kind = section.byte();
-  if (kind === EXTERNAL.function) section.u32();
-  else if (kind === EXTERNAL.table) declared.tables.push(readTable(section));
-  else if (kind === EXTERNAL.memory) readMaximum(section); // The host creates an imported memory and sets its maximum.
-  else if (kind === EXTERNAL.global) section.part(2);
+  if (kind === IMPORT_KINDS.function) section.u32();
+  else if (kind === IMPORT_KINDS.table) declared.tables.push(readTable(section));
+  else if (kind === IMPORT_KINDS.memory) readMaximum(section); // The host creates an imported memory and sets its maximum.
+  else if (kind === IMPORT_KINDS.global) section.subReader(2);
   else throw new ModuleRefusedError(`imports something of kind ${kind}`);
 }
 
-function readTable(section: Reader): number | undefined {
+function readTable(section: WasmByteReader): number | undefined {
   const type = section.byte();
   if (type !== 0x70 && type !== 0x6f) throw new ModuleRefusedError("has a table of a kind that policies do not need");
   return readMaximum(section);
@@ -122,14 +122,14 @@ function readTable(section: Reader): number | undefined {
  * Reads a size limit. Flag 0 means no maximum, and 1 means that one follows. Higher flags mark a shared or 64-bit
  * memory, which is refused.
  */
-function readMaximum(section: Reader): number | undefined {
+function readMaximum(section: WasmByteReader): number | undefined {
   const flags = section.byte();
   if (flags > 1) throw new ModuleRefusedError("has a shared or 64-bit memory");
   section.u32(); // The minimum is skipped.
   return flags === 1 ? section.u32() : undefined;
 }
 
-class Reader {
+class WasmByteReader {
   #offset = 0;
 
   constructor(private readonly bytes: Uint8Array) {}
@@ -139,7 +139,7 @@ class Reader {
   }
 
   byte(): number {
-    return this.#take(1)[0] as number;
+    return this.#readBytes(1)[0] as number;
   }
 
   /** Reads an unsigned LEB128 number, the encoding of all counts and sizes. */
@@ -156,17 +156,17 @@ class Reader {
     throw new ModuleRefusedError("has a number of more than 32 bits");
   }
 
-  part(length: number): Reader {
-    return new Reader(this.#take(length));
+  subReader(length: number): WasmByteReader {
+    return new WasmByteReader(this.#readBytes(length));
   }
 
-  #take(length: number): Uint8Array {
+  #readBytes(length: number): Uint8Array {
     if (this.#offset + length > this.bytes.length) throw new ModuleRefusedError("ends within a section");
     this.#offset += length;
     return this.bytes.subarray(this.#offset - length, this.#offset);
   }
 
   text(length: number): string {
-    return Buffer.from(this.#take(length)).toString();
+    return Buffer.from(this.#readBytes(length)).toString();
   }
 }

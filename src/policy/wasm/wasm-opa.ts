@@ -19,16 +19,16 @@ const REQUIRED_EXPORTS = [
 type OpaExports = Readonly<Record<(typeof REQUIRED_EXPORTS)[number], (...numbers: number[]) => number>>;
 /** This bounds the search for the NUL that ends a string in the module's memory. */
 const MAX_TEXT_BYTES = 8 * 1024 * 1024;
-const INITIAL_PAGES = 32;
+const INITIAL_MEMORY_PAGES = 32;
 const ENTRYPOINT = "ibrl/verdicts";
 const MAX_REASON_LENGTH = 256;
 
-export function opaPolicy(
+export function instantiateOpaPolicy(
   module: WebAssembly.Module,
   memoryPages: number,
 ): (candidates: readonly WasmCandidate[]) => WasmVerdict[] {
-  const memory = new WebAssembly.Memory({ initial: Math.min(INITIAL_PAGES, memoryPages), maximum: memoryPages });
-  const text = (at: number): string => textAt(memory, at);
+  const memory = new WebAssembly.Memory({ initial: Math.min(INITIAL_MEMORY_PAGES, memoryPages), maximum: memoryPages });
+  const text = (at: number): string => readCString(memory, at);
   const env = {
     memory,
     opa_abort: (at: number) => fail(`opa_abort: ${text(at)}`),
@@ -80,7 +80,7 @@ function parseVerdicts(json: string, count: number): WasmVerdict[] {
   });
 }
 
-function textAt(memory: WebAssembly.Memory, at: number): string {
+function readCString(memory: WebAssembly.Memory, at: number): string {
   const bytes = new Uint8Array(memory.buffer, at >>> 0);
   const length = bytes.subarray(0, MAX_TEXT_BYTES).indexOf(0);
   if (length < 0) throw new AbiError("a text of the module has no end");

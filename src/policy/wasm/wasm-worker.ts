@@ -3,22 +3,23 @@ import { parentPort, workerData } from "node:worker_threads";
 import { AbiError, decodeVerdicts, encodeBatch, type WasmCandidate, type WasmVerdict } from "./wasm-abi.js";
 import type { WasmWorkerResponse, WasmFault } from "./wasm-messages.js";
 import type { WasmProfile } from "./wasm-module.js";
-import { opaPolicy } from "./wasm-opa.js";
+import { instantiateOpaPolicy } from "./wasm-opa.js";
 
 const {
   module: bytes,
   profile,
   memoryPages,
 } = workerData as { module: Uint8Array<ArrayBuffer>; profile: WasmProfile; memoryPages: number };
-let compiled: WebAssembly.Module | undefined;
+let compiledModule: WebAssembly.Module | undefined;
 
 parentPort?.on("message", (candidates: readonly WasmCandidate[]) => parentPort?.postMessage(evaluateBatch(candidates)));
 
 function evaluateBatch(candidates: readonly WasmCandidate[]): WasmWorkerResponse {
   let fault: WasmFault = "no-start";
   try {
-    compiled ??= new WebAssembly.Module(bytes);
-    const evaluate = profile === "opa" ? opaPolicy(compiled, memoryPages) : ibrlPolicy(compiled);
+    compiledModule ??= new WebAssembly.Module(bytes);
+    const evaluate =
+      profile === "opa" ? instantiateOpaPolicy(compiledModule, memoryPages) : instantiateIbrlPolicy(compiledModule);
     fault = "trap";
     return { ok: true, verdicts: evaluate(candidates) };
   } catch (error) {
@@ -27,7 +28,7 @@ function evaluateBatch(candidates: readonly WasmCandidate[]): WasmWorkerResponse
   }
 }
 
-function ibrlPolicy(module: WebAssembly.Module): (candidates: readonly WasmCandidate[]) => WasmVerdict[] {
+function instantiateIbrlPolicy(module: WebAssembly.Module): (candidates: readonly WasmCandidate[]) => WasmVerdict[] {
   const { memory, alloc, evaluate } = new WebAssembly.Instance(module).exports;
   if (!(memory instanceof WebAssembly.Memory)) throw new Error("exports no memory called `memory`");
   if (typeof alloc !== "function") throw new Error("exports no function `alloc(len: i32) -> i32`");

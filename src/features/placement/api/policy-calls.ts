@@ -50,7 +50,7 @@ export function policyCalls(service: PolicyService): Handlers<typeof PoliciesDef
     },
     GetStored: async (query, { signal }) => ({ documents: await readStoredDocuments(service, query, signal) }),
     FindServices: async ({ names }, { signal }) => {
-      const serviceNames = (names ?? []).map((name) => requireMatch("names", name, SERVICE_NAME_RULE));
+      const serviceNames = (names ?? []).map((name) => requireValidKeyPart("names", name, SERVICE_NAME_RULE));
       if (serviceNames.length > MAX_SERVICES)
         throw new CallError(`names: at most ${MAX_SERVICES} are allowed, not ${serviceNames.length}`);
       const found = await service.services(serviceNames, { signal });
@@ -80,7 +80,7 @@ async function readStoredDocuments(
     const { node } = usage;
     return stored.usage(
       {
-        ...(node ? { node: requireMatch("usage.node", node, NAME_RULE) } : {}),
+        ...(node ? { node: requireValidKeyPart("usage.node", node, NAME_RULE) } : {}),
         fromMs: requireTimeMs("usage.from_ms", usage.from_ms),
         toMs: requireTimeMs("usage.to_ms", usage.to_ms),
       },
@@ -88,15 +88,20 @@ async function readStoredDocuments(
     );
   }
   if (decision)
-    return one(decision, await stored.decision(requireMatch("decision", decision, DECISION_ID_RULE), { signal }));
+    return one(
+      decision,
+      await stored.decision(requireValidKeyPart("decision", decision, DECISION_ID_RULE), { signal }),
+    );
   if (job) return [(await stored.decisionFor(requireJobId(job), { signal })) ?? []].flat();
-  if (policy) return one(policy, await stored.policy(requireMatch("policy", policy, POLICY_NAME_RULE), { signal }));
-  if (hash) return one(hash, await stored.policyBytes(requireMatch("policy_hash", hash, POLICY_HASH_RULE), { signal }));
+  if (policy)
+    return one(policy, await stored.policy(requireValidKeyPart("policy", policy, POLICY_NAME_RULE), { signal }));
+  if (hash)
+    return one(hash, await stored.policyBytes(requireValidKeyPart("policy_hash", hash, POLICY_HASH_RULE), { signal }));
   return stored.policies({ signal });
 }
 
 /** Throws CallError unless the value matches the rule. The check matters because the value becomes part of a KV key. */
-function requireMatch(field: string, value: string, rule: RegExp): string {
+function requireValidKeyPart(field: string, value: string, rule: RegExp): string {
   if (!rule.test(value)) throw new CallError(`${field}: ${JSON.stringify(value.slice(0, 80))} is not valid`);
   return value;
 }

@@ -12,7 +12,7 @@ import { WORKLOAD_STATUSES_CODEC } from "./status-messages.js";
  * response is not signed. Rejects with ApiError, also during a Nomad outage.
  */
 export async function fetchWorkloadStatuses(id: string | undefined, options: CallOptions): Promise<WorkloadStatus[]> {
-  return (await callWorkloads({ id: id ?? "" }, options)).workloads;
+  return (await callWorkloadsRpc({ id: id ?? "" }, options)).workloads;
 }
 
 /**
@@ -20,10 +20,10 @@ export async function fetchWorkloadStatuses(id: string | undefined, options: Cal
  * Rejects with ApiError.
  */
 export async function fetchFreeCapacity(options: CallOptions): Promise<NodeAvailability[]> {
-  return (await callWorkloads({ rooms: true }, options)).rooms;
+  return (await callWorkloadsRpc({ rooms: true }, options)).rooms;
 }
 
-async function callWorkloads(query: { id?: string; rooms?: boolean }, options: CallOptions) {
+async function callWorkloadsRpc(query: { id?: string; rooms?: boolean }, options: CallOptions) {
   const response = await callSidecar(ClusterServiceDefinition.Workloads, { ...query, with_problem: true }, options);
   if (response.problem) throw new ApiError("server", options.address, response.problem);
   return WORKLOAD_STATUSES_CODEC.read(response);

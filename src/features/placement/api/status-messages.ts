@@ -5,10 +5,10 @@ import type { NodeAvailability } from "../../../policy/evaluate/candidates.js";
 import type { cluster } from "../../../proto/messages.js";
 import { WORKLOAD_STATES, type WorkloadStatus } from "../workload-status.js";
 
-const texts = list(text, Infinity);
-const share = optional(number);
+const textListCodec = list(text, Infinity);
+const optionalNumberCodec = optional(number);
 
-const status = message({
+const workloadStatusCodec = message({
   id: text,
   name: nonEmpty(text),
   allocationId: nonEmpty(text),
@@ -21,15 +21,20 @@ const status = message({
   decisionId: text,
   passedOver: list(message({ node: text, reason: text }), Infinity),
 });
-const room = message({
+const freeCapacityCodec = message({
   node: text,
   problem: nonEmpty(text),
   load: {
-    ...message({ jobs: texts, freeCpuPpm: share, freeMemoryPpm: share, freeBandwidthKbit: share }),
+    ...message({
+      jobs: textListCodec,
+      freeCpuPpm: optionalNumberCodec,
+      freeMemoryPpm: optionalNumberCodec,
+      freeBandwidthKbit: optionalNumberCodec,
+    }),
     wire: "",
   },
 });
 export const WORKLOAD_STATUSES_CODEC = messageCodec<
   cluster.services.api.WorkloadStatuses.$Properties,
   { workloads: WorkloadStatus[]; rooms: NodeAvailability[] }
->({ workloads: list(status, Infinity), rooms: list(room, Infinity) });
+>({ workloads: list(workloadStatusCodec, Infinity), rooms: list(freeCapacityCodec, Infinity) });

@@ -16,7 +16,7 @@ export type WorkloadHandlers = Handlers<typeof WorkloadsDefinition>;
 export function workloadHandlers(workloads: Workloads): WorkloadHandlers {
   return {
     Spawn: async (request, call) => {
-      return spawnedMessage(await workloads.spawn(parseSpawnRequest(request, randomUUID), call));
+      return toSpawnResponse(await workloads.spawn(parseSpawnRequest(request, randomUUID), call));
     },
     Stop: async ({ id: request }, call) => {
       const { id, address: ip, name } = await workloads.stop(parseWorkloadId(request), call);
@@ -24,7 +24,7 @@ export function workloadHandlers(workloads: Workloads): WorkloadHandlers {
     },
     Logs: async (query, call) => {
       const parts = await workloads.logs(parseLogQuery(query), call);
-      const [stdout, stderr] = [streamText(parts, "stdout"), streamText(parts, "stderr")];
+      const [stdout, stderr] = [joinLogStream(parts, "stdout"), joinLogStream(parts, "stderr")];
       return { logs: stdout + stderr, stdout, stderr };
     },
     // If the client stops reading, reading from Nomad stops too.
@@ -48,7 +48,7 @@ export function workloadHandlers(workloads: Workloads): WorkloadHandlers {
   };
 }
 
-function spawnedMessage(spawned: SpawnResult): cluster.services.api.VmSpawnResponse.$Properties {
+function toSpawnResponse(spawned: SpawnResult): cluster.services.api.VmSpawnResponse.$Properties {
   const json = (value: unknown) => (value === undefined ? null : Buffer.from(JSON.stringify(value)));
   return {
     id: spawned.id,
@@ -84,7 +84,7 @@ function parseLogQuery({ id, task, stream, whole }: { [name in keyof LogQuery]?:
   return query;
 }
 
-function streamText(parts: readonly LogPart[], stream: LogPart["stream"]): string {
+function joinLogStream(parts: readonly LogPart[], stream: LogPart["stream"]): string {
   return parts
     .filter((part) => part.stream === stream)
     .map(({ bytes }) => Buffer.from(bytes).toString("utf8"))

@@ -51,13 +51,13 @@ export function readClusterPolicy(
   const { identity, policy } = opened.evaluator;
   return {
     evaluator: opened.evaluator,
-    context: policyContext(identity, policy?.tags ?? []),
+    context: toPublishedPolicySummary(identity, policy?.tags ?? []),
     document,
     warnings: opened.warnings.map(problemText),
     fault,
   };
 }
 
-export function policyContext({ name, hash, mode }: PolicyIdentity, tags: readonly string[]): PolicyContext {
+export function toPublishedPolicySummary({ name, hash, mode }: PolicyIdentity, tags: readonly string[]): PolicyContext {
   return { id: `${name}@${hash.slice(0, 16)}`, tags: tags.map((tag) => sanitizeText(tag)), enforcement: mode };
 }

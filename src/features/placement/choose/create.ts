@@ -3,7 +3,7 @@ import type { Core } from "../../../feature.js";
 import type { WasmHostOptions } from "../../../policy/wasm/wasm-host.js";
 import type { PolicyService } from "../api/policy-calls.js";
 import { storeClusterPolicyHash } from "../earlier-releases.js";
-import type { PlacementInputs } from "../inputs.js";
+import type { PlacementConfig } from "../inputs.js";
 import { wasmObserver } from "./policy-telemetry.js";
 import { Decisions } from "./decisions.js";
 import { PolicyQueries } from "./policy-queries.js";
@@ -12,7 +12,7 @@ import { findServiceNodes } from "./service-nodes.js";
 import { storedRecordsInConsul, type StoredRecords } from "./stored-records.js";
 
 /** These components evaluate and store policies. They also run on a sidecar without --enable-placement. */
-export interface PolicyParts {
+export interface PolicyComponents {
   decisions: Decisions;
   stored: StoredRecords;
   wasm: WasmHostOptions;
@@ -24,7 +24,10 @@ export interface PolicyParts {
  * Builds the components that evaluate and store policies. It also logs the cluster policy, and records in the state
  * directory that the sidecar has started with that policy.
  */
-export function createPolicies({ settings, runtime, agents, self, view }: Core, inputs: PlacementInputs): PolicyParts {
+export function createPolicyComponents(
+  { settings, runtime, agents, self, view }: Core,
+  inputs: PlacementConfig,
+): PolicyComponents {
   const { stateDir } = settings;
   const { clock, logger } = runtime;
   const { consul, nomad } = agents;

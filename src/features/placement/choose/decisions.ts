@@ -109,15 +109,15 @@ export class Decisions {
   /** Writes the decision to KV and prunes old ones. If it rejects with ConsulError, nothing may act on the decision. */
   async store({ id, key, document, signed }: SealedDecision, options: CallOptions = {}): Promise<void> {
     const { job } = signed.record;
-    this.#updateList((all) => [
+    this.#updateDecisionList((all) => [
       ...all.filter((other) => other.id !== id),
       { id, ...(job === undefined ? {} : { job }) },
     ]);
     await this.deps.consul.kvPut(key, document, options);
-    await this.#pruneOld(options).catch((error: unknown) => this.#logPruneFailure(error));
+    await this.#pruneOldDecisions(options).catch((error: unknown) => this.#logPruneFailure(error));
   }
 
-  async #pruneOld(options: CallOptions): Promise<void> {
+  async #pruneOldDecisions(options: CallOptions): Promise<void> {
     const { consul, nomad, stateDir } = this.deps;
     const decisionOf = async (job: string) =>
       decodeJobMeta((await nomad.job(job, options))?.meta ?? new Map())?.source.decisionId;
@@ -127,7 +127,7 @@ export class Decisions {
       const isReferenced = old.job !== undefined && (await decisionOf(old.job).catch(() => old.id)) === old.id;
       if (!isReferenced) await consul.kvDelete(decisionKey(old.id), options);
       // A decision that is still in use goes to the end of the old decisions, so that the others are checked first.
-      this.#updateList((all) => {
+      this.#updateDecisionList((all) => {
         const others = all.filter(({ id }) => id !== old.id);
         return isReferenced ? others.toSpliced(-MAX_RECENT_DECISIONS, 0, old) : others;
       });
@@ -138,7 +138,7 @@ export class Decisions {
    * Updates the list on disk. Callers add a decision before they write it to KV and remove it after they delete it
    * there, so the list never misses one.
    */
-  #updateList(of: (all: readonly ListedDecision[]) => ListedDecision[]): void {
+  #updateDecisionList(of: (all: readonly ListedDecision[]) => ListedDecision[]): void {
     const { stateDir } = this.deps;
     try {
       writeDecisionList(stateDir, of(readDecisionList(stateDir)));

@@ -1,10 +1,10 @@
 /** Computes each node's jobs and free capacity from Nomad's allocations and the reservations of recent placements. */
 import { bandwidthOf, isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
-import { bandwidthFacts, type NodeLoad, type NodeLoads } from "../../../policy/evaluate/candidates.js";
+import { freeBandwidthValues, type NodeLoad, type NodeLoads } from "../../../policy/evaluate/candidates.js";
 import type { Resources, ReservedWork } from "../../../agents/nomad/api.js";
 import type { Reservation } from "./reservations.js";
 
-export interface NomadLoads {
+export interface NomadResourceUsage {
   /** The map is keyed by Nomad client ID. */
   capacities: ReadonlyMap<string, Resources>;
   /** The field is undefined if Nomad could not list the allocations. Free capacity is unknown then. */
@@ -18,7 +18,7 @@ export interface NomadLoads {
 export function nodeLoads(
   nodes: readonly NodeView[],
   { job, promisedKbit: requestedKbit }: { job: string; promisedKbit: number },
-  { capacities, work }: NomadLoads,
+  { capacities, work }: NomadResourceUsage,
   reservations: readonly Reservation[],
 ): NodeLoads {
   const others = (work ?? []).filter(({ jobId }) => jobId !== job);
@@ -56,7 +56,8 @@ export function nodeLoads(
             );
       const record = isTrusted(trust) ? bandwidthOf(view) : {};
       const promisedKbit = [...running, ...reserved].reduce((sum, one) => sum + (one.promisedKbit ?? 0), 0);
-      const bandwidth = work === undefined ? {} : bandwidthFacts({ ...record, bandwidthPromisedKbit: promisedKbit });
+      const bandwidth =
+        work === undefined ? {} : freeBandwidthValues({ ...record, bandwidthPromisedKbit: promisedKbit });
       return [
         name,
         {

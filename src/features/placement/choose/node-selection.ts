@@ -22,9 +22,9 @@ import { readMeasuredTraffic } from "./measured-traffic.js";
 import type { Resources, NomadJobs } from "../../../agents/nomad/api.js";
 import { PlacementError } from "../placement-error.js";
 import type { Deadline } from "../deadline.js";
-import type { ClientStop } from "../job/client-stops.js";
+import type { StopOnDisconnect } from "../job/client-stops.js";
 import type { Decisions } from "./decisions.js";
-import { nodeLoads, type NomadLoads } from "./node-loads.js";
+import { nodeLoads, type NomadResourceUsage } from "./node-loads.js";
 import type { Driver } from "../job/reference.js";
 import { Semaphore } from "../../../runtime/semaphore.js";
 import type { ReservationStore } from "./reservations.js";
@@ -69,7 +69,7 @@ export interface NodeChoice {
    * The field says how the Nomad client stops the workload if it loses contact with Nomad's servers. It is absent if
    * the workload may run twice during a move.
    */
-  stop?: ClientStop;
+  stop?: StopOnDisconnect;
   /** The flag is true once Nomad has the job for this node. Until then the node is only reserved. */
   isRegistered?: boolean;
 }
@@ -92,7 +92,7 @@ export interface NodeSelectionDeps {
 }
 
 export class NodeSelection {
-  #nomadLoadsCache: { atMs: number; read: Promise<NomadLoads> } | undefined;
+  #nomadLoadsCache: { atMs: number; read: Promise<NomadResourceUsage> } | undefined;
   #faultyNodesCache: { atMs: number; hosts: ReadonlyMap<string, string> } | undefined;
   /** Spawns and moves have separate mutexes, so that a failover does not wait behind spawns. */
   readonly #mutexes = { spawn: new Semaphore(1), move: new Semaphore(1) };
@@ -129,7 +129,7 @@ export class NodeSelection {
         `${portConflict.jobId} has the same host port, and all nodes of this local cluster share one address. Use another port, or auto`,
       );
     const unable = (view: NodeView) => exclusionReason(view, driver, nomad.capacities);
-    const full = ({ name }: NodeView) => bandwidthShortage(promisedKbit, loads.get(name)?.freeBandwidthKbit);
+    const full = ({ name }: NodeView) => describeBandwidthShortage(promisedKbit, loads.get(name)?.freeBandwidthKbit);
     // In a failover the bandwidth requirement is waived if no node meets it: running slowly is better than not running.
     const isWaived = limits === "rank" && views.every((view) => (unable(view) ?? full(view)) !== undefined);
     const among = new Set<string>();
@@ -191,7 +191,7 @@ export class NodeSelection {
   }
 
   /** Reads with the sidecar's own Nomad token, because all requests share the cached result. */
-  #readNomadLoads(signal: AbortSignal): Promise<NomadLoads> {
+  #readNomadLoads(signal: AbortSignal): Promise<NomadResourceUsage> {
     const { nomad, clock } = this.deps;
     if (this.#nomadLoadsCache === undefined || clock.monoMs() - this.#nomadLoadsCache.atMs >= CACHE_TTL_MS) {
       const read = Promise.all([
@@ -239,7 +239,7 @@ export class NodeSelection {
   }
 }
 
-function bandwidthShortage(requestedKbit: number, freeKbit: number | undefined): string | undefined {
+function describeBandwidthShortage(requestedKbit: number, freeKbit: number | undefined): string | undefined {
   if (requestedKbit === 0 || (freeKbit !== undefined && freeKbit >= requestedKbit)) return undefined;
   const requested = valueText(requestedKbit, "kbps");
   return freeKbit === undefined

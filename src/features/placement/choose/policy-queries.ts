@@ -8,7 +8,7 @@ import type { PolicyContext } from "../../../beacon/records/record.js";
 import type { PolicyRole } from "../../../policy/decide.js";
 import { verifyDecision } from "../../../policy/decision/decision-document.js";
 import { readPolicy } from "../../../policy/file/policy-file.js";
-import { policyContext, type ClusterPolicy } from "./cluster-policy.js";
+import { toPublishedPolicySummary, type ClusterPolicy } from "./cluster-policy.js";
 import type { CallOptions } from "../../../agents/consul/api.js";
 import type { StoredRecords } from "./stored-records.js";
 
@@ -83,7 +83,7 @@ export class PolicyQueries {
       `decision ${decisionId} has no ${role ?? ""} policy`,
     );
     const read = policy.file === undefined ? undefined : readPolicy(policy.file);
-    return policyContext(policy, read?.ok === true ? read.file.policy.tags : []);
+    return toPublishedPolicySummary(policy, read?.ok === true ? read.file.policy.tags : []);
   }
 }
 

@@ -14,7 +14,7 @@ import { readInstances } from "../../../sidecar/watch/catalog.js";
 import type { HostPort } from "../../../runtime/settings.js";
 import { undefinedOnError } from "../../../agents/agent-error.js";
 import type { Deadline } from "../deadline.js";
-import { planClientStop } from "../job/client-stops.js";
+import { planStopOnDisconnect } from "../job/client-stops.js";
 import type { Driver } from "../job/reference.js";
 import type { PlacementSettings } from "../settings.js";
 import type { NodeChoice } from "./node-selection.js";
@@ -25,7 +25,7 @@ import type { NodeChoice } from "./node-selection.js";
  */
 export type PeerCheck = (at: HostPort, state: Verified<NodeState>, signal: AbortSignal) => Promise<string | undefined>;
 
-export interface RecheckDeps {
+export interface ChosenNodeCheckDeps {
   consul: Pick<ConsulApi, "kvGet" | "serviceInstances" | "nodes">;
   nomad: Pick<NomadJobs, "node" | "serverVersions" | "stopsOnClient">;
   clock: Pick<Clock, "nowMs">;
@@ -34,8 +34,8 @@ export interface RecheckDeps {
   checkPeer: PeerCheck | undefined;
 }
 
-export class Recheck {
-  constructor(private readonly deps: RecheckDeps) {}
+export class ChosenNodeCheck {
+  constructor(private readonly deps: ChosenNodeCheckDeps) {}
 
   /**
    * Returns why the chosen node cannot run the workload now, or undefined if it can. If the workload must never run
@@ -61,7 +61,7 @@ export class Recheck {
     const found = client.drivers.get(driver);
     if (found?.detected !== true || !found.healthy) return `its Nomad client has no healthy driver ${driver}`;
     if (allowOverlap) return undefined;
-    const stop = await planClientStop(nomad, client, settings.stopOnClientAfterMs, deadline);
+    const stop = await planStopOnDisconnect(nomad, client, settings.stopOnClientAfterMs, deadline);
     if (typeof stop === "string") return stop;
     choice.stop = stop;
     return undefined;

@@ -32,7 +32,7 @@ export interface AllocationMovesDeps {
 
 export class AllocationMoves {
   /** The map holds, for each job, the monotonic time before which it is not checked again. */
-  readonly #retryAtMs = new Map<string, number>();
+  readonly #nextCheckAtMsByJob = new Map<string, number>();
   /** A dry run reports each allocation only once, so it keeps their IDs here. */
   readonly #reportedInDryRun = new Set<string>();
 
@@ -45,7 +45,8 @@ export class AllocationMoves {
     if (job === undefined) return {};
     const all = await nomad.allocations(move, { signal });
     const progress = moveProgress(move, all, job.counts.get(move.group) ?? 0, clock.nowMs());
-    if (progress === "stopped") return { move: { ...move, isStopped: true }, actions: [movedAction(move, false)] };
+    if (progress === "stopped")
+      return { move: { ...move, isStopped: true }, actions: [toMovedLedgerAction(move, false)] };
     return progress === "over" ? {} : { move };
   }
 
@@ -60,27 +61,27 @@ export class AllocationMoves {
   ): Promise<MoveStep> {
     const { nomad, clock, onStay } = this.deps;
     if (notes.length === 0) {
-      this.#retryAtMs.clear();
+      this.#nextCheckAtMsByJob.clear();
       this.#reportedInDryRun.clear();
       return {};
     }
     for (const name of await nomad.movableJobs({ signal })) {
       const key = JSON.stringify(name);
-      if (clock.monoMs() < (this.#retryAtMs.get(key) ?? Number.NEGATIVE_INFINITY)) continue;
+      if (clock.monoMs() < (this.#nextCheckAtMsByJob.get(key) ?? Number.NEGATIVE_INFINITY)) continue;
       const step = await this.#nextMoveInJob(name, notes, avoided, signal).catch((error: unknown) => {
         // A job that Nomad refuses to show or plan must not hold up the others.
         if (!(error instanceof NomadError) || ["unreachable", "timeout", "aborted"].includes(error.code)) throw error;
         return onStay({ job: name.jobId, reason: error.message });
       });
       if (step !== undefined) return step;
-      this.#retryAtMs.set(key, clock.monoMs() + JOB_RECHECK_INTERVAL_MS);
+      this.#nextCheckAtMsByJob.set(key, clock.monoMs() + JOB_RECHECK_INTERVAL_MS);
     }
     return {};
   }
 
   /** Skips the job for `forMs`, so that other jobs go first after Nomad has refused to stop its allocation. */
   postpone({ namespace, jobId }: JobName, forMs: number): void {
-    this.#retryAtMs.set(JSON.stringify({ namespace, jobId }), this.deps.clock.monoMs() + forMs);
+    this.#nextCheckAtMsByJob.set(JSON.stringify({ namespace, jobId }), this.deps.clock.monoMs() + forMs);
   }
 
   async #nextMoveInJob(
@@ -106,7 +107,7 @@ export class AllocationMoves {
       const move = { node: note.node, ...name, group, allocationId: id, atMs: clock.nowMs(), isStopped: false };
       if (!note.isDryRun) return { move, shouldStop: true } satisfies MoveStep;
       this.#reportedInDryRun.add(id);
-      return { actions: [movedAction(move, true)] } satisfies MoveStep;
+      return { actions: [toMovedLedgerAction(move, true)] } satisfies MoveStep;
     }
     return undefined;
   }
@@ -116,7 +117,7 @@ function noCapacityReason(obstacles: readonly string[]): string | undefined {
   return obstacles.length === 0 ? undefined : `No host has room for another copy: ${obstacles.join(", ")}.`;
 }
 
-function movedAction(
+function toMovedLedgerAction(
   { node, namespace, jobId, group, allocationId, atMs }: AllocationMove,
   isDryRun: boolean,
 ): LedgerAction {

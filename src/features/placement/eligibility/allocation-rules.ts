@@ -2,7 +2,7 @@
 import type { GroupAllocation } from "../../../agents/nomad/eligibility.js";
 import { CALL_LOST_AFTER_MS, type AllocationMove } from "./ledger.js";
 
-const MIN_HEALTHY_ELSEWHERE = 2;
+const MIN_HEALTHY_ALLOCATIONS_ELSEWHERE = 2;
 /**
  * If a moved allocation's replacement is still unhealthy after this time, other task groups may move again. The value
  * is Nomad's default `progress_deadline`.
@@ -22,7 +22,7 @@ export function reasonToStay(
 ): string | undefined {
   const others = all.filter(({ id, group, isLive }) => id !== allocation.id && group === allocation.group && isLive);
   const elsewhere = others.filter(({ clientId }) => clientId !== allocation.clientId && !avoided.has(clientId));
-  if (elsewhere.filter(({ isHealthy }) => isHealthy).length < MIN_HEALTHY_ELSEWHERE)
+  if (elsewhere.filter(({ isHealthy }) => isHealthy).length < MIN_HEALTHY_ALLOCATIONS_ELSEWHERE)
     return "Its group has fewer than two healthy copies on other hosts.";
   const isSettled = others.length + 1 === count && elsewhere.every(({ isHealthy }) => isHealthy);
   return isSettled ? undefined : "Its group is being deployed, or another copy is not healthy.";

@@ -20,7 +20,7 @@ import {
   type Ledger,
   ledgerKey,
   readLedger,
-  withActions,
+  appendToHistory,
 } from "./ledger.js";
 
 export interface EligibilityKeeperDeps {
@@ -83,11 +83,11 @@ export class EligibilityKeeper {
     const { clock, mode, onRound } = this.deps;
     const round = (until: AbortSignal) => this.#runRound(mode, until);
     await every(clock, () => this.#nextRoundDelayMs, round, { onResult: onRound })(signal);
-    await this.#releaseAllNodes();
+    await this.#makeAllNodesEligible();
   }
 
   /** Makes all nodes eligible again at shutdown, because no other sidecar with placement may be left to do it. */
-  async #releaseAllNodes(): Promise<void> {
+  async #makeAllNodesEligible(): Promise<void> {
     const signal = AbortSignal.timeout(SHUTDOWN_TIMEOUT_MS);
     try {
       // Up to three rounds are needed: one confirms a Nomad call that was in flight, one makes the nodes eligible, and
@@ -141,7 +141,7 @@ export class EligibilityKeeper {
     });
     const { notes, actions, calls, skipped } = decideEligibility({ ...known, listed, clients, nowMs: clock.nowMs() });
     for (const fields of skipped) this.#warnOnce(fields, "a bad host stays eligible in Nomad");
-    const ledger = withActions({ ...stored.ledger, notes }, actions);
+    const ledger = appendToHistory({ ...stored.ledger, notes }, actions);
     if (calls.length === 0 && encodeLedger(ledger) === encodeLedger(stored.ledger)) return false;
     if (!(await this.#writeLedger(mode, stored, ledger, actions, signal))) return true;
     await forEachConcurrently(calls, 1, ({ clientId, isEligible }) =>
@@ -153,8 +153,8 @@ export class EligibilityKeeper {
 
   async #reconcileAllocations(mode: EligibilityMode, stored: StoredLedger, signal: AbortSignal): Promise<void> {
     if (mode === "stopping") return;
-    const { move, actions = [], shouldStop } = await this.#moveStep(mode, stored.ledger, signal);
-    const ledger = withActions({ ...stored.ledger, move }, actions);
+    const { move, actions = [], shouldStop } = await this.#nextAllocationMoveStep(mode, stored.ledger, signal);
+    const ledger = appendToHistory({ ...stored.ledger, move }, actions);
     if (encodeLedger(ledger) === encodeLedger(stored.ledger)) return;
     if (!(await this.#writeLedger(mode, stored, ledger, actions, signal)) || move === undefined || !shouldStop) return;
     await this.deps.nomad.stopAllocation(move.namespace, move.allocationId, { signal }).catch((error: unknown) => {
@@ -164,7 +164,11 @@ export class EligibilityKeeper {
     this.#nextRoundDelayMs = CONFIRM_DELAY_MS;
   }
 
-  async #moveStep(mode: EligibilityMode, { notes, move }: Ledger, signal: AbortSignal): Promise<MoveStep> {
+  async #nextAllocationMoveStep(
+    mode: EligibilityMode,
+    { notes, move }: Ledger,
+    signal: AbortSignal,
+  ): Promise<MoveStep> {
     if (move !== undefined) return mode === "off" && move.isStopped ? {} : this.#moves.checkProgress(move, signal);
     const { nodes } = this.#conditions;
     // Allocations are not moved off a node whose network has recovered.

@@ -46,8 +46,8 @@ export interface EligibilityDecision {
   skipped: { node: string; reason: string }[];
 }
 
-const BAD_BEFORE_INELIGIBLE_MS = 120_000;
-const GOOD_BEFORE_ELIGIBLE_MS = 300_000;
+const FAULTY_TIME_BEFORE_INELIGIBLE_MS = 120_000;
+const HEALTHY_TIME_BEFORE_ELIGIBLE_MS = 300_000;
 /**
  * An ineligible node is made eligible again once its sidecar has been unresponsive for this long. A restart of the
  * sidecar takes less time.
@@ -63,7 +63,7 @@ export function maxIneligibleNodes(nodeCount: number): number {
 /** Returns the IDs of the Nomad clients that decideEligibility() needs: those in the ledger and those of bad nodes. */
 export function clientsToRead(input: Pick<EligibilityInput, "mode" | "nowMs" | "ledger" | "nodes">): string[] {
   const noted = input.ledger.notes.map(({ clientId }) => clientId);
-  return [...new Set([...noted, ...nodesToDisable(input).map(({ clientId }) => clientId)])];
+  return [...new Set([...noted, ...nodesToMakeIneligible(input).map(({ clientId }) => clientId)])];
 }
 
 export function decideEligibility(input: EligibilityInput): EligibilityDecision {
@@ -87,9 +87,9 @@ export function decideEligibility(input: EligibilityInput): EligibilityDecision 
   };
   for (const note of input.ledger.notes) {
     const isOverLimit = decision.notes.filter(keepsNodeIneligible).length >= keepLimit;
-    applyTransition(nextTransition(note, input, releaseReason(note, input, isOverLimit)), note);
+    applyTransition(nextTransition(note, input, reasonToMakeEligible(note, input, isOverLimit)), note);
   }
-  for (const host of nodesToDisable(input)) {
+  for (const host of nodesToMakeIneligible(input)) {
     const client = verifiedClient(host, input);
     if (typeof client === "string") {
       decision.skipped.push({ node: host.node, reason: client });
@@ -149,7 +149,8 @@ function nextTransition(note: LedgerEntry, input: EligibilityInput, release: str
       : confirmIneligible(note);
   // Nomad does not show the requested change yet. The entry stays for as long as the request might still be in flight.
   const ageMs = Math.abs(nowMs - note.atMs);
-  const isWanted = release === undefined && shouldDisable(note.node, input) && verifiedClient(note, input) === client;
+  const isWanted =
+    release === undefined && shouldMakeIneligible(note.node, input) && verifiedClient(note, input) === client;
   if (!isWanted) return ageMs > CALL_LOST_AFTER_MS ? {} : { note };
   return { note: ageMs > CALL_LOST_AFTER_MS / 2 ? { ...note, atMs: nowMs } : note, call: "disable" };
 }
@@ -163,7 +164,11 @@ function leaveToOperator(note: LedgerEntry, { nowMs }: EligibilityInput, reason:
 }
 
 /** Returns why the node must become eligible again, or undefined if it can stay ineligible. */
-function releaseReason(note: LedgerEntry, { mode, nodes }: EligibilityInput, isOverLimit: boolean): string | undefined {
+function reasonToMakeEligible(
+  note: LedgerEntry,
+  { mode, nodes }: EligibilityInput,
+  isOverLimit: boolean,
+): string | undefined {
   if (mode === "stopping") return LEADER_STOPPED_REASON;
   if (mode === "off" || (mode === "dry-run" && !note.isDryRun)) return `--nomad-eligibility is ${mode}.`;
   const host = nodes.get(note.node);
@@ -174,16 +179,18 @@ function releaseReason(note: LedgerEntry, { mode, nodes }: EligibilityInput, isO
 }
 
 /** Returns the nodes that have been bad for long enough and are not in the ledger yet, the longest first. */
-function nodesToDisable(input: Pick<EligibilityInput, "mode" | "nowMs" | "ledger" | "nodes">) {
+function nodesToMakeIneligible(input: Pick<EligibilityInput, "mode" | "nowMs" | "ledger" | "nodes">) {
   const noted = new Set(input.ledger.notes.map(({ node }) => node));
   return [...input.nodes]
     .sort(([, a], [, b]) => b.forMs - a.forMs)
     .flatMap(([node, { clientId, finding = "" }]) =>
-      clientId !== undefined && !noted.has(node) && shouldDisable(node, input) ? [{ node, clientId, finding }] : [],
+      clientId !== undefined && !noted.has(node) && shouldMakeIneligible(node, input)
+        ? [{ node, clientId, finding }]
+        : [],
     );
 }
 
-function shouldDisable(
+function shouldMakeIneligible(
   node: string,
   { mode, nowMs, ledger, nodes }: Pick<EligibilityInput, "mode" | "nowMs" | "ledger" | "nodes">,
 ) {
@@ -193,8 +200,8 @@ function shouldDisable(
   // minutes.
   const last = ledger.actions.findLast((action) => action.node === node);
   return (
-    host.forMs >= BAD_BEFORE_INELIGIBLE_MS ||
-    (last?.reason === LEADER_STOPPED_REASON && nowMs - last.atMs < BAD_BEFORE_INELIGIBLE_MS)
+    host.forMs >= FAULTY_TIME_BEFORE_INELIGIBLE_MS ||
+    (last?.reason === LEADER_STOPPED_REASON && nowMs - last.atMs < FAULTY_TIME_BEFORE_INELIGIBLE_MS)
   );
 }
 
@@ -236,5 +243,5 @@ function isLongUnresponsive(host: TimedNodeCondition | undefined): boolean {
 }
 
 function hasRecovered(host: TimedNodeCondition | undefined): boolean {
-  return host?.condition === "good" && host.forMs >= GOOD_BEFORE_ELIGIBLE_MS;
+  return host?.condition === "good" && host.forMs >= HEALTHY_TIME_BEFORE_ELIGIBLE_MS;
 }

@@ -65,7 +65,7 @@ export interface Ledger {
 
 /** A call to Nomad that shows no effect after this time is assumed to be lost. */
 export const CALL_LOST_AFTER_MS = 60_000;
-const MAX_ACTIONS = 200;
+const MAX_HISTORY_ACTIONS = 200;
 const LEDGER_VERSION = 1;
 
 export class LedgerError extends Error {
@@ -85,8 +85,8 @@ export function isLedgerKey(key: string): boolean {
   return key === ledgerKey(key.slice(LEDGERS_PREFIX.length).split("/")[0] ?? "");
 }
 
-export function withActions(ledger: Ledger, actions: readonly LedgerAction[]): Ledger {
-  return { ...ledger, actions: [...ledger.actions, ...actions].slice(-MAX_ACTIONS) };
+export function appendToHistory(ledger: Ledger, actions: readonly LedgerAction[]): Ledger {
+  return { ...ledger, actions: [...ledger.actions, ...actions].slice(-MAX_HISTORY_ACTIONS) };
 }
 
 /**

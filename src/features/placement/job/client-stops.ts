@@ -25,7 +25,7 @@ const CLIENT_CHECK_INTERVAL_MS = 5_000;
 const MIN_TIMEOUT_SPACING_MS = 6_000;
 
 /** Describes how a Nomad client stops a workload by itself after it has lost contact with the servers. */
-export interface ClientStop {
+export interface StopOnDisconnect {
   /** The job tells a disconnected Nomad client to stop the workload after this time. */
   afterMs: number;
   /** The client begins to stop the workload at most this long after it has lost contact. */
@@ -38,12 +38,12 @@ export interface ClientStop {
  * Chooses after how long, at least `minMs`, this Nomad client must stop a new workload if it is disconnected. Returns a
  * string with the reason if the client could not be relied on to stop the workload. Rejects with NomadError.
  */
-export async function planClientStop(
+export async function planStopOnDisconnect(
   nomad: Pick<NomadJobs, "serverVersions" | "stopsOnClient">,
   { id, attributes }: Pick<NomadNode, "id" | "attributes">,
   minMs: number,
   options: NomadCallOptions,
-): Promise<ClientStop | string> {
+): Promise<StopOnDisconnect | string> {
   const servers = await nomad.serverVersions(options);
   const version = attributes.get("nomad.version") ?? "";
   const others = hasSimultaneousStopFix(version)

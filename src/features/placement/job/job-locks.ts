@@ -15,7 +15,7 @@ import type { Deadline } from "../deadline.js";
 
 /** Consul allows no shorter session TTL. */
 const SESSION_TTL_MS = 10_000;
-const MAX_HOLD_MS = 6_000;
+const MAX_LOCK_HOLD_MS = 6_000;
 const RETRY_DELAY_MS = 100;
 const RELEASE_TIMEOUT_MS = 2_000;
 
@@ -40,7 +40,7 @@ export class JobLocks {
     try {
       while (!(await consul.acquireLock(key, session, "", deadline)))
         await this.#waitUntilUnlocked(key, session, deadline);
-      held = childController(deadline.signal, MAX_HOLD_MS);
+      held = childController(deadline.signal, MAX_LOCK_HOLD_MS);
       return await act({ ...deadline, signal: held.signal });
     } finally {
       held?.abort();

@@ -71,12 +71,12 @@ export class ClientDisconnects {
   read(nodeId: string, deadline: Deadline): Promise<Disconnect | undefined> {
     const read =
       this.#pendingReads.get(nodeId) ??
-      this.#read(nodeId, deadline).finally(() => void this.#pendingReads.delete(nodeId));
+      this.#readDisconnect(nodeId, deadline).finally(() => void this.#pendingReads.delete(nodeId));
     this.#pendingReads.set(nodeId, read);
     return read;
   }
 
-  async #read(nodeId: string, deadline: Deadline): Promise<Disconnect | undefined> {
+  async #readDisconnect(nodeId: string, deadline: Deadline): Promise<Disconnect | undefined> {
     const { nomad, clock, settings } = this.deps;
     const client = await undefinedOnError("not-found", nomad.node(nodeId, deadline));
     // If Nomad has removed the client, its last known disconnect still holds: a client that reconnects is listed again.

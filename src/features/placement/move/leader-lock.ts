@@ -17,7 +17,7 @@ const RENEW_INTERVAL_MS = 3_000;
 /** A follower's blocking query waits at most this long for the lock to change. */
 const BLOCKING_QUERY_WAIT_MS = 60_000;
 
-const MAX_BLOCKED_JOBS = 200;
+const MAX_PUBLISHED_BLOCKED_JOBS = 200;
 const MAX_REASON_LENGTH = 1_000;
 
 function leaderLockKey(datacenter: string): string {
@@ -109,7 +109,7 @@ export class LeaderLock {
     const value = JSON.stringify({
       node: nodeRef.node,
       withoutNode: [...withoutNode]
-        .slice(0, MAX_BLOCKED_JOBS)
+        .slice(0, MAX_PUBLISHED_BLOCKED_JOBS)
         .map(([job, reason]) => [job, reason.slice(0, MAX_REASON_LENGTH)]),
     });
     if (

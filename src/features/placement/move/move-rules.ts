@@ -92,7 +92,7 @@ const SETTLE_DELAY_MS = 3_000;
 const SCHEDULING_TIMEOUT_MS = 10_000;
 /** A move that takes longer than this stops blocking the moves of other workloads. */
 const MOVE_IN_PROGRESS_TIMEOUT_MS = 60_000;
-const FIRST_BACKOFF_MS = 1_000;
+const FIRST_MOVE_BACKOFF_MS = 1_000;
 /**
  * A failover waits this much longer than the disconnected Nomad client should need to stop the old allocation. The
  * margin covers a heartbeat or allocation in flight, and the interval of the client's timer check.
@@ -119,13 +119,16 @@ export function decideMove(input: MoveInput): MoveDecision {
     ? { moves: before.moves + 1, tried: [...before.tried, placed.node] }
     : { moves: Math.max(1, before.moves), tried: before.tried };
   const move = { state: "move", cause, ...streak } as const;
-  if (timeSincePlacedMs(placed, nowMs) < (before.moves === 0 ? SETTLE_DELAY_MS : FIRST_BACKOFF_MS * 2 ** before.moves))
+  if (
+    timeSincePlacedMs(placed, nowMs) <
+    (before.moves === 0 ? SETTLE_DELAY_MS : FIRST_MOVE_BACKOFF_MS * 2 ** before.moves)
+  )
     return { state: "wait", cause };
   if (cause === "failed" || cause === "stopped" || cause === "unplaced" || allowOverlap)
     return { ...move, atOnce: allowOverlap };
   if (disconnect === undefined) return cause === "node-left" ? { ...move, atOnce: false } : { state: "wait", cause };
   const [newest] = input.allocations;
-  const leftMs = certainlyStoppedAfterMs(placed, newest, disconnect) - disconnect.forMs;
+  const leftMs = disconnectTimeUntilStoppedMs(placed, newest, disconnect) - disconnect.forMs;
   if (leftMs <= 0) return { ...move, atOnce: true };
   const needsNewStopTimeout =
     newest?.clientStatus === "lost" &&
@@ -170,7 +173,7 @@ function isWorkloadAtFault(cause: MoveCause, { allocations: [newest], isReplaced
   );
 }
 
-function certainlyStoppedAfterMs(
+function disconnectTimeUntilStoppedMs(
   placed: PlacementMeta,
   newest: JobAllocation | undefined,
   { version, stopTimeoutsMs }: Disconnect,

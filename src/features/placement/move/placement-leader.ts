@@ -73,7 +73,7 @@ const POLICY_CHECK_INTERVAL_MS = 5_000;
 /** This timeout applies to one check of all workloads, and to one move. */
 const OPERATION_TIMEOUT_MS = 30_000;
 const MAX_CONCURRENT_MOVES = 16;
-const SEARCH_BACKOFF: BackoffLimits = { initialMs: 2_000, maxMs: 30_000 };
+const NODE_SEARCH_BACKOFF: BackoffLimits = { initialMs: 2_000, maxMs: 30_000 };
 const RELEASE_TIMEOUT_MS = 2_000;
 
 export interface PlacementLeaderDeps {
@@ -99,11 +99,11 @@ export class PlacementLeader {
   #leadership: Leadership = { role: "follower" };
   /** The map is keyed by job ID. */
   readonly #moveStates = new Map<string, MoveState>();
-  readonly #moveSlots = new Semaphore(MAX_CONCURRENT_MOVES);
+  readonly #moveSemaphore = new Semaphore(MAX_CONCURRENT_MOVES);
   /** The workloads are checked again after this delay. It is shortened if a waiting workload is due to move sooner. */
   #nextCheckDelayMs = CHECK_INTERVAL_MS;
   /** The promise resolves when something has changed since the last check began. */
-  #changed = Promise.resolve();
+  #changeNotification = Promise.resolve();
   #wake: () => void = () => {};
 
   readonly #outcomes: MoveOutcomes;
@@ -175,7 +175,7 @@ export class PlacementLeader {
     await Promise.all(
       [...this.#moveStates.values()].flatMap((state) => (state.phase === "moving" ? [state.done] : [])),
     );
-    this.#forget();
+    this.#clearLeaderState();
     // If this fails, the session's TTL releases the lock.
     await lock.release(AbortSignal.timeout(RELEASE_TIMEOUT_MS)).catch(() => {});
   }
@@ -183,24 +183,24 @@ export class PlacementLeader {
   /** Sleeps for `ms`, but wakes early if a job, an allocation or a node changes. */
   async #sleepUntilChange(ms: number, signal?: AbortSignal): Promise<void> {
     const pause = childController(signal);
-    await Promise.race([this.#changed, this.#disconnects.waitForChange(ms, pause.signal)]);
+    await Promise.race([this.#changeNotification, this.#disconnects.waitForChange(ms, pause.signal)]);
     pause.abort();
   }
 
   async #runRound(signal: AbortSignal): Promise<void> {
     const { lock, metrics } = this.deps;
     this.#nextCheckDelayMs = CHECK_INTERVAL_MS;
-    this.#changed = new Promise((resolve) => (this.#wake = resolve));
+    this.#changeNotification = new Promise((resolve) => (this.#wake = resolve));
     if (!(await lock.hold(signal))) this.#leadership = { role: "follower" };
     else if (!this.isLeading) this.#leadership = { role: "leader", policiesInUse: undefined, hasNewPolicyCheck: false };
     const leadership = this.#leadership;
     metrics.placementLeader.set(this.isLeading);
     if (leadership.role === "leader")
-      await this.#withTimeout(signal, (deadline) => this.#checkAll(leadership, deadline, signal));
-    else this.#forget();
+      await this.#withTimeout(signal, (deadline) => this.#checkAllWorkloads(leadership, deadline, signal));
+    else this.#clearLeaderState();
   }
 
-  async #checkAll(leader: LeaderState, deadline: Deadline, signal: AbortSignal): Promise<void> {
+  async #checkAllWorkloads(leader: LeaderState, deadline: Deadline, signal: AbortSignal): Promise<void> {
     const { clock, lock, metrics } = this.deps;
     const nowMs = clock.nowMs();
     const { ids, placed } = await this.#overview.read(signal);
@@ -290,7 +290,7 @@ export class PlacementLeader {
   /** Starts the move in the background, so that a slow or failing move delays no other. */
   #startMove({ id, moveDecision }: JobToMove, signal: AbortSignal): void {
     const currentSearch = () => this.#moveStates.get(id)?.search;
-    const done = this.#moveSlots
+    const done = this.#moveSemaphore
       .run(() =>
         this.#withTimeout(signal, (deadline) => this.#moves.move(id, currentSearch() === undefined, deadline, signal)),
       )
@@ -313,7 +313,7 @@ export class PlacementLeader {
   #scheduleSearch(id: string, mustMove: boolean, newestReason: string): void {
     const { random, clock } = this.deps;
     const { backoff, reason } = this.#moveStates.get(id)?.search ?? {
-      backoff: new Backoff(random, SEARCH_BACKOFF),
+      backoff: new Backoff(random, NODE_SEARCH_BACKOFF),
       reason: newestReason,
     };
     const search = { backoff, retryAtMs: clock.monoMs() + backoff.next(), mustMove, reason };
@@ -343,7 +343,7 @@ export class PlacementLeader {
     return this.deps.policies.resultsFor(meta.policy)?.targets.targetFor(meta.placed.node)?.rebalance.maxParallel ?? 0;
   }
 
-  #forget(): void {
+  #clearLeaderState(): void {
     for (const part of [this.deps.policies, this.#overview, this.#disconnects, this.#checks, this.#outcomes])
       part.forget();
     this.#retainSearches(new Set());

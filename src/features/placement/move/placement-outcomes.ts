@@ -39,8 +39,8 @@ export class PlacementOutcomes {
    * recorded, because the workload itself may be broken.
    */
   recordRun(node: string, insteadOf: readonly string[]): void {
-    this.#add(node, true);
-    for (const failed of new Set(insteadOf)) this.#add(failed, false);
+    this.#addOutcome(node, true);
+    for (const failed of new Set(insteadOf)) this.#addOutcome(failed, false);
   }
 
   list(): WorkOutcome[] {
@@ -56,7 +56,7 @@ export class PlacementOutcomes {
       .sort((a, b) => (a.peerKey < b.peerKey ? -1 : 1));
   }
 
-  #add(node: string, ran: boolean): void {
+  #addOutcome(node: string, ran: boolean): void {
     const key = this.deps.keyOf(node);
     if (key === undefined) return;
     const before = this.#outcomes.get(key) ?? [];

@@ -38,7 +38,7 @@ export class PolicyViolations {
     const seen = new Set<string>();
     for (const [index, { node }] of decision.table.candidates.entries()) {
       if (decision.ranking.statuses[index] === STATUS_CODES.excluded) this.#excludedAtMs.set(node, monoMs);
-      for (const { role, broken, graceMs } of violationsAt(decision, index)) {
+      for (const { role, broken, graceMs } of findCandidateViolations(decision, index)) {
         const key = `${role} ${node}`;
         seen.add(key);
         this.#violations.set(key, { sinceMs: this.#violations.get(key)?.sinceMs ?? monoMs, graceMs, broken });
@@ -70,7 +70,10 @@ function gracePeriodMs({ evaluator }: Decision["applied"][number]): number {
   return evaluator.policy?.graceMs ?? DEFAULT_GRACE_MS;
 }
 
-function violationsAt(decision: Decision, index: number): { role: PolicyRole; graceMs: number; broken: string[] }[] {
+function findCandidateViolations(
+  decision: Decision,
+  index: number,
+): { role: PolicyRole; graceMs: number; broken: string[] }[] {
   const candidate = decision.table.candidates[index] as Candidate;
   const isKnown = isVerifiedAndUp(candidate); // An unresponsive sidecar must not cause a move.
   const hasRejectedKey = isRejected(candidate.trust) && candidate.trust !== "unverified";

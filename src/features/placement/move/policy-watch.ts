@@ -42,7 +42,7 @@ export interface PolicyWatchDeps {
 }
 
 export class PolicyWatch {
-  readonly #watched = new Map<string, WatchedPolicies>();
+  readonly #watchedPolicies = new Map<string, WatchedPolicies>();
 
   constructor(private readonly deps: PolicyWatchDeps) {}
 
@@ -54,9 +54,10 @@ export class PolicyWatch {
     const { consul, nodes, clock, logger } = this.deps;
     const monoMs = clock.monoMs();
     const byKey = new Map(inUse.map((policy) => [policyKey(policy), policy]));
-    for (const key of this.#watched.keys()) if (!byKey.has(key)) this.#stopWatching(key);
-    for (const [key, policy] of byKey) if (!this.#watched.has(key)) this.#watched.set(key, this.#startWatching(policy));
-    const watched = [...this.#watched.values()].filter(
+    for (const key of this.#watchedPolicies.keys()) if (!byKey.has(key)) this.#stopWatching(key);
+    for (const [key, policy] of byKey)
+      if (!this.#watchedPolicies.has(key)) this.#watchedPolicies.set(key, this.#startWatching(policy));
+    const watched = [...this.#watchedPolicies.values()].filter(
       ({ policies }) => policies.cluster !== undefined || policies.spawn !== undefined,
     );
     if (watched.length === 0) return;
@@ -75,12 +76,12 @@ export class PolicyWatch {
   }
 
   resultsFor(policy: Uint8Array | undefined): Pick<WatchedPolicies, "violations" | "targets"> | undefined {
-    return this.#watched.get(policyKey(policy));
+    return this.#watchedPolicies.get(policyKey(policy));
   }
 
   /** Forgets all results, and ends the worker threads of WebAssembly policies. */
   forget(): void {
-    for (const key of this.#watched.keys()) this.#stopWatching(key);
+    for (const key of this.#watchedPolicies.keys()) this.#stopWatching(key);
   }
 
   #startWatching(policy: Uint8Array | undefined): WatchedPolicies {
@@ -95,8 +96,8 @@ export class PolicyWatch {
   }
 
   #stopWatching(key: string): void {
-    const { spawn } = this.#watched.get(key)?.policies ?? {};
-    this.#watched.delete(key);
+    const { spawn } = this.#watchedPolicies.get(key)?.policies ?? {};
+    this.#watchedPolicies.delete(key);
     void spawn
       ?.close?.()
       .catch((error: unknown) => this.deps.logger.debug({ err: error }, "could not end the worker of a policy module"));

@@ -51,9 +51,11 @@ export class RebalanceTargets {
     for (const [from, { node }] of candidates.entries()) {
       const held = this.#targets.get(node);
       const still = held === undefined ? undefined : decision.indexOf(held.to);
-      const kept = still === undefined || !isGood(still) ? undefined : improvementOf(decision, rebalance, from, still);
+      const kept =
+        still === undefined || !isGood(still) ? undefined : computeMoveImprovement(decision, rebalance, from, still);
       const to = kept === undefined ? first : still;
-      const found = kept ?? (first === undefined ? undefined : improvementOf(decision, rebalance, from, first));
+      const found =
+        kept ?? (first === undefined ? undefined : computeMoveImprovement(decision, rebalance, from, first));
       if (found === undefined || to === undefined) this.#targets.delete(node);
       else {
         const sinceMs = kept === undefined ? monoMs : (held?.sinceMs ?? monoMs);
@@ -75,7 +77,7 @@ export class RebalanceTargets {
   }
 }
 
-function improvementOf(
+function computeMoveImprovement(
   { table, ranking, applied }: Decision,
   { minGainPpm, minSaving }: Rebalance,
   from: number,

@@ -6,7 +6,11 @@ import { jest } from "@jest/globals";
 import { CONNECTION_LIMITS } from "../../../../src/runtime/connections.js";
 import type { BandwidthTest } from "../../../../src/beacon/records/record.js";
 import { receive, type TestRequest, type TestResult } from "../../../../src/features/bandwidth/receive.js";
-import { BandwidthSender, type BandwidthSenderDeps, type SentTest } from "../../../../src/features/bandwidth/sender.js";
+import {
+  BandwidthSender,
+  type BandwidthSenderDeps,
+  type SenderTestResult,
+} from "../../../../src/features/bandwidth/sender.js";
 import { BandwidthTesting, type BandwidthTestingDeps } from "../../../../src/features/bandwidth/testing.js";
 import { QuietHours } from "../../../../src/features/bandwidth/quiet-hours.js";
 import { encodeLine, HANDSHAKE_TIMEOUT_MS, macOf, TEST_TIMEOUT_MS } from "../../../../src/features/bandwidth/wire.js";
@@ -37,11 +41,11 @@ async function freePort(): Promise<number> {
   return port;
 }
 
-describe("BandwidthSender and receive", () => {
+describe("BandwidthSender and receiveTestTraffic", () => {
   let port: number;
   let sender: BandwidthSender;
   let refusal: string | undefined;
-  let ended: (SentTest | undefined)[];
+  let ended: (SenderTestResult | undefined)[];
   beforeEach(async () => {
     [port, refusal, ended] = [await freePort(), undefined, []];
     sender = new BandwidthSender({

@@ -4,7 +4,7 @@ import { cluster } from "../../../../src/proto/messages.js";
 import { PlacementError } from "../../../../src/features/placement/placement-error.js";
 import {
   checkJsonFields,
-  orderHash,
+  hashSpawnSpec,
   type RawSpawnRequest,
   parseSpawnRequest,
 } from "../../../../src/features/placement/spawn-order.js";
@@ -154,7 +154,7 @@ describe("parseSpawnRequest", () => {
   });
 });
 
-describe("orderHash", () => {
+describe("hashSpawnSpec", () => {
   test("ignores the request ID and dry_run, and changes with the fields that define the workload", () => {
     const hashes = (
       [
@@ -171,9 +171,9 @@ describe("orderHash", () => {
         { cpu_mhz: 250 },
         { bandwidth_mbit: 200 },
       ] satisfies RawSpawnRequest[]
-    ).map((more) => orderHash(read({ ...GOOD, ...more })));
+    ).map((more) => hashSpawnSpec(read({ ...GOOD, ...more })));
     expect(new Set(hashes.slice(0, 3)).size).toBe(1);
     expect(new Set(hashes).size).toBe(10);
-    expect(orderHash(read({ ...GOOD, cpu_mhz: 1_000, bandwidth_mbit: 0 }))).toBe(hashes[0]);
+    expect(hashSpawnSpec(read({ ...GOOD, cpu_mhz: 1_000, bandwidth_mbit: 0 }))).toBe(hashes[0]);
   });
 });

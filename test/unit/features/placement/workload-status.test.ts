@@ -7,7 +7,7 @@ import {
   type NomadJobs,
   type TaskEvent,
 } from "../../../../src/agents/nomad/api.js";
-import { listNotRunning, workloadStatusOf } from "../../../../src/features/placement/workload-status.js";
+import { listWorkloadsNotRunning, workloadStatusOf } from "../../../../src/features/placement/workload-status.js";
 
 const DECISION = "3f".repeat(16);
 const source = {
@@ -129,7 +129,7 @@ describe("workloadStatusOf", () => {
   });
 });
 
-describe("listNotRunning", () => {
+describe("listWorkloadsNotRunning", () => {
   test("reads and lists only jobs that should be running but are not, and skips one that cannot be read", async () => {
     const states = {
       "ibrl-run": "running",
@@ -162,10 +162,9 @@ describe("listNotRunning", () => {
     const named: string[] = [];
     const leftOut = { add: (_: string, item: string) => void named.push(item) };
     expect(
-      (await listNotRunning({ nomad, leftOut }, { signal: new AbortController().signal })).map(({ id, status }) => [
-        id,
-        status,
-      ]),
+      (await listWorkloadsNotRunning({ nomad, leftOut }, { signal: new AbortController().signal })).map(
+        ({ id, status }) => [id, status],
+      ),
     ).toEqual([["ibrl-failed", "failed"]]);
     expect(read).toEqual(["ibrl-failed", "ibrl-new", "ibrl-done"]);
     expect(named).toEqual(["job ibrl-large"]);

@@ -1,7 +1,12 @@
 /** Checks which counters go into the kernel, how nft's listing is parsed, and that the totals only grow. */
 import fc from "fast-check";
 import { TrafficAccounts } from "../../../../src/features/run-records/accounts.js";
-import { peerAddresses, type Counter, counterId, countersFor } from "../../../../src/features/run-records/counters.js";
+import {
+  peerAddresses,
+  type Counter,
+  counterId,
+  planCounterGroups,
+} from "../../../../src/features/run-records/counters.js";
 import { parseCounters } from "../../../../src/features/run-records/nft-table.js";
 
 const allocation = (id: string, port: number, ownAddress?: string) => ({
@@ -17,11 +22,12 @@ const peer = (n: number, workloads?: { id: string; endpoints: { address: string;
   address: `10.0.0.${String(n)}`,
   ...(workloads === undefined ? {} : { workloads }),
 });
-const ids = (counted: ReturnType<typeof countersFor>) => counted.flatMap(({ counters }) => counters.map(counterId));
+const ids = (counted: ReturnType<typeof planCounterGroups>) =>
+  counted.flatMap(({ counters }) => counters.map(counterId));
 
-describe("countersFor", () => {
+describe("planCounterGroups", () => {
   test("counts a host port, its traffic with each peer, and the workloads of linked peers", () => {
-    const counted = countersFor({
+    const counted = planCounterGroups({
       address: "10.0.0.1",
       allocations: [allocation("a", 8080)],
       peers: [peer(2, [{ id: "b", endpoints: [{ address: "10.0.0.2", port: 9090 }] }]), peer(3)],
@@ -40,7 +46,13 @@ describe("countersFor", () => {
 
   test("counts a bridge-mode allocation by its own address, and its traffic with peers by its host port", () => {
     expect(
-      ids(countersFor({ address: "10.0.0.1", allocations: [allocation("a", 8080, "172.26.64.5")], peers: [peer(2)] })),
+      ids(
+        planCounterGroups({
+          address: "10.0.0.1",
+          allocations: [allocation("a", 8080, "172.26.64.5")],
+          peers: [peer(2)],
+        }),
+      ),
     ).toEqual([
       "own in 172.26.64.5  ",
       "own out 172.26.64.5  ",
@@ -50,7 +62,7 @@ describe("countersFor", () => {
   });
 
   test("writes IPv6 addresses in canonical form and never pairs them with IPv4", () => {
-    const counted = countersFor({
+    const counted = planCounterGroups({
       address: "2001:DB8:0:0::1",
       allocations: [{ ...allocation("a", 1), endpoints: [{ address: "2001:db8:0::1", port: 80 }] }],
       peers: [{ ...peer(2), address: "2001:db8::2" }, peer(3)],
@@ -64,8 +76,8 @@ describe("countersFor", () => {
   });
 
   const endpoint = (address: string, port = 5432) => [{ id: "b", endpoints: [{ address, port }] }];
-  const peerWorkloadCounters = (peers: Parameters<typeof countersFor>[0]["peers"]) =>
-    countersFor({ address: "10.0.0.1", allocations: [], peers }).flatMap(({ of, counters }) =>
+  const peerWorkloadCounters = (peers: Parameters<typeof planCounterGroups>[0]["peers"]) =>
+    planCounterGroups({ address: "10.0.0.1", allocations: [], peers }).flatMap(({ of, counters }) =>
       "far" in of ? counters.map(({ address }) => `${of.far.node} ${address}`) : [],
     );
 
@@ -119,7 +131,7 @@ describe("peerAddresses", () => {
   });
 });
 
-describe("countersFor with invalid or excessive input", () => {
+describe("planCounterGroups with invalid or excessive input", () => {
   test("lets no invalid address or port into an nft command, whoever signed it", () => {
     const hostile = [
       "10.0.0.1 }; delete table inet x; add element inet x y { 10.0.0.1",
@@ -131,7 +143,7 @@ describe("countersFor with invalid or excessive input", () => {
     ];
     fc.assert(
       fc.property(fc.constantFrom(...hostile), fc.constantFrom(0, -1, 65_536, 1.5, Number.NaN, 80), (address, port) => {
-        const all = countersFor({
+        const all = planCounterGroups({
           address: "10.0.0.1",
           allocations: [{ ...allocation("a", 80), endpoints: [{ address, port }], ownAddress: address }],
           peers: [
@@ -164,7 +176,7 @@ describe("countersFor with invalid or excessive input", () => {
       key: String(i),
       address: `10.1.0.${String(i + 1)}`,
     }));
-    const counted = countersFor({
+    const counted = planCounterGroups({
       address: "10.0.0.1",
       allocations: Array.from({ length: 100 }, (_, i) => allocation(String(i), 1_000 + i)),
       peers,
@@ -184,7 +196,7 @@ describe("countersFor with invalid or excessive input", () => {
           })),
         })),
       );
-    const counted = countersFor({
+    const counted = planCounterGroups({
       address: "10.0.0.1",
       allocations: [allocation("a", 8080)],
       peers: [signed(2, 1_000, 64), signed(3, 100, 2), signed(4, 129, 64)],
@@ -236,7 +248,7 @@ describe("parseCounters", () => {
   });
 });
 
-const [counted] = countersFor({ address: "10.0.0.1", allocations: [allocation("a", 8080)], peers: [] });
+const [counted] = planCounterGroups({ address: "10.0.0.1", allocations: [allocation("a", 8080)], peers: [] });
 const [inward, outward] = (counted?.counters ?? []) as [Counter, Counter];
 const counts = (bytesIn: number, bytesOut: number) =>
   new Map([

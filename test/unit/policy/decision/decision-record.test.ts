@@ -5,9 +5,9 @@ import fc from "fast-check";
 import { projectRoot } from "../../../../src/dev/project-root.js";
 import { verifyStatement, signRecord } from "../../../../src/beacon/records/envelope.js";
 import { TRUST_STATES } from "../../../../src/beacon/trust/trust-state.js";
-import { type Candidate, LINK_FACT_STATES } from "../../../../src/policy/evaluate/candidate.js";
+import { type Candidate, CANDIDATE_LINK_STATES } from "../../../../src/policy/evaluate/candidate.js";
 import { decide } from "../../../../src/policy/decide.js";
-import { DECISION, fitRecord } from "../../../../src/policy/decision/decision-codec.js";
+import { DECISION, shortenRecordToFit } from "../../../../src/policy/decision/decision-codec.js";
 import { verifyDecision, signDecision } from "../../../../src/policy/decision/decision-document.js";
 import {
   type DecisionRecord,
@@ -63,7 +63,7 @@ const facts = (): fc.Arbitrary<Candidate> =>
         { nil: undefined },
       ),
       link: fc.record({
-        state: fc.constantFrom(...LINK_FACT_STATES),
+        state: fc.constantFrom(...CANDIDATE_LINK_STATES),
         latencyUs: unknownOr(9_000),
         lossPpm: unknownOr(1_000_000),
       }),
@@ -330,7 +330,7 @@ describe("replay by version of the decision algorithm", () => {
   });
 });
 
-describe("fitRecord", () => {
+describe("shortenRecordToFit", () => {
   const many = (count: number) =>
     Array.from({ length: count }, (_, i) =>
       candidate(1, {
@@ -345,7 +345,7 @@ describe("fitRecord", () => {
 
   test("keeps the best candidates in full, summarizes the rest, and the record still replays", async () => {
     const whole = await record(many(3_000));
-    const fitted = fitRecord(whole);
+    const fitted = shortenRecordToFit(whole);
     const sealedBytes = signRecord(DECISION, fitted, identity(1));
     expect(sealedBytes.length).toBeLessThanOrEqual(320 * 1024);
     expect(Math.ceil((sealedBytes.length * 4) / 3)).toBeLessThan(512 * 1024 - 4_096);
@@ -364,6 +364,6 @@ describe("fitRecord", () => {
   });
   test("returns a record that fits unchanged", async () => {
     const whole = await record(many(50));
-    expect(fitRecord(whole)).toBe(whole);
+    expect(shortenRecordToFit(whole)).toBe(whole);
   });
 });

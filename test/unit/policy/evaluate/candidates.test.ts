@@ -1,7 +1,7 @@
 /** Tests how NodeViews become candidates: values and hashes of verified records, links, copies, disputes and prices. */
 import type { SignedLinkHalf } from "../../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
-import { candidatesOf } from "../../../../src/policy/evaluate/candidates.js";
+import { buildCandidates } from "../../../../src/policy/evaluate/candidates.js";
 import { decide } from "../../../../src/policy/decide.js";
 import type { PolicyInputs } from "../../../../src/policy/evaluate/policy-inputs.js";
 import { evaluator } from "../../../harness/candidates.js";
@@ -46,10 +46,10 @@ function view(
   });
 }
 
-describe("candidatesOf", () => {
+describe("buildCandidates", () => {
   test("copies a trusted node's values and hashes from its records", () => {
     const node = fullView({ without: ["jitterUs"] });
-    expect(candidatesOf([node], NO_INPUTS, at)).toEqual([
+    expect(buildCandidates([node], NO_INPUTS, at)).toEqual([
       {
         node: "node-1",
         datacenter: "dc1",
@@ -78,7 +78,7 @@ describe("candidatesOf", () => {
   test.each([bareView("node-9"), fullView({ name: "node-9", view: { trust: "pin-conflict" } })])(
     "gives an untrusted node no values, whatever its view contains (%#)",
     (node) => {
-      const [candidate] = candidatesOf([node], NO_INPUTS, at);
+      const [candidate] = buildCandidates([node], NO_INPUTS, at);
       const {
         latencyUs,
         queueDepth,
@@ -108,7 +108,7 @@ describe("candidatesOf", () => {
       ...NO_INPUTS,
       targets: [{ node: "node-1" }, { service: "db" }, { service: "nowhere" }],
     };
-    const [first, , third, fourth] = candidatesOf(nodes, inputs, {
+    const [first, , third, fourth] = buildCandidates(nodes, inputs, {
       ...at,
       services: new Map([["db", ["node-1", "node-2"]]]),
     });
@@ -131,7 +131,7 @@ describe("candidatesOf", () => {
       linkedView(4, [linkReportAbout(3, { rtt: { minUs: rttUs, p50Us: rttUs, p95Us: rttUs, p99Us: rttUs } })]),
     ];
     const disputes = (views: NodeView[]) =>
-      candidatesOf(views, { ...NO_INPUTS, disputedLinks: true }, at).map(({ disputedLinks }) => disputedLinks);
+      buildCandidates(views, { ...NO_INPUTS, disputedLinks: true }, at).map(({ disputedLinks }) => disputedLinks);
     expect(disputes(nodes(other, 10_000))).toEqual([1, 1, 0, 0]);
     expect(disputes(nodes(exchanges, 90_000))).toEqual([0, 0, 0, 0]);
   });
@@ -152,7 +152,7 @@ describe("candidatesOf", () => {
         { by: "link", nearerThanUs: 2_000, jobs: ["db"] },
       ],
     };
-    expect(candidatesOf(nodes, inputs, at).map(({ copies }) => copies)).toEqual([
+    expect(buildCandidates(nodes, inputs, at).map(({ copies }) => copies)).toEqual([
       [1, 2, 1],
       [1, 2, 1],
       [0, 2, 0],
@@ -217,7 +217,7 @@ describe("candidatesOf", () => {
       nodeInZone(5, "b", { prices: undefined }),
     ];
     const priced = (traffic: PolicyInputs["traffic"]) =>
-      candidatesOf(
+      buildCandidates(
         nodes,
         { ...NO_INPUTS, traffic },
         {

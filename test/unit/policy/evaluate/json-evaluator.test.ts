@@ -6,7 +6,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
 import { projectRoot } from "../../../../src/dev/project-root.js";
-import type { Candidate, LinkFact } from "../../../../src/policy/evaluate/candidate.js";
+import type { Candidate, CandidateLink } from "../../../../src/policy/evaluate/candidate.js";
 import { decide, type Decision, type Policies } from "../../../../src/policy/decide.js";
 import { DECISION } from "../../../../src/policy/decision/decision-codec.js";
 import { buildDecisionRecord } from "../../../../src/policy/decision/decision-record.js";
@@ -25,7 +25,7 @@ const outcomeOf = (decision: Decision, node: string, rule: string) =>
     .reasonsFor(node)
     ?.flatMap(({ reasons }) => reasons.rules)
     .find((result) => result.rule.name === rule)?.verdict;
-const link = (facts: Partial<LinkFact>): LinkFact => ({
+const link = (facts: Partial<CandidateLink>): CandidateLink => ({
   state: "agreed",
   latencyUs: undefined,
   lossPpm: undefined,

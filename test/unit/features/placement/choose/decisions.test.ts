@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { verifyDecision } from "../../../../../src/policy/decision/decision-document.js";
 import { verifyStoredPolicy } from "../../../../../src/policy/stored-policy.js";
-import { createPolicies } from "../../../../../src/features/placement/choose/create.js";
+import { createPolicyComponents } from "../../../../../src/features/placement/choose/create.js";
 import { Decisions, MAX_RECENT_DECISIONS } from "../../../../../src/features/placement/choose/decisions.js";
 import { ConsulError } from "../../../../../src/agents/consul/api.js";
 import { readDecisionList, writeDecisionList } from "../../../../../src/features/placement/choose/decision-list.js";
@@ -93,14 +93,14 @@ describe("Decisions", () => {
   test("signs decisions and stored policies with the new key after a key rotation", async () => {
     const store = new Map<string, string>();
     const self = { identity: identity(1), nodeRef: { node: "node-1", datacenter: "dc1" }, problems: new Map() };
-    const policies = createPolicies(
+    const policies = createPolicyComponents(
       {
         settings: { stateDir: directory },
         runtime: { clock: { monoMs: () => 0, nowMs: () => NOW_MS } },
         agents: { consul: { kvPut: async (key: string, value: string) => store.set(key, value) }, nomad: {} },
         self,
         view: {},
-      } as unknown as Parameters<typeof createPolicies>[0],
+      } as unknown as Parameters<typeof createPolicyComponents>[0],
       { clusterPolicy: undefined, metrics: allMetrics({ defaults: false }), settings: {} as never },
     );
     self.identity = identity(2);

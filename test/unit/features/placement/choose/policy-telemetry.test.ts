@@ -1,7 +1,7 @@
 /** Tests the metrics and log lines that real decisions produce. */
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import type { Evaluator } from "../../../../../src/policy/evaluate/evaluator.js";
-import { ruleKindOf, RULE_KINDS, rulesOf } from "../../../../../src/policy/evaluate/rules.js";
+import { ruleKindOf, RULE_KINDS, buildRules } from "../../../../../src/policy/evaluate/rules.js";
 import { WasmEvaluator } from "../../../../../src/policy/wasm/wasm-evaluator.js";
 import { Decisions } from "../../../../../src/features/placement/choose/decisions.js";
 import { wasmObserver } from "../../../../../src/features/placement/choose/policy-telemetry.js";
@@ -137,7 +137,7 @@ describe("kindOf", () => {
       disputed: "reject",
     };
     const kinds = [true, false].flatMap((verified_only) =>
-      rulesOf(evaluator({ ...all, verified_only }).policy).map(({ statement }) => ruleKindOf(statement.name)),
+      buildRules(evaluator({ ...all, verified_only }).policy).map(({ statement }) => ruleKindOf(statement.name)),
     );
     expect(new Set(kinds)).toEqual(new Set(RULE_KINDS.filter((kind) => kind !== "module")));
   });

@@ -1,7 +1,7 @@
 /** Tests the last check of a chosen node against fresh reads of Consul's catalog and the signed node record. */
 import { SERVICE_NAME, stateDocument, stateKey } from "../../../../../src/beacon/records/consul-documents.js";
 import type { KvEntry, ReadOptions, ServiceInstance } from "../../../../../src/agents/consul/api.js";
-import { type PeerCheck, Recheck } from "../../../../../src/features/placement/choose/recheck.js";
+import { type PeerCheck, ChosenNodeCheck } from "../../../../../src/features/placement/choose/recheck.js";
 import { fullView } from "../../../../harness/node-views.js";
 import { identity, NOW_MS, verifiedState } from "../../../../harness/records.js";
 import { partialDeps } from "../../../../harness/selection.js";
@@ -43,13 +43,13 @@ async function problem(
     nodes: () => Promise.reject(new Error("not asked")),
     kvGet: (key: string, options?: ReadOptions) => read(key === stateKey("node-1") ? entry : null, options),
   };
-  const recheck = new Recheck(partialDeps({ consul, clock: { nowMs: () => nowMs }, checkPeer: answers }));
+  const recheck = new ChosenNodeCheck(partialDeps({ consul, clock: { nowMs: () => nowMs }, checkPeer: answers }));
   const found = await recheck.findNodeProblem(view, new AbortController().signal);
   expect(asked).toMatchObject([{ consistency: "consistent" }, { consistency: "consistent" }]);
   return found;
 }
 
-describe("Recheck.findNodeProblem", () => {
+describe("ChosenNodeCheck.findNodeProblem", () => {
   test("accepts a healthy node with a fresh record of its own", async () => {
     expect(await problem([healthy], stateOf("node-1"))).toBeUndefined();
   });

@@ -2,8 +2,8 @@
 import { decodeServerVersions } from "../../../../../src/agents/nomad/decode.js";
 import { NomadError } from "../../../../../src/agents/nomad/api.js";
 import {
-  type ClientStop,
-  planClientStop,
+  type StopOnDisconnect,
+  planStopOnDisconnect,
   stopTimeoutFields,
   maxStopDelayMs,
 } from "../../../../../src/features/placement/job/client-stops.js";
@@ -60,7 +60,7 @@ describe("decodeServerVersions", () => {
 
 function stopOn(client: string | undefined, servers: string[], given: number[] | NomadError = []) {
   const attributes = new Map(client === undefined ? [] : [["nomad.version", client]]);
-  return planClientStop(
+  return planStopOnDisconnect(
     {
       serverVersions: async () => servers,
       stopsOnClient: async () => {
@@ -74,7 +74,7 @@ function stopOn(client: string | undefined, servers: string[], given: number[] |
   );
 }
 
-describe("planClientStop", () => {
+describe("planStopOnDisconnect", () => {
   test("returns a reason to skip the node if its client or a server would not stop the workload", async () => {
     expect(await stopOn("1.6.1", ["1.6.1"])).toEqual({ afterMs: 30_000, withinMs: 35_000, clause: OLD });
     expect(await stopOn("1.6.1", ["1.10.5"])).toContain(
@@ -90,7 +90,7 @@ describe("planClientStop", () => {
 
   test("gives each workload a different stop timeout before Nomad 1.10.2, more than one check interval apart", async () => {
     const afterMs = async (version: string, given: number[]) =>
-      ((await stopOn(version, [version], given)) as ClientStop).afterMs;
+      ((await stopOn(version, [version], given)) as StopOnDisconnect).afterMs;
     const given: number[] = [];
     for (let i = 0; i < 4; i += 1) given.push(await afterMs("1.6.1", given));
     expect(given).toEqual([30_000, 36_000, 42_000, 48_000]);
