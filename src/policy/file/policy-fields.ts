@@ -1,6 +1,6 @@
 /**
  * Lists the fields of a policy file. The parser, the types, schemas/policy.schema.json and the tables in
- * docs/reference/policy-fields.md are derived from this list. VERSION_1_FIELDS is the format of Vistara Hypercore, which has
+ * docs/reference/policy-fields.md are derived from this list. Version 1 is the format of Vistara Hypercore, which has
  * no `version` field. Packet loss is in percent, as in that format. rules.ts and scoring.ts apply the fields to nodes.
  */
 import { NAME_RULE } from "../../beacon/records/fields.js";

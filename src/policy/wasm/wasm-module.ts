@@ -107,7 +107,7 @@ function readImport(section: WasmByteReader, declared: ModuleDeclarations): void
   const kind = section.byte();
   if (kind === IMPORT_KINDS.function) section.u32();
   else if (kind === IMPORT_KINDS.table) declared.tables.push(readTable(section));
-  else if (kind === IMPORT_KINDS.memory) readMaximum(section); // The host creates an imported memory and sets its maximum.
+  else if (kind === IMPORT_KINDS.memory) readMaximum(section); // The host sets the maximum of an imported memory.
   else if (kind === IMPORT_KINDS.global) section.subReader(2);
   else throw new ModuleRefusedError(`imports something of kind ${kind}`);
 }
