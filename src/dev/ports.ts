@@ -140,9 +140,11 @@ async function listen(host: string, port: number): Promise<Server | null> {
 
 async function isUdpFree(address: string, port: number): Promise<boolean> {
   const socket = createSocket("udp4").bind({ address, port, exclusive: true });
-  const isFree = await isBound(socket);
-  if (isFree) await once(socket.close(), "close");
-  return isFree;
+  try {
+    return await isBound(socket);
+  } finally {
+    await once(socket.close(), "close");
+  }
 }
 
 /** Waits for the bind, and returns false if the port is in use. Any other error is thrown. */
