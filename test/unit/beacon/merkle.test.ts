@@ -91,3 +91,20 @@ describe("verifyInclusion", () => {
     expect(verifyInclusion(inner, 0, 2, [merkleRoot(all.slice(2))], merkleRoot(all))).toBe(false);
   });
 });
+
+describe("inclusionProof and verifyInclusion: invalid arguments", () => {
+  test.each([-1, INPUTS.length, Number.NaN])("inclusionProof throws for the index %s", (index) => {
+    expect(() => inclusionProof(INPUTS, index)).toThrow(RangeError);
+  });
+
+  test("verifyInclusion rejects a sibling hash of another length, even if it leads to the root", () => {
+    const leaf = Buffer.from("leaf");
+    const short = Buffer.alloc(31, 7);
+    const root = createHash("sha256")
+      .update(Uint8Array.of(1))
+      .update(merkleRoot([leaf]))
+      .update(short)
+      .digest();
+    expect(verifyInclusion(leaf, 0, 2, [short], root)).toBe(false);
+  });
+});

@@ -85,6 +85,21 @@ describe("checkChain", () => {
       2,
       /epoch 4 is older than 5/,
     ],
+    [
+      "an older job version",
+      [
+        segmentAfter(undefined, { jobVersion: 2 }),
+        segmentAfter(segmentAfter(undefined, { jobVersion: 2 }), { jobVersion: 1 }),
+      ],
+      2,
+      /job version 1 is older than 2/,
+    ],
+    [
+      "pruned segments that are kept again",
+      [...pruned.slice(2, 4), sealed({ ...segmentAfter(pruned[3]).record, keptFrom: 0 })],
+      3,
+      /what was pruned is kept again, from 0 on/,
+    ],
     ["another allocation", [a, segmentAfter(a, { allocation: "other" })], 2, /allocation is other/],
     ["another node", [a, segmentAfter(a, { node: "node-2" })], 2, /node is node-2/],
     ["another job of the same version", [a, segmentAfter(a, { jobHash: "33".repeat(32) })], 2, /same version/],

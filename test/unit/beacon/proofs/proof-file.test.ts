@@ -371,6 +371,30 @@ describe("verifyProofFile: beacons and decision", () => {
     ).toMatchObject({ ok: false, step: "beacon", position: 1 });
   });
 
+  test("rejects a beacon that the same key signed for another node", () => {
+    const other = signRecord(BEACON, beacon({ node: "node-2" }), identity(1));
+    const only = segmentAfter(undefined, { beaconHash: createHash("sha256").update(other).digest("hex") });
+    const file = { ...whole, chains: [{ segments: [base64(only.sealed)], beacons: [base64(other)] }] };
+    expect(verify(file)).toMatchObject({ ok: false, step: "beacon", position: 1, detail: "a beacon of dc1/node-2" });
+  });
+
+  test("rejects a decision in the chain of a job that no decision placed", async () => {
+    const { decisionId: _, ...unplaced } = segmentAfter(undefined).record;
+    const { id, sealed } = await sealedDecision({ node: "node-1", key: 1 });
+    const only = { segments: [base64(signRecord(PROOF, unplaced, identity(1)))], decision: base64(sealed) };
+    expect(verify({ ...whole, chains: [only] })).toMatchObject({
+      step: "decision",
+      detail: `decision ${id}; the chain names none`,
+    });
+  });
+
+  test("lets an unexpected error of the decision's verifier through, instead of calling the file invalid", () => {
+    const broken = () => {
+      throw new TypeError("a bug");
+    };
+    expect(() => verifyProofFile(full, new Set([hex(1)]), broken)).toThrow(TypeError);
+  });
+
   test("rejects a different decision, one without the node, and invalid bytes", async () => {
     const other = await sealedDecision({ node: "node-7", key: 7 });
     expect(verify(changed({ decision: base64(other.sealed) }))).toMatchObject({
@@ -384,6 +408,26 @@ describe("verifyProofFile: beacons and decision", () => {
       ok: false,
       step: "decision",
       detail: expect.stringContaining(`the chain names ${decisionId}`),
+    });
+  });
+});
+
+describe("verifyProofFile: incomplete or foreign parts", () => {
+  test("rejects a root that includes the chain but was signed for another node", () => {
+    const root = rootOver({ ...newest, record: { ...newest.record, node: "node-2" } });
+    expect(verify(fileOf(chain, { root }))).toMatchObject({ ok: false, step: "root", detail: "a root of dc1/node-2" });
+  });
+
+  test.each([0, 1])("rejects a rotation with %d of its two envelopes", (count) => {
+    const { byOld } = signRotation(
+      { node: "node-1", datacenter: "dc1", epoch: 5, issuedAtMs: NOW_MS },
+      identity(1),
+      identity(2),
+    );
+    expect(verify({ ...whole, rotations: [[base64(byOld)].slice(0, count)] })).toMatchObject({
+      ok: false,
+      step: "rotations",
+      position: 1,
     });
   });
 });

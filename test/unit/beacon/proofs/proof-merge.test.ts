@@ -261,3 +261,21 @@ describe("verifyMergedProofs", () => {
     fc.assert(fc.property(fc.anything(), (content) => !verify(content).ok));
   });
 });
+
+describe("mergeProofs: error messages", () => {
+  test("name no chain if the file as a whole is invalid, and no entry if a chain as a whole is", () => {
+    expect(() => merge([{ v: 1, chains: [], rotations: [] }])).toThrow("file-1 does not verify: file: holds no chain");
+    expect(() => merge([{ v: 1, chains: [proofOf(2), proofOf(1)], rotations: [] }])).toThrow(
+      "file-1 does not verify: file (chain 2): allocation",
+    );
+  });
+});
+
+describe("extractProof: ambiguous IDs", () => {
+  test("rejects a prefix that two allocations share, and accepts the whole ID", () => {
+    const ids = ["0a9b4c8d-1", "0a9b4c8d-2"] as const;
+    const both = merge(ids.map((allocation) => fileOf([segmentAfter(undefined, { allocation })])));
+    expect(() => extractProof(both, "0a9b4c8d")).toThrow(expect.objectContaining({ code: "ambiguous" }) as Error);
+    expect(extractProof(both, ids[1]).proofs).toMatchObject([{ allocation: ids[1], index: 1 }]);
+  });
+});

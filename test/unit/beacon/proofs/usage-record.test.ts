@@ -9,6 +9,8 @@ import {
   usageDocument,
   usageKey,
   type UsageStatement,
+  matchesUsageQuery,
+  parseUsageKey,
 } from "../../../../src/beacon/proofs/usage-record.js";
 import { identity } from "../../../harness/records.js";
 import { keyOf, PERIOD_MS, row, seenOf, START_MS, statement } from "../../../harness/usage.js";
@@ -107,5 +109,31 @@ describe("usageDocument", () => {
     expect(usageKey(signed.record)).toBe(`ibrl/v1/usage/dc1/node-1/${String(START_MS)}-0`);
     for (const other of ["", "null", "[]", '{"v":2,"sealed":""}', '{"v":1,"sealed":5}'])
       expect(sealedUsageIn(Buffer.from(other))).toBeNull();
+  });
+});
+
+describe("compareRows", () => {
+  test("sorts a row without a price before one with the price 0", () => {
+    const { priceMicroUsdPerGb: _, ...unpriced } = row();
+    const free = row({ priceMicroUsdPerGb: 0 });
+    expect([compareRows(unpriced, free), compareRows(free, unpriced)].map(Math.sign)).toEqual([-1, 1]);
+  });
+});
+
+describe("parseUsageKey", () => {
+  test.each([
+    ["ibrl/v1/usage/dc1/n1/60000-2", { node: "n1", periodStartMs: 60_000 }],
+    ["ibrl/v1/usage/dc1/n1/60000", undefined],
+    ["ibrl/v1/usage/dc1/n1/notes", undefined],
+  ])("parses %s as %j", (key, expected) => {
+    expect(parseUsageKey(key)).toEqual(expected);
+  });
+});
+
+describe("matchesUsageQuery", () => {
+  test("includes a period that starts at fromMs and excludes one that starts at toMs", () => {
+    const matches = (periodStartMs: number) =>
+      matchesUsageQuery({ fromMs: 10, toMs: 20 }, { node: "n1", periodStartMs });
+    expect([9, 10, 19, 20].map(matches)).toEqual([false, true, true, false]);
   });
 });

@@ -1,11 +1,21 @@
 import { sign } from "node:crypto";
 import fc from "fast-check";
 import protobuf from "protobufjs/minimal.js";
-import { BEACON, RecordSizeError, signRecord, STATE, verifyRecord } from "../../../../src/beacon/records/envelope.js";
+import {
+  BEACON,
+  RecordSizeError,
+  signRecord,
+  STATE,
+  verifyRecord,
+  unverifiedKeyOf,
+  verifyStatement,
+} from "../../../../src/beacon/records/envelope.js";
 import { encodeBeacon } from "../../../../src/beacon/records/beacon-codec.js";
 import type { Beacon } from "../../../../src/beacon/records/record.js";
 import { ibrl } from "../../../../src/proto/messages.js";
+import { ROTATION } from "../../../../src/beacon/records/rotation.js";
 import { beacon, context, identity, NOW_MS, state, workload } from "../../../harness/records.js";
+import { keyHex } from "../../../harness/rotations.js";
 
 const me = identity(1);
 const reasonOf = (opened: ReturnType<typeof verifyRecord>) => (opened.ok ? "opened" : opened.reason);
@@ -230,5 +240,34 @@ describe("verifyRecord", () => {
   test("rejects oversized input before parsing it", () => {
     expect(reasonOf(verifyRecord(BEACON, new Uint8Array(351), context()))).toBe("oversized");
     expect(reasonOf(verifyRecord(BEACON, new Uint8Array(350), context()))).toBe("malformed-envelope");
+  });
+});
+
+describe("verifyStatement", () => {
+  test("rejects a correctly signed payload with an invalid field, and names the field", () => {
+    const withoutChecks = { ...BEACON, encode: () => ibrl.v1.Beacon.encode({ node: "a b" }).finish() };
+    expect(verifyStatement(BEACON, signRecord(withoutChecks, beacon(), me))).toEqual({
+      ok: false,
+      reason: "malformed-payload",
+      detail: expect.stringMatching(/^node: "a b" does not match/) as string,
+    });
+  });
+});
+
+describe("readUnverifiedKey", () => {
+  test("returns the key only if the envelope is within the size limit", () => {
+    const sealed = signRecord(BEACON, beacon(), me);
+    expect(Buffer.from(unverifiedKeyOf({ ...BEACON, maxBytes: sealed.length }, sealed) ?? []).toString("hex")).toBe(
+      keyHex(1),
+    );
+    expect(unverifiedKeyOf({ ...BEACON, maxBytes: sealed.length - 1 }, sealed)).toBeNull();
+  });
+});
+
+describe("RecordSizeError", () => {
+  test("gives no advice for a record whose size the operator cannot change", () => {
+    expect(new RecordSizeError(900, { ...ROTATION, maxBytes: 512 }).message).toBe(
+      "the record ibrl/v1/key-rotation is too large: 900 bytes, limit 512",
+    );
   });
 });

@@ -153,3 +153,15 @@ describe("state codec: other fields", () => {
     expect(encodeState(state({ links })).length).toBeLessThan(64 * 1024);
   });
 });
+
+describe("encodeState: probe address and prices", () => {
+  test("rejects an empty probe address", () => {
+    expect(() => encodeState(state({ probe: { address: "", port: 862, publicKey: peerKey } }))).toThrow(
+      "probe_address: is empty",
+    );
+  });
+
+  test("leaves out a table of prices that has no entry", () => {
+    expect(decodeState(encodeState(state({ prices: {} })))).not.toHaveProperty("prices");
+  });
+});

@@ -328,3 +328,26 @@ describe("Registry: key rotation", () => {
     expect(registry.byNode("n1")).toBeUndefined();
   });
 });
+
+describe("signRotation: epoch", () => {
+  test("rejects an epoch above the seconds since 1970, which no later record could exceed", () => {
+    const signAt = (epoch: number) => () => signRotation({ ...statement, epoch }, identity(1), identity(2));
+    expect(signAt(NOW_MS / 1_000)).not.toThrow();
+    expect(signAt(NOW_MS / 1_000 + 1)).toThrow(/^epoch: /);
+  });
+});
+
+describe("followRotations: a rotation that was signed twice", () => {
+  test("takes the lower epoch in either order", () => {
+    const [early, late] = [rotation(1, 2, 5), rotation(1, 2, 9)];
+    expect(followRotations(keyHex(1), [early, late])).toEqual({ steps: [early] });
+    expect(followRotations(keyHex(1), [late, early])).toEqual({ steps: [early] });
+  });
+});
+
+describe("createFirstKeyLookup: a key that was rotated twice", () => {
+  test("gives neither new key the old key's reputation", () => {
+    const firstKey = lineageOf([rotation(1, 2, 5), rotation(1, 3, 5)]);
+    expect([firstKey(keyHex(2)), firstKey(keyHex(3))]).toEqual([keyHex(2), keyHex(3)]);
+  });
+});

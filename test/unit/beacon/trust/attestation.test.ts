@@ -163,3 +163,28 @@ describe("checkAttestation", () => {
       });
   });
 });
+
+describe("ATTESTATION", () => {
+  const attested = { allocation: runs.id, job: "web", namespace: "default", status: "running" };
+  const valid = (): Attestation => {
+    const opened = verifyStatement(ATTESTATION, attestor().attest(question()).sealed);
+    if (!opened.ok) throw new Error(opened.detail);
+    return opened.signed.record;
+  };
+
+  test.each<[Partial<Attestation>, string]>([
+    [{ type: "WORKLOAD" }, "allocation: does not go with WORKLOAD"],
+    [{ workload: attested }, "allocation: does not go with NODE_IDENTITY"],
+    [{ nonce: "ab" }, "nonce: 1 bytes; it must have 16 to 64"],
+  ])("rejects an attestation with %j", (change, message) => {
+    expect(() => ATTESTATION.encode({ ...valid(), ...change })).toThrow(message);
+  });
+
+  test("is rejected by a caller without a certificate if the node saw one", () => {
+    const relayed = signRecord(ATTESTATION, { ...valid(), audience: "cd".repeat(32) }, identity(1));
+    expect(check(relayed)).toMatchObject({
+      reason: "wrong-audience",
+      detail: expect.stringContaining(`${"cd".repeat(32)}, not none`) as string,
+    });
+  });
+});

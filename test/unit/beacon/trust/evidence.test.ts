@@ -177,3 +177,27 @@ describe("EvidenceStore", () => {
     expect(() => readEvidence(dir)).toThrow("is not a file of conflicting records");
   });
 });
+
+describe("readEvidenceDocument", () => {
+  test.each([
+    { seenAt: "yesterday" },
+    { records: "none" },
+    { records: [{ purpose: "proof", sealed: "" }] },
+    { records: [{ purpose: "beacon", sealed: "not base64" }] },
+  ])("returns null for a document with %j", (change) => {
+    expect(readEvidenceDocument({ ...evidenceDocument({ ...twice, seenAtMs: NOW_MS }), ...change })).toBeNull();
+  });
+});
+
+describe("verifyEvidence: ID collision", () => {
+  test("rejects one that names no pinned key", () => {
+    const { pinnedKey: _, ...withoutKey } = collision;
+    expect(verifyEvidence(withoutKey)).toEqual({ ok: false, reason: "the two keys do not have one ID" });
+  });
+
+  test("rejects one whose earlier record is not by the pinned key", () => {
+    expect(verifyEvidence(idCollision(collidingKey, signedBeacon(1), signedBeacon(1, {}, 2)))).toMatchObject({
+      ok: false,
+    });
+  });
+});

@@ -1,7 +1,15 @@
 import { type Pin, PinStore } from "../../../../src/beacon/trust/pins.js";
 import { Registry } from "../../../../src/beacon/trust/registry.js";
 import { reject } from "../../../../src/beacon/records/rejection.js";
-import { firstUsePins, identity, NOW_MS, trustedNodes, verifiedBeacon } from "../../../harness/records.js";
+import { type Contradiction } from "../../../../src/beacon/trust/evidence.js";
+import {
+  firstUsePins,
+  identity,
+  NOW_MS,
+  trustedNodes,
+  verifiedBeacon,
+  verifiedState,
+} from "../../../harness/records.js";
 
 const a = identity(1);
 const b = identity(2);
@@ -281,5 +289,94 @@ describe("Registry: expiry", () => {
     registry.sweep(400_000);
     registry.admit(n1(2), "meta", 400_001);
     expect(registry.trustOf("n1", 400_001).trust).toBe("pinned");
+  });
+});
+
+describe("Registry.admit: ID collision", () => {
+  test("reports the stored record of the first key as evidence, before the other key's record", () => {
+    const found: Contradiction[] = [];
+    const registry = new Registry(firstUsePins(), (one) => found.push(one));
+    // A real collision takes 2^32 tries, so this record gets a made-up key with the ID of a real one.
+    const twin = hex(a.publicKey).slice(0, 16) + hex(b.publicKey).slice(16);
+    const first = { ...verifiedBeacon({ node: "n2" }, b), key: { bytes: Buffer.from(twin, "hex"), hex: twin } };
+    registry.admit(first, "meta", 0);
+    expect(registry.admit(n1(1), "meta", 0)).toMatchObject({ ok: false, reason: "id-collision" });
+    expect(found).toMatchObject([
+      {
+        kind: "id-collision",
+        node: "n1",
+        pinnedKey: twin,
+        records: [{ sealed: first.sealed }, { sealed: n1(1).sealed }],
+      },
+    ]);
+  });
+});
+
+describe("Registry.reportEquivocation", () => {
+  test("reports two states of an earlier epoch, but still trusts the restarted node", () => {
+    const found: Contradiction[] = [];
+    const registry = new Registry(new PinStore([pinOf(a)]), (one) => found.push(one));
+    registry.admit(n1(1, a, { epoch: 13 }), "meta", 0);
+    registry.reportEquivocation(verifiedState({ node: "n1" }), verifiedState({ node: "n1", address: "192.0.2.99" }));
+    expect(found).toMatchObject([{ kind: "equivocation", node: "n1" }]);
+    expect(registry.trustOf("n1", 0)).toEqual({ trust: "pinned" });
+  });
+});
+
+describe("Registry.dropRemoteEntries", () => {
+  test("keeps only the own node and a node that equivocated", () => {
+    const registry = new Registry(firstUsePins());
+    registry.admit(verifiedBeacon({ node: "own" }, b), "self", 0);
+    registry.admit(verifiedBeacon({ node: "other" }, identity(3)), "meta", 0);
+    for (const queueDepth of [1, 2]) registry.admit(n1(5, a, { queueDepth }), "meta", 0);
+    registry.forget();
+    expect([...registry.entries()].map(({ verified }) => verified.record.node)).toEqual(["own", "n1"]);
+    expect(registry.trustOf("n1", 0).trust).toBe("equivocation");
+  });
+});
+
+describe("Registry.nodes", () => {
+  test("lists the own node once, also before the catalog was read", () => {
+    const registry = new Registry(firstUsePins());
+    expect(registry.nodes()).toEqual([]);
+    registry.admit(n1(1), "self", 0);
+    expect(registry.nodes()).toEqual(["n1"]);
+    registry.sidecars = new Map(["n2", "n1"].map((node) => [node, undefined]));
+    expect(registry.nodes()).toEqual(["n2", "n1"]);
+  });
+});
+
+describe("Registry.trustOf", () => {
+  test("forgets a rejection when the node leaves the catalog, but not while it stays", () => {
+    const registry = new Registry(firstUsePins());
+    for (const node of ["n1", "n2"]) registry.noteResult(node, reject("pin-conflict", "another key"));
+    registry.sidecars = new Map([["n2", undefined]]);
+    registry.sidecars = new Map(["n1", "n2"].map((node) => [node, undefined]));
+    expect(registry.trustOf("n1", 0)).toEqual({ trust: "unverified", detail: "no record of it was read yet" });
+    expect(registry.trustOf("n2", 0)).toEqual({ trust: "pin-conflict", detail: "another key" });
+  });
+
+  test("names both keys if the own node is pinned to another key", () => {
+    const pins = new PinStore([pinOf(a)]);
+    const registry = new Registry(pins);
+    registry.admit(n1(1), "self", 0);
+    pins.replace([pinOf(b)]);
+    expect(registry.trustOf("n1", 0)).toEqual({
+      trust: "pin-conflict",
+      detail: `it has key ${hex(a.publicKey)}, and this host expects ${hex(b.publicKey)}`,
+    });
+  });
+
+  test("still trusts a node whose state is rejected or signed by another key, and says so", () => {
+    const registry = new Registry(new PinStore([pinOf(a)]));
+    registry.admit(n1(1), "meta", 0);
+    expect(registry.trustOf("n1", 0, { ok: true, verified: verifiedState({ node: "n1" }, b) })).toEqual({
+      trust: "pinned",
+      detail: "its state in KV is signed by another key",
+    });
+    expect(registry.trustOf("n1", 0, reject("expired", "too old"))).toEqual({
+      trust: "pinned",
+      detail: "its state in KV: expired: too old",
+    });
   });
 });

@@ -1,0 +1,51 @@
+import { formatPin, parsePin, type Pin, PinStore } from "../../../../src/beacon/trust/pins.js";
+import { identity, verifiedBeacon } from "../../../harness/records.js";
+import { keyHex, rotation } from "../../../harness/rotations.js";
+
+const pin = (seed: number, more: Partial<Pin> = {}): Pin => ({
+  node: "n1",
+  datacenter: "dc1",
+  publicKey: keyHex(seed),
+  origin: "cluster",
+  ...more,
+});
+
+describe("PinStore.rotationsOf", () => {
+  test("returns nothing for a node without a pin", () => {
+    expect(new PinStore([]).rotationsOf("n1", "dc1")).toEqual([]);
+  });
+
+  test("returns only the rotations after one that is unknown", () => {
+    const pins = new PinStore([pin(4, { formerKeys: [1, 2, 3].map(keyHex) })]);
+    const last = rotation(3, 4, 9);
+    pins.follow([rotation(1, 2, 5), last]);
+    expect(pins.rotationsOf("n1", "dc1")).toEqual([last]);
+  });
+});
+
+describe("PinStore.replace", () => {
+  test("trusts only the new pins, and changes the version", () => {
+    const pins = new PinStore([pin(1), pin(3, { node: "n2" })]);
+    const { version } = pins;
+    pins.replace([pin(2)]);
+    const trustIn = (seed: number) => pins.trustOf(verifiedBeacon({ node: "n1" }, identity(seed))).trust;
+    expect([trustIn(1), trustIn(2)]).toEqual(["pin-conflict", "pinned"]);
+    expect(pins.all()).toEqual([pin(2)]);
+    expect(pins.version).not.toBe(version);
+  });
+});
+
+describe("parsePin", () => {
+  const expected = { node: "n1", datacenter: "dc1" };
+
+  test("returns the pin of the expected node", () => {
+    expect(parsePin(formatPin(pin(1)), expected)).toEqual({ ...expected, publicKey: keyHex(1) });
+  });
+
+  test.each([{ node: "n2" }, { datacenter: "dc2" }, { publicKey: "abcd" }])(
+    "returns null for a pin with %j",
+    (more) => {
+      expect(parsePin(formatPin(pin(1, more)), expected)).toBeNull();
+    },
+  );
+});
