@@ -3,9 +3,11 @@
  * check the limits over real sockets.
  */
 import { CALL_BUDGET, CallLimits } from "../../../src/api/guard/call-limits.js";
-import { clientKeyOf } from "../../../src/runtime/connections.js";
+import { type Socket } from "node:net";
+import { EventEmitter } from "node:events";
+import { clientKeyOf, Connections } from "../../../src/runtime/connections.js";
 
-describe("clientOf", () => {
+describe("clientLimitKey", () => {
   test.each([
     ["127.0.0.1", "loopback"],
     ["127.9.9.9", "loopback"],
@@ -76,5 +78,29 @@ describe("CallLimits", () => {
     expect(calls.begin("kept")).toBeUndefined();
     kept?.end();
     expect(calls.begin("kept")).toBeDefined();
+  });
+});
+
+describe("Connections", () => {
+  test("evicts the idle connection of the client with the most connections at the total limit", () => {
+    const connections = new Connections({ total: 4, perClient: 4 });
+    const evicted: string[] = [];
+    // The sockets are fakes, because all real loopback addresses count as one client.
+    const connect = (remoteAddress: string, remotePort: number) => {
+      const resetAndDestroy = () => evicted.push(`${remoteAddress}:${String(remotePort)}`);
+      return connections.admit(
+        Object.assign(new EventEmitter(), { remoteAddress, remotePort, resetAndDestroy }) as unknown as Socket,
+      );
+    };
+    connect("192.0.2.1", 1);
+    connect("192.0.2.2", 1);
+    connect("192.0.2.2", 2);
+    connect("192.0.2.3", 1);
+    connections.beginRequest("192.0.2.2:1");
+    expect([connect("192.0.2.4", 1), evicted]).toEqual([true, ["192.0.2.2:2"]]);
+  });
+
+  test("ignores a request on a connection that has already closed", () => {
+    expect(new Connections({ total: 1, perClient: 1 }).beginRequest("192.0.2.1:1")).not.toThrow();
   });
 });

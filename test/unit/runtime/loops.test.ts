@@ -191,3 +191,16 @@ describe("watchBlocking", () => {
     ]);
   });
 });
+
+describe("onTick: changing period", () => {
+  test("asks for the period again after each run", async () => {
+    const [time, stop] = [new VirtualTime(0), new AbortController()];
+    const startsMs: number[] = [];
+    const periodMs = () => (startsMs.length < 3 ? 100 : 500);
+    const running = onTick(time, periodMs, async () => void startsMs.push(time.monoMs()))(stop.signal);
+    await time.pass(1_100);
+    stop.abort();
+    await running;
+    expect(startsMs).toEqual([0, 100, 200, 500, 1_000]);
+  });
+});

@@ -172,3 +172,85 @@ describe("createMetrics", () => {
     expect(names.filter((name) => name.startsWith("nodejs_eventloop_lag_"))).toEqual(["nodejs_eventloop_lag_seconds"]);
   });
 });
+
+describe("createMetrics: links, faults and trust", () => {
+  test("exports each link's loss by direction and its latency if known, and drops former peers", async () => {
+    const metrics = newMetrics();
+    metrics.setLinks([{ peer: "former", latencyS: 1, lostTo: 0, lostFrom: 0 }]);
+    metrics.setLinks([
+      { peer: "a", latencyS: 0.002, lostTo: 0.25, lostFrom: 0.5 },
+      { peer: "b", lostTo: 1, lostFrom: 0 },
+    ]);
+    expect(await samples(metrics, "hypercore_ibrl_link_latency_seconds")).toEqual({ '{peer="a"}': 0.002 });
+    expect(await samples(metrics, "hypercore_ibrl_link_loss_ratio")).toEqual({
+      '{peer="a",direction="to"}': 0.25,
+      '{peer="a",direction="from"}': 0.5,
+      '{peer="b",direction="to"}': 1,
+      '{peer="b",direction="from"}': 0,
+    });
+  });
+
+  test("reads faults and findings at each scrape, and drops those that have ended", async () => {
+    const metrics = newMetrics();
+    metrics.setFaultSources({
+      links: () => [{ peer: "a", found: ["loss"] }],
+      cluster: async () => ({ "hosts-down": 1, "hosts-bad": 0, "links-bad": 2 }),
+      findings: async () => [
+        { kind: "loss", scope: "link", level: "bad", nodes: ["a", "b"] },
+        { kind: "slow", scope: "cluster", level: "bad", nodes: [] },
+      ],
+    });
+    const scrape = async () => [
+      await samples(metrics, "hypercore_ibrl_link_fault"),
+      await samples(metrics, "hypercore_ibrl_faults"),
+      await samples(metrics, "hypercore_ibrl_finding"),
+    ];
+    expect(await scrape()).toEqual([
+      { '{peer="a",fault="no-answer"}': 0, '{peer="a",fault="loss"}': 1, '{peer="a",fault="slow"}': 0 },
+      { '{kind="hosts-down"}': 1, '{kind="hosts-bad"}': 0, '{kind="links-bad"}': 2 },
+      {
+        '{kind="loss",scope="link",level="bad",node="a"}': 1,
+        '{kind="loss",scope="link",level="bad",node="b"}': 1,
+        '{kind="slow",scope="cluster",level="bad",node=""}': 1,
+      },
+    ]);
+    metrics.setFaultSources({ links: () => [], cluster: async () => undefined, findings: async () => [] });
+    expect(await scrape()).toEqual([{}, {}, {}]);
+  });
+
+  test("exports 1 for the trust mode in use and 0 for the others", async () => {
+    const metrics = newMetrics();
+    metrics.setTrustMode("allow-list");
+    expect(await samples(metrics, "hypercore_ibrl_trust_mode")).toEqual({
+      '{mode="first-use"}': 0,
+      '{mode="allow-list"}': 1,
+      '{mode="open"}': 0,
+    });
+  });
+
+  test("exports the clock faults by whose clock is wrong", async () => {
+    const metrics = newMetrics();
+    metrics.clockFaults({ own: 1, fleet: 0, peer: 2 });
+    expect(await samples(metrics, "hypercore_ibrl_clock_faults")).toEqual({
+      '{whose="own"}': 1,
+      '{whose="fleet"}': 0,
+      '{whose="peer"}': 2,
+    });
+  });
+
+  test("counts an attestation by type, and records its duration in seconds", async () => {
+    const metrics = newMetrics();
+    metrics.attested("WORKLOAD", 250);
+    const counts = Object.entries(await samples(metrics, "hypercore_ibrl_attestations_total"));
+    expect(counts.filter(([, count]) => count > 0)).toEqual([[expect.stringContaining('"WORKLOAD"'), 1]]);
+    expect(await samples(metrics, "hypercore_ibrl_attestation_seconds_sum")).toEqual({ "": 0.25 });
+  });
+
+  test("does not count an aborted request or another kind of error as a Consul error", async () => {
+    const metrics = newMetrics();
+    metrics.consulError(new Error("a bug"));
+    metrics.consulError(new ConsulError("aborted", "kv.get", "stopped"));
+    const counts = Object.values(await samples(metrics, "hypercore_ibrl_consul_request_errors_total"));
+    expect(new Set(counts)).toEqual(new Set([0]));
+  });
+});

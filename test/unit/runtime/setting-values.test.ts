@@ -1,5 +1,6 @@
 /** Tests the ways in which users write paths, tokens, keys and other values: what each means, or why it is rejected. */
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, realpathSync, rmSync, writeFileSync } from "node:fs";
+import { generateKeyPairSync } from "node:crypto";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { TokenSource } from "../../../src/agents/consul/token.js";
@@ -9,7 +10,7 @@ import { publicKeyPem } from "../../../src/beacon/records/keys.js";
 import { ALLOW_LIST, allowListDocument } from "../../../src/beacon/trust/allow-list.js";
 import { callerHeaders } from "../../../src/cli/flags/sidecar-flags.js";
 import { readPublicKeys } from "../../../src/runtime/key-files.js";
-import { parseQuantity } from "../../../src/runtime/setting-values.js";
+import { parseQuantity, readConfigFile } from "../../../src/runtime/setting-values.js";
 import { type RawSettings, SettingsError } from "../../../src/runtime/settings.js";
 import { mistypedVariables, resolveSettings } from "../../../src/settings.js";
 import { identity, NOW_MS } from "../../harness/records.js";
@@ -346,4 +347,29 @@ describe("resolveSettings: other values", () => {
     },
     60_000,
   );
+});
+
+describe("readConfigFile", () => {
+  test.each(["[]", "null", "5"])("rejects the content %s, and names the flag or else the file", (content) => {
+    writeFileSync("s.json", content);
+    expect(() => readConfigFile("s.json", "--config")).toThrow(/--config.*s\.json is not a JSON object/);
+    expect(() => readConfigFile("s.json")).toThrow(/s\.json.*s\.json is not a JSON object/);
+  });
+});
+
+describe("resolveSettings: config file", () => {
+  test("rejects a list for a setting that takes one value", () => {
+    expect(() => resolve({}, {}, { "node-name": ["a", "b"] })).toThrow(/"node-name" in s\.json.*one value, not a list/);
+  });
+
+  test("points to the reference if an unknown key resembles no setting", () => {
+    expect(() => resolve({}, {}, { zzz: "1" })).toThrow("unknown setting. See docs/reference/settings.md.");
+  });
+});
+
+describe("readPublicKeys: other algorithms", () => {
+  test("rejects an X25519 key, although it also has 32 bytes", () => {
+    writeFileSync("key.pem", generateKeyPairSync("x25519").publicKey.export({ type: "spki", format: "pem" }));
+    expect(() => readPublicKeys("--operator-key", ["key.pem"])).toThrow(/a PEM key in .*key\.pem is not an ed25519/);
+  });
 });
