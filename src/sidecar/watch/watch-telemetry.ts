@@ -5,7 +5,7 @@ import type { Rejection, RejectReason } from "../../beacon/records/rejection.js"
 import type { Runtime } from "../../runtime/runtime.js";
 import type { RecordIntakeObserver } from "./record-intake.js";
 import type { ConsulHealth } from "../self/consul-health.js";
-import { RateLimitedWarnings } from "./refusal-log.js";
+import { RateLimitedWarnings } from "./rate-limited-warnings.js";
 
 /**
  * These rejections are logged as warnings, because an operator must act. Other rejections are normal in a cluster where
