@@ -28,10 +28,6 @@ export class EpochCounter {
     return this.#epoch;
   }
 
-  get sequence(): number {
-    return this.#sequence;
-  }
-
   next(): { epoch: number; sequence: number } {
     this.#sequence += 1;
     return { epoch: this.#epoch, sequence: this.#sequence };

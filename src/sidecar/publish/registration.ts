@@ -43,7 +43,7 @@ export class Registration {
     >,
     private readonly measureIntervalMs: number,
     /** Returns the gRPC port if peers can reach it over mTLS at this address, and otherwise 0. */
-    private readonly grpcPort: (address: string) => number = () => 0,
+    private readonly grpcPort: (address: string) => number,
   ) {}
 
   /**
