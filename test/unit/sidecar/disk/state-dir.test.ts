@@ -21,12 +21,26 @@ import {
   removeStaleTemporaryFiles,
   StateError,
   writeAtomically,
+  listDirectory,
 } from "../../../../src/sidecar/disk/atomic-file.js";
 import { EPOCH_FILE, EpochCounter } from "../../../../src/sidecar/disk/epoch.js";
-import { IDENTITY_FILE, loadOrCreateIdentity } from "../../../../src/sidecar/disk/identity.js";
+import {
+  IDENTITY_FILE,
+  loadOrCreateIdentity,
+  readIdentity,
+  restoreIdentityFile,
+} from "../../../../src/sidecar/disk/identity.js";
 import { PIN_FILE, PinFile, readPins, writePins } from "../../../../src/sidecar/disk/pin-file.js";
 import { loadOrCreateProbeKeys, PROBE_KEY_FILE } from "../../../../src/sidecar/probe/probe-keys.js";
 import { NOW_MS } from "../../../harness/records.js";
+import { generateKeyPairSync } from "node:crypto";
+import {
+  NEXT_KEY_FILE,
+  readNextKey,
+  readOwnRotations,
+  ROTATIONS_FILE,
+} from "../../../../src/sidecar/disk/rotation-files.js";
+import { keyHex } from "../../../harness/rotations.js";
 
 let dir: string;
 beforeEach(() => (dir = mkdtempSync(join(tmpdir(), "ibrl-state-"))));
@@ -300,3 +314,75 @@ function failingAt(step: number, code: string): FileSystem {
       },
   });
 }
+
+describe("restoreIdentityFile", () => {
+  test("writes the running key again if its file was deleted, and leaves an intact file alone", () => {
+    const running = loadOrCreateIdentity(dir);
+    rmSync(keyFile());
+    restoreIdentityFile(dir, running);
+    expect(readIdentity(dir)?.publicKey).toEqual(running.publicKey);
+    const { ino } = statSync(keyFile());
+    restoreIdentityFile(dir, running);
+    expect(statSync(keyFile()).ino).toBe(ino);
+  });
+
+  test("does not overwrite another key", () => {
+    const running = loadOrCreateIdentity(dir);
+    rmSync(keyFile());
+    const other = loadOrCreateIdentity(dir);
+    expect(stateErrorOf(() => restoreIdentityFile(dir, running)).message).toContain("has another key");
+    expect(readIdentity(dir)?.publicKey).toEqual(other.publicKey);
+  });
+});
+
+describe("readIdentity", () => {
+  test("refuses a key of another algorithm, and offers a new key only for the node's current one", () => {
+    const pem = generateKeyPairSync("x25519").privateKey.export({ format: "pem", type: "pkcs8" });
+    for (const file of [IDENTITY_FILE, NEXT_KEY_FILE]) writeFileSync(join(dir, file), pem, { mode: 0o600 });
+    expect(stateErrorOf(() => readIdentity(dir)).message).toMatch(/is not an ed25519 private key.*Without a backup/);
+    expect(stateErrorOf(() => readNextKey(dir)).fix).toBe("Restore it from a backup.");
+  });
+
+  test("refuses a key with a passphrase", () => {
+    const { privateKey } = generateKeyPairSync("ed25519");
+    const pem = privateKey.export({ format: "pem", type: "pkcs8", cipher: "aes-128-cbc", passphrase: "secret" });
+    writeFileSync(keyFile(), pem, { mode: 0o600 });
+    expect(stateErrorOf(() => readIdentity(dir)).message).toContain("has a passphrase");
+  });
+
+  test("reports a key file that cannot be opened, and does not take it for a missing one", () => {
+    const openSync = () => {
+      throw Object.assign(new Error("permission denied"), { code: "EACCES" });
+    };
+    expect(stateErrorOf(() => readIdentity(dir, IDENTITY_FILE, { ...nodeFs, openSync })).code).toBe("unreadable");
+  });
+});
+
+describe("readPins with rotated keys", () => {
+  const pin = { node: "n1", datacenter: "dc1", publicKey: keyHex(2), origin: "cluster" } as const;
+
+  test("returns the former keys that were written", () => {
+    writePins(dir, [{ ...pin, formerKeys: [keyHex(1)] }]);
+    expect(readPins(dir)).toEqual([{ ...pin, formerKeys: [keyHex(1)] }]);
+  });
+
+  test.each([[keyHex(1)], [["abc"]], [[7]]])("refuses the former keys %j", (formerKeys) => {
+    writePins(dir, [{ ...pin, formerKeys: formerKeys as string[] }]);
+    expect(stateErrorOf(() => readPins(dir)).code).toBe("content");
+  });
+});
+
+describe("readOwnRotations", () => {
+  test("refuses a file with an entry that is not a rotation", () => {
+    writeFileSync(join(dir, ROTATIONS_FILE), JSON.stringify({ v: 1, rotations: [{}] }), { mode: 0o600 });
+    expect(stateErrorOf(() => readOwnRotations(dir)).code).toBe("content");
+  });
+});
+
+describe("listDirectory", () => {
+  test("returns nothing for a missing directory, and throws for a path that cannot be listed", () => {
+    expect(listDirectory(join(dir, "missing"))).toEqual([]);
+    writeFileSync(join(dir, "file"), "");
+    expect(stateErrorOf(() => listDirectory(join(dir, "file"))).code).toBe("unreadable");
+  });
+});

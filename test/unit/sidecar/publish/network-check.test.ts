@@ -44,6 +44,19 @@ describe("networkCheck", () => {
     expect(networkCheck(GOOD, beacon(3_000, 0.003), shown).output).toContain("Latency 3 ms");
     expect(networkCheck(GOOD, beacon(400), shown).output).toContain("packet loss 0 %");
   });
+
+  test("lists four bad links and counts the rest, and names each link by its other node", () => {
+    const outgoing = { ...lossy(0.3), from: { name: "a" }, to: { name: "f" } } as LinkIssue;
+    const troubles = [...["e", "d", "c", "b"].map((peer) => lossy(0.3, peer)), outgoing];
+    const { output, subject } = networkCheck({ ...GOOD, troubles }, beacon(400));
+    expect(output).toMatch(/^Bad links at .*: e → a, .*; b → a, 30 % loss; and 1 more\.$/);
+    expect(subject).toBe("good,b loss,c loss,d loss,e loss,f loss");
+  });
+
+  test("does not show an estimated latency", () => {
+    const estimated = { latency: { us: 400, source: "estimated" }, lossRatio: 0 } as Beacon;
+    expect(networkCheck(GOOD, estimated).output).toBe("No link is bad.");
+  });
 });
 
 describe("networkLabels", () => {

@@ -140,6 +140,23 @@ describe("ClusterView", () => {
     [clock.ms, clock.aheadMs] = [20_000, 0];
     expect(await shown()).toHaveLength(1);
   });
+
+  test("marks a node as unresponsive if its sidecar is down and its probes get no reply", async () => {
+    const { registry, view, probed } = fixture();
+    probed("n2", { silentSinceMs: NOW_MS } as PeerReach);
+    registry.sidecars = new Map([["n2", { what: "sidecar-down" }]]);
+    expect((await view.list())[1]).toMatchObject({ alive: true, fault: { what: "sidecar-down", isSilent: true } });
+  });
+
+  test("keeps a node's last fault while the catalog is stale, and takes it for alive only if it replies", async () => {
+    const { registry, state, shown, probed } = fixture();
+    await shown();
+    registry.sidecars = new Map([["n2", { what: "unhealthy" }]]);
+    state.knowsNodes = false;
+    expect((await shown())[1]).toEqual(["n2", undefined, "unhealthy"]);
+    probed("n2", { answeredAtMs: NOW_MS } as PeerReach);
+    expect((await shown())[1]).toEqual(["n2", true, "unhealthy"]);
+  });
 });
 
 describe("ClusterView with a Consul server that has left the catalog", () => {

@@ -101,6 +101,14 @@ describe("ClockWatch", () => {
     own.observe(verifiedBeacon({}, identity(1)), true);
     expect(own.faults()).toEqual({ peers: new Map() });
   });
+
+  test("forgets peers that have sent no beacon for ten minutes", () => {
+    const fleet = new Fleet(3);
+    fleet.beat(5);
+    expect(fleet.watch.faults().medianMs).toBeDefined();
+    fleet.mono += 600_001;
+    expect(fleet.watch.faults()).toEqual({ peers: new Map() });
+  });
 });
 
 describe("ClockTelemetry", () => {
@@ -135,5 +143,25 @@ describe("ClockTelemetry", () => {
       "clocks of other nodes are wrong",
     ]);
     expect(counts.at(-1)).toEqual({ own: 0, fleet: 0, peer: 1 });
+  });
+
+  test.each([
+    ["own", "This host is not in the cluster: this node's clock is wrong, 90 s behind", { own: 1, fleet: 0, peer: 0 }],
+    ["fleet", "the clocks of most other nodes changed together", { own: 0, fleet: 1, peer: 0 }],
+  ] as const)("reports peers that are 90 s ahead if the wrong clock is %s", (whose, message, expectedCounts) => {
+    const reported: unknown[] = [];
+    const log = (_: object, text: string): void => void reported.push(text);
+    const telemetry = new ClockTelemetry({
+      clocks: { faults: () => ({ whose, medianMs: 90_000, peers: new Map() }) },
+      logger: { error: log } as never,
+      problems: new OwnProblems({ error: log, info: log }),
+      metrics: {
+        clockOffset: { set: (seconds: number) => reported.push(seconds) } as never,
+        clockFaults: (counts) => reported.push(counts),
+      },
+    });
+    telemetry.check();
+    telemetry.check();
+    expect(reported).toEqual([90, expectedCounts, expect.stringContaining(message)]);
   });
 });

@@ -6,10 +6,16 @@ import {
   stateKey,
 } from "../../../../src/beacon/records/consul-documents.js";
 import { digestKey } from "../../../../src/beacon/records/record-digest.js";
-import { MAX_NODES_PER_CLEANUP, removeDeadRecords } from "../../../../src/sidecar/watch/dead-records.js";
+import {
+  MAX_NODES_PER_CLEANUP,
+  removeDeadRecords,
+  removeDeadRecordsIfLeader,
+} from "../../../../src/sidecar/watch/dead-records.js";
 import { StateStore } from "../../../../src/sidecar/watch/state-store.js";
 import { KvStore } from "../../../harness/kv-store.js";
 import { identity, NOW_MS, verifiedState } from "../../../harness/records.js";
+import { type AgentSelf, ConsulError } from "../../../../src/agents/consul/api.js";
+import { OwnProblems } from "../../../../src/sidecar/self/own-problems.js";
 
 const DAY_MS = 86_400_000;
 const catalog = (...nodes: string[]) => ({
@@ -68,5 +74,45 @@ describe("StateStore with dead nodes in KV", () => {
     expect(refused).toEqual([]);
     // With many dead nodes, each live node is read on its own, so the dead ones are never transferred.
     expect(kv.lists).toBe(dead > 1 ? there.length : 1);
+  });
+});
+
+describe("removeDeadRecordsIfLeader", () => {
+  test.each([
+    ["deletes", "is the leader", {}],
+    ["keeps", "is not the leader", { isLeading: false }],
+    ["keeps", "has a wrong clock", { clockOffset: "9 s ahead of" }],
+    ["keeps", "runs with ACLs", { hasAcls: true }],
+    ["keeps", "cannot reach Consul", { isDown: true }],
+  ])("%s a dead node's records if the sidecar %s", async (verb, _, given) => {
+    const { isLeading, clockOffset, hasAcls, isDown } = {
+      isLeading: true,
+      clockOffset: undefined,
+      hasAcls: false,
+      isDown: false,
+      ...given,
+    };
+    const kv = new KvStore();
+    await storeExpiredNode(kv, "dead", 8);
+    const problems = new OwnProblems();
+    problems.set("clock", clockOffset);
+    const self = async () => {
+      if (isDown) throw new ConsulError("unreachable", "agent.self", "connection refused");
+      return { hasAcls } as AgentSelf;
+    };
+    const logged: object[] = [];
+    await removeDeadRecordsIfLeader(
+      {
+        consul: Object.assign(kv, catalog(), { self }),
+        clock: { nowMs: () => NOW_MS },
+        self: { nodeRef: { node: "n1", datacenter: "dc1" }, problems },
+        leader: { isLeading },
+        logger: { info: (fields) => logged.push(fields), debug: () => {} },
+      },
+      new AbortController().signal,
+    );
+    expect([kv.entries.has(stateKey("dead")), logged]).toEqual(
+      verb === "keeps" ? [true, []] : [false, [{ nodes: ["dead"] }]],
+    );
   });
 });

@@ -148,4 +148,11 @@ describe("DuplicateKeyGuard", () => {
     await now.beat(NOW_MS + 2_000);
     expect([now.told, now.kept, now.self.steppedDown]).toEqual([[], [], false]);
   });
+
+  test("keeps the only node for which the key is pinned", async () => {
+    const pins = { [pinKey("dc1", "n1")]: "10" };
+    const [pinned, clone] = [new Process(5, NOW_MS, "n1", 0.5, pins), new Process(50, NOW_MS, "n2", 0.5, pins)];
+    await runBoth(pinned, clone, 3);
+    expect([pinned.told, clone.told]).toEqual([["stays"], ["steps-down"]]);
+  });
 });

@@ -1,6 +1,12 @@
-import { NODES_PREFIX, pinKey, stateDocument, stateKey } from "../../../../src/beacon/records/consul-documents.js";
+import {
+  NODES_PREFIX,
+  pinKey,
+  stateDocument,
+  stateKey,
+  acknowledgementKey,
+} from "../../../../src/beacon/records/consul-documents.js";
 import type { NodeState } from "../../../../src/beacon/records/record.js";
-import { digestKey, digestPrefix, parseDigests } from "../../../../src/beacon/records/record-digest.js";
+import { digestKey, digestPrefix, parseDigests, faultsKey } from "../../../../src/beacon/records/record-digest.js";
 import { formatPin, PinStore } from "../../../../src/beacon/trust/pins.js";
 import { ConsulError, type Member } from "../../../../src/agents/consul/api.js";
 import { DigestWriter } from "../../../../src/sidecar/publish/digest-writer.js";
@@ -94,6 +100,51 @@ describe("PeerRecords", () => {
     expect(await poll()).toEqual(["n1"]);
     await write("n2", 2, { draws: ["00112233445566ff"] });
     expect(await poll()).toEqual(["n2"]);
+  });
+
+  test("reads every record again after forget()", async () => {
+    const { write, poll, records } = cluster();
+    await write("n1", 1);
+    await poll();
+    expect(records.has("n1")).toBe(true);
+    records.forget();
+    expect([records.has("n1"), await poll()]).toEqual([false, ["n1"]]);
+  });
+
+  test("shows a peer whose digest has no state as unverified", async () => {
+    const { write, poll, store, records } = cluster();
+    await write("n1", 1);
+    await store.kvDelete(stateKey("n1"));
+    await poll();
+    expect([records.trust(), records.records()]).toEqual([["unverified"], []]);
+  });
+
+  test("finds the live peers whose digests report a fault on their link to this node", async () => {
+    const { write, poll, store, members, records } = cluster();
+    for (const [i, peer] of ["n0", "n9", "n0"].entries()) {
+      const node = `n${String(i + 1)}`;
+      await write(node, i + 1);
+      const links = [{ peer, faults: [{ what: "new-flows", sinceMs: 1 }] }];
+      await store.kvPut(faultsKey({ node, links } as unknown as NodeState) ?? "", "");
+    }
+    members.set("n3", "failed");
+    await poll();
+    expect(records.faultReporters()).toEqual(["n1"]);
+  });
+
+  test("rereads unchanged peers on request, and returns only states that are trusted and still in KV", async () => {
+    const { write, poll, store, records } = cluster();
+    for (const seed of [1, 2, 3]) await write(`n${String(seed)}`, seed);
+    await poll();
+    await write("n1", 1, { zone: "west" });
+    await store.kvDelete(stateKey("n2"));
+    await write("n3", 7); // The pin still has key 3.
+    await write("n4", 4); // This node has never been read.
+    await write("n0", 9);
+    await store.kvPut(acknowledgementKey("n0"), "2027-01-05");
+    const reread = await records.reread(["n1", "n1", "n2", "n3", "n4"], signal);
+    expect(reread.records.map(({ record }) => [record.node, record.zone])).toEqual([["n1", "west"]]);
+    expect(reread.knownUntilMs).toBe(Date.UTC(2027, 0, 5));
   });
 });
 

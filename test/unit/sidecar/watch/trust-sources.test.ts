@@ -180,6 +180,11 @@ describe("AllowListWatch", () => {
     const down = new ConsulError("unreachable", "kv.get", "down");
     expect(await watch([down, document(1)])).toMatchObject({ seen: ["unreachable", "kv 1"], serial: 1 });
   });
+
+  test("logs an invalid list once, however often it is read", async () => {
+    const { seen, serial } = await watch([null, null, null], { file: "{}" });
+    expect([seen, serial]).toEqual([[expect.stringMatching(/^file /)], undefined]);
+  });
 });
 
 describe("readOperatorKeys", () => {

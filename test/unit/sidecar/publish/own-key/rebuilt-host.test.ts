@@ -10,6 +10,7 @@ import { OwnPin } from "../../../../../src/sidecar/publish/own-key/own-pin.js";
 import { KvStore } from "../../../../harness/kv-store.js";
 import { identity, NOW_MS, verifiedBeacon } from "../../../../harness/records.js";
 import { keyHex, rotation } from "../../../../harness/rotations.js";
+import { ConsulError } from "../../../../../src/agents/consul/api.js";
 
 const OPERATOR = 200;
 const place = { node: "n1", datacenter: "dc1" };
@@ -126,5 +127,54 @@ describe("OwnPin", () => {
     expect(kv.writes).toHaveLength(1);
     await kv.kvDelete(pinKey("dc1", "n1"));
     expect(await ownPin.publish(place, signal)).toEqual(pin(2));
+  });
+
+  describe("recover", () => {
+    const node = { ...place, nodeId: "", address: "" };
+    function recovering(kv: KvStore, { isKeyFound = false } = {}) {
+      const [requested, problems] = [new Array<string>(), new OwnProblems()];
+      const ownPin = new OwnPin({
+        consul: kv,
+        self: { key: keyHex(2), rotations: [], problems, isOwnKey: (key) => isKeyFound && requested.includes(key) },
+        trust: reader().trust,
+        recoverKey: async (key) => void requested.push(key),
+        job: { awaitKey: () => {}, isUnchangedSince: async () => true },
+      });
+      return async () => ({ waits: await ownPin.recover(node, false, signal), requested, problems: problems.list() });
+    }
+
+    test("does not wait if the pinned key is found on this host", async () => {
+      const kv = new KvStore();
+      await kv.kvPut(pinKey("dc1", "n1"), formatPin(pin(1)));
+      expect(await recovering(kv, { isKeyFound: true })()).toEqual({
+        waits: false,
+        requested: [keyHex(1)],
+        problems: [],
+      });
+    });
+
+    test("looks for no key if the pin is missing, invalid or forbidden, and rejects in an outage", async () => {
+      const kv = new KvStore();
+      const [recover, nothing] = [recovering(kv), { waits: false, requested: [], problems: [] }];
+      expect(await recover()).toEqual(nothing);
+      await kv.kvPut(pinKey("dc1", "n1"), "rubbish");
+      expect(await recover()).toEqual(nothing);
+      kv.kvGet = () => Promise.reject(new ConsulError("permission", "kv.get", "denied"));
+      expect(await recover()).toEqual(nothing);
+      kv.kvGet = () => Promise.reject(new ConsulError("no-leader", "kv.get", "no leader"));
+      await expect(recover()).rejects.toThrow("no leader");
+    });
+  });
+
+  test("does not overwrite a pin that another sidecar writes between its read and its write", async () => {
+    const kv = new KvStore();
+    const kvGet = kv.kvGet.bind(kv);
+    kv.kvGet = async (key) => {
+      const missing = await kvGet(key);
+      await kv.kvPut(key, formatPin(pin(1)));
+      return missing;
+    };
+    expect(await own(reader().trust, kv).publish(place, signal)).toBeUndefined();
+    expect(stored(kv)).toBe(formatPin(pin(1)));
   });
 });

@@ -1,0 +1,41 @@
+import { ConsulError, type ServiceRegistration } from "../../../../src/agents/consul/api.js";
+import { type LinkIssue } from "../../../../src/beacon/diagnosis/link-issue.js";
+import { Registration } from "../../../../src/sidecar/publish/registration.js";
+import { type OwnNetworkDiagnosis } from "../../../../src/sidecar/view/own-diagnosis.js";
+import { verifiedBeacon } from "../../../harness/records.js";
+
+const { signal } = new AbortController();
+const GOOD: OwnNetworkDiagnosis = { node: "a", state: "good", findings: [], troubles: [], isKnown: false, atMs: 0 };
+const worst = { kind: "loss", level: "bad", from: { name: "b" }, to: { name: "a" }, lossRatio: 0.2 } as LinkIssue;
+const BAD: OwnNetworkDiagnosis = {
+  ...GOOD,
+  state: "bad",
+  findings: [{ kind: "loss", scope: "host", level: "bad", nodes: ["a"], links: 2, worst }],
+};
+
+describe("Registration", () => {
+  test.each([false, true])("sets a changed Network check before it registers (check lost: %s)", async (isLost) => {
+    const calls: string[] = [];
+    let service: ServiceRegistration | undefined;
+    const registration = new Registration(
+      {
+        registerService: async (registered) => void (calls.push("register"), (service = registered)),
+        passTtl: async () => void calls.push("pass"),
+        updateTtl: async (_, { status }) => {
+          calls.push(status);
+          if (service === undefined) throw new ConsulError("not-found", "agent.check.update", "unknown check");
+        },
+        deregisterService: async () => {},
+        localService: async () => null,
+      },
+      5_000,
+      () => 0,
+    );
+    const register = (network: OwnNetworkDiagnosis) =>
+      registration.register(verifiedBeacon(), network, "192.0.2.1", signal);
+    expect([await register(GOOD), calls.splice(0)]).toEqual([false, ["register", "pass", "passing"]]);
+    if (isLost) service = undefined;
+    expect([await register(BAD), calls.splice(0)]).toEqual([true, ["warning", "register", "pass", "warning"]]);
+    expect(service?.otherChecks?.[0]?.notes).toContain("a loses packets");
+  });
+});

@@ -1,0 +1,58 @@
+import { ClusterCache } from "../../../../src/beacon/quality/cluster-cache.js";
+import { type NodeView } from "../../../../src/beacon/trust/node-view.js";
+import { HealthMetrics } from "../../../../src/sidecar/view/health-metrics.js";
+import { type OwnNetworkDiagnosis } from "../../../../src/sidecar/view/own-diagnosis.js";
+import { fullView } from "../../../harness/node-views.js";
+import { NOW_MS } from "../../../harness/records.js";
+
+function fixture(linkReports: object[] = []) {
+  const world = { monoMs: 0, nodes: undefined as NodeView[] | undefined };
+  const diagnosis = { current: undefined as OwnNetworkDiagnosis | undefined };
+  const metrics = new HealthMetrics({
+    clock: { nowMs: () => NOW_MS, monoMs: () => world.monoMs },
+    probe: { linkReports: () => linkReports as never },
+    view: { peek: async () => world.nodes, outages: () => [], cache: new ClusterCache() },
+    diagnosis,
+  });
+  return { world, diagnosis, metrics };
+}
+
+describe("HealthMetrics", () => {
+  test("lists the open faults of each link that has been checked", () => {
+    const faults = [
+      { what: "loss", sinceMs: 1 },
+      { what: "delay", sinceMs: 1, untilMs: 2 },
+    ];
+    const { metrics } = fixture([{ peer: "b", faults }, { peer: "c", faults: [] }, { peer: "unchecked" }]);
+    expect(metrics.links()).toEqual([
+      { peer: "b", found: ["loss"] },
+      { peer: "c", found: [] },
+    ]);
+  });
+
+  test("reports this node's findings only while the cluster is not watched and they are not known", async () => {
+    const { world, diagnosis, metrics } = fixture();
+    expect([await metrics.cluster(), await metrics.findings()]).toEqual([undefined, []]);
+    const own = { findings: [{ kind: "loss", scope: "host" }], isKnown: false } as unknown as OwnNetworkDiagnosis;
+    diagnosis.current = own;
+    expect(await metrics.findings()).toEqual(own.findings);
+    diagnosis.current = { ...own, isKnown: true };
+    expect(await metrics.findings()).toEqual([]);
+    [diagnosis.current, world.nodes] = [own, [fullView()]];
+    expect(await metrics.findings()).toEqual([]);
+  });
+
+  test("counts a node that is down, after the cached result has expired", async () => {
+    const { world, metrics } = fixture();
+    world.nodes = [fullView(), fullView({ name: "node-2", key: 2 })];
+    expect(await metrics.cluster()).toEqual({ "hosts-down": 0, "hosts-bad": 0, "links-bad": 0 });
+    world.nodes = [
+      fullView(),
+      fullView({ name: "node-2", key: 2, view: { alive: false, fault: { what: "node-down" } } }),
+    ];
+    world.monoMs = 59;
+    expect(await metrics.cluster()).toMatchObject({ "hosts-down": 0 });
+    world.monoMs = 60;
+    expect(await metrics.cluster()).toMatchObject({ "hosts-down": 1 });
+  });
+});
