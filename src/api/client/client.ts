@@ -32,7 +32,8 @@ export interface Listing {
   /** The nodes are in the server's order. Their reputation scores are computed by this client, not by the server. */
   views: NodeView[];
   /**
-   * The server reports these outages of its own Consul or Nomad agent. They are not signed, so they cannot be verified.
+   * The server reports these outages of its own dependencies, such as Consul. They are not signed, so they cannot be
+   * verified.
    */
   silent: DependencyOutage[];
   /**

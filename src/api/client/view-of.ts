@@ -118,7 +118,10 @@ function readNodeFault({ fault, fault_since_ms: since, in_maintenance }: NodeSta
   return { what, ...(sinceMs > 0 ? { sinceMs } : {}), ...(in_maintenance === true ? { isMaintenance: true } : {}) };
 }
 
-/** Returns the outages of Consul or Nomad that the server reports. Ignores unknown sources and never throws. */
+/**
+ * Returns the outages of its dependencies, such as Consul, that the server reports. Ignores unknown sources and never
+ * throws.
+ */
 export function readDependencyOutages({ silent_sources: outages }: NodesStateMessage): DependencyOutage[] {
   return (outages ?? []).flatMap(({ source, reason, detail, since_ms: sinceMs, for_ms: forMs }) => {
     const name = SOURCE_NAMES.find((known) => known === source);

@@ -59,7 +59,7 @@ describe("formatHostPort", () => {
   });
 });
 
-describe("bindErrorOf", () => {
+describe("toBindError", () => {
   test.each([
     ["EADDRINUSE", "in-use"],
     ["EADDRNOTAVAIL", "not-available"],

@@ -120,7 +120,7 @@ describe("CallerGuard.admit: invalid credentials", () => {
   });
 });
 
-describe("identitiesOf", () => {
+describe("certificateIdentities", () => {
   const names = (subjectaltname: string | undefined, CN?: string) =>
     certificateIdentities({
       subject: { CN } as never,

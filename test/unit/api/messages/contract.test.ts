@@ -76,7 +76,7 @@ const flipped = (bytes: Uint8Array | null | undefined, index: number) => {
 };
 const beaconIn = (message: NodeStateMessage) => message.beacon ?? (message.beacon = {});
 
-describe("messageOf", () => {
+describe("buildNodeMessage", () => {
   test("writes a measured node in Vistara Hypercore's units", () => {
     const { beacon, state } = full;
     expect(sent(messageOf({ ...full, reputation: { score: 0.8666, observers: 5 } }))).toEqual({
@@ -237,7 +237,7 @@ describe("ListEncoder", () => {
   });
 });
 
-describe("viewOf", () => {
+describe("verifyNodeMessage", () => {
   test("verifies and returns the records that the server sent", () => {
     for (const view of [full, unmeasured, { ...unmeasured, beacon: zero }]) {
       const back = roundTrip(view);
@@ -303,7 +303,7 @@ describe("viewOf", () => {
   });
 });
 
-describe("viewOf: tampered responses", () => {
+describe("verifyNodeMessage: tampered responses", () => {
   const sealedLength = full.beacon?.sealed.length ?? 0;
   const other = { ...full, beacon: beaconOf("node-b", {}, identity(2)) };
   const foreign = verifiedState({ node: "node-a", workloads: [workload(1), workload(2)] }, identity(2));
