@@ -6,6 +6,7 @@ import { createServer as createHttpsServer } from "node:https";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { connectionAdvice } from "../../../../src/agents/consul/advice.js";
 import { ConsulError } from "../../../../src/agents/consul/api.js";
 import { connectConsul } from "../../../../src/agents/consul/connect.js";
 import { consulSettingsFrom } from "../../../../src/agents/consul/settings.js";
@@ -51,6 +52,15 @@ function sourcesOf(consul: ConsulHealthDeps["consul"]) {
 }
 
 describe("connectionAdvice", () => {
+  test.each<[ConsulError["code"], ConsulError["fields"], RegExp, boolean]>([
+    ["unreachable", { errno: "CERT_HAS_EXPIRED" }, /has expired .* correct this host's clock/, true],
+    ["unreachable", { errno: "EACCES", address: "unix:///run/consul.sock" }, /Allow it with unix_sockets/, false],
+    ["rejected", { status: 400, address: "unix:///run/consul.sock" }, /Set CONSUL_HTTP_SSL to true/, true],
+  ])("gives advice for the error %s with %j", (code, fields, text, isMisconfigured) => {
+    const error = new ConsulError(code, "agent.self", "Client sent an HTTP request to an HTTPS server.", fields);
+    expect(connectionAdvice(error)).toEqual({ text: expect.stringMatching(text), isMisconfigured });
+  });
+
   test.each<[string, () => Record<string, string>, RegExp]>([
     [
       "a closed port",

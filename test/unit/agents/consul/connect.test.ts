@@ -351,4 +351,66 @@ describe("connectConsul against a misbehaving server", () => {
     await expect(api.kvGet("\ud800")).rejects.toMatchObject({ code: "rejected" });
     expect(server.requests).toHaveLength(0);
   });
+
+  const SELF = {
+    Config: { NodeName: "n", NodeID: "id", Datacenter: "dc1", Version: "1.20.6", Server: false },
+    Member: { Addr: "192.0.2.1" },
+    Stats: { serf_lan: { intent_queue: "1", event_queue: "2", query_queue: "3", members: "9", left: "4" } },
+  };
+
+  it("reads the agent's zone, rack, DNS domain and ACL mode, and does not count members that left", async () => {
+    const DebugConfig = { ACLsEnabled: true, DNSDomain: "example.", Locality: { Zone: "a" } };
+    const Meta = { zone: "b", rack: "r1" };
+    server.behave = respondWithJson(JSON.stringify({ ...SELF, DebugConfig, Meta }));
+    expect(await api.self()).toMatchObject({
+      hasAcls: true,
+      zone: "a",
+      rack: "r1",
+      dnsDomain: "example",
+      serfQueues: { intent: 1, event: 2, query: 3 },
+      lanMembers: 5,
+    });
+    server.behave = respondWithJson(JSON.stringify({ ...SELF, Meta }));
+    expect((await api.self()).zone).toBe("b");
+  });
+
+  it("reports a maintenance check as `maintenance`, and skips an instance with an invalid port", async () => {
+    const instance = (Node: string, Port: number) => ({
+      Node: { ID: "i", Node, Address: "10.0.0.1", Datacenter: "dc1" },
+      Service: { ID: "s", Address: "", Port, Tags: ["t"], Meta: { k: "v" } },
+      Checks: ["_node_maintenance", "_service_maintenance:s", "c"].map((CheckID) => ({ CheckID, Status: "critical" })),
+    });
+    server.behave = respondWithJson(JSON.stringify([instance("a", 65_535), instance("b", 65_536)]));
+    const checks = ["maintenance", "maintenance", "critical"].map((status) => ({ status }));
+    expect((await api.serviceInstances("s")).value).toMatchObject([
+      { node: "a", tags: ["t"], meta: { k: "v" }, checks },
+    ]);
+    expect(skipped).toEqual([["health.service", "b"]]);
+  });
+
+  it("escapes special bytes of a node name in the filter", async () => {
+    server.behave = respondWithJson("[]");
+    await api.serviceInstances("s", { serviceId: "s", node: 'ä"' });
+    expect(new URLSearchParams(server.requests[0]?.url.split("?")[1]).get("filter")).toBe(
+      'Service.ID == "s" and Node.Node == "\\xc3\\xa4\\x22"',
+    );
+  });
+
+  it.each<[string, string, (api: ConsulApi) => Promise<unknown>]>([
+    ["another key", '[{"Key":"other","Value":null,"ModifyIndex":1}]', (consul) => consul.kvGet("k")],
+    ["an index that is no number", '[{"Key":"k","Value":null,"ModifyIndex":"x"}]', (consul) => consul.kvGet("k")],
+    ["a value that is not base64", '[{"Key":"k","Value":"a!","ModifyIndex":1}]', (consul) => consul.kvGet("k")],
+    ["a refused write without check-and-set", "false", (consul) => consul.kvPut("k", "v")],
+    ["errors in a successful transaction", '{"Errors":[{}]}', (consul) => consul.kvTxn([{ delete: "k" }])],
+    ["a role that is no boolean", JSON.stringify({ ...SELF, Config: { Server: "no" } }), (consul) => consul.self()],
+    ["a statistic that is no count", JSON.stringify(SELF).replace('"9"', '"-9"'), (consul) => consul.self()],
+    ["an unknown member status", '[{"Name":"n","Addr":"a","Port":1,"Status":5}]', (consul) => consul.members()],
+    [
+      "an empty coordinate",
+      '[{"Node":"n","Coord":{"Vec":[],"Error":0,"Adjustment":0,"Height":0}}]',
+      (consul) => consul.coordinate("n"),
+    ],
+  ])("fails with `protocol` for %s", async (_name, body, call) => {
+    expect((await failure(respondWithJson(body), call)).code).toBe("protocol");
+  });
 });

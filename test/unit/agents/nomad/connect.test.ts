@@ -387,4 +387,67 @@ describe("connectNomad", () => {
     const error = await failure(client(plain.replace("http:", "https:")).self());
     expect([error.code, error.absent]).toEqual(["unreachable", false]);
   });
+
+  test("allocations returns the address of an allocation in bridge mode, and skips one with an invalid ID", async () => {
+    const body = JSON.stringify([
+      { ...ALLOCATION, NetworkStatus: { Address: "172.26.64.2" } },
+      { ...ALLOCATION, ID: "a\n2" },
+    ]);
+    const nomad = await clientOfServer((_, response) => response.setHeader("x-nomad-index", "7").end(body));
+    expect(await nomad.allocations("n1")).toMatchObject({ value: [{ ownAddress: "172.26.64.2" }], skipped: 1 });
+  });
+
+  test("reservedWork sums the tasks' resources, and adds the bandwidth of the job in the same namespace", async () => {
+    const task = { Cpu: { CpuShares: 100 }, Memory: { MemoryMB: 64 } };
+    const Ports = [
+      { HostIP: "127.0.0.2", Value: 80 },
+      { HostIP: "192.0.2.1", Value: 81 },
+    ];
+    const AllocatedResources = { Tasks: { a: task, b: task }, Shared: { Ports } };
+    const allocations = ["team", "other"].map((Namespace) => ({
+      NodeID: "n1",
+      JobID: "web",
+      Namespace,
+      AllocatedResources,
+    }));
+    const jobs = [{ ID: "web", Namespace: "team", Meta: { ibrl_bandwidth_mbit: "2.5" } }];
+    const nomad = await clientOfServer((request, response) =>
+      json(request.url?.startsWith("/v1/jobs") ? jobs : allocations)(request, response),
+    );
+    const reserved = { nodeId: "n1", jobId: "web", cpuMhz: 200, memoryMb: 128, loopbackPorts: [80] };
+    expect(await nomad.reservedWork()).toEqual([
+      { ...reserved, namespace: "team", promisedKbit: 2_500 },
+      { ...reserved, namespace: "other", promisedKbit: 0 },
+    ]);
+  });
+
+  test("maySubmit fails instead of deciding if Nomad has no leader", async () => {
+    const nomad = await clientOfServer((_, response) => response.writeHead(500).end("No cluster leader"));
+    expect((await failure(nomad.maySubmit("submitter", [], new AbortController().signal))).code).toBe("no-leader");
+  });
+
+  const LOG = { allocationId: "a1", task: "web", stream: "stdout", follow: true } as const;
+
+  test.each([
+    ["before", true],
+    ["during", false],
+  ])("logs fails with `aborted` if the signal aborts %s the reading of the log", async (_, isBefore) => {
+    const controller = new AbortController();
+    const nomad = await clientOfServer((__, response) => void response.write("line\n"));
+    const log = (await nomad.logs(LOG, { signal: controller.signal }))[Symbol.asyncIterator]();
+    if (!isBefore) expect(String((await log.next()).value)).toBe("line\n");
+    controller.abort();
+    expect((await failure(log.next())).code).toBe("aborted");
+    expect(getEventListeners(controller.signal, "abort")).toEqual([]);
+  });
+
+  test("logs names the missing ACL rule instead of streaming the refusal as a log", async () => {
+    const nomad = await clientOfServer((_, response) => response.writeHead(403).end("Permission denied"));
+    expect((await failure(nomad.logs(LOG))).fields.permission).toBe("namespace:read-logs");
+  });
+
+  test("fails with `rejected` if a caller's token cannot be sent in a header", async () => {
+    const nomad = await clientOfServer(json(SELF));
+    expect((await failure(nomad.self({ token: "two\nlines" }))).code).toBe("rejected");
+  });
 });

@@ -8,7 +8,7 @@ import { GrpcConnection } from "../../../../src/api/client/grpc-call.js";
 import type { ApiErrorCode } from "../../../../src/api/messages/api-error.js";
 import { ClusterServiceDefinition } from "../../../../src/api/messages/service-definition.js";
 import { GrpcApi } from "../../../../src/api/server/grpc-server.js";
-import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
+import type { DependencyOutage, NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { workloadApi } from "../../../../src/features/placement/api/calls.js";
 import { NOW_MS, verifiedBeacon, verifiedState, workload } from "../../../harness/records.js";
 import { someGuard } from "../../../harness/some-guard.js";
@@ -36,8 +36,8 @@ async function listening(server: Server, port = 0): Promise<string> {
   return `127.0.0.1:${String((server.address() as AddressInfo).port)}`;
 }
 
-/** `calls`: what reached it. */
-async function sidecar(views = few): Promise<{ address: string; calls: string[] }> {
+/** Starts a sidecar's gRPC server. `calls` records the method and the status of each call to it. */
+async function sidecar(views = few, outages: DependencyOutage[] = []): Promise<{ address: string; calls: string[] }> {
   const calls: string[] = [];
   const api = new GrpcApi({
     bind: { host: "127.0.0.1", port: 0 },
@@ -45,7 +45,7 @@ async function sidecar(views = few): Promise<{ address: string; calls: string[] 
     guard: someGuard(),
     calls: [workloadApi(someWorkloads())],
     logger: pino({ level: "silent" }),
-    reader: { list: async () => views },
+    reader: { list: async () => views, outages: () => outages },
     onResponse: (path, code) => calls.push(`${path.split("/")[2] ?? ""} ${String(code)}`),
   });
   const { host, port } = await api.start();
@@ -61,6 +61,29 @@ test("listCluster: makes one call, and returns the verified nodes", async () => 
     ["node-a", "pinned"],
     ["node-b", "no-sidecar"],
   ]);
+});
+
+test("listCluster: returns the sidecar's outages, also with a source or reason of a later release", async () => {
+  const known: DependencyOutage[] = [
+    { source: "consul-servers", reason: "no-leader", detail: "No cluster leader", sinceMs: NOW_MS, forMs: 5_000 },
+    { source: "consul-agent", reason: "refused", sinceMs: NOW_MS, forMs: 0 },
+  ];
+  const later = [
+    { ...known[1], source: "vault" },
+    { ...known[1], reason: "overloaded" },
+  ] as unknown as DependencyOutage[];
+  const { address } = await sidecar(few, [...known, ...later]);
+  expect((await listCluster({ address })).silent).toEqual([...known, { ...known[1], reason: "no-answer" }]);
+});
+
+test("listCluster: stops verifying nodes when the signal aborts", async () => {
+  const { address } = await sidecar();
+  const interrupt = new AbortController();
+  const nowMs = () => {
+    interrupt.abort();
+    return NOW_MS;
+  };
+  await expect(listCluster({ address, nowMs, signal: interrupt.signal })).rejects.toMatchObject({ code: "cancelled" });
 });
 
 test("callSidecar: reads a response of many frames, but none over the connection's limit", async () => {

@@ -8,6 +8,7 @@ import { type AddressInfo, createServer, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { connect as connectTls } from "node:tls";
+import { jest } from "@jest/globals";
 import { pino } from "pino";
 import { Registry } from "prom-client";
 import type { ClientTls } from "../../../../src/api/client/client-tls.js";
@@ -391,6 +392,21 @@ describe("TlsFiles", () => {
       expect(lines).toHaveLength(3);
     },
   );
+
+  test("logs nothing while the files are unchanged", async () => {
+    const { tls, lines } = await serve();
+    tls.reloadIfChanged();
+    expect(lines.map(({ msg }) => msg)).toEqual(["serving mTLS"]);
+  });
+
+  test("logs an error if the certificate has expired", async () => {
+    const { tls, lines } = await serve();
+    install(ca.issue("IP:127.0.0.1"), ca);
+    const now = jest.spyOn(Date, "now").mockReturnValue(Date.parse("2200-01-01"));
+    cleanups.push(() => now.mockRestore());
+    tls.reloadIfChanged();
+    expect(lines.at(-1)).toMatchObject({ level: 50, msg: expect.stringContaining("has expired") });
+  });
 
   test("throws a SettingsError that names the flag if a file is missing at startup", () => {
     install(server, ca);

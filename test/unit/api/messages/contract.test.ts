@@ -295,6 +295,44 @@ describe("verifyNodeMessage", () => {
     expect(back).not.toHaveProperty("beacon");
   });
 
+  test("returns a node's fault, and ignores a kind of fault from a later release", () => {
+    for (const fault of [{ what: "node-down" }, { what: "unhealthy", sinceMs: NOW_MS, isMaintenance: true }] as const)
+      expect(roundTrip({ ...full, fault }).fault).toEqual(fault);
+    expect(roundTrip(full, (m) => (m.fault = "overheated"))).not.toHaveProperty("fault");
+  });
+
+  test("verifies a federated node's records only under the name that its beacon has signed", () => {
+    const federated: NodeView = { ...full, name: "node-a.dc1", trust: "federated" };
+    expect(roundTrip(federated)).toMatchObject({ trust: "federated", beacon: { hash: full.beacon?.hash } });
+    const renamed = roundTrip({ ...federated, name: "node-b.dc1" });
+    expect(renamed).toMatchObject({
+      trust: "unverified",
+      detail: "wrong-node: the beacon is from node-a.dc1, not from node-b.dc1",
+    });
+    expect(renamed).not.toHaveProperty("beacon");
+  });
+
+  test("skips a former state that cannot be decoded, and keeps the others", () => {
+    const formerStates = [verifiedState({ node: "node-b" }).record];
+    const back = roundTrip({ ...full, formerStates }, (m) => m.former_states?.unshift(Uint8Array.of(255)));
+    expect(back).toMatchObject({ trust: "pinned", formerStates });
+  });
+
+  test.each(["bytes_in", "bytes_out", "metered_ms"])("detects a change of a workload's traffic field %s", (field) => {
+    const traffic = { bytesIn: 10, bytesOut: 20, meteredMs: 30 };
+    const totals = { watchedMs: 60_000, gapMs: 0, restarts: 0, traffic };
+    const proof = { hash: "ab".repeat(32), signature: "cd".repeat(64), issuedAtMs: NOW_MS, driver: "exec", totals };
+    const view = { ...full, state: verifiedState({ node: "node-a", workloads: [{ ...workload(1), proof }] }) };
+    const unchanged = roundTrip(view, (m) => {
+      const { bytes_in, bytes_out, metered_ms } = m.workloads?.[0]?.proof ?? {};
+      expect([bytes_in, bytes_out, metered_ms].map(Number)).toEqual([10, 20, 30]);
+    });
+    expect(unchanged.trust).toBe("pinned");
+    expect(roundTrip(view, (m) => Object.assign(m.workloads?.[0]?.proof ?? {}, { [field]: 1 })).trust).toBe(
+      "unverified",
+    );
+  });
+
   test("removes terminal control characters from the server's text", () => {
     const back = viewOf({ node: { id: "x", name: "\u001b[2Jnode\u202e" }, trust: "\u001b]0;" }, NOW_MS);
     expect(back.detail).toMatch(/unknown trust state/);

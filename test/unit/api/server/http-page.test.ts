@@ -1,4 +1,5 @@
 /** Tests the routes that the web UI uses, over real sockets. test/e2e/page.test.ts tests the web UI itself. */
+import { readFileSync } from "node:fs";
 import { pino } from "pino";
 import { Registry } from "prom-client";
 import { HttpApi } from "../../../../src/api/server/http-server.js";
@@ -95,6 +96,15 @@ describe("HttpApi: web UI", () => {
       expect(response.headers.get("content-security-policy")).not.toContain("unsafe");
       expect((await response.text()).length).toBeGreaterThan(100);
     }
+  });
+
+  test.each([
+    ["bad", "bad"],
+    ["lost", "lost"],
+    ["unknown", "any"],
+  ])("/page/icon.svg?look=%s serves the icon %s.svg", async (look, icon) => {
+    const response = await fetch(`${url}/page/icon.svg?look=${look}`);
+    expect(await response.text()).toBe(readFileSync(`src/page/icons/${icon}.svg`, "utf8"));
   });
 
   test("/page/live sends the current state at once as a server-sent event", async () => {

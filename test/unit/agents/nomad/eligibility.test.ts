@@ -1,0 +1,96 @@
+/** Tests the requests and the decoding of the calls that keep jobs off a node, with scripted responses. */
+import type { NomadCall } from "../../../../src/agents/nomad/api.js";
+import { eligibilityCalls } from "../../../../src/agents/nomad/eligibility.js";
+
+const JOB = { namespace: "team", jobId: "web" };
+const NODE = { ID: "n1", Status: "ready", SchedulingEligibility: "eligible", ModifyIndex: 9 };
+
+function respondingWith(response: unknown) {
+  const sent: NomadCall[] = [];
+  const nomad = eligibilityCalls(async (call, decode) => {
+    sent.push(call);
+    return decode(response);
+  });
+  return { nomad, sent };
+}
+
+describe("eligibilityCalls", () => {
+  test("client returns the changes of eligibility among the node's events, and its last drain", async () => {
+    const event = (Message: string, CreateIndex: number) => ({
+      Message,
+      CreateIndex,
+      Timestamp: "1970-01-01T00:00:01Z",
+    });
+    const { nomad } = respondingWith({
+      ...NODE,
+      Attributes: { "unique.consul.name": "node-1" },
+      LastDrain: { StartedAt: "2026-01-01T00:00:00Z" },
+      Events: [
+        event("Node registered", 1),
+        event("Node marked as ineligible for scheduling", 2),
+        event("Node marked as eligible for scheduling", 3),
+      ],
+    });
+    expect(await nomad.client("n1")).toEqual({
+      id: "n1",
+      isReady: true,
+      isEligible: true,
+      consulNode: "node-1",
+      isDraining: false,
+      lastDrain: "2026-01-01T00:00:00Z",
+      index: 9,
+      changes: [
+        { isEligible: false, index: 2, atMs: 1_000 },
+        { isEligible: true, index: 3, atMs: 1_000 },
+      ],
+    });
+  });
+
+  test.each([{ Drain: true }, { DrainStrategy: {} }])("client reports a drain for %j", async (drain) => {
+    const { nomad } = respondingWith({ ...NODE, ...drain });
+    expect(await nomad.client("n1")).toMatchObject({ isDraining: true, lastDrain: "" });
+  });
+
+  test("movableJobs lists only service jobs that run and have opted in", async () => {
+    const job = { Namespace: "team", ID: "web", Type: "service", Meta: { ibrl_leave_bad_hosts: "true" } };
+    const { nomad } = respondingWith([
+      job,
+      { ...job, ID: "batch", Type: "batch" },
+      { ...job, ID: "stopped", Stop: true },
+      { ...job, ID: "opted-out", Meta: { ibrl_leave_bad_hosts: "false" } },
+    ]);
+    expect(await nomad.movableJobs()).toEqual([JOB]);
+  });
+
+  test.each([
+    [{}, true, true],
+    [{ DeploymentStatus: null }, true, false],
+    [{ ClientStatus: "pending" }, true, false],
+    [{ ClientStatus: "failed" }, false, false],
+    [{ DesiredStatus: "stop" }, false, false],
+    [{ DesiredTransition: { Migrate: true } }, false, false],
+  ])("allocations reports one with %j as live: %s, healthy: %s", async (change, isLive, isHealthy) => {
+    const healthy = { ClientStatus: "running", DesiredStatus: "run", DeploymentStatus: { Healthy: true } };
+    const { nomad } = respondingWith([{ ID: "a1", NodeID: "n1", TaskGroup: "front", ...healthy, ...change }]);
+    expect(await nomad.allocations(JOB)).toEqual([{ id: "a1", clientId: "n1", group: "front", isLive, isHealthy }]);
+  });
+
+  test.each([
+    [{}, []],
+    [{ FailedTGAllocs: { front: { DimensionExhausted: { memory: 1 } } } }, ["memory exhausted"]],
+    [{ Annotations: { PreemptedAllocs: [{}] } }, ["it would preempt other allocations"]],
+  ])("planExtraCopy raises only one group's count, and turns the plan %j into %j", async (plan, obstacles) => {
+    const back = { Name: "back", Count: 1 };
+    const TaskGroups = [{ Name: "front", Count: 2, Scaling: { Max: 2 } }, back];
+    const job = await respondingWith({ Namespace: "team", ID: "web", TaskGroups }).nomad.job(JOB);
+    const { nomad, sent } = respondingWith(plan);
+    expect(await nomad.planExtraCopy(job, "front")).toEqual(obstacles);
+    expect(sent).toMatchObject([
+      {
+        path: "/v1/job/web/plan",
+        query: { namespace: "team" },
+        body: { Job: { TaskGroups: [{ Name: "front", Count: 3, Scaling: null }, back] } },
+      },
+    ]);
+  });
+});
