@@ -4,6 +4,7 @@
  */
 import { Agent, type AgentOptions } from "node:https";
 import { BlockList, isIP } from "node:net";
+import { unescape } from "node:querystring";
 import { connect, type ConnectionOptions } from "node:tls";
 import { request } from "./node-http.js";
 
@@ -30,7 +31,8 @@ export function proxyFromEnv(
     return undefined;
   const url = new URL(text);
   if (url.protocol !== "http:") return undefined;
-  const user = decodeURIComponent(`${url.username}:${url.password}`);
+  // Unlike decodeURIComponent(), unescape() accepts a password with a bare `%`.
+  const user = unescape(`${url.username}:${url.password}`);
   return {
     host: url.hostname.replace(/^\[(.*)\]$/, "$1"),
     port: Number(url.port || 80),
@@ -40,7 +42,7 @@ export function proxyFromEnv(
 
 /**
  * Matches one NO_PROXY rule: `*`, an IP address, a CIDR range, or a domain with its subdomains. A rule with a port
- * matches only that port.
+ * matches only that port. An invalid range matches nothing, as in Go.
  */
 function matchesNoProxyRule(rule: string, host: string, port: number): boolean {
   if (rule === "*") return true;
@@ -49,10 +51,12 @@ function matchesNoProxyRule(rule: string, host: string, port: number): boolean {
   if (only !== undefined && Number(only) !== port) return false;
   const [address = "", bits] = name.split("/");
   if (isIP(address) > 0) {
-    if (isIP(host) === 0) return false;
+    const maxBits = isIP(address) === 6 ? 128 : 32;
+    const isValidRange = bits === undefined || (/^\d+$/.test(bits) && Number(bits) <= maxBits);
+    if (!isValidRange || isIP(host) === 0) return false;
     const range = new BlockList();
     const family = (ip: string) => (isIP(ip) === 6 ? "ipv6" : "ipv4");
-    range.addSubnet(address, Number(bits ?? (isIP(address) === 6 ? 128 : 32)), family(address));
+    range.addSubnet(address, Number(bits ?? maxBits), family(address));
     return range.check(host, family(host));
   }
   const domain = name.replace(/^\*(?=\.)/, "");

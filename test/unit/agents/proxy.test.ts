@@ -3,6 +3,10 @@ import { proxyFromEnv } from "../../../src/agents/proxy.js";
 
 const PROXY = { host: "proxy.example", port: 3128, headers: {} };
 const AGENT = { secure: false, host: "consul.corp.example", port: 8500 };
+const withCredentials = (credentials: string) => ({
+  ...PROXY,
+  headers: { "proxy-authorization": `Basic ${btoa(credentials)}` },
+});
 
 describe("proxyFromEnv", () => {
   test.each<[object, object | undefined]>([
@@ -11,6 +15,8 @@ describe("proxyFromEnv", () => {
     [{ http_proxy: "proxy.example:3128" }, PROXY],
     [{ HTTP_PROXY: "proxy.example" }, { ...PROXY, port: 80 }],
     [{ HTTP_PROXY: "http://[2001:db8::1]:8080" }, { ...PROXY, host: "2001:db8::1", port: 8080 }],
+    [{ HTTP_PROXY: "http://me:a%40b@proxy.example:3128" }, withCredentials("me:a@b")],
+    [{ HTTP_PROXY: "http://me:100%@proxy.example:3128" }, withCredentials("me:100%")],
     [{ HTTPS_PROXY: "proxy.example:3128" }, undefined],
     [{ HTTP_PROXY: "socks5://proxy.example:3128" }, undefined],
   ])("selects the expected proxy, or none, for %j", (env, expected) => {
@@ -30,6 +36,9 @@ describe("proxyFromEnv", () => {
     ["10.0.0.5", "10.0.0.50", true],
     ["10.0.0.0/8", "10.9.8.7", false],
     ["10.0.0.0/8", "11.9.8.7", true],
+    ["10.0.0.0/33", "10.0.0.0", true],
+    ["10.0.0.0/x", "10.0.0.0", true],
+    ["10.0.0.0/", "11.9.8.7", true],
     ["2001:db8::/32", "2001:db8::7", false],
     ["[2001:db8::7]:8500", "2001:db8::7", false],
     ["2001:db8::7", "2001:db8::8", true],
