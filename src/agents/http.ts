@@ -103,10 +103,13 @@ export class AgentHttp {
   async #sendWithTimeout<T>(call: HttpCall, use: (response: IncomingMessage) => Promise<T>): Promise<T> {
     let sent: ClientRequest | undefined;
     let interruption: AgentError | undefined;
+    let stopWaiting: ((error: AgentError) => void) | undefined;
     // The request is destroyed directly, because an AbortSignal for each request would cost 10% more CPU time.
     const end = (code: AgentErrorCode, problem: string) => {
       interruption = this.#createError(call, code, problem);
       sent?.destroy(interruption);
+      // A request that still waits for a proxy's tunnel has no socket, and so emits no error when it is destroyed.
+      stopWaiting?.(interruption);
     };
     const onAbort = () => end("aborted", "aborted");
     const timer = setTimeout(
@@ -117,6 +120,7 @@ export class AgentHttp {
     try {
       if (call.signal?.aborted === true) throw this.#createError(call, "aborted", "aborted");
       const response = await new Promise<IncomingMessage>((resolve, reject) => {
+        stopWaiting = reject;
         sent = this.#createRequest(call).on("response", resolve).on("error", reject).end(call.body);
       });
       return await use(response);

@@ -15,6 +15,8 @@ export interface Proxy {
 }
 
 const LOOPBACK_NO_PROXY = "localhost,127.0.0.0/8,::1";
+/** A CONNECT request outlives a call that has timed out, so it needs its own timeout to release its socket. */
+const TUNNEL_TIMEOUT_MS = 10_000;
 
 /** Returns undefined if the connection is direct. Only `http:` proxy URLs are supported. */
 export function proxyFromEnv(
@@ -79,11 +81,15 @@ export class TunnelAgent extends Agent {
   ): undefined {
     const { host = "", port = 443 } = options;
     const path = `${isIP(host) === 6 ? `[${host}]` : host}:${port}`;
-    request({ ...this.proxy, method: "CONNECT", path, headers: { host: path, ...this.proxy.headers } })
+    const proxyName = `the proxy ${this.proxy.host}:${this.proxy.port}`;
+    const tunnel = request({ ...this.proxy, method: "CONNECT", path, headers: { host: path, ...this.proxy.headers } });
+    const timer = setTimeout(() => tunnel.destroy(new Error(`${proxyName} did not answer`)), TUNNEL_TIMEOUT_MS).unref();
+    tunnel
       .once("connect", ({ statusCode = 0 }, socket) => {
+        clearTimeout(timer);
         if (statusCode === 200) return done(null, connect({ ...options, socket }));
         socket.destroy();
-        done(new Error(`the proxy ${this.proxy.host}:${this.proxy.port} answered ${statusCode}`));
+        done(new Error(`${proxyName} answered ${statusCode}`));
       })
       .once("error", done)
       .end();

@@ -1,4 +1,8 @@
 /** Tests that the proxy is selected by the rules of Go's HTTP clients, as in `consul` and `nomad`. */
+import { once } from "node:events";
+import { type AddressInfo, createServer, type Socket } from "node:net";
+import { connectNomad } from "../../../src/agents/nomad/connect.js";
+import { nomadSettingsFrom } from "../../../src/agents/nomad/settings.js";
 import { proxyFromEnv } from "../../../src/agents/proxy.js";
 
 const PROXY = { host: "proxy.example", port: 3128, headers: {} };
@@ -51,4 +55,47 @@ describe("proxyFromEnv", () => {
     for (const secure of [false, true])
       expect(proxyFromEnv(env, { secure, host, port: 8500 })).toEqual(isByProxy ? PROXY : undefined);
   });
+});
+
+describe("TunnelAgent", () => {
+  let stopProxy: () => void;
+  afterEach(() => stopProxy());
+
+  /** Returns a Nomad client whose proxy calls `onConnect` for each CONNECT request, and never opens a tunnel. */
+  async function clientBehindProxy(onConnect: (socket: Socket) => void) {
+    const sockets: Socket[] = [];
+    const server = createServer((socket) =>
+      sockets.push(socket.on("error", () => {}).once("data", () => onConnect(socket))),
+    );
+    await once(server.listen(0, "127.0.0.1"), "listening");
+    stopProxy = () => {
+      for (const socket of sockets) socket.destroy();
+      server.close();
+    };
+    const { port } = server.address() as AddressInfo;
+    const settings = nomadSettingsFrom({ NOMAD_ADDR: `https://127.0.0.1:${port}` });
+    return connectNomad({
+      ...settings,
+      address: { ...settings.address, proxy: { host: "127.0.0.1", port, headers: {} } },
+    });
+  }
+
+  test("fails a call with the status of a proxy that refuses the tunnel", async () => {
+    const nomad = await clientBehindProxy((socket) => socket.end("HTTP/1.1 407 Authenticate\r\n\r\n"));
+    await expect(nomad.self()).rejects.toMatchObject({
+      code: "unreachable",
+      message: expect.stringMatching(/the proxy 127\.0\.0\.1:\d+ answered 407$/),
+    });
+  });
+
+  test("lets a call time out if the proxy never responds", async () => {
+    const nomad = await clientBehindProxy(() => {});
+    await expect(nomad.self({ timeoutMs: 50 })).rejects.toMatchObject({ code: "timeout" });
+  }, 5_000);
+
+  test("lets a call be aborted while it waits for the proxy", async () => {
+    const controller = new AbortController();
+    const nomad = await clientBehindProxy(() => controller.abort());
+    await expect(nomad.self({ signal: controller.signal })).rejects.toMatchObject({ code: "aborted" });
+  }, 5_000);
 });
