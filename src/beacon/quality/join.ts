@@ -9,7 +9,7 @@
 import type { SignedLinkHalf } from "../records/record.js";
 import { compareExchanges, type LossFromBothEnds } from "./exchange.js";
 
-export type { LossFromBothEnds as JoinedLoss };
+export type { LossFromBothEnds };
 
 /**
  * `outgoing` records the probes that this node sent and got replies to, and `incoming` the peer's probes that it

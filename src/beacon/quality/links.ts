@@ -13,7 +13,7 @@
  */
 import { type TestedLink, lastTestOf } from "./capacity.js";
 import { signedDistanceUs } from "./coordinate.js";
-import { type DisputeReason, provesFalseReport, type JoinedLink, type JoinedLoss, joinReports } from "./join.js";
+import { type DisputeReason, provesFalseReport, type JoinedLink, type LossFromBothEnds, joinReports } from "./join.js";
 import { isCurrent, isTrusted, type NodeView } from "../trust/node-view.js";
 import { omitUndefined } from "../omit-undefined.js";
 import { type Coordinate, DEFAULT_SKEW_MS, type LinkPresent, type SignedLinkHalf } from "../records/record.js";
@@ -40,7 +40,7 @@ export interface LinkEnd {
   ageMs: number;
   loss?: ProbeLoss;
   /** This is the loss of this node's probes, found by comparing which probes the sender and the reflector recorded. */
-  joined?: JoinedLoss;
+  joined?: LossFromBothEnds;
 }
 
 /** Each value is the worse of those that the link's two nodes report. */
@@ -299,7 +299,7 @@ function reportAbout({ isSupersededClone, node }: ReportingNode, from: Reporting
   return !isSupersededClone && end?.half.peer === node.name ? end : undefined;
 }
 
-function withProbeLoss({ half, ageMs }: LinkEnd, joined: JoinedLoss | undefined): LinkEnd {
+function withProbeLoss({ half, ageMs }: LinkEnd, joined: LossFromBothEnds | undefined): LinkEnd {
   return omitUndefined({ half, ageMs, loss: probeLoss(half, joined), joined });
 }
 
@@ -356,7 +356,7 @@ export function explainsLoss(explained: number, ratio: number): boolean {
 }
 
 /** Returns undefined for an end that sends no probes. */
-export function probeLoss(half: SignedLinkHalf, joined?: JoinedLoss): ProbeLoss | undefined {
+export function probeLoss(half: SignedLinkHalf, joined?: LossFromBothEnds): ProbeLoss | undefined {
   if (half.sent === 0) return undefined;
   const claimed = (half.sent - half.received) / half.sent;
   const own = selfReportedLossSplit(half);

@@ -264,7 +264,7 @@ function pingOptions(
     intervalMs,
     timeoutMs,
     packetBytes,
-    warmUpProbes: warmUpProbes,
+    warmUpProbes,
   };
 }
 

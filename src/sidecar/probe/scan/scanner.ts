@@ -205,8 +205,8 @@ export class Scanner {
 
   #startDueScans(link: ScannedLink): void {
     if (!link.isChecking && this.deps.clock.monoMs() >= link.dueMs) void this.#checkLink(link);
-    const { needsProbes, seemsRecovered: mayBeOver } = link.scan.loss;
-    if (!link.isBursting && (needsProbes || (mayBeOver && link.lostInRow === 0))) void this.#sendProbeBurst(link);
+    const { needsProbes, seemsRecovered } = link.scan.loss;
+    if (!link.isBursting && (needsProbes || (seemsRecovered && link.lostInRow === 0))) void this.#sendProbeBurst(link);
   }
 
   async #checkLink(link: ScannedLink): Promise<void> {
