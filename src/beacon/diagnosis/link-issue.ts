@@ -62,7 +62,7 @@ export function isSlow(rttUs: number, usualUs: number): boolean {
  * Returns the link's worst fault, or undefined if it has none. If both nodes run release 0.1, which signs no faults,
  * the link's loss and round-trip time decide.
  */
-export function linkIssueOf(link: LinkView, options: LinkIssueOptions = {}): LinkIssue | undefined {
+export function linkIssueOf(link: LinkView, options: LinkIssueOptions): LinkIssue | undefined {
   const { a, b, fromA, fromB, rtt, lossRatio = 0, aToBLossRatio = 0, bToALossRatio = 0, probedBy } = link;
   if (probedBy === undefined) return undefined;
   const isJudged = fromA?.half.faults !== undefined || fromB?.half.faults !== undefined;

@@ -317,7 +317,7 @@ function unresponsiveHostOf(view: NodeView, nodes: readonly NodeView[]): Unrespo
   );
   return {
     node: name,
-    what: fault?.what ?? (alive === false ? "node-down" : "no-answer"),
+    what: fault?.what ?? "node-down",
     isDown: alive === false,
     witnesses: silent.length,
     observers: reports.length,

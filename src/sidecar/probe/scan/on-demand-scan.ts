@@ -7,7 +7,7 @@ import { median } from "../../../beacon/quality/statistics.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { type BadPaths, findBadPaths } from "./bad-paths.js";
-import { largestPacket, testTcp } from "./path-tests.js";
+import { largestPacket, type PathTestNetwork, testTcp } from "./path-tests.js";
 import type { RoundScheduler } from "./round-scheduler.js";
 import { type Handshake, NEW_FLOWS, type ScanNetwork, type ScanTarget, STEADY_FLOW } from "./scan-network.js";
 
@@ -183,10 +183,9 @@ class OnDemandScan {
    * `timeoutMs`, and has no result after the deadline. A short timeout is safe, because a large probe counts as lost
    * only if a small one sent after it was answered in time.
    */
-  #networkWithShortTimeout(flow: number, timeoutMs: number): ScanNetwork {
+  #networkWithShortTimeout(flow: number, timeoutMs: number): PathTestNetwork {
     const { network, clock, signal } = this.deps;
     return {
-      withFlows: (target, scan) => network.withFlows(target, scan),
       handshake: async (to) => (this.#isOver ? "unknown" : network.handshake(to)),
       exchange: (target, probes) => {
         if (this.#isOver) return { started: Promise.resolve(), replies: Promise.resolve(undefined) };

@@ -4,6 +4,9 @@
  */
 import { type Handshake, type ScanNetwork, type ScanTarget, STEADY_FLOW } from "./scan-network.js";
 
+/** The tests need no `withFlows`, because their caller has opened the flows. */
+export type PathTestNetwork = Pick<ScanNetwork, "exchange" | "handshake">;
+
 /** This is the approximate IP size of a small probe, and the lower bound of the binary search for the path MTU. */
 const SMALL_PACKET_BYTES = 160;
 /**
@@ -20,7 +23,7 @@ const HANDSHAKES_PER_TCP_ATTEMPT = [1, 3, 3];
  * during the test. `known` is the previous result, which saves the bisection if it still holds.
  */
 export async function largestPacket(
-  network: ScanNetwork,
+  network: PathTestNetwork,
   target: ScanTarget,
   { flow, bytes, known }: { flow: number; bytes: number; known?: number | undefined },
 ): Promise<number | undefined> {
@@ -50,7 +53,7 @@ export async function largestPacket(
 }
 
 /** Tries a TCP handshake with the peer's gossip port. The result is `blocked` only if probes pass meanwhile. */
-export async function testTcp(network: ScanNetwork, target: ScanTarget): Promise<Handshake> {
+export async function testTcp(network: PathTestNetwork, target: ScanTarget): Promise<Handshake> {
   const { gossip } = target;
   if (gossip === undefined) return "unknown";
   for (const copies of HANDSHAKES_PER_TCP_ATTEMPT) {
