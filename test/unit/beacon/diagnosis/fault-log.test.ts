@@ -269,4 +269,47 @@ describe("FaultLog", () => {
     }
     expect(log.of("b")).toMatchObject([{ what: "loss", sinceMs: START_MS + 40 * MS, untilMs: START_MS + 101 * MS }]);
   });
+
+  test("ends a slow fault when the delays become scattered, because they then come from a queue", () => {
+    const node = new SimulatedNode({
+      b: (s) => (s < 60 ? 1 : s < 120 ? 42 : s % 3 === 0 ? 1 : 30 + (s % 7) * 20),
+      ...others,
+    });
+    expect(node.pass(120).open()).toMatchObject([{ what: "slow" }]);
+    node.pass(100);
+    const active = node.open().map(({ what }) => what);
+    expect(active).not.toContain("slow");
+    expect(active).toContain("late-tail");
+  });
+
+  test("forgets a peer that has not been probed for a day", () => {
+    const { log } = new SimulatedNode({ b: during(60, 120, late), ...others }).pass(120);
+    const after = (seconds: number) => {
+      log.judge([], START_MS + (120 + seconds) * MS, true);
+      return [log.watchedSinceMs("b"), log.of("b").length];
+    };
+    expect([after(86_399), after(86_400)]).toEqual([
+      [START_MS, 1],
+      [undefined, 0],
+    ]);
+  });
+
+  test("drops the saved faults of a peer that is not probed again, a day after they ended", () => {
+    const log = new FaultLog([["b", [{ what: "loss", sinceMs: START_MS - MS, untilMs: START_MS }]]]);
+    const countAfter = (seconds: number): number => {
+      log.judge([], START_MS + seconds * MS, true);
+      return log.of("b").length;
+    };
+    expect([countAfter(86_399), countAfter(86_400)]).toEqual([1, 0]);
+  });
+
+  test("ranks a bad fault before a degraded one, and that before an interruption, however old they are", () => {
+    const faults = (["interruption", "slight-loss", "loss"] as const).map((what, age): LinkFault => ({
+      what,
+      sinceMs: START_MS - 10 * MS,
+      untilMs: START_MS - age * MS,
+    }));
+    const ranked = new FaultLog([["b", faults]]).faultsOutsideLinkReports(new Set(), new Set(), START_MS);
+    expect(ranked.map(({ fault }) => fault.what)).toEqual(["loss", "slight-loss", "interruption"]);
+  });
 });

@@ -43,10 +43,11 @@ interface Cluster {
   /** No node has a link to these nodes any more. */
   unlinked?: readonly number[];
   down?: number;
+  rackOf?: (host: number) => string;
   watchedSinceMs?: (host: number, peer: number) => number;
 }
 
-function viewsOf({ hosts, faults, unlinked = [], down, watchedSinceMs = () => 0 }: Cluster): NodeView[] {
+function viewsOf({ hosts, faults, unlinked = [], down, rackOf, watchedSinceMs = () => 0 }: Cluster): NodeView[] {
   return hosts.map((host) => {
     const links = hosts
       .filter((peer) => peer !== host && !unlinked.includes(peer))
@@ -69,7 +70,10 @@ function viewsOf({ hosts, faults, unlinked = [], down, watchedSinceMs = () => 0 
         .map((fault) => ({ peer: `node-${peer}`, fault })),
     );
     const name = `node-${host}`;
-    const state = verifiedState({ node: name, issuedAtMs: NOW_MS, links, otherFaults }, identity(host));
+    const state = verifiedState(
+      { node: name, issuedAtMs: NOW_MS, links, otherFaults, ...(rackOf && { rack: rackOf(host) }) },
+      identity(host),
+    );
     const presence = host === down ? { alive: false, fault: { what: "node-down" as const } } : { alive: true };
     return fullView({ name, key: host, view: { state, ...presence } });
   });
@@ -191,6 +195,30 @@ describe("pastFaults", () => {
     isValid({ schemaVersion: 1, silentSources: [], faults: faultListOf(verdict), verdict: {} });
     expect(isValid.errors).toBeNull();
   });
+
+  test("does not list the outage of a node that is still down as ended when its peers stop probing it", () => {
+    const outage: LinkFault = { what: "no-answer", ...during(180, 600), isCutShort: true };
+    const faults = (host: number, peer: number) => (host !== 3 && peer === 3 ? [outage] : []);
+    expect(listOf({ hosts: [1, 2, 3, 4], unlinked: [3], down: 3, faults })).toMatchObject([
+      { text: "node-3 is down.", sinceMs: at(180), untilMs: null },
+    ]);
+  });
+
+  test("lists a node that was cut off, and so signed the outages too, as one fault of that node", () => {
+    const faults = ofHost(3, { what: "no-answer", ...during(0, 300) });
+    expect(listOf({ hosts: [1, 2, 3, 4], faults })).toMatchObject([
+      { kind: "no-answer", scope: "host", nodes: ["node-3"], ...during(0, 300) },
+    ]);
+  });
+
+  test("lists a whole rack that was down as one fault", () => {
+    const faults = (host: number, peer: number): LinkFault[] =>
+      host <= 4 && peer > 4 ? [{ what: "no-answer", ...during(0, 300) }] : [];
+    const rackOf = (host: number): string => (host > 4 ? "r2" : "r1");
+    expect(verdictFor(viewsOf({ hosts: [1, 2, 3, 4, 5, 6], faults, rackOf })).past).toMatchObject([
+      { scope: "boundary", sides: [{ label: { type: "rack", name: "r2" } }, {}], links: 8, ...during(0, 300) },
+    ]);
+  });
 });
 
 /** Probes each peer once a second. `rttOf` returns milliseconds, or undefined for a lost probe. */
@@ -290,6 +318,42 @@ describe("FaultTelemetry", () => {
     const count = (message: string): number => lines.filter(([line]) => line === message).length;
     expect(count("a network fault began")).toBeGreaterThan(0);
     expect(count("a network fault ended")).toBe(count("a network fault began"));
+  });
+
+  /** Passes each list of faults for ten seconds, and returns the lines that are logged. */
+  function linesFor(...lists: PeerFault[][]) {
+    const lines: [message: string, fields: object][] = [];
+    const write = (fields: object, message: string): void => void lines.push([message, fields]);
+    const telemetry = new FaultTelemetry({ info: write, warn: write } as never, at(0));
+    for (const [i, faults] of lists.entries())
+      for (const s of [0, 5]) telemetry.logChanges(faults, at(100 + 10 * i + s));
+    return lines;
+  }
+  const badPaths: LinkFault = { what: "dead-paths", sinceMs: at(90), shareRatio: 0.25 };
+
+  test("does not log a fault that ended before the sidecar started", () => {
+    expect(linesFor([{ peer: "b", fault: slow(-600, -300) }])).toEqual([]);
+  });
+
+  test("does not call a fault ended if its link is only not probed any more", () => {
+    const cut: LinkFault = { ...badPaths, untilMs: at(110), isCutShort: true };
+    expect(linesFor([{ peer: "b", fault: badPaths }], [{ peer: "b", fault: cut }])).toMatchObject([
+      ["a network fault began", { sharePercent: 25 }],
+      ["faulty links are no longer probed", { peers: ["b"], durationMs: 20_000 }],
+    ]);
+  });
+
+  test("forgets a fault that has left the list, and logs it again if it comes back", () => {
+    const faults = [{ peer: "b", fault: badPaths }];
+    expect(linesFor(faults, [], faults).map(([message]) => message)).toEqual(Array(2).fill("a network fault began"));
+  });
+
+  test("logs the figures of the slowest of several links", () => {
+    const faults = [20, 90, 40].map((ms): PeerFault => ({
+      peer: `n${ms}`,
+      fault: { what: "slow", sinceMs: at(90), rttUs: ms * 1_000 },
+    }));
+    expect(linesFor(faults)).toMatchObject([["a network fault began", { links: 3, latencyMs: 90 }]]);
   });
 });
 

@@ -126,6 +126,43 @@ describe("clusterHealthOf", () => {
       ]);
     },
   );
+
+  const withRecord = (record: object) => ({ state: { record } }) as unknown as Partial<NodeView>;
+
+  test("counts a peer with release 0.1 as a witness of a dead node only if it got no reply at all", () => {
+    const probing = (received: number) => withRecord({ links: [{ peer: "node-3", sent: 300, received }] });
+    const nodes = { 1: probing(0), 2: probing(120), 3: down("03:00:00") };
+    expect(clusterHealthOf(cluster({ nodes })).missed).toMatchObject([{ node: "node-3", witnesses: 1, observers: 2 }]);
+  });
+
+  test("lists the running and pending workloads of a dead node, but not its finished ones", () => {
+    const workloads = ["running", "pending", "complete"].map((status) => ({ job: `${status}-job`, status }));
+    const nodes = { 3: { alive: false, ...withRecord({ workloads }) } };
+    expect(clusterHealthOf(cluster({ nodes })).missed).toMatchObject([
+      { node: "node-3", what: "node-down", workloads: ["running-job", "pending-job"] },
+    ]);
+  });
+
+  test.each<[string, Partial<NodeView>, string]>([
+    ["has signed a state since the outage began", withRecord({ issuedAtMs: NOW_MS - 30_000 }), "probe-port"],
+    ["has just started", withRecord({ issuedAtMs: NOW_MS - 5_000 }), "no-answer"],
+    ["has no state", {}, "no-answer"],
+  ])("blames the probe port of a node that accepts TCP only if its sidecar runs: it %s", (_name, view, kind) => {
+    const faults = { "1-2": { what: "no-answer", tcpPasses: true } } as const;
+    expect(clusterHealthOf(cluster({ faults, nodes: { 1: view, 2: view } })).bad).toMatchObject([{ kind }]);
+  });
+
+  test.each([
+    ["all its links get replies", {}, "consul-port"],
+    ["one of its links is dead", { "3-5": { what: "no-answer" } } as const, "no-answer"],
+  ])(
+    "blames the gossip port of a node that drops TCP and is down in Consul only if it replies: %s",
+    (_name, more, kind) => {
+      const faults = { ...all({ what: "tcp" }, "1-3", "2-3", "3-4", "3-5"), ...more };
+      const { findings } = clusterHealthOf(cluster({ faults, nodes: { 3: down("03:12:00") } }));
+      expect(findings).toMatchObject([{ kind, nodes: ["node-3"] }]);
+    },
+  );
 });
 
 const wasSlow = { ...slow, sinceMs: at("06:32:20", 1), untilMs: at("06:46:20", 1) };

@@ -136,6 +136,11 @@ describe("joinReports", () => {
       fromA: { sent: 32, compared: 32 },
     });
   });
+
+  test("leaves a link unconfirmed if the two records cover different probes of one session", () => {
+    const newest = newestChunks(honest, 1);
+    expect(join(record(clean.acknowledged, 32), newest)).toEqual({ state: "unconfirmed" });
+  });
 });
 
 describe("ExchangeLog", () => {
@@ -188,5 +193,11 @@ describe("joinReports: round-trip times", () => {
       expect(
         joinReports(half({ rtt: rttOf(a), received }), half({ rtt: rttOf(b), received, ...other })).reason,
       ).toBeUndefined();
+  });
+});
+
+describe("ExchangeLog.record", () => {
+  test("returns nothing before the first probe", () => {
+    expect(newestChunks(new ExchangeLog(77).record(), 4)).toBeUndefined();
   });
 });

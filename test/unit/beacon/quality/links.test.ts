@@ -1,5 +1,12 @@
 /** Tests how a reader joins link reports, using states that are really signed and verified. */
-import { type LinkView, linksOf, linksOfNode, measuredLinks } from "../../../../src/beacon/quality/links.js";
+import {
+  countPairs,
+  type LinkView,
+  linksOf,
+  linksOfNode,
+  measuredLinks,
+  probeLoss,
+} from "../../../../src/beacon/quality/links.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { bareView, fullView } from "../../../harness/node-views.js";
 import {
@@ -366,5 +373,20 @@ describe("linksOf: one end lies", () => {
       state: "unconfirmed",
       lossRatio: 0,
     });
+  });
+});
+
+describe("countPairs", () => {
+  test("counts no pair for a node that is not trusted", () => {
+    const untrusted = linkedView(3, [], {}, { trust: "pin-conflict" });
+    const views = [linkedView(1, []), linkedView(2, []), untrusted];
+    expect([countPairs(views), countPairs(views, views[0]), countPairs(views, untrusted)]).toEqual([1, 1, 0]);
+  });
+});
+
+describe("probeLoss", () => {
+  test("gives no return loss if no probe arrived", () => {
+    const report = linkReportAbout(2, { received: 0, direction: { forwardLost: 64, backwardLost: 0 } });
+    expect(probeLoss(report)).toEqual({ ratio: 1, out: 1 });
   });
 });

@@ -1,7 +1,9 @@
-import { withPeerMeasurements } from "../../../../src/beacon/quality/peer-measurements.js";
+import { withNetworkValues, withPeerMeasurements } from "../../../../src/beacon/quality/peer-measurements.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
+import { linkedView, linkReportAbout } from "../../../harness/links.js";
 import { bareView, fullView } from "../../../harness/node-views.js";
 import { mesh, signedState } from "../../../harness/observers.js";
+import { NOW_MS } from "../../../harness/records.js";
 import { rotation } from "../../../harness/rotations.js";
 
 const views = (n: number, received = 64): NodeView[] =>
@@ -34,5 +36,15 @@ describe("withPeerMeasurements", () => {
     const scoreOfFirst = (of: readonly NodeView[]): NodeView["reputation"] => scoredOf(of)[0]?.reputation;
     expect(scoreOfFirst(rotated({}))).toBeUndefined();
     expect(scoreOfFirst(rotated({ rotations: [rotation(1, 9, 13, "node-1")] }))).toEqual({ score: 1, observers: 3 });
+  });
+});
+
+describe("withNetworkValues", () => {
+  test.each([
+    ["counts total loss towards a live peer", {}, 1],
+    ["ignores total loss towards a dead peer", { alive: false }, undefined],
+  ])("%s", (_name, peerView, lossRatio) => {
+    const nodes = [linkedView(1, [linkReportAbout(2, { received: 0 })]), linkedView(2, [], {}, peerView)];
+    expect(withNetworkValues(nodes, NOW_MS)[0]?.network?.lossRatio).toBe(lossRatio);
   });
 });

@@ -90,6 +90,32 @@ describe("currentValuesOf", () => {
     const paths: LinkFault = { what: "dead-paths", sinceMs: NOW_MS, lossRatio: 1, shareRatio: 0.25 };
     expect(currentValuesOf(probes, [paths])?.lossRatio).toBe(0.25);
   });
+
+  /** Returns one probe a second, each with its round-trip time in microseconds, or lost if that is undefined. */
+  const probesOf = (timesUs: readonly (number | undefined)[]): CountedProbe[] =>
+    timesUs.map((rttUs, sequence) => {
+      const head = { sequence, sentAtMs: NOW_MS + sequence * 1_000 };
+      if (rttUs === undefined) return { outcome: "lost", ...head };
+      return { outcome: "received", rttUs, reflectorSequence: sequence, reordered: false, ...head };
+    });
+  const times = (count: number, us: number): number[] => Array<number>(count).fill(us);
+
+  test("shows only the delayed replies during a slight delay, or the fault's own value if none is recent", () => {
+    const fault: LinkFault = { what: "slight-delay", sinceMs: NOW_MS, usualUs: 500, rttUs: 5_000 };
+    expect(currentValuesOf(probesOf([...times(15, 500), ...times(5, 4_000)]), [fault])?.rtt?.p50Us).toBe(4_000);
+    expect(currentValuesOf(probesOf(times(20, 500)), [fault])?.rtt).toEqual({ p50Us: 5_000, p95Us: 5_000 });
+  });
+
+  test("keeps a run of late replies in the 95th percentile only while the link has a late tail", () => {
+    const probes = probesOf([...times(8, 500), ...times(4, 80_000), ...times(8, 500)]);
+    expect(currentValuesOf(probes, [{ what: "late-tail", sinceMs: NOW_MS }])?.rtt?.p95Us).toBe(80_000);
+    expect(currentValuesOf(probes, [])?.rtt?.p95Us).toBe(500);
+  });
+
+  test("gives a flapping link the loss of its fault, without a direction if no recent probe was lost", () => {
+    const present = currentValuesOf(probesOf(times(20, 500)), [{ what: "flapping", sinceMs: NOW_MS, lossRatio: 0.1 }]);
+    expect(present).toEqual({ lossRatio: 0.1, rtt: { p50Us: 500, p95Us: 500 }, jitterUs: 0 });
+  });
 });
 
 const SINCE_MS = NOW_MS - 30_000;
@@ -106,6 +132,10 @@ describe("hasFaultValueMoved", () => {
     const loss: LinkFault = { what: "loss", sinceMs: SINCE_MS };
     expect([moved([SLOW], now(90_000)), moved([SLOW], now(15_000)), moved([loss], now(1, 0.3))]).not.toContain(false);
     expect([moved([SLOW], now(60_000)), moved([loss], now(1, 0.15)), moved([], now(1, 0.9))]).not.toContain(true);
+  });
+
+  test("returns false for a link that has no published value yet", () => {
+    expect(hasFaultValueMoved([], [linkReportAbout(2, { faults: [SLOW], present: now(90_000) })])).toBe(false);
   });
 });
 

@@ -1,6 +1,7 @@
 /** Tests reputations with states that are really signed and verified. reputation-bound.test.ts covers collusion. */
 import { CHUNK_BYTES } from "../../../../src/beacon/quality/exchange.js";
 import {
+  peerScoreFromReport,
   type Reputations,
   reputationsFrom,
   reputationsOf,
@@ -153,6 +154,17 @@ describe("reputationsOf", () => {
       scorePpm: 1_000_000,
     });
   });
+
+  test("gives the same result in any order if a node signed two states with one sequence number", () => {
+    const others = mesh(4, (_from, to) => (to === 2 ? { received: 48 } : {})).slice(1);
+    const versions = [64, 32].map((received) =>
+      signedState(
+        1,
+        [2, 3, 4].map((peer) => observation(peer, { received })),
+      ),
+    );
+    expect(reputationsOf([...versions, ...others])).toEqual(reputationsOf([...versions.toReversed(), ...others]));
+  });
 });
 
 describe("reputationsOf: work outcomes", () => {
@@ -257,5 +269,19 @@ describe("reputationBytes and verifyExport", () => {
     for (const content of others) {
       expect(() => parseExport(content)).toThrow(ExportError);
     }
+  });
+});
+
+describe("peerScoreFromReport", () => {
+  test("gives 0 to a peer that has never replied", () => {
+    expect(peerScoreFromReport(observation(2, { received: 0, exchanges: "none" }))).toBe(0);
+  });
+});
+
+describe("parseExport: malformed records", () => {
+  test("throws ExportError if a record is null", () => {
+    const content = exportOf({ states: mesh(2), rotations: [] }, { datacenter: "dc1", readAtMs: NOW_MS });
+    expect(parseExport(content)).toEqual(content);
+    expect(() => parseExport({ ...content, records: [null] })).toThrow(ExportError);
   });
 });
