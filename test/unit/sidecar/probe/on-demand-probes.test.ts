@@ -4,13 +4,18 @@
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { jest } from "@jest/globals";
+import { ConsulError } from "../../../../src/agents/consul/api.js";
+import type { ProbePeer } from "../../../../src/sidecar/probe/known-peers.js";
 import { ReachHistory } from "../../../../src/sidecar/probe/links/reach-history.js";
 import {
   OnDemandProbes,
   type OnDemandEvent,
   type OnDemandProbeRequest,
+  type OnDemandProbesDeps,
   type OnDemandScanRequest,
 } from "../../../../src/sidecar/probe/on-demand-probes.js";
+import type { PingOptions } from "../../../../src/sidecar/probe/ping.js";
+import type { AgreedKeys } from "../../../../src/sidecar/probe/probe-keys.js";
 import { peerAddress, ProbingNode } from "../../../harness/probing-node.js";
 import { ProberBench } from "../../../harness/prober-bench.js";
 import { BEARER, someGuard } from "../../../harness/some-guard.js";
@@ -230,5 +235,148 @@ describe("admitReader", () => {
     await guard.admitLocal({ identities: ["node-2.example"] }, "192.0.2.9");
     await guard.admitLocal({ identities: [], authorization: BEARER.Authorization }, "192.0.2.9");
     await expect(guard.admitLocal(nothing, "192.0.2.9")).rejects.toMatchObject({ code: "unauthenticated" });
+  });
+});
+
+/**
+ * Sets up `self` in a cluster with a known `peer`, an `untrusted` node whose record never becomes known, and a `bare`
+ * node without a sidecar. The prober sends nothing, and records the options of each ping.
+ */
+function inSmallCluster() {
+  const addresses = { self: "192.0.2.1", peer: "192.0.2.2", untrusted: "192.0.2.3", bare: "192.0.2.4" };
+  const peer: ProbePeer = {
+    key: "peer-key",
+    name: "peer",
+    contact: { address: addresses.peer, port: 8862, publicKey: "" },
+    keys: { outgoing: new Uint8Array(), incoming: new Uint8Array() },
+  };
+  const world = { monoMs: 0, consulError: undefined as Error | undefined, lookups: 0, samplesPerPing: 0 };
+  const port: OnDemandProbesDeps["port"] = { listening: { host: addresses.self, port: 8862 }, scanMtu: undefined };
+  const reach = new ReachHistory();
+  const pings: PingOptions[] = [];
+  const probes = new OnDemandProbes({
+    consul: {
+      members: async () => {
+        world.lookups += 1;
+        if (world.consulError !== undefined) throw world.consulError;
+        return Object.entries(addresses).map(([name, address]) => ({ name, address, status: "alive" as const }));
+      },
+    },
+    clock: { monoMs: () => world.monoMs, sleep: async (ms) => void (world.monoMs += ms) },
+    self: { nodeRef: { node: "self", datacenter: "dc1" } },
+    peerRecords: {
+      nodes: new Map(
+        ["self", "peer", "untrusted"].map((name) => [name, { keyId: "", contact: "", ports: "", draws: [] }]),
+      ),
+    },
+    port,
+    peers: { all: () => [peer], addGuest: () => {}, isGuest: () => false },
+    scanTargetOf: () => undefined,
+    prober: {
+      reach,
+      scan: () => Promise.reject(new Error("no scan is expected")),
+      ping: async (options, onSample) => {
+        pings.push(options);
+        for (let i = 0; i < world.samplesPerPing; i += 1)
+          onSample({ outcome: "duplicate", sequence: 0, sentAtMs: 0, reflectorSequence: 0, reordered: false });
+        return { summary: {} as never, leftOut: 0, refused: {} as never, unreachable: "ECONNREFUSED" };
+      },
+    },
+  });
+  const run = async (order: Partial<OnDemandProbeRequest>) => {
+    const events: OnDemandEvent[] = [];
+    await probes.run({ ...ORDER, ...order }, (event) => events.push(event), new AbortController().signal);
+    return events;
+  };
+  return { probes, run, peer, port, reach, world, pings };
+}
+const CONSUL_DOWN = new ConsulError("unreachable", "agent.members", "no Consul agent answers");
+
+describe("OnDemandProbes.run", () => {
+  test.each([
+    ["self", 0, "itself"],
+    ["self", 8862, "itself"],
+    ["self", 53, "other-port"],
+    ["bare", 0, "no-sidecar"],
+    ["bare", 53, "other-port"],
+    ["untrusted", 0, "not-trusted"],
+    ["peer", 53, "other-port"],
+  ])("refuses node %s at port %i as %s, and sends nothing", async (host, port, refusal) => {
+    const { run, pings } = inSmallCluster();
+    expect(await run({ host, port })).toMatchObject([{ refusal, host: { node: host, consulStatus: "alive" } }]);
+    expect(pings).toEqual([]);
+  });
+
+  test("refuses every request while its own port is not bound", async () => {
+    const { run, port } = inSmallCluster();
+    port.listening = undefined;
+    expect(await run({ host: "peer" })).toEqual([{ refusal: "not-ready" }]);
+  });
+
+  test("rejects a peer without a common key, and accepts the next request", async () => {
+    const { run, peer, pings } = inSmallCluster();
+    const keys = peer.keys as AgreedKeys;
+    delete peer.keys;
+    await expect(run({ host: "peer" })).rejects.toMatchObject({ code: "NO-KEY" });
+    expect(pings).toEqual([]);
+    peer.keys = keys;
+    await run({ host: "peer" });
+    expect(pings).toHaveLength(1);
+  });
+
+  test("emits at most three samples for each requested probe, and then the system's error", async () => {
+    const { run, world } = inSmallCluster();
+    world.samplesPerPing = 100;
+    const events = await run({ host: "peer", count: 2 });
+    expect(events.filter((event) => "sample" in event)).toHaveLength(6);
+    expect(events.at(-1)).toMatchObject({ end: { unreachable: "ECONNREFUSED" } });
+  });
+
+  test("sends warm-up probes only to a peer that has never replied", async () => {
+    const { run, peer, reach, pings } = inSmallCluster();
+    await run({ host: "peer" });
+    const sample = { outcome: "discarded", sequence: 0, sentAtMs: 1, reflectorSequence: 0, reordered: false } as const;
+    reach.add([{ id: peer.key, sample }]);
+    await run({ host: "peer" });
+    expect(pings.map(({ warmUpProbes }) => warmUpProbes)).toEqual([15, 0]);
+  });
+
+  test("probes a known peer while Consul is unreachable, but passes on any other error", async () => {
+    const { run, world, pings } = inSmallCluster();
+    world.consulError = CONSUL_DOWN;
+    await run({ host: "peer" });
+    expect(pings).toMatchObject([{ address: "192.0.2.2", port: 8862 }]);
+    world.consulError = new TypeError("a bug");
+    await expect(run({ host: "peer" })).rejects.toThrow("a bug");
+  });
+});
+
+describe("OnDemandProbes.unknownSender", () => {
+  const GATEWAY = "198.51.100.7";
+
+  test("names an address that two lookups in a row saw, keeps it beside others, and forgets it after a minute", async () => {
+    const { probes, world } = inSmallCluster();
+    const after = async (seconds: number, ...addresses: string[]) => {
+      world.monoMs += seconds * 1_000;
+      await probes.onUnknownSenders(addresses);
+      return probes.unknownSender;
+    };
+    expect(await after(0, GATEWAY)).toBeUndefined();
+    expect(await after(9, GATEWAY)).toBeUndefined();
+    expect(world.lookups).toBe(1);
+    expect(await after(1, "198.51.100.8", GATEWAY)).toBe(GATEWAY);
+    expect(await after(10, "198.51.100.8")).toBe(GATEWAY);
+    expect(await after(50)).toBeUndefined();
+  });
+
+  test.each([
+    ["belongs to a cluster node", "192.0.2.4", undefined],
+    ["cannot be looked up because Consul is unreachable", GATEWAY, CONSUL_DOWN],
+    ["cannot be looked up because of another error", GATEWAY, new TypeError("a bug")],
+  ])("does not name an address that %s", async (_name, address, consulError) => {
+    const { probes, world } = inSmallCluster();
+    world.consulError = consulError;
+    for (; world.monoMs <= 20_000; world.monoMs += 10_000) await probes.onUnknownSenders([address]);
+    expect(probes.unknownSender).toBeUndefined();
   });
 });

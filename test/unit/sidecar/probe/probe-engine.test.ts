@@ -58,4 +58,21 @@ describe("ProbeEngine", () => {
       await Promise.all([node, ...peers.map(({ engine }) => engine)].map((engine) => engine.stop()));
     }
   }, 60_000);
+
+  test("skips the targets of an address family whose socket cannot be opened, and says why", async () => {
+    const { engine: holder, port } = await listening();
+    const node = new ProbeEngine(
+      { ...FAST_PROBING, sourcePorts: { first: port, last: port } },
+      { onSample: () => {}, onReport: () => {} },
+    );
+    try {
+      await node.start({ targets: [{ id: "b", address: "127.0.0.1", port, reflector: "stateless" }], senders: [] });
+      expect(node.report()).toMatchObject({
+        outgoing: [],
+        skipped: { ids: ["b"], error: expect.stringContaining("EADDRINUSE") },
+      });
+    } finally {
+      await Promise.all([node.stop(), holder.stop()]);
+    }
+  });
 });

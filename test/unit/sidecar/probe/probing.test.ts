@@ -264,4 +264,56 @@ describe("Probing", () => {
       expect(known()).toEqual(["node-1 9862", "node-2 8862", "node-3 8862"]);
     },
   );
+
+  test("signs the time of a stall, and moves it at most every 100 s while stalls continue", async () => {
+    await started(3);
+    expect(node.probing.stalledAtMs()).toBeUndefined();
+    await node.stallMainThread(5_000);
+    const firstMs = node.probing.stalledAtMs() ?? 0;
+    expect(firstMs).toBeCloseTo(STARTS_AT_MS + 65_000, -3);
+    await node.stallMainThread(50_000);
+    expect(node.probing.stalledAtMs()).toBe(firstMs);
+    await node.stallMainThread(60_000);
+    expect(node.probing.stalledAtMs()).toBeCloseTo(firstMs + 110_000, -3);
+  });
+
+  test("signs the outage of a dead peer outside the link reports once that peer has no link", async () => {
+    await started(3);
+    const otherFaults = () => node.probing.otherFaults(node.probing.linkReports());
+    kill(1);
+    await node.pass(20_000);
+    expect(otherFaults()).toEqual([]);
+    node.setAliveMembers((n) => n !== 1);
+    await node.pass(70_000);
+    expect(otherFaults()).toMatchObject([{ peer: "node-1", fault: { what: "no-answer" } }]);
+  });
+
+  test("has no summary before its first probe", async () => {
+    node = new ProbingNode(3);
+    expect(node.probing.summary()).toBeUndefined();
+    await node.pass(10_000);
+    expect(node.probing.summary()).toMatchObject({ peersProbed: 3 });
+  });
+});
+
+describe("KnownPeers", () => {
+  test("keeps the eight newest guests, and never makes a guest of a node that it already reads", async () => {
+    await started(3);
+    const guests = Array.from({ length: 9 }, (_, i) => `guest-${i}`);
+    for (const name of [...guests, "node-1"]) node.peers.addGuest(name);
+    expect([...guests, "node-1"].filter((name) => node.peers.isGuest(name))).toEqual(guests.slice(1));
+  });
+
+  test("observes only the peers that Consul reports as alive", async () => {
+    await started(3);
+    kill(1);
+    node.setAliveMembers((n) => n !== 1);
+    await node.pass(20_000);
+    expect(
+      node.peers
+        .observedPeers()
+        .map(({ name }) => name)
+        .sort(),
+    ).toEqual(["node-2", "node-3"]);
+  });
 });

@@ -9,6 +9,7 @@ import {
   type LinkStepStats,
   HISTORY_STEP_MS,
   STEPS_PER_DAY,
+  stepStatsOf,
 } from "../../../../../src/sidecar/probe/links/link-history.js";
 import { linkReportAbout, linkedView } from "../../../../harness/links.js";
 import { NOW_MS } from "../../../../harness/records.js";
@@ -75,6 +76,12 @@ describe("LinkHistory", () => {
     );
     expect(history.all().links.size).toBe(8_000);
   });
+
+  test("returns an empty day for a link that it does not know", () => {
+    const history = new LinkHistory();
+    history.add(AT_MS, [["a", "b", good]]);
+    expect(history.daySeries("a", "c", AT_MS)).toEqual(Array(STEPS_PER_DAY).fill(undefined));
+  });
 });
 
 describe("recordHistory", () => {
@@ -115,6 +122,28 @@ describe("recordHistory", () => {
       rmSync(folder, { recursive: true });
     }
   });
+
+  test("records the node's own links while the cluster cannot be read", async () => {
+    const time = new VirtualTime(AT_MS);
+    const stop = new AbortController();
+    const history = new LinkHistory();
+    const running = recordHistory(
+      {
+        history,
+        clock: time,
+        own: () => ({ node: "node-3", halves: [linkReportAbout(1)] }),
+        nodes: () => Promise.reject(new Error("Consul has no leader")),
+        keep: () => {},
+        onKept: () => {},
+      },
+      stop.signal,
+    );
+    await time.pass(HISTORY_STEP_MS);
+    expect(history.daySeries("node-3", "node-1", AT_MS).at(-1)).toMatchObject({ p50Us: near(10_000) });
+    stop.abort();
+    await time.pass(HISTORY_STEP_MS);
+    await running;
+  });
 });
 
 describe("readHistory", () => {
@@ -128,5 +157,18 @@ describe("readHistory", () => {
     } finally {
       rmSync(folder, { recursive: true });
     }
+  });
+});
+
+describe("stepStatsOf", () => {
+  test("counts a loss of unknown direction for both directions", () => {
+    const [a, b] = [
+      { name: "a", publicKey: "" },
+      { name: "b", publicKey: "" },
+    ];
+    expect(stepStatsOf({ a, b, state: "agreed", fiveMinutes: { lossRatio: 0.2 } })).toEqual({
+      toLossRatio: 0.2,
+      fromLossRatio: 0.2,
+    });
   });
 });

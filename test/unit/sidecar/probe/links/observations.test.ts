@@ -48,6 +48,14 @@ describe("Observations", () => {
     restarted.choose("node-e", 62, []);
     expect(restarted.list(new Set())).toEqual([{ peer: b, scorePpm: 5 }]);
   });
+
+  test("probes a peer again at once if its score is dated in the future, and saves no peer without a score", () => {
+    const observations = new Observations(
+      others.map((peer) => ({ peer, scorePpm: 1, slot: peer === "node-a" ? 500 : 9 })),
+    );
+    expect(observations.choose("node-e", 10, [...others, "node-x"])).toEqual(["node-x", "node-a", "node-f", "node-g"]);
+    expect(observations.all().map(({ peer }) => peer)).toEqual(others);
+  });
 });
 
 describe("readObservations", () => {

@@ -38,4 +38,20 @@ describe("StallMonitor", () => {
     const ms = monitor.beginSleep(0);
     expect([monitor.hasLongStall(ms), monitor.hasLongStall(ms + 7 * SECOND)]).toEqual([false, true]);
   });
+
+  test.each([
+    ["ten wake-ups that are 15 ms late", Array<number>(10).fill(15), true],
+    ["nine such wake-ups", Array<number>(9).fill(15), false],
+    ["many wake-ups that are 14 ms late", Array<number>(30).fill(14), false],
+    ["one wake-up that is 2 s late", [2_000], true],
+    ["such a wake-up over a minute ago", [2_000, ...Array<number>(70).fill(0)], false],
+  ])("tells whether the process was starved or frozen after %s", (_name, delaysMs, expected) => {
+    const monitor = new StallMonitor();
+    let nowMs = 0;
+    for (const lateMs of delaysMs) {
+      nowMs += monitor.beginSleep(nowMs) + lateMs;
+      monitor.endSleep(nowMs);
+    }
+    expect(monitor.hasStalled).toBe(expected);
+  });
 });

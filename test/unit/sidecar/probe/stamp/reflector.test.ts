@@ -234,4 +234,25 @@ describe("Reflector", () => {
     expect(reflector.sessionCount).toBe(0);
     expect(process.memoryUsage().heapUsed - before).toBeLessThan(1_000_000);
   });
+
+  test("drops a malformed probe from an unknown sender in open mode", () => {
+    const { send, sequenceOf } = bench([], { openAnswersPerSecond: 3 });
+    expect([Buffer.alloc(10), Buffer.alloc(44), probe(5)].map((bytes) => sequenceOf(send(bytes)))).toEqual([
+      "short",
+      "malformed",
+      5,
+    ]);
+  });
+
+  test("ignores a sender whose address is not numeric, and still answers the others", () => {
+    const { send, sequenceOf } = bench([{ id: "named", address: "node.example" }, known]);
+    expect(sequenceOf(send(probe(0)))).toBe(0);
+  });
+
+  test("reports a peer's longest active session rather than its latest one", () => {
+    const { reflector, send } = bench();
+    for (const sequence of [0, 1, 2]) send(probe(sequence));
+    send(probe(0, { ssid: 8 }));
+    expect(reflector.incoming()).toMatchObject([{ id: "a", answered: 3 }]);
+  });
 });

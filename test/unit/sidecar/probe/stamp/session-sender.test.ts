@@ -409,4 +409,12 @@ describe("SessionSender", () => {
     clock.advance(1_100);
     expect(sent.length).toBeGreaterThan(before);
   });
+
+  test("starts the session over for each lost warm-up probe, and counts only later losses", () => {
+    const { clock, sent, samples } = bench([peer], { spacingJitter: 0, timeoutMs: 500, warmUpProbes: 2 });
+    clock.advance(1_900);
+    expect([sent.length, samples]).toEqual([2, []]);
+    clock.advance(1_000);
+    expect(samples).toMatchObject([{ outcome: "lost", sequence: 0 }]);
+  });
 });
