@@ -69,6 +69,11 @@ describe("checkNamedFiles", () => {
     for (const path of [file("plain", "echo 1\n"), folder])
       expect(() => checkNamedFiles(settingsOf({ "beacon-price-script": path }), "")).toThrow("is not a program");
   });
+
+  test("explains that a price script cannot have arguments", () => {
+    const settings = settingsOf({ "beacon-price-script": "/bin/echo 1" });
+    expect(() => checkNamedFiles(settings, "")).toThrow("Arguments are not possible");
+  });
 });
 
 describe("checkAllowList", () => {

@@ -15,8 +15,14 @@ import {
   readLocalNomad,
   CachingNomad,
 } from "../../../../src/sidecar/measure/local-nomad.js";
-import { queueDepthOf, sampleSerfBacklog, workloadsOf } from "../../../../src/sidecar/measure/workloads.js";
+import {
+  queueDepthOf,
+  sampleSerfBacklog,
+  workloadsOf,
+  reservationsOf,
+} from "../../../../src/sidecar/measure/workloads.js";
 import { measured, awaitReading, unmeasured } from "../../../../src/sidecar/measure/reading.js";
+import { BANDWIDTH_META_KEY } from "../../../../src/agents/nomad/job-meta.js";
 
 const CLIENT: NomadAgentSelf = { isClient: true, nodeId: "n1", heldAllocations: 0, aclEnabled: false };
 const HERE: LocalNodeNames = { consulNode: "web-1", hostname: "host-1" };
@@ -292,4 +298,17 @@ describe("awaitReading", () => {
       await expect(awaitReading(Promise.reject(error))).rejects.toBe(error);
     },
   );
+});
+
+describe("reservationsOf", () => {
+  test("returns the reserved bandwidth of running and queued allocations only", () => {
+    const meta = new Map([[BANDWIDTH_META_KEY, "2.5"]]);
+    const reserving = ["running", "pending", "complete"].map((status) => ({ ...allocation(status, status), meta }));
+    const { value } = reservationsOf(measured([...reserving, allocation("unreserved", "running")]));
+    expect(Object.fromEntries(value ?? [])).toEqual({ running: 2_500, pending: 2_500 });
+  });
+
+  test("is unknown, not empty, if the allocations are unknown", () => {
+    expect(reservationsOf(unmeasured("nomad-unreachable"))).toEqual(unmeasured("nomad-unreachable"));
+  });
 });

@@ -106,6 +106,15 @@ describe("hasStateChanged", () => {
     expect(hasStateChanged(good, withFaults({ ...loss, untilMs: 10 }), 0)).toBe(false);
     expect(hasStateChanged(withFaults(loss), state({ links: links.slice(4) }), 0)).toBe(false);
   });
+
+  test("counts a peer that becomes unresponsive or replies again", () => {
+    const withFault = (end: { untilMs?: number }) =>
+      state({ otherFaults: [{ peer: "b", fault: { what: "no-answer", sinceMs: 1, ...end } }] });
+    const [unresponsive, recovered] = [withFault({}), withFault({ untilMs: 2 })];
+    expect(hasStateChanged(state(), unresponsive, 0)).toBe(true);
+    expect(hasStateChanged(unresponsive, unresponsive, 0)).toBe(false);
+    expect(hasStateChanged(unresponsive, recovered, 0)).toBe(true);
+  });
 });
 
 describe("beaconChangeDetector and hasStateChanged", () => {

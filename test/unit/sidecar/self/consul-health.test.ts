@@ -193,4 +193,22 @@ describe("ConsulHealth", () => {
     expect(lines).toEqual(["consul leader: Dependency is down", "consul leader: Dependency is up"]);
     expect(sources.outages()).toEqual([]);
   });
+
+  test("ends a catalog outage with the next successful read, and ignores a read that was aborted", async () => {
+    const { sources } = fixture();
+    await sources.poll(never);
+    sources.reportRead("catalog", fault("permission"));
+    expect(sources.isCatalogCurrent).toBe(false);
+    sources.reportRead("catalog", undefined);
+    sources.reportRead("catalog", fault("aborted"));
+    expect([sources.isCatalogCurrent, sources.outages()]).toEqual([true, []]);
+  });
+
+  test("uses the default DNS domain until the agent has named its own", async () => {
+    const { sources, agent } = fixture();
+    expect(sources.dnsDomain).toBe("consul");
+    agent.self = async () => ({ ...SELF, dnsDomain: "example" });
+    await sources.poll(never);
+    expect(sources.dnsDomain).toBe("example");
+  });
 });

@@ -1,4 +1,4 @@
-import { stateDocument, stateKey } from "../../../../src/beacon/records/consul-documents.js";
+import { stateDocument, stateKey, acknowledgementKey } from "../../../../src/beacon/records/consul-documents.js";
 import type { DependencyOutage } from "../../../../src/beacon/trust/node-view.js";
 import { Registry } from "../../../../src/beacon/trust/registry.js";
 import { sidecarFaultsByNode } from "../../../../src/sidecar/watch/catalog.js";
@@ -8,6 +8,7 @@ import type { PeerReach } from "../../../../src/sidecar/probe/links/reach-histor
 import { StateStore } from "../../../../src/sidecar/watch/state-store.js";
 import { KvStore } from "../../../harness/kv-store.js";
 import { firstUsePins, identity, NOW_MS, verifiedBeacon, verifiedState } from "../../../harness/records.js";
+import { keyHex, rotation } from "../../../harness/rotations.js";
 
 const node = (name: string): CatalogNode => ({
   node: name,
@@ -84,7 +85,7 @@ function fixture() {
     expect(registry.admit(record, "meta", 0).ok).toBe(true);
     reach.set(record.key.hex, of);
   };
-  return { clock, registry, state, view, shown, removed, probed, kv };
+  return { clock, pins, registry, state, view, shown, removed, probed, kv };
 }
 
 describe("ClusterView", () => {
@@ -156,6 +157,17 @@ describe("ClusterView", () => {
     expect((await shown())[1]).toEqual(["n2", undefined, "unhealthy"]);
     probed("n2", { answeredAtMs: NOW_MS } as PeerReach);
     expect((await shown())[1]).toEqual(["n2", true, "unhealthy"]);
+  });
+
+  test("shows a node's key rotations, and until when its fault is marked as known", async () => {
+    const { pins, view, probed, kv } = fixture();
+    pins.learn([{ node: "n2", datacenter: "dc1", publicKey: keyHex(1), origin: "cluster" }]);
+    const rotations = [rotation(1, 2, 12, "n2")];
+    pins.follow(rotations);
+    probed("n2", {} as PeerReach);
+    await kv.kvPut(stateKey("n2"), stateDocument(verifiedState({ node: "n2" }, identity(2))));
+    await kv.kvPut(acknowledgementKey("n2"), "2027-01-05");
+    expect((await view.list())[1]).toMatchObject({ rotations, knownUntilMs: Date.UTC(2027, 0, 5) });
   });
 });
 

@@ -10,6 +10,7 @@ import { CopiedStateDirCheck } from "../../../../src/sidecar/watch/copied-state-
 import { KvStore } from "../../../harness/kv-store.js";
 import { identity, NOW_MS, verifiedState } from "../../../harness/records.js";
 import { rotation } from "../../../harness/rotations.js";
+import { ConsulError } from "../../../../src/agents/consul/api.js";
 
 const { signal } = new AbortController();
 const HERE = "11111111-0000-4000-8000-000000000001";
@@ -66,5 +67,29 @@ describe("CopiedStateDirCheck", () => {
     ["any host, if the key is new", {}, { created: true }],
   ] as const)("does not take %s for the original", async (_, other, more) => {
     expect(await findOriginal(other, more)).toBeUndefined();
+  });
+
+  test.each([
+    ["no-leader", 2],
+    ["permission", 1],
+  ] as const)("after the error %s, makes %d of two attempts", async (code, expected) => {
+    let attempts = 0;
+    const list = async () => {
+      attempts += 1;
+      throw new ConsulError(code, "kv.keys", code);
+    };
+    const check = new CopiedStateDirCheck({
+      consul: new KvStore(),
+      clock: { nowMs: () => NOW_MS },
+      self: {
+        nodeRef: { node: "n1", datacenter: "dc1" },
+        node: undefined,
+        problems: new OwnProblems(),
+        identity: { created: false } as Identity,
+      },
+      peerRecords: { list, nodes: undefined, isAlive: () => true },
+    });
+    expect([await check.findOriginal(signal), await check.findOriginal(signal)]).toEqual([undefined, undefined]);
+    expect(attempts).toBe(expected);
   });
 });

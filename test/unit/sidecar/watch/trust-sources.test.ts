@@ -127,7 +127,7 @@ describe("AllowListWatch", () => {
   /** Runs the watch until it has read all responses. A string is a document, and an Error is a failed read. */
   async function watch(
     answers: (string | null | Error)[],
-    { disk = null as string | null, file = null as string | null } = {},
+    { disk = null as string | null, file = null as string | null, isDiskFull = false } = {},
   ) {
     const ending = new AbortController();
     const lists = new AllowListStore(new Set([hex(operator.publicKey)]));
@@ -150,7 +150,13 @@ describe("AllowListWatch", () => {
       clock: { nowMs: () => NOW_MS, monoMs: () => 0, sleep: () => Promise.resolve() },
       backoff: new Backoff(() => 0),
       lists,
-      disk: { read: () => kept.document, write: (text) => (kept.document = text) },
+      disk: {
+        read: () => kept.document,
+        write: (text) => {
+          if (isDiskFull) throw new Error("no space left");
+          kept.document = text;
+        },
+      },
       file: () => (file === null ? null : Buffer.from(file)),
       metrics: createMetrics({ defaults: false }),
       logger: { info: say, warn: say, error: say },
@@ -184,6 +190,11 @@ describe("AllowListWatch", () => {
   test("logs an invalid list once, however often it is read", async () => {
     const { seen, serial } = await watch([null, null, null], { file: "{}" });
     expect([seen, serial]).toEqual([[expect.stringMatching(/^file /)], undefined]);
+  });
+
+  test("uses a list that it cannot save, and logs the failure", async () => {
+    const { seen, serial, kept } = await watch([document(2), null], { isDiskFull: true });
+    expect([seen, serial, kept]).toEqual([["kv 2", expect.stringMatching(/^disk /)], 2, null]);
   });
 });
 
