@@ -143,7 +143,7 @@ export async function* readNodePrefixes(
 export async function listSubPrefixes(
   consul: Pick<ConsulApi, "kvKeys">,
   prefix: string,
-  options: ReadOptions = {},
+  options: ReadOptions,
 ): Promise<string[]> {
   const { value: keys } = await consul.kvKeys(prefix, { ...options, separator: "/" });
   return keys.filter((key) => key.endsWith("/")).map((key) => key.slice(prefix.length, -1));
