@@ -3,10 +3,11 @@ import { createServer as createHttpServer } from "node:http";
 import { constants, createServer as createHttp2Server, type ServerHttp2Stream } from "node:http2";
 import { type AddressInfo, createServer, type Server, type Socket } from "node:net";
 import { pino } from "pino";
+import { requestAttestation } from "../../../../src/api/client/attest-client.js";
 import { callSidecar, listCluster } from "../../../../src/api/client/client.js";
 import { GrpcConnection } from "../../../../src/api/client/grpc-call.js";
 import type { ApiErrorCode } from "../../../../src/api/messages/api-error.js";
-import { ClusterServiceDefinition } from "../../../../src/api/messages/service-definition.js";
+import { ClusterServiceDefinition, EventsDefinition } from "../../../../src/api/messages/service-definition.js";
 import { GrpcApi } from "../../../../src/api/server/grpc-server.js";
 import type { DependencyOutage, NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { workloadApi } from "../../../../src/features/placement/api/calls.js";
@@ -176,6 +177,15 @@ describe("callSidecar with a wrong or misbehaving server", () => {
     ],
   ])("rejects %s with the code %s", async (_, code, server) => {
     await expect(list(server())).rejects.toMatchObject({ name: "ApiError", code });
+  });
+
+  test("requestAttestation rejects a response that is not an attestation with the code protocol", async () => {
+    const event = EventsDefinition.Dispatch.responseSerialize({ wrappedMessage: { value: Uint8Array.of(255) } });
+    const address = await listening(responding(Buffer.concat([Buffer.from([0, 0, 0, 0, event.length]), event])));
+    await expect(requestAttestation({ type: "WORKLOAD", nonce: "00" }, { address })).rejects.toMatchObject({
+      code: "protocol",
+      message: `${address} sent an invalid answer to BEACON_ATTEST`,
+    });
   });
 
   test("accepts no response of two messages", async () => {

@@ -2,6 +2,8 @@
 import { readFileSync } from "node:fs";
 import { pino } from "pino";
 import { Registry } from "prom-client";
+import { streamLiveState } from "../../../../src/api/server/http-page.js";
+import type { RouteContext } from "../../../../src/api/server/http-route.js";
 import { HttpApi } from "../../../../src/api/server/http-server.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { workloadApi } from "../../../../src/features/placement/api/calls.js";
@@ -128,6 +130,16 @@ describe("HttpApi: web UI", () => {
       { a: 0, b: 2, rtt: { p50Us: 10_000 } },
     ]);
     await reader.cancel();
+  });
+
+  test("/page/live sends an unchanged state only once, and then comments that keep the connection open", async () => {
+    const sent: string[] = [];
+    const { stream } = streamLiveState({ page: { live } } as RouteContext);
+    await stream?.(
+      async (text) => void sent.push(text),
+      async () => sent.length < 3,
+    );
+    expect(sent).toEqual([expect.stringMatching(/^data: \{/), ":\n\n", ":\n\n"]);
   });
 
   test("LiveView keeps its last state while the sidecar shuts down", async () => {

@@ -1,4 +1,5 @@
 /** Tests the HTTP server over real sockets: Vistara Hypercore's JSON, authentication and limits. */
+import { once } from "node:events";
 import { request } from "node:http";
 import { connect, type LookupFunction } from "node:net";
 import { pino } from "pino";
@@ -7,6 +8,7 @@ import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { ListEncoder } from "../../../../src/api/messages/contract.js";
 import { ClusterServiceDefinition } from "../../../../src/api/messages/service-definition.js";
 import type { ReadyStatus } from "../../../../src/api/server/cluster-reader.js";
+import type { HttpResponse } from "../../../../src/api/server/http-response.js";
 import { HttpApi, type HttpApiOptions } from "../../../../src/api/server/http-server.js";
 import { workloadApi } from "../../../../src/features/placement/api/calls.js";
 import type { HostPort } from "../../../../src/runtime/settings.js";
@@ -453,6 +455,42 @@ describe("HttpApi: Host header and limits", () => {
     }
     expect(status).toBe(401);
     slow.destroy();
+  });
+});
+
+describe("HttpApi: streams", () => {
+  /** Serves `text` again and again at /stream. `ended` resolves when the server has stopped streaming. */
+  async function serveStream(text: string, limits: NonNullable<HttpApiOptions["limits"]>) {
+    const end = new AbortController();
+    const stream: HttpResponse["stream"] = async (send, sleep) => {
+      do await send(text);
+      while (await sleep(1));
+      end.abort();
+    };
+    const route = { methods: ["GET"], isStream: true, read: () => ({ status: 200, body: "", stream }) } as const;
+    const server = await serve({ limits, calls: [{ routes: { "/stream": route } }] });
+    return { ...server, ended: once(end.signal, "abort") };
+  }
+
+  test("disconnects a client that does not read", async () => {
+    const { host, port, ended } = await serveStream("x".repeat(1_000_000), { callMs: 50 });
+    const socket = connect(port, host).on("error", () => {});
+    socket.write("GET /stream HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n");
+    await ended;
+    await new Promise((resolve) => socket.on("close", resolve).resume());
+    expect(socket.destroyed).toBe(true);
+  });
+
+  test("closes a client's stream to admit its request at the limit of open calls", async () => {
+    const { url, ended } = await serveStream("x", { openPerClient: 1 });
+    const streamed = (await fetch(`${url}/stream`)).text().catch(() => "cut off");
+    expect((await fetch(`${url}/list`)).status).toBe(200);
+    await ended;
+    expect(await streamed).toBe("cut off");
+  });
+
+  test.each(["/page/live", "/page/day"])("responds to %s with 404 if the server has no web UI", async (path) => {
+    expect((await fetch((await serve()).url + path)).status).toBe(404);
   });
 });
 
