@@ -1,0 +1,20 @@
+import { withUnanswered } from "../../../../src/beacon/diagnosis/unanswered.js";
+import { clusterHealthOf } from "../../../../src/beacon/diagnosis/verdict.js";
+import type { LinkView } from "../../../../src/beacon/quality/links.js";
+import { linkedView } from "../../../harness/links.js";
+import { NOW_MS } from "../../../harness/records.js";
+
+describe("withUnanswered", () => {
+  test("does not show a link to a dead node as estimated", () => {
+    const nodes = [linkedView(1, []), linkedView(2, [], {}, { alive: false, fault: { what: "node-down" } })];
+    const link: LinkView = {
+      a: { name: "node-1", publicKey: "" },
+      b: { name: "node-2", publicKey: "" },
+      state: "estimated",
+    };
+    const health = clusterHealthOf({ nodes, silent: [], nowMs: NOW_MS });
+    expect(withUnanswered([link], nodes, health)).toMatchObject([
+      { state: "unknown", isUnanswered: true, lossRatio: 1 },
+    ]);
+  });
+});
