@@ -14,7 +14,7 @@ import { pino } from "pino";
 import type { NodeView } from "../src/beacon/trust/node-view.js";
 import { workloadApi } from "../src/features/placement/api/calls.js";
 import { cluster } from "../src/proto/messages.js";
-import { listMessageOf } from "../src/api/messages/contract.js";
+import { buildListResponse } from "../src/api/messages/contract.js";
 import { ClusterServiceDefinition } from "../src/api/messages/service-definition.js";
 import { GrpcApi } from "../src/api/server/grpc-server.js";
 import { projectRoot } from "../src/dev/project-root.js";
@@ -40,7 +40,7 @@ await runBench({ nodes: 1_000, rounds: 30, callers: 50, runs: 11 }, async ({ nod
   );
   const api = serverOf(views);
   const { host, port } = await api.start();
-  const message = listMessageOf(views);
+  const message = buildListResponse(views);
   const clients = Array.from(
     { length: callers },
     () =>

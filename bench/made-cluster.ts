@@ -8,7 +8,7 @@ import { forEachConcurrently } from "../src/agents/for-each-concurrently.js";
 import { pinKey, serviceMeta, SERVICE_NAME, stateDocument, stateKey } from "../src/beacon/records/consul-documents.js";
 import { formatPin } from "../src/beacon/trust/pins.js";
 import type { LocalCluster } from "../src/dev/local-cluster.js";
-import { cadenceFor, TYPICAL_BEACON_BYTES } from "../src/sidecar/self/cadence.js";
+import { computeCadence, TYPICAL_BEACON_BYTES } from "../src/sidecar/self/cadence.js";
 import { keyOf } from "../test/harness/links.js";
 import { identity, verifiedBeacon, verifiedState } from "../test/harness/records.js";
 import { linksIn } from "./linked-nodes.js";
@@ -47,7 +47,7 @@ export async function makeNodes(cluster: LocalCluster, count: number, hasLinks: 
     consul,
     /** Rewrites the nodes' records at the rate of real nodes whose values do not change. */
     async keepWriting(seconds: number): Promise<void> {
-      const everyMs = cadenceFor(count, TYPICAL_BEACON_BYTES).publishIntervalMs / count;
+      const everyMs = computeCadence(count, TYPICAL_BEACON_BYTES).publishIntervalMs / count;
       const beganMs = performance.now();
       for (let i = 0; performance.now() - beganMs < seconds * 1_000; i += 1) {
         await sleep(Math.max(0, beganMs + i * everyMs - performance.now()), undefined, { signal });

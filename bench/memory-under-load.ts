@@ -17,7 +17,7 @@ import { federationCalls, FederationCallsDefinition } from "../src/features/fede
 import { ibrl } from "../src/proto/messages.js";
 import { systemClock } from "../src/runtime/clock.js";
 import { BandwidthSender } from "../src/features/bandwidth/sender.js";
-import { encodeLine, macOf } from "../src/features/bandwidth/wire.js";
+import { encodeLine, computeRequestMac } from "../src/features/bandwidth/wire.js";
 import { NETWORK_IDENTITY, someNetwork } from "../test/harness/network.js";
 import { someGuard } from "../test/harness/some-guard.js";
 import { fullView } from "../test/harness/node-views.js";
@@ -136,7 +136,7 @@ function floodControlLines(port: number): void {
   socket.on("error", () => {}).on("close", () => setTimeout(() => floodControlLines(port), 100));
   socket.once("data", (octets) => {
     const { salt } = JSON.parse(octets.toString()) as { salt: string };
-    socket.write(encodeLine({ key: TESTER, id, mac: macOf(KEY, salt, id) }) + block);
+    socket.write(encodeLine({ key: TESTER, id, mac: computeRequestMac(KEY, salt, id) }) + block);
     socket.pause();
   });
 }

@@ -112,7 +112,7 @@ function policyOf(limitUs: number) {
 async function selectWithPolicy(table: CandidateTable, spawn: ReturnType<typeof policyOf>): Promise<string[]> {
   const decision = await decideAmong(table, { spawn }, {}, NOW_MS);
   return decision.ranking.best(TOP_COUNT).map((index) => {
-    const [reasons] = decision.reasonsAt(index);
+    const [reasons] = decision.reasonsByIndex(index);
     if (reasons?.reasons.rules.length !== 6 || reasons.reasons.terms.length !== 4)
       throw new Error("a reason is missing");
     return table.candidates[index]?.node ?? "";

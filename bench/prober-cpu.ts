@@ -6,7 +6,7 @@
 import { createSocket } from "node:dgram";
 import { setTimeout as sleep } from "node:timers/promises";
 import { DEFAULT_PROBE_SETTINGS, type ProbeTarget } from "../src/sidecar/probe/probe-settings.js";
-import { CLOCK_ERROR, encodeSenderPacket } from "../src/sidecar/probe/stamp/stamp-packet.js";
+import { CLOCK_ERROR_ESTIMATE, encodeSenderPacket } from "../src/sidecar/probe/stamp/stamp-packet.js";
 import { ProberBench } from "../test/harness/prober-bench.js";
 import { CPeers } from "./c-peers.js";
 import { median, range, type Report, runBench } from "./report.js";
@@ -93,7 +93,7 @@ async function measure(
  */
 function startDgramBaseline(targets: readonly ProbeTarget[], signal: AbortSignal): { isOn: boolean; answered: number } {
   const node = { isOn: true, answered: 0 };
-  const packet = encodeSenderPacket({ sequence: 0, timestamp: 0n, error: CLOCK_ERROR, ssid: 0 });
+  const packet = encodeSenderPacket({ sequence: 0, timestamp: 0n, error: CLOCK_ERROR_ESTIMATE, ssid: 0 });
   let waiting: ProbeTarget[] = [];
   const next = () => {
     const target = waiting.shift();

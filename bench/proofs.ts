@@ -6,9 +6,9 @@
  */
 import { createHash, createPublicKey, sign, verify } from "node:crypto";
 import { inclusionProof, verifyInclusion, merkleRoot } from "../src/beacon/merkle.js";
-import { type ProofFile, proofFileText, verifyProofFile } from "../src/beacon/proofs/proof-file.js";
-import { leafOf, mergedFileText, verifyMerged } from "../src/beacon/proofs/proof-merge.js";
-import { openDecision } from "../src/policy/decision/decision-document.js";
+import { type ProofFile, serializeProofFile, verifyProofFile } from "../src/beacon/proofs/proof-file.js";
+import { hashMerkleLeaf, serializeMergedProofs, verifyMergedProofs } from "../src/beacon/proofs/proof-merge.js";
+import { verifyAndSummarizeDecision } from "../src/policy/decision/decision-document.js";
 import type { RunLog } from "../src/features/run-records/signed-series.js";
 import type { AllocationRun } from "../src/features/run-records/allocation-run.js";
 import { AllocationChain, type SignerWithBeacon } from "../src/features/run-records/allocation-chain.js";
@@ -76,7 +76,7 @@ function chainOf(i: number): readonly Uint8Array[] {
 }
 
 function fileOf(chains: readonly (readonly Uint8Array[])[]): string {
-  return proofFileText({
+  return serializeProofFile({
     v: 1,
     chains: chains.map((segments) => ({ segments: segments.map((sealed) => Buffer.from(sealed).toString("base64")) })),
     rotations: [],
@@ -89,7 +89,7 @@ function extractedFrom(
   file: ProofFile,
 ): { leaf: Uint8Array; index: number; path: Uint8Array[]; root: Uint8Array; text: string } {
   const index = count / 2;
-  const leaf = leafOf(file, index, count);
+  const leaf = hashMerkleLeaf(file, index, count);
   const leaves = Array.from({ length: count }, (_, i) =>
     i === index ? leaf : createHash("sha256").update(String(i)).digest(),
   );
@@ -100,7 +100,7 @@ function extractedFrom(
     index,
     path,
     root,
-    text: mergedFileText({
+    text: serializeMergedProofs({
       v: 1,
       aggregate: { count, root: hex(root) },
       proofs: [{ allocation: idOf(0), index, path: path.map(hex), file }],
@@ -115,7 +115,8 @@ function measure({ rounds }: { rounds: number }): Report {
   const message = Buffer.alloc(bytes, 7);
   const signature = sign(null, message, me.privateKey);
   const [one, thousand] = [fileOf(all.slice(0, 1)), fileOf(all)];
-  const verified = (text: string) => () => verifyProofFile(JSON.parse(text), new Set([hex]), openDecision).ok;
+  const verified = (text: string) => () =>
+    verifyProofFile(JSON.parse(text), new Set([hex]), verifyAndSummarizeDecision).ok;
   const leaves = all.map((_, i) => Buffer.from(i.toString(16).padStart(64, "0"), "hex"));
   const [root, path] = [merkleRoot(leaves), inclusionProof(leaves, 700)];
   const bareSign = () => sign(null, message, me.privateKey).length > 0;
@@ -178,7 +179,7 @@ function measure({ rounds }: { rounds: number }): Report {
       against: "verify",
       bareCalls: perChain,
       times: 100,
-      ours: () => verifyMerged(JSON.parse(text), undefined, new Set([hex]), openDecision).ok,
+      ours: () => verifyMergedProofs(JSON.parse(text), undefined, new Set([hex]), verifyAndSummarizeDecision).ok,
       bare: bareVerify,
     })),
   ];

@@ -2,11 +2,16 @@
  * Prints the size of a node's signed records in each transport, next to the ancestor project's unsigned messages.
  * Nothing is timed, so the results are the same on every machine.
  */
-import { batchDocuments, META_SEALED, serviceMeta, stateDocument } from "../src/beacon/records/consul-documents.js";
+import {
+  batchDocuments,
+  SIGNED_BEACON_META_KEY,
+  serviceMeta,
+  stateDocument,
+} from "../src/beacon/records/consul-documents.js";
 import type { Verified } from "../src/beacon/records/envelope.js";
 import type { NodeState } from "../src/beacon/records/record.js";
 import { cluster } from "../src/proto/messages.js";
-import { messageOf } from "../src/api/messages/contract.js";
+import { buildNodeMessage } from "../src/api/messages/contract.js";
 import { placedWorkloads, verifiedBeacon, verifiedState, workload } from "../test/harness/records.js";
 import { type Report, runBench } from "./report.js";
 
@@ -43,7 +48,11 @@ function measure(): Report {
     ],
     rows: [
       row("sealed beacon (the user event)", beacon.sealed.length, ANCESTOR.beacon),
-      row("the same in service meta (base64)", serviceMeta(beacon)[META_SEALED]?.length ?? 0, ANCESTOR.beacon),
+      row(
+        "the same in service meta (base64)",
+        serviceMeta(beacon)[SIGNED_BEACON_META_KEY]?.length ?? 0,
+        ANCESTOR.beacon,
+      ),
       ...states.map(({ count, ancestor, state }) =>
         row(`sealed state, ${String(count)} workloads`, state.sealed.length, ancestor),
       ),
@@ -71,7 +80,7 @@ function row(what: string, bytes: number, ancestorBytes: number) {
 /** Returns the size of one node in a gRPC `List` response, which has the readable fields and both sealed records. */
 function responseBytes(beacon: ReturnType<typeof verifiedBeacon>, state: Verified<NodeState>): number {
   const { node, datacenter, nodeId, address } = state.record;
-  const message = messageOf({
+  const message = buildNodeMessage({
     name: node,
     id: nodeId,
     address,

@@ -7,7 +7,7 @@ import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Worker } from "node:worker_threads";
-import { CLOCK_ERROR, encodeSenderPacket } from "../src/sidecar/probe/stamp/stamp-packet.js";
+import { CLOCK_ERROR_ESTIMATE, encodeSenderPacket } from "../src/sidecar/probe/stamp/stamp-packet.js";
 import type { ProbeEndpoint } from "../src/sidecar/probe/probe-settings.js";
 import type { Flood, FloodResult } from "../test/harness/flooding-worker.js";
 import { ProberBench } from "../test/harness/prober-bench.js";
@@ -19,7 +19,7 @@ const PEER = "127.0.0.2";
 const UNKNOWN_SENDER = "127.0.0.77";
 const KEY = Buffer.alloc(32, 1);
 /** The packet is valid. Only its source address is unknown to the reflector. */
-const PACKET = encodeSenderPacket({ sequence: 1, timestamp: 1n, error: CLOCK_ERROR, ssid: 1 }, KEY);
+const PACKET = encodeSenderPacket({ sequence: 1, timestamp: 1n, error: CLOCK_ERROR_ESTIMATE, ssid: 1 }, KEY);
 
 interface Span {
   what: string;

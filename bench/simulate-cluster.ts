@@ -6,7 +6,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { projectRoot } from "../src/dev/project-root.js";
-import { cadenceFor, TYPICAL_BEACON_BYTES } from "../src/sidecar/self/cadence.js";
+import { computeCadence, TYPICAL_BEACON_BYTES } from "../src/sidecar/self/cadence.js";
 import { STARTUP_SPREAD_PER_NODE_MS } from "../src/sidecar/publish/first-write.js";
 import { SimulatedCluster } from "../test/harness/simulated-cluster.js";
 import { quantile, type Report, runBench } from "./report.js";
@@ -61,7 +61,7 @@ async function simulate(nodes: number, idleS: number): Promise<Row> {
   while (cluster.waiting > 0) await time.pass(10_000);
   cluster.ask(1_000);
   // A fault can come at any time between two periodic writes, when a node's rate limit has one write to spare.
-  await time.pass(1.1 * cadenceFor(nodes, TYPICAL_BEACON_BYTES).publishIntervalMs);
+  await time.pass(1.1 * computeCadence(nodes, TYPICAL_BEACON_BYTES).publishIntervalMs);
   const troubled = cluster.reading.length;
   const waitForAllLinks = async (listedS: readonly number[]) => {
     for (let s = 0; s < TIMEOUT_S && listedS.length < troubled; s += 5) await time.pass(5_000);

@@ -3,9 +3,9 @@ import type { Logger } from "pino";
 import { createCore } from "./core.js";
 import { createBandwidth } from "./features/bandwidth/create.js";
 import { withEarlierDefaults } from "./features/earlier-releases.js";
-import { createFederation, readFederationInputs } from "./features/federation/create.js";
+import { createFederation, loadFederationConfig } from "./features/federation/create.js";
 import { createPlacement } from "./features/placement/create.js";
-import { readPlacementInputs } from "./features/placement/inputs.js";
+import { loadPlacementConfig } from "./features/placement/inputs.js";
 import { createRunRecords } from "./features/run-records/create.js";
 import { createRuntime } from "./runtime/runtime.js";
 import { mistypedVariables, type SidecarSettings } from "./settings.js";
@@ -27,8 +27,8 @@ export async function runSidecar(
   for (const fields of mistypedVariables(process.env)) logger.warn(fields, "an unknown variable has no effect");
   const runtime = createRuntime(logger, async () => (await readInterfaces()).value, version);
   // The features check their settings first, because the core writes to the state directory.
-  const placementInputs = readPlacementInputs(settings, runtime);
-  const federationInputs = readFederationInputs(settings);
+  const placementInputs = loadPlacementConfig(settings, runtime);
+  const federationInputs = loadFederationConfig(settings);
 
   const core = await createCore(settings, runtime, signal, formerKey);
   const effectiveSettings = withEarlierDefaults(settings, logger);

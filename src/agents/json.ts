@@ -4,7 +4,7 @@
  */
 export class ShapeError extends Error {}
 
-export type Json = Readonly<Record<string, unknown>>;
+export type JsonObject = Readonly<Record<string, unknown>>;
 
 /** Parses a response body as JSON, and throws ShapeError with an excerpt if that fails. */
 export function parseJsonBody({
@@ -32,10 +32,10 @@ export function excerpt(text: string): string {
   return line.length > 200 ? `${line.slice(0, 200)}…` : line;
 }
 
-export function object(value: unknown, path: string): Json {
+export function asObject(value: unknown, path: string): JsonObject {
   if (typeof value !== "object" || value === null || Array.isArray(value))
     throw new ShapeError(`${path} is not an object`);
-  return value as Json;
+  return value as JsonObject;
 }
 
 export function asArray(value: unknown, path: string): readonly unknown[] {
@@ -44,12 +44,12 @@ export function asArray(value: unknown, path: string): readonly unknown[] {
 }
 
 /** Reads a nested object. An absent or null value, which is how Go writes an empty map, becomes an empty object. */
-export function optionalObject(from: Json, name: string): Json {
-  return object(from[name] ?? {}, name);
+export function optionalObject(from: JsonObject, name: string): JsonObject {
+  return asObject(from[name] ?? {}, name);
 }
 
-export function asObjectArray(value: unknown, path: string): Json[] {
-  return asArray(value, path).map((item) => object(item, `an entry of ${path}`));
+export function asObjectArray(value: unknown, path: string): JsonObject[] {
+  return asArray(value, path).map((item) => asObject(item, `an entry of ${path}`));
 }
 
 /** Describes a list entry that was skipped because it is malformed. */
@@ -91,57 +91,57 @@ export function decodeEntries<T>(
 }
 
 function entryLabel(entry: unknown): string {
-  const { Node, Key, ID, Name } = (entry ?? {}) as Json;
-  const names = [Node, (Node as Json | null | undefined)?.["Node"], Key, ID, Name];
+  const { Node, Key, ID, Name } = (entry ?? {}) as JsonObject;
+  const names = [Node, (Node as JsonObject | null | undefined)?.["Node"], Key, ID, Name];
   return excerpt(names.find((name): name is string => typeof name === "string" && name !== "") ?? "an unnamed entry");
 }
 
 /** Reads an array of objects. An absent or null value becomes an empty array. */
-export function list(from: Json, name: string): Json[] {
+export function readObjects(from: JsonObject, name: string): JsonObject[] {
   return asObjectArray(from[name] ?? [], name);
 }
 
 /** Reads a string that must not be empty. */
-export function text(from: Json, name: string): string {
-  const value = string(from, name);
+export function readText(from: JsonObject, name: string): string {
+  const value = readString(from, name);
   if (value === "") throw new ShapeError(`${name} is empty`);
   return value;
 }
 
 /** Reads a string that can be empty. */
-export function string(from: Json, name: string): string {
+export function readString(from: JsonObject, name: string): string {
   const value = from[name];
   if (typeof value !== "string") throw new ShapeError(`${name} is not a text`);
   return value;
 }
 
-export function readNumber(from: Json, name: string): number {
+export function readNumber(from: JsonObject, name: string): number {
   const value = from[name];
   if (typeof value !== "number" || !Number.isFinite(value)) throw new ShapeError(`${name} is not a number`);
   return value;
 }
 
 /** Reads a non-negative integer. */
-export function count(from: Json, name: string): number {
+export function readCount(from: JsonObject, name: string): number {
   const value = readNumber(from, name);
   if (!Number.isSafeInteger(value) || value < 0) throw new ShapeError(`${name} is not a count`);
   return value;
 }
 
 /** Reads an array of strings. Null is accepted, because Go writes an empty slice as null. */
-export function readStrings(from: Json, name: string): string[] {
+export function readStrings(from: JsonObject, name: string): string[] {
   const all = from[name] === null ? [] : asArray(from[name], name);
-  return all.map((item) => string({ [name]: item }, name));
+  return all.map((item) => readString({ [name]: item }, name));
 }
 
-export function readStringMap(from: Json, name: string): Record<string, string> {
-  const all = from[name] === null ? {} : object(from[name], name);
+export function readStringMap(from: JsonObject, name: string): Record<string, string> {
+  const all = from[name] === null ? {} : asObject(from[name], name);
   // fromEntries defines properties, so a key such as __proto__ stays a plain key.
-  return Object.fromEntries(Object.keys(all).map((key) => [key, string(all, key)]));
+  return Object.fromEntries(Object.keys(all).map((key) => [key, readString(all, key)]));
 }
 
 /** Decodes standard, padded base64. Null is accepted, because Go writes an empty byte slice as null. */
-export function readBase64(from: Json, name: string): Uint8Array {
+export function readBase64(from: JsonObject, name: string): Uint8Array {
   const value = from[name];
   if (value === null) return new Uint8Array(0);
   const bytes = Buffer.from(typeof value === "string" ? value : "", "base64");

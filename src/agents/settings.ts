@@ -68,7 +68,7 @@ export function checkTokenFilePath(where: string, path: string): string {
 }
 
 /** Completes an address such as `:8500` with 127.0.0.1, as Go's clients do. */
-export function withLocalHost(address: string): string {
+export function withDefaultLoopbackHost(address: string): string {
   return address.replace(/^(?=:\d+$)/, "127.0.0.1");
 }
 
@@ -153,7 +153,8 @@ export function addressFromEnv(env: Environment, variable: string, fallback: str
   if (!["", "http", "https"].includes(scheme)) throw new SettingsError(variable, `unknown scheme: ${ADDRESS_HINT}`);
   if (rest.includes("@")) throw new SettingsError(variable, "a user name is not allowed here");
   const [, at = "", path = ""] = /^([^/]*)(\/[^?#\s]*)?$/.exec(rest) ?? [];
-  const { host, port = defaultPort } = (isIP(at) === 6 ? undefined : parseHostAndPort(withLocalHost(at))) ?? {};
+  const { host, port = defaultPort } =
+    (isIP(at) === 6 ? undefined : parseHostAndPort(withDefaultLoopbackHost(at))) ?? {};
   if (host === undefined || port === 0) throw new SettingsError(variable, `not an address: ${ADDRESS_HINT}`);
   const pathPrefix = path.replace(/\/+$/, "").replace(/\/v1$/, ""); // Each request adds the API version itself.
   if (scheme === "" && pathPrefix !== "")

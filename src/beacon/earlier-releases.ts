@@ -1,7 +1,7 @@
 /** Holds what is needed only to work with sidecars, files and programs of releases 0.1 and 0.2. Pure. */
 import type { FindingKind } from "./diagnosis/kinds.js";
 import { omitUndefined } from "./omit-undefined.js";
-import type { LinkPresent, SignedLinkHalf } from "./records/record.js";
+import type { CurrentLinkValues, SignedLinkReport } from "./records/record.js";
 
 /**
  * Release 0.1 scored a link as 0 if the round-trip times that its two nodes measured differed by more than 1 ms and 20
@@ -10,13 +10,13 @@ import type { LinkPresent, SignedLinkHalf } from "./records/record.js";
 export const RELEASE_0_1_RTT_COMPARISON = { toleranceUs: 1_000, minReplies: 0 };
 
 /** Release 0.2 knows only these faults, and treats a link with any of them as bad. The worst is first. */
-export const LINK_FAULTS = ["no-answer", "loss", "slow"] as const;
+export const RELEASE_0_2_LINK_FAULTS = ["no-answer", "loss", "slow"] as const;
 
 /** Programs written for release 0.2 know only these kinds of findings (diagnosed network problems). */
-export type CoarseKind = (typeof LINK_FAULTS)[number] | "disputed";
+export type Release02FindingKind = (typeof RELEASE_0_2_LINK_FAULTS)[number] | "disputed";
 
 /** Maps a kind of finding to the closest one that release 0.2 has. */
-export function coarseKindOf(kind: FindingKind): CoarseKind {
+export function toRelease02FindingKind(kind: FindingKind): Release02FindingKind {
   switch (kind) {
     case "probe-port":
     case "no-answer":
@@ -37,11 +37,11 @@ export function coarseKindOf(kind: FindingKind): CoarseKind {
  * come from the report's active faults, or else from its five-minute averages, whose loss is `windowLossRatio`. Returns
  * undefined if an ended fault still distorts those averages and the link's other node reports current values.
  */
-export function deriveCurrentValues(
-  { faults = [], startMs, rtt, jitterUs }: SignedLinkHalf,
+export function deriveCurrentLinkValues(
+  { faults = [], startMs, rtt, jitterUs }: SignedLinkReport,
   windowLossRatio: number,
-  otherEnd: SignedLinkHalf | undefined,
-): LinkPresent | undefined {
+  otherEnd: SignedLinkReport | undefined,
+): CurrentLinkValues | undefined {
   const active = faults.filter(({ untilMs }) => untilMs === undefined);
   const isOutdated = active.length === 0 && faults.some(({ untilMs = 0 }) => untilMs > startMs);
   if (isOutdated && otherEnd?.present !== undefined) return undefined;

@@ -20,7 +20,7 @@ export class JsonError extends SyntaxError {
 
 export interface ReadJsonOptions {
   /** Returns the value to use if an object has a property name twice. By default such an input is rejected. */
-  twice?: (name: string, earlier: unknown, later: unknown, where: string) => unknown;
+  onDuplicateKey?: (name: string, earlier: unknown, later: unknown, where: string) => unknown;
   /** If this is true, property names are converted to lower case: `Max_Latency` becomes `max_latency`. */
   lowerCase?: boolean;
 }
@@ -28,7 +28,7 @@ export interface ReadJsonOptions {
 /** Throws JsonError if the input is not valid JSON. */
 export function readJson(
   input: Uint8Array | string,
-  { twice = rejectDuplicate, lowerCase = false }: ReadJsonOptions = {},
+  { onDuplicateKey: twice = rejectDuplicate, lowerCase = false }: ReadJsonOptions = {},
 ): unknown {
   const text = typeof input === "string" ? input : decodeText(input);
   let at = 0;

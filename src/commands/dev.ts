@@ -158,7 +158,7 @@ export default class Dev extends BaseCommand {
         signal: shutdown.signal,
       });
       const running = cluster;
-      running.onDeath((death) => this.logToStderr(`\n${unexpectedExitNotice(running, death)}`));
+      running.onUnexpectedExit((death) => this.logToStderr(`\n${unexpectedExitNotice(running, death)}`));
       // Nomad starts in the background, because building it can take minutes and the table does not need it.
       if (canRunWorkloads)
         void this.#addNomad(running, progress, jobNode).then((hasNomad) => (canRunWorkloads = hasNomad));

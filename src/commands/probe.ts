@@ -10,7 +10,7 @@ import { ON_DEMAND_LIMITS, DEFAULT_PROBE_PORT } from "../sidecar/probe/probe-set
 import { AUTHENTICATED, MAX_PACKET_BYTES, UNAUTHENTICATED } from "../sidecar/probe/stamp/stamp-layout.js";
 import { parseDurationInRange } from "../runtime/setting-values.js";
 import { runUntilInterrupted } from "../cli/command/daemon.js";
-import { failureOf, UsageError } from "../cli/command/failure.js";
+import { describeFailure, UsageError } from "../cli/command/failure.js";
 import { PlainCommand } from "../cli/command/plain-command.js";
 import type { CallOptions } from "../api/client/grpc-call.js";
 import type { ProbedHost } from "../api/client/probe-client.js";
@@ -224,7 +224,7 @@ export default class Probe extends PlainCommand {
     };
     const ask = (name: string) =>
       askToScan({ host: name, port }, onHost, sidecar).catch((error: unknown) => {
-        if (failureOf(error, this.ctor).code !== "unimplemented") throw error;
+        if (describeFailure(error, this.ctor).code !== "unimplemented") throw error;
         return { refusal: "unimplemented", host: undefined };
       });
     let asked = await ask(host);
@@ -320,7 +320,7 @@ export default class Probe extends PlainCommand {
       };
     } catch (error) {
       if (!(error instanceof Error) || error.name !== "ApiError" || target !== undefined) throw error;
-      const { code, message } = failureOf(error, this.ctor);
+      const { code, message } = describeFailure(error, this.ctor);
       return { sidecarReport: { at, failure: code === "unimplemented" ? sidecarCannotProbeText(at) : message } };
     }
   }
@@ -349,7 +349,7 @@ export default class Probe extends PlainCommand {
 
   async #readHmacKey(path: string | undefined): Promise<Uint8Array | undefined> {
     if (path === undefined) return undefined;
-    const { readKeyFile } = await import("../runtime/key-files.js");
+    const { readProbeSecretFile: readKeyFile } = await import("../runtime/key-files.js");
     try {
       const { key, exposed } = readKeyFile(path);
       if (exposed) this.logToStderr(`warning: other users of this host can read ${path}: chmod 600 it`);

@@ -21,7 +21,7 @@ export function nextSteps(cluster: LocalCluster, program: string): string {
     ...(cluster.shift === 0
       ? []
       : [
-          `This cluster uses other ports, because ${cluster.taken.join(", ")} is in use.`,
+          `This cluster uses other ports, because ${cluster.busyAddresses.join(", ")} is in use.`,
           "Run this in each new terminal first:",
           ...shellExportLines(cluster, 0),
         ]),

@@ -109,7 +109,7 @@ export class LocalCluster {
   }
 
   /** Returns the busy addresses, such as "127.0.0.1:8500", that ruled out the lower port sets. */
-  get taken(): string[] {
+  get busyAddresses(): string[] {
     return this.portSet.taken;
   }
 
@@ -203,7 +203,7 @@ export class LocalCluster {
    * Calls the listener when programs exit unexpectedly, until stop() is called. A program that has exited is watched
    * again only if startNode() restarts it.
    */
-  onDeath(listener: (death: UnexpectedExit) => void): void {
+  onUnexpectedExit(listener: (death: UnexpectedExit) => void): void {
     this.#exitWatcher = new ExitWatcher((death) => {
       if (this.#stopping === null) listener(death);
     });

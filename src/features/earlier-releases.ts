@@ -4,7 +4,7 @@
  * directory and stores the result, so that every later start decides the same.
  */
 import { join } from "node:path";
-import { readDocument, readPrivate, writeDocument } from "../sidecar/disk/atomic-file.js";
+import { readDocument, readPrivateFile, writeDocument } from "../sidecar/disk/atomic-file.js";
 import { BANDWIDTH_FILE } from "./bandwidth/bandwidth-file.js";
 import { SeriesDirectory, TRAFFIC_REPORTS } from "./run-records/signed-series.js";
 
@@ -17,7 +17,7 @@ const EARLIER_DEFAULTS = {
   bandwidthTests: {
     setting: "bandwidth-test-mb",
     value: { bandwidthTestMb: 2_000 },
-    wasUsed: (stateDir: string) => readPrivate(join(stateDir, BANDWIDTH_FILE)) !== null,
+    wasUsed: (stateDir: string) => readPrivateFile(join(stateDir, BANDWIDTH_FILE)) !== null,
     notice: "this host goes on with bandwidth tests, which are now off by default: --bandwidth-test-mb 0 ends them",
   },
   traffic: {

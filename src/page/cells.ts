@@ -1,11 +1,11 @@
 /** Computes the cells of the link matrix. Each cell summarizes the links from its row's hosts to its column's hosts. */
-import { signedDistanceUs } from "../beacon/quality/coordinate.js";
-import { SETTLED_PROBES } from "../beacon/quality/peer-measurements.js";
+import { coordinateDistanceUs } from "../beacon/quality/coordinate.js";
+import { MIN_PROBES_TO_JUDGE_LINK } from "../beacon/quality/peer-measurements.js";
 import { isLossy } from "../beacon/diagnosis/link-issue.js";
 import type { FaultLevel } from "../beacon/diagnosis/kinds.js";
 import type { LinkIssue } from "../beacon/diagnosis/link-issue.js";
 import type { MatrixBand } from "../cli/views/nodes/matrix-bands.js";
-import type { LiveLink, LiveState } from "../sidecar/view/live-state.js";
+import type { PageLink, PageState } from "../sidecar/view/live-state.js";
 import {
   faultAffectsLink,
   recentlyEndedFaults,
@@ -54,7 +54,7 @@ interface CellLinks {
 export function computeMatrixCells(
   rows: readonly MatrixBand[],
   columns: readonly MatrixBand[],
-  state: LiveState,
+  state: PageState,
   measure: LinkMetric,
 ): Cell[][] {
   const { verdict, atMs } = state;
@@ -73,13 +73,13 @@ export function computeMatrixCells(
   const [rowOf, columnOf] = [rows, columns].map(
     (bands) => new Map(bands.flatMap(({ members }, band) => members.map((index) => [index, band] as const))),
   );
-  const add = (from: number, to: number, link: LiveLink, isBack: boolean): void => {
+  const add = (from: number, to: number, link: PageLink, isBack: boolean): void => {
     const cell = gathered[rowOf?.get(from) ?? -1]?.[columnOf?.get(to) ?? -1];
     if (cell === undefined) return;
     const [a, b] = [nodeNameByIndex(from), nodeNameByIndex(to)];
     const value = linkValue(link, measure, isBack);
     cell.links += 1;
-    cell.isSettled ||= link.ends.some(({ sent }) => sent >= SETTLED_PROBES);
+    cell.isSettled ||= link.ends.some(({ sent }) => sent >= MIN_PROBES_TO_JUDGE_LINK);
     cell.isOld ||= link.ends.every(({ ageMs = Infinity }) => atMs - ageMs < outageSinceMs);
     if (link.isUnanswered) cell.unanswered += 1;
     const bad = issueBetween(a, b);
@@ -160,6 +160,6 @@ function unresponsiveText({ label, members: [index = -1] }: MatrixBand): string 
 function unmeasuredText(row: MatrixBand, column: MatrixBand): string {
   if (row.isGroup || column.isGroup) return "no link is measured";
   const [a, b] = [row, column].map(({ members }) => nodeByIndex(members[0] ?? -1)?.coordinate);
-  const us = a === undefined || b === undefined ? undefined : signedDistanceUs(a, b);
+  const us = a === undefined || b === undefined ? undefined : coordinateDistanceUs(a, b);
   return `these two do not probe each other${us === undefined ? "" : `, about ${milliseconds(us / 1_000)} by Consul's coordinates`}`;
 }

@@ -2,7 +2,7 @@
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { INVALID_KNOWN_DATE_WARNING } from "../cli/views/nodes/outages.js";
-import type { LiveLink, LiveNode } from "../sidecar/view/live-state.js";
+import type { PageLink, PageNode } from "../sidecar/view/live-state.js";
 import { LinkChart, chartScaleMaxUs, useLinkHistories } from "./days.js";
 import {
   openDetails,
@@ -26,7 +26,7 @@ import {
   valueText,
 } from "./words.js";
 
-const LINK_STATE_TEXTS: Readonly<Record<LiveLink["state"], string>> = {
+const LINK_STATE_TEXTS: Readonly<Record<PageLink["state"], string>> = {
   agreed: "Both hosts saw the same packets.",
   disputed: "The two hosts contradict each other",
   unconfirmed: "Only one host has measured.",
@@ -38,7 +38,7 @@ const EVIDENCE_TEXTS = {
   equivocation: "Two records with the same number say different things",
   "id-collision": "Another key has the same key ID",
   "duplicate-process": "Two processes sign with this key",
-} as const satisfies Readonly<Record<NonNullable<LiveNode["evidence"]>[number]["kind"], string>>;
+} as const satisfies Readonly<Record<NonNullable<PageNode["evidence"]>[number]["kind"], string>>;
 
 export function Details() {
   const section = useRef<HTMLElement>(null);

@@ -1,10 +1,10 @@
 /** Lists the last day's faults as `hypercore cluster faults` does. A click on one zooms the charts to its time. */
 import { computed } from "@preact/signals";
-import { faultListOf, type ListedFault } from "../cli/views/nodes/fault-list.js";
+import { listFaults, type ListedFault } from "../cli/views/nodes/fault-list.js";
 import { detailsTarget, cluster, chartPeriod } from "./state.js";
 import { clockText } from "./words.js";
 
-export const faults = computed(() => (cluster.value === undefined ? [] : faultListOf(cluster.value.verdict)));
+export const faults = computed(() => (cluster.value === undefined ? [] : listFaults(cluster.value.verdict)));
 
 function zoomToFault(fault: ListedFault): void {
   detailsTarget.value = undefined;

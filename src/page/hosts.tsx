@@ -1,7 +1,7 @@
 /** Shows the table of all hosts, with a text filter. Bad hosts come first unless the user sorts by another column. */
 import { signal } from "@preact/signals";
 import { useRef } from "preact/hooks";
-import type { LiveNode } from "../sidecar/view/live-state.js";
+import type { PageNode } from "../sidecar/view/live-state.js";
 import { formatDollars } from "../cli/terminal/format-values.js";
 import { openDetails, cluster, verdictKey } from "./state.js";
 import { megabits, compactLatencyText, compactValueText, hostStateText } from "./words.js";
@@ -9,8 +9,8 @@ import { megabits, compactLatencyText, compactValueText, hostStateText } from ".
 interface Column {
   name: string;
   /** Returns the sort key. Hosts for which it is undefined come last in both directions. */
-  value: (node: LiveNode) => number | string | undefined;
-  text: (node: LiveNode) => string;
+  value: (node: PageNode) => number | string | undefined;
+  text: (node: PageNode) => string;
   /** The width fits most values, so that an update moves no column. The last column has none and takes the rest. */
   widthRem?: number;
   isNumber?: true;
@@ -26,13 +26,13 @@ function numberColumn({
   write,
   ...column
 }: Pick<Column, "name" | "widthRem" | "isOptional"> & {
-  value: (node: LiveNode) => number | undefined;
-  write: (value: number, node: LiveNode) => string;
+  value: (node: PageNode) => number | undefined;
+  write: (value: number, node: PageNode) => string;
 }): Column {
   return { ...column, isNumber: true, text: (node) => textOrDash(column.value(node), (value) => write(value, node)) };
 }
 
-const stateText = (node: LiveNode): [string, boolean] =>
+const stateText = (node: PageNode): [string, boolean] =>
   cluster.value === undefined ? ["", false] : hostStateText(node, cluster.value.verdict);
 const COLUMNS: readonly Column[] = [
   { name: "host", value: ({ name }) => name, text: ({ name }) => name, widthRem: 5 },
@@ -162,7 +162,7 @@ export function Hosts() {
   );
 }
 
-function sortHosts(nodes: readonly LiveNode[]): LiveNode[] {
+function sortHosts(nodes: readonly PageNode[]): PageNode[] {
   const { by, isDown } = sortOrder.value;
   const column = COLUMNS.find(({ name }) => name === by);
   return [...nodes].sort((a, b) => {
@@ -181,7 +181,7 @@ function sortHosts(nodes: readonly LiveNode[]): LiveNode[] {
  * Returns the nodes in a stable order. They are sorted again if the user changes the sorting or the filter. A new
  * verdict or number of nodes sorts them too, but not while the table is hovered or focused.
  */
-function useStableOrder(nodes: readonly LiveNode[], at: Element | null): LiveNode[] {
+function useStableOrder(nodes: readonly PageNode[], at: Element | null): PageNode[] {
   const kept = useRef<{ reason: string; choice: string; names: string[] }>({ reason: "", choice: "", names: [] });
   const choice = `${sortOrder.value.by} ${sortOrder.value.isDown} ${filter.value}`;
   const reason = `${verdictKey.value}\n${nodes.length}`;
@@ -194,14 +194,14 @@ function useStableOrder(nodes: readonly LiveNode[], at: Element | null): LiveNod
   return [...names.flatMap((name) => byName.get(name) ?? []), ...nodes.filter(({ name }) => !isKept.has(name))];
 }
 
-function bandwidthText({ bandwidth: { limitKbit, freeKbit, usedKbit, isMeasured, isAtLeast } }: LiveNode): string {
+function bandwidthText({ bandwidth: { limitKbit, freeKbit, usedKbit, isMeasured, isAtLeast } }: PageNode): string {
   if (limitKbit === undefined) return textOrDash(usedKbit, (kbit) => `uses ${megabits(kbit / 1_000)}`);
   const limit = `${isAtLeast ? "at least " : ""}${megabits(limitKbit / 1_000)}${isMeasured ? "" : " (declared)"}`;
   return freeKbit === undefined ? limit : `${megabits(freeKbit / 1_000).replace(" Mbit/s", "")} of ${limit}`;
 }
 
 /** Names the first two workloads and counts the rest. Those of a host that is down are marked with "ran". */
-function workloadsText({ workloads, isCurrent }: LiveNode): string {
+function workloadsText({ workloads, isCurrent }: PageNode): string {
   if (workloads === undefined) return "–";
   const names = workloads.filter(({ status }) => status === "running" || status === "pending").map((work) => work.name);
   const text = `${names.slice(0, 2).join(", ")}${names.length > 2 ? `, ${names.length - 2} more` : ""}`;

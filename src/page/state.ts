@@ -5,9 +5,9 @@ import type { LinkIssue } from "../beacon/diagnosis/link-issue.js";
 import type { PastFault } from "../beacon/diagnosis/verdict.js";
 import type { ListedFault } from "../cli/views/nodes/fault-list.js";
 import { sharedNamePrefix } from "../cli/views/nodes/matrix-bands.js";
-import type { LiveLink, LiveNode, LiveState } from "../sidecar/view/live-state.js";
+import type { PageLink, PageNode, PageState } from "../sidecar/view/live-state.js";
 
-export const cluster = signal<LiveState | undefined>(undefined);
+export const cluster = signal<PageState | undefined>(undefined);
 /** These two times are by the browser's clock: when the last state arrived, and the latest one-second tick. */
 const stateReceivedAtMs = signal(Date.now());
 const tickMs = signal(Date.now());
@@ -60,7 +60,7 @@ const linksByPair = computed(() => {
 });
 
 /** The order of the two names does not matter. */
-export function linkBetween(a: string, b: string): LiveLink | undefined {
+export function linkBetween(a: string, b: string): PageLink | undefined {
   return linksByPair.value.get(pairKey(a, b));
 }
 
@@ -122,7 +122,7 @@ export function faultAffectsLink(past: PastFault, from: string, to: string): boo
     : past.node === from || past.node === to;
 }
 
-export function nodeByIndex(index: number): LiveNode | undefined {
+export function nodeByIndex(index: number): PageNode | undefined {
   return cluster.value?.nodes[index];
 }
 
@@ -146,7 +146,7 @@ export const verdictKey = computed(() => {
 export function subscribeToState(): void {
   const source = new EventSource("/page/live");
   source.onmessage = ({ data }) => {
-    cluster.value = JSON.parse(String(data)) as LiveState;
+    cluster.value = JSON.parse(String(data)) as PageState;
     stateReceivedAtMs.value = tickMs.value = Date.now();
   };
   setInterval(() => (tickMs.value = Date.now()), 1_000);

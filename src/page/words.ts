@@ -4,18 +4,18 @@ import { NODE_FAULT_TEXTS } from "../cli/views/nodes/outages.js";
 import { type StatusLine, statusLineOf } from "../cli/views/nodes/status-line.js";
 import { KIND_WORDS, linkIssueText } from "../beacon/diagnosis/wording.js";
 import type { ClusterHealth } from "../beacon/diagnosis/verdict.js";
-import { clockText, sinceText } from "../beacon/time-text.js";
-import type { LiveLink, LiveNode } from "../sidecar/view/live-state.js";
+import { formatUtcTime, formatSinceUtc } from "../beacon/time-text.js";
+import type { PageLink, PageNode } from "../sidecar/view/live-state.js";
 import type { LinkMetric } from "./state.js";
 
 export {
   formatDuration as age,
-  clockText,
+  formatUtcTime as clockText,
   formatMbit as megabits,
   formatMs as milliseconds,
   formatPercent as percent,
   statusLineOf,
-  sinceText,
+  formatSinceUtc as sinceText,
   linkIssueText as troubleText,
 };
 export type { StatusLine as Sentence };
@@ -24,7 +24,7 @@ export type { StatusLine as Sentence };
  * Returns the link's value from `a` to `b`, or the reverse if `isBack`: in ms, in Mbit/s, or as a loss ratio. Returns
  * undefined if it was not measured.
  */
-export function linkValue(link: LiveLink | undefined, measure: LinkMetric, isBack: boolean): number | undefined {
+export function linkValue(link: PageLink | undefined, measure: LinkMetric, isBack: boolean): number | undefined {
   if (link === undefined) return undefined;
   const value = {
     latency: link.rtt?.p50Us,
@@ -54,7 +54,7 @@ export function compactLatencyText(us: number): string {
 
 /** Describes a host's state according to the verdict. A host without a sidecar gets its status from Consul. */
 export function hostStateText(
-  { name, alive, fault, latencyUs }: LiveNode,
+  { name, alive, fault, latencyUs }: PageNode,
   verdict: ClusterHealth,
 ): [text: string, isBad: boolean] {
   const missed = verdict.missed.find(({ node }) => node === name);
@@ -65,7 +65,7 @@ export function hostStateText(
   const degraded = verdict.findings.find(({ scope, nodes }) => scope === "host" && nodes[0] === name);
   if (degraded !== undefined) return [`degraded: ${KIND_WORDS[degraded.kind].short}`, false];
   const known = verdict.known.find(({ node }) => node === name);
-  if (known !== undefined) return [`known until ${clockText(known.untilMs, known.untilMs)} UTC`, false];
+  if (known !== undefined) return [`known until ${formatUtcTime(known.untilMs, known.untilMs)} UTC`, false];
   const refused = verdict.refused.find(({ node }) => node === name);
   if (refused !== undefined) return [`not trusted: ${refused.trust}`, true];
   if (fault?.isMaintenance === true) return ["in maintenance", false];

@@ -157,7 +157,7 @@ export class Decision {
    */
   reasonsFor(node: string): { role: PolicyRole; reasons: CandidateReasons }[] {
     const index = this.indexOf(node);
-    return index === undefined ? [] : this.reasonsAt(index);
+    return index === undefined ? [] : this.reasonsByIndex(index);
   }
 
   /** Returns the node's rank, starting at 1, or undefined if it was excluded or not a candidate. */
@@ -165,7 +165,7 @@ export class Decision {
     return this.all().find((ranked) => ranked.node === node)?.place;
   }
 
-  reasonsAt(index: number): { role: PolicyRole; reasons: CandidateReasons }[] {
+  reasonsByIndex(index: number): { role: PolicyRole; reasons: CandidateReasons }[] {
     return this.applied.map(({ role, evaluation }) => ({ role, reasons: evaluation.reasonsFor(index) }));
   }
 

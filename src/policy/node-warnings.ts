@@ -8,7 +8,7 @@ import type { ClusterCache } from "../beacon/quality/cluster-cache.js";
 import { measuredLinks } from "../beacon/quality/links.js";
 import { isInService, type NodeView } from "../beacon/trust/node-view.js";
 import { KIND_WORDS } from "../beacon/diagnosis/wording.js";
-import { sinceText } from "../beacon/time-text.js";
+import { formatSinceUtc } from "../beacon/time-text.js";
 
 /**
  * Maps each node with a warning to a description of its problem. Nodes that are down are omitted, because every policy
@@ -28,7 +28,7 @@ export function nodesWithWarnings(
     badAfterMs: nowMs - FAULT_MERGE_WINDOW_MS,
   });
   const down = new Set(nodes.filter((view) => isInService(view) === false).map(({ name }) => name));
-  const since = (atMs: number | undefined): string => (atMs === undefined ? "" : ` ${sinceText(atMs, nowMs)}`);
+  const since = (atMs: number | undefined): string => (atMs === undefined ? "" : ` ${formatSinceUtc(atMs, nowMs)}`);
   return new Map([
     ...missed
       .filter(({ node }) => !down.has(node))

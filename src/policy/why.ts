@@ -1,7 +1,7 @@
 /** Explains in plain words, with units, why one node ranks above another. */
 import type { Decision, PolicyRole } from "./decide.js";
 import type { Candidate } from "./evaluate/candidate.js";
-import type { RuleResult, TermResult } from "./evaluate/evaluator.js";
+import type { RuleResult, ScoreTermResult } from "./evaluate/evaluator.js";
 import { ruleKindOf, NEW_WORKLOAD_RULES, DEFAULT_PRICE_NOTE } from "./evaluate/rules.js";
 import { targetName } from "./evaluate/policy-inputs.js";
 import { failuresOf } from "./no-match.js";
@@ -141,7 +141,7 @@ function lessCapacityText(mine: Candidate, others: Candidate): string {
 }
 
 /** Returns the terms of the score in which `mine` is lower, with the largest weighted difference first. */
-function worseScoreTerms(mine: readonly TermResult[], others: readonly TermResult[]) {
+function worseScoreTerms(mine: readonly ScoreTermResult[], others: readonly ScoreTermResult[]) {
   const lost = mine.flatMap((own, i) => {
     const other = others[i];
     const loss = other === undefined ? 0 : own.term.weight * (other.score - own.score);

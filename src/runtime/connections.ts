@@ -37,11 +37,15 @@ export class Connections {
   admit(socket: Socket): boolean {
     const { remoteAddress, remotePort } = socket;
     socket.on("error", () => {}); // A reset by the client must not crash the process.
-    if (remoteAddress === undefined || remotePort === undefined || !this.#evictIfAtLimit(clientKeyOf(remoteAddress))) {
+    if (
+      remoteAddress === undefined ||
+      remotePort === undefined ||
+      !this.#evictIfAtLimit(clientLimitKey(remoteAddress))
+    ) {
       socket.resetAndDestroy();
       return false;
     }
-    const client = clientKeyOf(remoteAddress);
+    const client = clientLimitKey(remoteAddress);
     const peer = `${remoteAddress}:${remotePort}`;
     this.#openByPeer.set(peer, { socket, client, activeRequests: 0 });
     this.#countByClient.set(client, this.#countOf(client) + 1);
@@ -106,7 +110,7 @@ export class Connections {
  * Returns the key under which limits count an address. All of loopback is one key, and so is each IPv6 /64, because a
  * single client can use every address in such a range.
  */
-export function clientKeyOf(address: string): string {
+export function clientLimitKey(address: string): string {
   if (isLoopback(address)) return "loopback";
   if (!isIPv6(address) || address.startsWith("::ffff:")) return address.replace(/^::ffff:/, "");
   const [head = "", tail = ""] = address.replace(/%.*$/, "").split("::", 2);

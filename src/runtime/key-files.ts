@@ -7,7 +7,7 @@ import { createPublicKey } from "node:crypto";
 import { closeSync, existsSync, openSync, readSync, statSync } from "node:fs";
 import { readTextFile } from "../agents/read-file.js";
 import { parsePathSetting } from "../agents/setting-text.js";
-import { namedKeyFault } from "../beacon/trust/named-key.js";
+import { invalidEnteredKeyReason } from "../beacon/trust/named-key.js";
 import { SettingsError } from "./setting-values.js";
 
 const HEX_KEY = /^[0-9a-fA-F]{64}$/;
@@ -31,7 +31,7 @@ export function readPublicKeys(flag: string, given: readonly string[]): Readonly
     return items.every((item) => HEX_KEY.test(item)) ? items : readKeysFromFile(flag, parsePathSetting(flag, text));
   });
   for (const key of keys) {
-    const fault = namedKeyFault(Buffer.from(key, "hex"));
+    const fault = invalidEnteredKeyReason(Buffer.from(key, "hex"));
     if (fault !== null) throw new SettingsError(flag, `${key} is not an ed25519 public key (${fault})`);
   }
   return new Set(keys.map((key) => key.toLowerCase()));
@@ -85,7 +85,7 @@ const MAX_KEY_BYTES = 1_024;
 const MAX_FILE_BYTES = 2 * MAX_KEY_BYTES + 16;
 const GROUP_AND_OTHER_MODE_BITS = 0o077;
 
-export interface KeyFile {
+export interface ProbeSecretFile {
   key: Uint8Array;
   /** The field is true if other users of the host have any access to the file. */
   exposed: boolean;
@@ -101,7 +101,7 @@ export interface KeyFile {
  * Reads the shared secret for probes: raw bytes, of which a final newline is dropped, or `hex:` followed by hex digits.
  * Throws the file system's error, or a RangeError that says what is wrong with the content.
  */
-export function readKeyFile(path: string): KeyFile {
+export function readProbeSecretFile(path: string): ProbeSecretFile {
   const { mode } = statSync(path);
   const content = readAtMost(path, MAX_FILE_BYTES + 1);
   if (content.length > MAX_FILE_BYTES) throw new RangeError(`is longer than ${MAX_KEY_BYTES} bytes`);

@@ -8,7 +8,7 @@ import { collectDefaultMetrics, Counter, Registry } from "prom-client";
 import { ATTESTATION_TYPES, type AttestationType } from "../beacon/trust/attestation.js";
 import { CONTRADICTION_KINDS } from "../beacon/trust/evidence.js";
 import type { LatencySource, LinkFault } from "../beacon/records/record.js";
-import { LINK_FAULTS } from "../beacon/earlier-releases.js";
+import { RELEASE_0_2_LINK_FAULTS } from "../beacon/earlier-releases.js";
 import type { Carrier } from "../beacon/trust/registry.js";
 import { TRUST_STATES, type TrustState } from "../beacon/trust/trust-state.js";
 import { REJECT_REASONS, type RejectReason } from "../beacon/records/rejection.js";
@@ -28,7 +28,7 @@ export type WriteTarget = (typeof WRITE_TARGETS)[number];
  * These parts of the sidecar skip a faulty item, such as an entry in a Consul response, and continue with the others.
  */
 const ITEM_SKIPPING_COMPONENTS = ["consul", "nomad", "run-records", "traffic-reports", "placement", "probes"] as const;
-export type LeftOutPart = (typeof ITEM_SKIPPING_COMPONENTS)[number];
+export type ItemSkippingComponent = (typeof ITEM_SKIPPING_COMPONENTS)[number];
 
 const BEACON_CARRIERS = keysOf<Carrier>({ meta: 0, kv: 0, event: 0, self: 0 });
 const LATENCY_SOURCES = keysOf<LatencySource>({ measured: 0, estimated: 0 });
@@ -180,7 +180,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
     function () {
       this.reset();
       for (const { peer, found } of faultSources?.links() ?? [])
-        for (const fault of LINK_FAULTS) this.set({ peer, fault }, found.includes(fault) ? 1 : 0);
+        for (const fault of RELEASE_0_2_LINK_FAULTS) this.set({ peer, fault }, found.includes(fault) ? 1 : 0);
     },
   );
   scraped(

@@ -1,7 +1,7 @@
 /** This code exists only because release 0.1 or 0.2 may have used this state directory, or may use it again. */
 import { rmSync } from "node:fs";
 import { join } from "node:path";
-import { LINK_FAULTS } from "../beacon/earlier-releases.js";
+import { RELEASE_0_2_LINK_FAULTS } from "../beacon/earlier-releases.js";
 import { MAX_FAULTS } from "../beacon/records/link-codec.js";
 import type { PeerFault } from "../beacon/records/record.js";
 
@@ -45,7 +45,7 @@ export function readRelease02Faults(rows: readonly { peer: string }[]): { peer: 
  * Kinds of faults that release 0.2 does not know are left out.
  */
 export function addRelease02Faults(rows: readonly { peer: string }[], faults: readonly PeerFault[]): object[] {
-  const known = faults.filter(({ fault }) => LINK_FAULTS.some((what) => what === fault.what));
+  const known = faults.filter(({ fault }) => RELEASE_0_2_LINK_FAULTS.some((what) => what === fault.what));
   return rows.map((row) => {
     const own = known.filter(({ peer }) => peer === row.peer).map(({ fault }) => fault);
     return own.length === 0 ? row : { ...row, faults: own.slice(0, MAX_FAULTS) };

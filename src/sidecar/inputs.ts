@@ -7,7 +7,7 @@ import type { Logger } from "pino";
 import type { Prices } from "../beacon/records/prices.js";
 import { NAME_RULE } from "../beacon/records/record.js";
 import type { Runtime } from "../runtime/runtime.js";
-import { type KeyFile, readKeyFile, readOperatorKeys } from "../runtime/key-files.js";
+import { type ProbeSecretFile, readProbeSecretFile, readOperatorKeys } from "../runtime/key-files.js";
 import { SettingsError, type CoreSettings } from "../runtime/settings.js";
 import type { Agents } from "./self/agents.js";
 import { capabilityNameError } from "./measure/capabilities.js";
@@ -74,9 +74,9 @@ export function readKeysAndPrices(
 /** Reads the shared probe key. It logs the key's hash, because nodes with different keys cannot measure their link. */
 function readProbeKey(path: string, logger: Logger): Uint8Array | undefined {
   if (path === "") return undefined;
-  let file: KeyFile;
+  let file: ProbeSecretFile;
   try {
-    file = readKeyFile(path);
+    file = readProbeSecretFile(path);
   } catch (error) {
     throw new SettingsError("--probe-key-file", `${path} ${error instanceof Error ? error.message : String(error)}`);
   }

@@ -84,7 +84,7 @@ describe("connectConsul with ACLs on a real agent", () => {
     await expect(api.events("ibrl")).resolves.toMatchObject({ value: [expect.objectContaining({ name: "ibrl" })] });
   });
 
-  it("UsagePublisher reports the missing ACL rule, and writes its statements once the token has it", async () => {
+  it("TrafficReportPublisher reports the missing ACL rule, and writes its statements once the token has it", async () => {
     const rules = policyOf("sidecar", "node-1").split("\n");
     const without = rules.filter((line) => !line.includes("ibrl/v1/usage/"));
     expect(without).toHaveLength(rules.length - 1);

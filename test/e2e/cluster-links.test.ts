@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { Ajv2020 } from "ajv/dist/2020.js";
 import { pino } from "pino";
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
-import type { SignedLinkHalf } from "../../src/beacon/records/record.js";
+import type { SignedLinkReport } from "../../src/beacon/records/record.js";
 import { formatHostPort } from "../../src/api/guard/bind-address.js";
 import { GrpcApi } from "../../src/api/server/grpc-server.js";
 import { workloadApi } from "../../src/features/placement/api/calls.js";
@@ -46,7 +46,7 @@ afterAll(() => api.close(1_000));
 beforeEach(() => {
   const now = Date.now();
   const probes = bothEnds(Array.from<Fate>({ length: 64 }).fill("back"));
-  const during: Partial<SignedLinkHalf> = { startMs: now - 60_000, endMs: now };
+  const during: Partial<SignedLinkReport> = { startMs: now - 60_000, endMs: now };
   nodes = [
     linkedView(1, [linkReportAbout(2, { ...during, outgoing: recordOf(probes.sender, 64) })], {
       issuedAtMs: now,

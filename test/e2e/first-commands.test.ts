@@ -159,7 +159,7 @@ test("plugin: loading a command changes neither the environment nor the streams 
   expect(stdout).toBe("true →\n");
 });
 
-test("inProgram: replaces the program name only in quoted commands", () => {
+test("withProgramName: replaces the program name only in quoted commands", () => {
   const advice = "Start one with `hypercore sidecar`, or run `hypercore trust pin NODE KEY`. See hypercore.service.";
   expect(withProgramName(advice, { bin: "hypercore", topicSeparator: " " })).toBe(advice);
   const there = "Start one with `host sidecar`, or run `host trust:pin NODE KEY`. See hypercore.service.";

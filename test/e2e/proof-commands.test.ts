@@ -5,7 +5,7 @@
 import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { proofFileText } from "../../src/beacon/proofs/proof-file.js";
+import { serializeProofFile } from "../../src/beacon/proofs/proof-file.js";
 import { builtProject, runCli } from "../harness/built-cli.js";
 import { fileOf, segmentAfter } from "../harness/proofs.js";
 import { identity } from "../harness/records.js";
@@ -28,7 +28,7 @@ beforeAll(() => {
     const first = segmentAfter(undefined, subject, identity(which));
     writeFileSync(
       at(`${String(which)}.json`),
-      proofFileText(fileOf([first, segmentAfter(first, subject, identity(which))])),
+      serializeProofFile(fileOf([first, segmentAfter(first, subject, identity(which))])),
     );
   }
   writeFileSync(at("keys.txt"), NODES.map((which) => `${hex(which)}\n`).join(""));

@@ -8,7 +8,7 @@
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
-import { receive } from "../../src/features/bandwidth/receive.js";
+import { receiveTestTraffic } from "../../src/features/bandwidth/receive.js";
 import { BandwidthSender } from "../../src/features/bandwidth/sender.js";
 
 const KEY = Buffer.alloc(32, 7);
@@ -34,7 +34,7 @@ export async function main([role, host = "", port = "", rounds = "1"]: readonly 
   for (let id = 1; id <= Number(rounds); id += 1) {
     const before = process.cpuUsage();
     const beganMs = performance.now();
-    const result = await receive(
+    const result = await receiveTestTraffic(
       { address: host, port: Number(port), publicKey: TESTER, key: KEY, id, maxOctets: 1e9 },
       new AbortController().signal,
     );

@@ -7,7 +7,7 @@ import { decodeBeacon, encodeBeacon } from "../../src/beacon/records/beacon-code
 import { RecordError } from "../../src/beacon/records/fields.js";
 import {
   BEACON,
-  unverifiedKeyOf,
+  readUnverifiedKey,
   verifyRecord,
   type VerifyResult,
   type Purpose,
@@ -47,7 +47,7 @@ export function fuzzDecoders(count: number, seed: number): FuzzResult {
     encodeBatches(workloads)[0] as Uint8Array,
   ];
   const decoders = [
-    (bytes: Uint8Array) => unverifiedKeyOf(BEACON, bytes) ?? "no envelope",
+    (bytes: Uint8Array) => readUnverifiedKey(BEACON, bytes) ?? "no envelope",
     decodeBeacon,
     decodeState,
     decodeState,

@@ -5,7 +5,7 @@ import type { ListedFault } from "../../src/cli/views/nodes/fault-list.js";
 import type { linksDocument } from "../../src/cli/views/nodes/link-document.js";
 import type { metricsDocument } from "../../src/cli/views/nodes/documents.js";
 import { formatMs, formatPercent } from "../../src/cli/terminal/format-values.js";
-import type { LiveState } from "../../src/sidecar/view/live-state.js";
+import type { PageState } from "../../src/sidecar/view/live-state.js";
 import type { Host } from "./lab.js";
 import { pageOf } from "./lab-outputs.js";
 
@@ -102,12 +102,12 @@ function findPrintedFigures(text: string, candidates: readonly Figures[]): Figur
   return found;
 }
 
-function hostOnPage({ nodes }: LiveState, host: string): Figures {
+function hostOnPage({ nodes }: PageState, host: string): Figures {
   const node = nodes.find(({ name }) => name === host);
   return figuresOf(msOf(node?.latencyUs), node?.lossRatio);
 }
 
-function linksOnPage({ nodes, links }: LiveState): Map<string, Figures> {
+function linksOnPage({ nodes, links }: PageState): Map<string, Figures> {
   return new Map(
     links.map(({ a, b, rtt, lossRatio }) => [
       [nodes[a]?.name ?? "", nodes[b]?.name ?? ""].sort().join(" "),

@@ -1,6 +1,6 @@
 /** Reads the cluster's health from each output of a lab host: the web UI, the commands and /metrics. */
 import type { VerdictJson } from "../../src/cli/views/nodes/faults.js";
-import type { LiveState } from "../../src/sidecar/view/live-state.js";
+import type { PageState } from "../../src/sidecar/view/live-state.js";
 import { statusLineOf } from "../../src/cli/views/nodes/status-line.js";
 import type { Host } from "./lab.js";
 import { metric } from "./observe.js";
@@ -8,7 +8,7 @@ import { metric } from "./observe.js";
 const JSON_COMMANDS = ["top", "links", "metrics", "list"] as const;
 
 /** Returns the first state that the sidecar streams to the web UI. */
-export async function pageOf(host: { sidecar: Pick<Host["sidecar"], "request"> }): Promise<LiveState> {
+export async function pageOf(host: { sidecar: Pick<Host["sidecar"], "request"> }): Promise<PageState> {
   const closing = new AbortController();
   const response = await host.sidecar.request("/page/live", { signal: closing.signal });
   try {
@@ -17,21 +17,21 @@ export async function pageOf(host: { sidecar: Pick<Host["sidecar"], "request"> }
       text += Buffer.from(bytes).toString();
       if (text.endsWith("\n\n")) break;
     }
-    return JSON.parse(text.replace(/^data: /, "")) as LiveState;
+    return JSON.parse(text.replace(/^data: /, "")) as PageState;
   } finally {
     closing.abort();
   }
 }
 
 /** Yields each state that the sidecar streams to the web UI, until the signal aborts. Throws if the stream breaks. */
-export async function* pagesOf(host: Host, signal: AbortSignal): AsyncGenerator<LiveState> {
+export async function* pagesOf(host: Host, signal: AbortSignal): AsyncGenerator<PageState> {
   try {
     const response = await host.sidecar.request("/page/live", { signal });
     let rest = "";
     for await (const text of response.body!.pipeThrough(new TextDecoderStream())) {
       const events = (rest + text).split("\n\n");
       rest = events.pop() ?? "";
-      for (const event of events) if (event.startsWith("data: ")) yield JSON.parse(event.slice(6)) as LiveState;
+      for (const event of events) if (event.startsWith("data: ")) yield JSON.parse(event.slice(6)) as PageState;
     }
   } catch (error) {
     if (!signal.aborted) throw error;

@@ -2,9 +2,9 @@
  * Builds test data for both ends of a link: probe exchanges in a real ExchangeLog, and the link reports that the ends
  * sign.
  */
-import { CHUNK_PROBES, ExchangeLog, type ExchangeRecord } from "../../src/beacon/quality/exchange.js";
+import { PROBES_PER_CHUNK, ExchangeLog, type ExchangeRecord } from "../../src/beacon/quality/exchange.js";
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
-import type { NodeState, SignedLinkHalf } from "../../src/beacon/records/record.js";
+import type { NodeState, SignedLinkReport } from "../../src/beacon/records/record.js";
 import { fullView } from "./node-views.js";
 import { identity, NOW_MS, verifiedState } from "./records.js";
 
@@ -38,14 +38,14 @@ export function recordOf(exchanges: readonly Exchange[], probes: number, session
   for (const { sequence, sent, answered } of exchanges) log.add(sequence, sent, answered);
   log.closeBelow(probes);
   const record = log.record();
-  if (record === undefined) throw new Error(`fewer than ${String(CHUNK_PROBES)} probes close no chunk`);
+  if (record === undefined) throw new Error(`fewer than ${String(PROBES_PER_CHUNK)} probes close no chunk`);
   return record;
 }
 
 export const keyOf = (seed: number): string => Buffer.from(identity(seed).publicKey).toString("hex");
 
 /** Returns a link report about a peer. By default, it has 64 probes in the last minute, no loss and an RTT of 10 ms. */
-export function linkReportAbout(peerSeed: number, parts: Partial<SignedLinkHalf> = {}): SignedLinkHalf {
+export function linkReportAbout(peerSeed: number, parts: Partial<SignedLinkReport> = {}): SignedLinkReport {
   const { received = parts.sent ?? 64 } = parts;
   return {
     peerKey: keyOf(peerSeed),
@@ -72,14 +72,14 @@ export function linkReportAbout(peerSeed: number, parts: Partial<SignedLinkHalf>
 export const reflectorLinkReport = (
   peerSeed: number,
   incoming?: ExchangeRecord,
-  parts: Partial<SignedLinkHalf> = {},
-): SignedLinkHalf =>
+  parts: Partial<SignedLinkReport> = {},
+): SignedLinkReport =>
   linkReportAbout(peerSeed, { sent: 0, received: 0, ...(incoming === undefined ? {} : { incoming }), ...parts });
 
 /** Returns the view of a trusted node whose signed and verified state contains these link reports. */
 export function linkedView(
   seed: number,
-  links: readonly SignedLinkHalf[],
+  links: readonly SignedLinkReport[],
   state: Partial<NodeState> = {},
   view: Partial<NodeView> = {},
 ): NodeView {

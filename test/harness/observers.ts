@@ -2,7 +2,7 @@
  * Builds the signed states of whole clusters for reputation tests, with each node's probe counts and exchange records.
  */
 import { verifyRecord, signRecord, STATE, type Verified } from "../../src/beacon/records/envelope.js";
-import type { NodeState, SignedLinkHalf } from "../../src/beacon/records/record.js";
+import type { NodeState, SignedLinkReport } from "../../src/beacon/records/record.js";
 import { bothEnds, type Fate, linkReportAbout, recordOf } from "./links.js";
 import { context, identity, NOW_MS, state } from "./records.js";
 
@@ -29,7 +29,7 @@ export interface Observed {
 export function observation(
   peer: number,
   { sent = 64, received = sent, exchanges = "seen" }: Observed = {},
-): SignedLinkHalf {
+): SignedLinkReport {
   const shown = {
     none: {},
     seen: { outgoing: SENDER, incoming: REFLECTOR },
@@ -41,7 +41,7 @@ export function observation(
 /** Returns a signed and verified state. `by` is the seed of the node's key, and the number in its default name. */
 export function signedState(
   by: number,
-  links: readonly SignedLinkHalf[],
+  links: readonly SignedLinkReport[],
   parts: Partial<NodeState> = {},
 ): Verified<NodeState> {
   const record = state({ node: `node-${String(by)}`, ...(links.length === 0 ? {} : { links }), ...parts });

@@ -303,7 +303,7 @@ export class ProbingNode {
           const of = (ms: number) => new ProbeWindow({ windowMs: ms, reflector: "stateful" });
           if (!windows.has(id)) windows.set(id, { window: of(windowMs), link: of(linkWindowMs) });
         }
-        reach.keep(ids);
+        reach.retainTargets(ids);
         sender.setTargets(targets);
       },
       stop: async () => sender.stop(),

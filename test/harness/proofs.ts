@@ -1,9 +1,9 @@
 /** Builds properly signed and verified run record chains for tests. */
 import { verifyStatement, signRecord, type Signed } from "../../src/beacon/records/envelope.js";
 import { inclusionProof, merkleRoot } from "../../src/beacon/merkle.js";
-import { nextSegment, type NewSegment } from "../../src/beacon/proofs/proof-chain.js";
+import { buildNextSegment, type SegmentContent } from "../../src/beacon/proofs/proof-chain.js";
 import {
-  endOf,
+  segmentEndMs,
   PROOF,
   PROOF_AGGREGATE,
   type ProofSegment,
@@ -28,11 +28,11 @@ export const STARTED_MS = NOW_MS - 600_000;
 
 export function segmentAfter(
   last: Signed<ProofSegment> | undefined,
-  fields: Partial<NewSegment & ProofSubject> = {},
+  fields: Partial<SegmentContent & ProofSubject> = {},
   by: TestIdentity = identity(1),
   keep = 100,
 ): Signed<ProofSegment> {
-  const fromMs = last === undefined ? STARTED_MS : endOf(last.record);
+  const fromMs = last === undefined ? STARTED_MS : segmentEndMs(last.record);
   const {
     epoch = last?.record.epoch ?? 1,
     issuedAtMs = fromMs + 60_000,
@@ -48,7 +48,7 @@ export function segmentAfter(
     { endMs: fromMs + 60_000, cpuPpm: 80 },
   ];
   return sealed(
-    nextSegment(
+    buildNextSegment(
       { ...SUBJECT, ...subject },
       last,
       STARTED_MS,

@@ -15,7 +15,7 @@ import { isTrusted } from "../../src/beacon/trust/node-view.js";
 import { type Pin, PinStore } from "../../src/beacon/trust/pins.js";
 import type { Registry } from "../../src/beacon/trust/registry.js";
 import type { Beacon, NodeState, Workload } from "../../src/beacon/records/record.js";
-import { withBatches } from "../../src/beacon/records/consul-documents.js";
+import { attachWorkloadBatches } from "../../src/beacon/records/consul-documents.js";
 import { encodeBatches } from "../../src/beacon/records/workload-codec.js";
 
 export const NOW_MS = 1_795_000_000_000;
@@ -143,7 +143,7 @@ export function verifiedState(overrides: Partial<NodeState> = {}, by = identity(
     signRecord(STATE, state(overrides), by),
     context({ nowMs: overrides.issuedAtMs ?? NOW_MS }),
   );
-  const whole = opened.ok ? withBatches(opened.verified, encodeBatches(overrides.workloads ?? [])) : opened;
+  const whole = opened.ok ? attachWorkloadBatches(opened.verified, encodeBatches(overrides.workloads ?? [])) : opened;
   if (!whole.ok) throw new Error(`${whole.reason}: ${whole.detail}`);
   return whole.verified;
 }
@@ -151,7 +151,7 @@ export function verifiedState(overrides: Partial<NodeState> = {}, by = identity(
 /** Returns the pin store of a reader whose token cannot read the pins in KV, so it trusts each node's first key. */
 export function firstUsePins(pins: Iterable<Pin> = [], onLearned?: (pins: readonly Pin[]) => void): PinStore {
   const book = new PinStore(pins, onLearned);
-  book.compareVisible("dc1", []);
+  book.reconcileVisible("dc1", []);
   return book;
 }
 

@@ -6,12 +6,12 @@ import { pino } from "pino";
 import { Registry } from "prom-client";
 import { HttpApi } from "../../src/api/server/http-server.js";
 import { withPeerMeasurements } from "../../src/beacon/quality/peer-measurements.js";
-import type { LinkFault, SignedLinkHalf } from "../../src/beacon/records/record.js";
+import type { LinkFault, SignedLinkReport } from "../../src/beacon/records/record.js";
 import type { NodeView, DependencyOutage } from "../../src/beacon/trust/node-view.js";
 import { workloadApi } from "../../src/features/placement/api/calls.js";
 import { pageRoutes } from "../../src/features/placement/api/page-routes.js";
 import { LinkHistory, HISTORY_STEP_MS, STEPS_PER_DAY } from "../../src/sidecar/probe/links/link-history.js";
-import { LiveView } from "../../src/sidecar/view/live-state.js";
+import { PageStateCache } from "../../src/sidecar/view/live-state.js";
 import { fullView } from "./node-views.js";
 import { identity, NOW_MS, verifiedState, workload } from "./records.js";
 import { someGuard } from "./some-guard.js";
@@ -89,7 +89,7 @@ function linkReportOf(
   host: number,
   peer: number,
   peerKey: string,
-): SignedLinkHalf {
+): SignedLinkReport {
   const fault = faultOf?.(host, peer);
   const isLasting = fault !== undefined && fault.untilMs === undefined;
   const isSilent = isLasting && fault.what === "no-answer";
@@ -139,7 +139,7 @@ export async function servePage(first: ShownCluster, speed = 1) {
   };
   fillHistory();
   let [states, isStill] = [0, false];
-  const live = new LiveView({
+  const live = new PageStateCache({
     // A real sidecar also returns new view objects on each call.
     nodes: async () => withPeerMeasurements(views, NOW_MS),
     outages: () => [...(shown.silent ?? [])],
@@ -170,7 +170,7 @@ export async function servePage(first: ShownCluster, speed = 1) {
         get refreshIntervalMs() {
           return live.refreshIntervalMs / speed;
         },
-      } as LiveView,
+      } as PageStateCache,
       history,
       nowMs: () => NOW_MS,
     },

@@ -10,7 +10,7 @@ import { ProbeWindow } from "../../src/beacon/quality/window.js";
 import { parseSignedDocument, stateKey } from "../../src/beacon/records/consul-documents.js";
 import { STATE, verifyRecord } from "../../src/beacon/records/envelope.js";
 import { beaconId } from "../../src/beacon/records/keys.js";
-import type { NodeState, SignedLinkHalf } from "../../src/beacon/records/record.js";
+import type { NodeState, SignedLinkReport } from "../../src/beacon/records/record.js";
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
 import { PinStore } from "../../src/beacon/trust/pins.js";
 import { Registry } from "../../src/beacon/trust/registry.js";
@@ -39,7 +39,7 @@ import { RecordWrites } from "../../src/sidecar/publish/record-writes.js";
 import { Self, type SignedRecords } from "../../src/sidecar/self/self.js";
 import { ClusterView } from "../../src/sidecar/view/cluster-view.js";
 import { OnDemandWatch } from "../../src/sidecar/watch/on-demand-watch.js";
-import { syncPinOf } from "../../src/sidecar/watch/catalog.js";
+import { syncNodePin } from "../../src/sidecar/watch/catalog.js";
 import { SelfCheck } from "../../src/sidecar/watch/self-check.js";
 import { PeerRecords } from "../../src/sidecar/watch/peer-records.js";
 import { RecordIntake } from "../../src/sidecar/watch/record-intake.js";
@@ -126,7 +126,7 @@ export class SimulatedCluster {
   /** The map has an entry for each node that reads, keyed by node name. */
   readonly #probing = new Map<string, Probing>();
   /** Nodes that only write publish these link reports, which are copied from a node that reads. */
-  #links: readonly SignedLinkHalf[] = [];
+  #links: readonly SignedLinkReport[] = [];
 
   constructor(private readonly options: SimulationOptions) {
     this.consul = new ModelConsul(this.time, options.nodes);
@@ -309,7 +309,7 @@ export class SimulatedCluster {
     const states = new StateStore(reader, clock);
     const rotations = new RotationReader();
     const syncPin = async (of: { node: string; datacenter: string }) =>
-      void (await syncPinOf(reader, of, { pins, rotations }, { consistency: "stale" }));
+      void (await syncNodePin(reader, of, { pins, rotations }, { consistency: "stale" }));
     const peerRecords = new PeerRecords({ consul: reader, clock, self, states, trust: pins, syncPin });
     const intake = new RecordIntake(registry, clock, { accepted: nothing, rejected: nothing });
     const selfCheck = new SelfCheck({ consul: reader, clock, self, peerRecords, intake, syncPin });

@@ -6,12 +6,12 @@ import { FaultLog } from "../../src/beacon/diagnosis/fault-log.js";
 import { type ClusterHealth, clusterHealthOf } from "../../src/beacon/diagnosis/verdict.js";
 import { median } from "../../src/beacon/quality/statistics.js";
 import type { ProbeSample } from "../../src/beacon/quality/statistics.js";
-import type { NodeState, SignedLinkHalf } from "../../src/beacon/records/record.js";
+import type { NodeState, SignedLinkReport } from "../../src/beacon/records/record.js";
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
 import { omitUndefined } from "../../src/beacon/omit-undefined.js";
 import { choosePeers } from "../../src/sidecar/probe/choose-peers.js";
 import { ReachHistory } from "../../src/sidecar/probe/links/reach-history.js";
-import { NEW_FLOWS, type ScanNetwork, type ScanTarget } from "../../src/sidecar/probe/scan/scan-network.js";
+import { SCAN_FLOW_COUNT, type ScanNetwork, type ScanTarget } from "../../src/sidecar/probe/scan/scan-network.js";
 import { Scanner } from "../../src/sidecar/probe/scan/scanner.js";
 import { hasStateChanged } from "../../src/sidecar/publish/significance.js";
 import { type Random, seededRandom } from "./seeded-random.js";
@@ -99,7 +99,7 @@ class SimulatedHost implements ScanNetwork {
   /** On a `frozen` host, all processes are paused but the kernel runs. On a `stopped` host, the sidecar has exited. */
   sidecar: "running" | "frozen" | "stopped" = "running";
   /** A test can replace this function to falsify the host's link reports before they are published. */
-  forge: (half: SignedLinkHalf) => SignedLinkHalf = (half) => half;
+  forge: (half: SignedLinkReport) => SignedLinkReport = (half) => half;
   writes = 0;
   starts = 0;
   #scanner!: Scanner;
@@ -147,7 +147,8 @@ class SimulatedHost implements ScanNetwork {
   }
 
   async withFlows<T>(_: ScanTarget, scan: () => Promise<T>): Promise<T> {
-    if (this.#flows.users++ === 0) this.#flows.ports = Array.from({ length: NEW_FLOWS }, () => this.#randomPort());
+    if (this.#flows.users++ === 0)
+      this.#flows.ports = Array.from({ length: SCAN_FLOW_COUNT }, () => this.#randomPort());
     return scan().finally(() => (this.#flows.users -= 1));
   }
 
@@ -233,13 +234,13 @@ class SimulatedHost implements ScanNetwork {
     this.#scanner.setTargets(targetsOf(peers), targetsOf(callers));
     const scans = this.#scanner.results();
     const links = peers.map(({ name: peer }) => ({ peer, probes: this.#reach.probes(peer), scan: scans.get(peer) }));
-    this.#faults.judge(
+    this.#faults.updateFaults(
       links.map((link) => ({ usualUs: undefined, ...link })),
       nowMs,
       true,
     );
     this.#scanner.tick();
-    const reports = links.flatMap(({ peer, probes, scan }): SignedLinkHalf[] => {
+    const reports = links.flatMap(({ peer, probes, scan }): SignedLinkReport[] => {
       const lost = probes.filter(({ outcome }) => outcome === "lost").length;
       const us = median(probes.slice(-30).map((probe) => (probe.outcome === "received" ? probe.rttUs : undefined)));
       const half = omitUndefined({
@@ -253,7 +254,7 @@ class SimulatedHost implements ScanNetwork {
         reordered: 0,
         longestBurst: 0,
         rtt: us === undefined ? us : { minUs: us, p50Us: us, p95Us: us, p99Us: us },
-        faults: this.#faults.of(peer),
+        faults: this.#faults.faultsForLinkReport(peer),
         isUndecided: this.#faults.isUndecided(peer) || undefined,
         watchedSinceMs: this.#faults.watchedSinceMs(peer),
         scanned: scan?.coverage,

@@ -1,6 +1,11 @@
 /** Builds properly signed and verified traffic reports for tests. */
 import { verifyStatement, signRecord, type Signed } from "../../src/beacon/records/envelope.js";
-import { USAGE, type UsageRow, type UsageSeen, type UsageStatement } from "../../src/beacon/proofs/usage-record.js";
+import {
+  USAGE,
+  type UsageRow,
+  type PeerWorkloadTraffic,
+  type UsageStatement,
+} from "../../src/beacon/proofs/usage-record.js";
 import { identity, NOW_MS, type TestIdentity } from "./records.js";
 
 export const PERIOD_MS = 60_000;
@@ -22,7 +27,7 @@ export function row(fields: Partial<UsageRow> = {}): UsageRow {
   };
 }
 
-export function seenOf(by: TestIdentity, fields: Partial<UsageSeen> = {}): UsageSeen {
+export function seenOf(by: TestIdentity, fields: Partial<PeerWorkloadTraffic> = {}): PeerWorkloadTraffic {
   return {
     key: keyOf(by),
     node: "node-1",

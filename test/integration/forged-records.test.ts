@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { serviceMeta, stateDocument, stateKey } from "../../src/beacon/records/consul-documents.js";
 import { BEACON, verifyRecord, signRecord, STATE, type Verified } from "../../src/beacon/records/envelope.js";
-import { type Beacon, compareOrder } from "../../src/beacon/records/record.js";
+import { type Beacon, compareRecordOrder } from "../../src/beacon/records/record.js";
 import type { RejectReason } from "../../src/beacon/records/rejection.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
@@ -216,7 +216,7 @@ describe("forged service meta at the victim's own agent", () => {
     // The node may have written its meta after its last event.
     const current = await eventually(async () => {
       const newest = (await victimsBeacons()).at(-1);
-      if (newest === undefined || compareOrder(newest.record, previous.verified.record) <= 0)
+      if (newest === undefined || compareRecordOrder(newest.record, previous.verified.record) <= 0)
         throw new Error("no event is newer");
       return newest;
     }, WITHIN);

@@ -6,7 +6,7 @@ import { mkdirSync, renameSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { builtProject } from "../harness/built-cli.js";
-import { BEACON, unverifiedKeyOf } from "../../src/beacon/records/envelope.js";
+import { BEACON, readUnverifiedKey } from "../../src/beacon/records/envelope.js";
 import { eventually, testRunFolder } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
 import { testUnless } from "../harness/needs.js";
@@ -45,7 +45,7 @@ async function listedByBoth(): Promise<string[][]> {
       const { stdout } = await (host as Host).exec("curl", "-s", "127.0.0.1:8001/list");
       const { states = [] } = (JSON.parse(stdout) as { response: { states?: ListedState[] } }).response;
       const { trust = "", sealed_beacon: sealed = "" } = states.find(({ node }) => node.name === "host-3") ?? {};
-      return [trust, Buffer.from(unverifiedKeyOf(BEACON, Buffer.from(sealed, "base64")) ?? []).toString("hex")];
+      return [trust, Buffer.from(readUnverifiedKey(BEACON, Buffer.from(sealed, "base64")) ?? []).toString("hex")];
     }),
   );
 }

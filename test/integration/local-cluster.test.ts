@@ -75,7 +75,7 @@ it("local cluster: shifts all ports if one is taken, and leaves its listener alo
   await once(other, "listening");
   cluster = await startTestCluster({ nodes: 1, sidecars: false, addressing: "ports", firstShift });
   expect(cluster.shift).toBeGreaterThan(firstShift);
-  expect(cluster.taken).toContain(`127.0.0.1:${node?.ports.consulHttp}`);
+  expect(cluster.busyAddresses).toContain(`127.0.0.1:${node?.ports.consulHttp}`);
   expect(other.listening).toBe(true);
   other.close();
 });
@@ -178,7 +178,9 @@ it("killNode: ends the node's Nomad tasks too, and reports the death once", asyn
   expect(cluster.survivors()).toHaveLength(2 * processesPerNode);
 
   const deaths: string[][] = [];
-  cluster.onDeath(({ node, ended }) => deaths.push([node.name, ...ended.map(({ service }) => service.name).sort()]));
+  cluster.onUnexpectedExit(({ node, ended }) =>
+    deaths.push([node.name, ...ended.map(({ service }) => service.name).sort()]),
+  );
   expect(killNode("node-2", folderPrefix)).toHaveLength(processesPerNode);
   await eventually(() => expect(cluster?.survivors()).toHaveLength(processesPerNode));
   // /proc shows the exit before Node.js reports it.

@@ -6,7 +6,7 @@
  * long as that interval. Time is counted in the beacons that the node signs, because a slow machine signs fewer.
  */
 import { decodeState } from "../../src/beacon/records/state-codec.js";
-import type { NodeState, SignedLinkHalf } from "../../src/beacon/records/record.js";
+import type { NodeState, SignedLinkReport } from "../../src/beacon/records/record.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { ibrl } from "../../src/proto/messages.js";
@@ -77,7 +77,7 @@ const listedBy = async (reader: LocalNode, node: LocalNode): Promise<Listed> =>
 const selfListing = (node: LocalNode): Promise<Listed> => listedBy(node, node);
 
 /** Returns the node's link report for a peer, from its node record. */
-async function linkReport(node: LocalNode, peer: LocalNode): Promise<SignedLinkHalf> {
+async function linkReport(node: LocalNode, peer: LocalNode): Promise<SignedLinkReport> {
   const { sealed_state: sealed = "" } = await listedNode(sidecarOf(node), node.name);
   const state: NodeState = decodeState(ibrl.v1.Envelope.decode(Buffer.from(sealed, "base64")).payload);
   const found = state.links?.find((link) => link.peer === peer.name);

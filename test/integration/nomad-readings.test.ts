@@ -5,8 +5,8 @@ import { waitFor } from "../../src/dev/agents/readiness.js";
 import { connectNomad } from "../../src/agents/nomad/connect.js";
 import { nomadSettingsFrom } from "../../src/agents/nomad/settings.js";
 import { type NomadApi, NomadError } from "../../src/agents/nomad/api.js";
-import { capabilitiesOf } from "../../src/sidecar/measure/capabilities.js";
-import { type LocalNomad, readLocalNomad } from "../../src/sidecar/measure/local-nomad.js";
+import { detectCapabilities } from "../../src/sidecar/measure/capabilities.js";
+import { type LocalNomadReadings, readLocalNomad } from "../../src/sidecar/measure/local-nomad.js";
 import { queueDepthOf, workloadsOf } from "../../src/sidecar/measure/workloads.js";
 import { measured } from "../../src/sidecar/measure/reading.js";
 import { startTestCluster, stopTestCluster } from "../harness/cluster.js";
@@ -34,7 +34,7 @@ function nomadOf(node: LocalNode): NomadApi {
   return connectNomad(nomadSettingsFrom({ NOMAD_ADDR: node.nomad?.httpUrl }));
 }
 
-async function read(node: LocalNode): Promise<LocalNomad> {
+async function read(node: LocalNode): Promise<LocalNomadReadings> {
   return readLocalNomad(nomadOf(node), { consulNode: node.name, hostname: "not-this-host" });
 }
 
@@ -76,7 +76,7 @@ async function stopJob(job: string): Promise<void> {
   expect(response.ok).toBe(true);
 }
 
-test("capabilitiesOf: lists only drivers that Nomad reports as healthy", async () => {
+test("detectCapabilities: lists only drivers that Nomad reports as healthy", async () => {
   // Nomad fingerprints drivers one by one, some of them after the node is ready.
   const { node } = await waitFor(
     "raw_exec healthy",
@@ -90,7 +90,7 @@ test("capabilitiesOf: lists only drivers that Nomad reports as healthy", async (
   expect(node.value?.attributes.get("unique.consul.name")).toBe(nodeAt(1).name);
   expect(node.value?.attributes.get("unique.hostname")).toBe(hostname());
 
-  const { names } = capabilitiesOf(node, NO_HOST_FEATURES, []);
+  const { names } = detectCapabilities(node, NO_HOST_FEATURES, []);
   expect(names).toContain("raw_exec");
   for (const name of names) {
     if (name === "container" || name === "vm") continue; // These two are derived from drivers.
@@ -238,5 +238,5 @@ test("readLocalNomad: without Nomad the workloads are unknown, and the queue dep
   expect(local.node.reason).toBe("nomad-unreachable");
   expect(workloadsOf(local.allocations)).toMatchObject({ value: undefined, reason: "nomad-unreachable" });
   expect(queueDepthOf(IDLE_SERF, local).value).toEqual({ total: 0, serf: 0 });
-  expect(capabilitiesOf(local.node, NO_HOST_FEATURES, ["gpu"]).names).toEqual(["gpu"]);
+  expect(detectCapabilities(local.node, NO_HOST_FEATURES, ["gpu"]).names).toEqual(["gpu"]);
 });

@@ -20,7 +20,7 @@ import { toNodeMeta } from "../../src/sidecar/publish/node-metadata.js";
 import { nomadTls } from "../harness/nomad-tls.js";
 import { NomadError } from "../../src/agents/nomad/api.js";
 import { stopTimeoutFields } from "../../src/features/placement/job/client-stops.js";
-import { type LocalNomad, readLocalNomad } from "../../src/sidecar/measure/local-nomad.js";
+import { type LocalNomadReadings, readLocalNomad } from "../../src/sidecar/measure/local-nomad.js";
 import { workloadsOf } from "../../src/sidecar/measure/workloads.js";
 
 const START_TIMEOUT_MS = 600_000; // The program may have to be built first.
@@ -118,7 +118,7 @@ async function tokenFor(policy: string, rules: string): Promise<string> {
   return secretOf(await nomad(env, "acl", "token", "create", "-json", `-policy=${policy}`));
 }
 
-async function read(env: Record<string, string>): Promise<LocalNomad> {
+async function read(env: Record<string, string>): Promise<LocalNomadReadings> {
   const client = connectNomad(nomadSettingsFrom({ ...tls, ...env }));
   return readLocalNomad(client, { hostname: hostname() });
 }

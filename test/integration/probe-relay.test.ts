@@ -3,7 +3,7 @@ import {
   type JitterState,
   type ProbeSample,
   type ReceivedProbe,
-  jitterAfter,
+  updateJitter,
   summarizeProbes,
 } from "../../src/beacon/quality/statistics.js";
 import type { DirectionModel } from "../harness/network-model.js";
@@ -73,7 +73,7 @@ function truthOf({ samples, truth }: Measured): ReceivedProbe[] {
  */
 function meanJitterUs(roundTripsUs: readonly number[]): number {
   let state: JitterState | undefined;
-  return mean(roundTripsUs.map((rttUs) => (state = jitterAfter(state, [rttUs]))?.jitterUs ?? 0));
+  return mean(roundTripsUs.map((rttUs) => (state = updateJitter(state, [rttUs]))?.jitterUs ?? 0));
 }
 
 const mean = (values: readonly number[]): number => values.reduce((sum, value) => sum + value, 0) / values.length;

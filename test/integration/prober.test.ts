@@ -6,7 +6,7 @@ import { joinReports, type LinkReport } from "../../src/beacon/quality/join.js";
 import { agreeProbeKeys, probeKeysFromPrivate } from "../../src/sidecar/probe/probe-keys.js";
 import type { ProbePeers } from "../../src/sidecar/probe/probe-engine.js";
 import type { KnownSender, ProbeTarget } from "../../src/sidecar/probe/probe-settings.js";
-import { CLOCK_ERROR, encodeSenderPacket } from "../../src/sidecar/probe/stamp/stamp-packet.js";
+import { CLOCK_ERROR_ESTIMATE, encodeSenderPacket } from "../../src/sidecar/probe/stamp/stamp-packet.js";
 import { ProberBench } from "../harness/prober-bench.js";
 
 jest.setTimeout(30_000);
@@ -130,7 +130,10 @@ test("Prober: drops a flood from an unknown sender, and keeps replying to a know
   const unknownSender = createSocket("udp4").bind(0, "127.0.0.2");
   await once(unknownSender, "listening");
   const port = b.prober.endpoints[0]?.port ?? 0;
-  const packet = encodeSenderPacket({ sequence: 1, timestamp: 1n, error: CLOCK_ERROR, ssid: 1 }, Buffer.alloc(32));
+  const packet = encodeSenderPacket(
+    { sequence: 1, timestamp: 1n, error: CLOCK_ERROR_ESTIMATE, ssid: 1 },
+    Buffer.alloc(32),
+  );
   let replies = 0;
   unknownSender.on("message", () => (replies += 1));
   for (let sent = 0; sent < 20_000; sent += 100) {

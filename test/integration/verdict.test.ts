@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { statusLineOf } from "../../src/cli/views/nodes/status-line.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
-import type { LiveState } from "../../src/sidecar/view/live-state.js";
+import type { PageState } from "../../src/sidecar/view/live-state.js";
 import { runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 
@@ -15,13 +15,13 @@ beforeAll(async () => {
 }, 120_000);
 afterAll(() => stopTestCluster(cluster), 60_000);
 
-async function webUiState({ sidecar }: LocalNode): Promise<LiveState> {
+async function webUiState({ sidecar }: LocalNode): Promise<PageState> {
   const answer = await fetch(`http://${sidecar?.httpAddr ?? ""}/page/live`);
   const reader = (answer.body as ReadableStream<Uint8Array>).getReader();
   let text = "";
   while (!text.endsWith("\n\n")) text += Buffer.from((await reader.read()).value ?? []).toString();
   await reader.cancel();
-  return JSON.parse(text.replace(/^data: /, "")) as LiveState;
+  return JSON.parse(text.replace(/^data: /, "")) as PageState;
 }
 
 /** Returns the status line of the first node's web UI and of each command. */

@@ -8,16 +8,16 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { Ajv2020 } from "ajv/dist/2020.js";
 import {
-  batchesPrefix,
+  workloadBatchesPrefix,
   batchKeys,
   NODES_PREFIX,
   parseSignedDocument,
   stateKey,
-  withStoredBatches,
+  attachWorkloadBatchesFromKv,
 } from "../../src/beacon/records/consul-documents.js";
 import { verifyRecord, verifyStatement, STATE } from "../../src/beacon/records/envelope.js";
 import { PROOF } from "../../src/beacon/proofs/proof-record.js";
-import { type ProofFile, proofFileText } from "../../src/beacon/proofs/proof-file.js";
+import { type ProofFile, serializeProofFile } from "../../src/beacon/proofs/proof-file.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { projectRoot } from "../../src/dev/project-root.js";
 import { decisionKey, verifyDecision } from "../../src/policy/decision/decision-document.js";
@@ -519,11 +519,11 @@ test(
         { nowMs: Date.now(), skewMs: 60_000, datacenter: "dc1", node: "node-2" },
       );
       if (!state.ok) throw new Error(state.detail);
-      const whole = withStoredBatches(state.verified, (key) => values.get(key));
+      const whole = attachWorkloadBatchesFromKv(state.verified, (key) => values.get(key));
       const named = batchKeys(state.verified.record);
       const documents = new Map(
         [...values]
-          .filter(([key]) => key.startsWith(batchesPrefix("node-2")))
+          .filter(([key]) => key.startsWith(workloadBatchesPrefix("node-2")))
           .map(([key, value]) => [key, value.toString()]),
       );
       return { whole, named, documents, orphans: [...documents.keys()].filter((key) => !named.includes(key)) };
@@ -1270,7 +1270,7 @@ test(
 
     const entries = file.chains[0]?.segments as string[];
     entries.splice(1, 1);
-    writeFileSync(path, proofFileText(file));
+    writeFileSync(path, serializeProofFile(file));
     expect(await verify()).toMatchObject({ code: 3, verified: false, broken: { step: "chain", chain: 1, entry: 2 } });
 
     expect((await runCli(["proof", "export", "crashing", "-o", path], state)).code).toBe(0);

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import type { UsageDocument } from "../../src/cli/views/work/usage.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
-import { readHost } from "../../src/sidecar/measure/host.js";
+import { detectHostRuntimes } from "../../src/sidecar/measure/host.js";
 import { runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
 import { DockerEngine, whyNoDocker } from "../harness/docker-engine.js";
@@ -131,7 +131,9 @@ withDocker(`docker driver${skipReason === null ? "" : ` (not run here: ${skipRea
       .filter((line) => line !== "");
 
   test("readHost finds the Docker engine by its socket, without Nomad", async () => {
-    expect(await readHost({ kvm: "/nowhere", engineSockets: [new URL(engines[0]!.endpoint).pathname] })).toEqual({
+    expect(
+      await detectHostRuntimes({ kvm: "/nowhere", engineSockets: [new URL(engines[0]!.endpoint).pathname] }),
+    ).toEqual({
       kvm: false,
       containerEngine: true,
     });

@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseSignedDocument, stateDocument, stateKey } from "../../src/beacon/records/consul-documents.js";
 import { signRecord, STATE, verifyRecord } from "../../src/beacon/records/envelope.js";
-import { faultsKey } from "../../src/beacon/records/record-digest.js";
+import { faultyPeersKey } from "../../src/beacon/records/record-digest.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { type Identity, readIdentity } from "../../src/sidecar/disk/identity.js";
 import { eventually, SHIPPED_RULES, startTestCluster, stopTestCluster } from "../harness/cluster.js";
@@ -93,7 +93,7 @@ test(
     // Each node's output shows the link once it has read the false record.
     await eventually(async () => {
       await putByHand(liar.consul, stateKey(liar.name), stateDocument(lies));
-      await putByHand(liar.consul, faultsKey(lies.record) ?? "", "");
+      await putByHand(liar.consul, faultyPeersKey(lies.record) ?? "", "");
       for (const { output } of (await poll()).slice(0, 3)) expect(output).toMatch(/^Bad link .*node-4.*50 % loss/);
     }, WITHIN);
     await pollFor(10);

@@ -4,7 +4,16 @@
  */
 import { sanitizeText } from "../../beacon/records/fields.js";
 import { undefinedOnError } from "../agent-error.js";
-import { asArray, readBase64, readNumber, object, optionalObject, ShapeError, readStringMap, text } from "../json.js";
+import {
+  asArray,
+  readBase64,
+  readNumber,
+  asObject,
+  optionalObject,
+  ShapeError,
+  readStringMap,
+  readText,
+} from "../json.js";
 import {
   type AgentSelf,
   type ConsulApi,
@@ -103,7 +112,7 @@ export function agentCalls(transport: Transport): AgentCalls {
           mayBeAbsent: true,
           request: { method: "GET", path: "/agent/service/{id}", params: { id } },
           decode: (response) =>
-            response.status === 404 ? null : readStringMap(object(response.json(), "the answer"), "Meta"),
+            response.status === 404 ? null : readStringMap(asObject(response.json(), "the answer"), "Meta"),
         },
         options,
       ),
@@ -147,7 +156,7 @@ export function agentCalls(transport: Transport): AgentCalls {
         // The agent sends its last 256 events in every response, so events that the previous response also had are
         // reused instead of decoded again.
         const events = response.decodeList(
-          (raw) => previousEvents.get(object(raw, "event")["ID"]) ?? decodeUserEvent(raw),
+          (raw) => previousEvents.get(asObject(raw, "event")["ID"]) ?? decodeUserEvent(raw),
         );
         previousEvents = new Map(events.map((event) => [event.id, event]));
         // Consul omits events that the token may not read. ACLs apply per event name, so a filtered response for one
@@ -218,31 +227,31 @@ export function expectTrue(response: ConsulResponse): void {
 }
 
 function decodeId(raw: unknown): string {
-  return text(object(raw, "the answer"), "ID");
+  return readText(asObject(raw, "the answer"), "ID");
 }
 
 function decodeAgentSelf(raw: unknown): AgentSelf {
-  const self = object(raw, "the answer");
+  const self = asObject(raw, "the answer");
   const debug = optionalObject(self, "DebugConfig");
   const { DNSDomain, ACLsEnabled } = debug;
   const zone = optionalObject(debug, "Locality")["Zone"] || optionalObject(self, "Meta")["zone"];
   const { rack } = optionalObject(self, "Meta");
-  const config = object(self["Config"], "Config");
+  const config = asObject(self["Config"], "Config");
   const { Server } = config;
-  const lan = object(object(self["Stats"], "Stats")["serf_lan"], "serf_lan");
+  const lan = asObject(asObject(self["Stats"], "Stats")["serf_lan"], "serf_lan");
   if (typeof Server !== "boolean") throw new ShapeError("Server is not a boolean");
   /** Consul writes the numbers in its statistics as strings. */
   const count = (name: string): number => {
-    const value = text(lan, name);
+    const value = readText(lan, name);
     if (!/^\d{1,15}$/.test(value)) throw new ShapeError(`${name} is not a count`);
     return Number(value);
   };
   return {
-    nodeName: text(config, "NodeName"),
-    nodeId: text(config, "NodeID"),
-    datacenter: text(config, "Datacenter"),
-    address: text(object(self["Member"], "Member"), "Addr"),
-    version: text(config, "Version"),
+    nodeName: readText(config, "NodeName"),
+    nodeId: readText(config, "NodeID"),
+    datacenter: readText(config, "Datacenter"),
+    address: readText(asObject(self["Member"], "Member"), "Addr"),
+    version: readText(config, "Version"),
     isServer: Server,
     ...(ACLsEnabled === true && { hasAcls: true }),
     ...(typeof zone === "string" && zone !== "" && { zone: sanitizeText(zone) }),
@@ -259,13 +268,13 @@ function decodeAgentSelf(raw: unknown): AgentSelf {
 const MEMBER_STATUS_BY_NUMBER: readonly MemberStatus[] = ["none", "alive", "leaving", "left", "failed"];
 
 function decodeMember(raw: unknown): Member {
-  const entry = object(raw, "member");
+  const entry = asObject(raw, "member");
   const { role, id } = optionalObject(entry, "Tags");
   const status = MEMBER_STATUS_BY_NUMBER[readNumber(entry, "Status")];
   if (status === undefined) throw new ShapeError("Status is not a member's status");
   return {
-    name: text(entry, "Name"),
-    address: text(entry, "Addr"),
+    name: readText(entry, "Name"),
+    address: readText(entry, "Addr"),
     port: readNumber(entry, "Port"),
     status,
     ...(role === "consul" && typeof id === "string" ? { serverId: id } : {}),
@@ -273,6 +282,6 @@ function decodeMember(raw: unknown): Member {
 }
 
 function decodeUserEvent(raw: unknown): UserEvent {
-  const event = object(raw, "event");
-  return { id: text(event, "ID"), name: text(event, "Name"), payload: readBase64(event, "Payload") };
+  const event = asObject(raw, "event");
+  return { id: readText(event, "ID"), name: readText(event, "Name"), payload: readBase64(event, "Payload") };
 }

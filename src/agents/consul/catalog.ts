@@ -1,16 +1,16 @@
 /** Implements the reads of Consul's catalog: service instances with their checks, nodes and network coordinates. */
 import {
   asArray,
-  count,
+  readCount,
   readNumber,
-  type Json,
-  object,
+  type JsonObject,
+  asObject,
   asObjectArray,
   ShapeError,
-  string,
+  readString,
   readStringMap,
   readStrings,
-  text,
+  readText,
 } from "../json.js";
 import type {
   BlockingOptions,
@@ -71,9 +71,9 @@ export function catalogCalls(transport: Transport): CatalogCalls {
           needs: `node:read on "${node}"`,
           request: requests.catalog.node.services(node),
           decode: (response) => {
-            const { Node } = object(response.json() ?? {}, "the answer");
+            const { Node } = asObject(response.json() ?? {}, "the answer");
             return Node
-              ? { ...decodeCatalogNode(Node), modifyIndex: count(object(Node, "Node"), "ModifyIndex") }
+              ? { ...decodeCatalogNode(Node), modifyIndex: readCount(asObject(Node, "Node"), "ModifyIndex") }
               : null;
           },
         },
@@ -82,7 +82,7 @@ export function catalogCalls(transport: Transport): CatalogCalls {
     failedNodes: (options) =>
       list(
         { operation: "health.state", needs: "node:read", request: requests.health.state("critical") },
-        (raw) => text(object(raw, "check"), "Node"),
+        (raw) => readText(asObject(raw, "check"), "Node"),
         options,
         filterExpression({ CheckID: "serfHealth" }),
       ),
@@ -120,27 +120,27 @@ function filterExpression(equal: Readonly<Record<string, string | undefined>>): 
 }
 
 function decodeCatalogNode(raw: unknown): CatalogNode {
-  const node = object(raw, "node");
+  const node = asObject(raw, "node");
   // The ID is empty for a node that was registered in the catalog without an agent.
   return {
-    node: text(node, "Node"),
-    nodeId: string(node, "ID"),
-    datacenter: text(node, "Datacenter"),
-    address: string(node, "Address"),
+    node: readText(node, "Node"),
+    nodeId: readString(node, "ID"),
+    datacenter: readText(node, "Datacenter"),
+    address: readString(node, "Address"),
   };
 }
 
 function decodeInstance(raw: unknown): ServiceInstance {
-  const { Node, Service, Checks } = object(raw, "instance");
+  const { Node, Service, Checks } = asObject(raw, "instance");
   const { address: nodeAddress, ...node } = decodeCatalogNode(Node);
-  const service = object(Service, "Service");
+  const service = asObject(Service, "Service");
   const { Port = 0 } = service;
   // The health endpoint omits a port of 0.
   if (!Number.isInteger(Port) || (Port as number) < 0 || (Port as number) > 65_535)
     throw new ShapeError("Service.Port is not a port");
   return {
-    serviceId: text(service, "ID"),
-    address: string(service, "Address"),
+    serviceId: readText(service, "ID"),
+    address: readString(service, "Address"),
     port: Port as number,
     tags: readStrings(service, "Tags"),
     meta: readStringMap(service, "Meta"),
@@ -154,25 +154,25 @@ function decodeInstance(raw: unknown): ServiceInstance {
 const CHECK_STATUSES: readonly unknown[] = ["passing", "warning", "critical"] satisfies CheckStatus[];
 
 /** Consul reports maintenance mode as a critical check with a reserved ID (consul api/health.go, AggregatedStatus). */
-function decodeCheck(check: Json): { id: string; status: CheckStatus } {
+function decodeCheck(check: JsonObject): { id: string; status: CheckStatus } {
   const { Status } = check;
-  const id = text(check, "CheckID");
+  const id = readText(check, "CheckID");
   if (!CHECK_STATUSES.includes(Status)) throw new ShapeError("Status is not a check's status");
   const isMaintenance = id === "_node_maintenance" || id.startsWith("_service_maintenance:");
   return { id, status: isMaintenance ? "maintenance" : (Status as CheckStatus) };
 }
 
 function decodeCoordinate(raw: unknown): { segment: string; coordinate: NodeCoordinate } {
-  const entry: Json = { Segment: "", ...object(raw, "coordinate") };
-  const at = object(entry["Coord"], "Coord");
+  const entry: JsonObject = { Segment: "", ...asObject(raw, "coordinate") };
+  const at = asObject(entry["Coord"], "Coord");
   const vector = asArray(at["Vec"], "Vec").map((Vec) => readNumber({ Vec }, "Vec"));
   if (vector.length === 0) throw new ShapeError("Vec is empty");
   const coordinate = {
-    node: text(entry, "Node"),
+    node: readText(entry, "Node"),
     vector,
     error: readNumber(at, "Error"),
     adjustment: readNumber(at, "Adjustment"),
     height: readNumber(at, "Height"),
   };
-  return { segment: string(entry, "Segment"), coordinate };
+  return { segment: readString(entry, "Segment"), coordinate };
 }

@@ -25,14 +25,14 @@ const MAX_CONCURRENT_READS = 4;
  * A list that was read with several requests gets this placeholder, because it has no single Consul index for a
  * blocking query.
  */
-export const NO_INDEX = "0";
+export const NO_BLOCKING_INDEX = "0";
 
 /**
  * Rejects with ConsulError if Consul omitted entries that the token may not read. Consul responds with 200 and the
  * remaining entries, so the omitted nodes would otherwise seem to be gone. `permission` is the ACL rule that the error
  * message names.
  */
-export async function requireComplete<R extends { filteredByAcl?: true }>(
+export async function rejectIfFilteredByAcl<R extends { filteredByAcl?: true }>(
   reading: R | Promise<R>,
   operation: string,
   permission: string,
@@ -60,11 +60,11 @@ export async function readServiceInstances(
   options: ServiceInstanceQuery = {},
 ): Promise<ReadResult<ServiceInstance[]>> {
   const read = (more: ServiceInstanceQuery & { maxAnswerBytes?: number }) =>
-    requireComplete(consul.serviceInstances(service, more), "health.service", permission);
+    rejectIfFilteredByAcl(consul.serviceInstances(service, more), "health.service", permission);
   const all = await undefinedOnError("too-large", read(options));
   if (all !== undefined) return all;
   const { index: _, waitMs: __, ...plain } = options;
-  const { value: nodes, ...head } = await requireComplete(consul.nodes(plain), "catalog.nodes", "node:read");
+  const { value: nodes, ...head } = await rejectIfFilteredByAcl(consul.nodes(plain), "catalog.nodes", "node:read");
   const wanted = options.node === undefined ? nodes : nodes.filter(({ node }) => node === options.node);
   const value: ServiceInstance[] = [];
   for (let i = 0; i < wanted.length; i += MAX_CONCURRENT_READS) {
@@ -91,7 +91,7 @@ export async function readServiceInstances(
     );
     value.push(...(await Promise.all(parts)).flat());
   }
-  return { ...head, value, index: NO_INDEX };
+  return { ...head, value, index: NO_BLOCKING_INDEX };
 }
 
 /**

@@ -1,5 +1,5 @@
 /** Implements the calls to Consul's key/value store. Indexes are decimal strings, so they stay exact above 2^53. */
-import { asArray, readBase64, object, type Json, ShapeError, text } from "../json.js";
+import { asArray, readBase64, asObject, type JsonObject, ShapeError, readText } from "../json.js";
 import { expectTrue } from "./agent.js";
 import type { ConsulApi, ConsulSessions, KvEntry, KvOperation } from "./api.js";
 import { type ConsulResponse, MAX_LIST_RESPONSE_BYTES, type Transport } from "./transport.js";
@@ -60,7 +60,7 @@ export function kvCalls(transport: Transport): KvCalls {
         response.toReadResult(
           response.status === 404
             ? []
-            : response.decodeList((key) => text({ key }, "key")).filter((key) => key.startsWith(prefix)),
+            : response.decodeList((key) => readText({ key }, "key")).filter((key) => key.startsWith(prefix)),
         );
       return transport.call(
         {
@@ -107,7 +107,7 @@ export function kvCalls(transport: Transport): KvCalls {
       const request = { method: "PUT", path: "/txn", body: operations.map(encodeTxnOperation) };
       const decode = (response: ConsulResponse) => {
         // A transaction that was rolled back has status 409, so a successful response must have no errors.
-        if (object(response.json(), "the answer")["Errors"] !== null)
+        if (asObject(response.json(), "the answer")["Errors"] !== null)
           throw new ShapeError("errors in an answer of success");
       };
       await transport.call({ operation: "kv.txn", needs: "key:write", request, decode }, options);
@@ -145,15 +145,15 @@ function parseWithExactIndexes(response: ConsulResponse): unknown {
 }
 
 function readEntryKey(entry: unknown): string {
-  const key = (entry as Json | null)?.["Key"];
+  const key = (entry as JsonObject | null)?.["Key"];
   return typeof key === "string" ? key : "";
 }
 
 /** Decodes a KV entry. An entry over `maxValueBytes` keeps its key and index, but gets an empty value. */
 function decodeKvEntry(raw: unknown, maxValueBytes = Infinity): { entry: KvEntry; isOversized: boolean } {
-  const stored = object(raw, "entry");
+  const stored = asObject(raw, "entry");
   const { Value, Session } = stored;
-  const [key, modifyIndex] = [text(stored, "Key"), text(stored, "ModifyIndex")];
+  const [key, modifyIndex] = [readText(stored, "Key"), readText(stored, "ModifyIndex")];
   if (!/^\d+$/.test(modifyIndex)) throw new ShapeError("ModifyIndex is not an index");
   const isOversized = typeof Value === "string" && Buffer.byteLength(Value, "base64") > maxValueBytes;
   const value = isOversized ? new Uint8Array(0) : readBase64(stored, "Value");

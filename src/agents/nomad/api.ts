@@ -22,7 +22,7 @@ export type AllocationUsage = ReturnType<typeof decode.decodeUsage>;
  * there.
  */
 export type NomadEvaluation = ReturnType<typeof decode.decodeWaitingEvaluations>[number];
-export type ReservedWork = Awaited<ReturnType<NomadConnection["reservedWork"]>>[number];
+export type AllocationReservation = Awaited<ReturnType<NomadConnection["reservedWork"]>>[number];
 
 /** These calls read the local Nomad node and its allocations. */
 export type NomadApi = Pick<NomadConnection, "self" | "node" | "allocations" | "usage" | "waitingEvaluations">;

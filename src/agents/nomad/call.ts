@@ -46,7 +46,7 @@ export type JobDocument = Readonly<Record<string, unknown>> & { readonly ID: str
  * Returns true if the error concerns only the requested job or allocation, so that the caller can go on to read other
  * ones.
  */
-export function isItemError(error: unknown): error is NomadError {
+export function isSingleItemError(error: unknown): error is NomadError {
   return error instanceof NomadError && ["too-large", "protocol", "not-found"].includes(error.code);
 }
 

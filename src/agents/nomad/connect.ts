@@ -5,11 +5,11 @@
 import { undefinedOnError } from "../agent-error.js";
 import { AgentHttp } from "../http.js";
 import { forEachConcurrently } from "../for-each-concurrently.js";
-import { object, type OnSkipped, parseJsonBody } from "../json.js";
+import { asObject, type OnSkipped, parseJsonBody } from "../json.js";
 import {
   type BlockingCallOptions,
   type Indexed,
-  isItemError,
+  isSingleItemError,
   type JobDocument,
   type NodeMeta,
   type NomadCall,
@@ -34,7 +34,7 @@ import {
   decodeAllocationReservations,
   decodeSelf,
   decodeServerVersions,
-  decodeDisconnectStops,
+  decodeStopOnDisconnectDelays,
   decodeToken,
   decodeUsage,
   decodeWaitingEvaluations,
@@ -178,13 +178,13 @@ export function connectNomad(
     const read = withBlockingIndex((value) => decodeAllocations(value, skip));
     const { value: listed, index } = await get({ ...allocationList(query), stale: true }, read, options);
     const maxBytes = Math.floor(limits.maxBytes * Math.max(MIN_SIZE_LIMIT_SHARE_PER_ALLOCATION, 1 / listed.length));
-    const decode = (value: unknown) => decodeNodeAllocation(object(value, "allocation"));
+    const decode = (value: unknown) => decodeNodeAllocation(asObject(value, "allocation"));
     const found = new Map<string, NodeAllocation>();
     await forEachConcurrently(listed, MAX_CONCURRENT_READS, async ({ id }) => {
       try {
         found.set(id, await get({ ...allocationCall(id), stale: true, maxBytes }, decode, options));
       } catch (error) {
-        if (!isItemError(error)) throw error;
+        if (!isSingleItemError(error)) throw error;
         skip({ item: id, reason: error.message });
       }
     });
@@ -315,7 +315,7 @@ export function connectNomad(
         needs: READ_JOB_PERMISSION,
         path: `${nodePath(nodeId)}/allocations`,
       }),
-      decodeDisconnectStops,
+      decodeStopOnDisconnectDelays,
     ),
     /** Sets dynamic metadata of a Nomad client. Null removes a key, and keys that are not listed stay unchanged. */
     setNodeMeta: async (nodeId: string, meta: NodeMeta, options?: NomadCallOptions): Promise<void> => {
@@ -326,7 +326,7 @@ export function connectNomad(
         path: "/v1/client/metadata",
         body: { NodeID: nodeId, Meta: meta },
       } as const;
-      await get(call, (value) => object(object(value, "answer")["Meta"], "Meta"), options);
+      await get(call, (value) => asObject(asObject(value, "answer")["Meta"], "Meta"), options);
     },
 
     eligibility: eligibilityCalls(get),

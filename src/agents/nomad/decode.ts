@@ -9,18 +9,18 @@ import { MAX_U32, sanitizeText } from "../../beacon/records/fields.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import {
   asArray,
-  count,
+  readCount,
   decodeEntries,
   readNumber,
-  type Json,
-  list,
-  object,
+  type JsonObject,
+  readObjects,
+  asObject,
   asObjectArray,
   optionalObject,
   ShapeError,
   type SkippedEntry,
-  string,
-  text,
+  readString,
+  readText,
 } from "../json.js";
 import { reservedBandwidthKbit } from "./job-meta.js";
 
@@ -28,8 +28,8 @@ import { reservedBandwidthKbit } from "./job-meta.js";
 export type SkipHandler = (skipped: SkippedEntry) => void;
 
 /** Decodes a list of objects and skips the malformed ones. */
-function decodeObjectList<T>(value: unknown, path: string, decode: (entry: Json) => T, skip: SkipHandler): T[] {
-  return decodeEntries(value, path, (entry) => decode(object(entry, `an entry of ${path}`)), skip);
+function decodeObjectList<T>(value: unknown, path: string, decode: (entry: JsonObject) => T, skip: SkipHandler): T[] {
+  return decodeEntries(value, path, (entry) => decode(asObject(entry, `an entry of ${path}`)), skip);
 }
 
 /**
@@ -37,18 +37,18 @@ function decodeObjectList<T>(value: unknown, path: string, decode: (entry: Json)
  * `stats.client`, and so no node ID.
  */
 export function decodeSelf(value: unknown) {
-  const self = object(value, "self");
-  const aclEnabled = optionalObject(object(self["config"], "config"), "ACL")["Enabled"] === true;
-  const { client } = object(self["stats"], "stats");
+  const self = asObject(value, "self");
+  const aclEnabled = optionalObject(asObject(self["config"], "config"), "ACL")["Enabled"] === true;
+  const { client } = asObject(self["stats"], "stats");
   if (client === undefined) return { aclEnabled, isClient: false as const };
-  const stats = object(client, "stats.client");
-  const held = text(stats, "num_allocations");
+  const stats = asObject(client, "stats.client");
+  const held = readText(stats, "num_allocations");
   if (!/^\d{1,9}$/.test(held)) throw new ShapeError("num_allocations is not a count");
   return {
     aclEnabled,
     isClient: true as const,
     /** The node ID is a UUID. */
-    nodeId: text(stats, "node_id"),
+    nodeId: readText(stats, "node_id"),
     /** This counts the client's allocations in all namespaces, including dead ones that await garbage collection. */
     heldAllocations: Number(held),
   };
@@ -56,7 +56,7 @@ export function decodeSelf(value: unknown) {
 
 /** Decodes `GET /v1/acl/token/self`. A token without an expiry gets Infinity as `expiresAtMs`. */
 export function decodeToken(value: unknown) {
-  const { AccessorID, SecretID, ExpirationTime } = object(value, "token");
+  const { AccessorID, SecretID, ExpirationTime } = asObject(value, "token");
   const expiresAtMs = typeof ExpirationTime === "string" ? Date.parse(ExpirationTime) : Number.POSITIVE_INFINITY;
   return { accessor: typeof AccessorID === "string" ? AccessorID : undefined, secret: SecretID, expiresAtMs };
 }
@@ -66,17 +66,17 @@ const ZONE_ATTRIBUTES = ["platform.aws.placement.availability-zone", "platform.g
 
 /** Decodes `GET /v1/node/ID`. */
 export function decodeNode(value: unknown, index: string | undefined) {
-  const node = object(value, "node");
+  const node = asObject(value, "node");
   const [attributes, meta] = [decodeMeta(node["Attributes"]), decodeMeta(node["Meta"])];
   const zone = meta.get("zone") ?? ZONE_ATTRIBUTES.map((name) => attributes.get(name)).find(Boolean);
   return {
-    id: text(node, "ID"),
-    name: text(node, "Name"),
+    id: readText(node, "ID"),
+    name: readText(node, "Name"),
     /** The status is `ready`, `down`, `initializing` or `disconnected`. */
-    status: text(node, "Status"),
+    status: readText(node, "Status"),
     drivers: new Map(
       Object.entries(optionalObject(node, "Drivers")).map(([name, entry]) => {
-        const { Detected, Healthy } = object(entry, "Drivers entry");
+        const { Detected, Healthy } = asObject(entry, "Drivers entry");
         return [name, { detected: Detected === true, healthy: Healthy === true }];
       }),
     ),
@@ -87,7 +87,7 @@ export function decodeNode(value: unknown, index: string | undefined) {
     ...(zone !== undefined && { zone: sanitizeText(zone) }),
     eligible: isSchedulable(node),
     /** The node's status last changed at this time, by the Nomad servers' clock and with a resolution of one second. */
-    statusChangedAtMs: count(node, "StatusUpdatedAt") * 1_000,
+    statusChangedAtMs: readCount(node, "StatusUpdatedAt") * 1_000,
     /** A blocking query uses this index to wait for the node's next change. */
     index: decodeIndexHeader(index),
   };
@@ -99,21 +99,21 @@ export function decodeNode(value: unknown, index: string | undefined) {
  */
 export function decodeWaitingEvaluations(value: unknown) {
   return asObjectArray(value, "evaluations").map((entry) => {
-    const status = text(entry, "Status");
+    const status = readText(entry, "Status");
     if (status !== "blocked" && status !== "pending") throw new ShapeError("Status is not of an evaluation that waits");
-    return { id: text(entry, "ID"), jobId: text(entry, "JobID"), status };
+    return { id: readText(entry, "ID"), jobId: readText(entry, "JobID"), status };
   });
 }
 
 /** Decodes `GET /v1/job/ID/evaluations`, and returns true if an evaluation is pending. */
 export function decodeHasPendingEvaluation(value: unknown): boolean {
-  return asObjectArray(value, "evaluations").some((entry) => text(entry, "Status") === "pending");
+  return asObjectArray(value, "evaluations").some((entry) => readText(entry, "Status") === "pending");
 }
 
 /** Decodes a map of strings. Null becomes an empty map, and values that are not strings are dropped. */
 function decodeMeta(value: unknown): ReadonlyMap<string, string> {
   return new Map(
-    Object.entries(object(value ?? {}, "Meta")).flatMap(([key, entry]) =>
+    Object.entries(asObject(value ?? {}, "Meta")).flatMap(([key, entry]) =>
       typeof entry === "string" ? [[key, entry] as const] : [],
     ),
   );
@@ -123,20 +123,22 @@ function decodeMeta(value: unknown): ReadonlyMap<string, string> {
  * Decodes `GET /v1/nodes?resources=true` into a map from node ID to the total resources that allocations can reserve.
  */
 export function decodeCapacities(value: unknown, skip: SkipHandler) {
-  const decode = (node: Json): [string, Resources][] => {
+  const decode = (node: JsonObject): [string, Resources][] => {
     if (!isSchedulable(node)) return [];
     const all = decodeResources(node["NodeResources"], "NodeResources");
     const reserved = decodeResources(node["ReservedResources"] ?? {}, "ReservedResources");
-    return [[text(node, "ID"), { cpuMhz: all.cpuMhz - reserved.cpuMhz, memoryMb: all.memoryMb - reserved.memoryMb }]];
+    return [
+      [readText(node, "ID"), { cpuMhz: all.cpuMhz - reserved.cpuMhz, memoryMb: all.memoryMb - reserved.memoryMb }],
+    ];
   };
   return new Map(decodeObjectList(value, "nodes", decode, skip).flat());
 }
 
 /** Decodes `GET /v1/jobs?meta=true` into the bandwidth that each job reserves, in kbit/s. */
 export function decodeBandwidthReservations(value: unknown, skip: SkipHandler) {
-  const decode = (job: Json) => ({
-    namespace: text(job, "Namespace"),
-    jobId: text(job, "ID"),
+  const decode = (job: JsonObject) => ({
+    namespace: readText(job, "Namespace"),
+    jobId: readText(job, "ID"),
     kbit: reservedBandwidthKbit(decodeMeta(job["Meta"])),
   });
   return decodeObjectList(value, "jobs", decode, skip);
@@ -144,20 +146,20 @@ export function decodeBandwidthReservations(value: unknown, skip: SkipHandler) {
 
 /** Decodes `GET /v1/allocations?resources=true` into the resources that each allocation reserves. */
 export function decodeAllocationReservations(value: unknown, skip: SkipHandler) {
-  const decode = (entry: Json) => {
-    const resources = object(entry["AllocatedResources"], "AllocatedResources");
-    const ports = list(optionalObject(resources, "Shared"), "Ports");
+  const decode = (entry: JsonObject) => {
+    const resources = asObject(entry["AllocatedResources"], "AllocatedResources");
+    const ports = readObjects(optionalObject(resources, "Shared"), "Ports");
     const tasks = Object.values(optionalObject(resources, "Tasks")).map((task) => decodeResources(task, "Tasks entry"));
     const sum = (key: keyof Resources): number => tasks.reduce((total, task) => total + task[key], 0);
     return {
-      nodeId: text(entry, "NodeID"),
-      namespace: text(entry, "Namespace"),
-      jobId: text(entry, "JobID"),
+      nodeId: readText(entry, "NodeID"),
+      namespace: readText(entry, "Namespace"),
+      jobId: readText(entry, "JobID"),
       cpuMhz: sum("cpuMhz"),
       memoryMb: sum("memoryMb"),
       /** These host ports are bound to a loopback address, which happens only in a local development cluster. */
       loopbackPorts: ports.flatMap((port) =>
-        typeof port["HostIP"] === "string" && port["HostIP"].startsWith("127.") ? [count(port, "Value")] : [],
+        typeof port["HostIP"] === "string" && port["HostIP"].startsWith("127.") ? [readCount(port, "Value")] : [],
       ),
     };
   };
@@ -170,10 +172,10 @@ export interface Resources {
 }
 
 function decodeResources(value: unknown, path: string): Resources {
-  const resources = object(value, path);
+  const resources = asObject(value, path);
   return {
-    cpuMhz: count({ CpuShares: 0, ...optionalObject(resources, "Cpu") }, "CpuShares"),
-    memoryMb: count({ MemoryMB: 0, ...optionalObject(resources, "Memory") }, "MemoryMB"),
+    cpuMhz: readCount({ CpuShares: 0, ...optionalObject(resources, "Cpu") }, "CpuShares"),
+    memoryMb: readCount({ MemoryMB: 0, ...optionalObject(resources, "Memory") }, "MemoryMB"),
   };
 }
 
@@ -181,10 +183,10 @@ function decodeResources(value: unknown, path: string): Resources {
  * Decodes `GET /v1/node/ID/allocations` into the delays after which a disconnected Nomad client stops its allocations.
  * Allocations without such a delay are ignored.
  */
-export function decodeDisconnectStops(value: unknown) {
+export function decodeStopOnDisconnectDelays(value: unknown) {
   const stops = asObjectArray(value, "allocations").flatMap((entry) => {
     const group =
-      list(optionalObject(entry, "Job"), "TaskGroups").find(({ Name }) => Name === entry["TaskGroup"]) ?? {};
+      readObjects(optionalObject(entry, "Job"), "TaskGroups").find(({ Name }) => Name === entry["TaskGroup"]) ?? {};
     // Before Nomad 1.8, the setting was called StopAfterClientDisconnect.
     const stopNs = group["StopAfterClientDisconnect"] ?? optionalObject(group, "Disconnect")["StopOnClientAfter"];
     return typeof stopNs === "number"
@@ -207,35 +209,37 @@ export function decodeDisconnectStops(value: unknown) {
  * dropped.
  */
 export function decodeServerVersions(value: unknown): string[] {
-  const { ServerRegion, Members } = object(value, "members");
+  const { ServerRegion, Members } = asObject(value, "members");
   return asObjectArray(Members, "Members")
-    .map(({ Status, Tags }) => ({ status: Status, tags: object(Tags, "Tags") }))
+    .map(({ Status, Tags }) => ({ status: Status, tags: asObject(Tags, "Tags") }))
     .filter(({ status, tags }) => status !== "left" && tags["region"] === ServerRegion)
-    .map(({ tags }) => text(tags, "build"));
+    .map(({ tags }) => readText(tags, "build"));
 }
 
-function isSchedulable(node: Json): boolean {
+function isSchedulable(node: JsonObject): boolean {
   return node["Status"] === "ready" && node["SchedulingEligibility"] === "eligible" && node["Drain"] !== true;
 }
 
 /** Decodes `GET /v1/job/ID`. */
 export function decodeJob(value: unknown) {
-  const job = object(value, "job");
+  const job = asObject(value, "job");
   return {
     ...decodeListedJob(job),
     meta: decodeMeta(job["Meta"]),
     /** The list has the task names in the order of the job specification. */
-    tasks: list(job, "TaskGroups").flatMap((group) => list(group, "Tasks").map((task) => string(task, "Name"))),
+    tasks: readObjects(job, "TaskGroups").flatMap((group) =>
+      readObjects(group, "Tasks").map((task) => readString(task, "Name")),
+    ),
   };
 }
 
 /** Decodes `GET /v1/job/ID` and keeps the whole JSON, so that the job can be registered again. */
 export function decodeJobDocument(value: unknown) {
-  const document = object(value, "job");
+  const document = asObject(value, "job");
   return {
     job: decodeJob(document),
-    version: count(document, "Version"),
-    document: { ...document, ID: text(document, "ID") },
+    version: readCount(document, "Version"),
+    document: { ...document, ID: readText(document, "ID") },
   };
 }
 
@@ -244,20 +248,20 @@ export function decodeJobs(value: unknown, skip: SkipHandler) {
   return decodeObjectList(value, "jobs", decodeListedJob, skip);
 }
 
-export function decodeListedJob(job: Json) {
+export function decodeListedJob(job: JsonObject) {
   return {
-    id: text(job, "ID"),
-    name: string(job, "Name"),
+    id: readText(job, "ID"),
+    name: readString(job, "Name"),
     /** This is true if the job was stopped, and false if it runs or ended by itself. */
     stopped: job["Stop"] === true,
     /** The job's modify index must be passed to register(), which uses it for a check-and-set. */
-    modifyIndex: count(job, "JobModifyIndex"),
+    modifyIndex: readCount(job, "JobModifyIndex"),
   };
 }
 
 /** Decodes `PUT /v1/job/ID/plan`. `answer` is Nomad's complete response. */
 export function decodePlan(value: unknown) {
-  const answer = object(value, "plan");
+  const answer = asObject(value, "plan");
   /** These texts say why a new allocation cannot be placed. The list is empty if the job would run. */
   const problems = asObjectArray(Object.values(optionalObject(answer, "FailedTGAllocs")), "FailedTGAllocs").flatMap(
     placementProblems,
@@ -269,7 +273,7 @@ export function decodePlan(value: unknown) {
  * Lists the constraints that excluded nodes and the resources that were exhausted, from a task group's placement
  * metrics.
  */
-function placementProblems(metric: Json): string[] {
+function placementProblems(metric: JsonObject): string[] {
   const filtered = Object.entries(optionalObject(metric, "ConstraintFiltered"))
     // Our own constraint always excludes all other nodes.
     .filter(([constraint]) => !constraint.startsWith("${node.unique.id} "))
@@ -283,7 +287,7 @@ function placementProblems(metric: Json): string[] {
 
 /** Decodes `PUT /v1/jobs` into the job's new modify index. */
 export function decodeRegisteredJobIndex(value: unknown): number {
-  return count(object(value, "registration"), "JobModifyIndex");
+  return readCount(asObject(value, "registration"), "JobModifyIndex");
 }
 
 /**
@@ -303,18 +307,18 @@ function newestFirst(a: { createdAtMs: number }, b: { createdAtMs: number }): nu
   return b.createdAtMs - a.createdAtMs;
 }
 
-export function decodeJobAllocation(entry: Json) {
+export function decodeJobAllocation(entry: JsonObject) {
   return {
-    id: text(entry, "ID"),
-    jobId: text(entry, "JobID"),
-    namespace: text(entry, "Namespace"),
-    nodeId: text(entry, "NodeID"),
-    nodeName: string(entry, "NodeName"),
-    taskGroup: text(entry, "TaskGroup"),
+    id: readText(entry, "ID"),
+    jobId: readText(entry, "JobID"),
+    namespace: readText(entry, "Namespace"),
+    nodeId: readText(entry, "NodeID"),
+    nodeName: readString(entry, "NodeName"),
+    taskGroup: readText(entry, "TaskGroup"),
     /** The allocation runs this version of its job. */
-    jobVersion: count(entry, "JobVersion"),
-    clientStatus: text(entry, "ClientStatus"),
-    desiredStatus: text(entry, "DesiredStatus"),
+    jobVersion: readCount(entry, "JobVersion"),
+    clientStatus: readText(entry, "ClientStatus"),
+    desiredStatus: readText(entry, "DesiredStatus"),
     createdAtMs: readNanosAsMs(entry, "CreateTime"),
     /** The allocation was last changed at this time, by its Nomad client or by a server. */
     modifiedAtMs: readNanosAsMs(entry, "ModifyTime"),
@@ -341,13 +345,13 @@ export function decodeNodeAllocations(value: unknown, skip: SkipHandler) {
  * Decodes an allocation and sanitizes its names so that signed records can contain them. Sanitizing can change every
  * name except the ID, so use only the ID in further requests to Nomad.
  */
-export function decodeNodeAllocation(entry: Json) {
-  const job = object(entry["Job"], "Job");
+export function decodeNodeAllocation(entry: JsonObject) {
+  const job = asObject(entry["Job"], "Job");
   const own = optionalObject(entry, "NetworkStatus")["Address"];
   const given = decodeJobAllocation({ ...entry, JobVersion: job["Version"] });
   if (sanitizeText(given.id) !== given.id) throw new ShapeError("ID is not an allocation ID");
   const drivers = readGroupTasks(job, given.taskGroup).map((task) =>
-    sanitizeText(string(task, "Driver"), MAX_DRIVER_NAME_LENGTH),
+    sanitizeText(readString(task, "Driver"), MAX_DRIVER_NAME_LENGTH),
   );
   return {
     ...given,
@@ -383,24 +387,24 @@ function sanitizeTaskNames<T>(tasks: ReadonlyMap<string, T>): Map<string, T> {
   return named;
 }
 
-function readGroupTasks(job: Json, taskGroup: unknown): Json[] {
-  const group = list(job, "TaskGroups").find(({ Name }) => Name === taskGroup);
-  return list(group ?? {}, "Tasks");
+function readGroupTasks(job: JsonObject, taskGroup: unknown): JsonObject[] {
+  const group = readObjects(job, "TaskGroups").find(({ Name }) => Name === taskGroup);
+  return readObjects(group ?? {}, "Tasks");
 }
 
 export function decodeTask(value: unknown) {
-  const task = object(value, "task state");
+  const task = asObject(value, "task state");
   return omitUndefined({
     /** The state is `pending`, `running` or `dead`. */
-    state: text(task, "State"),
+    state: readText(task, "State"),
     failed: task["Failed"] === true,
-    restarts: Math.min(MAX_U32, count(task, "Restarts")),
+    restarts: Math.min(MAX_U32, readCount(task, "Restarts")),
     /** This is the time of the task's last start. The field is absent if the task never started. */
     startedAtMs: readDateAsMs(task, "StartedAt"),
     /** The field is absent while the task runs. */
     finishedAtMs: readDateAsMs(task, "FinishedAt"),
     /** Nomad keeps the task's last ten events, oldest first. */
-    events: list(task, "Events").map(decodeEvent),
+    events: readObjects(task, "Events").map(decodeEvent),
   });
 }
 
@@ -409,10 +413,10 @@ const MAX_SIGNAL_NUMBER = 255;
 /**
  * Decodes a task event. Nomad gives every event an exit code and a signal, but they are valid only for `Terminated`.
  */
-export function decodeEvent(entry: Json) {
+export function decodeEvent(entry: JsonObject) {
   const { DisplayMessage, ExitCode, Signal } = entry;
   /** Examples of types are `Received`, `Driver Failure` and `Started`. */
-  const type = sanitizeText(string(entry, "Type"));
+  const type = sanitizeText(readString(entry, "Type"));
   const hasEnded = type === "Terminated";
   return omitUndefined({
     type,
@@ -430,14 +434,14 @@ const MAX_ADDRESS_LENGTH = 64;
 
 /** Decodes the host ports of `GET /v1/allocation/ID`. A port without an IP address or a valid number is skipped. */
 export function decodePorts(value: unknown) {
-  const shared = optionalObject(optionalObject(object(value, "allocation"), "AllocatedResources"), "Shared");
-  return list(shared, "Ports").flatMap((port) =>
+  const shared = optionalObject(optionalObject(asObject(value, "allocation"), "AllocatedResources"), "Shared");
+  return readObjects(shared, "Ports").flatMap((port) =>
     port["HostIP"] === "" || !isIntegerInRange(port["Value"], 1, 65_535)
       ? []
       : [
           {
-            label: string(port, "Label"),
-            address: sanitizeText(text(port, "HostIP"), MAX_ADDRESS_LENGTH),
+            label: readString(port, "Label"),
+            address: sanitizeText(readText(port, "HostIP"), MAX_ADDRESS_LENGTH),
             port: port["Value"],
           },
         ],
@@ -454,14 +458,14 @@ export function decodeIndexHeader(header: string | undefined): string {
 }
 
 /** Converts Unix nanoseconds to milliseconds. JSON.parse rounds such large numbers, but by less than a microsecond. */
-function readNanosAsMs(from: Json, name: string): number {
+function readNanosAsMs(from: JsonObject, name: string): number {
   return Math.floor(readNanos(from, name) / 1e6);
 }
 
 /** Nomad stores times as signed 64-bit integers. */
 const MAX_TIME_NS = 2 ** 63;
 
-function readNanos(from: Json, name: string): number {
+function readNanos(from: JsonObject, name: string): number {
   const value = readNumber(from, name);
   if (value < 0 || value > MAX_TIME_NS) throw new ShapeError(`${name} is not a time`);
   return value;
@@ -472,9 +476,9 @@ function isIntegerInRange(value: unknown, min: number, max: number): value is nu
 }
 
 /** Parses an RFC 3339 time. Returns undefined for null and for Go's zero time, the year 1. */
-function readDateAsMs(from: Json, name: string): number | undefined {
+function readDateAsMs(from: JsonObject, name: string): number | undefined {
   if (from[name] === null || from[name] === undefined) return undefined;
-  const ms = Date.parse(text(from, name));
+  const ms = Date.parse(readText(from, name));
   if (Number.isNaN(ms) || ms > MAX_TIME_NS / 1e6) throw new ShapeError(`${name} is not a time`);
   return ms > 0 ? ms : undefined;
 }
@@ -484,7 +488,7 @@ function readDateAsMs(from: Json, name: string): number | undefined {
  * not list it as measured by the driver.
  */
 export function decodeUsage(value: unknown) {
-  const usage = optionalObject(object(value, "stats"), "ResourceUsage");
+  const usage = optionalObject(asObject(value, "stats"), "ResourceUsage");
   const [cpu, memory] = [
     measuredStatReader(optionalObject(usage, "CpuStats")),
     measuredStatReader(optionalObject(usage, "MemoryStats")),
@@ -499,7 +503,7 @@ export function decodeUsage(value: unknown) {
   });
 }
 
-function measuredStatReader(stats: Json): (name: string) => number | undefined {
+function measuredStatReader(stats: JsonObject): (name: string) => number | undefined {
   const names = asArray(stats["Measured"] ?? [], "Measured");
   return (name) => {
     const figure = stats[name];

@@ -3,7 +3,7 @@
  * and move its allocations. They need the ACL policy nomad/acl/nomad-eligibility.hcl. Times are Unix milliseconds by
  * the clock of Nomad's servers.
  */
-import { count, type Json, list, object, asObjectArray, optionalObject, text } from "../json.js";
+import { readCount, type JsonObject, readObjects, asObject, asObjectArray, optionalObject, readText } from "../json.js";
 import type { NomadCall, NomadCallOptions } from "./call.js";
 import { decodePlan } from "./decode.js";
 
@@ -58,7 +58,7 @@ export function eligibilityCalls(send: SendNomadCall) {
               job["Stop"] !== true &&
               optionalObject(job, "Meta")[MOVE_OPT_IN_META_KEY] === "true",
           )
-          .map((job) => ({ namespace: text(job, "Namespace"), jobId: text(job, "ID") }));
+          .map((job) => ({ namespace: readText(job, "Namespace"), jobId: readText(job, "ID") }));
       return send({ operation: "jobs", needs: "namespace:list-jobs", path: "/v1/jobs", query }, decode, options);
     },
     job: (job: JobName, options?: NomadCallOptions) =>
@@ -75,8 +75,8 @@ export function eligibilityCalls(send: SendNomadCall) {
      */
     planExtraCopy: (job: MovableJob, group: string, options?: NomadCallOptions): Promise<string[]> => {
       // A scaling policy's maximum would make Nomad refuse the higher count.
-      const TaskGroups = list(job.document, "TaskGroups").map((one) =>
-        one["Name"] === group ? { ...one, Count: count(one, "Count") + 1, Scaling: null } : one,
+      const TaskGroups = readObjects(job.document, "TaskGroups").map((one) =>
+        one["Name"] === group ? { ...one, Count: readCount(one, "Count") + 1, Scaling: null } : one,
       );
       const body = { Job: { ...job.document, TaskGroups } };
       const call = { operation: "plan", needs: "namespace:submit-job", method: "PUT", body } as const;
@@ -91,11 +91,11 @@ export function eligibilityCalls(send: SendNomadCall) {
   };
 }
 
-function decodeListedClient(node: Json) {
+function decodeListedClient(node: JsonObject) {
   return {
-    id: text(node, "ID"),
-    isReady: text(node, "Status") === "ready",
-    isEligible: text(node, "SchedulingEligibility") === "eligible",
+    id: readText(node, "ID"),
+    isReady: readText(node, "Status") === "ready",
+    isEligible: readText(node, "SchedulingEligibility") === "eligible",
   };
 }
 
@@ -106,7 +106,7 @@ const ELIGIBILITY_BY_EVENT_MESSAGE: ReadonlyMap<unknown, boolean> = new Map([
 ]);
 
 function decodeClient(value: unknown) {
-  const node = object(value, "node");
+  const node = asObject(value, "node");
   const attribute = (name: string) => {
     const found = optionalObject(node, "Attributes")[name];
     return typeof found === "string" ? found : undefined;
@@ -124,34 +124,36 @@ function decodeClient(value: unknown) {
      */
     lastDrain: typeof StartedAt === "string" ? StartedAt : "",
     /** This is the Raft index of the client's last change. */
-    index: count(node, "ModifyIndex"),
+    index: readCount(node, "ModifyIndex"),
     /** The list has the changes of eligibility among the client's last ten events, oldest first. */
-    changes: list(node, "Events").flatMap((event) => {
+    changes: readObjects(node, "Events").flatMap((event) => {
       const isEligible = ELIGIBILITY_BY_EVENT_MESSAGE.get(event["Message"]);
       if (isEligible === undefined) return [];
-      return [{ isEligible, index: count(event, "CreateIndex"), atMs: Date.parse(text(event, "Timestamp")) }];
+      return [{ isEligible, index: readCount(event, "CreateIndex"), atMs: Date.parse(readText(event, "Timestamp")) }];
     }),
   };
 }
 
 function decodeMovableJob(value: unknown) {
-  const document = object(value, "job");
+  const document = asObject(value, "job");
   return {
-    namespace: text(document, "Namespace"),
-    jobId: text(document, "ID"),
+    namespace: readText(document, "Namespace"),
+    jobId: readText(document, "ID"),
     /** The map gives the desired number of allocations for each task group name. */
-    counts: new Map(list(document, "TaskGroups").map((group) => [text(group, "Name"), count(group, "Count")])),
+    counts: new Map(
+      readObjects(document, "TaskGroups").map((group) => [readText(group, "Name"), readCount(group, "Count")]),
+    ),
     document,
   };
 }
 
-function decodeGroupAllocation(entry: Json) {
-  const status = text(entry, "ClientStatus");
+function decodeGroupAllocation(entry: JsonObject) {
+  const status = readText(entry, "ClientStatus");
   const isWanted = entry["DesiredStatus"] === "run" && optionalObject(entry, "DesiredTransition")["Migrate"] !== true;
   return {
-    id: text(entry, "ID"),
-    clientId: text(entry, "NodeID"),
-    group: text(entry, "TaskGroup"),
+    id: readText(entry, "ID"),
+    clientId: readText(entry, "NodeID"),
+    group: readText(entry, "TaskGroup"),
     /** This is true if the allocation is running or pending, and is not marked to stop or migrate. */
     isLive: isWanted && (status === "running" || status === "pending"),
     /**
@@ -163,6 +165,6 @@ function decodeGroupAllocation(entry: Json) {
 
 function decodePlacementObstacles(value: unknown): string[] {
   const { problems, answer } = decodePlan(value);
-  const preempts = list(optionalObject(answer, "Annotations"), "PreemptedAllocs").length > 0;
+  const preempts = readObjects(optionalObject(answer, "Annotations"), "PreemptedAllocs").length > 0;
   return preempts ? [...problems, "it would preempt other allocations"] : problems;
 }

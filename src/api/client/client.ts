@@ -11,7 +11,7 @@ import type { cluster } from "../../proto/messages.js";
 import { ApiError } from "../messages/api-error.js";
 import { ClusterServiceDefinition } from "../messages/service-definition.js";
 import { type CallOptions, GrpcConnection } from "./grpc-call.js";
-import { readDependencyOutages, viewOf } from "./view-of.js";
+import { readDependencyOutages, verifyNodeMessage } from "./view-of.js";
 
 export interface ListOptions extends CallOptions {
   /** Returns Unix milliseconds. The default is the system clock. */
@@ -23,7 +23,7 @@ export interface ListOptions extends CallOptions {
 type ListResponse = cluster.services.api.NodesStateResponse.$Properties;
 
 /** This limit is ten times the size of a List response for 10,000 nodes with ten workloads each. */
-export const MAX_ANSWER_BYTES = 256 * 1024 * 1024;
+export const MAX_RESPONSE_BYTES = 256 * 1024 * 1024;
 const DEFAULT_TIMEOUT_MS = 10_000;
 /** Verification yields to the event loop after this many nodes, so that Ctrl-C is handled. */
 const VERIFY_BATCH_SIZE = 32;
@@ -55,7 +55,7 @@ export async function listCluster(options: ListOptions): Promise<Listing> {
   for (const message of states ?? []) {
     if (views.length % VERIFY_BATCH_SIZE === VERIFY_BATCH_SIZE - 1) await setImmediate();
     if (signal?.aborted === true) throw new ApiError("cancelled", address, `the listing from ${address} was cancelled`);
-    views.push(viewOf(message, nowMs()));
+    views.push(verifyNodeMessage(message, nowMs()));
   }
   const listing = {
     views: withPeerMeasurements(views, nowMs(), options.cache),
@@ -68,7 +68,7 @@ export async function listCluster(options: ListOptions): Promise<Listing> {
 
 /** Makes one call on a connection of its own. Rejects with ApiError. */
 export async function callSidecar<Q, S>(method: MethodDefinition<Q, S>, request: Q, options: CallOptions): Promise<S> {
-  const connection = new GrpcConnection(options, MAX_ANSWER_BYTES);
+  const connection = new GrpcConnection(options, MAX_RESPONSE_BYTES);
   try {
     return await connection.call(method, request, Date.now() + (options.timeoutMs ?? DEFAULT_TIMEOUT_MS));
   } finally {

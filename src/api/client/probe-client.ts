@@ -7,7 +7,12 @@ import type { ibrl } from "../../proto/messages.js";
 import type { OnDemandProbeRequest } from "../../sidecar/probe/on-demand-probes.js";
 import type { ScanFigures } from "../../sidecar/probe/scan/on-demand-scan.js";
 import { ProbesDefinition } from "../messages/service-definition.js";
-import { PROBE_REQUEST_CODEC, PROBED_HOST_CODEC, type ProbedHost, SCAN_FIGURES } from "../messages/message-codecs.js";
+import {
+  PROBE_REQUEST_CODEC,
+  PROBED_HOST_CODEC,
+  type ProbedHost,
+  SCAN_FIGURES_CODEC,
+} from "../messages/message-codecs.js";
 import { type CallOptions, streamOverGrpc } from "./grpc-call.js";
 
 export type { ProbedHost };
@@ -76,7 +81,7 @@ export async function requestScan(
   for await (const { host, refusal, scan } of streamOverGrpc(ProbesDefinition.Scan, request, options, limits)) {
     if (refusal) return decodeProbeRefusal(refusal);
     if (host) onHost((scanned = PROBED_HOST_CODEC.read(host)));
-    if (scan && scanned) return { host: scanned, figures: SCAN_FIGURES.read(scan) };
+    if (scan && scanned) return { host: scanned, figures: SCAN_FIGURES_CODEC.read(scan) };
   }
   return { refusal: "" };
 }

@@ -22,9 +22,9 @@ import {
   type NodeFault,
   type NodeView,
   OUTAGE_REASONS,
-  NO_DATE,
+  INVALID_ACKNOWLEDGEMENT_DATE,
   type DependencyOutage,
-  SOURCE_NAMES,
+  DEPENDENCY_NAMES,
 } from "../../beacon/trust/node-view.js";
 import { sanitizeText } from "../../beacon/records/fields.js";
 import { decodeState, policyMessage } from "../../beacon/records/state-codec.js";
@@ -32,7 +32,7 @@ import type { Beacon, NodeState } from "../../beacon/records/record.js";
 import { TRUST_STATES, type TrustState } from "../../beacon/trust/trust-state.js";
 import { reject, type Rejection } from "../../beacon/records/rejection.js";
 import { verifyRotation, type Rotation } from "../../beacon/records/rotation.js";
-import { withBatches } from "../../beacon/records/consul-documents.js";
+import { attachWorkloadBatches } from "../../beacon/records/consul-documents.js";
 import {
   type BeaconMessage,
   type NodesStateMessage,
@@ -74,7 +74,7 @@ const TRUST_SEVERITY: Readonly<Record<TrustState, number>> = {
  * Verifies a node's records at `nowMs`, the client's Unix time. Never throws: an invalid response gives an `unverified`
  * node with the reason in `detail`.
  */
-export function viewOf(message: NodeStateMessage, nowMs: number): NodeView {
+export function verifyNodeMessage(message: NodeStateMessage, nowMs: number): NodeView {
   const node = readNodeIdentity(message);
   const claim = readClaimedTrust(message);
   const records = verifyRecords(message, node, claim.trust, nowMs);
@@ -86,7 +86,7 @@ export function viewOf(message: NodeStateMessage, nowMs: number): NodeView {
   const fault = readNodeFault(message);
   if (fault !== undefined) view.fault = fault;
   const knownUntilMs = Number(message.known_until_ms ?? 0);
-  if (knownUntilMs > 0 || knownUntilMs === NO_DATE) view.knownUntilMs = knownUntilMs;
+  if (knownUntilMs > 0 || knownUntilMs === INVALID_ACKNOWLEDGEMENT_DATE) view.knownUntilMs = knownUntilMs;
   const detail = records.ok ? claim.detail : `${records.reason}: ${records.detail}`;
   if (detail !== undefined) view.detail = sanitizeServerText(detail);
   if (!isTrusted(trust)) {
@@ -124,7 +124,7 @@ function readNodeFault({ fault, fault_since_ms: since, in_maintenance }: NodeSta
  */
 export function readDependencyOutages({ silent_sources: outages }: NodesStateMessage): DependencyOutage[] {
   return (outages ?? []).flatMap(({ source, reason, detail, since_ms: sinceMs, for_ms: forMs }) => {
-    const name = SOURCE_NAMES.find((known) => known === source);
+    const name = DEPENDENCY_NAMES.find((known) => known === source);
     const knownReason = OUTAGE_REASONS.find((known) => known === reason) ?? "no-answer";
     if (name === undefined) return [];
     return [
@@ -233,7 +233,7 @@ function verifyState(
   context: VerifyContext,
 ): VerifyResult<NodeState> {
   const state = verifyRecord(STATE, sealed, context);
-  return state.ok ? withBatches(state.verified, batches) : state;
+  return state.ok ? attachWorkloadBatches(state.verified, batches) : state;
 }
 
 /**

@@ -4,7 +4,7 @@
  * so at the limit the oldest stream is closed to admit a unary call.
  */
 import type { Clock } from "../../runtime/clock.js";
-import { clientKeyOf } from "../../runtime/connections.js";
+import { clientLimitKey } from "../../runtime/connections.js";
 import { TokenBucket } from "../../runtime/token-bucket.js";
 
 export interface CallBudget {
@@ -36,7 +36,7 @@ export const CALL_BUDGET: CallBudget = { open: 32, openPerClient: 16, perS: 50, 
 
 /** Returns the name under which a client's calls are counted: its certificate's first identity, or else its address. */
 export function clientName([identity]: readonly string[], address = "unknown"): string {
-  return identity === undefined ? clientKeyOf(address) : `certificate ${identity}`;
+  return identity === undefined ? clientLimitKey(address) : `certificate ${identity}`;
 }
 
 /** Rate limits are tracked for at most this many clients. The least recently seen idle client is dropped first. */

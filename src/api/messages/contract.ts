@@ -30,12 +30,12 @@ type OutageMessage = cluster.services.api.SilentSource.$Properties;
 /**
  * Returns the response of List. It includes a hash of the reputation scores, which clients can compare with their own.
  */
-export function listMessageOf(
+export function buildListResponse(
   views: readonly NodeView[],
   outages: readonly DependencyOutage[] = [],
   cache?: ClusterCache,
 ): NodesStateMessage {
-  return { states: views.map(messageOf), ...buildClusterWideFields(views, outages, cache) };
+  return { states: views.map(buildNodeMessage), ...buildClusterWideFields(views, outages, cache) };
 }
 
 function buildClusterWideFields(
@@ -66,7 +66,7 @@ export class ListEncoder {
     const record = view.state ?? view.beacon;
     const cached = record === undefined ? undefined : this.#encodedNodes.get(record);
     if (cached !== undefined && isShallowEqual(cached.view, view)) return cached.bytes;
-    const bytes = NodesStateResponse.encode({ states: [messageOf(view)] }).finish();
+    const bytes = NodesStateResponse.encode({ states: [buildNodeMessage(view)] }).finish();
     if (record !== undefined) this.#encodedNodes.set(record, { view, bytes });
     return bytes;
   }
@@ -103,7 +103,7 @@ function outageMessage({ source, reason, detail, sinceMs, forMs }: DependencyOut
  * Converts one node to its protobuf message. An untrusted node gets no unsigned `beacon` and no workloads, because
  * clients of Vistara Hypercore ignore the field `trust` and would use them. Its signed bytes are still included.
  */
-export function messageOf(view: NodeView): NodeStateMessage {
+export function buildNodeMessage(view: NodeView): NodeStateMessage {
   const { trust, detail, alive, fault, knownUntilMs, beacon, state, rotations, reputation } = view;
   const message: NodeStateMessage = {
     node: { id: view.id, ip: view.address, name: view.name, datacenter: view.datacenter },

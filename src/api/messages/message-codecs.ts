@@ -40,7 +40,7 @@ export const PROBED_HOST_CODEC = messageCodec<ibrl.v1.ProbedHost.$Properties, Pr
   isGuest: flag,
 });
 
-export const SCAN_FIGURES = messageCodec<ibrl.v1.ScanFigures.$Properties, ScanFigures>({
+export const SCAN_FIGURES_CODEC = messageCodec<ibrl.v1.ScanFigures.$Properties, ScanFigures>({
   rounds: number,
   replies: list(number, Infinity),
   rttUs: optional(number),

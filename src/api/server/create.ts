@@ -9,7 +9,7 @@ import type { Agents } from "../../sidecar/self/agents.js";
 import type { Self } from "../../sidecar/self/self.js";
 import type { Attestor } from "../../sidecar/view/attestor.js";
 import type { LinkHistory } from "../../sidecar/probe/links/link-history.js";
-import type { LiveView } from "../../sidecar/view/live-state.js";
+import type { PageStateCache } from "../../sidecar/view/live-state.js";
 import type { ClusterView } from "../../sidecar/view/cluster-view.js";
 import { formatHostPort } from "../guard/bind-address.js";
 import { CallerGuard } from "../guard/caller.js";
@@ -27,7 +27,7 @@ const SHUTDOWN_GRACE_MS = 2_000;
 export interface ServerDeps {
   tls: TlsFiles | undefined;
   view: ClusterView;
-  live: LiveView;
+  live: PageStateCache;
   history: LinkHistory;
   attestor: Attestor;
   probes: Probe["onDemand"];

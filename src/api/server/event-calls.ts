@@ -26,7 +26,7 @@ export interface EventHandler {
   ) => Promise<{ type_url: string; value: Uint8Array }>;
 }
 type Event = cluster.services.api.ClusterEvent;
-export type EventEntry = readonly [Event, EventHandler];
+export type EventRegistration = readonly [Event, EventHandler];
 
 const PROTO_PACKAGE = "cluster.services.api";
 type EventMessageName = "PolicyQuery" | "PolicyContext" | "BeaconAttestation" | "ProofVerification";
@@ -43,7 +43,7 @@ export function eventHandler<const Q extends EventMessageName, const S extends E
     signal: AbortSignal,
     audience: string | undefined,
   ) => Promise<Parameters<(typeof api)[S]["encode"]>[0]>,
-): EventEntry {
+): EventRegistration {
   return [
     event,
     {
@@ -89,7 +89,7 @@ export function eventCalls(handlers: ReadonlyMap<Event, EventHandler>): Handlers
  * this node. `attestation_data` is an ibrl.v1.AttestationRequest in the request, and the signed Attestation in the
  * response.
  */
-export function beaconAttestEvent(attestor: Attestor): EventEntry {
+export function beaconAttestEvent(attestor: Attestor): EventRegistration {
   const names = ["BeaconAttestation", "BeaconAttestation"] as const;
   return eventHandler(api.ClusterEvent.BEACON_ATTEST, names, async (message, _, audience) => {
     const { nonce, workload } = decodeOrThrow("AttestationRequest in its attestation_data", () =>

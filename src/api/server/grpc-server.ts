@@ -7,7 +7,7 @@ import { EventsDefinition, ProbesDefinition, SERVICE_NAME } from "../messages/se
 import { grpcService } from "./calls.js";
 import { listCall, ListDefinition } from "./list-call.js";
 import type { ClusterReader } from "./cluster-reader.js";
-import { eventCalls, type EventEntry } from "./event-calls.js";
+import { eventCalls, type EventRegistration } from "./event-calls.js";
 import type { FeatureCalls } from "./feature-calls.js";
 import { GrpcPort, type GrpcPortOptions } from "./grpc-port.js";
 import { addLazyService, REFLECTION_METHODS } from "./late-service.js";
@@ -19,7 +19,7 @@ export interface GrpcApiOptions extends GrpcPortOptions {
   /** If the field is absent, the server does not offer the service Probes. */
   probes?: Pick<OnDemandProbes, "run">;
   /** Each entry handles one event of the gRPC call Dispatch. */
-  events?: readonly EventEntry[];
+  events?: readonly EventRegistration[];
   calls?: readonly FeatureCalls[];
 }
 

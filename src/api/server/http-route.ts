@@ -1,14 +1,14 @@
 /** Defines the types of HTTP routes, for the built-in routes and those that optional features add. */
 import type { Registry } from "prom-client";
 import type { LinkHistory } from "../../sidecar/probe/links/link-history.js";
-import type { LiveView } from "../../sidecar/view/live-state.js";
+import type { PageStateCache } from "../../sidecar/view/live-state.js";
 import type { Caller } from "../guard/caller.js";
 import type { ClusterReader, Readiness } from "./cluster-reader.js";
 import { errorResponse, type HttpResponse } from "./http-response.js";
 
 /** The routes of the web UI read their data through this interface. */
 export interface PageSource {
-  live: LiveView;
+  live: PageStateCache;
   history: LinkHistory;
   nowMs: () => number;
 }

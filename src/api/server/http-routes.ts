@@ -3,7 +3,7 @@
  * with {"response": …}, and an error is {"error": "…"} with status 400, unless another status fits better.
  */
 import { protobufRoute } from "../earlier-releases.js";
-import { listMessageOf } from "../messages/contract.js";
+import { buildListResponse } from "../messages/contract.js";
 import { legacyJson } from "../messages/legacy-json.js";
 import type { ClusterReader } from "./cluster-reader.js";
 import { serveLinkHistory, streamLiveState, staticFileHandler } from "./http-page.js";
@@ -54,7 +54,7 @@ export async function runHandler(handler: () => HttpResponse | Promise<HttpRespo
 
 async function serveList({ reader }: RouteContext, { signal }: HttpRequest): Promise<HttpResponse> {
   return jsonResponse(200, {
-    response: legacyJson(listMessageOf(await reader.list({ signal }), reader.outages?.(), reader.cache)),
+    response: legacyJson(buildListResponse(await reader.list({ signal }), reader.outages?.(), reader.cache)),
   });
 }
 

@@ -12,7 +12,7 @@ import type {
   OnDemandScanRequest,
 } from "../../sidecar/probe/on-demand-probes.js";
 import type { ProbesDefinition } from "../messages/service-definition.js";
-import { PROBE_REQUEST_CODEC, PROBED_HOST_CODEC, SCAN_FIGURES } from "../messages/message-codecs.js";
+import { PROBE_REQUEST_CODEC, PROBED_HOST_CODEC, SCAN_FIGURES_CODEC } from "../messages/message-codecs.js";
 import { CallError, type Handlers } from "./calls.js";
 
 type ProbeResponse = ibrl.v1.ProbeAnswer.$Properties;
@@ -41,7 +41,7 @@ function toProbeResponse(event: OnDemandEvent): ProbeResponse {
       refusal: { reason: event.refusal, ...(event.host === undefined ? {} : { host: probedHostMessage(event.host) }) },
     };
   if ("host" in event) return { host: probedHostMessage(event.host) };
-  if ("scan" in event) return { scan: SCAN_FIGURES.write(event.scan) };
+  if ("scan" in event) return { scan: SCAN_FIGURES_CODEC.write(event.scan) };
   if ("end" in event) return { end: { refused: event.end.refused, unreachable: event.end.unreachable ?? "" } };
   const { outcome, sequence, sentAtMs, ...more } = event.sample;
   return {

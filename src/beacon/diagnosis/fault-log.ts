@@ -7,7 +7,7 @@
  * is the cause, its peers report the fault without waiting.
  */
 import { UNRESPONSIVE_AFTER_PROBES } from "../quality/node-summary.js";
-import { MAX_FAULTS, MAX_OTHER_FAULTS } from "../records/link-codec.js";
+import { MAX_FAULTS, MAX_FAULTS_OUTSIDE_LINK_REPORTS } from "../records/link-codec.js";
 import { type FaultCode, isNotInFuture, type LinkFault, type PeerFault, type ScanCoverage } from "../records/record.js";
 import {
   type CountedProbe,
@@ -106,7 +106,7 @@ export class FaultLog {
   }
 
   /** Returns the faults that are signed in the link report for this peer. */
-  of(peer: string): readonly LinkFault[] {
+  faultsForLinkReport(peer: string): readonly LinkFault[] {
     return (this.#faults.get(peer) ?? []).filter(({ what }) => what !== "interruption").slice(0, MAX_FAULTS);
   }
 
@@ -128,11 +128,11 @@ export class FaultLog {
    * kept.
    */
   faultsOutsideLinkReports(linked: ReadonlySet<string>, probed: ReadonlySet<string>, nowMs: number): PeerFault[] {
-    const signed = new Set([...linked].flatMap((peer) => this.of(peer)));
+    const signed = new Set([...linked].flatMap((peer) => this.faultsForLinkReport(peer)));
     return this.all(probed, nowMs)
       .filter(({ peer, fault }) => !linked.has(peer) || !signed.has(fault))
       .sort((a, b) => comparePriority(a.fault, b.fault))
-      .slice(0, MAX_OTHER_FAULTS);
+      .slice(0, MAX_FAULTS_OUTSIDE_LINK_REPORTS);
   }
 
   isUndecided(peer: string): boolean {
@@ -148,14 +148,16 @@ export class FaultLog {
    * would take the delay as its baseline.
    */
   isDelayed(peer: string): boolean {
-    return this.of(peer).some((fault) => isActive(fault) && FAULT_CLASSIFICATION[fault.what].kind === "slow");
+    return this.faultsForLinkReport(peer).some(
+      (fault) => isActive(fault) && FAULT_CLASSIFICATION[fault.what].kind === "slow",
+    );
   }
 
   /**
    * Begins, updates and ends faults from the links' probes. If `canJudge` is false, as after a stall of this process,
    * only faults that a scan found can begin, because a stall does not affect scans.
    */
-  judge(links: readonly ProbedLink[], nowMs: number, canJudge: boolean): void {
+  updateFaults(links: readonly ProbedLink[], nowMs: number, canJudge: boolean): void {
     const judged = links.map((link) => this.#evaluateLink(link, nowMs));
     const isAlarm = ({ what, untilMs }: LinkFault): boolean =>
       untilMs === undefined && FAULT_CLASSIFICATION[what].level === "bad";

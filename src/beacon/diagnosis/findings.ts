@@ -16,7 +16,7 @@ import {
   type LinkEvidence,
   type FaultLocation,
   locateFaults,
-  SCOPES,
+  FAULT_SCOPES,
 } from "./places.js";
 import { compareIssues, linkKeyOf, type LinkIssue } from "./link-issue.js";
 
@@ -107,7 +107,7 @@ export function findingsOf(inputs: LinksToDiagnose): Finding[] {
 
 /** Sorts the worst finding first: by level, and then by scope in the order host, cluster, boundary, link. */
 export function compareFindings(a: Finding, b: Finding): number {
-  const rank = ({ scope }: Finding): number => (scope === "host" ? -SCOPES.length : -SCOPES.indexOf(scope));
+  const rank = ({ scope }: Finding): number => (scope === "host" ? -FAULT_SCOPES.length : -FAULT_SCOPES.indexOf(scope));
   return (
     Number(a.level !== "bad") - Number(b.level !== "bad") ||
     rank(a) - rank(b) ||

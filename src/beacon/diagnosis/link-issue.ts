@@ -6,12 +6,12 @@ import { provesFalseReport } from "../quality/join.js";
 import type { LinkEnd, LinkNode, LinkView } from "../quality/links.js";
 import type { LinkFault } from "../records/record.js";
 import { compareKinds, type FindingKind, type FaultLevel, FAULT_CLASSIFICATION } from "./kinds.js";
-import { type CoarseKind, coarseKindOf } from "../earlier-releases.js";
+import { type Release02FindingKind, toRelease02FindingKind } from "../earlier-releases.js";
 
 export interface LinkIssue extends Omit<LinkFault, "what" | "sinceMs"> {
   kind: FindingKind;
   level: FaultLevel;
-  what: CoarseKind;
+  what: Release02FindingKind;
   /** `from` and `to` give the direction with more loss. If that is unknown, `from` is a node that probes the link. */
   from: LinkNode;
   to: LinkNode;
@@ -84,7 +84,7 @@ export function linkIssueOf(link: LinkView, options: LinkIssueOptions): LinkIssu
         ? probedBy === "b"
         : bToALossRatio > aToBLossRatio;
   return {
-    what: coarseKindOf(worst.claim.kind),
+    what: toRelease02FindingKind(worst.claim.kind),
     ...(isBack ? { from: b, to: a } : { from: a, to: b }),
     lossRatio,
     ...(rtt && { rttUs: rtt.p50Us }),
@@ -97,7 +97,7 @@ export function linkIssueOf(link: LinkView, options: LinkIssueOptions): LinkIssu
 export function issueFromFault({ what, ...fault }: LinkFault, from: LinkNode, to: LinkNode): LinkIssue {
   const { kind, level } = FAULT_CLASSIFICATION[what];
   const signers = [{ node: from.name, level }];
-  return { kind, level, what: coarseKindOf(kind), from, to, lossRatio: 0, ...fault, signers };
+  return { kind, level, what: toRelease02FindingKind(kind), from, to, lossRatio: 0, ...fault, signers };
 }
 
 /**

@@ -59,12 +59,13 @@ export function diagnoseHost({ own, peers, isMember, isEnding, nowMs }: OwnHostD
   const unexplained = signed.filter((issue) => !endsOf(issue).some((node) => node !== own.name && blamed.has(node)));
   const probed = links.filter(({ a, fromA }) => a.name === own.name && fromA !== undefined && fromA.half.sent > 0);
   if (!probed.some(hasEnoughProbesToJudge)) return { findings, troubles };
-  const isAffected = unexplained.length * 2 > probed.length || (unexplained.length > 0 && findings.some(isWide));
+  const isAffected =
+    unexplained.length * 2 > probed.length || (unexplained.length > 0 && findings.some(isBoundaryOrClusterFinding));
   return { state: isAffected ? "degraded" : "good", findings, troubles };
 }
 
 /** Returns whether the finding concerns a boundary or the whole cluster, rather than one node or link. */
-export function isWide({ scope }: Pick<Finding, "scope">): boolean {
+export function isBoundaryOrClusterFinding({ scope }: Pick<Finding, "scope">): boolean {
   return scope === "boundary" || scope === "cluster";
 }
 

@@ -12,8 +12,8 @@
 import type { FaultLevel } from "./kinds.js";
 import type { LinkIssue } from "./link-issue.js";
 
-export const SCOPES = ["link", "host", "boundary", "cluster"] as const;
-export type Scope = (typeof SCOPES)[number];
+export const FAULT_SCOPES = ["link", "host", "boundary", "cluster"] as const;
+export type Scope = (typeof FAULT_SCOPES)[number];
 
 /** These are the node names of a link's two ends. */
 export type LinkEndNames = readonly [string, string];

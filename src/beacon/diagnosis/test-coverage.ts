@@ -2,7 +2,7 @@
 import type { LinkView } from "../quality/links.js";
 import { omitUndefined } from "../omit-undefined.js";
 
-export interface TestCoverage {
+export interface LinkTestSummary {
   /** No link loses more than this, with 95 % confidence. */
   maxLossRatio: number;
   /** This counts the links without a successful scan, such as those to nodes with release 0.1 or 0.2. */
@@ -16,9 +16,9 @@ export interface TestCoverage {
 }
 
 /** Returns undefined if there is no link. */
-export function summarizeLinkTests(links: readonly LinkView[]): TestCoverage | undefined {
+export function summarizeLinkTests(links: readonly LinkView[]): LinkTestSummary | undefined {
   if (links.length === 0) return undefined;
-  const tested: TestCoverage = { maxLossRatio: 0, unscanned: 0, tcp: true };
+  const tested: LinkTestSummary = { maxLossRatio: 0, unscanned: 0, tcp: true };
   let packetBytes = Infinity;
   let paths = Infinity;
   for (const { a, b, fromA, fromB, rtt } of links) {

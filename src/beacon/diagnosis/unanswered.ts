@@ -10,7 +10,11 @@ import type { ClusterHealth } from "./verdict.js";
 type DownNodes = Pick<ClusterHealth, "missed" | "known">;
 
 /** Gives each link of an unresponsive node total loss and no round-trip time. */
-export function withUnanswered(links: readonly LinkView[], nodes: readonly NodeView[], verdict: DownNodes): LinkView[] {
+export function markUnresponsiveNodeLinks(
+  links: readonly LinkView[],
+  nodes: readonly NodeView[],
+  verdict: DownNodes,
+): LinkView[] {
   const unresponsive = new Set(unresponsiveNodes(nodes, verdict).map(({ name }) => name));
   return links.map((link) => {
     if (!unresponsive.has(link.a.name) && !unresponsive.has(link.b.name)) return link;
@@ -21,7 +25,7 @@ export function withUnanswered(links: readonly LinkView[], nodes: readonly NodeV
 }
 
 /** Returns the probed links, and also the links that unresponsive nodes had before they failed. */
-export function listedLinks(
+export function linksIncludingDownNodes(
   nodes: readonly NodeView[],
   verdict: DownNodes,
   nowMs: number,
@@ -37,7 +41,7 @@ export function listedLinks(
       if (peers.has(link.b.name) && !byPair.has(pair)) byPair.set(pair, link);
     }
   }
-  return withUnanswered([...byPair.values()], nodes, verdict);
+  return markUnresponsiveNodeLinks([...byPair.values()], nodes, verdict);
 }
 
 /**

@@ -13,7 +13,7 @@ import type { FindingKind, FaultLevel } from "./kinds.js";
 import { type PastFault, pastFaults, outageStartOf } from "./past.js";
 import { type LinkEndNames, endsOf } from "./places.js";
 import { signedFaultsOf } from "./signed-faults.js";
-import { type TestCoverage, summarizeLinkTests } from "./test-coverage.js";
+import { type LinkTestSummary, summarizeLinkTests } from "./test-coverage.js";
 import { compareIssues, linkKeyOf, type LinkIssue, linkIssueOf } from "./link-issue.js";
 
 export type { PastFault };
@@ -59,7 +59,7 @@ export interface ClusterHealth {
    * This summarizes which tests (loss, packet size, paths, TCP) the measured links had. It is absent if no link is
    * measured.
    */
-  tested?: TestCoverage;
+  tested?: LinkTestSummary;
   /**
    * The records of these nodes are refused, because of a key that differs from the pinned one, a duplicate ID, or two
    * contradicting signed states.
@@ -156,7 +156,7 @@ export function clusterHealthOf({
   links = measuredLinks(nodes, nowMs),
   badAfterMs,
 }: ClusterHealthInputs): ClusterHealth {
-  const outages = silent.filter((one) => one.source === "this-host" || hidesNodes(one, silent));
+  const outages = silent.filter((one) => one.source === "this-host" || outageHidesNodeStates(one, silent));
   const byName = new Map(nodes.map((view) => [view.name, view]));
   const aside = { left: 0, maintenance: 0, "no-sidecar": 0, "other-cluster": 0, "not-trusted": 0 };
   const known = new Map<string, AcknowledgedFault>();
@@ -273,7 +273,7 @@ export function linkIssueLookup({
  * Returns whether this outage of Consul makes the nodes' current state unknown. That is not so if the local agent only
  * refuses requests about itself, because it still forwards the others.
  */
-export function hidesNodes({ source, reason }: DependencyOutage, all: readonly DependencyOutage[]): boolean {
+export function outageHidesNodeStates({ source, reason }: DependencyOutage, all: readonly DependencyOutage[]): boolean {
   const ofConsul = all.filter((one) => one.source !== "this-host");
   return source !== "this-host" && (source !== "consul-agent" || reason === "no-answer" || ofConsul.length > 1);
 }

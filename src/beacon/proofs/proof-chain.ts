@@ -3,11 +3,20 @@
  * chain begins later, at an index that the last segment signs.
  */
 import type { Signed } from "../records/envelope.js";
-import { addSpansToTotals, endOf, type ProofSegment, type ProofSpan, type ProofSubject } from "./proof-record.js";
+import {
+  addSpansToTotals,
+  segmentEndMs,
+  type ProofSegment,
+  type ProofSpan,
+  type ProofSubject,
+} from "./proof-record.js";
 import type { ProofTotals } from "../records/record.js";
 
 /** This is the content of a run record (segment) before the allocation's identity and the chain position are added. */
-export type NewSegment = Pick<ProofSegment, "epoch" | "issuedAtMs" | "beaconHash" | "spans" | "events" | "ended"> & {
+export type SegmentContent = Pick<
+  ProofSegment,
+  "epoch" | "issuedAtMs" | "beaconHash" | "spans" | "events" | "ended"
+> & {
   restarts: number;
 };
 
@@ -15,15 +24,15 @@ export type NewSegment = Pick<ProofSegment, "epoch" | "issuedAtMs" | "beaconHash
  * Builds the run record (segment) that follows `last` in the hash chain, or the first one of a chain that starts at
  * `startedMs`. The record states that the node retains at most `keep` segments.
  */
-export function nextSegment(
+export function buildNextSegment(
   subject: ProofSubject,
   last: Signed<ProofSegment> | undefined,
   startedMs: number,
-  next: NewSegment,
+  next: SegmentContent,
   keep: number,
 ): ProofSegment {
   const { restarts, ...own } = next;
-  const fromMs = last === undefined ? startedMs : endOf(last.record);
+  const fromMs = last === undefined ? startedMs : segmentEndMs(last.record);
   const index = (last?.record.index ?? -1) + 1;
   return {
     ...subject,
@@ -81,7 +90,7 @@ export function checkChain(segments: readonly Signed<ProofSegment>[]): ChainChec
     ok: true,
     totals: final.record.totals,
     startedMs: first.record.fromMs,
-    endedMs: endOf(final.record),
+    endedMs: segmentEndMs(final.record),
     prunedSegments: index,
     gaps: [...gaps].map(([reason, ms]) => ({ reason, ms })),
   };
@@ -97,7 +106,8 @@ function checkSuccessor(before: Signed<ProofSegment>, { record }: Signed<ProofSe
   if (record.previousHash !== before.hash)
     return `names ${record.previousHash} as the one before; that is ${before.hash}`;
   if (last.ended !== "") return "a segment follows the one that ended the allocation";
-  if (record.fromMs !== endOf(last)) return `starts at ${record.fromMs}; the one before ended at ${endOf(last)}`;
+  if (record.fromMs !== segmentEndMs(last))
+    return `starts at ${record.fromMs}; the one before ended at ${segmentEndMs(last)}`;
   if (record.epoch < last.epoch) return `epoch ${record.epoch} is older than ${last.epoch}`;
   if (record.keptFrom < last.keptFrom) return `what was pruned is kept again, from ${record.keptFrom} on`;
   if (record.jobVersion < last.jobVersion) return `job version ${record.jobVersion} is older than ${last.jobVersion}`;

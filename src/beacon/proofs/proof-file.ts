@@ -6,7 +6,7 @@
  */
 import { isDeepStrictEqual } from "node:util";
 import { omitUndefined } from "../omit-undefined.js";
-import { BEACON, unverifiedKeyOf, type Purpose, verifyStatement, type Signed } from "../records/envelope.js";
+import { BEACON, readUnverifiedKey, type Purpose, verifyStatement, type Signed } from "../records/envelope.js";
 import { type Field, int, list, matching, message, type RecordOf, optional, RecordError } from "../records/fields.js";
 import { verifyInclusion } from "../merkle.js";
 import { checkChain } from "./proof-chain.js";
@@ -149,7 +149,7 @@ export function verifyEachChain<C, V>(chains: readonly C[], verify: (chain: C, i
 /** The limit is generous, because a node rotates its key only a few times a year. */
 const MAX_ROTATIONS = 256;
 
-export function proofFileText(file: ProofFile): string {
+export function serializeProofFile(file: ProofFile): string {
   return `${JSON.stringify(file, undefined, 1)}\n`;
 }
 
@@ -201,7 +201,7 @@ function verifyRotations(
   const waiting = new Map<number, { byOld: Buffer; byNew: Buffer; ends: string[] }>();
   for (const [i, [old = "", next = ""]] of sealed.entries()) {
     const [byOld, byNew] = [Buffer.from(old, "base64"), Buffer.from(next, "base64")];
-    const ends = [byOld, byNew].map((seal) => Buffer.from(unverifiedKeyOf(ROTATION, seal) ?? "").toString("hex"));
+    const ends = [byOld, byNew].map((seal) => Buffer.from(readUnverifiedKey(ROTATION, seal) ?? "").toString("hex"));
     if (ends.includes("") || ends[0] === ends[1])
       throw new VerificationError("rotations", "it is not sealed by an old and a new key", i + 1);
     waiting.set(i + 1, { byOld, byNew, ends });
@@ -219,13 +219,13 @@ function verifyRotations(
   }
 }
 
-export interface KeyTrust {
+export interface TrustedKeysAndRotations {
   /** The set has whole public keys in hex. */
   trusted: ReadonlySet<string>;
   rotations: readonly Rotation[];
 }
 
-interface ChainVerificationContext extends KeyTrust {
+interface ChainVerificationContext extends TrustedKeysAndRotations {
   verifyDecision: DecisionVerifier;
 }
 
@@ -238,7 +238,7 @@ type NodeAndEpoch = Pick<ProofSegment, "node" | "datacenter" | "epoch">;
 function verifyNodeRecord<R extends NodeAndEpoch>(
   purpose: Purpose<R>,
   sealed: string,
-  trust: KeyTrust,
+  trust: TrustedKeysAndRotations,
   steps: readonly [VerificationFailure["step"], VerificationFailure["step"]],
   position?: number,
 ): Signed<R> {
@@ -295,7 +295,7 @@ function verifyPlacementDecision(
 function verifyBeacons(
   beacons: readonly string[],
   verifiedRecords: readonly Signed<ProofSegment>[],
-  trust: KeyTrust,
+  trust: TrustedKeysAndRotations,
 ): Beacon[] {
   const named = [...new Map(verifiedRecords.map(({ record }) => [record.beaconHash, record] as const))];
   const records = beacons.map((sealed, i) => {
@@ -318,7 +318,7 @@ function verifyBeacons(
 function verifyRoot(
   { sealed, index, path: hashes }: RootProof,
   verifiedRecords: readonly Signed<ProofSegment>[],
-  trust: KeyTrust,
+  trust: TrustedKeysAndRotations,
 ): { aggregate: ProofAggregate; position: number } {
   const { record } = verifyNodeRecord(PROOF_AGGREGATE, sealed, trust, ["root", "root"]);
   if (!isSameNode(record, verifiedRecords[0]?.record))
@@ -341,7 +341,7 @@ function isSameNode(a: NodeAndEpoch, b: NodeAndEpoch | undefined): boolean {
  */
 export function untrustedKeyReason(
   { record, key }: Signed<NodeAndEpoch>,
-  { trusted, rotations }: KeyTrust,
+  { trusted, rotations }: TrustedKeysAndRotations,
 ): string | undefined {
   const own = rotations.filter(({ node, datacenter }) => node === record.node && datacenter === record.datacenter);
   for (const start of trusted) {

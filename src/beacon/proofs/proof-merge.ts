@@ -20,7 +20,7 @@ import {
   sha256HexField,
   PROOF_FILE_CODEC,
   type ProofFile,
-  proofFileText,
+  serializeProofFile,
   type VerifiedChain,
   catchVerificationError,
   verifyProofFile,
@@ -62,12 +62,12 @@ export class MergeError extends Error {
   }
 }
 
-export function mergedFileText(merged: MergedProofs): string {
+export function serializeMergedProofs(merged: MergedProofs): string {
   return `${JSON.stringify(merged, undefined, 1)}\n`;
 }
 
 /** Returns whether parsed JSON looks like a file of `proof merge` or `proof extract`. Does not validate it. */
-export function isMerged(content: unknown): boolean {
+export function looksLikeMergedProofs(content: unknown): boolean {
   return typeof content === "object" && content !== null && "aggregate" in content;
 }
 
@@ -102,7 +102,7 @@ export function mergeProofs(
       const { allocation } = (verdict.chains[i] as VerifiedChain).last.record;
       const file: ProofFile = { v: 1, chains: [chain], rotations };
       const other = found.get(allocation);
-      if (other !== undefined && proofFileText(other.file) !== proofFileText(file)) {
+      if (other !== undefined && serializeProofFile(other.file) !== serializeProofFile(file)) {
         throw new MergeError(
           "contradiction",
           `allocation ${allocation} is in ${other.name} and, not the same, in ${name}: leave the older one out`,
@@ -112,7 +112,7 @@ export function mergeProofs(
     }
   }
   const files = [...found].sort(([a], [b]) => (a < b ? -1 : 1)).map(([allocation, { file }]) => ({ allocation, file }));
-  const { root, proofs } = merkleTree(files.map(({ file }, index) => leafOf(file, index, files.length)));
+  const { root, proofs } = merkleTree(files.map(({ file }, index) => hashMerkleLeaf(file, index, files.length)));
   return {
     v: 1,
     aggregate: { count: files.length, root: toHex(root) },
@@ -144,7 +144,7 @@ export function extractProof(content: unknown, workload: string): MergedProofs {
 }
 
 /** Verifies a merged or extracted file. If `root` (in hex) is given, the file must have that root. Never throws. */
-export function verifyMerged(
+export function verifyMergedProofs(
   content: unknown,
   root: string | undefined,
   trusted: ReadonlySet<string>,
@@ -174,8 +174,8 @@ export function verifyMerged(
   });
 }
 
-export function leafOf(file: ProofFile, index: number, count: number): Uint8Array {
-  return createHash("sha256").update(`${index} ${count}\n`).update(proofFileText(file)).digest();
+export function hashMerkleLeaf(file: ProofFile, index: number, count: number): Uint8Array {
+  return createHash("sha256").update(`${index} ${count}\n`).update(serializeProofFile(file)).digest();
 }
 
 function isIncludedInMerkleRoot(
@@ -183,7 +183,7 @@ function isIncludedInMerkleRoot(
   { count, root }: MergedProofs["aggregate"],
 ): boolean {
   const bytes = (hex: string) => Buffer.from(hex, "hex");
-  return verifyInclusion(leafOf(file, index, count), index, count, path.map(bytes), bytes(root));
+  return verifyInclusion(hashMerkleLeaf(file, index, count), index, count, path.map(bytes), bytes(root));
 }
 
 function parseMergedProofs(content: unknown): MergedProofs | undefined {

@@ -153,14 +153,14 @@ export const PROOF_AGGREGATE: Purpose<ProofAggregate> = {
 };
 
 /** Returns the summary of a run record (its hash, signature and totals) that the node includes in its signed state. */
-export function referenceTo({ record, hash, signature }: Signed<ProofSegment>): ProofReference {
+export function toProofReference({ record, hash, signature }: Signed<ProofSegment>): ProofReference {
   const { issuedAtMs, driver, totals, spans } = record;
   const { cpuPpm, memoryBytes } = spans.at(-1) ?? {};
   const known = { hash, issuedAtMs, driver, totals, signature: Buffer.from(signature).toString("hex") };
   return { ...known, ...omitUndefined({ cpuPpm, memoryBytes }) };
 }
 
-export function endOf(segment: { fromMs: number; spans: readonly ProofSpan[] }): number {
+export function segmentEndMs(segment: { fromMs: number; spans: readonly ProofSpan[] }): number {
   return segment.spans.at(-1)?.endMs ?? segment.fromMs;
 }
 

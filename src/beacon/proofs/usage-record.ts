@@ -79,13 +79,13 @@ const peerWorkloadTrafficFields = {
   meteredMs: int(),
 };
 /** This is the traffic that the signer exchanged with a workload on a peer. `key` and `node` identify that peer. */
-export interface UsageSeen extends RecordOf<typeof peerWorkloadTrafficFields> {}
+export interface PeerWorkloadTraffic extends RecordOf<typeof peerWorkloadTrafficFields> {}
 
 const ENTRY_CODECS = { rows: message(allocationRowFields), seen: message(peerWorkloadTrafficFields) };
 
 /** Throws RecordError if a field of this entry of a traffic report is out of range. */
-export function checkEntry(...[kind, entry]: ["rows", UsageRow] | ["seen", UsageSeen]): void {
-  ENTRY_CODECS[kind].read(ENTRY_CODECS[kind].write(entry as UsageRow & UsageSeen));
+export function validateUsageEntry(...[kind, entry]: ["rows", UsageRow] | ["seen", PeerWorkloadTraffic]): void {
+  ENTRY_CODECS[kind].read(ENTRY_CODECS[kind].write(entry as UsageRow & PeerWorkloadTraffic));
 }
 
 const usageStatementFields = {
@@ -107,7 +107,7 @@ const usageStatementFields = {
   rows: list(message(allocationRowFields), MAX_ENTRIES, (a, b) => compareRows(a, b) < 0),
   /** The field is true if the operator set no price, so that the report uses the default price. */
   isDefaultPrice: { ...trueOrAbsent, wire: "default_price" },
-  seen: list(message(peerWorkloadTrafficFields), MAX_ENTRIES, (a, b) => compareSeen(a, b) < 0),
+  seen: list(message(peerWorkloadTrafficFields), MAX_ENTRIES, (a, b) => comparePeerWorkloadTraffic(a, b) < 0),
 };
 export interface UsageStatement extends RecordOf<typeof usageStatementFields> {}
 
@@ -129,7 +129,7 @@ export const USAGE: Purpose<UsageStatement> = {
 };
 
 /** Returns whether the report covers its whole period. */
-export function isClosed({
+export function coversWholePeriod({
   untilMs,
   periodStartMs,
   periodMs,
@@ -142,7 +142,7 @@ export function statementName({ periodStartMs, part }: Pick<UsageStatement, "per
   return `${periodStartMs}-${part}`;
 }
 
-export function periodStartIn(name: string): number {
+export function parsePeriodStart(name: string): number {
   return Number(name.split("-")[0]);
 }
 
@@ -161,11 +161,11 @@ export function compareRows(a: UsageRow, b: UsageRow): number {
 export function comparePeers(a: UsagePeer, b: UsagePeer): number {
   return compareStrings(a.key, b.key) || (a.priceMicroUsdPerGb ?? -1) - (b.priceMicroUsdPerGb ?? -1);
 }
-export function compareSeen(a: UsageSeen, b: UsageSeen): number {
+export function comparePeerWorkloadTraffic(a: PeerWorkloadTraffic, b: PeerWorkloadTraffic): number {
   return comparePeers(a, b) || compareStrings(a.allocation, b.allocation);
 }
 
-export function periodOf(ms: number, periodMs: number): number {
+export function floorToPeriodStart(ms: number, periodMs: number): number {
   return Math.floor(ms / periodMs) * periodMs;
 }
 
@@ -226,6 +226,6 @@ export function usageDocument({ record, sealed }: Signed<UsageStatement>): strin
 }
 
 /** Returns the signed bytes without verifying them, or null if the document has none. */
-export function sealedUsageIn(document: Uint8Array): Uint8Array | null {
+export function extractSignedUsageBytes(document: Uint8Array): Uint8Array | null {
   return parseSignedDocument(document)?.sealed ?? null;
 }

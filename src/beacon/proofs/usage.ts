@@ -6,7 +6,7 @@ import type { Signed } from "../records/envelope.js";
 import {
   type ByteCounts,
   compareStatements,
-  isClosed,
+  coversWholePeriod,
   compareStrings,
   type UsagePeer,
   type UsageRow,
@@ -26,25 +26,25 @@ const TOLERANCE_BYTES = 64 * 1024;
  * `differs` means that packets were lost or one of them reports false counts. `unconfirmed` means that the peer counted
  * for a shorter time or not at all. `open` means that one of them has not finished the period yet.
  */
-export type PeerVerdict = "agreed" | "differs" | "unconfirmed" | "open";
+export type PeerCrossCheckResult = "agreed" | "differs" | "unconfirmed" | "open";
 
 interface MeteredByteCounts extends ByteCounts {
   meteredMs: number;
 }
 
-export type AllocationUsage = ReturnType<typeof usageOf>[number];
+export type AllocationUsage = ReturnType<typeof summarizeUsage>[number];
 
 /**
  * Sums signed traffic reports into each allocation's usage, sorted by period, node and allocation. A report that the
  * node later replaced with a more complete one is ignored.
  */
-export function usageOf(statements: readonly Signed<UsageStatement>[]) {
-  const newest = newestOf(statements);
+export function summarizeUsage(statements: readonly Signed<UsageStatement>[]) {
+  const newest = dropSupersededReports(statements);
   const latest = new Map<string, number>();
   for (const { record, key } of newest) latest.set(key.hex, Math.max(latest.get(key.hex) ?? 0, record.periodStartMs));
   // A report that a restart left incomplete is final once the node has signed a later period.
   const isFinal = (key: string, { periodStartMs, periodMs }: Period, untilMs: number): boolean =>
-    isClosed({ untilMs, periodStartMs, periodMs }) || (latest.get(key) ?? 0) > periodStartMs;
+    coversWholePeriod({ untilMs, periodStartMs, periodMs }) || (latest.get(key) ?? 0) > periodStartMs;
   const witnesses = collectPeerTrafficCounts(newest);
   const found = new Map<string, ReportRow[]>();
   for (const { record, key, hash } of newest) {
@@ -138,7 +138,7 @@ function sumAllocationRows(parts: readonly ReportRow[]) {
  * Drops the traffic reports that a node has replaced with a more complete one for the same period and part, even if it
  * signed that one with another key.
  */
-export function newestOf(statements: readonly Signed<UsageStatement>[]): Signed<UsageStatement>[] {
+export function dropSupersededReports(statements: readonly Signed<UsageStatement>[]): Signed<UsageStatement>[] {
   const newest = new Map<string, Signed<UsageStatement>>();
   for (const one of [...statements].sort((a, b) => compareStatements(a.record, b.record))) {
     const { datacenter, node, periodStartMs, periodMs, part } = one.record;
@@ -176,7 +176,7 @@ function collectPeerTrafficCounts(statements: readonly Signed<UsageStatement>[])
  * Compares the node's count of its traffic with a peer (`peer`) with that peer's own count (`seen`) for a finished
  * period.
  */
-function compareCounts(peer: ByteCounts, seen: MeteredByteCounts | undefined, meteredMs: number): PeerVerdict {
+function compareCounts(peer: ByteCounts, seen: MeteredByteCounts | undefined, meteredMs: number): PeerCrossCheckResult {
   if (seen === undefined) return "unconfirmed";
   if (isWithinTolerance(peer.bytesIn, seen.bytesIn) && isWithinTolerance(peer.bytesOut, seen.bytesOut)) return "agreed";
   // The peer misses traffic from before it learned of the workload, but it cannot have counted more than the node did.

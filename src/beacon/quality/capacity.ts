@@ -18,7 +18,7 @@ const RATE_TOLERANCE = 0.05;
 export const TEST_STATES = ["agreed", "disputed", "unconfirmed", "refused"] as const;
 
 /** This is the result of the last bandwidth test in one direction of a link. */
-export interface TestedLink {
+export interface LinkBandwidthResult {
   /** `disputed` means that the two ends signed different rates, and `unconfirmed` that the tested node signed none. */
   state: (typeof TEST_STATES)[number];
   /** This is the lower of the two ends' rates. It is absent if the test was refused. */
@@ -33,7 +33,7 @@ type TestParticipant = Pick<NodeState, "node" | "issuedAtMs" | "bandwidthTests">
  * Returns the last test of `subject` by `tester`. Returns undefined if there was none in the last week, or if the
  * subject takes no part in tests.
  */
-export function lastTestOf(subject: TestParticipant, tester: TestParticipant): TestedLink | undefined {
+export function lastTestOf(subject: TestParticipant, tester: TestParticipant): LinkBandwidthResult | undefined {
   const sent = subject.bandwidthTests?.filter(({ hasSent }) => hasSent);
   if (sent === undefined || sent.length === 0) return undefined;
   const signed = new Map(sent.filter(({ peer }) => peer === tester.node).map((test) => [test.id, test]));
@@ -103,7 +103,10 @@ function recentTests({ bandwidthTests = [], issuedAtMs }: TestParticipant): Band
   );
 }
 
-function joinTestResults({ kbit, isSteady, endedAtMs }: BandwidthTest, other: BandwidthTest | undefined): TestedLink {
+function joinTestResults(
+  { kbit, isSteady, endedAtMs }: BandwidthTest,
+  other: BandwidthTest | undefined,
+): LinkBandwidthResult {
   if (kbit === undefined) return { state: "refused", isSteady, endedAtMs };
   if (other?.kbit === undefined) return { state: "unconfirmed", kbit, isSteady, endedAtMs };
   return {

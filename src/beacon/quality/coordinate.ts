@@ -20,13 +20,13 @@ const NS_PER_S = 1e9;
 const NS_PER_US = 1_000;
 
 /** Returns whether the coordinate is still at the origin where Serf starts every node, so that it gives no distance. */
-export function isInitial({ vector, error }: Vivaldi): boolean {
+export function isInitialCoordinate({ vector, error }: Vivaldi): boolean {
   return error >= INITIAL_ERROR && vector.every((x) => x === 0);
 }
 
 export function isUsable(c: Vivaldi): boolean {
   const finite = [...c.vector, c.error, c.adjustment, c.height].every((x) => Number.isFinite(x));
-  return finite && c.vector.length > 0 && !isInitial(c);
+  return finite && c.vector.length > 0 && !isInitialCoordinate(c);
 }
 
 /**
@@ -54,7 +54,7 @@ export function durationUs(ns: number): number | undefined {
 }
 
 /** Returns the round-trip time that two signed coordinates predict, or undefined if they allow no estimate. */
-export function signedDistanceUs(a: Coordinate, b: Coordinate): number | undefined {
+export function coordinateDistanceUs(a: Coordinate, b: Coordinate): number | undefined {
   const ns = distance(toVivaldiInNs(a), toVivaldiInNs(b));
   return ns === undefined ? undefined : durationUs(ns);
 }
@@ -63,7 +63,7 @@ export function signedDistanceUs(a: Coordinate, b: Coordinate): number | undefin
  * Converts a coordinate from Consul's seconds to the nanoseconds of a state record. Returns undefined if it is not
  * usable.
  */
-export function signedCoordinate(seconds: Vivaldi): Coordinate | undefined {
+export function toRecordCoordinate(seconds: Vivaldi): Coordinate | undefined {
   if (!isUsable(seconds)) return undefined;
   const ns = (value: number): number => Math.round(value * NS_PER_S) + 0; // Adding 0 turns -0 into 0.
   return {

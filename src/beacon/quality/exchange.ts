@@ -16,7 +16,7 @@
  */
 import { hash } from "node:crypto";
 
-export const CHUNK_PROBES = 16;
+export const PROBES_PER_CHUNK = 16;
 const HASH_DOMAIN = "hypercore-ibrl exchange v1";
 /**
  * A chunk covers 16 probes. It is a bitmap, in which bit i stands for sequence 16·index + i, followed by the first 8
@@ -75,7 +75,7 @@ export function compareExchanges(
   const first = Math.max(sender.firstChunk, reflector.firstChunk);
   const last = Math.min(sender.lastChunk, reflector.lastChunk);
   if (last < first) return undefined;
-  const sent = (last - first + 1) * CHUNK_PROBES;
+  const sent = (last - first + 1) * PROBES_PER_CHUNK;
   const loss: LossFromBothEnds = { sent, forwardLost: sent, backwardLost: 0, compared: 0 };
   let isFalseClaim = false;
   let isMismatch = false;
@@ -141,14 +141,14 @@ export class ExchangeLog {
    * is already closed.
    */
   add(sequence: number, sentTimestamp: bigint, answeredTimestamp: bigint): void {
-    const index = Math.floor(sequence / CHUNK_PROBES);
+    const index = Math.floor(sequence / PROBES_PER_CHUNK);
     if (index < this.nextChunkToClose) return;
     // A reflector that joins a running session skips the first chunk of 16 probes, because it saw only a part of it.
     this.firstChunkIndex ??= sequence === 0 ? 0 : index + 1;
     if (index < this.firstChunkIndex) return;
     let chunk = this.openChunks.get(index);
     if (chunk === undefined) this.openChunks.set(index, (chunk = { bitmap: 0, times: [] }));
-    const at = sequence % CHUNK_PROBES;
+    const at = sequence % PROBES_PER_CHUNK;
     if ((chunk.bitmap >> at) & 1) return;
     chunk.bitmap |= 1 << at;
     chunk.times[2 * at] = sentTimestamp;
@@ -167,7 +167,7 @@ export class ExchangeLog {
    * Finishes the chunks of 16 probes that lie entirely below `sequence`. The caller expects no more replies for them.
    */
   closeBelow(sequence: number): void {
-    const end = Math.floor(sequence / CHUNK_PROBES);
+    const end = Math.floor(sequence / PROBES_PER_CHUNK);
     if (end <= this.nextChunkToClose) return;
     this.nextChunkToClose = end;
     for (const [index, { bitmap, times }] of this.openChunks) {
@@ -200,9 +200,9 @@ function encodeChunk(session: number, index: number, bitmap: number, times: read
   view.setUint16(0, session);
   view.setUint32(2, index);
   view.setUint16(6, bitmap);
-  for (let i = 0, at = 8; i < CHUNK_PROBES; i += 1) {
+  for (let i = 0, at = 8; i < PROBES_PER_CHUNK; i += 1) {
     if (((bitmap >> i) & 1) === 0) continue;
-    view.setUint32(at, index * CHUNK_PROBES + i);
+    view.setUint32(at, index * PROBES_PER_CHUNK + i);
     view.setBigUint64(at + 4, times[2 * i] as bigint);
     view.setBigUint64(at + 12, times[2 * i + 1] as bigint);
     at += 20;

@@ -6,7 +6,7 @@
  * ends measured them and their windows overlap by half of the shorter one. A round trip covers both directions, so
  * honest ends differ only because they measured at different moments.
  */
-import type { SignedLinkHalf } from "../records/record.js";
+import type { SignedLinkReport } from "../records/record.js";
 import { compareExchanges, type LossFromBothEnds } from "./exchange.js";
 
 export type { LossFromBothEnds };
@@ -15,7 +15,7 @@ export type { LossFromBothEnds };
  * `outgoing` records the probes that this node sent and got replies to, and `incoming` the peer's probes that it
  * replied to.
  */
-export type LinkReport = Pick<SignedLinkHalf, "startMs" | "endMs" | "received" | "rtt" | "outgoing" | "incoming">;
+export type LinkReport = Pick<SignedLinkReport, "startMs" | "endMs" | "received" | "rtt" | "outgoing" | "incoming">;
 
 export type DisputeReason =
   /** The ends have different hashes for the same probes, so one of them shifted times or invented exchanges. */

@@ -11,13 +11,13 @@
  * the worse of its two ends' values, so that no end can make it look better than the other end reports.
  * docs/explain/measurements.md says what this cannot detect.
  */
-import { type TestedLink, lastTestOf } from "./capacity.js";
-import { signedDistanceUs } from "./coordinate.js";
+import { type LinkBandwidthResult, lastTestOf } from "./capacity.js";
+import { coordinateDistanceUs } from "./coordinate.js";
 import { type DisputeReason, provesFalseReport, type JoinedLink, type LossFromBothEnds, joinReports } from "./join.js";
 import { isCurrent, isTrusted, type NodeView } from "../trust/node-view.js";
 import { omitUndefined } from "../omit-undefined.js";
-import { type Coordinate, DEFAULT_SKEW_MS, type LinkPresent, type SignedLinkHalf } from "../records/record.js";
-import { deriveCurrentValues } from "../earlier-releases.js";
+import { type Coordinate, DEFAULT_SKEW_MS, type CurrentLinkValues, type SignedLinkReport } from "../records/record.js";
+import { deriveCurrentLinkValues } from "../earlier-releases.js";
 
 export const LINK_STATES = ["agreed", "disputed", "unconfirmed", "estimated", "unknown"] as const;
 export type LinkState = (typeof LINK_STATES)[number];
@@ -33,7 +33,7 @@ export interface LinkNode {
  * `loss`, but still records which probes it saw.
  */
 export interface LinkEnd {
-  half: SignedLinkHalf;
+  half: SignedLinkReport;
   /**
    * This is the time since the report's window ended. It is negative if the signer's clock is ahead of the reader's.
    */
@@ -78,8 +78,8 @@ export interface LinkView extends LinkValues {
    */
   estimateUs?: number;
   /** These are the last bandwidth tests from a to b and from b to a. */
-  aToBTest?: TestedLink;
-  bToATest?: TestedLink;
+  aToBTest?: LinkBandwidthResult;
+  bToATest?: LinkBandwidthResult;
   /** This is the age of the older report, or of the older state if the link is only estimated. */
   ageMs?: number;
 }
@@ -219,7 +219,9 @@ function buildLinkView(a: ReportingNode, b: ReportingNode): LinkView {
   if (ofA !== undefined) link.fromA = withProbeLoss(ofA, joined.fromA);
   if (ofB !== undefined) link.fromB = withProbeLoss(ofB, joined.fromB);
   const estimateUs =
-    a.coordinate === undefined || b.coordinate === undefined ? undefined : signedDistanceUs(a.coordinate, b.coordinate);
+    a.coordinate === undefined || b.coordinate === undefined
+      ? undefined
+      : coordinateDistanceUs(a.coordinate, b.coordinate);
   if (estimateUs !== undefined) link.estimateUs = estimateUs;
 
   const aToBTest = lastTestOf(a.tests, b.tests);
@@ -242,7 +244,12 @@ function buildLinkView(a: ReportingNode, b: ReportingNode): LinkView {
 }
 
 /** Returns the link's state for tables and policies. Differing round-trip times do not count as a dispute there. */
-export function plainState({ state, reason, fromA, fromB }: LinkView): Pick<LinkView, "state" | "reason"> {
+export function linkStateIgnoringRttDispute({
+  state,
+  reason,
+  fromA,
+  fromB,
+}: LinkView): Pick<LinkView, "state" | "reason"> {
   if (reason === undefined) return { state };
   if (provesFalseReport(reason)) return { state, reason };
   return { state: (fromA?.joined?.compared ?? 0) + (fromB?.joined?.compared ?? 0) > 0 ? "agreed" : "unconfirmed" };
@@ -285,9 +292,9 @@ function splitLoss(lossRatio: number, aToB: number, bToA: number): LinkValues {
 }
 
 /** Returns an end's current values, or undefined if it sends no probes. */
-function currentValuesOfEnd(end: LinkEnd | undefined, other: LinkEnd | undefined): LinkPresent | undefined {
+function currentValuesOfEnd(end: LinkEnd | undefined, other: LinkEnd | undefined): CurrentLinkValues | undefined {
   if (end?.loss === undefined) return undefined;
-  return end.half.present ?? deriveCurrentValues(end.half, end.loss.ratio, other?.half);
+  return end.half.present ?? deriveCurrentLinkValues(end.half, end.loss.ratio, other?.half);
 }
 
 /**
@@ -356,7 +363,7 @@ export function explainsLoss(explained: number, ratio: number): boolean {
 }
 
 /** Returns undefined for an end that sends no probes. */
-export function probeLoss(half: SignedLinkHalf, joined?: LossFromBothEnds): ProbeLoss | undefined {
+export function probeLoss(half: SignedLinkReport, joined?: LossFromBothEnds): ProbeLoss | undefined {
   if (half.sent === 0) return undefined;
   const claimed = (half.sent - half.received) / half.sent;
   const own = selfReportedLossSplit(half);
@@ -380,7 +387,7 @@ interface LossSplit {
 const NO_LOSS: LossSplit = { out: 0, back: 0 };
 
 /** Returns the loss by direction as the sender reports it. It is ignored if it adds up to more than the total loss. */
-function selfReportedLossSplit({ sent, received, direction }: SignedLinkHalf): LossSplit {
+function selfReportedLossSplit({ sent, received, direction }: SignedLinkReport): LossSplit {
   if (direction === undefined || direction.forwardLost + direction.backwardLost > sent - received) return NO_LOSS;
   return lossSplitFromCounts(direction, sent);
 }

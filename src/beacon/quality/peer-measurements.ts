@@ -12,7 +12,7 @@ import { omitUndefined } from "../omit-undefined.js";
 import type { ClusterCache } from "./cluster-cache.js";
 
 /** A link needs this many probes in its window before its values count. */
-export const SETTLED_PROBES = 20;
+export const MIN_PROBES_TO_JUDGE_LINK = 20;
 
 /**
  * Returns whether either node has sent enough probes to judge the link. That is also so if it has signed an active
@@ -24,7 +24,7 @@ export function hasEnoughProbesToJudge({ fromA, fromB }: Pick<LinkView, "fromA" 
 
 function hasEnoughProbes(end: LinkEnd | undefined): boolean {
   const { sent = 0, faults } = end?.half ?? {};
-  return sent >= SETTLED_PROBES || faults?.some(({ untilMs }) => untilMs === undefined) === true;
+  return sent >= MIN_PROBES_TO_JUDGE_LINK || faults?.some(({ untilMs }) => untilMs === undefined) === true;
 }
 
 /** Estimates the time until the link has enough probes, from the rate at which they are sent. */
@@ -32,7 +32,7 @@ export function msUntilEnoughProbes({ fromA, fromB }: Pick<LinkView, "fromA" | "
   const left = [fromA, fromB].flatMap((end) => {
     if (end === undefined || end.half.sent === 0) return [];
     const { sent, startMs, endMs } = end.half;
-    return [((SETTLED_PROBES - sent) * (endMs - startMs)) / sent - end.ageMs];
+    return [((MIN_PROBES_TO_JUDGE_LINK - sent) * (endMs - startMs)) / sent - end.ageMs];
   });
   return left.length === 0 ? 0 : Math.min(...left);
 }

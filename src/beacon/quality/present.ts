@@ -8,7 +8,7 @@
 import { type CountedProbe, isLost, MIN_PROBES } from "../diagnosis/detectors.js";
 import type { ScanResult } from "../diagnosis/fault-log.js";
 import { isSlow } from "../diagnosis/link-issue.js";
-import type { FaultCode, LinkFault, LinkPresent, SignedLinkHalf } from "../records/record.js";
+import type { FaultCode, LinkFault, CurrentLinkValues, SignedLinkReport } from "../records/record.js";
 import { omitUndefined } from "../omit-undefined.js";
 import { lossDirection } from "./direction.js";
 import { median, percentile } from "./statistics.js";
@@ -41,7 +41,7 @@ export function currentValuesOf(
   probes: readonly CountedProbe[],
   faults: readonly LinkFault[],
   scan?: Pick<ScanResult, "faults" | "counts">,
-): LinkPresent | undefined {
+): CurrentLinkValues | undefined {
   if (probes.length === 0) return undefined;
   const isOutage = findActiveFault(faults, "no-answer") !== undefined;
   const paths = findActiveFault(faults, ...PATH_LOSS_FAULTS);
@@ -57,9 +57,9 @@ export function currentValuesOf(
 }
 
 /** Returns whether an active loss or delay has become much worse or much better than its published value. */
-export function hasFaultValueMoved(
-  before: readonly SignedLinkHalf[] = [],
-  now: readonly SignedLinkHalf[] = [],
+export function hasFaultSeverityChanged(
+  before: readonly SignedLinkReport[] = [],
+  now: readonly SignedLinkReport[] = [],
 ): boolean {
   const areApart = (a = 0, b = 0): boolean => Math.max(a, b) > REPUBLISH_FACTOR * Math.min(a, b);
   return now.some(({ peerKey, faults = [], present }) => {
@@ -81,7 +81,7 @@ function findActiveFault(faults: readonly LinkFault[], ...codes: FaultCode[]): L
 function currentRttAndJitter(
   probes: readonly CountedProbe[],
   faults: readonly LinkFault[],
-): Pick<LinkPresent, "rtt" | "jitterUs"> {
+): Pick<CurrentLinkValues, "rtt" | "jitterUs"> {
   const replies = probes.filter((probe) => probe.outcome === "received");
   const fromMs = (probes.at(-1)?.sentAtMs ?? 0) - RECENT_WINDOW_MS;
   const recent = replies
@@ -191,7 +191,7 @@ function lossRatioOf(probes: readonly CountedProbe[]): number {
 }
 
 /** Splits the losses among the newest `count` probes by direction, counting from the last reply before them. */
-function recentLossByDirection(probes: readonly CountedProbe[], count: number): LinkPresent["direction"] {
+function recentLossByDirection(probes: readonly CountedProbe[], count: number): CurrentLinkValues["direction"] {
   const anchor = probes.findLastIndex((probe, i) => i < probes.length - count && !isLost(probe));
   const evidence = probes.slice(Math.max(0, anchor)).map((probe) => ({ lost: isLost(probe), ...probe }));
   const { forwardLost = 0, backwardLost = 0 } = lossDirection(evidence, "stateful") ?? {};

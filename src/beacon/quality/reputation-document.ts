@@ -42,7 +42,7 @@ export interface RecordExport {
   rotations: { node: string; byOld: string; byNew: string }[];
 }
 
-export function exportOf(
+export function buildRecordExport(
   { states, rotations }: TrustedRecords,
   at: { datacenter: string; readAtMs: number; servedSha256?: string | undefined },
 ): RecordExport {

@@ -13,10 +13,10 @@ import type { Verified } from "../records/envelope.js";
 import { isSampledObserver, OBSERVERS_PER_NODE } from "./draw.js";
 import { countNonEmptyChunks } from "./exchange.js";
 import { joinReports, rttsDisagree } from "./join.js";
-import { compareOrder, DEFAULT_SKEW_MS, type NodeState, type SignedLinkHalf } from "../records/record.js";
+import { compareRecordOrder, DEFAULT_SKEW_MS, type NodeState, type SignedLinkReport } from "../records/record.js";
 import { isTrusted, type NodeView } from "../trust/node-view.js";
 import type { Rotation } from "../records/rotation.js";
-import { lineageOf } from "../trust/rotation-chain.js";
+import { createFirstKeyLookup } from "../trust/rotation-chain.js";
 import { RELEASE_0_1_RTT_COMPARISON } from "../earlier-releases.js";
 
 const PPM = 1_000_000;
@@ -72,7 +72,7 @@ interface ReportingNode {
   identity: string;
   state: Verified<NodeState>;
   /** The map is keyed by the peer's identity. */
-  reports: ReadonlyMap<string, SignedLinkHalf>;
+  reports: ReadonlyMap<string, SignedLinkReport>;
   /** The map gives, for each peer's identity, the share (in ppm) of the workloads placed there that ran. */
   workSuccessPpm: ReadonlyMap<string, number>;
 }
@@ -125,7 +125,7 @@ function collectReportingNodes(
   return [...byIdentity]
     .sort(([a], [b]) => (a < b ? -1 : 1))
     .flatMap(([identity, own]) => {
-      const [state] = own.sort((a, b) => compareOrder(b.record, a.record) || (a.hash < b.hash ? -1 : 1));
+      const [state] = own.sort((a, b) => compareRecordOrder(b.record, a.record) || (a.hash < b.hash ? -1 : 1));
       if (state === undefined || own.some(({ record }) => record.node !== state.record.node)) return [];
       return [
         {
@@ -146,8 +146,8 @@ function reportsByPeer(
   { links = [], issuedAtMs, validityMs }: NodeState,
   self: string,
   identityOf: (key: string) => string,
-): Map<string, SignedLinkHalf> {
-  const reports = new Map<string, SignedLinkHalf>();
+): Map<string, SignedLinkReport> {
+  const reports = new Map<string, SignedLinkReport>();
   for (const report of links) {
     const peer = identityOf(report.peerKey);
     const ageMs = issuedAtMs - report.endMs;
@@ -190,11 +190,11 @@ function votesCastBy(
 }
 
 /** Returns the score that a node signs for a peer when it stops probing it, or undefined if it sent too few probes. */
-export function peerScoreFromReport(report: SignedLinkHalf): number | undefined {
+export function peerScoreFromReport(report: SignedLinkReport): number | undefined {
   return hasEnoughProbes(report) ? linkScorePpm(report) : undefined;
 }
 
-function linkScorePpm(report: SignedLinkHalf): number {
+function linkScorePpm(report: SignedLinkReport): number {
   return Math.floor(
     (REPLY_SHARE_WEIGHT * sharePpm(report.received, report.sent) + UPTIME_WEIGHT * uptimePpm(report)) /
       (REPLY_SHARE_WEIGHT + UPTIME_WEIGHT),
@@ -205,7 +205,7 @@ function linkScorePpm(report: SignedLinkHalf): number {
  * Returns the share (in ppm) of the report's 16-probe chunks that have at least one reply. A report without chunks gets
  * 100 % if it has any reply, and otherwise 0.
  */
-function uptimePpm({ outgoing, received }: SignedLinkHalf): number {
+function uptimePpm({ outgoing, received }: SignedLinkReport): number {
   if (outgoing === undefined) return received > 0 ? PPM : 0;
   return sharePpm(countNonEmptyChunks(outgoing), outgoing.lastChunk - outgoing.firstChunk + 1);
 }
@@ -225,7 +225,7 @@ function median(votes: Votes, quorum: number): number | undefined {
   return [...votes.values()].sort((a, b) => a - b)[Math.ceil(votes.size / 2) - 1];
 }
 
-function hasEnoughProbes({ sent }: SignedLinkHalf): boolean {
+function hasEnoughProbes({ sent }: SignedLinkReport): boolean {
   return sent >= MIN_PROBES_TO_VOTE;
 }
 
@@ -253,7 +253,7 @@ export function trustedRecords(views: readonly NodeView[]): TrustedRecords {
 
 /** Computes the reputations. A node that rotated its key keeps what was observed under its old key. */
 export function reputationsFrom({ states, rotations, rules = SCORING_RULES_VERSION }: TrustedRecords): Reputations {
-  return reputationsOf(states, { identityOf: lineageOf(rotations), rules });
+  return reputationsOf(states, { identityOf: createFirstKeyLookup(rotations), rules });
 }
 
 /** Returns copies of the views with the given scores. Earlier scores are discarded. */

@@ -128,7 +128,7 @@ export function summarizeProbes(
   const received = rttsUs.length + discarded;
   const sent = received + lost;
   const sorted = new Float64Array(rttsUs).sort();
-  const jitter = jitterAfter(carry.jitter, rttsUs);
+  const jitter = updateJitter(carry.jitter, rttsUs);
   const { reflector = "detect" } = bounds;
   // Without loss, a stateful reflector's replies add no evidence, so collecting them is skipped.
   const evidence = lost === 0 && reflector === "stateful" ? [] : samples.flatMap(directionEvidence);
@@ -207,7 +207,7 @@ export interface JitterState {
 
 const JITTER_GAIN = 1 / 16;
 
-export function jitterAfter(before: JitterState | undefined, transitsUs: readonly number[]): JitterState | undefined {
+export function updateJitter(before: JitterState | undefined, transitsUs: readonly number[]): JitterState | undefined {
   let { lastTransitUs, jitterUs } = before ?? {};
   for (const transitUs of transitsUs) {
     if (lastTransitUs !== undefined) {

@@ -4,7 +4,7 @@
  * Unix milliseconds.
  */
 import {
-  jitterAfter,
+  updateJitter,
   type LinkSummary,
   type ProbeSample,
   summarizeProbes,
@@ -48,7 +48,7 @@ export class ProbeWindow {
     for (const sample of this.samples.splice(0, count)) {
       if (sample.outcome !== "received" && sample.outcome !== "discarded") continue;
       if (sample.outcome === "received")
-        this.stateBeforeWindow.jitter = jitterAfter(this.stateBeforeWindow.jitter, [sample.rttUs]);
+        this.stateBeforeWindow.jitter = updateJitter(this.stateBeforeWindow.jitter, [sample.rttUs]);
       this.stateBeforeWindow.direction = { sequence: sample.sequence, reflectorSequence: sample.reflectorSequence };
     }
   }

@@ -1,6 +1,6 @@
 /** Encodes and decodes a beacon: the small signed record with a node's latency, loss, price and capabilities. */
 import { ibrl } from "../../proto/messages.js";
-import { CAPABILITY_NAME_RULE, fromBits, toBits } from "./capabilities.js";
+import { CAPABILITY_NAME_RULE, decodeCapabilities, encodeCapabilities } from "./capabilities.js";
 import {
   converted,
   int,
@@ -56,9 +56,9 @@ const capabilitiesField = converted(
     capabilityBits: int(MAX_U32),
     capabilityNames: list(matching(CAPABILITY_NAME_RULE), MAX_CAPABILITIES),
   }),
-  ({ capabilityBits, capabilityNames }): readonly string[] => fromBits(capabilityBits, capabilityNames),
+  ({ capabilityBits, capabilityNames }): readonly string[] => decodeCapabilities(capabilityBits, capabilityNames),
   (names) => {
-    const { bits, others } = toBits(names);
+    const { bits, others } = encodeCapabilities(names);
     return { capabilityBits: bits, capabilityNames: others };
   },
 );

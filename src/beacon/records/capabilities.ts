@@ -43,7 +43,7 @@ export function canonicalCapabilities(names: Iterable<string>): string[] {
 }
 
 /** Ignores the order and duplicates of `names`. Throws RangeError if a name does not match CAPABILITY_NAME_RULE. */
-export function toBits(names: Iterable<string>): CapabilityBits {
+export function encodeCapabilities(names: Iterable<string>): CapabilityBits {
   let bits = 0;
   const others: string[] = [];
   for (const name of canonicalCapabilities(names)) {
@@ -56,7 +56,7 @@ export function toBits(names: Iterable<string>): CapabilityBits {
 }
 
 /** Returns the capability names for these bits. It ignores unknown bits, which a newer release has set. */
-export function fromBits(bits: number, others: Iterable<string> = []): string[] {
+export function decodeCapabilities(bits: number, others: Iterable<string> = []): string[] {
   const known = KNOWN_CAPABILITIES.filter((_, bit) => (bits & (1 << bit)) !== 0);
   return canonicalCapabilities([...known, ...others]);
 }

@@ -38,9 +38,9 @@ export const POLICY_NAMES_PREFIX = `${KV_ROOT}/policies/names/`;
 export const POLICY_BYTES_PREFIX = `${KV_ROOT}/policies/bytes/`;
 
 /** If this cluster hosts a federation, the federation's registered nodes are stored under this prefix. */
-export const NETWORK_PREFIX = `${KV_ROOT}/network/nodes/`;
-export function networkKey({ datacenter, node }: { datacenter: string; node: string }): string {
-  return `${NETWORK_PREFIX}${datacenter}/${node}`;
+export const FEDERATION_NODES_PREFIX = `${KV_ROOT}/network/nodes/`;
+export function federationNodeKey({ datacenter, node }: { datacenter: string; node: string }): string {
+  return `${FEDERATION_NODES_PREFIX}${datacenter}/${node}`;
 }
 
 /** The sidecars that place workloads keep their locks under this prefix. */
@@ -58,11 +58,11 @@ export function stateKey(node: string): string {
 export function acknowledgementKey(node: string): string {
   return `${NODES_PREFIX}${node}/known`;
 }
-export function batchesPrefix(node: string): string {
+export function workloadBatchesPrefix(node: string): string {
   return `${NODES_PREFIX}${node}/workloads/`;
 }
-export function batchKey(node: string, hash: string): string {
-  return `${batchesPrefix(node)}${hash.slice(0, 16)}`;
+export function workloadBatchKey(node: string, hash: string): string {
+  return `${workloadBatchesPrefix(node)}${hash.slice(0, 16)}`;
 }
 /** This key holds the Merkle root over the node's newest run records. */
 export function proofRootKey(node: string): string {
@@ -92,7 +92,7 @@ export function rotationKey({ datacenter, node, epoch, newKey }: KeyRotation): s
 }
 
 /** This metadata key holds the signed beacon in base64: at most 468 of the 512 characters that Consul allows. */
-export const META_SEALED = "ibrl-beacon";
+export const SIGNED_BEACON_META_KEY = "ibrl-beacon";
 const META_VERSION = "1";
 
 /** A node publishes this rating of its own network, which comes from its own diagnosis. */
@@ -158,7 +158,7 @@ function readableMeta({ record, sealed }: Verified<Beacon>): Record<string, stri
   const text = (value: number | undefined): string | undefined => (value === undefined ? undefined : String(value));
   return {
     "ibrl-v": META_VERSION,
-    [META_SEALED]: Buffer.from(sealed).toString("base64"),
+    [SIGNED_BEACON_META_KEY]: Buffer.from(sealed).toString("base64"),
     "ibrl-class": latencyClass(record),
     "ibrl-latency-us": text(record.latency?.us),
     ...readableCopiesOf(beaconFields, record),
@@ -179,7 +179,10 @@ export function serviceTags(beacon: Beacon): string[] {
 }
 
 /** Describes the first metadata value that differs from the verified beacon. Returns undefined if all match. */
-export function metaMismatch(meta: Readonly<Record<string, string>>, verified: Verified<Beacon>): string | undefined {
+export function describeMetaMismatch(
+  meta: Readonly<Record<string, string>>,
+  verified: Verified<Beacon>,
+): string | undefined {
   const [key, value] = Object.entries(readableMeta(verified)).find(([name, derived]) => meta[name] !== derived) ?? [];
   return key === undefined
     ? undefined
@@ -223,7 +226,7 @@ function describeJsonError(value: Uint8Array): string {
 }
 
 /** Returns the properties of a JSON document, or an empty object if it is not JSON or its version is not 1. */
-export function documentFields(value: Uint8Array): Record<string, unknown> {
+export function parseDocumentFields(value: Uint8Array): Record<string, unknown> {
   try {
     const fields = JSON.parse(decodeText(value)) as Record<string, unknown>;
     return fields["v"] === 1 ? fields : {};
@@ -239,11 +242,11 @@ export interface SignedDocument {
 
 /** Returns null if the value is not a document with signed bytes. Does not verify the signature. */
 export function parseSignedDocument(value: Uint8Array): SignedDocument | null {
-  const fields = documentFields(value);
+  const fields = parseDocumentFields(value);
   return typeof fields["sealed"] === "string" ? { sealed: Buffer.from(fields["sealed"], "base64"), fields } : null;
 }
 
-export function stateMatchesCopy({ fields }: SignedDocument, verified: Verified<NodeState>): boolean {
+export function stateMatchesReadableCopy({ fields }: SignedDocument, verified: Verified<NodeState>): boolean {
   return matchesReadableCopy(fields["state"], readableState(verified));
 }
 
@@ -285,7 +288,10 @@ export type StoredValue = Uint8Array | "oversized";
  * Returns the node's state with the workloads from the given batches (groups of ten that are stored separately). The
  * state's signature covers the batches' hashes, so the state is rejected if a batch is missing or changed.
  */
-export function withBatches(state: Verified<NodeState>, received: readonly Uint8Array[]): VerifyResult<NodeState> {
+export function attachWorkloadBatches(
+  state: Verified<NodeState>,
+  received: readonly Uint8Array[],
+): VerifyResult<NodeState> {
   const { batches } = state.record;
   if (batches === undefined)
     return received.length === 0
@@ -314,7 +320,7 @@ export function withBatches(state: Verified<NodeState>, received: readonly Uint8
  * Returns the node's state with the workloads from its batches in KV, which `at` looks up. Rejects the state if a
  * batch's human-readable copy differs from its signed bytes.
  */
-export function withStoredBatches(
+export function attachWorkloadBatchesFromKv(
   state: Verified<NodeState>,
   at: (key: string) => StoredValue | undefined,
 ): VerifyResult<NodeState> {
@@ -323,11 +329,11 @@ export function withStoredBatches(
     const value = at(key);
     if (value === undefined) return reject("incomplete", `${key} is missing`);
     if (value === "oversized") return reject("oversized", `${key} is larger than a value in Consul can be`);
-    const { workloads: readable, bytes } = documentFields(value);
+    const { workloads: readable, bytes } = parseDocumentFields(value);
     if (typeof bytes !== "string") return reject("incomplete", `${key} is not a batch of workloads`);
     documents.push({ key, readable, bytes: Buffer.from(bytes, "base64") });
   }
-  const whole = withBatches(
+  const whole = attachWorkloadBatches(
     state,
     documents.map(({ bytes }) => bytes),
   );
@@ -346,7 +352,7 @@ export function withStoredBatches(
  * batches never overwrite those that the state in KV still refers to.
  */
 export function batchKeys({ node, batches }: NodeState): string[] {
-  return (batches?.hashes ?? []).map((hash) => batchKey(node, hash));
+  return (batches?.hashes ?? []).map((hash) => workloadBatchKey(node, hash));
 }
 
 /** Maps each batch's KV key to its document, which has the encoded `bytes` and a readable copy in `workloads`. */
@@ -356,7 +362,7 @@ export function batchDocuments({ record }: Verified<NodeState>): Map<string, str
     (batches?.bytes ?? []).map((bytes, i) => {
       const readable = workloadsInBatch(workloads, i).map(readableWorkload);
       return [
-        batchKey(record.node, batches?.hashes[i] ?? ""),
+        workloadBatchKey(record.node, batches?.hashes[i] ?? ""),
         JSON.stringify({ v: 1, workloads: readable, bytes: Buffer.from(bytes).toString("base64") }, null, 1),
       ];
     }),

@@ -11,7 +11,7 @@ import { ibrl } from "../../proto/messages.js";
 import { decodeBeacon, encodeBeacon } from "./beacon-codec.js";
 import { decodeState, encodeState } from "./state-codec.js";
 import { beaconId, verifySignature, invalidKeyReason } from "./keys.js";
-import { type Beacon, compareOrder, DEFAULT_SKEW_MS, type NodeState, type RecordHeader } from "./record.js";
+import { type Beacon, compareRecordOrder, DEFAULT_SKEW_MS, type NodeState, type RecordHeader } from "./record.js";
 import { reject, type Rejection } from "./rejection.js";
 
 const protobufTypes = ibrl.v1;
@@ -198,7 +198,7 @@ export function rejectIfExpired({ issuedAtMs, validityMs }: RecordHeader, nowMs:
 
 /** Returns a rejection if `next` is older than the stored record, or has the same sequence but other bytes. */
 export function rejectIfOutOfOrder(stored: Signed<RecordHeader>, next: Signed<RecordHeader>): Rejection | undefined {
-  const order = compareOrder(next.record, stored.record);
+  const order = compareRecordOrder(next.record, stored.record);
   if (order < 0)
     return reject(
       "superseded",
@@ -216,7 +216,7 @@ function formatEpochAndSequence({ record: { epoch, sequence } }: Signed<RecordHe
 }
 
 /** Returns the envelope's public key without verifying it, or null if its size, encoding or payload type is wrong. */
-export function unverifiedKeyOf(purpose: PurposeWithoutCodec, bytes: Uint8Array): Uint8Array | null {
+export function readUnverifiedKey(purpose: PurposeWithoutCodec, bytes: Uint8Array): Uint8Array | null {
   const envelope = bytes.length > purpose.maxBytes ? null : parseEnvelope(bytes);
   return envelope?.payload_type === purpose.type ? envelope.public_key : null;
 }

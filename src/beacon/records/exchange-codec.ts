@@ -6,16 +6,16 @@
  */
 import type { Reader, Writer } from "protobufjs";
 import { ibrl } from "../../proto/messages.js";
-import { CHUNK_BYTES, CHUNK_PROBES, type ExchangeRecord } from "../quality/exchange.js";
+import { CHUNK_BYTES, PROBES_PER_CHUNK, type ExchangeRecord } from "../quality/exchange.js";
 import { type Field, int, MAX_U32, message, RecordError } from "./fields.js";
 
 const MAX_CHUNKS = 64;
 const BITMAP_BYTES = 2;
 /** This is a local copy of CHUNK_BYTES, because reading an imported constant is slow in the decoder's inner loop. */
 const CHUNK_SIZE = CHUNK_BYTES;
-const FULL_BITMAP = 2 ** CHUNK_PROBES - 1;
+const FULL_BITMAP = 2 ** PROBES_PER_CHUNK - 1;
 const HASH_BYTES = CHUNK_SIZE - BITMAP_BYTES;
-const chunkIndexField = int(Math.floor(MAX_U32 / CHUNK_PROBES));
+const chunkIndexField = int(Math.floor(MAX_U32 / PROBES_PER_CHUNK));
 const packedChunksField: Field<Uint8Array> = { read: (value) => value as Uint8Array, write: (value) => value };
 
 export const probeExchangesField = message(

@@ -31,7 +31,7 @@ export const MAX_FAULTS = 8;
  * A node signs at most this many faults that belong to none of its link reports, such as those of departed peers. They
  * take about 3 kB.
  */
-export const MAX_OTHER_FAULTS = 64;
+export const MAX_FAULTS_OUTSIDE_LINK_REPORTS = 64;
 const uint32Field = int(MAX_U32);
 const microsecondsField = rounded(MAX_RTT_US);
 /** This field holds the size of an IP packet. */
@@ -106,10 +106,10 @@ export interface PeerFault {
   peer: string;
   fault: LinkFault;
 }
-export const peerFault = message({ peer: name, fault: message(faultFields) });
+export const peerFaultField = message({ peer: name, fault: message(faultFields) });
 export const otherFaultsField = converted(
   // The limit is generous because later releases can sign more faults than this one.
-  list(peerFault, 8 * MAX_OTHER_FAULTS),
+  list(peerFaultField, 8 * MAX_FAULTS_OUTSIDE_LINK_REPORTS),
   (all): readonly PeerFault[] | undefined => {
     const known = all.filter((each): each is PeerFault => each.fault.what !== undefined);
     return known.length === 0 ? undefined : known;

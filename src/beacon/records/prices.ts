@@ -18,14 +18,14 @@ export interface Location {
 }
 
 /** Returns undefined if both are in one datacenter and the zone of either is unknown. */
-export function destinationOf(from: Location, to: Location): Destination | undefined {
+export function classifyDestination(from: Location, to: Location): Destination | undefined {
   if (from.datacenter !== to.datacenter) return "other-datacenter";
   if (from.zone === undefined || to.zone === undefined) return undefined;
   return from.zone === to.zone ? "same-zone" : "other-zone";
 }
 
 /** Returns the destination's price, or else the price in the beacon. Returns undefined if the node has neither. */
-export function priceTo(
+export function priceForDestination(
   destination: Destination | undefined,
   prices: Prices = {},
   beaconPrice: number | undefined,

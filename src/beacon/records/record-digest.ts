@@ -53,7 +53,7 @@ function shortHash(value: unknown, length: number): string {
   return createHash("sha256").update(JSON.stringify(value)).digest("hex").slice(0, length);
 }
 
-export function peerId(node: string): string {
+export function hashPeerName(node: string): string {
   return shortHash(node, 8);
 }
 
@@ -63,8 +63,8 @@ export function faultyPeers({ links = [] }: NodeState): string[] {
 }
 
 /** Returns the KV key that lists the peers with active faults, or undefined if there are none. */
-export function faultsKey(record: NodeState): string | undefined {
-  const ids = faultyPeers(record).map(peerId).sort().slice(0, MAX_FAULTY_PEERS);
+export function faultyPeersKey(record: NodeState): string | undefined {
+  const ids = faultyPeers(record).map(hashPeerName).sort().slice(0, MAX_FAULTY_PEERS);
   return ids.length === 0 ? undefined : `${digestPrefix(record.node)}faults.${ids.join(".")}`;
 }
 

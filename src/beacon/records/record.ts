@@ -8,11 +8,11 @@ export type { Beacon, RecordHeader };
 export type {
   Coordinate,
   LinkFault,
-  CurrentLinkValues as LinkPresent,
+  CurrentLinkValues,
   PeerFault,
   ProbeContact,
   ScanCoverage,
-  SignedLinkReport as SignedLinkHalf,
+  SignedLinkReport,
 } from "./link-codec.js";
 export type { BandwidthTest, NodeState, Observation, PolicyContext, WorkOutcome } from "./state-codec.js";
 export type { Endpoint, ProofReference, ProofTotals, Traffic, Workload, WorkloadSource } from "./workload-codec.js";
@@ -53,6 +53,6 @@ export function freeBandwidthKbit(record: Partial<Beacon>): number | undefined {
 }
 
 /** Compares records by (epoch, sequence). The result is negative if `a` is older than `b`. */
-export function compareOrder(a: RecordHeader, b: RecordHeader): number {
+export function compareRecordOrder(a: RecordHeader, b: RecordHeader): number {
   return a.epoch - b.epoch || a.sequence - b.sequence;
 }

@@ -85,7 +85,7 @@ const observationFields = {
  */
 export interface Observation extends RecordOf<typeof observationFields> {}
 
-export const bandwidthTest = {
+export const bandwidthTestFields = {
   /** Both nodes record the test under the same ID. */
   id: uint32Field,
   /** This is the other node's name. */
@@ -99,7 +99,7 @@ export const bandwidthTest = {
   hasSent: { ...flag, wire: "sent" },
 };
 /** In a bandwidth test, one node sends to another as fast as it can for about a second. Both sign the result. */
-export interface BandwidthTest extends RecordOf<typeof bandwidthTest> {}
+export interface BandwidthTest extends RecordOf<typeof bandwidthTestFields> {}
 
 const pricesField = converted(
   message(
@@ -156,7 +156,9 @@ const nodeStateFields = {
    */
   draws: nonEmpty(list(hex(8), 2)),
   /** The tests are sorted by their end. The list is absent rather than empty. */
-  bandwidthTests: nonEmpty(list(message(bandwidthTest), MAX_BANDWIDTH_TESTS, (a, b) => a.endedAtMs <= b.endedAtMs)),
+  bandwidthTests: nonEmpty(
+    list(message(bandwidthTestFields), MAX_BANDWIDTH_TESTS, (a, b) => a.endedAtMs <= b.endedAtMs),
+  ),
   /** The zone comes from the node's metadata in Consul or Nomad. */
   zone: nonEmpty(text),
   /** The field is absent if no destination has a price of its own. */

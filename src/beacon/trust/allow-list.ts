@@ -98,7 +98,7 @@ export class AllowListStore {
     private readonly operators: ReadonlySet<string>,
   ) {}
 
-  get held(): Signed<AllowList> | undefined {
+  get current(): Signed<AllowList> | undefined {
     return this.#current;
   }
 
@@ -160,7 +160,7 @@ export class AllowListStore {
 }
 
 /** An operator asks for these changes to the allow-list. */
-export interface ListEdit {
+export interface AllowListEdit {
   add: readonly AllowedNode[];
   /** The nodes to remove are given by name. */
   remove: readonly string[];
@@ -178,7 +178,7 @@ export interface AllowListChange {
   after?: string;
 }
 
-export interface EditedList {
+export interface EditedAllowList {
   list: AllowList;
   changes: AllowListChange[];
   /** The field is true if the edit changed more than the serial and the time of issue. */
@@ -190,9 +190,9 @@ export function editAllowList(
   before: AllowList | undefined,
   lastSerial: number,
   datacenter: string,
-  edit: ListEdit,
+  edit: AllowListEdit,
   nowMs: number,
-): EditedList {
+): EditedAllowList {
   const keysBefore = new Map((before?.nodes ?? []).map(({ node, publicKey }) => [node, publicKey]));
   const keysAfter = new Map(keysBefore);
   for (const { node, publicKey } of edit.add) keysAfter.set(node, publicKey);

@@ -16,7 +16,7 @@ import {
   text,
 } from "../records/fields.js";
 import { verifyRecord, type VerifyContext, type Purpose, type Verified } from "../records/envelope.js";
-import { compareOrder, type NodeState, type RecordHeader } from "../records/record.js";
+import { compareRecordOrder, type NodeState, type RecordHeader } from "../records/record.js";
 import { HASH_BYTES } from "../merkle.js";
 import type { RejectReason } from "../records/rejection.js";
 
@@ -75,7 +75,7 @@ export const ATTESTATION: Purpose<Attestation> = {
   ),
 };
 
-export function isNonce(bytes: Uint8Array): boolean {
+export function hasValidNonceLength(bytes: Uint8Array): boolean {
   return bytes.length >= NONCE_BYTES.min && bytes.length <= NONCE_BYTES.max;
 }
 
@@ -131,7 +131,7 @@ export function checkAttestation(
     return refuse("wrong-key", `signed by ${key.hex}; the node's state by ${state.key.hex}`);
   if (record.nodeId !== state.record.nodeId)
     return refuse("wrong-node", `for the Consul node ${record.nodeId}; the state is that of ${state.record.nodeId}`);
-  const order = compareOrder(record, state.record);
+  const order = compareRecordOrder(record, state.record);
   if (order < 0) return refuse("superseded", "it is for an older state than the one that was read");
   if (order > 0)
     return refuse(

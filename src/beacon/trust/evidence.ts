@@ -10,7 +10,7 @@
 import { BEACON, verifyStatement, STATE, type Signed } from "../records/envelope.js";
 import { hasFields, int, matching, name, optional, stringEnum } from "../records/fields.js";
 import { beaconId } from "../records/keys.js";
-import { type Beacon, compareOrder, type NodeState } from "../records/record.js";
+import { type Beacon, compareRecordOrder, type NodeState } from "../records/record.js";
 import { omitUndefined } from "../omit-undefined.js";
 
 export const CONTRADICTION_KINDS = ["equivocation", "id-collision", "duplicate-process"] as const;
@@ -60,7 +60,7 @@ export function idCollision(
   };
 }
 
-export function duplicateProcess(own: Signed<Beacon>, other: Signed<Beacon>): Contradiction {
+export function duplicateProcessEvidence(own: Signed<Beacon>, other: Signed<Beacon>): Contradiction {
   return createContradiction("duplicate-process", other, [own]);
 }
 
@@ -69,7 +69,7 @@ export function duplicateProcess(own: Signed<Beacon>, other: Signed<Beacon>): Co
  * sequence.
  */
 export function isOutOfOrder(a: SignedRecord, b: SignedRecord): boolean {
-  const order = compareOrder(a.record, b.record);
+  const order = compareRecordOrder(a.record, b.record);
   return order === 0
     ? a.hash !== b.hash
     : order < 0
@@ -107,7 +107,7 @@ function isEquivocation({ records: [a, b] }: Contradiction, first: SignedRecord,
   return (
     isSameNode &&
     a?.purpose === b?.purpose &&
-    compareOrder(first.record, second.record) === 0 &&
+    compareRecordOrder(first.record, second.record) === 0 &&
     first.hash !== second.hash
   );
 }

@@ -27,15 +27,15 @@ export interface Capacity {
  * A reader's view of the cluster depends on these sources, each of which can have an outage. `this-host` is the
  * reader's own node, which has an outage while its peers cannot see or measure it.
  */
-export const SOURCE_NAMES = ["consul-agent", "consul-servers", "consul-catalog", "this-host"] as const;
-export type SourceName = (typeof SOURCE_NAMES)[number];
+export const DEPENDENCY_NAMES = ["consul-agent", "consul-servers", "consul-catalog", "this-host"] as const;
+export type DependencyName = (typeof DEPENDENCY_NAMES)[number];
 /** `no-leader` means that the responding Consul server has lost its leader. `refused` needs action by an operator. */
 export const OUTAGE_REASONS = ["no-answer", "no-leader", "refused"] as const;
 export type OutageReason = (typeof OUTAGE_REASONS)[number];
 
 /** During an outage, the reader gets no new information from this source. */
 export interface DependencyOutage {
-  source: SourceName;
+  source: DependencyName;
   reason: OutageReason;
   /** This is the message of the last failure. */
   detail?: string;
@@ -48,7 +48,7 @@ export interface DependencyOutage {
  * An operator acknowledges a fault by writing an end date to KV. This value stands for an entry that is not a date. It
  * lies in the past, so it acknowledges nothing.
  */
-export const NO_DATE = -1;
+export const INVALID_ACKNOWLEDGEMENT_DATE = -1;
 
 /** A node or its sidecar can have these faults. */
 export const NODE_FAULTS = [
@@ -127,13 +127,16 @@ export interface NodeView {
  * Returns the beacon's values, but `bandwidthMeasuredKbit` is what this reader computed from the peers' tests, not what
  * the node reports.
  */
-export function bandwidthOf({ beacon, capacity }: Pick<NodeView, "beacon" | "capacity">): Partial<Beacon> {
+export function beaconWithMeasuredBandwidth({
+  beacon,
+  capacity,
+}: Pick<NodeView, "beacon" | "capacity">): Partial<Beacon> {
   const { bandwidthMeasuredKbit: _, ...record } = beacon?.record ?? {};
   return capacity === undefined ? record : { ...record, bandwidthMeasuredKbit: capacity.kbit };
 }
 
 /** Returns the node's latency, jitter and loss from its links, or else the self-reported values from its beacon. */
-export function networkOf({
+export function effectiveNetworkValues({
   beacon,
   network,
 }: Pick<NodeView, "beacon" | "network">): NetworkValues & { source?: "links" | "own" | "estimated" } {

@@ -134,7 +134,7 @@ export class PinStore {
     }
     if (pin !== undefined) {
       const { origin: by } = pin;
-      const detail = this.dispute(node, datacenter);
+      const detail = this.describeKvConflict(node, datacenter);
       if (detail !== undefined) return { trust: "pin-conflict", detail, by };
       return { trust: by === "first-use" && this.#keysTrustedOnFirstUse.has(key.hex) ? by : "pinned", by };
     }
@@ -151,7 +151,7 @@ export class PinStore {
 
   /** Pins the key of an accepted record. */
   pinOnFirstUse({ record: { node, datacenter }, key }: KeyClaim): void {
-    this.learn([{ node, datacenter, publicKey: key.hex, origin: "first-use" }]);
+    this.addMissingPins([{ node, datacenter, publicKey: key.hex, origin: "first-use" }]);
   }
 
   /** Reserves the key's 8-byte ID after its record was accepted, so that other keys with this ID are rejected. */
@@ -161,7 +161,7 @@ export class PinStore {
   }
 
   /** Adds the pins of nodes that have none. If a node is already pinned to another key, this records a conflict. */
-  learn(pins: readonly Pin[]): void {
+  addMissingPins(pins: readonly Pin[]): void {
     let learned = false;
     for (const pin of pins) {
       const entry = this.#entryOf(pin);
@@ -203,7 +203,7 @@ export class PinStore {
    * Updates each pin to the newest key that its node's rotations lead to. It stops at a key that was rotated to two
    * different keys.
    */
-  follow(rotations: readonly Rotation[]): RotationResult {
+  applyRotations(rotations: readonly Rotation[]): RotationResult {
     const followed: RotationResult = { moved: [], forks: [] };
     let changed = false;
     for (const [at, own] of rotationsByNode(rotations)) {
@@ -266,23 +266,23 @@ export class PinStore {
    * Reconciles the store with the complete list of pins in KV. A deleted pin is a conflict too, so that deleting one
    * does not bring back trust on first use.
    */
-  compare(datacenter: string, inCluster: readonly Pin[]): void {
+  reconcileAll(datacenter: string, inCluster: readonly Pin[]): void {
     this.#recordPinsRead(datacenter, true);
-    this.learn(inCluster);
-    for (const { node } of this.deletedPins(datacenter, inCluster)) this.compareOne(node, datacenter, null);
+    this.addMissingPins(inCluster);
+    for (const { node } of this.deletedPins(datacenter, inCluster)) this.reconcileOne(node, datacenter, null);
   }
 
   /** Reconciles one node's pin with KV. `inCluster` is null if KV has no pin for the node. */
-  compareOne(node: string, datacenter: string, inCluster: Pin | null): void {
+  reconcileOne(node: string, datacenter: string, inCluster: Pin | null): void {
     const entry = this.#entryOf({ node, datacenter });
-    if (inCluster !== null) this.learn([inCluster]);
+    if (inCluster !== null) this.addMissingPins([inCluster]);
     else if (entry?.pin.origin === "cluster") this.#setConflict(entry, null);
   }
 
   /** Reconciles the store with a list that ACLs have filtered, so a missing pin is not a conflict. */
-  compareVisible(datacenter: string, visible: readonly Pin[]): void {
+  reconcileVisible(datacenter: string, visible: readonly Pin[]): void {
     this.#recordPinsRead(datacenter, false);
-    this.learn(visible);
+    this.addMissingPins(visible);
   }
 
   /** Returns whether the node has no pin yet and another read of KV could find one. */
@@ -299,7 +299,7 @@ export class PinStore {
   }
 
   /** Describes how the node's pin in KV was changed or deleted. Returns undefined if KV matches the stored pin. */
-  dispute(node: string, datacenter: string): string | undefined {
+  describeKvConflict(node: string, datacenter: string): string | undefined {
     const found = this.#entryOf({ node, datacenter })?.conflictingKey;
     if (found === undefined) return undefined;
     return found === null ? "its pin is gone from KV" : `KV has key ${found} as its pin, and had another one before`;

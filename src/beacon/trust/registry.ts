@@ -37,7 +37,7 @@ export interface RegistryEntry {
  */
 export type SidecarNodes = ReadonlyMap<string, NodeFault | undefined>;
 
-export type Admission = { ok: true; change: "new" | "newer" | "duplicate"; entry: RegistryEntry } | Rejection;
+export type AdmissionResult = { ok: true; change: "new" | "newer" | "duplicate"; entry: RegistryEntry } | Rejection;
 
 /** A record by the old key is still accepted for this long after a rotation. By then the new key has signed one. */
 const ROTATION_GRACE_MS = 60_000;
@@ -72,7 +72,7 @@ export class Registry {
     private readonly onContradiction: (found: Contradiction) => void = () => {},
   ) {}
 
-  admit(verified: Verified<Beacon>, carrier: Carrier, monoMs: number): Admission {
+  admit(verified: Verified<Beacon>, carrier: Carrier, monoMs: number): AdmissionResult {
     const { record, key } = verified;
     if (carrier === "self") this.#ownNode = record.node;
     const standing = this.#decideKeyTrust(verified, carrier);
@@ -145,7 +145,7 @@ export class Registry {
    * Drops the beacons of all other nodes, which is needed when the catalog watch stops. Nodes that signed two different
    * records with one sequence number are kept, so that they stay untrusted.
    */
-  forget(): void {
+  dropRemoteEntries(): void {
     this.#dropCount += 1;
     this.#sidecars = undefined;
     this.#catalogRejections.clear();
@@ -182,7 +182,7 @@ export class Registry {
   }
 
   /** Remembers whether the beacon in the node's own catalog entry was accepted. */
-  noteResult(node: string, outcome: { ok: true } | Rejection): void {
+  recordCatalogResult(node: string, outcome: { ok: true } | Rejection): void {
     // The catalog can lag behind events, so an older beacon there does not count against the node.
     if (outcome.ok || outcome.reason === "superseded") this.#catalogRejections.delete(node);
     else this.#catalogRejections.set(node, outcome);

@@ -94,7 +94,7 @@ function findEarlierKeysInIndex(key: string, { into, forked }: RotationIndex): s
  * Returns a function that maps a key to its node's first key, under which the node's reputation is kept. If two nodes
  * rotated to the same key from different first keys, that key maps to itself.
  */
-export function lineageOf(rotations: readonly Rotation[]): (key: string) => string {
+export function createFirstKeyLookup(rotations: readonly Rotation[]): (key: string) => string {
   const first = new Map<string, string>();
   for (const own of rotationsByNode(rotations).values()) {
     const steps = indexRotations(own);

@@ -52,7 +52,7 @@ export class TrustPolicy {
    * listed key, and the node stays trusted after the list expires.
    */
   correctPins(): void {
-    const list = this.lists.held?.record;
+    const list = this.lists.current?.record;
     if (list !== undefined && this.mode !== "open" && !this.#isListExpired())
       this.pins.overrideFromAllowList(list.datacenter, list.nodes);
   }
@@ -64,22 +64,22 @@ export class TrustPolicy {
   }
 
   get version(): string {
-    const { held, lastRejection: refusal } = this.lists;
+    const { current: held, lastRejection: refusal } = this.lists;
     return `${this.pins.version} ${held?.hash ?? refusal?.detail ?? ""} ${this.#isListExpired()}`;
   }
 
   #listedKey(node: string, datacenter: string): string | undefined {
-    return this.lists.held?.record.datacenter === datacenter && !this.#isListExpired()
+    return this.lists.current?.record.datacenter === datacenter && !this.#isListExpired()
       ? this.lists.keyOf(node)
       : undefined;
   }
 
   #isListExpired(): boolean {
-    return this.nowMs() >= (this.lists.held?.record.expiresAtMs ?? Number.POSITIVE_INFINITY);
+    return this.nowMs() >= (this.lists.current?.record.expiresAtMs ?? Number.POSITIVE_INFINITY);
   }
 
   #unlistedReason(node: string, datacenter: string): string {
-    const list = this.lists.held?.record;
+    const list = this.lists.current?.record;
     if (list?.datacenter !== datacenter) {
       const { lastRejection: refusal } = this.lists;
       return `no valid allow-list was read${refusal === undefined ? "" : `: ${refusal.reason}: ${refusal.detail}`}`;

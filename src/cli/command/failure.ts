@@ -58,7 +58,7 @@ export const CONSUL_ADVICE: Partial<Record<ConsulErrorCode, readonly string[]>> 
   "no-leader": ["Consul has no leader at the moment. Try again when its servers have elected one."],
 };
 
-export function failureOf(error: unknown, command: CommandFlags): CommandFailure {
+export function describeFailure(error: unknown, command: CommandFlags): CommandFailure {
   if (!(error instanceof Error)) return { code: "error", message: printableLines(String(error)), exitCode: 1 };
   const exitCode = exitCodeOf(error);
   const code = exitCode === EXIT.usage ? "usage" : (codeOf(error) ?? "error");

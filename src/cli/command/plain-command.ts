@@ -8,7 +8,7 @@ import type { Interfaces } from "@oclif/core";
 import { messageWithSource, parsePathSetting, SettingsError } from "../../agents/setting-text.js";
 import { safeJson } from "../terminal/printable.js";
 import { BaseCommand, type FlagValues } from "./base-command.js";
-import { failureOf, UsageError } from "./failure.js";
+import { describeFailure, UsageError } from "./failure.js";
 import { withProgramName } from "./program-name.js";
 
 export abstract class PlainCommand extends BaseCommand {
@@ -52,7 +52,7 @@ export abstract class PlainCommand extends BaseCommand {
 
   override async catch(error: Error): Promise<void> {
     if (error instanceof SettingsError) error.message = messageWithSource(error, this.#variableByFlag);
-    const failure = failureOf(error, this.ctor);
+    const failure = describeFailure(error, this.ctor);
     failure.message = withProgramName(failure.message, this.config);
     process.exitCode = failure.exitCode;
     if (this.jsonEnabled()) this.logJson({ schemaVersion: 1, error: failure });

@@ -23,7 +23,7 @@ import { verdictJson } from "../views/nodes/faults.js";
 import { nodeFaultLines, outageLines, nodeWarnings } from "../views/nodes/outages.js";
 import { statusHeaderLines, verdictText } from "../views/nodes/status-line.js";
 import { runUntilInterrupted, watch } from "./daemon.js";
-import { EXIT, failureOf } from "./failure.js";
+import { EXIT, describeFailure } from "./failure.js";
 import { parseFilters, selectNodes, sortNodes } from "../flags/choose-nodes.js";
 import { parseIntervalMs, type ReadingFlags, readingFlags } from "../flags/flags.js";
 import { PlainCommand } from "./plain-command.js";
@@ -119,7 +119,7 @@ export abstract class ReadingCommand extends PlainCommand {
           return faultsOf(next).length > 0;
         };
         const failed = (error: unknown): void => {
-          const note = `the read at ${formatIsoTime(Date.now())} failed, trying again: ${failureOf(error, this.ctor).message}`;
+          const note = `the read at ${formatIsoTime(Date.now())} failed, trying again: ${describeFailure(error, this.ctor).message}`;
           if (screen !== undefined) draw(`These are the last values; ${note}`);
           else process.stderr.write(`warning: ${note}\n`);
         };

@@ -2,7 +2,7 @@
 import { Flags, type Interfaces } from "@oclif/core";
 import { readPemFile } from "../../agents/pem.js";
 import { readTokenFile } from "../../agents/read-file.js";
-import { checkTokenFilePath, withLocalHost } from "../../agents/settings.js";
+import { checkTokenFilePath, withDefaultLoopbackHost } from "../../agents/settings.js";
 import { parseHostAndPort, parseTokenSetting, trimAndUnquote } from "../../agents/setting-text.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { ClientTls } from "../../api/client/client-tls.js";
@@ -56,7 +56,7 @@ export interface SidecarAddress {
 
 /** Returns the sidecar's address and TLS settings. Throws UsageError if the flags are invalid. */
 export function sidecarFromFlags(flags: SidecarFlags): SidecarAddress {
-  const address = withLocalHost(trimAndUnquote(flags["grpc-addr"]));
+  const address = withDefaultLoopbackHost(trimAndUnquote(flags["grpc-addr"]));
   if (!parseHostAndPort(address)?.port) {
     throw new UsageError(
       `--grpc-addr (IBRL_GRPC_ADDR): ${JSON.stringify(address)} is not HOST:PORT, such as 127.0.0.1:8000 or [::1]:8000`,

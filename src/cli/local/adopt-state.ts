@@ -16,7 +16,7 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { API_TOKEN_FILE } from "../../sidecar/disk/api-token.js";
-import { makeStateDir, readPrivate, writeAtomically } from "../../sidecar/disk/atomic-file.js";
+import { makeStateDir, readPrivateFile, writeAtomically } from "../../sidecar/disk/atomic-file.js";
 import { BANDWIDTH_FILE } from "../../features/bandwidth/bandwidth-file.js";
 import { DECISION_LIST_FILE } from "../../features/placement/choose/decision-list.js";
 import { EARLIER_DEFAULTS_FILE } from "../../features/earlier-releases.js";
@@ -152,7 +152,7 @@ function copyEntry(from: string, to: string, entry: string, owner: StateMove["ow
     asUser(owner, () => makeStateDir(target));
     for (const name of readdirSync(source)) copyEntry(source, target, name, owner);
   } else {
-    const content = asUser(stat, () => readPrivate(source));
+    const content = asUser(stat, () => readPrivateFile(source));
     if (content === null) return;
     asUser(owner, () => {
       // The key file is created exclusively, so that a key that a sidecar has just generated is not overwritten.

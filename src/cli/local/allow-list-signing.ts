@@ -8,8 +8,8 @@ import {
   allowListDocument,
   AllowListStore,
   editAllowList,
-  type EditedList,
-  type ListEdit,
+  type EditedAllowList,
+  type AllowListEdit,
   verifyAllowList,
 } from "../../beacon/trust/allow-list.js";
 import { verifyStatement, signRecord } from "../../beacon/records/envelope.js";
@@ -27,11 +27,11 @@ export interface AllowListSigningRequest {
   inCluster: Uint8Array | null;
   /** Allows replacing a list that an unknown operator signed. The new list gets a higher serial number. */
   replace: boolean;
-  edit: ListEdit;
+  edit: AllowListEdit;
   nowMs: number;
 }
 
-export interface SignedAllowListEdit extends EditedList {
+export interface SignedAllowListEdit extends EditedAllowList {
   /** Holds the signed list to write, or null if nothing changed. */
   document: string | null;
   warnings: string[];
@@ -51,9 +51,9 @@ export function signAllowList(input: AllowListSigningRequest): SignedAllowListEd
     if (!offer.ok) warnings.push(`the copy next to the key is not used: ${offer.reason}: ${offer.detail}`);
   }
   if (inCluster === null) {
-    if (store.held !== undefined)
+    if (store.current !== undefined)
       warnings.push(
-        `Consul KV has no list. The last one that was signed here is edited: serial ${store.held.record.serial}.`,
+        `Consul KV has no list. The last one that was signed here is edited: serial ${store.current.record.serial}.`,
       );
   } else {
     const offer = store.offer(inCluster, datacenter);
@@ -67,7 +67,7 @@ export function signAllowList(input: AllowListSigningRequest): SignedAllowListEd
     const listInKv = verifyAllowList(inCluster, datacenter);
     if (listInKv.ok) lastSerial = listInKv.signed.record.serial;
   }
-  const before = store.held?.record;
+  const before = store.current?.record;
   const edited = editAllowList(before, Math.max(lastSerial, before?.serial ?? 0), datacenter, edit, nowMs);
   // After a warning the list is written even if its nodes are unchanged, to replace the missing or unusable one.
   if (before !== undefined && !edited.differs && warnings.length === 0)

@@ -4,7 +4,7 @@
  */
 import { join } from "node:path";
 import { defaultStateDir } from "../../runtime/settings.js";
-import { readPrivate, writeAtomically } from "../../sidecar/disk/atomic-file.js";
+import { readPrivateFile, writeAtomically } from "../../sidecar/disk/atomic-file.js";
 import { StateDirLock } from "../../sidecar/disk/state-dir-lock.js";
 import { IDENTITY_FILE } from "../../sidecar/disk/identity.js";
 import { ROTATIONS_FILE } from "../../sidecar/disk/rotation-files.js";
@@ -44,7 +44,7 @@ async function readKeyFilesIfUnlocked(
     const found = readPublicKeyAndEpoch(dir);
     if (found?.key !== publicKey) return undefined;
     await lock.take();
-    const read = (file: string): [string, string | null] => [file, readPrivate(join(dir, file))];
+    const read = (file: string): [string, string | null] => [file, readPrivateFile(join(dir, file))];
     return { epoch: found.epoch, files: runAsDirectoryOwner(dir, () => [ROTATIONS_FILE, IDENTITY_FILE].map(read)) };
   } catch {
     return undefined;

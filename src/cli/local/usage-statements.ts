@@ -4,15 +4,15 @@
  */
 import { type VerifiedStatement, verifyStatement, type Signed } from "../../beacon/records/envelope.js";
 import { isTrusted } from "../../beacon/trust/node-view.js";
-import { untrustedKeyReason, type KeyTrust } from "../../beacon/proofs/proof-file.js";
+import { untrustedKeyReason, type TrustedKeysAndRotations } from "../../beacon/proofs/proof-file.js";
 import { verifyRotation, type Rotation } from "../../beacon/records/rotation.js";
-import { lineageOf } from "../../beacon/trust/rotation-chain.js";
-import { newestOf } from "../../beacon/proofs/usage.js";
+import { createFirstKeyLookup } from "../../beacon/trust/rotation-chain.js";
+import { dropSupersededReports } from "../../beacon/proofs/usage.js";
 import {
   compareStatements,
   matchesUsageQuery,
-  periodStartIn,
-  sealedUsageIn,
+  parsePeriodStart,
+  extractSignedUsageBytes,
   USAGE,
   usageKey,
   type UsageQuery,
@@ -43,7 +43,7 @@ export async function readStatementsFromCluster(
   const rotations = views.flatMap((view) => view.rotations ?? []);
   const read: CheckedStatements = { statements: [], rejected: [], rotations };
   for (const { name, value } of await source.stored.usage(query)) {
-    const sealed = sealedUsageIn(value);
+    const sealed = extractSignedUsageBytes(value);
     if (sealed === null) {
       read.rejected.push({ name, reason: "is not a traffic report" });
       continue;
@@ -68,7 +68,7 @@ export function readStatementsFromStateDir(stateDir: string, query: UsageQuery):
     const read: CheckedStatements = { statements: [], rejected: [], rotations };
     const series = new SeriesDirectory(stateDir, TRAFFIC_REPORTS);
     for (const name of series.list()) {
-      const place = { node: "", periodStartMs: periodStartIn(name) };
+      const place = { node: "", periodStartMs: parsePeriodStart(name) };
       // Only the period is checked, because all reports here belong to this node.
       if (!matchesUsageQuery({ fromMs: query.fromMs, toMs: query.toMs }, place)) continue;
       const opened = verifyStatement(USAGE, series.read(name) ?? new Uint8Array());
@@ -115,7 +115,7 @@ export async function readStatementsFromFile(
  * needed because the keys given with --trust are not bound to node names.
  */
 function rejectAmbiguousSigners(read: CheckedStatements): CheckedStatements {
-  const first = lineageOf(read.rotations);
+  const first = createFirstKeyLookup(read.rotations);
   const pairs = new Set(
     read.statements.map(({ record, key }) => JSON.stringify([`${record.datacenter}/${record.node}`, first(key.hex)])),
   );
@@ -143,7 +143,7 @@ function rejectAmbiguousSigners(read: CheckedStatements): CheckedStatements {
 export function hashChainBreaks(
   statements: readonly Signed<UsageStatement>[],
 ): { node: string; datacenter: string; periodStartMs: number }[] {
-  const newest = newestOf(statements);
+  const newest = dropSupersededReports(statements);
   return newest.flatMap(({ record }, i) => {
     const before = newest
       .slice(0, i)
@@ -158,7 +158,7 @@ function acceptOrRejectStatement(
   read: CheckedStatements,
   name: string,
   opened: VerifiedStatement<UsageStatement>,
-  trustOf: (signed: Signed<UsageStatement>) => KeyTrust | string,
+  trustOf: (signed: Signed<UsageStatement>) => TrustedKeysAndRotations | string,
 ): void {
   if (!opened.ok) return void read.rejected.push({ name, reason: `${opened.reason}: ${opened.detail}` });
   const trust = trustOf(opened.signed);

@@ -17,8 +17,8 @@ import { RecordIntake } from "../../sidecar/watch/record-intake.js";
 import { RotationReader } from "../../sidecar/watch/rotation-reader.js";
 import { StateStore } from "../../sidecar/watch/state-store.js";
 import { readAllowListDocument } from "./trust-records.js";
-import { viewsOf } from "../../sidecar/view/cluster-view.js";
-import { requireComplete } from "../../agents/consul/complete-read.js";
+import { buildNodeViews } from "../../sidecar/view/cluster-view.js";
+import { rejectIfFilteredByAcl } from "../../agents/consul/complete-read.js";
 
 /** Configures which keys the reader trusts. */
 export interface ReaderTrust {
@@ -60,7 +60,7 @@ export async function readCluster(
     await syncPins(consul, datacenter, { pins, rotations: new RotationReader() }, call);
     return read;
   };
-  const nodes = await requireComplete(consul.nodes(call), "catalog.nodes", "node:read");
+  const nodes = await rejectIfFilteredByAcl(consul.nodes(call), "catalog.nodes", "node:read");
   const only = new Set(nodes.value.map(({ node }) => node));
   const states = new StateStore(consul, systemClock);
   const [instances, list] = await Promise.all([
@@ -71,7 +71,7 @@ export async function readCluster(
   for (const document of [trust.file, list?.document]) if (document !== undefined) lists.offer(document, datacenter);
   onProgress(`verifying ${instances.value.length} beacons`);
   await ingestInstances(instances.value, datacenter, registry, intake, systemClock.nowMs());
-  const views = viewsOf({
+  const views = buildNodeViews({
     nodes: nodes.value,
     isCatalogCurrent: true,
     registry,

@@ -3,7 +3,7 @@
  * service has a critical check. The list is always read from Consul, because a sidecar would only forward it.
  */
 import type { ServiceInstance } from "../../agents/consul/api.js";
-import { NO_INDEX, readServiceInstances } from "../../agents/consul/complete-read.js";
+import { NO_BLOCKING_INDEX, readServiceInstances } from "../../agents/consul/complete-read.js";
 import type { Instance } from "../../policy/route.js";
 import { systemClock } from "../../runtime/clock.js";
 import { openConsul } from "./source.js";
@@ -27,7 +27,7 @@ export async function openInstanceSource(service: string, datacenter: string | u
   return {
     async read(signal) {
       const read = await readServiceInstances(consul, service, `service:read on "${service}"`, { signal });
-      index = read.index === NO_INDEX ? undefined : read.index;
+      index = read.index === NO_BLOCKING_INDEX ? undefined : read.index;
       return read.value.filter(isLive).map(({ node, serviceId, address, nodeAddress, port }) => ({
         node,
         id: serviceId,

@@ -7,7 +7,7 @@ import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
 import { decide, type Decision, type Policies } from "../../policy/decide.js";
 import type { Evaluator } from "../../policy/evaluate/evaluator.js";
 import { FALLBACK_POLICY, openPolicy } from "../../policy/open-policy.js";
-import { servicesNamedIn } from "../../features/placement/choose/service-nodes.js";
+import { referencedServiceNames } from "../../features/placement/choose/service-nodes.js";
 import { type SourceFlags, sourceFlags } from "../flags/flags.js";
 import { printable } from "../terminal/printable.js";
 import { invalidPolicyError, loadPolicy } from "./policy-source.js";
@@ -62,7 +62,7 @@ export function withLiveDecisionSource<T>(
       if (policy !== undefined) policies.spawn = (await loadPolicy(policy, source.stored)).evaluator;
       policies.cluster = await openClusterPolicy(options["cluster-policy"], source);
       if (policies.cluster === undefined && FALLBACK_POLICY.ok) policies.spawn ??= FALLBACK_POLICY.evaluator;
-      const names = servicesNamedIn(policies);
+      const names = referencedServiceNames(policies);
       return await use({
         policies,
         freeCapacity: source.freeCapacity,

@@ -2,7 +2,12 @@
  * Converts a node's values to display units (ms, dollars) for views, sorting and filters. An unknown value is
  * undefined, never 0. An untrusted node has no values, except in open mode, where all nodes are shown as unverified.
  */
-import { bandwidthOf, hasVisibleValues, networkOf, type NodeView } from "../../beacon/trust/node-view.js";
+import {
+  beaconWithMeasuredBandwidth,
+  hasVisibleValues,
+  effectiveNetworkValues,
+  type NodeView,
+} from "../../beacon/trust/node-view.js";
 import { bandwidthKbit, freeBandwidthKbit, type LatencySource } from "../../beacon/records/record.js";
 import { VERSION_OF_RELEASE_0_1 } from "../earlier-releases.js";
 
@@ -12,10 +17,10 @@ export function nodeDisplayValues(view: NodeView) {
   const seen: Partial<NodeView> = hasVisibleValues(view.trust) ? view : {};
   const { beacon, capacity } = seen;
   const [record, state] = [beacon?.record, seen.state?.record];
-  const { source, ...network } = networkOf(seen);
+  const { source, ...network } = effectiveNetworkValues(seen);
   const latencySource: LatencySource = source === "estimated" ? "estimated" : "measured";
   const isSelfReported = source === "own" && Object.keys(network).length > 0;
-  const bandwidth = bandwidthOf(seen);
+  const bandwidth = beaconWithMeasuredBandwidth(seen);
   const limitKbit = bandwidthKbit(bandwidth);
   const limitSource = capacity === undefined ? ("declared" as const) : ("measured" as const);
   return {

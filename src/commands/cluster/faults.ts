@@ -8,10 +8,10 @@ import { toPlacementSource } from "../../cli/sources/placement-source.js";
 import { type Columns, layOutTable, type TableOptions, renderTableWithNotes } from "../../cli/terminal/columns.js";
 import { printable } from "../../cli/terminal/printable.js";
 import { formatIsoTime } from "../../cli/terminal/format-values.js";
-import { involvesNode, faultListOf, type ListedFault } from "../../cli/views/nodes/fault-list.js";
+import { involvesNode, listFaults, type ListedFault } from "../../cli/views/nodes/fault-list.js";
 import { documentHeader } from "../../cli/views/nodes/outages.js";
 import { EligibilityActions, actionTable } from "../../cli/views/work/eligibility-actions.js";
-import { clockText } from "../../beacon/time-text.js";
+import { formatUtcTime } from "../../beacon/time-text.js";
 import { parseTimeFlag } from "../../cli/flags/time-flag.js";
 
 export default class ClusterFaults extends ReadingCommand {
@@ -44,7 +44,7 @@ export default class ClusterFaults extends ReadingCommand {
     if (sinceMs !== undefined && Date.now() - sinceMs > DAY_MS + 60_000)
       this.logToStderr("Faults are kept for 24 hours. Older ones are in the sidecars' logs.");
     const selectedFaults = (nodes: readonly NodeView[], verdict: ClusterHealth): ListedFault[] => {
-      const all = faultListOf(verdict);
+      const all = listFaults(verdict);
       const node = args.node === undefined ? undefined : resolveNodeName(args.node, nodes, all);
       return all.filter(
         (fault) => (node === undefined || involvesNode(fault, node)) && (fault.untilMs ?? Infinity) >= (sinceMs ?? 0),
@@ -55,7 +55,7 @@ export default class ClusterFaults extends ReadingCommand {
       args.node !== undefined && `of ${printable(args.node)}`,
       sinceMs === undefined || Date.now() - sinceMs > DAY_MS
         ? "in the last 24 hours."
-        : `since ${clockText(sinceMs, Date.now())} UTC.`,
+        : `since ${formatUtcTime(sinceMs, Date.now())} UTC.`,
     ];
     const actions = new EligibilityActions();
     const selectedActions = (nodes: readonly NodeView[]) => {
@@ -64,7 +64,7 @@ export default class ClusterFaults extends ReadingCommand {
       const name = resolveNodeName(
         args.node,
         nodes,
-        faultListOf(clusterHealthOf({ nodes, silent: [], nowMs: Date.now() })),
+        listFaults(clusterHealthOf({ nodes, silent: [], nowMs: Date.now() })),
       );
       return all.filter(({ node }) => node === name);
     };
@@ -104,7 +104,7 @@ function resolveNodeName(given: string, nodes: readonly NodeView[], faults: read
 
 /** Returns the time formatter. A pipe gets full ISO timestamps, which suit tickets and log searches. */
 function chooseTimeFormatter({ columns }: TableOptions): (ms: number) => string {
-  return (ms) => (columns === Infinity ? formatIsoTime(ms) : clockText(ms, Date.now()));
+  return (ms) => (columns === Infinity ? formatIsoTime(ms) : formatUtcTime(ms, Date.now()));
 }
 
 function faultTable(faults: readonly ListedFault[], options: TableOptions): string {

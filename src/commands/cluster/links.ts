@@ -1,12 +1,12 @@
 import { Args, Flags } from "@oclif/core";
-import { listedLinks, withUnanswered } from "../../beacon/diagnosis/unanswered.js";
+import { linksIncludingDownNodes, markUnresponsiveNodeLinks } from "../../beacon/diagnosis/unanswered.js";
 import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
 import { countPairs, linksOf, linksOfNode, type LinkView } from "../../beacon/quality/links.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { ReadingCommand } from "../../cli/command/reading-command.js";
 import { selectNodes } from "../../cli/flags/choose-nodes.js";
 import { linksDocument } from "../../cli/views/nodes/link-document.js";
-import { linkList, sortLinksWorstFirst } from "../../cli/views/nodes/link-list.js";
+import { linkTable, sortLinksWorstFirst } from "../../cli/views/nodes/link-list.js";
 import { linkMatrix } from "../../cli/views/nodes/link-matrix.js";
 
 /** In a larger cluster, unprobed pairs are counted instead of listed, unless the user asks for them. */
@@ -51,12 +51,12 @@ export default class ClusterLinks extends ReadingCommand {
       const [node, nowMs, isAll] = [named(nodes), Date.now(), withUnprobed || flags.all];
       const links: readonly LinkView[] =
         node !== undefined
-          ? withUnanswered(linksOfNode(node, nodes, nowMs), nodes, verdict).filter(
+          ? markUnresponsiveNodeLinks(linksOfNode(node, nodes, nowMs), nodes, verdict).filter(
               ({ probedBy, isUnanswered }) => isAll || probedBy !== undefined || isUnanswered,
             )
           : isAll
-            ? withUnanswered(linksOf(nodes, nowMs), nodes, verdict)
-            : listedLinks(nodes, verdict, nowMs);
+            ? markUnresponsiveNodeLinks(linksOf(nodes, nowMs), nodes, verdict)
+            : linksIncludingDownNodes(nodes, verdict, nowMs);
       return { links, unprobed: isAll ? 0 : countPairs(nodes, node) - links.length };
     };
     return this.readAndPrint(flags, {
@@ -70,7 +70,7 @@ export default class ClusterLinks extends ReadingCommand {
           !isTerminal && nodes.length <= MAX_NODES_FOR_ALL_PAIRS,
         );
         const shown = isTerminal && !isSorted ? sortLinksWorstFirst(links, options.verdict) : links;
-        return linkList(shown, { ...options, unprobed }, named(nodes));
+        return linkTable(shown, { ...options, unprobed }, named(nodes));
       },
       document: (nodes, silent, verdict) => {
         const { links, unprobed } = linksAmong(nodes, verdict, nodes.length <= MAX_NODES_FOR_ALL_PAIRS);

@@ -3,7 +3,7 @@ import { requireMatch } from "../../policy/no-match.js";
 import { type Route, route } from "../../policy/route.js";
 import { runUntilInterrupted, watch } from "../../cli/command/daemon.js";
 import { CommandError } from "../../cli/command/command-error.js";
-import { failureOf } from "../../cli/command/failure.js";
+import { describeFailure } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { parseIntervalMs, sourceFlags, watchFlags } from "../../cli/flags/flags.js";
 import { openInstanceSource } from "../../cli/sources/instances.js";
@@ -80,7 +80,7 @@ export default class ClusterRoute extends PlainCommand {
       return false;
     };
     const failed = (error: unknown): unknown =>
-      process.stderr.write(`warning: the read failed, trying again: ${failureOf(error, this.ctor).message}\n`);
+      process.stderr.write(`warning: the read failed, trying again: ${describeFailure(error, this.ctor).message}\n`);
     await runUntilInterrupted((signal) => watch({ intervalMs, read, wait, show, failed }, signal));
   }
 }

@@ -2,7 +2,7 @@ import { Flags } from "@oclif/core";
 import { emitKeypressEvents } from "node:readline";
 import { clusterHealthOf } from "../../beacon/diagnosis/verdict.js";
 import { runUntilInterrupted, watch } from "../../cli/command/daemon.js";
-import { EXIT, failureOf } from "../../cli/command/failure.js";
+import { EXIT, describeFailure } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { failsOn } from "../../cli/command/reading-command.js";
 import { failOnFlag, parseIntervalMs, sourceFlags } from "../../cli/flags/flags.js";
@@ -91,7 +91,7 @@ export default class ClusterTop extends PlainCommand {
     const explain = async (of: string, nodes: ClusterSnapshot["nodes"]): Promise<void> => {
       const text = await toPlacementSource(source)
         .then((placement) => findAndReplayDecision(of, placement, nodes, explanationText))
-        .catch((error: unknown) => failureOf(error, this.ctor).message);
+        .catch((error: unknown) => describeFailure(error, this.ctor).message);
       if (top.detail?.of === of) top = { ...top, detail: { of, text } };
       draw();
     };
@@ -101,7 +101,7 @@ export default class ClusterTop extends PlainCommand {
       return false;
     };
     const failed = (error: unknown): void => {
-      notes = [`These are the last values. ${failureOf(error, this.ctor).message}`];
+      notes = [`These are the last values. ${describeFailure(error, this.ctor).message}`];
       draw();
     };
     emitKeypressEvents(stdin);

@@ -1,6 +1,6 @@
 import { Args } from "@oclif/core";
 import { problemText } from "../../policy/wording.js";
-import { failureOf } from "../../cli/command/failure.js";
+import { describeFailure } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { checkPolicy, readPolicyFromStdin } from "../../cli/sources/policy-source.js";
 import { printable } from "../../cli/terminal/printable.js";
@@ -34,7 +34,7 @@ export default class PolicyCheck extends PlainCommand {
       try {
         files.push({ file, ...(await this.#checkFile(file, `${printable(file)}: `)) });
       } catch (error) {
-        const failure = failureOf(error, this.ctor);
+        const failure = describeFailure(error, this.ctor);
         process.exitCode = failure.exitCode;
         this.logToStderr(failure.message);
         files.push({ file, error: failure });

@@ -1,5 +1,5 @@
 import { Args } from "@oclif/core";
-import { proofFileText } from "../../beacon/proofs/proof-file.js";
+import { serializeProofFile } from "../../beacon/proofs/proof-file.js";
 import { exportProofs } from "../../cli/local/run-logs.js";
 import { StateCommand } from "../../cli/command/state-command.js";
 import { optionalOutputFlag } from "../../cli/flags/flags.js";
@@ -35,7 +35,7 @@ export default class ProofExport extends StateCommand {
       return exported(id);
     });
     this.writeToFileOrStdout(
-      proofFileText(file),
+      serializeProofFile(file),
       flags.output,
       `the run records of ${pluralize(found.length, "allocation")}`,
     );

@@ -1,6 +1,6 @@
 import { writeFile } from "node:fs/promises";
 import { Args } from "@oclif/core";
-import { extractProof, mergedFileText } from "../../beacon/proofs/proof-merge.js";
+import { extractProof, serializeMergedProofs } from "../../beacon/proofs/proof-merge.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { requiredOutputFlag } from "../../cli/flags/flags.js";
 import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../agents/read-file.js";
@@ -24,7 +24,7 @@ export default class ProofExtract extends PlainCommand {
   async run() {
     const { args, flags } = await this.parse(ProofExtract);
     const extracted = extractProof(readJsonFile(args.merged, MAX_EXPORT_FILE_BYTES), args.allocation);
-    await writeFile(flags.output, mergedFileText(extracted));
+    await writeFile(flags.output, serializeMergedProofs(extracted));
     return this.show(proofMergeDocument(extracted), (document) => proofMergeText(flags.output, document));
   }
 }

@@ -1,7 +1,7 @@
 import { writeFile } from "node:fs/promises";
 import { Args } from "@oclif/core";
-import { mergedFileText, mergeProofs } from "../../beacon/proofs/proof-merge.js";
-import { openDecision } from "../../policy/decision/decision-document.js";
+import { serializeMergedProofs, mergeProofs } from "../../beacon/proofs/proof-merge.js";
+import { verifyAndSummarizeDecision } from "../../policy/decision/decision-document.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { requiredOutputFlag, trustedKeysFlag } from "../../cli/flags/flags.js";
 import { readPublicKeys } from "../../runtime/key-files.js";
@@ -27,8 +27,8 @@ export default class ProofMerge extends PlainCommand {
     const { argv, flags } = await this.parse(ProofMerge);
     const trusted = readPublicKeys("--trust", flags.trust);
     const inputs = (argv as string[]).map((name) => ({ name, content: readJsonFile(name, MAX_EXPORT_FILE_BYTES) }));
-    const merged = mergeProofs(inputs, trusted, openDecision);
-    await writeFile(flags.output, mergedFileText(merged));
+    const merged = mergeProofs(inputs, trusted, verifyAndSummarizeDecision);
+    await writeFile(flags.output, serializeMergedProofs(merged));
     return this.show(proofMergeDocument(merged), (document) => proofMergeText(flags.output, document));
   }
 }

@@ -1,13 +1,13 @@
 import { Args, Flags } from "@oclif/core";
 import { verifyProofFile } from "../../beacon/proofs/proof-file.js";
-import { isMerged, verifyMerged } from "../../beacon/proofs/proof-merge.js";
-import { openDecision } from "../../policy/decision/decision-document.js";
+import { looksLikeMergedProofs, verifyMergedProofs } from "../../beacon/proofs/proof-merge.js";
+import { verifyAndSummarizeDecision } from "../../policy/decision/decision-document.js";
 import { EXIT, UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { trustedKeysFlag } from "../../cli/flags/flags.js";
 import { readPublicKeys } from "../../runtime/key-files.js";
 import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../agents/read-file.js";
-import { verifiedDocument, verifiedText } from "../../cli/views/work/proofs.js";
+import { proofVerifyDocument, proofVerifyText } from "../../cli/views/work/proofs.js";
 
 const NO_MERKLE_ROOT_FAILURE = {
   ok: false,
@@ -47,12 +47,12 @@ export default class ProofVerify extends PlainCommand {
     if (root !== undefined && !/^[0-9a-f]{64}$/.test(root))
       throw new UsageError("--root must be the 64 hex digits that `proof merge` printed");
     const content = readJsonFile(args.file, MAX_EXPORT_FILE_BYTES);
-    const verdict = isMerged(content)
-      ? verifyMerged(content, root, trusted, openDecision)
+    const verdict = looksLikeMergedProofs(content)
+      ? verifyMergedProofs(content, root, trusted, verifyAndSummarizeDecision)
       : root === undefined
-        ? verifyProofFile(content, trusted, openDecision)
+        ? verifyProofFile(content, trusted, verifyAndSummarizeDecision)
         : NO_MERKLE_ROOT_FAILURE;
     if (!verdict.ok) process.exitCode = EXIT.verification;
-    return this.show(verifiedDocument(verdict, trusted, root !== undefined), verifiedText);
+    return this.show(proofVerifyDocument(verdict, trusted, root !== undefined), proofVerifyText);
   }
 }

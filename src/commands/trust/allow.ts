@@ -1,8 +1,8 @@
 import { existsSync } from "node:fs";
 import { Args, Flags } from "@oclif/core";
 import type { ConsulApi } from "../../agents/consul/api.js";
-import { allowListKey, META_SEALED } from "../../beacon/records/consul-documents.js";
-import { BEACON, unverifiedKeyOf } from "../../beacon/records/envelope.js";
+import { allowListKey, SIGNED_BEACON_META_KEY } from "../../beacon/records/consul-documents.js";
+import { BEACON, readUnverifiedKey } from "../../beacon/records/envelope.js";
 import { readInstances, readPins } from "../../sidecar/watch/catalog.js";
 import { readOperatorKeys } from "../../runtime/key-files.js";
 import { repeatable } from "../../cli/flags/flags.js";
@@ -153,7 +153,7 @@ async function readCurrentKeys(
   return new Map(
     found.flatMap(({ value }) =>
       value.flatMap(({ node, meta }): [string, string][] => {
-        const key = unverifiedKeyOf(BEACON, Buffer.from(meta[META_SEALED] ?? "", "base64"));
+        const key = readUnverifiedKey(BEACON, Buffer.from(meta[SIGNED_BEACON_META_KEY] ?? "", "base64"));
         return key === null ? [] : [[node, Buffer.from(key).toString("hex")]];
       }),
     ),

@@ -1,4 +1,4 @@
-import { exportOf } from "../../beacon/quality/reputation-document.js";
+import { buildRecordExport } from "../../beacon/quality/reputation-document.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { optionalOutputFlag, sourceFlags } from "../../cli/flags/flags.js";
 import { readReputationInput } from "../../cli/sources/reputation-input.js";
@@ -13,7 +13,7 @@ export default class TrustExport extends PlainCommand {
   async run(): Promise<void> {
     const { flags } = await this.parse(TrustExport);
     const { datacenter, readAtMs, servedSha256, ...trusted } = await readReputationInput(flags);
-    const text = `${JSON.stringify(exportOf(trusted, { datacenter, readAtMs, servedSha256 }), undefined, 1)}\n`;
+    const text = `${JSON.stringify(buildRecordExport(trusted, { datacenter, readAtMs, servedSha256 }), undefined, 1)}\n`;
     this.writeToFileOrStdout(text, flags.output, `${trusted.states.length} records`);
   }
 }

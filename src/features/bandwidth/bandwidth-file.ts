@@ -4,7 +4,7 @@
 import { join } from "node:path";
 import { hasFields, int, type RecordOf } from "../../beacon/records/fields.js";
 import { type BandwidthTest, NAME_RULE } from "../../beacon/records/record.js";
-import { bandwidthTest } from "../../beacon/records/state-codec.js";
+import { bandwidthTestFields } from "../../beacon/records/state-codec.js";
 import type { ScheduledTest } from "./schedule.js";
 import { readDocument, writeDocument } from "../../sidecar/disk/atomic-file.js";
 
@@ -27,7 +27,7 @@ export interface StoredTests {
  */
 export function readBandwidthTests(stateDir: string): StoredTests {
   const read = ({ tests, turns, transfers }: Record<string, unknown>): StoredTests => ({
-    tests: (tests as unknown[]).filter((row) => hasFields(bandwidthTest, row)),
+    tests: (tests as unknown[]).filter((row) => hasFields(bandwidthTestFields, row)),
     turns: (turns as unknown[]).filter(isScheduleEntry),
     transfers: (transfers as unknown[]).filter((row) => hasFields(transferFields, row)),
   });

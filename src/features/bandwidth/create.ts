@@ -4,12 +4,12 @@ import { ownCapacityOf } from "../../beacon/quality/capacity.js";
 import { MAX_U32 } from "../../beacon/records/fields.js";
 import type { Core, Feature } from "../../feature.js";
 import { readInterfaces } from "../../sidecar/measure/interfaces.js";
-import type { ExtraReader } from "../../sidecar/measure/local-node-reader.js";
+import type { FeatureReader } from "../../sidecar/measure/local-node-reader.js";
 import { unmeasured } from "../../sidecar/measure/reading.js";
 import { reservationsOf } from "../../sidecar/measure/workloads.js";
 import { readBandwidthTests, writeBandwidthTests } from "./bandwidth-file.js";
 import { createBandwidthMetrics } from "./metrics.js";
-import { receive } from "./receive.js";
+import { receiveTestTraffic } from "./receive.js";
 import { BandwidthSender } from "./sender.js";
 import type { BandwidthSettings } from "./settings.js";
 import { BandwidthTesting } from "./testing.js";
@@ -37,7 +37,7 @@ export function createBandwidth(core: Core, settings: BandwidthSettings, traffic
     logger,
     metrics,
     self,
-    receive,
+    receive: receiveTestTraffic,
     uplink,
     capacityKbit,
     sender: (deps) => new BandwidthSender(deps),
@@ -55,7 +55,7 @@ export function createBandwidth(core: Core, settings: BandwidthSettings, traffic
     port: health("port for bandwidth tests"),
     disk: health("bandwidth tests on disk"),
   });
-  const read: ExtraReader = async (agent, allocations, signal) => {
+  const read: FeatureReader = async (agent, allocations, signal) => {
     const reserved = reservationsOf(allocations).value;
     const used =
       agent === undefined

@@ -69,13 +69,11 @@ export class RateMeter {
   #steadyRate(): MeasuredRate | undefined {
     const marks = this.#checkpoints.slice(-COMPARED_WINDOWS - 1);
     if (marks.length <= COMPARED_WINDOWS) return undefined;
-    const windows = marks
-      .slice(1)
-      .map((end, i) => ({
-        begin: marks[i] as TransferCheckpoint,
-        end,
-        kbit: kbitBetween(marks[i] as TransferCheckpoint, end),
-      }));
+    const windows = marks.slice(1).map((end, i) => ({
+      begin: marks[i] as TransferCheckpoint,
+      end,
+      kbit: kbitBetween(marks[i] as TransferCheckpoint, end),
+    }));
     const byRate = [...windows].sort((a, b) => a.kbit - b.kbit);
     for (let i = 0; i + MIN_AGREEING_WINDOWS <= COMPARED_WINDOWS; i += 1) {
       const alike = byRate.slice(i, i + MIN_AGREEING_WINDOWS);

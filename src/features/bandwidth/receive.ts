@@ -1,7 +1,14 @@
 /** Runs the tester's end of a bandwidth test: receives as much as the peer can send, until the rate is steady. */
 import { connect, type Socket } from "node:net";
 import { type MeasuredRate, RateMeter } from "./rate-meter.js";
-import { CONNECTIONS_PER_TEST, encodeLine, LineReader, macOf, type TestMessage, TEST_TIMEOUT_MS } from "./wire.js";
+import {
+  CONNECTIONS_PER_TEST,
+  encodeLine,
+  LineReader,
+  computeRequestMac,
+  type TestMessage,
+  TEST_TIMEOUT_MS,
+} from "./wire.js";
 
 export interface TestRequest {
   address: string;
@@ -19,7 +26,7 @@ export interface TestRequest {
 export type TestResult = ({ ok: true; octets: number } & MeasuredRate) | { ok: false; octets: number; reason: string };
 
 /** Runs one test against the peer. Never rejects: a failure resolves with its reason. */
-export function receive(request: TestRequest, signal: AbortSignal): Promise<TestResult> {
+export function receiveTestTraffic(request: TestRequest, signal: AbortSignal): Promise<TestResult> {
   return new Promise((resolve) => {
     const sockets: Socket[] = [];
     const meter = new RateMeter();
@@ -48,7 +55,11 @@ export function receive(request: TestRequest, signal: AbortSignal): Promise<Test
     const handleMessage = (socket: Socket, message: TestMessage): boolean => {
       if (typeof message["salt"] === "string")
         socket.write(
-          encodeLine({ key: request.publicKey, id: request.id, mac: macOf(request.key, message["salt"], request.id) }),
+          encodeLine({
+            key: request.publicKey,
+            id: request.id,
+            mac: computeRequestMac(request.key, message["salt"], request.id),
+          }),
         );
       else if (message["go"] === true) return true;
       else end(typeof message["no"] === "string" ? message["no"] : "malformed");

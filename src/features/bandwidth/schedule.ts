@@ -33,7 +33,7 @@ export class TestSchedule {
   }
 
   /** Returns a random one of the named peers whose test is due, or undefined if none is. */
-  next(names: readonly string[], nowMs: number): string | undefined {
+  pickDuePeer(names: readonly string[], nowMs: number): string | undefined {
     for (const name of names) {
       if (!this.#scheduled.has(name))
         this.#scheduled.set(name, {
@@ -53,7 +53,7 @@ export class TestSchedule {
    * Schedules the peer's next test. The time is sampled from a wide range, so that tests which all ran at the start
    * soon spread over the days.
    */
-  tested(name: string, names: readonly string[], nowMs: number): void {
+  scheduleNextTest(name: string, names: readonly string[], nowMs: number): void {
     const days = MIN_DAYS_BETWEEN_TESTS + (this.#maxDaysBetweenTests(names) - MIN_DAYS_BETWEEN_TESTS) * this.random();
     this.#scheduled.set(name, { dueMs: nowMs + days * DAY_MS });
   }
@@ -62,12 +62,12 @@ export class TestSchedule {
    * Schedules a retry of a failed test or, after a day of failures, the next regular test. Returns the time since the
    * first failure, in ms.
    */
-  failed(name: string, names: readonly string[], nowMs: number): number {
+  scheduleRetry(name: string, names: readonly string[], nowMs: number): number {
     const { triedSinceMs: before = nowMs } = this.#scheduled.get(name) ?? {};
     const triedSinceMs = isNotInFuture(before, nowMs) ? Math.min(before, nowMs) : nowMs;
     const forMs = nowMs - triedSinceMs;
     const waitMs = Math.min(MAX_RETRY_DELAY_MS, MIN_RETRY_DELAY_MS + forMs / 2);
-    if (forMs >= DAY_MS) this.tested(name, names, nowMs);
+    if (forMs >= DAY_MS) this.scheduleNextTest(name, names, nowMs);
     else this.#scheduled.set(name, { dueMs: nowMs + waitMs * (0.75 + this.random() / 2), triedSinceMs });
     return forMs;
   }

@@ -16,7 +16,7 @@ import type { ProbePeer } from "../../sidecar/probe/known-peers.js";
 import type { Self } from "../../sidecar/self/self.js";
 import type { BandwidthMetrics } from "./metrics.js";
 import { QuietHours } from "./quiet-hours.js";
-import type { receive } from "./receive.js";
+import type { receiveTestTraffic } from "./receive.js";
 import { DAY_MS, TestSchedule } from "./schedule.js";
 import type { BandwidthSender, BandwidthSenderDeps, SenderTestResult } from "./sender.js";
 import { TEST_TIMEOUT_MS } from "./wire.js";
@@ -27,7 +27,7 @@ export interface BandwidthTestingDeps {
   logger: Pick<Logger, "debug">;
   metrics: BandwidthMetrics;
   self: Pick<Self, "key">;
-  receive: typeof receive;
+  receive: typeof receiveTestTraffic;
   sender(deps: BandwidthSenderDeps): Pick<BandwidthSender, "listen" | "close">;
   /** Returns the address of this node's UDP probe port. Tests use the same port number with TCP. */
   contact(): HostPort | undefined;
@@ -133,7 +133,7 @@ export class BandwidthTesting {
     const { clock, self, observed, metrics, logger, random } = this.deps;
     const peers = observed().filter(({ contact }) => !isLoopback(contact.address));
     const names = peers.map(({ name }) => name);
-    const due = this.#schedule.next(names, clock.nowMs());
+    const due = this.#schedule.pickDuePeer(names, clock.nowMs());
     const peer = peers.find(({ name }) => name === due);
     const key = peer?.keys?.outgoing;
     if (peer === undefined || key === undefined || this.#refusalReason() !== undefined) return;
@@ -155,13 +155,13 @@ export class BandwidthTesting {
     const endedAtMs = clock.nowMs();
     const test = { id, peer: peer.name, endedAtMs, hasSent: false };
     if (result.ok) {
-      this.#schedule.tested(peer.name, names, endedAtMs);
+      this.#schedule.scheduleNextTest(peer.name, names, endedAtMs);
       return this.#addResult({ ...test, kbit: result.kbit, isSteady: result.isSteady });
     }
     // Repeated failures are recorded as a refusal, so that a node cannot keep a good rating by accepting only friendly
     // testers. A peer with an earlier result is given a day before that happens.
     const wasTested = this.#tests.some(({ peer: tested, hasSent }) => tested === peer.name && !hasSent);
-    const failedForMs = this.#schedule.failed(peer.name, names, endedAtMs);
+    const failedForMs = this.#schedule.scheduleRetry(peer.name, names, endedAtMs);
     if (this.deps.takesPart(peer.name) && failedForMs >= (wasTested ? DAY_MS : REFUSAL_THRESHOLD_MS))
       this.#addResult({ ...test, isSteady: false });
     else this.#saveResultsToDisk();

@@ -21,14 +21,14 @@ export const TEST_TIMEOUT_MS = 12_000;
 const MAC_DOMAIN = "hypercore-ibrl bandwidth test v1";
 const MAX_LINE_LENGTH = 512;
 
-export function macOf(key: Uint8Array, salt: string, id: number): string {
+export function computeRequestMac(key: Uint8Array, salt: string, id: number): string {
   return createHmac("sha256", key).update(`${MAC_DOMAIN} ${salt} ${id}`).digest("hex");
 }
 
 export function verifyMac(mac: unknown, key: Uint8Array, salt: string, id: number): boolean {
   const [given, expected] = [
     Buffer.from(typeof mac === "string" ? mac : "", "hex"),
-    Buffer.from(macOf(key, salt, id), "hex"),
+    Buffer.from(computeRequestMac(key, salt, id), "hex"),
   ];
   return given.length === expected.length && timingSafeEqual(given, expected);
 }

@@ -19,7 +19,7 @@ export interface FederationConfig {
 }
 
 /** Checks the settings and the files that they name, and writes nothing. Throws SettingsError. */
-export function readFederationInputs({
+export function loadFederationConfig({
   beaconEndpoint,
   beaconTls,
   beaconNetworkKeys,

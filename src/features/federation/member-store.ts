@@ -8,7 +8,7 @@ import type { AllowList } from "../../beacon/trust/allow-list.js";
 import {
   BEACON,
   rejectIfExpired,
-  unverifiedKeyOf,
+  readUnverifiedKey,
   rejectIfOutOfOrder,
   signRecord,
 } from "../../beacon/records/envelope.js";
@@ -22,7 +22,7 @@ import {
   type MemberStatement,
   remoteNodeView,
 } from "./record.js";
-import { compareOrder } from "../../beacon/records/record.js";
+import { compareRecordOrder } from "../../beacon/records/record.js";
 import type { RejectReason } from "../../beacon/records/rejection.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { NodeRef } from "../../sidecar/self/self.js";
@@ -122,7 +122,7 @@ export class MemberStore {
     if (!result.ok) return false;
     const { beacon } = result.member;
     const previous = this.#members.get(beacon.key.hex);
-    if (previous !== undefined && compareOrder(beacon.record, previous.beacon.record) <= 0) return false;
+    if (previous !== undefined && compareRecordOrder(beacon.record, previous.beacon.record) <= 0) return false;
     this.#members.set(beacon.key.hex, result.member);
     return true;
   }
@@ -159,7 +159,7 @@ export class MemberStore {
         `${sealedBeacon.length} and ${sealedAttestation.length} bytes; at most ${BEACON.maxBytes} and ${ATTESTATION.maxBytes}`,
       );
     }
-    const key = unverifiedKeyOf(BEACON, sealedBeacon);
+    const key = readUnverifiedKey(BEACON, sealedBeacon);
     if (key === null) return refuse("malformed-envelope", "not a signed beacon");
     const admitted = this.#nodeByKey.get(Buffer.from(key).toString("hex"));
     if (admitted === undefined) return refuse("unknown-node", "the key is on no allow-list of this network");

@@ -8,7 +8,7 @@ import { verifyProofFile } from "../../beacon/proofs/proof-file.js";
 import { readJson } from "../../beacon/read-json.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { decide } from "../../policy/decide.js";
-import { openDecision, signDecision } from "../../policy/decision/decision-document.js";
+import { verifyAndSummarizeDecision, signDecision } from "../../policy/decision/decision-document.js";
 import { openPolicy } from "../../policy/open-policy.js";
 import { problemText } from "../../policy/wording.js";
 import type { ibrl } from "../../proto/messages.js";
@@ -57,7 +57,7 @@ function verifyFile({ file, trusted }: VerifyFileRequest): VerifyFileResponse {
   } catch (error) {
     return { verified: false, step: "file", detail: String(error) };
   }
-  const verdict = verifyProofFile(content, trusted, openDecision);
+  const verdict = verifyProofFile(content, trusted, verifyAndSummarizeDecision);
   if (!verdict.ok) return { verified: false, step: verdict.step, detail: verdict.detail };
   const workloads = verdict.chains.map(({ last: { record, hash: proof_hash } }) => {
     const { node, datacenter, job, allocation, ended } = record;

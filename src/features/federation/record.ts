@@ -17,7 +17,7 @@ import {
   type Verified,
 } from "../../beacon/records/envelope.js";
 import { HASH_BYTES } from "../../beacon/merkle.js";
-import { type Beacon, compareOrder } from "../../beacon/records/record.js";
+import { type Beacon, compareRecordOrder } from "../../beacon/records/record.js";
 import { federatedName, type NodeView } from "../../beacon/trust/node-view.js";
 import { reject, type Rejection } from "../../beacon/records/rejection.js";
 
@@ -67,7 +67,7 @@ export function verifyMember(
   const { node, datacenter } = signed.record;
   if (node !== own.record.node || datacenter !== own.record.datacenter)
     return reject("wrong-node", `the attestation is for ${node} in ${datacenter}`);
-  if (compareOrder(signed.record, own.record) !== 0)
+  if (compareRecordOrder(signed.record, own.record) !== 0)
     return reject("wrong-node", "the attestation has another sequence than the beacon");
   return { ok: true, member: { beacon: own, attestation: signed } };
 }

@@ -4,11 +4,15 @@
  * written when it or its epoch is new, and then once a minute.
  */
 import { setImmediate as yieldToEventLoop } from "node:timers/promises";
-import { documentFields, NETWORK_PREFIX, networkKey } from "../../beacon/records/consul-documents.js";
+import {
+  parseDocumentFields,
+  FEDERATION_NODES_PREFIX,
+  federationNodeKey,
+} from "../../beacon/records/consul-documents.js";
 import type { VerifiedMember } from "./record.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
-import { requireComplete } from "../../agents/consul/complete-read.js";
+import { rejectIfFilteredByAcl } from "../../agents/consul/complete-read.js";
 import { VerificationCache } from "../../sidecar/watch/verification-cache.js";
 import type { MemberStore } from "./member-store.js";
 
@@ -36,7 +40,7 @@ export class FederationKvStore {
   constructor(private readonly deps: FederationKvStoreDeps) {}
 
   enqueue(member: VerifiedMember): void {
-    this.#unwrittenMembers.set(networkKey(member.beacon.record), member);
+    this.#unwrittenMembers.set(federationNodeKey(member.beacon.record), member);
   }
 
   /** Makes the next read verify all documents again, because a new allow-list can admit nodes that were refused. */
@@ -59,15 +63,15 @@ export class FederationKvStore {
 
   /** Passes new and changed documents in KV to the member store. Rejects with ConsulError. */
   async read(signal: AbortSignal): Promise<void> {
-    const { value } = await requireComplete(
-      this.deps.consul.kvList(NETWORK_PREFIX, { signal, maxValueBytes: 16 * 1024 }),
+    const { value } = await rejectIfFilteredByAcl(
+      this.deps.consul.kvList(FEDERATION_NODES_PREFIX, { signal, maxValueBytes: 16 * 1024 }),
       "kv.list",
-      `key:read below "${NETWORK_PREFIX}"`,
+      `key:read below "${FEDERATION_NODES_PREFIX}"`,
     );
     let verified = 0;
     for (const { key, value: document } of value) {
       const { isNew } = this.#seenDocuments.read(key, [document], () => {
-        const { beacon, attestation } = documentFields(document);
+        const { beacon, attestation } = parseDocumentFields(document);
         if (typeof beacon === "string" && typeof attestation === "string")
           this.deps.memberStore.adopt({
             sealedBeacon: Buffer.from(beacon, "base64"),

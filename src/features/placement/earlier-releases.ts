@@ -3,7 +3,7 @@
  * The exception covers only the file that the sidecar last ran with, so each start records that file's hash.
  */
 import { join } from "node:path";
-import { readPrivate, writeAtomically } from "../../sidecar/disk/atomic-file.js";
+import { readPrivateFile, writeAtomically } from "../../sidecar/disk/atomic-file.js";
 import { readEpoch } from "../../sidecar/disk/epoch.js";
 import type { ClusterPolicy } from "./choose/cluster-policy.js";
 
@@ -18,12 +18,12 @@ export const LAST_POLICY_HASH_FILE = "cluster-policy.sha256";
  * any policy counts if the file is missing and the sidecar has run before.
  */
 export function wasLastClusterPolicy(stateDir: string, hash: string): boolean {
-  const lastHash = readPrivate(join(stateDir, LAST_POLICY_HASH_FILE));
+  const lastHash = readPrivateFile(join(stateDir, LAST_POLICY_HASH_FILE));
   return lastHash === null ? readEpoch(stateDir) > 0 : lastHash === hash;
 }
 
 export function storeClusterPolicyHash(stateDir: string, policy: ClusterPolicy | undefined): void {
   const path = join(stateDir, LAST_POLICY_HASH_FILE);
   const hash = policy?.evaluator.identity.hash ?? "";
-  if (readPrivate(path) !== hash) writeAtomically(path, hash);
+  if (readPrivateFile(path) !== hash) writeAtomically(path, hash);
 }

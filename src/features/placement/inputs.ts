@@ -16,7 +16,7 @@ export interface PlacementConfig {
 }
 
 /** Writes nothing to disk. Throws SettingsError. */
-export function readPlacementInputs(
+export function loadPlacementConfig(
   { placement: settings, stateDir }: { placement: PlacementSettings; stateDir: string },
   runtime: Runtime,
 ): PlacementConfig {

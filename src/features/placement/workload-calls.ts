@@ -6,7 +6,7 @@ import { isTrusted, isInService, type NodeView } from "../../beacon/trust/node-v
 import { JOB_PREFIX, decodeJobMeta, WORKLOAD_NAME } from "../../agents/nomad/job-meta.js";
 import type { JobAllocation, NomadJob, NomadJobs } from "../../agents/nomad/api.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { LeftOut } from "../../sidecar/self/left-out.js";
+import type { LeftOutItems } from "../../sidecar/self/left-out.js";
 import type { Self } from "../../sidecar/self/self.js";
 import type { NodeSelection } from "./choose/node-selection.js";
 import type { JobLocks } from "./job/job-locks.js";
@@ -42,7 +42,7 @@ export interface WorkloadCallsDeps {
   /** Lists the nodes of this cluster, without those of federated clusters. */
   nodes: () => Promise<NodeView[]>;
   clock: Pick<Clock, "nowMs">;
-  leftOut: Pick<LeftOut, "add">;
+  leftOut: Pick<LeftOutItems, "add">;
 }
 
 export class WorkloadCalls implements Workloads {

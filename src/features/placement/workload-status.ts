@@ -5,14 +5,14 @@
 import { JOB_PREFIX, type PassedOverNode, decodeJobMeta } from "../../agents/nomad/job-meta.js";
 import { workloadName } from "../../beacon/records/workload-name.js";
 import {
-  isItemError,
+  isSingleItemError,
   type JobAllocation,
   type NomadJob,
   type TaskEvent,
   type NomadJobs,
 } from "../../agents/nomad/api.js";
 import { forEachConcurrently } from "../../agents/for-each-concurrently.js";
-import type { LeftOut } from "../../sidecar/self/left-out.js";
+import type { LeftOutItems } from "../../sidecar/self/left-out.js";
 import type { Deadline } from "./deadline.js";
 
 export const WORKLOAD_STATES = ["running", "starting", "waiting", "failed", "lost", "ended", "stopped"] as const;
@@ -85,7 +85,7 @@ export function allocationsOfNewestVersion(allocations: readonly JobAllocation[]
 export interface ListNotRunningDeps {
   nomad: Pick<NomadJobs, "jobs" | "allocationsOf" | "job" | "jobAllocations">;
   /** A job that cannot be read is reported here. */
-  leftOut: Pick<LeftOut, "add">;
+  leftOut: Pick<LeftOutItems, "add">;
 }
 
 /**
@@ -117,7 +117,7 @@ export async function listWorkloadsNotRunning(
       const status = job === null ? undefined : workloadStatusOf(job, allocations);
       if (status !== undefined && needsAttention(status)) found.push(status);
     } catch (error) {
-      if (!isItemError(error)) throw error;
+      if (!isSingleItemError(error)) throw error;
       leftOut.add("placement", `job ${id}`, error);
     }
   });

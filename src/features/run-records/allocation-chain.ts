@@ -5,10 +5,10 @@
 import { createHash } from "node:crypto";
 import type { Signed } from "../../beacon/records/envelope.js";
 import { MAX_U32 } from "../../beacon/records/fields.js";
-import { checkChain, nextSegment } from "../../beacon/proofs/proof-chain.js";
+import { checkChain, buildNextSegment } from "../../beacon/proofs/proof-chain.js";
 import {
   addTraffic,
-  endOf,
+  segmentEndMs,
   type ProofEvent,
   type ProofSegment,
   type ProofSpan,
@@ -125,7 +125,7 @@ export class AllocationChain {
   get #endMs(): number | undefined {
     return (
       this.#unsignedUsageSpans.at(-1)?.endMs ??
-      (this.#lastSegment === undefined ? undefined : endOf(this.#lastSegment.record))
+      (this.#lastSegment === undefined ? undefined : segmentEndMs(this.#lastSegment.record))
     );
   }
 
@@ -156,7 +156,7 @@ export class AllocationChain {
     let last = this.#lastSegment;
     const added = parts.map((events, i) => {
       const before = last?.record;
-      const segment = nextSegment(
+      const segment = buildNextSegment(
         {
           ...subject,
           node: before?.node ?? node,

@@ -4,7 +4,7 @@
 import { join } from "node:path";
 import { statementName, type UsageStatement } from "../../beacon/proofs/usage-record.js";
 import type { Signed } from "../../beacon/records/envelope.js";
-import { destinationOf, priceTo } from "../../beacon/records/prices.js";
+import { classifyDestination, priceForDestination } from "../../beacon/records/prices.js";
 import type { Traffic } from "../../beacon/records/record.js";
 import type { Core, Feature } from "../../feature.js";
 import { reconcileLoops } from "../../runtime/reconcilers.js";
@@ -88,7 +88,7 @@ function createTrafficMeter(core: Core, settings: RunRecordSettings, metrics: Ru
     clock,
     publishIntervalMs: () => self.cadence.publishIntervalMs,
     mayWrite: () => self.writeBudget.tryTake(clock.monoMs()),
-    periodsInKv: periodsInKv,
+    periodsInKv,
     health: agents.consulHealth.health("usage statements"),
   });
   const directory = new SeriesDirectory(core.settings.stateDir, TRAFFIC_REPORTS);
@@ -111,9 +111,9 @@ function createTrafficMeter(core: Core, settings: RunRecordSettings, metrics: Ru
       const own = self.newest;
       if (own === undefined) return undefined;
       const other = peer === undefined ? undefined : probe.peers().find(({ key }) => key.hex === peer);
-      const known = other === undefined ? undefined : destinationOf(own.state.record, other.record);
+      const known = other === undefined ? undefined : classifyDestination(own.state.record, other.record);
       const destination = peer === undefined ? "internet" : known;
-      return priceTo(destination, own.state.record.prices, own.beacon.record.priceMicroUsdPerGb);
+      return priceForDestination(destination, own.state.record.prices, own.beacon.record.priceMicroUsdPerGb);
     },
     isDefaultPrice: () =>
       self.newest?.beacon.record.isDefaultPrice === true && self.newest.state.record.prices === undefined,

@@ -3,7 +3,7 @@
  * continued, that allocation is skipped and the others are still recorded.
  */
 import type { Logger } from "pino";
-import { referenceTo } from "../../beacon/proofs/proof-record.js";
+import { toProofReference } from "../../beacon/proofs/proof-record.js";
 import type { ProofReference, Traffic } from "../../beacon/records/record.js";
 import type { NodeAllocation, NomadApi } from "../../agents/nomad/api.js";
 import { every } from "../../runtime/loops.js";
@@ -12,7 +12,7 @@ import { storedRecordsInConsul } from "../placement/choose/stored-records.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
 import type { Self } from "../../sidecar/self/self.js";
-import type { LeftOut } from "../../sidecar/self/left-out.js";
+import type { LeftOutItems } from "../../sidecar/self/left-out.js";
 import type { RunRecordMetrics } from "./metrics.js";
 import type { RunLog, SeriesDirectory } from "./signed-series.js";
 import { AllocationChain, type SignerWithBeacon } from "./allocation-chain.js";
@@ -31,7 +31,7 @@ export interface RunRecorderDeps {
   self: Pick<Self, "signing" | "newest" | "nomadNode" | "isOwnKey">;
   nomad: Pick<NomadApi, "allocations" | "usage">;
   consul: Pick<ConsulApi, "kvGet" | "kvList">;
-  leftOut: Pick<LeftOut, "add" | "remove">;
+  leftOut: Pick<LeftOutItems, "add" | "remove">;
   metrics: Pick<RunRecordMetrics, "runRecordWriteTime">;
   clock: Pick<Clock, "nowMs" | "monoMs" | "sleep">;
   logger: Pick<Logger, "error">;
@@ -71,7 +71,7 @@ export class RunRecorder {
   /** Returns a reference to the newest run record of a local allocation, or undefined if it has none. */
   newestRecordOf(allocation: string): ProofReference | undefined {
     const newest = this.#chains.get(allocation)?.newest;
-    return newest === undefined ? undefined : referenceTo(newest);
+    return newest === undefined ? undefined : toProofReference(newest);
   }
 
   async #sampleAll(signal: AbortSignal): Promise<void> {

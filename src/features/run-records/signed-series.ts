@@ -13,7 +13,7 @@ import {
   makeStateDir,
   listDirectory,
   readDocument,
-  readPrivate,
+  readPrivateFile,
   StateError,
   writeAtomically,
 } from "../../sidecar/disk/atomic-file.js";
@@ -94,7 +94,7 @@ export const TRAFFIC_REPORTS: RecordSeries<UsageStatement, Uint8Array> = {
   /** With hourly reports, this many files cover 31 days. */
   maxFiles: 744,
   read: (path) => {
-    const content = readPrivate(path);
+    const content = readPrivateFile(path);
     return content === null ? null : fromBase64(content);
   },
   serialize: base64,

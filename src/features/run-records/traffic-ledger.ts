@@ -7,16 +7,16 @@ import { RecordError } from "../../beacon/records/fields.js";
 import { isNotInFuture } from "../../beacon/records/record.js";
 import {
   type ByteCounts,
-  checkEntry,
+  validateUsageEntry,
   comparePeers,
   compareRows,
-  compareSeen,
-  isClosed,
-  periodOf,
+  comparePeerWorkloadTraffic,
+  coversWholePeriod,
+  floorToPeriodStart,
   statementName,
   type UsagePeer,
   type UsageRow,
-  type UsageSeen,
+  type PeerWorkloadTraffic,
   type UsageStatement,
 } from "../../beacon/proofs/usage-record.js";
 import { signAndVerify, type Signer, TRAFFIC_REPORTS } from "./signed-series.js";
@@ -63,7 +63,7 @@ const UUID_BYTES = 36;
 interface OpenReport extends Pick<UsageStatement, "periodStartMs" | "part" | "untilMs" | "previousHash"> {
   sizeBytes: number;
   rows: Map<string, UsageRow & { peers: UsagePeer[] }>;
-  seen: Map<string, UsageSeen>;
+  seen: Map<string, PeerWorkloadTraffic>;
 }
 
 export class TrafficLedger {
@@ -77,7 +77,7 @@ export class TrafficLedger {
     const { last, periodMs } = deps;
     this.#lastSigned = last;
     // A report that was made with another --usage-period is not continued.
-    if (last !== null && last.record.periodMs === periodMs && !isClosed(last.record))
+    if (last !== null && last.record.periodMs === periodMs && !coversWholePeriod(last.record))
       this.#openReport = reopenReport(last.record);
   }
 
@@ -88,7 +88,7 @@ export class TrafficLedger {
   add(deltas: readonly TrafficDelta[], fromMs: number, toMs: number): void {
     // The counters can be read just after a period's end, so the traffic goes to the period that contains the middle of
     // the counted interval.
-    const start = periodOf((Math.min(fromMs, toMs) + toMs) / 2, this.deps.periodMs);
+    const start = floorToPeriodStart((Math.min(fromMs, toMs) + toMs) / 2, this.deps.periodMs);
     if (this.#openReport !== undefined && start > this.#openReport.periodStartMs) {
       const endMs = this.#openReport.periodStartMs + this.deps.periodMs;
       if (fromMs <= endMs) this.#openReport.untilMs = endMs; // counting covered the period up to its end
@@ -122,12 +122,12 @@ export class TrafficLedger {
   /** Throws RecordError, before it adds anything, if a report cannot contain this delta. */
   #addDelta({ of, ...traffic }: TrafficDelta): void {
     const { bytesIn, bytesOut } = traffic;
-    const count = (entry: UsageRow | UsageSeen) => {
+    const count = (entry: UsageRow | PeerWorkloadTraffic) => {
       entry.meteredMs = Math.min(this.deps.periodMs, entry.meteredMs + traffic.meteredMs);
       addBytes(entry, traffic);
     };
     if ("far" in of) {
-      checkEntry("seen", { ...of.far, ...traffic });
+      validateUsageEntry("seen", { ...of.far, ...traffic });
       const none = { ...of.far, meteredMs: 0, bytesIn: 0, bytesOut: 0 };
       return count(this.#getOrAddEntry("seen", peerAllocationEntryId(of.far), none));
     }
@@ -144,7 +144,7 @@ export class TrafficLedger {
       peers: [],
     };
     if (of.peer !== undefined && bytesIn + bytesOut === 0) return;
-    checkEntry("rows", {
+    validateUsageEntry("rows", {
       ...empty,
       ...traffic,
       peers: of.peer === undefined ? [] : [{ ...of.peer, bytesIn, bytesOut }],
@@ -168,7 +168,7 @@ export class TrafficLedger {
   #getOrAddEntry<K extends "rows" | "seen">(
     list: K,
     id: string,
-    empty: K extends "rows" ? UsageRow & { peers: UsagePeer[] } : UsageSeen,
+    empty: K extends "rows" ? UsageRow & { peers: UsagePeer[] } : PeerWorkloadTraffic,
   ) {
     let report = this.#openReport as OpenReport;
     if (report.sizeBytes >= MAX_REPORT_PART_BYTES) {
@@ -216,7 +216,7 @@ export class TrafficLedger {
       ...place,
       periodMs: this.deps.periodMs,
       rows: [...rows.values()].map((row) => ({ ...row, peers: [...row.peers].sort(comparePeers) })).sort(compareRows),
-      seen: [...seen.values()].sort(compareSeen),
+      seen: [...seen.values()].sort(comparePeerWorkloadTraffic),
       ...(this.deps.isDefaultPrice?.() === true && { isDefaultPrice: true as const }),
     };
     this.#lastSigned = signAndVerify(TRAFFIC_REPORTS, report, signing);
@@ -225,7 +225,7 @@ export class TrafficLedger {
 }
 
 /** Estimates the entry's encoded size in bytes. One character of a name can take three bytes. */
-function estimatedBytes(entry: UsageRow | UsageSeen): number {
+function estimatedBytes(entry: UsageRow | PeerWorkloadTraffic): number {
   const base = ENTRY_BYTES + Math.max(0, Buffer.byteLength(entry.allocation) - UUID_BYTES);
   if ("key" in entry) return base + entry.node.length;
   const peers = entry.peers.reduce((sum, { node }) => sum + ENTRY_BYTES + node.length, 0);
@@ -249,7 +249,7 @@ function localAllocationEntryId({
   return `${allocation} ${priceMicroUsdPerGb}`;
 }
 
-function peerAllocationEntryId({ key, allocation }: Pick<UsageSeen, "key" | "allocation">): string {
+function peerAllocationEntryId({ key, allocation }: Pick<PeerWorkloadTraffic, "key" | "allocation">): string {
   return `${key} ${allocation}`;
 }
 

@@ -11,7 +11,7 @@ import { type TrafficDelta, TrafficAccounts } from "./accounts.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { HealthLog } from "../../runtime/health-log.js";
 import type { Self } from "../../sidecar/self/self.js";
-import type { LeftOut } from "../../sidecar/self/left-out.js";
+import type { LeftOutItems } from "../../sidecar/self/left-out.js";
 import type { RunRecordMetrics } from "./metrics.js";
 import { type Counter, counterId, planCounterGroups, type LocalAllocation, type PeerNode } from "./counters.js";
 import { NftTable } from "./nft-table.js";
@@ -33,7 +33,7 @@ export interface TrafficMeterDeps {
   publisher: TrafficReportPublisher;
   self: Pick<Self, "identity" | "node" | "nomadNode" | "signing">;
   nomad: Pick<NomadApi, "allocations">;
-  leftOut: Pick<LeftOut, "add" | "remove">;
+  leftOut: Pick<LeftOutItems, "add" | "remove">;
   health: Pick<HealthLog, "up" | "down">;
   metrics: Pick<RunRecordMetrics, "trafficMetered" | "trafficBytes">;
   clock: Clock;

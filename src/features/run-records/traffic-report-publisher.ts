@@ -4,8 +4,8 @@
  */
 import { usagePrefix } from "../../beacon/records/consul-documents.js";
 import {
-  isClosed,
-  periodStartIn,
+  coversWholePeriod,
+  parsePeriodStart,
   statementName,
   usageDocument,
   type UsageStatement,
@@ -64,11 +64,11 @@ export class TrafficReportPublisher {
           if (!mayWrite()) return;
           await consul.kvPut(prefix + name, document, { signal });
           this.#documentsInKv.set(name, document);
-          if (!isClosed(record)) this.#openReportWrittenAtMs = this.deps.clock.monoMs();
+          if (!coversWholePeriod(record)) this.#openReportWrittenAtMs = this.deps.clock.monoMs();
         }
       }
       for (const name of this.#documentsInKv.keys()) {
-        if (!(periodStartIn(name) < oldest)) continue;
+        if (!(parsePeriodStart(name) < oldest)) continue;
         if (!mayWrite()) return;
         await consul.kvDelete(prefix + name, { signal });
         this.#documentsInKv.delete(name);
@@ -81,7 +81,7 @@ export class TrafficReportPublisher {
 
   #isDue(record: UsageStatement): boolean {
     return (
-      isClosed(record) ||
+      coversWholePeriod(record) ||
       (hasTraffic(record) && this.deps.clock.monoMs() - this.#openReportWrittenAtMs >= this.deps.publishIntervalMs())
     );
   }

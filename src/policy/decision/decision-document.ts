@@ -68,7 +68,7 @@ export function verifyDecision(id: string, value: Uint8Array): VerifiedDecision 
  * Verifies and summarizes the placement decision in an exported file of run records: who decided, by which policies,
  * and the rank of the node that ran the work.
  */
-export const openDecision: DecisionVerifier = (sealed, node) => {
+export const verifyAndSummarizeDecision: DecisionVerifier = (sealed, node) => {
   const opened = verifyStatement(DECISION, sealed);
   if (!opened.ok) return { ok: false, detail: `${opened.reason}: ${opened.detail}` };
   const { record, key } = opened.signed;

@@ -182,7 +182,7 @@ export interface Decider {
 export function buildDecisionRecord(decision: Decision, decider: Decider): DecisionRecord {
   const { table, applied, ranking, request } = decision;
   const order = [...ranking.order()];
-  const shown = order[0] === undefined ? undefined : decision.reasonsAt(order[0]);
+  const shown = order[0] === undefined ? undefined : decision.reasonsByIndex(order[0]);
   return omitUndefined({
     rules: DECISION_RULES_VERSION,
     ...decider,
@@ -201,7 +201,7 @@ export function buildDecisionRecord(decision: Decision, decider: Decider): Decis
     })),
     inputs: table.inputs,
     candidates: order.map((index) => {
-      const reasons = decision.reasonsAt(index).map((of) => of.reasons);
+      const reasons = decision.reasonsByIndex(index).map((of) => of.reasons);
       return {
         facts: table.candidates[index] as Candidate,
         status: STATUS_NAMES[ranking.statuses[index] as 0 | 1 | 2],

@@ -5,7 +5,7 @@
  * can be replayed.
  */
 import { HASH_BYTES } from "../../beacon/merkle.js";
-import { fromBits, toBits } from "../../beacon/records/capabilities.js";
+import { decodeCapabilities, encodeCapabilities } from "../../beacon/records/capabilities.js";
 import {
   converted,
   type Field,
@@ -94,9 +94,9 @@ const candidateFields = {
     ...converted(
       message({ capabilityBits: optional(int(MAX_U32)), capabilityNames: list(text) }),
       ({ capabilityBits: bits, capabilityNames }): readonly string[] | undefined =>
-        bits === undefined ? undefined : fromBits(bits, capabilityNames),
+        bits === undefined ? undefined : decodeCapabilities(bits, capabilityNames),
       (names) => {
-        const { bits, others } = toBits(names);
+        const { bits, others } = encodeCapabilities(names);
         return { capabilityBits: bits, capabilityNames: others };
       },
     ),

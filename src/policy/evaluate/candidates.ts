@@ -2,10 +2,21 @@
  * Builds candidates from NodeViews. A candidate has the values of the node's verified records, its network quality as
  * its links show it, and the further values that the policies need (PolicyInputs).
  */
-import { disputedLinks, type LinkView, linksOfNode, plainState } from "../../beacon/quality/links.js";
+import { disputedLinks, type LinkView, linksOfNode, linkStateIgnoringRttDispute } from "../../beacon/quality/links.js";
 import { OBSERVERS_PER_NODE } from "../../beacon/quality/draw.js";
-import { bandwidthOf, isTrusted, isInService, networkOf, type NodeView } from "../../beacon/trust/node-view.js";
-import { type Destination, destinationOf, type Location, priceTo } from "../../beacon/records/prices.js";
+import {
+  beaconWithMeasuredBandwidth,
+  isTrusted,
+  isInService,
+  effectiveNetworkValues,
+  type NodeView,
+} from "../../beacon/trust/node-view.js";
+import {
+  type Destination,
+  classifyDestination,
+  type Location,
+  priceForDestination,
+} from "../../beacon/records/prices.js";
 import { bandwidthKbit, type Beacon, freeBandwidthKbit } from "../../beacon/records/record.js";
 import type { Candidate, CandidateLink } from "./candidate.js";
 import type { PolicyInputs } from "./policy-inputs.js";
@@ -112,7 +123,7 @@ function policyIndependentValues(view: NodeView) {
   const beacon = trusted || view.trust === "federated" ? view.beacon : undefined;
   const state = trusted ? view.state : undefined;
   const record = beacon?.record;
-  const network = beacon === undefined ? {} : networkOf(view);
+  const network = beacon === undefined ? {} : effectiveNetworkValues(view);
   return {
     node: view.name,
     datacenter: view.datacenter,
@@ -130,7 +141,7 @@ function policyIndependentValues(view: NodeView) {
     isDefaultPrice: state?.record.prices === undefined ? record?.isDefaultPrice : undefined,
     reputationPpm: beacon === undefined ? undefined : ppm(view.reputation?.score),
     declaredReputationPpm: ppm(record?.declaredReputation),
-    ...freeBandwidthValues(beacon === undefined ? {} : bandwidthOf(view)),
+    ...freeBandwidthValues(beacon === undefined ? {} : beaconWithMeasuredBandwidth(view)),
     capabilities: record?.capabilities,
     workloads: state?.record.workloads?.length,
   };
@@ -169,10 +180,11 @@ function priceForTraffic(
     const price = view.beacon?.record.priceMicroUsdPerGb;
     if (price === undefined || !isTrusted(view.trust)) return undefined;
     const prices = view.state?.record.prices;
-    const to = (destination: Destination | undefined): number => priceTo(destination, prices, price) ?? price;
+    const to = (destination: Destination | undefined): number =>
+      priceForDestination(destination, prices, price) ?? price;
     const sum = parts.reduce((total, { share, destination, ends }) => {
       const each = ends.map((end) =>
-        end.name === view.name ? 0 : to(destinationOf(locationOf(view), locationOf(end))),
+        end.name === view.name ? 0 : to(classifyDestination(locationOf(view), locationOf(end))),
       );
       return total + share * (each.length === 0 ? to(destination) : Math.min(...each));
     }, 0);
@@ -214,7 +226,7 @@ function createNearestLinkLookup(
 /** The latency is an estimate only if the link is not probed. A link whose probes get no reply has no latency. */
 function toCandidateLink(link: LinkView): CandidateLink {
   const { rtt, estimateUs, lossRatio } = link;
-  const { state } = plainState(link);
+  const { state } = linkStateIgnoringRttDispute(link);
   const latencyUs = state === "estimated" ? estimateUs : rtt?.p50Us;
   return { state, latencyUs: latencyUs === undefined ? undefined : Math.round(latencyUs), lossPpm: ppm(lossRatio) };
 }

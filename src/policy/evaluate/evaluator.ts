@@ -56,7 +56,7 @@ export function isBroken({ verdict }: Pick<RuleResult, "verdict">): boolean {
   return verdict === "fail" || verdict === "unknown-fails";
 }
 
-export interface TermResult {
+export interface ScoreTermResult {
   term: ScoreTermDescription;
   value: number | undefined;
   /** The score is from 0 to 1, before the term's weight is applied. */
@@ -65,7 +65,7 @@ export interface TermResult {
 
 export interface CandidateReasons {
   rules: readonly RuleResult[];
-  terms: readonly TermResult[];
+  terms: readonly ScoreTermResult[];
   /** A WebAssembly policy returned these reasons for the candidate. */
   said?: readonly string[];
 }

@@ -56,7 +56,7 @@ function readAnyVersion(text: string): ValidatedFile {
   const overridden: PolicyProblem[] = [];
   const value = readJson(text, {
     lowerCase: true,
-    twice: (path, earlier, later, where) => {
+    onDuplicateKey: (path, earlier, later, where) => {
       repeated.push({ path, message: `is there twice (${where}). Both count, and the later value of each field` });
       if (isDecidingField(path) && discardsEarlierValue(earlier, later))
         overridden.push({ path, message: `is there twice (${where}), so an earlier value has no effect. Keep one` });

@@ -8,7 +8,7 @@
  *   out   u32 version, u32 count; count of { u32 pass (0 or 1), u32 reason offset, u32 reason bytes, u32 0,
  *         i64 score (0 to 1,000,000) }
  */
-import { toBits } from "../../beacon/records/capabilities.js";
+import { encodeCapabilities } from "../../beacon/records/capabilities.js";
 import type { LatencySource } from "../../beacon/records/record.js";
 import type { Candidate } from "../evaluate/candidate.js";
 
@@ -84,7 +84,7 @@ function numericValuesOf(candidate: WasmCandidate): bigint[] {
     (candidate.latencySource === "measured" ? CANDIDATE_FLAG_BITS.latencyMeasured : 0);
   return [
     ...NUMERIC_FIELDS.map((name) => BigInt(candidate[name] ?? -1)),
-    BigInt(toBits(candidate.capabilities).bits),
+    BigInt(encodeCapabilities(candidate.capabilities).bits),
     BigInt(flags),
     0n,
   ];

@@ -118,7 +118,7 @@ function syncDirectory(directory: string, fs: FileSystem): void {
  * Returns the content of a file, or null if it does not exist. Throws StateError unless it is a regular file that the
  * current user owns and nobody else can access.
  */
-export function readPrivate(path: string, fs: FileSystem = nodeFs): string | null {
+export function readPrivateFile(path: string, fs: FileSystem = nodeFs): string | null {
   let fd: number;
   try {
     fd = fs.openSync(path, O_RDONLY | O_NOFOLLOW);
@@ -161,7 +161,7 @@ export function readPrivate(path: string, fs: FileSystem = nodeFs): string | nul
  * other content, it throws a StateError whose description and advice are given by `invalid`.
  */
 export function loadOrCreateSecret(path: string, invalid: readonly [found: string, fix: string]): string {
-  const existing = readPrivate(path)?.trim();
+  const existing = readPrivateFile(path)?.trim();
   if (existing === undefined) {
     const secret = randomBytes(32).toString("hex");
     return writeAtomically(path, `${secret}\n`, { exclusive: true }) ? secret : loadOrCreateSecret(path, invalid);
@@ -186,7 +186,7 @@ export function readDocument<T>(
   invalid?: readonly [found: string, fix: string],
   fs?: FileSystem,
 ): T | null {
-  const content = readPrivate(path, fs);
+  const content = readPrivateFile(path, fs);
   if (content === null) return null;
   try {
     const fields = JSON.parse(content) as Record<string, unknown>;

@@ -5,7 +5,7 @@
 import { createPrivateKey, createPublicKey, generateKeyPairSync, type KeyObject } from "node:crypto";
 import { join } from "node:path";
 import { beaconId } from "../../beacon/records/keys.js";
-import { type FileSystem, readPrivate, StateError, writeAtomically } from "./atomic-file.js";
+import { type FileSystem, readPrivateFile, StateError, writeAtomically } from "./atomic-file.js";
 
 export interface Identity {
   privateKey: KeyObject;
@@ -23,7 +23,7 @@ export const IDENTITY_FILE = "identity.pem";
 /** Returns the key in the file, or null if the file is missing. Throws StateError. */
 export function readIdentity(stateDir: string, file: string = IDENTITY_FILE, fs?: FileSystem): Identity | null {
   const path = join(stateDir, file);
-  const content = readPrivate(path, fs);
+  const content = readPrivateFile(path, fs);
   return content === null ? null : parseIdentityPem(content, path, false);
 }
 

@@ -1,7 +1,7 @@
 /** Stores this node's scores of its peers and the last day's link faults, so that they survive a restart. */
 import { join } from "node:path";
 import { hasFields, int, name, type RecordOf, PPM, RecordError } from "../../beacon/records/fields.js";
-import { peerFault } from "../../beacon/records/link-codec.js";
+import { peerFaultField } from "../../beacon/records/link-codec.js";
 import type { PeerFault } from "../../beacon/records/record.js";
 import { readRelease02Faults, addRelease02Faults } from "../earlier-releases.js";
 import { readDocument, writeDocument } from "./atomic-file.js";
@@ -52,7 +52,7 @@ export function writeObservations(stateDir: string, { observations, faults }: Sa
  */
 function parseFault(row: unknown): PeerFault | undefined {
   try {
-    const { peer, fault } = peerFault.read(peerFault.write(row as PeerFault));
+    const { peer, fault } = peerFaultField.read(peerFaultField.write(row as PeerFault));
     return fault.what === undefined || fault.untilMs === undefined
       ? undefined
       : { peer, fault: { ...fault, what: fault.what } };

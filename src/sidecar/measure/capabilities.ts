@@ -14,7 +14,7 @@ export interface DetectedCapabilities {
   unnameable: string[];
 }
 
-export function capabilitiesOf(
+export function detectCapabilities(
   node: Reading<Pick<NomadNode, "drivers">>,
   host: HostRuntimes,
   extras: readonly string[],

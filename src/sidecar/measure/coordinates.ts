@@ -2,7 +2,7 @@
  * Estimates this node's latency from Consul's network coordinates. Only live members count, because coordinates also
  * exist for unreachable nodes. The arithmetic is in beacon/quality/coordinate.ts.
  */
-import { distance, durationUs, isInitial, isUsable } from "../../beacon/quality/coordinate.js";
+import { distance, durationUs, isInitialCoordinate, isUsable } from "../../beacon/quality/coordinate.js";
 import type { CallOptions, ConsulApi, NodeCoordinate } from "../../agents/consul/api.js";
 import { measured, type Reading, awaitReading, unmeasured } from "./reading.js";
 
@@ -35,7 +35,7 @@ export function estimateRttUs(a: Coordinate, b: Coordinate): number | undefined 
 /** Returns the coordinate, or the reason why it is unusable: it is missing, still initial, or invalid. */
 export function usableCoordinate(own: NodeCoordinate | null): Reading<NodeCoordinate> {
   if (own === null) return unmeasured("own-coordinate-missing");
-  if (isInitial(own)) return unmeasured("own-coordinate-initial");
+  if (isInitialCoordinate(own)) return unmeasured("own-coordinate-initial");
   const isNear = [...own.vector, own.height, own.adjustment].every((seconds) => Math.abs(seconds) <= MAX_COMPONENT_S);
   return isUsable(own) && isNear ? measured(own) : unmeasured("own-coordinate-invalid");
 }

@@ -28,7 +28,7 @@ export function defaultHostPaths(runtimeDir?: string): HostRuntimePaths {
 /**
  * Never rejects: a device or socket that cannot be opened counts as missing. `connectTimeoutMs` applies to each socket.
  */
-export async function readHost(paths: HostRuntimePaths, connectTimeoutMs = 500): Promise<HostRuntimes> {
+export async function detectHostRuntimes(paths: HostRuntimePaths, connectTimeoutMs = 500): Promise<HostRuntimes> {
   const [kvm, ...engines] = await Promise.all([
     canOpenReadWrite(paths.kvm),
     ...paths.engineSockets.map((path) => acceptsConnection(path, connectTimeoutMs)),

@@ -7,13 +7,13 @@ import type { Clock } from "../../runtime/clock.js";
 import type { AgentSelf, ConsulApi } from "../../agents/consul/api.js";
 import { measured, type NodeReader, type Reading, type Readings, unmeasured } from "./reading.js";
 import type { NodeAllocation, NomadApi } from "../../agents/nomad/api.js";
-import { capabilitiesOf } from "./capabilities.js";
-import { signedCoordinate } from "../../beacon/quality/coordinate.js";
+import { detectCapabilities } from "./capabilities.js";
+import { toRecordCoordinate } from "../../beacon/quality/coordinate.js";
 import type { NodeSummary } from "../../beacon/quality/node-summary.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { NodeCoordinate } from "../../agents/consul/api.js";
 import { type LatencyEstimate, readCoordinate, readLatencyEstimate } from "./coordinates.js";
-import { type HostRuntimePaths, type HostRuntimes, readHost } from "./host.js";
+import { type HostRuntimePaths, type HostRuntimes, detectHostRuntimes } from "./host.js";
 import { readLocalNomad, CachingNomad } from "./local-nomad.js";
 import type { PriceSource } from "./price.js";
 import { queueDepthOf, sampleSerfBacklog, totalQueueLength, workloadsOf } from "./workloads.js";
@@ -37,7 +37,7 @@ const QUEUE_SAMPLE_TIMEOUT_MS = 1_000;
 /**
  * Measures the values that a feature adds to this node's beacon. `agent` is undefined while Consul does not respond.
  */
-export type ExtraReader = (
+export type FeatureReader = (
   agent: AgentSelf | undefined,
   allocations: Reading<readonly NodeAllocation[]>,
   signal: AbortSignal,
@@ -52,7 +52,7 @@ export interface LocalNodeReaderDeps {
   extraCapabilities: readonly string[];
   /** Returns the latency, jitter and loss that this node's probes measured, or undefined while no peer is probed. */
   probeSummary: () => NodeSummary | undefined;
-  extraReaders: readonly ExtraReader[];
+  extraReaders: readonly FeatureReader[];
   clock: Clock;
   random: () => number;
   logger: Logger;
@@ -96,7 +96,7 @@ export class LocalNodeReader implements NodeReader {
     const agent = serfQueues === undefined ? unmeasured("consul-absent") : measured({ serfQueues });
     const queue = queueDepthOf(agent, local);
     const workloads = workloadsOf(local.allocations);
-    const detected = capabilitiesOf(local.node, host, extraCapabilities);
+    const detected = detectCapabilities(local.node, host, extraCapabilities);
     const zone = self?.zone ?? local.node.value?.zone;
     const all = {
       coordinate,
@@ -135,7 +135,7 @@ export class LocalNodeReader implements NodeReader {
     const us = summary === undefined ? estimate?.rttUs : summary.latencyUs;
     const source = summary === undefined ? "estimated" : "measured";
     return omitUndefined({
-      coordinate: own && signedCoordinate(own),
+      coordinate: own && toRecordCoordinate(own),
       latency: us === undefined ? undefined : ({ us: Math.round(us), source } as const),
       jitterUs: summary?.jitterUs === undefined ? undefined : Math.round(summary.jitterUs),
       lossRatio: summary?.lossRatio,
@@ -182,7 +182,7 @@ export class LocalNodeReader implements NodeReader {
   async #readHost(): Promise<HostRuntimes> {
     const { clock, hostPaths } = this.deps;
     if (this.#host === undefined || clock.monoMs() - this.#host.atMs >= SLOW_READING_TTL_MS) {
-      this.#host = { value: await readHost(hostPaths), atMs: clock.monoMs() };
+      this.#host = { value: await detectHostRuntimes(hostPaths), atMs: clock.monoMs() };
     }
     return this.#host.value;
   }

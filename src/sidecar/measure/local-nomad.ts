@@ -25,7 +25,7 @@ export interface LocalNodeNames {
   hostname: string;
 }
 
-export interface LocalNomad {
+export interface LocalNomadReadings {
   node: Reading<NomadNode>;
   /** The list includes allocations that have ended. */
   allocations: Reading<NodeAllocation[]>;
@@ -38,7 +38,7 @@ export async function readLocalNomad(
   nomad: LocalNomadApi,
   identity: LocalNodeNames,
   options: NomadCallOptions = {},
-): Promise<LocalNomad> {
+): Promise<LocalNomadReadings> {
   const self = await awaitReading(nomad.self(options));
   if (self.value === undefined) return { node: self, allocations: self, evaluations: self };
   if (!self.value.isClient) return unmeasuredNomadReadings("nomad-not-a-client");
@@ -78,7 +78,7 @@ function isThisNode(node: NomadNode, identity: LocalNodeNames): boolean {
   return node.attributes.get("unique.hostname") === identity.hostname;
 }
 
-function unmeasuredNomadReadings(reason: string, detail?: string): LocalNomad {
+function unmeasuredNomadReadings(reason: string, detail?: string): LocalNomadReadings {
   const unknown = unmeasured(reason, detail);
   return { node: unknown, allocations: unknown, evaluations: unknown };
 }

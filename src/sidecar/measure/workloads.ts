@@ -5,7 +5,7 @@ import type { NodeAllocation } from "../../agents/nomad/api.js";
 import { measured, type Reading } from "./reading.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { AgentSelf } from "../../agents/consul/api.js";
-import type { LocalNomad } from "./local-nomad.js";
+import type { LocalNomadReadings } from "./local-nomad.js";
 
 /** The signed state lists at most this many endpoints of one allocation. */
 const MAX_ENDPOINTS = 64;
@@ -100,7 +100,7 @@ export async function sampleSerfBacklog(
 
 export function queueDepthOf(
   agent: Reading<Pick<AgentSelf, "serfQueues">>,
-  { allocations, evaluations }: Pick<LocalNomad, "allocations" | "evaluations">,
+  { allocations, evaluations }: Pick<LocalNomadReadings, "allocations" | "evaluations">,
 ): Reading<QueueDepth> {
   if (agent.value === undefined) return agent;
   const serf = totalQueueLength(agent.value.serfQueues);

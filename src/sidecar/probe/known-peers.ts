@@ -8,7 +8,7 @@
  * alive.
  */
 import { isSampledObserver, OBSERVERS_PER_NODE } from "../../beacon/quality/draw.js";
-import { signedDistanceUs } from "../../beacon/quality/coordinate.js";
+import { coordinateDistanceUs } from "../../beacon/quality/coordinate.js";
 import type { NodeState, ProbeContact } from "../../beacon/records/record.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
@@ -224,7 +224,7 @@ export class KnownPeers {
       name: node,
       contact: probe,
       keys: before?.contact.publicKey === probe.publicKey ? before.keys : this.deps.deriveKeys(node, probe.publicKey),
-      estimateUs: own && coordinate && signedDistanceUs(own, coordinate),
+      estimateUs: own && coordinate && coordinateDistanceUs(own, coordinate),
       draws,
       scanMtu,
     });

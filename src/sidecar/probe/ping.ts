@@ -21,7 +21,7 @@ import { randomInt } from "node:crypto";
 import { createSocket } from "node:dgram";
 import { familyOf } from "./stamp/udp-socket.js";
 import { ntpFromUnixNs } from "./stamp/ntp-time.js";
-import { CLOCK_ERROR, encodeSenderPacket } from "./stamp/stamp-packet.js";
+import { CLOCK_ERROR_ESTIMATE, encodeSenderPacket } from "./stamp/stamp-packet.js";
 
 export interface PingOptions extends ProbeEndpoint {
   /** The HMAC key. If it is present, the probes use STAMP's authenticated mode. */
@@ -141,7 +141,10 @@ export async function unreachableReason(
 ): Promise<string | undefined> {
   const socket = createSocket(familyOf(address) === "ipv6" ? "udp6" : "udp4");
   const timestamp = ntpFromUnixNs(BigInt(Date.now()) * 1_000_000n);
-  const packet = encodeSenderPacket({ sequence: 0, timestamp, error: CLOCK_ERROR, ssid: randomInt(1, 65_536) }, key);
+  const packet = encodeSenderPacket(
+    { sequence: 0, timestamp, error: CLOCK_ERROR_ESTIMATE, ssid: randomInt(1, 65_536) },
+    key,
+  );
   const code = await new Promise<string | undefined>((resolve) => {
     const settle = (error?: NodeJS.ErrnoException | null): void => {
       clearTimeout(timer);

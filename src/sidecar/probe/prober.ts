@@ -77,7 +77,7 @@ export class Prober {
   async start(at: Partial<Pick<ProbeSettings, "listen" | "source">> = {}): Promise<readonly ProbeEndpoint[]> {
     this.settings = { ...this.settings, ...at };
     await new Promise<void>((resolve, reject) => this.#spawn(resolve, reject));
-    this.reach.keep(new Set());
+    this.reach.retainTargets(new Set());
     return this.endpoints;
   }
 
@@ -100,7 +100,7 @@ export class Prober {
   setPeers(peers: ProbePeers): void {
     // The history of removed targets is dropped even if the peers are unchanged, because a target's last samples can
     // arrive after its removal.
-    this.reach.keep(new Set(peers.targets.map(({ id }) => id)));
+    this.reach.retainTargets(new Set(peers.targets.map(({ id }) => id)));
     if (isDeepStrictEqual(peers, this.#peers)) return;
     this.#peers = peers;
     this.#post({ type: "peers", peers });
@@ -197,7 +197,7 @@ export class Prober {
 
   #spawnLater(error: Error): void {
     this.report = undefined; // The worker's windows are lost, so links are unmeasured until the new one reports.
-    this.reach.keep(new Set());
+    this.reach.retainTargets(new Set());
     const waitMs = this.#backoff.next();
     this.#state = { name: "backoff", timer: setTimeout(() => this.#spawn(), waitMs) };
     this.events.onCrash(error, waitMs);

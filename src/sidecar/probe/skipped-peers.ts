@@ -1,12 +1,12 @@
 /** Reports the peers that the prober cannot send to, such as IPv6 peers of a host without IPv6, as skipped items. */
 import type { ProbeReport } from "./probe-report.js";
-import type { LeftOut } from "../self/left-out.js";
+import type { LeftOutItems } from "../self/left-out.js";
 
 export class SkippedPeers {
   #reportedPeers: readonly string[] = [];
 
   constructor(
-    private readonly leftOut: Pick<LeftOut, "add" | "remove">,
+    private readonly leftOut: Pick<LeftOutItems, "add" | "remove">,
     /** Returns the node name for a target ID, or undefined if the node has left since the report. */
     private readonly nameOf: (id: string) => string | undefined,
   ) {}

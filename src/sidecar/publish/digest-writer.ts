@@ -4,7 +4,7 @@
  */
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
-import { digestKey, digestPrefix, faultsKey } from "../../beacon/records/record-digest.js";
+import { digestKey, digestPrefix, faultyPeersKey } from "../../beacon/records/record-digest.js";
 import type { CallOptions, ConsulApi, KvOperation } from "../../agents/consul/api.js";
 
 export class DigestWriter {
@@ -12,7 +12,7 @@ export class DigestWriter {
 
   /** Returns the KV operations that bring the digest keys up to date with this state. Rejects with ConsulError. */
   async planUpdate(state: Verified<NodeState>, options: CallOptions = {}): Promise<KvOperation[]> {
-    const keys = [digestKey(state), faultsKey(state.record)].filter((key) => key !== undefined);
+    const keys = [digestKey(state), faultyPeersKey(state.record)].filter((key) => key !== undefined);
     const stored = await this.#listDigestKeys(state.record.node, options);
     const added = keys.filter((key) => !stored.includes(key)).map((key) => ({ set: key, value: "" }));
     return [...added, ...deleteOperations(stored.filter((old) => !keys.includes(old)))];

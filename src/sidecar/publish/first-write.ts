@@ -4,7 +4,7 @@
  * delay can be.
  */
 import type { ConsulApi } from "../../agents/consul/api.js";
-import { documentFields, stateKey } from "../../beacon/records/consul-documents.js";
+import { parseDocumentFields, stateKey } from "../../beacon/records/consul-documents.js";
 import { isNotInFuture } from "../../beacon/records/record.js";
 import type { Clock } from "../../runtime/clock.js";
 import { CLUSTER_WRITES_PER_S } from "../self/cadence.js";
@@ -40,7 +40,9 @@ export async function firstWriteDelayMs(
   if (spreadMs <= 2_000) return 0;
   const isCurrent = async (node: string): Promise<boolean> => {
     const { value } = await consul.kvGet(stateKey(node), { consistency: "stale", signal });
-    const { issuedAt } = (documentFields(value?.value ?? new Uint8Array())["state"] ?? {}) as { issuedAt?: string };
+    const { issuedAt } = (parseDocumentFields(value?.value ?? new Uint8Array())["state"] ?? {}) as {
+      issuedAt?: string;
+    };
     // The signature is not checked, because the state only affects timing. The factor 1.2 allows for write jitter.
     const [issuedAtMs, nowMs] = [Date.parse(issuedAt ?? ""), clock.nowMs()];
     return nowMs - issuedAtMs < 1.2 * publishIntervalMs && isNotInFuture(issuedAtMs, nowMs);

@@ -1,5 +1,5 @@
 /** Computes the status and output of "Network", the Consul check that shows this node's network diagnosis. */
-import { isWide } from "../../beacon/diagnosis/own-host.js";
+import { isBoundaryOrClusterFinding } from "../../beacon/diagnosis/own-host.js";
 import type { LinkIssue } from "../../beacon/diagnosis/link-issue.js";
 import { adviceText, findingText, percentText, timeText, linkIssueText } from "../../beacon/diagnosis/wording.js";
 import type { NetworkState } from "../../beacon/records/consul-documents.js";
@@ -35,7 +35,7 @@ function buildCheck(network: OwnNetworkDiagnosis | undefined, { latency, lossRat
     return { status: "passing", state: undefined, subject: "", output: "No link of this host is measured yet." };
   const { node, state, findings, troubles, isKnown, atMs } = network;
   const at = `${new Date(atMs).toISOString().slice(0, 16).replace("T", " ")} UTC`;
-  const finding = findings.find(({ scope }) => scope === "host") ?? findings.find(isWide);
+  const finding = findings.find(({ scope }) => scope === "host") ?? findings.find(isBoundaryOrClusterFinding);
   if (finding?.worst !== undefined) {
     const { kind, scope, worst } = finding;
     return {

@@ -12,7 +12,7 @@ import type { Self, SignedRecords } from "../self/self.js";
 import type { PublishTelemetry } from "./publish-telemetry.js";
 import type { PeerRecords } from "../watch/peer-records.js";
 import type { ConsulHealth } from "../self/consul-health.js";
-import { cadenceFor, type CadenceLimits } from "../self/cadence.js";
+import { computeCadence, type CadenceLimits } from "../self/cadence.js";
 import type { DuplicateKeyGuard } from "../watch/duplicate-key-guard.js";
 import { join, type JoiningDeps } from "./joining.js";
 import type { OwnPin } from "./own-key/own-pin.js";
@@ -104,7 +104,7 @@ export class Publisher {
     if (change !== undefined) observer.joined(agent);
     // Until the sidecars have been counted in KV, the number of gossip members serves as an upper bound.
     const sidecars = peerRecords.nodes?.size ?? agent.lanMembers;
-    self.cadence = cadenceFor(sidecars, writes.eventBytes, limits, agent.lanMembers);
+    self.cadence = computeCadence(sidecars, writes.eventBytes, limits, agent.lanMembers);
     return true;
   }
 

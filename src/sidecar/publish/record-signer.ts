@@ -4,7 +4,7 @@
  */
 import { BEACON, verifyRecord, type Purpose, signRecord, STATE, type Verified } from "../../beacon/records/envelope.js";
 import type { NodeState, ProofReference, RecordHeader } from "../../beacon/records/record.js";
-import { withBatches } from "../../beacon/records/consul-documents.js";
+import { attachWorkloadBatches } from "../../beacon/records/consul-documents.js";
 import { encodeBatches, batchReferences } from "../../beacon/records/workload-codec.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
@@ -80,7 +80,7 @@ export class RecordSigner {
   }
 
   #withWorkloads(signed: Verified<NodeState>, batches: readonly Uint8Array[]): Verified<NodeState> {
-    const whole = withBatches(signed, batches);
+    const whole = attachWorkloadBatches(signed, batches);
     if (!whole.ok)
       throw new Error(`this node's signed state does not fit its workloads: ${whole.reason}: ${whole.detail}`);
     return whole.verified;

@@ -6,7 +6,7 @@
  */
 import {
   CHECK_ID,
-  META_SEALED,
+  SIGNED_BEACON_META_KEY,
   NETWORK_CHECK_ID,
   networkLabels,
   SERVICE_NAME,
@@ -89,7 +89,7 @@ export class Registration {
     // output is set first.
     if (isChanged) await undefinedOnError("not-found", show());
     await this.consul.registerService(service, { signal });
-    this.#registeredBeacon = service.meta[META_SEALED];
+    this.#registeredBeacon = service.meta[SIGNED_BEACON_META_KEY];
     await this.consul.passTtl(CHECK_ID, { signal });
     await show(); // The check may be new, or somebody may have changed it.
     this.#registeredCheck = shown;
@@ -109,7 +109,9 @@ export class Registration {
 
   /** Returns false if somebody removed or changed the service. Rejects with ConsulError. */
   async isAsRegistered(signal: AbortSignal): Promise<boolean> {
-    return (await this.consul.localService(SERVICE_NAME, { signal }))?.[META_SEALED] === this.#registeredBeacon;
+    return (
+      (await this.consul.localService(SERVICE_NAME, { signal }))?.[SIGNED_BEACON_META_KEY] === this.#registeredBeacon
+    );
   }
 
   async deregister(signal: AbortSignal): Promise<void> {

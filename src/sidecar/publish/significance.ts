@@ -3,14 +3,14 @@
  * with hold-down, so that noise and flapping links cause no Raft writes. Other changes, such as capabilities, workloads
  * or the probe address, count at once.
  */
-import { hasFaultValueMoved } from "../../beacon/quality/present.js";
+import { hasFaultSeverityChanged } from "../../beacon/quality/present.js";
 import type {
   Beacon,
   LinkFault,
   NodeState,
   PeerFault,
   RecordHeader,
-  SignedLinkHalf,
+  SignedLinkReport,
 } from "../../beacon/records/record.js";
 import { DEFAULT_PEER_COUNT } from "../probe/choose-peers.js";
 
@@ -130,7 +130,7 @@ export const hasStateChanged: ChangeDetector<NodeState> = (before, now) =>
     hasNewLink(before, now)) ||
   haveLinkFaultsChanged(before, now) ||
   havePeerFaultsChanged(before, now) ||
-  hasFaultValueMoved(before.links, now.links) ||
+  hasFaultSeverityChanged(before.links, now.links) ||
   before.bandwidthTests?.at(-1)?.id !== now.bandwidthTests?.at(-1)?.id ||
   anyFieldDiffers(before, now, STATE_FIELDS_WITHOUT_DEADBAND) ||
   serializeWorkloads(before) !== serializeWorkloads(now);
@@ -148,7 +148,7 @@ function serializeWorkloads({ workloads }: NodeState): string {
 
 /** Returns true if a current link has other open faults than before. A link that was dropped does not count. */
 function haveLinkFaultsChanged({ links = [] }: NodeState, now: NodeState): boolean {
-  const openFaultsOf = ({ faults = [], isUndecided }: SignedLinkHalf): string =>
+  const openFaultsOf = ({ faults = [], isUndecided }: SignedLinkReport): string =>
     faults
       .filter(({ untilMs }) => untilMs === undefined)
       .map(({ what, tcpPasses, packetBytes }) => [what, tcpPasses, packetBytes].join())

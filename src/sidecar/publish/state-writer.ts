@@ -5,7 +5,12 @@
  *
  * Each write lists the stored batches first, so it also repairs what a crash left behind or someone changed.
  */
-import { batchDocuments, batchesPrefix, stateDocument, stateKey } from "../../beacon/records/consul-documents.js";
+import {
+  batchDocuments,
+  workloadBatchesPrefix,
+  stateDocument,
+  stateKey,
+} from "../../beacon/records/consul-documents.js";
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
 import { type CallOptions, type ConsulApi, ConsulError, type KvOperation } from "../../agents/consul/api.js";
@@ -61,7 +66,7 @@ export class StateWriter {
 
   async #readStoredBatches(node: string, options: CallOptions): Promise<Map<string, string>> {
     try {
-      const { value } = await this.consul.kvList(batchesPrefix(node), options);
+      const { value } = await this.consul.kvList(workloadBatchesPrefix(node), options);
       return new Map(value.map((entry) => [entry.key, Buffer.from(entry.value).toString("utf8")]));
     } catch (error) {
       // A token that may not list the keys may not write them either, and the error of the write names the missing

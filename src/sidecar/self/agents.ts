@@ -6,7 +6,7 @@ import { nomadSettingsFrom } from "../../agents/nomad/settings.js";
 import type { Runtime } from "../../runtime/runtime.js";
 import type { CoreSettings } from "../../runtime/settings.js";
 import { OwnProblems } from "./own-problems.js";
-import { LeftOut } from "./left-out.js";
+import { LeftOutItems } from "./left-out.js";
 import { ConsulHealth } from "./consul-health.js";
 
 export interface Agents {
@@ -14,12 +14,12 @@ export interface Agents {
   nomad: NomadConnection;
   consulHealth: ConsulHealth;
   problems: OwnProblems;
-  leftOut: LeftOut;
+  leftOut: LeftOutItems;
 }
 
 /** Creates the clients without opening a connection. Throws SettingsError. */
 export function connectAgents(settings: CoreSettings, { clock, logger, metrics }: Runtime): Agents {
-  const leftOut = new LeftOut(logger, clock, metrics.leftOut);
+  const leftOut = new LeftOutItems(logger, clock, metrics.leftOut);
   // A sidecar always uses its agent's datacenter. CONSUL_DATACENTER is only for CLI commands that read another
   // datacenter.
   const consul = connectConsul(consulSettingsFrom({ ...settings.consulEnv, CONSUL_DATACENTER: undefined }), {

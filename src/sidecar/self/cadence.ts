@@ -50,7 +50,7 @@ export interface Cadence {
  * Returns the cadence for a cluster with this many sidecars. `members` is the size of the gossip pool. Anyone with the
  * gossip key can invent members, so their number affects only the event interval, and only logarithmically.
  */
-export function cadenceFor(
+export function computeCadence(
   sidecars: number,
   sealedBytes: number,
   limits: CadenceLimits = DEFAULT_LIMITS,

@@ -4,7 +4,7 @@
  *
  * Each dependency needs the one before it. An outage is reported only for the first that fails, so it is logged once.
  */
-import type { OutageReason, DependencyOutage, SourceName } from "../../beacon/trust/node-view.js";
+import type { OutageReason, DependencyOutage, DependencyName } from "../../beacon/trust/node-view.js";
 import type { Clock } from "../../runtime/clock.js";
 import { type ConnectionAdvice, connectionAdvice, withAdvice } from "../../agents/consul/advice.js";
 import { type AgentSelf, type CallOptions, type ConsulApi, ConsulError } from "../../agents/consul/api.js";
@@ -255,7 +255,7 @@ export class ConsulHealth {
     dependency.health.down(error);
   }
 
-  #currentOutage(name: SourceName, dependency: DependencyHealth): DependencyOutage | undefined {
+  #currentOutage(name: DependencyName, dependency: DependencyHealth): DependencyOutage | undefined {
     const nowMs = this.deps.clock.monoMs();
     const { lastSuccess, error } = dependency;
     if (error === undefined && !this.#isOverdue(dependency, nowMs)) return undefined;

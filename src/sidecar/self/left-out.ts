@@ -4,10 +4,10 @@
  */
 import { excerpt } from "../../agents/json.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { LeftOutPart } from "../../runtime/metrics.js";
+import type { ItemSkippingComponent } from "../../runtime/metrics.js";
 
 export interface LeftOutItem {
-  part: LeftOutPart;
+  part: ItemSkippingComponent;
   item: string;
   reason: string;
   /** `sinceMs` and `lastMs` are the Unix times of the first and the latest failure. */
@@ -23,17 +23,17 @@ const ITEM_TTL_MS = 900_000;
  */
 const MAX_ITEMS = 200;
 
-export class LeftOut {
+export class LeftOutItems {
   readonly #items = new Map<string, { shown: LeftOutItem; monoMs: number }>();
 
   constructor(
     private readonly logger: { warn(fields: object, message: string): void },
     private readonly clock: Pick<Clock, "nowMs" | "monoMs">,
-    private readonly count: (part: LeftOutPart) => void,
+    private readonly count: (part: ItemSkippingComponent) => void,
   ) {}
 
   /** Records a failure of the item. Set `isLogged` if the caller writes its own log line. */
-  add(part: LeftOutPart, item: string, error: unknown, { isLogged = false } = {}): void {
+  add(part: ItemSkippingComponent, item: string, error: unknown, { isLogged = false } = {}): void {
     this.#dropExpiredItems();
     const key = itemKey(part, item);
     const known = this.#items.get(key)?.shown;
@@ -49,7 +49,7 @@ export class LeftOut {
   }
 
   /** Removes an item from the list, because it has been processed without an error. */
-  remove(part: LeftOutPart, item: string): void {
+  remove(part: ItemSkippingComponent, item: string): void {
     if (this.#items.size > 0) this.#items.delete(itemKey(part, item));
   }
 
@@ -65,6 +65,6 @@ export class LeftOut {
   }
 }
 
-function itemKey(part: LeftOutPart, item: string): string {
+function itemKey(part: ItemSkippingComponent, item: string): string {
   return `${part} ${excerpt(item)}`;
 }

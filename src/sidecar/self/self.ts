@@ -11,7 +11,7 @@ import { EpochCounter } from "../disk/epoch.js";
 import { type Identity, loadOrCreateIdentity } from "../disk/identity.js";
 import { readOwnRotations } from "../disk/rotation-files.js";
 import { OwnProblems } from "./own-problems.js";
-import { type Cadence, cadenceFor, type CadenceLimits, TYPICAL_BEACON_BYTES } from "./cadence.js";
+import { type Cadence, computeCadence, type CadenceLimits, TYPICAL_BEACON_BYTES } from "./cadence.js";
 
 /** A NodeRef identifies a node by its Consul name and datacenter. */
 export interface NodeRef {
@@ -72,7 +72,7 @@ export class Self {
     readonly problems = new OwnProblems(),
   ) {
     this.rotations = rotations;
-    this.#cadence = cadenceFor(1, TYPICAL_BEACON_BYTES, limits);
+    this.#cadence = computeCadence(1, TYPICAL_BEACON_BYTES, limits);
     this.writeBudget = new TokenBucket(this.#cadence.writesPerS, this.#cadence.writeBurst);
   }
 

@@ -5,7 +5,7 @@ import {
   ATTESTATION_TYPES,
   type AttestationType,
   type AttestedWorkload,
-  isNonce,
+  hasValidNonceLength,
   NONCE_BYTES,
 } from "../../beacon/trust/attestation.js";
 import { signRecord } from "../../beacon/records/envelope.js";
@@ -56,7 +56,7 @@ export class Attestor {
         "invalid",
         `attestation_type ${JSON.stringify(request.type)} is none of ${ATTESTATION_TYPES.join(", ")}`,
       );
-    if (!isNonce(request.nonce))
+    if (!hasValidNonceLength(request.nonce))
       throw new AttestError(
         "invalid",
         `nonce: ${request.nonce.length} bytes; it takes ${NONCE_BYTES.min} to ${NONCE_BYTES.max}, random`,

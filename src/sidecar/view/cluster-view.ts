@@ -119,7 +119,7 @@ export class ClusterView {
       this.#snapshot === NO_SNAPSHOT ? peerRecords.records().map(({ record }) => record) : this.#snapshot.nodes;
     const others = joined ? nodes.filter(({ node }) => node !== self.node) : [];
     const { isCatalogCurrent } = this.deps.consulHealth;
-    const views = viewsOf({
+    const views = buildNodeViews({
       own: self.node,
       nodes: [self, ...others],
       removed,
@@ -269,7 +269,7 @@ export interface NodeViewSources {
 }
 
 /** Returns one view for each Consul node, sorted by name. */
-export function viewsOf(inputs: NodeViewSources): NodeView[] {
+export function buildNodeViews(inputs: NodeViewSources): NodeView[] {
   const views = [...inputs.nodes].sort((a, b) => (a.node < b.node ? -1 : 1)).map((node) => buildNodeView(node, inputs));
   preferProbeReplies(views, inputs.clock.nowMs());
   return views;

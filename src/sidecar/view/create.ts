@@ -7,9 +7,9 @@ import type { SidecarContext } from "../inputs.js";
 import type { Probe } from "../probe/create.js";
 import type { WatchParts } from "../watch/create.js";
 import { ClusterView } from "./cluster-view.js";
-import { type HistoryKeeperDeps, recordHistory } from "../probe/links/link-history.js";
+import { type RecordHistoryDeps, recordHistory } from "../probe/links/link-history.js";
 import { HealthMetrics } from "./health-metrics.js";
-import { LiveView } from "./live-state.js";
+import { PageStateCache } from "./live-state.js";
 import { OwnDiagnosis } from "./own-diagnosis.js";
 
 export interface ViewDeps {
@@ -26,7 +26,7 @@ export interface ViewDeps {
 export interface ViewParts {
   view: ClusterView;
   /** The web page reads its state from here. */
-  live: LiveView;
+  live: PageStateCache;
   diagnosis: OwnDiagnosis;
   loops: Loops;
 }
@@ -71,7 +71,7 @@ export function createView(
     reportOwnReputation(undefined);
   };
   const { history } = probe;
-  const historyDeps: HistoryKeeperDeps = {
+  const historyDeps: RecordHistoryDeps = {
     history,
     clock,
     own: () => ({ node: self.nodeRef?.node ?? "", halves: probe.linkReports() }),
@@ -84,7 +84,7 @@ export function createView(
   return {
     view,
     diagnosis,
-    live: new LiveView({
+    live: new PageStateCache({
       nodes: () => view.list(),
       outages: () => view.outages(),
       cache: view.cache,

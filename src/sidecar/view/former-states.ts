@@ -3,7 +3,7 @@
  * the reports of all nodes, so its diagnosis would otherwise change when one of them dies.
  */
 import { faultsByPeer } from "../../beacon/diagnosis/signed-faults.js";
-import type { NodeState, SignedLinkHalf } from "../../beacon/records/record.js";
+import type { NodeState, SignedLinkReport } from "../../beacon/records/record.js";
 import { isRejected, isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 
@@ -52,7 +52,7 @@ function stripToFaults(state: NodeState): NodeState {
   });
 }
 
-function withoutMeasurements({ peerKey, peer, sent, faults, watchedSinceMs }: SignedLinkHalf): SignedLinkHalf {
+function withoutMeasurements({ peerKey, peer, sent, faults, watchedSinceMs }: SignedLinkReport): SignedLinkReport {
   const unused = { startMs: 0, endMs: 0, received: 0, duplicates: 0, reordered: 0, longestBurst: 0 };
   return omitUndefined({ peerKey, peer, sent, faults, watchedSinceMs, ...unused });
 }

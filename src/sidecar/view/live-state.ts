@@ -3,15 +3,15 @@
  * request, and cached for all open pages.
  */
 import { ClusterCache } from "../../beacon/quality/cluster-cache.js";
-import { type LinkView, plainState } from "../../beacon/quality/links.js";
-import { listedLinks } from "../../beacon/diagnosis/unanswered.js";
+import { type LinkView, linkStateIgnoringRttDispute } from "../../beacon/quality/links.js";
+import { linksIncludingDownNodes } from "../../beacon/diagnosis/unanswered.js";
 import { type ClusterHealth, clusterHealthOf } from "../../beacon/diagnosis/verdict.js";
 import {
-  bandwidthOf,
+  beaconWithMeasuredBandwidth,
   isCurrent,
   hasVisibleValues,
-  networkOf,
-  NO_DATE,
+  effectiveNetworkValues,
+  INVALID_ACKNOWLEDGEMENT_DATE,
   type NodeFault,
   type NodeView,
   type DependencyOutage,
@@ -28,7 +28,7 @@ import { stepStatsOf } from "../probe/links/link-history.js";
 /**
  * The web page gets these values for one node. Unknown values are absent, and units are those of the signed records.
  */
-export interface LiveNode {
+export interface PageNode {
   name: string;
   datacenter: string;
   zone?: string;
@@ -63,21 +63,21 @@ export interface LiveNode {
 }
 
 /** `a` and `b` are the indexes of the link's two nodes in `PageState.nodes`. */
-export interface LiveLink extends Omit<LinkView, "a" | "b" | "fromA" | "fromB" | "estimateUs" | "fiveMinutes"> {
+export interface PageLink extends Omit<LinkView, "a" | "b" | "fromA" | "fromB" | "estimateUs" | "fiveMinutes"> {
   a: number;
   b: number;
   /** Each of the link's two nodes reported these figures for the last five minutes. */
   ends: { sent: number; received: number; p50Us?: number; ageMs?: number }[];
 }
 
-export interface LiveState {
+export interface PageState {
   atMs: number;
   /** This is the name of the node that serves the page. */
   self: string;
   verdict: ClusterHealth;
   silent: DependencyOutage[];
-  nodes: LiveNode[];
-  links: LiveLink[];
+  nodes: PageNode[];
+  links: PageLink[];
 }
 
 export interface PageStateCacheDeps {
@@ -98,8 +98,8 @@ export interface PageStateCacheDeps {
 const MIN_CACHE_TTL_MS = 2_000;
 const CACHE_TTL_PER_NODE_MS = 15;
 
-export class LiveView {
-  #latest: { atMs: number; state: Promise<LiveState> } | undefined;
+export class PageStateCache {
+  #latest: { atMs: number; state: Promise<PageState> } | undefined;
   #nodeCount = 0;
 
   constructor(private readonly deps: PageStateCacheDeps) {}
@@ -109,7 +109,7 @@ export class LiveView {
     return Math.max(MIN_CACHE_TTL_MS, this.#nodeCount * CACHE_TTL_PER_NODE_MS);
   }
 
-  state(): Promise<LiveState> {
+  state(): Promise<PageState> {
     const atMs = this.deps.clock.monoMs();
     const isDue = this.deps.signal?.aborted !== true && atMs - (this.#latest?.atMs ?? 0) >= this.refreshIntervalMs;
     if (this.#latest === undefined || isDue) {
@@ -119,7 +119,7 @@ export class LiveView {
     return this.#latest.state;
   }
 
-  async #build(): Promise<LiveState> {
+  async #build(): Promise<PageState> {
     const { nodes, clock, self, evidence, history, cache = new ClusterCache() } = this.deps;
     const views = await nodes();
     this.#nodeCount = views.length;
@@ -144,12 +144,12 @@ export class LiveView {
           contradictions.filter(({ node }) => node === view.name),
         ),
       ),
-      links: listedLinks(views, verdict, nowMs, measured).map((link) => toPageLink(link, indexes)),
+      links: linksIncludingDownNodes(views, verdict, nowMs, measured).map((link) => toPageLink(link, indexes)),
     };
   }
 }
 
-function toPageLink(link: LinkView, indexes: ReadonlyMap<string, number>): LiveLink {
+function toPageLink(link: LinkView, indexes: ReadonlyMap<string, number>): PageLink {
   return omitUndefined({
     ends: [link.fromA, link.fromB].map((end) => {
       const { sent = 0, received = 0, rtt } = end?.half ?? {};
@@ -157,7 +157,7 @@ function toPageLink(link: LinkView, indexes: ReadonlyMap<string, number>): LiveL
     }),
     ...link,
     reason: undefined,
-    ...plainState(link),
+    ...linkStateIgnoringRttDispute(link),
     fiveMinutes: undefined,
     a: indexes.get(link.a.name) ?? -1,
     b: indexes.get(link.b.name) ?? -1,
@@ -167,14 +167,14 @@ function toPageLink(link: LinkView, indexes: ReadonlyMap<string, number>): LiveL
   });
 }
 
-function toPageNode(view: NodeView, evidence: readonly Evidence[]): LiveNode {
+function toPageNode(view: NodeView, evidence: readonly Evidence[]): PageNode {
   const { name, datacenter, address, trust, detail, alive, fault, reputation, capacity } = view;
   const shown = hasVisibleValues(trust);
   const beacon = shown ? view.beacon : undefined;
   const { record } = beacon ?? {};
   const state = shown ? view.state?.record : undefined;
-  const bandwidth = shown ? bandwidthOf(view) : {};
-  const network = shown ? networkOf(view) : {};
+  const bandwidth = shown ? beaconWithMeasuredBandwidth(view) : {};
+  const network = shown ? effectiveNetworkValues(view) : {};
   return omitUndefined({
     name,
     datacenter,
@@ -183,7 +183,7 @@ function toPageNode(view: NodeView, evidence: readonly Evidence[]): LiveNode {
     detail,
     alive,
     fault,
-    hasUndatedKey: view.knownUntilMs === NO_DATE || undefined,
+    hasUndatedKey: view.knownUntilMs === INVALID_ACKNOWLEDGEMENT_DATE || undefined,
     zone: state?.zone,
     isCurrent: isCurrent(view),
     publicKey: beacon?.key.hex,

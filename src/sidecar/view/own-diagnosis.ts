@@ -3,7 +3,7 @@
  * node's own state. While this node or a peer reports a fault on a link between them, it also reads the peers' states.
  */
 import type { FindingKind } from "../../beacon/diagnosis/kinds.js";
-import { diagnoseHost, type HostDiagnosis, isWide } from "../../beacon/diagnosis/own-host.js";
+import { diagnoseHost, type HostDiagnosis, isBoundaryOrClusterFinding } from "../../beacon/diagnosis/own-host.js";
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
 import { faultyPeers } from "../../beacon/records/record-digest.js";
@@ -78,7 +78,7 @@ export class OwnDiagnosis {
     }
     const isSuspect =
       findings.some(({ scope }) => scope === "host") ||
-      (!findings.some(isWide) &&
+      (!findings.some(isBoundaryOrClusterFinding) &&
         (reporters.length >= 2 || faulty.length * 2 > links.filter(({ sent }) => sent > 0).length));
     const usualMs = Math.max(MIN_READ_INTERVAL_MS, (peerRecords.nodes?.size ?? 0) * READ_INTERVAL_PER_NODE_MS);
     const intervalMs = isSuspect ? SUSPECT_READ_INTERVAL_MS : Math.min(usualMs, self.cadence.publishIntervalMs);
@@ -104,7 +104,8 @@ export class OwnDiagnosis {
         clock.monoMs() - (this.#widespreadAtMs.get(kind) ?? Number.NEGATIVE_INFINITY) < RECOVERY_GRACE_MS,
       nowMs,
     });
-    for (const { kind } of diagnosis.findings.filter(isWide)) this.#widespreadAtMs.set(kind, clock.monoMs());
+    for (const { kind } of diagnosis.findings.filter(isBoundaryOrClusterFinding))
+      this.#widespreadAtMs.set(kind, clock.monoMs());
     return { node: state.record.node, atMs: nowMs, isKnown: knownUntilMs > nowMs, ...diagnosis };
   }
 }

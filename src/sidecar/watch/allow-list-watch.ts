@@ -96,7 +96,7 @@ export class AllowListWatch {
     if (rejection === this.#loggedRejections.get(source)) return;
     this.#loggedRejections.set(source, rejection);
     const fields = { source, reason, detail };
-    if (lists.held === undefined) logger.error(fields, "rejected an allow-list: this sidecar has no valid one");
+    if (lists.current === undefined) logger.error(fields, "rejected an allow-list: this sidecar has no valid one");
     else logger.warn(fields, "rejected an allow-list: still using the old one");
   }
 }

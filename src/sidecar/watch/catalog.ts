@@ -2,7 +2,13 @@
  * Reads the sidecars from Consul's catalog and their pins from KV. Both the sidecar and the CLI use these functions.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { CHECK_ID, META_SEALED, pinKey, pinsPrefix, SERVICE_NAME } from "../../beacon/records/consul-documents.js";
+import {
+  CHECK_ID,
+  SIGNED_BEACON_META_KEY,
+  pinKey,
+  pinsPrefix,
+  SERVICE_NAME,
+} from "../../beacon/records/consul-documents.js";
 import { type RotationResult, parsePin, type Pin, type PinStore } from "../../beacon/trust/pins.js";
 import type { NodeFault } from "../../beacon/trust/node-view.js";
 import type { Registry, SidecarNodes } from "../../beacon/trust/registry.js";
@@ -91,10 +97,18 @@ export async function ingestInstances(
   for (const [index, { node, meta, excessive }] of instances.entries()) {
     if (index % SIGNATURES_PER_YIELD === SIGNATURES_PER_YIELD - 1) await nextTurn();
     if (excessive === true) {
-      registry.noteResult(node, reject("oversized", "Consul's catalog has more instances of this node than are read"));
+      registry.recordCatalogResult(
+        node,
+        reject("oversized", "Consul's catalog has more instances of this node than are read"),
+      );
       continue;
     }
-    intake.accept(Buffer.from(meta[META_SEALED] ?? "", "base64"), { carrier: "meta", datacenter, node, meta });
+    intake.accept(Buffer.from(meta[SIGNED_BEACON_META_KEY] ?? "", "base64"), {
+      carrier: "meta",
+      datacenter,
+      node,
+      meta,
+    });
   }
 }
 
@@ -116,16 +130,16 @@ export async function syncPins(
   // Rotations are read after the pins, because a node writes its rotation before its new pin.
   const steps = await catchMissingPermission(rotations.read(consul, datacenter, options), () => []);
   // A pin that the token may not read must not count as deleted.
-  if (read.lacks === undefined) pins.compare(datacenter, read.pins);
-  else pins.compareVisible(datacenter, read.pins);
-  return { followed: pins.follow(steps), ...(read.lacks === undefined ? {} : { lacks: read.lacks }) };
+  if (read.lacks === undefined) pins.reconcileAll(datacenter, read.pins);
+  else pins.reconcileVisible(datacenter, read.pins);
+  return { followed: pins.applyRotations(steps), ...(read.lacks === undefined ? {} : { lacks: read.lacks }) };
 }
 
 /**
  * Updates the local pin of one node from KV. It reads the node's key rotations only if the pin in KV differs from the
  * local one. Rejects with ConsulError.
  */
-export async function syncPinOf(
+export async function syncNodePin(
   consul: Pick<ConsulApi, "kvGet" | "kvList" | "kvKeys">,
   { node, datacenter }: { node: string; datacenter: string },
   { pins, rotations }: { pins: PinStore; rotations: RotationReader },
@@ -138,13 +152,13 @@ export async function syncPinOf(
   };
   try {
     // A stale server may lack a new pin, so only the leader can confirm that there is none.
-    pins.compareOne(node, datacenter, (await read("stale")) ?? (await read("consistent")));
+    pins.reconcileOne(node, datacenter, (await read("stale")) ?? (await read("consistent")));
   } catch (error) {
     if (!(error instanceof ConsulError) || error.fields.permission === undefined) throw error;
-    pins.compareVisible(datacenter, []);
+    pins.reconcileVisible(datacenter, []);
   }
-  if (pins.dispute(node, datacenter) === undefined) return { moved: [], forks: [] };
-  return pins.follow(await catchMissingPermission(rotations.read(consul, datacenter, options, node), () => []));
+  if (pins.describeKvConflict(node, datacenter) === undefined) return { moved: [], forks: [] };
+  return pins.applyRotations(await catchMissingPermission(rotations.read(consul, datacenter, options, node), () => []));
 }
 
 /** Returns the result of `otherwise` if the token lacks a permission. It still rejects if the token is unknown. */

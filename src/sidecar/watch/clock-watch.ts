@@ -4,7 +4,7 @@
  * are ignored.
  */
 import type { Signed } from "../../beacon/records/envelope.js";
-import { type Beacon, compareOrder, type RecordHeader } from "../../beacon/records/record.js";
+import { type Beacon, compareRecordOrder, type RecordHeader } from "../../beacon/records/record.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Self } from "../self/self.js";
 
@@ -68,7 +68,7 @@ export class ClockWatch {
     if (!isTrusted || key.hex === this.self.key) return;
     const atMs = this.clock.monoMs();
     const before = this.#peers.get(record.node);
-    if (before !== undefined && before.key === key.hex && compareOrder(record, before.last) <= 0) return;
+    if (before !== undefined && before.key === key.hex && compareRecordOrder(record, before.last) <= 0) return;
     if (before === undefined && this.#peers.size >= MAX_PEERS) return;
     const isOutsideBurst = before !== undefined && atMs - before.atMs >= MIN_ARRIVAL_GAP_MS;
     const aheadMs = [...(before?.aheadMs ?? []), ...(isOutsideBurst ? [record.issuedAtMs - atMs] : [])].slice(

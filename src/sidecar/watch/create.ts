@@ -12,7 +12,7 @@ import { Registry } from "../../beacon/trust/registry.js";
 import { TrustPolicy } from "../../beacon/trust/trust-policy.js";
 import { type Loops, onTick } from "../../runtime/loops.js";
 import type { Reconcilers } from "../../runtime/reconcilers.js";
-import { readPrivate, removeStaleTemporaryFiles, writeAtomically } from "../disk/atomic-file.js";
+import { readPrivateFile, removeStaleTemporaryFiles, writeAtomically } from "../disk/atomic-file.js";
 import { readEvidence, writeEvidence } from "../disk/evidence-file.js";
 import { PinFile } from "../disk/pin-file.js";
 import { removeObsoleteFiles } from "../earlier-releases.js";
@@ -24,7 +24,7 @@ import { WatchTelemetry } from "./watch-telemetry.js";
 import { EvidenceStore } from "./evidence-store.js";
 import { ALLOW_LIST_FILE, AllowListWatch } from "./allow-list-watch.js";
 import { OnDemandWatch } from "./on-demand-watch.js";
-import { syncPinOf } from "./catalog.js";
+import { syncNodePin } from "./catalog.js";
 import { ClockWatch } from "./clock-watch.js";
 import { CopiedStateDirCheck } from "./copied-state-dir.js";
 import { beaconEventLoop } from "./beacon-events.js";
@@ -100,7 +100,7 @@ export function createWatch(
   });
   const rotations = new RotationReader();
   const syncPin = async (node: NodeRef, until: AbortSignal) => {
-    const followed = await syncPinOf(consul, node, { pins, rotations }, { consistency: "stale", signal: until });
+    const followed = await syncNodePin(consul, node, { pins, rotations }, { consistency: "stale", signal: until });
     telemetry.watcher.followed(followed);
   };
   const peerRecords = new PeerRecords({ consul, clock, self, states, trust, syncPin });
@@ -164,7 +164,7 @@ export function createWatch(
     lists,
     backoff: backoff(),
     disk: {
-      read: () => readPrivate(join(stateDir, ALLOW_LIST_FILE)),
+      read: () => readPrivateFile(join(stateDir, ALLOW_LIST_FILE)),
       write: (document) => void writeAtomically(join(stateDir, ALLOW_LIST_FILE), document),
     },
     file: () => (settings.allowListFile === "" ? null : readFileUpTo(settings.allowListFile, MAX_SMALL_FILE_BYTES)),

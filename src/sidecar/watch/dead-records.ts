@@ -3,7 +3,7 @@
  * take over their names. Traffic reports, decisions and policies also stay.
  */
 import type { ConsulApi, ReadOptions } from "../../agents/consul/api.js";
-import { listSubPrefixes, requireComplete } from "../../agents/consul/complete-read.js";
+import { listSubPrefixes, rejectIfFilteredByAcl } from "../../agents/consul/complete-read.js";
 import { applyInOrder } from "../../agents/consul/kv-transactions.js";
 import { NODES_PREFIX, stateKey } from "../../beacon/records/consul-documents.js";
 import type { Clock } from "../../runtime/clock.js";
@@ -33,7 +33,7 @@ export async function removeDeadRecords(
 ): Promise<string[]> {
   const consistent = { ...options, consistency: "consistent" } as const;
   const storedNodes = await listSubPrefixes(consul, NODES_PREFIX, consistent);
-  const { value: nodes } = await requireComplete(consul.nodes(consistent), "catalog.nodes", "node:read");
+  const { value: nodes } = await rejectIfFilteredByAcl(consul.nodes(consistent), "catalog.nodes", "node:read");
   const inCatalog = new Set(nodes.map(({ node }) => node));
   const removed: string[] = [];
   for (const node of storedNodes.filter((name) => !inCatalog.has(name))) {

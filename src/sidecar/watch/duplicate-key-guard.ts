@@ -9,8 +9,8 @@
  * does not deregister, because the service may be the other's. A copied state directory (copied-state-dir.ts) does not
  * even publish the last record.
  */
-import { compareOrder, type Beacon, type RecordHeader } from "../../beacon/records/record.js";
-import { type Contradiction, duplicateProcess, isOutOfOrder } from "../../beacon/trust/evidence.js";
+import { compareRecordOrder, type Beacon, type RecordHeader } from "../../beacon/records/record.js";
+import { type Contradiction, duplicateProcessEvidence, isOutOfOrder } from "../../beacon/trust/evidence.js";
 import { pinKey } from "../../beacon/records/consul-documents.js";
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
@@ -63,7 +63,7 @@ export class DuplicateKeyGuard {
     const startedAtMs = clock.nowMs() - (clock.monoMs() - this.#startedMs);
     // A beacon from before the start may come from this sidecar's previous run.
     if (key.hex !== this.deps.self.key || this.#ownBeacons.has(hash) || record.issuedAtMs <= startedAtMs) return;
-    if (this.#otherProcessBeacon === undefined || compareOrder(record, this.#otherProcessBeacon.record) > 0)
+    if (this.#otherProcessBeacon === undefined || compareRecordOrder(record, this.#otherProcessBeacon.record) > 0)
       this.#otherProcessBeacon = verified;
   }
 
@@ -97,7 +97,7 @@ export class DuplicateKeyGuard {
           (own) => own.record.node === other.record.node && isOutOfOrder(own, other),
         )
       : beacon;
-    if (proof !== undefined) this.deps.keepEvidence(duplicateProcess(proof, other));
+    if (proof !== undefined) this.deps.keepEvidence(duplicateProcessEvidence(proof, other));
     this.deps.self.problems.set("other-process", stepsDown ? "" : undefined);
     const outcome = stepsDown ? "steps-down" : "stays";
     if (this.#reportedOutcome !== outcome) this.deps.onDuplicateKey(outcome, other);

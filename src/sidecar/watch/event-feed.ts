@@ -5,7 +5,7 @@
  * The `consul` package's watch() cannot be used: it expects a growing index, but this one is a hash above 2^53.
  */
 import type { ConsulApi, UserEvent } from "../../agents/consul/api.js";
-import { BEACON, unverifiedKeyOf } from "../../beacon/records/envelope.js";
+import { BEACON, readUnverifiedKey } from "../../beacon/records/envelope.js";
 import type { Backoff } from "../../runtime/backoff.js";
 import type { Clock } from "../../runtime/clock.js";
 import { watchBlocking, type Loop } from "../../runtime/loops.js";
@@ -67,7 +67,7 @@ export function eventFeed(
  * node's clock. Verifying the rest would be a tenth of the sidecar's work.
  */
 export function ownAndNewestEvents(events: readonly UserEvent[], own: string): UserEvent[] {
-  const keys = events.map(({ payload }) => Buffer.from(unverifiedKeyOf(BEACON, payload) ?? "").toString("hex"));
+  const keys = events.map(({ payload }) => Buffer.from(readUnverifiedKey(BEACON, payload) ?? "").toString("hex"));
   return events.filter((_, i) => keys[i] === own || keys.lastIndexOf(keys[i] ?? "") === i);
 }
 

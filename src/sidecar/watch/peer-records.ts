@@ -7,7 +7,7 @@
 import { NODES_PREFIX } from "../../beacon/records/consul-documents.js";
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
-import { DIGEST_SUBPREFIX, parseDigests, peerId, type RecordDigest } from "../../beacon/records/record-digest.js";
+import { DIGEST_SUBPREFIX, parseDigests, hashPeerName, type RecordDigest } from "../../beacon/records/record-digest.js";
 import { hasVisibleValues } from "../../beacon/trust/node-view.js";
 import { trustStateForRejection, type TrustState } from "../../beacon/trust/trust-state.js";
 import type { TrustPolicy } from "../../beacon/trust/trust-policy.js";
@@ -156,7 +156,7 @@ export class PeerRecords {
 
   /** Returns the live peers whose digests report a fault on their link to this node. */
   faultReporters(): string[] {
-    const own = peerId(this.deps.self.nodeRef?.node ?? "");
+    const own = hashPeerName(this.deps.self.nodeRef?.node ?? "");
     return [...this.#entries.keys()].filter(
       (node) => this.#digests?.get(node)?.faults?.includes(own) && this.isAlive(node),
     );

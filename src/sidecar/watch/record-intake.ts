@@ -1,10 +1,10 @@
 /**
  * Verifies every beacon that arrives through Consul's catalog or a user event, and offers it to the registry of nodes.
  */
-import { metaMismatch } from "../../beacon/records/consul-documents.js";
+import { describeMetaMismatch } from "../../beacon/records/consul-documents.js";
 import {
   BEACON,
-  unverifiedKeyOf,
+  readUnverifiedKey,
   type Signed,
   type Verified,
   verifyRecord,
@@ -12,7 +12,7 @@ import {
 } from "../../beacon/records/envelope.js";
 import type { Beacon } from "../../beacon/records/record.js";
 import { reject, type Rejection } from "../../beacon/records/rejection.js";
-import type { Admission, Carrier, Registry } from "../../beacon/trust/registry.js";
+import type { AdmissionResult, Carrier, Registry } from "../../beacon/trust/registry.js";
 import type { Clock } from "../../runtime/clock.js";
 import { VerificationCache } from "./verification-cache.js";
 
@@ -37,7 +37,7 @@ export interface RecordOrigin {
   meta?: Readonly<Record<string, string>>;
 }
 
-type AcceptedBeacon = Extract<Admission, { ok: true }>;
+type AcceptedBeacon = Extract<AdmissionResult, { ok: true }>;
 
 /** The cache has room for each node of the largest supported cluster. */
 const MAX_CACHE_ENTRIES = 10_000;
@@ -57,15 +57,15 @@ export class RecordIntake {
   }
 
   /** Verifies a beacon and offers it to the registry. Returns undefined if it was already accepted from this origin. */
-  accept(bytes: Uint8Array, origin: RecordOrigin): Admission | undefined {
+  accept(bytes: Uint8Array, origin: RecordOrigin): AdmissionResult | undefined {
     const { carrier, node, meta } = origin;
     const [records, at] =
       node === undefined
-        ? [this.#caches.events, Buffer.from(unverifiedKeyOf(BEACON, bytes) ?? "").toString("hex")]
+        ? [this.#caches.events, Buffer.from(readUnverifiedKey(BEACON, bytes) ?? "").toString("hex")]
         : [this.#caches.catalog, node];
     const { result, isNew } = records.read(at, [bytes, JSON.stringify(meta ?? {})], () => this.#verify(bytes, origin));
     if (result.ok && !isNew) return undefined;
-    if (node !== undefined) this.registry.noteResult(node, result);
+    if (node !== undefined) this.registry.recordCatalogResult(node, result);
     if (result.ok) {
       if (result.change !== "duplicate")
         this.observer.accepted(carrier, result.entry.verified.record.node, result.change);
@@ -73,7 +73,7 @@ export class RecordIntake {
     return result;
   }
 
-  #verify(bytes: Uint8Array, origin: RecordOrigin): Admission {
+  #verify(bytes: Uint8Array, origin: RecordOrigin): AdmissionResult {
     const { registry, clock, observer } = this;
     const checked = verifyRecord(BEACON, bytes, { nowMs: clock.nowMs(), ...origin });
     if (!checked.ok) {
@@ -83,7 +83,7 @@ export class RecordIntake {
       }
       return checked;
     }
-    const mismatch = origin.meta === undefined ? undefined : metaMismatch(origin.meta, checked.verified);
+    const mismatch = origin.meta === undefined ? undefined : describeMetaMismatch(origin.meta, checked.verified);
     if (mismatch !== undefined) return reject("readable-mismatch", mismatch);
     observer.verified?.(checked.verified);
     return registry.admit(checked.verified, origin.carrier, clock.monoMs());

@@ -2,7 +2,7 @@
  * Reads back what Consul holds about this node. That reveals another process that has registered a beacon with this
  * node's key, under any node name, and a pin that an operator has deleted.
  */
-import { META_SEALED, SERVICE_NAME } from "../../beacon/records/consul-documents.js";
+import { SIGNED_BEACON_META_KEY, SERVICE_NAME } from "../../beacon/records/consul-documents.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { NodeRef, Self } from "../self/self.js";
@@ -37,7 +37,12 @@ export class SelfCheck {
     if (nodeRef === undefined) return;
     const { node, datacenter } = nodeRef;
     const accept = (at: string, meta: Readonly<Record<string, string>>) =>
-      intake.accept(Buffer.from(meta[META_SEALED] ?? "", "base64"), { carrier: "meta", datacenter, node: at, meta });
+      intake.accept(Buffer.from(meta[SIGNED_BEACON_META_KEY] ?? "", "base64"), {
+        carrier: "meta",
+        datacenter,
+        node: at,
+        meta,
+      });
     const own = await consul.localService(SERVICE_NAME, { signal });
     if (own !== null) accept(node, own);
     if (clock.monoMs() - this.#serversReadAtMs < cadence.publishIntervalMs) return;

@@ -14,17 +14,17 @@ import {
   type NodeKvEntries,
   readNodePrefixes,
   readNodePrefix,
-  requireComplete,
+  rejectIfFilteredByAcl,
 } from "../../agents/consul/complete-read.js";
 import {
-  batchesPrefix,
+  workloadBatchesPrefix,
   acknowledgementKey,
   NODES_PREFIX,
   parseSignedDocument,
-  stateMatchesCopy,
+  stateMatchesReadableCopy,
   stateKey,
   type StoredValue,
-  withStoredBatches,
+  attachWorkloadBatchesFromKv,
 } from "../../beacon/records/consul-documents.js";
 import {
   rejectIfExpired,
@@ -35,7 +35,7 @@ import {
 } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
 import { reject, type Rejection } from "../../beacon/records/rejection.js";
-import { NO_DATE } from "../../beacon/trust/node-view.js";
+import { INVALID_ACKNOWLEDGEMENT_DATE } from "../../beacon/trust/node-view.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
 import { VerificationCache } from "./verification-cache.js";
@@ -149,7 +149,7 @@ export class StateStore {
       this.#store(excessive, reject("oversized", detail));
       return [excessive];
     }
-    const { value: entries, oversized } = await requireComplete(
+    const { value: entries, oversized } = await rejectIfFilteredByAcl(
       response,
       "kv.list",
       `key:read below "${NODES_PREFIX}"`,
@@ -168,7 +168,10 @@ export class StateStore {
         this.#verifyCached(node, datacenter, nodeEntries),
         nodeEntries.get(acknowledgementKey(node)),
       );
-      if (result.knownUntilMs === NO_DATE && this.#entries.get(node)?.result?.knownUntilMs !== NO_DATE)
+      if (
+        result.knownUntilMs === INVALID_ACKNOWLEDGEMENT_DATE &&
+        this.#entries.get(node)?.result?.knownUntilMs !== INVALID_ACKNOWLEDGEMENT_DATE
+      )
         this.observer.onUndated?.(acknowledgementKey(node));
       this.#store(node, result);
     }
@@ -180,7 +183,7 @@ export class StateStore {
     const value = stored.get(stateKey(node));
     if (value === undefined || value === "oversized")
       return reject("oversized", `${stateKey(node)} has more than ${VALUE_LIMIT.maxValueBytes} bytes`);
-    const contents = [...stored].filter(([key]) => key.startsWith(batchesPrefix(node))).flat();
+    const contents = [...stored].filter(([key]) => key.startsWith(workloadBatchesPrefix(node))).flat();
     const { result, isNew } = this.#verificationCache.read(node, [value, ...contents], () =>
       this.#verify(value, node, datacenter, stored),
     );
@@ -200,13 +203,13 @@ export class StateStore {
     const checked = verifyRecord(STATE, document.sealed, { nowMs: this.clock.nowMs(), datacenter, node });
     if (!checked.ok) return checked;
     const { verified } = checked;
-    if (!stateMatchesCopy(document, verified))
+    if (!stateMatchesReadableCopy(document, verified))
       return reject("readable-mismatch", "the readable state in KV differs from the signed one");
     const nodeAndKey = `${node} ${verified.key.hex}`;
     const newest = this.#newest.get(nodeAndKey);
     const fault = newest === undefined ? undefined : rejectIfOutOfOrder(newest.signed, verified);
     if (newest === undefined || fault === undefined) {
-      const whole = withStoredBatches(verified, (key) => stored.get(key));
+      const whole = attachWorkloadBatchesFromKv(verified, (key) => stored.get(key));
       this.#newest.set(nodeAndKey, { signed: verified, whole: whole.ok ? whole.verified : undefined });
       return whole;
     }
@@ -220,15 +223,18 @@ export class StateStore {
 
 function withAcknowledgementDate(result: StateResult, note: StoredValue | undefined): StateResult {
   if (note === undefined) return result;
-  return { ...result, knownUntilMs: note === "oversized" ? NO_DATE : parseDate(Buffer.from(note).toString().trim()) };
+  return {
+    ...result,
+    knownUntilMs: note === "oversized" ? INVALID_ACKNOWLEDGEMENT_DATE : parseDate(Buffer.from(note).toString().trim()),
+  };
 }
 
 /**
- * Parses a date that begins with its year, or has a year and a month name, and otherwise returns NO_DATE. Date.parse()
+ * Parses a date that begins with its year, or has a year and a month name, and otherwise returns INVALID_ACKNOWLEDGEMENT_DATE. Date.parse()
  * alone would read `05.01.2027` as 1 May, and `ticket 12` as a day in 2001.
  */
 function parseDate(text: string): number {
   const hasMonthName = /\b(?:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)/i.test(text) && /\b\d{4}\b/.test(text);
   const atMs = hasMonthName || /^\d{4}(?:$|[-/.]\d)/.test(text) ? Date.parse(text) : NaN;
-  return Number.isNaN(atMs) ? NO_DATE : atMs;
+  return Number.isNaN(atMs) ? INVALID_ACKNOWLEDGEMENT_DATE : atMs;
 }

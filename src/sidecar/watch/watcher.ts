@@ -2,8 +2,8 @@
  * Watches the whole cluster while there is demand for it (on-demand-watch.ts). It runs a blocking query on the catalog,
  * keeps the pins up to date, and passes all beacons to the intake.
  */
-import { META_SEALED } from "../../beacon/records/consul-documents.js";
-import { BEACON, unverifiedKeyOf } from "../../beacon/records/envelope.js";
+import { SIGNED_BEACON_META_KEY } from "../../beacon/records/consul-documents.js";
+import { BEACON, readUnverifiedKey } from "../../beacon/records/envelope.js";
 import type { PinStore } from "../../beacon/trust/pins.js";
 import type { Registry } from "../../beacon/trust/registry.js";
 import type { Backoff } from "../../runtime/backoff.js";
@@ -14,7 +14,7 @@ import type { Cadence } from "../self/cadence.js";
 import type { Self } from "../self/self.js";
 import type { WatchTelemetry } from "./watch-telemetry.js";
 import { type CatalogNode, type ConsulApi, type ReadResult, type ServiceInstance } from "../../agents/consul/api.js";
-import { NO_INDEX, requireComplete } from "../../agents/consul/complete-read.js";
+import { NO_BLOCKING_INDEX, rejectIfFilteredByAcl } from "../../agents/consul/complete-read.js";
 import { type BlockingQuery, WatchedList } from "../../runtime/watched-list.js";
 import { PinRefresher } from "./pin-refresher.js";
 import type { RecordIntake } from "./record-intake.js";
@@ -74,7 +74,7 @@ export class Watcher {
   constructor(private readonly deps: WatcherDeps) {
     const { consul, clock, pins, rotations, observer, self } = deps;
     const readNodes: BlockingQuery<readonly CatalogNode[]> = (options) =>
-      requireComplete(consul.nodes({ ...options, consistency: "stale" }), "catalog.nodes", "node:read");
+      rejectIfFilteredByAcl(consul.nodes({ ...options, consistency: "stale" }), "catalog.nodes", "node:read");
     this.#nodes = new WatchedList(readNodes, clock, () => {});
     this.#pinRefresher = new PinRefresher({ consul, clock, pins, rotations, observer, self });
   }
@@ -107,7 +107,7 @@ export class Watcher {
   /** Drops all that the watch has read, except for the pins. Call it after the watch has stopped. */
   forget(): void {
     this.#nodes.forget();
-    this.deps.registry.forget();
+    this.deps.registry.dropRemoteEntries();
     this.#lastBeacons.clear();
     this.#changed.clear();
     if (this.#state.name !== "loading") this.#state = { name: "loading", waiters: [] };
@@ -154,7 +154,7 @@ export class Watcher {
 
   async #onResponse({ value, index }: ReadResult<ServiceInstance[]>, signal: AbortSignal): Promise<void> {
     const { clock, registry } = this.deps;
-    this.#isReadNodeByNode = index === NO_INDEX;
+    this.#isReadNodeByNode = index === NO_BLOCKING_INDEX;
     await this.#ingest(value, signal);
     for (const node of this.#lastBeacons.keys())
       if (registry.sidecars?.has(node) !== true) this.#lastBeacons.delete(node);
@@ -210,12 +210,12 @@ export class Watcher {
    * not verified here, because it only decides what is read.
    */
   #noteBeacon({ node, meta }: ServiceInstance, datacenter: string): boolean {
-    const text = meta[META_SEALED] ?? "";
+    const text = meta[SIGNED_BEACON_META_KEY] ?? "";
     if (this.#lastBeacons.get(node) === text) return false;
     this.#lastBeacons.set(node, text);
     this.#changed.add(node);
     if (this.deps.registry.sidecars?.has(node) !== true) return true;
-    const key = unverifiedKeyOf(BEACON, Buffer.from(text, "base64"));
+    const key = readUnverifiedKey(BEACON, Buffer.from(text, "base64"));
     if (key === null) return false;
     const claim = { record: { node, datacenter }, key: { hex: Buffer.from(key).toString("hex") } };
     return this.deps.pins.trustOf(claim).refused === "pin-conflict";

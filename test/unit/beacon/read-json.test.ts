@@ -101,7 +101,9 @@ describe("readJson", () => {
 
   test("lets the caller resolve duplicate names, and treats __proto__ as an ordinary name", () => {
     const twice = (name: string, earlier: unknown, later: unknown, where: string) => [name, earlier, later, where];
-    expect(readJson('{"A": 1,\n "a": 2}', { twice, lowerCase: true })).toEqual({ a: ["a", 1, 2, "line 2"] });
+    expect(readJson('{"A": 1,\n "a": 2}', { onDuplicateKey: twice, lowerCase: true })).toEqual({
+      a: ["a", 1, 2, "line 2"],
+    });
     expect(Object.keys(readJson('{"__proto__": {"a": 1}}') as object)).toEqual(["__proto__"]);
   });
 });

@@ -7,12 +7,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Config } from "@oclif/core";
 import fc from "fast-check";
-import { mergedFileText, mergeProofs } from "../../../src/beacon/proofs/proof-merge.js";
-import { proofFileText } from "../../../src/beacon/proofs/proof-file.js";
-import { exportOf } from "../../../src/beacon/quality/reputation-document.js";
+import { serializeMergedProofs, mergeProofs } from "../../../src/beacon/proofs/proof-merge.js";
+import { serializeProofFile } from "../../../src/beacon/proofs/proof-file.js";
+import { buildRecordExport } from "../../../src/beacon/quality/reputation-document.js";
 import { signRecord, verifyStatement } from "../../../src/beacon/records/envelope.js";
 import { ALLOW_LIST, allowListDocument, AllowListStore } from "../../../src/beacon/trust/allow-list.js";
-import { failureOf } from "../../../src/cli/command/failure.js";
+import { describeFailure } from "../../../src/cli/command/failure.js";
 import type { PlainCommand } from "../../../src/cli/command/plain-command.js";
 import { checkPolicy } from "../../../src/cli/sources/policy-source.js";
 import { usageDocument } from "../../../src/cli/views/work/usage.js";
@@ -22,7 +22,7 @@ import PolicyReplay from "../../../src/commands/policy/replay.js";
 import ProofVerify from "../../../src/commands/proof/verify.js";
 import TrustRecompute from "../../../src/commands/trust/recompute.js";
 import { projectRoot } from "../../../src/dev/project-root.js";
-import { openDecision, signDecision } from "../../../src/policy/decision/decision-document.js";
+import { verifyAndSummarizeDecision, signDecision } from "../../../src/policy/decision/decision-document.js";
 import { readPolicy } from "../../../src/policy/file/policy-file.js";
 import { readJsonFile } from "../../../src/agents/read-file.js";
 import type { RawSettings } from "../../../src/runtime/settings.js";
@@ -103,13 +103,15 @@ const FILE_KINDS: Record<string, FileKind> = {
       return loadTemplates(join(root, "nomad/templates"), own).get("docker");
     },
   },
-  "run record": { text: proofFileText(proof), read: (path) => run(ProofVerify, path, "--trust", key) },
+  "run record": { text: serializeProofFile(proof), read: (path) => run(ProofVerify, path, "--trust", key) },
   "merged run records": {
-    text: mergedFileText(mergeProofs([{ name: "a", content: proof }], new Set([key]), openDecision)),
+    text: serializeMergedProofs(
+      mergeProofs([{ name: "a", content: proof }], new Set([key]), verifyAndSummarizeDecision),
+    ),
     read: (path) => run(ProofVerify, path, "--trust", key),
   },
   "records of all nodes": {
-    text: pretty(exportOf({ states: mesh(4), rotations: [] }, { datacenter: "dc1", readAtMs: NOW_MS })),
+    text: pretty(buildRecordExport({ states: mesh(4), rotations: [] }, { datacenter: "dc1", readAtMs: NOW_MS })),
     read: (path) => run(TrustRecompute, path),
   },
   "traffic reports": {
@@ -148,7 +150,7 @@ describe.each(Object.entries(FILE_KINDS))(
       try {
         return `read: ${JSON.stringify(await readAs(form))}`;
       } catch (error) {
-        return failureOf(error, { flags: {}, baseFlags: {} }).message;
+        return describeFailure(error, { flags: {}, baseFlags: {} }).message;
       }
     };
 

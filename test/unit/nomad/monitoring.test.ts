@@ -2,9 +2,9 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { FINDING_KINDS, FAULT_LEVELS } from "../../../src/beacon/diagnosis/kinds.js";
-import { SCOPES } from "../../../src/beacon/diagnosis/places.js";
+import { FAULT_SCOPES } from "../../../src/beacon/diagnosis/places.js";
 import { CLUSTER_STATES } from "../../../src/beacon/diagnosis/verdict.js";
-import { LINK_FAULTS } from "../../../src/beacon/earlier-releases.js";
+import { RELEASE_0_2_LINK_FAULTS } from "../../../src/beacon/earlier-releases.js";
 import { TRUST_STATES } from "../../../src/beacon/trust/trust-state.js";
 import { projectRoot } from "../../../src/dev/project-root.js";
 import { STUCK_STATES } from "../../../src/features/placement/metrics.js";
@@ -26,10 +26,10 @@ const GAUGE_LABELS: Readonly<Record<string, readonly string[]>> = {
   "hypercore_ibrl_nodes trust": TRUST_STATES,
   "hypercore_ibrl_workloads_stuck state": STUCK_STATES,
   "hypercore_ibrl_latency_seconds source": ["measured", "estimated"],
-  "hypercore_ibrl_link_fault fault": LINK_FAULTS,
+  "hypercore_ibrl_link_fault fault": RELEASE_0_2_LINK_FAULTS,
   "hypercore_ibrl_faults kind": CLUSTER_STATES,
   "hypercore_ibrl_finding kind": FINDING_KINDS,
-  "hypercore_ibrl_finding scope": SCOPES,
+  "hypercore_ibrl_finding scope": FAULT_SCOPES,
   "hypercore_ibrl_finding level": FAULT_LEVELS,
 };
 

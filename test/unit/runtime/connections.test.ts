@@ -5,7 +5,7 @@
 import { CALL_BUDGET, CallLimits } from "../../../src/api/guard/call-limits.js";
 import { type Socket } from "node:net";
 import { EventEmitter } from "node:events";
-import { clientKeyOf, Connections } from "../../../src/runtime/connections.js";
+import { clientLimitKey, Connections } from "../../../src/runtime/connections.js";
 
 describe("clientLimitKey", () => {
   test.each([
@@ -22,7 +22,7 @@ describe("clientLimitKey", () => {
     ["fe80::1%eth0", "fe80:0:0:0::/64"],
     ["::2", "0:0:0:0::/64"],
   ])("counts the address %s under the key %s", (address, client) => {
-    expect(clientKeyOf(address)).toBe(client);
+    expect(clientLimitKey(address)).toBe(client);
   });
 });
 

@@ -26,7 +26,7 @@ const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
 const { signal } = new AbortController();
 
-describe("isPast", () => {
+describe("isNotInFuture", () => {
   test("tolerates a time up to 10 s ahead", () => {
     expect([0, 10_000, 10_001].map((aheadMs) => isNotInFuture(NOW_MS + aheadMs, NOW_MS))).toEqual([true, true, false]);
   });
@@ -104,8 +104,8 @@ describe("probe results from the future", () => {
       { what: "slow", sinceMs: ahead },
     ];
     const faults = new FaultLog([["b", [past, ...others]]]);
-    faults.judge([{ peer: "b", probes: [], usualUs: undefined }], NOW_MS, true);
-    expect(faults.of("b")).toEqual([past]);
+    faults.updateFaults([{ peer: "b", probes: [], usualUs: undefined }], NOW_MS, true);
+    expect(faults.faultsForLinkReport("b")).toEqual([past]);
   });
 
   test("Observations lists an observation only once its round has come", () => {
@@ -148,14 +148,14 @@ describe("bandwidth tests with a wrong clock", () => {
       [DAY_MS, undefined],
     ] as const) {
       const schedule = new TestSchedule(() => 0, [["node-2", { dueMs: NOW_MS + aheadMs }]]);
-      expect(schedule.next(["node-2"], NOW_MS)).toBe(due);
+      expect(schedule.pickDuePeer(["node-2"], NOW_MS)).toBe(due);
     }
   });
 
   test("TestSchedule still pauses before retrying a test that failed in the future", () => {
     const schedule = new TestSchedule(() => 0, [["node-2", { dueMs: 0, triedSinceMs: NOW_MS + DAY_MS }]]);
-    expect(schedule.failed("node-2", ["node-2"], NOW_MS)).toBe(0);
-    expect(schedule.next(["node-2"], NOW_MS + 10_000)).toBeUndefined();
+    expect(schedule.scheduleRetry("node-2", ["node-2"], NOW_MS)).toBe(0);
+    expect(schedule.pickDuePeer(["node-2"], NOW_MS + 10_000)).toBeUndefined();
   });
 });
 

@@ -1,5 +1,5 @@
 /** Describes which tests a "good" verdict is based on, and gives advice that claims no more than those tests show. */
-import type { TestCoverage } from "../../../beacon/diagnosis/test-coverage.js";
+import type { LinkTestSummary } from "../../../beacon/diagnosis/test-coverage.js";
 import { bytesText, percentText, timeText } from "../../../beacon/diagnosis/wording.js";
 import { pluralize } from "../../terminal/format-values.js";
 
@@ -7,7 +7,14 @@ import { pluralize } from "../../terminal/format-values.js";
 const HIGH_RTT_US = 20_000;
 
 /** Returns a line such as `Tested: loss above 0.5 %, 32 paths, TCP. Slowest link: 0.7 ms, node-2 to node-3.` */
-export function testCoverageText({ maxLossRatio, unscanned, packetBytes, paths, tcp, slowest }: TestCoverage): string {
+export function testCoverageText({
+  maxLossRatio,
+  unscanned,
+  packetBytes,
+  paths,
+  tcp,
+  slowest,
+}: LinkTestSummary): string {
   const scanned =
     packetBytes === undefined
       ? []
@@ -20,7 +27,7 @@ export function testCoverageText({ maxLossRatio, unscanned, packetBytes, paths, 
   ].join(" ");
 }
 
-export function adviceWhenHealthy({ unscanned, tcp, slowest }: TestCoverage): string {
+export function adviceWhenHealthy({ unscanned, tcp, slowest }: LinkTestSummary): string {
   if (slowest !== undefined && slowest.rttUs >= HIGH_RTT_US)
     return `Something is slow? Nothing has changed, but ${slowest.from} and ${slowest.to} are ${timeText(slowest.rttUs)} apart.`;
   return unscanned === 0 && tcp

@@ -30,7 +30,7 @@ export interface ListedFault extends Pick<Finding, "scope" | "nodes" | "links"> 
 }
 
 /** Returns the ongoing faults, worst first, followed by the ended faults, newest first. */
-export function faultListOf(verdict: ClusterHealth): ListedFault[] {
+export function listFaults(verdict: ClusterHealth): ListedFault[] {
   const { silent, missed, findings } = verdict;
   const isMissed = ({ scope, nodes }: Finding): boolean =>
     scope === "host" && missed.some(({ node }) => node === nodes[0]);

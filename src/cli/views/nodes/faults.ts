@@ -3,12 +3,12 @@
  * that lists nodes. The JSON follows the conventions of documents.ts.
  */
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
-import { coarseKindOf } from "../../../beacon/earlier-releases.js";
-import type { TestCoverage } from "../../../beacon/diagnosis/test-coverage.js";
+import { toRelease02FindingKind } from "../../../beacon/earlier-releases.js";
+import type { LinkTestSummary } from "../../../beacon/diagnosis/test-coverage.js";
 import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import type { PastFault, ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import { adviceText, findingText } from "../../../beacon/diagnosis/wording.js";
-import { clockText } from "../../../beacon/time-text.js";
+import { formatUtcTime } from "../../../beacon/time-text.js";
 import { printable } from "../../terminal/printable.js";
 import { unresponsiveNodeText, endedFaultText, statusLineOf, outageText } from "./status-line.js";
 
@@ -70,7 +70,7 @@ export function faultMeasurementsJson(worst?: Omit<LinkIssue, "from" | "to" | "s
   };
 }
 
-function testCoverageJson({ maxLossRatio, unscanned, packetBytes, paths, tcp, slowest }: TestCoverage) {
+function testCoverageJson({ maxLossRatio, unscanned, packetBytes, paths, tcp, slowest }: LinkTestSummary) {
   return {
     maxLossPercent: ratioToPercent(maxLossRatio),
     packetBytes: packetBytes ?? null,
@@ -112,7 +112,7 @@ export function ongoingAndEndedFaults(verdict: ClusterHealth, level?: "bad") {
     ...missed.map((host) => fault(host.what, [host.node], host.sinceMs, unresponsiveNodeText(host))),
     ...findings
       .filter((one) => !isMissed(one) && one.level === (level ?? one.level))
-      .map((one) => fault(coarseKindOf(one.kind), one.nodes, one.sinceMs, findingText(one))),
+      .map((one) => fault(toRelease02FindingKind(one.kind), one.nodes, one.sinceMs, findingText(one))),
     ...past.map((one) => fault(one.what, one.nodes, one.sinceMs, `${endedFaultText(one)}.`, one.untilMs)),
   ];
 }
@@ -125,8 +125,8 @@ export function endedFaults({ past, pastDegraded }: ClusterHealth): PastFault[] 
 /** Returns one line per fault, without the heading. */
 export function faultLines(verdict: ClusterHealth, nowMs: number): string[] {
   return ongoingAndEndedFaults(verdict).map(({ sinceMs, untilMs, text }) => {
-    const since = sinceMs === null ? "unknown" : clockText(sinceMs, nowMs);
-    const until = untilMs === null ? "now" : clockText(untilMs, nowMs);
+    const since = sinceMs === null ? "unknown" : formatUtcTime(sinceMs, nowMs);
+    const until = untilMs === null ? "now" : formatUtcTime(untilMs, nowMs);
     return `${since.padEnd(TIME_COLUMN_WIDTH)}  ${until.padEnd(TIME_COLUMN_WIDTH)}  ${text}`;
   });
 }

@@ -1,5 +1,5 @@
 /** Builds the JSON output of `cluster links` (schemas/cluster-links.schema.json). An unknown value is null, never 0. */
-import type { TestedLink } from "../../../beacon/quality/capacity.js";
+import type { LinkBandwidthResult } from "../../../beacon/quality/capacity.js";
 import type { LinkEnd, LinkNode, LinkValues, LinkView } from "../../../beacon/quality/links.js";
 import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
@@ -55,7 +55,7 @@ function linkMeasurementsJson(link: LinkValues & Pick<LinkView, "state" | "estim
   };
 }
 
-function bandwidthTestJson(test: TestedLink | undefined) {
+function bandwidthTestJson(test: LinkBandwidthResult | undefined) {
   if (test === undefined) return undefined;
   const { state, kbit, isSteady, endedAtMs } = test;
   // `mbit` is unknown if the node refused the test.

@@ -2,8 +2,8 @@
  * Renders the default output of `cluster links`: one line per pair of nodes. Each value is the worse of the two nodes'
  * current measurements. The arrows give the direction: → is from the first node to the second, ← is the reverse.
  */
-import type { TestedLink } from "../../../beacon/quality/capacity.js";
-import { type LinkState, type LinkView, plainState } from "../../../beacon/quality/links.js";
+import type { LinkBandwidthResult } from "../../../beacon/quality/capacity.js";
+import { type LinkState, type LinkView, linkStateIgnoringRttDispute } from "../../../beacon/quality/links.js";
 import { compareIssues, type LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import { linkIssueLookup, type ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import { KIND_WORDS } from "../../../beacon/diagnosis/wording.js";
@@ -93,7 +93,7 @@ export const LINK_COLUMNS: Columns<LinkRow> = {
   age: { cell: ({ ageMs }) => formatOrDash(ageMs, formatDuration), dropOrder: 1 },
 };
 
-function directionBandwidthText(arrow: string, test: TestedLink | undefined): string[] {
+function directionBandwidthText(arrow: string, test: LinkBandwidthResult | undefined): string[] {
   if (test === undefined) return [];
   if (test.kbit === undefined) return [`${arrow} refused`];
   const value = `${arrow} ${test.isSteady ? "" : "at least "}${formatMbit(test.kbit / 1_000).replace(" Mbit/s", "")}`;
@@ -104,7 +104,7 @@ function directionBandwidthText(arrow: string, test: TestedLink | undefined): st
  * Renders the table without a trailing newline. The verdict decides which links are marked as faulty. `unprobed` counts
  * the omitted pairs of nodes. `onlyNode` is set if only that node's links are shown.
  */
-export function linkList(
+export function linkTable(
   links: readonly LinkView[],
   options: TableOptions & { verdict: Pick<ClusterHealth, "bad" | "degraded">; unprobed?: number },
   onlyNode?: NodeView,
@@ -123,7 +123,7 @@ export function linkList(
     LINK_COLUMNS,
     links.map((link): LinkRow => {
       const { reason: _, ...rest } = link;
-      return { trouble: troubleOf(link)?.kind, ...rest, ...plainState(link) };
+      return { trouble: troubleOf(link)?.kind, ...rest, ...linkStateIgnoringRttDispute(link) };
     }),
     options,
     [...(isTested ? [] : ["bandwidth"]), ...(needsFaultColumn ? [] : ["fault"])],

@@ -2,7 +2,7 @@
  * Renders `cluster links --matrix`, which shows median latency in milliseconds. A matrix wider than the terminal is
  * printed in blocks of columns, because dropping a column would hide a node.
  */
-import { type LinkView, plainState } from "../../../beacon/quality/links.js";
+import { type LinkView, linkStateIgnoringRttDispute } from "../../../beacon/quality/links.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
 import { linkLatency, noLinksMessage } from "./link-list.js";
 import { printable } from "../../terminal/printable.js";
@@ -48,7 +48,7 @@ export function linkMatrix(links: readonly LinkView[], { columns }: { columns: n
 
 function latencyCellText(link: LinkView): string {
   const latency = linkLatency(link);
-  const mark = plainState(link).state === "disputed" ? "!" : "";
+  const mark = linkStateIgnoringRttDispute(link).state === "disputed" ? "!" : "";
   // A link whose replies came too late to be measured is shown as "?", since the peer did reply.
   if (latency === undefined) return `${link.lossRatio === 1 ? "x" : "?"}${mark}`;
   return `${latency.source === "estimated" ? "~" : ""}${latency.ms.toFixed(2)}${mark}`;

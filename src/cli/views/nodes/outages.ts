@@ -3,13 +3,13 @@ import { splitAdvice } from "../../../agents/consul/advice.js";
 import {
   isCurrent,
   isTrusted,
-  NO_DATE,
+  INVALID_ACKNOWLEDGEMENT_DATE,
   type NodeFault,
   type NodeView,
   type DependencyOutage,
 } from "../../../beacon/trust/node-view.js";
-import { hidesNodes } from "../../../beacon/diagnosis/verdict.js";
-import { sinceText } from "../../../beacon/time-text.js";
+import { outageHidesNodeStates } from "../../../beacon/diagnosis/verdict.js";
+import { formatSinceUtc } from "../../../beacon/time-text.js";
 import { undefinedToNull, pick, printable } from "../../terminal/printable.js";
 import { formatDuration } from "../../terminal/format-values.js";
 
@@ -27,7 +27,7 @@ export function documentHeader(silent: readonly DependencyOutage[]) {
  */
 export function outageLines(silent: readonly DependencyOutage[], nowMs: number): string[] {
   if (silent.length === 0) return [];
-  const staleForMs = silent.filter((one) => hidesNodes(one, silent)).map(({ forMs }) => forMs);
+  const staleForMs = silent.filter((one) => outageHidesNodeStates(one, silent)).map(({ forMs }) => forMs);
   return [
     ...silent.map((one) => {
       const { advice } = splitAdvice(one.detail ?? "");
@@ -97,7 +97,7 @@ export const INVALID_KNOWN_DATE_WARNING = `its "known" key in Consul KV has no e
 
 export function invalidKnownDateWarnings(nodes: readonly NodeView[]): string[] {
   return nodes
-    .filter(({ knownUntilMs }) => knownUntilMs === NO_DATE)
+    .filter(({ knownUntilMs }) => knownUntilMs === INVALID_ACKNOWLEDGEMENT_DATE)
     .map(({ name }) => printable(`warning: ${name}: ${INVALID_KNOWN_DATE_WARNING}`));
 }
 
@@ -151,5 +151,5 @@ export function aliveText(view: NodeView, nowMs: number): string {
 
 /** Gives both the time of day and the age, so that the reader need not look at a clock. */
 function sinceWithAge(atMs: number, nowMs: number): string {
-  return `${sinceText(atMs, nowMs)} (${formatDuration(nowMs - atMs)} ago)`;
+  return `${formatSinceUtc(atMs, nowMs)} (${formatDuration(nowMs - atMs)} ago)`;
 }

@@ -16,7 +16,7 @@ import {
 } from "../../../beacon/diagnosis/wording.js";
 import type { UnresponsiveHost, PastFault, ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import type { NodeView, DependencyOutage } from "../../../beacon/trust/node-view.js";
-import { clockText, sinceText } from "../../../beacon/time-text.js";
+import { formatUtcTime, formatSinceUtc } from "../../../beacon/time-text.js";
 import type { TableOptions } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
 import { displayWidth } from "../../terminal/width.js";
@@ -108,7 +108,7 @@ const STATUS_LINE_BY_STATE: Record<ClusterHealth["state"], (verdict: ClusterHeal
       const [cause] = verdict.silent;
       if (cause === undefined) return ["Consul does not answer.", []];
       const { reason } = cause;
-      const sinceWhen = sinceText(cause.sinceMs, nowMs);
+      const sinceWhen = formatSinceUtc(cause.sinceMs, nowMs);
       if (cause.source === "this-host") {
         const [suspect = "", ...more] = outageText(cause).split(/(?<=:) /);
         return [suspect.replace(/:$/, "."), [otherFaultsText(verdict)], capitalize(more.join(" "))];
@@ -223,7 +223,7 @@ const STATUS_LINE_BY_STATE: Record<ClusterHealth["state"], (verdict: ClusterHeal
           [`From now on, ${timeText(rttUs)} counts as its usual round trip.`],
           "Nothing to do if that change was meant.",
         ];
-      const [since, until] = [sinceMs, untilMs].map((ms) => clockText(ms, nowMs));
+      const [since, until] = [sinceMs, untilMs].map((ms) => formatUtcTime(ms, nowMs));
       return [
         `${locationText(last)} is good again.`,
         [`It ${KIND_WORDS[kind].past} for ${formatDuration(untilMs - sinceMs)}, ${since} to ${until} UTC.`],
@@ -381,7 +381,7 @@ function lastFaultText([last]: readonly PastFault[], nowMs: number): OptionalTex
   if (last === undefined) return undefined;
   const day = (ms: number): string => formatIsoTime(ms).slice(0, 10);
   const when = day(last.untilMs) < day(nowMs) ? "yesterday at" : "at";
-  return `The last fault ended ${when} ${clockText(last.untilMs, nowMs)} UTC: ${endedFaultText(last)}.`;
+  return `The last fault ended ${when} ${formatUtcTime(last.untilMs, nowMs)} UTC: ${endedFaultText(last)}.`;
 }
 
 function whoReportsUnresponsiveText(missed: readonly UnresponsiveHost[], nowMs: number): string {
@@ -392,7 +392,7 @@ function whoReportsUnresponsiveText(missed: readonly UnresponsiveHost[], nowMs: 
     ...(witnesses > 0 ? [`${witnesses} of ${pluralize(observers, "host")}`] : []),
   ];
   const since = missed.flatMap(({ sinceMs }) => sinceMs ?? []).sort((a, b) => a - b);
-  const times = [...new Set(since.map((ms) => clockText(ms, nowMs)))];
+  const times = [...new Set(since.map((ms) => formatUtcTime(ms, nowMs)))];
   const when = times.length > 2 ? `the first since ${times[0] ?? ""}` : `since ${times.join(" and ")}`;
   const said =
     who.length === 0 ? [] : [`${who.join(" and ")} ${who.length === 1 && witnesses <= 1 ? "says" : "say"} so`];
@@ -401,7 +401,7 @@ function whoReportsUnresponsiveText(missed: readonly UnresponsiveHost[], nowMs: 
 
 function unresponsiveSinceText(missed: readonly UnresponsiveHost[], nowMs: number): OptionalText {
   const known = missed.flatMap(({ node, sinceMs }) =>
-    sinceMs === undefined ? [] : [`${node} ${sinceText(sinceMs, nowMs)}`],
+    sinceMs === undefined ? [] : [`${node} ${formatSinceUtc(sinceMs, nowMs)}`],
   );
   if (known.length === 0) return undefined;
   return `${known.slice(0, 3).join(", ")}${known.length > 3 ? `, and ${known.length - 3} more` : ""}.`;
@@ -473,7 +473,7 @@ function affectedWorkloadsText(hosts: readonly { workloads: readonly string[] }[
 }
 
 function sinceSuffix({ sinceMs }: LinkIssue, nowMs: number): string {
-  return sinceMs === undefined ? "" : ` ${sinceText(sinceMs, nowMs)}`;
+  return sinceMs === undefined ? "" : ` ${formatSinceUtc(sinceMs, nowMs)}`;
 }
 
 function capitalize(text: string): string {

@@ -1,6 +1,6 @@
 /** Implements the key handling and rendering of `cluster top` as pure functions. The command does all I/O. */
 import { stripVTControlCharacters } from "node:util";
-import { listedLinks, withUnanswered } from "../../../beacon/diagnosis/unanswered.js";
+import { linksIncludingDownNodes, markUnresponsiveNodeLinks } from "../../../beacon/diagnosis/unanswered.js";
 import { type LinkView, linksOfNode } from "../../../beacon/quality/links.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import type { NodeView, DependencyOutage } from "../../../beacon/trust/node-view.js";
@@ -10,7 +10,7 @@ import { printable } from "../../terminal/printable.js";
 import { metricsTable } from "../../terminal/metrics-table.js";
 import { displayWidth, padTo, truncate } from "../../terminal/width.js";
 import { faultLines, ongoingAndEndedFaults, FAULTS_HEADING, verdictJson } from "./faults.js";
-import { linkList, sortLinksWorstFirst } from "./link-list.js";
+import { linkTable, sortLinksWorstFirst } from "./link-list.js";
 import { metricsListing } from "./metrics-listing.js";
 import type { NodeTableOptions } from "./node-state.js";
 import { documentHeader, invalidKnownDateWarnings } from "./outages.js";
@@ -57,7 +57,7 @@ const TABS = {
     ids: ({ nodes }, sort) => sortNodes(nodes, sort).map(({ name }) => name),
   },
   links: {
-    text: (cluster, options) => linkList(linksWorstFirst(cluster), options),
+    text: (cluster, options) => linkTable(linksWorstFirst(cluster), options),
     ids: (cluster) => linksWorstFirst(cluster).map(({ a }) => a.name),
   },
   workloads: {
@@ -190,7 +190,7 @@ function tabContent({ tab, sort, filter }: TopState, cluster: ClusterSnapshot, c
 }
 
 function linksWorstFirst({ nodes, verdict, nowMs }: ClusterSnapshot): LinkView[] {
-  return sortLinksWorstFirst(listedLinks(nodes, verdict, nowMs), verdict);
+  return sortLinksWorstFirst(linksIncludingDownNodes(nodes, verdict, nowMs), verdict);
 }
 
 function detailLines(
@@ -202,7 +202,7 @@ function detailLines(
   const options = { columns, color: false, verdict };
   const known = node && [
     metricsListing([node], options),
-    linkList(withUnanswered(linksOfNode(node, nodes, nowMs), nodes, verdict), options, node),
+    linkTable(markUnresponsiveNodeLinks(linksOfNode(node, nodes, nowMs), nodes, verdict), options, node),
   ];
   return (text ?? known?.join("\n") ?? "Asking why …").split("\n").map((line) => fitToWidth(line, columns));
 }

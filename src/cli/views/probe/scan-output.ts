@@ -3,7 +3,7 @@
  * run never counts as passed. schemas/probe.schema.json describes the JSON.
  */
 import type { FindingKind } from "../../../beacon/diagnosis/kinds.js";
-import { coarseKindOf } from "../../../beacon/earlier-releases.js";
+import { toRelease02FindingKind } from "../../../beacon/earlier-releases.js";
 import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import { adviceText, bytesText, percentText, timeText } from "../../../beacon/diagnosis/wording.js";
 import type { ProbedHost } from "../../../api/messages/message-codecs.js";
@@ -207,7 +207,7 @@ function linkFaultAdvice(kind: FindingKind, { node }: ProbedHost, packetBytes = 
   const worst: LinkIssue = {
     kind,
     level: "bad",
-    what: coarseKindOf(kind),
+    what: toRelease02FindingKind(kind),
     lossRatio: 0,
     packetBytes,
     signers: [],

@@ -1,6 +1,6 @@
 /** Formats the changes that `trust allow` makes to the allow-list, as text and as JSON. */
 import { beaconId } from "../../../beacon/records/keys.js";
-import type { EditedList } from "../../../beacon/trust/allow-list.js";
+import type { EditedAllowList } from "../../../beacon/trust/allow-list.js";
 import { undefinedToNull, joinLines } from "../../terminal/printable.js";
 import { pluralize, formatIsoTime } from "../../terminal/format-values.js";
 
@@ -8,7 +8,7 @@ const keyIdOf = (publicKey: string): string => beaconId(Buffer.from(publicKey, "
 
 /** Builds the JSON output. `written` is false with --dry-run or if nothing changed. */
 export function allowListChangeDocument(
-  { list, changes }: EditedList,
+  { list, changes }: EditedAllowList,
   operatorKey: string,
   written: boolean,
   warnings: string[],

@@ -1,12 +1,12 @@
 /** Formats the output of the `proof` commands, including what a run record does not prove. Unknown is null in JSON. */
 import type { ProofFileResult, VerifiedChain } from "../../../beacon/proofs/proof-file.js";
 import type { MergedProofs, MergedProofsResult } from "../../../beacon/proofs/proof-merge.js";
-import { endOf } from "../../../beacon/proofs/proof-record.js";
+import { segmentEndMs } from "../../../beacon/proofs/proof-record.js";
 import type { StoredRunLog } from "../../local/run-logs.js";
 import { labelledLines, undefinedToNull, joinLines, pick } from "../../terminal/printable.js";
 import { bytesText, pluralize, formatDollars, formatIsoTime, formatMs } from "../../terminal/format-values.js";
 
-type ProofVerifyDocument = ReturnType<typeof verifiedDocument>;
+type ProofVerifyDocument = ReturnType<typeof proofVerifyDocument>;
 type Chain = ProofVerifyDocument["chains"][number];
 
 const UNPROVEN_CLAIMS = [
@@ -26,7 +26,7 @@ export function proofListDocument(kept: readonly StoredRunLog[]) {
       allocation,
       ...pick(record, "job", "node", "driver"),
       segments: segments.length,
-      until: formatIsoTime(endOf(record)),
+      until: formatIsoTime(segmentEndMs(record)),
       ended: record.ended || null,
       restarts: record.totals.restarts,
     })),
@@ -75,7 +75,7 @@ export function proofMergeText(path: string, { root, count, places }: ReturnType
 }
 
 /** Builds the JSON output of `proof verify`. `trusted` holds the keys in hex, and `isCompared` is true with --root. */
-export function verifiedDocument(
+export function proofVerifyDocument(
   verdict: ProofFileResult | MergedProofsResult,
   trusted: ReadonlySet<string>,
   isCompared = false,
@@ -164,7 +164,7 @@ function maxOrUndefined(figures: readonly number[]): number | undefined {
 }
 
 /** Renders the result of `proof verify` without a trailing newline. */
-export function verifiedText({ broken, chains, notProved, aggregate }: ProofVerifyDocument): string {
+export function proofVerifyText({ broken, chains, notProved, aggregate }: ProofVerifyDocument): string {
   if (broken !== null) {
     const { step, chain, entry, detail } = broken;
     const place = [chain === null ? [] : `chain ${chain}`, entry === null ? [] : `entry ${entry}`].flat().join(", ");

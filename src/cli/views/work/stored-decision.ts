@@ -6,7 +6,7 @@ import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import type { Decision, MoveReason } from "../../../policy/decide.js";
 import { chosenCandidate, type DecisionRecord } from "../../../policy/decision/decision-record.js";
 import type { Candidate } from "../../../policy/evaluate/candidate.js";
-import type { RuleResult, TermResult, RuleOutcome } from "../../../policy/evaluate/evaluator.js";
+import type { RuleResult, ScoreTermResult, RuleOutcome } from "../../../policy/evaluate/evaluator.js";
 import type { ReplayResult } from "../../../policy/decision/replay.js";
 import { failureText, limitText, candidateValueText, valueText } from "../../../policy/wording.js";
 import type { MoveCause } from "../../../features/placement/metrics.js";
@@ -224,7 +224,7 @@ function ruleText(result: RuleResult, of: Candidate): string {
   return `${found}: ${RULE_RESULT_TEXTS[verdict]}`;
 }
 
-function scoringTermText({ term, value, score }: TermResult, of: Candidate): string {
+function scoringTermText({ term, value, score }: ScoreTermResult, of: Candidate): string {
   const { name, unit, weight, best, worst } = term;
   const scale =
     best === undefined || worst === undefined

@@ -1,6 +1,6 @@
 /** Formats traffic and its cost for `cluster usage` as a table, CSV or JSON. Unknown values are null in JSON. */
-import { type AllocationUsage, type PeerVerdict, usageOf } from "../../../beacon/proofs/usage.js";
-import { isClosed } from "../../../beacon/proofs/usage-record.js";
+import { type AllocationUsage, type PeerCrossCheckResult, summarizeUsage } from "../../../beacon/proofs/usage.js";
+import { coversWholePeriod } from "../../../beacon/proofs/usage-record.js";
 import { hashChainBreaks, type CheckedStatements } from "../../local/usage-statements.js";
 import { type Columns, layOutTable, type TableOptions, renderTableWithNotes } from "../../terminal/columns.js";
 import { pick, printable } from "../../terminal/printable.js";
@@ -14,7 +14,7 @@ export type UsageDocument = ReturnType<typeof usageDocument>;
 type Row = UsageDocument["rows"][number];
 
 export function usageDocument(read: CheckedStatements, by: readonly Dimension[], workloads: readonly string[]) {
-  const used = usageOf(read.statements).filter(
+  const used = summarizeUsage(read.statements).filter(
     ({ job, allocation }) =>
       workloads.length === 0 || workloads.some((one) => one === job || (one.length >= 8 && allocation.startsWith(one))),
   );
@@ -55,7 +55,7 @@ export function usageDocument(read: CheckedStatements, by: readonly Dimension[],
       periodS: record.periodMs / 1_000,
       part: record.part,
       until: formatIsoTime(record.untilMs),
-      ended: isClosed(record),
+      ended: coversWholePeriod(record),
       sha256: hash,
       publicKey: key.hex,
       sealed: base64(sealed),
@@ -88,7 +88,7 @@ function sumUsage(group: readonly AllocationUsage[]) {
   const prices = new Set(group.flatMap(({ pricesMicroUsdPerGb }) => pricesMicroUsdPerGb));
   const [price] = prices;
   const amounts = group.map(({ amountFemtoUsd }) => amountFemtoUsd);
-  const peers: Record<PeerVerdict, number> = { agreed: 0, differs: 0, unconfirmed: 0, open: 0 };
+  const peers: Record<PeerCrossCheckResult, number> = { agreed: 0, differs: 0, unconfirmed: 0, open: 0 };
   for (const { verdict } of group.flatMap((usage) => usage.peers)) peers[verdict] += 1;
   const plus = (of: (usage: AllocationUsage) => number): number => group.reduce((total, usage) => total + of(usage), 0);
   return {

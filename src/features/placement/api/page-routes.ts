@@ -15,7 +15,7 @@ import { JsonEvaluator } from "../../../policy/evaluate/json-evaluator.js";
 import { readPolicy } from "../../../policy/file/policy-file.js";
 import { reasonsRankedLower, describeMoveConditions, whyChosen } from "../../../policy/why.js";
 import { problemText } from "../../../policy/wording.js";
-import { servicesNamedIn } from "../choose/service-nodes.js";
+import { referencedServiceNames } from "../choose/service-nodes.js";
 import type { StoredRecords } from "../choose/stored-records.js";
 
 export interface PageRouteDeps {
@@ -73,7 +73,7 @@ async function rankNodes(
   const read = readPolicy(body);
   if (!read.ok) return jsonResponse(200, { problems: read.problems.map(problemText), nodes: [] });
   const policies = { spawn: new JsonEvaluator(read.file) };
-  const names = servicesNamedIn(policies);
+  const names = referencedServiceNames(policies);
   const [nodes, services] = await Promise.all([
     reader.list({ signal }),
     names.length === 0 ? undefined : deps.services(names, { signal }),

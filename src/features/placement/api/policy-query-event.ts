@@ -1,5 +1,5 @@
 import { CallError } from "../../../api/server/calls.js";
-import { type EventEntry, eventHandler } from "../../../api/server/event-calls.js";
+import { type EventRegistration, eventHandler } from "../../../api/server/event-calls.js";
 import { policyMessage } from "../../../beacon/records/state-codec.js";
 import { cluster } from "../../../proto/messages.js";
 import type { PolicyQueries, PolicyQuery } from "../choose/policy-queries.js";
@@ -9,7 +9,7 @@ import type { PolicyQueries, PolicyQuery } from "../choose/policy-queries.js";
  * `workload_id`, else of the node `context["node"]`, else of this sidecar. `policy_type` is "cluster", "spawn" or
  * empty.
  */
-export function policyQueryEvent(queries: PolicyQueries): EventEntry {
+export function policyQueryEvent(queries: PolicyQueries): EventRegistration {
   return eventHandler(
     cluster.services.api.ClusterEvent.POLICY_QUERY,
     ["PolicyQuery", "PolicyContext"],

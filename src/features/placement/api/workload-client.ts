@@ -8,7 +8,7 @@ import { ClusterServiceDefinition } from "../../../api/messages/service-definiti
 import { placementErrorFromGrpc } from "./placement-status.js";
 import { WORKLOAD_STATUSES_CODEC } from "./status-messages.js";
 import type { WorkloadStatus } from "../workload-status.js";
-import { MAX_ANSWER_BYTES } from "../../../api/client/client.js";
+import { MAX_RESPONSE_BYTES } from "../../../api/client/client.js";
 import type { ClientTls } from "../../../api/client/client-tls.js";
 import { GrpcConnection } from "../../../api/client/grpc-call.js";
 
@@ -40,7 +40,7 @@ export class WorkloadClient extends GrpcConnection {
       authorization: apiToken === undefined ? undefined : `Bearer ${apiToken}`,
       "x-nomad-token": nomadToken,
     });
-    super({ address, tls, headers }, MAX_ANSWER_BYTES);
+    super({ address, tls, headers }, MAX_RESPONSE_BYTES);
   }
 
   spawn(request: SpawnRequest, timeoutMs: number): Promise<SpawnResponse> {

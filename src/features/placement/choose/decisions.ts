@@ -20,7 +20,7 @@ import type { PlacementMetrics } from "../metrics.js";
 import type { ClusterPolicy } from "./cluster-policy.js";
 import { type ListedDecision, readDecisionList, writeDecisionList } from "./decision-list.js";
 import { PlacementError } from "../placement-error.js";
-import { findServiceNodes, servicesNamedIn } from "./service-nodes.js";
+import { findServiceNodes, referencedServiceNames } from "./service-nodes.js";
 import { decodeJobMeta } from "../../../agents/nomad/job-meta.js";
 
 /**
@@ -75,7 +75,7 @@ export class Decisions {
       cluster,
       spawn: spawn ?? (cluster === undefined && FALLBACK_POLICY.ok ? FALLBACK_POLICY.evaluator : undefined),
     };
-    const services = await findServiceNodes(consul, servicesNamedIn(policies), options);
+    const services = await findServiceNodes(consul, referencedServiceNames(policies), options);
     const startedMs = clock.monoMs();
     let decision: Decision;
     try {

@@ -3,7 +3,7 @@
  * the same traffic costs more.
  */
 import { verifyStatement } from "../../../beacon/records/envelope.js";
-import { sealedUsageIn, USAGE } from "../../../beacon/proofs/usage-record.js";
+import { extractSignedUsageBytes, USAGE } from "../../../beacon/proofs/usage-record.js";
 import type { TrafficPart } from "../../../policy/file/policy.js";
 import type { StoredRecords } from "./stored-records.js";
 
@@ -32,7 +32,7 @@ export async function readMeasuredTraffic(
     .usage({ node, fromMs: nowMs - LOOKBACK_WINDOW_MS, toMs: 0 }, { signal: AbortSignal.timeout(READ_TIMEOUT_MS) })
     .catch(() => []);
   const rows = documents.flatMap(({ value }) => {
-    const opened = verifyStatement(USAGE, sealedUsageIn(value) ?? new Uint8Array());
+    const opened = verifyStatement(USAGE, extractSignedUsageBytes(value) ?? new Uint8Array());
     return opened.ok && opened.signed.key.hex === publicKey
       ? opened.signed.record.rows.filter((row) => row.job === job)
       : [];

@@ -1,14 +1,14 @@
 /** Computes each node's jobs and free capacity from Nomad's allocations and the reservations of recent placements. */
-import { bandwidthOf, isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
+import { beaconWithMeasuredBandwidth, isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import { freeBandwidthValues, type NodeLoad, type NodeLoads } from "../../../policy/evaluate/candidates.js";
-import type { Resources, ReservedWork } from "../../../agents/nomad/api.js";
+import type { Resources, AllocationReservation } from "../../../agents/nomad/api.js";
 import type { Reservation } from "./reservations.js";
 
 export interface NomadResourceUsage {
   /** The map is keyed by Nomad client ID. */
   capacities: ReadonlyMap<string, Resources>;
   /** The field is undefined if Nomad could not list the allocations. Free capacity is unknown then. */
-  work: readonly ReservedWork[] | undefined;
+  work: readonly AllocationReservation[] | undefined;
 }
 
 /**
@@ -23,7 +23,7 @@ export function nodeLoads(
 ): NodeLoads {
   const others = (work ?? []).filter(({ jobId }) => jobId !== job);
   const listed = new Set(others.map(({ jobId }) => jobId));
-  const byClient = new Map<string, ReservedWork[]>();
+  const byClient = new Map<string, AllocationReservation[]>();
   for (const one of others) byClient.set(one.nodeId, [...(byClient.get(one.nodeId) ?? []), one]);
   return new Map(
     nodes.map((view): [string, NodeLoad] => {
@@ -54,7 +54,7 @@ export function nodeLoads(
               1_000_000 *
                 Math.max(0, 1 - [...running, ...reserved].reduce((sum, one) => sum + one[key], 0) / capacity[key]),
             );
-      const record = isTrusted(trust) ? bandwidthOf(view) : {};
+      const record = isTrusted(trust) ? beaconWithMeasuredBandwidth(view) : {};
       const promisedKbit = [...running, ...reserved].reduce((sum, one) => sum + (one.promisedKbit ?? 0), 0);
       const bandwidth =
         work === undefined ? {} : freeBandwidthValues({ ...record, bandwidthPromisedKbit: promisedKbit });

@@ -4,7 +4,7 @@ import type { Policies } from "../../../policy/decide.js";
 import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
 import { readServiceInstances } from "../../../agents/consul/complete-read.js";
 
-export function servicesNamedIn(policies: Policies): string[] {
+export function referencedServiceNames(policies: Policies): string[] {
   const named = [policies.cluster, policies.spawn].flatMap((evaluator) => evaluator?.policy ?? []);
   const targets = named.flatMap(({ links, traffic }) => [
     ...links.map(({ target }) => target),

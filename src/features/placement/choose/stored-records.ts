@@ -7,7 +7,7 @@ import { matchesUsageQuery, parseUsageKey, type UsageQuery } from "../../../beac
 import { decisionKey, readableDecision } from "../../../policy/decision/decision-document.js";
 import { MAX_STORED_POLICY_BYTES, policyBytesKey, policyNameKey } from "../../../policy/stored-policy.js";
 import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
-import { requireComplete } from "../../../agents/consul/complete-read.js";
+import { rejectIfFilteredByAcl } from "../../../agents/consul/complete-read.js";
 import { isLedgerKey, LEDGERS_PREFIX } from "../eligibility/ledger.js";
 import { Semaphore } from "../../../runtime/semaphore.js";
 
@@ -52,7 +52,7 @@ export function storedRecordsInConsul(
     lists.read(
       `${prefix} ${query}`,
       async () => {
-        const { value } = await requireComplete(
+        const { value } = await rejectIfFilteredByAcl(
           consul.kvList(prefix, { ...defaults, ...options, maxValueBytes: MAX_STORED_POLICY_BYTES, only }),
           "kv.list",
           `key:read below "${prefix}"`,

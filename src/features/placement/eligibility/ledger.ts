@@ -4,7 +4,15 @@
  * finish or undo the action. Times are Unix milliseconds.
  */
 import type { CallOptions, ConsulApi } from "../../../agents/consul/api.js";
-import { count, type Json, list, object, ShapeError, string, text } from "../../../agents/json.js";
+import {
+  readCount,
+  type JsonObject,
+  readObjects,
+  asObject,
+  ShapeError,
+  readString,
+  readText,
+} from "../../../agents/json.js";
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
 
 const ENTRY_PHASES = [
@@ -120,44 +128,44 @@ export function encodeLedger({ notes, move, actions }: Ledger): string {
 }
 
 function decodeLedger(value: unknown): Ledger {
-  const ledger = object(value, "the value");
+  const ledger = asObject(value, "the value");
   if (ledger["version"] !== LEDGER_VERSION) throw new ShapeError(`version is not ${LEDGER_VERSION}`);
   return {
-    notes: list(ledger, "notes").map(decodeEntry),
-    move: ledger["move"] === undefined ? undefined : decodeMove(object(ledger["move"], "move")),
-    actions: list(ledger, "actions").map((action) => ({
-      atMs: count(action, "atMs"),
-      node: text(action, "node"),
-      what: text(action, "what"),
-      reason: string(action, "reason"),
+    notes: readObjects(ledger, "notes").map(decodeEntry),
+    move: ledger["move"] === undefined ? undefined : decodeMove(asObject(ledger["move"], "move")),
+    actions: readObjects(ledger, "actions").map((action) => ({
+      atMs: readCount(action, "atMs"),
+      node: readText(action, "node"),
+      what: readText(action, "what"),
+      reason: readString(action, "reason"),
       isDryRun: action["isDryRun"] === true,
     })),
   };
 }
 
-function decodeEntry(note: Json): LedgerEntry {
+function decodeEntry(note: JsonObject): LedgerEntry {
   const phase = ENTRY_PHASES.find((known) => known === note["phase"]);
   if (phase === undefined) throw new ShapeError(`phase is not one of ${ENTRY_PHASES.join(", ")}`);
   return {
-    node: text(note, "node"),
-    clientId: text(note, "clientId"),
+    node: readText(note, "node"),
+    clientId: readText(note, "clientId"),
     phase,
-    atMs: count(note, "atMs"),
-    reason: string(note, "reason"),
-    clientIndex: count(note, "clientIndex"),
-    lastDrain: string(note, "lastDrain"),
+    atMs: readCount(note, "atMs"),
+    reason: readString(note, "reason"),
+    clientIndex: readCount(note, "clientIndex"),
+    lastDrain: readString(note, "lastDrain"),
     isDryRun: note["isDryRun"] === true,
   };
 }
 
-function decodeMove(move: Json): AllocationMove {
+function decodeMove(move: JsonObject): AllocationMove {
   return {
-    node: text(move, "node"),
-    namespace: text(move, "namespace"),
-    jobId: text(move, "jobId"),
-    group: text(move, "group"),
-    allocationId: text(move, "allocationId"),
-    atMs: count(move, "atMs"),
+    node: readText(move, "node"),
+    namespace: readText(move, "namespace"),
+    jobId: readText(move, "jobId"),
+    group: readText(move, "group"),
+    allocationId: readText(move, "allocationId"),
+    atMs: readCount(move, "atMs"),
     isStopped: move["isStopped"] === true,
   };
 }

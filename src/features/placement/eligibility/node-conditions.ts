@@ -1,5 +1,5 @@
 /** Classifies each node by the cluster's diagnosis, and tracks how long it has been in that condition. It does no I/O. */
-import { hidesNodes, type ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
+import { outageHidesNodeStates, type ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import { findingText } from "../../../beacon/diagnosis/wording.js";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 
@@ -47,7 +47,7 @@ export function classifyNodes(
   nodes: readonly NodeView[],
   verdict: ClusterHealth,
 ): Map<string, NodeCondition> | undefined {
-  if (verdict.silent.some((source) => hidesNodes(source, verdict.silent))) return undefined;
+  if (verdict.silent.some((source) => outageHidesNodeStates(source, verdict.silent))) return undefined;
   const nodeFindings = verdict.findings.filter(({ scope }) => scope === "host");
   // The diagnosis cannot judge these nodes, so the lack of a finding does not mean that their network is good.
   const unjudged = new Set([...verdict.unlinked, ...verdict.known.map(({ node }) => node)]);

@@ -6,7 +6,7 @@
 import type { ConsulApi } from "../../../agents/consul/api.js";
 import { JOB_PREFIX } from "../../../agents/nomad/job-meta.js";
 import type { JobAllocation, ListedJob, NomadJob, NomadJobs } from "../../../agents/nomad/api.js";
-import { requireComplete } from "../../../agents/consul/complete-read.js";
+import { rejectIfFilteredByAcl } from "../../../agents/consul/complete-read.js";
 import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { type BlockingQuery, WatchedList } from "../../../runtime/watched-list.js";
@@ -46,7 +46,7 @@ export class JobOverview {
     this.#jobList = watch((options) => nomad.jobs(JOB_PREFIX, options));
     this.#allocations = watch((options) => nomad.allocationsOf(JOB_PREFIX, options));
     this.#catalogNodes = watch(async (options) => {
-      const { value, index } = await requireComplete(consul.nodes(options), "catalog.nodes", "node:read");
+      const { value, index } = await rejectIfFilteredByAcl(consul.nodes(options), "catalog.nodes", "node:read");
       return { value: new Set(value.map(({ node }) => node)), index };
     });
     // An ACL-filtered response is accepted here, because Consul from 1.20 on also flags it as filtered if it withheld

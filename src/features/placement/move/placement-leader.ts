@@ -23,7 +23,7 @@ import type { Clock } from "../../../runtime/clock.js";
 import type { HealthLog } from "../../../runtime/health-log.js";
 import { every } from "../../../runtime/loops.js";
 import { Semaphore } from "../../../runtime/semaphore.js";
-import type { LeftOut } from "../../../sidecar/self/left-out.js";
+import type { LeftOutItems } from "../../../sidecar/self/left-out.js";
 import type { NodeSelection } from "../choose/node-selection.js";
 import type { JobPlacement } from "../job-placement.js";
 import type { PlacementMetrics } from "../metrics.js";
@@ -85,7 +85,7 @@ export interface PlacementLeaderDeps {
   policies: Pick<PolicyWatch, "check" | "resultsFor" | "forget">;
   outcomes: Pick<PlacementOutcomes, "recordRun">;
   /** A job that cannot be checked or moved is reported here. */
-  leftOut: Pick<LeftOut, "add">;
+  leftOut: Pick<LeftOutItems, "add">;
   /** The leader logs here whether its rounds succeed, which they do not during an outage of Nomad or Consul. */
   health: Pick<HealthLog, "onResult">;
   settings: Pick<PlacementSettings, "nomadDownAfterMs">;

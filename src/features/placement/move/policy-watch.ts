@@ -14,7 +14,7 @@ import { nodesWithWarnings } from "../../../policy/node-warnings.js";
 import type { WasmHostOptions } from "../../../policy/wasm/wasm-host.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { ClusterPolicy } from "../choose/cluster-policy.js";
-import { findServiceNodes, servicesNamedIn } from "../choose/service-nodes.js";
+import { findServiceNodes, referencedServiceNames } from "../choose/service-nodes.js";
 import { PolicyViolations } from "./policy-violations.js";
 import { RebalanceTargets } from "./rebalance-targets.js";
 
@@ -65,7 +65,7 @@ export class PolicyWatch {
     const warned = nodesWithWarnings(views, clock.nowMs(), this.deps.cache);
     for (const { policies, violations, targets } of watched) {
       try {
-        const services = await findServiceNodes(consul, servicesNamedIn(policies), { signal });
+        const services = await findServiceNodes(consul, referencedServiceNames(policies), { signal });
         const decision = await decide({ nodes: views, policies, nowMs: clock.nowMs(), services, warned: new Map() });
         violations.update(decision, { monoMs, maxGapMs: MAX_CHECK_GAP_MS });
         targets.update(decision, { monoMs, maxGapMs: MAX_CHECK_GAP_MS, warned });

@@ -4,14 +4,14 @@
  */
 import { join } from "node:path";
 import type { SavedHistory } from "./link-history.js";
-import { readPrivate, writeAtomically } from "../../disk/atomic-file.js";
+import { readPrivateFile, writeAtomically } from "../../disk/atomic-file.js";
 import { convertVersion1History } from "../../earlier-releases.js";
 
 export const HISTORY_FILE = "link-history.json";
 
 /** Returns an empty history if the file is missing or malformed. Throws StateError if it cannot be read. */
 export function readHistory(stateDir: string): SavedHistory {
-  const content = readPrivate(join(stateDir, HISTORY_FILE));
+  const content = readPrivateFile(join(stateDir, HISTORY_FILE));
   try {
     const { v, steps, endStep, links } = JSON.parse(content ?? "{}") as Record<string, unknown>;
     if (typeof links === "object" && links !== null) {

@@ -4,7 +4,7 @@
  * takes 4 bytes: each value is one byte on a logarithmic scale, so times are accurate to 6 %.
  */
 import { measuredLinks, type LinkView } from "../../../beacon/quality/links.js";
-import type { SignedLinkHalf } from "../../../beacon/records/record.js";
+import type { SignedLinkReport } from "../../../beacon/records/record.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
@@ -126,11 +126,11 @@ export class LinkHistory {
   }
 }
 
-export interface HistoryKeeperDeps {
+export interface RecordHistoryDeps {
   history: LinkHistory;
   clock: Clock;
   /** Returns this node's name and its own link reports. */
-  own: () => { node: string; halves: readonly SignedLinkHalf[] };
+  own: () => { node: string; halves: readonly SignedLinkReport[] };
   /** Reads all nodes of the cluster. It is undefined if this sidecar places no jobs. */
   nodes: (() => Promise<NodeView[]>) | undefined;
   /** Writes the history to disk. It throws StateError. */
@@ -143,7 +143,7 @@ export interface HistoryKeeperDeps {
  * Adds each link's values to the history every five minutes and saves it, until the signal aborts. It never rejects.
  */
 export function recordHistory(
-  { history, clock, own, nodes, keep, onKept }: HistoryKeeperDeps,
+  { history, clock, own, nodes, keep, onKept }: RecordHistoryDeps,
   signal: AbortSignal,
 ): Promise<void> {
   const recordStep = async (): Promise<void> => {
@@ -171,7 +171,7 @@ export function stepStatsOf({ fiveMinutes = {} }: LinkView): LinkStepStats {
   });
 }
 
-function stepStatsOfReport({ rtt, sent, received, direction }: SignedLinkHalf): LinkStepStats {
+function stepStatsOfReport({ rtt, sent, received, direction }: SignedLinkReport): LinkStepStats {
   const lost = sent - received;
   return omitUndefined({
     p50Us: rtt?.p50Us,

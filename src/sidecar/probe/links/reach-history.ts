@@ -55,7 +55,7 @@ export class ReachHistory {
   }
 
   /** Forgets every target that is not in `ids`. */
-  keep(ids: ReadonlySet<string>): void {
+  retainTargets(ids: ReadonlySet<string>): void {
     for (const id of this.#byTarget.keys()) if (!ids.has(id)) this.#byTarget.delete(id);
   }
 

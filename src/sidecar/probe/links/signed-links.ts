@@ -1,5 +1,5 @@
 /** Turns the prober's measurements into what this node signs: its summary, link reports, faults and observations. */
-import { CHUNK_PROBES, type ExchangeRecord, newestChunks } from "../../../beacon/quality/exchange.js";
+import { PROBES_PER_CHUNK, type ExchangeRecord, newestChunks } from "../../../beacon/quality/exchange.js";
 import { FaultLog } from "../../../beacon/diagnosis/fault-log.js";
 import { endFaultAsUnobserved } from "../../../beacon/diagnosis/signed-faults.js";
 import { type NodeSummary, summarizeNode, isPeerUnresponsive } from "../../../beacon/quality/node-summary.js";
@@ -10,7 +10,7 @@ import {
   MAX_LINKS,
   type Observation,
   type PeerFault,
-  type SignedLinkHalf,
+  type SignedLinkReport,
 } from "../../../beacon/records/record.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
@@ -157,7 +157,7 @@ export class SignedLinks {
   }
 
   /** Returns this node's report on each of its links, whether it probes the peer or only answers the peer's probes. */
-  linkReports(): SignedLinkHalf[] {
+  linkReports(): SignedLinkReport[] {
     const { report } = this.deps.prober;
     if (report === undefined) return [];
     const chunks = this.#maxChunksPerReport();
@@ -166,17 +166,21 @@ export class SignedLinks {
       ({ peer, measured }) => measured.link.sent > 0 && !this.known.isGuest(peer.name),
     );
     const isProbed = new Set(probed.map(({ peer }) => peer));
-    const reports: SignedLinkHalf[] = probed.map(({ peer: { key, name }, measured }) =>
+    const reports: SignedLinkReport[] = probed.map(({ peer: { key, name }, measured }) =>
       omitUndefined({
         ...linkReportOf(measured, name),
         outgoing: newestChunks(measured.exchanges, chunks),
         incoming: incoming.get(key),
-        faults: this.#faults.of(name),
+        faults: this.#faults.faultsForLinkReport(name),
         isUndecided: this.#faults.isUndecided(name) || undefined,
         watchedSinceMs: this.#faults.watchedSinceMs(name),
         isReceiving: report.receiving?.includes(key) || undefined,
         scanned: measured.scan?.coverage,
-        present: currentValuesOf(this.deps.prober.reach.probes(key), this.#faults.of(name), measured.scan),
+        present: currentValuesOf(
+          this.deps.prober.reach.probes(key),
+          this.#faults.faultsForLinkReport(name),
+          measured.scan,
+        ),
       }),
     );
     // If this node only answers a peer, it reports the probes that it saw, which confirms the peer's own report.
@@ -197,7 +201,7 @@ export class SignedLinks {
   }
 
   /** Returns the last day's faults that the given link reports do not contain. */
-  otherFaults(reports: readonly SignedLinkHalf[]): PeerFault[] {
+  otherFaults(reports: readonly SignedLinkReport[]): PeerFault[] {
     const linked = reports.filter(({ faults }) => faults !== undefined).map(({ peer }) => peer);
     return this.#faults.faultsOutsideLinkReports(new Set(linked), this.#evaluatedPeers(), this.deps.clock.nowMs());
   }
@@ -221,7 +225,7 @@ export class SignedLinks {
         if (peer === undefined) return [];
         return [{ peer, probes: prober.reach.probes(key), usualUs: usualUs(peer), scan: scans.get(key) }];
       });
-      this.#faults.judge(links, clock.nowMs(), canJudge);
+      this.#faults.updateFaults(links, clock.nowMs(), canJudge);
     }
     const faults = this.#faults.all(this.#evaluatedPeers(), clock.nowMs());
     this.deps.onJudged?.(faults, clock.nowMs());
@@ -290,7 +294,7 @@ export class SignedLinks {
 
   /** Returns whether the peer probes this node continuously, rather than for one minute of its rotation. */
   #isProbedContinuouslyByPeer({ lastChunk }: ExchangeRecord): boolean {
-    return this.known.all().length <= this.deps.peers || lastChunk * CHUNK_PROBES > PROBES_PER_ROTATION_SLOT;
+    return this.known.all().length <= this.deps.peers || lastChunk * PROBES_PER_CHUNK > PROBES_PER_ROTATION_SLOT;
   }
 
   /** Returns whether the link is so new that the peer might not have published its own report on it yet. */
@@ -304,11 +308,11 @@ export class SignedLinks {
    */
   #maxChunksPerReport(): number {
     const { self, intervalMs } = this.deps;
-    return Math.ceil((self.cadence.publishIntervalMs * 1.1 + 80_000) / (CHUNK_PROBES * intervalMs));
+    return Math.ceil((self.cadence.publishIntervalMs * 1.1 + 80_000) / (PROBES_PER_CHUNK * intervalMs));
   }
 }
 
-function linkReportOf({ id, link, exchanges }: OutgoingLink, peer: string): SignedLinkHalf {
+function linkReportOf({ id, link, exchanges }: OutgoingLink, peer: string): SignedLinkReport {
   const { startMs, endMs, sent, received, duplicates, reordered, bursts, direction, rtt, jitterUs, pdv } = link;
   return omitUndefined({
     peerKey: id,

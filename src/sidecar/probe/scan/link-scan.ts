@@ -15,7 +15,7 @@ import { type BadPaths, findBadPaths } from "./bad-paths.js";
 import { LinkLoss } from "./link-loss.js";
 import { largestPacket, testTcp } from "./path-tests.js";
 import { PROBES_PER_ROUND, type RoundScheduler } from "./round-scheduler.js";
-import { NEW_FLOWS, type ScanNetwork, type ScanTarget, STEADY_FLOW } from "./scan-network.js";
+import { SCAN_FLOW_COUNT, type ScanNetwork, type ScanTarget, STEADY_FLOW } from "./scan-network.js";
 
 export interface LinkScanDeps {
   network: ScanNetwork;
@@ -105,7 +105,7 @@ export class LinkScan {
     ]);
     if (tcp === "blocked") this.#recordFault({ what: "tcp", sinceMs });
     else if (tcp !== "unknown") this.#faults.delete("tcp");
-    this.#passedTests = omitUndefined({ paths: NEW_FLOWS, packetBytes, tcp: tcp === "connected" || undefined });
+    this.#passedTests = omitUndefined({ paths: SCAN_FLOW_COUNT, packetBytes, tcp: tcp === "connected" || undefined });
     return arePathsDecided && packetBytes !== undefined ? "done" : "unfinished";
   }
 

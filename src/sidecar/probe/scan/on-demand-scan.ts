@@ -9,7 +9,7 @@ import type { Clock } from "../../../runtime/clock.js";
 import { type BadPaths, findBadPaths } from "./bad-paths.js";
 import { largestPacket, type PathTestNetwork, testTcp } from "./path-tests.js";
 import type { RoundScheduler } from "./round-scheduler.js";
-import { type Handshake, NEW_FLOWS, type ScanNetwork, type ScanTarget, STEADY_FLOW } from "./scan-network.js";
+import { type Handshake, SCAN_FLOW_COUNT, type ScanNetwork, type ScanTarget, STEADY_FLOW } from "./scan-network.js";
 
 export interface ScanFigures {
   /**
@@ -96,7 +96,7 @@ class OnDemandScan {
 
     const rounds = this.#roundReplies.length;
     const replies = Array.from(
-      { length: NEW_FLOWS + 1 },
+      { length: SCAN_FLOW_COUNT + 1 },
       (_, at) => this.#roundReplies.filter((round) => round[at]).length,
     );
     const figures: ScanFigures = omitUndefined({ rounds, replies, mtu, tcpPort: gossip?.port, ...found });

@@ -4,9 +4,9 @@
  */
 import type { Clock } from "../../../runtime/clock.js";
 import { TokenBucket } from "../../../runtime/token-bucket.js";
-import { NEW_FLOWS, type ScanNetwork, type ScanTarget } from "./scan-network.js";
+import { SCAN_FLOW_COUNT, type ScanNetwork, type ScanTarget } from "./scan-network.js";
 
-export const PROBES_PER_ROUND = NEW_FLOWS + 1;
+export const PROBES_PER_ROUND = SCAN_FLOW_COUNT + 1;
 /** This spacing keeps the rounds of all links below 200 probes per second. */
 const ROUND_SPACING_MS = 200;
 /**

@@ -23,7 +23,7 @@ export interface ScanTarget extends ProbeEndpoint {
  */
 export const STEADY_FLOW = 0;
 /** A scan opens this many flows beside that of the regular probes, numbered from 1. Each has its own source port. */
-export const NEW_FLOWS = 32;
+export const SCAN_FLOW_COUNT = 32;
 /**
  * A probe can ask the peer to scan the link from its side with at most this many rounds, because the field has 10 bits.
  */

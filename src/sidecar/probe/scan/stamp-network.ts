@@ -15,13 +15,13 @@ import {
   decodeScanProbeNumber,
   encodeScanSequence,
 } from "../stamp/scan-packet.js";
-import { CLOCK_ERROR, decodeReflectorPacket, encodeSenderPacket } from "../stamp/stamp-packet.js";
+import { CLOCK_ERROR_ESTIMATE, decodeReflectorPacket, encodeSenderPacket } from "../stamp/stamp-packet.js";
 import { AUTHENTICATED } from "../stamp/stamp-layout.js";
 import { type AddressFamily, familyOf, type UdpSocket } from "../stamp/udp-socket.js";
 import {
   type PendingProbeBatch,
   type Handshake,
-  NEW_FLOWS,
+  SCAN_FLOW_COUNT,
   type ScanNetwork,
   type ScanProbe,
   type ScanTarget,
@@ -163,7 +163,7 @@ export class StampNetwork implements ScanNetwork {
   }
 
   async #openFlowSockets(family: AddressFamily, sockets: UdpSocket[]): Promise<void> {
-    while (sockets.length < NEW_FLOWS)
+    while (sockets.length < SCAN_FLOW_COUNT)
       sockets.push(await openSourceSocket(this.deps.settings, family, (bytes) => void this.receive(bytes)));
   }
 
@@ -177,7 +177,7 @@ export class StampNetwork implements ScanNetwork {
     const family = familyOf(target.address) ?? "ipv4";
     const number = (this.#lastProbeNumber = (this.#lastProbeNumber + 1) % SCAN_NUMBER_MODULUS);
     const timestamp = ntpFromUnixNs(BigInt(this.deps.clock.nowMs()) * 1_000_000n);
-    const head = { sequence: encodeScanSequence(number, askRounds), timestamp, error: CLOCK_ERROR, ssid: 0 };
+    const head = { sequence: encodeScanSequence(number, askRounds), timestamp, error: CLOCK_ERROR_ESTIMATE, ssid: 0 };
     const packet = encodeSenderPacket(head, target.key, bytes - HEADER_BYTES[family]);
     const socket =
       flow === STEADY_FLOW ? this.deps.steadySocket(family) : this.#flowSockets.get(family)?.sockets[flow - 1];

@@ -13,7 +13,7 @@ import type { ProbeSample } from "../../../beacon/quality/statistics.js";
 import { ExchangeLog } from "../../../beacon/quality/exchange.js";
 import { ntpFromUnixNs, timestampDifferenceNs } from "./ntp-time.js";
 import type { ProbeTarget } from "../probe-settings.js";
-import { CLOCK_ERROR, decodeReflectorPacket, encodeSenderPacket, type PacketFault } from "./stamp-packet.js";
+import { CLOCK_ERROR_ESTIMATE, decodeReflectorPacket, encodeSenderPacket, type PacketFault } from "./stamp-packet.js";
 
 /** A reply is still recognised as late or duplicate if its probe is among this many most recent ones. */
 const REMEMBERED_PROBES = 64;
@@ -78,7 +78,7 @@ export class PeerSession {
       state: "in-flight",
     };
     this.probes[sequence % REMEMBERED_PROBES] = this.inFlight;
-    const packet = { sequence, timestamp, error: CLOCK_ERROR, ssid: this.ssid };
+    const packet = { sequence, timestamp, error: CLOCK_ERROR_ESTIMATE, ssid: this.ssid };
     return encodeSenderPacket(packet, this.target.key, this.packetBytes);
   }
 

@@ -18,7 +18,7 @@ import type { KnownSender, ProbeEndpoint, ReflectorSettings } from "../probe-set
 import type { ReflectorSessionCounters } from "./reflector-session.js";
 import { decodeRequestedRounds, encodeScanReplySequence } from "./scan-packet.js";
 import {
-  CLOCK_ERROR,
+  CLOCK_ERROR_ESTIMATE,
   decodeSenderPacket,
   encodeReflectorPacket,
   type HmacKey,
@@ -186,7 +186,7 @@ export class Reflector {
         sequence,
         timestamp,
         receiveTimestamp,
-        error: CLOCK_ERROR,
+        error: CLOCK_ERROR_ESTIMATE,
         ssid: packet.ssid,
         senderSequence: packet.sequence,
         senderTimestamp: packet.timestamp,

@@ -21,7 +21,7 @@ import {
  * This Error Estimate claims 0.1 ms, the time to read a clock in JavaScript and send a packet, and no synchronization
  * to UTC.
  */
-export const CLOCK_ERROR = 0x0bd2;
+export const CLOCK_ERROR_ESTIMATE = 0x0bd2;
 
 export interface SenderPacket {
   /** The 32-bit sequence number, which starts at 0 in each session. */

@@ -27,7 +27,7 @@ export class KeyRotator {
   #lastLoggedError = "";
 
   constructor(private readonly deps: KeyRotatorDeps) {
-    deps.pins.follow(deps.self.rotations);
+    deps.pins.applyRotations(deps.self.rotations);
   }
 
   /** Rotates the key if a new one has been prepared. Never rejects. */
@@ -57,7 +57,7 @@ export class KeyRotator {
       epoch.raiseAbove(Math.max(epoch.epoch, rotation.epoch - 1));
       if (installed === null) adoptNextKey(stateDir);
       self.identity = next;
-      pins.follow([rotation]);
+      pins.applyRotations([rotation]);
     });
     logger.info({ from, to: next.beaconId, epoch: epoch.epoch, node: nodeRef.node }, "the node's key was rotated");
   }

@@ -11,7 +11,7 @@ import { ConsulError } from "../../../../src/agents/consul/api.js";
 import { connectConsul } from "../../../../src/agents/consul/connect.js";
 import { consulSettingsFrom } from "../../../../src/agents/consul/settings.js";
 import { clusterHealthOf } from "../../../../src/beacon/diagnosis/verdict.js";
-import { failureOf } from "../../../../src/cli/command/failure.js";
+import { describeFailure } from "../../../../src/cli/command/failure.js";
 import { outageLines } from "../../../../src/cli/views/nodes/outages.js";
 import { statusLineOf } from "../../../../src/cli/views/nodes/status-line.js";
 import { systemClock } from "../../../../src/runtime/clock.js";
@@ -106,7 +106,7 @@ describe("connectionAdvice", () => {
     expect(silent[0]?.detail).toMatch(advice);
     expect(statusLineOf(clusterHealthOf({ nodes: [], silent, nowMs }), nowMs).advice).toMatch(advice);
     expect(outageLines(silent, nowMs)[0]).toMatch(advice);
-    expect(failureOf(error, { flags: {}, baseFlags: {} }).message).toMatch(advice);
+    expect(describeFailure(error, { flags: {}, baseFlags: {} }).message).toMatch(advice);
   });
 
   test("is logged by ConsulHealth once for an outage, and once more for an untrusted CA that follows it", async () => {

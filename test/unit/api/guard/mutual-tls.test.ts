@@ -117,7 +117,7 @@ const list = (address: string, tls?: ClientTls) => listNodes({ address, tls, tim
 const spawn = (address: string, tls: ClientTls, headers = {}) =>
   callSidecar(ClusterServiceDefinition.Spawn, {}, { address, tls, headers, timeoutMs: 20_000 });
 
-describe("peerCall", () => {
+describe("createPeerCheck", () => {
   const state = verifiedState({ node: "node-1" }, identity(1));
   const attestor = (by: number) =>
     new Attestor({

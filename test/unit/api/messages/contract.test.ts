@@ -6,8 +6,13 @@ import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { TRUST_STATES, type TrustState } from "../../../../src/beacon/trust/trust-state.js";
 import { cluster } from "../../../../src/proto/messages.js";
 import { legacyJson } from "../../../../src/api/messages/legacy-json.js";
-import { ListEncoder, listMessageOf, messageOf, type NodeStateMessage } from "../../../../src/api/messages/contract.js";
-import { viewOf } from "../../../../src/api/client/view-of.js";
+import {
+  ListEncoder,
+  buildListResponse,
+  buildNodeMessage,
+  type NodeStateMessage,
+} from "../../../../src/api/messages/contract.js";
+import { verifyNodeMessage } from "../../../../src/api/client/view-of.js";
 import { ancestorDecode } from "../../../harness/ancestor-decoder.js";
 import {
   identity,
@@ -58,9 +63,9 @@ const zero = beaconOf("node-a", {
 
 /** Encodes the view, applies `change` to the decoded message, and converts it back as a client does. */
 function roundTrip(view: NodeView, change: (message: NodeStateMessage) => void = () => {}, atMs = NOW_MS): NodeView {
-  const message: NodeStateMessage = wire.decode(wire.encode(messageOf(view)).finish());
+  const message: NodeStateMessage = wire.decode(wire.encode(buildNodeMessage(view)).finish());
   change(message);
-  return viewOf(message, atMs);
+  return verifyNodeMessage(message, atMs);
 }
 /** Removes the fields that are not sent on the wire: null values and empty lists. */
 const sent = <M extends object>(message: M): M =>
@@ -79,7 +84,7 @@ const beaconIn = (message: NodeStateMessage) => message.beacon ?? (message.beaco
 describe("buildNodeMessage", () => {
   test("writes a measured node in Vistara Hypercore's units", () => {
     const { beacon, state } = full;
-    expect(sent(messageOf({ ...full, reputation: { score: 0.8666, observers: 5 } }))).toEqual({
+    expect(sent(buildNodeMessage({ ...full, reputation: { score: 0.8666, observers: 5 } }))).toEqual({
       node: { id: nodeRef.id, ip: nodeRef.address, name: "node-a", datacenter: "dc1" },
       beacon: {
         beacon_node_id: Buffer.from(identity(1).publicKey.subarray(0, 8)).toString("hex"),
@@ -117,9 +122,12 @@ describe("buildNodeMessage", () => {
   test("sends the sidecar's version, and marks a default price", () => {
     const beacon = beaconOf("node-a", { isDefaultPrice: true });
     const view = { ...full, beacon, state: verifiedState({ node: "node-a", version: "0.2.0" }) };
-    expect(messageOf(view)).toMatchObject({ version: "0.2.0", beacon: { price_per_gb: 0.01, default_price: true } });
-    expect(sent(messageOf(full))).not.toHaveProperty("version");
-    expect(sent(messageOf(full)).beacon).not.toHaveProperty("default_price");
+    expect(buildNodeMessage(view)).toMatchObject({
+      version: "0.2.0",
+      beacon: { price_per_gb: 0.01, default_price: true },
+    });
+    expect(sent(buildNodeMessage(full))).not.toHaveProperty("version");
+    expect(sent(buildNodeMessage(full)).beacon).not.toHaveProperty("default_price");
   });
 
   test("sends a workload's latest proof without unknown metrics, and a client detects changes to it", () => {
@@ -135,7 +143,7 @@ describe("buildNodeMessage", () => {
       ...full,
       state: verifiedState({ node: "node-a", workloads: [{ ...workload(1), proof }, workload(2)] }),
     };
-    const message = messageOf(view);
+    const message = buildNodeMessage(view);
     expect(message.workloads?.map((w) => w.proof)).toEqual([
       {
         proof_hash: proof.hash,
@@ -147,7 +155,7 @@ describe("buildNodeMessage", () => {
       undefined,
     ]);
     const sent = () => wire.decode(wire.encode(message).finish());
-    expect(viewOf(sent(), NOW_MS)).toMatchObject({
+    expect(verifyNodeMessage(sent(), NOW_MS)).toMatchObject({
       trust: "pinned",
       state: { record: { workloads: [{ proof }, {}] } },
     });
@@ -160,7 +168,7 @@ describe("buildNodeMessage", () => {
     ]) {
       const changed = sent();
       Object.assign(changed.workloads[0]?.proof ?? {}, change);
-      expect(viewOf(changed, NOW_MS)).toMatchObject({
+      expect(verifyNodeMessage(changed, NOW_MS)).toMatchObject({
         trust: "unverified",
         detail: expect.stringContaining("workloads differ from the signed record") as string,
       });
@@ -168,7 +176,7 @@ describe("buildNodeMessage", () => {
   });
 
   test("omits unknown values, which a Vistara Hypercore client reads as 0", () => {
-    const message = sent(messageOf(unmeasured));
+    const message = sent(buildNodeMessage(unmeasured));
     expect(message.beacon).toEqual({
       beacon_node_id: expect.any(String) as string,
       node_signature: expect.any(Uint8Array) as Uint8Array,
@@ -186,16 +194,16 @@ describe("buildNodeMessage", () => {
   });
 
   test("writes a known 0 in both protobuf and JSON", () => {
-    const message = messageOf({ ...unmeasured, beacon: zero });
+    const message = buildNodeMessage({ ...unmeasured, beacon: zero });
     const zeros = { latency_ms: 0, jitter_ms: 0, packet_loss: 0, queue_depth: 0, price_per_gb: 0 };
     expect(wire.decode(wire.encode(message).finish()).beacon).toMatchObject(zeros);
     expect(legacyJson(message)).toMatchObject({ beacon: zeros, alive: false });
-    expect(legacyJson(messageOf(unmeasured))["beacon"]).not.toHaveProperty("latency_ms");
+    expect(legacyJson(buildNodeMessage(unmeasured))["beacon"]).not.toHaveProperty("latency_ms");
   });
 
   test("converts a loss ratio to percent without floating-point error", () => {
-    expect(messageOf({ ...full, beacon: beaconOf("node-a", { lossRatio: 0.07 }) }).beacon?.packet_loss).toBe(7);
-    expect(messageOf({ ...full, beacon: beaconOf("node-a", { lossRatio: 0.000001 }) }).beacon?.packet_loss).toBe(
+    expect(buildNodeMessage({ ...full, beacon: beaconOf("node-a", { lossRatio: 0.07 }) }).beacon?.packet_loss).toBe(7);
+    expect(buildNodeMessage({ ...full, beacon: beaconOf("node-a", { lossRatio: 0.000001 }) }).beacon?.packet_loss).toBe(
       0.0001,
     );
   });
@@ -203,7 +211,7 @@ describe("buildNodeMessage", () => {
   test.each(TRUST_STATES.filter((t) => t !== "pinned" && t !== "first-use"))(
     "hides the beacon and workloads of a node that is %s from a Vistara Hypercore client",
     (trust) => {
-      const message = messageOf({ ...full, trust });
+      const message = buildNodeMessage({ ...full, trust });
       expect(ancestorDecode("NodeStateResponse", wire.encode(message).finish())).toMatchObject({
         beacon: null,
         workloads: [],
@@ -217,7 +225,7 @@ describe("buildNodeMessage", () => {
 describe("ListEncoder", () => {
   test("gives the same bytes as encoding the whole list, also after a view has changed", () => {
     const whole = (views: readonly NodeView[]) =>
-      Buffer.from(cluster.services.api.NodesStateResponse.encode(listMessageOf(views)).finish());
+      Buffer.from(cluster.services.api.NodesStateResponse.encode(buildListResponse(views)).finish());
     const nodeRef = { name: "node-b", id: "b", address: "192.0.2.2", datacenter: "dc1", trust: "no-sidecar" } as const;
     const scored = { ...full, reputation: { score: 0.9, observers: 4 } };
     const encoder = new ListEncoder();
@@ -264,7 +272,7 @@ describe("verifyNodeMessage", () => {
 
   test("returns verified records from a sidecar in open mode as unverified, without plain values on the wire", () => {
     const open: NodeView = { ...full, trust: "unverified", detail: "open mode" };
-    expect(sent(messageOf(open))).not.toHaveProperty("beacon");
+    expect(sent(buildNodeMessage(open))).not.toHaveProperty("beacon");
     const back = roundTrip(open);
     expect(back).toMatchObject({ trust: "unverified", detail: expect.stringMatching(/^open mode/) as string });
     expect(back.beacon?.record).toEqual(full.beacon?.record);
@@ -287,7 +295,7 @@ describe("verifyNodeMessage", () => {
   });
 
   test("lists a node from a Vistara Hypercore server as unverified", () => {
-    const back = viewOf(
+    const back = verifyNodeMessage(
       { node: { id: "a1b2", ip: "10.0.0.7" }, beacon: { beacon_node_id: "a1b2", latency_ms: 1 } },
       NOW_MS,
     );
@@ -334,7 +342,7 @@ describe("verifyNodeMessage", () => {
   });
 
   test("removes terminal control characters from the server's text", () => {
-    const back = viewOf({ node: { id: "x", name: "\u001b[2Jnode\u202e" }, trust: "\u001b]0;" }, NOW_MS);
+    const back = verifyNodeMessage({ node: { id: "x", name: "\u001b[2Jnode\u202e" }, trust: "\u001b]0;" }, NOW_MS);
     expect(back.detail).toMatch(/unknown trust state/);
     // oxlint-disable-next-line no-control-regex -- control characters are what must not be there
     expect(back.name + (back.detail ?? "")).not.toMatch(/[\u001b\u202e]/);
@@ -359,10 +367,14 @@ describe("verifyNodeMessage: tampered responses", () => {
     ["the readable beacon left out", (m) => delete m.beacon],
     ["the sealed beacon left out", (m) => (m.sealed_beacon = new Uint8Array())],
     ["the sealed beacon and the readable one left out", (m) => ((m.sealed_beacon = new Uint8Array()), delete m.beacon)],
-    ["another node's sealed beacon", (m) => (m.sealed_beacon = messageOf(other).sealed_beacon ?? null)],
+    ["another node's sealed beacon", (m) => (m.sealed_beacon = buildNodeMessage(other).sealed_beacon ?? null)],
     [
       "another node's beacon, readable and sealed",
-      (m) => Object.assign(m, { sealed_beacon: messageOf(other).sealed_beacon, beacon: messageOf(other).beacon }),
+      (m) =>
+        Object.assign(m, {
+          sealed_beacon: buildNodeMessage(other).sealed_beacon,
+          beacon: buildNodeMessage(other).beacon,
+        }),
     ],
     ["another name", (m) => ((m.node ??= {}).name = "node-b")],
     ["another datacenter", (m) => ((m.node ??= {}).datacenter = "dc2")],
@@ -398,7 +410,7 @@ describe("verifyNodeMessage: tampered responses", () => {
       "a middle rotation left out",
       (m) =>
         (m.sealed_rotations =
-          messageOf({ ...full, rotations: [rotation(7, 6, 5, "node-a"), rotation(5, 1, 9, "node-a")] })
+          buildNodeMessage({ ...full, rotations: [rotation(7, 6, 5, "node-a"), rotation(5, 1, 9, "node-a")] })
             .sealed_rotations ?? []),
     ],
     ["half a rotation", (m) => seals(m).pop()],
@@ -407,7 +419,7 @@ describe("verifyNodeMessage: tampered responses", () => {
       "another node's rotations",
       (m) =>
         (m.sealed_rotations =
-          messageOf({ ...full, rotations: [rotation(6, 5, 7, "node-b"), rotation(5, 1, 9, "node-b")] })
+          buildNodeMessage({ ...full, rotations: [rotation(6, 5, 7, "node-b"), rotation(5, 1, 9, "node-b")] })
             .sealed_rotations ?? []),
     ],
     ["the seals exchanged", (m) => seals(m).reverse()],
@@ -422,7 +434,7 @@ describe("verifyNodeMessage: tampered responses", () => {
   const busy = { ...full, state: verifiedState({ node: "node-a", workloads: placedWorkloads(23) }) };
   const batchesIn = (message: NodeStateMessage): Uint8Array[] => (message.workload_batches ??= []);
   test("verifies and returns all workloads if more than ten are sent in batches", () => {
-    const message = messageOf(busy);
+    const message = buildNodeMessage(busy);
     expect(message.workloads).toHaveLength(23);
     expect(message.workload_batches).toHaveLength(3);
     const back = roundTrip(busy);
@@ -448,7 +460,7 @@ describe("verifyNodeMessage: tampered responses", () => {
       "incomplete",
       (m) =>
         (m.workload_batches =
-          messageOf({ ...busy, state: verifiedState({ node: "node-a", workloads: placedWorkloads(23, 100) }) })
+          buildNodeMessage({ ...busy, state: verifiedState({ node: "node-a", workloads: placedWorkloads(23, 100) }) })
             .workload_batches ?? []),
     ],
     ["a readable workload left out", "readable-mismatch", (m) => m.workloads?.pop()],
@@ -468,8 +480,8 @@ describe("verifyNodeMessage: tampered responses", () => {
       (m) =>
         Object.assign(m, {
           sealed_state: full.state?.sealed,
-          state_signature: messageOf(full).state_signature,
-          workloads: messageOf(full).workloads,
+          state_signature: buildNodeMessage(full).state_signature,
+          workloads: buildNodeMessage(full).workloads,
         }),
     ],
   ])("marks a node with batched workloads as unverified with %s", (_name, reason, change) => {
@@ -504,7 +516,7 @@ describe("verifyNodeMessage: tampered responses", () => {
       { sealed_state: Uint8Array.of(1) },
       { trust: "no-sidecar", beacon: {} },
     ]) {
-      expect(viewOf(message, NOW_MS).trust).toBe("unverified");
+      expect(verifyNodeMessage(message, NOW_MS).trust).toBe("unverified");
     }
   });
 });

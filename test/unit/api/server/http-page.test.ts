@@ -11,7 +11,7 @@ import { pageRoutes } from "../../../../src/features/placement/api/page-routes.j
 import { JsonEvaluator } from "../../../../src/policy/evaluate/json-evaluator.js";
 import { readPolicy } from "../../../../src/policy/file/policy-file.js";
 import { LinkHistory } from "../../../../src/sidecar/probe/links/link-history.js";
-import { type LiveState, LiveView } from "../../../../src/sidecar/view/live-state.js";
+import { type PageState, PageStateCache } from "../../../../src/sidecar/view/live-state.js";
 import { decide } from "../../../../src/policy/decide.js";
 import { signDecision } from "../../../../src/policy/decision/decision-document.js";
 import { linkReportAbout, linkedView } from "../../../harness/links.js";
@@ -43,7 +43,7 @@ const decision = async () => {
 let nowMs: number;
 let api: HttpApi;
 let url: string;
-let live: LiveView;
+let live: PageStateCache;
 let shutdown: AbortController;
 beforeEach(async () => {
   nowMs = NOW_MS;
@@ -51,7 +51,7 @@ beforeEach(async () => {
   history.add(NOW_MS, [["node-1", "node-3", { p50Us: 400, p95Us: 500, toLossRatio: 0.2, fromLossRatio: 0 }]]);
   const stored = await decision();
   shutdown = new AbortController();
-  live = new LiveView({
+  live = new PageStateCache({
     nodes: async () => (shutdown.signal.aborted ? [] : views),
     signal: shutdown.signal,
     outages: () => [],
@@ -114,7 +114,7 @@ describe("HttpApi: web UI", () => {
     expect(response.headers.get("content-type")).toBe("text/event-stream");
     const reader = (response.body as ReadableStream<Uint8Array>).getReader();
     const text = Buffer.from((await reader.read()).value ?? []).toString();
-    const state = JSON.parse(text.replace(/^data: /, "")) as LiveState;
+    const state = JSON.parse(text.replace(/^data: /, "")) as PageState;
     expect(state).toMatchObject({
       self: "node-1",
       verdict: { isBad: true, bad: [{ what: "loss", from: { name: "node-1" }, to: { name: "node-3" } }] },
@@ -142,7 +142,7 @@ describe("HttpApi: web UI", () => {
     expect(sent).toEqual([expect.stringMatching(/^data: \{/), ":\n\n", ":\n\n"]);
   });
 
-  test("LiveView keeps its last state while the sidecar shuts down", async () => {
+  test("PageStateCache keeps its last state while the sidecar shuts down", async () => {
     const last = await live.state();
     nowMs += 60_000;
     expect(await live.state()).not.toBe(last);

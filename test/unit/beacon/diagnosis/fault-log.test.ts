@@ -64,14 +64,14 @@ class SimulatedNode {
       }
       const { usualUs } = this;
       const links = [...this.#probes].map(([peer, probes]) => ({ peer, probes, usualUs }));
-      if (this.second % this.everyS === 0) this.log.judge(links, sentAtMs + MS, this.canJudge);
+      if (this.second % this.everyS === 0) this.log.updateFaults(links, sentAtMs + MS, this.canJudge);
     }
     return this;
   }
 
   faults(peer = "b"): (Omit<LinkFault, "sinceMs" | "untilMs"> & { sinceS: number; untilS?: number })[] {
     const second = (ms: number): number => (ms - START_MS) / MS;
-    return this.log.of(peer).map(({ sinceMs, untilMs, ...fault }) => ({
+    return this.log.faultsForLinkReport(peer).map(({ sinceMs, untilMs, ...fault }) => ({
       ...fault,
       sinceS: second(sinceMs),
       ...(untilMs === undefined ? {} : { untilS: second(untilMs) }),
@@ -206,7 +206,7 @@ describe("FaultLog", () => {
 
   test("continues a fault after a restart, and drops the oldest faults and those older than a day", () => {
     const before = new SimulatedNode({ b: during(60, 9_999, late), ...others }).pass(120);
-    const onDisk = before.log.of("b").map((fault) => ({ ...fault, untilMs: START_MS + 110 * MS }));
+    const onDisk = before.log.faultsForLinkReport("b").map((fault) => ({ ...fault, untilMs: START_MS + 110 * MS }));
     const node = new SimulatedNode({ b: late, ...others }, new FaultLog([["b", onDisk]]));
     node.second = 140;
     node.usualUs = 1_000;
@@ -219,7 +219,7 @@ describe("FaultLog", () => {
       .faults()
       .map(({ sinceS }) => sinceS);
     expect(starts).toEqual(Array.from({ length: MAX_FAULTS }, (_, i) => 3_000 - 300 * i));
-    often.log.judge([{ peer: "b", probes: [], usualUs: undefined }], START_MS + 89_000 * MS, true);
+    often.log.updateFaults([{ peer: "b", probes: [], usualUs: undefined }], START_MS + 89_000 * MS, true);
     expect(often.faults().map(({ sinceS }) => sinceS)).toEqual([3_000, 2_700]);
   });
 
@@ -246,15 +246,21 @@ describe("FaultLog", () => {
       return { outcome: "lost", ...head, ...(lateS.includes(sequence) && { isLate: true as const }) };
     });
     const log = new FaultLog();
-    log.judge([{ peer: "b", probes, usualUs: MS }], START_MS + 120 * MS, true);
-    expect(log.of("b").flatMap(({ what, untilMs }) => (untilMs === undefined ? [what] : []))).toEqual(expected);
+    log.updateFaults([{ peer: "b", probes, usualUs: MS }], START_MS + 120 * MS, true);
+    expect(log.faultsForLinkReport("b").flatMap(({ what, untilMs }) => (untilMs === undefined ? [what] : []))).toEqual(
+      expected,
+    );
   });
 
   test("signs a fault that a scan found even if its own node stalled", () => {
     const log = new FaultLog();
     const faults = [{ what: "loss", sinceMs: START_MS, lossRatio: 0.01 }] as const;
-    log.judge([{ peer: "b", probes: [], usualUs: MS, scan: { faults, tcpPasses: false } }], START_MS + MS, false);
-    expect(log.of("b")).toEqual(faults);
+    log.updateFaults(
+      [{ peer: "b", probes: [], usualUs: MS, scan: { faults, tcpPasses: false } }],
+      START_MS + MS,
+      false,
+    );
+    expect(log.faultsForLinkReport("b")).toEqual(faults);
   });
 
   test("does not reopen a scanned link's ended loss for one lost probe", () => {
@@ -265,9 +271,15 @@ describe("FaultLog", () => {
       const isLost = (sequence >= 40 && sequence <= 100 && sequence % 4 === 0) || sequence === 140;
       const reply = { outcome: "received", rttUs: MS, reflectorSequence: sequence, reordered: false } as const;
       probes.push(isLost ? { outcome: "lost", ...head } : { ...reply, ...head });
-      log.judge([{ peer: "b", probes, usualUs: MS, scan: { faults: [], tcpPasses: false } }], head.sentAtMs, true);
+      log.updateFaults(
+        [{ peer: "b", probes, usualUs: MS, scan: { faults: [], tcpPasses: false } }],
+        head.sentAtMs,
+        true,
+      );
     }
-    expect(log.of("b")).toMatchObject([{ what: "loss", sinceMs: START_MS + 40 * MS, untilMs: START_MS + 101 * MS }]);
+    expect(log.faultsForLinkReport("b")).toMatchObject([
+      { what: "loss", sinceMs: START_MS + 40 * MS, untilMs: START_MS + 101 * MS },
+    ]);
   });
 
   test("ends a slow fault when the delays become scattered, because they then come from a queue", () => {
@@ -285,8 +297,8 @@ describe("FaultLog", () => {
   test("forgets a peer that has not been probed for a day", () => {
     const { log } = new SimulatedNode({ b: during(60, 120, late), ...others }).pass(120);
     const after = (seconds: number) => {
-      log.judge([], START_MS + (120 + seconds) * MS, true);
-      return [log.watchedSinceMs("b"), log.of("b").length];
+      log.updateFaults([], START_MS + (120 + seconds) * MS, true);
+      return [log.watchedSinceMs("b"), log.faultsForLinkReport("b").length];
     };
     expect([after(86_399), after(86_400)]).toEqual([
       [START_MS, 1],
@@ -297,8 +309,8 @@ describe("FaultLog", () => {
   test("drops the saved faults of a peer that is not probed again, a day after they ended", () => {
     const log = new FaultLog([["b", [{ what: "loss", sinceMs: START_MS - MS, untilMs: START_MS }]]]);
     const countAfter = (seconds: number): number => {
-      log.judge([], START_MS + seconds * MS, true);
-      return log.of("b").length;
+      log.updateFaults([], START_MS + seconds * MS, true);
+      return log.faultsForLinkReport("b").length;
     };
     expect([countAfter(86_399), countAfter(86_400)]).toEqual([1, 0]);
   });

@@ -1,14 +1,14 @@
 /** Tests the location and level of findings, and what self-reported values can change about them. */
 import fc from "fast-check";
 import { clusterHealthOf } from "../../../../src/beacon/diagnosis/verdict.js";
-import type { LinkFault, NodeState, SignedLinkHalf } from "../../../../src/beacon/records/record.js";
+import type { LinkFault, NodeState, SignedLinkReport } from "../../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { verdictJson } from "../../../../src/cli/views/nodes/faults.js";
 import { nodesWithWarnings } from "../../../../src/policy/node-warnings.js";
 
 const NOW_MS = 1_795_464_000_000;
 const SINCE_MS = NOW_MS - 60_000;
-type ReportOverrides = Partial<SignedLinkHalf> | undefined;
+type ReportOverrides = Partial<SignedLinkReport> | undefined;
 const signs = (what: LinkFault["what"], more: Partial<LinkFault> = {}): ReportOverrides => ({
   faults: [{ what, sinceMs: SINCE_MS, lossRatio: 0.15, ...more }],
 });

@@ -4,15 +4,15 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Ajv2020 } from "ajv/dist/2020.js";
-import { viewOf } from "../../../../src/api/client/view-of.js";
-import { messageOf } from "../../../../src/api/messages/contract.js";
+import { verifyNodeMessage } from "../../../../src/api/client/view-of.js";
+import { buildNodeMessage } from "../../../../src/api/messages/contract.js";
 import { type CountedProbe, FaultLog } from "../../../../src/beacon/diagnosis/fault-log.js";
 import { clusterHealthOf } from "../../../../src/beacon/diagnosis/verdict.js";
-import { MAX_FAULTS, MAX_OTHER_FAULTS } from "../../../../src/beacon/records/link-codec.js";
+import { MAX_FAULTS, MAX_FAULTS_OUTSIDE_LINK_REPORTS } from "../../../../src/beacon/records/link-codec.js";
 import type { LinkFault, NodeState, PeerFault } from "../../../../src/beacon/records/record.js";
 import { decodeState, encodeState } from "../../../../src/beacon/records/state-codec.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
-import { faultListOf } from "../../../../src/cli/views/nodes/fault-list.js";
+import { listFaults } from "../../../../src/cli/views/nodes/fault-list.js";
 import { verdictJson } from "../../../../src/cli/views/nodes/faults.js";
 import { readObservations, writeObservations } from "../../../../src/sidecar/disk/observation-file.js";
 import { hasStateChanged } from "../../../../src/sidecar/publish/significance.js";
@@ -80,7 +80,7 @@ function viewsOf({ hosts, faults, unlinked = [], down, rackOf, watchedSinceMs = 
 }
 
 const verdictFor = (nodes: readonly NodeView[]) => clusterHealthOf({ nodes, silent: [], nowMs: NOW_MS });
-const listOf = (cluster: Cluster) => faultListOf(verdictFor(viewsOf(cluster)));
+const listOf = (cluster: Cluster) => listFaults(verdictFor(viewsOf(cluster)));
 const textsOf = (cluster: Cluster): string[] => listOf(cluster).map(({ text }) => text);
 const ofHost =
   (bad: number, ...faults: LinkFault[]) =>
@@ -118,7 +118,10 @@ describe("pastFaults", () => {
     const [own, other] = viewsOf({ hosts: [3, 4], unlinked: [1, 2], faults }) as [NodeView, NodeView];
     const former = new FormerStates();
     expect(former.update(before, NOW_MS)).toEqual([]);
-    const sent = viewOf(messageOf({ ...own, formerStates: former.update([own, other], NOW_MS) }), NOW_MS);
+    const sent = verifyNodeMessage(
+      buildNodeMessage({ ...own, formerStates: former.update([own, other], NOW_MS) }),
+      NOW_MS,
+    );
     expect(verdictFor(before).past).toMatchObject([{ node: "node-3", ...during(1, 499), rttUs: 49_000 }]);
     expect(verdictFor([sent, other]).past).toEqual(verdictFor(before).past);
     expect(former.update([own, other], NOW_MS + 86_400_001)).toEqual([]);
@@ -184,7 +187,7 @@ describe("pastFaults", () => {
         : []),
     ];
     const verdict = verdictFor(viewsOf({ hosts: [1, 2, 3, 4], faults }));
-    expect(faultListOf(verdict).map(({ kind, level, text }) => [kind, level, text])).toEqual([
+    expect(listFaults(verdict).map(({ kind, level, text }) => [kind, level, text])).toEqual([
       ["interruption", "info", "node-1 was interrupted for 4 s."],
       ["host-stalled", "degraded", "node-3 stalled for 20 s."],
       ["loss", "degraded", "node-2 lost packets for 10 min."],
@@ -192,7 +195,7 @@ describe("pastFaults", () => {
     expect(verdictJson(verdict, NOW_MS)).toMatchObject({ state: "good", level: "good", faults: [] });
     const schema = JSON.parse(readFileSync("schemas/cluster-faults.schema.json", "utf8")) as object;
     const isValid = new Ajv2020({ strict: false }).compile(schema);
-    isValid({ schemaVersion: 1, silentSources: [], faults: faultListOf(verdict), verdict: {} });
+    isValid({ schemaVersion: 1, silentSources: [], faults: listFaults(verdict), verdict: {} });
     expect(isValid.errors).toBeNull();
   });
 
@@ -236,7 +239,7 @@ function probed(seconds: number, peers: readonly string[], rttOf: (s: number, pe
       if (probes.length > 300) probes.shift();
     }
     if (s % 5 !== 0) continue;
-    log.judge(links, at(s), true);
+    log.updateFaults(links, at(s), true);
     telemetry.logChanges(log.all(new Set(peers), at(s)), at(s));
   }
   return { log, lines };
@@ -246,7 +249,7 @@ const only = (...peers: string[]) => new Set(peers);
 describe("FaultLog", () => {
   test("signs eight faults in the link report and the day's other faults outside it", () => {
     const { log } = probed(3_500, ["b"], (s) => (s % 300 >= 100 && s % 300 < 160 ? 42 : 1));
-    expect(log.of("b")).toHaveLength(MAX_FAULTS);
+    expect(log.faultsForLinkReport("b")).toHaveLength(MAX_FAULTS);
     expect(log.faultsOutsideLinkReports(only("b"), only("b"), at(3_500)).map(({ fault }) => fault.sinceMs)).toEqual(
       [1_000, 700, 400, 100].map(at),
     );
@@ -268,7 +271,7 @@ describe("FaultLog", () => {
   test("signs a single interruption outside the link report, which triggers one publication", () => {
     const { log, lines } = probed(200, ["b"], (s) => (s >= 100 && s < 104 ? undefined : 1));
     const otherFaults = log.faultsOutsideLinkReports(only("b"), only("b"), at(200));
-    expect([log.of("b"), otherFaults]).toEqual([
+    expect([log.faultsForLinkReport("b"), otherFaults]).toEqual([
       [],
       [{ peer: "b", fault: { what: "interruption", ...during(100, 104) } }],
     ]);
@@ -287,7 +290,7 @@ describe("FaultLog", () => {
       peers
         .toReversed()
         .map((peer) => [peer, "slow"])
-        .slice(0, MAX_OTHER_FAULTS),
+        .slice(0, MAX_FAULTS_OUTSIDE_LINK_REPORTS),
     );
     const { record } = verifiedState({});
     const bytes = encodeState({ ...record, otherFaults });

@@ -1,10 +1,10 @@
-import { withUnanswered } from "../../../../src/beacon/diagnosis/unanswered.js";
+import { markUnresponsiveNodeLinks } from "../../../../src/beacon/diagnosis/unanswered.js";
 import { clusterHealthOf } from "../../../../src/beacon/diagnosis/verdict.js";
 import type { LinkView } from "../../../../src/beacon/quality/links.js";
 import { linkedView } from "../../../harness/links.js";
 import { NOW_MS } from "../../../harness/records.js";
 
-describe("withUnanswered", () => {
+describe("markUnresponsiveNodeLinks", () => {
   test("does not show a link to a dead node as estimated", () => {
     const nodes = [linkedView(1, []), linkedView(2, [], {}, { alive: false, fault: { what: "node-down" } })];
     const link: LinkView = {
@@ -13,7 +13,7 @@ describe("withUnanswered", () => {
       state: "estimated",
     };
     const health = clusterHealthOf({ nodes, silent: [], nowMs: NOW_MS });
-    expect(withUnanswered([link], nodes, health)).toMatchObject([
+    expect(markUnresponsiveNodeLinks([link], nodes, health)).toMatchObject([
       { state: "unknown", isUnanswered: true, lossRatio: 1 },
     ]);
   });

@@ -8,13 +8,13 @@ import { PROOF, type ProofSegment } from "../../../../src/beacon/proofs/proof-re
 import {
   type ProofFile,
   type ProofFileResult,
-  proofFileText,
+  serializeProofFile,
   verifyProofFile,
 } from "../../../../src/beacon/proofs/proof-file.js";
-import { verifiedDocument, verifiedText } from "../../../../src/cli/views/work/proofs.js";
+import { proofVerifyDocument, proofVerifyText } from "../../../../src/cli/views/work/proofs.js";
 import { decide } from "../../../../src/policy/decide.js";
 import { signDecision } from "../../../../src/policy/decision/decision-document.js";
-import { openDecision } from "../../../../src/policy/decision/decision-document.js";
+import { verifyAndSummarizeDecision } from "../../../../src/policy/decision/decision-document.js";
 import { signRotation } from "../../../../src/beacon/records/rotation.js";
 import { base64, chainOf, fileOf, rootOver, segmentAfter } from "../../../harness/proofs.js";
 import { evaluator } from "../../../harness/candidates.js";
@@ -24,9 +24,9 @@ import { beacon, identity, NOW_MS } from "../../../harness/records.js";
 const hex = (which: number): string => Buffer.from(identity(which).publicKey).toString("hex");
 const verify = (file: ProofFile, ...trusted: number[]): ProofFileResult =>
   verifyProofFile(
-    readJson(proofFileText(file)),
+    readJson(serializeProofFile(file)),
     new Set((trusted.length === 0 ? [1] : trusted).map(hex)),
-    openDecision,
+    verifyAndSummarizeDecision,
   );
 
 const chain = chainOf(4);
@@ -65,7 +65,7 @@ const OTHER: { [F in keyof Required<ProofSegment>]: ProofSegment[F] } = {
 
 /** Asserts that changing any byte fails verification, unless the parsed JSON stays the same, as with whitespace. */
 function expectAllCovered(file: ProofFile): void {
-  const text = Buffer.from(proofFileText(file));
+  const text = Buffer.from(serializeProofFile(file));
   fc.assert(
     fc.property(fc.nat(text.length - 1), fc.integer({ min: 1, max: 255 }), (at, by) => {
       const changed = Buffer.from(text);
@@ -76,7 +76,7 @@ function expectAllCovered(file: ProofFile): void {
       } catch {
         return;
       }
-      const { ok } = verifyProofFile(content, new Set([hex(1)]), openDecision);
+      const { ok } = verifyProofFile(content, new Set([hex(1)]), verifyAndSummarizeDecision);
       expect(ok).toBe(isDeepStrictEqual(content, file));
     }),
     { numRuns: 1_000 },
@@ -100,9 +100,12 @@ describe("verifyProofFile", () => {
   });
 
   test("gives a result that can be printed with more chains than a function call can have arguments", () => {
-    const document = verifiedDocument(verify(whole), new Set([hex(1)]));
-    const one = verifiedText(document);
-    const many = verifiedText({ ...document, chains: Array.from({ length: 140_000 }, () => document.chains).flat() });
+    const document = proofVerifyDocument(verify(whole), new Set([hex(1)]));
+    const one = proofVerifyText(document);
+    const many = proofVerifyText({
+      ...document,
+      chains: Array.from({ length: 140_000 }, () => document.chains).flat(),
+    });
     expect(many.length).toBe(one.length + 139_999 * one.indexOf("Not proved:"));
   }, 30_000);
   test.each(Object.entries(OTHER))("rejects a changed %s in the second segment, whoever signs it", (field, value) => {
@@ -168,7 +171,7 @@ describe("verifyProofFile", () => {
     { v: 1, chains: [{ segments: [] }], rotations: [] },
     { v: 1, chains: [{ segments: [], more: 1 }], rotations: [] },
   ])("rejects %j without throwing", (content) => {
-    expect(verifyProofFile(content, new Set([hex(1)]), openDecision)).toMatchObject({ ok: false });
+    expect(verifyProofFile(content, new Set([hex(1)]), verifyAndSummarizeDecision)).toMatchObject({ ok: false });
   });
 
   test("requires the chains to be sorted by allocation", () => {
@@ -247,7 +250,7 @@ describe("verifyProofFile: key rotated at epoch 5", () => {
       return [base64(sealed.byOld), base64(sealed.byNew)];
     });
     const file = { ...rotated, rotations: [...strange, ...rotations] };
-    expect(verifyProofFile(file, new Set([hex(1)]), openDecision)).toMatchObject({
+    expect(verifyProofFile(file, new Set([hex(1)]), verifyAndSummarizeDecision)).toMatchObject({
       ok: false,
       step: "rotations",
       position: 1,
@@ -320,18 +323,18 @@ describe("verifyProofFile: beacons and decision", () => {
     });
     const {
       chains: [chainSaid],
-    } = verifiedDocument(verify(full), new Set([hex(1)]));
+    } = proofVerifyDocument(verify(full), new Set([hex(1)]));
     expect(chainSaid).toMatchObject({
       decision: { trusted: false },
       beacons: { count: 2, latest: { sequence: 2, priceMicroUsdPerGb: 20_000 } },
     });
-    expect(verifiedDocument(verify(full, 1, 2), new Set([hex(1), hex(2)])).chains).toMatchObject([
+    expect(proofVerifyDocument(verify(full, 1, 2), new Set([hex(1), hex(2)])).chains).toMatchObject([
       { decision: { trusted: true } },
     ]);
-    expect(verifiedText(verifiedDocument(verify(whole), new Set([hex(1)])))).toMatch(
+    expect(proofVerifyText(proofVerifyDocument(verify(whole), new Set([hex(1)])))).toMatch(
       /beacon +sha256 [0-9a-f]{64}, not in the file\n +decision +\S+, not in the file/,
     );
-    expect(verifiedText(verifiedDocument(verify(full), new Set([hex(1)])))).toMatch(
+    expect(proofVerifyText(proofVerifyDocument(verify(full), new Set([hex(1)])))).toMatch(
       /decided by node-2, key [0-9a-f]{64}, which is not one of the given keys\n +policy +spawn near, sha256 /,
     );
   });

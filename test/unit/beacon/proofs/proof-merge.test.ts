@@ -5,18 +5,18 @@ import { readJson } from "../../../../src/beacon/read-json.js";
 import { type ProofFile } from "../../../../src/beacon/proofs/proof-file.js";
 import {
   extractProof,
-  isMerged,
-  leafOf,
-  mergedFileText,
+  looksLikeMergedProofs,
+  hashMerkleLeaf,
+  serializeMergedProofs,
   type MergedProofs,
   type MergedProofsResult,
   mergeProofs,
-  verifyMerged,
+  verifyMergedProofs,
 } from "../../../../src/beacon/proofs/proof-merge.js";
 import { signRotation } from "../../../../src/beacon/records/rotation.js";
 import { merkleRoot } from "../../../../src/beacon/merkle.js";
-import { verifiedDocument, verifiedText } from "../../../../src/cli/views/work/proofs.js";
-import { openDecision } from "../../../../src/policy/decision/decision-document.js";
+import { proofVerifyDocument, proofVerifyText } from "../../../../src/cli/views/work/proofs.js";
+import { verifyAndSummarizeDecision } from "../../../../src/policy/decision/decision-document.js";
 import { base64, fileOf, rootOver, segmentAfter } from "../../../harness/proofs.js";
 import { identity, NOW_MS } from "../../../harness/records.js";
 
@@ -46,9 +46,10 @@ const merge = (files: readonly ProofFile[], trusted: ReadonlySet<string> = TRUST
   mergeProofs(
     files.map((file, i) => ({ name: `file-${String(i + 1)}`, content: file })),
     trusted,
-    openDecision,
+    verifyAndSummarizeDecision,
   );
-const verify = (file: unknown, root?: string): MergedProofsResult => verifyMerged(file, root, TRUSTED, openDecision);
+const verify = (file: unknown, root?: string): MergedProofsResult =>
+  verifyMergedProofs(file, root, TRUSTED, verifyAndSummarizeDecision);
 
 const merged = merge(FILES);
 const { root } = merged.aggregate;
@@ -60,7 +61,9 @@ describe("mergeProofs and verifyMergedProofs", () => {
     expect(merged.proofs.map(({ allocation, index, file }) => [allocation, index, file.chains.length])).toEqual(
       [1, 2, 3, 4, 5].map((number, index) => [idOf(number), index, 1]),
     );
-    expect(root).toBe(Buffer.from(merkleRoot(merged.proofs.map(({ file }, i) => leafOf(file, i, 5)))).toString("hex"));
+    expect(root).toBe(
+      Buffer.from(merkleRoot(merged.proofs.map(({ file }, i) => hashMerkleLeaf(file, i, 5)))).toString("hex"),
+    );
     expect(merge([...FILES].reverse())).toEqual(merged);
     expect(merge([...FILES, FILES[1] as ProofFile])).toEqual(merged);
     expect(verify(merged, root)).toMatchObject({
@@ -99,7 +102,7 @@ describe("mergeProofs and verifyMergedProofs", () => {
     ["merged", merged],
     ["extracted", extracted],
   ])("reject a change to any value in the %s file", (_, file) => {
-    const text = Buffer.from(mergedFileText(file));
+    const text = Buffer.from(serializeMergedProofs(file));
     fc.assert(
       fc.property(fc.nat(text.length - 1), fc.integer({ min: 1, max: 255 }), (at, by) => {
         const changed = Buffer.from(text);
@@ -184,7 +187,7 @@ describe("mergeProofs and verifyMergedProofs", () => {
       ],
     };
     expect(verify(cut)).toMatchObject({ ok: false, step: "chain", chain: 5, position: 1 });
-    expect(verifyMerged(merged, root, new Set([1, 2].map(hex)), openDecision)).toMatchObject({
+    expect(verifyMergedProofs(merged, root, new Set([1, 2].map(hex)), verifyAndSummarizeDecision)).toMatchObject({
       ok: false,
       step: "key",
       chain: 3,
@@ -195,7 +198,7 @@ describe("mergeProofs and verifyMergedProofs", () => {
   test("give a result whose text says how many proofs the file has and whether the root was compared", () => {
     const some = { ...merged, proofs: merged.proofs.slice(1, 3) };
     const words = (file: MergedProofs, given?: string) =>
-      verifiedText(verifiedDocument(verify(file, given), TRUSTED, given !== undefined));
+      proofVerifyText(proofVerifyDocument(verify(file, given), TRUSTED, given !== undefined));
     expect(words(some)).toContain(
       `Root ${root} of 5 allocations: 2 of them in the file, verified\n  root       not compared`,
     );
@@ -241,7 +244,7 @@ describe("extractProof", () => {
 
 describe("verifyMergedProofs", () => {
   test("rejects a plain proof file and any other JSON without throwing", () => {
-    expect(isMerged(FILES[0])).toBe(false);
+    expect(looksLikeMergedProofs(FILES[0])).toBe(false);
     const { aggregate } = merged;
     for (const file of [
       null,

@@ -1,4 +1,4 @@
-import { PROOF, referenceTo } from "../../../../src/beacon/proofs/proof-record.js";
+import { PROOF, toProofReference } from "../../../../src/beacon/proofs/proof-record.js";
 import { segmentAfter } from "../../../harness/proofs.js";
 
 describe("PROOF", () => {
@@ -15,7 +15,7 @@ describe("PROOF", () => {
 
 describe("toProofReference", () => {
   test("has no resource use if the segment has no span", () => {
-    const reference = referenceTo(segmentAfter(undefined, { spans: [] }));
+    const reference = toProofReference(segmentAfter(undefined, { spans: [] }));
     expect(Object.keys(reference).sort()).toEqual(["driver", "hash", "issuedAtMs", "signature", "totals"]);
   });
 });

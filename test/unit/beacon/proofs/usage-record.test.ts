@@ -3,8 +3,8 @@ import { verifyStatement, signRecord } from "../../../../src/beacon/records/enve
 import {
   comparePeers,
   compareRows,
-  compareSeen,
-  sealedUsageIn,
+  comparePeerWorkloadTraffic,
+  extractSignedUsageBytes,
   USAGE,
   usageDocument,
   usageKey,
@@ -46,7 +46,7 @@ const seen = fc
       .map(([one, allocation, meteredMs]) => ({ ...one, allocation, meteredMs })),
     { maxLength: 10 },
   )
-  .map((all) => unique(all, compareSeen));
+  .map((all) => unique(all, comparePeerWorkloadTraffic));
 
 describe("USAGE codec", () => {
   test("round-trips any valid traffic report", () => {
@@ -105,10 +105,10 @@ describe("USAGE codec", () => {
 describe("usageDocument", () => {
   test("contains the signed bytes and is stored under the node's key", () => {
     const signed = statement();
-    expect(sealedUsageIn(Buffer.from(usageDocument(signed)))).toEqual(Buffer.from(signed.sealed));
+    expect(extractSignedUsageBytes(Buffer.from(usageDocument(signed)))).toEqual(Buffer.from(signed.sealed));
     expect(usageKey(signed.record)).toBe(`ibrl/v1/usage/dc1/node-1/${String(START_MS)}-0`);
     for (const other of ["", "null", "[]", '{"v":2,"sealed":""}', '{"v":1,"sealed":5}'])
-      expect(sealedUsageIn(Buffer.from(other))).toBeNull();
+      expect(extractSignedUsageBytes(Buffer.from(other))).toBeNull();
   });
 });
 

@@ -1,4 +1,4 @@
-import { usageOf } from "../../../../src/beacon/proofs/usage.js";
+import { summarizeUsage } from "../../../../src/beacon/proofs/usage.js";
 import { identity } from "../../../harness/records.js";
 import { keyOf, row, statement } from "../../../harness/usage.js";
 
@@ -6,7 +6,7 @@ describe("summarizeUsage", () => {
   test("needs no price for a row without traffic, but gives no amount for traffic without a price", () => {
     const { priceMicroUsdPerGb: _, ...unpriced } = row({ meteredMs: 0 });
     const amountWith = (bytesOut: number) =>
-      usageOf([statement({ rows: [{ ...unpriced, bytesIn: 0, bytesOut }, row()] })])[0]?.amountFemtoUsd;
+      summarizeUsage([statement({ rows: [{ ...unpriced, bytesIn: 0, bytesOut }, row()] })])[0]?.amountFemtoUsd;
     expect([amountWith(0), amountWith(1)].map(String)).toEqual([String(10_000 * 51_000_000), "undefined"]);
   });
 
@@ -17,7 +17,7 @@ describe("summarizeUsage", () => {
       [2, 1],
     ]) {
       const reports = seeds.map((seed, part) => statement({ part }, identity(seed)));
-      expect(usageOf(reports).map(({ key }) => key)).toEqual(sortedKeys);
+      expect(summarizeUsage(reports).map(({ key }) => key)).toEqual(sortedKeys);
     }
   });
 });

@@ -147,8 +147,12 @@ function inflatedShare(nodes: number, colluders: number, seed: number): number {
     const schedule = new TestSchedule(seededRandom(seed * 1_000 + i));
     const tried = isColluder(tester) ? others.filter(isColluder) : [];
     for (let nowMs = NOW_MS - 7 * DAY_MS; !isColluder(tester) && nowMs < NOW_MS; nowMs += HOUR_MS) {
-      for (let next = schedule.next(others, nowMs); next !== undefined; next = schedule.next(others, nowMs)) {
-        schedule.tested(next, others, nowMs);
+      for (
+        let next = schedule.pickDuePeer(others, nowMs);
+        next !== undefined;
+        next = schedule.pickDuePeer(others, nowMs)
+      ) {
+        schedule.scheduleNextTest(next, others, nowMs);
         tried.push(next);
       }
     }
@@ -192,9 +196,9 @@ describe("TestSchedule", () => {
       let later = 0;
       for (const schedule of schedules) {
         for (let minute = 0; minute < 8 * 1_440; minute += 2) {
-          const due = schedule.next(others, minute * 60_000);
+          const due = schedule.pickDuePeer(others, minute * 60_000);
           if (due === undefined) continue;
-          schedule.tested(due, others, minute * 60_000);
+          schedule.scheduleNextTest(due, others, minute * 60_000);
           if (minute <= 8) first += 1;
           if (minute > 1_440) later += 1;
         }
@@ -210,9 +214,9 @@ describe("TestSchedule", () => {
     const schedule = new TestSchedule(() => 0.5);
     const tries: number[] = [];
     for (let nowMs = 0; nowMs < 3 * DAY_MS; nowMs += 10_000) {
-      if (schedule.next(["s"], nowMs) === undefined) continue;
+      if (schedule.pickDuePeer(["s"], nowMs) === undefined) continue;
       tries.push(nowMs);
-      if (schedule.failed("s", ["s"], nowMs) >= DAY_MS) break;
+      if (schedule.scheduleRetry("s", ["s"], nowMs) >= DAY_MS) break;
     }
     expect((tries[1] ?? 0) - (tries[0] ?? 0)).toBeLessThan(120_000);
     expect(tries.length).toBeLessThan(40);

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import {
   CHUNK_BYTES,
-  CHUNK_PROBES,
+  PROBES_PER_CHUNK,
   ExchangeLog,
   type ExchangeRecord,
   newestChunks,
@@ -16,7 +16,7 @@ interface Seen {
 }
 
 const fates = fc.array(fc.constantFrom<Fate>("back", "back", "back", "forward", "backward"), {
-  minLength: 3 * CHUNK_PROBES,
+  minLength: 3 * PROBES_PER_CHUNK,
   maxLength: 200,
 });
 const seen = (sequence: number): Seen => ({
@@ -56,7 +56,7 @@ describe("joinReports", () => {
         const { acknowledged, answered } = bothEnds(list);
         const link = join(record(acknowledged, list.length), record(answered, list.length));
         expect(link.state).not.toBe("disputed");
-        const covered = list.slice(0, Math.floor(list.length / CHUNK_PROBES) * CHUNK_PROBES);
+        const covered = list.slice(0, Math.floor(list.length / PROBES_PER_CHUNK) * PROBES_PER_CHUNK);
         expect(link.fromA).toMatchObject({
           sent: covered.length,
           forwardLost: covered.filter((fate) => fate === "forward").length,

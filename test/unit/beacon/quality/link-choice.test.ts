@@ -1,5 +1,5 @@
 /** Tests the links that a node keeps in addition to its sampled peers, and the length of link windows. */
-import { SETTLED_PROBES } from "../../../../src/beacon/quality/peer-measurements.js";
+import { MIN_PROBES_TO_JUDGE_LINK } from "../../../../src/beacon/quality/peer-measurements.js";
 import { ProbeWindow } from "../../../../src/beacon/quality/window.js";
 import { slidingWindowLengths } from "../../../../src/sidecar/probe/probe-settings.js";
 import { peerAddress, ProbingNode } from "../../../harness/probing-node.js";
@@ -38,11 +38,11 @@ describe("Probing", () => {
   }, 60_000);
 });
 
-describe("windowsFor", () => {
+describe("slidingWindowLengths", () => {
   test.each([50, 1_000, 20_000, 60_000])("gives a link that is probed every %i ms enough probes to be judged", (ms) => {
     const window = new ProbeWindow({ windowMs: slidingWindowLengths(ms, 30_000).linkWindowMs, reflector: "stateful" });
     for (let sequence = 0; sequence < 100; sequence += 1)
       window.add({ outcome: "lost", sequence, sentAtMs: sequence * ms });
-    expect(window.summary(100 * ms).sent).toBeGreaterThanOrEqual(SETTLED_PROBES);
+    expect(window.summary(100 * ms).sent).toBeGreaterThanOrEqual(MIN_PROBES_TO_JUDGE_LINK);
   });
 });

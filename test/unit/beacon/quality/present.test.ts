@@ -1,15 +1,15 @@
 /** Tests a link's current values: what one end signs, and how a reader combines both ends. */
 import type { CountedProbe } from "../../../../src/beacon/diagnosis/detectors.js";
 import { FaultLog } from "../../../../src/beacon/diagnosis/fault-log.js";
-import { listedLinks } from "../../../../src/beacon/diagnosis/unanswered.js";
+import { linksIncludingDownNodes } from "../../../../src/beacon/diagnosis/unanswered.js";
 import { clusterHealthOf } from "../../../../src/beacon/diagnosis/verdict.js";
 import { withNetworkValues } from "../../../../src/beacon/quality/peer-measurements.js";
 import { linksOf } from "../../../../src/beacon/quality/links.js";
-import { hasFaultValueMoved, currentValuesOf } from "../../../../src/beacon/quality/present.js";
-import type { LinkFault, LinkPresent, SignedLinkHalf } from "../../../../src/beacon/records/record.js";
+import { hasFaultSeverityChanged, currentValuesOf } from "../../../../src/beacon/quality/present.js";
+import type { LinkFault, CurrentLinkValues, SignedLinkReport } from "../../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { linksDocument } from "../../../../src/cli/views/nodes/link-document.js";
-import { linkList } from "../../../../src/cli/views/nodes/link-list.js";
+import { linkTable } from "../../../../src/cli/views/nodes/link-list.js";
 import { statusLineOf } from "../../../../src/cli/views/nodes/status-line.js";
 import { linkReportAbout, linkedView } from "../../../harness/links.js";
 import { NOW_MS } from "../../../harness/records.js";
@@ -30,10 +30,10 @@ function signedOver(seconds: number, fateAt: (second: number) => Fate) {
         : { outcome: "lost", ...head },
     );
     if (probes.length > 300) probes.shift();
-    log.judge([{ peer: "peer", probes, usualUs: undefined }], head.sentAtMs, true);
-    const faults = log.of("peer");
+    log.updateFaults([{ peer: "peer", probes, usualUs: undefined }], head.sentAtMs, true);
+    const faults = log.faultsForLinkReport("peer");
     const lasting = faults.find(({ untilMs }) => untilMs === undefined)?.what;
-    return { lasting, faults, present: currentValuesOf(probes, faults) as LinkPresent };
+    return { lasting, faults, present: currentValuesOf(probes, faults) as CurrentLinkValues };
   });
 }
 const usual = (second: number): number => 500 + (second % 2) * 20;
@@ -120,12 +120,16 @@ describe("currentValuesOf", () => {
 
 const SINCE_MS = NOW_MS - 30_000;
 const SLOW: LinkFault = { what: "slow", sinceMs: SINCE_MS, rttUs: 90_000, usualUs: 10_000 };
-const now = (p50Us: number, lossRatio = 0): LinkPresent => ({ lossRatio, rtt: { p50Us, p95Us: p50Us }, jitterUs: 50 });
+const now = (p50Us: number, lossRatio = 0): CurrentLinkValues => ({
+  lossRatio,
+  rtt: { p50Us, p95Us: p50Us },
+  jitterUs: 50,
+});
 
-describe("hasFaultValueMoved", () => {
+describe("hasFaultSeverityChanged", () => {
   test("returns true only if the value of an active fault has doubled or halved", () => {
-    const moved = (faults: LinkFault[], present: LinkPresent): boolean =>
-      hasFaultValueMoved(
+    const moved = (faults: LinkFault[], present: CurrentLinkValues): boolean =>
+      hasFaultSeverityChanged(
         [linkReportAbout(2, { faults, present: now(40_000, 0.1) })],
         [linkReportAbout(2, { faults, present })],
       );
@@ -135,12 +139,12 @@ describe("hasFaultValueMoved", () => {
   });
 
   test("returns false for a link that has no published value yet", () => {
-    expect(hasFaultValueMoved([], [linkReportAbout(2, { faults: [SLOW], present: now(90_000) })])).toBe(false);
+    expect(hasFaultSeverityChanged([], [linkReportAbout(2, { faults: [SLOW], present: now(90_000) })])).toBe(false);
   });
 });
 
 describe("linksOf: current values", () => {
-  const pair = (a: Partial<SignedLinkHalf>, b: Partial<SignedLinkHalf>): NodeView[] => [
+  const pair = (a: Partial<SignedLinkReport>, b: Partial<SignedLinkReport>): NodeView[] => [
     linkedView(1, [linkReportAbout(2, { faults: [], ...a })]),
     linkedView(2, [linkReportAbout(1, { faults: [], ...b })]),
   ];
@@ -180,7 +184,11 @@ describe("linksOf: current values", () => {
         linkedView(3, [linkReportAbout(1), linkReportAbout(2)], {}, dead),
       ];
       const verdict = clusterHealthOf({ nodes, silent: [], nowMs: NOW_MS });
-      const lines = linkList(listedLinks(nodes, verdict, NOW_MS), { columns: 200, color: false, verdict }).split("\n");
+      const lines = linkTable(linksIncludingDownNodes(nodes, verdict, NOW_MS), {
+        columns: 200,
+        color: false,
+        verdict,
+      }).split("\n");
       const ofDead = lines.filter((line) => line.includes("node-3"));
       expect(ofDead).toEqual([expect.stringContaining("no answer"), expect.stringContaining("no answer")]);
       const { proof, advice } = statusLineOf(verdict, NOW_MS);

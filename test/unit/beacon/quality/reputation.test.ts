@@ -9,7 +9,7 @@ import {
 } from "../../../../src/beacon/quality/reputation.js";
 import {
   ExportError,
-  exportOf,
+  buildRecordExport,
   verifyExport,
   parseExport,
   reputationBytes,
@@ -215,7 +215,7 @@ describe("reputationBytes and verifyExport", () => {
   });
 
   test("give the same hash after an export and import", () => {
-    const text = JSON.stringify(exportOf({ states, rotations: [] }, { datacenter: "dc1", readAtMs: NOW_MS }));
+    const text = JSON.stringify(buildRecordExport({ states, rotations: [] }, { datacenter: "dc1", readAtMs: NOW_MS }));
     const again = verifyExport(parseExport(JSON.parse(text)), 10_000);
     expect(reputationHash(reputationsFrom(again))).toBe(reputationHash(reputationsOf(states)));
   });
@@ -224,7 +224,7 @@ describe("reputationBytes and verifyExport", () => {
     const rtt = { minUs: 9_000, p50Us: 30_000, p95Us: 40_000, p99Us: 50_000 };
     const [first, ...others] = mesh(4);
     const slower = (first?.record.links ?? []).map((half) => ({ ...half, rtt }));
-    const apart = exportOf(
+    const apart = buildRecordExport(
       { states: [signedState(1, slower), ...others], rotations: [] },
       { datacenter: "dc1", readAtMs: NOW_MS },
     );
@@ -237,7 +237,9 @@ describe("reputationBytes and verifyExport", () => {
   test("include key rotations in the export, and reject an invalid one", () => {
     const rotated = [signedState(9, states[0]?.record.links ?? [], { node: "node-1", epoch: 13 }), ...states.slice(1)];
     const rotations = [rotation(1, 9, 13, "node-1")];
-    const text = JSON.stringify(exportOf({ states: rotated, rotations }, { datacenter: "dc1", readAtMs: NOW_MS }));
+    const text = JSON.stringify(
+      buildRecordExport({ states: rotated, rotations }, { datacenter: "dc1", readAtMs: NOW_MS }),
+    );
     const again = reputationsFrom(verifyExport(parseExport(JSON.parse(text)), 10_000));
     expect(scoredNode(again, 9)).toMatchObject({ identity: keyOf(1), observers: 5 });
     expect(scoredNode(reputationsFrom({ states: rotated, rotations: [] }), 9)).toMatchObject({
@@ -256,7 +258,7 @@ describe("reputationBytes and verifyExport", () => {
   });
 
   test("reject a changed or malformed export with the reason", () => {
-    const exported = exportOf({ states, rotations: [] }, { datacenter: "dc1", readAtMs: NOW_MS });
+    const exported = buildRecordExport({ states, rotations: [] }, { datacenter: "dc1", readAtMs: NOW_MS });
     const renamed = { ...exported, records: exported.records.map((record) => ({ ...record, node: "node-9" })) };
     expect(() => verifyExport(renamed, 10_000)).toThrow(/"node-9" does not verify: wrong-node/);
     const [first] = exported.records;
@@ -280,7 +282,7 @@ describe("peerScoreFromReport", () => {
 
 describe("parseExport: malformed records", () => {
   test("throws ExportError if a record is null", () => {
-    const content = exportOf({ states: mesh(2), rotations: [] }, { datacenter: "dc1", readAtMs: NOW_MS });
+    const content = buildRecordExport({ states: mesh(2), rotations: [] }, { datacenter: "dc1", readAtMs: NOW_MS });
     expect(parseExport(content)).toEqual(content);
     expect(() => parseExport({ ...content, records: [null] })).toThrow(ExportError);
   });

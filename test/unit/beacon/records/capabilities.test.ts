@@ -2,17 +2,17 @@ import fc from "fast-check";
 import {
   CAPABILITY_NAME_RULE,
   canonicalCapabilities,
-  fromBits,
+  decodeCapabilities,
   isCapabilityName,
   KNOWN_CAPABILITIES,
-  toBits,
+  encodeCapabilities,
 } from "../../../../src/beacon/records/capabilities.js";
 
 const name = fc.oneof(fc.constantFrom(...KNOWN_CAPABILITIES), fc.stringMatching(CAPABILITY_NAME_RULE));
 
 describe("encodeCapabilities and decodeCapabilities", () => {
   test("keep the bit number of every known capability", () => {
-    const bits = Object.fromEntries(KNOWN_CAPABILITIES.map((known) => [known, toBits([known])]));
+    const bits = Object.fromEntries(KNOWN_CAPABILITIES.map((known) => [known, encodeCapabilities([known])]));
     const expected = {
       container: 0,
       vm: 1,
@@ -33,16 +33,16 @@ describe("encodeCapabilities and decodeCapabilities", () => {
   });
 
   test("keep unknown capabilities as sorted, unique names", () => {
-    expect(toBits(["zfs", "vm", "arm64", "vm", "zfs"])).toEqual({ bits: 2, others: ["arm64", "zfs"] });
-    expect(toBits([])).toEqual({ bits: 0, others: [] });
+    expect(encodeCapabilities(["zfs", "vm", "arm64", "vm", "zfs"])).toEqual({ bits: 2, others: ["arm64", "zfs"] });
+    expect(encodeCapabilities([])).toEqual({ bits: 0, others: [] });
   });
 
   test("round-trip any list of names to a sorted, unique list", () => {
     fc.assert(
       fc.property(fc.array(name), fc.array(name), (a, b) => {
-        const { bits, others } = toBits([...a, ...b]);
-        expect(fromBits(bits, others)).toEqual(canonicalCapabilities([...b, ...a]));
-        expect(toBits([...b, ...a])).toEqual({ bits, others });
+        const { bits, others } = encodeCapabilities([...a, ...b]);
+        expect(decodeCapabilities(bits, others)).toEqual(canonicalCapabilities([...b, ...a]));
+        expect(encodeCapabilities([...b, ...a])).toEqual({ bits, others });
         expect(bits).toBeLessThanOrEqual(0xffff_ffff);
         expect(bits).toBeGreaterThanOrEqual(0);
       }),
@@ -52,8 +52,8 @@ describe("encodeCapabilities and decodeCapabilities", () => {
   test("ignore unknown bits and keep all known ones", () => {
     fc.assert(
       fc.property(fc.integer({ min: 0, max: 0xffff_ffff }), (bits) => {
-        const names = fromBits(bits);
-        expect(toBits(names).bits).toBe((bits & ((1 << KNOWN_CAPABILITIES.length) - 1)) >>> 0);
+        const names = decodeCapabilities(bits);
+        expect(encodeCapabilities(names).bits).toBe((bits & ((1 << KNOWN_CAPABILITIES.length) - 1)) >>> 0);
       }),
     );
   });
@@ -62,7 +62,7 @@ describe("encodeCapabilities and decodeCapabilities", () => {
 describe("isCapabilityName", () => {
   test.each(["", "-x", ".x", "Docker", "a b", "a/b", "ä", "a\n", "a".repeat(33)])("rejects %j", (bad) => {
     expect(isCapabilityName(bad)).toBe(false);
-    expect(() => toBits(["vm", bad])).toThrow(RangeError);
+    expect(() => encodeCapabilities(["vm", bad])).toThrow(RangeError);
   });
 
   test.each(["a", "0", "raw_exec", "containerd-driver", "x.y-z_1", "a".repeat(32)])("accepts %j", (good) => {

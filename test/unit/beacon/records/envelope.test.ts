@@ -7,7 +7,7 @@ import {
   signRecord,
   STATE,
   verifyRecord,
-  unverifiedKeyOf,
+  readUnverifiedKey,
   verifyStatement,
 } from "../../../../src/beacon/records/envelope.js";
 import { encodeBeacon } from "../../../../src/beacon/records/beacon-codec.js";
@@ -257,10 +257,10 @@ describe("verifyStatement", () => {
 describe("readUnverifiedKey", () => {
   test("returns the key only if the envelope is within the size limit", () => {
     const sealed = signRecord(BEACON, beacon(), me);
-    expect(Buffer.from(unverifiedKeyOf({ ...BEACON, maxBytes: sealed.length }, sealed) ?? []).toString("hex")).toBe(
+    expect(Buffer.from(readUnverifiedKey({ ...BEACON, maxBytes: sealed.length }, sealed) ?? []).toString("hex")).toBe(
       keyHex(1),
     );
-    expect(unverifiedKeyOf({ ...BEACON, maxBytes: sealed.length - 1 }, sealed)).toBeNull();
+    expect(readUnverifiedKey({ ...BEACON, maxBytes: sealed.length - 1 }, sealed)).toBeNull();
   });
 });
 

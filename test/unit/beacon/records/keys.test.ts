@@ -2,7 +2,7 @@ import { Point } from "@noble/ed25519";
 import { BEACON, verifyRecord } from "../../../../src/beacon/records/envelope.js";
 import { encodeBeacon } from "../../../../src/beacon/records/beacon-codec.js";
 import { invalidKeyReason } from "../../../../src/beacon/records/keys.js";
-import { namedKeyFault } from "../../../../src/beacon/trust/named-key.js";
+import { invalidEnteredKeyReason } from "../../../../src/beacon/trust/named-key.js";
 import { ibrl } from "../../../../src/proto/messages.js";
 import { beacon, context, identity } from "../../../harness/records.js";
 
@@ -16,8 +16,11 @@ describe("invalidKeyReason", () => {
   test("accepts a key with a torsion component, which invalidEnteredKeyReason rejects", () => {
     const torsion = Point.fromHex(ORDER_8, false);
     const mixed = Point.fromBytes(identity(1).publicKey, false).add(torsion).toBytes();
-    expect([invalidKeyReason(identity(1).publicKey), namedKeyFault(identity(1).publicKey)]).toEqual([null, null]);
-    expect([invalidKeyReason(mixed), namedKeyFault(mixed)]).toEqual([null, "torsion"]);
+    expect([invalidKeyReason(identity(1).publicKey), invalidEnteredKeyReason(identity(1).publicKey)]).toEqual([
+      null,
+      null,
+    ]);
+    expect([invalidKeyReason(mixed), invalidEnteredKeyReason(mixed)]).toEqual([null, "torsion"]);
   });
 
   test("makes verifyRecord reject the identity key's universal signature, which some Node.js versions accept", () => {

@@ -1,12 +1,12 @@
 import { decodeState, encodeState } from "../../../../src/beacon/records/state-codec.js";
 import { CHUNK_BYTES } from "../../../../src/beacon/quality/exchange.js";
 import { RecordError } from "../../../../src/beacon/records/fields.js";
-import type { NodeState, SignedLinkHalf } from "../../../../src/beacon/records/record.js";
+import type { NodeState, SignedLinkReport } from "../../../../src/beacon/records/record.js";
 import { identity, NOW_MS, state } from "../../../harness/records.js";
 
 const bytesOf = (...hex: string[]): Uint8Array => Uint8Array.from(Buffer.from(hex.join(""), "hex"));
 const peerKey = Buffer.from(identity(2).publicKey).toString("hex");
-const report: SignedLinkHalf = {
+const report: SignedLinkReport = {
   peerKey,
   peer: "node-2",
   startMs: NOW_MS - 300_000,
@@ -38,7 +38,7 @@ const roundTrip = (more: Partial<NodeState>) => decodeState(encodeState(state(mo
 
 describe("state codec: links", () => {
   test("round-trips link reports, the coordinate and the probe address", () => {
-    const silent: SignedLinkHalf = {
+    const silent: SignedLinkReport = {
       peerKey,
       peer: "node-3",
       startMs: 1,
@@ -54,7 +54,7 @@ describe("state codec: links", () => {
     expect(roundTrip(full).links?.[1]).not.toHaveProperty("rtt");
   });
 
-  test.each<[string, Partial<SignedLinkHalf>]>([
+  test.each<[string, Partial<SignedLinkReport>]>([
     ["links.peer_key", { peerKey: "abcd" }],
     ["links.peer", { peer: "a b" }],
     ["links.received", { sent: 1, received: 2 }],

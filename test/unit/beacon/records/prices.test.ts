@@ -1,4 +1,4 @@
-import { destinationOf } from "../../../../src/beacon/records/prices.js";
+import { classifyDestination } from "../../../../src/beacon/records/prices.js";
 
 describe("classifyDestination", () => {
   test.each([
@@ -8,6 +8,6 @@ describe("classifyDestination", () => {
     [{ datacenter: "dc1", zone: "a" }, "same-zone"],
     [{ datacenter: "dc1" }, undefined],
   ])("classifies %j, seen from zone a of dc1, as %s", (to, expected) => {
-    expect(destinationOf({ datacenter: "dc1", zone: "a" }, to)).toBe(expected);
+    expect(classifyDestination({ datacenter: "dc1", zone: "a" }, to)).toBe(expected);
   });
 });

@@ -1,10 +1,10 @@
 /** Tests the readable copies beside signed bytes. A reader compares the fields that it knows and ignores the others. */
 import {
   matchesReadableCopy,
-  metaMismatch,
+  describeMetaMismatch,
   parseSignedDocument,
   serviceMeta,
-  stateMatchesCopy,
+  stateMatchesReadableCopy,
   stateDocument,
 } from "../../../../src/beacon/records/consul-documents.js";
 import { verifiedBeacon, verifiedState } from "../../../harness/records.js";
@@ -18,13 +18,15 @@ describe("describeMetaMismatch", () => {
   const meta = serviceMeta(beacon);
 
   test("ignores unknown keys, and reports a changed, added or missing known key", () => {
-    expect(metaMismatch({ ...meta, "ibrl-uplink-mbps": "940", team: "blue" }, beacon)).toBeUndefined();
-    expect(metaMismatch({ ...meta, "ibrl-class": "latency-1ms" }, beacon)).toContain("ibrl-class is latency-1ms");
-    expect(metaMismatch({ ...meta, "ibrl-latency-us": "7" }, beacon)).toBe(
+    expect(describeMetaMismatch({ ...meta, "ibrl-uplink-mbps": "940", team: "blue" }, beacon)).toBeUndefined();
+    expect(describeMetaMismatch({ ...meta, "ibrl-class": "latency-1ms" }, beacon)).toContain(
+      "ibrl-class is latency-1ms",
+    );
+    expect(describeMetaMismatch({ ...meta, "ibrl-latency-us": "7" }, beacon)).toBe(
       "meta ibrl-latency-us is 7; the signed record has nothing",
     );
     const { "ibrl-class": _, ...without } = meta;
-    expect(metaMismatch(without, beacon)).toContain("ibrl-class is absent");
+    expect(describeMetaMismatch(without, beacon)).toContain("ibrl-class is absent");
   });
 });
 
@@ -34,7 +36,7 @@ describe("stateMatchesReadableCopy", () => {
   const agrees = (change: (readable: Readable) => unknown): boolean => {
     const document = JSON.parse(stateDocument(state)) as { state: Readable };
     change(document.state);
-    return stateMatchesCopy(parseSignedDocument(Buffer.from(JSON.stringify(document))) as never, state);
+    return stateMatchesReadableCopy(parseSignedDocument(Buffer.from(JSON.stringify(document))) as never, state);
   };
 
   test("ignores unknown fields at any depth", () => {

@@ -16,7 +16,7 @@ import {
   followRotations,
   findRotationFork,
   findEarlierKeys,
-  lineageOf,
+  createFirstKeyLookup,
 } from "../../../../src/beacon/trust/rotation-chain.js";
 import { beacon, identity, NOW_MS, verifiedBeacon } from "../../../harness/records.js";
 import { keyHex, rotation } from "../../../harness/rotations.js";
@@ -167,7 +167,7 @@ describe("createFirstKeyLookup", () => {
   test("maps each key to its node's first key, and a key that two nodes rotated to onto itself", () => {
     const read = [rotation(1, 2, 5), rotation(2, 3, 7), rotation(11, 12, 5, "n2"), rotation(13, 3, 5, "n3")];
     for (const order of [read, [...read].reverse()]) {
-      expect([1, 2, 3, 11, 12, 13].map((seed) => lineageOf(order)(keyHex(seed)))).toEqual(
+      expect([1, 2, 3, 11, 12, 13].map((seed) => createFirstKeyLookup(order)(keyHex(seed)))).toEqual(
         [1, 1, 3, 11, 11, 13].map(keyHex),
       );
     }
@@ -180,15 +180,15 @@ describe("PinStore.applyRotations", () => {
   test("moves a pin to the end of the chain, keeps the former keys, and stores the result once", () => {
     const written: (readonly Pin[])[] = [];
     const store = new PinStore([pin(1)], (all) => written.push(all));
-    expect(store.follow([rotation(2, 3, 7), rotation(1, 2, 5)]).moved).toEqual([
+    expect(store.applyRotations([rotation(2, 3, 7), rotation(1, 2, 5)]).moved).toEqual([
       pin(3, { formerKeys: [keyHex(1), keyHex(2)] }),
     ]);
-    expect(store.follow([rotation(2, 3, 7), rotation(1, 2, 5)])).toEqual({ moved: [], forks: [] });
+    expect(store.applyRotations([rotation(2, 3, 7), rotation(1, 2, 5)])).toEqual({ moved: [], forks: [] });
     expect(written).toEqual([[pin(3, { formerKeys: [keyHex(1), keyHex(2)] })]]);
     expect(store.trustOf(claim(3))).toEqual({ trust: "pinned", by: "cluster" });
     const shown = store.rotationsOf("n1", "dc1");
     expect(shown.map(({ epoch }) => epoch)).toEqual([5, 7]);
-    expect([1, 2, 3, 4].map((seed) => lineageOf(shown)(keyHex(seed)))).toEqual([
+    expect([1, 2, 3, 4].map((seed) => createFirstKeyLookup(shown)(keyHex(seed)))).toEqual([
       keyHex(1),
       keyHex(1),
       keyHex(1),
@@ -198,9 +198,9 @@ describe("PinStore.applyRotations", () => {
 
   test("learns the former keys of a pin that a new reader got from KV", () => {
     const store = new PinStore([]);
-    store.learn([pin(2)]);
-    store.follow([rotation(1, 2, 5)]);
-    expect(lineageOf(store.rotationsOf("n1", "dc1"))(keyHex(2))).toBe(keyHex(1));
+    store.addMissingPins([pin(2)]);
+    store.applyRotations([rotation(1, 2, 5)]);
+    expect(createFirstKeyLookup(store.rotationsOf("n1", "dc1"))(keyHex(2))).toBe(keyHex(1));
     expect(store.trustOf(claim(1))).toEqual({
       trust: "pinned",
       refused: "superseded-key",
@@ -211,26 +211,26 @@ describe("PinStore.applyRotations", () => {
 
   test("sees no conflict if KV lags behind a rotation, and a conflict if KV is ahead until the rotation is read", () => {
     const store = new PinStore([pin(1)]);
-    store.learn([pin(2)]);
-    expect(store.dispute("n1", "dc1")).toContain(keyHex(2));
-    store.follow([rotation(1, 2, 5)]);
-    expect(store.dispute("n1", "dc1")).toBeUndefined();
-    store.learn([pin(1)]);
-    expect(store.dispute("n1", "dc1")).toBeUndefined();
-    store.learn([pin(8)]);
-    expect(store.dispute("n1", "dc1")).toContain(keyHex(8));
+    store.addMissingPins([pin(2)]);
+    expect(store.describeKvConflict("n1", "dc1")).toContain(keyHex(2));
+    store.applyRotations([rotation(1, 2, 5)]);
+    expect(store.describeKvConflict("n1", "dc1")).toBeUndefined();
+    store.addMissingPins([pin(1)]);
+    expect(store.describeKvConflict("n1", "dc1")).toBeUndefined();
+    store.addMissingPins([pin(8)]);
+    expect(store.describeKvConflict("n1", "dc1")).toContain(keyHex(8));
   });
 
   test("ignores a rotation of another node or of a key that was never pinned", () => {
     const store = new PinStore([pin(1)]);
-    expect(store.follow([rotation(1, 2, 5, "n2"), rotation(7, 8, 5)]).moved).toEqual([]);
+    expect(store.applyRotations([rotation(1, 2, 5, "n2"), rotation(7, 8, 5)]).moved).toEqual([]);
     expect(store.trustOf(claim(1))).toEqual({ trust: "pinned", by: "cluster" });
   });
 
   test("keeps the pin at a fork, and trusts none of the three keys", () => {
     const store = new PinStore([pin(1)]);
     const pair = [rotation(1, 2, 5), rotation(1, 3, 5)] as const;
-    expect(store.follow(pair).forks).toEqual([findRotationFork(keyHex(1), pair)]);
+    expect(store.applyRotations(pair).forks).toEqual([findRotationFork(keyHex(1), pair)]);
     const registry = new Registry(store);
     for (const by of [1, 2, 3]) {
       expect(registry.admit(n1(by), "meta", 0)).toMatchObject({
@@ -245,7 +245,7 @@ describe("PinStore.applyRotations", () => {
     const store = new PinStore([pin(1)]);
     const registry = new Registry(store);
     expect(registry.admit(n1(1), "meta", 0).ok).toBe(true);
-    store.follow([rotation(1, 2, 5), rotation(1, 3, 5)]);
+    store.applyRotations([rotation(1, 2, 5), rotation(1, 3, 5)]);
     registry.sweep(1);
     expect(registry.trustOf("n1", 1)).toMatchObject({
       trust: "equivocation",
@@ -255,8 +255,8 @@ describe("PinStore.applyRotations", () => {
 
   test("reports a fork of a former key, but keeps trusting the key that it followed first", () => {
     const store = new PinStore([pin(1)]);
-    store.follow([rotation(1, 2, 5)]);
-    const { moved, forks } = store.follow([rotation(1, 2, 5), rotation(1, 3, 6)]);
+    store.applyRotations([rotation(1, 2, 5)]);
+    const { moved, forks } = store.applyRotations([rotation(1, 2, 5), rotation(1, 3, 6)]);
     expect(store.rotationsOf("n1", "dc1")).toMatchObject([{ newKey: keyHex(2) }]); // The node also keeps its history.
     expect({ moved: moved.length, forks: forks.length }).toEqual({ moved: 0, forks: 1 });
     expect(store.trustOf(claim(2))).toEqual({ trust: "pinned", by: "cluster" });
@@ -278,12 +278,12 @@ describe("createFirstKeyLookup and PinStore.applyRotations", () => {
         return `key-${String(i + 1)}`;
       },
     })) as unknown as Rotation[];
-    expect(lineageOf(chain)("key-200")).toBe("key-0");
+    expect(createFirstKeyLookup(chain)("key-200")).toBe("key-0");
     expect(reads).toBeLessThan(4 * 256 ** 2);
     const store = new PinStore([{ ...pin(1), publicKey: "key-0" }]);
-    expect(store.follow(chain).moved).toMatchObject([{ publicKey: "key-256" }]);
+    expect(store.applyRotations(chain).moved).toMatchObject([{ publicKey: "key-256" }]);
     reads = 0;
-    expect(store.follow([...chain]).moved).toEqual([]);
+    expect(store.applyRotations([...chain]).moved).toEqual([]);
     expect(reads).toBe(0);
   });
 });
@@ -293,7 +293,7 @@ describe("Registry: key rotation", () => {
     const store = new PinStore([pin(1)]);
     const registry = new Registry(store);
     registry.admit(n1(1), "meta", 0);
-    store.follow([rotation(1, 2, 13)]);
+    store.applyRotations([rotation(1, 2, 13)]);
     expect(registry.trustOf("n1", 1).trust).toBe("pinned");
     expect(registry.admit(n1(2, 13), "meta", 1)).toMatchObject({ ok: true });
     expect([...registry.entries()].map(({ verified }) => verified.key.hex)).toEqual([keyHex(2)]);
@@ -304,11 +304,11 @@ describe("Registry: key rotation", () => {
     const handover = rotation(1, 2, 13);
     const seen = (afterMs: number) => {
       const store = new PinStore([pin(1)]);
-      store.follow([handover]);
+      store.applyRotations([handover]);
       const registry = new Registry(store);
       registry.sidecars = new Map([["n1", undefined]]);
       const old = verifiedBeacon({ node: "n1" }, identity(1), { nowMs: handover.issuedAtMs + afterMs });
-      registry.noteResult("n1", registry.admit(old, "meta", 0));
+      registry.recordCatalogResult("n1", registry.admit(old, "meta", 0));
       registry.sweep(1);
       return registry.trustOf("n1", 1).trust;
     };
@@ -319,7 +319,7 @@ describe("Registry: key rotation", () => {
     const store = new PinStore([pin(1)]);
     const registry = new Registry(store);
     registry.admit(n1(1), "meta", 0);
-    store.follow([rotation(1, 2, 13)]);
+    store.applyRotations([rotation(1, 2, 13)]);
     expect(registry.admit(n1(1, 99), "event", 1)).toMatchObject({ ok: false, reason: "superseded-key" });
     expect(registry.byNode("n1")?.verified.record.epoch).toBe(12);
     registry.sweep(beacon().validityMs - 1);
@@ -347,7 +347,7 @@ describe("followRotations: a rotation that was signed twice", () => {
 
 describe("createFirstKeyLookup: a key that was rotated twice", () => {
   test("gives neither new key the old key's reputation", () => {
-    const firstKey = lineageOf([rotation(1, 2, 5), rotation(1, 3, 5)]);
+    const firstKey = createFirstKeyLookup([rotation(1, 2, 5), rotation(1, 3, 5)]);
     expect([firstKey(keyHex(2)), firstKey(keyHex(3))]).toEqual([keyHex(2), keyHex(3)]);
   });
 });

@@ -2,10 +2,10 @@
 import { RecordError } from "../../../../src/beacon/records/fields.js";
 import {
   batchDocuments,
-  batchKey,
+  workloadBatchKey,
   stateDocument,
   stateKey,
-  withBatches,
+  attachWorkloadBatches,
 } from "../../../../src/beacon/records/consul-documents.js";
 import { verifyRecord, signRecord, STATE } from "../../../../src/beacon/records/envelope.js";
 import type { NodeState, Workload } from "../../../../src/beacon/records/record.js";
@@ -134,7 +134,7 @@ describe("attachWorkloadBatches", () => {
   const flipped = (at: number) => Uint8Array.from(first, (byte, i) => (i === at ? byte ^ 1 : byte));
 
   test("adds the workloads of the signed batches to the state", () => {
-    expect(withBatches(alone, bytes)).toMatchObject({
+    expect(attachWorkloadBatches(alone, bytes)).toMatchObject({
       ok: true,
       verified: { hash: alone.hash, record: { workloads: whole.record.workloads, batches: { bytes } } },
     });
@@ -142,7 +142,10 @@ describe("attachWorkloadBatches", () => {
 
   test("rejects a batch with any changed byte", () => {
     for (let at = 0; at < first.length; at += 1)
-      expect(withBatches(alone, [flipped(at), second, third])).toMatchObject({ ok: false, reason: "incomplete" });
+      expect(attachWorkloadBatches(alone, [flipped(at), second, third])).toMatchObject({
+        ok: false,
+        reason: "incomplete",
+      });
   });
 
   test.each<[string, string, readonly Uint8Array[]]>([
@@ -158,11 +161,11 @@ describe("attachWorkloadBatches", () => {
     ],
     ["one that is too large to be honest", "oversized", [first, new Uint8Array(128 * 1024 + 1), third]],
   ])("rejects wrong batches (%s) as %s", (_, reason, received) => {
-    expect(withBatches(alone, received)).toMatchObject({ ok: false, reason });
+    expect(attachWorkloadBatches(alone, received)).toMatchObject({ ok: false, reason });
   });
 
   test("rejects batches for a state that contains its workloads itself", () => {
-    expect(withBatches(verifiedState({ workloads: placedWorkloads(10) }), [first])).toMatchObject({
+    expect(attachWorkloadBatches(verifiedState({ workloads: placedWorkloads(10) }), [first])).toMatchObject({
       ok: false,
       reason: "readable-mismatch",
     });
@@ -181,7 +184,7 @@ describe("attachWorkloadBatches", () => {
       [batchOf(...w.slice(0, 10)), batchOf({ ...(w[10] as Workload), job: "\u001b[2J" })],
     ],
   ])("rejects correctly signed batches %s as malformed-payload", (_, count, batches) => {
-    expect(withBatches(stateWithBatches(batches, count), batches)).toMatchObject({
+    expect(attachWorkloadBatches(stateWithBatches(batches, count), batches)).toMatchObject({
       ok: false,
       reason: "malformed-payload",
     });
@@ -190,7 +193,7 @@ describe("attachWorkloadBatches", () => {
 
 describe("StateStore: workload batches in KV", () => {
   const whole = verifiedState({ workloads: placedWorkloads(23) });
-  const keys = (whole.record.batches?.hashes ?? []).map((hash) => batchKey(NODE, hash));
+  const keys = (whole.record.batches?.hashes ?? []).map((hash) => workloadBatchKey(NODE, hash));
 
   /** Returns a StateStore over a fake KV store that the test can change. */
   function reader() {
@@ -259,7 +262,7 @@ describe("StateStore: workload batches in KV", () => {
 
   test("joins a state with its batches and ignores orphaned ones", async () => {
     const { values, rejected, read } = reader();
-    values.set(batchKey(NODE, "0".repeat(64)), "an orphan");
+    values.set(workloadBatchKey(NODE, "0".repeat(64)), "an orphan");
     expect(await read()).toEqual(accepted());
     expect(rejected).toEqual([]);
   });

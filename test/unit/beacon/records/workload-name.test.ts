@@ -32,7 +32,7 @@ describe("workloadName", () => {
   });
 });
 
-describe("readMeta", () => {
+describe("decodeJobMeta", () => {
   test("carries the name from the job's metadata into the signed record, and none if there is none", () => {
     for (const source of [{ ...SOURCE, name: "web" }, SOURCE]) {
       const meta = decodeJobMeta(new Map(Object.entries(encodeJobMeta({ source, orderHash: "h" }))));

@@ -35,7 +35,7 @@ describe("AllowListStore", () => {
   test("accepts an operator's list and returns the key of each listed node", () => {
     const lists = newStore();
     expect(lists.offer(document({ expiresAtMs: NOW_MS + 1 }), "dc1")).toMatchObject({ ok: true, taken: true });
-    expect(lists.held?.record).toEqual(list({ expiresAtMs: NOW_MS + 1 }));
+    expect(lists.current?.record).toEqual(list({ expiresAtMs: NOW_MS + 1 }));
     expect([lists.keyOf("n1"), lists.keyOf("n3")]).toEqual([keyOf(1), undefined]);
   });
 
@@ -52,14 +52,14 @@ describe("AllowListStore", () => {
     const lists = newStore();
     lists.offer(document({ nodes: [] }), "dc1");
     expect(lists.offer(document(), "dc1")).toMatchObject({ ok: false, reason: "equivocation" });
-    expect(lists.held?.record.nodes).toEqual([]);
+    expect(lists.current?.record.nodes).toEqual([]);
   });
 
   test("rejects a list by another key or for another datacenter", () => {
     const lists = newStore();
     expect(lists.offer(document({}, identity(201)), "dc1")).toMatchObject({ ok: false, reason: "wrong-operator" });
     expect(lists.offer(document({ datacenter: "dc2" }), "dc1")).toMatchObject({ ok: false, reason: "wrong-node" });
-    expect(lists.held).toBeUndefined();
+    expect(lists.current).toBeUndefined();
   });
 
   test("compares serials across all operators", () => {

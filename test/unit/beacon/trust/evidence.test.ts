@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import {
   type Contradiction,
-  duplicateProcess,
+  duplicateProcessEvidence,
   equivocation,
   type Evidence,
   evidenceDocument,
@@ -22,7 +22,7 @@ import { flipped } from "../../../harness/tampering.js";
 const signedBeacon = (sequence: number, more: Parameters<typeof verifiedBeacon>[0] = {}, by = 1) =>
   verifiedBeacon({ node: "n1", sequence, ...more }, identity(by));
 const twice = equivocation("beacon", signedBeacon(5, { queueDepth: 1 }), signedBeacon(5, { queueDepth: 2 }));
-const twin = duplicateProcess(
+const twin = duplicateProcessEvidence(
   signedBeacon(5, { epoch: 11, issuedAtMs: NOW_MS }),
   signedBeacon(1, { epoch: 12, issuedAtMs: NOW_MS - 1_000 }),
 );
@@ -38,7 +38,7 @@ describe("verifyEvidence", () => {
       equivocation("state", verifiedState({ node: "n1" }), verifiedState({ node: "n1", address: "192.0.2.99" })),
     ],
     ["a later record of an earlier start", twin],
-    ["one key that speaks for two nodes", duplicateProcess(signedBeacon(1), signedBeacon(9, { node: "n2" }))],
+    ["one key that speaks for two nodes", duplicateProcessEvidence(signedBeacon(1), signedBeacon(9, { node: "n2" }))],
     ["a record by a key with the ID of the pinned one", collision],
   ])("accepts %s, also after a round trip through JSON", (_, found) => {
     expect(verifyEvidence(found)).toMatchObject({ ok: true });
@@ -64,7 +64,10 @@ describe("verifyEvidence", () => {
     ["two nodes, as equivocation", equivocation("beacon", signedBeacon(5, { node: "n2" }), signedBeacon(5))],
     [
       "a restart",
-      duplicateProcess(signedBeacon(5, { epoch: 11 }), signedBeacon(1, { epoch: 12, issuedAtMs: NOW_MS + 1_000 })),
+      duplicateProcessEvidence(
+        signedBeacon(5, { epoch: 11 }),
+        signedBeacon(1, { epoch: 12, issuedAtMs: NOW_MS + 1_000 }),
+      ),
     ],
     ["one record alone", { ...twice, records: twice.records.slice(0, 1) }],
     ["nothing", { ...twice, records: [] }],

@@ -18,7 +18,7 @@ describe("PinStore.rotationsOf", () => {
   test("returns only the rotations after one that is unknown", () => {
     const pins = new PinStore([pin(4, { formerKeys: [1, 2, 3].map(keyHex) })]);
     const last = rotation(3, 4, 9);
-    pins.follow([rotation(1, 2, 5), last]);
+    pins.applyRotations([rotation(1, 2, 5), last]);
     expect(pins.rotationsOf("n1", "dc1")).toEqual([last]);
   });
 });

@@ -130,7 +130,7 @@ describe("Registry: pins", () => {
     const pins = firstUsePins();
     const registry = new Registry(pins);
     registry.admit(n1(1), "event", 0);
-    pins.learn([pinOf(a)]);
+    pins.addMissingPins([pinOf(a)]);
     registry.admit(n1(2), "event", 1);
     expect(registry.trustOf("n1", 2).trust).toBe("pinned");
   });
@@ -138,11 +138,11 @@ describe("Registry: pins", () => {
   test("keeps the stored key and shows a conflict if the pin in KV is changed", () => {
     const pins = new PinStore([pinOf(a)]);
     const registry = new Registry(pins);
-    pins.learn([pinOf(b)]);
+    pins.addMissingPins([pinOf(b)]);
     expect(registry.admit(n1(1), "meta", 0)).toMatchObject({ ok: true });
     expect(registry.trustOf("n1", 2).trust).toBe("pin-conflict");
     expect(registry.admit(n1(1, b), "meta", 1)).toMatchObject({ reason: "pin-conflict" });
-    pins.learn([pinOf(a)]);
+    pins.addMissingPins([pinOf(a)]);
     registry.admit(n1(2), "meta", 2);
     expect(registry.trustOf("n1", 2).trust).toBe("pinned");
   });
@@ -183,9 +183,9 @@ describe("Registry: untrusted input", () => {
         expect(registry.admit(n1(1, b), carrier, 0)).toMatchObject({ ok: false, reason: "unpinned" });
     };
     refused();
-    pins.compare("dc1", [{ ...pinOf(a), node: "n2" }]);
+    pins.reconcileAll("dc1", [{ ...pinOf(a), node: "n2" }]);
     refused();
-    pins.compare("dc1", [{ ...pinOf(a), node: "n2" }, pinOf(a)]);
+    pins.reconcileAll("dc1", [{ ...pinOf(a), node: "n2" }, pinOf(a)]);
     expect(registry.admit(n1(1, b), "meta", 0)).toMatchObject({ reason: "pin-conflict" });
     expect(registry.admit(n1(1), "event", 0)).toMatchObject({ ok: true });
     expect(registry.trustOf("n1", 2).trust).toBe("pinned");
@@ -203,13 +203,13 @@ describe("Registry: untrusted input", () => {
     for (const holds of [true, false]) {
       const registry = new Registry(new PinStore([pinOf(a)]));
       registry.sidecars = alive;
-      if (holds) registry.noteResult("n1", registry.admit(n1(1), "meta", 0));
-      registry.noteResult("n1", registry.admit(n1(1, b), "meta", 1));
+      if (holds) registry.recordCatalogResult("n1", registry.admit(n1(1), "meta", 0));
+      registry.recordCatalogResult("n1", registry.admit(n1(1, b), "meta", 1));
       expect(registry.trustOf("n1", 1)).toEqual({
         trust: "pin-conflict",
         detail: expect.stringContaining(hex(b.publicKey)),
       });
-      registry.noteResult("n1", registry.admit(n1(2), "meta", 2));
+      registry.recordCatalogResult("n1", registry.admit(n1(2), "meta", 2));
       expect(registry.trustOf("n1", 2)).toEqual({ trust: "pinned" });
       registry.sidecars = new Map([["n2", undefined]]);
       expect(registry.trustOf("n1", 3)).toEqual({ trust: "no-sidecar" });
@@ -229,7 +229,7 @@ describe("Registry: untrusted input", () => {
     const registry = new Registry(new PinStore([pinOf(a)]));
     registry.sidecars = alive;
     registry.admit(n1(1), "meta", 0);
-    registry.noteResult("n1", reject("expired", "600000 ms old; valid for 300000"));
+    registry.recordCatalogResult("n1", reject("expired", "600000 ms old; valid for 300000"));
     expect(registry.trustOf("n1", 1)).toEqual({
       trust: "pinned",
       detail: expect.stringContaining("refused: expired: 600000 ms old"),
@@ -238,7 +238,7 @@ describe("Registry: untrusted input", () => {
       trust: "expired",
       detail: "expired: 600000 ms old; valid for 300000",
     });
-    registry.noteResult("n1", { ok: true });
+    registry.recordCatalogResult("n1", { ok: true });
     expect(registry.trustOf("n1", 400_000)).toEqual({
       trust: "expired",
       detail: `its last record is of ${new Date(NOW_MS).toISOString()}`,
@@ -329,7 +329,7 @@ describe("Registry.dropRemoteEntries", () => {
     registry.admit(verifiedBeacon({ node: "own" }, b), "self", 0);
     registry.admit(verifiedBeacon({ node: "other" }, identity(3)), "meta", 0);
     for (const queueDepth of [1, 2]) registry.admit(n1(5, a, { queueDepth }), "meta", 0);
-    registry.forget();
+    registry.dropRemoteEntries();
     expect([...registry.entries()].map(({ verified }) => verified.record.node)).toEqual(["own", "n1"]);
     expect(registry.trustOf("n1", 0).trust).toBe("equivocation");
   });
@@ -349,7 +349,7 @@ describe("Registry.nodes", () => {
 describe("Registry.trustOf", () => {
   test("forgets a rejection when the node leaves the catalog, but not while it stays", () => {
     const registry = new Registry(firstUsePins());
-    for (const node of ["n1", "n2"]) registry.noteResult(node, reject("pin-conflict", "another key"));
+    for (const node of ["n1", "n2"]) registry.recordCatalogResult(node, reject("pin-conflict", "another key"));
     registry.sidecars = new Map([["n2", undefined]]);
     registry.sidecars = new Map(["n1", "n2"].map((node) => [node, undefined]));
     expect(registry.trustOf("n1", 0)).toEqual({ trust: "unverified", detail: "no record of it was read yet" });

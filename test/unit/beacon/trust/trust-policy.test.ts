@@ -10,7 +10,7 @@ import { type Pin, PinStore } from "../../../../src/beacon/trust/pins.js";
 import { Registry } from "../../../../src/beacon/trust/registry.js";
 import { type TrustMode, TrustPolicy } from "../../../../src/beacon/trust/trust-policy.js";
 import { RecordIntake } from "../../../../src/sidecar/watch/record-intake.js";
-import { viewsOf } from "../../../../src/sidecar/view/cluster-view.js";
+import { buildNodeViews } from "../../../../src/sidecar/view/cluster-view.js";
 import { BEACON } from "../../../../src/beacon/records/envelope.js";
 import { beacon, firstUsePins, identity, NOW_MS, trustedNodes, verifiedBeacon } from "../../../harness/records.js";
 import { rotation } from "../../../harness/rotations.js";
@@ -57,7 +57,7 @@ describe("TrustPolicy: allow-list mode", () => {
   test("trusts the key that a listed key was rotated to, and rejects the old one", () => {
     const { pinStore, registry, allow, trust } = reader("allow-list", [pinOf("n1", a)]);
     allow(1, { n1: a });
-    pinStore.follow([rotation(1, 2, 13)]);
+    pinStore.applyRotations([rotation(1, 2, 13)]);
     expect(registry.admit(verifiedBeacon({ node: "n1", epoch: 13 }, b), "meta", 0).ok).toBe(true);
     expect(trust()).toEqual(["pinned", undefined]);
     expect(registry.admit(n1(99), "event", 0)).toMatchObject({ reason: "superseded-key" });
@@ -102,7 +102,7 @@ describe("TrustPolicy: allow-list mode", () => {
   test("ignores a changed pin in KV for a listed node", () => {
     const { registry, allow, pinStore, trust } = reader("allow-list", [pinOf("n1", a)]);
     allow(1, { n1: a });
-    pinStore.compare("dc1", [pinOf("n1", b)]);
+    pinStore.reconcileAll("dc1", [pinOf("n1", b)]);
     registry.admit(n1(1), "meta", 0);
     expect(trust()[0]).toBe("pinned");
   });
@@ -136,7 +136,7 @@ describe("TrustPolicy: open mode", () => {
     expect(registry.size).toBe(1);
     const nodes = [{ node: "n1", nodeId: "id", datacenter: "dc1", address: "192.0.2.1" }];
     registry.sidecars = new Map([["n1", undefined]]);
-    const [view] = viewsOf({
+    const [view] = buildNodeViews({
       nodes,
       isCatalogCurrent: true,
       registry,
@@ -168,14 +168,14 @@ describe("TrustPolicy: first-use mode", () => {
 
   test("shows a conflict while a pin is deleted from KV, and trusts the node again when it is restored", () => {
     const { registry, pinStore, trust } = reader("first-use");
-    pinStore.compare("dc1", [pinOf("n1", a), pinOf("n2", b)]);
+    pinStore.reconcileAll("dc1", [pinOf("n1", a), pinOf("n2", b)]);
     registry.admit(n1(1), "meta", 0);
-    pinStore.compare("dc1", [pinOf("n2", b)]);
+    pinStore.reconcileAll("dc1", [pinOf("n2", b)]);
     registry.sweep(1);
     expect(trust()).toEqual(["pin-conflict", "its pin is gone from KV"]);
     // Deleting the pin does not bring back trust on first use.
     expect(registry.admit(n1(9, b), "meta", 2)).toMatchObject({ reason: "pin-conflict" });
-    pinStore.compare("dc1", [pinOf("n1", a), pinOf("n2", b)]);
+    pinStore.reconcileAll("dc1", [pinOf("n1", a), pinOf("n2", b)]);
     registry.sweep(3);
     expect(trust()).toEqual(["pinned", undefined]);
   });
@@ -183,15 +183,15 @@ describe("TrustPolicy: first-use mode", () => {
   test("sees no conflict if a first-use pin is missing from KV", () => {
     const { registry, pinStore, trust } = reader("first-use");
     registry.admit(n1(1), "meta", 0);
-    pinStore.compare("dc1", []);
+    pinStore.reconcileAll("dc1", []);
     registry.sweep(1);
     expect(trust()[0]).toBe("first-use");
   });
 
   test("sees no conflict if a pin is missing from another datacenter's list", () => {
     const pinStore = new PinStore([pinOf("n1", a)]);
-    pinStore.compare("dc2", []);
-    expect(pinStore.dispute("n1", "dc1")).toBeUndefined();
+    pinStore.reconcileAll("dc2", []);
+    expect(pinStore.describeKvConflict("n1", "dc1")).toBeUndefined();
   });
 
   test("accepts another key after the operator removed the pin", () => {
@@ -223,7 +223,7 @@ describe("RecordIntake", () => {
     expect(counted).toEqual(["pin-conflict", "accepted"]);
     const other = signRecord(BEACON, beacon({ node: "n2" }), a);
     const offerOther = () => intake.accept(other, { carrier: "meta", datacenter: "dc1", node: "n2" })?.ok;
-    pinStore.learn([pinOf("n2", b)]);
+    pinStore.addMissingPins([pinOf("n2", b)]);
     expect([offerOther(), offerOther()]).toEqual([false, false]);
     pinStore.replace([]); // Removing the last pins also counts as a change.
     expect(offerOther()).toBe(true);

@@ -1,7 +1,7 @@
 /** Tests the advice in error messages. test/e2e/cluster-commands.test.ts tests the exit codes of real processes. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { type CommandFlags, API_ADVICE, CONSUL_ADVICE, failureOf } from "../../../../src/cli/command/failure.js";
+import { type CommandFlags, API_ADVICE, CONSUL_ADVICE, describeFailure } from "../../../../src/cli/command/failure.js";
 import { projectRoot } from "../../../../src/dev/project-root.js";
 
 const { commands } = JSON.parse(readFileSync(join(projectRoot(), "oclif.manifest.json"), "utf8")) as {
@@ -16,7 +16,7 @@ const errors = [
   ),
 );
 const messageFor = (error: Error, flags: CommandFlags["flags"]): string =>
-  failureOf(error, { flags, baseFlags: {} }).message;
+  describeFailure(error, { flags, baseFlags: {} }).message;
 
 describe("describeFailure", () => {
   test.each(Object.entries(commands))("advises only flags that %s accepts", (_, { flags }) => {

@@ -2,7 +2,7 @@
 import { chmodSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { readKeyFile } from "../../../../src/runtime/key-files.js";
+import { readProbeSecretFile } from "../../../../src/runtime/key-files.js";
 import { CommandError } from "../../../../src/cli/command/command-error.js";
 import { parseProbeAddress, resolveProbeAddress } from "../../../../src/cli/flags/probe-address.js";
 
@@ -70,7 +70,7 @@ describe("readProbeSecretFile", () => {
     const path = join(folder, "key");
     writeFileSync(path, content);
     chmodSync(path, mode);
-    const { key, ...rest } = readKeyFile(path);
+    const { key, ...rest } = readProbeSecretFile(path);
     return { key: Buffer.from(key).toString("hex"), ...rest };
   };
 
@@ -89,7 +89,7 @@ describe("readProbeSecretFile", () => {
   });
 
   test.each(["/dev/urandom", "/dev/zero"])("rejects %s instead of reading forever", (path) => {
-    expect(() => readKeyFile(path)).toThrow("is longer than 1024 bytes");
+    expect(() => readProbeSecretFile(path)).toThrow("is longer than 1024 bytes");
   });
 
   test.each([

@@ -33,7 +33,7 @@ describe("safeJson", () => {
   });
 });
 
-describe("safeLine", () => {
+describe("escapeLogLine", () => {
   test("keeps a log line's values in a pipe and escapes control characters on a terminal", () => {
     fc.assert(
       fc.property(anything, (text) => {

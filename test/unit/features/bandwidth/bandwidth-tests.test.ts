@@ -5,7 +5,7 @@ import { type AddressInfo, connect, createServer, Socket } from "node:net";
 import { jest } from "@jest/globals";
 import { CONNECTION_LIMITS } from "../../../../src/runtime/connections.js";
 import type { BandwidthTest } from "../../../../src/beacon/records/record.js";
-import { receive, type TestRequest, type TestResult } from "../../../../src/features/bandwidth/receive.js";
+import { receiveTestTraffic, type TestRequest, type TestResult } from "../../../../src/features/bandwidth/receive.js";
 import {
   BandwidthSender,
   type BandwidthSenderDeps,
@@ -13,7 +13,12 @@ import {
 } from "../../../../src/features/bandwidth/sender.js";
 import { BandwidthTesting, type BandwidthTestingDeps } from "../../../../src/features/bandwidth/testing.js";
 import { QuietHours } from "../../../../src/features/bandwidth/quiet-hours.js";
-import { encodeLine, HANDSHAKE_TIMEOUT_MS, macOf, TEST_TIMEOUT_MS } from "../../../../src/features/bandwidth/wire.js";
+import {
+  encodeLine,
+  HANDSHAKE_TIMEOUT_MS,
+  computeRequestMac,
+  TEST_TIMEOUT_MS,
+} from "../../../../src/features/bandwidth/wire.js";
 import { allMetrics } from "../../../harness/all-metrics.js";
 import { NOW_MS } from "../../../harness/records.js";
 import { VirtualTime } from "../../../harness/virtual-time.js";
@@ -71,7 +76,7 @@ describe("BandwidthSender and receiveTestTraffic", () => {
   });
 
   test("measure about the same rate at both ends", async () => {
-    const result = await receive(request(), signal);
+    const result = await receiveTestTraffic(request(), signal);
     expect(result).toMatchObject({ ok: true });
     const { kbit = 0 } = result as { kbit?: number };
     expect(kbit).toBeGreaterThan(100_000);
@@ -81,23 +86,26 @@ describe("BandwidthSender and receiveTestTraffic", () => {
   });
 
   test("sends no data to an unknown tester, to one without the shared key, or while it refuses tests", async () => {
-    expect(await receive(request({ publicKey: "cd".repeat(32) }), signal)).toMatchObject({
+    expect(await receiveTestTraffic(request({ publicKey: "cd".repeat(32) }), signal)).toMatchObject({
       ok: false,
       reason: "unknown",
       octets: 0,
     });
-    expect(await receive(request({ key: Buffer.alloc(32, 8) }), signal)).toMatchObject({
+    expect(await receiveTestTraffic(request({ key: Buffer.alloc(32, 8) }), signal)).toMatchObject({
       ok: false,
       reason: "unknown",
       octets: 0,
     });
     refusal = "budget";
-    expect(await receive(request(), signal)).toMatchObject({ ok: false, reason: "budget", octets: 0 });
+    expect(await receiveTestTraffic(request(), signal)).toMatchObject({ ok: false, reason: "budget", octets: 0 });
     expect(ended).toEqual([]);
   });
 
   test("refuses a second test as busy while one is running", async () => {
-    const [first, second] = await Promise.all([receive(request(), signal), receive(request({ id: 6 }), signal)]);
+    const [first, second] = await Promise.all([
+      receiveTestTraffic(request(), signal),
+      receiveTestTraffic(request({ id: 6 }), signal),
+    ]);
     expect([first, second].filter(({ ok }) => ok)).toHaveLength(1);
     expect([first, second].find(({ ok }) => !ok)).toMatchObject({ reason: "busy" });
   });
@@ -108,7 +116,7 @@ describe("BandwidthSender and receiveTestTraffic", () => {
     socket.on("error", () => {});
     const [salt] = (await once(socket, "data")) as [Buffer];
     const { salt: text } = JSON.parse(salt.toString()) as { salt: string };
-    socket.write(encodeLine({ key: TESTER_PUBLIC_KEY, id: 9, mac: macOf(SHARED_KEY, text, 9) }));
+    socket.write(encodeLine({ key: TESTER_PUBLIC_KEY, id: 9, mac: computeRequestMac(SHARED_KEY, text, 9) }));
     await once(socket, "data");
     socket.on("data", () => {});
     return socket;
@@ -203,7 +211,7 @@ describe("BandwidthSender and receiveTestTraffic", () => {
     if (held[0]?.destroyed === false) await new Promise((resolve) => held[0]?.once("close", resolve));
     jest.useRealTimers();
     expect([held[1], held.at(-1), next].map((socket) => socket?.destroyed)).toEqual([false, false, false]);
-    expect(await receive(request(), signal)).toMatchObject({ ok: true });
+    expect(await receiveTestTraffic(request(), signal)).toMatchObject({ ok: true });
     for (const socket of [...held, next]) socket?.destroy();
   });
 

@@ -27,7 +27,7 @@ import { BEACON, signRecord } from "../../../../src/beacon/records/envelope.js";
 import { MEMBER_LISTS, NETWORK_IDENTITY, someNetwork, statement } from "../../../harness/network.js";
 import { someGuard } from "../../../harness/some-guard.js";
 import { chainOf, fileOf } from "../../../harness/proofs.js";
-import { proofFileText } from "../../../../src/beacon/proofs/proof-file.js";
+import { serializeProofFile } from "../../../../src/beacon/proofs/proof-file.js";
 import { registryHash } from "../../../../src/beacon/trust/node-view.js";
 
 const { signal } = new AbortController();
@@ -482,12 +482,12 @@ describe("federationCalls", () => {
       callSidecar(BeaconNetworkDefinition.VerifyProof, { file: Buffer.from(text) }, { address });
     const chain = chainOf(3);
     const beacon_registry_hash = registryHash(memberStore.views("pinned"));
-    expect(await verify(proofFileText(fileOf(chain)))).toMatchObject({
+    expect(await verify(serializeProofFile(fileOf(chain)))).toMatchObject({
       verified: true,
       beacon_registry_hash,
       workloads: [{ node: "node-1", datacenter: "dc1", job: "web", ended: "complete", proof_hash: chain.at(-1)?.hash }],
     });
-    expect(await verify(proofFileText(fileOf(chainOf(3, { by: identity(3) }))))).toMatchObject({
+    expect(await verify(serializeProofFile(fileOf(chainOf(3, { by: identity(3) }))))).toMatchObject({
       verified: false,
       step: "key",
       workloads: [],

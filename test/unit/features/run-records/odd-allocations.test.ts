@@ -24,7 +24,7 @@ import { RunRecorder, type RunRecorderDeps } from "../../../../src/features/run-
 import { TrafficLedger } from "../../../../src/features/run-records/traffic-ledger.js";
 import { RecordSigner } from "../../../../src/sidecar/publish/record-signer.js";
 import type { Self } from "../../../../src/sidecar/self/self.js";
-import { LeftOut } from "../../../../src/sidecar/self/left-out.js";
+import { LeftOutItems } from "../../../../src/sidecar/self/left-out.js";
 import { allMetrics } from "../../../harness/all-metrics.js";
 import { KvStore } from "../../../harness/kv-store.js";
 import { identity, NOW_MS } from "../../../harness/records.js";
@@ -99,7 +99,7 @@ async function runRecorder(allocations: NodeAllocation[], stats: object = {}) {
     sleep: async () => void (++samples === 2 && stop.abort()),
   };
   const logger = pino({ level: "silent" });
-  const leftOut = new LeftOut(logger, clock, () => {});
+  const leftOut = new LeftOutItems(logger, clock, () => {});
   const sealed = Buffer.alloc(171);
   const runLogs = new SeriesDirectory(stateDir, RUN_LOGS);
   const consul = new KvStore();

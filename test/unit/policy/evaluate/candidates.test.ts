@@ -1,5 +1,5 @@
 /** Tests how NodeViews become candidates: values and hashes of verified records, links, copies, disputes and prices. */
-import type { SignedLinkHalf } from "../../../../src/beacon/records/record.js";
+import type { SignedLinkReport } from "../../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { buildCandidates } from "../../../../src/policy/evaluate/candidates.js";
 import { decide } from "../../../../src/policy/decide.js";
@@ -13,7 +13,7 @@ const NO_INPUTS: PolicyInputs = { targets: [], copies: [], disputedLinks: false 
 const at = { nowMs: NOW_MS };
 const keyOf = (key: number) => Buffer.from(identity(key).publicKey).toString("hex");
 
-function linkReport(peer: number, p50Us: number): SignedLinkHalf {
+function linkReport(peer: number, p50Us: number): SignedLinkReport {
   return {
     peerKey: keyOf(peer),
     peer: `node-${String(peer)}`,
@@ -35,7 +35,7 @@ function view(
     links = [],
     jobs = [],
     datacenter = "dc1",
-  }: { links?: SignedLinkHalf[]; jobs?: string[]; datacenter?: string } = {},
+  }: { links?: SignedLinkReport[]; jobs?: string[]; datacenter?: string } = {},
 ) {
   const node = `node-${String(key)}`;
   const workloads = jobs.map((job, i) => ({ ...workload(i), job }));

@@ -4,8 +4,8 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { capabilitiesOf, capabilityNameError } from "../../../../src/sidecar/measure/capabilities.js";
-import { defaultHostPaths, type HostRuntimes, readHost } from "../../../../src/sidecar/measure/host.js";
+import { detectCapabilities, capabilityNameError } from "../../../../src/sidecar/measure/capabilities.js";
+import { defaultHostPaths, type HostRuntimes, detectHostRuntimes } from "../../../../src/sidecar/measure/host.js";
 import { measured, unmeasured } from "../../../../src/sidecar/measure/reading.js";
 
 const BARE: HostRuntimes = { kvm: false, containerEngine: false };
@@ -14,7 +14,7 @@ const healthy = (...names: string[]) =>
   measured({ drivers: new Map(names.map((name) => [name, { detected: true, healthy: true }])) });
 
 describe("detectCapabilities", () => {
-  test.each<[string, Parameters<typeof capabilitiesOf>, string[]]>([
+  test.each<[string, Parameters<typeof detectCapabilities>, string[]]>([
     ["nothing found, nothing claimed", [NO_NOMAD, BARE, []], []],
     ["drivers by their names", [healthy("raw_exec", "java", "exec"), BARE, []], ["exec", "java", "raw_exec"]],
     ["docker runs containers", [healthy("docker"), BARE, []], ["container", "docker"]],
@@ -29,7 +29,7 @@ describe("detectCapabilities", () => {
       ["arm64", "exec", "gpu", "kvm", "vm"],
     ],
   ])("%s", (_, input, names) => {
-    expect(capabilitiesOf(...input)).toEqual({ names, unnameable: [] });
+    expect(detectCapabilities(...input)).toEqual({ names, unnameable: [] });
   });
 
   test.each([
@@ -43,11 +43,11 @@ describe("detectCapabilities", () => {
         ["qemu", driver],
       ]),
     });
-    expect(capabilitiesOf(node, BARE, []).names).toEqual([]);
+    expect(detectCapabilities(node, BARE, []).names).toEqual([]);
   });
 
   test("reports a driver with an invalid name separately", () => {
-    const found = capabilitiesOf(healthy("My Driver", "exec", "__proto__"), BARE, []);
+    const found = detectCapabilities(healthy("My Driver", "exec", "__proto__"), BARE, []);
     expect(found).toEqual({ names: ["exec"], unnameable: ["My Driver", "__proto__"] });
   });
 });
@@ -82,7 +82,10 @@ describe("detectHostRuntimes", () => {
 
   test("finds a container engine if one socket accepts a connection", async () => {
     const engineSockets = [join(folder, "absent"), await listen("podman.sock")];
-    expect(await readHost({ kvm: join(folder, "kvm"), engineSockets })).toEqual({ kvm: false, containerEngine: true });
+    expect(await detectHostRuntimes({ kvm: join(folder, "kvm"), engineSockets })).toEqual({
+      kvm: false,
+      containerEngine: true,
+    });
   });
 
   test("finds no engine behind a stale socket or a regular file", async () => {
@@ -92,15 +95,15 @@ describe("detectHostRuntimes", () => {
     const stale = join(folder, "stale");
     const script = `require("net").createServer().listen(${JSON.stringify(stale)}, () => process.kill(process.pid, "SIGKILL"))`;
     expect(() => execFileSync(process.execPath, ["-e", script], { stdio: "ignore" })).toThrow();
-    expect(await readHost({ kvm: plain, engineSockets: [stale, plain] })).toEqual({
+    expect(await detectHostRuntimes({ kvm: plain, engineSockets: [stale, plain] })).toEqual({
       kvm: true,
       containerEngine: false,
     });
   });
 
   test("finds no KVM if the device is missing or is a directory", async () => {
-    expect((await readHost({ kvm: join(folder, "absent"), engineSockets: [] })).kvm).toBe(false);
-    expect((await readHost({ kvm: folder, engineSockets: [] })).kvm).toBe(false);
+    expect((await detectHostRuntimes({ kvm: join(folder, "absent"), engineSockets: [] })).kvm).toBe(false);
+    expect((await detectHostRuntimes({ kvm: folder, engineSockets: [] })).kvm).toBe(false);
   });
 
   test("checks the sockets of rootless engines only if there is a runtime directory", () => {

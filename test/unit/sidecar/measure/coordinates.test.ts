@@ -4,7 +4,11 @@ import { join } from "node:path";
 import fc from "fast-check";
 import { projectRoot } from "../../../../src/dev/project-root.js";
 import type { Member, NodeCoordinate } from "../../../../src/agents/consul/api.js";
-import { isInitial, signedCoordinate, signedDistanceUs } from "../../../../src/beacon/quality/coordinate.js";
+import {
+  isInitialCoordinate,
+  toRecordCoordinate,
+  coordinateDistanceUs,
+} from "../../../../src/beacon/quality/coordinate.js";
 import { estimateRttUs, readCoordinate, readLatencyEstimate } from "../../../../src/sidecar/measure/coordinates.js";
 
 type Coordinate = Omit<NodeCoordinate, "node">;
@@ -87,20 +91,21 @@ describe("estimateRttUs", () => {
   });
 });
 
-describe("isInitial", () => {
+describe("isInitialCoordinate", () => {
   test("is true only at the origin with Serf's initial error", () => {
-    expect(isInitial(INITIAL)).toBe(true);
-    expect(isInitial(coordinateAt(0, { error: 1.4999 }))).toBe(false);
-    expect(isInitial(coordinateAt(1, { error: 1.5 }))).toBe(false);
+    expect(isInitialCoordinate(INITIAL)).toBe(true);
+    expect(isInitialCoordinate(coordinateAt(0, { error: 1.4999 }))).toBe(false);
+    expect(isInitialCoordinate(coordinateAt(1, { error: 1.5 }))).toBe(false);
   });
 });
 
-describe("signedCoordinate", () => {
+describe("toRecordCoordinate", () => {
   test("gives the same estimate as the original coordinate, apart from rounding", () => {
     fc.assert(
       fc.property(coordinate, coordinate, (a, b) => {
-        const [signedA, signedB] = [signedCoordinate(a), signedCoordinate(b)];
-        const rttUs = signedA === undefined || signedB === undefined ? undefined : signedDistanceUs(signedA, signedB);
+        const [signedA, signedB] = [toRecordCoordinate(a), toRecordCoordinate(b)];
+        const rttUs =
+          signedA === undefined || signedB === undefined ? undefined : coordinateDistanceUs(signedA, signedB);
         // If the adjustments cancel almost the whole distance, rounding decides whether they apply.
         const adjustedS =
           Math.hypot(...a.vector.map((x, i) => x - (b.vector[i] ?? 0))) +
@@ -115,13 +120,13 @@ describe("signedCoordinate", () => {
   });
 
   test("drops an initial or non-finite coordinate, which gives no estimate", () => {
-    expect(signedCoordinate(INITIAL)).toBeUndefined();
-    expect(signedCoordinate(coordinateAt(1, { height: Number.NaN }))).toBeUndefined();
+    expect(toRecordCoordinate(INITIAL)).toBeUndefined();
+    expect(toRecordCoordinate(coordinateAt(1, { height: Number.NaN }))).toBeUndefined();
     const initial = { vectorNs: [0, 0, 0], adjustmentNs: 0, heightNs: 10_000, errorRatio: 1.5 };
     const other = { vectorNs: [10_000_000, 0, 0], adjustmentNs: 0, heightNs: 0, errorRatio: 0.2 };
-    expect(signedDistanceUs(initial, other)).toBeUndefined();
-    expect(signedDistanceUs({ ...other, vectorNs: [0, 0, 0] }, other)).toBe(10_000);
-    expect(signedDistanceUs({ ...other, vectorNs: [0] }, other)).toBeUndefined();
+    expect(coordinateDistanceUs(initial, other)).toBeUndefined();
+    expect(coordinateDistanceUs({ ...other, vectorNs: [0, 0, 0] }, other)).toBe(10_000);
+    expect(coordinateDistanceUs({ ...other, vectorNs: [0] }, other)).toBeUndefined();
   });
 });
 

@@ -227,7 +227,7 @@ describe("Prober.ping", () => {
   });
 });
 
-describe("admitReader", () => {
+describe("admitLocal", () => {
   test("admits loopback callers and certificate holders, and requires the token from others", async () => {
     const guard = someGuard();
     const nothing = { identities: [] };

@@ -1,6 +1,6 @@
 /** Tests a peer whose address family this host lacks, on real loopback sockets. */
 import { systemClock } from "../../../../src/runtime/clock.js";
-import { LeftOut } from "../../../../src/sidecar/self/left-out.js";
+import { LeftOutItems } from "../../../../src/sidecar/self/left-out.js";
 import { SkippedPeers } from "../../../../src/sidecar/probe/skipped-peers.js";
 import { ProberBench } from "../../../harness/prober-bench.js";
 
@@ -13,7 +13,9 @@ describe("SkippedPeers", () => {
     const own = new ProberBench({ listen, source: { ipv4: "127.0.0.1", ipv6: "2001:db8::1" } });
     const other = new ProberBench({ listen });
     const [logged, counted] = [[] as object[], [] as string[]];
-    const leftOut = new LeftOut({ warn: (fields) => logged.push(fields) }, systemClock, (part) => counted.push(part));
+    const leftOut = new LeftOutItems({ warn: (fields) => logged.push(fields) }, systemClock, (part) =>
+      counted.push(part),
+    );
     const skippedPeers = new SkippedPeers(leftOut, (id) => `node-${id}`);
     const takeReport = async (): Promise<void> => {
       await own.nextReport();

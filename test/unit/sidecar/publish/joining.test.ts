@@ -28,7 +28,7 @@ function sidecar(advertiseAddr?: string) {
     self,
     consul,
     pinInKv: (key: string) => consul.kvPut(pinKey("dc1", "server-1"), formatPin(pinOf(key))),
-    pinOnDisk: (key: string) => trust.learn([pinOf(key)]),
+    pinOnDisk: (key: string) => trust.addMissingPins([pinOf(key)]),
     meets: (agent: AgentSelf) =>
       join(agent, { consul, self, pin, advertiseAddr, isConsulHere }, new AbortController().signal),
   };

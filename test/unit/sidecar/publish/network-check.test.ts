@@ -1,7 +1,7 @@
 import type { LinkIssue } from "../../../../src/beacon/diagnosis/link-issue.js";
 import { networkLabels } from "../../../../src/beacon/records/consul-documents.js";
 import type { Beacon, NodeState } from "../../../../src/beacon/records/record.js";
-import { digestKey, parseDigests, faultsKey, peerId } from "../../../../src/beacon/records/record-digest.js";
+import { digestKey, parseDigests, faultyPeersKey, hashPeerName } from "../../../../src/beacon/records/record-digest.js";
 import { networkCheck } from "../../../../src/sidecar/publish/network-check.js";
 import type { OwnNetworkDiagnosis } from "../../../../src/sidecar/view/own-diagnosis.js";
 import { identity, verifiedState } from "../../../harness/records.js";
@@ -70,15 +70,15 @@ describe("networkLabels", () => {
 });
 
 describe("faultyPeersKey", () => {
-  test("names the peers with a lasting fault, in a form that digestsIn reads", () => {
+  test("names the peers with a lasting fault, in a form that parseDigests reads", () => {
     const state = verifiedState({ node: "a" }, identity(1));
     const links = [
       { peer: "b", faults: [{ what: "new-flows", sinceMs: 1 }] },
       { peer: "c", faults: [{ what: "loss", sinceMs: 1, untilMs: 2 }] },
     ];
-    const key = faultsKey({ ...state.record, links } as unknown as NodeState) ?? "";
+    const key = faultyPeersKey({ ...state.record, links } as unknown as NodeState) ?? "";
     const digest = parseDigests([digestKey(state)]).get("a");
-    expect(parseDigests([key, digestKey(state)]).get("a")).toEqual({ ...digest, faults: [peerId("b")] });
-    expect(faultsKey(state.record)).toBeUndefined();
+    expect(parseDigests([key, digestKey(state)]).get("a")).toEqual({ ...digest, faults: [hashPeerName("b")] });
+    expect(faultyPeersKey(state.record)).toBeUndefined();
   });
 });

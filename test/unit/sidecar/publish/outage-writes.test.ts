@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type ConsulApi, ConsulError } from "../../../../src/agents/consul/api.js";
-import type { SignedLinkHalf } from "../../../../src/beacon/records/record.js";
+import type { SignedLinkReport } from "../../../../src/beacon/records/record.js";
 import { PinStore } from "../../../../src/beacon/trust/pins.js";
 import { Registry } from "../../../../src/beacon/trust/registry.js";
 import { Backoff } from "../../../../src/runtime/backoff.js";
@@ -37,7 +37,7 @@ class WritingNode {
   readonly written: string[] = [];
   /** The list has the outcome of each duplicate key that the node reported. */
   readonly duplicates: string[] = [];
-  links: SignedLinkHalf[] = [observation(1), observation(2)];
+  links: SignedLinkReport[] = [observation(1), observation(2)];
   /** If this is true, the agent does not respond to /v1/agent/self, as can happen without a leader. */
   isAgentSilent = false;
   #leader = Promise.resolve();
@@ -161,7 +161,7 @@ describe("Publisher", () => {
     const node = new WritingNode();
     await node.time.pass(150_000);
     node.written.length = 0;
-    const [one, other] = node.links as [SignedLinkHalf, SignedLinkHalf];
+    const [one, other] = node.links as [SignedLinkReport, SignedLinkReport];
     for (let seconds = 0; seconds < 1_000; seconds += 20) {
       node.links = seconds % 40 === 0 ? [one] : [other, one];
       await node.time.pass(20_000);

@@ -2,7 +2,7 @@ import { ConsulError } from "../../../../src/agents/consul/api.js";
 import { HealthLog } from "../../../../src/runtime/health-log.js";
 import { createMetrics } from "../../../../src/runtime/metrics.js";
 import { PublishTelemetry } from "../../../../src/sidecar/publish/publish-telemetry.js";
-import { cadenceFor } from "../../../../src/sidecar/self/cadence.js";
+import { computeCadence } from "../../../../src/sidecar/self/cadence.js";
 import { NOW_MS, verifiedBeacon, verifiedState } from "../../../harness/records.js";
 import { VirtualTime } from "../../../harness/virtual-time.js";
 
@@ -64,7 +64,7 @@ describe("PublishTelemetry", () => {
     const { telemetry, sample } = fixture();
     const records = { beacon: verifiedBeacon(), state: verifiedState() };
     const exported = async (eventMs: number | null) => {
-      telemetry.measured({ capabilities: [] }, records, { ...cadenceFor(3, 180), eventMs });
+      telemetry.measured({ capabilities: [] }, records, { ...computeCadence(3, 180), eventMs });
       return [await sample("ibrl_event_period_seconds"), await sample("ibrl_event_stopped")];
     };
     expect([await exported(5_000), await exported(null)]).toEqual([

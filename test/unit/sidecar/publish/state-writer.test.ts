@@ -1,5 +1,5 @@
 /** Readers must always find a complete state with all its batches, even after a crash between two writes. */
-import { batchesPrefix, batchKey, stateKey } from "../../../../src/beacon/records/consul-documents.js";
+import { workloadBatchesPrefix, workloadBatchKey, stateKey } from "../../../../src/beacon/records/consul-documents.js";
 import { type Beacon, type Workload } from "../../../../src/beacon/records/record.js";
 import { systemClock } from "../../../../src/runtime/clock.js";
 import { ConsulError } from "../../../../src/agents/consul/api.js";
@@ -17,7 +17,7 @@ function createWriter() {
   return {
     store,
     writer: new StateWriter(store),
-    batches: () => [...store.entries.keys()].filter((key) => key.startsWith(batchesPrefix(NODE))),
+    batches: () => [...store.entries.keys()].filter((key) => key.startsWith(workloadBatchesPrefix(NODE))),
   };
 }
 /** Reads the state as a newly started peer would. */
@@ -29,7 +29,7 @@ async function read(store: KvStore) {
   return verdict?.verified.record.workloads;
 }
 const keysOf = (state: ReturnType<typeof stateOf>) =>
-  (state.record.batches?.hashes ?? []).map((hash) => batchKey(NODE, hash)).sort();
+  (state.record.batches?.hashes ?? []).map((hash) => workloadBatchKey(NODE, hash)).sort();
 
 describe("StateWriter", () => {
   test("writes up to ten workloads as one value, and lists old batches only once", async () => {
@@ -47,7 +47,7 @@ describe("StateWriter", () => {
     const first = stateOf(placedWorkloads(23));
     await writer.write(first);
     expect(store.writes.at(-1)).toEqual({
-      set: [...(first.record.batches?.hashes ?? []).map((hash) => batchKey(NODE, hash)), stateKey(NODE)],
+      set: [...(first.record.batches?.hashes ?? []).map((hash) => workloadBatchKey(NODE, hash)), stateKey(NODE)],
       deleted: [],
     });
     // One of the last three workloads stops, so two batches stay the same.
@@ -55,8 +55,8 @@ describe("StateWriter", () => {
     const [, , changed = ""] = second.record.batches?.hashes ?? [];
     await writer.write(second);
     expect(store.writes.at(-1)).toEqual({
-      set: [batchKey(NODE, changed), stateKey(NODE)],
-      deleted: [batchKey(NODE, first.record.batches?.hashes[2] ?? "")],
+      set: [workloadBatchKey(NODE, changed), stateKey(NODE)],
+      deleted: [workloadBatchKey(NODE, first.record.batches?.hashes[2] ?? "")],
     });
     expect(batches().sort()).toEqual(keysOf(second));
     expect(await read(store)).toEqual(second.record.workloads);
@@ -75,7 +75,7 @@ describe("StateWriter", () => {
     const [first = "", second = ""] = batches();
     await store.kvPut(first, "edited");
     await store.kvDelete(second);
-    await store.kvPut(`${batchesPrefix(NODE)}junk`, "junk");
+    await store.kvPut(`${workloadBatchesPrefix(NODE)}junk`, "junk");
     await expect(read(store)).rejects.toThrow(/^incomplete: /);
     const same = stateOf(placedWorkloads(23));
     await writer.write(same);
@@ -140,11 +140,11 @@ describe("StateWriter", () => {
   test("lists the batches again after forget() or a failed write", async () => {
     const { store, writer } = createWriter();
     await writer.write(stateOf([]));
-    await store.kvPut(batchKey(NODE, "0".repeat(64)), "of another process");
+    await store.kvPut(workloadBatchKey(NODE, "0".repeat(64)), "of another process");
     writer.forget();
     await writer.write(stateOf([]));
     expect([...store.entries.keys()]).toEqual([stateKey(NODE)]);
-    await store.kvPut(batchKey(NODE, "0".repeat(64)), "of a write whose answer was lost");
+    await store.kvPut(workloadBatchKey(NODE, "0".repeat(64)), "of a write whose answer was lost");
     store.afterWrite = () => {
       throw new ConsulError("no-leader", "kv.put", "no leader");
     };

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import {
-  cadenceFor,
+  computeCadence,
   CLUSTER_WRITES_PER_S,
   DEFAULT_LIMITS,
   IDLE_WRITES_PER_S,
@@ -11,16 +11,16 @@ const SEALED = 170;
 
 describe("computeCadence", () => {
   test("lets invented members slow only the events, and only logarithmically", () => {
-    const { eventMs, ...planes } = cadenceFor(3, SEALED);
+    const { eventMs, ...planes } = computeCadence(3, SEALED);
     for (const members of [1_000, 1_000_000]) {
-      const { eventMs: slowed, ...same } = cadenceFor(3, SEALED, DEFAULT_LIMITS, members);
+      const { eventMs: slowed, ...same } = computeCadence(3, SEALED, DEFAULT_LIMITS, members);
       expect(same).toEqual(planes);
       expect(slowed).toBeLessThanOrEqual(2 * (eventMs ?? 0));
     }
   });
 
   test("gives three nodes an event on every tick, a write every 100 s and a validity of 300 s", () => {
-    expect(cadenceFor(3, SEALED)).toMatchObject({
+    expect(computeCadence(3, SEALED)).toMatchObject({
       publishIntervalMs: 100_000,
       validityMs: 300_000,
       eventMs: 5_000,
@@ -34,23 +34,23 @@ describe("computeCadence", () => {
     [50, 26.7],
     [100, 80],
   ])("%i nodes: an event every %d s", (members, seconds) => {
-    expect((cadenceFor(members, SEALED).eventMs ?? 0) / 1_000).toBeCloseTo(seconds, 0);
+    expect((computeCadence(members, SEALED).eventMs ?? 0) / 1_000).toBeCloseTo(seconds, 0);
   });
 
   test("turns events off when their interval exceeds the publish interval", () => {
-    expect(cadenceFor(100, SEALED).eventMs).not.toBeNull();
-    expect(cadenceFor(1_000, SEALED).eventMs).toBeNull();
+    expect(computeCadence(100, SEALED).eventMs).not.toBeNull();
+    expect(computeCadence(1_000, SEALED).eventMs).toBeNull();
   });
 
   test("gives 10,000 nodes a write every 1,250 s, valid for three intervals", () => {
-    expect(cadenceFor(10_000, SEALED)).toMatchObject({ publishIntervalMs: 1_250_000, validityMs: 3_750_000 });
+    expect(computeCadence(10_000, SEALED)).toMatchObject({ publishIntervalMs: 1_250_000, validityMs: 3_750_000 });
   });
 
   test("keeps the write budget and a validity of three intervals for any cluster size", () => {
     fc.assert(
       fc.property(fc.integer({ min: 0, max: 200_000 }), fc.integer({ min: 104, max: 350 }), (members, bytes) => {
         const n = Math.max(1, members);
-        const { publishIntervalMs, validityMs, eventMs, writesPerS, writeBurst } = cadenceFor(members, bytes);
+        const { publishIntervalMs, validityMs, eventMs, writesPerS, writeBurst } = computeCadence(members, bytes);
         const idleWritesPerS = 2_000 / publishIntervalMs;
         expect(idleWritesPerS).toBeLessThanOrEqual(
           Math.min(IDLE_WRITES_PER_S, CLUSTER_WRITES_PER_S / 2 / n) * (1 + 1e-9),

@@ -1,10 +1,10 @@
-import { LeftOut } from "../../../../src/sidecar/self/left-out.js";
+import { LeftOutItems } from "../../../../src/sidecar/self/left-out.js";
 
 function create() {
   const seen = { ms: 0, logged: [] as object[], counted: [] as string[] };
   const clock = { nowMs: () => seen.ms, monoMs: () => seen.ms };
   const logger = { warn: (fields: object) => void seen.logged.push(fields) };
-  return { seen, leftOut: new LeftOut(logger, clock, (part) => void seen.counted.push(part)) };
+  return { seen, leftOut: new LeftOutItems(logger, clock, (part) => void seen.counted.push(part)) };
 }
 
 describe("LeftOutItems", () => {

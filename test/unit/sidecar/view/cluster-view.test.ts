@@ -161,9 +161,9 @@ describe("ClusterView", () => {
 
   test("shows a node's key rotations, and until when its fault is marked as known", async () => {
     const { pins, view, probed, kv } = fixture();
-    pins.learn([{ node: "n2", datacenter: "dc1", publicKey: keyHex(1), origin: "cluster" }]);
+    pins.addMissingPins([{ node: "n2", datacenter: "dc1", publicKey: keyHex(1), origin: "cluster" }]);
     const rotations = [rotation(1, 2, 12, "n2")];
-    pins.follow(rotations);
+    pins.applyRotations(rotations);
     probed("n2", {} as PeerReach);
     await kv.kvPut(stateKey("n2"), stateDocument(verifiedState({ node: "n2" }, identity(2))));
     await kv.kvPut(acknowledgementKey("n2"), "2027-01-05");

@@ -1,7 +1,7 @@
 import { ConsulError, type ServiceInstance } from "../../../../src/agents/consul/api.js";
 import { CHECK_ID, SERVICE_NAME } from "../../../../src/beacon/records/consul-documents.js";
 import { PinStore } from "../../../../src/beacon/trust/pins.js";
-import { sidecarFaultsByNode, syncPinOf, syncPins } from "../../../../src/sidecar/watch/catalog.js";
+import { sidecarFaultsByNode, syncNodePin, syncPins } from "../../../../src/sidecar/watch/catalog.js";
 import { RotationReader } from "../../../../src/sidecar/watch/rotation-reader.js";
 import { keyHex } from "../../../harness/rotations.js";
 
@@ -37,7 +37,7 @@ const NODE = { node: "n1", datacenter: "dc1" };
 
 describe.each<[string, Sync]>([
   ["syncPins", (consul, pins) => syncPins(consul, "dc1", { pins, rotations: new RotationReader() }, {})],
-  ["syncPinOf", (consul, pins) => syncPinOf(consul, NODE, { pins, rotations: new RotationReader() })],
+  ["syncNodePin", (consul, pins) => syncNodePin(consul, NODE, { pins, rotations: new RotationReader() })],
 ])("%s", (_, sync) => {
   const failingWith = (error: ConsulError) => {
     const fail = () => Promise.reject(error);

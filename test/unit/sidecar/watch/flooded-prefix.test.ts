@@ -18,7 +18,7 @@ async function flood(store: KvStore, prefix: string): Promise<void> {
   for (let i = 0; i < 60; i += 1) await store.kvPut(`${prefix}fill-${String(i)}`, VALUE);
 }
 
-describe("nodeFolders", () => {
+describe("readNodePrefixes", () => {
   test("lets StateStore reject only the flooding node as oversized, until the data is removed", async () => {
     const store = new KvStore();
     const rejected: string[] = [];

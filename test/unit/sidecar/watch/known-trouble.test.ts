@@ -1,8 +1,8 @@
 /** These tests follow the value of a node's `known` key from KV to a client's listing. */
-import { viewOf } from "../../../../src/api/client/view-of.js";
-import { messageOf } from "../../../../src/api/messages/contract.js";
+import { verifyNodeMessage } from "../../../../src/api/client/view-of.js";
+import { buildNodeMessage } from "../../../../src/api/messages/contract.js";
 import { acknowledgementKey } from "../../../../src/beacon/records/consul-documents.js";
-import { NO_DATE } from "../../../../src/beacon/trust/node-view.js";
+import { INVALID_ACKNOWLEDGEMENT_DATE } from "../../../../src/beacon/trust/node-view.js";
 import { nodeWarnings } from "../../../../src/cli/views/nodes/outages.js";
 import { cluster } from "../../../../src/proto/messages.js";
 import { systemClock } from "../../../../src/runtime/clock.js";
@@ -37,7 +37,7 @@ describe("StateStore with a `known` key", () => {
     "reports once that %j is not a date",
     async (value) => {
       expect(await readTwice(value)).toEqual({
-        untilMs: NO_DATE,
+        untilMs: INVALID_ACKNOWLEDGEMENT_DATE,
         reported: [acknowledgementKey(verifiedState().record.node)],
       });
     },
@@ -47,8 +47,10 @@ describe("StateStore with a `known` key", () => {
 describe("warnings", () => {
   test("names a `known` key that is not a date, while the node stays trusted", () => {
     const { NodeStateResponse } = cluster.services.api;
-    const sent = NodeStateResponse.encode(messageOf(fullView({ name: "node-1", view: { knownUntilMs: NO_DATE } })));
-    const view = viewOf(NodeStateResponse.decode(sent.finish()), NOW_MS);
+    const sent = NodeStateResponse.encode(
+      buildNodeMessage(fullView({ name: "node-1", view: { knownUntilMs: INVALID_ACKNOWLEDGEMENT_DATE } })),
+    );
+    const view = verifyNodeMessage(NodeStateResponse.decode(sent.finish()), NOW_MS);
     expect([view.trust, view.detail]).toEqual(["pinned", undefined]);
     expect(nodeWarnings([view])).toEqual([
       'warning: node-1: its "known" key in Consul KV has no effect: the value must be a date as YYYY-MM-DD',

@@ -6,11 +6,11 @@ import {
   acknowledgementKey,
 } from "../../../../src/beacon/records/consul-documents.js";
 import type { NodeState } from "../../../../src/beacon/records/record.js";
-import { digestKey, digestPrefix, parseDigests, faultsKey } from "../../../../src/beacon/records/record-digest.js";
+import { digestKey, digestPrefix, parseDigests, faultyPeersKey } from "../../../../src/beacon/records/record-digest.js";
 import { formatPin, PinStore } from "../../../../src/beacon/trust/pins.js";
 import { ConsulError, type Member } from "../../../../src/agents/consul/api.js";
 import { DigestWriter } from "../../../../src/sidecar/publish/digest-writer.js";
-import { syncPinOf } from "../../../../src/sidecar/watch/catalog.js";
+import { syncNodePin } from "../../../../src/sidecar/watch/catalog.js";
 import { PeerRecords } from "../../../../src/sidecar/watch/peer-records.js";
 import { RotationReader } from "../../../../src/sidecar/watch/rotation-reader.js";
 import { StateStore } from "../../../../src/sidecar/watch/state-store.js";
@@ -45,7 +45,7 @@ function cluster() {
     self: { nodeRef: { node: "n0", datacenter: "dc1" } },
     states,
     trust: pins,
-    syncPin: async (of) => void (await syncPinOf(consul, of, { pins, rotations })),
+    syncPin: async (of) => void (await syncNodePin(consul, of, { pins, rotations })),
   });
   /** Publishes a node's records as its sidecar would, with the key of this seed. */
   const write = async (node: string, seed: number, more: Partial<NodeState> = {}): Promise<void> => {
@@ -125,7 +125,7 @@ describe("PeerRecords", () => {
       const node = `n${String(i + 1)}`;
       await write(node, i + 1);
       const links = [{ peer, faults: [{ what: "new-flows", sinceMs: 1 }] }];
-      await store.kvPut(faultsKey({ node, links } as unknown as NodeState) ?? "", "");
+      await store.kvPut(faultyPeersKey({ node, links } as unknown as NodeState) ?? "", "");
     }
     members.set("n3", "failed");
     await poll();
@@ -312,7 +312,7 @@ describe("PeerRecords", () => {
   });
 });
 
-describe("digestsIn and DigestWriter", () => {
+describe("parseDigests and DigestWriter", () => {
   test("parses a digest key and ignores other keys", () => {
     const state = verifiedState({ node: "n1", probe, draws: ["0011223344556677", "8899aabbccddeeff"] });
     const digests = parseDigests([

@@ -70,7 +70,7 @@ describe("RecordIntake", () => {
     const catalog = signRecord(BEACON, beacon({ sequence: 1 }), identity(1));
     intake.accept(signRecord(BEACON, beacon({ sequence: 2 }), identity(1)), event);
     expect(intake.accept(catalog, meta)).toMatchObject({ reason: "superseded" });
-    registry.forget();
+    registry.dropRemoteEntries();
     registry.sidecars = new Map([[node, undefined]]);
     expect(intake.accept(catalog, meta)).toMatchObject({ ok: true, change: "new" });
     expect(trustedNodes(registry, 0)).toEqual([node]);

@@ -28,7 +28,7 @@ function fixture() {
 describe("SavedPins", () => {
   test("saves a pin that it learns, and does not take that write for an edit", () => {
     const { saved } = fixture();
-    saved.store.learn([pin(2)]);
+    saved.store.addMissingPins([pin(2)]);
     expect([readPins(stateDir), saved.reloadIfEdited()]).toEqual([[pin(1), pin(2)], false]);
   });
 
@@ -49,7 +49,7 @@ describe("SavedPins", () => {
   test("keeps a pin that it could not save, and saves it when the disk is back", () => {
     const { saved, errors } = fixture();
     rmSync(stateDir, { recursive: true });
-    saved.store.learn([pin(2)]);
+    saved.store.addMissingPins([pin(2)]);
     expect(errors).toEqual([expect.stringContaining("could not write the pinned keys")]);
     mkdirSync(stateDir);
     saved.reconcile();

@@ -69,7 +69,7 @@ describe("syncPins", () => {
   const book = () => new PinStore([pin("n1", 1)]);
   const read = async (pins: PinStore, { api }: ReturnType<typeof consul>) => {
     await syncPins(api, "dc1", { pins, rotations: new RotationReader() }, { consistency: "stale" });
-    return pins.dispute("n1", "dc1");
+    return pins.describeKvConflict("n1", "dc1");
   };
 
   test("keeps a pin that only a stale server lacks", async () => {
@@ -163,7 +163,7 @@ describe("AllowListWatch", () => {
       health: { onResult: (error) => void (error === undefined || seen.push((error as ConsulError).code)) },
       self: { nodeRef: { node: "n1", datacenter: "dc1" }, cadence: { catalogReadMs: 0 } },
     }).run(ending.signal);
-    return { seen, serial: lists.held?.record.serial, kept: kept.document };
+    return { seen, serial: lists.current?.record.serial, kept: kept.document };
   }
 
   test("uses the newest list from disk, file or KV, and saves it", async () => {

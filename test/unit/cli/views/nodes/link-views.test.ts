@@ -15,7 +15,7 @@ import { clusterHealthOf } from "../../../../../src/beacon/diagnosis/verdict.js"
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import { layOutTable } from "../../../../../src/cli/terminal/columns.js";
 import { linksDocument } from "../../../../../src/cli/views/nodes/link-document.js";
-import { LINK_COLUMNS, linkList, sortLinksWorstFirst } from "../../../../../src/cli/views/nodes/link-list.js";
+import { LINK_COLUMNS, linkTable, sortLinksWorstFirst } from "../../../../../src/cli/views/nodes/link-list.js";
 import { linkMatrix } from "../../../../../src/cli/views/nodes/link-matrix.js";
 import { safeJson } from "../../../../../src/cli/terminal/printable.js";
 import { projectRoot } from "../../../../../src/dev/project-root.js";
@@ -56,7 +56,7 @@ const DROP_ORDER = Object.entries(LINK_COLUMNS)
 
 describe("linkTable", () => {
   test("prints one line per pair and never shows an unmeasured value as 0", () => {
-    expect(linkList(links, pipe)).toBe(
+    expect(linkTable(links, pipe)).toBe(
       [
         "NODE    PEER           P50       P95   JITTER      LOSS  LOSS →  LOSS ←  PROBED BY    STATE         AGE",
         "node-1  node-2    10.00 ms  12.00 ms  0.50 ms    !2.00%   2.00%   0.00%  node-1 only  agreed        1 s",
@@ -89,11 +89,11 @@ describe("linkTable", () => {
     expect([countPairs(views), countPairs(views, views[0]), measured.length]).toEqual([6, 3, 3]);
     expect(countPairs([...views, bareView("node-9")])).toBe(6);
     expect(
-      linkList(measured, { ...pipe, unprobed })
+      linkTable(measured, { ...pipe, unprobed })
         .split("\n")
         .at(-1),
     ).toBe("3 other pairs not probed: --all shows all");
-    expect(linkList([], { ...pipe, unprobed: 1 })).toBe(
+    expect(linkTable([], { ...pipe, unprobed: 1 })).toBe(
       "No link is measured yet.\n1 other pair not probed: --all shows all",
     );
     expect(linksDocument(measured, [], unprobed)).toMatchObject({ unprobedPairs: 3 });
@@ -125,7 +125,7 @@ describe("linkTable", () => {
       }),
       linkedView(3, [], { bandwidthTests: [tested(4, "node-4", { kbit: 100_000, hasSent: true })] }),
     ];
-    const lines = linkList(linksOf([a, b, c], NOW_MS), pipe).split("\n");
+    const lines = linkTable(linksOf([a, b, c], NOW_MS), pipe).split("\n");
     expect(lines[0]).toContain("BANDWIDTH");
     expect(lines[1]).toContain("→ at least 940 ← 310 Mbit/s");
     expect(lines[2]).toContain("← refused  none");
@@ -140,7 +140,7 @@ describe("linkTable", () => {
   test("drops columns in order and fits any width of 40 columns or more", () => {
     fc.assert(
       fc.property(fc.integer({ min: 40, max: 130 }), (columns) => {
-        const lines = linkList(links, { columns, color: false, verdict }).split("\n");
+        const lines = linkTable(links, { columns, color: false, verdict }).split("\n");
         const gone = (lines.at(-1) ?? "").startsWith("too narrow for: ")
           ? (lines.at(-1) ?? "").slice(16).split(", ")
           : [];
@@ -151,9 +151,9 @@ describe("linkTable", () => {
   });
 
   test("prints the same text with and without colour", () => {
-    const colored = linkList(links, { columns: 90, color: true, verdict });
+    const colored = linkTable(links, { columns: 90, color: true, verdict });
     // oxlint-disable-next-line no-control-regex -- escape sequences are what is looked for
-    expect(colored.replace(/\u001b\[\d+m/g, "")).toBe(linkList(links, { columns: 90, color: false, verdict }));
+    expect(colored.replace(/\u001b\[\d+m/g, "")).toBe(linkTable(links, { columns: 90, color: false, verdict }));
     expect(colored).toContain("\u001b[32magreed");
   });
 
@@ -162,10 +162,10 @@ describe("linkTable", () => {
     const of = (half: Parameters<typeof linkReportAbout>[1]) =>
       linksOf([linkedView(1, [linkReportAbout(2, half)]), linkedView(2, [linkReportAbout(1, { incoming })])], NOW_MS);
     const [forged, apart] = [of({ outgoing: recordOf(shifted, 64) }), of({ outgoing, rtt: slow })];
-    expect(linkList(forged, { ...pipe, color: true })).toContain("\u001b[31mdisputed: hash-mismatch");
+    expect(linkTable(forged, { ...pipe, color: true })).toContain("\u001b[31mdisputed: hash-mismatch");
     expect(linkMatrix(forged, pipe)).toContain("10.00!");
     expect(apart[0]?.reason).toBe("rtt-apart");
-    expect(linkList(apart, pipe)).toMatch(/both +agreed /);
+    expect(linkTable(apart, pipe)).toMatch(/both +agreed /);
     expect(linkMatrix(apart, pipe)).not.toContain("30.00!");
   });
 });
@@ -224,17 +224,17 @@ describe("linkTable and linkMatrix", () => {
     const link = linksOf(nodes, NOW_MS);
     expect(linkMatrix(link, pipe).split("\n")[1]).toBe("node-1               ?");
     const options = { ...pipe, verdict: clusterHealthOf({ nodes, silent: [], nowMs: NOW_MS }) };
-    expect(linkList(link, options)).toMatch(/node-2 +unmeasured +- +- +0\.00%/);
+    expect(linkTable(link, options)).toMatch(/node-2 +unmeasured +- +- +0\.00%/);
   });
 
   test("explain an empty result if fewer than two nodes are trusted", () => {
-    for (const text of [linkList([], pipe), linkMatrix([], pipe)])
+    for (const text of [linkTable([], pipe), linkMatrix([], pipe)])
       expect(text).toBe("No links to show: fewer than two of these nodes are trusted.");
   });
 
   test("explain that the requested node is untrusted or is the only trusted one", () => {
     const refused = bareView("node-9", { trust: "pin-conflict" });
-    for (const show of [linkList, linkMatrix]) {
+    for (const show of [linkTable, linkMatrix]) {
       expect(show(linksOfNode(refused, [...views, refused], NOW_MS), pipe, refused)).toBe(
         "No links to show: node-9 is not trusted (pin-conflict).",
       );

@@ -1,6 +1,6 @@
 import { withNetworkValues } from "../../../../../src/beacon/quality/peer-measurements.js";
 import { clusterHealthOf } from "../../../../../src/beacon/diagnosis/verdict.js";
-import type { LinkFault, SignedLinkHalf } from "../../../../../src/beacon/records/record.js";
+import type { LinkFault, SignedLinkReport } from "../../../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import { nodeStates } from "../../../../../src/cli/views/nodes/node-state.js";
 import { preferProbeReplies } from "../../../../../src/sidecar/view/cluster-view.js";
@@ -12,7 +12,7 @@ const SEEDS = [1, 2, 3, 4, 5];
 const SINCE = { sinceMs: NOW_MS - 60_000 };
 
 /** Returns five nodes that measure each other. `bad` names the faulty links, such as "1-3". */
-function cluster(bad: readonly string[], fault: LinkFault, half: Partial<SignedLinkHalf> = {}): NodeView[] {
+function cluster(bad: readonly string[], fault: LinkFault, half: Partial<SignedLinkReport> = {}): NodeView[] {
   const isBad = (a: number, b: number) => bad.includes(`${String(Math.min(a, b))}-${String(Math.max(a, b))}`);
   const halves = (seed: number) =>
     SEEDS.filter((peer) => peer !== seed).map((peer) =>

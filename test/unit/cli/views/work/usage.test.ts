@@ -11,7 +11,7 @@ import { projectRoot } from "../../../../../src/dev/project-root.js";
 import { femtoUsdText, usageCsv, usageDocument, usageTable } from "../../../../../src/cli/views/work/usage.js";
 import { bytesText } from "../../../../../src/cli/terminal/format-values.js";
 import type { Signed } from "../../../../../src/beacon/records/envelope.js";
-import { usageOf } from "../../../../../src/beacon/proofs/usage.js";
+import { summarizeUsage } from "../../../../../src/beacon/proofs/usage.js";
 import type { UsageRow, UsageStatement } from "../../../../../src/beacon/proofs/usage-record.js";
 import { identity } from "../../../../harness/records.js";
 import { ALLOCATION, keyOf, PERIOD_MS, row, seenOf, START_MS, statement } from "../../../../harness/usage.js";
@@ -27,7 +27,7 @@ const peerReport = (
   of: Partial<UsageStatement> = {},
 ): Signed<UsageStatement> =>
   statement({ node: "node-2", rows: [], seen: [seenOf(own, { bytesIn, bytesOut, ...more })], ...of }, peer);
-const verdict = (statements: readonly Signed<UsageStatement>[]) => usageOf(statements)[0]?.peers[0]?.verdict;
+const verdict = (statements: readonly Signed<UsageStatement>[]) => summarizeUsage(statements)[0]?.peers[0]?.verdict;
 
 describe("summarizeUsage", () => {
   test.each([
@@ -46,7 +46,10 @@ describe("summarizeUsage", () => {
 
   test("confirms nothing without the peer's report, and leaves a period open until both ends have closed it", () => {
     const said = statement({ rows: [withPeer(0, 40 * MB)] });
-    expect(usageOf([said])[0]).toMatchObject({ confirmed: { bytesOut: 0 }, peers: [{ verdict: "unconfirmed" }] });
+    expect(summarizeUsage([said])[0]).toMatchObject({
+      confirmed: { bytesOut: 0 },
+      peers: [{ verdict: "unconfirmed" }],
+    });
     expect(verdict([said, peerReport(0, 0, {}, { untilMs: START_MS + 1_000 })])).toBe("open");
     expect(
       verdict([statement({ rows: [withPeer(0, 40 * MB)], untilMs: START_MS + 1_000 }), peerReport(0, 40 * MB)]),
@@ -66,7 +69,7 @@ describe("summarizeUsage", () => {
 
   test("confirms the smaller of the two counts in each direction", () => {
     expect(
-      usageOf([statement({ rows: [withPeer(3 * MB, 80 * MB)] }), peerReport(5 * MB, 20 * MB)])[0]?.confirmed,
+      summarizeUsage([statement({ rows: [withPeer(3 * MB, 80 * MB)] }), peerReport(5 * MB, 20 * MB)])[0]?.confirmed,
     ).toEqual({
       bytesIn: 3 * MB,
       bytesOut: 20 * MB,
@@ -83,7 +86,7 @@ describe("summarizeUsage", () => {
       { key: keyOf(peer), node: "node-2", bytesIn: 0, bytesOut: 30 * MB, priceMicroUsdPerGb: 0 },
       { key: keyOf(identity(3)), node: "node-3", bytesIn: 0, bytesOut: 10 * MB },
     ];
-    const [usage] = usageOf([
+    const [usage] = summarizeUsage([
       statement({
         rows: [
           row({
@@ -105,7 +108,7 @@ describe("summarizeUsage", () => {
         const { priceMicroUsdPerGb: _, ...rest } = row({ bytesIn: 1, bytesOut: 999_999_999_999 });
         return priceMicroUsdPerGb === undefined ? rest : { ...rest, priceMicroUsdPerGb };
       });
-      return usageOf([
+      return summarizeUsage([
         statement({ rows: rows.sort((a, b) => (a.priceMicroUsdPerGb ?? -1) - (b.priceMicroUsdPerGb ?? -1)) }),
       ])[0];
     };
@@ -128,7 +131,7 @@ describe("summarizeUsage", () => {
       [early, late, second],
       [second, late, early],
     ])
-      expect(usageOf(order)).toMatchObject([
+      expect(summarizeUsage(order)).toMatchObject([
         { bytesOut: 18, meteredMs: PERIOD_MS, statements: [late.hash, second.hash] },
       ]);
   });

@@ -9,8 +9,8 @@ import { workloadListing } from "../../../../../src/cli/views/nodes/workload-lis
 import { readPolicy } from "../../../../../src/policy/file/policy-file.js";
 import { policyHash } from "../../../../../src/policy/stored-policy.js";
 import { ibrl } from "../../../../../src/proto/messages.js";
-import { messageOf, type NodeStateMessage } from "../../../../../src/api/messages/contract.js";
-import { viewOf } from "../../../../../src/api/client/view-of.js";
+import { buildNodeMessage, type NodeStateMessage } from "../../../../../src/api/messages/contract.js";
+import { verifyNodeMessage } from "../../../../../src/api/client/view-of.js";
 import { readClusterPolicy } from "../../../../../src/features/placement/choose/cluster-policy.js";
 import {
   storeClusterPolicyHash,
@@ -165,21 +165,26 @@ describe("PolicyContext in the node record", () => {
   });
 
   test("appears in the API's node message, and a client trusts it only if it matches the signed record", () => {
-    const message = messageOf(node);
+    const message = buildNodeMessage(node);
     expect(message.policy).toEqual({ policy_id: POLICY.id, tags: ["eu", "gdpr"], enforcement_level: "enforce" });
-    expect(viewOf(message, NOW_MS)).toMatchObject({ trust: "pinned", state: { record: { policy: POLICY } } });
+    expect(verifyNodeMessage(message, NOW_MS)).toMatchObject({
+      trust: "pinned",
+      state: { record: { policy: POLICY } },
+    });
     const forgeries: NodeStateMessage["policy"][] = [
       null,
       { ...message.policy, enforcement_level: "permissive" },
       { ...message.policy, tags: [] },
     ];
     for (const policy of forgeries)
-      expect(viewOf({ ...message, policy: policy ?? null }, NOW_MS)).toMatchObject({
+      expect(verifyNodeMessage({ ...message, policy: policy ?? null }, NOW_MS)).toMatchObject({
         trust: "unverified",
         detail: "readable-mismatch: policy differs from the signed record",
       });
-    const { policy: _, ...bare } = messageOf(bareView("node-9"));
-    expect(viewOf({ ...bare, policy: message.policy ?? null }, NOW_MS)).toMatchObject({ trust: "unverified" });
+    const { policy: _, ...bare } = buildNodeMessage(bareView("node-9"));
+    expect(verifyNodeMessage({ ...bare, policy: message.policy ?? null }, NOW_MS)).toMatchObject({
+      trust: "unverified",
+    });
   });
 
   test("appears in the JSON of cluster metrics and cluster list, as null if absent, and in the text of cluster list", () => {

@@ -113,7 +113,7 @@ describe("Decisions: metrics and logs", () => {
   });
 });
 
-describe("kindOf", () => {
+describe("ruleKindOf", () => {
   test("maps every rule that a policy can have to a known kind", () => {
     const all = {
       rules: {

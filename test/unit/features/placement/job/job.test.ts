@@ -272,7 +272,7 @@ describe("job meta", () => {
     expect(reservedBandwidthKbit(new Map([["ibrl_bandwidth_mbit", text]]))).toBe(kbit);
   });
 
-  test("readMeta returns valid meta or undefined for arbitrary values, and never throws", () => {
+  test("decodeJobMeta returns valid meta or undefined for arbitrary values, and never throws", () => {
     const written = encodeJobMeta(META);
     const corrupted = fc.record({
       key: fc.constantFrom(...Object.keys(written)),
@@ -289,13 +289,16 @@ describe("job meta", () => {
     expect(decodeJobMeta(new Map())).toBeUndefined();
   });
 
-  test.each(["atMs", "moves", "tried", "stopAfterMs", "killMs"])("readMeta drops a placement that lacks %s", (name) => {
-    const { ibrl_placed: written = "", ...others } = encodeJobMeta(META);
-    const corrupted = (value: unknown) => JSON.stringify({ ...(JSON.parse(written) as object), [name]: value });
-    for (const value of [undefined, null]) {
-      const read = decodeJobMeta(new Map(Object.entries({ ...others, ibrl_placed: corrupted(value) })));
-      expect(read?.source).toEqual(META.source);
-      expect(read?.placed).toBeUndefined();
-    }
-  });
+  test.each(["atMs", "moves", "tried", "stopAfterMs", "killMs"])(
+    "decodeJobMeta drops a placement that lacks %s",
+    (name) => {
+      const { ibrl_placed: written = "", ...others } = encodeJobMeta(META);
+      const corrupted = (value: unknown) => JSON.stringify({ ...(JSON.parse(written) as object), [name]: value });
+      for (const value of [undefined, null]) {
+        const read = decodeJobMeta(new Map(Object.entries({ ...others, ibrl_placed: corrupted(value) })));
+        expect(read?.source).toEqual(META.source);
+        expect(read?.placed).toBeUndefined();
+      }
+    },
+  );
 });

@@ -1,6 +1,6 @@
 /** Tests the lower bound for how long a Nomad client has been disconnected. It must never exceed what is certain. */
 import { systemClock } from "../../../../../src/runtime/clock.js";
-import { decodeDisconnectStops } from "../../../../../src/agents/nomad/decode.js";
+import { decodeStopOnDisconnectDelays } from "../../../../../src/agents/nomad/decode.js";
 import { type BlockingCallOptions, NomadError, type NomadNode } from "../../../../../src/agents/nomad/api.js";
 import { ClientDisconnects } from "../../../../../src/features/placement/move/client-disconnects.js";
 import { partialDeps } from "../../../../harness/selection.js";
@@ -8,7 +8,10 @@ import { partialDeps } from "../../../../harness/selection.js";
 const DOWN_AT_MS = 1_795_000_000_000;
 const deadline = { signal: new AbortController().signal, remainingMs: () => 1_000 };
 
-function watching(stops: Partial<ReturnType<typeof decodeDisconnectStops>> | NomadError = {}, version = "1.10.5") {
+function watching(
+  stops: Partial<ReturnType<typeof decodeStopOnDisconnectDelays>> | NomadError = {},
+  version = "1.10.5",
+) {
   const now = { monoMs: 5_000, status: "down", changedAtMs: DOWN_AT_MS };
   const asked: {
     index: string;
@@ -129,7 +132,7 @@ describe("ClientDisconnects", () => {
   });
 });
 
-describe("decodeStopsOnClient", () => {
+describe("decodeStopOnDisconnectDelays", () => {
   test("returns the stop timeouts of a client's allocations, under either name of the setting", () => {
     const allocation = (createdMs: number, group: object) => ({
       TaskGroup: "g",
@@ -141,9 +144,9 @@ describe("decodeStopsOnClient", () => {
         ],
       },
     });
-    expect(decodeDisconnectStops([])).toEqual({ timesMs: [] });
+    expect(decodeStopOnDisconnectDelays([])).toEqual({ timesMs: [] });
     expect(
-      decodeDisconnectStops([
+      decodeStopOnDisconnectDelays([
         allocation(9_000, {}),
         allocation(8_000, { Disconnect: null }),
         allocation(7_000, { Disconnect: { LostAfter: 6e9 } }),
@@ -154,7 +157,7 @@ describe("decodeStopsOnClient", () => {
       allocation(2_000, { Disconnect: { StopOnClientAfter: 30e9 } }),
       allocation(1_000, { StopAfterClientDisconnect: 25e9 }),
     ];
-    expect(decodeDisconnectStops(stops)).toEqual({ newestAtMs: 2_000, timesMs: [30_000, 25_000] });
-    expect(() => decodeDisconnectStops({})).toThrow("allocations is not a list");
+    expect(decodeStopOnDisconnectDelays(stops)).toEqual({ newestAtMs: 2_000, timesMs: [30_000, 25_000] });
+    expect(() => decodeStopOnDisconnectDelays({})).toThrow("allocations is not a list");
   });
 });

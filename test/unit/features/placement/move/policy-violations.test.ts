@@ -53,7 +53,7 @@ describe("PolicyViolations", () => {
     expect((await check(at(0.9))).violationOf("node-1")).toBeUndefined();
   });
 
-  test("agrees with whatMoves: a budget rule causes a move, and rules for new workloads do not", async () => {
+  test("agrees with describeMoveConditions: a budget rule causes a move, and rules for new workloads do not", async () => {
     const rules = { budget: { expected_gb: 10, max_usd: 1 }, min_bandwidth_mbit: 5, anti_affinity: {} };
     const policies = cheap({ rules, grace_s: 0 });
     const decision = await decide({ nodes: [at(0.9)], policies, nowMs: NOW_MS });

@@ -90,7 +90,7 @@ describe("readObservations", () => {
   });
 });
 
-describe("isDrawn", () => {
+describe("isSampledObserver", () => {
   test("selects every observer in a small cluster, and about 100 by the node's seed in a large one", () => {
     expect(isSampledObserver("node-a", "node-b", undefined, OBSERVERS_PER_NODE + 1)).toBe(true);
     expect(isSampledObserver("node-a", "node-b", undefined, OBSERVERS_PER_NODE + 2)).toBe(false);
@@ -102,7 +102,7 @@ describe("isDrawn", () => {
   });
 });
 
-describe("ownDraws", () => {
+describe("observerSeeds", () => {
   test("derives one seed per day from the secret, and announces the next two hours early", () => {
     const secret = Buffer.alloc(32, 7);
     const hours = Array.from({ length: 72 }, (_, hour) => observerSeeds(secret, NOW_MS + hour * 3_600_000));

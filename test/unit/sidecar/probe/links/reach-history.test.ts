@@ -85,7 +85,7 @@ describe("ReachHistory", () => {
     expect(history.list().get("a")).toEqual({}); // One lost probe is not enough.
     clock.advance(8_000);
     expect(history.list().get("a")).toEqual({ silentSinceMs: expect.any(Number) });
-    history.keep(new Set(["b"]));
+    history.retainTargets(new Set(["b"]));
     expect([...history.list().keys()]).toEqual(["b"]);
   });
 

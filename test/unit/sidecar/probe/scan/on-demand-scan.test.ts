@@ -4,7 +4,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { Ajv2020 } from "ajv/dist/2020.js";
-import { SCAN_FIGURES } from "../../../../../src/api/messages/message-codecs.js";
+import { SCAN_FIGURES_CODEC } from "../../../../../src/api/messages/message-codecs.js";
 import { scanDocument, scanRefusalText, scanText } from "../../../../../src/cli/views/probe/scan-output.js";
 import { projectRoot } from "../../../../../src/dev/project-root.js";
 import { ibrl } from "../../../../../src/proto/messages.js";
@@ -87,7 +87,7 @@ async function scan({
   const figures = await Promise.race([scanning, Promise.resolve(undefined)]);
   if (figures === undefined) throw new Error("the scan did not end in time");
   const { ScanFigures: message } = ibrl.v1;
-  const received = SCAN_FIGURES.read(message.decode(message.encode(SCAN_FIGURES.write(figures)).finish()));
+  const received = SCAN_FIGURES_CODEC.read(message.decode(message.encode(SCAN_FIGURES_CODEC.write(figures)).finish()));
   expect(received).toEqual(figures);
   for (const [at, atMs] of sentAtMs.entries())
     if (atMs - (sentAtMs[at - 200] ?? -Infinity) < 999) throw new Error("more than 200 probes in a second");

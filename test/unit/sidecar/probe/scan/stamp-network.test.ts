@@ -10,7 +10,7 @@ import { resolveSettings } from "../../../../../src/settings.js";
 import { DEFAULT_PROBE_SETTINGS, type ProbeEndpoint } from "../../../../../src/sidecar/probe/probe-settings.js";
 import {
   MAX_REQUESTED_SCAN_ROUNDS,
-  NEW_FLOWS,
+  SCAN_FLOW_COUNT,
   type ScanProbe,
   type ScanTarget,
 } from "../../../../../src/sidecar/probe/scan/scan-network.js";
@@ -28,7 +28,7 @@ import {
 } from "../../../../../src/sidecar/probe/stamp/scan-packet.js";
 import { openSourceSocket } from "../../../../../src/sidecar/probe/stamp/source-socket.js";
 import {
-  CLOCK_ERROR,
+  CLOCK_ERROR_ESTIMATE,
   decodeReflectorPacket,
   decodeSenderPacket,
   encodeReflectorPacket,
@@ -51,11 +51,11 @@ afterEach(async () => {
 });
 
 function probeOf(sequence: number, ssid = 0, bytes = 0, timestamp = 1_000n): Buffer {
-  return encodeSenderPacket({ sequence, timestamp, error: CLOCK_ERROR, ssid }, KEY, bytes);
+  return encodeSenderPacket({ sequence, timestamp, error: CLOCK_ERROR_ESTIMATE, ssid }, KEY, bytes);
 }
 
 function flows(count: number): ScanProbe[] {
-  return Array.from({ length: count }, (_, flow) => ({ flow: flow % (NEW_FLOWS + 1) }));
+  return Array.from({ length: count }, (_, flow) => ({ flow: flow % (SCAN_FLOW_COUNT + 1) }));
 }
 
 /** A reflector and a StampNetwork, each with its sockets. The reflector's clock moves only if the test moves it. */

@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { CLOCK_ERROR } from "../../../../../src/sidecar/probe/stamp/stamp-packet.js";
+import { CLOCK_ERROR_ESTIMATE } from "../../../../../src/sidecar/probe/stamp/stamp-packet.js";
 import { ntpFromUnixNs, timestampDifferenceNs } from "../../../../../src/sidecar/probe/stamp/ntp-time.js";
 
 const unixNs = fc.bigInt({ min: 0n, max: 4_000_000_000n * 1_000_000_000n });
@@ -17,19 +17,19 @@ describe("timestampDifferenceNs", () => {
     fc.assert(
       fc.property(unixNs, fc.bigInt({ min: 0n, max: 10n ** 12n }), (time, later) => {
         const [a, b] = [ntpFromUnixNs(time), ntpFromUnixNs(time + later)];
-        expect(timestampDifferenceNs(b, a, CLOCK_ERROR)).toBe(later);
-        expect(timestampDifferenceNs(a, b, CLOCK_ERROR)).toBe(-later);
+        expect(timestampDifferenceNs(b, a, CLOCK_ERROR_ESTIMATE)).toBe(later);
+        expect(timestampDifferenceNs(a, b, CLOCK_ERROR_ESTIMATE)).toBe(-later);
       }),
     );
-    expect(timestampDifferenceNs((1n << 32n) | 5n, (0xffff_ffffn << 32n) | 999_999_995n, 0x4000 | CLOCK_ERROR)).toBe(
-      1_000_000_010n,
-    );
+    expect(
+      timestampDifferenceNs((1n << 32n) | 5n, (0xffff_ffffn << 32n) | 999_999_995n, 0x4000 | CLOCK_ERROR_ESTIMATE),
+    ).toBe(1_000_000_010n);
   });
 });
 
-describe("CLOCK_ERROR", () => {
+describe("CLOCK_ERROR_ESTIMATE", () => {
   test("encodes an error of 0.1 ms", () => {
-    const [scale, multiplier] = [(CLOCK_ERROR >> 8) & 0x3f, CLOCK_ERROR & 0xff];
+    const [scale, multiplier] = [(CLOCK_ERROR_ESTIMATE >> 8) & 0x3f, CLOCK_ERROR_ESTIMATE & 0xff];
     expect(multiplier * 2 ** (scale - 32)).toBeCloseTo(1e-4, 6);
   });
 });

@@ -9,7 +9,7 @@ import { Worker } from "node:worker_threads";
 import { jest } from "@jest/globals";
 import { ProbeEngine } from "../../../../../src/sidecar/probe/probe-engine.js";
 import type { ProbeEndpoint } from "../../../../../src/sidecar/probe/probe-settings.js";
-import { CLOCK_ERROR, encodeSenderPacket } from "../../../../../src/sidecar/probe/stamp/stamp-packet.js";
+import { CLOCK_ERROR_ESTIMATE, encodeSenderPacket } from "../../../../../src/sidecar/probe/stamp/stamp-packet.js";
 import type { Flood, FloodResult } from "../../../../harness/flooding-worker.js";
 import { retainedHeapBytes } from "../../../../harness/heap.js";
 import { FAST_PROBING, ProberBench } from "../../../../harness/prober-bench.js";
@@ -19,7 +19,7 @@ jest.setTimeout(60_000);
 const KNOWN = "127.0.0.2";
 const STRANGER = "127.0.0.77";
 const key = Buffer.alloc(32, 1);
-const probe = { sequence: 1, timestamp: 1n, error: CLOCK_ERROR, ssid: 1 };
+const probe = { sequence: 1, timestamp: 1n, error: CLOCK_ERROR_ESTIMATE, ssid: 1 };
 const authentic = encodeSenderPacket(probe, key);
 const forged = encodeSenderPacket(probe, Buffer.alloc(32, 2));
 /** The packets are: valid, signed with another key, unauthenticated, too short, empty, and too long. */

@@ -8,7 +8,7 @@ import {
 } from "../../../../../src/sidecar/probe/probe-settings.js";
 import { Reflector } from "../../../../../src/sidecar/probe/stamp/reflector.js";
 import {
-  CLOCK_ERROR,
+  CLOCK_ERROR_ESTIMATE,
   decodeReflectorPacket,
   encodeSenderPacket,
   type HmacKey,
@@ -17,7 +17,7 @@ import { ManualProbeClock } from "../../../../harness/probe-clock.js";
 
 const from = { address: "192.0.2.1", port: 5000 };
 const known: KnownSender = { id: "a", address: "192.0.2.1" };
-const error = CLOCK_ERROR;
+const error = CLOCK_ERROR_ESTIMATE;
 
 function probe(sequence: number, options: { ssid?: number; key?: HmacKey; lengthBytes?: number } = {}): Buffer {
   const { ssid = 7, key, lengthBytes } = options;

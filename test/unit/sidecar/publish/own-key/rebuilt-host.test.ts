@@ -57,7 +57,7 @@ describe("TrustPolicy with a reinstalled node", () => {
   test("follows rotations from the new key, and an older entry does not restore that key", () => {
     const { pins, allow, admits } = reader();
     allow(2);
-    pins.follow([rotation(2, 3, 13)]);
+    pins.applyRotations([rotation(2, 3, 13)]);
     allow(2, 2);
     expect(admits(3, "n1", 13).ok).toBe(true);
     expect(admits(2, "n1", 14)).toMatchObject({ reason: "superseded-key" });
