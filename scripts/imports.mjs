@@ -43,7 +43,6 @@ const source = process.argv[2] ?? join(import.meta.dirname, "../src");
 const imports = new Map(
   readdirSync(source, { recursive: true })
     .filter((file) => /\.(tsx?|js)$/.test(file) && !file.endsWith(".d.ts"))
-    .sort()
     .map((file) => [file, importsOf(file)]),
 );
 const problems = [...layerProblems(), ...circles()];
