@@ -27,16 +27,16 @@ export async function runSidecar(
   for (const fields of mistypedVariables(process.env)) logger.warn(fields, "an unknown variable has no effect");
   const runtime = createRuntime(logger, async () => (await readInterfaces()).value, version);
   // The features check their settings first, because the core writes to the state directory.
-  const placementInputs = loadPlacementConfig(settings, runtime);
-  const federationInputs = loadFederationConfig(settings);
+  const placementConfig = loadPlacementConfig(settings, runtime);
+  const federationConfig = loadFederationConfig(settings);
 
   const core = await createCore(settings, runtime, signal, formerKey);
   const effectiveSettings = withEarlierDefaults(settings, logger);
   const runRecords = createRunRecords(core, effectiveSettings);
   await core.run([
-    createPlacement(core, placementInputs),
+    createPlacement(core, placementConfig),
     runRecords,
     createBandwidth(core, effectiveSettings, runRecords.traffic),
-    createFederation(core, federationInputs),
+    createFederation(core, federationConfig),
   ]);
 }

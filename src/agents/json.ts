@@ -82,7 +82,7 @@ export function decodeEntries<T>(
     } catch (error) {
       if (!(error instanceof ShapeError)) throw error;
       problem = error;
-      skip({ item: entryLabel(entry), reason: error.message });
+      skip({ item: nameForErrorMessage(entry), reason: error.message });
       return [];
     }
   });
@@ -90,7 +90,7 @@ export function decodeEntries<T>(
   return decoded;
 }
 
-function entryLabel(entry: unknown): string {
+function nameForErrorMessage(entry: unknown): string {
   const { Node, Key, ID, Name } = (entry ?? {}) as JsonObject;
   const names = [Node, (Node as JsonObject | null | undefined)?.["Node"], Key, ID, Name];
   return excerpt(names.find((name): name is string => typeof name === "string" && name !== "") ?? "an unnamed entry");

@@ -7,7 +7,7 @@ import { createPublicKey } from "node:crypto";
 import { closeSync, existsSync, openSync, readSync, statSync } from "node:fs";
 import { readTextFile } from "../agents/read-file.js";
 import { parsePathSetting } from "../agents/setting-text.js";
-import { invalidEnteredKeyReason } from "../beacon/trust/named-key.js";
+import { strictKeyCheckFailure } from "../beacon/trust/named-key.js";
 import { SettingsError } from "./setting-values.js";
 
 const HEX_KEY = /^[0-9a-fA-F]{64}$/;
@@ -31,7 +31,7 @@ export function readPublicKeys(flag: string, given: readonly string[]): Readonly
     return items.every((item) => HEX_KEY.test(item)) ? items : readKeysFromFile(flag, parsePathSetting(flag, text));
   });
   for (const key of keys) {
-    const fault = invalidEnteredKeyReason(Buffer.from(key, "hex"));
+    const fault = strictKeyCheckFailure(Buffer.from(key, "hex"));
     if (fault !== null) throw new SettingsError(flag, `${key} is not an ed25519 public key (${fault})`);
   }
   return new Set(keys.map((key) => key.toLowerCase()));

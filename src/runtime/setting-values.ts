@@ -28,9 +28,8 @@ export interface SettingSpec {
   group: string;
   default?: string;
   /**
-   * The field is set for a list whose items can contain commas: `names` are plain texts, and `keys` are public keys
-   * that key-files.ts parses later. Such a list is split at commas only if it is given as one string, as in an
-   * environment variable.
+   * The field is set if one item of the list can contain a comma, so the value of a repeated flag is not split. Only a
+   * single string, such as an environment variable, is split at commas. key-files.ts parses `keys` later.
    */
   items?: "keys" | "names";
   /** A setting of the kind `choice` must have one of these values. */

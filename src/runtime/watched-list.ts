@@ -11,7 +11,7 @@ export type BlockingQuery<T> = (options: BlockingQueryOptions) => Promise<{ valu
 /** This pause limits the query rate if the list changes often. */
 const MIN_QUERY_INTERVAL_MS = 1_000;
 
-export class WatchedList<T> {
+export class BlockingQueryCache<T> {
   #cached: { value: T; index: string } | undefined;
   #watchController: AbortController | undefined;
 

@@ -6,7 +6,7 @@ import { Point } from "@noble/ed25519";
 import { invalidKeyReason, type InvalidKeyReason } from "../records/keys.js";
 
 /** Returns why the key is invalid, or null if an ordinary key generator could have produced it. */
-export function invalidEnteredKeyReason(key: Uint8Array): InvalidKeyReason | "not-on-the-curve" | "torsion" | null {
+export function strictKeyCheckFailure(key: Uint8Array): InvalidKeyReason | "not-on-the-curve" | "torsion" | null {
   const fault = invalidKeyReason(key);
   if (fault !== null) return fault;
   try {

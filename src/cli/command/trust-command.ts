@@ -4,7 +4,7 @@
  */
 import { Flags, type Interfaces } from "@oclif/core";
 import { trimAndUnquote } from "../../agents/setting-text.js";
-import { invalidEnteredKeyReason } from "../../beacon/trust/named-key.js";
+import { strictKeyCheckFailure } from "../../beacon/trust/named-key.js";
 import { NAME_RULE } from "../../beacon/records/record.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
 import type { HostStateDir } from "../local/find-state-dir.js";
@@ -82,7 +82,7 @@ export function parsePublicKeyArgument(given: string): string {
     throw new UsageError(
       `${JSON.stringify(text.slice(0, 80))} is not a public key. Write all 64 hex digits; the key ID is only the first 16.`,
     );
-  const fault = invalidEnteredKeyReason(Buffer.from(text, "hex"));
+  const fault = strictKeyCheckFailure(Buffer.from(text, "hex"));
   if (fault !== null) throw new UsageError(`${text} is not a valid public key: ${fault}`);
   return text.toLowerCase();
 }

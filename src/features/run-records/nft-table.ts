@@ -163,7 +163,7 @@ export class NftTable {
 
   #errorFromStderr(): NftError {
     const stderr = this.#stderr.replace(/\s+/g, " ").trim();
-    // nft repeats this error in fragments, so a clear message replaces its output.
+    // Without the capability, nft's own output is long and confusing, so it is replaced.
     if (/not permitted/i.test(stderr)) return new NftError("permission", "this needs the capability CAP_NET_ADMIN");
     return new NftError("refused", `nft: ${stderr === "" ? "the process has ended, and its table is gone" : stderr}`);
   }

@@ -129,7 +129,7 @@ export function booleanRuleDescription(name: RuleKind, unknown: MissingValueHand
   return { name, unit: "yes-no", sense: "min", limit: 1, unknown };
 }
 
-/** This rule excludes a node that is down, in every mode. A node without a sidecar has an unknown value and passes. */
+/** This rule excludes a node that is down, even if the policy is permissive. A node without a sidecar passes. */
 export const ALIVE_RULE: Rule = {
   statement: booleanRuleDescription("alive", "neutral"),
   column: standardColumn("alive"),

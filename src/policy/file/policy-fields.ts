@@ -277,7 +277,7 @@ export const VERSION_2_FIELDS = {
       }),
       min_saving_usd: number(
         "US dollars",
-        "Minimum saving on the traffic in rules.budget.expected_gb. By default, no saving is required.",
+        "Minimum amount that a move must save, for the traffic volume that rules.budget.expected_gb states. By default, no saving is required.",
       ),
       dry_run: flag("If true, the placement leader only logs the moves that it would make. Default: true."),
     },

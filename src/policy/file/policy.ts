@@ -48,8 +48,8 @@ export interface TrafficPart {
 }
 
 /**
- * Says which jobs' allocations ("copies") anti_affinity and spread count, and over which nodes. An empty `jobs` list
- * means the workload's own job.
+ * The rules `anti_affinity` and `spread` count the allocations of `jobs` in each group of nodes, and `by` defines the
+ * groups. An empty `jobs` list means the workload's own job.
  */
 export interface CopyGroup {
   by: "node" | "datacenter" | "link";

@@ -12,7 +12,7 @@ import type {
   NomadNode,
 } from "../../agents/nomad/api.js";
 import type { Clock } from "../../runtime/clock.js";
-import { WatchedList } from "../../runtime/watched-list.js";
+import { BlockingQueryCache } from "../../runtime/watched-list.js";
 import { measured, type Reading, awaitReading, unmeasured } from "./reading.js";
 
 export type LocalNomadApi = Pick<NomadApi, "self" | "node" | "allocations" | "waitingEvaluations">;
@@ -90,8 +90,8 @@ const NEVER_ABORTED = new AbortController().signal;
 
 interface NodeWatches {
   nodeId: string;
-  node: WatchedList<NomadNode>;
-  allocations: WatchedList<AllocationList>;
+  node: BlockingQueryCache<NomadNode>;
+  allocations: BlockingQueryCache<AllocationList>;
   /** The node was last found to have no waiting evaluations at this monotonic time. */
   noEvaluationsAtMs?: number;
 }
@@ -139,7 +139,7 @@ export class CachingNomad implements LocalNomadApi {
     this.#watches?.node.forget();
     this.#watches?.allocations.forget();
     const watch = <T extends { index: string }>(query: (options: NomadCallOptions) => Promise<T>) =>
-      new WatchedList(
+      new BlockingQueryCache(
         async (options) => {
           const value = await query(options);
           return { value, index: value.index };

@@ -15,7 +15,7 @@ import type { Self } from "../self/self.js";
 import type { WatchTelemetry } from "./watch-telemetry.js";
 import { type CatalogNode, type ConsulApi, type ReadResult, type ServiceInstance } from "../../agents/consul/api.js";
 import { NO_BLOCKING_INDEX, rejectIfFilteredByAcl } from "../../agents/consul/complete-read.js";
-import { type BlockingQuery, WatchedList } from "../../runtime/watched-list.js";
+import { type BlockingQuery, BlockingQueryCache } from "../../runtime/watched-list.js";
 import { PinRefresher } from "./pin-refresher.js";
 import type { RecordIntake } from "./record-intake.js";
 import type { RotationReader } from "./rotation-reader.js";
@@ -68,14 +68,14 @@ export class Watcher {
   readonly #lastBeacons = new Map<string, string>();
   /** These nodes have published a new beacon since the last `takeChanged()`. */
   #changed = new Set<string>();
-  readonly #nodes: WatchedList<readonly CatalogNode[]>;
+  readonly #nodes: BlockingQueryCache<readonly CatalogNode[]>;
   readonly #pinRefresher: PinRefresher;
 
   constructor(private readonly deps: WatcherDeps) {
     const { consul, clock, pins, rotations, observer, self } = deps;
     const readNodes: BlockingQuery<readonly CatalogNode[]> = (options) =>
       rejectIfFilteredByAcl(consul.nodes({ ...options, consistency: "stale" }), "catalog.nodes", "node:read");
-    this.#nodes = new WatchedList(readNodes, clock, () => {});
+    this.#nodes = new BlockingQueryCache(readNodes, clock, () => {});
     this.#pinRefresher = new PinRefresher({ consul, clock, pins, rotations, observer, self });
   }
 

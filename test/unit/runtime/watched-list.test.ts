@@ -1,10 +1,10 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { WatchedList } from "../../../src/runtime/watched-list.js";
+import { BlockingQueryCache } from "../../../src/runtime/watched-list.js";
 
-describe("WatchedList", () => {
+describe("BlockingQueryCache", () => {
   test("runs one blocking query after two concurrent first reads, and none after forget()", async () => {
     let waiting = 0;
-    const list = new WatchedList(
+    const list = new BlockingQueryCache(
       async ({ signal, index }) => {
         if (index === undefined) return { value: "all", index: "7" };
         waiting += 1;

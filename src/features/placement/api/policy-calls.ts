@@ -8,13 +8,13 @@ import type { ServiceNodes } from "../../../policy/evaluate/candidates.js";
 import { DECISION_ID_RULE } from "../../../policy/decision/decision-document.js";
 import { POLICY_HASH_RULE, POLICY_NAME_RULE } from "../../../policy/stored-policy.js";
 import type { ibrl } from "../../../proto/messages.js";
-import type { PolicyRequests } from "../choose/policy-requests.js";
+import type { PolicyRequestHandler } from "../choose/policy-requests.js";
 import type { StoredDocument, StoredRecords } from "../choose/stored-records.js";
 import type { PoliciesDefinition } from "../../../api/messages/service-definition.js";
 import { CallError, type Handlers } from "../../../api/server/calls.js";
 
 export interface PolicyService {
-  requests: Pick<PolicyRequests, "decide" | "put">;
+  requests: Pick<PolicyRequestHandler, "decide" | "put">;
   stored: StoredRecords;
   /** Returns the policy from --cluster-policy, or undefined if there is none. */
   clusterPolicy: () => StoredDocument | undefined;

@@ -7,7 +7,7 @@ import type { PlacementConfig } from "../inputs.js";
 import { wasmObserver } from "./policy-telemetry.js";
 import { Decisions } from "./decisions.js";
 import { PolicyQueries } from "./policy-queries.js";
-import { PolicyRequests } from "./policy-requests.js";
+import { PolicyRequestHandler } from "./policy-requests.js";
 import { findServiceNodes } from "./service-nodes.js";
 import { storedRecordsInConsul, type StoredRecords } from "./stored-records.js";
 
@@ -48,7 +48,7 @@ export function createPolicyComponents(
     stored,
     wasm,
     service: {
-      requests: new PolicyRequests({ consul, decisions, self, nodes, clock, wasm }),
+      requests: new PolicyRequestHandler({ consul, decisions, self, nodes, clock, wasm }),
       stored,
       services: (names, options) => findServiceNodes(consul, names, options),
       maySubmit: (token, signal) => nomad.maySubmit(token, inputs.settings.jobDrivers, signal),

@@ -44,7 +44,7 @@ export interface PolicyRequestsDeps {
   wasm: WasmHostOptions;
 }
 
-export class PolicyRequests {
+export class PolicyRequestHandler {
   constructor(private readonly deps: PolicyRequestsDeps) {}
 
   /**

@@ -60,7 +60,7 @@ export class ClientDisconnects {
   readonly #disconnected = new Map<string, DisconnectedClient>();
 
   /** The map holds the connected clients by Nomad node ID, each with the index for the next blocking query. */
-  readonly #connected = new Map<string, string>();
+  readonly #queryIndexByConnectedClient = new Map<string, string>();
 
   /** The map holds the reads in flight by Nomad node ID, so that all workloads of a node share one read. */
   readonly #pendingReads = new Map<string, Promise<Disconnect | undefined>>();
@@ -94,10 +94,10 @@ export class ClientDisconnects {
     const { status, statusChangedAtMs, index, attributes } = client;
     if (!DISCONNECTED_STATUSES.has(status)) {
       this.#disconnected.delete(nodeId);
-      this.#connected.set(nodeId, index);
+      this.#queryIndexByConnectedClient.set(nodeId, index);
       return undefined;
     }
-    this.#connected.delete(nodeId);
+    this.#queryIndexByConnectedClient.delete(nodeId);
     let known = this.#disconnected.get(nodeId);
     // If the client's status has changed since the last read, the client might have reconnected in between.
     if (known?.statusChangedAtMs !== statusChangedAtMs) {
@@ -141,8 +141,8 @@ export class ClientDisconnects {
     const { nomad, clock } = this.deps;
     const waiting = childController(signal);
     const until = waiting.signal;
-    const watched = [...this.#connected].slice(0, MAX_WATCHED_CLIENTS);
-    this.#connected.clear();
+    const watched = [...this.#queryIndexByConnectedClient].slice(0, MAX_WATCHED_CLIENTS);
+    this.#queryIndexByConnectedClient.clear();
     const pause = clock.sleep(ms, until);
     const changes = watched.map(([nodeId, index]) =>
       nomad.node(nodeId, { signal: until, index, waitMs: Math.ceil(ms) }).then(
@@ -156,7 +156,7 @@ export class ClientDisconnects {
 
   forget(): void {
     this.#disconnected.clear();
-    this.#connected.clear();
+    this.#queryIndexByConnectedClient.clear();
   }
 }
 

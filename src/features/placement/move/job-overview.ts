@@ -9,7 +9,7 @@ import type { JobAllocation, ListedJob, NomadJob, NomadJobs } from "../../../age
 import { rejectIfFilteredByAcl } from "../../../agents/consul/complete-read.js";
 import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
 import type { Clock } from "../../../runtime/clock.js";
-import { type BlockingQuery, WatchedList } from "../../../runtime/watched-list.js";
+import { type BlockingQuery, BlockingQueryCache } from "../../../runtime/watched-list.js";
 import type { PlacementSettings } from "../settings.js";
 import { type PlacedJob, toPlacedJob } from "./job-check.js";
 import type { NodeLiveness } from "./move-rules.js";
@@ -29,10 +29,10 @@ export interface JobOverviewDeps {
 }
 
 export class JobOverview {
-  readonly #jobList: WatchedList<ListedJob[]>;
-  readonly #allocations: WatchedList<JobAllocation[]>;
-  readonly #catalogNodes: WatchedList<ReadonlySet<string>>;
-  readonly #failedNodes: WatchedList<readonly string[]>;
+  readonly #jobList: BlockingQueryCache<ListedJob[]>;
+  readonly #allocations: BlockingQueryCache<JobAllocation[]>;
+  readonly #catalogNodes: BlockingQueryCache<ReadonlySet<string>>;
+  readonly #failedNodes: BlockingQueryCache<readonly string[]>;
   readonly #jobs = new Map<string, NomadJob>();
   /**
    * The map holds, for each node that is missing from Consul's catalog, the monotonic time when that was first seen.
@@ -42,7 +42,7 @@ export class JobOverview {
 
   constructor(private readonly deps: JobOverviewDeps) {
     const { nomad, consul, clock, onChange } = deps;
-    const watch = <T>(query: BlockingQuery<T>) => new WatchedList(query, clock, onChange);
+    const watch = <T>(query: BlockingQuery<T>) => new BlockingQueryCache(query, clock, onChange);
     this.#jobList = watch((options) => nomad.jobs(JOB_PREFIX, options));
     this.#allocations = watch((options) => nomad.allocationsOf(JOB_PREFIX, options));
     this.#catalogNodes = watch(async (options) => {

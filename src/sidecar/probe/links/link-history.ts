@@ -42,14 +42,14 @@ export class LinkHistory {
    * The list says which 5-minute step each position of the ring buffer holds. It keeps values that were written under a
    * wrong clock out of the day's results.
    */
-  readonly #stepAtPosition: number[];
+  readonly #timeStepByRingIndex: number[];
   /** This is the number of the 5-minute step that was written last. */
   #lastWrittenStep: number;
 
   constructor(kept: SavedHistory = { steps: [], links: new Map() }) {
     this.#links = new Map([...kept.links].filter(([, values]) => values.length === STEPS_PER_DAY * BYTES_PER_STEP));
-    this.#stepAtPosition = Array.from({ length: STEPS_PER_DAY }, (_, place) => kept.steps[place] ?? 0);
-    this.#lastWrittenStep = Math.max(...this.#stepAtPosition);
+    this.#timeStepByRingIndex = Array.from({ length: STEPS_PER_DAY }, (_, place) => kept.steps[place] ?? 0);
+    this.#lastWrittenStep = Math.max(...this.#timeStepByRingIndex);
   }
 
   /**
@@ -82,7 +82,7 @@ export class LinkHistory {
     return Array.from({ length: STEPS_PER_DAY }, (_, i) => {
       const step = stepNumberOf(atMs) - STEPS_PER_DAY + 1 + i;
       const place = step % STEPS_PER_DAY;
-      return this.#stepAtPosition[place] === step
+      return this.#timeStepByRingIndex[place] === step
         ? decodeStepStats(values.subarray(place * BYTES_PER_STEP, (place + 1) * BYTES_PER_STEP), a > b)
         : undefined;
     });
@@ -94,7 +94,7 @@ export class LinkHistory {
   usualUs(a: string, b: string): number | undefined {
     const values = this.#links.get(linkKey(a, b));
     if (values === undefined) return undefined;
-    const times = this.#stepAtPosition
+    const times = this.#timeStepByRingIndex
       .map((step, place) =>
         step > this.#lastWrittenStep - STEPS_PER_DAY && step <= this.#lastWrittenStep
           ? (values[place * BYTES_PER_STEP] ?? 0)
@@ -106,7 +106,7 @@ export class LinkHistory {
   }
 
   all(): SavedHistory {
-    return { steps: this.#stepAtPosition, links: this.#links };
+    return { steps: this.#timeStepByRingIndex, links: this.#links };
   }
 
   /**
@@ -116,8 +116,8 @@ export class LinkHistory {
   #beginStep(step: number): number {
     const place = step % STEPS_PER_DAY;
     this.#lastWrittenStep = step;
-    if (this.#stepAtPosition[place] === step) return place;
-    this.#stepAtPosition[place] = step;
+    if (this.#timeStepByRingIndex[place] === step) return place;
+    this.#timeStepByRingIndex[place] = step;
     for (const [key, values] of this.#links) {
       values.fill(0, place * BYTES_PER_STEP, (place + 1) * BYTES_PER_STEP);
       if (values.every((byte) => byte === 0)) this.#links.delete(key);

@@ -34,7 +34,7 @@ const BAD_LOSS_RATIO = 0.0075;
 const MIN_LOST_PROBES_FOR_BAD_LINK = 40;
 const MIN_LOSS_EVENTS_FOR_BAD_LINK = 12;
 /** A trial (a burst of test probes) also ends after this many losses if its loss rate is far below BAD_LOSS_RATIO. */
-const LOSSES_TO_END_SLIGHT_TRIAL = 10;
+const LOSSES_TO_END_LOW_LOSS_BURST = 10;
 const MIN_LOSSES_FOR_SLIGHT_FAULT = 5;
 /** After this many losses, a running trial (a burst of test probes) can report a suspected fault. */
 const MIN_LOSSES_FOR_SUSPICION = 4;
@@ -94,7 +94,7 @@ export class LinkLoss {
   get needsProbes(): boolean {
     const trial = this.#lossTrial;
     if (trial === undefined || isBad(trial)) return false;
-    if (trial.events >= LOSSES_TO_END_SLIGHT_TRIAL && lossRatioOf(trial) < BAD_LOSS_RATIO / 2) return false;
+    if (trial.events >= LOSSES_TO_END_LOW_LOSS_BURST && lossRatioOf(trial) < BAD_LOSS_RATIO / 2) return false;
     // Each loss extends the trial by this many probes. At the baseline loss rate, losses are too rare to keep it going.
     const perEvent = Math.min(EXTRA_TRIAL_PROBES_PER_LOSS, 0.5 / this.#baselineRatio());
     // A link without loss is the reference for the node's other links, so its trial is not capped.
@@ -139,7 +139,7 @@ export class LinkLoss {
    * Ends the trial (a burst of test probes) early if it has shown a bad link, which needs no comparison with other
    * links.
    */
-  concludeTrialIfLinkIsBad(): void {
+  endBurstIfLinkIsBad(): void {
     if (this.#lossTrial !== undefined && isBad(this.#lossTrial)) this.#beginFault(this.#lossTrial, true);
   }
 
@@ -148,7 +148,7 @@ export class LinkLoss {
    * loss is compared.
    */
   concludeTrial(others: readonly LossCounts[]): void {
-    this.concludeTrialIfLinkIsBad();
+    this.endBurstIfLinkIsBad();
     const trial = this.#lossTrial;
     if (trial === undefined) return;
     if (this.#fault === undefined && losesMoreThanOthers(trial, others)) return this.#beginFault(trial, false);

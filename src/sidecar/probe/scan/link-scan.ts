@@ -98,7 +98,7 @@ export class LinkScan {
     const flow = replies.lastIndexOf(true);
     if (flow === STEADY_FLOW) return this.#checkNewFlows(sinceMs);
     this.#faults.delete("new-flows");
-    const arePathsDecided = await this.#checkPaths(replies, sinceMs);
+    const arePathsDecided = await this.#updateBadPathsFault(replies, sinceMs);
     const [packetBytes, tcp] = await Promise.all([
       this.#checkPacketSize(flow, isThorough, sinceMs),
       testTcp(network, this.target),
@@ -142,7 +142,7 @@ export class LinkScan {
     }
     await Promise.all(underWay);
     const paths = findBadPaths(results);
-    if (paths === undefined) return this.loss.concludeTrialIfLinkIsBad();
+    if (paths === undefined) return this.loss.endBurstIfLinkIsBad();
     this.#badPaths = { sinceMs, cleanChecks: 0, ...paths };
     this.loss.reset();
   }
@@ -167,7 +167,7 @@ export class LinkScan {
   }
 
   /** Returns false while bad paths seem to be repaired, and another check has to confirm that. */
-  async #checkPaths(replies: readonly boolean[], atMs: number): Promise<boolean> {
+  async #updateBadPathsFault(replies: readonly boolean[], atMs: number): Promise<boolean> {
     const paths = this.#badPaths;
     if (paths === undefined) {
       this.loss.add(PROBES_PER_ROUND, countLost(replies), atMs);

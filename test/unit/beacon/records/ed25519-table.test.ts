@@ -8,7 +8,7 @@ import { hashes, Point, verify as nobleVerify } from "@noble/ed25519";
 import { projectRoot } from "../../../../src/dev/project-root.js";
 import { BEACON, verifyRecord } from "../../../../src/beacon/records/envelope.js";
 import { verifySignature, type InvalidKeyReason, invalidKeyReason } from "../../../../src/beacon/records/keys.js";
-import { invalidEnteredKeyReason } from "../../../../src/beacon/trust/named-key.js";
+import { strictKeyCheckFailure } from "../../../../src/beacon/trust/named-key.js";
 import { ibrl } from "../../../../src/proto/messages.js";
 import { context } from "../../../harness/records.js";
 
@@ -22,7 +22,7 @@ interface SignatureCase {
   message: string;
   signature: string;
   published?: string;
-  named: ReturnType<typeof invalidEnteredKeyReason>;
+  named: ReturnType<typeof strictKeyCheckFailure>;
   /** The value is null if versions of Node.js disagree. */
   nodeCrypto: boolean | null;
   nobleStrict: boolean;
@@ -34,7 +34,7 @@ interface KeyCase {
   key: string;
   /** The value is null if the key is valid, or if only a signature check shows that it is not. */
   fault: InvalidKeyReason | null;
-  named: ReturnType<typeof invalidEnteredKeyReason>;
+  named: ReturnType<typeof strictKeyCheckFailure>;
 }
 
 const read = (name: string): unknown =>
@@ -59,10 +59,10 @@ const acceptedByNoble = ({ publicKey, message, signature }: SignatureCase) => {
   }
 };
 
-describe("invalidKeyReason and invalidEnteredKeyReason", () => {
+describe("invalidKeyReason and strictKeyCheckFailure", () => {
   test.each(keys)("classify the key of $what as $named", ({ key, fault, named }) => {
     expect(invalidKeyReason(bytes(key))).toBe(fault);
-    expect(invalidEnteredKeyReason(bytes(key))).toBe(named);
+    expect(strictKeyCheckFailure(bytes(key))).toBe(named);
     const envelope = ibrl.v1.Envelope.encode({
       public_key: bytes(key),
       payload_type: 1,
@@ -91,7 +91,7 @@ describe("verifySignature", () => {
       Buffer,
       Buffer,
     ];
-    expect(invalidEnteredKeyReason(key)).toBe(vector.named);
+    expect(strictKeyCheckFailure(key)).toBe(vector.named);
     if (vector.nodeCrypto !== null) expect(acceptedByNode(vector)).toBe(vector.nodeCrypto);
     expect(acceptedByNoble(vector)).toBe(vector.nobleStrict);
 
