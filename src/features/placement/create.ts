@@ -19,7 +19,7 @@ import { ChosenNodeCheck } from "./choose/recheck.js";
 import { ReservationStore } from "./choose/reservations.js";
 import { EligibilityKeeper } from "./eligibility/eligibility-keeper.js";
 import { classifyNodes } from "./eligibility/node-conditions.js";
-import type { PlacementConfig } from "./inputs.js";
+import type { PlacementConfig } from "./config.js";
 import { JobPlacement } from "./job-placement.js";
 import { JobLocks } from "./job/job-locks.js";
 import { loadTemplates } from "./job/job-template.js";

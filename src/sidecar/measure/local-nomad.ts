@@ -12,7 +12,7 @@ import type {
   NomadNode,
 } from "../../agents/nomad/api.js";
 import type { Clock } from "../../runtime/clock.js";
-import { BlockingQueryCache } from "../../runtime/watched-list.js";
+import { BlockingQueryCache } from "../../runtime/blocking-query-cache.js";
 import { measured, type Reading, awaitReading, unmeasured } from "./reading.js";
 
 export type LocalNomadApi = Pick<NomadApi, "self" | "node" | "allocations" | "waitingEvaluations">;

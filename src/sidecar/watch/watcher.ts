@@ -15,7 +15,7 @@ import type { Self } from "../self/self.js";
 import type { WatchTelemetry } from "./watch-telemetry.js";
 import { type CatalogNode, type ConsulApi, type ReadResult, type ServiceInstance } from "../../agents/consul/api.js";
 import { NO_BLOCKING_INDEX, rejectIfFilteredByAcl } from "../../agents/consul/complete-read.js";
-import { type BlockingQuery, BlockingQueryCache } from "../../runtime/watched-list.js";
+import { type BlockingQuery, BlockingQueryCache } from "../../runtime/blocking-query-cache.js";
 import { PinRefresher } from "./pin-refresher.js";
 import type { RecordIntake } from "./record-intake.js";
 import type { RotationReader } from "./rotation-reader.js";

@@ -3,7 +3,7 @@ import type { Core } from "../../../feature.js";
 import type { WasmHostOptions } from "../../../policy/wasm/wasm-host.js";
 import type { PolicyService } from "../api/policy-calls.js";
 import { storeClusterPolicyHash } from "../earlier-releases.js";
-import type { PlacementConfig } from "../inputs.js";
+import type { PlacementConfig } from "../config.js";
 import { wasmObserver } from "./policy-telemetry.js";
 import { Decisions } from "./decisions.js";
 import { PolicyQueries } from "./policy-queries.js";

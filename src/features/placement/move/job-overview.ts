@@ -9,7 +9,7 @@ import type { JobAllocation, ListedJob, NomadJob, NomadJobs } from "../../../age
 import { rejectIfFilteredByAcl } from "../../../agents/consul/complete-read.js";
 import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
 import type { Clock } from "../../../runtime/clock.js";
-import { type BlockingQuery, BlockingQueryCache } from "../../../runtime/watched-list.js";
+import { type BlockingQuery, BlockingQueryCache } from "../../../runtime/blocking-query-cache.js";
 import type { PlacementSettings } from "../settings.js";
 import { type PlacedJob, toPlacedJob } from "./job-check.js";
 import type { NodeLiveness } from "./move-rules.js";

@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { BlockingQueryCache } from "../../../src/runtime/watched-list.js";
+import { BlockingQueryCache } from "../../../src/runtime/blocking-query-cache.js";
 
 describe("BlockingQueryCache", () => {
   test("runs one blocking query after two concurrent first reads, and none after forget()", async () => {
