@@ -121,8 +121,8 @@ export class ConsulHealth {
   #consulOutages(): DependencyOutage[] {
     const agent = this.#currentOutage("consul-agent", this.#agent);
     if (agent?.reason === "no-answer") return [agent];
-    // Of several outages with the same reason, only the first is kept. The agent comes last, because a refused read of
-    // the catalog matters more.
+    // Only the first outage is kept for each reason. The agent comes last, because a refused read of the catalog
+    // matters more.
     const all = [
       this.#currentOutage("consul-servers", this.#servers),
       this.#currentOutage("consul-catalog", this.#healthByRead.catalog),
