@@ -35,6 +35,7 @@ const LAYERS = [
   "sidecar/earlier-releases.ts",
   "runtime/",
   "agents/",
+  "beacon/diagnosis/",
   "beacon/",
   "proto/",
 ];

@@ -1,5 +1,4 @@
 /** Holds what is needed only to work with sidecars, files and programs of releases 0.1 and 0.2. Pure. */
-import type { FindingKind } from "./diagnosis/kinds.js";
 import { omitUndefined } from "./omit-undefined.js";
 import type { CurrentLinkValues, SignedLinkReport } from "./records/record.js";
 
@@ -11,26 +10,6 @@ export const RELEASE_0_1_RTT_COMPARISON = { toleranceUs: 1_000, minReplies: 0 };
 
 /** Release 0.2 knows only these faults, and treats a link with any of them as bad. The worst is first. */
 export const RELEASE_0_2_LINK_FAULTS = ["no-answer", "loss", "slow"] as const;
-
-/** Programs written for release 0.2 know only these kinds of findings (diagnosed network problems). */
-export type Release02FindingKind = (typeof RELEASE_0_2_LINK_FAULTS)[number] | "disputed";
-
-/** Maps a kind of finding to the closest one that release 0.2 has. */
-export function toRelease02FindingKind(kind: FindingKind): Release02FindingKind {
-  switch (kind) {
-    case "probe-port":
-    case "no-answer":
-      return "no-answer";
-    case "slow":
-    case "late-tail":
-    case "host-stalled":
-      return "slow";
-    case "disputed":
-      return kind;
-    default:
-      return "loss";
-  }
-}
 
 /**
  * Derives a link's current loss, round-trip time and jitter for a report of release 0.1 or 0.2, which lacks them. They

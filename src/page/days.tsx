@@ -5,7 +5,7 @@
 import { signal } from "@preact/signals";
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { FaultLevel } from "../beacon/diagnosis/kinds.js";
-import { isInterruption } from "../beacon/diagnosis/past.js";
+import { isInterruption } from "../beacon/diagnosis/history/past.js";
 import { isLossy, isSlow } from "../beacon/diagnosis/link-issue.js";
 import { LINKS_PER_NODE, type ClusterHealth } from "../beacon/diagnosis/verdict.js";
 import type { ListedFault } from "../cli/views/nodes/fault-list.js";

@@ -1,6 +1,6 @@
 /** Holds the page's state as signals: the cluster as the sidecar streams it, and what the user has selected. */
 import { computed, signal } from "@preact/signals";
-import { isInterruption } from "../beacon/diagnosis/past.js";
+import { isInterruption } from "../beacon/diagnosis/history/past.js";
 import type { LinkIssue } from "../beacon/diagnosis/link-issue.js";
 import type { PastFault } from "../beacon/diagnosis/verdict.js";
 import type { ListedFault } from "../cli/views/nodes/fault-list.js";

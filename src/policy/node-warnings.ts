@@ -2,7 +2,7 @@
  * Finds the nodes that the cluster's health summary warns about. Recent warnings count too, because packet loss often
  * comes and goes. decide.ts chooses such a node only if no other can run the workload.
  */
-import { FAULT_MERGE_WINDOW_MS } from "../beacon/diagnosis/fault-log.js";
+import { FAULT_MERGE_WINDOW_MS } from "../beacon/diagnosis/detect/fault-log.js";
 import { clusterHealthOf } from "../beacon/diagnosis/verdict.js";
 import type { ClusterCache } from "../beacon/quality/cluster-cache.js";
 import { measuredLinks } from "../beacon/quality/links.js";

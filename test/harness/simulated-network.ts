@@ -2,7 +2,7 @@
  * Simulates hosts on a network in virtual time. The scanner, the detectors, the fault log, the publishing rule and the
  * diagnosis are the production code. Packets, Consul's gossip and the delivery of records are modelled.
  */
-import { FaultLog } from "../../src/beacon/diagnosis/fault-log.js";
+import { FaultLog } from "../../src/beacon/diagnosis/detect/fault-log.js";
 import { type ClusterHealth, clusterHealthOf } from "../../src/beacon/diagnosis/verdict.js";
 import { median } from "../../src/beacon/quality/statistics.js";
 import type { ProbeSample } from "../../src/beacon/quality/statistics.js";
@@ -11,10 +11,9 @@ import type { NodeView } from "../../src/beacon/trust/node-view.js";
 import { omitUndefined } from "../../src/beacon/omit-undefined.js";
 import { choosePeers } from "../../src/sidecar/probe/choose-peers.js";
 import { ReachHistory } from "../../src/sidecar/probe/links/reach-history.js";
-import { SCAN_FLOW_COUNT, type ScanNetwork, type ScanTarget } from "../../src/sidecar/probe/scan/scan-network.js";
-import { Scanner } from "../../src/sidecar/probe/scan/scanner.js";
 import { hasStateChanged } from "../../src/sidecar/publish/significance.js";
 import { type Random, seededRandom } from "./seeded-random.js";
+import { PROBE_BYTES, SimulatedScans } from "./simulated-scans.js";
 import { VirtualTime } from "./virtual-time.js";
 
 /** Describes one round trip that host `from` initiates. Hosts are numbered from 1. */
@@ -30,9 +29,7 @@ export interface Packet {
 /** Returns the extra delay of a round trip in milliseconds, or undefined if the packet is lost. */
 export type Impairment = (packet: Packet) => number | undefined;
 
-const PROBE_BYTES = 140;
 const STARTED_MS = 1_795_464_000_000;
-const TIMEOUT_MS = 1_000;
 const REPORT_INTERVAL_S = 5;
 const PUBLISH_INTERVAL_MS = 100_000;
 const WARM_UP_PROBES = 30;
@@ -91,7 +88,7 @@ interface Link {
   peerStarts: number;
 }
 
-class SimulatedHost implements ScanNetwork {
+export class SimulatedHost {
   readonly name: string;
   /** The host signs these state fields in addition to its links. */
   readonly stateFields: Partial<NodeState> = { scanMtu: 1_500 };
@@ -102,15 +99,13 @@ class SimulatedHost implements ScanNetwork {
   forge: (half: SignedLinkReport) => SignedLinkReport = (half) => half;
   writes = 0;
   starts = 0;
-  #scanner!: Scanner;
+  /** The scans hold the scanner and the source ports. A restart replaces them. */
+  scans!: SimulatedScans;
   #reach!: ReachHistory;
   #faults!: FaultLog;
   #links!: Link[];
   #published: NodeState | undefined;
-  #steadyPort = 0;
-  #flows = { users: 0, ports: [] as number[] };
   #secondsWithoutGossip = 0;
-  #probesThisSecond = 0;
 
   constructor(
     private readonly network: SimulatedNetwork,
@@ -124,13 +119,11 @@ class SimulatedHost implements ScanNetwork {
   }
 
   restart(): void {
-    const { time: clock, random } = this.network;
-    this.#scanner?.setTargets([]);
-    this.#scanner = new Scanner({ network: this, clock, random, intervalMs: 1_000, onResult: rethrow });
+    this.scans?.scanner.setTargets([]);
+    this.scans = new SimulatedScans(this.network, this);
     [this.#reach, this.#faults] = [new ReachHistory(), new FaultLog()];
     const link = { sequence: 0, replies: 0, warmUpProbesLeft: WARM_UP_PROBES, peerStarts: 0 };
     this.#links = this.peers.map((peer) => ({ peer, waiting: [], ...link }));
-    this.#steadyPort = this.#randomPort();
     this.starts += 1;
     this.sidecar = "running";
   }
@@ -146,50 +139,11 @@ class SimulatedHost implements ScanNetwork {
     return { ...view, ...fault } as unknown as NodeView;
   }
 
-  async withFlows<T>(_: ScanTarget, scan: () => Promise<T>): Promise<T> {
-    if (this.#flows.users++ === 0)
-      this.#flows.ports = Array.from({ length: SCAN_FLOW_COUNT }, () => this.#randomPort());
-    return scan().finally(() => (this.#flows.users -= 1));
-  }
-
-  exchange(...[target, probes, askRounds = 0]: Parameters<ScanNetwork["exchange"]>) {
-    const { network } = this;
-    const peer = network.host(target.port);
-    const times = probes.map(({ flow, bytes = PROBE_BYTES }) => {
-      this.sent.scanBytes += bytes;
-      this.#probesThisSecond += 1;
-      const sourcePort = this.#flows.ports[flow - 1] ?? this.#steadyPort;
-      const packet = { from: this.number, to: peer.number, sourcePort, isNewFlow: flow > 0, bytes };
-      return peer.sidecar === "running" ? network.roundTrip({ protocol: "probe", ...packet }) : undefined;
-    });
-    const waits = times.map((ms) => ms ?? TIMEOUT_MS);
-    const started = network.time.sleep(Math.min(...waits));
-    if (askRounds > 0 && times.some((ms) => ms !== undefined))
-      void started.then(() => peer.#scanner.onScanRequest(this.name, askRounds));
-    return { started, replies: network.time.sleep(Math.max(...waits)).then(() => times.map((ms) => ms !== undefined)) };
-  }
-
-  async handshake({ port: to }: { port: number }) {
-    const packet = { from: this.number, to, sourcePort: this.#randomPort(), isNewFlow: true, bytes: 60 };
-    this.sent.scanBytes += 4 * packet.bytes;
-    // The kernel sends the SYN twice within the timeout.
-    const [ms] = [0, 1_000].flatMap((afterMs) => {
-      const rttMs = this.network.roundTrip({ protocol: "tcp", ...packet });
-      return rttMs === undefined ? [] : [afterMs + rttMs];
-    });
-    await this.network.time.sleep(ms ?? 1_500);
-    return ms === undefined ? ("blocked" as const) : ("connected" as const);
-  }
-
-  #randomPort(): number {
-    return 32_768 + Math.floor(this.network.random() * 28_000);
-  }
-
   #tick(second: number): void {
     const { network } = this;
     network.time.after(1_000, () => this.#tick(second + 1));
-    this.sent.maxProbesPerS = Math.max(this.sent.maxProbesPerS, this.#probesThisSecond);
-    this.#probesThisSecond = 0;
+    this.sent.maxProbesPerS = Math.max(this.sent.maxProbesPerS, this.scans.probesThisSecond);
+    this.scans.probesThisSecond = 0;
     const gossip = { protocol: "gossip", from: this.number, sourcePort: 8_301, isNewFlow: false, bytes: 100 } as const;
     const isGossiping =
       this.sidecar !== "frozen" && this.peers.some((to) => network.roundTrip({ to, ...gossip }) !== undefined);
@@ -203,11 +157,11 @@ class SimulatedHost implements ScanNetwork {
     const peer = this.network.host(link.peer);
     const count = (sample: ProbeSample): void => {
       this.#reach.add([{ id: peer.name, sample }]);
-      this.#scanner.onSample(peer.name, sample);
+      this.scans.scanner.onSample(peer.name, sample);
     };
     if (link.lost !== undefined) count(link.lost);
     delete link.lost;
-    const packet = { from: this.number, to: link.peer, sourcePort: this.#steadyPort, isNewFlow: false };
+    const packet = { from: this.number, to: link.peer, sourcePort: this.scans.steadyPort, isNewFlow: false };
     const rttMs = this.network.roundTrip({ protocol: "probe", bytes: PROBE_BYTES, ...packet });
     this.sent.steadyBytes += PROBE_BYTES;
     const head = { sequence: link.sequence, sentAtMs: this.network.time.nowMs() };
@@ -230,16 +184,16 @@ class SimulatedHost implements ScanNetwork {
     const nowMs = network.time.nowMs();
     const peers = this.peers.map((number) => network.host(number));
     const callers = network.hosts.filter((host) => host.peers.includes(this.number) && !peers.includes(host));
-    const targetsOf = (hosts: readonly SimulatedHost[]) => hosts.flatMap((host) => this.#targetOf(host) ?? []);
-    this.#scanner.setTargets(targetsOf(peers), targetsOf(callers));
-    const scans = this.#scanner.results();
+    const targetsOf = (hosts: readonly SimulatedHost[]) => hosts.flatMap((host) => this.scans.targetOf(host) ?? []);
+    this.scans.scanner.setTargets(targetsOf(peers), targetsOf(callers));
+    const scans = this.scans.scanner.results();
     const links = peers.map(({ name: peer }) => ({ peer, probes: this.#reach.probes(peer), scan: scans.get(peer) }));
     this.#faults.updateFaults(
       links.map((link) => ({ usualUs: undefined, ...link })),
       nowMs,
       true,
     );
-    this.#scanner.tick();
+    this.scans.scanner.tick();
     const reports = links.flatMap(({ peer, probes, scan }): SignedLinkReport[] => {
       const lost = probes.filter(({ outcome }) => outcome === "lost").length;
       const us = median(probes.slice(-30).map((probe) => (probe.outcome === "received" ? probe.rttUs : undefined)));
@@ -275,16 +229,4 @@ class SimulatedHost implements ScanNetwork {
     this.#published = state;
     this.writes += 1;
   }
-
-  /** Returns the scan target for a host. The model uses the host's number as its port. */
-  #targetOf({ name, number: port, stateFields: says, isFailed }: SimulatedHost): ScanTarget | undefined {
-    if (says.scanMtu === undefined || this.stateFields.scanMtu === undefined) return undefined;
-    const at = { address: name, port };
-    const mtu = Math.min(says.scanMtu, this.stateFields.scanMtu);
-    return { id: name, key: new Uint8Array(), mtu, gossip: at, isFailed, ...at };
-  }
-}
-
-function rethrow(error?: Error): void {
-  if (error !== undefined) throw error;
 }

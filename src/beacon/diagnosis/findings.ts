@@ -8,7 +8,7 @@ import { median } from "../quality/statistics.js";
 import type { NodeView } from "../trust/node-view.js";
 import { omitUndefined } from "../omit-undefined.js";
 import { compareKinds, type FindingKind, type FaultLevel, FAULT_CLASSIFICATION } from "./kinds.js";
-import { commonStartMs } from "./episodes.js";
+import { commonStartMs } from "./history/episodes.js";
 import {
   type LinkEndNames,
   endsOf,

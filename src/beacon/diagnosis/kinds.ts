@@ -54,3 +54,23 @@ export function compareKinds(
     FINDING_KINDS.indexOf(a.kind) - FINDING_KINDS.indexOf(b.kind)
   );
 }
+
+/** Programs written for release 0.2 know only these kinds of findings (diagnosed network problems). */
+export type Release02FindingKind = "no-answer" | "loss" | "slow" | "disputed";
+
+/** Maps a kind of finding to the closest one that release 0.2 has. */
+export function toRelease02FindingKind(kind: FindingKind): Release02FindingKind {
+  switch (kind) {
+    case "probe-port":
+    case "no-answer":
+      return "no-answer";
+    case "slow":
+    case "late-tail":
+    case "host-stalled":
+      return "slow";
+    case "disputed":
+      return kind;
+    default:
+      return "loss";
+  }
+}

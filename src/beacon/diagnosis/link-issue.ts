@@ -5,8 +5,14 @@
 import { provesFalseReport } from "../quality/join.js";
 import type { LinkEnd, LinkNode, LinkView } from "../quality/links.js";
 import type { LinkFault } from "../records/record.js";
-import { compareKinds, type FindingKind, type FaultLevel, FAULT_CLASSIFICATION } from "./kinds.js";
-import { type Release02FindingKind, toRelease02FindingKind } from "../earlier-releases.js";
+import {
+  compareKinds,
+  type FindingKind,
+  type FaultLevel,
+  FAULT_CLASSIFICATION,
+  type Release02FindingKind,
+  toRelease02FindingKind,
+} from "./kinds.js";
 
 export interface LinkIssue extends Omit<LinkFault, "what" | "sinceMs"> {
   kind: FindingKind;

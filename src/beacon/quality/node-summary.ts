@@ -9,7 +9,7 @@
  * Latency and jitter are medians over the peers. Loss counts only if several peers show it, because the loss on a
  * single path belongs to that link and not to either node.
  */
-import { binomialTail } from "../diagnosis/binomial.js";
+import { binomialTail } from "./binomial.js";
 import { omitUndefined } from "../omit-undefined.js";
 import { median, type LinkSummary } from "./statistics.js";
 

@@ -136,7 +136,7 @@ const currentValuesFields = {
   /** While the link has a packet loss fault, this counts the probes that were lost on the way to the peer and back. */
   direction: allOrNone({ forwardLost: uint32Field, backwardLost: uint32Field }),
 };
-/** One of a link's two nodes reports this current loss, round-trip time and jitter (quality/present.ts). */
+/** One of a link's two nodes reports this current loss, round-trip time and jitter (diagnosis/detect/present.ts). */
 export interface CurrentLinkValues extends RecordOf<typeof currentValuesFields> {}
 
 const reportFields = {

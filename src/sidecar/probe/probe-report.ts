@@ -1,5 +1,5 @@
 /** Defines the samples and periodic reports that a ProbeEngine emits. All of them can be structured-cloned. */
-import type { ScanResult } from "../../beacon/diagnosis/fault-log.js";
+import type { ScanResult } from "../../beacon/diagnosis/detect/loss.js";
 import type { ExchangeRecord } from "../../beacon/quality/exchange.js";
 import type { LinkSummary, ProbeSample } from "../../beacon/quality/statistics.js";
 import type { IncomingSession, ReflectorCounters } from "./stamp/reflector.js";

@@ -3,7 +3,7 @@
  * with hold-down, so that noise and flapping links cause no Raft writes. Other changes, such as capabilities, workloads
  * or the probe address, count at once.
  */
-import { hasFaultSeverityChanged } from "../../beacon/quality/present.js";
+import { hasFaultSeverityChanged } from "../../beacon/diagnosis/detect/present.js";
 import type {
   Beacon,
   LinkFault,

@@ -2,7 +2,7 @@
  * Remembers the faults that a node reported, after its state has expired or was deleted. A past fault is diagnosed from
  * the reports of all nodes, so its diagnosis would otherwise change when one of them dies.
  */
-import { faultsByPeer } from "../../beacon/diagnosis/signed-faults.js";
+import { faultsByPeer } from "../../beacon/diagnosis/history/signed-faults.js";
 import type { NodeState, SignedLinkReport } from "../../beacon/records/record.js";
 import { isRejected, isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import type { Signed } from "../../../src/beacon/records/envelope.js";
 import { type BandwidthTest, isNotInFuture, type LinkFault } from "../../../src/beacon/records/record.js";
 import type { UsageStatement } from "../../../src/beacon/proofs/usage-record.js";
-import { FaultLog } from "../../../src/beacon/diagnosis/fault-log.js";
+import { FaultLog } from "../../../src/beacon/diagnosis/detect/fault-log.js";
 import { ProbeWindow } from "../../../src/beacon/quality/window.js";
 import { Observations } from "../../../src/sidecar/probe/links/observations.js";
 import { BandwidthTesting, type BandwidthTestingDeps } from "../../../src/features/bandwidth/testing.js";

@@ -4,8 +4,9 @@
  */
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
 import type { FaultLevel } from "../../../beacon/diagnosis/kinds.js";
-import { isInterruption } from "../../../beacon/diagnosis/past.js";
-import type { UnresponsiveHost, PastFault, ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
+import { isInterruption } from "../../../beacon/diagnosis/history/past.js";
+import type { UnresponsiveHost } from "../../../beacon/diagnosis/members.js";
+import type { PastFault, ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import { findingText, linkIssueText } from "../../../beacon/diagnosis/wording.js";
 import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { printable } from "../../terminal/printable.js";

@@ -3,7 +3,7 @@
  * that lists nodes. The JSON follows the conventions of documents.ts.
  */
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
-import { toRelease02FindingKind } from "../../../beacon/earlier-releases.js";
+import { toRelease02FindingKind } from "../../../beacon/diagnosis/kinds.js";
 import type { LinkTestSummary } from "../../../beacon/diagnosis/test-coverage.js";
 import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import type { PastFault, ClusterHealth } from "../../../beacon/diagnosis/verdict.js";

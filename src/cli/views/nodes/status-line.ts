@@ -4,7 +4,7 @@
  */
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
 import type { FaultLevel } from "../../../beacon/diagnosis/kinds.js";
-import { isInterruption } from "../../../beacon/diagnosis/past.js";
+import { isInterruption } from "../../../beacon/diagnosis/history/past.js";
 import { compareIssues, type LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import {
   adviceText,
@@ -14,7 +14,8 @@ import {
   timeText,
   linkIssueText,
 } from "../../../beacon/diagnosis/wording.js";
-import type { UnresponsiveHost, PastFault, ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
+import type { UnresponsiveHost } from "../../../beacon/diagnosis/members.js";
+import type { PastFault, ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import type { NodeView, DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { formatUtcTime, formatSinceUtc } from "../../../beacon/time-text.js";
 import type { TableOptions } from "../../terminal/columns.js";

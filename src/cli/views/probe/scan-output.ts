@@ -3,7 +3,7 @@
  * run never counts as passed. schemas/probe.schema.json describes the JSON.
  */
 import type { FindingKind } from "../../../beacon/diagnosis/kinds.js";
-import { toRelease02FindingKind } from "../../../beacon/earlier-releases.js";
+import { toRelease02FindingKind } from "../../../beacon/diagnosis/kinds.js";
 import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import { adviceText, bytesText, percentText, timeText } from "../../../beacon/diagnosis/wording.js";
 import type { ProbedHost } from "../../../api/messages/message-codecs.js";

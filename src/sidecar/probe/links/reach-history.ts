@@ -2,7 +2,7 @@
  * Keeps the newest probes to each peer, and tells which peers reply at this moment. It works on single probes, because
  * the prober's periodic summary covers half a minute, during which a dead peer would still seem to reply.
  */
-import type { CountedProbe } from "../../../beacon/diagnosis/fault-log.js";
+import type { CountedProbe } from "../../../beacon/diagnosis/detect/probes.js";
 import { UNRESPONSIVE_AFTER_PROBES } from "../../../beacon/quality/node-summary.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { TargetSample } from "../probe-report.js";

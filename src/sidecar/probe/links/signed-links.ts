@@ -1,9 +1,9 @@
 /** Turns the prober's measurements into what this node signs: its summary, link reports, faults and observations. */
 import { PROBES_PER_CHUNK, type ExchangeRecord, newestChunks } from "../../../beacon/quality/exchange.js";
-import { FaultLog } from "../../../beacon/diagnosis/fault-log.js";
-import { endFaultAsUnobserved } from "../../../beacon/diagnosis/signed-faults.js";
+import { FaultLog } from "../../../beacon/diagnosis/detect/fault-log.js";
+import { endFaultAsUnobserved } from "../../../beacon/diagnosis/history/signed-faults.js";
 import { type NodeSummary, summarizeNode, isPeerUnresponsive } from "../../../beacon/quality/node-summary.js";
-import { currentValuesOf } from "../../../beacon/quality/present.js";
+import { currentValuesOf } from "../../../beacon/diagnosis/detect/present.js";
 import { peerScoreFromReport } from "../../../beacon/quality/reputation.js";
 import {
   type LinkFault,

@@ -5,7 +5,7 @@
  * select the suspect flows, and the odd rounds test them with a binomial tail. If all flows lose equally, the odd
  * rounds' losses hit the suspects only by chance.
  */
-import { binomialTail } from "../../../beacon/diagnosis/binomial.js";
+import { binomialTail } from "../../../beacon/quality/binomial.js";
 
 export interface BadPaths {
   /** The share of the flows that is affected. */

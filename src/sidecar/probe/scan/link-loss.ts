@@ -6,7 +6,7 @@
  * and `slight-loss` below that if the link loses more than the node's other links. Otherwise the loss was chance. A
  * CUSUM ends the fault after enough probes without that loss. A trial can also run during a fault.
  */
-import { binomialTail } from "../../../beacon/diagnosis/binomial.js";
+import { binomialTail } from "../../../beacon/quality/binomial.js";
 import type { LinkFault } from "../../../beacon/records/record.js";
 
 export interface LossCounts {

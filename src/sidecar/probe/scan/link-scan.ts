@@ -7,7 +7,7 @@
  *
  * scanner.ts decides when a link is checked.
  */
-import type { ScanResult } from "../../../beacon/diagnosis/fault-log.js";
+import type { ScanResult } from "../../../beacon/diagnosis/detect/loss.js";
 import type { FaultCode, LinkFault, ScanCoverage } from "../../../beacon/records/record.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";

@@ -6,7 +6,7 @@
  * asks each peer to scan back. Within seconds the diagnosis knows which links share the fault, and has a second
  * signature for it.
  */
-import type { ScanResult } from "../../../beacon/diagnosis/fault-log.js";
+import type { ScanResult } from "../../../beacon/diagnosis/detect/loss.js";
 import type { ProbeSample } from "../../../beacon/quality/statistics.js";
 import { LinkScan } from "./link-scan.js";
 import { PROBES_PER_ROUND, RoundScheduler, type RoundSchedulerDeps } from "./round-scheduler.js";

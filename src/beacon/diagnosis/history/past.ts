@@ -4,12 +4,14 @@
  * Signed faults are grouped into episodes, one kind at a time and the worst kind first. Faults that a node, a boundary
  * or the whole cluster explains become one episode (wide-episodes.ts). Each remaining fault is an episode of its link.
  */
-import { omitUndefined } from "../omit-undefined.js";
+import { omitUndefined } from "../../omit-undefined.js";
 import { commonStartMs, type Episode, buildEpisode, groupBy, mergeEpisodes, overlapMs } from "./episodes.js";
-import { compareKinds, FAULT_LEVELS } from "./kinds.js";
-import { compareIssues, type LinkIssue } from "./link-issue.js";
-import { endsOf, type FaultLocation } from "./places.js";
-import type { SignedFault, SignedFaults } from "./signed-faults.js";
+import { compareKinds, FAULT_LEVELS } from "../kinds.js";
+import { compareIssues, type LinkIssue } from "../link-issue.js";
+import { endsOf, type FaultLocation } from "../places.js";
+import type { NodeView } from "../../trust/node-view.js";
+import type { Diagnosis } from "../diagnosis.js";
+import { type SignedFault, type SignedFaults, signedFaultsOf } from "./signed-faults.js";
 import { findMultiLinkEpisodes } from "./wide-episodes.js";
 
 export interface PastFault
@@ -30,20 +32,40 @@ export interface PastFault
 /** The list of past faults has at most this many bad ones and this many degraded ones. */
 const MAX_PAST_FAULTS = 100;
 
+export interface History {
+  /** These faults ended in the last day. The newest is first. */
+  ended: readonly PastFault[];
+  /** The map has, for each unresponsive node, since when its peers have had no reply, if they have signed that. */
+  outageStartsMs: ReadonlyMap<string, number>;
+}
+
+export function historyOf(
+  nodes: readonly NodeView[],
+  { missed, known }: Pick<Diagnosis, "missed" | "known">,
+  nowMs: number,
+): History {
+  const down = new Set(
+    [
+      ...known.filter(({ what }) => what === "down"),
+      ...missed.filter(({ cause, what }) => cause === undefined && what !== "agent-down"),
+    ].map(({ node }) => node),
+  );
+  const signed = signedFaultsOf(nodes, (node) => down.has(node), nowMs);
+  const outages = signed.faults.filter(({ kind, isLasting }) => isLasting && kind === "no-answer");
+  const starts = groupBy(outages, ({ to }) => to.name).map(
+    (faults) => [faults[0].to.name, commonStartMs(faults.map(({ sinceMs }) => sinceMs))] as const,
+  );
+  return { ended: pastFaults(signed, nowMs), outageStartsMs: new Map(starts) };
+}
+
 /** Returns the faults that have ended, newest first. */
-export function pastFaults(signed: SignedFaults, nowMs: number): PastFault[] {
+function pastFaults(signed: SignedFaults, nowMs: number): PastFault[] {
   const ended = groupIntoEpisodes(signed)
     .filter(({ faults, sinceMs }) => sinceMs <= nowMs && !faults.some(({ isLasting }) => isLasting))
     .map(episodeToPastFault)
     .sort((a, b) => b.untilMs - a.untilMs);
   const newest = new Set(groupBy(ended, ({ level }) => level).flatMap((all) => all.slice(0, MAX_PAST_FAULTS)));
   return ended.filter((fault) => newest.has(fault));
-}
-
-/** Returns since when the node's peers have had no reply from it. The result is empty until a peer signs that. */
-export function outageStartOf(node: string, { faults }: SignedFaults): { silentSinceMs?: number } {
-  const outages = faults.filter(({ kind, to, isLasting }) => isLasting && kind === "no-answer" && to.name === node);
-  return outages.length === 0 ? {} : { silentSinceMs: commonStartMs(outages.map(({ sinceMs }) => sinceMs)) };
 }
 
 /** Returns whether the fault is a single outage that was too short to raise an alarm. */

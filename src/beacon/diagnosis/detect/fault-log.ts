@@ -1,59 +1,28 @@
 /**
  * Tracks the faults that a node signs for its links, with their start and end. It combines what the regular probes show
- * (detectors.ts) with what scans found. It does no I/O and reads no clock.
+ * (delay.ts, loss.ts, outages.ts) with what scans found. It does no I/O and reads no clock.
  *
  * If most links of a node turn bad at once, the cause may be the node itself or something that all links share. Such
  * faults are held back for a minute unless a scan confirms them, and their links are undecided meanwhile. If the node
  * is the cause, its peers report the fault without waiting.
  */
-import { UNRESPONSIVE_AFTER_PROBES } from "../quality/node-summary.js";
-import { MAX_FAULTS, MAX_FAULTS_OUTSIDE_LINK_REPORTS } from "../records/link-codec.js";
-import { type FaultCode, isNotInFuture, type LinkFault, type PeerFault, type ScanCoverage } from "../records/record.js";
+import { UNRESPONSIVE_AFTER_PROBES } from "../../quality/node-summary.js";
+import { MAX_FAULTS, MAX_FAULTS_OUTSIDE_LINK_REPORTS } from "../../records/link-codec.js";
+import { type FaultCode, isNotInFuture, type LinkFault, type PeerFault } from "../../records/record.js";
 import {
-  type CountedProbe,
-  type Interruption,
-  detectInterruptions,
-  isClearlyHealthy,
-  isLost,
-  lastBadProbeMs,
   detectLateTail,
-  firstProbeAfterLoss,
-  detectLoss,
-  MIN_PROBES,
-  recentMedianRttUs,
-  firstProbeAfterOutage,
-  detectOutage,
   detectSlightDelay,
-  firstProbeAfterSlowness,
   detectSlowness,
-} from "./detectors.js";
-import { FAULT_CLASSIFICATION } from "./kinds.js";
-import { endFaultAsUnobserved } from "./signed-faults.js";
-
-export type { CountedProbe };
-
-/**
- * A scan tests a link with extra probes: from many source ports, with large packets and with TCP. This is what a link's
- * scans have found so far.
- */
-export interface ScanResult {
-  faults: readonly LinkFault[];
-  /** The field is absent until a scan has succeeded. */
-  coverage?: ScanCoverage;
-  /**
-   * `sent` counts the probes since the link's last loss fault began or ended. `events` counts the lost ones, but at
-   * most two per scan round (link-loss.ts).
-   */
-  counts?: { sent: number; events: number };
-  /** The field is true if a TCP handshake succeeded although no probe got a reply. */
-  tcpPasses: boolean;
-  /** The field is true while a burst of probes measures how much the link loses, and on which paths. */
-  isBursting?: boolean;
-  /**
-   * The field is true while this link is being scanned to see whether it shares a fault of another link of this node.
-   */
-  isUndecided?: true;
-}
+  firstProbeAfterSlowness,
+  isClearlyHealthy,
+  lastBadProbeMs,
+  recentMedianRttUs,
+} from "./delay.js";
+import { detectLoss, firstProbeAfterLoss, type ScanResult } from "./loss.js";
+import { detectInterruptions, detectOutage, firstProbeAfterOutage, type Interruption } from "./outages.js";
+import { type CountedProbe, isLost, MIN_PROBES } from "./probes.js";
+import { FAULT_CLASSIFICATION } from "../kinds.js";
+import { endFaultAsUnobserved } from "../history/signed-faults.js";
 
 export interface ProbedLink {
   /** This is the other node's name. */

@@ -2,10 +2,10 @@
  * Collects every fault that the nodes signed, including those about nodes that are down or gone, and corrects their end
  * times. past.ts builds the list of past faults from them. Pure.
  */
-import type { LinkFault, NodeState } from "../records/record.js";
-import { isTrusted, type NodeView } from "../trust/node-view.js";
-import type { LinkEndNames, HostLabels } from "./places.js";
-import { linkKeyOf, type LinkIssue, issueFromFault, withoutFaultsCausedByBadPaths } from "./link-issue.js";
+import type { LinkFault, NodeState } from "../../records/record.js";
+import { isTrusted, type NodeView } from "../../trust/node-view.js";
+import type { LinkEndNames, HostLabels } from "../places.js";
+import { linkKeyOf, type LinkIssue, issueFromFault, withoutFaultsCausedByBadPaths } from "../link-issue.js";
 
 /** The node `from` signed this fault. While the fault is active, `untilMs` is the current time. */
 export interface SignedFault extends LinkIssue {

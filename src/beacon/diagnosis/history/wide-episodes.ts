@@ -3,8 +3,8 @@
  * moments in time, and locates the faults of each moment by the same rules as current faults (places.ts). Pure.
  */
 import { type Episode, buildEpisode, groupBy, mergeEpisodes, overlapMs, type TimeSpan } from "./episodes.js";
-import type { LinkIssue } from "./link-issue.js";
-import { endsOf, type FaultLocation, locateFaults } from "./places.js";
+import type { LinkIssue } from "../link-issue.js";
+import { endsOf, type FaultLocation, locateFaults } from "../places.js";
 import type { ProbedPair, SignedFault, SignedFaults } from "./signed-faults.js";
 
 /** One link can notice the beginning or the end of an episode this much later than the others. */

@@ -2,7 +2,7 @@
  * Builds episodes from the link faults that nodes signed. An episode is one period during which one link, node or part
  * of the network was faulty. Pure.
  */
-import type { FaultLocation } from "./places.js";
+import type { FaultLocation } from "../places.js";
 import type { SignedFault } from "./signed-faults.js";
 
 export interface TimeSpan {

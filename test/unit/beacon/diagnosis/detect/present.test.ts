@@ -1,18 +1,18 @@
 /** Tests a link's current values: what one end signs, and how a reader combines both ends. */
-import type { CountedProbe } from "../../../../src/beacon/diagnosis/detectors.js";
-import { FaultLog } from "../../../../src/beacon/diagnosis/fault-log.js";
-import { linksIncludingDownNodes } from "../../../../src/beacon/diagnosis/unanswered.js";
-import { clusterHealthOf } from "../../../../src/beacon/diagnosis/verdict.js";
-import { withNetworkValues } from "../../../../src/beacon/quality/peer-measurements.js";
-import { linksOf } from "../../../../src/beacon/quality/links.js";
-import { hasFaultSeverityChanged, currentValuesOf } from "../../../../src/beacon/quality/present.js";
-import type { LinkFault, CurrentLinkValues, SignedLinkReport } from "../../../../src/beacon/records/record.js";
-import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
-import { linksDocument } from "../../../../src/cli/views/nodes/link-document.js";
-import { linkTable } from "../../../../src/cli/views/nodes/link-list.js";
-import { statusLineOf } from "../../../../src/cli/views/nodes/status-line.js";
-import { linkReportAbout, linkedView } from "../../../harness/links.js";
-import { NOW_MS } from "../../../harness/records.js";
+import type { CountedProbe } from "../../../../../src/beacon/diagnosis/detect/probes.js";
+import { FaultLog } from "../../../../../src/beacon/diagnosis/detect/fault-log.js";
+import { linksIncludingDownNodes } from "../../../../../src/beacon/diagnosis/unanswered.js";
+import { clusterHealthOf } from "../../../../../src/beacon/diagnosis/verdict.js";
+import { withNetworkValues } from "../../../../../src/beacon/quality/peer-measurements.js";
+import { linksOf } from "../../../../../src/beacon/quality/links.js";
+import { hasFaultSeverityChanged, currentValuesOf } from "../../../../../src/beacon/diagnosis/detect/present.js";
+import type { LinkFault, CurrentLinkValues, SignedLinkReport } from "../../../../../src/beacon/records/record.js";
+import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
+import { linksDocument } from "../../../../../src/cli/views/nodes/link-document.js";
+import { linkTable } from "../../../../../src/cli/views/nodes/link-list.js";
+import { statusLineOf } from "../../../../../src/cli/views/nodes/status-line.js";
+import { linkReportAbout, linkedView } from "../../../../harness/links.js";
+import { NOW_MS } from "../../../../harness/records.js";
 
 /** The value is a round-trip time in microseconds, or the direction in which the probe is lost. */
 type Fate = number | "out" | "back";

@@ -1,8 +1,9 @@
 /** Tests when FaultLog begins and ends a fault from one end's probes. */
-import { type CountedProbe, FaultLog } from "../../../../src/beacon/diagnosis/fault-log.js";
-import { MAX_FAULTS } from "../../../../src/beacon/records/link-codec.js";
-import type { LinkFault } from "../../../../src/beacon/records/record.js";
-import { seededRandom } from "../../../harness/seeded-random.js";
+import { FaultLog } from "../../../../../src/beacon/diagnosis/detect/fault-log.js";
+import type { CountedProbe } from "../../../../../src/beacon/diagnosis/detect/probes.js";
+import { MAX_FAULTS } from "../../../../../src/beacon/records/link-codec.js";
+import type { LinkFault } from "../../../../../src/beacon/records/record.js";
+import { seededRandom } from "../../../../harness/seeded-random.js";
 
 const MS = 1_000;
 const START_MS = 1_795_464_000_000;

@@ -5,16 +5,16 @@
  * Round-trip time and jitter use the replies of the last 24 s, without those from before a level shift. Loss uses all
  * probes since the last change, including those of scans, because measuring a small loss takes thousands of probes.
  */
-import { type CountedProbe, isLost, MIN_PROBES } from "../diagnosis/detectors.js";
-import type { ScanResult } from "../diagnosis/fault-log.js";
-import { isSlow } from "../diagnosis/link-issue.js";
-import type { FaultCode, LinkFault, CurrentLinkValues, SignedLinkReport } from "../records/record.js";
-import { omitUndefined } from "../omit-undefined.js";
-import { lossDirection } from "./direction.js";
-import { median, percentile } from "./statistics.js";
+import { type CountedProbe, isLost, MIN_PROBES } from "./probes.js";
+import type { ScanResult } from "./loss.js";
+import { isSlow } from "../link-issue.js";
+import type { FaultCode, LinkFault, CurrentLinkValues, SignedLinkReport } from "../../records/record.js";
+import { omitUndefined } from "../../omit-undefined.js";
+import { lossDirection } from "../../quality/direction.js";
+import { median, percentile } from "../../quality/statistics.js";
 
 /**
- * The current round-trip time comes from the replies in this window. diagnosis/detectors.ts detects slow links in the
+ * The current round-trip time comes from the replies in this window. delay.ts detects slow links in the
  * same window.
  */
 const RECENT_WINDOW_MS = 24_000;

@@ -1,0 +1,145 @@
+/** Sorts the nodes by what Consul and the operator know about them, which decides whose links are diagnosed. Pure. */
+import { workloadName } from "../records/workload-name.js";
+import { isTrusted, type NodeFault, type NodeView } from "../trust/node-view.js";
+import type { TrustState } from "../trust/trust-state.js";
+import type { Finding } from "./findings.js";
+import type { FindingKind } from "./kinds.js";
+
+/** A node in one of these categories is counted, but does not affect the cluster's health. */
+export const EXCLUSION_REASONS = ["left", "maintenance", "no-sidecar", "other-cluster", "not-trusted"] as const;
+
+export interface Members {
+  /** These nodes are trusted and respond. */
+  present: ReadonlyMap<string, NodeView>;
+  /** These nodes had a sidecar and are unresponsive. */
+  missed: readonly UnresponsiveHost[];
+  /** These nodes are unresponsive, and an operator has acknowledged that. */
+  knownDown: readonly AcknowledgedFault[];
+  /**
+   * The records of these nodes are refused, because of a key that differs from the pinned one, a duplicate ID, or two
+   * contradicting signed states.
+   */
+  refused: readonly { node: string; trust: TrustState }[];
+  aside: Readonly<Record<(typeof EXCLUSION_REASONS)[number], number>>;
+}
+
+/** These details come from the node's last signed state. */
+export interface HostDetails {
+  zone?: string;
+  /** The list has the display names of the node's running and pending workloads. */
+  workloads: readonly string[];
+}
+
+export interface UnresponsiveHost extends HostDetails {
+  node: string;
+  what: NodeFault["what"];
+  /** The field is true if Consul reports the node as down. Otherwise the node is only unresponsive. */
+  isDown: boolean;
+  sinceMs?: number;
+  /**
+   * According to the peers' signed faults, the node stopped replying at this time. `sinceMs` is when this process
+   * noticed it.
+   */
+  silentSinceMs?: number;
+  /** `observers` counts the nodes that probe this one, and `witnesses` those of them that get no reply. */
+  witnesses: number;
+  observers: number;
+  /**
+   * The field is present if the node is running, and Consul reports it as failed only because of this network fault.
+   */
+  cause?: Finding;
+}
+
+export interface AcknowledgedFault {
+  node: string;
+  untilMs: number;
+  what: FindingKind | "down";
+}
+
+/** Only these trust states raise an alarm. The others are trusted or temporary, as for a new or returning node. */
+const TRUST_CONFLICT_STATES: ReadonlySet<TrustState> = new Set(["pin-conflict", "id-collision", "equivocation"]);
+
+export function membersOf(nodes: readonly NodeView[], nowMs: number): Members {
+  const aside = { left: 0, maintenance: 0, "no-sidecar": 0, "other-cluster": 0, "not-trusted": 0 };
+  const present = new Map<string, NodeView>();
+  const missed: UnresponsiveHost[] = [];
+  const knownDown: AcknowledgedFault[] = [];
+  const refused: Members["refused"][number][] = [];
+  for (const view of nodes) {
+    const { name, trust } = view;
+    const reason = exclusionReasonOf(view);
+    const untilMs = acknowledgedUntilMs(view, nowMs);
+    if (reason !== undefined) aside[reason] += 1;
+    else if (!isUnresponsive(view)) {
+      if (TRUST_CONFLICT_STATES.has(trust)) refused.push({ node: name, trust });
+      else present.set(name, view);
+    } else if (untilMs === undefined) missed.push(unresponsiveHostOf(view, nodes));
+    else knownDown.push({ node: name, untilMs, what: "down" });
+  }
+  return { present, missed, knownDown, refused, aside };
+}
+
+function exclusionReasonOf({ trust, fault, beacon }: NodeView): (typeof EXCLUSION_REASONS)[number] | undefined {
+  if (trust === "federated") return "other-cluster";
+  // A dead server also has no sidecar, because Consul removes it from the catalog, but it must count as down.
+  if (trust === "no-sidecar" && fault?.what !== "node-down" && fault?.what !== "agent-down")
+    return fault?.what === "removed" ? "left" : "no-sidecar";
+  if (fault?.isMaintenance === true) return "maintenance";
+  // An unlisted node, and any node in open mode, is untrusted by the operator's choice. An `unverified` node has a
+  // beacon only in open mode.
+  return trust === "unlisted" || (trust === "unverified" && beacon !== undefined) ? "not-trusted" : undefined;
+}
+
+/**
+ * Returns whether the node, its Consul agent or its sidecar is down. A node that is alive in Consul and only fails to
+ * reply to this sidecar's probes is not: its links are diagnosed instead. Consul lists only sidecars that ran within
+ * the last day.
+ */
+function isUnresponsive({ alive, fault }: NodeView): boolean {
+  if (alive === false) return true;
+  return fault?.what === "agent-down" || fault?.what === "sidecar-down" || (fault?.what === "no-answer" && !alive);
+}
+
+function unresponsiveHostOf(view: NodeView, nodes: readonly NodeView[]): UnresponsiveHost {
+  const { name, alive, fault } = view;
+  const reports = nodes.flatMap((other) =>
+    other === view || isUnresponsive(other) || !isTrusted(other.trust)
+      ? []
+      : (other.state?.record.links ?? []).filter(({ peer, sent }) => peer === name && sent > 0),
+  );
+  const silent = reports.filter(({ faults, received }) =>
+    faults === undefined ? received === 0 : faults.some(({ what, untilMs }) => what === "no-answer" && !untilMs),
+  );
+  return {
+    node: name,
+    what: fault?.what ?? "node-down",
+    isDown: alive === false,
+    witnesses: silent.length,
+    observers: reports.length,
+    ...hostDetailsOf(view),
+    ...(fault?.sinceMs === undefined ? {} : { sinceMs: fault.sinceMs }),
+  };
+}
+
+/**
+ * Returns the finding for an unresponsive node. There is none if only its Consul agent is down, which is not a network
+ * fault.
+ */
+export function unresponsiveNodeFindings({ node, what, sinceMs, witnesses, cause }: UnresponsiveHost): Finding[] {
+  if (cause !== undefined) return [cause];
+  if (what === "agent-down") return [];
+  const since = sinceMs === undefined ? {} : { sinceMs };
+  return [{ kind: "no-answer", scope: "host", level: "bad", nodes: [node], links: witnesses, ...since }];
+}
+
+export function acknowledgedUntilMs(view: NodeView | undefined, nowMs: number): number | undefined {
+  return (view?.knownUntilMs ?? 0) > nowMs ? view?.knownUntilMs : undefined;
+}
+
+export function hostDetailsOf(view: NodeView | undefined): HostDetails {
+  const { zone, workloads = [] } = view?.state?.record ?? {};
+  return {
+    ...(zone === undefined ? {} : { zone }),
+    workloads: workloads.filter(({ status }) => status === "running" || status === "pending").map(workloadName),
+  };
+}
