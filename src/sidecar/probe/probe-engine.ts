@@ -200,7 +200,9 @@ export class ProbeEngine {
       port,
       onMessage: (bytes, from, receivedNs) => {
         const result = this.reflector.reflect(bytes, from, receivedNs);
-        if (result.ok) socket.send(result.reply, from);
+        if (!result.ok) return;
+        if (result.delayMs === undefined) socket.send(result.reply, from);
+        else setTimeout(() => socket.send(result.reply, from), result.delayMs).unref();
       },
     }).catch(async (error: unknown) => {
       await this.stop();

@@ -20,14 +20,21 @@ const HMAC_CHECKS_PER_REPLY = 20;
 /** A session that has been idle this long is over, because its sender has started a new one. */
 const SESSION_IDLE_TIMEOUT_NS = 10_000_000_000n;
 
-/** The limit leaves room for a peer's 200 scan probes per second and a few large ones. */
-const SCAN_REPLIES_PER_S = 250;
+/**
+ * A peer that paces its scans sends at most 30 probes per second, including a scan that a user has asked for. The small
+ * burst keeps this node from answering all at once the probes that have piled up during its stall.
+ */
+const PACED_SCAN_REPLIES = { perS: 40, burst: 4 };
+/** A peer of release 0.3 sends up to 200 scan probes per second and a few large ones. */
+const UNPACED_SCAN_REPLIES = { perS: 250, burst: 250 };
+/** Of the regular probes that have piled up during a stall, this many are answered at once. */
+const MAX_REPLIES_AT_ONCE = 3;
 /** The replay check tolerates scan probes that are reordered by up to this many. */
 const SCAN_REPLAY_WINDOW = 256;
 
 export class SenderEntry {
   readonly replyRateLimit: TokenBucket;
-  readonly scanReplyRateLimit = new TokenBucket(SCAN_REPLIES_PER_S, SCAN_REPLIES_PER_S);
+  readonly scanReplyRateLimit: TokenBucket;
   /**
    * How many of the peer's packets a rate limit has dropped. Scan replies carry the count, so that the peer does not
    * take the drops for loss.
@@ -53,11 +60,27 @@ export class SenderEntry {
     private readonly settings: ReflectorSettings,
   ) {
     this.replyRateLimit = this.#newBucket(1);
+    const { perS, burst } = sender.pacesScans === true ? PACED_SCAN_REPLIES : UNPACED_SCAN_REPLIES;
+    this.scanReplyRateLimit = new TokenBucket(perS, burst);
     this.#unverifiedHmacBudget = this.#newBucket(HMAC_CHECKS_PER_REPLY);
   }
 
   /** When the peer's last probe was answered, on the monotonic clock. */
   answeredNs = 0n;
+  /** The number of probes in a row that have arrived right after the previous one. */
+  #backlog = 0;
+
+  /**
+   * Records that a regular probe is answered, and returns how long its reply must wait. Only the replies to a backlog
+   * wait. They are not dropped, because they tell the peer that this node has stalled and the network lost nothing.
+   */
+  scheduleReply(receivedNs: bigint): number {
+    const spacingMs = 1_000 / (2 * this.settings.answersPerSecond);
+    const isBacklog = Number(receivedNs - this.answeredNs) / 1e6 < spacingMs / 2;
+    this.#backlog = isBacklog ? this.#backlog + 1 : 0;
+    this.answeredNs = receivedNs;
+    return Math.max(0, this.#backlog + 1 - MAX_REPLIES_AT_ONCE) * spacingMs;
+  }
 
   isVerified(sourcePort: number): boolean {
     return this.#hmacBudgetByVerifiedPort.has(sourcePort);

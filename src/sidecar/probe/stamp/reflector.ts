@@ -34,7 +34,8 @@ export interface ReflectorCounters {
   dropped: Record<DropReason, number>;
 }
 
-export type Reflection = { ok: true; reply: Uint8Array } | { ok: false; reason: DropReason };
+/** If `delayMs` is present, the caller sends the reply only after that time. */
+export type Reflection = { ok: true; reply: Uint8Array; delayMs?: number } | { ok: false; reason: DropReason };
 
 /** What the reflector saw of one peer's probes. It becomes this node's report on a link that the peer probes. */
 export interface IncomingSession extends ReflectorSessionCounters {
@@ -138,10 +139,11 @@ export class Reflector {
       if (session.isReplay(packet.sequence)) return { ok: false, reason: "replay" };
       if (key !== undefined) entry.markVerified(from.port);
       if (!entry.replyRateLimit.tryTake(receivedMs)) return { ok: false, reason: "rate" };
-      entry.answeredNs = session.answeredNs = receivedNs;
+      const delayMs = entry.scheduleReply(receivedNs);
+      session.answeredNs = receivedNs;
       const { reply, timestamp } = this.encode(packet, session.accept(packet.sequence), bytes, receivedNs, key);
       session.recordExchange(packet.sequence, packet.timestamp, timestamp);
-      return { ok: true, reply };
+      return delayMs > 0 ? { ok: true, reply, delayMs } : { ok: true, reply };
     }
     return { ok: false, reason };
   }

@@ -5,7 +5,7 @@
  *   interval  | abcd          |   cdab        |     Each round shifts by up to half of spacingJitter to either side.
  *
  * Within a round, a probe leaves as soon as the previous one has its reply, so that no reply waits behind a send. If the
- * reply is slow, the next probe leaves after PROBE_GAP_MS.
+ * reply is slow, the next probe leaves after PROBE_GAP_MS. A round with many peers is sent in several groups.
  */
 import { isDeepStrictEqual } from "node:util";
 import type { ProbeSample } from "../../../beacon/quality/statistics.js";
@@ -52,6 +52,13 @@ interface TargetState {
 
 /** Within a round, the next probe leaves after this time if the previous one has no reply yet. */
 const PROBE_GAP_MS = 2;
+/**
+ * The replies to a group of probes arrive almost at once, and a firewall's rate limit often allows a burst of only 20
+ * packets. With default settings, a round is one group.
+ */
+const MAX_PROBES_PER_GROUP = 12;
+/** A round that is later than this follows a stall, or a time without targets. */
+const MAX_ROUND_DELAY_MS = 100;
 /** A timer with this delay lets the event loop read its sockets first. */
 const SOCKET_READ_GRACE_MS = 1;
 
@@ -73,6 +80,8 @@ export class SessionSender {
   private targetsLeftInRound: string[] = [];
   /** When the next target is probed if the latest one has not replied by then. */
   private nextProbeNs = 0n;
+  private probesInGroup = 0;
+  private wasRoundPostponed = false;
   private lastProbedTarget: TargetState | undefined;
   private cancelWake: (() => void) | undefined;
   private running = false;
@@ -203,8 +212,16 @@ export class SessionSender {
   private beginRound(nowNs: bigint): void {
     const { intervalMs, spacingJitter } = this.settings;
     const intervalNs = msToNs(intervalMs);
-    // After a pause, the missed rounds are skipped instead of being sent in a burst.
-    this.gridNs += intervalNs;
+    // Sidecars that stall together, as on one hypervisor, also resume together. A late round therefore moves to a
+    // random time. It moves only once, so that a sidecar that keeps stalling still probes.
+    const isLate = nowNs - this.roundNs > msToNs(MAX_ROUND_DELAY_MS);
+    this.wasRoundPostponed = isLate && this.targetStates.size > 1 && !this.wasRoundPostponed;
+    if (this.wasRoundPostponed) {
+      this.gridNs = this.roundNs = nowNs + msToNs(intervalMs * this.deps.random());
+      return;
+    }
+    // The missed rounds are skipped instead of being sent in a burst.
+    this.gridNs = (isLate ? nowNs : this.gridNs) + intervalNs;
     if (this.gridNs < nowNs) this.gridNs += ((nowNs - this.gridNs) / intervalNs + 1n) * intervalNs;
     this.roundNs = this.gridNs + msToNs(intervalMs * spacingJitter * (this.deps.random() - 0.5));
     if (nowNs < this.pausedUntilNs) return;
@@ -213,6 +230,7 @@ export class SessionSender {
     const first = Math.floor(this.deps.random() * ids.length);
     this.targetsLeftInRound = [...ids.slice(first), ...ids.slice(0, first)];
     this.nextProbeNs = nowNs;
+    this.probesInGroup = 0;
   }
 
   /** Probes the next target that has no probe in flight. */
@@ -230,10 +248,18 @@ export class SessionSender {
       this.deps.send(packet, slot.session.target);
       this.counters.sent += 1;
       slot.session.recordSendTime(beforeNs, clock.monotonicNs());
-      this.lastProbedTarget = slot;
-      this.nextProbeNs = beforeNs + msToNs(PROBE_GAP_MS);
+      this.probesInGroup = (this.probesInGroup + 1) % MAX_PROBES_PER_GROUP;
+      const isGroupFull = this.probesInGroup === 0;
+      this.lastProbedTarget = isGroupFull ? undefined : slot;
+      this.nextProbeNs = beforeNs + msToNs(isGroupFull ? this.groupGapMs() : PROBE_GAP_MS);
       return;
     }
+  }
+
+  /** Returns the time between two groups of probes, which spreads a round's groups over half of the interval. */
+  private groupGapMs(): number {
+    const groups = Math.ceil(this.targetStates.size / MAX_PROBES_PER_GROUP);
+    return Math.max(PROBE_GAP_MS, this.settings.intervalMs / 2 / groups - MAX_PROBES_PER_GROUP * PROBE_GAP_MS);
   }
 
   private newSession(target: ProbeTarget): PeerSession {

@@ -57,7 +57,7 @@ export class UdpSocket {
     try {
       this.socket.send(bytes, to.port, to.address);
     } catch {
-      // Node throws for an invalid destination, such as port 0.
+      // Node throws for an invalid destination, such as port 0, and for a closed socket.
     }
   }
 

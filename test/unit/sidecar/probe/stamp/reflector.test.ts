@@ -159,6 +159,27 @@ describe("Reflector", () => {
     expect(reflector.counters.answered).toBeLessThanOrEqual(105);
   });
 
+  test("spaces its replies to the probes that piled up during a stall, and answers the next probe at once", () => {
+    const { clock, send } = bench();
+    const delayOf = (sequence: number) => {
+      const result = send(probe(sequence));
+      return result.ok ? (result.delayMs ?? 0) : result.reason;
+    };
+    expect([0, 1, 2, 3, 4, 5].map(delayOf)).toEqual([0, 0, 0, 25, 50, 75]);
+    clock.advance(50);
+    expect(delayOf(6)).toBe(0);
+  });
+
+  test.each([
+    ["4 if the peer paces its scans", true, 4],
+    ["all if the peer is of release 0.3", false, 33],
+  ])("of 33 scan probes that arrive at once, answers %s", (_, pacesScans, answered) => {
+    const key = Buffer.alloc(32, 1);
+    const { reflector, send } = bench([{ ...known, key, pacesScans }]);
+    for (let sequence = 0; sequence < 33; sequence += 1) send(probe(sequence, { ssid: 0, key }));
+    expect(reflector.counters).toMatchObject({ answered, dropped: { rate: 33 - answered } });
+  });
+
   test("distinguishes two peers at one address by their keys", () => {
     const keys = [Buffer.alloc(32, 1), Buffer.alloc(32, 2)];
     const { reflector, send } = bench(keys.map((key, index) => ({ id: `n${index}`, address: "192.0.2.1", key })));

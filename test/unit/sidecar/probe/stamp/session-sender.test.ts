@@ -353,6 +353,44 @@ describe("SessionSender", () => {
     expect(sent.length).toBeGreaterThanOrEqual(19 * 64);
   });
 
+  test.each([13, 20, 40])(
+    "sends the probes to %i peers in groups of at most 12, even if all reply at once",
+    (count) => {
+      const many = Array.from({ length: count }, (_, at) => ({
+        ...peer,
+        id: String(at),
+        address: `192.0.2.${String(at + 1)}`,
+      }));
+      const { clock, sent, reply, receive } = bench(many);
+      for (let answered = 0, ms = 0; ms < 9_800; ms += 1) {
+        for (; answered < sent.length; answered += 1) receive(reply(sent[answered]!), sent[answered]!.to);
+        clock.advance(1);
+      }
+      expect(sent).toHaveLength(10 * count);
+      expect(Math.min(...sent.slice(12).map(({ atMs }, at) => atMs - sent[at]!.atMs))).toBeGreaterThanOrEqual(100);
+    },
+  );
+
+  test("moves its rounds to a random time after a stall, and still probes if it stalls again", () => {
+    const { clock, sent } = bench(four, { timeoutMs: 100 });
+    const delaysMs = Array.from({ length: 20 }, () => {
+      clock.advance(3_000);
+      while (sent.length % 4 !== 0) clock.advance(1);
+      clock.block(5_000);
+      const [before, resumedMs] = [sent.length, Number(clock.monotonicNs()) / 1e6];
+      clock.advance(2_200);
+      expect(sent[before + 4]!.atMs - sent[before]!.atMs).toBeGreaterThan(800);
+      return sent[before]!.atMs - resumedMs;
+    });
+    expect(new Set(delaysMs.map((ms) => Math.floor(ms / 100))).size).toBeGreaterThan(6);
+    const before = sent.length;
+    for (let stall = 0; stall < 10; stall += 1) {
+      clock.block(2_000);
+      clock.advance(20);
+    }
+    expect(sent.length - before).toBeGreaterThanOrEqual(4 * 4);
+  });
+
   test("sends no burst after a long stall", () => {
     const { clock, sent } = bench([peer], { timeoutMs: 100 });
     clock.advance(2000);
