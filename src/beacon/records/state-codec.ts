@@ -1,6 +1,6 @@
 /** Encodes and decodes a node's state: the large signed record with its links, workloads and other details. */
 import { ibrl } from "../../proto/messages.js";
-import { recordHeaderFields, MAX_PRICE_MICRO_USD_PER_GB } from "./beacon-codec.js";
+import { recordHeaderFields, MAX_PRICE_MICRO_USD_PER_GB, MAX_RTT_US } from "./beacon-codec.js";
 import {
   converted,
   nonEmpty,
@@ -16,10 +16,13 @@ import {
   optional,
   payload,
   PPM,
+  ratio,
   RecordError,
+  rounded,
   text,
   time,
   stringEnum,
+  trueOrAbsent,
 } from "./fields.js";
 import { KEY_BYTES } from "./keys.js";
 import {
@@ -181,6 +184,12 @@ const nodeStateFields = {
    * than empty.
    */
   otherFaults: otherFaultsField,
+  /** In the minute before `stalledAtMs`, this share of the sidecar's timers fired late, with this median delay. */
+  stalls: optional(message({ shareRatio: ratio("share_ppm"), delayUs: rounded(MAX_RTT_US) })),
+  /** The field is true if the sidecar stalls so much that it begins no fault from its regular probes. */
+  isTooBusy: { ...trueOrAbsent, wire: "too_busy" },
+  /** A node without this field sends its scan probes in bursts, and must not be asked to scan. */
+  pacesScans: trueOrAbsent,
 };
 export interface NodeState extends RecordOf<typeof nodeStateFields> {}
 

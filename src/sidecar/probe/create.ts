@@ -15,6 +15,7 @@ import { SkippedPeers } from "./skipped-peers.js";
 import { LinkHistory } from "./links/link-history.js";
 import { OnDemandProbes } from "./on-demand-probes.js";
 import type { SignedLinks } from "./links/signed-links.js";
+import type { StallFields } from "./links/stall-monitor.js";
 import { agreeProbeKeys, loadOrCreateProbeKeys } from "./probe-keys.js";
 import { DEFAULT_PROBE_SETTINGS, slidingWindowLengths } from "./probe-settings.js";
 import { Prober } from "./prober.js";
@@ -33,7 +34,7 @@ export interface Probe extends Pick<SignedLinks, "summary" | "reach" | "linkRepo
   stateFields: () => Promise<
     Pick<
       NodeState,
-      "probe" | "links" | "observations" | "draws" | "scanMtu" | "stalledAtMs" | "unknownSender" | "otherFaults"
+      "probe" | "links" | "observations" | "draws" | "scanMtu" | keyof StallFields | "unknownSender" | "otherFaults"
     >
   >;
   /** The history covers the last day of each link, and gives the link's usual round-trip time. */
@@ -135,7 +136,7 @@ export function createProbe(
         ...(port.contact && { probe: port.contact, draws: observerSeeds(secret, clock.nowMs()) }),
         ...omitUndefined({
           scanMtu: port.contact && port.scanMtu,
-          stalledAtMs: links.stalledAtMs(),
+          ...links.stallFields(),
           unknownSender: asked.unknownSender,
         }),
         ...(halves.length > 0 && { links: halves }),

@@ -25,7 +25,10 @@ export type ContributedStateFields = Pick<
   | "prices"
   | "version"
   | "scanMtu"
+  | "pacesScans"
   | "stalledAtMs"
+  | "stalls"
+  | "isTooBusy"
   | "unknownSender"
   | "otherFaults"
 >;

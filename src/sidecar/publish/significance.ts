@@ -108,7 +108,9 @@ const STATE_FIELDS_WITHOUT_DEADBAND: readonly (keyof NodeState)[] = [
   "prices",
   "probe",
   "scanMtu",
+  "pacesScans",
   "stalledAtMs",
+  "isTooBusy",
   "unknownSender",
 ];
 

@@ -97,6 +97,11 @@ export function detectSlightDelay(
   return first && rttUs !== undefined ? { what: "slight-delay", sinceMs: first.sentAtMs, rttUs, usualUs } : undefined;
 }
 
+/** Returns the round-trip time from which a single reply counts as late. */
+export function lateReplyLimitUs(usualUs: number): number {
+  return usualUs + Math.max(MIN_LATE_TAIL_DELAY_US, usualUs / 2);
+}
+
 /** Detects replies that are repeatedly much later than the rest. An active fault needs fewer of them (hysteresis). */
 export function detectLateTail(
   probes: readonly CountedProbe[],
@@ -105,7 +110,7 @@ export function detectLateTail(
 ): LinkFault | undefined {
   const replies = probes.filter(hasRtt).slice(-LATE_TAIL_WINDOW_REPLIES);
   const isLate = (reply: ReceivedProbe | undefined): boolean =>
-    reply !== undefined && reply.rttUs - usualUs >= Math.max(MIN_LATE_TAIL_DELAY_US, usualUs / 2);
+    reply !== undefined && reply.rttUs >= lateReplyLimitUs(usualUs);
   const episodes = replies.filter((reply, i) => isLate(reply) && !isLate(replies[i - 1]));
   const [first] = episodes;
   if (first === undefined || episodes.length <= (isActive ? MAX_LATE_RUNS_AT_RECOVERY : MIN_LATE_RUNS_FOR_FAULT - 1))

@@ -23,7 +23,7 @@ import type { Prober } from "../prober.js";
 import type { OutgoingLink } from "../probe-report.js";
 import { Observations } from "./observations.js";
 import type { PeerReach } from "./reach-history.js";
-import { StallMonitor } from "./stall-monitor.js";
+import { type StallFields, StallMonitor } from "./stall-monitor.js";
 
 export interface SignedLinksDeps {
   prober: Pick<Prober, "report" | "reach">;
@@ -55,7 +55,6 @@ const PROBES_PER_ROTATION_SLOT = 60;
  * a dead node, and longer if several die at once.
  */
 const SUMMARY_HOLD_MS = 30_000;
-const STALL_TIME_UPDATE_INTERVAL_MS = 100_000;
 
 export class SignedLinks {
   /** Detects long stalls of this process, during which the node publishes no latency, jitter or loss. */
@@ -69,7 +68,6 @@ export class SignedLinks {
   #lastEvaluatedFingerprint = "";
   /** Identifies the faults on disk and their end times, so that the file is rewritten only after a change. */
   #savedFaultsFingerprint: string | undefined;
-  #stalledAtMs: number | undefined;
   #rotationSlot = 0;
   /** The last summary that had measured values, and when it was computed. */
   #lastMeasuredSummary: { summary: NodeSummary; monoMs: number } | undefined;
@@ -139,15 +137,9 @@ export class SignedLinks {
     return this.#faults.isDelayed(peer);
   }
 
-  /**
-   * Returns when this process last stalled (Unix ms). During continued stalls the time advances in coarse steps,
-   * because each change causes a write to Consul.
-   */
-  stalledAtMs(): number | undefined {
-    const nowMs = this.deps.clock.nowMs();
-    if (this.stallMonitor.hasStalled && nowMs - (this.#stalledAtMs ?? 0) >= STALL_TIME_UPDATE_INTERVAL_MS)
-      this.#stalledAtMs = nowMs;
-    return this.#stalledAtMs;
+  /** Returns what this node signs about the stalls of its own process. */
+  stallFields(): StallFields {
+    return this.stallMonitor.fieldsToSign(this.deps.clock.monoMs(), this.deps.clock.nowMs());
   }
 
   /** Returns the scores to sign for peers with which this node has no link, or only a new one. */

@@ -267,14 +267,14 @@ describe("Probing", () => {
 
   test("signs the time of a stall, and moves it at most every 100 s while stalls continue", async () => {
     await started(3);
-    expect(node.probing.stalledAtMs()).toBeUndefined();
+    expect(node.probing.stallFields().stalledAtMs).toBeUndefined();
     await node.stallMainThread(5_000);
-    const firstMs = node.probing.stalledAtMs() ?? 0;
+    const firstMs = node.probing.stallFields().stalledAtMs ?? 0;
     expect(firstMs).toBeCloseTo(STARTS_AT_MS + 65_000, -3);
     await node.stallMainThread(50_000);
-    expect(node.probing.stalledAtMs()).toBe(firstMs);
+    expect(node.probing.stallFields().stalledAtMs).toBe(firstMs);
     await node.stallMainThread(60_000);
-    expect(node.probing.stalledAtMs()).toBeCloseTo(firstMs + 110_000, -3);
+    expect(node.probing.stallFields().stalledAtMs).toBeCloseTo(firstMs + 110_000, -3);
   });
 
   test("signs the outage of a dead peer outside the link reports once that peer has no link", async () => {

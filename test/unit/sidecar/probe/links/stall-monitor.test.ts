@@ -2,6 +2,7 @@ import { STALL_CYCLE } from "../../../../../src/dev/disturb-node.js";
 import { StallMonitor } from "../../../../../src/sidecar/probe/links/stall-monitor.js";
 
 const SECOND = 1_000;
+const UNIX_MS = 1_795_464_000_000;
 
 /** Simulates two minutes of a process that alternately runs and is suspended. It ends while the process runs. */
 function simulateStalls({ runMs, stopMs }: { runMs: number; stopMs: number }): {
@@ -52,6 +53,29 @@ describe("StallMonitor", () => {
       nowMs += monitor.beginSleep(nowMs) + lateMs;
       monitor.endSleep(nowMs);
     }
-    expect(monitor.hasStalled).toBe(expected);
+    expect(monitor.fieldsToSign(nowMs, UNIX_MS).stalledAtMs).toBe(expected ? UNIX_MS : undefined);
+  });
+
+  test.each([
+    [{ runMs: 40, stopMs: 60 }, 0.45, 37_500],
+    [STALL_CYCLE, 0.68, 57_500],
+  ])("signs how often and how long a process stalls with the cycle %j", (cycle, shareRatio, delayUs) => {
+    const { monitor, nowMs } = simulateStalls(cycle);
+    const { stalls } = monitor.fieldsToSign(nowMs, UNIX_MS);
+    expect((stalls?.shareRatio ?? 0) / shareRatio).toBeCloseTo(1, 0);
+    expect((stalls?.delayUs ?? 0) / delayUs).toBeCloseTo(1, 0);
+  });
+
+  test("signs a freeze of two hours as a rare stall, within the limits of a record", () => {
+    const monitor = new StallMonitor();
+    const nowMs = monitor.beginSleep(0) + 7_200 * SECOND;
+    monitor.endSleep(nowMs);
+    expect(monitor.fieldsToSign(nowMs, UNIX_MS).stalls).toEqual({ shareRatio: 1 / 60, delayUs: 3_600_000_000 });
+  });
+
+  test("signs that the process is too busy until a minute after it can judge again", () => {
+    const { monitor, nowMs } = simulateStalls(STALL_CYCLE);
+    const isTooBusy = (afterS: number) => monitor.fieldsToSign(nowMs + afterS * SECOND, UNIX_MS).isTooBusy;
+    expect([0, 30, 80, 91].map(isTooBusy)).toEqual([true, true, true, undefined]);
   });
 });
