@@ -4,7 +4,12 @@
  */
 import { ConsulError } from "../../src/agents/consul/api.js";
 import { NomadError } from "../../src/agents/nomad/api.js";
-import type { GroupAllocation, NomadClient, NomadEligibility } from "../../src/agents/nomad/eligibility.js";
+import {
+  eligibilityCalls,
+  type GroupAllocation,
+  type NomadClient,
+  type NomadEligibility,
+} from "../../src/agents/nomad/eligibility.js";
 import {
   EligibilityKeeper,
   type EligibilityKeeperDeps,
@@ -18,6 +23,9 @@ interface ModelJob {
   hasMeta: boolean;
   hasRoom: boolean;
   count: number;
+  version: number;
+  /** These fields are added to the task group, in the format of Nomad's JSON API. */
+  group?: object;
   allocations: GroupAllocation[];
 }
 
@@ -33,6 +41,8 @@ export class EligibilityModel {
   readonly log: string[] = [];
   readonly errors: unknown[] = [];
   readonly answers = { consul: true, view: true, nomad: true };
+  /** A request fails with the error code that it has here. The keys are like "read client-3" and "plan shop". */
+  readonly failures = new Map<string, NomadError["code"]>();
   /** These hooks run before and after each change in Nomad. If a hook throws, the call fails with that error. */
   beforeCall: () => void = () => {};
   afterCall: () => void = () => {};
@@ -43,7 +53,8 @@ export class EligibilityModel {
     for (let n = 1; n <= size; n++) {
       this.set(n, "good");
       const client = { id: `client-${n}`, consulNode: `node-${n}`, consulDatacenter: "dc1", lastDrain: "", index: 1 };
-      this.clients.set(client.id, { ...client, isReady: true, isEligible: true, isDraining: false, changes: [] });
+      const state = { isReady: true, isEligible: true, isDraining: false, changes: [] };
+      this.clients.set(client.id, { ...client, ...state, pool: "default", datacenter: "dc1" });
     }
   }
 
@@ -86,7 +97,7 @@ export class EligibilityModel {
   /** Adds a job with one task group and a healthy allocation on each of the given nodes. */
   addJob(id: string, on: readonly number[], options: Partial<ModelJob> = {}): ModelJob {
     const allocations = on.map((n, i) => allocationOn(`${id}-${i}`, n));
-    const job = { hasMeta: true, hasRoom: true, count: on.length, allocations, ...options };
+    const job = { hasMeta: true, hasRoom: true, count: on.length, version: 0, allocations, ...options };
     this.jobs.set(id, job);
     return job;
   }
@@ -125,12 +136,13 @@ export class EligibilityModel {
   }
 
   #nomad(): NomadEligibility {
-    const read = async <T>(value: () => T): Promise<T> => {
-      if (!this.answers.nomad) throw new NomadError("unreachable", "model", "Nomad does not answer");
+    const read = async <T>(request: string, value: () => T): Promise<T> => {
+      const code = this.answers.nomad ? this.failures.get(request) : "unreachable";
+      if (code !== undefined) throw new NomadError(code, request, `${request}: ${code}`);
       return value();
     };
     const change = (call: string, apply: () => void) =>
-      read(() => {
+      read(call, () => {
         this.beforeCall();
         this.calls.push(call);
         apply();
@@ -138,18 +150,24 @@ export class EligibilityModel {
       });
     const jobOf = (id: string) => this.jobs.get(id) as ModelJob;
     return {
-      clients: () => read(() => [...this.clients.values()].map((client) => ({ ...client }))),
-      client: (id) => read(() => ({ ...(this.clients.get(id) as NomadClient) })),
+      clients: () => read("list clients", () => [...this.clients.values()].map((client) => ({ ...client }))),
+      client: (id) => read(`read ${id}`, () => ({ ...(this.clients.get(id) as NomadClient) })),
       setEligible: (id, isEligible) =>
         change(`${id} ${isEligible ? "eligible" : "ineligible"}`, () =>
           this.setEligible(this.clients.get(id) as NomadClient, isEligible),
         ),
       movableJobs: () =>
-        read(() => [...this.jobs].flatMap(([jobId, job]) => (job.hasMeta ? { namespace: "default", jobId } : []))),
-      job: ({ namespace, jobId }) =>
-        read(() => ({ namespace, jobId, counts: new Map([["web", jobOf(jobId).count]]), document: {} })),
-      allocations: ({ jobId }) => read(() => jobOf(jobId).allocations.map((allocation) => ({ ...allocation }))),
-      planExtraCopy: ({ jobId }) => read(() => (jobOf(jobId).hasRoom ? [] : ["memory exhausted"])),
+        read("list jobs", () =>
+          [...this.jobs].flatMap(([jobId, job]) => (job.hasMeta ? { namespace: "default", jobId } : [])),
+        ),
+      job: async (name) => {
+        const { count, version, group } = await read(`read ${name.jobId}`, () => jobOf(name.jobId));
+        const TaskGroups = [{ Name: "web", Count: count, ...group }];
+        const document = { Namespace: name.namespace, ID: name.jobId, Version: version, TaskGroups };
+        return eligibilityCalls(async (_, decode) => decode(document)).job(name);
+      },
+      allocations: ({ jobId }) => read(`read ${jobId}`, () => jobOf(jobId).allocations.map((one) => ({ ...one }))),
+      planExtraCopy: ({ jobId }) => read(`plan ${jobId}`, () => (jobOf(jobId).hasRoom ? [] : ["memory exhausted"])),
       stopAllocation: (_, id) =>
         change(`stop ${id}`, () => {
           for (const { allocations } of this.jobs.values()) {
@@ -164,5 +182,5 @@ export class EligibilityModel {
 }
 
 function allocationOn(id: string, host: number): GroupAllocation {
-  return { id, clientId: `client-${host}`, group: "web", isLive: true, isHealthy: true };
+  return { id, clientId: `client-${host}`, group: "web", jobVersion: 0, isLive: true, isHealthy: true };
 }

@@ -362,13 +362,15 @@ test(
       { timeoutMs: WAIT_TIMEOUT_MS },
     );
     const job = await calls.job(name);
-    expect([job.counts.get("web"), await calls.planExtraCopy(job, "web")]).toEqual([1, []]);
+    expect([job.groups.get("web")?.count, await calls.planExtraCopy(job, "web")]).toEqual([1, []]);
 
     const before = await calls.client(clientId);
     await expect(placer.setEligible(clientId, false)).rejects.toMatchObject({ fields: { permission: "node:write" } });
     // The second call must add no node event.
     for (const isEligible of [false, false]) await calls.setEligible(clientId, isEligible);
-    expect(await calls.clients()).toEqual([{ id: clientId, isReady: true, isEligible: false }]);
+    expect(await calls.clients()).toEqual([
+      { id: clientId, isReady: true, isEligible: false, pool: "default", datacenter: "dc1" },
+    ]);
     expect(await calls.planExtraCopy(job, "web")).toHaveLength(1);
     await expect(placer.stopAllocation("default", id)).rejects.toMatchObject({ code: "permission" });
     await calls.stopAllocation("default", id);

@@ -50,6 +50,11 @@ export function isSingleItemError(error: unknown): error is NomadError {
   return error instanceof NomadError && ["too-large", "protocol", "not-found"].includes(error.code);
 }
 
+/** Returns true if Nomad responded with an error, so that a call about another job or node can still succeed. */
+export function isRefusal(error: unknown): error is NomadError {
+  return error instanceof NomadError && !["unreachable", "timeout", "aborted"].includes(error.code);
+}
+
 export class NomadError extends AgentError {
   override readonly name = "NomadError";
 

@@ -3,7 +3,16 @@
  * and move its allocations. They need the ACL policy nomad/acl/nomad-eligibility.hcl. Times are Unix milliseconds by
  * the clock of Nomad's servers.
  */
-import { readCount, type JsonObject, readObjects, asObject, asObjectArray, optionalObject, readText } from "../json.js";
+import {
+  readCount,
+  type JsonObject,
+  readObjects,
+  asObject,
+  asObjectArray,
+  optionalObject,
+  readString,
+  readText,
+} from "../json.js";
 import type { NomadCall, NomadCallOptions } from "./call.js";
 import { decodePlan } from "./decode.js";
 
@@ -14,6 +23,7 @@ export type NomadEligibility = ReturnType<typeof eligibilityCalls>;
 export type NomadClient = ReturnType<typeof decodeClient>;
 export type ListedClient = ReturnType<typeof decodeListedClient>;
 export type GroupAllocation = ReturnType<typeof decodeGroupAllocation>;
+export type MovableGroup = ReturnType<typeof decodeGroup>;
 export type MovableJob = ReturnType<typeof decodeMovableJob>;
 
 export interface JobName {
@@ -96,6 +106,9 @@ function decodeListedClient(node: JsonObject) {
     id: readText(node, "ID"),
     isReady: readText(node, "Status") === "ready",
     isEligible: readText(node, "SchedulingEligibility") === "eligible",
+    datacenter: readString(node, "Datacenter"),
+    /** Nomad has node pools since 1.6. Before that, all clients are in one pool. */
+    pool: node["NodePool"] ? readText(node, "NodePool") : "default",
   };
 }
 
@@ -139,11 +152,29 @@ function decodeMovableJob(value: unknown) {
   return {
     namespace: readText(document, "Namespace"),
     jobId: readText(document, "ID"),
-    /** The map gives the desired number of allocations for each task group name. */
-    counts: new Map(
-      readObjects(document, "TaskGroups").map((group) => [readText(group, "Name"), readCount(group, "Count")]),
-    ),
+    version: readCount(document, "Version"),
+    /** The map has the task groups by name. */
+    groups: new Map(readObjects(document, "TaskGroups").map((group) => [readText(group, "Name"), decodeGroup(group)])),
     document,
+  };
+}
+
+function decodeGroup(group: JsonObject) {
+  const disk = optionalObject(group, "EphemeralDisk");
+  return {
+    count: readCount(group, "Count"),
+    hasStickyDisk: disk["Sticky"] === true || disk["Migrate"] === true,
+    volumes: Object.entries(optionalObject(group, "Volumes")).map(([name, value]) => {
+      const volume = asObject(value, "volume");
+      return {
+        name,
+        isCsi: volume["Type"] === "csi",
+        isSticky: volume["Sticky"] === true,
+        isPerAllocation: volume["PerAlloc"] === true,
+        /** Several nodes can have the volume attached at once, each with the same access. */
+        isMultiNode: ["multi-node-reader-only", "multi-node-multi-writer"].includes(String(volume["AccessMode"])),
+      };
+    }),
   };
 }
 
@@ -154,6 +185,7 @@ function decodeGroupAllocation(entry: JsonObject) {
     id: readText(entry, "ID"),
     clientId: readText(entry, "NodeID"),
     group: readText(entry, "TaskGroup"),
+    jobVersion: readCount(entry, "JobVersion"),
     /** This is true if the allocation is running or pending, and is not marked to stop or migrate. */
     isLive: isWanted && (status === "running" || status === "pending"),
     /**

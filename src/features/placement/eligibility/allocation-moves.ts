@@ -3,10 +3,10 @@
  * Nomad. eligibility-keeper.ts records the move in KV (the ledger) and stops the allocation.
  */
 import { undefinedOnError } from "../../../agents/agent-error.js";
-import { NomadError } from "../../../agents/nomad/api.js";
+import { isRefusal } from "../../../agents/nomad/api.js";
 import type { JobName, NomadEligibility } from "../../../agents/nomad/eligibility.js";
 import type { Clock } from "../../../runtime/clock.js";
-import { moveProgress, reasonToStay } from "./allocation-rules.js";
+import { isOverdue, moveProgress, reasonToStay } from "./allocation-rules.js";
 import type { LedgerAction, AllocationMove, LedgerEntry } from "./ledger.js";
 
 export interface MoveStep {
@@ -38,13 +38,25 @@ export class AllocationMoves {
 
   constructor(private readonly deps: AllocationMovesDeps) {}
 
-  /** Checks the progress of an allocation's move, and returns what to record in KV. Rejects with NomadError. */
+  /**
+   * Checks the progress of an allocation's move, and returns what to record in KV. Rejects with NomadError, but only
+   * until the move's deadline, so that an unreadable job holds up the others no longer than an unhealthy one.
+   */
   async checkProgress(move: AllocationMove, signal: AbortSignal): Promise<MoveStep> {
+    try {
+      return await this.#readProgress(move, signal);
+    } catch (error) {
+      if (isOverdue(move, this.deps.clock.nowMs())) return {};
+      throw error;
+    }
+  }
+
+  async #readProgress(move: AllocationMove, signal: AbortSignal): Promise<MoveStep> {
     const { nomad, clock } = this.deps;
     const job = await undefinedOnError("not-found", nomad.job(move, { signal }));
     if (job === undefined) return {};
     const all = await nomad.allocations(move, { signal });
-    const progress = moveProgress(move, all, job.counts.get(move.group) ?? 0, clock.nowMs());
+    const progress = moveProgress(move, all, job.groups.get(move.group)?.count ?? 0, clock.nowMs());
     if (progress === "stopped")
       return { move: { ...move, isStopped: true }, actions: [toMovedLedgerAction(move, false)] };
     return progress === "over" ? {} : { move };
@@ -65,23 +77,26 @@ export class AllocationMoves {
       this.#reportedInDryRun.clear();
       return {};
     }
-    for (const name of await nomad.movableJobs({ signal })) {
-      const key = JSON.stringify(name);
-      if (clock.monoMs() < (this.#nextCheckAtMsByJob.get(key) ?? Number.NEGATIVE_INFINITY)) continue;
-      const step = await this.#nextMoveInJob(name, notes, avoided, signal).catch((error: unknown) => {
-        // A job that Nomad refuses to show or plan must not hold up the others.
-        if (!(error instanceof NomadError) || ["unreachable", "timeout", "aborted"].includes(error.code)) throw error;
-        return onStay({ job: name.jobId, reason: error.message });
-      });
-      if (step !== undefined) return step;
-      this.#nextCheckAtMsByJob.set(key, clock.monoMs() + JOB_RECHECK_INTERVAL_MS);
+    const dueAtMs = (name: JobName) => this.#nextCheckAtMsByJob.get(jobKey(name)) ?? Number.MIN_SAFE_INTEGER;
+    const due = (await nomad.movableJobs({ signal })).filter((name) => dueAtMs(name) <= clock.monoMs());
+    // The job that has waited longest goes first, so that jobs whose calls fail cannot take every turn.
+    for (const name of due.sort((a, b) => dueAtMs(a) - dueAtMs(b))) {
+      try {
+        const step = await this.#nextMoveInJob(name, notes, avoided, signal);
+        if (step !== undefined) return step;
+        this.postpone(name, JOB_RECHECK_INTERVAL_MS);
+      } catch (error) {
+        this.postpone(name, JOB_RECHECK_INTERVAL_MS);
+        if (!isRefusal(error)) throw error;
+        onStay({ job: name.jobId, reason: error.message });
+      }
     }
     return {};
   }
 
-  /** Skips the job for `forMs`, so that other jobs go first after Nomad has refused to stop its allocation. */
-  postpone({ namespace, jobId }: JobName, forMs: number): void {
-    this.#nextCheckAtMsByJob.set(JSON.stringify({ namespace, jobId }), this.deps.clock.monoMs() + forMs);
+  /** Skips the job for `forMs`, so that other jobs go first. */
+  postpone(name: JobName, forMs: number): void {
+    this.#nextCheckAtMsByJob.set(jobKey(name), this.deps.clock.monoMs() + forMs);
   }
 
   async #nextMoveInJob(
@@ -98,7 +113,7 @@ export class AllocationMoves {
       if (note === undefined) continue;
       const job = await nomad.job(name, { signal });
       const reason =
-        reasonToStay(allocation, all, job.counts.get(group) ?? 0, avoided) ??
+        reasonToStay(allocation, all, job, avoided) ??
         noCapacityReason(await nomad.planExtraCopy(job, group, { signal }));
       if (reason !== undefined) {
         onStay({ node: note.node, job: name.jobId, allocation: id, reason });
@@ -111,6 +126,10 @@ export class AllocationMoves {
     }
     return undefined;
   }
+}
+
+function jobKey({ namespace, jobId }: JobName): string {
+  return JSON.stringify([namespace, jobId]);
 }
 
 function noCapacityReason(obstacles: readonly string[]): string | undefined {

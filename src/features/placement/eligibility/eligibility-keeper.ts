@@ -1,12 +1,14 @@
 /**
  * Makes nodes with a bad network ineligible in Nomad, and eligible again once they recover (--nomad-eligibility). Only
  * the placement leader acts. Each round reads the ledger of changes in KV, the cluster and Nomad, lets
- * eligibility-rules.ts decide, writes the ledger, and only then calls Nomad. If a read fails, the round does nothing.
+ * eligibility-rules.ts decide, writes the ledger, and only then calls Nomad. If Consul or Nomad does not respond, the
+ * round ends. If Nomad refuses a call about one client or job, the round continues with the others.
  */
 import type { Logger } from "pino";
 import { undefinedOnError } from "../../../agents/agent-error.js";
 import type { ConsulApi } from "../../../agents/consul/api.js";
 import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
+import { isRefusal, type NomadError } from "../../../agents/nomad/api.js";
 import type { NomadClient, NomadEligibility } from "../../../agents/nomad/eligibility.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { every } from "../../../runtime/loops.js";
@@ -70,6 +72,8 @@ export class EligibilityKeeper {
   #conditions = NO_CONDITIONS;
   #ledgerState: LedgerState = "unknown";
   #nextRoundDelayMs = ROUND_INTERVAL_MS;
+  /** Nomad refused this call about a client in the current round. It is reported when the round ends. */
+  #refusal: NomadError | undefined;
   readonly #loggedWarnings = new Set<string>();
   readonly #moves: AllocationMoves;
 
@@ -81,7 +85,10 @@ export class EligibilityKeeper {
   /** Runs until the signal aborts, and then makes the nodes eligible again. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
     const { clock, mode, onRound } = this.deps;
-    const round = (until: AbortSignal) => this.#runRound(mode, until);
+    const round = async (until: AbortSignal) => {
+      await this.#runRound(mode, until);
+      if (this.#refusal !== undefined) throw this.#refusal;
+    };
     await every(clock, () => this.#nextRoundDelayMs, round, { onResult: onRound })(signal);
     await this.#makeAllNodesEligible();
   }
@@ -93,6 +100,7 @@ export class EligibilityKeeper {
       // Up to three rounds are needed: one confirms a Nomad call that was in flight, one makes the nodes eligible, and
       // one records the result in KV.
       for (let round = 0; round < 3 && this.#ledgerState !== "idle"; round++) await this.#runRound("stopping", signal);
+      if (this.#refusal !== undefined) throw this.#refusal;
     } catch (error) {
       this.deps.logger.warn({ err: error }, "hosts may stay ineligible in Nomad until a placing sidecar runs again");
     }
@@ -102,6 +110,7 @@ export class EligibilityKeeper {
     const { consul, clock, leads, conditions } = this.deps;
     const datacenter = leads();
     this.#nextRoundDelayMs = ROUND_INTERVAL_MS;
+    this.#refusal = undefined;
     if (datacenter === undefined) {
       this.#conditions = NO_CONDITIONS;
       this.#ledgerState = "unknown";
@@ -122,7 +131,7 @@ export class EligibilityKeeper {
     if (!(await this.#reconcileClients(mode, stored, signal))) await this.#reconcileAllocations(mode, stored, signal);
   }
 
-  /** Changes the eligibility of Nomad clients as the rules decide. Returns true if there was something to change. */
+  /** Changes the eligibility of Nomad clients as the rules decide. Returns true if `stored` is out of date. */
   async #reconcileClients(mode: EligibilityMode, stored: StoredLedger, signal: AbortSignal): Promise<boolean> {
     const { nomad, clock } = this.deps;
     const known = { mode, ...stored, nodes: this.#conditions.nodes, nowMs: clock.nowMs() };
@@ -136,19 +145,30 @@ export class EligibilityKeeper {
     // A node can report any text as its Nomad client's ID, so details are requested only for IDs that Nomad lists.
     const existing = listed.filter(({ id }) => ids.includes(id));
     await forEachConcurrently(existing, MAX_CONCURRENT_READS, async ({ id }) => {
-      const client = await undefinedOnError("not-found", nomad.client(id, { signal }));
+      const client = await this.#unlessRefused(undefinedOnError("not-found", nomad.client(id, { signal })));
       if (client !== undefined) clients.set(id, client);
     });
     const { notes, actions, calls, skipped } = decideEligibility({ ...known, listed, clients, nowMs: clock.nowMs() });
     for (const fields of skipped) this.#warnOnce(fields, "a bad host stays eligible in Nomad");
     const ledger = appendToHistory({ ...stored.ledger, notes }, actions);
-    if (calls.length === 0 && encodeLedger(ledger) === encodeLedger(stored.ledger)) return false;
+    const isChanged = encodeLedger(ledger) !== encodeLedger(stored.ledger);
+    if (calls.length === 0 && !isChanged) return false;
     if (!(await this.#writeLedger(mode, stored, ledger, actions, signal))) return true;
-    await forEachConcurrently(calls, 1, ({ clientId, isEligible }) =>
-      nomad.setEligible(clientId, isEligible, { signal }),
-    );
-    this.#nextRoundDelayMs = CONFIRM_DELAY_MS;
-    return true;
+    for (const { clientId, isEligible } of calls)
+      await this.#unlessRefused(nomad.setEligible(clientId, isEligible, { signal }));
+    if (this.#refusal === undefined) this.#nextRoundDelayMs = CONFIRM_DELAY_MS;
+    return isChanged;
+  }
+
+  /** Resolves with undefined if Nomad refuses the call, and keeps the error for the end of the round. */
+  async #unlessRefused<T>(call: Promise<T>): Promise<T | undefined> {
+    try {
+      return await call;
+    } catch (error) {
+      if (!isRefusal(error)) throw error;
+      this.#refusal ??= error;
+      return undefined;
+    }
   }
 
   async #reconcileAllocations(mode: EligibilityMode, stored: StoredLedger, signal: AbortSignal): Promise<void> {

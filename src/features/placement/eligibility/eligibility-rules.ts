@@ -27,8 +27,8 @@ export interface EligibilityInput {
   /** This list has all of Nomad's clients. */
   listed: readonly ListedClient[];
   /**
-   * The map has the details of the Nomad clients from `clientsToRead()`, by ID. A client that is missing from the map
-   * is unknown to Nomad.
+   * The map has the details of the Nomad clients from `clientsToRead()`, by ID. A client is missing if Nomad does not
+   * know it, or refused to show it.
    */
   clients: ReadonlyMap<string, NomadClient>;
 }
@@ -53,6 +53,8 @@ const HEALTHY_TIME_BEFORE_ELIGIBLE_MS = 300_000;
  * sidecar takes less time.
  */
 const UNRESPONSIVE_BEFORE_ELIGIBLE_MS = 30_000;
+/** An ineligible node gives its place to a bad one after this time, so that two flapping nodes do not keep swapping. */
+const NOT_BAD_TIME_BEFORE_YIELDING_MS = 120_000;
 const LEADER_STOPPED_REASON = "The placement leader stopped.";
 
 /** Returns how many nodes can be ineligible at once in a cluster of this size. */
@@ -67,7 +69,6 @@ export function clientsToRead(input: Pick<EligibilityInput, "mode" | "nowMs" | "
 }
 
 export function decideEligibility(input: EligibilityInput): EligibilityDecision {
-  const decision: EligibilityDecision = { notes: [], actions: [], calls: [], skipped: [] };
   // The number of ineligible nodes is limited in proportion to the cluster's size. A node that has only just become
   // unresponsive counts toward that size when nodes are kept ineligible, but not when another one is added.
   const unidentified = [...input.nodes.values()].filter(
@@ -77,22 +78,17 @@ export function decideEligibility(input: EligibilityInput): EligibilityDecision 
     countWorkingNodes(input, (host) => !isLongUnresponsive(host)) + unidentified.length,
   );
   const addLimit = maxIneligibleNodes(countWorkingNodes(input, ({ condition }) => condition !== "unresponsive"));
-  const applyTransition = (
-    { note, action, call }: EntryTransition,
-    { node, clientId, isDryRun }: LedgerEntry,
-  ): void => {
-    if (note !== undefined) decision.notes.push(note);
-    if (action !== undefined) decision.actions.push({ atMs: input.nowMs, node, ...action, isDryRun });
-    if (call !== undefined) decision.calls.push({ clientId, isEligible: call === "enable" });
-  };
+  const skipped: EligibilityDecision["skipped"] = [];
+  const transitions = new Map<LedgerEntry, EntryTransition>();
+  const nextNotes = () => [...transitions.values()].flatMap(({ note }) => note ?? []);
   for (const note of input.ledger.notes) {
-    const isOverLimit = decision.notes.filter(keepsNodeIneligible).length >= keepLimit;
-    applyTransition(nextTransition(note, input, reasonToMakeEligible(note, input, isOverLimit)), note);
+    const isOverLimit = nextNotes().filter(keepsNodeIneligible).length >= keepLimit;
+    transitions.set(note, nextTransition(note, input, reasonToMakeEligible(note, input, isOverLimit)));
   }
   for (const host of nodesToMakeIneligible(input)) {
     const client = verifiedClient(host, input);
     if (typeof client === "string") {
-      decision.skipped.push({ node: host.node, reason: client });
+      skipped.push({ node: host.node, reason: client });
       continue;
     }
     const note: LedgerEntry = {
@@ -105,12 +101,66 @@ export function decideEligibility(input: EligibilityInput): EligibilityDecision 
       lastDrain: client.lastDrain,
       isDryRun: input.mode === "dry-run",
     };
-    if (!client.isEligible) applyTransition(leaveToOperator(note, input, "An operator has made it ineligible."), note);
-    else if (decision.notes.filter(({ phase }) => phase !== "operator").length >= addLimit)
-      decision.skipped.push({ node: host.node, reason: `At most ${addLimit} of the hosts can be ineligible.` });
-    else applyTransition(note.isDryRun ? confirmIneligible(note) : { note, call: "disable" }, note);
+    if (!client.isEligible) {
+      transitions.set(note, leaveToOperator(note, input, "An operator has made it ineligible."));
+      continue;
+    }
+    const notes = nextNotes();
+    const reason = reasonToStayEligible(client, notes, input.listed, addLimit);
+    if (reason === undefined) {
+      transitions.set(note, note.isDryRun ? confirmIneligible(note) : { note, call: "disable" });
+      continue;
+    }
+    // The bad node takes the place in a later round, when Nomad shows the other node as eligible.
+    const yielding = entryToYield(client, notes, input, addLimit);
+    if (yielding === undefined) skipped.push({ node: host.node, reason });
+    else transitions.set(yielding, nextTransition(yielding, input, `It is not bad, and ${host.node} needs its place.`));
+  }
+  const decision: EligibilityDecision = { notes: nextNotes(), actions: [], calls: [], skipped };
+  for (const [{ node, clientId, isDryRun }, { action, call }] of transitions) {
+    if (action !== undefined) decision.actions.push({ atMs: input.nowMs, node, ...action, isDryRun });
+    if (call !== undefined) decision.calls.push({ clientId, isEligible: call === "enable" });
   }
   return decision;
+}
+
+/** Returns why a bad node's client cannot become ineligible in addition to those in `notes`, or undefined if it can. */
+function reasonToStayEligible(
+  client: ListedClient,
+  notes: readonly LedgerEntry[],
+  listed: readonly ListedClient[],
+  limit: number,
+): string | undefined {
+  if (notes.filter(({ phase }) => phase !== "operator").length >= limit)
+    return `At most ${limit} of the hosts can be ineligible.`;
+  return reasonPoolNeeds(client, notes, listed);
+}
+
+/**
+ * Returns a reason if no other client of the same node pool and datacenter takes work. The two are checked together,
+ * because a job names both, and runs only on the clients that match both.
+ */
+function reasonPoolNeeds(
+  { id, pool, datacenter }: ListedClient,
+  notes: readonly LedgerEntry[],
+  listed: readonly ListedClient[],
+): string | undefined {
+  const held = new Set(notes.filter(keepsNodeIneligible).map(({ clientId }) => clientId));
+  const others = listed.filter((other) => other.id !== id && other.pool === pool && other.datacenter === datacenter);
+  return others.some((other) => other.isReady && other.isEligible && !held.has(other.id))
+    ? undefined
+    : `No other node of pool ${pool} in datacenter ${datacenter} takes work.`;
+}
+
+/** Returns the entry of an ineligible node that is not bad, and whose release would let `client` become ineligible. */
+function entryToYield(client: ListedClient, notes: readonly LedgerEntry[], input: EligibilityInput, limit: number) {
+  return input.ledger.notes.find((note) => {
+    const isUnchanged = note.phase === "ineligible" && notes.includes(note);
+    if (!isUnchanged || !input.clients.has(note.clientId) || !canYield(input.nodes.get(note.node))) return false;
+    const remaining = notes.filter((other) => other !== note);
+    const listed = input.listed.map((other) => (other.id === note.clientId ? { ...other, isEligible: true } : other));
+    return reasonToStayEligible(client, remaining, listed, limit) === undefined;
+  });
 }
 
 /**
@@ -124,9 +174,9 @@ interface EntryTransition {
 }
 
 function nextTransition(note: LedgerEntry, input: EligibilityInput, release: string | undefined): EntryTransition {
-  const { mode, nowMs, nodes, clients } = input;
+  const { mode, nowMs, nodes, listed, clients } = input;
   const client = clients.get(note.clientId);
-  if (client === undefined) return {};
+  if (client === undefined) return listed.some(({ id }) => id === note.clientId) ? { note } : {};
   if (note.phase === "operator") return mode === "off" || hasRecovered(nodes.get(note.node)) ? {} : { note };
   if (note.isDryRun) {
     if (mode === "on" || mode === "off") return {};
@@ -166,7 +216,7 @@ function leaveToOperator(note: LedgerEntry, { nowMs }: EligibilityInput, reason:
 /** Returns why the node must become eligible again, or undefined if it can stay ineligible. */
 function reasonToMakeEligible(
   note: LedgerEntry,
-  { mode, nodes }: EligibilityInput,
+  { mode, nodes, ledger, listed, clients }: EligibilityInput,
   isOverLimit: boolean,
 ): string | undefined {
   if (mode === "stopping") return LEADER_STOPPED_REASON;
@@ -175,14 +225,16 @@ function reasonToMakeEligible(
   if (isLongUnresponsive(host)) return "Its sidecar does not publish.";
   if (hasRecovered(host)) return "It has been good for five minutes.";
   if (host?.clientId !== undefined && host.clientId !== note.clientId) return "It has another Nomad client.";
-  return isOverLimit ? "Too few other hosts take work." : undefined;
+  if (isOverLimit) return "Too few other hosts take work.";
+  const client = clients.get(note.clientId);
+  return client && reasonPoolNeeds(client, ledger.notes, listed);
 }
 
 /** Returns the nodes that have been bad for long enough and are not in the ledger yet, the longest first. */
 function nodesToMakeIneligible(input: Pick<EligibilityInput, "mode" | "nowMs" | "ledger" | "nodes">) {
   const noted = new Set(input.ledger.notes.map(({ node }) => node));
   return [...input.nodes]
-    .sort(([, a], [, b]) => b.forMs - a.forMs)
+    .sort(([, a], [, b]) => b.badForMs - a.badForMs)
     .flatMap(([node, { clientId, finding = "" }]) =>
       clientId !== undefined && !noted.has(node) && shouldMakeIneligible(node, input)
         ? [{ node, clientId, finding }]
@@ -200,7 +252,7 @@ function shouldMakeIneligible(
   // minutes.
   const last = ledger.actions.findLast((action) => action.node === node);
   return (
-    host.forMs >= FAULTY_TIME_BEFORE_INELIGIBLE_MS ||
+    host.badForMs >= FAULTY_TIME_BEFORE_INELIGIBLE_MS ||
     (last?.reason === LEADER_STOPPED_REASON && nowMs - last.atMs < FAULTY_TIME_BEFORE_INELIGIBLE_MS)
   );
 }
@@ -214,7 +266,7 @@ function verifiedClient(
   { clients, datacenter }: EligibilityInput,
 ): NomadClient | string {
   const client = clients.get(clientId);
-  if (client === undefined) return "Nomad does not know the client that the host names.";
+  if (client === undefined) return "Nomad does not show the client that the host names.";
   if (client.consulNode !== node || client.consulDatacenter !== datacenter)
     return "The Nomad client that the host names does not run beside its Consul agent.";
   return client.isReady ? client : "Its Nomad client is not ready.";
@@ -240,6 +292,11 @@ function keepsNodeIneligible({ phase }: LedgerEntry): boolean {
 
 function isLongUnresponsive(host: TimedNodeCondition | undefined): boolean {
   return host?.condition === "unresponsive" && host.forMs >= UNRESPONSIVE_BEFORE_ELIGIBLE_MS;
+}
+
+function canYield(host: TimedNodeCondition | undefined): boolean {
+  if (host === undefined || host.condition === "unresponsive" || host.isUnjudged === true) return false;
+  return host.notBadForMs >= NOT_BAD_TIME_BEFORE_YIELDING_MS;
 }
 
 function hasRecovered(host: TimedNodeCondition | undefined): boolean {

@@ -7,17 +7,27 @@ export interface NodeCondition {
   /**
    * `bad`: the diagnosis blames the node itself for a bad fault. `good`: the node is measured and the diagnosis blames
    * it for nothing. `unclear`: the node is degraded, not measured or in maintenance. `unresponsive`: its sidecar does
-   * not publish, or the node has left the cluster.
+   * not publish, or the node has left the cluster. A running node that Consul reports as failed only because of a bad
+   * fault is `bad`.
    */
   condition: "bad" | "good" | "unclear" | "unresponsive";
   /** The node reports this Nomad client as its own. The claim is signed, but not yet checked against Nomad. */
   clientId?: string | undefined;
   /** If the node's condition is `bad`, this sentence describes its fault to the operator. */
   finding?: string;
+  /** An `unclear` node might still be bad if it is not measured, is in maintenance, or has a fault marked as known. */
+  isUnjudged?: boolean;
 }
 
-/** `forMs` is how long the placement leader has seen the node in this condition without interruption. */
-export type TimedNodeCondition = NodeCondition & { forMs: number };
+/** The durations are those that the placement leader has observed itself. */
+export interface TimedNodeCondition extends NodeCondition {
+  /** The node has been in this condition for this long without interruption. */
+  forMs: number;
+  /** The node has been bad for this long in its current fault. Time as `unclear` or `unresponsive` pauses the count. */
+  badForMs: number;
+  /** The node has not been bad for this long. */
+  notBadForMs: number;
+}
 
 /**
  * Holds the nodes' conditions as the placement leader has observed them. `nodes` is keyed by node name, and `atMs` is
@@ -37,6 +47,8 @@ export const NO_CONDITIONS: ObservedConditions = { state: "none", nodes: new Map
  * If two observations are further apart than this, the time that each node has spent in its condition restarts at 0.
  */
 const MAX_OBSERVATION_GAP_MS = 60_000;
+/** A fault is over when the node is good, or has not been bad for this long. */
+const MAX_FAULT_PAUSE_MS = 300_000;
 /** A node with no fault, or with one of these, still publishes its records. */
 const FAULTS_THAT_STILL_PUBLISH: ReadonlySet<string | undefined> = new Set([undefined, "unhealthy", "no-answer"]);
 
@@ -51,15 +63,16 @@ export function classifyNodes(
   const nodeFindings = verdict.findings.filter(({ scope }) => scope === "host");
   // The diagnosis cannot judge these nodes, so the lack of a finding does not mean that their network is good.
   const unjudged = new Set([...verdict.unlinked, ...verdict.known.map(({ node }) => node)]);
+  const failedByNetwork = new Set(verdict.missed.flatMap(({ node, cause }) => (cause?.level === "bad" ? node : [])));
   const conditionOf = ({ name, trust, alive, fault, state }: NodeView): NodeCondition => {
     const clientId = state?.record.nomadNodeId;
-    if (!isTrusted(trust) || alive !== true || !FAULTS_THAT_STILL_PUBLISH.has(fault?.what) || state === undefined)
-      return { condition: "unresponsive", clientId };
+    const isRunning = (alive === true && FAULTS_THAT_STILL_PUBLISH.has(fault?.what)) || failedByNetwork.has(name);
+    if (!isTrusted(trust) || !isRunning || state === undefined) return { condition: "unresponsive", clientId };
     // The findings are sorted worst first.
     const finding = nodeFindings.find(({ nodes: [node] }) => node === name);
     if (finding?.level === "bad") return { condition: "bad", clientId, finding: findingText(finding) };
-    const isUnclear = finding !== undefined || unjudged.has(name) || fault?.isMaintenance === true;
-    return { condition: isUnclear ? "unclear" : "good", clientId };
+    const isUnjudged = unjudged.has(name) || fault?.isMaintenance === true;
+    return { condition: finding !== undefined || isUnjudged ? "unclear" : "good", clientId, isUnjudged };
   };
   return new Map(nodes.map((view) => [view.name, conditionOf(view)]));
 }
@@ -77,17 +90,25 @@ export function addObservation(
 ): ObservedConditions {
   if (seen === undefined) return before.state === "fresh" ? { ...before, state: "stale" } : before;
   const gapMs = before.state === "none" ? Infinity : monoMs - before.atMs;
+  const elapsedMs = before.state === "fresh" ? gapMs : 0;
   const nodes = new Map<string, TimedNodeCondition>();
   for (const node of new Set([...seen.keys(), ...inLedger])) {
     const now = seen.get(node) ?? { condition: "unresponsive" };
     const last = before.nodes.get(node);
-    const continues = last?.condition === now.condition && gapMs <= MAX_OBSERVATION_GAP_MS;
-    const forMs = continues ? last.forMs + (before.state === "fresh" ? gapMs : 0) : 0;
     nodes.set(node, {
-      forMs,
+      ...durationsOf(now, gapMs <= MAX_OBSERVATION_GAP_MS ? last : undefined, elapsedMs),
       ...now,
       clientId: now.clientId ?? (now.condition === "unresponsive" ? last?.clientId : undefined),
     });
   }
   return { state: "fresh", nodes, atMs: monoMs };
+}
+
+function durationsOf({ condition }: NodeCondition, last: TimedNodeCondition | undefined, elapsedMs: number) {
+  if (last === undefined) return { forMs: 0, badForMs: 0, notBadForMs: 0 };
+  const forMs = last.condition === condition ? last.forMs + elapsedMs : 0;
+  const badForMs = last.badForMs + (last.condition === "bad" ? elapsedMs : 0);
+  const notBadForMs = condition === "bad" || last.condition === "bad" ? 0 : last.notBadForMs + elapsedMs;
+  const isOver = condition === "good" || notBadForMs >= MAX_FAULT_PAUSE_MS;
+  return { forMs, badForMs: isOver ? 0 : badForMs, notBadForMs };
 }

@@ -3,7 +3,7 @@ import type { NomadCall } from "../../../../src/agents/nomad/api.js";
 import { eligibilityCalls } from "../../../../src/agents/nomad/eligibility.js";
 
 const JOB = { namespace: "team", jobId: "web" };
-const NODE = { ID: "n1", Status: "ready", SchedulingEligibility: "eligible", ModifyIndex: 9 };
+const NODE = { ID: "n1", Datacenter: "west", Status: "ready", SchedulingEligibility: "eligible", ModifyIndex: 9 };
 
 function respondingWith(response: unknown) {
   const sent: NomadCall[] = [];
@@ -35,6 +35,8 @@ describe("eligibilityCalls", () => {
       id: "n1",
       isReady: true,
       isEligible: true,
+      datacenter: "west",
+      pool: "default",
       consulNode: "node-1",
       isDraining: false,
       lastDrain: "2026-01-01T00:00:00Z",
@@ -49,6 +51,11 @@ describe("eligibilityCalls", () => {
   test.each([{ Drain: true }, { DrainStrategy: {} }])("client reports a drain for %j", async (drain) => {
     const { nomad } = respondingWith({ ...NODE, ...drain });
     expect(await nomad.client("n1")).toMatchObject({ isDraining: true, lastDrain: "" });
+  });
+
+  test("clients returns each client's node pool and datacenter", async () => {
+    const { nomad } = respondingWith([{ ...NODE, NodePool: "gpu" }]);
+    expect(await nomad.clients()).toMatchObject([{ pool: "gpu", datacenter: "west" }]);
   });
 
   test("movableJobs lists only service jobs that run and have opted in", async () => {
@@ -71,8 +78,12 @@ describe("eligibilityCalls", () => {
     [{ DesiredTransition: { Migrate: true } }, false, false],
   ])("allocations reports one with %j as live: %s, healthy: %s", async (change, isLive, isHealthy) => {
     const healthy = { ClientStatus: "running", DesiredStatus: "run", DeploymentStatus: { Healthy: true } };
-    const { nomad } = respondingWith([{ ID: "a1", NodeID: "n1", TaskGroup: "front", ...healthy, ...change }]);
-    expect(await nomad.allocations(JOB)).toEqual([{ id: "a1", clientId: "n1", group: "front", isLive, isHealthy }]);
+    const { nomad } = respondingWith([
+      { ID: "a1", NodeID: "n1", TaskGroup: "front", JobVersion: 4, ...healthy, ...change },
+    ]);
+    expect(await nomad.allocations(JOB)).toEqual([
+      { id: "a1", clientId: "n1", group: "front", jobVersion: 4, isLive, isHealthy },
+    ]);
   });
 
   test.each([
@@ -82,7 +93,7 @@ describe("eligibilityCalls", () => {
   ])("planExtraCopy raises only one group's count, and turns the plan %j into %j", async (plan, obstacles) => {
     const back = { Name: "back", Count: 1 };
     const TaskGroups = [{ Name: "front", Count: 2, Scaling: { Max: 2 } }, back];
-    const job = await respondingWith({ Namespace: "team", ID: "web", TaskGroups }).nomad.job(JOB);
+    const job = await respondingWith({ Namespace: "team", ID: "web", Version: 0, TaskGroups }).nomad.job(JOB);
     const { nomad, sent } = respondingWith(plan);
     expect(await nomad.planExtraCopy(job, "front")).toEqual(obstacles);
     expect(sent).toMatchObject([

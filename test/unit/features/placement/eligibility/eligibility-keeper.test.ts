@@ -1,5 +1,6 @@
 /** Tests --nomad-eligibility in virtual time, against a model of Nomad. */
-import { clusterHealthOf } from "../../../../../src/beacon/diagnosis/verdict.js";
+import { type ClusterHealth, clusterHealthOf } from "../../../../../src/beacon/diagnosis/verdict.js";
+import { omitUndefined } from "../../../../../src/beacon/omit-undefined.js";
 import type { NodeView, DependencyOutage } from "../../../../../src/beacon/trust/node-view.js";
 import { maxIneligibleNodes } from "../../../../../src/features/placement/eligibility/eligibility-rules.js";
 import { classifyNodes } from "../../../../../src/features/placement/eligibility/node-conditions.js";
@@ -74,6 +75,43 @@ describe("EligibilityKeeper: timing", () => {
     expect(model.ineligible).toEqual([3]);
   });
 
+  test.each([
+    [90, "unresponsive", 10, 130],
+    [25, "unresponsive", 20, 200],
+    [70, "unresponsive", 120, 240],
+    [90, "unclear", 30, 150],
+  ] as const)(
+    "adds up the bad time of a node that is bad for %i s and %s for %i s",
+    async (badS, other, otherS, atS) => {
+      const model = new EligibilityModel(8);
+      let firstCallAtMs: number | undefined;
+      model.afterCall = () => (firstCallAtMs ??= model.time.nowMs());
+      const startMs = model.time.nowMs();
+      model.startLeader();
+      for (let turn = 0; turn < 10; turn++) {
+        model.set(3, "bad");
+        await model.pass(badS);
+        model.set(3, other);
+        await model.pass(otherS);
+      }
+      expect(Math.abs(((firstCallAtMs ?? 0) - startMs) / 1_000 - atS)).toBeLessThanOrEqual(10);
+      expect(model.calls[0]).toBe("client-3 ineligible");
+      if (otherS <= 30) expect(model.calls).toHaveLength(1);
+      model.set(3, "unresponsive");
+      await model.pass(40);
+      expect(model.ineligible).toEqual([]);
+    },
+  );
+
+  test("forgets the bad time of a node that was down for five minutes", async () => {
+    const model = await withIneligibleNode();
+    model.set(3, "unresponsive");
+    await model.pass(310);
+    model.set(3, "bad");
+    await model.pass(110);
+    expect(model.ineligible).toEqual([]);
+  });
+
   test("writes nothing more while a fault lasts", async () => {
     const model = await withIneligibleNode();
     await model.pass(3_600);
@@ -125,6 +163,176 @@ describe("EligibilityKeeper: limit on ineligible nodes", () => {
     await model.pass(15);
     expect((await model.ledger()).actions.at(-1)?.reason).toBe("Too few other hosts take work.");
     expect(model.ineligible).toEqual([]);
+  });
+});
+
+describe("EligibilityKeeper: a bad node needs the place of another", () => {
+  test.each(["unclear", "good"] as const)("releases a node that has been %s for two minutes", async (condition) => {
+    const model = await withIneligibleNode(8);
+    model.set(5, "bad");
+    await model.pass(300);
+    model.set(3, condition);
+    await model.pass(115);
+    expect(model.ineligible).toEqual([3]);
+    await model.pass(15);
+    expect(model.calls).toEqual(["client-3 ineligible", "client-3 eligible", "client-5 ineligible"]);
+    expect((await model.ledger()).actions[1]?.reason).toBe("It is not bad, and node-5 needs its place.");
+  });
+
+  test("releases only as many degraded nodes as bad ones need", async () => {
+    const model = new EligibilityModel(30);
+    model.startLeader();
+    for (const n of [1, 2, 3]) model.set(n, "bad");
+    await model.pass(130);
+    for (const n of [1, 2, 3]) model.set(n, "unclear");
+    await model.pass(3_600);
+    expect(model.ineligible).toEqual([1, 2, 3]);
+    for (const n of [8, 9]) model.set(n, "bad");
+    await model.pass(600);
+    expect([model.ineligible, model.calls.length]).toEqual([[3, 8, 9], 7]);
+  });
+
+  test.each<[string, (model: EligibilityModel) => unknown]>([
+    [
+      "the held node's fault is marked as known",
+      (m) => m.hosts.set("node-3", { condition: "unclear", isUnjudged: true }),
+    ],
+    ["the bad node is the last of its pool", (m) => (m.client(5).pool = "gpu")],
+  ])("releases nothing if %s", async (_, arrange) => {
+    const model = await withIneligibleNode(8);
+    model.set(3, "unclear");
+    model.set(5, "bad");
+    arrange(model);
+    await model.pass(900);
+    expect(model.calls).toEqual(["client-3 ineligible"]);
+  });
+
+  test("reports the exchange in a dry run", async () => {
+    const model = new EligibilityModel(8);
+    model.startLeader("dry-run");
+    model.set(3, "bad");
+    await model.pass(130);
+    model.set(3, "unclear");
+    model.set(5, "bad");
+    await model.pass(600);
+    expect(await model.actions()).toEqual(["dry node-3 ineligible", "dry node-3 eligible", "dry node-5 ineligible"]);
+  });
+});
+
+describe.each([{ pool: "gpu" }, { datacenter: "edge" }])("EligibilityKeeper: the last node of %j", (place) => {
+  /** Returns a cluster of 40 nodes, of which the given ones are in `place`. */
+  function clusterWith(members: number[], bad: number[], mode: "on" | "dry-run" = "on") {
+    const model = new EligibilityModel(40);
+    for (const n of members) Object.assign(model.client(n), place);
+    for (const n of bad) model.set(n, "bad");
+    model.startLeader(mode);
+    return model;
+  }
+
+  test.each(["on", "dry-run"] as const)("stays eligible if all are bad, in mode %s", async (mode) => {
+    const model = clusterWith([1, 2], [1, 2, 9], mode);
+    await model.pass(900);
+    expect((await model.ledger()).notes.map(({ node }) => node)).toEqual(["node-1", "node-9"]);
+    expect(await model.actions()).toHaveLength(2);
+    expect(model.log).toContainEqual(expect.stringMatching(/stays eligible.*node-2.*No other node of .*(gpu|edge)/));
+  });
+
+  test.each<[string, (model: EligibilityModel) => unknown]>([
+    ["dies", (m) => (m.client(3).isReady = false)],
+    ["is drained", (m) => m.drain(3)],
+    ["is purged", (m) => m.clients.delete("client-3")],
+  ])("is released if the last eligible one %s", async (_, lose) => {
+    const model = clusterWith([1, 2, 3], [1, 2, 9]);
+    const held = () => model.ineligible.filter((n) => n !== 3);
+    await model.pass(130);
+    expect(held()).toEqual([1, 2, 9]);
+    lose(model);
+    await model.pass(20);
+    const callCount = model.calls.length;
+    await model.pass(600);
+    expect([held(), model.calls.length]).toEqual([[1, 9], callCount]);
+  });
+
+  test("becomes ineligible once another node joins it", async () => {
+    const model = clusterWith([1], [1]);
+    await model.pass(300);
+    expect(model.calls).toEqual([]);
+    Object.assign(model.client(2), place);
+    await model.pass(10);
+    expect(model.ineligible).toEqual([1]);
+  });
+
+  test("stays eligible if the others are in another pool or another datacenter", async () => {
+    const model = clusterWith([1, 2], [1]);
+    Object.assign(model.client(1), { pool: "gpu", datacenter: "edge" });
+    await model.pass(300);
+    expect(model.calls).toEqual([]);
+  });
+
+  test("changes places with an ineligible one that is only degraded", async () => {
+    const model = clusterWith([1, 2], [1, 2]);
+    await model.pass(130);
+    model.set(1, "unclear");
+    await model.pass(600);
+    expect(model.calls).toEqual(["client-1 ineligible", "client-1 eligible", "client-2 ineligible"]);
+  });
+});
+
+describe("EligibilityKeeper: calls that Nomad refuses", () => {
+  async function withTwoBadNodes(failing?: string) {
+    const model = new EligibilityModel(20);
+    if (failing !== undefined) model.failures.set(failing, "server");
+    for (const n of [3, 4]) model.set(n, "bad");
+    model.addJob("a", [1, 2, 4]);
+    const stop = model.startLeader();
+    await model.pass(150);
+    return Object.assign(model, { stop });
+  }
+
+  test.each(["read client-3", "client-3 ineligible"])(
+    "handles the other node and its job if '%s' fails",
+    async (call) => {
+      const model = await withTwoBadNodes(call);
+      expect(model.calls).toEqual(["client-4 ineligible", "stop a-2"]);
+      expect(model.errors.at(-1)).toMatchObject({ operation: call });
+      model.failures.clear();
+      await model.pass(10);
+      expect(model.ineligible).toEqual([3, 4]);
+    },
+  );
+
+  test.each(["read client-3", "client-3 eligible"])("releases the other node if '%s' fails", async (call) => {
+    const model = await withTwoBadNodes();
+    model.failures.set(call, "server");
+    await model.stop();
+    expect([model.ineligible, model.log.at(-1)]).toEqual([[3], expect.stringContaining("may stay ineligible")]);
+    model.failures.clear();
+    model.startLeader("off");
+    await model.pass(10);
+    expect(model.ineligible).toEqual([]);
+  });
+
+  test.each([
+    ["read JOB", "permission"],
+    ["plan JOB", "rejected"],
+    ["plan JOB", "timeout"],
+    ["stop JOB-2", "permission"],
+  ] as const)("moves the last job if '%s' fails with %s for eight others", async (request, code) => {
+    const model = await withIneligibleNode(4, (m) => {
+      for (const id of "abcdefghz") m.addJob(id, [1, 2, 3]);
+      for (const id of "abcdefgh") m.failures.set(request.replace("JOB", id), code);
+    });
+    await model.pass(600);
+    expect(model.calls).toEqual(["client-3 ineligible", "stop z-2"]);
+  });
+
+  test("moves the next job after ten minutes if a job becomes unreadable during its move", async () => {
+    const model = await withIneligibleNode(4, (m) => [m.addJob("a", [1, 2, 3]), m.addJob("b", [1, 2, 3])]);
+    model.failures.set("read a", "permission");
+    await model.pass(580);
+    expect(model.calls.at(-1)).toBe("stop a-2");
+    await model.pass(30);
+    expect(model.calls.at(-1)).toBe("stop b-2");
   });
 });
 
@@ -455,6 +663,44 @@ describe("EligibilityKeeper: moving allocations", () => {
     expect(stops(model)).toEqual([]);
   });
 
+  const withVolume = (data: object) => ({ group: { Volumes: { logs: { Type: "host" }, data } } });
+  const csi = (AccessMode: string) => withVolume({ Type: "csi", AccessMode });
+
+  test.each([
+    [withVolume({ Type: "host", Sticky: true, AccessMode: "single-node-single-writer" }), "is sticky"],
+    [withVolume({ Type: "host", PerAlloc: true }), "is per allocation"],
+    [withVolume({ Type: "csi", PerAlloc: true, AccessMode: "multi-node-multi-writer" }), "is per allocation"],
+    [csi("single-node-writer"), "only one node or writer"],
+    [csi("single-node-reader-only"), "only one node or writer"],
+    [csi("multi-node-single-writer"), "only one node or writer"],
+    [{ group: { EphemeralDisk: { Sticky: true } } }, "ephemeral disk"],
+    [{ group: { EphemeralDisk: { Migrate: true } } }, "ephemeral disk"],
+    [{ version: 1 }, "does not run the job's current version"],
+    [{ group: { Name: "renamed" } }, "not in the job's current version"],
+  ])("leaves a job with %j in place although one more copy fits, and moves the next job", async (options, reason) => {
+    const model = await withIneligibleNode(4, (m) => [m.addJob("a", [1, 2, 3], options), m.addJob("b", [1, 2, 3])]);
+    expect(stops(model)).toEqual(["stop b-2"]);
+    expect(model.log.filter((line) => line.includes("stays on a bad host"))).toEqual([expect.stringContaining(reason)]);
+  });
+
+  test.each([
+    withVolume({ Type: "host", Sticky: false, PerAlloc: false, AccessMode: "single-node-single-writer" }),
+    csi("multi-node-multi-writer"),
+    csi("multi-node-reader-only"),
+    { group: { Volumes: null, EphemeralDisk: { Sticky: false, Migrate: false } } },
+  ])("moves a job with %j", async (options) => {
+    const model = await withIneligibleNode(4, (m) => m.addJob("a", [1, 2, 3], options));
+    expect(stops(model)).toEqual(["stop a-2"]);
+  });
+
+  test("moves nothing off an ineligible node that is only degraded", async () => {
+    const model = await withIneligibleNode();
+    model.set(3, "unclear");
+    model.addJob("a", [1, 2, 3]);
+    await model.pass(900);
+    expect(stops(model)).toEqual([]);
+  });
+
   test("moves an allocation once another node has free capacity", async () => {
     const model = await withIneligibleNode(4, (m) => m.addJob("a", [1, 2, 3], { hasRoom: false }));
     await model.pass(100);
@@ -501,12 +747,39 @@ describe("classifyNodes", () => {
   test.each<[string, Partial<NodeView>, string]>([
     ["is down", { alive: false, fault: { what: "node-down" } }, "unresponsive"],
     ["has no running sidecar", { fault: { what: "sidecar-down" } }, "unresponsive"],
-    ["has lost its Consul agent", { fault: { what: "agent-down" } }, "unresponsive"],
     ["has an expired record", { trust: "expired" }, "unresponsive"],
     ["is in maintenance", { fault: { what: "unhealthy", isMaintenance: true } }, "unclear"],
     ["has a known fault", { knownUntilMs: Number.MAX_SAFE_INTEGER }, "unclear"],
   ])("classifies a lossy node that %s as neither bad nor good", (_, change, expected) => {
     expect(conditions(change)?.[2]).toBe(expected);
+  });
+
+  /** Classifies the lossy node, with a changed view and a changed verdict. */
+  const classify = (change: Partial<NodeView>, edit = (verdict: ClusterHealth) => verdict) => {
+    const nodes = network.hosts.map((host) => ({ ...host.view(), ...(host.name === "host-3" && change) }));
+    const verdict = clusterHealthOf({ nodes, silent: [], nowMs: network.time.nowMs() });
+    return classifyNodes(nodes, edit(verdict))?.get("host-3");
+  };
+
+  test("classifies a lossy node as bad if it still replies to probes while Consul reports it as failed", () => {
+    expect(classify({ alive: true, fault: { what: "agent-down" } })).toMatchObject({ condition: "bad" });
+  });
+
+  test("classifies a node that has lost its Consul agent as unresponsive if its network is not the cause", () => {
+    const withoutCause = (verdict: ClusterHealth) => ({
+      ...verdict,
+      missed: verdict.missed.map((host) => omitUndefined({ ...host, cause: undefined })),
+    });
+    expect(classify({ fault: { what: "agent-down" } }, withoutCause)).toMatchObject({ condition: "unresponsive" });
+  });
+
+  test("classifies a node with a degraded finding as unclear, and marks it as unjudged only if its fault is known", () => {
+    const degrade = (verdict: ClusterHealth) => ({
+      ...verdict,
+      findings: verdict.findings.map((finding) => ({ ...finding, level: "degraded" as const })),
+    });
+    expect(classify({}, degrade)).toMatchObject({ condition: "unclear", isUnjudged: false });
+    expect(classify({ knownUntilMs: Number.MAX_SAFE_INTEGER })).toMatchObject({ isUnjudged: true });
   });
 
   test("returns undefined during an outage of Consul's servers", () => {
