@@ -1,10 +1,11 @@
-/** Defines the kinds and levels of findings, and maps each signed fault code to them. Pure. */
-import type { FaultCode } from "../records/record.js";
-
 /**
- * If a link has several faults of one level, the kind that comes first in this list is reported, because it can cause
- * the later ones.
+ * Declares each kind of finding once: its levels, the test that it needs, what explains it away, and its words. The
+ * rest of the diagnosis treats all kinds alike. Pure.
  */
+import { bytesText, percentText, timeText } from "../figure-text.js";
+import type { FaultCode, LinkFault } from "../records/record.js";
+
+/** Of two faults with one level, the kind that comes first is the worse one, because it can cause the later ones. */
 export const FINDING_KINDS = [
   "some-paths",
   "probe-port",
@@ -19,6 +20,8 @@ export const FINDING_KINDS = [
   "slow",
   "late-tail",
   "disputed",
+  "not-publishing",
+  "too-busy",
 ] as const;
 export type FindingKind = (typeof FINDING_KINDS)[number];
 
@@ -26,51 +29,216 @@ export type FindingKind = (typeof FINDING_KINDS)[number];
 export const FAULT_LEVELS = ["bad", "degraded"] as const;
 export type FaultLevel = (typeof FAULT_LEVELS)[number];
 
-export const FAULT_CLASSIFICATION: Readonly<Record<FaultCode, { kind: FindingKind; level: FaultLevel }>> = {
-  "no-answer": { kind: "no-answer", level: "bad" },
-  loss: { kind: "loss", level: "bad" },
-  slow: { kind: "slow", level: "bad" },
-  flapping: { kind: "flapping", level: "bad" },
-  "large-packets": { kind: "large-packets", level: "bad" },
-  "dead-paths": { kind: "some-paths", level: "bad" },
-  "new-flows": { kind: "new-flows", level: "bad" },
-  tcp: { kind: "tcp", level: "bad" },
-  "lossy-paths": { kind: "some-paths", level: "degraded" },
-  "late-tail": { kind: "late-tail", level: "degraded" },
-  "host-stalled": { kind: "host-stalled", level: "degraded" },
-  "slight-loss": { kind: "loss", level: "degraded" },
-  "slight-delay": { kind: "slow", level: "degraded" },
-  // An interruption has already ended when it is signed, so it appears only in the list of past faults.
-  interruption: { kind: "no-answer", level: "degraded" },
-};
-
-/** Sorts the worst first: by level, and then by kind. */
-export function compareKinds(
-  a: { kind: FindingKind; level: FaultLevel },
-  b: { kind: FindingKind; level: FaultLevel },
-): number {
-  return (
-    FAULT_LEVELS.indexOf(a.level) - FAULT_LEVELS.indexOf(b.level) ||
-    FINDING_KINDS.indexOf(a.kind) - FINDING_KINDS.indexOf(b.kind)
-  );
-}
-
-/** Programs written for release 0.2 know only these kinds of findings (diagnosed network problems). */
+/** Programs written for release 0.2 know only these kinds of findings. */
 export type Release02FindingKind = "no-answer" | "loss" | "slow" | "disputed";
 
-/** Maps a kind of finding to the closest one that release 0.2 has. */
+export type FaultFigures = Omit<LinkFault, "what" | "sinceMs" | "lossRatio"> & { lossRatio: number };
+
+interface AdviceContext {
+  /** This phrase names the finding's place, as in `of node-3` or `between them`. */
+  where: string;
+  /** This is the one node to look at. It is absent if the finding concerns many nodes. */
+  node: string | undefined;
+  scope: "link" | "host" | "boundary" | "cluster";
+  worst: FaultFigures | undefined;
+}
+
+interface Kind {
+  /** A node signs these codes for the kind's levels. A kind without codes is derived by the reader. */
+  codes: Partial<Record<FaultLevel, FaultCode>>;
+  /**
+   * A link without the fault is evidence against it only if the link has had this test: the regular `probes`, a
+   * `baseline` from before the fault, or a `scan`.
+   */
+  test: "probes" | "baseline" | "scan";
+  /** A fault of one of these kinds explains this one away on the same link. */
+  explainedBy: readonly FindingKind[];
+  /** Returns a number that grows in proportion to the fault. Without it, all faults of the kind are equally large. */
+  sizeOf?(fault: FaultFigures): number;
+  release02: Release02FindingKind;
+  /** These verb phrases follow one subject, several subjects, and a fault that has ended. `short` is for tables. */
+  words: { one: string; several: string; past: string; short: string };
+  /** Returns a text such as `12 % loss`. */
+  figuresText(fault: FaultFigures): string;
+  /** Without a cure, the advice only says where to look. */
+  cure?(context: AdviceContext): string;
+}
+
+/** A link without replies cannot show any other fault, so what else is signed for it is out of date. */
+const DEAD_LINK = ["no-answer", "probe-port"] as const;
+
+const words = (one: string, several: string, past: string, short = one) => ({ one, several, past, short });
+const delayText = ({ rttUs = 0, usualUs = 0 }: FaultFigures): string =>
+  `${timeText(rttUs)} (usually ${timeText(usualUs)})`;
+
+export const KINDS: Readonly<Record<FindingKind, Kind>> = {
+  "some-paths": {
+    codes: { bad: "dead-paths", degraded: "lossy-paths" },
+    test: "scan",
+    explainedBy: [],
+    sizeOf: ({ lossRatio }) => lossRatio,
+    release02: "loss",
+    words: words("has a bad path", "have bad paths", "had a bad path", "bad path"),
+    figuresText: ({ shareRatio = 0, lossRatio }) =>
+      `${percentText(shareRatio)} of the flows ${lossRatio > 0.9 ? "fail" : `have ${percentText(lossRatio)} loss`}`,
+    cure: ({ where }) => `Look at the bond or the equal-cost routes ${where}: one member is bad.`,
+  },
+  "probe-port": {
+    codes: {},
+    test: "probes",
+    explainedBy: ["some-paths"],
+    release02: "no-answer",
+    words: words("cannot be probed", "cannot be probed", "could not be probed", "probes blocked"),
+    figuresText: () => "no reply to probes, while TCP passes",
+    cure: ({ where, scope }) =>
+      `Open the probe port (UDP 8862 by default) ${scope === "cluster" ? "between all hosts" : `in the firewall ${where}`}.`,
+  },
+  "no-answer": {
+    // An interruption has already ended when it is signed, so it appears only in the history.
+    codes: { bad: "no-answer", degraded: "interruption" },
+    test: "probes",
+    explainedBy: ["some-paths", "probe-port"],
+    release02: "no-answer",
+    words: words("does not answer", "do not answer", "did not answer", "no answer"),
+    figuresText: () => "no answer",
+  },
+  "new-flows": {
+    codes: { bad: "new-flows" },
+    test: "scan",
+    explainedBy: DEAD_LINK,
+    release02: "loss",
+    words: words("takes no new flows", "take no new flows", "took no new flows", "no new flows"),
+    figuresText: () => "old flows pass and new ones do not",
+    cure: ({ where, scope }) =>
+      `Look at the connection table ${scope === "host" ? where : `of the firewalls ${where}`}: it may be full (nf_conntrack_max). ` +
+      "Then look for a firewall rule that rejects new connections.",
+  },
+  "host-stalled": {
+    codes: { degraded: "host-stalled" },
+    test: "probes",
+    explainedBy: DEAD_LINK,
+    release02: "slow",
+    words: words("stalls", "stall", "stalled"),
+    figuresText: ({ rttUs = 0 }) => `probes waited for ${Math.round(rttUs / 1e6)} s`,
+    cure: ({ node }) =>
+      node === undefined
+        ? "It is not the network: look at the processors of these hosts, and at the machine that runs them."
+        : `It is not the network: look at the processor of ${node}, its CPU quota, and whether it swaps or was paused.`,
+  },
+  loss: {
+    codes: { bad: "loss", degraded: "slight-loss" },
+    test: "probes",
+    explainedBy: ["some-paths", ...DEAD_LINK],
+    sizeOf: ({ lossRatio }) => lossRatio,
+    release02: "loss",
+    words: words("loses packets", "lose packets", "lost packets"),
+    figuresText: ({ lossRatio }) => `${percentText(lossRatio)} loss`,
+  },
+  "large-packets": {
+    codes: { bad: "large-packets" },
+    test: "scan",
+    explainedBy: DEAD_LINK,
+    release02: "loss",
+    words: words("drops large packets", "drop large packets", "dropped large packets"),
+    figuresText: ({ packetBytes, shareRatio }) =>
+      shareRatio === undefined
+        ? `no packet above ${bytesText(packetBytes ?? 0)} passes`
+        : `${percentText(shareRatio)} of the large packets are lost`,
+    cure: ({ where, worst }) =>
+      worst?.shareRatio === undefined
+        ? `Look at the MTU of the tunnels and switch ports ${where}, or lower the hosts' MTU to ${worst?.packetBytes}.`
+        : `Look at the cables, optics and offloads ${where}, and for one of several paths with a smaller MTU.`,
+  },
+  "consul-port": {
+    codes: {},
+    test: "scan",
+    explainedBy: DEAD_LINK,
+    release02: "loss",
+    words: words("blocks Consul's gossip", "block Consul's gossip", "blocked Consul's gossip", "gossip blocked"),
+    figuresText: () => "UDP passes and TCP does not",
+    cure: ({ where }) =>
+      `Its agent needs no restart: open the gossip port (8301 by default) for TCP and UDP in the firewall ${where}.`,
+  },
+  tcp: {
+    codes: { bad: "tcp" },
+    test: "scan",
+    explainedBy: ["new-flows", ...DEAD_LINK],
+    release02: "loss",
+    words: words("drops TCP", "drop TCP", "dropped TCP"),
+    figuresText: () => "UDP passes and TCP does not",
+    cure: ({ where }) => `Look at the firewall rules ${where}: Consul needs TCP on its gossip port (8301 by default).`,
+  },
+  flapping: {
+    codes: { bad: "flapping" },
+    test: "probes",
+    explainedBy: ["some-paths", ...DEAD_LINK],
+    release02: "loss",
+    words: words("fails again and again", "fail again and again", "failed again and again", "flapping"),
+    figuresText: ({ interruptions = 0 }) => `${interruptions} interruptions`,
+  },
+  slow: {
+    codes: { bad: "slow", degraded: "slight-delay" },
+    test: "baseline",
+    explainedBy: DEAD_LINK,
+    sizeOf: ({ rttUs = 0, usualUs = 0 }) => rttUs - usualUs,
+    release02: "slow",
+    words: words("is slow", "are slow", "was slow", "slow"),
+    figuresText: delayText,
+  },
+  "late-tail": {
+    codes: { degraded: "late-tail" },
+    test: "probes",
+    explainedBy: DEAD_LINK,
+    release02: "slow",
+    words: words("delays some packets", "delay some packets", "delayed some packets", "late packets"),
+    figuresText: (fault) => `${percentText(fault.shareRatio ?? 0)} of the round trips take ${delayText(fault)}`,
+    cure: ({ where }) => `Look for a full queue on the path ${where}, or for a busy processor.`,
+  },
+  disputed: {
+    codes: {},
+    test: "probes",
+    explainedBy: DEAD_LINK,
+    release02: "disputed",
+    words: words("measures what others contradict", "measure what others contradict", "was disputed", "contradicted"),
+    figuresText: () => "its two hosts sign different things of the same packets",
+  },
+  "not-publishing": {
+    codes: {},
+    test: "probes",
+    explainedBy: [],
+    release02: "no-answer",
+    words: words("has stopped publishing", "have stopped publishing", "did not publish", "not publishing"),
+    figuresText: () => "no new record",
+    cure: ({ node }) =>
+      `Look at the way from ${node} to Consul's servers (TCP 8300 by default), then at its sidecar's log and its clock.`,
+  },
+  "too-busy": {
+    codes: {},
+    test: "probes",
+    explainedBy: [],
+    release02: "slow",
+    words: words("is too busy to judge its links", "are too busy to judge their links", "was too busy", "too busy"),
+    figuresText: () => "its sidecar stalls",
+    cure: ({ node }) => `Look at the processor load of ${node}, and at the values in \`hypercore cluster links\`.`,
+  },
+};
+
+export interface KindAndLevel {
+  kind: FindingKind;
+  level: FaultLevel;
+}
+
+/** Maps each signed code to the kind and level that declare it. */
+export const FAULT_CLASSIFICATION = Object.fromEntries(
+  FINDING_KINDS.flatMap((kind) => Object.entries(KINDS[kind].codes).map(([level, code]) => [code, { kind, level }])),
+) as Readonly<Record<FaultCode, KindAndLevel>>;
+
+/** Sorts the worst first: by level, and then by kind. */
+export function compareKinds(a: KindAndLevel, b: KindAndLevel): number {
+  if (a.level !== b.level) return a.level === "bad" ? -1 : 1;
+  return a.kind === b.kind ? 0 : FINDING_KINDS.indexOf(a.kind) - FINDING_KINDS.indexOf(b.kind);
+}
+
 export function toRelease02FindingKind(kind: FindingKind): Release02FindingKind {
-  switch (kind) {
-    case "probe-port":
-    case "no-answer":
-      return "no-answer";
-    case "slow":
-    case "late-tail":
-    case "host-stalled":
-      return "slow";
-    case "disputed":
-      return kind;
-    default:
-      return "loss";
-  }
+  return KINDS[kind].release02;
 }

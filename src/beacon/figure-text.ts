@@ -1,0 +1,18 @@
+/** Formats shares, round-trip times and packet sizes for sentences. Pure. */
+
+export function percentText(ratio: number): string {
+  return `${roundForDisplay(ratio * 100)} %`;
+}
+
+export function timeText(us: number): string {
+  return `${roundForDisplay(us / 1_000)} ms`;
+}
+
+export function bytesText(bytes: number): string {
+  return `${bytes.toLocaleString("en-US")} bytes`;
+}
+
+/** Rounds for display. Two significant digits are enough to see what is wrong. */
+function roundForDisplay(value: number): number {
+  return value >= 10 ? Math.round(value) : Number(value.toPrecision(value < 1 ? 1 : 2));
+}
