@@ -15,9 +15,19 @@ import { printable } from "../terminal/printable.js";
 const MIN_ID_PREFIX_LENGTH = 4;
 const MAX_SUGGESTIONS = 10;
 
-/** Matches a node's exact name, or a prefix of its node ID or key ID of at least four characters. */
+/** Compares node names without regard to case, as Consul's catalog does. */
+export function isSameNodeName(a: string, b: string): boolean {
+  return a.toLowerCase() === b.toLowerCase();
+}
+
+/** Returns the name among `names` that the user means by `given`. The exact spelling takes precedence. */
+export function findNodeName(names: readonly string[], given: string): string | undefined {
+  return names.includes(given) ? given : names.find((name) => isSameNodeName(name, given));
+}
+
+/** Matches a node's name, or a prefix of its node ID or key ID of at least four characters. */
 function matchesName(view: NodeView, wanted: string): boolean {
-  if (view.name === wanted) return true;
+  if (isSameNodeName(view.name, wanted)) return true;
   const prefix = wanted.toLowerCase();
   return (
     prefix.length >= MIN_ID_PREFIX_LENGTH &&
@@ -31,10 +41,12 @@ function matchesName(view: NodeView, wanted: string): boolean {
  */
 export function selectNodes(nodes: readonly NodeView[], wanted: readonly string[]): NodeView[] {
   if (wanted.length === 0) return [...nodes];
+  const names = nodes.map(({ name }) => name);
   const found = wanted.map((name) => {
-    // An exact name takes precedence over another node's ID with the same prefix.
-    const exact = nodes.filter((view) => view.name === name);
-    return { name, views: exact.length > 0 ? exact : nodes.filter((view) => matchesName(view, name)) };
+    // A name takes precedence over another node's ID with the same prefix.
+    const spelled = findNodeName(names, name);
+    const named = nodes.filter((view) => view.name === spelled);
+    return { name, views: named.length > 0 ? named : nodes.filter((view) => matchesName(view, name)) };
   });
   const faults = found.flatMap(({ name, views }) => {
     if (views.length === 0) return [`There is no node ${JSON.stringify(name)}. ${suggestionText(nodes, name)}`];

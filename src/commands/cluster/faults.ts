@@ -2,7 +2,7 @@ import { Args, Flags } from "@oclif/core";
 import { type ClusterHealth, clusterHealthOf } from "../../beacon/diagnosis/verdict.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { ReadingCommand } from "../../cli/command/reading-command.js";
-import { selectNodes } from "../../cli/flags/choose-nodes.js";
+import { findNodeName, selectNodes } from "../../cli/flags/choose-nodes.js";
 import { failOnFlag, type readingFlags, sourceFlags, watchFlags } from "../../cli/flags/flags.js";
 import { toPlacementSource } from "../../cli/sources/placement-source.js";
 import { type Columns, layOutTable, type TableOptions, renderTableWithNotes } from "../../cli/terminal/columns.js";
@@ -12,7 +12,7 @@ import { involvesNode, listFaults, type ListedFault } from "../../cli/views/node
 import { documentHeader } from "../../cli/views/nodes/outages.js";
 import { EligibilityActions, actionTable } from "../../cli/views/work/eligibility-actions.js";
 import { formatUtcTime } from "../../beacon/time-text.js";
-import { parseTimeFlag } from "../../cli/flags/time-flag.js";
+import { parseSinceFlag } from "../../cli/flags/time-flag.js";
 
 export default class ClusterFaults extends ReadingCommand {
   static override summary = "List the network faults of the last 24 hours.";
@@ -33,14 +33,16 @@ export default class ClusterFaults extends ReadingCommand {
   static override baseFlags = { ...sourceFlags, ...watchFlags, ...failOnFlag } as typeof readingFlags;
   static override flags = {
     since: Flags.string({
-      summary: "Show only faults that were active at or after this time: 2026-11-29T03:00Z, or how long ago (90m, 6h).",
+      summary:
+        "Show only faults that were active at or after this time in UTC: 03:00, 2026-11-29T03:00Z, today, or how " +
+        "long ago (90m, 6h).",
       helpValue: "TIME",
     }),
   };
 
   async run() {
     const { args, flags } = await this.parse(ClusterFaults);
-    const sinceMs = parseTimeFlag("--since", flags.since, Date.now());
+    const sinceMs = parseSinceFlag(flags.since, Date.now());
     if (sinceMs !== undefined && Date.now() - sinceMs > DAY_MS + 60_000)
       this.logToStderr("Faults are kept for 24 hours. Older ones are in the sidecars' logs.");
     const selectedFaults = (nodes: readonly NodeView[], verdict: ClusterHealth): ListedFault[] => {
@@ -99,7 +101,8 @@ const DAY_MS = 86_400_000;
  * Resolves the node argument. A node that has left is found by its name in the faults. Throws CommandError if unknown.
  */
 function resolveNodeName(given: string, nodes: readonly NodeView[], faults: readonly ListedFault[]): string {
-  return faults.some((fault) => fault.nodes.includes(given)) ? given : (selectNodes(nodes, [given])[0]?.name ?? given);
+  const names = [...nodes.map(({ name }) => name), ...faults.flatMap((fault) => fault.nodes)];
+  return findNodeName(names, given) ?? selectNodes(nodes, [given])[0]?.name ?? given;
 }
 
 /** Returns the time formatter. A pipe gets full ISO timestamps, which suit tickets and log searches. */

@@ -5,7 +5,7 @@ import { EXIT, UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { stdoutTableOptions } from "../../cli/terminal/columns.js";
 import { repeatable, sourceFlags } from "../../cli/flags/flags.js";
-import { parseTimeFlag } from "../../cli/flags/time-flag.js";
+import { parseSinceFlag, parseTimeFlag } from "../../cli/flags/time-flag.js";
 import { withPlacementSource } from "../../cli/sources/placement-source.js";
 import {
   readStatementsFromFile,
@@ -95,7 +95,7 @@ export default class ClusterUsage extends PlainCommand {
     const nowMs = Date.now();
     const query = {
       ...(flags.node === undefined ? {} : { node: flags.node }),
-      fromMs: parseTimeFlag("--since", flags.since, nowMs) ?? 0,
+      fromMs: parseSinceFlag(flags.since, nowMs) ?? 0,
       toMs: parseTimeFlag("--until", flags.until, nowMs) ?? 0,
     };
     const read =

@@ -9,6 +9,7 @@ import { policyEvaluationFlags, policyFlag, withLiveDecision } from "../../cli/s
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { withPlacementSource } from "../../cli/sources/placement-source.js";
 import { readNodes } from "../../cli/sources/source.js";
+import { findNodeName } from "../../cli/flags/choose-nodes.js";
 import { UsageError } from "../../cli/command/failure.js";
 import type { SourceFlags } from "../../cli/flags/flags.js";
 import { printable } from "../../cli/terminal/printable.js";
@@ -39,18 +40,20 @@ export default class ClusterWhyNot extends PlainCommand {
     if ((args.decision === undefined) === (policy === undefined))
       throw new UsageError("name either a decision or a policy (--policy)");
     const show = async (decision: Decision, passedOver: readonly PassedOverNode[] = []): Promise<object> => {
-      const answer = await whyNot(decision, args.node);
-      const reasonIn = (all: readonly PassedOverNode[] = []) => all.find(({ node }) => node === args.node)?.reason;
+      const names = [...decision.all(), ...passedOver, ...(decision.request.leftOut ?? [])].map(({ node }) => node);
+      const name = findNodeName(names, args.node) ?? args.node;
+      const answer = await whyNot(decision, name);
+      const reasonIn = (all: readonly PassedOverNode[] = []) => all.find(({ node }) => node === name)?.reason;
       const failure = reasonIn(passedOver);
       const refusal = failure ?? reasonIn(decision.request.leftOut) ?? null;
       if (answer === undefined && refusal === null)
         throw new UsageError(
-          `there is no node ${JSON.stringify(args.node)}${policy === undefined ? " in this decision" : ""}`,
+          `there is no node ${JSON.stringify(name)}${policy === undefined ? " in this decision" : ""}`,
         );
       if (answer !== undefined) this.log(whyNotText(answer, decision));
       if (refusal !== null)
-        this.log(printable(`${args.node} ${failure === undefined ? "was left out" : "could not run it"}: ${refusal}`));
-      return { ...(answer === undefined ? { schemaVersion: 1, node: args.node } : whyNotDocument(answer)), refusal };
+        this.log(printable(`${name} ${failure === undefined ? "was left out" : "could not run it"}: ${refusal}`));
+      return { ...(answer === undefined ? { schemaVersion: 1, node: name } : whyNotDocument(answer)), refusal };
     };
     return policy === undefined
       ? showStoredDecision(args.decision ?? "", flags, show)

@@ -1,6 +1,7 @@
 import { Args } from "@oclif/core";
 import { EXIT } from "../../cli/command/failure.js";
 import { StateCommand } from "../../cli/command/state-command.js";
+import { isSameNodeName } from "../../cli/flags/choose-nodes.js";
 import { EVIDENCE_FILE, readEvidence } from "../../sidecar/disk/evidence-file.js";
 import { evidenceListDocument, evidenceText } from "../../cli/views/trust/evidence.js";
 
@@ -17,7 +18,7 @@ export default class TrustEvidence extends StateCommand {
   async run() {
     const { args, flags } = await this.parse(TrustEvidence);
     const kept = this.withStateDir(flags, readEvidence, EVIDENCE_FILE).filter(
-      ({ node }) => args.node === undefined || node === args.node,
+      ({ node }) => args.node === undefined || isSameNodeName(node, args.node),
     );
     const document = evidenceListDocument(kept);
     if (document.evidence.some(({ verified }) => !verified)) process.exitCode = EXIT.verification;

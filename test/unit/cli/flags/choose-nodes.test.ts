@@ -206,3 +206,18 @@ describe("selectNodes", () => {
     expect(() => names("aaaa0000")).toThrow(/matches bare-1, bare-2/);
   });
 });
+
+describe("node names in another case", () => {
+  const nodes = ["host-4", "Web", "web"].map((name, i) => fullView({ name, key: i + 1 }));
+  const namesOf = (views: readonly NodeView[]) => views.map(({ name }) => name);
+
+  test.each([
+    ["HOST-4", "host-4"],
+    ["Web", "Web"],
+    ["web", "web"],
+  ])("selectNodes finds %s as %s", (given, name) => expect(namesOf(selectNodes(nodes, [given]))).toEqual([name]));
+
+  test("parseFilters ignores the case of a node's name", () => {
+    expect(namesOf(nodes.filter(parseFilters(["node=Host-4"])))).toEqual(["host-4"]);
+  });
+});

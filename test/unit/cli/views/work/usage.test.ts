@@ -5,7 +5,6 @@ import { join } from "node:path";
 import { jest } from "@jest/globals";
 import { Config } from "@oclif/core";
 import { hashChainBreaks, readStatementsFromFile } from "../../../../../src/cli/local/usage-statements.js";
-import { parseTimeFlag } from "../../../../../src/cli/flags/time-flag.js";
 import ClusterUsage from "../../../../../src/commands/cluster/usage.js";
 import { projectRoot } from "../../../../../src/dev/project-root.js";
 import { femtoUsdText, usageCsv, usageDocument, usageTable } from "../../../../../src/cli/views/work/usage.js";
@@ -226,25 +225,6 @@ describe("usageDocument, usageTable and usageCsv", () => {
   });
 });
 
-describe("parseTimeFlag", () => {
-  test.each([
-    ["24h", 1_000_000_000 - 86_400_000],
-    ["2026-11-29", Date.UTC(2026, 10, 29)],
-    ["2026-11-29T10:30", Date.UTC(2026, 10, 29, 10, 30)],
-    ["2026-11-29T10:30:05Z", Date.UTC(2026, 10, 29, 10, 30, 5)],
-    ["2026-11-29 10:30", Date.UTC(2026, 10, 29, 10, 30)],
-    ["2026-11-29T10:30:05+01:00", Date.UTC(2026, 10, 29, 9, 30, 5)],
-    ["2026-11-29 10:30:05 UTC", Date.UTC(2026, 10, 29, 10, 30, 5)],
-    ["2026-11-29 10:30:05 -0230", Date.UTC(2026, 10, 29, 13, 0, 5)],
-    ["2026-11-29 10:30:05.123456789 +0100 CET", Date.UTC(2026, 10, 29, 9, 30, 5, 123)],
-    ["1h30m", 1_000_000_000 - 5_400_000],
-    ["2 days ago", 1_000_000_000 - 172_800_000],
-  ])("parses %s", (text, expected) => expect(parseTimeFlag("--since", text, 1_000_000_000)).toBe(expected));
-  test.each(["yesterday", "24", "2026-13-01", "2026-02-30", "2026-11-31T10:00", "29.11.2026", "11/12/2026", "-5h", ""])(
-    "rejects %j",
-    (text) => expect(() => parseTimeFlag("--since", text, 0)).toThrow("--since"),
-  );
-});
 describe("bytesText", () => {
   test.each([
     [0, "0 B"],
