@@ -11,7 +11,8 @@ import { strictKeyCheckFailure } from "../beacon/trust/named-key.js";
 import { SettingsError } from "./setting-values.js";
 
 const HEX_KEY = /^[0-9a-fA-F]{64}$/;
-const PEM_PUBLIC_KEY = /-----BEGIN PUBLIC KEY-----[\s\S]*?-----END PUBLIC KEY-----/g;
+/** A block without an end matches too, so that it is rejected at once and the search never rescans the file. */
+const PEM_PUBLIC_KEY = /-----BEGIN PUBLIC KEY-----[^-]*(?:-----END PUBLIC KEY-----)?/g;
 
 /**
  * Returns the public keys, in lower-case hex, of the operators whose allow-lists are accepted. Throws SettingsError.

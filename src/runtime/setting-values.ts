@@ -156,7 +156,9 @@ export function parseTextSetting({ spec, where, value }: RawSetting): string {
   }
   if (spec.choices === undefined) return value;
   const given = value.toLowerCase();
-  const choice = spec.choices.find((one) => one === given || one === CHOICE_ALIASES.get(given));
+  const isOn = parseBoolean(given);
+  const alias = isOn === undefined ? CHOICE_ALIASES.get(given) : isOn ? "on" : "off";
+  const choice = spec.choices.find((one) => one === given || one === alias);
   if (choice === undefined)
     throw new SettingsError(where, `${JSON.stringify(value)} is not one of ${spec.choices.join(", ")}`);
   return choice;
@@ -216,6 +218,7 @@ const TIME_UNIT_SPELLINGS: readonly (readonly [RegExp, number])[] = [
   [/^(m|mins?|minutes?)$/, TIME_UNITS_MS.m],
   [/^(h|hrs?|hours?)$/, TIME_UNITS_MS.h],
   [/^(d|days?)$/, TIME_UNITS_MS.d],
+  [/^(w|weeks?)$/, 7 * TIME_UNITS_MS.d],
 ];
 
 /**

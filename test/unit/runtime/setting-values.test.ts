@@ -210,6 +210,13 @@ describe("readPublicKeys", () => {
   };
 
   test.each([
+    ["3.9 MB of first lines", "-----BEGIN PUBLIC KEY-----\n".repeat(144_000)],
+    ["a key that is cut off after a valid one", one.pem + two.pem.slice(0, 50)],
+  ])("rejects a PEM block without an end: %s", (_, text) => {
+    expect(() => readKeysFromText(text)).toThrow(/a PEM key in .*keys\.txt is not an ed25519/);
+  });
+
+  test.each([
     ["one key on each line", `${one.hex}\n${two.hex}\n`],
     ["capital letters, blank lines and Windows line ends", `\uFEFF${one.hex.toUpperCase()}\r\n\r\n${two.hex}`],
     ["hex and PEM", `${one.hex}\n${two.pem}`],
