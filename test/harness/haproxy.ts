@@ -15,7 +15,10 @@ import { eventually, testRunFolder } from "./cluster.js";
 import { toolPath } from "./needs.js";
 
 /** Registers an instance of `web` at the agent. */
-export async function registerWeb(consul: ConsulAgent, service: { Address?: string; Port: number }): Promise<void> {
+export async function registerWeb(
+  consul: ConsulAgent,
+  service: { Port: number } & Record<string, unknown>,
+): Promise<void> {
   const body = JSON.stringify({ Name: "web", ...service });
   const response = await consul.request("/v1/agent/service/register", { method: "PUT", body });
   if (!response.ok) throw new Error(`Consul refused the service: ${await response.text()}`);
