@@ -22,8 +22,8 @@ jobs:
       # Download HashiCorp's release archives of Consul and Nomad, because building them with Go takes minutes.
       IBRL_AGENTS: cache,release,go
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-node@v4
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
         with:
           node-version: ${{ matrix.node }}
           cache: npm
