@@ -17,6 +17,7 @@ import type { OwnDiagnosis } from "../view/own-diagnosis.js";
 import type { WatchParts } from "../watch/create.js";
 import { type FormerKeySource, KeyRecovery } from "./own-key/key-recovery.js";
 import { KeyRotator } from "./own-key/key-rotator.js";
+import { InvalidFaultFilter } from "./invalid-faults.js";
 import { NodeMetadataWriter } from "./node-metadata.js";
 import { OwnPin } from "./own-key/own-pin.js";
 import { Publisher } from "./publisher.js";
@@ -82,8 +83,9 @@ export function createPublishing(
   const { address: consulAddress } = consulSettingsFrom({ ...settings.consulEnv, CONSUL_DATACENTER: undefined });
   const ownAddress = new AddressWatch(self.problems);
   const proofOf = (allocationId: string) => contributions.map((each) => each.proofOf?.(allocationId)).find(Boolean);
+  const invalidFaults = new InvalidFaultFilter(logger);
   const stateFields = async (): Promise<ContributedStateFields> => ({
-    ...(await probe.stateFields()),
+    ...invalidFaults.filter(await probe.stateFields()),
     ...omitUndefined({ version }),
     ...(Object.keys(prices).length > 0 && { prices }),
     ...Object.assign({}, ...contributions.map((each) => each.stateFields?.())),
