@@ -7,7 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type Host, Lab, whyNoLab } from "../test/harness/lab.js";
 import { PROBE_PORT } from "../test/harness/lab-faults.js";
 import { missing } from "../test/harness/needs.js";
-import { median, type Report, runBench } from "./report.js";
+import { type Report, runBench } from "./report.js";
 
 const PORTS = { probes: PROBE_PORT, gossip: 8301 };
 type Counter = keyof typeof PORTS;
@@ -17,6 +17,8 @@ type Counter = keyof typeof PORTS;
  * minutes.
  */
 const DEFAULTS = { nodes: 9, "warm-up": 420, seconds: 240 };
+/** The gossip about a start or a stop has ended after this time. */
+const SETTLE_MS = 20_000;
 
 async function measure({ nodes, "warm-up": warmUpS, seconds }: typeof DEFAULTS, signal: AbortSignal): Promise<Report> {
   const skipReason = whyNoLab ?? missing("nft");
@@ -25,36 +27,58 @@ async function measure({ nodes, "warm-up": warmUpS, seconds }: typeof DEFAULTS, 
   setMaxListeners(0, signal); // Every counter of every node waits on this signal.
   const lab = await Lab.start(0, { spare: nodes });
   const onEachNode = <T>(run: (host: Host) => Promise<T>): Promise<T[]> => Promise.all(lab.hosts.map(run));
-  const medianRate = async (counter: Counter): Promise<number> =>
-    median(await onEachNode((host) => bytesPerSecond(host, counter, seconds, signal)));
+  // The mean is steadier than the median, because each agent picks the partners of its state syncs at random.
+  const meanRate = async (counter: Counter): Promise<number> =>
+    (await onEachNode((host) => bytesPerSecond(host, counter, seconds, signal))).reduce((a, b) => a + b) / nodes;
   try {
     await onEachNode(async ({ space, agent }) => {
       await space.exec("nft", countingRules());
       await agent.start();
       await agent.waitReady();
     });
-    const gossipAlone = await medianRate("gossip");
-    await onEachNode(async ({ sidecar }) => {
-      await sidecar.start();
-      await sidecar.waitReady();
-    });
+    const startSidecars = (events: "on" | "off") =>
+      onEachNode(async (host) => {
+        host.flags = [`--beacon-events=${events}`];
+        await host.sidecar.start();
+        await host.sidecar.waitReady();
+      });
+    const stopSidecars = () => onEachNode(({ sidecar }) => sidecar.stop());
+    await sleep(SETTLE_MS, undefined, { signal });
+    const gossipAlone = await meanRate("gossip");
+    // The run without events comes first, because the agents keep the events that they have seen.
+    await startSidecars("off");
+    await sleep(SETTLE_MS, undefined, { signal });
+    const gossipWithoutEvents = await meanRate("gossip");
+    await stopSidecars();
+    await startSidecars("on");
     await sleep(warmUpS * 1_000, undefined, { signal });
-    const [probes, gossip] = await Promise.all([medianRate("probes"), medianRate("gossip")]);
-    const row = (what: string, bytes: number) => ({ what, bytesPerS: bytes, mbPerDay: (bytes * 86_400) / 1e6 });
+    const [probes, gossipWithEvents] = await Promise.all([meanRate("probes"), meanRate("gossip")]);
+    await stopSidecars();
+    await sleep(SETTLE_MS, undefined, { signal });
+    const gossipAfterwards = await meanRate("gossip");
+    const row = (what: string, bytes: number) => ({
+      what,
+      bytesPerS: bytes,
+      mbPerDay: (bytes * 86_400) / 1e6,
+      ratio: bytes / gossipAlone,
+    });
     return {
       title: `Traffic that one node sends at rest, ${String(nodes)} nodes`,
       method:
-        `Method: the Consul agents run alone for ${String(seconds)} s. Then the sidecars start, warm up for ${String(warmUpS)} s, and are measured\n` +
-        `for ${String(seconds)} s. Bytes are those of IP packets, and each figure is the median of the nodes.`,
+        `Method: each row is measured for ${String(seconds)} s, with events after a warm-up of ${String(warmUpS)} s.\n` +
+        "Bytes are those of IP packets, and each figure is the mean of the nodes.",
       columns: [
         { key: "what", heading: "What" },
         { key: "bytesPerS", heading: "Bytes per second" },
         { key: "mbPerDay", heading: "MB per day" },
+        { key: "ratio", heading: "Ratio to Consul's own gossip" },
       ],
       rows: [
         row("UDP probes, scans and replies", probes),
         row("gossip without sidecars", gossipAlone),
-        row("gossip that the sidecars add", gossip - gossipAlone),
+        row("gossip with --beacon-events off", gossipWithoutEvents),
+        row("gossip with --beacon-events on", gossipWithEvents),
+        row("gossip after those sidecars have stopped", gossipAfterwards),
       ],
     };
   } finally {

@@ -138,6 +138,12 @@ variable "count_traffic" {
   default     = false
 }
 
+variable "beacon_events" {
+  description = "Set it to off for a trial: the sidecars then add nothing to Consul's gossip. Empty: the sidecar's own setting."
+  type        = string
+  default     = ""
+}
+
 variable "stagger" {
   description = "Time between the updates of two hosts, at most 10m. Make it longer than a sidecar takes to start."
   type        = string
@@ -303,6 +309,7 @@ job "hypercore-ibrl" {
           IBRL_HTTP_BIND_ADDR    = "${var.bind_address}:${var.http_port}"
           IBRL_LOG_FORMAT        = "json"
           IBRL_TRAFFIC_METER     = var.count_traffic ? "nft" : "off"
+          IBRL_BEACON_EVENTS     = var.beacon_events
           CONSUL_HTTP_ADDR       = var.consul_http_addr
           CONSUL_HTTP_TOKEN_FILE = var.consul_token_file == "" ? "" : "${local.config}/${var.consul_token_file}"
           CONSUL_CACERT          = local.tls ? "${local.config}/ca.pem" : ""

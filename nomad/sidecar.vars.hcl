@@ -55,6 +55,10 @@ settings_file = ""
 # Set this to true to count the traffic of Nomad jobs (docs/how-to/report-traffic.md). Each Nomad client must allow CAP_NET_ADMIN.
 count_traffic = false
 
+# Set this to "off" for a trial: the sidecars then add nothing to Consul's gossip (docs/explain/load-on-consul.md).
+# "" means the sidecar's own setting, which is "on" by default.
+beacon_events = ""
+
 # Nomad waits this time between the updates of two hosts. Make it longer than a sidecar takes to start.
 stagger = "30s"
 

@@ -376,8 +376,8 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
     ),
     eventStopped: gauge(
       "hypercore_ibrl_event_stopped",
-      "1 while the sidecar sends no Consul user events because the cluster is too large for them, and otherwise " +
-        "0.",
+      "1 while the sidecar sends no Consul user events, because of --beacon-events off or because the cluster is " +
+        "too large for them, and otherwise 0.",
     ),
     validity: gauge(
       "hypercore_ibrl_validity_seconds",

@@ -11,6 +11,7 @@ import { settingGroup, type SettingValues } from "./setting-table.js";
 import {
   type RawSetting,
   type HostPort,
+  parseBoolean,
   parseHostPortSetting,
   parseNumberSetting,
   parseAdvertiseAddress,
@@ -218,6 +219,14 @@ export const CORE_SETTINGS = [
       "use this value. Listings show it only if it is below 1.",
     { default: "1.0", min: 0, max: 1 },
   ),
+  beaconSetting(
+    "beacon-events",
+    "choice",
+    "Whether to send this node's beacon as a Consul user event between its writes to Consul. Events show small " +
+      "changes sooner, but they enlarge Consul's gossip, even after you uninstall. Faults are reported as fast " +
+      "with off.",
+    { default: "on", choices: ["on", "off"] },
+  ),
   consulSetting(
     "consul-http-addr",
     "text",
@@ -413,6 +422,7 @@ export function coreSettings(values: SettingValues<CoreSettingName>, sources: Se
     beaconPriceSchedule: text("beacon-price-schedule"),
     beaconPriceScript: text("beacon-price-script"),
     beaconReputation: number("beacon-reputation"),
+    beaconEvents: text("beacon-events") === "on",
     // These two variables are passed on only so that agents/consul/settings.ts can reject them.
     consulEnv: agentEnv("Consul", ["CONSUL_NAMESPACE", "CONSUL_PARTITION"]),
     nomadEnv: agentEnv("Nomad"),
@@ -445,7 +455,7 @@ function parseWholeNumber(setting: RawSetting): number {
 function parseProbeBind(setting: RawSetting): HostPort | null | undefined {
   const value = parseTextSetting(setting);
   if (value === "") return undefined;
-  if (value.toLowerCase() === "off") return null;
+  if (parseBoolean(value) === false) return null;
   const address = parseHostPortSetting(setting);
   if (isIP(address.host) > 0) return address;
   throw new SettingsError(

@@ -19,12 +19,15 @@ export interface CadenceLimits {
   publishIntervalMinMs: number;
   /** A signed record is valid for at least this long. */
   validityMinMs: number;
+  /** The node sends no user events if this is false. */
+  beaconEvents: boolean;
 }
 
 export const DEFAULT_LIMITS: CadenceLimits = {
   measureIntervalMs: 5_000,
   publishIntervalMinMs: 2_000 / IDLE_WRITES_PER_S,
   validityMinMs: 300_000,
+  beaconEvents: true,
 };
 
 export interface Cadence {
@@ -33,8 +36,8 @@ export interface Cadence {
   /** A record is signed as valid for this long. */
   validityMs: number;
   /**
-   * The node sends a user event at this interval. It is null if the cluster is so large that events would come less
-   * often than KV writes; none are sent then.
+   * The node sends a user event at this interval. It is null if the node sends none: either they are turned off, or the
+   * cluster is so large that they would come less often than KV writes.
    */
   eventMs: number | null;
   /** This rate is the node's share of the cluster's write budget. It refills a token bucket of size `writeBurst`. */
@@ -66,7 +69,7 @@ export function computeCadence(
   return {
     publishIntervalMs,
     validityMs: Math.ceil(Math.max(limits.validityMinMs, 3 * publishIntervalMs) / 1_000) * 1_000,
-    eventMs: eventMs > publishIntervalMs ? null : eventMs,
+    eventMs: limits.beaconEvents && eventMs <= publishIntervalMs ? eventMs : null,
     writesPerS: Math.min(1, CLUSTER_WRITES_PER_S / n),
     writeBurst: 3,
     usagePeriods: Math.max(2, Math.min(24, Math.floor(20_000 / n))),

@@ -5,10 +5,10 @@
 import { join } from "node:path";
 import { readFileUpTo, MAX_SMALL_FILE_BYTES } from "../../agents/read-file.js";
 import type { Signed } from "../../beacon/records/envelope.js";
-import type { Beacon } from "../../beacon/records/record.js";
+import type { Beacon, RecordHeader } from "../../beacon/records/record.js";
 import { AllowListStore } from "../../beacon/trust/allow-list.js";
 import type { PinStore } from "../../beacon/trust/pins.js";
-import { Registry } from "../../beacon/trust/registry.js";
+import { type Carrier, Registry } from "../../beacon/trust/registry.js";
 import { TrustPolicy } from "../../beacon/trust/trust-policy.js";
 import { type Loops, onTick } from "../../runtime/loops.js";
 import type { Reconcilers } from "../../runtime/reconcilers.js";
@@ -19,13 +19,14 @@ import { removeObsoleteFiles } from "../earlier-releases.js";
 import type { SidecarContext } from "../inputs.js";
 import type { NodeRef } from "../self/self.js";
 import { DuplicateKeyGuard, type DuplicateKeyListener } from "./duplicate-key-guard.js";
-import { ClockTelemetry } from "./clock-telemetry.js";
+import { ClockTelemetry } from "./clocks/clock-telemetry.js";
 import { WatchTelemetry } from "./watch-telemetry.js";
 import { EvidenceStore } from "./evidence-store.js";
 import { ALLOW_LIST_FILE, AllowListWatch } from "./allow-list-watch.js";
 import { OnDemandWatch } from "./on-demand-watch.js";
 import { syncNodePin } from "./catalog.js";
-import { ClockWatch } from "./clock-watch.js";
+import { ClockSampler } from "./clocks/clock-sampler.js";
+import { ClockWatch } from "./clocks/clock-watch.js";
 import { CopiedStateDirCheck } from "./copied-state-dir.js";
 import { beaconEventLoop } from "./beacon-events.js";
 import { SelfCheck } from "./self-check.js";
@@ -91,7 +92,8 @@ export function createWatch(
   const registry = new Registry(trust, (found) => evidence.keep(found));
   const clocks = new ClockWatch(clock, self);
   const clockTelemetry = new ClockTelemetry({ metrics, logger, clocks, problems: self.problems });
-  const sampleClock = (beacon: Signed<Beacon>) => clocks.observe(beacon, trust.trustOf(beacon).by !== undefined);
+  const observeClock = (signed: Signed<RecordHeader>, isBacklog: boolean) =>
+    clocks.observe(signed, trust.trustOf(signed).by !== undefined, isBacklog);
   const states = new StateStore(consul, clock, {
     onRejected: (node, rejection) => telemetry.rejected("kv", node, rejection),
     onEquivocation: (earlier, later) => registry.reportEquivocation(earlier, later),
@@ -113,13 +115,18 @@ export function createWatch(
     keepEvidence: (found) => evidence.keep(found),
     onDuplicateKey,
   });
+  const clockSampler = new ClockSampler({ consul, clock, backoff, self, peerRecords, syncPin, onState: observeClock });
+  const sampleClock = (beacon: Signed<Beacon>, carrier: Carrier): void => {
+    if (carrier === "event") clockSampler.noteEvent(beacon.record.node);
+    observeClock(beacon, carrier === "meta" && watcher.isLoading);
+  };
   const intake = new RecordIntake(registry, clock, {
     accepted: telemetry.intake.accepted,
     rejected: telemetry.intake.rejected,
     untimely: sampleClock,
-    verified: (beacon) => {
+    verified: (beacon, carrier) => {
       duplicates.observe(beacon);
-      sampleClock(beacon);
+      sampleClock(beacon, carrier);
     },
   });
   const selfCheck = new SelfCheck({ consul, clock, self, peerRecords, intake, syncPin });
@@ -213,6 +220,7 @@ export function createWatch(
       }),
       watcher: (until) => watcherLoop.run(until),
       events: (until) => untilJoined(until).then(() => events(until)),
+      clocks: (until) => clockSampler.run(until),
       sweep: onTick(
         clock,
         () => sweeper.intervalMs,

@@ -23,9 +23,9 @@ export interface RecordIntakeObserver {
    * This callback gets each beacon with a valid signature, before its key is compared with the pin and its sequence
    * number with the last one.
    */
-  verified?(verified: Verified<Beacon>): void;
+  verified?(verified: Verified<Beacon>, carrier: Carrier): void;
   /** This callback gets each beacon that has a valid signature but is expired or issued in the future. */
-  untimely?(signed: Signed<Beacon>): void;
+  untimely?(signed: Signed<Beacon>, carrier: Carrier): void;
 }
 
 export interface RecordOrigin {
@@ -79,13 +79,13 @@ export class RecordIntake {
     if (!checked.ok) {
       if (checked.reason === "issued-in-future" || checked.reason === "expired") {
         const statement = verifyStatement(BEACON, bytes);
-        if (statement.ok) observer.untimely?.(statement.signed);
+        if (statement.ok) observer.untimely?.(statement.signed, origin.carrier);
       }
       return checked;
     }
     const mismatch = origin.meta === undefined ? undefined : describeMetaMismatch(origin.meta, checked.verified);
     if (mismatch !== undefined) return reject("readable-mismatch", mismatch);
-    observer.verified?.(checked.verified);
+    observer.verified?.(checked.verified, origin.carrier);
     return registry.admit(checked.verified, origin.carrier, clock.monoMs());
   }
 }

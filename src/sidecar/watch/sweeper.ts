@@ -4,7 +4,7 @@ import type { TrustPolicy } from "../../beacon/trust/trust-policy.js";
 import { TRUST_STATES, type TrustState } from "../../beacon/trust/trust-state.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Metrics } from "../../runtime/metrics.js";
-import type { ClockTelemetry } from "./clock-telemetry.js";
+import type { ClockTelemetry } from "./clocks/clock-telemetry.js";
 import type { PeerRecords } from "./peer-records.js";
 import type { SavedPins } from "./saved-pins.js";
 import type { StateStore } from "./state-store.js";

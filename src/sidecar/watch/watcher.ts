@@ -79,6 +79,11 @@ export class Watcher {
     this.#pinRefresher = new PinRefresher({ consul, clock, pins, rotations, observer, self });
   }
 
+  /** Returns true until the watch has read the catalog once. The beacons of that read can be minutes old. */
+  get isLoading(): boolean {
+    return this.#state.name === "loading";
+  }
+
   /** Returns all Consul nodes, including those without a sidecar. Rejects with ConsulError. */
   nodes(): Promise<readonly CatalogNode[]> {
     return this.#nodes.read(this.#signal);

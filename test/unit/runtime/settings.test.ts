@@ -18,6 +18,29 @@ describe("resolveSettings", () => {
     expect([resolve().runRecords, resolve({}, { IBRL_RUN_RECORDS: "false" }).runRecords]).toEqual([true, false]);
   });
 
+  test.each([
+    [true, [true, "yes", 1, "ON"]],
+    [false, [false, "no", 0, "off"]],
+  ])("takes each spelling of %s for a setting that is on or off", (isOn, spellings) => {
+    for (const value of spellings) {
+      const flags = { "probe-scans": value, "beacon-events": value, "nomad-eligibility": value };
+      expect(resolve({ ...flags, "enable-placement": true })).toMatchObject({
+        probeScans: isOn,
+        beaconEvents: isOn,
+        placement: { eligibility: isOn ? "on" : "off" },
+      });
+    }
+  });
+
+  test("takes false for off in other settings, and rejects a boolean that names no choice", () => {
+    expect(resolve({ "probe-bind-addr": false, "traffic-meter": false })).toMatchObject({
+      probeBind: null,
+      countTraffic: false,
+    });
+    expect(() => resolve({ "log-level": false })).toThrow('--log-level: "false" is not one of debug');
+    expect(() => resolve({ "beacon-events": "never" })).toThrow('--beacon-events: "never" is not one of on, off');
+  });
+
   test("rejects a fraction for a setting that is a count", () => {
     expect(() => resolve({}, { IBRL_PROBE_PEERS: "2.5" })).toThrow(/IBRL_PROBE_PEERS.*whole number. Write 2 or 3/);
     expect(() => resolve({ "probe-open-rate": "0.5" })).toThrow(/--probe-open-rate.*whole number/);
@@ -35,6 +58,7 @@ describe("resolveSettings", () => {
       validityMinMs: 300_000,
       beaconPrice: "0.01",
       beaconReputation: 1,
+      beaconEvents: true,
       insecureBind: false,
       bandwidthTestMb: 0,
       countTraffic: false,

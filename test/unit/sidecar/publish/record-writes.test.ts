@@ -21,11 +21,11 @@ afterEach(() => rmSync(stateDir, { recursive: true }));
 const { signal } = new AbortController();
 const NODE = { node: "node-1", nodeId: state().nodeId, datacenter: "dc1", address: "192.0.2.1" };
 
-function fixture() {
+function fixture(limits = DEFAULT_LIMITS) {
   const clock = new VirtualTime(NOW_MS);
   const model = new ModelConsul(clock, 1);
   const consul = model.api(model.agents[0] as ModelConsul["agents"][number]);
-  const self = loadSelf({ stateDir, ...DEFAULT_LIMITS }, { logger: {} as never });
+  const self = loadSelf({ stateDir, ...limits }, { logger: {} as never });
   self.membership = { state: "joined", node: NODE, memberAddress: NODE.address };
   const pins = new PinStore([]);
   const random = () => 0.5;
@@ -39,7 +39,7 @@ function fixture() {
     pin: new OwnPin({ consul, self, trust: pins }),
     pins,
     diagnosis: { current: undefined },
-    limits: DEFAULT_LIMITS,
+    limits,
     grpcPort: () => 0,
     observer: {
       startupDelayed: () => {},
@@ -132,6 +132,16 @@ describe("RecordWrites", () => {
     expect(changes).toBe(1);
     expect(await tick()).toEqual(["kv written", "service written"]);
     expect(await tick()).toContain("event written");
+  });
+
+  test("with --beacon-events off, sends no event at the start, at rest, or after a change of key or cluster", async () => {
+    const { consul, writes, tick } = fixture({ ...DEFAULT_LIMITS, beaconEvents: false });
+    expect([await tick(), await tick()]).toEqual([["kv written", "pin written", "service written"], []]);
+    await writes.rekey(() => {});
+    expect([await tick(), await tick()]).toEqual([["kv written", "service written"], []]);
+    writes.resetForNewCluster();
+    expect(await tick()).toEqual(["kv written", "service written"]);
+    expect((await consul.events("")).value).toEqual([]);
   });
 
   test("writes a beacon that is too large for a user event only to the catalog", async () => {

@@ -1,8 +1,8 @@
-import { clockFaults, ClockWatch } from "../../../../src/sidecar/watch/clock-watch.js";
-import { OwnProblems } from "../../../../src/sidecar/self/own-problems.js";
-import { ClockTelemetry } from "../../../../src/sidecar/watch/clock-telemetry.js";
-import { identity, NOW_MS, verifiedBeacon } from "../../../harness/records.js";
-import { keyHex } from "../../../harness/rotations.js";
+import { clockFaults, ClockWatch } from "../../../../../src/sidecar/watch/clocks/clock-watch.js";
+import { OwnProblems } from "../../../../../src/sidecar/self/own-problems.js";
+import { ClockTelemetry } from "../../../../../src/sidecar/watch/clocks/clock-telemetry.js";
+import { identity, NOW_MS, verifiedBeacon } from "../../../../harness/records.js";
+import { keyHex } from "../../../../harness/rotations.js";
 
 const HOUR_MS = 3_600_000;
 const of = (offsets: Record<string, number>, movedMs?: number) =>
@@ -65,6 +65,17 @@ class Fleet {
 }
 
 describe("ClockWatch", () => {
+  test("takes no sample from records that waited in Consul, although their nodes are known", () => {
+    const fleet = new Fleet(3);
+    fleet.beat();
+    fleet.mono += 120_000;
+    for (const peer of [0, 1, 2]) {
+      const record = { node: `n${String(peer)}`, sequence: 2, issuedAtMs: NOW_MS + 20_000 };
+      fleet.watch.observe(verifiedBeacon(record, identity(peer + 1)), true, true);
+    }
+    expect(fleet.watch.faults()).toEqual({ peers: new Map() });
+  });
+
   test("attributes a step to this node, one peer or the fleet, and clears it after the correction", () => {
     const fleet = new Fleet(3);
     expect(fleet.beat(5)).toMatchObject({ medianMs: 0, peers: new Map() });

@@ -1,8 +1,8 @@
 /** Reports wrong clocks in the cluster as metrics, and logs each change. */
 import type { Logger } from "pino";
-import type { OwnProblems } from "../self/own-problems.js";
+import type { OwnProblems } from "../../self/own-problems.js";
 import type { ClockFaults, ClockWatch } from "./clock-watch.js";
-import type { Metrics } from "../../runtime/metrics.js";
+import type { Metrics } from "../../../runtime/metrics.js";
 
 export interface ClockTelemetryDeps {
   metrics: Pick<Metrics, "clockOffset" | "clockFaults">;

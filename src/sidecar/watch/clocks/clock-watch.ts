@@ -1,12 +1,12 @@
 /**
- * Detects wrong clocks. It estimates each peer's clock offset from the issue times of its beacons, including those that
- * were rejected only for their time. Beacons that arrive in a burst, such as at startup or after a stall, are old and
+ * Detects wrong clocks. It estimates each peer's clock offset from the issue times of its records, including those that
+ * were rejected only for their time. Records that arrive in a burst, such as at startup or after a stall, are old and
  * are ignored.
  */
-import type { Signed } from "../../beacon/records/envelope.js";
-import { type Beacon, compareRecordOrder, type RecordHeader } from "../../beacon/records/record.js";
-import type { Clock } from "../../runtime/clock.js";
-import type { Self } from "../self/self.js";
+import type { Signed } from "../../../beacon/records/envelope.js";
+import { compareRecordOrder, type RecordHeader } from "../../../beacon/records/record.js";
+import type { Clock } from "../../../runtime/clock.js";
+import type { Self } from "../../self/self.js";
 
 /** A beacon that arrives sooner than this after the peer's previous one is part of a burst. */
 const MIN_ARRIVAL_GAP_MS = 150;
@@ -63,14 +63,17 @@ export class ClockWatch {
     private readonly self: Pick<Self, "key">,
   ) {}
 
-  /** Takes a sample from a beacon with a valid signature. It is ignored unless its key is trusted for its node. */
-  observe({ record, key }: Signed<Beacon>, isTrusted: boolean): void {
+  /**
+   * Takes a sample from a record with a valid signature. It is ignored unless its key is trusted for its node.
+   * `isBacklog` is true if the record may have waited in Consul, so that its age says nothing about a clock.
+   */
+  observe({ record, key }: Signed<RecordHeader>, isTrusted: boolean, isBacklog = false): void {
     if (!isTrusted || key.hex === this.self.key) return;
     const atMs = this.clock.monoMs();
     const before = this.#peers.get(record.node);
     if (before !== undefined && before.key === key.hex && compareRecordOrder(record, before.last) <= 0) return;
     if (before === undefined && this.#peers.size >= MAX_PEERS) return;
-    const isOutsideBurst = before !== undefined && atMs - before.atMs >= MIN_ARRIVAL_GAP_MS;
+    const isOutsideBurst = !isBacklog && before !== undefined && atMs - before.atMs >= MIN_ARRIVAL_GAP_MS;
     const aheadMs = [...(before?.aheadMs ?? []), ...(isOutsideBurst ? [record.issuedAtMs - atMs] : [])].slice(
       -SAMPLES_PER_PEER,
     );
