@@ -4,7 +4,7 @@
 
 variable "image" {
   type    = string
-  default = "hypercore-ibrl:0.3.1"
+  default = "hypercore-ibrl:0.4.0"
 }
 
 variable "datacenters" {
@@ -33,6 +33,12 @@ variable "consul_token_file" {
   description = "File in the config volume. Empty if Consul has no ACLs."
   type        = string
   default     = "consul-token"
+}
+
+variable "beacon_events" {
+  description = "Set it to off for a trial: the sidecars then add nothing to Consul's gossip. Empty: the sidecar's own setting."
+  type        = string
+  default     = ""
 }
 
 job "hypercore-ibrl" {
@@ -121,6 +127,7 @@ job "hypercore-ibrl" {
       }
 
       env {
+        IBRL_BEACON_EVENTS     = var.beacon_events
         CONSUL_HTTP_ADDR       = var.consul_http_addr
         CONSUL_HTTP_TOKEN_FILE = var.consul_token_file == "" ? "" : "/etc/hypercore-ibrl/${var.consul_token_file}"
         NOMAD_ADDR             = "unix://${NOMAD_SECRETS_DIR}/api.sock"

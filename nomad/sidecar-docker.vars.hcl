@@ -4,7 +4,7 @@
 #   nomad job run -var-file=sidecar-docker.vars.hcl sidecar-docker.nomad.hcl
 
 # Name the image that nomad/Dockerfile makes. Change it after each update.
-image = "hypercore-ibrl:0.3.1"
+image = "hypercore-ibrl:0.4.0"
 
 # List the Nomad datacenters to run in.
 datacenters = ["*"]
@@ -20,3 +20,7 @@ consul_http_addr = "http://127.0.0.1:8500"
 
 # This file in the config volume has the host's Consul token. Use "" if Consul has no ACLs.
 consul_token_file = "consul-token"
+
+# Set this to "off" for a trial: the sidecars then add nothing to Consul's gossip (docs/explain/load-on-consul.md).
+# "" means the sidecar's own setting, which is "on" by default.
+beacon_events = ""
