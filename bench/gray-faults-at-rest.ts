@@ -1,6 +1,6 @@
 /**
  * Measures what scans cost in an idle cluster. Two labs with default settings run side by side: one with this build,
- * and one with release 0.2, which does not scan. The kernel counts the bytes and the conntrack entries.
+ * and one with release 0.3, which scans in bursts. The kernel counts the bytes and the conntrack entries.
  */
 import { readFile } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -9,12 +9,12 @@ import { testRunFolder } from "../test/harness/cluster.js";
 import { type Host, Lab, NOBODY, whyNoLab } from "../test/harness/lab.js";
 import { PROBE_PORT } from "../test/harness/lab-faults.js";
 import { missing } from "../test/harness/needs.js";
-import { builtRelease, RELEASE_0_2, whyNoRelease } from "../test/harness/released.js";
+import { builtRelease, RELEASE_0_3, whyNoRelease } from "../test/harness/released.js";
 import { clockTicksPerSecond, cpuTicks, memory } from "./proc.js";
 import { median, type Report, runBench } from "./report.js";
 
 const SAMPLE_INTERVAL_MS = 5_000;
-/** Each link is scanned once in this time. */
+/** Release 0.3 scans each link once in this time. */
 const SCAN_INTERVAL_S = 120;
 const PORT = String(PROBE_PORT);
 /** These nftables rules mark the sidecar's TCP handshakes by user ID, because Consul uses the same port. */
@@ -31,9 +31,9 @@ const COUNTING_RULES = [
 ].join("; ");
 
 const FIGURES = [
-  { key: "bytes", what: "probe bytes per second", limit: 1.5 },
+  { key: "bytes", what: "probe bytes per second", limit: 1 },
   { key: "packets", what: "probe packets per second", limit: null },
-  { key: "cpuPercent", what: "CPU, % of a core", limit: 1.25 },
+  { key: "cpuPercent", what: "CPU, % of a core", limit: 1 },
   { key: "rssMb", what: "RSS, MB", limit: null },
   { key: "entries", what: "connection table entries, mean", limit: null },
   { key: "mostEntries", what: "connection table entries, most", limit: null },
@@ -44,10 +44,10 @@ type Figures = Record<(typeof FIGURES)[number]["key"], number>;
 const DEFAULTS = { hosts: 9, "warm-up": 600, scans: 5 };
 
 async function measure({ hosts, "warm-up": warmUpS, scans }: typeof DEFAULTS, signal: AbortSignal): Promise<Report> {
-  const skipReason = whyNoLab ?? missing("nft") ?? whyNoRelease(RELEASE_0_2);
+  const skipReason = whyNoLab ?? missing("nft") ?? whyNoRelease(RELEASE_0_3);
   if (skipReason !== null) throw new Error(skipReason);
   if (hosts < 2 || scans < 1) throw new RangeError("--hosts must be at least 2, and --scans at least 1.");
-  const projects = [builtProject(), await builtRelease(testRunFolder(), RELEASE_0_2)];
+  const projects = [builtProject(), await builtRelease(testRunFolder(), RELEASE_0_3)];
   const labs = await Promise.all(projects.map((project) => startLab(project, hosts)));
   try {
     await sleep(warmUpS * 1_000, undefined, { signal });
@@ -63,7 +63,7 @@ async function measure({ hosts, "warm-up": warmUpS, scans }: typeof DEFAULTS, si
       columns: [
         { key: "what", heading: "Per host" },
         { key: "today", heading: "This build", digits: 2 },
-        { key: "released", heading: "Release 0.2", digits: 2 },
+        { key: "released", heading: "Release 0.3", digits: 2 },
         { key: "ratio", heading: "Ratio", digits: 2 },
         { key: "limit", heading: "Limit", digits: 2 },
       ],

@@ -5,8 +5,10 @@
  *
  *   node build/bench/gray-faults.js --rows 1,7,15b,quiet --runs 1 --hosts 4 --labs 4 --trace 1
  *
+ * `--rows faults` selects all rows that expect a finding. Run `quiet-a` alone, because it slows the other labs down.
  * `--trace 1` prints each change of a verdict, with the links and the hosts that sign their faults.
  */
+import { setTimeout as sleep } from "node:timers/promises";
 import { testRunFolder } from "../test/harness/cluster.js";
 import { whyNoLab } from "../test/harness/lab.js";
 import { missing } from "../test/harness/needs.js";
@@ -16,6 +18,8 @@ import { smokepingProgram } from "./gray-faults/smokeping.js";
 import { median, type Report, runBench } from "./report.js";
 
 const DEFAULTS = { rows: "all", runs: 3, hosts: 8, labs: 2, "warm-up": 180, quiet: 300, trace: 0 };
+/** Labs that start together would keep all cores busy for a minute. */
+const LAB_START_SPACING_MS = 10_000;
 
 async function measure(flags: typeof DEFAULTS, signal: AbortSignal): Promise<Report> {
   const { runs, hosts, labs, "warm-up": warmUpS, quiet: quietS } = flags;
@@ -25,10 +29,14 @@ async function measure(flags: typeof DEFAULTS, signal: AbortSignal): Promise<Rep
   if (runs < 1 || labs < 1) throw new RangeError("--runs and --labs must be at least 1.");
   const outcomes = new Map(rowsOf(flags.rows).map((row) => [row, [] as Outcome[]]));
   const smokeping = await smokepingProgram(testRunFolder());
+  // The longest rows start first, so that the others run beside them.
+  const lengthS = ({ expected, injectionS = 0 }: Row): number => injectionS + (expected?.withinS ?? quietS);
   const queue = Array.from({ length: runs }, () => [...outcomes.keys()])
     .flat()
+    .sort((a, b) => lengthS(b) - lengthS(a))
     .values();
-  const work = async (): Promise<void> => {
+  const work = async (_: unknown, lab: number): Promise<void> => {
+    await sleep(lab * LAB_START_SPACING_MS, undefined, { signal });
     for (const row of queue) {
       const say = (line: string) => void process.stderr.write(`[${row.id}] ${line}\n`);
       const options = { hosts, warmUpS, quietS, smokeping, trace: flags.trace > 0 ? say : () => {} };

@@ -38,6 +38,8 @@ export interface Row {
    * sidecars.
    */
   inject?: (site: Site) => Promise<unknown>;
+  /** The injection takes about this long. */
+  injectionS?: number;
   /** Keeps disturbing the lab until the site's signal aborts. */
   sustain?: (site: Site) => Promise<unknown>;
   /** A temporary finding of this kind at the same place does not count as wrong. */
@@ -141,8 +143,8 @@ export const ROWS: readonly Row[] = [
   row("2", "a host loses 1 %", lossy(1)),
   row("3a", "a host loses 0.5 %", lossy(0.5)),
   row("3b", "a host loses 0.1 %", lossy(0.1)),
-  row("4a", "a link is dead for 8 s every 150 s", flapping(8, 150), { interimKind: "no-answer" }),
-  row("4b", "a link is dead for 8 s every 10 min", flapping(8, 600), { interimKind: "no-answer" }),
+  row("4a", "a link is dead for 8 s every 150 s", flapping(8, 150), { injectionS: 158, interimKind: "no-answer" }),
+  row("4b", "a link is dead for 8 s every 10 min", flapping(8, 600), { injectionS: 608, interimKind: "no-answer" }),
   row("5", "a host's 0.3 ms become 4 ms", delayed(3.7)),
   row("6", "one reply in five of a host is 100 ms late", delayed(100, 0.2)),
   row("7", "a host drops packets above 1,400 bytes", ({ crossing }) => faults.dropAbove(crossing, 1_400), {
@@ -209,6 +211,7 @@ export const ROWS: readonly Row[] = [
 /** Parses a list such as `1,4b,quiet` and keeps its order. A number, or `quiet`, selects all of its cases. */
 export function rowsOf(list: string): Row[] {
   if (list === "all") return [...ROWS];
+  if (list === "faults") return ROWS.filter(({ expected }) => expected !== undefined);
   return list.split(",").flatMap((wanted) => {
     const found = ROWS.filter(({ id }) => id === wanted || id.replace(/-?[a-z]$/, "") === wanted);
     if (found.length > 0) return found;
