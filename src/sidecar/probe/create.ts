@@ -34,7 +34,15 @@ export interface Probe extends Pick<SignedLinks, "summary" | "reach" | "linkRepo
   stateFields: () => Promise<
     Pick<
       NodeState,
-      "probe" | "links" | "observations" | "draws" | "scanMtu" | keyof StallFields | "unknownSender" | "otherFaults"
+      | "probe"
+      | "links"
+      | "observations"
+      | "draws"
+      | "scanMtu"
+      | "pacesScans"
+      | keyof StallFields
+      | "unknownSender"
+      | "otherFaults"
     >
   >;
   /** The history covers the last day of each link, and gives the link's usual round-trip time. */
@@ -72,11 +80,12 @@ export function createProbe(
     },
     {
       onSamples: (samples) => telemetry.onSamples(samples),
-      onReport: ({ reflector, callers, scans, skipped }) => {
+      onReport: ({ reflector, callers, scans, skipped, rateLimitingPeerIds = [] }) => {
         // The faults must include this report's samples before the next state is signed.
         if (port.isPublished) links.updateFaults();
         telemetry.onReport(links.summary(), links.linked(), reflector);
         telemetry.onScanTotals(scans);
+        for (const id of rateLimitingPeerIds) telemetry.onRateLimit(peers.get(id)?.name);
         skippedPeers.update(skipped);
         void asked.onUnknownSenders(callers);
       },

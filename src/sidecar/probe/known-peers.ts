@@ -34,6 +34,8 @@ export interface ProbePeer {
   draws?: readonly string[];
   /** The peer's MTU. It is absent if the peer does not accept scans. */
   scanMtu?: number;
+  /** Whether the peer paces its scans. A sidecar of release 0.3 sends them in bursts. */
+  pacesScans?: true;
 }
 
 export interface KnownPeersDeps {
@@ -214,7 +216,7 @@ export class KnownPeers {
 
   #buildPeer(
     key: string,
-    { node, probe, coordinate, draws, scanMtu }: NodeState,
+    { node, probe, coordinate, draws, scanMtu, pacesScans }: NodeState,
     before?: ProbePeer,
   ): ProbePeer | undefined {
     if (probe === undefined) return undefined;
@@ -227,6 +229,7 @@ export class KnownPeers {
       estimateUs: own && coordinate && coordinateDistanceUs(own, coordinate),
       draws,
       scanMtu,
+      pacesScans,
     });
   }
 

@@ -35,6 +35,8 @@ export interface ProbeReport {
   skipped?: { ids: string[]; error: string };
   /** The scans' totals since the worker started, and the error if the last scan could not run. */
   scans?: { probes: number; bytes: number; error?: string };
+  /** The IDs of the peers that were found to limit the rate of probes since the previous report. */
+  rateLimitingPeerIds?: string[];
 }
 
 export interface TargetSample {

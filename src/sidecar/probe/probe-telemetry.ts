@@ -94,6 +94,11 @@ export class ProbeTelemetry {
     this.#scanError = error;
   }
 
+  /** The scanner reports each peer at most once a day. */
+  onRateLimit(node: string | undefined): void {
+    this.deps.logger.info({ node }, "a peer limits the rate of probes: scanning it only at the slow pace for a day");
+  }
+
   /** Logs how many peers are measured, once for each change that lasts. */
   #logPeerCount(peers: number, answering: number): void {
     const { logger } = this.deps;

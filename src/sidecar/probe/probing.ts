@@ -140,7 +140,12 @@ export class Probing {
           ? [{ id, address, port, key: keys.outgoing, reflector: "stateful" }]
           : [],
       ),
-      senders: known.map(({ key: id, contact: { address }, keys }) => ({ id, address, key: keys.incoming })),
+      senders: known.map(({ key: id, contact: { address }, keys, pacesScans = false }) => ({
+        id,
+        address,
+        key: keys.incoming,
+        pacesScans,
+      })),
       scans: known
         .filter(({ key }) => peers.linked.has(key) || peers.dead.has(key))
         // A new peer that has not discovered this node yet would look as if it were behind a firewall.
