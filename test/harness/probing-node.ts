@@ -164,11 +164,11 @@ export class ProbingNode {
     this.publish(CLONE_NUMBER, OWN_KEY_SEED);
   }
 
-  setAliveMembers(alive: (n: number) => boolean): void {
+  setAliveMembers(alive: (n: number) => boolean, others: Member["status"] = "failed"): void {
     this.#members = Array.from({ length: this.count }, (_, i) => ({
       name: `node-${String(i + 1)}`,
       address: peerAddress(i + 1),
-      status: alive(i + 1) ? "alive" : "failed",
+      status: alive(i + 1) ? "alive" : others,
     }));
   }
 

@@ -27,7 +27,7 @@ export interface ProbingDeps {
   prober: Pick<Prober, "start" | "stop" | "setPeers" | "report" | "reach">;
   peerRecords: Pick<
     PeerRecords,
-    "nodes" | "records" | "servers" | "isAlive" | "gossipEndpointOf" | "list" | "read" | "retry"
+    "nodes" | "records" | "servers" | "isAlive" | "hasLeft" | "gossipEndpointOf" | "list" | "read" | "retry"
   >;
   self: ProbingSelf;
   clock: Clock;
@@ -88,7 +88,7 @@ export class Probing {
   }
 
   async #refreshPeers(signal: AbortSignal): Promise<void> {
-    const { recordsHealth } = this.deps;
+    const { recordsHealth, peerRecords } = this.deps;
     let hasNews = false;
     try {
       hasNews = await this.peers.read(this.links.isSlotOver, signal);
@@ -96,7 +96,9 @@ export class Probing {
     } catch (error) {
       if (!signal.aborted) recordsHealth.onResult(error);
     }
-    if (hasNews || this.links.isSlotOver) this.#choosePeers();
+    // A linked peer that has left can fall silent at any moment, and must be dropped before that becomes an outage.
+    const isLeaving = [...this.peers.linked].some((key) => peerRecords.hasLeft(this.peers.get(key)?.name ?? ""));
+    if (hasNews || isLeaving || this.links.isSlotOver) this.#choosePeers();
     this.links.updateFaults();
   }
 
@@ -117,11 +119,13 @@ export class Probing {
       return scan?.faults.some(({ what }) => what === "dead-paths") === true;
     };
     const alive = known.filter((peer) => peerRecords.isAlive(peer.name) || isReplying(peer));
-    const members = alive.length > 0 ? alive : known;
+    // A peer that has left the cluster and does not reply is not probed at all, because its silence is not an outage.
+    const expected = known.filter(({ name }) => !peerRecords.hasLeft(name));
+    const members = alive.length > 0 ? alive : expected;
     const keysOf = (some: readonly ProbePeer[]) => new Set(some.map(({ key }) => key));
     const before = peers.linked;
     peers.dead = keysOf(
-      known.filter((peer) => !members.includes(peer) && (before.has(peer.key) || peers.dead.has(peer.key))),
+      expected.filter((peer) => !members.includes(peer) && (before.has(peer.key) || peers.dead.has(peer.key))),
     );
     const chosen = choosePeers(peers.samplingInput, new Map(members.map(({ name, estimateUs }) => [name, estimateUs])));
     // A delayed link is kept, because a new link to a slow node would take the delay as its baseline.

@@ -80,6 +80,12 @@ export class PeerRecords {
     return member === undefined || member.status === "alive";
   }
 
+  /** Returns true if the node has left the gossip pool on purpose, or an operator has forced it to. */
+  hasLeft(node: string): boolean {
+    const status = this.#members?.get(node)?.status;
+    return status === "leaving" || status === "left";
+  }
+
   /** Returns the known Consul servers. That includes departed ones, which stay in the gossip pool for a day. */
   get servers(): readonly Member[] {
     return [...(this.#members?.values() ?? [])].filter(({ serverId }) => serverId !== undefined);

@@ -68,6 +68,43 @@ describe("Probing", () => {
     expect(probed().map(({ peer }) => peer)).toEqual(["node-2", "node-3", "node-4"]);
   });
 
+  test.each([
+    [1, 6_000],
+    [3, 0],
+    [3, 8_300],
+    [3, 61_000],
+  ])(
+    "signs no outage if one of %i peers leaves the cluster, and is switched off %i ms later",
+    async (peers, afterMs) => {
+      await started(peers);
+      node.setAliveMembers((n) => n !== 1, "left");
+      await node.pass(afterMs);
+      expect(probed()).toHaveLength(peers);
+      kill(1);
+      await node.pass(60_000);
+      expect([faults(), node.probing.otherFaults(node.probing.linkReports())]).toEqual([[], []]);
+      expect(probed()).toHaveLength(peers - 1);
+    },
+  );
+
+  test("cuts a dead peer's outage short when an operator forces it to leave, and probes it when it is back", async () => {
+    await started(3);
+    kill(1);
+    await node.pass(12_000);
+    node.setAliveMembers((n) => n !== 1);
+    await node.pass(60_000);
+    const outages = () => node.probing.otherFaults(node.probing.linkReports()).map(({ fault }) => fault);
+    expect(outages().map(({ what, untilMs }) => [what, untilMs])).toEqual([["no-answer", undefined]]);
+    node.setAliveMembers((n) => n !== 1, "left");
+    await node.pass(120_000);
+    expect(outages()).toMatchObject([{ what: "no-answer", isCutShort: true }]);
+    expect(outages()[0]?.untilMs).toBeLessThan(STARTS_AT_MS + 140_000);
+    node.unreachable.clear();
+    node.setAliveMembers(() => true);
+    await node.pass(40_000);
+    expect(probed()).toHaveLength(3);
+  });
+
   test("holds the last summary for a while when three of four peers die, and measures again once Consul reports them dead", async () => {
     await started(4);
     kill(1, 2, 3);
