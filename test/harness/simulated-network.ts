@@ -1,19 +1,20 @@
 /**
- * Simulates hosts on a network in virtual time. The scanner, the detectors, the fault log, the publishing rule and the
- * diagnosis are the production code. Packets, Consul's gossip and the delivery of records are modelled.
+ * Simulates hosts on a network in virtual time. The choice of peers, the scanner, the detectors, the fault log, the link
+ * history, the publishing rule, the check "Network" and the diagnosis are the production code (simulated-sidecar.ts).
+ * Packets, Consul's gossip and the delivery of records are modelled.
  */
-import { FaultLog } from "../../src/beacon/diagnosis/detect/fault-log.js";
 import { type ClusterHealth, clusterHealthOf } from "../../src/beacon/diagnosis/verdict.js";
-import { median } from "../../src/beacon/quality/statistics.js";
-import type { ProbeSample } from "../../src/beacon/quality/statistics.js";
+import type { Verified } from "../../src/beacon/records/envelope.js";
 import type { NodeState, SignedLinkReport } from "../../src/beacon/records/record.js";
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
-import { omitUndefined } from "../../src/beacon/omit-undefined.js";
 import { choosePeers } from "../../src/sidecar/probe/choose-peers.js";
-import { ReachHistory } from "../../src/sidecar/probe/links/reach-history.js";
+import { HISTORY_STEP_MS, LinkHistory } from "../../src/sidecar/probe/links/link-history.js";
 import { hasStateChanged } from "../../src/sidecar/publish/significance.js";
+import type { OwnNetworkDiagnosis } from "../../src/sidecar/view/own-diagnosis.js";
 import { type Random, seededRandom } from "./seeded-random.js";
-import { PROBE_BYTES, SimulatedScans } from "./simulated-scans.js";
+import type { SimulatedProber } from "./simulated-prober.js";
+import type { SimulatedScans } from "./simulated-scans.js";
+import { asVerified, PUBLISH_INTERVAL_MS, SimulatedSidecar, type StateDirectory } from "./simulated-sidecar.js";
 import { VirtualTime } from "./virtual-time.js";
 
 /** Describes one round trip that host `from` initiates. Hosts are numbered from 1. */
@@ -29,63 +30,91 @@ export interface Packet {
 /** Returns the extra delay of a round trip in milliseconds, or undefined if the packet is lost. */
 export type Impairment = (packet: Packet) => number | undefined;
 
-const STARTED_MS = 1_795_464_000_000;
+export interface NetworkOptions {
+  /** The sidecars first resample their peers after this time, and then every half hour. */
+  firstRotationMs?: number;
+  /** If set, each sidecar keeps its check "Network" up to date, which makes the simulation slower. */
+  hasChecks?: boolean;
+}
+
+const EPOCH_MS = 1_800_000;
+const FIRST_ROTATION_AT_MS = 1_795_464_000_000 + EPOCH_MS;
 const REPORT_INTERVAL_S = 5;
-const PUBLISH_INTERVAL_MS = 100_000;
-const WARM_UP_PROBES = 30;
 /** Consul marks a host as failed after this many seconds without gossip. */
 const FAILED_AFTER_S = 10;
+/** The TTL check of a sidecar that has crashed turns critical after this many seconds. */
+const SIDECAR_DOWN_AFTER_S = 15;
 
 export const hostName = (number: number): string => `host-${number}`;
 
 export class SimulatedNetwork {
-  readonly time = new VirtualTime(STARTED_MS);
+  readonly time: VirtualTime;
   readonly random: Random;
-  readonly hosts: readonly SimulatedHost[];
+  /** The name of the datacenter seeds the choice of peers. */
+  readonly datacenter: string;
+  /** The list includes the hosts that have left. */
+  readonly hosts: SimulatedHost[] = [];
+  readonly hasChecks: boolean;
   impairment: Impairment = () => 0;
 
-  constructor(size: number, seed: number) {
+  constructor(size: number, seed: number, { firstRotationMs = EPOCH_MS, hasChecks = false }: NetworkOptions = {}) {
+    this.time = new VirtualTime(FIRST_ROTATION_AT_MS - firstRotationMs);
     this.random = seededRandom(seed);
-    const members = Array.from({ length: size }, (_, i) => hostName(i + 1));
-    this.hosts = members.map((self, i) => {
-      const usable = new Map(members.map((name) => [name, undefined]));
-      const peers = choosePeers({ self, members, seed: String(seed), epoch: 0 }, usable);
-      return new SimulatedHost(
-        this,
-        i + 1,
-        peers.map((name) => members.indexOf(name) + 1),
-      );
-    });
+    this.datacenter = String(seed);
+    this.hasChecks = hasChecks;
+    while (this.hosts.length < size) this.join();
   }
 
   host(number: number): SimulatedHost {
     return this.hosts[number - 1] as SimulatedHost;
   }
 
+  /** Adds a host, whose sidecar starts within a second. Set its zone and rack in `stateFields`. */
+  join(): SimulatedHost {
+    const host = new SimulatedHost(this, this.hosts.length + 1);
+    this.hosts.push(host);
+    return host;
+  }
+
+  /**
+   * Gives each host the link history of earlier hours on today's network, with the peers that it had then. Call it
+   * before any time passes.
+   */
+  addPastHours(hours: number): void {
+    const nowMs = this.time.nowMs();
+    for (const host of this.hosts) {
+      const history = new LinkHistory();
+      for (let epochMs = nowMs - hours * 3_600_000; epochMs < nowMs; epochMs += EPOCH_MS) {
+        const steps = host.peersAt(epochMs).map((to) => {
+          const packet = { from: host.number, to, sourcePort: 0, isNewFlow: false, bytes: 0 };
+          const timesMs = Array.from({ length: 9 }, () => this.roundTrip({ protocol: "probe", ...packet }) ?? []);
+          const us = timesMs.flatMap((ms) => ms).map((ms) => ms * 1_000);
+          us.sort((a, b) => a - b);
+          const rtt = { p50Us: us[us.length >> 1] as number, p95Us: us.at(-1) as number };
+          return [host.name, hostName(to), { toLossRatio: 0, fromLossRatio: 0, ...rtt }] as const;
+        });
+        for (let ms = 0; ms < EPOCH_MS; ms += HISTORY_STEP_MS) history.add(epochMs + ms, steps);
+      }
+      host.disk.history = history.all();
+      host.restart();
+    }
+  }
+
   /** Returns the round-trip time in milliseconds, or undefined if the packet is lost. */
   roundTrip(packet: Packet): number | undefined {
-    const delayMs = this.impairment(packet);
+    const delayMs = this.host(packet.to).hasLeft ? undefined : this.impairment(packet);
     return delayMs === undefined ? undefined : 0.25 + 0.1 * this.random() + delayMs;
+  }
+
+  /** Returns the nodes as a reader sees them in Consul. */
+  views(): NodeView[] {
+    return this.hosts.map((host) => host.view());
   }
 
   /** Returns the cluster health that a reader derives from the published records. */
   verdict(): ClusterHealth {
-    return clusterHealthOf({ nodes: this.hosts.map((host) => host.view()), silent: [], nowMs: this.time.nowMs() });
+    return clusterHealthOf({ nodes: this.views(), silent: [], nowMs: this.time.nowMs() });
   }
-}
-
-interface Link {
-  peer: number;
-  sequence: number;
-  /** The peer's reflector has replied to this many probes. */
-  replies: number;
-  warmUpProbesLeft: number;
-  /** This probe is counted as lost at the next tick. */
-  lost?: ProbeSample;
-  /** These probes are queued at a frozen peer, which replies late when it resumes. */
-  waiting: ProbeSample[];
-  /** This is the peer's `starts` counter at the last reply. */
-  peerStarts: number;
 }
 
 export class SimulatedHost {
@@ -93,140 +122,158 @@ export class SimulatedHost {
   /** The host signs these state fields in addition to its links. */
   readonly stateFields: Partial<NodeState> = { scanMtu: 1_500 };
   readonly sent = { steadyBytes: 0, scanBytes: 0, maxProbesPerS: 0 };
+  /** These count the records of other nodes that the check "Network" has read. */
+  readonly checkReads = { records: 0, beyondPeersAndReporters: 0 };
+  readonly disk: StateDirectory = { observed: { observations: [], faults: [] }, history: new LinkHistory().all() };
   /** On a `frozen` host, all processes are paused but the kernel runs. On a `stopped` host, the sidecar has exited. */
   sidecar: "running" | "frozen" | "stopped" = "running";
   /** A test can replace this function to falsify the host's link reports before they are published. */
   forge: (half: SignedLinkReport) => SignedLinkReport = (half) => half;
+  /** A test can replace this function to falsify the rest of the host's state. */
+  forgeState: (state: NodeState) => NodeState = (state) => state;
+  /** Returns how late a timer of the sidecar fires. A test replaces it to starve the sidecar of CPU time. */
+  timerDelayMs: () => number = () => 0;
+  /** Consul KV has this state. */
+  published: Verified<NodeState> | undefined;
   writes = 0;
-  starts = 0;
-  /** The scans hold the scanner and the source ports. A restart replaces them. */
-  scans!: SimulatedScans;
-  #reach!: ReachHistory;
-  #faults!: FaultLog;
-  #links!: Link[];
-  #published: NodeState | undefined;
+  #run!: SimulatedSidecar;
+  #leftAtMs: number | undefined;
+  #writeDueMs = 0;
+  #secondsRunning = 0;
+  #secondsNotRunning = 0;
   #secondsWithoutGossip = 0;
+  readonly #reportSecond: number;
 
   constructor(
     private readonly network: SimulatedNetwork,
     readonly number: number,
-    readonly peers: readonly number[],
   ) {
     this.name = hostName(number);
     this.restart();
-    const firstS = Math.floor(network.random() * REPORT_INTERVAL_S);
-    network.time.after(100 * Math.floor(network.random() * 10), () => this.#tick(firstS));
+    this.#reportSecond = Math.floor(network.random() * REPORT_INTERVAL_S);
+    network.time.after(100 * Math.floor(network.random() * 10), () => this.#tick());
   }
 
+  /** Starts a new sidecar, which reads what the last one has saved. */
   restart(): void {
-    this.scans?.scanner.setTargets([]);
-    this.scans = new SimulatedScans(this.network, this);
-    [this.#reach, this.#faults] = [new ReachHistory(), new FaultLog()];
-    const link = { sequence: 0, replies: 0, warmUpProbesLeft: WARM_UP_PROBES, peerStarts: 0 };
-    this.#links = this.peers.map((peer) => ({ peer, waiting: [], ...link }));
-    this.starts += 1;
+    this.#run?.exit();
+    this.#run = new SimulatedSidecar(this.network, this);
+    this.#run.start();
+    this.#writeDueMs = this.#secondsRunning = this.#secondsNotRunning = 0;
     this.sidecar = "running";
+  }
+
+  /** Stops the sidecar as SIGTERM does, so that it deletes its records. Setting `sidecar` to `stopped` is a crash. */
+  stop(): void {
+    this.#run.exit();
+    this.sidecar = "stopped";
+    this.published = undefined;
+  }
+
+  /** Stops the sidecar, removes the node from Consul and switches the host off. */
+  leave(): void {
+    this.stop();
+    this.#leftAtMs = this.network.time.nowMs();
+  }
+
+  get hasLeft(): boolean {
+    return this.#leftAtMs !== undefined;
   }
 
   get isFailed(): boolean {
     return this.#secondsWithoutGossip >= FAILED_AFTER_S;
   }
 
+  get prober(): SimulatedProber {
+    return this.#run.prober;
+  }
+
+  /** The scans hold the scanner and the source ports. A restart replaces them. */
+  get scans(): SimulatedScans {
+    return this.prober.scans;
+  }
+
+  /** The check "Network" shows this diagnosis. It is undefined unless the network `hasChecks`. */
+  get check(): OwnNetworkDiagnosis | undefined {
+    return this.sidecar === "stopped" ? undefined : this.#run.diagnosis.current;
+  }
+
+  /** The hash rings give the host these peers now. Its sidecar can keep others as well. */
+  get peers(): number[] {
+    return this.peersAt(this.network.time.nowMs());
+  }
+
+  peersAt(atMs: number): number[] {
+    const { hosts, datacenter: seed } = this.network;
+    const members = hosts.filter(({ hasLeft }) => !hasLeft).map(({ name }) => name);
+    const draw = { self: this.name, members, seed, epoch: Math.floor(atMs / EPOCH_MS) };
+    const peers = choosePeers(draw, new Map(members.map((name) => [name, undefined])));
+    return peers.map((peer) => 1 + hosts.findIndex(({ name }) => name === peer));
+  }
+
   view(): NodeView {
-    const signed = { key: { hex: this.name }, record: this.#published };
-    const view = { name: this.name, trust: "pinned", alive: true, beacon: signed, state: signed.record && signed };
-    const fault = this.isFailed ? { alive: false, fault: { what: "node-down" } } : {};
-    return { ...view, ...fault } as unknown as NodeView;
+    const { name, published: state } = this;
+    const nowMs = this.network.time.nowMs();
+    const node = { name, id: name, address: name, datacenter: this.network.datacenter };
+    if (this.#leftAtMs !== undefined)
+      return { trust: "no-sidecar", alive: false, fault: { what: "removed", sinceMs: this.#leftAtMs }, ...node };
+    if (state === undefined) return { trust: "no-sidecar", ...node };
+    const isExpired = nowMs - state.record.issuedAtMs > state.record.validityMs;
+    const records = isExpired ? { trust: "expired" } : { trust: "pinned", beacon: state, state };
+    const isSidecarDown = this.sidecar === "stopped" && this.#secondsNotRunning >= SIDECAR_DOWN_AFTER_S;
+    const what = this.isFailed ? "node-down" : isSidecarDown ? "sidecar-down" : undefined;
+    return { alive: !this.isFailed, ...node, ...records, ...(what && { fault: { what } }) } as NodeView;
   }
 
-  #tick(second: number): void {
-    const { network } = this;
-    network.time.after(1_000, () => this.#tick(second + 1));
-    this.sent.maxProbesPerS = Math.max(this.sent.maxProbesPerS, this.scans.probesThisSecond);
-    this.scans.probesThisSecond = 0;
-    const gossip = { protocol: "gossip", from: this.number, sourcePort: 8_301, isNewFlow: false, bytes: 100 } as const;
-    const isGossiping =
-      this.sidecar !== "frozen" && this.peers.some((to) => network.roundTrip({ to, ...gossip }) !== undefined);
-    this.#secondsWithoutGossip = isGossiping ? 0 : this.#secondsWithoutGossip + 1;
-    if (this.sidecar !== "running") return;
-    for (const link of this.#links) this.#probe(link);
-    if (second % REPORT_INTERVAL_S === 0) this.#report();
+  #tick(): void {
+    if (this.hasLeft) return;
+    const { network, scans } = this;
+    network.time.after(1_000, () => this.#tick());
+    this.sent.maxProbesPerS = Math.max(this.sent.maxProbesPerS, scans.probesThisSecond);
+    scans.probesThisSecond = 0;
+    this.#secondsWithoutGossip = this.#isGossiping() ? 0 : this.#secondsWithoutGossip + 1;
+    if (this.sidecar !== "running") return void (this.#secondsNotRunning += 1);
+    this.#wakeUp(1_000 * this.#secondsNotRunning + this.timerDelayMs());
+    this.#secondsNotRunning = 0;
+    this.prober.probeAll();
+    // A sidecar publishes its port first, and then looks for peers at once.
+    const second = this.#secondsRunning++;
+    if (second === 0) this.#publish();
+    else if (second === 1 || second % REPORT_INTERVAL_S === this.#reportSecond) void this.#report();
   }
 
-  #probe(link: Link): void {
-    const peer = this.network.host(link.peer);
-    const count = (sample: ProbeSample): void => {
-      this.#reach.add([{ id: peer.name, sample }]);
-      this.scans.scanner.onSample(peer.name, sample);
-    };
-    if (link.lost !== undefined) count(link.lost);
-    delete link.lost;
-    const packet = { from: this.number, to: link.peer, sourcePort: this.scans.steadyPort, isNewFlow: false };
-    const rttMs = this.network.roundTrip({ protocol: "probe", bytes: PROBE_BYTES, ...packet });
-    this.sent.steadyBytes += PROBE_BYTES;
-    const head = { sequence: link.sequence, sentAtMs: this.network.time.nowMs() };
-    if (rttMs === undefined || peer.sidecar !== "running") {
-      if (link.warmUpProbesLeft-- > 0) return;
-      link.sequence += 1;
-      link.lost = { outcome: "lost", ...head };
-      if (peer.sidecar === "frozen")
-        link.waiting.push({ outcome: "late", reordered: false, reflectorSequence: 0, ...head });
-      return;
-    }
-    link.waiting.splice(0).forEach(count);
-    if (link.peerStarts !== peer.starts) link.replies = 0;
-    Object.assign(link, { warmUpProbesLeft: 0, sequence: link.sequence + 1, peerStarts: peer.starts });
-    count({ outcome: "received", rttUs: rttMs * 1_000, reflectorSequence: link.replies++, reordered: false, ...head });
+  #isGossiping(): boolean {
+    const { network, number: from } = this;
+    const reaches = ({ number: to }: SimulatedHost): boolean =>
+      to !== from &&
+      network.roundTrip({ protocol: "gossip", from, to, sourcePort: 8_301, isNewFlow: false, bytes: 100 }) !==
+        undefined;
+    return this.sidecar !== "frozen" && network.hosts.some(reaches);
   }
 
-  #report(): void {
-    const { network } = this;
-    const nowMs = network.time.nowMs();
-    const peers = this.peers.map((number) => network.host(number));
-    const callers = network.hosts.filter((host) => host.peers.includes(this.number) && !peers.includes(host));
-    const targetsOf = (hosts: readonly SimulatedHost[]) => hosts.flatMap((host) => this.scans.targetOf(host) ?? []);
-    this.scans.scanner.setTargets(targetsOf(peers), targetsOf(callers));
-    const scans = this.scans.scanner.results();
-    const links = peers.map(({ name: peer }) => ({ peer, probes: this.#reach.probes(peer), scan: scans.get(peer) }));
-    this.#faults.updateFaults(
-      links.map((link) => ({ usualUs: undefined, ...link })),
-      nowMs,
-      true,
-    );
-    this.scans.scanner.tick();
-    const reports = links.flatMap(({ peer, probes, scan }): SignedLinkReport[] => {
-      const lost = probes.filter(({ outcome }) => outcome === "lost").length;
-      const us = median(probes.slice(-30).map((probe) => (probe.outcome === "received" ? probe.rttUs : undefined)));
-      const half = omitUndefined({
-        peerKey: peer,
-        peer,
-        startMs: probes[0]?.sentAtMs ?? nowMs,
-        endMs: nowMs,
-        sent: probes.length,
-        received: probes.length - lost,
-        duplicates: 0,
-        reordered: 0,
-        longestBurst: 0,
-        rtt: us === undefined ? us : { minUs: us, p50Us: us, p95Us: us, p99Us: us },
-        faults: this.#faults.faultsForLinkReport(peer),
-        isUndecided: this.#faults.isUndecided(peer) || undefined,
-        watchedSinceMs: this.#faults.watchedSinceMs(peer),
-        scanned: scan?.coverage,
-      });
-      return probes.length === 0 ? [] : [this.forge(half)];
-    });
-    const state = {
-      node: this.name,
-      issuedAtMs: nowMs,
-      validityMs: 300_000,
-      links: reports,
-      ...this.stateFields,
-    } as NodeState;
-    const before = this.#published;
-    const isDue =
-      before === undefined || nowMs - before.issuedAtMs >= PUBLISH_INTERVAL_MS || hasStateChanged(before, state, 0);
-    if (!isDue || this.isFailed) return;
-    this.#published = state;
+  /** Tells the stall monitor that a sleep of the probing loop has ended this late. */
+  #wakeUp(lateMs: number): void {
+    const { stallMonitor } = this.#run.probing.links;
+    const beganMs = this.network.time.monoMs() - lateMs - 1_000;
+    stallMonitor.endSleep(beganMs + stallMonitor.beginSleep(beganMs) + lateMs);
+  }
+
+  async #report(): Promise<void> {
+    await this.#run.evaluate();
+    this.#publish();
+    if (this.network.hasChecks) await this.#run.updateCheck();
+  }
+
+  #publish(): void {
+    const { time, random } = this.network;
+    const before = this.published?.record;
+    const isDue = before === undefined || time.monoMs() >= this.#writeDueMs;
+    const signed = this.#run.sign(isDue);
+    if (signed === undefined || this.isFailed) return;
+    const state = this.forgeState({ ...signed, links: (signed.links ?? []).map((half) => this.forge(half)) });
+    if (!isDue && !hasStateChanged(before, state, 0)) return;
+    this.published = asVerified(state);
+    this.#writeDueMs = time.monoMs() + PUBLISH_INTERVAL_MS * (1 + 0.1 * random());
     this.writes += 1;
   }
 }

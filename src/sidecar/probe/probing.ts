@@ -81,13 +81,14 @@ export class Probing {
       async () => {
         standstill.endSleep(clock.monoMs());
         await this.port.bind();
-        if (this.port.isPublished) await this.#refreshPeers(signal);
+        if (this.port.isPublished) await this.refreshPeers(signal);
       },
     )(signal);
     await prober.stop();
   }
 
-  async #refreshPeers(signal: AbortSignal): Promise<void> {
+  /** Reads the peers' records, chooses the peers again if needed, and evaluates the links. */
+  async refreshPeers(signal: AbortSignal): Promise<void> {
     const { recordsHealth, peerRecords } = this.deps;
     let hasNews = false;
     try {

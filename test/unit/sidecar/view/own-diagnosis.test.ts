@@ -121,7 +121,7 @@ describe("OwnDiagnosis", () => {
       await network.time.pass(60_000);
       expect(diagnoses.states()).toEqual(all(size, "good").with(1, "bad"));
       network.impairment = () => 0;
-      await network.time.pass(100_000);
+      await network.time.pass(160_000);
       const { reads } = diagnoses;
       await network.time.pass(30_000);
       expect([diagnoses.states(), diagnoses.reads]).toEqual([all(size, "good"), reads]);
@@ -157,7 +157,7 @@ describe("OwnDiagnosis", () => {
     await network.time.pass(60_000);
     network.host(2).restart();
     diagnoses.restart(network.host(2));
-    await network.time.pass(130_000);
+    await network.time.pass(150_000);
     expect([diagnoses.states(), diagnoses.badAtMs.size]).toEqual([all(5, "good"), 0]);
   });
 
