@@ -14,6 +14,7 @@ import {
   nodeNameByIndex,
   nodeByIndex,
   issueBetween,
+  isSilentHost,
 } from "./state.js";
 import { milliseconds, compactValueText, sinceText, troubleText, linkValue, valueText } from "./words.js";
 
@@ -120,6 +121,8 @@ function computeCell(
   const isCross = row.isSuspect || column.isSuspect;
   const isSelf = !row.isGroup && !column.isGroup && row.members[0] === column.members[0];
   if (isSelf) return { look: row.isSuspect ? "bad" : "self", isOld: false, text: "", description: "the host itself" };
+  if ([...row.members, ...column.members].every((index) => isSilentHost(nodeNameByIndex(index))))
+    return { look: "none", isOld: false, text: "?", description: "unknown, because neither end answers" };
   const lost = [row, column].find(({ members }) =>
     members.every((index) => unresponsiveHosts.value.has(nodeNameByIndex(index))),
   );

@@ -55,10 +55,10 @@ const LONG_ADVICE_CHARS = 80;
 const TWO_LINE_SUSPECT_CHARS = 52;
 const ONE_LINE_EVIDENCE_CHARS = 80;
 
-/** Wraps hyphenated names, and numbers with their units, in spans that prevent a line break inside them. */
+/** Wraps links, hyphenated names, and numbers with their units, in spans that prevent a line break inside them. */
 function withUnbreakableSpans(text: string) {
   return text
-    .split(/(\S*-\S*|\S+ (?:%|(?:ms|s|min|h|UTC)\b)\S*)/)
+    .split(/(\S+ → \S+|\S*-\S*|\S+ (?:%|(?:ms|s|min|h|UTC)\b)\S*)/)
     .map((part, i) => (i % 2 === 0 ? part : <span key={i}>{part}</span>));
 }
 

@@ -87,11 +87,16 @@ export const badLinks = computed((): LinkIssue[] => {
 const issuesByPair = computed(() => new Map(badLinks.value.map((bad) => [pairKey(bad.from.name, bad.to.name), bad])));
 
 /**
- * Returns the issue of the link, or of one of its two hosts if that host is unresponsive. The order of the two names
- * does not matter.
+ * Returns the issue of the link, or of one of its two hosts if only that host is unresponsive. The order of the two
+ * names does not matter.
  */
 export function issueBetween(a: string, b: string): LinkIssue | undefined {
+  if (isSilentHost(a) && isSilentHost(b)) return undefined;
   return unresponsiveHosts.value.get(a) ?? unresponsiveHosts.value.get(b) ?? issuesByPair.value.get(pairKey(a, b));
+}
+
+export function isSilentHost(name: string): boolean {
+  return unresponsiveHosts.value.get(name)?.kind === "no-answer";
 }
 
 export function pairKey(a: string, b: string): string {

@@ -2,7 +2,8 @@
 import { formatDuration, formatMbit, formatMs, formatPercent } from "../cli/terminal/format-values.js";
 import { NODE_FAULT_TEXTS } from "../cli/views/nodes/outages.js";
 import { type StatusLine, statusLineOf } from "../cli/views/nodes/status-line.js";
-import { KIND_WORDS, linkIssueText } from "../beacon/diagnosis/wording.js";
+import { KINDS } from "../beacon/diagnosis/kinds.js";
+import { linkIssueText } from "../beacon/diagnosis/wording.js";
 import type { ClusterHealth } from "../beacon/diagnosis/verdict.js";
 import { formatUtcTime, formatSinceUtc } from "../beacon/time-text.js";
 import type { PageLink, PageNode } from "../sidecar/view/live-state.js";
@@ -58,12 +59,12 @@ export function hostStateText(
   verdict: ClusterHealth,
 ): [text: string, isBad: boolean] {
   const missed = verdict.missed.find(({ node }) => node === name);
-  if (missed?.cause !== undefined) return [KIND_WORDS[missed.cause.kind].short, true];
+  if (missed?.cause !== undefined) return [KINDS[missed.cause.kind].words.short, true];
   if (missed !== undefined) return [missed.isDown ? "down" : "no answer", true];
   const suspect = verdict.suspects.find(({ node }) => node === name);
-  if (suspect !== undefined) return [KIND_WORDS[suspect.kind].short, true];
+  if (suspect !== undefined) return [KINDS[suspect.kind].words.short, true];
   const degraded = verdict.findings.find(({ scope, nodes }) => scope === "host" && nodes[0] === name);
-  if (degraded !== undefined) return [`degraded: ${KIND_WORDS[degraded.kind].short}`, false];
+  if (degraded !== undefined) return [`degraded: ${KINDS[degraded.kind].words.short}`, false];
   const known = verdict.known.find(({ node }) => node === name);
   if (known !== undefined) return [`known until ${formatUtcTime(known.untilMs, known.untilMs)} UTC`, false];
   const refused = verdict.refused.find(({ node }) => node === name);

@@ -21,6 +21,7 @@ const SINCE_MS = NOW_MS - 1_900_000;
 const SLOW: LinkFault = { what: "slow", sinceMs: SINCE_MS, rttUs: 41_000, usualUs: 500 };
 const LOSSY: LinkFault = { what: "loss", sinceMs: SINCE_MS, lossRatio: 0.12 };
 const SLIGHT: LinkFault = { what: "slight-loss", sinceMs: SINCE_MS, lossRatio: 0.008 };
+const SMALL_MTU: LinkFault = { what: "large-packets", sinceMs: SINCE_MS, packetBytes: 1_380 };
 const NIGHT: LinkFault = { ...SLOW, sinceMs: NOW_MS - 18_000_000, untilMs: NOW_MS - 17_520_000 };
 const ofHost = (host: number, fault: LinkFault) => (a: number, b: number) =>
   a === host || b === host ? fault : undefined;
@@ -45,6 +46,14 @@ const STATES: Record<string, [shown: ShownCluster, says: string]> = {
   ],
   "one bad host": [{ hosts: 5, faultOf: ofHost(3, SLOW) }, "node-3 is slow."],
   "two dead hosts": [{ hosts: 5, isDown: (host) => host === 2 || host === 3 }, "node-2 and node-3 are down."],
+  "a partition": [
+    { hosts: 5, isDown: (host) => host > 3, isPartition: true },
+    "node-4 and node-5 are cut off from here.",
+  ],
+  "two bad hosts beside a dead one": [
+    { hosts: 8, isDown: (host) => host === 8, faultOf: (a, b) => ofHost(5, LOSSY)(a, b) ?? ofHost(3, SMALL_MTU)(a, b) },
+    "node-8 is down. node-5 loses packets.",
+  ],
   "two dead hosts and no leader": [
     { hosts: 5, isDown: (host) => host === 2 || host === 3, silent: [NO_LEADER] },
     "Two hosts and Consul do not answer.",
@@ -183,7 +192,7 @@ test("web UI: the map is one Tab stop, Enter opens details, and Escape goes back
 }, 120_000);
 
 test.each<[string, ShownCluster, red: number, pale: number]>([
-  ["of two dead hosts that are not probed any more", { hosts: 5, isDown: (host) => host > 3 }, 16, 0],
+  ["of two dead hosts that are not probed any more", { hosts: 5, isDown: (host) => host > 3 }, 14, 0],
   [
     "of a host with one good link",
     { hosts: 5, faultOf: (a, b) => (a * b === 3 ? undefined : ofHost(3, SLOW)(a, b)) },

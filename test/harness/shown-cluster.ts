@@ -26,6 +26,8 @@ export interface ShownCluster {
   faultOf?: (a: number, b: number) => LinkFault | undefined;
   /** Returns true if Consul reports the host as down. */
   isDown?: (host: number) => boolean;
+  /** If this is true, the hosts that are down vanished at the same time. Otherwise they did so one by one. */
+  isPartition?: boolean;
   silent?: readonly DependencyOutage[];
   /** Each link's measurement window contains this many probes. */
   sent?: number;
@@ -59,7 +61,9 @@ export function viewsOf(cluster: ShownCluster): NodeView[] {
       key: host,
       view: {
         alive: !down,
-        ...(down ? { fault: { what: "node-down", sinceMs: NOW_MS - 120_000 } } : {}),
+        ...(down
+          ? { fault: { what: "node-down", sinceMs: NOW_MS - 120_000 - (cluster.isPartition ? 0 : host * 10_000) } }
+          : {}),
         state: verifiedState(
           { node, issuedAtMs: NOW_MS, links, workloads, ...(zone === undefined ? {} : { zone }) },
           key,

@@ -85,7 +85,7 @@ test("status line: goes from measuring to good after the start, and is never bad
   }, WITHIN);
   expect(
     [...earlyStatusLines].filter(
-      (said) => !/^Still measuring: N of N links (is|are) known\.$|^No link is measured yet\.$/.test(said),
+      (said) => !/^(Still measuring: |Checking N of |No link is measured yet)|too busy to judge/.test(said),
     ),
   ).toEqual(["All N links are good."]);
   await expectStatusLine("All 10 links are good.");
@@ -160,6 +160,10 @@ test("status line: names one dead node, then two, and then the loss of Consul's 
   five.agent.kill();
   await expectStatusLine("host-4 and host-5 are down.");
   expect(await faultCountsInMetrics(one)).toMatchObject({ "hosts-down": 2 });
+  await expectValues("loss>2%", ({ links }) => {
+    expect(links["host-1 host-5"] ?? links["host-5 host-1"]).toMatchObject({ lossRatio: 1 });
+    expect((links["host-4 host-5"] ?? links["host-5 host-4"])?.lossRatio).toBeUndefined();
+  });
   two.agent.kill();
   three.agent.kill();
   await expectStatusLine("Two hosts and Consul do not answer.", [one]);
@@ -180,6 +184,9 @@ test("status line: a cut-off node reports that nobody responds, and the others r
   await five.cut();
   await expectStatusLine("host-5 is down.", [one, two]);
   await expectStatusLine("Four hosts and Consul do not answer.", [five]);
+  const { verdict } = await five.json<{ verdict: OutputSnapshot["verdict"] }>("cluster", "top");
+  expect(verdict.proof).toMatch(/^They vanished together at .*, as in a partition\./);
+  expect(verdict.advice).toBe("No other host answers: look at host-5's own network first.");
 }, 300_000);
 
 test("force-leave: the node is not reported as down, counted or routed to", async () => {

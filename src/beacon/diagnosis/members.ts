@@ -1,4 +1,5 @@
 /** Sorts the nodes by what Consul and the operator know about them, which decides whose links are diagnosed. Pure. */
+import type { SignedLinkReport } from "../records/record.js";
 import { workloadName } from "../records/workload-name.js";
 import { isTrusted, type NodeFault, type NodeView } from "../trust/node-view.js";
 import type { TrustState } from "../trust/trust-state.js";
@@ -48,6 +49,8 @@ export interface UnresponsiveHost extends HostDetails {
    * The field is present if the node is running, and Consul reports it as failed only because of this network fault.
    */
   cause?: Finding;
+  /** The field is true if the node vanished together with another one, as nodes do in a partition. */
+  isCutOff?: true;
 }
 
 export interface AcknowledgedFault {
@@ -62,7 +65,7 @@ const TRUST_CONFLICT_STATES: ReadonlySet<TrustState> = new Set(["pin-conflict", 
 export function membersOf(nodes: readonly NodeView[], nowMs: number): Members {
   const aside = { left: 0, maintenance: 0, "no-sidecar": 0, "other-cluster": 0, "not-trusted": 0 };
   const present = new Map<string, NodeView>();
-  const missed: UnresponsiveHost[] = [];
+  const unresponsive: NodeView[] = [];
   const knownDown: AcknowledgedFault[] = [];
   const refused: Members["refused"][number][] = [];
   for (const view of nodes) {
@@ -73,9 +76,11 @@ export function membersOf(nodes: readonly NodeView[], nowMs: number): Members {
     else if (!isUnresponsive(view)) {
       if (TRUST_CONFLICT_STATES.has(trust)) refused.push({ node: name, trust });
       else present.set(name, view);
-    } else if (untilMs === undefined) missed.push(unresponsiveHostOf(view, nodes));
+    } else if (untilMs === undefined) unresponsive.push(view);
     else knownDown.push({ node: name, untilMs, what: "down" });
   }
+  const reports = reportsAbout(unresponsive, present.values());
+  const missed = unresponsive.map((view) => unresponsiveHostOf(view, reports.get(view.name) ?? []));
   return { present, missed, knownDown, refused, aside };
 }
 
@@ -100,21 +105,30 @@ function isUnresponsive({ alive, fault }: NodeView): boolean {
   return fault?.what === "agent-down" || fault?.what === "sidecar-down" || (fault?.what === "no-answer" && !alive);
 }
 
-function unresponsiveHostOf(view: NodeView, nodes: readonly NodeView[]): UnresponsiveHost {
+/** Returns, for each of `subjects`, the link reports of the trusted `signers` that probe it. */
+export function reportsAbout(
+  subjects: readonly NodeView[],
+  signers: Iterable<NodeView>,
+): Map<string, { signer: NodeView; report: SignedLinkReport }[]> {
+  const byPeer: ReturnType<typeof reportsAbout> = new Map(subjects.map(({ name }) => [name, []]));
+  if (subjects.length === 0) return byPeer;
+  for (const signer of signers)
+    for (const report of (isTrusted(signer.trust) && signer.state?.record.links) || [])
+      if (report.sent > 0) byPeer.get(report.peer)?.push({ signer, report });
+  return byPeer;
+}
+
+export function getsNoReply({ report: { faults, received } }: { report: SignedLinkReport }): boolean {
+  return faults === undefined ? received === 0 : faults.some(({ what, untilMs }) => what === "no-answer" && !untilMs);
+}
+
+function unresponsiveHostOf(view: NodeView, reports: readonly { report: SignedLinkReport }[]): UnresponsiveHost {
   const { name, alive, fault } = view;
-  const reports = nodes.flatMap((other) =>
-    other === view || isUnresponsive(other) || !isTrusted(other.trust)
-      ? []
-      : (other.state?.record.links ?? []).filter(({ peer, sent }) => peer === name && sent > 0),
-  );
-  const silent = reports.filter(({ faults, received }) =>
-    faults === undefined ? received === 0 : faults.some(({ what, untilMs }) => what === "no-answer" && !untilMs),
-  );
   return {
     node: name,
     what: fault?.what ?? "node-down",
     isDown: alive === false,
-    witnesses: silent.length,
+    witnesses: reports.filter(getsNoReply).length,
     observers: reports.length,
     ...hostDetailsOf(view),
     ...(fault?.sinceMs === undefined ? {} : { sinceMs: fault.sinceMs }),
@@ -130,6 +144,31 @@ export function unresponsiveNodeFindings({ node, what, sinceMs, witnesses, cause
   if (what === "agent-down") return [];
   const since = sinceMs === undefined ? {} : { sinceMs };
   return [{ kind: "no-answer", scope: "host", level: "bad", nodes: [node], links: witnesses, ...since }];
+}
+
+/** The outages of nodes that one event cut off begin at most this far apart. */
+const SAME_MOMENT_MS = 5_000;
+
+/**
+ * Marks the nodes that vanished together. Hosts rarely fail in the same seconds, but the way to them does. `remaining`
+ * counts the nodes that are left.
+ */
+export function markCutOffHosts(missed: readonly UnresponsiveHost[], remaining: number): UnresponsiveHost[] {
+  const vanished = missed.filter(({ what, cause }) => (what === "node-down" || what === "no-answer") && !cause);
+  const cutOff = new Set([...atSameMoment(vanished, "silentSinceMs"), ...atSameMoment(vanished, "sinceMs")]);
+  const firstMs = Math.min(...[...cutOff].map(({ sinceMs = Infinity }) => sinceMs));
+  // Consul notices the other nodes one by one, and a node that has lost all its peers waits before it signs that.
+  if (cutOff.size > 0 || (remaining === 1 && vanished.length > 1))
+    for (const host of vanished)
+      if (host.silentSinceMs === undefined && (host.sinceMs ?? Infinity) >= firstMs) cutOff.add(host);
+  return missed.map((host) => (cutOff.has(host) && cutOff.size > 1 ? { isCutOff: true, ...host } : host));
+}
+
+function atSameMoment(hosts: readonly UnresponsiveHost[], time: "silentSinceMs" | "sinceMs"): UnresponsiveHost[] {
+  const dated = hosts.flatMap((host) => (host[time] === undefined ? [] : [{ host, atMs: host[time] }]));
+  dated.sort((a, b) => a.atMs - b.atMs);
+  const isNear = (i: number, atMs: number): boolean => Math.abs((dated[i]?.atMs ?? Infinity) - atMs) <= SAME_MOMENT_MS;
+  return dated.filter(({ atMs }, i) => isNear(i - 1, atMs) || isNear(i + 1, atMs)).map(({ host }) => host);
 }
 
 export function acknowledgedUntilMs(view: NodeView | undefined, nowMs: number): number | undefined {

@@ -10,10 +10,16 @@ export interface LinkTestSummary {
   /** Every scanned link passed packets of `packetBytes` bytes, and was tried with at least `paths` flows. */
   packetBytes?: number;
   paths?: number;
-  /** The field is true if a TCP handshake succeeded on every scanned link. */
+  /** The field is true if a TCP handshake succeeded in every direction that was scanned. */
   tcp: boolean;
   slowest?: { from: string; to: string; rttUs: number };
+  /** This node is far from all its peers, at least `rttUs`, while the other nodes are near each other. */
+  farNode?: { node: string; rttUs: number };
 }
+
+/** A far node's fastest link takes this many times as long as any link of the other nodes, and this much longer. */
+const FAR_NODE_FACTOR = 2;
+const FAR_NODE_EXTRA_US = 5_000;
 
 /** Returns undefined if there is no link. */
 export function summarizeLinkTests(links: readonly LinkView[]): LinkTestSummary | undefined {
@@ -36,8 +42,24 @@ export function summarizeLinkTests(links: readonly LinkView[]): LinkTestSummary 
     }
     packetBytes = Math.min(packetBytes, Math.max(...scans.map((scan) => scan.packetBytes ?? 0)));
     paths = Math.min(paths, Math.max(...scans.map((scan) => scan.paths)));
-    tested.tcp &&= scans.some(({ tcp }) => tcp);
+    tested.tcp &&= scans.every(({ tcp }) => tcp);
   }
+  const ends = tested.slowest === undefined ? [] : [tested.slowest.from, tested.slowest.to];
+  const [farNode] = ends.flatMap((node) => distanceIfFar(node, links) ?? []);
+  if (farNode !== undefined) tested.farNode = farNode;
   if (tested.unscanned === links.length) return { ...tested, tcp: false };
   return omitUndefined({ ...tested, packetBytes, paths });
+}
+
+function distanceIfFar(node: string, links: readonly LinkView[]): LinkTestSummary["farNode"] {
+  let [nearestUs, ownLinks] = [Infinity, 0];
+  let othersUs: number | undefined;
+  for (const { a, b, rtt } of links) {
+    if (rtt === undefined) continue;
+    if (a.name !== node && b.name !== node) othersUs = Math.max(othersUs ?? 0, rtt.p50Us);
+    else [nearestUs, ownLinks] = [Math.min(nearestUs, rtt.p50Us), ownLinks + 1];
+  }
+  if (othersUs === undefined || ownLinks < 2) return undefined;
+  const isFar = nearestUs >= Math.max(othersUs * FAR_NODE_FACTOR, othersUs + FAR_NODE_EXTRA_US);
+  return isFar ? { node, rttUs: nearestUs } : undefined;
 }

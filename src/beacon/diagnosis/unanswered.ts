@@ -9,7 +9,10 @@ import type { ClusterHealth } from "./verdict.js";
 
 type DownNodes = Pick<ClusterHealth, "missed" | "known">;
 
-/** Gives each link of an unresponsive node total loss and no round-trip time. */
+/**
+ * Gives each link to an unresponsive node total loss and no round-trip time. A link between two such nodes is unknown,
+ * because they may still reach each other.
+ */
 export function markUnresponsiveNodeLinks(
   links: readonly LinkView[],
   nodes: readonly NodeView[],
@@ -17,7 +20,9 @@ export function markUnresponsiveNodeLinks(
 ): LinkView[] {
   const unresponsive = new Set(unresponsiveNodes(nodes, verdict).map(({ name }) => name));
   return links.map((link) => {
-    if (!unresponsive.has(link.a.name) && !unresponsive.has(link.b.name)) return link;
+    const lostEnds = [link.a, link.b].filter(({ name }) => unresponsive.has(name)).length;
+    if (lostEnds === 0) return link;
+    if (lostEnds === 2) return { a: link.a, b: link.b, state: "unknown" };
     const { rtt: _rtt, jitterUs: _jitter, aToBLossRatio: _to, bToALossRatio: _from, ...rest } = link;
     // A link without replies must not be shown with an estimated round-trip time.
     return { isUnanswered: true, ...rest, state: link.state === "estimated" ? "unknown" : link.state, lossRatio: 1 };

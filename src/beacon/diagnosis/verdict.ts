@@ -4,10 +4,20 @@
  */
 import type { DependencyOutage } from "../trust/node-view.js";
 import { hasEnoughProbesToJudge, msUntilEnoughProbes } from "../quality/peer-measurements.js";
-import type { LinkView } from "../quality/links.js";
+import { type LinkView, measuredLinks } from "../quality/links.js";
 import { diagnoseCluster, type Diagnosis, type DiagnosisInputs } from "./diagnosis.js";
+import { compareFindings, type Finding } from "./findings.js";
 import { historyOf, type History, type PastFault } from "./history/past.js";
 import type { FaultLevel } from "./kinds.js";
+import { acknowledgedUntilMs, markCutOffHosts } from "./members.js";
+import {
+  flappingFindings,
+  linksToExpiredNodes,
+  notPublishingFindings,
+  ownNodeFinding,
+  tooBusyFindings,
+} from "./node-findings.js";
+import { endsOf } from "./places.js";
 import { type LinkTestSummary, summarizeLinkTests } from "./test-coverage.js";
 import { linkKeyOf, type LinkIssue } from "./link-issue.js";
 
@@ -37,6 +47,10 @@ export interface ClusterHealth extends Omit<Diagnosis, "present" | "links" | "ju
   /** This counts the nodes that are up according to Consul or to this sidecar's own probes. */
   reached: number;
   silent: readonly DependencyOutage[];
+  /** The cluster is seen from this node, which has no good link to any other, so the fault is probably its own. */
+  isolated?: string;
+  /** These findings are about nodes that are known to flap, while `findings` says that they do not answer. */
+  flapping: readonly Finding[];
   /**
    * This summarizes which tests (loss, packet size, paths, TCP) the measured links had. It is absent if no link is
    * measured.
@@ -48,6 +62,10 @@ export interface ClusterHealth extends Omit<Diagnosis, "present" | "links" | "ju
    */
   measured: number;
   waiting: number;
+  /** This many of the waiting links are not new: an end is confirming a fault that it suspects. */
+  undecided: number;
+  /** This counts all links between responsive nodes, also those on which no end has a valid record. */
+  allLinks: number;
   /**
    * The links that are not measured yet need about this much more time. The field is absent unless all of them are
    * already being probed.
@@ -74,22 +92,34 @@ export const LINKS_PER_NODE = 8;
 
 /** Returns the diagnosis, the history and their summary. A caller that shows no history calls diagnoseCluster(). */
 export function clusterHealthOf(inputs: ClusterHealthInputs): ClusterHealth {
-  const diagnosis = diagnoseCluster(inputs);
-  return summaryOf(diagnosis, historyOf(inputs.nodes, diagnosis, inputs.nowMs), inputs);
+  const { nodes, nowMs, links = measuredLinks(nodes, nowMs) } = inputs;
+  const diagnosis = diagnoseCluster({ ...inputs, links: [...links, ...linksToExpiredNodes(nodes, nowMs)] });
+  return summaryOf(diagnosis, historyOf(nodes, diagnosis, nowMs), inputs);
 }
 
 function summaryOf(
-  { present, links, judged, ...diagnosis }: Diagnosis,
+  whole: Diagnosis,
   { ended, outageStartsMs }: History,
   { silent, nowMs }: Pick<ClusterHealthInputs, "silent" | "nowMs">,
 ): ClusterHealth {
-  const { findings, suspects, bad, refused, known } = diagnosis;
+  const { present, links: _, judged, ...diagnosis } = whole;
+  const { suspects, bad, refused } = diagnosis;
   const outages = silent.filter((one) => one.source === "this-host" || outageHidesNodeStates(one, silent));
-  const missed = diagnosis.missed.map((host) => {
-    const silentSinceMs = outageStartsMs.get(host.node);
-    return silentSinceMs === undefined ? host : { silentSinceMs, ...host };
-  });
-  const waiting = countUnmeasuredLinks([...present.keys()], links, new Set(judged));
+  const isConsulSilent = outages.some(({ source }) => source !== "this-host");
+  const missed = markCutOffHosts(
+    diagnosis.missed.map((host) => {
+      const silentSinceMs = outageStartsMs.get(host.node);
+      return silentSinceMs === undefined ? host : { silentSinceMs, ...host };
+    }),
+    present.size,
+  );
+  const own = isConsulSilent ? ownNodeFinding(whole) : undefined;
+  const isAlone =
+    present.size === 1 && missed.length > 1 && (isConsulSilent || missed.some(({ isCutOff }) => isCutOff));
+  const [isolated] = isAlone ? present.keys() : (own?.nodes ?? []);
+  const ofNodes = [...(isConsulSilent ? [] : notPublishingFindings(whole, nowMs)), ...tooBusyFindings(whole)];
+  const { findings, known } = withNodeFindings(whole, own, ofNodes, nowMs);
+  const waiting = countUnmeasuredLinks(whole);
   const past = ended.filter(({ level }) => level === "bad");
   const knownNodes = new Set(known.map(({ node }) => node));
   const tested = summarizeLinkTests(judged.filter(({ a, b }) => !knownNodes.has(a.name) && !knownNodes.has(b.name)));
@@ -107,6 +137,8 @@ function summaryOf(
   const isKnown = state === "good" || state === "over";
   return {
     ...diagnosis,
+    findings,
+    known,
     state,
     isBad,
     level: isBad ? "bad" : findings.length > 0 ? "degraded" : isKnown ? "good" : "unknown",
@@ -114,12 +146,34 @@ function summaryOf(
     reached: [...present.values()].filter(({ alive }) => alive === true).length,
     silent: outages,
     missed,
+    ...(isolated !== undefined && { isolated }),
+    flapping: flappingFindings(whole),
     ...(tested && { tested }),
     measured: judged.length,
     ...waiting,
     past,
     pastDegraded: ended.filter(({ level }) => level !== "bad"),
   };
+}
+
+/** Adds the findings `ofNodes` unless they are acknowledged, and `own` in place of the findings that it explains. */
+function withNodeFindings(
+  diagnosis: Diagnosis,
+  own: Finding | undefined,
+  ofNodes: readonly Finding[],
+  nowMs: number,
+): Pick<Diagnosis, "findings" | "known"> {
+  const isExplained = ({ worst }: Finding): boolean =>
+    own !== undefined && worst !== undefined && endsOf(worst).some((node) => own.nodes.includes(node));
+  const findings = [...(own === undefined ? [] : [own]), ...diagnosis.findings.filter((one) => !isExplained(one))];
+  const known = [...diagnosis.known];
+  for (const finding of ofNodes) {
+    const [node = ""] = finding.nodes;
+    const untilMs = acknowledgedUntilMs(diagnosis.present.get(node), nowMs);
+    if (untilMs === undefined) findings.push(finding);
+    else if (!known.some((one) => one.node === node)) known.push({ node, untilMs, what: finding.kind });
+  }
+  return { findings: findings.sort(compareFindings), known };
 }
 
 /** Returns a function that looks up a link's bad or degraded issue. */
@@ -151,12 +205,15 @@ function firstApplicableState(applies: Partial<Record<ClusterHealth["state"], bo
  * nodes do not have yet. A larger cluster resamples a quarter of its links regularly, so there a node's new links count
  * only until most of its links are settled.
  */
-function countUnmeasuredLinks(
-  hosts: readonly string[],
-  links: readonly LinkView[],
-  settled: ReadonlySet<LinkView>,
-): Pick<ClusterHealth, "waiting" | "readyInMs" | "unlinked"> {
-  const isSmall = hosts.length <= LINKS_PER_NODE + 1;
+function countUnmeasuredLinks({
+  present,
+  links,
+  judged,
+}: Diagnosis): Pick<ClusterHealth, "waiting" | "undecided" | "allLinks" | "readyInMs" | "unlinked"> {
+  const settled = new Set(judged);
+  // No link of a node is on its way while the node's records are expired.
+  const hosts = [...present.values()].filter(({ trust }) => trust !== "expired").map(({ name }) => name);
+  const isSmall = present.size <= LINKS_PER_NODE + 1;
   const counts = new Map(hosts.map((name) => [name, { settled: 0, new: 0 }]));
   for (const link of links)
     for (const { name } of [link.a, link.b]) {
@@ -179,5 +236,13 @@ function countUnmeasuredLinks(
   const readyInMs = unsettled.reduce((longest, link) => Math.max(longest, msUntilEnoughProbes(link)), 0);
   // An estimated waiting time of a minute or more is dropped, because it comes from too few probes to show their rate.
   const isKnown = expectedLinks === 0 && readyInMs > 0 && readyInMs < 60_000;
-  return { waiting: unsettled.length + expectedLinks, unlinked, ...(isKnown ? { readyInMs } : {}) };
+  const waiting = unsettled.length + expectedLinks;
+  const isMeshWithGaps = isSmall && [...present.values()].some(({ state }) => state === undefined);
+  return {
+    waiting,
+    undecided: unsettled.filter(hasEnoughProbesToJudge).length,
+    allLinks: isMeshWithGaps ? (present.size * (present.size - 1)) / 2 : settled.size + waiting,
+    unlinked,
+    ...(isKnown ? { readyInMs } : {}),
+  };
 }

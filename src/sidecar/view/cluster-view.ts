@@ -310,6 +310,9 @@ function judgeLiveness(
   const now = gone ?? (isCatalogCurrent ? fault : undefined);
   if (now?.what === "node-down" && answeredAtMs !== undefined && silentSinceMs === undefined)
     return { alive: true, fault: { ...now, what: "agent-down" } };
+  // Consul notices dead nodes one by one. The probes show when each one vanished.
+  if (now?.what === "node-down" && silentSinceMs !== undefined && now.sinceMs !== undefined)
+    return { alive: false, fault: { ...now, sinceMs: Math.min(now.sinceMs, silentSinceMs), isSilent: true } };
   if (gone !== undefined) return { alive: false, fault: gone };
   if (now !== undefined)
     return { alive: now.what !== "node-down", fault: silentSinceMs === undefined ? now : { ...now, isSilent: true } };

@@ -11,7 +11,8 @@ import { findingText, linkIssueText } from "../../../beacon/diagnosis/wording.js
 import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { printable } from "../../terminal/printable.js";
 import { endedFaults, faultMeasurementsJson, faultSidesJson } from "./faults.js";
-import { unresponsiveNodeText, endedFaultText, outageText } from "./status-line.js";
+import { outageText, unresponsiveNodeText } from "./problems.js";
+import { endedFaultText } from "./status-line.js";
 
 /** Describes one fault in the JSON output. Unknown values are null. */
 export interface ListedFault extends Pick<Finding, "scope" | "nodes" | "links"> {

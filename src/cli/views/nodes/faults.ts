@@ -10,7 +10,8 @@ import type { PastFault, ClusterHealth } from "../../../beacon/diagnosis/verdict
 import { adviceText, findingText } from "../../../beacon/diagnosis/wording.js";
 import { formatUtcTime } from "../../../beacon/time-text.js";
 import { printable } from "../../terminal/printable.js";
-import { unresponsiveNodeText, endedFaultText, statusLineOf, outageText } from "./status-line.js";
+import { outageText, unresponsiveNodeText } from "./problems.js";
+import { endedFaultText, statusLineOf } from "./status-line.js";
 
 export type VerdictJson = ReturnType<typeof verdictJson>;
 

@@ -6,7 +6,7 @@ import type { LinkBandwidthResult } from "../../../beacon/quality/capacity.js";
 import { type LinkState, type LinkView, linkStateIgnoringRttDispute } from "../../../beacon/quality/links.js";
 import { compareIssues, type LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import { linkIssueLookup, type ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
-import { KIND_WORDS } from "../../../beacon/diagnosis/wording.js";
+import { KINDS } from "../../../beacon/diagnosis/kinds.js";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import {
   type Columns,
@@ -45,7 +45,7 @@ export const LINK_COLUMNS: Columns<LinkRow> = {
   p50: {
     cell: ({ trouble, ...link }) => {
       const latency = linkLatency(link);
-      if (latency === undefined) return hasNoAnswer(link) ? KIND_WORDS["no-answer"].short : "unmeasured";
+      if (latency === undefined) return hasNoAnswer(link) ? KINDS["no-answer"].words.short : "unmeasured";
       return `${trouble === "slow" ? "!" : ""}${latency.source === "estimated" ? "~" : ""}${formatMs(latency.ms)}`;
     },
     color: warningMarkColor,
@@ -86,7 +86,7 @@ export const LINK_COLUMNS: Columns<LinkRow> = {
     color: (_, { state }) => STATE_COLORS[state],
   },
   fault: {
-    cell: ({ trouble }) => (trouble === undefined ? "" : KIND_WORDS[trouble].short),
+    cell: ({ trouble }) => (trouble === undefined ? "" : KINDS[trouble].words.short),
     isLeftAligned: true,
     color: () => 31,
   },

@@ -2,7 +2,7 @@
 import { endsOf } from "../../../beacon/diagnosis/places.js";
 import { type ClusterHealth, clusterHealthOf } from "../../../beacon/diagnosis/verdict.js";
 import { isCurrent, isRejected, isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
-import { KIND_WORDS } from "../../../beacon/diagnosis/wording.js";
+import { KINDS } from "../../../beacon/diagnosis/kinds.js";
 import type { Column, TableOptions } from "../../terminal/columns.js";
 import { nodeDisplayValues } from "../../terminal/figures.js";
 import { formatDuration, pluralize } from "../../terminal/format-values.js";
@@ -35,19 +35,27 @@ export function nodeStates(
 ): StateText[] {
   const byNode = new Map(findings.flatMap((one) => (one.scope === "host" && one.worst ? [[one.nodes[0], one]] : [])));
   const others = [...bad, ...degraded].filter((trouble) => !endsOf(trouble).some((end) => byNode.has(end)));
+  // These findings are about a node itself, and explain none of its links.
+  const notes = new Map(
+    findings.flatMap((one) => (one.level === "degraded" && !one.worst ? [[one.nodes[0], one]] : [])),
+  );
   return nodes.map((view) => {
     const fault = shortFaultText(view, nowMs);
-    if (!isTrusted(view.trust)) return { text: trustText(view, nowMs), look: isRejected(view.trust) ? "bad" : "wait" };
+    const finding = byNode.get(view.name) ?? notes.get(view.name);
+    if (!isTrusted(view.trust) && (view.trust !== "expired" || finding === undefined))
+      return { text: trustText(view, nowMs), look: isRejected(view.trust) ? "bad" : "wait" };
     if (view.fault?.isMaintenance === true) return { text: "maintenance", look: "wait" };
     const expected = known.find(({ node }) => node === view.name)?.what;
     if (expected !== undefined)
-      return { text: `${fault ?? (expected === "down" ? expected : KIND_WORDS[expected].short)}, known`, look: "wait" };
-    const finding = byNode.get(view.name);
+      return {
+        text: `${fault ?? (expected === "down" ? expected : KINDS[expected].words.short)}, known`,
+        look: "wait",
+      };
     if (fault !== undefined && (finding === undefined || finding.kind === "no-answer"))
       return { text: fault, look: isCurrent(view) ? "wait" : "bad" };
     if (finding !== undefined) {
       const since = finding.sinceMs === undefined ? "" : ` ${formatDuration(nowMs - finding.sinceMs)}`;
-      return { text: `${KIND_WORDS[finding.kind].short}${since}`, look: finding.level };
+      return { text: `${KINDS[finding.kind].words.short}${since}`, look: finding.level };
     }
     const links = others.filter((trouble) => endsOf(trouble).includes(view.name));
     const worst = links.filter(({ level }) => level === links[0]?.level);

@@ -93,9 +93,9 @@ describe("clusterHealthOf: simulated healthy network", () => {
     for (const host of network.hosts.slice(0, 3)) host.stateFields.scanMtu = 9_000;
     expect(await levelsIn(network, 30)).toEqual(["good"]);
     expect(lineFor(network)).toMatchObject({
-      advice: "Something is slow? It is not the network between these hosts.",
+      advice: "Something is slow? Loss and delay between these hosts are as usual.",
       basis: expect.stringMatching(
-        /^Tested: loss above 0\.5 %, packets of 1,500 bytes, 32 paths, TCP\. Slowest link: 0\.3 ms/,
+        /^Tested: loss above 0\.5 %, packets of 1,500 bytes, 32 paths, TCP\. Not tested: bandwidth, .*\. Slowest link: 0\.3 ms/,
       ),
     });
     for (const { sent } of network.hosts) expect(sent.scanBytes).toBeLessThan(sent.steadyBytes / 2);
@@ -122,12 +122,12 @@ describe("clusterHealthOf: simulated healthy network", () => {
     expect(await levelsIn(network, 13, restartOne)).toEqual(["good"]);
   });
 
-  test("stays good with a node that is always 150 ms away, and names it in the slowest link", async () => {
+  test("stays good with a node that is always 150 ms away, and names it", async () => {
     const network = new SimulatedNetwork(4, SEED);
     network.impairment = ({ from, to }) => (from === 4 || to === 4 ? 150 : 0);
     expect(await levelsIn(network, 5)).toEqual(["good"]);
     expect(lineFor(network).advice).toMatch(
-      /^Something is slow\? Nothing has changed, but host-\d and host-4 are 150 ms apart/,
+      /^Something is slow\? Loss and delay .* as usual, but host-4 is 150 ms from the others/,
     );
   });
 
@@ -140,7 +140,7 @@ describe("clusterHealthOf: simulated healthy network", () => {
     };
     expect(await levelsIn(network, 5)).toEqual(["good"]);
     expect(lineFor(network)).toMatchObject({
-      advice: "Something is slow? It is not loss or latency between these hosts.",
+      advice: "Something is slow? Loss and delay between these hosts are as usual.",
       basis: expect.stringContaining("Not tested on 3 links: large packets, paths, TCP."),
     });
   });

@@ -17,4 +17,14 @@ describe("markUnresponsiveNodeLinks", () => {
       { state: "unknown", isUnanswered: true, lossRatio: 1 },
     ]);
   });
+
+  test("gives no loss to a link between two missing nodes", () => {
+    const gone = { alive: false, fault: { what: "node-down" } } as const;
+    const nodes = [linkedView(1, []), linkedView(2, [], {}, gone), linkedView(3, [], {}, gone)];
+    const ends = { a: { name: "node-2", publicKey: "" }, b: { name: "node-3", publicKey: "" } };
+    const health = clusterHealthOf({ nodes, silent: [], nowMs: NOW_MS });
+    expect(markUnresponsiveNodeLinks([{ ...ends, state: "agreed", lossRatio: 0 }], nodes, health)).toEqual([
+      { ...ends, state: "unknown" },
+    ]);
+  });
 });

@@ -174,7 +174,7 @@ describe("statusLineOf", () => {
       { faults: all(wasSlow, "1-3", "2-3", "3-4", "3-5") },
       "All 10 links are good.",
       "5 hosts reach each other as usual. The last fault ended yesterday at 06:46:20 UTC: node-3 was slow for 14 min.",
-      "Something is slow? It is not the network between these hosts.",
+      "Something is slow? Loss and delay between these hosts are as usual.",
     ],
     [
       "measuring",
@@ -193,9 +193,9 @@ describe("statusLineOf", () => {
     [
       "two bad links of one host",
       { faults: { "1-3": { ...slow, rttUs: 42_000 }, "3-4": slow } },
-      "2 of 10 links are bad.",
-      "Both have node-3 at one end. Worst: node-1 → node-3, 42 ms (usually 0.5 ms) since 03:11:40 UTC.",
-      "Look at what these links have in common: switches, routes, uplinks.",
+      "node-1 → node-3 and node-3 → node-4 are slow.",
+      "2 of 10 links are bad, all with node-3 at one end. Worst: node-1 → node-3, 42 ms (usually 0.5 ms) since 03:11:40 UTC.",
+      "Look at the path of node-1 → node-3 and node-3 → node-4: cables, switches, routes.",
     ],
     [
       "one bad host",
@@ -229,7 +229,7 @@ describe("statusLineOf", () => {
       { silent: [noLeader("03:12:13")] },
       "Consul has no leader.",
       "Since 03:12:13 UTC. This sidecar still reaches all 4 other hosts. Other values are up to 27 s old. All 10 links are good.",
-      "Look at Consul's servers.",
+      "Look at Consul's servers, and at the way to them (TCP 8300 by default).",
     ],
     [
       "over",
@@ -245,8 +245,8 @@ describe("statusLineOf", () => {
   test("quotes the suspect's own worst link even if another link is worse", () => {
     const faults = { ...all(slow, "1-3", "2-3", "3-4", "3-5"), "1-4": { what: "loss", lossRatio: 0.5 } as const };
     expect(lineFor({ faults })).toMatchObject({
-      suspect: "node-3 is slow.",
-      proof: expect.stringContaining("most with node-3 at one end. Worst: node-1 → node-3, 41 ms") as string,
+      suspect: "node-3 is slow. node-1 → node-4 loses packets.",
+      proof: expect.stringMatching(/^node-1 → node-3: 41 ms .* node-1 → node-4: 50 % loss/) as string,
     });
   });
 
@@ -273,7 +273,7 @@ describe("statusLineOf", () => {
       look: "wait",
     });
     const four = cluster({ hosts: 4 });
-    for (const trust of ["pinned", "unverified", "expired"] as const) {
+    for (const trust of ["pinned", "unverified"] as const) {
       const { beacon: _, ...node } = host("node-5", { trust });
       expect(lineFor({ ...four, nodes: [...four.nodes, node] })).toMatchObject({
         suspect: "Still measuring: 6 of 10 links are known.",
@@ -328,7 +328,7 @@ describe("statusLineOf", () => {
     const nodes = { 2: lost("03:12:00"), 3: lost("03:12:00"), 4: lost("03:12:01") };
     expect(lineFor({ hosts: 4, nodes, silent: [noLeader("03:12:02")] })).toMatchObject({
       suspect: "Three hosts and Consul do not answer.",
-      advice: "No other host answers: look at this host's own network first.",
+      advice: "No other host answers: look at node-1's own network first.",
     });
   });
 
@@ -350,7 +350,237 @@ describe("statusLineOf", () => {
       ) as string,
       look: "good",
     });
-    expect(lineFor(faultyCluster(NOW_MS - 1)).suspect).toBe("node-4 is down.");
+    expect(lineFor(faultyCluster(NOW_MS - 1)).suspect).toBe("node-4 is down. node-3 is slow.");
+  });
+});
+
+const signed = (record: object) => ({ state: { key: { hex: "" }, record } }) as unknown as Partial<NodeView>;
+const linksOf = (node: number, hosts = 5): string[] =>
+  Array.from({ length: hosts }, (_, i) => i + 1).flatMap((peer) =>
+    peer === node ? [] : `${Math.min(node, peer)}-${Math.max(node, peer)}`,
+  );
+const mtu = (packetBytes: number) => ({ what: "large-packets", packetBytes }) as const;
+const lossy = { what: "loss", lossRatio: 0.12 } as const;
+
+describe("statusLineOf: nodes that vanish", () => {
+  test("calls nodes that vanish together cut off, and a node that died earlier down", () => {
+    const nodes = { 2: down("02:00:00"), 4: down("03:12:00"), 5: down("03:12:04") };
+    const { suspect, advice } = lineFor({ nodes });
+    expect(suspect).toBe("node-2 is down. node-4 and node-5 are cut off from here.");
+    expect(advice).toMatch(/^Start node-2\. .* Look at the network between this side and node-4 and node-5/);
+  });
+
+  test.each([
+    [5_000, "node-4 and node-5 are cut off from here."],
+    [60_000, "node-4 and node-5 are down."],
+  ])("without a sidecar, goes by the outages that the peers signed, here %i ms apart", (apartMs, suspect) => {
+    const otherFaults = [0, 1].map((i) => ({
+      peer: `node-${4 + i}`,
+      fault: { what: "no-answer", sinceMs: SINCE_MS - i * apartMs },
+    }));
+    const gone = { alive: false, fault: { what: "node-down" } } as const;
+    expect(lineFor({ nodes: { 1: signed({ issuedAtMs: NOW_MS, otherFaults }), 4: gone, 5: gone } }).suspect).toBe(
+      suspect,
+    );
+  });
+
+  test("blames the network of the only node that is left, even before it has signed an outage", () => {
+    const gone = { alive: false, fault: { what: "node-down" } } as const;
+    const nodes = { 2: gone, 3: gone, 4: gone, 5: gone };
+    expect(verdictJson(clusterHealthOf(cluster({ nodes })), NOW_MS)).toMatchObject({
+      state: "hosts-down",
+      suspect: "4 hosts are cut off from here.",
+      advice: "No other host answers: look at node-1's own network first.",
+    });
+  });
+
+  test("calls it a partition on the side without Consul's servers too", () => {
+    const nodes = { 1: lost("03:12:00"), 2: lost("03:12:00"), 3: lost("03:12:01") };
+    expect(lineFor({ nodes, silent: [noLeader("03:12:02")] })).toMatchObject({
+      proof: expect.stringMatching(/^They vanished together at 03:12:00 UTC, as in a partition\./),
+      advice: expect.stringMatching(/^Look at the network between this side and the 3 hosts/),
+    });
+  });
+
+  test("does not call sidecars that stop together a partition", () => {
+    const stopped = { fault: { what: "sidecar-down", sinceMs: SINCE_MS } } as const;
+    expect(lineFor({ nodes: { 2: stopped, 3: stopped } }).suspect).toBe("The sidecars on node-2 and node-3 are down.");
+  });
+
+  test.each<[string, Cluster]>([
+    ["is down", { nodes: { 3: down("03:12:30") } }],
+    ["has lost its agent", { nodes: { 3: { fault: { what: "agent-down" } } } }],
+    ["does not answer", { faults: all({ what: "no-answer" }, ...linksOf(3)) }],
+  ])("keeps saying that a node flaps while it %s, until its peers end that fault", (_, of) => {
+    const peer = (fault: object) =>
+      signed({
+        issuedAtMs: NOW_MS,
+        otherFaults: [{ peer: "node-3", fault: { what: "flapping", sinceMs: SINCE_MS, ...fault } }],
+      });
+    const suspectWith = (one: object, other: object) =>
+      lineFor({ ...of, nodes: { 1: peer(one), 2: peer(other), ...of.nodes } }).suspect;
+    expect(suspectWith({}, {})).toBe("node-3 fails again and again.");
+    expect(suspectWith({}, { untilMs: NOW_MS })).toBe(lineFor(of).suspect);
+  });
+});
+
+describe("statusLineOf: a node that cannot read its peers", () => {
+  const cutFromConsul = (pairs: string[]): Cluster => ({
+    faults: all(mtu(1_380), ...pairs),
+    nodes: { 4: signed({ issuedAtMs: NOW_MS }) },
+    silent: [{ source: "consul-agent", reason: "no-answer", sinceMs: SINCE_MS, forMs: 60_000 }],
+  });
+
+  test("looks at itself first if all its links are bad", () => {
+    const health = clusterHealthOf(cluster(cutFromConsul(linksOf(4))));
+    expect(health).toMatchObject({ state: "consul-silent", findings: [{ scope: "host", nodes: ["node-4"] }] });
+    expect(statusLineOf(health, NOW_MS)).toMatchObject({
+      suspect: "Consul does not answer. node-4 drops large packets.",
+      advice: expect.stringMatching(/^Look at node-4's own network first.*MTU to 1380\.$/),
+    });
+  });
+
+  test("looks at Consul if one of its links is good", () => {
+    expect(lineFor(cutFromConsul(linksOf(4).slice(1))).advice).toMatch(/^Look at this host's Consul agent/);
+  });
+});
+
+describe("clusterHealthOf: a node that has stopped publishing", () => {
+  const lastSigned = (agoMs: number, validityMs = 300_000) =>
+    ({ beacon: { record: { issuedAtMs: NOW_MS - agoMs, validityMs } } }) as unknown as Partial<NodeView>;
+  const probing = (...faults: object[]) =>
+    signed({
+      issuedAtMs: NOW_MS,
+      validityMs: 300_000,
+      links: [{ peer: "node-3", sent: 300, received: 300, endMs: NOW_MS, faults, scanned: { paths: 32 } }],
+    });
+  /** A reader has neither the records of an expired node nor its links. */
+  const withExpired = (peer: Partial<NodeView>): ClusterHealthInputs => {
+    const inputs = cluster({ nodes: { 1: peer, 2: peer, 3: { trust: "expired" }, 4: peer, 5: peer } });
+    delete inputs.nodes[2]?.beacon;
+    return { ...inputs, links: inputs.links?.filter(({ a, b }) => a.name !== "node-3" && b.name !== "node-3") ?? [] };
+  };
+
+  test.each([
+    [149_000, 300_000, "good"],
+    [151_000, 300_000, "degraded"],
+    [250_000, 600_000, "good"],
+    [270_000, 600_000, "degraded"],
+  ])("with a record that is %i ms old and valid for %i ms, is %s", (agoMs, validityMs, level) => {
+    const health = clusterHealthOf(cluster({ nodes: { 1: probing(), 3: lastSigned(agoMs, validityMs) } }));
+    expect(health).toMatchObject({ state: "good", level, isBad: false, suspects: [] });
+  });
+
+  test("names the node and Consul's port, before and after its records expire", () => {
+    for (const of of [cluster({ nodes: { 1: probing(), 3: lastSigned(200_000) } }), withExpired(probing())])
+      expect(verdictJson(clusterHealthOf(of), NOW_MS)).toMatchObject({
+        state: "good",
+        suspect: "node-3 has stopped publishing.",
+        proof: expect.stringContaining("All 10 links are good."),
+        advice: expect.stringContaining("8300"),
+        links: { measured: 10, waiting: 0 },
+        findings: [{ kind: "not-publishing", level: "degraded", nodes: ["node-3"] }],
+      });
+  });
+
+  test("still names the fault of its links after its records expire", () => {
+    expect(lineFor(withExpired(probing({ ...mtu(1_380), sinceMs: SINCE_MS })))).toMatchObject({
+      suspect: "node-3 drops large packets.",
+      proof: expect.stringContaining("Also: node-3 has stopped publishing."),
+    });
+  });
+
+  test.each<[string, Cluster]>([
+    ["Consul has no leader", { silent: [noLeader("03:09:00")] }],
+    ["no peer gets a reply from it", { nodes: { 1: probing({ what: "no-answer", sinceMs: SINCE_MS }) } }],
+    ["its trouble is known", { nodes: { 3: { ...lastSigned(200_000), knownUntilMs: NOW_MS + 1 } } }],
+  ])("is not a finding if %s", (_, of) => {
+    const nodes = { 1: probing(), 3: lastSigned(200_000), ...of.nodes };
+    expect(clusterHealthOf(cluster({ ...of, nodes })).findings).toEqual([]);
+  });
+});
+
+describe("statusLineOf: links without a result", () => {
+  const undecided = (of: Cluster): ClusterHealthInputs => {
+    const inputs = cluster(of);
+    for (const { a, fromA } of inputs.links ?? [])
+      if (a.name === "node-1") Object.assign(fromA?.half ?? {}, { isUndecided: true });
+    return inputs;
+  };
+
+  test("does not say that it is still measuring links that are being checked for a fault", () => {
+    expect(lineFor(undecided({}))).toMatchObject({ suspect: "Checking 4 of 10 links.", look: "wait" });
+  });
+
+  test("counts them among all links", () => {
+    expect(lineFor(undecided({ faults: all(slow, "2-3", "4-5") })).proof).toMatch(/^2 of 10 links are bad\./);
+  });
+
+  test("says in amber which nodes are too busy to judge", () => {
+    const busy = signed({ isTooBusy: true });
+    expect(lineFor(undecided({ nodes: { 1: busy, 2: busy } }))).toMatchObject({
+      suspect: "node-1 and node-2 are too busy to judge their links.",
+      proof: "Its sidecar stalls. 4 of 10 links show signs of a fault.",
+      look: "degraded",
+    });
+  });
+});
+
+describe("statusLineOf: several faults", () => {
+  const third = all(mtu(1_380), ...linksOf(3, 8));
+  test.each<[string, Cluster, names: string[], cures: string[]]>([
+    [
+      "two nodes with different faults",
+      { faults: { ...third, ...all(lossy, ...linksOf(5, 8)) } },
+      ["node-5 loses packets.", "node-3 drops large packets."],
+      ["Look at node-5 first.", "of node-3, or lower the hosts' MTU to 1380"],
+    ],
+    [
+      "two nodes with one kind of fault and different cures",
+      { faults: { ...all(mtu(1_200), ...linksOf(5, 8)), ...third } },
+      ["node-5 drops large packets.", "node-3 drops large packets."],
+      ["of node-5, or lower the hosts' MTU to 1200", "of node-3, or lower the hosts' MTU to 1380"],
+    ],
+    [
+      "a bad node and a degraded link",
+      { faults: { ...third, "1-2": { what: "late-tail", rttUs: 90_000, usualUs: 500, shareRatio: 0.1 } } },
+      ["node-3 drops large packets.", "node-1 → node-2 delays some packets."],
+      ["MTU to 1380", "full queue on the path of node-1 → node-2"],
+    ],
+    [
+      "two faults beside a dead node",
+      { faults: { ...third, "1-2": { what: "tcp" } }, nodes: { 8: down("03:00:00") } },
+      ["node-8 is down.", "node-3 drops large packets.", "node-1 → node-2 drops TCP."],
+      ["Start node-8.", "MTU to 1380", "firewall rules of node-1 → node-2"],
+    ],
+  ])("names %s, each with its cure", (_, of, names, cures) => {
+    const { suspect, proof, advice } = lineFor({ hosts: 8, ...of });
+    for (const name of names) expect(`${suspect} ${proof}`).toContain(name);
+    for (const cure of cures) expect(advice).toContain(cure);
+  });
+});
+
+describe("statusLineOf: what was tested", () => {
+  test("names what was not tested", () => {
+    expect(lineFor({}).basis).toContain("32 paths, TCP. Not tested: bandwidth, other ports, overlays.");
+  });
+
+  test("does not list TCP if it passed in only one direction of a link", () => {
+    const inputs = cluster();
+    const [link] = inputs.links ?? [];
+    const half = { ...link?.fromB?.half, scanned: { paths: 32, packetBytes: 1_500, tcp: false } };
+    Object.assign(link ?? {}, { fromB: { half, ageMs: 0 } });
+    expect(lineFor(inputs).basis).toContain("32 paths. Not tested: TCP, bandwidth");
+  });
+
+  test.each([
+    [linksOf(3), "but node-3 is 104 ms from the others."],
+    [["1-3", "2-3"], "but node-1 and node-3 are 104 ms apart."],
+  ])("names a node only if all its links are long: %j", (pairs, ending) => {
+    const inputs = cluster();
+    for (const link of inputs.links ?? [])
+      if (pairs.includes(`${link.a.name.at(-1)}-${link.b.name.at(-1)}`)) link.rtt = { p50Us: 104_000, p95Us: 105_000 };
+    expect(lineFor(inputs).advice).toContain(ending);
   });
 });
 

@@ -149,6 +149,13 @@ describe("ClusterView", () => {
     expect((await view.list())[1]).toMatchObject({ alive: true, fault: { what: "sidecar-down", isSilent: true } });
   });
 
+  test("dates a dead node from its first lost probe, which Consul notices later", async () => {
+    const { registry, view, probed } = fixture();
+    probed("n2", { silentSinceMs: NOW_MS - 30_000 } as PeerReach);
+    registry.sidecars = new Map([["n2", { what: "node-down", sinceMs: NOW_MS }]]);
+    expect((await view.list())[1]).toMatchObject({ alive: false, fault: { sinceMs: NOW_MS - 30_000 } });
+  });
+
   test("keeps a node's last fault while the catalog is stale, and takes it for alive only if it replies", async () => {
     const { registry, state, shown, probed } = fixture();
     await shown();

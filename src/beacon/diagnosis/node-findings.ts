@@ -1,0 +1,112 @@
+/**
+ * Finds what only a reader of the whole cluster can tell about single nodes: that one has stopped publishing, is too
+ * busy to judge its links, or flaps, and that the reader's own node is the one in trouble. Pure.
+ */
+import { type LinkView, probeLoss } from "../quality/links.js";
+import { omitUndefined } from "../omit-undefined.js";
+import type { NodeView } from "../trust/node-view.js";
+import type { Diagnosis } from "./diagnosis.js";
+import type { Finding } from "./findings.js";
+import { faultsByPeer } from "./history/signed-faults.js";
+import { issueFromFault, type LinkIssue } from "./link-issue.js";
+import { getsNoReply, reportsAbout } from "./members.js";
+import { endsOf } from "./places.js";
+
+/** A node rewrites its records within a third of their validity, plus a tenth of that as jitter. */
+const MAX_PUBLISH_INTERVAL_PER_VALIDITY = 1.1 / 3;
+/** This allows for a slow write, for the reader's lag, and for clocks that differ. */
+const PUBLISH_GRACE_MS = 40_000;
+/** One witness could be lying, or be the faulty end itself. */
+const MIN_WITNESSES = 2;
+
+/**
+ * Returns the links to the nodes whose records have expired, each with only the peer's report. Without them, a fault
+ * that keeps a node from publishing would vanish with the node's last record.
+ */
+export function linksToExpiredNodes(nodes: readonly NodeView[], nowMs: number): LinkView[] {
+  const expired = nodes.filter(({ trust, alive }) => trust === "expired" && alive === true);
+  return [...reportsAbout(expired, nodes).values()].flat().flatMap(({ signer: { name, state }, report: half }) => {
+    const [loss, ageMs] = [probeLoss(half), nowMs - half.endMs];
+    if (state === undefined || ageMs > state.record.validityMs) return [];
+    return omitUndefined({
+      a: { name, publicKey: state.key.hex },
+      b: { name: half.peer, publicKey: half.peerKey },
+      state: "unconfirmed" as const,
+      probedBy: "a" as const,
+      fromA: omitUndefined({ half, ageMs, loss }),
+      rtt: half.present?.rtt ?? half.rtt,
+      lossRatio: half.present?.lossRatio ?? loss?.ratio,
+    });
+  });
+}
+
+/**
+ * Returns a finding for each node that is alive in Consul and whose records are overdue. Call it only while Consul is
+ * up. Before the records expire, a peer must get replies from the node, which otherwise may have just died.
+ */
+export function notPublishingFindings({ present }: Pick<Diagnosis, "present">, nowMs: number): Finding[] {
+  const lastSignedMs = ({ state, beacon }: NodeView): number =>
+    Math.max(state?.record.issuedAtMs ?? 0, beacon?.record.issuedAtMs ?? 0);
+  const isOverdue = (view: NodeView): boolean =>
+    view.beacon !== undefined &&
+    nowMs - lastSignedMs(view) > view.beacon.record.validityMs * MAX_PUBLISH_INTERVAL_PER_VALIDITY + PUBLISH_GRACE_MS;
+  const overdue = [...present.values()].filter((view) => view.alive && (view.trust === "expired" || isOverdue(view)));
+  const reports = reportsAbout(overdue, present.values());
+  return overdue.flatMap((view) => {
+    if (view.trust === "expired") return degradedNode("not-publishing", view);
+    const answers = reports.get(view.name)?.some((one) => !getsNoReply(one) && !isOverdue(one.signer));
+    return answers === true ? { sinceMs: lastSignedMs(view), ...degradedNode("not-publishing", view) } : [];
+  });
+}
+
+/** Returns a finding for each node that signs that it is too busy, unless another finding says that it stalls. */
+export function tooBusyFindings({ present, findings }: Pick<Diagnosis, "present" | "findings">): Finding[] {
+  const stalled = new Set(
+    findings.flatMap(({ kind, scope, nodes }) => (kind === "host-stalled" && scope === "host" ? nodes : [])),
+  );
+  return [...present.values()]
+    .filter(({ name, state }) => state?.record.isTooBusy === true && !stalled.has(name))
+    .map((view) => degradedNode("too-busy", view));
+}
+
+function degradedNode(kind: Finding["kind"], { name }: NodeView): Finding {
+  return { kind, scope: "host", level: "degraded", nodes: [name], links: 0 };
+}
+
+/** Returns a finding for each node that does not answer at this moment, and that its peers know to flap. */
+export function flappingFindings({ present, missed, suspects }: Diagnosis): Finding[] {
+  const silent = [
+    ...missed.filter(({ cause }) => cause === undefined),
+    ...suspects.filter(({ kind }) => kind === "no-answer"),
+  ];
+  const issuesByNode = new Map(silent.map(({ node }): [string, LinkIssue[]] => [node, []]));
+  for (const { name, state } of silent.length === 0 ? [] : present.values())
+    for (const [peer, faults] of state === undefined ? [] : faultsByPeer(state.record)) {
+      const fault = faults.find(({ what, untilMs }) => what === "flapping" && untilMs === undefined);
+      if (fault !== undefined)
+        issuesByNode.get(peer)?.push(issueFromFault(fault, { name, publicKey: "" }, { name: peer, publicKey: "" }));
+    }
+  return [...issuesByNode].flatMap(([node, issues]) =>
+    issues.length < MIN_WITNESSES ? [] : (badNode(node, issues) ?? []),
+  );
+}
+
+/** Returns a finding that blames the node for these issues, of which the first is the worst. */
+function badNode(node: string, [worst, ...others]: readonly LinkIssue[]): Finding | undefined {
+  if (worst === undefined) return undefined;
+  const since = omitUndefined({ sinceMs: worst.sinceMs });
+  return { kind: worst.kind, scope: "host", level: "bad", nodes: [node], links: 1 + others.length, worst, ...since };
+}
+
+/**
+ * Returns a finding on the reader's own node if all its links are bad. Call it only during an outage of Consul: no
+ * peer can then be read as a witness, and the reader's own state is the only one that is still renewed.
+ */
+export function ownNodeFinding({ present, links, bad }: Diagnosis): Finding | undefined {
+  const signedMs = ({ state }: NodeView): number => state?.record.issuedAtMs ?? 0;
+  const [own] = [...present.values()].sort((a, b) => signedMs(b) - signedMs(a));
+  if (own === undefined) return undefined;
+  const issues = bad.filter((issue) => endsOf(issue).includes(own.name));
+  const count = links.filter(({ a, b }) => a.name === own.name || b.name === own.name).length;
+  return issues.length < Math.max(count, MIN_WITNESSES) ? undefined : badNode(own.name, issues);
+}

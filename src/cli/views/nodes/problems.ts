@@ -1,0 +1,313 @@
+/**
+ * Puts all that is wrong with a cluster into one form, a list of problems, from which status-line.ts takes its
+ * sentences. Nodes or links that have the same fault and the same cure are one problem.
+ */
+import type { Finding } from "../../../beacon/diagnosis/findings.js";
+import { type FaultLevel, KINDS } from "../../../beacon/diagnosis/kinds.js";
+import type { UnresponsiveHost } from "../../../beacon/diagnosis/members.js";
+import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
+import { adviceText, findingText, linkIssueText } from "../../../beacon/diagnosis/wording.js";
+import { formatSinceUtc, formatUtcTime } from "../../../beacon/time-text.js";
+import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
+import { formatDuration, pluralize } from "../../terminal/format-values.js";
+import { consulAdvice } from "./outages.js";
+
+export type Sentences = readonly (string | undefined)[];
+
+export interface Problem {
+  level: FaultLevel;
+  /** This sentence says what is wrong, such as `node-3 is slow.` */
+  text: string;
+  proof: Sentences;
+  /** This shorter proof names its subject, so that it can stand beside that of another problem. */
+  brief?: string | undefined;
+  /** The first sentence is the cure. */
+  advice: Sentences;
+}
+
+type Group<T> = readonly [T, ...T[]];
+
+export const TRUST_LIST_ADVICE = "`hypercore trust list` says why.";
+
+/** Returns the problems, worst first. */
+export function problemsOf(verdict: ClusterHealth, nowMs: number): Problem[] {
+  const { silent, missed, findings, refused, flapping } = verdict;
+  const isConsulSilent = silent[0] !== undefined && silent[0].source !== "this-host";
+  // A node that flaps is down, silent and well by turns, and the line must not change with each turn.
+  const flaps = new Set(flapping.flatMap(({ nodes }) => nodes));
+  const unexplained = missed.filter(({ node, cause }) => cause === undefined && !flaps.has(node));
+  const told = new Set([...flaps, ...unexplained.map(({ node }) => node)]);
+  const found = [
+    ...flapping,
+    ...findings.filter(({ scope, nodes: [node = ""] }) => scope !== "host" || !told.has(node)),
+  ];
+  const problems = [
+    ...silent.slice(0, 1).map((outage) => outageProblem(outage, isConsulSilent ? unexplained : [], verdict, nowMs)),
+    ...groupBy(isConsulSilent ? [] : unexplained, conditionOf).map((hosts) => lostHostsProblem(hosts, verdict, nowMs)),
+    ...groupBy(found, cureOf).map((group) => findingsProblem(group, verdict, nowMs)),
+    ...(refused.length === 0 ? [] : [refusedHostsProblem(verdict)]),
+  ];
+  return problems.sort((a, b) => Number(a.level !== "bad") - Number(b.level !== "bad"));
+}
+
+function groupBy<T>(items: readonly T[], keyOf: (item: T) => unknown): Group<T>[] {
+  const groups = new Map<unknown, [T, ...T[]]>();
+  for (const item of items) {
+    const key = keyOf(item);
+    if (groups.get(key)?.push(item) === undefined) groups.set(key, [item]);
+  }
+  return [...groups.values()];
+}
+
+/** Findings with the same result differ only in their node or link. */
+function cureOf(finding: Finding): unknown {
+  const { scope, kind, level } = finding;
+  return scope === "boundary" ? finding : [scope, kind, level, adviceText({ ...finding, nodes: [] })].join();
+}
+
+function findingsProblem(group: Group<Finding>, verdict: ClusterHealth, nowMs: number): Problem {
+  const [first] = group;
+  const { scope, kind, level, worst } = first;
+  const { one, several } = KINDS[kind].words;
+  const places = [...new Set(group.map((finding) => findingText(finding).replace(` ${one}.`, "")))];
+  const suspects = new Map(verdict.suspects.map((host) => [host.node, host]));
+  const hosts = places.map((node) => suspects.get(node) ?? { node });
+  const subject = scope === "link" && places.length > 2 ? `${group.length} links` : hostsText(hosts);
+  const named = places.length > 2 ? `these ${scope}s` : subject;
+  const advice = adviceText(scope === "host" ? { ...first, nodes: [named] } : first);
+  const { sinceMs } = worst ?? first;
+  const since = sinceMs === undefined ? "" : ` ${formatSinceUtc(sinceMs, nowMs)}`;
+  const figures = `${linkIssueText(worst ?? { kind, lossRatio: 1 })}${since}.`;
+  const link = worst && `${worst.from.name} → ${worst.to.name}`;
+  const isFailed =
+    scope === "host" &&
+    verdict.missed.some(({ node, what }) => node === first.nodes[0] && /^(node|agent)-down$/.test(what));
+  const failed = `That is why Consul calls ${group.length === 1 ? "it" : "them"} failed.`;
+  let proof: Sentences;
+  if (link === undefined) proof = [capitalize(figures), otherLinksText(verdict)];
+  else if (isFailed) proof = [failed, `Worst: ${link}, ${figures}`, otherLinksText(verdict)];
+  else if (scope === "link" && group.length === 1) proof = [capitalize(figures), otherLinksText(verdict, 1)];
+  else proof = [faultyLinksText(group, verdict), `Worst: ${link}, ${figures}`];
+  return {
+    level,
+    text: places.length === 1 ? findingText(first) : `${subject} ${several}.`,
+    proof,
+    brief: `${link ?? subject}: ${figures}`,
+    // The advice on a link says "them", which is unclear beside another finding.
+    advice: [
+      verdict.findings.length > 1 ? advice.replace("between them", `of ${named}`) : advice,
+      workloadsText(hosts, "run"),
+    ],
+  };
+}
+
+/** Returns a sentence such as `4 of 10 links are bad, all with node-3 at one end.` */
+function faultyLinksText(group: Group<Finding>, verdict: ClusterHealth): string | undefined {
+  const [{ scope, level, nodes }] = group;
+  const faulty = verdict[level];
+  if (faulty.length === 0) return undefined;
+  const ends =
+    scope === "host"
+      ? group.flatMap((finding) => finding.nodes)
+      : nodes.filter((node) => scope === "link" && group.every((finding) => finding.nodes.includes(node)));
+  const own = faulty.filter(({ from, to }) => ends.includes(from.name) || ends.includes(to.name)).length;
+  const where = `${own === faulty.length ? "all" : own} with ${ends.length > 2 ? "one of these hosts" : ends.join(" or ")}`;
+  const count = `${faulty.length} of ${pluralize(verdict.allLinks, "link")}`;
+  return `${count} ${faulty.length === 1 ? "is" : "are"} ${level}${own === 0 ? "" : `, ${where} at one end`}.`;
+}
+
+/** Says what is known about the links that are not faulty, unless more than the `named` ones are faulty. */
+function otherLinksText(verdict: ClusterHealth, named = 0): string | undefined {
+  const { measured, allLinks, undecided, bad, degraded, missed, refused, findings } = verdict;
+  const good = measured - named;
+  if (bad.length + degraded.length > named) return undefined;
+  if (undecided > 0) return `${undecided} of ${allLinks} links ${undecided === 1 ? "shows" : "show"} signs of a fault.`;
+  if (good <= 0 || findings.some(({ kind }) => kind === "too-busy")) return undefined;
+  if (measured < allLinks) return `${good} of ${allLinks} links ${good === 1 ? "is" : "are"} known to be good.`;
+  const isAll = named + missed.length + refused.length === 0;
+  if (good === 1) return `The ${isAll ? "only" : "other"} link is good.`;
+  return `${isAll ? "All" : "The other"} ${good} links are good${named > 0 ? ", also those of these two hosts" : ""}.`;
+}
+
+/** `NAMES` stands for the hosts. Where a text has `{one|several}`, their number selects the word. */
+const LOST_HOST_WORDS = {
+  "agent-down": [
+    "The Consul agent{|s} on NAMES {is|are} down.",
+    "Start the agent{|s} on NAMES. The host itself answers.",
+  ],
+  "sidecar-down": [
+    "The sidecar{|s} on NAMES {is|are} down.",
+    "Start the sidecar{|s} on NAMES: without a sidecar nobody knows the network there.",
+  ],
+  "cut-off": [
+    "NAMES {is|are} cut off from here.",
+    "Look at the network between this side and NAMES, then at what they share, such as power.",
+  ],
+  down: ["NAMES {is|are} down.", "Start NAMES. If {it runs|they run}, look at the network there."],
+  silent: ["NAMES {does|do} not answer.", "Look at NAMES, and at the way there."],
+} as const;
+
+function conditionOf({ what, isDown, isCutOff }: UnresponsiveHost): keyof typeof LOST_HOST_WORDS {
+  if (isCutOff === true) return "cut-off";
+  return what === "agent-down" || what === "sidecar-down" ? what : isDown ? "down" : "silent";
+}
+
+function lostHostsWords(hosts: Group<UnresponsiveHost>): { text: string; advice: string } {
+  const [text, advice] = LOST_HOST_WORDS[conditionOf(hosts[0])];
+  const fill = (words: string, names: string): string =>
+    words.replace(/\{(.*?)\|(.*?)\}/g, hosts.length === 1 ? "$1" : "$2").replace("NAMES", () => names);
+  const names = hostsText(hosts);
+  return { text: fill(text, names), advice: fill(advice, hosts.length > 2 ? `the ${names}` : names) };
+}
+
+/** Returns a sentence such as `node-2 is down.` */
+export function unresponsiveNodeText(host: UnresponsiveHost): string {
+  return host.cause === undefined ? lostHostsWords([host]).text : findingText(host.cause);
+}
+
+function partitionText(hosts: readonly UnresponsiveHost[], nowMs: number): string {
+  const atMs = Math.min(...hosts.map(({ silentSinceMs, sinceMs }) => sinceMs ?? silentSinceMs ?? Infinity));
+  const when = atMs === Infinity ? "are all gone" : `vanished together at ${formatUtcTime(atMs, nowMs)} UTC`;
+  return `They ${when}, as in a partition.`;
+}
+
+function lostHostsProblem(hosts: Group<UnresponsiveHost>, verdict: ClusterHealth, nowMs: number): Problem {
+  const { text, advice } = lostHostsWords(hosts);
+  return {
+    level: "bad",
+    text,
+    proof: [(hosts[0].isCutOff ? partitionText : witnessesText)(hosts, nowMs), otherLinksText(verdict)],
+    brief: lostSinceText(hosts, nowMs),
+    advice: [ownNetworkAdvice(verdict) ?? advice, workloadsText(hosts, "ran")],
+  };
+}
+
+function ownNetworkAdvice({ isolated, reached }: ClusterHealth): string | undefined {
+  if (isolated === undefined) return undefined;
+  return reached > 1
+    ? `Look at ${isolated}'s own network first: all its links are bad, and it cannot read its peers.`
+    : `No other host answers: look at ${isolated}'s own network first.`;
+}
+
+/** Returns a sentence such as `Consul and 3 of 3 hosts say so, since 03:04:20 UTC.` */
+function witnessesText(hosts: readonly UnresponsiveHost[], nowMs: number): string | undefined {
+  const observers = Math.min(...hosts.map((host) => host.observers));
+  const witnesses = Math.min(...hosts.map((host) => host.witnesses));
+  const who = [
+    ...(hosts.every(({ what }) => what !== "no-answer") ? ["Consul"] : []),
+    ...(witnesses > 0 ? [`${witnesses} of ${pluralize(observers, "host")}`] : []),
+  ];
+  const since = hosts.flatMap(({ sinceMs }) => sinceMs ?? []).sort((a, b) => a - b);
+  const times = [...new Set(since.map((ms) => formatUtcTime(ms, nowMs)))];
+  const parts = [
+    who.length > 0 && `${who.join(" and ")} ${who.length === 1 && witnesses <= 1 ? "says" : "say"} so`,
+    times.length > 0 && (times.length > 2 ? `the first since ${times[0]} UTC` : `since ${times.join(" and ")} UTC`),
+  ].filter(Boolean);
+  return parts.length === 0 ? undefined : capitalize(`${parts.join(", ")}.`);
+}
+
+function lostSinceText(hosts: readonly UnresponsiveHost[], nowMs: number): string | undefined {
+  const known = hosts.flatMap(({ node, silentSinceMs, sinceMs = silentSinceMs }) =>
+    sinceMs === undefined ? [] : [`${node} ${formatSinceUtc(sinceMs, nowMs)}`],
+  );
+  if (known.length === 0) return undefined;
+  return `${known.slice(0, 3).join(", ")}${known.length > 3 ? `, and ${known.length - 3} more` : ""}.`;
+}
+
+const OUTAGE_WORDS = {
+  "no-leader": { now: "has no leader", since: "has had no leader" },
+  "no-answer": { now: "does not answer", since: "has not answered" },
+  refused: { now: "refuses this sidecar", since: "has refused this sidecar" },
+};
+const NUMBER_WORDS = ["Two", "Three", "Four", "Five", "Six"];
+
+/** Returns a sentence such as `Consul has no leader.` */
+export function outageText({ source, reason, detail }: DependencyOutage): string {
+  return source === "this-host" ? (detail ?? "") : `Consul ${OUTAGE_WORDS[reason].now}.`;
+}
+
+/** The `lost` hosts belong to this problem, because they may be the reason why Consul is silent. */
+function outageProblem(
+  outage: DependencyOutage,
+  lost: readonly UnresponsiveHost[],
+  verdict: ClusterHealth,
+  nowMs: number,
+): Problem {
+  const [level, text] = ["bad" as const, outageText(outage)];
+  if (outage.source === "this-host") {
+    const [what = "", ...cure] = text.split(/(?<=:) /);
+    return {
+      level,
+      text: what.replace(/:$/, "."),
+      proof: [otherLinksText(verdict)],
+      advice: [capitalize(cure.join(" "))],
+    };
+  }
+  const since = formatSinceUtc(outage.sinceMs, nowMs);
+  const consul = `Consul ${OUTAGE_WORDS[outage.reason].since} ${since}`;
+  const [first, ...others] = lost;
+  if (first === undefined) {
+    const oldest = formatDuration(Math.max(...verdict.silent.map(({ forMs }) => forMs)));
+    const age = verdict.reached > 0 ? `Other values are up to ${oldest} old.` : undefined;
+    const proof = [`${capitalize(since)}.`, reachedText(verdict), age, otherLinksText(verdict)];
+    return { level, text, proof, brief: `${consul}.`, advice: [ownNetworkAdvice(verdict) ?? consulAdvice(outage)] };
+  }
+  const isOne = others.length === 0;
+  const isPartition = lost.every(({ isCutOff }) => isCutOff);
+  const advice = isPartition
+    ? lostHostsWords([first, ...others]).advice
+    : `Look at ${isOne ? first.node : "these hosts"} first, then at Consul's servers.`;
+  return {
+    level,
+    text: `${isOne ? first.node : `${NUMBER_WORDS[lost.length - 2] ?? lost.length} hosts`} and Consul do not answer.`,
+    proof: [
+      (isPartition ? partitionText : lostSinceText)(lost, nowMs),
+      `${consul}, and cannot say if ${isOne ? "it is" : "they are"} down.`,
+      reachedText(verdict),
+      otherLinksText(verdict),
+    ],
+    brief: lostSinceText(lost, nowMs),
+    advice: [ownNetworkAdvice(verdict) ?? advice, workloadsText(lost, "ran")],
+  };
+}
+
+/** Says how many other nodes this sidecar's probes reach, which is all that is known during a Consul outage. */
+function reachedText({ reached, hosts, missed }: ClusterHealth): string | undefined {
+  const others = reached - 1;
+  if (others <= 0) return undefined;
+  const all = others === 1 ? "the other host" : others === 2 ? "both other hosts" : `all ${others} other hosts`;
+  return `This sidecar still reaches ${others === hosts - 1 - missed.length ? all : pluralize(others, "other host")}.`;
+}
+
+function refusedHostsProblem(verdict: ClusterHealth): Problem {
+  const { refused } = verdict;
+  const [is, them] = refused.length === 1 ? ["is", "it"] : ["are", "them"];
+  const reasons = [...new Set(refused.map(({ trust }) => trust))].join(", ");
+  return {
+    level: "bad",
+    text: `${hostsText(refused)} ${is} not trusted.`,
+    proof: [`What Consul has of ${them} is refused: ${reasons}.`, otherLinksText(verdict)],
+    advice: [TRUST_LIST_ADVICE],
+  };
+}
+
+/** Names up to two nodes. More are given as a count, with their zone if they share one. */
+export function hostsText(hosts: readonly { node: string; zone?: string }[]): string {
+  if (hosts.length <= 2) return hosts.map(({ node }) => node).join(" and ");
+  const [zone, ...others] = new Set(hosts.map((host) => host.zone));
+  return `${hosts.length} hosts${zone === undefined || others.length > 0 ? "" : ` in ${zone}`}`;
+}
+
+function workloadsText(
+  hosts: readonly { node: string; workloads?: readonly string[] }[],
+  verb: "run" | "ran",
+): string | undefined {
+  const names = hosts.flatMap(({ workloads = [] }) => workloads);
+  if (names.length === 0) return undefined;
+  const what = `${pluralize(names.length, "workload")} ${verb === "run" && names.length === 1 ? "runs" : verb} there`;
+  return names.length > 3 ? `${what}.` : `${what}: ${names.join(", ")}.`;
+}
+
+function capitalize(text: string): string {
+  return text.slice(0, 1).toUpperCase() + text.slice(1);
+}
