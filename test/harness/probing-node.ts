@@ -123,7 +123,7 @@ export class ProbingNode {
       advertiseAddr: undefined,
       intervalMs: DEFAULT_PROBE_SETTINGS.intervalMs,
       peers: linked,
-      baselineUs: () => undefined,
+      baselineOf: () => undefined,
       saved: { ...kept, write: (all) => (this.kept = all) },
     });
     this.probing = probing.links;

@@ -337,7 +337,7 @@ export class SimulatedCluster {
       advertiseAddr: undefined,
       intervalMs,
       peers: DEFAULT_PEER_COUNT,
-      baselineUs: () => undefined,
+      baselineOf: () => undefined,
     });
     this.#names.set(self.key, agent.name);
     if (weight > 0) this.#probing.set(agent.name, probing);

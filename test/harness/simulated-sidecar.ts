@@ -81,7 +81,7 @@ export class SimulatedSidecar {
       advertiseAddr: undefined,
       publicKey: name,
       deriveKeys: () => KEYS,
-      baselineUs: (peer) => this.#history.usualUs(name, peer),
+      baselineOf: (peer) => this.#history.baseline(name, peer),
       saved: { ...structuredClone(disk.observed), write: (observed) => (disk.observed = observed) },
       onJudged: (faults) => {
         this.#faultsFingerprint = faults

@@ -1,6 +1,8 @@
-/** Stores this node's scores of its peers and the last day's link faults, so that they survive a restart. */
+/** Stores this node's scores of its peers, the last day's link faults and what their detectors remember. */
 import { join } from "node:path";
-import { hasFields, int, name, type RecordOf, PPM, RecordError } from "../../beacon/records/fields.js";
+import type { SavedLink } from "../../beacon/diagnosis/detect/fault-log.js";
+import { MAX_RTT_US } from "../../beacon/records/beacon-codec.js";
+import { hasFields, int, name, type RecordOf, PPM, RecordError, time } from "../../beacon/records/fields.js";
 import { peerFaultField } from "../../beacon/records/link-codec.js";
 import type { PeerFault } from "../../beacon/records/record.js";
 import { readRelease02Faults, addRelease02Faults } from "../earlier-releases.js";
@@ -17,10 +19,23 @@ const observation = {
 };
 export interface SavedObservation extends RecordOf<typeof observation> {}
 
+const baselineFields = { usualUs: int(MAX_RTT_US), spreadUs: int(MAX_RTT_US) };
+const seriesFields = {
+  cause: name,
+  count: int(2 ** 31),
+  sinceMs: time,
+  lastSinceMs: time,
+  untilMs: time,
+  maxPeriodMs: int(),
+  downMs: int(),
+};
+
 export interface SavedObservations {
   observations: readonly SavedObservation[];
   /** Only faults that have ended are stored. */
   faults: readonly PeerFault[];
+  /** Release 0.3.1 neither writes nor reads the links. */
+  links?: readonly SavedLink[];
 }
 
 /**
@@ -28,22 +43,23 @@ export interface SavedObservations {
  * StateError if the file cannot be read.
  */
 export function readObservations(stateDir: string): SavedObservations {
-  const read = ({ observations, faults }: Record<string, unknown>): SavedObservations => {
+  const read = ({ observations, faults, links }: Record<string, unknown>): SavedObservations => {
     const rows = (observations as unknown[]).filter((row) => hasFields(observation, row));
     return {
       observations: rows.map(({ peer, scorePpm, atMs }) => ({ peer, scorePpm, atMs })),
       faults: (Array.isArray(faults) ? faults : readRelease02Faults(rows)).flatMap(
         (row: unknown) => parseFault(row) ?? [],
       ),
+      ...(Array.isArray(links) && { links: links.filter(isSavedLink) }),
     };
   };
   return readDocument(join(stateDir, OBSERVATION_FILE), read) ?? { observations: [], faults: [] };
 }
 
 /** Throws StateError. */
-export function writeObservations(stateDir: string, { observations, faults }: SavedObservations): void {
+export function writeObservations(stateDir: string, { observations, faults, links }: SavedObservations): void {
   const rows = addRelease02Faults(observations, faults);
-  writeDocument(join(stateDir, OBSERVATION_FILE), { observations: rows, ...(faults.length > 0 && { faults }) });
+  writeDocument(join(stateDir, OBSERVATION_FILE), { observations: rows, ...(faults.length > 0 && { faults }), links });
 }
 
 /**
@@ -60,4 +76,14 @@ function parseFault(row: unknown): PeerFault | undefined {
     if (error instanceof RecordError || error instanceof TypeError) return undefined;
     throw error;
   }
+}
+
+function isSavedLink(row: unknown): row is SavedLink {
+  if (!hasFields({ peer: name, watchedSinceMs: time }, row)) return false;
+  const { fastest, series } = row as { fastest?: unknown; series?: unknown };
+  return (
+    (fastest === undefined || hasFields(baselineFields, fastest)) &&
+    Array.isArray(series) &&
+    series.every((one) => hasFields(seriesFields, one))
+  );
 }

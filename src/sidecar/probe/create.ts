@@ -110,7 +110,7 @@ export function createProbe(
     advertiseAddr: settings.advertiseAddr,
     readMtu: settings.probeScans ? hostMtu : undefined,
     peers: settings.probePeers,
-    baselineUs: (peer) => history.usualUs(self.nodeRef?.node ?? "", peer),
+    baselineOf: (peer) => history.baseline(self.nodeRef?.node ?? "", peer),
     saved: { ...readObservations(stateDir), write: (all) => writeObservations(stateDir, all) },
     onJudged: (faults, nowMs) => faultTelemetry.logChanges(faults, nowMs),
     portHealth: health("STAMP reflector"),

@@ -41,7 +41,7 @@ export interface ProbingDeps {
   readMtu?: ProbePortDeps["readMtu"];
   publicKey: ProbePortDeps["publicKey"];
   deriveKeys: KnownPeersDeps["deriveKeys"];
-  baselineUs: SignedLinksDeps["baselineUs"];
+  baselineOf: SignedLinksDeps["baselineOf"];
   saved: SignedLinksDeps["saved"];
   onJudged?: SignedLinksDeps["onJudged"];
   /** Logs when binding the reflector's port starts or stops failing. */
@@ -130,9 +130,7 @@ export class Probing {
     );
     const chosen = choosePeers(peers.samplingInput, new Map(members.map(({ name, estimateUs }) => [name, estimateUs])));
     // A delayed link is kept, because a new link to a slow node would take the delay as its baseline.
-    const delayed = members
-      .filter(({ key, name }) => before.has(key) && links.isDelayed(name))
-      .slice(0, this.deps.peers);
+    const delayed = members.filter(({ name }) => links.isDelayed(name)).slice(0, this.deps.peers);
     const linked = members.filter(
       (peer) => chosen.includes(peer.name) || delayed.includes(peer) || peers.isFellowServer(peer.name),
     );

@@ -55,7 +55,7 @@ describe("LinkHistory with a wrong clock", () => {
         one.add(AT_MS + 20 * HISTORY_STEP_MS, of(500));
         // The wrong sample displaces at most one value.
         expect(known(one, AT_MS + 20 * HISTORY_STEP_MS)).toBeGreaterThanOrEqual(70);
-        expect(one.usualUs("a", "b")).toBeLessThan(600);
+        expect(one.baseline("a", "b")?.usualUs).toBeLessThan(600);
       }
     },
   );

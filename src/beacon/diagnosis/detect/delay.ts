@@ -1,132 +1,215 @@
-/** Detects delays in the newest regular probes of one link, and when they ended. Pure. */
+/**
+ * Judges the round-trip times of one link against its baseline. A link has at most one delay fault: `slow`,
+ * `late-tail` or `slight-delay`, in this order. Each level asks only how many replies exceed a limit, so a worse delay
+ * cannot get a milder level. Pure.
+ */
 import { median, percentile, type ReceivedProbe } from "../../quality/statistics.js";
 import type { LinkFault } from "../../records/record.js";
-import { isSlow } from "../link-issue.js";
 import { type CountedProbe, findChangePoint, hasRtt, isLost, MIN_PROBES, recentReplies } from "./probes.js";
 
-/** A slow link has recovered if at most this share of its recent replies is slow. */
-const MAX_SLOW_SHARE_AT_RECOVERY = 1 / 4;
-/** Slow replies count as scattered if their upper quartile exceeds the lower one by this factor. */
-const SCATTERED_QUARTILE_RATIO = 1.25;
-/**
- * A link has a slight delay if three quarters of this many replies take SLIGHT_DELAY_RTT_FACTOR times as long as the
- * fastest one, and MIN_SLIGHT_DELAY_US longer than usual.
- */
-const SLIGHT_DELAY_WINDOW_REPLIES = 48;
-const SLIGHT_DELAY_RTT_FACTOR = 3;
+export interface Baseline {
+  /** This is the link's usual median round-trip time. */
+  usualUs: number;
+  /** The link's 95th percentile usually exceeds its median by this much. */
+  spreadUs: number;
+}
+
+/** A rule holds if more than `share` of the replies take at least `limitUs`. */
+interface DelayRule {
+  limitUs: number;
+  share: number;
+  /** This is the threshold of the rule's CUSUM: the number of replies that it takes if all of them are delayed. */
+  evidence: number;
+}
+
+/** Users notice a delay of this length. */
+const NOTICEABLE_US = 10_000;
 const MIN_SLIGHT_DELAY_US = 2_000;
-/**
- * A link has a `late-tail` fault (tail latency) if its last LATE_TAIL_WINDOW_REPLIES replies include
- * MIN_LATE_RUNS_FOR_FAULT separate runs of replies that are MIN_LATE_TAIL_DELAY_US late.
- */
-const LATE_TAIL_WINDOW_REPLIES = 100;
-const MIN_LATE_TAIL_DELAY_US = 20_000;
-const MIN_LATE_RUNS_FOR_FAULT = 8;
-const MAX_LATE_RUNS_AT_RECOVERY = 2;
-
-/** Returns true if no probe is lost and few are delayed. The caller can then skip the more expensive detectors. */
-export function isClearlyHealthy(probes: readonly CountedProbe[], usualUs: number): boolean {
-  let delayed = 0;
-  for (const probe of probes) {
-    if (probe.outcome === "lost") return false;
-    if (probe.outcome === "received" && probe.rttUs >= usualUs + MIN_SLIGHT_DELAY_US) delayed += 1;
-  }
-  return delayed < MIN_LATE_RUNS_FOR_FAULT;
-}
-
-/** Returns a `slow` fault if the median of the recent replies is slow and the delay is uniform. */
-export function detectSlowness(probes: readonly CountedProbe[], usualUs: number): LinkFault | undefined {
-  const rttUs = recentMedianRttUs(probes);
-  if (rttUs === undefined || !isSlow(rttUs, usualUs)) return undefined;
-  if (hasScatteredDelays(recentReplies(probes), usualUs, 2) || hasScatteredDelaysInLongWindow(probes, usualUs))
-    return undefined;
-  const [first] = findChangePoint(probes.filter(hasRtt), (reply) => (isSlow(reply.rttUs, usualUs) ? 1 : -1)).since;
-  return first && { what: "slow", sinceMs: first.sentAtMs, rttUs, usualUs };
-}
+const MIN_LATE_REPLY_US = 20_000;
+/** A sudden, even delay is certain after this many replies. */
+const STEP_REPLIES = 13;
+/** The upper quartile of an even delay exceeds the lower one by at most this factor. */
+const EVEN_QUARTILE_RATIO = 1.25;
+/** Shares and spikes are counted over this many replies. */
+const WINDOW_REPLIES = 100;
+/** An active fault continues while its rule's share is still reached to this part (hysteresis). */
+const KEPT_SHARE_RATIO = 0.85;
+const MIN_SPIKES_FOR_FAULT = 8;
+const MAX_SPIKES_AT_RECOVERY = 2;
 
 /**
- * Returns whether the slow replies come in at least `runs` separate runs and vary widely. Such replies waited in a
- * queue or for a busy node, whereas a longer path would delay all replies equally.
+ * The fewer replies are delayed, the longer their delay must be. A sidecar that runs for a fifth of each 125 ms stays
+ * below all three rules.
  */
-function hasScatteredDelays(replies: readonly ReceivedProbe[], usualUs: number, runs: number): boolean {
-  const isLate = (reply: ReceivedProbe | undefined): boolean => reply !== undefined && isSlow(reply.rttUs, usualUs);
-  if (replies.filter((reply, i) => isLate(reply) && !isLate(replies[i - 1])).length < runs) return false;
-  const lateUs = replies
-    .filter(isLate)
-    .map(({ rttUs }) => rttUs)
-    .sort((a, b) => a - b);
-  return percentile(lateUs, 0.75) > SCATTERED_QUARTILE_RATIO * percentile(lateUs, 0.25);
+function slowRules({ usualUs }: Baseline): DelayRule[] {
+  return [
+    { limitUs: slowLimitUs(usualUs), share: 0.9, evidence: 40 },
+    { limitUs: usualUs + Math.max(40_000, usualUs), share: 2 / 3, evidence: 26 },
+    { limitUs: usualUs + Math.max(80_000, usualUs / 4), share: 1 / 2, evidence: STEP_REPLIES },
+  ];
 }
 
-/** Applies `hasScatteredDelays` to a longer window of replies, because a short one can look uniform by chance. */
-function hasScatteredDelaysInLongWindow(probes: readonly CountedProbe[], usualUs: number): boolean {
-  return hasScatteredDelays(
-    probes.filter(hasRtt).slice(-SLIGHT_DELAY_WINDOW_REPLIES),
-    usualUs,
-    MIN_LATE_RUNS_FOR_FAULT / 2,
+function slowLimitUs(usualUs: number): number {
+  return usualUs + Math.max(NOTICEABLE_US, usualUs);
+}
+
+function slightRules(riseUs: number, { usualUs }: Baseline): DelayRule[] {
+  return [
+    { limitUs: riseUs, share: 0.9, evidence: 36 },
+    { limitUs: slowLimitUs(usualUs), share: 1 / 2, evidence: 36 },
+  ];
+}
+
+/**
+ * Returns the round-trip time from which a reply counts as risen. A short link must take three times as long as its
+ * fastest reply, which shows the path's own delay even on a busy node. A long link must leave its own spread.
+ */
+function riseLimitUs(replies: readonly ReceivedProbe[], { usualUs, spreadUs }: Baseline): number {
+  const fastestUs = Math.min(usualUs, ...replies.map(({ rttUs }) => rttUs));
+  return Math.min(
+    Math.max(3 * fastestUs, usualUs + MIN_SLIGHT_DELAY_US),
+    usualUs + Math.max(NOTICEABLE_US, usualUs / 10, spreadUs),
   );
 }
 
-export function firstProbeAfterSlowness(probes: readonly CountedProbe[], usualUs = 0): CountedProbe | undefined {
-  if (hasScatteredDelaysInLongWindow(probes, usualUs)) return probes.at(-1);
-  const replies = recentReplies(probes);
-  const late = replies.filter(({ rttUs }) => isSlow(rttUs, usualUs));
-  if (replies.length < MIN_PROBES || late.length > replies.length * MAX_SLOW_SHARE_AT_RECOVERY) return undefined;
-  return findChangePoint(replies, ({ rttUs }) => (isSlow(rttUs, usualUs) ? -1 : 1)).since[0];
+/** Returns the round-trip time from which a single reply counts as late. Jitter excuses at most a doubling. */
+export function lateReplyLimitUs(usualUs: number, spreadUs = 0): number {
+  return usualUs + Math.max(MIN_LATE_REPLY_US, usualUs / 2, Math.min(usualUs, 3 * spreadUs));
 }
 
-/** Detects a delay that is too small for the fault `slow`. An active fault is kept at lower thresholds (hysteresis). */
-export function detectSlightDelay(
+export function isDelay({ what }: LinkFault): boolean {
+  return what === "slow" || what === "late-tail" || what === "slight-delay";
+}
+
+/**
+ * Returns the link's current delay fault, if it has one. If the `active` fault has ended or given way to another, it
+ * comes first, with its end.
+ */
+export function judgeDelay(
   probes: readonly CountedProbe[],
-  usualUs: number,
-  isActive: boolean,
-): LinkFault | undefined {
+  baseline: Baseline,
+  active: LinkFault | undefined,
+  nowMs: number,
+): LinkFault[] {
   const replies = probes.filter(hasRtt);
-  // The fastest reply shows the path's own delay, even on a busy node.
-  const fastestUs = Math.min(usualUs, ...replies.map(({ rttUs }) => rttUs));
-  const limitUs = Math.max(SLIGHT_DELAY_RTT_FACTOR * fastestUs, usualUs + MIN_SLIGHT_DELAY_US);
-  const isDelayed = ({ rttUs }: ReceivedProbe): boolean => rttUs >= (isActive ? (usualUs + limitUs) / 2 : limitUs);
-  const recent = replies.slice(isActive ? -SLIGHT_DELAY_WINDOW_REPLIES / 2 : -SLIGHT_DELAY_WINDOW_REPLIES);
-  const needed = isActive ? recent.length / 4 : SLIGHT_DELAY_WINDOW_REPLIES * (3 / 4);
-  if (recent.filter(isDelayed).length < needed) return undefined;
-  // One fast reply outweighs nine delayed ones, because it shows that the delay comes from a busy node rather than a
-  // longer path.
-  const { since } = findChangePoint(replies, (reply) => (isDelayed(reply) ? 1 : -9));
-  const first = (isActive ? recent : since.length >= needed ? since : [])[0];
-  const rttUs = median(recent.filter(isDelayed).map((reply) => reply.rttUs));
-  return first && rttUs !== undefined ? { what: "slight-delay", sinceMs: first.sentAtMs, rttUs, usualUs } : undefined;
+  if (active !== undefined && replies.length < MIN_PROBES) return [active];
+  const found = findDelay(replies, baseline, active);
+  if (active === undefined || found?.what === active.what) return found === undefined ? [] : [found];
+  if (found !== undefined && active.what !== "slow") {
+    const sinceMs = Math.max(found.sinceMs, active.sinceMs);
+    return [
+      { ...active, untilMs: sinceMs },
+      { ...found, sinceMs },
+    ];
+  }
+  if (active.what === "late-tail") return [{ ...active, untilMs: nowMs }];
+  const riseUs = riseLimitUs(replies, baseline);
+  const rules = active.what === "slow" ? slowRules(baseline) : slightRules(riseUs, baseline);
+  const limitUs = Math.min(...rules.map((rule) => rule.limitUs));
+  const { since } = findChangePoint(recentReplies(replies), ({ rttUs }) => (rttUs < limitUs ? 1 : -1));
+  const ended = { ...active, untilMs: Math.max(active.sinceMs, since[0]?.sentAtMs ?? nowMs) };
+  // A slow link that has only partly recovered has been delayed all along, and must not look good in between.
+  const restUs = median(since.map(({ rttUs }) => rttUs)) ?? 0;
+  if (active.what !== "slow" || since.length < STEP_REPLIES || shareAbove(riseUs, since) < 0.9) return [ended];
+  return [ended, { what: "slight-delay", sinceMs: active.sinceMs, rttUs: restUs, usualUs: baseline.usualUs }];
 }
 
-/** Returns the round-trip time from which a single reply counts as late. */
-export function lateReplyLimitUs(usualUs: number): number {
-  return usualUs + Math.max(MIN_LATE_TAIL_DELAY_US, usualUs / 2);
-}
-
-/** Detects replies that are repeatedly much later than the rest. An active fault needs fewer of them (hysteresis). */
-export function detectLateTail(
-  probes: readonly CountedProbe[],
-  usualUs: number,
-  isActive: boolean,
+function findDelay(
+  replies: readonly ReceivedProbe[],
+  baseline: Baseline,
+  active: LinkFault | undefined,
 ): LinkFault | undefined {
-  const replies = probes.filter(hasRtt).slice(-LATE_TAIL_WINDOW_REPLIES);
-  const isLate = (reply: ReceivedProbe | undefined): boolean =>
-    reply !== undefined && reply.rttUs >= lateReplyLimitUs(usualUs);
-  const episodes = replies.filter((reply, i) => isLate(reply) && !isLate(replies[i - 1]));
-  const [first] = episodes;
-  if (first === undefined || episodes.length <= (isActive ? MAX_LATE_RUNS_AT_RECOVERY : MIN_LATE_RUNS_FOR_FAULT - 1))
+  const { usualUs } = baseline;
+  // This shortcut spares a healthy link the work below.
+  const delayed = replies.filter(({ rttUs }) => rttUs >= usualUs + MIN_SLIGHT_DELAY_US).length;
+  if (active === undefined && (replies.length < MIN_PROBES || delayed < MIN_SPIKES_FOR_FAULT)) return undefined;
+  const byRules = (what: "slow" | "slight-delay", rules: readonly DelayRule[]): LinkFault | undefined => {
+    for (const rule of rules) {
+      const sinceMs = active?.what === what ? continuedSinceMs(rule, replies, active) : begunSinceMs(rule, replies);
+      if (sinceMs === undefined) continue;
+      const rttUs = median(recentReplies(replies).map(({ rttUs: us }) => (us >= rule.limitUs ? us : undefined)));
+      return { what, sinceMs, rttUs: rttUs ?? rule.limitUs, usualUs };
+    }
     return undefined;
-  const since = replies.slice(replies.indexOf(first));
-  const late = since.filter(isLate).map(({ rttUs }) => rttUs);
-  const shareRatio = late.length / since.length;
-  return { what: "late-tail", sinceMs: first.sentAtMs, rttUs: median(late) ?? 0, usualUs, shareRatio };
+  };
+  const slow = slowRules(baseline);
+  if (isEvenStep(replies, slowLimitUs(usualUs)))
+    slow.push({ limitUs: slowLimitUs(usualUs), share: 0.9, evidence: STEP_REPLIES });
+  const riseUs = riseLimitUs(replies, baseline);
+  // An active slight delay continues down to half of its limit (hysteresis).
+  const slightUs = active?.what === "slight-delay" ? (usualUs + riseUs) / 2 : riseUs;
+  return (
+    byRules("slow", slow) ??
+    findLateTail(replies, baseline, riseUs, active) ??
+    byRules("slight-delay", slightRules(slightUs, baseline))
+  );
+}
+
+/** Returns when the rule began to hold, or undefined if the replies do not prove that it does. */
+function begunSinceMs({ limitUs, share, evidence }: DelayRule, replies: readonly ReceivedProbe[]): number | undefined {
+  if (shareAbove(limitUs, recentReplies(replies)) <= 1 / 2) return undefined;
+  const { since, sum } = findChangePoint(replies, ({ rttUs }) => (rttUs >= limitUs ? 1 : share / (share - 1)));
+  return sum >= evidence ? since[0]?.sentAtMs : undefined;
+}
+
+/** Returns the fault's start, or undefined if the delay has suddenly stopped or has become too rare for the rule. */
+function continuedSinceMs(
+  { limitUs, share }: DelayRule,
+  replies: readonly ReceivedProbe[],
+  { sinceMs }: LinkFault,
+): number | undefined {
+  const window = replies.slice(-WINDOW_REPLIES).filter(({ sentAtMs }) => sentAtMs >= sinceMs);
+  const isRare = window.length >= WINDOW_REPLIES / 2 && shareAbove(limitUs, window) < KEPT_SHARE_RATIO * share;
+  return isRare || shareAbove(limitUs, recentReplies(replies)) <= 1 / 4 ? undefined : sinceMs;
+}
+
+/**
+ * Returns whether a link that was rarely above the limit is suddenly always above it, by about the same time. A longer
+ * path looks like that, whereas a busy node does not.
+ */
+function isEvenStep(replies: readonly ReceivedProbe[], limitUs: number): boolean {
+  const start = 1 + replies.findLastIndex(({ rttUs }) => rttUs < limitUs);
+  const before = replies.slice(0, start).slice(-WINDOW_REPLIES / 2);
+  if (replies.length - start < STEP_REPLIES || shareAbove(limitUs, before) > 1 / 4) return false;
+  const sortedUs = replies.slice(start).map(({ rttUs }) => rttUs);
+  sortedUs.sort((a, b) => a - b);
+  return percentile(sortedUs, 0.75) <= EVEN_QUARTILE_RATIO * percentile(sortedUs, 0.25);
+}
+
+/** Finds repeated spikes. A spike is a late reply that follows one of the usual speed. */
+function findLateTail(
+  replies: readonly ReceivedProbe[],
+  { usualUs, spreadUs }: Baseline,
+  riseUs: number,
+  active: LinkFault | undefined,
+): LinkFault | undefined {
+  const window = replies.slice(-WINDOW_REPLIES);
+  const limitUs = lateReplyLimitUs(usualUs, spreadUs);
+  const spikes = window.filter(({ rttUs }, i) => rttUs >= limitUs && (window[i - 1]?.rttUs ?? 0) < riseUs);
+  const isActive = active?.what === "late-tail";
+  const [first] = spikes;
+  if (first === undefined || spikes.length < (isActive ? MAX_SPIKES_AT_RECOVERY + 1 : MIN_SPIKES_FOR_FAULT))
+    return isActive && window.length < WINDOW_REPLIES ? active : undefined;
+  const since = window.slice(window.indexOf(first));
+  const rttUs = median(since.map(({ rttUs: us }) => (us >= limitUs ? us : undefined))) ?? limitUs;
+  return { what: "late-tail", sinceMs: first.sentAtMs, rttUs, usualUs, shareRatio: shareAbove(limitUs, since) };
+}
+
+function shareAbove(limitUs: number, replies: readonly ReceivedProbe[]): number {
+  return replies.filter(({ rttUs }) => rttUs >= limitUs).length / Math.max(1, replies.length);
 }
 
 /** Returns when the newest lost or slow probe was sent, or 0 if there is none. */
-export function lastBadProbeMs(probes: readonly CountedProbe[], usualUs: number): number {
-  return probes.findLast((probe) => isLost(probe) || (hasRtt(probe) && isSlow(probe.rttUs, usualUs)))?.sentAtMs ?? 0;
+export function lastBadProbeMs(probes: readonly CountedProbe[], baseline: Baseline | undefined): number {
+  const limitUs = Math.min(...(baseline === undefined ? [] : slowRules(baseline)).map((rule) => rule.limitUs));
+  return probes.findLast((probe) => isLost(probe) || (hasRtt(probe) && probe.rttUs >= limitUs))?.sentAtMs ?? 0;
 }
 
-export function recentMedianRttUs(probes: readonly CountedProbe[]): number | undefined {
-  const replies = recentReplies(probes);
-  return replies.length < MIN_PROBES ? undefined : median(replies.map(({ rttUs }) => rttUs));
+/** Returns the baseline that the recent replies would give, or undefined if there are too few. */
+export function recentBaseline(probes: readonly CountedProbe[]): Baseline | undefined {
+  const sortedUs = recentReplies(probes).map(({ rttUs }) => rttUs);
+  if (sortedUs.length < MIN_PROBES) return undefined;
+  sortedUs.sort((a, b) => a - b);
+  const usualUs = Math.round(percentile(sortedUs, 0.5));
+  return { usualUs, spreadUs: Math.round(percentile(sortedUs, 0.95)) - usualUs };
 }

@@ -19,8 +19,13 @@ const MIN_STALL_LATE_REPLIES = 5;
 export interface Interruption {
   sinceMs: number;
   untilMs: number;
-  /** The field is true if the probes arrived but the peer was stalled, so that their replies came late. */
-  isStall: boolean;
+  /**
+   * `own` means that all links of this node were interrupted, and `link` that others were not. `stall` means that the
+   * probes arrived but the peer was stalled, so that their replies came late.
+   */
+  cause: "own" | "link" | "stall";
+  /** The field is true if the interruption was as long as an outage. */
+  isOutage: boolean;
 }
 
 export function detectOutage(probes: readonly CountedProbe[]): LinkFault | undefined {
@@ -38,9 +43,12 @@ export function firstProbeAfterOutage(probes: readonly CountedProbe[]): CountedP
 
 /**
  * Returns the interruptions (runs of lost probes) that have ended, oldest first. A run that closely follows another
- * lost probe does not count, because the link is then lossy.
+ * lost probe does not count, because the link is then lossy. `others` has the probes of the node's other links.
  */
-export function detectInterruptions(probes: readonly CountedProbe[]): Interruption[] {
+export function detectInterruptions(
+  probes: readonly CountedProbe[],
+  others: readonly (readonly CountedProbe[])[],
+): Interruption[] {
   const found: Interruption[] = [];
   let replies = 0;
   let run: CountedProbe[] = [];
@@ -51,17 +59,24 @@ export function detectInterruptions(probes: readonly CountedProbe[]): Interrupti
     }
     const [first] = run;
     if (first !== undefined) {
-      const late = run.filter((lost) => "isLate" in lost).length;
-      if (run.length >= MIN_INTERRUPTION_PROBES && replies >= MIN_REPLIES_BEFORE_INTERRUPTION)
-        found.push({
-          sinceMs: first.sentAtMs,
-          untilMs: probe.sentAtMs,
-          isStall: "isLate" in first || late >= MIN_STALL_LATE_REPLIES,
-        });
+      if (run.length >= MIN_INTERRUPTION_PROBES && replies >= MIN_REPLIES_BEFORE_INTERRUPTION) {
+        const [sinceMs, untilMs] = [first.sentAtMs, probe.sentAtMs];
+        const isStall = "isLate" in first || run.filter((lost) => "isLate" in lost).length >= MIN_STALL_LATE_REPLIES;
+        const cause = isStall ? "stall" : areAllInterrupted(others, sinceMs, untilMs) ? "own" : "link";
+        found.push({ sinceMs, untilMs, cause, isOutage: detectOutage(run) !== undefined });
+      }
       replies = 0;
       run = [];
     }
     replies += 1;
   }
   return found;
+}
+
+/** Returns whether other links were probed during this time, and all of them lost probes. */
+function areAllInterrupted(links: readonly (readonly CountedProbe[])[], sinceMs: number, untilMs: number): boolean {
+  const probed = links
+    .map((probes) => probes.filter(({ sentAtMs }) => sentAtMs >= sinceMs && sentAtMs < untilMs))
+    .filter((probes) => probes.length > 0);
+  return probed.length > 0 && probed.every((probes) => probes.some(isLost));
 }

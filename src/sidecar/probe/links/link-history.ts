@@ -3,6 +3,7 @@
  * links. A sidecar that places jobs keeps those of the whole cluster, because it reads them anyway. One step of a link
  * takes 4 bytes: each value is one byte on a logarithmic scale, so times are accurate to 6 %.
  */
+import type { StoredBaseline } from "../../../beacon/diagnosis/detect/link-judge.js";
 import { measuredLinks, type LinkView } from "../../../beacon/quality/links.js";
 import type { SignedLinkReport } from "../../../beacon/records/record.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
@@ -15,6 +16,9 @@ export const STEPS_PER_DAY = 288;
 const BYTES_PER_STEP = 4;
 /** A cluster of 1,000 nodes has this many links, which take about 9 MB. */
 const MAX_LINKS = 8_000;
+const MIN_BASELINE_STEPS = 3;
+/** A higher round-trip time can raise the baseline only after this many steps, which are six hours. */
+const STEPS_BEFORE_LEARNING = 72;
 
 /** The latency and loss of one link during one five-minute step. */
 export interface LinkStepStats {
@@ -89,20 +93,34 @@ export class LinkHistory {
   }
 
   /**
-   * Returns the link's baseline, the median of the day's round-trip times, or undefined with fewer than three values.
+   * Returns the link's baseline, or undefined with fewer than three values. It is the median of the day, or that of the
+   * older values if it is lower. A young link would otherwise follow a delay that grows slowly.
    */
-  usualUs(a: string, b: string): number | undefined {
+  baseline(a: string, b: string): StoredBaseline | undefined {
     const values = this.#links.get(linkKey(a, b));
     if (values === undefined) return undefined;
-    const times = this.#timeStepByRingIndex
-      .map((step, place) =>
-        step > this.#lastWrittenStep - STEPS_PER_DAY && step <= this.#lastWrittenStep
-          ? (values[place * BYTES_PER_STEP] ?? 0)
-          : 0,
-      )
-      .filter((byte) => byte > 0)
-      .sort((x, y) => x - y);
-    return times.length < 3 ? undefined : decodeTime(times[Math.floor(times.length / 2)] ?? 0);
+    const steps: { step: number; p50: number; p95: number }[] = [];
+    for (let step = this.#lastWrittenStep - STEPS_PER_DAY + 1; step <= this.#lastWrittenStep; step += 1) {
+      const place = step % STEPS_PER_DAY;
+      const p50 = values[place * BYTES_PER_STEP] ?? 0;
+      if (this.#timeStepByRingIndex[place] === step && p50 !== 0 && p50 !== NO_REPLY_BYTE)
+        steps.push({ step, p50, p95: values[place * BYTES_PER_STEP + 1] ?? 0 });
+    }
+    const [first] = steps;
+    if (first === undefined || steps.length < MIN_BASELINE_STEPS) return undefined;
+    const older = steps.filter(
+      ({ step }, i) => i < MIN_BASELINE_STEPS || step <= this.#lastWrittenStep - STEPS_BEFORE_LEARNING,
+    );
+    const medianOf = (some: typeof steps, value: "p50" | "p95"): number =>
+      Uint8Array.from(some, (step) => step[value]).sort()[Math.floor(some.length / 2)] ?? 0;
+    const usual = (value: "p50" | "p95"): number =>
+      decodeTime(Math.min(medianOf(steps, value), medianOf(older, value))) ?? 0;
+    const usualUs = usual("p50");
+    return {
+      usualUs,
+      spreadUs: Math.max(0, usual("p95") - usualUs),
+      measuredSinceMs: (first.step + 1) * HISTORY_STEP_MS,
+    };
   }
 
   all(): SavedHistory {

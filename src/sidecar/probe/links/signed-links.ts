@@ -1,7 +1,7 @@
 /** Turns the prober's measurements into what this node signs: its summary, link reports, faults and observations. */
 import { PROBES_PER_CHUNK, type ExchangeRecord, newestChunks } from "../../../beacon/quality/exchange.js";
 import { FaultLog } from "../../../beacon/diagnosis/detect/fault-log.js";
-import { endFaultAsUnobserved } from "../../../beacon/diagnosis/history/signed-faults.js";
+import type { StoredBaseline } from "../../../beacon/diagnosis/detect/link-judge.js";
 import { type NodeSummary, summarizeNode, isPeerUnresponsive } from "../../../beacon/quality/node-summary.js";
 import { currentValuesOf } from "../../../beacon/diagnosis/detect/present.js";
 import { peerScoreFromReport } from "../../../beacon/quality/reputation.js";
@@ -34,8 +34,8 @@ export interface SignedLinksDeps {
   intervalMs: number;
   /** How many peers this node probes continuously (--probe-peers). */
   peers: number;
-  /** Returns the baseline round-trip time to the named node, or undefined if there is too little history. */
-  baselineUs: (peer: string) => number | undefined;
+  /** Returns the baseline of the link to the named node, or undefined if there is too little history. */
+  baselineOf: (peer: string) => StoredBaseline | undefined;
   /**
    * The observations and faults read from disk at startup, and the function that saves them, which throws StateError.
    */
@@ -55,6 +55,8 @@ const PROBES_PER_ROTATION_SLOT = 60;
  * a dead node, and longer if several die at once.
  */
 const SUMMARY_HOLD_MS = 30_000;
+/** After a start, the saved faults stay active for this long while the sidecar finds its peers again. */
+const FIND_PEERS_MS = 30_000;
 
 export class SignedLinks {
   /** Detects long stalls of this process, during which the node publishes no latency, jitter or loss. */
@@ -68,6 +70,7 @@ export class SignedLinks {
   #lastEvaluatedFingerprint = "";
   /** Identifies the faults on disk and their end times, so that the file is rewritten only after a change. */
   #savedFaultsFingerprint: string | undefined;
+  readonly #startedMonoMs: number;
   #rotationSlot = 0;
   /** The last summary that had measured values, and when it was computed. */
   #lastMeasuredSummary: { summary: NodeSummary; monoMs: number } | undefined;
@@ -76,10 +79,11 @@ export class SignedLinks {
     private readonly deps: SignedLinksDeps,
     private readonly known: KnownPeers,
   ) {
-    const { observations, faults } = deps.saved;
+    const { observations, faults, links } = deps.saved;
     const byPeer = new Map<string, LinkFault[]>();
     for (const { peer, fault } of faults) byPeer.set(peer, [...(byPeer.get(peer) ?? []), fault]);
-    this.#faults = new FaultLog(byPeer);
+    this.#faults = new FaultLog(byPeer, links);
+    this.#startedMonoMs = deps.clock.monoMs();
     this.observed = new Observations(
       observations.map(({ atMs, ...observation }) => ({ ...observation, slot: this.#rotationSlotNumber(atMs) })),
     );
@@ -132,7 +136,7 @@ export class SignedLinks {
     return { ...this.#lastMeasuredSummary.summary, peersProbed, peersAnswering };
   }
 
-  /** Returns whether the link to the named peer is slower than its baseline. */
+  /** Returns whether the link to the named peer is slower than its baseline, or was just before a restart. */
   isDelayed(peer: string): boolean {
     return this.#faults.isDelayed(peer);
   }
@@ -203,7 +207,7 @@ export class SignedLinks {
    * known when they return.
    */
   updateFaults(): void {
-    const { clock, prober, baselineUs: usualUs } = this.deps;
+    const { clock, prober, baselineOf } = this.deps;
     const { linked, dead } = this.known;
     const newestMs = Math.max(...[...linked, ...dead].map((key) => prober.reach.probes(key).at(-1)?.sentAtMs ?? 0));
     const judged = `${newestMs} ${prober.report?.atMs}`;
@@ -211,14 +215,13 @@ export class SignedLinks {
     this.#lastEvaluatedFingerprint = judged;
     const scans = new Map(prober.report?.outgoing.map(({ id, scan }) => [id, scan]));
     const canJudge = !this.stallMonitor.hasLongStall(clock.monoMs());
-    for (const keys of [linked, dead]) {
-      const links = [...keys].flatMap((key) => {
-        const peer = this.known.get(key)?.name;
-        if (peer === undefined) return [];
-        return [{ peer, probes: prober.reach.probes(key), usualUs: usualUs(peer), scan: scans.get(key) }];
-      });
-      this.#faults.updateFaults(links, clock.nowMs(), canJudge);
-    }
+    const links = [...linked, ...dead].flatMap((key) => {
+      const peer = this.known.get(key)?.name;
+      if (peer === undefined) return [];
+      const probes = prober.reach.probes(key);
+      return [{ peer, probes, scan: scans.get(key), isDead: dead.has(key), ...baselineOf(peer) }];
+    });
+    this.#faults.updateFaults(links, clock.nowMs(), canJudge);
     const faults = this.#faults.all(this.#evaluatedPeers(), clock.nowMs());
     this.deps.onJudged?.(faults, clock.nowMs());
     const kept = faults.map(({ peer, fault }) => `${peer} ${fault.what} ${fault.untilMs}`).join();
@@ -228,7 +231,9 @@ export class SignedLinks {
 
   #evaluatedPeers(): Set<string> {
     const { linked, dead } = this.known;
-    return new Set([...linked, ...dead].flatMap((key) => this.known.get(key)?.name ?? []));
+    const { clock, saved } = this.deps;
+    const expected = clock.monoMs() - this.#startedMonoMs < FIND_PEERS_MS ? saved.faults.map(({ peer }) => peer) : [];
+    return new Set([...expected, ...[...linked, ...dead].flatMap((key) => this.known.get(key)?.name ?? [])]);
   }
 
   /**
@@ -260,19 +265,17 @@ export class SignedLinks {
 
   /**
    * Saves the reputation scores and faults to disk. This runs about once a minute, and when a fault begins or ends. An
-   * active fault is saved as ending at this moment, and resumes after a restart if it persists.
+   * active fault is saved as cut short, and resumes after a restart.
    */
   #saveScoresAndFaults(): void {
     const { clock, saved: kept, diskHealth, intervalMs } = this.deps;
-    const untilMs = clock.nowMs();
     try {
       kept.write({
         observations: this.observed
           .all()
           .map(({ slot, ...observation }) => ({ ...observation, atMs: slot * PROBES_PER_ROTATION_SLOT * intervalMs })),
-        faults: this.#faults
-          .all(this.#evaluatedPeers(), untilMs)
-          .map(({ peer, fault }) => ({ peer, fault: endFaultAsUnobserved(fault, untilMs) })),
+        faults: this.#faults.all(new Set(), clock.nowMs()),
+        links: this.#faults.savedLinks(),
       });
       diskHealth.onResult(undefined);
     } catch (error) {

@@ -254,6 +254,28 @@ describe("Probing", () => {
     expect(signed()).toEqual([["node-1", [ended]], ...well.slice(1)]);
   });
 
+  test("keeps a slow peer and its fault at every moment after a restart that chooses other peers", async () => {
+    node = new ProbingNode(12, 2);
+    await node.pass(40_000);
+    const peer = probed()[1]?.peer ?? "";
+    const address = peerAddress(Number(peer.replace("node-", "")));
+    node.slow.add(address);
+    await node.pass(30_000);
+    const [fault] = probed()[1]?.faults ?? [];
+    expect(fault).toMatchObject({ what: "slow", usualUs: 4_000 });
+    const { kept } = node;
+    await node.stop();
+    node = new ProbingNode(12, 1, kept);
+    node.aheadMs = 80_000;
+    node.slow.add(address);
+    for (let second = 0; second < 60; second += 2) {
+      const reports = node.probing.linkReports();
+      const others = node.probing.otherFaults(reports).map((other) => other.fault);
+      expect([...reports.flatMap((report) => report.faults ?? []), ...others]).toEqual([fault]);
+      await node.pass(2_000);
+    }
+  });
+
   test("prefers the first of two nodes with the same key, until that one is dead", async () => {
     node = new ProbingNode(4);
     node.publish(4, 2);

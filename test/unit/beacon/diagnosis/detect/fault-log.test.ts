@@ -3,86 +3,17 @@ import { FaultLog } from "../../../../../src/beacon/diagnosis/detect/fault-log.j
 import type { CountedProbe } from "../../../../../src/beacon/diagnosis/detect/probes.js";
 import { MAX_FAULTS } from "../../../../../src/beacon/records/link-codec.js";
 import type { LinkFault } from "../../../../../src/beacon/records/record.js";
+import {
+  type Behaviour,
+  during,
+  good,
+  JudgingNode,
+  late,
+  lost,
+  MS,
+  START_MS,
+} from "../../../../harness/judging-node.js";
 import { seededRandom } from "../../../../harness/seeded-random.js";
-
-const MS = 1_000;
-const START_MS = 1_795_464_000_000;
-/** The value is a round-trip time in milliseconds, or undefined for a lost probe. */
-type RttMs = number | undefined;
-type Behaviour = (second: number) => RttMs;
-const good: Behaviour = () => 1;
-/** Returns a link that behaves like `bad` during these seconds, and is good otherwise. */
-const during =
-  (fromS: number, toS: number, bad: Behaviour): Behaviour =>
-  (second) =>
-    second >= fromS && second < toS ? bad(second) : 1;
-const late: Behaviour = () => 42;
-const lost: Behaviour = () => undefined;
-
-/** Simulates a node that probes each peer once a second and updates its fault log every `everyS` seconds. */
-class SimulatedNode {
-  second = 0;
-  canJudge = true;
-  usualUs: number | undefined;
-  everyS = 1;
-  readonly #probes = new Map<string, CountedProbe[]>();
-
-  constructor(
-    private readonly peers: Record<string, Behaviour>,
-    readonly log = new FaultLog(),
-  ) {}
-
-  /**
-   * Runs until the link to peer b is bad or good again, and returns that second. Returns undefined if `toS` comes
-   * first.
-   */
-  until(isBad: boolean, toS: number): number | undefined {
-    while (this.second < toS) {
-      this.pass(1);
-      if (this.open().length > 0 === isBad) return this.second - 1;
-    }
-    return undefined;
-  }
-
-  pass(seconds: number): this {
-    for (const endS = this.second + seconds; this.second < endS; this.second += 1) {
-      const sentAtMs = START_MS + this.second * MS;
-      for (const [peer, behaviour] of Object.entries(this.peers)) {
-        const ms = behaviour(this.second);
-        const sequence = this.second;
-        const probe: CountedProbe =
-          ms === undefined
-            ? { sequence, sentAtMs, outcome: "lost" }
-            : {
-                sequence,
-                sentAtMs,
-                outcome: "received",
-                rttUs: ms * MS,
-                reflectorSequence: sequence,
-                reordered: false,
-              };
-        this.#probes.set(peer, [...(this.#probes.get(peer) ?? []), probe].slice(-300));
-      }
-      const { usualUs } = this;
-      const links = [...this.#probes].map(([peer, probes]) => ({ peer, probes, usualUs }));
-      if (this.second % this.everyS === 0) this.log.updateFaults(links, sentAtMs + MS, this.canJudge);
-    }
-    return this;
-  }
-
-  faults(peer = "b"): (Omit<LinkFault, "sinceMs" | "untilMs"> & { sinceS: number; untilS?: number })[] {
-    const second = (ms: number): number => (ms - START_MS) / MS;
-    return this.log.faultsForLinkReport(peer).map(({ sinceMs, untilMs, ...fault }) => ({
-      ...fault,
-      sinceS: second(sinceMs),
-      ...(untilMs === undefined ? {} : { untilS: second(untilMs) }),
-    }));
-  }
-
-  open(peer = "b") {
-    return this.faults(peer).filter(({ untilS }) => untilS === undefined);
-  }
-}
 
 const others = { c: good, d: good };
 
@@ -90,12 +21,12 @@ describe("FaultLog", () => {
   test.each<[string, Behaviour, Partial<LinkFault>]>([
     ["late", late, { what: "slow", rttUs: 42_000, usualUs: 1_000 }],
     ["silent", lost, { what: "no-answer", lossRatio: 1 }],
-    ["late most of the time", (s) => (s % 4 === 3 ? 1 : 42), { what: "slow" }],
+    ["late most of the time", (s) => (s % 6 === 5 ? 1 : 120), { what: "slow" }],
     ["lossy, in bursts", (s) => (s % 12 < 2 ? undefined : 1), { what: "loss" }],
   ])(
     "reports a link that is %s within 20 s with its exact start, and ends the fault within 40 s",
     (_name, bad, expected) => {
-      const node = new SimulatedNode({ b: during(120, 240, bad), ...others });
+      const node = new JudgingNode({ b: during(120, 240, bad), ...others });
       expect(node.until(true, 140)).toBeDefined();
       expect(node.open()).toMatchObject([{ ...expected, sinceS: 120 }]);
       node.pass(240 - node.second);
@@ -133,12 +64,12 @@ describe("FaultLog", () => {
     ["2 % loss", every(50), "loss"],
     ["1 % loss", every(100), undefined],
   ])("applies its detection thresholds to: %s", (_name, behaviour, expected) => {
-    const node = new SimulatedNode({ b: behaviour, ...others }).pass(400);
+    const node = new JudgingNode({ b: behaviour, ...others }).pass(400);
     expect(node.faults().map(({ what }) => what)).toEqual(expected === undefined ? [] : [expected]);
   });
 
   test("reports nothing for a new link before 20 probes, and takes its first round-trip time as usual", () => {
-    const node = new SimulatedNode({ b: () => 80, c: lost, d: good, e: good });
+    const node = new JudgingNode({ b: () => 80, c: lost, d: good, e: good });
     expect([node.pass(19).faults("b"), node.faults("c")]).toEqual([[], []]);
     expect(node.pass(300).faults("b")).toEqual([]);
     expect(node.faults("c")).toMatchObject([{ what: "no-answer", sinceS: 0 }]);
@@ -149,9 +80,9 @@ describe("FaultLog", () => {
     ["silent", lost],
   ])("holds a fault back for a minute if most peers are %s at once, and keeps its true start", (_name, bad) => {
     const short = during(60, 110, bad);
-    expect(new SimulatedNode({ b: short, c: short, d: short }).pass(400).faults()).toEqual([]);
+    expect(new JudgingNode({ b: short, c: short, d: short }).pass(400).faults()).toEqual([]);
     const long = during(60, 400, bad);
-    const node = new SimulatedNode({ b: long, c: long, d: good });
+    const node = new JudgingNode({ b: long, c: long, d: good });
     expect(node.pass(119).faults()).toEqual([]);
     expect(node.pass(2).open()).toMatchObject([{ sinceS: 60 }]);
   });
@@ -159,15 +90,15 @@ describe("FaultLog", () => {
   test("reports no fault in an hour with 0.1 % loss", () => {
     const random = seededRandom(1);
     const chance: Behaviour = () => (random() < 0.001 ? undefined : 1 + random());
-    const node = new SimulatedNode({ b: chance, c: chance, d: chance, e: chance });
+    const node = new JudgingNode({ b: chance, c: chance, d: chance, e: chance });
     node.everyS = 5;
     node.pass(3_600);
     expect(["b", "c", "d", "e"].flatMap((peer) => node.faults(peer))).toEqual([]);
   });
 
-  test("keeps a start for each fault, and merges a fault that returns within two minutes", () => {
-    const node = new SimulatedNode({
-      b: (s) => (s >= 400 && s < 460 ? undefined : s >= 100 && s < 700 && !(s >= 200 && s < 250) ? 42 : 1),
+  test("keeps a start for each fault, and continues a fault that returns within half a minute", () => {
+    const node = new JudgingNode({
+      b: (s) => (s >= 400 && s < 460 ? undefined : s >= 100 && s < 700 && !(s >= 200 && s < 225) ? 42 : 1),
       ...others,
     });
     node.pass(455);
@@ -182,7 +113,7 @@ describe("FaultLog", () => {
   });
 
   test("keeps the earlier usual round-trip time while a link is slow", () => {
-    const node = new SimulatedNode({ b: during(60, 4_000, late), ...others });
+    const node = new JudgingNode({ b: during(60, 4_000, late), ...others });
     node.usualUs = 1_200;
     node.pass(120);
     node.usualUs = 42_000;
@@ -190,7 +121,7 @@ describe("FaultLog", () => {
   });
 
   test("begins no fault after its own node stalled, but still ends faults", () => {
-    const node = new SimulatedNode({ b: during(60, 120, late), c: during(120, 180, late), d: good });
+    const node = new JudgingNode({ b: during(60, 120, late), c: during(120, 180, late), d: good });
     node.pass(100).canJudge = false;
     node.pass(100);
     expect(node.faults("b")).toMatchObject([{ untilS: 120 }]);
@@ -198,22 +129,18 @@ describe("FaultLog", () => {
   });
 
   test("ends the faults of a link that was not probed for a while at its last evaluation", () => {
-    const { log } = new SimulatedNode({ b: during(60, 120, late), ...others }).pass(120);
-    const node = new SimulatedNode({ b: good, ...others }, log);
+    const { log } = new JudgingNode({ b: during(60, 120, late), ...others }).pass(120);
+    const node = new JudgingNode({ b: good, ...others }, log);
     node.second = 4_000;
     node.pass(1);
     expect(node.faults()).toMatchObject([{ what: "slow", sinceS: 60, untilS: 120 }]);
   });
 
   test("continues a fault after a restart, and drops the oldest faults and those older than a day", () => {
-    const before = new SimulatedNode({ b: during(60, 9_999, late), ...others }).pass(120);
-    const onDisk = before.log.faultsForLinkReport("b").map((fault) => ({ ...fault, untilMs: START_MS + 110 * MS }));
-    const node = new SimulatedNode({ b: late, ...others }, new FaultLog([["b", onDisk]]));
-    node.second = 140;
-    node.usualUs = 1_000;
-    expect(node.pass(25).open()).toMatchObject([{ what: "slow", sinceS: 60 }]);
+    const before = new JudgingNode({ b: during(60, 9_999, late), ...others }).pass(120);
+    expect(before.restarted(20).pass(25).open()).toMatchObject([{ what: "slow", sinceS: 60 }]);
 
-    const often = new SimulatedNode({ b: (s) => (s % 300 < 60 ? 42 : 1), ...others });
+    const often = new JudgingNode({ b: (s) => (s % 300 < 60 ? 42 : 1), ...others });
     Object.assign(often, { usualUs: 1_000, everyS: 5 });
     const starts = often
       .pass(3_200)
@@ -228,7 +155,7 @@ describe("FaultLog", () => {
     ["slow", 15],
     ["slight-delay", 5],
   ])("ends a %s fault after a day and takes the new round-trip time as usual", (what, ms) => {
-    const node = new SimulatedNode({ b: (second) => (second < 120 ? 1 : ms), ...others }).pass(240);
+    const node = new JudgingNode({ b: (second) => (second < 120 ? 1 : ms), ...others }).pass(240);
     expect(node.open()).toMatchObject([{ what, usualUs: 1_000 }]);
     // One probe in 100 s keeps the test quick.
     for (; node.second < 86_400 + 600; node.second += 99) node.pass(1);
@@ -283,9 +210,9 @@ describe("FaultLog", () => {
     ]);
   });
 
-  test("ends a slow fault when the delays become scattered, because they then come from a queue", () => {
-    const node = new SimulatedNode({
-      b: (s) => (s < 60 ? 1 : s < 120 ? 42 : s % 3 === 0 ? 1 : 30 + (s % 7) * 20),
+  test("ends a slow fault when only half of the replies are late", () => {
+    const node = new JudgingNode({
+      b: (s) => (s < 60 ? 1 : s < 120 ? 42 : s % 2 === 0 ? 1 : 30 + (s % 7) * 10),
       ...others,
     });
     expect(node.pass(120).open()).toMatchObject([{ what: "slow" }]);
@@ -295,8 +222,78 @@ describe("FaultLog", () => {
     expect(active).toContain("late-tail");
   });
 
+  test.each([40, 100])("gives a fault its own start if the link was good for %i s after an earlier one", (goodS) => {
+    const node = new JudgingNode({ b: (s) => (s < 60 || (s >= 200 && s < 200 + goodS) ? 1 : 42), ...others });
+    expect(node.pass(400).faults()).toMatchObject([{ sinceS: 200 + goodS }, { sinceS: 60, untilS: 200 }]);
+  });
+
+  test("signs an outage that reached its minimum length and ended between two judgements", () => {
+    const node = new JudgingNode({ b: during(61, 75, lost), ...others });
+    node.everyS = 5;
+    expect(node.pass(100).faults()).toEqual([{ what: "no-answer", lossRatio: 1, sinceS: 61, untilS: 75 }]);
+  });
+
+  test("does not hold back the outages of peers that Consul reports as failed", () => {
+    const probes = Array.from({ length: 20 }, (_, sequence): CountedProbe => {
+      return { outcome: "lost", sequence, sentAtMs: START_MS + sequence * MS };
+    });
+    const signed = (isDead: boolean): number => {
+      const log = new FaultLog();
+      log.updateFaults(
+        ["b", "c"].map((peer) => ({ peer, probes, isDead })),
+        START_MS + 20 * MS,
+        true,
+      );
+      return log.all(new Set(["b", "c"]), START_MS + 20 * MS).length;
+    };
+    expect([signed(true), signed(false)]).toEqual([2, 0]);
+  });
+
+  test.each([
+    ["a delay", late, "slow"],
+    ["a slight delay", () => 5, "slight-delay"],
+    ["spikes", (s: number) => (s % 5 === 0 ? 100 : 1), "late-tail"],
+    ["an outage", lost, "no-answer"],
+    ["interruptions", (s: number) => (s % 300 < 5 ? undefined : 1), "flapping"],
+  ])("keeps %s active at every moment after a restart, and ends it after a repair", (_name, bad, what) => {
+    const node = new JudgingNode({ b: during(300, 1_500, bad), ...others });
+    node.everyS = 5;
+    const [before] = node.pass(700).open();
+    const again = node.restarted(150).pass(5).restarted();
+    expect(again.states(500)).toEqual([what]);
+    expect(again.open()).toMatchObject([{ sinceS: 300, ...(before?.usualUs && { usualUs: 1_000 }) }]);
+    expect([again.log.watchedSinceMs("b"), again.log.watchedSinceMs("c")]).toEqual([START_MS, START_MS]);
+    expect(again.pass(750).open()).toEqual([]);
+  });
+
+  test("continues the flapping that release 0.3.1 saved without its interruptions", () => {
+    const node = new JudgingNode({ b: during(300, 1_000, (s) => (s % 300 < 5 ? undefined : 1)), ...others });
+    node.everyS = 5;
+    const again = node.pass(700).restarted(5, []);
+    expect(again.states(1_500)).toEqual(["flapping", ""]);
+    expect(again.faults()).toMatchObject([{ sinceS: 300, untilS: 905, interruptions: 3 }]);
+  });
+
+  test("ends a saved fault where it was cut short if the sidecar was stopped for long", () => {
+    const node = new JudgingNode({ b: during(60, 200, late), ...others }).pass(120).restarted(3_600);
+    expect(node.pass(1).faults()).toMatchObject([{ sinceS: 60, untilS: 120, isCutShort: true }]);
+  });
+
+  test("takes the start of a link from its stored baseline, once the link has enough probes", () => {
+    const log = new FaultLog();
+    const watchedAfter = (length: number) => {
+      const probes = Array.from({ length }, (_, sequence): CountedProbe => {
+        const reply = { outcome: "received", rttUs: MS, reflectorSequence: sequence, reordered: false } as const;
+        return { sequence, sentAtMs: START_MS + sequence * MS, ...reply };
+      });
+      log.updateFaults([{ peer: "b", probes, usualUs: MS, measuredSinceMs: 7 }], START_MS + length * MS, true);
+      return log.watchedSinceMs("b");
+    };
+    expect([watchedAfter(19), watchedAfter(20)]).toEqual([START_MS, 7]);
+  });
+
   test("forgets a peer that has not been probed for a day", () => {
-    const { log } = new SimulatedNode({ b: during(60, 120, late), ...others }).pass(120);
+    const { log } = new JudgingNode({ b: during(60, 120, late), ...others }).pass(120);
     const after = (seconds: number) => {
       log.updateFaults([], START_MS + (120 + seconds) * MS, true);
       return [log.watchedSinceMs("b"), log.faultsForLinkReport("b").length];

@@ -62,10 +62,25 @@ describe("LinkHistory", () => {
   test("returns the median as the baseline once it has three values", () => {
     const history = new LinkHistory();
     [400, 90_000, 420].forEach((p50Us, i) => {
-      expect(history.usualUs("a", "b")).toBeUndefined();
+      expect(history.baseline("a", "b")?.usualUs).toBeUndefined();
       history.add(AT_MS + i * HISTORY_STEP_MS, [["a", "b", { ...good, p50Us }]]);
     });
-    expect(history.usualUs("b", "a")).toEqual(near(420));
+    expect(history.baseline("b", "a")?.usualUs).toEqual(near(420));
+  });
+
+  test("does not follow a delay that grows for six hours, but learns a lower round-trip time", () => {
+    const baselineAfter = (p50UsOf: (step: number) => number) => {
+      const history = new LinkHistory();
+      for (let i = 0; i < 72; i += 1)
+        history.add(AT_MS + i * HISTORY_STEP_MS, [["a", "b", { ...good, p50Us: p50UsOf(i), p95Us: 2 * p50UsOf(i) }]]);
+      return history.baseline("a", "b");
+    };
+    expect(baselineAfter((step) => 80_000 + 500 * step)).toEqual({
+      usualUs: near(80_500),
+      spreadUs: near(80_500),
+      measuredSinceMs: (Math.floor(AT_MS / HISTORY_STEP_MS) + 1) * HISTORY_STEP_MS,
+    });
+    expect(baselineAfter((step) => (step < 10 ? 9_000 : 400))?.usualUs).toEqual(near(400));
   });
 
   test("keeps at most 8,000 links", () => {

@@ -88,6 +88,24 @@ describe("readObservations", () => {
       rmSync(folder, { recursive: true });
     }
   });
+
+  test("reads what the detectors remember of each link, and skips a link with an invalid value", () => {
+    const folder = mkdtempSync(join(tmpdir(), "observations-"));
+    const times = { sinceMs: NOW_MS, lastSinceMs: NOW_MS, untilMs: NOW_MS + 5_000, maxPeriodMs: 0, downMs: 5_000 };
+    const series = { cause: "own", count: 1, ...times } as const;
+    const link = { peer: "node-a", watchedSinceMs: NOW_MS, fastest: { usualUs: 300, spreadUs: 40 }, series: [series] };
+    const invalid = [
+      { ...link, watchedSinceMs: -1 },
+      { ...link, fastest: { usualUs: 1e12, spreadUs: 0 } },
+      { ...link, series: [{ ...series, sinceMs: 0.5 }] },
+    ];
+    try {
+      writeObservations(folder, { observations: [], faults: [], links: [...invalid, link] });
+      expect(readObservations(folder).links).toEqual([link]);
+    } finally {
+      rmSync(folder, { recursive: true });
+    }
+  });
 });
 
 describe("isSampledObserver", () => {

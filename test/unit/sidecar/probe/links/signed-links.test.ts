@@ -15,7 +15,7 @@ function bench() {
       peerRecords: { isAlive: () => true },
       intervalMs: 1_000,
       peers: 8,
-      baselineUs: () => undefined,
+      baselineOf: () => undefined,
       saved: {
         observations: [],
         faults: [],

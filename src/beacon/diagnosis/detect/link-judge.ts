@@ -1,0 +1,152 @@
+/**
+ * Runs the detectors on one link, and remembers what they need beyond its newest probes. fault-log.ts decides which of
+ * the results are signed. Pure.
+ */
+import { UNRESPONSIVE_AFTER_PROBES } from "../../quality/node-summary.js";
+import { type FaultCode, isNotInFuture, type LinkFault } from "../../records/record.js";
+import { type Baseline, isDelay, judgeDelay, recentBaseline } from "./delay.js";
+import { addInterruption, faultsOfSeries, type InterruptionSeries } from "./flapping.js";
+import { detectLoss, firstProbeAfterLoss, type ScanResult } from "./loss.js";
+import { detectInterruptions, detectOutage, firstProbeAfterOutage, type Interruption } from "./outages.js";
+import { type CountedProbe, isLost, MIN_PROBES } from "./probes.js";
+
+/** The link's stored history gives this baseline. Its oldest value was measured by `measuredSinceMs`. */
+export interface StoredBaseline extends Baseline {
+  measuredSinceMs: number;
+}
+
+/** The fields of its StoredBaseline are absent while the link has too little history. */
+export interface ProbedLink {
+  /** This is the other node's name. */
+  peer: string;
+  /** These are the link's newest regular probes, oldest first. */
+  probes: readonly CountedProbe[];
+  usualUs?: number | undefined;
+  spreadUs?: number;
+  measuredSinceMs?: number;
+  /** The field is absent if the link is not scanned. */
+  scan?: (ScanResult & { isSettled?: boolean }) | undefined;
+  /** The field is true if Consul reports the peer as failed, and it does not reply. */
+  isDead?: boolean;
+}
+
+/** A node keeps this for each link, also across a restart. */
+export interface LinkMemory {
+  watchedSinceMs: number;
+  /** The fastest recent replies so far serve as the baseline until the history has one. */
+  fastest?: Baseline | undefined;
+  series: readonly InterruptionSeries[];
+}
+
+export interface Judgement {
+  memory: LinkMemory;
+  baseline: Baseline | undefined;
+  /** The list has the faults that hold now, and those whose exact end is known. Any other fault ends now. */
+  faults: LinkFault[];
+  /** These interruptions have ended since the last judgement. */
+  interruptions: Interruption[];
+}
+
+const SCAN_FAULTS: ReadonlySet<FaultCode> = new Set([
+  "loss",
+  "slight-loss",
+  "dead-paths",
+  "lossy-paths",
+  "new-flows",
+  "large-packets",
+  "tcp",
+]);
+
+/** `known` has the link's faults of the last day, and `all` has the node's links, including this one. */
+export function judgeLink(
+  link: ProbedLink,
+  all: readonly ProbedLink[],
+  before: LinkMemory | undefined,
+  known: readonly LinkFault[],
+  nowMs: number,
+): Judgement {
+  const { probes } = link;
+  const active = known.filter(isActive);
+  const counted = (before?.series ?? []).filter(({ untilMs }) => isNotInFuture(untilMs, nowMs));
+  const others = all.filter((other) => other !== link).map((other) => other.probes);
+  const interruptions = detectInterruptions(probes, others).filter(({ sinceMs }) =>
+    counted.every(({ lastSinceMs }) => sinceMs > lastSinceMs),
+  );
+  const recent = recentBaseline(probes);
+  const hasBecomeUsual = known.some(({ untilMs, becameUsual }) => becameUsual === true && untilMs === nowMs);
+  const isFastest = hasBecomeUsual || (recent?.usualUs ?? Infinity) < (before?.fastest?.usualUs ?? Infinity);
+  const memory = {
+    watchedSinceMs: Math.min(
+      before?.watchedSinceMs ?? nowMs,
+      link.measuredSinceMs ?? nowMs,
+      probes[0]?.sentAtMs ?? nowMs,
+    ),
+    fastest: isFastest ? recent : before?.fastest,
+    series: interruptions.reduce(addInterruption, counted).filter((series) => !isPartOfLoss(series, known)),
+  };
+  // While a link is delayed, it keeps the usual round-trip time from before the delay.
+  const delay = active.find(isDelay);
+  const usualUs = delay?.usualUs ?? link.usualUs ?? memory.fastest?.usualUs;
+  const spreadUs = link.spreadUs ?? memory.fastest?.spreadUs ?? 0;
+  const baseline = usualUs === undefined ? undefined : { usualUs, spreadUs };
+  const faults = [
+    ...judgeOutage(link, active),
+    ...judgeLoss(link, known),
+    ...(baseline === undefined ? [] : judgeDelay(probesAfter(known.filter(isDelay), probes), baseline, delay, nowMs)),
+    ...faultsOfSeries(memory.series, nowMs),
+  ];
+  return { memory, baseline, faults, interruptions };
+}
+
+export function isActive({ untilMs }: LinkFault): boolean {
+  return untilMs === undefined;
+}
+
+/** A lossy link also loses several probes in a row. That is not flapping, unless the link was flapping already. */
+function isPartOfLoss({ cause, lastSinceMs }: InterruptionSeries, known: readonly LinkFault[]): boolean {
+  const isDuring = (code: FaultCode): boolean =>
+    known.some(
+      ({ what, sinceMs, untilMs = Infinity }) => what === code && sinceMs <= lastSinceMs && lastSinceMs < untilMs,
+    );
+  return cause !== "stall" && isDuring("loss") && !isDuring("flapping");
+}
+
+function judgeOutage({ probes, scan }: ProbedLink, active: readonly LinkFault[]): LinkFault[] {
+  const outage = active.find(({ what }) => what === "no-answer");
+  const reply = outage && firstProbeAfterOutage(probes.filter(({ sentAtMs }) => sentAtMs >= outage.sinceMs));
+  if (outage !== undefined && reply !== undefined) return [{ ...outage, untilMs: reply.sentAtMs }];
+  const found = detectOutage(probes);
+  // The TCP handshake shows that the peer is up, so this outage is reported even before there are MIN_PROBES probes.
+  if (found !== undefined && scan?.tcpPasses === true) return [{ ...found, tcpPasses: true }];
+  const fault = probes.length < MIN_PROBES ? outage : (found ?? outage);
+  return fault === undefined ? [] : [fault];
+}
+
+/** Returns the link's loss, and everything else that its scans have found. */
+function judgeLoss({ probes, scan }: ProbedLink, known: readonly LinkFault[]): LinkFault[] {
+  const scanned = scan?.faults ?? [];
+  // After a restart, a fault continues until the link has been measured well enough to end it.
+  if (probes.length < MIN_PROBES || scan?.isSettled === false) {
+    const resumed = known.filter((fault) => isActive(fault) && SCAN_FAULTS.has(fault.what));
+    if (probes.length < MIN_PROBES || resumed.length > 0) return [...scanned, ...resumed];
+  }
+  const losses = known.filter(({ what }) => what === "loss");
+  const loss = losses.find(isActive);
+  // The loss is not updated from probes to a node that has just died, because they would overstate it.
+  if (loss !== undefined && probes.slice(-UNRESPONSIVE_AFTER_PROBES).every(isLost)) return [loss, ...scanned];
+  if (scanned.some(({ what }) => what === "loss") || (scan?.isBursting === true && loss === undefined))
+    return [...scanned];
+  const found = scan === undefined ? detectLoss(probes, false) : detectLoss(probesAfter(losses, probes), true);
+  if (loss === undefined) return found === undefined ? [...scanned] : [...scanned, found];
+  const since = probes.filter(({ sentAtMs }) => sentAtMs >= loss.sinceMs);
+  const good =
+    scan === undefined ? firstProbeAfterLoss(since) : found ? undefined : since[1 + since.findLastIndex(isLost)];
+  if (good !== undefined) return [...scanned, { ...loss, untilMs: good.sentAtMs }];
+  return scan === undefined || found !== undefined ? [...scanned, found ?? loss] : [...scanned];
+}
+
+/** Returns the probes since the last of these faults ended, because earlier ones are no evidence for a new fault. */
+function probesAfter(faults: readonly LinkFault[], probes: readonly CountedProbe[]): readonly CountedProbe[] {
+  const fromMs = Math.max(0, ...faults.map(({ untilMs = 0 }) => untilMs));
+  return probes.filter(({ sentAtMs }) => sentAtMs >= fromMs);
+}
