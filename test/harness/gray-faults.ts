@@ -72,11 +72,10 @@ const frozen =
 const starved =
   (share: number): GrayFault["make"] =>
   (network, { host }) => {
-    network.impairment = ({ to }) => {
-      if (to !== host) return 0;
-      network.host(host).stateFields.stalledAtMs ??= network.time.nowMs();
-      return Math.max(0, 100 * (network.random() - share));
-    };
+    const waitMs = (): number => Math.max(0, 100 * (network.random() - share));
+    const starving: Impairment = ({ to }) => (to === host ? waitMs() : 0);
+    network.impairment = starving;
+    network.host(host).timerDelayMs = () => (network.impairment === starving ? waitMs() : 0);
   };
 
 const defineFault = (

@@ -2,8 +2,17 @@
 import { hasEnoughProbesToJudge } from "../quality/peer-measurements.js";
 import { type LinkView, measuredLinks } from "../quality/links.js";
 import type { NodeView } from "../trust/node-view.js";
-import { compareFindings, type Finding, findingsOf, isDecided, isFailedInConsul } from "./findings.js";
-import { compareIssues, linkKeyOf, type LinkIssue, linkIssueOf } from "./link-issue.js";
+import {
+  compareFindings,
+  type FaultsByLink,
+  faultsByLink,
+  type Finding,
+  findingsOf,
+  isFailedInConsul,
+  type SignedLinks,
+} from "./findings.js";
+import { compareKinds } from "./kinds.js";
+import { compareIssues, endsOf, type LinkIssue } from "./link-issue.js";
 import {
   type AcknowledgedFault,
   acknowledgedUntilMs,
@@ -14,7 +23,6 @@ import {
   type UnresponsiveHost,
   unresponsiveNodeFindings,
 } from "./members.js";
-import { endsOf, type LinkEndNames } from "./places.js";
 
 export interface DiagnosisInputs {
   nodes: readonly NodeView[];
@@ -46,89 +54,81 @@ export interface SuspectHost extends HostDetails, Omit<Finding, "scope" | "level
   node: string;
   worst: LinkIssue;
 }
-/**
- * The Consul check of a stopped sidecar turns critical within this time. If it still passes then, the sidecar is
- * running.
- */
-const MIN_UPTIME_MS = 20_000;
-
-export function diagnoseCluster({
-  nodes,
-  nowMs,
-  links = measuredLinks(nodes, nowMs),
-  badAfterMs,
-}: DiagnosisInputs): Diagnosis {
+export function diagnoseCluster(inputs: DiagnosisInputs): Diagnosis {
+  const { nodes, nowMs, links = measuredLinks(nodes, nowMs), badAfterMs } = inputs;
   const byName = new Map(nodes.map((view) => [view.name, view]));
   const { knownDown, ...members } = membersOf(nodes, nowMs);
-  const { present, missed } = members;
-  const known = new Map(knownDown.map((one) => [one.node, one]));
-  // Consul can report a node as failed because of its network, so the links of such a node are diagnosed too.
-  const failed = new Set(missed.filter(({ node }) => isFailedInConsul(byName.get(node))).map(({ node }) => node));
-  const isCounted = (name: string): boolean => present.has(name) || failed.has(name);
-  const isOwn = ([a, b]: LinkEndNames): boolean => present.has(a) && present.has(b);
-  const counted = links.filter(({ a, b }) => isCounted(a.name) && isCounted(b.name));
-  const hasRunSince = (node: string, sinceMs: number): boolean => hasSidecarRunSince(present.get(node), sinceMs, nowMs);
-  const signed = counted
-    .filter(hasEnoughProbesToJudge)
-    .flatMap((link) => withCurrentValue(linkIssueOf(link, { usualUs: link.estimateUs, badAfterMs, hasRunSince }), link))
-    .sort(compareIssues);
-  const issues = signed.filter((issue) => {
-    const ends = endsOf(issue).flatMap((node) => {
-      const untilMs = acknowledgedUntilMs(byName.get(node), nowMs);
-      return untilMs === undefined ? [] : [{ node, untilMs, what: issue.kind }];
-    });
-    for (const end of ends) if (!known.has(end.node)) known.set(end.node, end);
-    return ends.length === 0;
+  const { present } = members;
+  const isKnown = (node: string): boolean => acknowledgedUntilMs(byName.get(node), nowMs) !== undefined;
+  const signed = { nodes: byName, nowMs, badAfterMs };
+  // Consul can report a node as failed because of its network, so the links of such a node are judged too.
+  const failed = new Set(members.missed.map(({ node }) => node).filter((node) => isFailedInConsul(byName.get(node))));
+  const counted = linksBetween(links, (node) => present.has(node) || failed.has(node));
+  const faults = faultsByLink({ links: counted, ...signed });
+  const diagnosed = linksBetween(counted, (node) => !isKnown(node));
+  const ofPresent = linksBetween(diagnosed, (node) => present.has(node));
+
+  const findings = findingsOf({ links: ofPresent, ...signed }, faults);
+  const missed = withNetworkCauses(members.missed, failed, { links: diagnosed, ...signed }, faults);
+  const issues = ofPresent.flatMap((link) => faults.get(link)?.[0] ?? []).sort(compareIssues);
+  const own = linksBetween(counted, (node) => present.has(node));
+  return {
+    ...members,
+    missed,
+    findings: [...missed.flatMap(unresponsiveNodeFindings), ...findings].sort(compareFindings),
+    suspects: findings.flatMap(({ scope, level, nodes: [node = ""], worst, ...finding }) =>
+      scope === "host" && level === "bad" && worst
+        ? { node, worst, ...finding, ...hostDetailsOf(byName.get(node)) }
+        : [],
+    ),
+    bad: issues.filter(({ level }) => level === "bad"),
+    degraded: issues.filter(({ level }) => level === "degraded"),
+    known: [...knownDown, ...acknowledgedFaults(faults, byName, nowMs)],
+    links: own,
+    judged: own.filter((link) => faults.has(link) || isDecided(link)),
+  };
+}
+
+function linksBetween(links: readonly LinkView[], isIncluded: (node: string) => boolean): LinkView[] {
+  return links.filter(({ a, b }) => isIncluded(a.name) && isIncluded(b.name));
+}
+
+/** Returns whether the link has enough probes and neither end is still confirming a suspected fault. */
+function isDecided(link: LinkView): boolean {
+  return hasEnoughProbesToJudge(link) && link.fromA?.half.isUndecided !== true && link.fromB?.half.isUndecided !== true;
+}
+
+/** Returns the worst fault of each node that an operator has marked. */
+function acknowledgedFaults(faults: FaultsByLink, nodes: SignedLinks["nodes"], nowMs: number): AcknowledgedFault[] {
+  const worst = new Map<string, LinkIssue>();
+  for (const [issue] of faults.values())
+    for (const node of endsOf(issue)) if (compareKinds(issue, worst.get(node) ?? issue) <= 0) worst.set(node, issue);
+  return [...worst].flatMap(([node, { kind }]) => {
+    const untilMs = acknowledgedUntilMs(nodes.get(node), nowMs);
+    return untilMs === undefined ? [] : { node, untilMs, what: kind };
   });
-  const own = counted.filter(({ a, b }) => isOwn([a.name, b.name]));
-  const ownIssues = issues.filter((issue) => isOwn(endsOf(issue)));
-  const faultyPairs = new Set(signed.map(linkKeyOf));
-  const judged = own.filter((link) => isDecided(link) || faultyPairs.has(linkKeyOf({ from: link.a, to: link.b })));
-  const ofPresent = findingsOf({ links: own, issues: ownIssues, nodes: byName });
-  const withFailed = failed.size === 0 ? [] : findingsOf({ links: counted, issues, nodes: byName });
-  for (const host of missed) attachNetworkCause(host, withFailed, issues);
-  const findings = [...missed.flatMap(unresponsiveNodeFindings), ...ofPresent].sort(compareFindings);
-  const bad = ownIssues.filter(({ level }) => level === "bad");
-  const suspects = ofPresent.flatMap(({ scope, level, nodes: [node = ""], worst, ...finding }) =>
-    scope === "host" && level === "bad" && worst
-      ? [{ node, worst, ...finding, ...hostDetailsOf(byName.get(node)) }]
-      : [],
+}
+
+/** Adds `cause` to each running node that Consul reports as failed because of its network or a blocked port. */
+function withNetworkCauses(
+  missed: readonly UnresponsiveHost[],
+  failed: ReadonlySet<string>,
+  signed: SignedLinks,
+  faults: FaultsByLink,
+): readonly UnresponsiveHost[] {
+  const issues = failed.size === 0 ? [] : [...faults.values()].map(([worst]) => worst);
+  const endsWith = (isOutage: boolean) =>
+    new Set(issues.filter(({ kind }) => (kind === "no-answer") === isOutage).flatMap(endsOf));
+  const [silent, impaired] = [endsWith(true), endsWith(false)];
+  if (![...failed].some((node) => impaired.has(node))) return missed;
+  const causes = new Map(
+    findingsOf(signed, faults).flatMap((one) => (one.scope === "host" ? [[one.nodes[0], one]] : [])),
   );
-  const degraded = ownIssues.filter(({ level }) => level === "degraded");
-  return { ...members, findings, suspects, bad, degraded, known: [...known.values()], links: own, judged };
-}
-
-/** Replaces an active fault's worst value with the link's current value, so that the status line matches the tables. */
-function withCurrentValue(issue: LinkIssue | undefined, { rtt, lossRatio = 1 }: LinkView): LinkIssue[] {
-  if (issue === undefined) return [];
-  if (issue.untilMs !== undefined || lossRatio === 1) return [issue];
-  if (issue.kind === "slow" && rtt !== undefined && rtt.p50Us > (issue.usualUs ?? 0))
-    return [{ ...issue, rttUs: rtt.p50Us }];
-  return [issue.kind === "loss" && lossRatio > 0 ? { ...issue, lossRatio } : issue];
-}
-
-/**
- * Returns whether the node's sidecar has been running long enough since `sinceMs` to have replied to probes. After a
- * start or a stall, its peers' records still show the outage for some seconds.
- */
-function hasSidecarRunSince(view: NodeView | undefined, sinceMs: number, nowMs: number): boolean {
-  if (view?.state === undefined) return false;
-  const { issuedAtMs, stalledAtMs = 0, links = [] } = view.state.record;
-  const startedMs = Math.min(issuedAtMs, ...links.map(({ watchedSinceMs = Infinity }) => watchedSinceMs));
-  const hasSignedSince = issuedAtMs - sinceMs > MIN_UPTIME_MS / 2;
-  return nowMs - Math.max(startedMs, stalledAtMs, hasSignedSince ? 0 : sinceMs) > MIN_UPTIME_MS;
-}
-
-/**
- * Sets `host.cause` if Consul's gossip fails because of the node's network or a blocked port, although the node is
- * running.
- */
-function attachNetworkCause(host: UnresponsiveHost, findings: readonly Finding[], issues: readonly LinkIssue[]): void {
-  const cause = findings.find(({ scope, nodes }) => scope === "host" && nodes[0] === host.node);
-  if (cause === undefined || cause.kind === "no-answer" || cause.kind === "disputed") return;
-  // Only the faults `consul-port` and `some-paths` prove that the node is running. Others might date from before it
-  // died.
-  const isSilent = issues.some((issue) => issue.kind === "no-answer" && endsOf(issue).includes(host.node));
-  const needsReplies = cause.kind === "consul-port" || cause.kind === "some-paths";
-  if (host.what === "agent-down" || (needsReplies && !isSilent)) host.cause = cause;
+  return missed.map((host) => {
+    const cause = causes.get(host.node);
+    if (cause === undefined || cause.kind === "no-answer" || cause.kind === "disputed") return host;
+    // Only these two kinds prove that the node is running. Others might date from before it died.
+    const isReplying = (cause.kind === "consul-port" || cause.kind === "some-paths") && !silent.has(host.node);
+    return host.what === "agent-down" || isReplying ? { cause, ...host } : host;
+  });
 }

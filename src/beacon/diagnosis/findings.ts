@@ -1,26 +1,19 @@
 /**
- * Turns the faults that the ends of all links signed into findings, each with a kind, a location and a level. Every
- * output gets its findings from here, through verdict.ts. Pure.
+ * Turns the faults that the ends of links signed into findings, each with a kind, a place and a level. The verdict
+ * passes all links of the cluster, and the check "Network" those that its node can see. Pure.
  */
 import { hasEnoughProbesToJudge } from "../quality/peer-measurements.js";
 import type { LinkView } from "../quality/links.js";
 import { median } from "../quality/statistics.js";
 import type { NodeView } from "../trust/node-view.js";
 import { omitUndefined } from "../omit-undefined.js";
-import { compareKinds, type FindingKind, type FaultLevel, FAULT_CLASSIFICATION } from "./kinds.js";
-import { commonStartMs } from "./history/episodes.js";
-import {
-  type LinkEndNames,
-  endsOf,
-  isBlamedByEnoughPeers,
-  type LinkEvidence,
-  type FaultLocation,
-  locateFaults,
-  FAULT_SCOPES,
-} from "./places.js";
-import { compareIssues, linkKeyOf, type LinkIssue } from "./link-issue.js";
+import { stallsExplainDelay } from "./detect/stalls.js";
+import { commonStartMs, type Network, networkOf } from "./evidence.js";
+import { compareKinds, type FindingKind, type FaultLevel } from "./kinds.js";
+import { compareIssues, endsOf, type LinkIssue, linkIssuesOf } from "./link-issue.js";
+import { FAULT_SCOPES, type Place, type PlacedFault, placeFaults } from "./places.js";
 
-export interface Finding extends Omit<FaultLocation, "issues"> {
+export interface Finding extends Place {
   kind: FindingKind;
   level: FaultLevel;
   /** The fault began at this time, in Unix milliseconds. */
@@ -38,71 +31,60 @@ export interface Finding extends Omit<FaultLocation, "issues"> {
 }
 
 export type CauseHint =
-  /** The node's sidecar stalled or gets too little CPU time. */
+  /** The node's own stalls explain the delay. */
   | { type: "stalled"; node: string }
   /** The probes arrive, but their replies do not. */
   | { type: "replies-blocked" }
   /** The node receives probes from an address that belongs to no node. */
   | { type: "unknown-sender"; node: string; address: string };
 
-export interface LinksToDiagnose {
-  /** These are the links between the nodes that are being diagnosed. */
+export interface SignedLinks {
   links: readonly LinkView[];
-  /** The list has the worst fault of each faulty link. */
-  issues: readonly LinkIssue[];
+  /** The map has the nodes whose records were read. */
   nodes: ReadonlyMap<string, NodeView>;
+  nowMs: number;
+  /** A fault that ended after this time still counts as active. By default no ended fault does. */
+  badAfterMs?: number | undefined;
+  /** By default a node's zone and rack are those in its record. */
+  labelsOf?: Network["labelsOf"];
 }
 
+/** The map has the faults of each faulty link, worst first. */
+export type FaultsByLink = ReadonlyMap<LinkView, readonly [LinkIssue, ...LinkIssue[]]>;
+
+/**
+ * The Consul check of a stopped sidecar turns critical within this time. If it still passes then, the sidecar is
+ * running.
+ */
+const MIN_UPTIME_MS = 20_000;
 /**
  * A peer's link report shows whether probes still reach it only if the report's window ends this long after the outage
  * began.
  */
 const MIN_REPORT_AFTER_OUTAGE_MS = 10_000;
-/** All links that share a fault recover within this time of each other. */
-const RECOVERY_SPREAD_MS = 90_000;
-/** A sidecar that keeps stalling signs a new stall time at least this often. */
-const STALL_REPORT_INTERVAL_MS = 120_000;
 
-/** Returns whether the link has enough probes and neither end is still confirming a suspected fault. */
-export function isDecided(link: LinkView): boolean {
-  return hasEnoughProbesToJudge(link) && link.fromA?.half.isUndecided !== true && link.fromB?.half.isUndecided !== true;
+export function faultsByLink({ links, nodes, nowMs, badAfterMs }: SignedLinks): FaultsByLink {
+  const hasRunSince = (node: string, sinceMs: number): boolean => hasSidecarRunSince(nodes.get(node), sinceMs, nowMs);
+  const faults = new Map<LinkView, [LinkIssue, ...LinkIssue[]]>();
+  for (const link of links) {
+    const [worst, ...others] = hasEnoughProbesToJudge(link) ? linkIssuesOf(link, { badAfterMs, hasRunSince }) : [];
+    if (worst !== undefined) faults.set(link, [worst, ...others]);
+  }
+  return faults;
 }
 
-/** Returns the findings, worst first. */
-export function findingsOf(inputs: LinksToDiagnose): Finding[] {
-  const { links, issues, nodes } = inputs;
-  if (issues.length === 0) return [];
-  const byPair = new Map(issues.map((issue) => [linkKeyOf(issue), issue]));
-  const placesFor = (faulty: readonly LinkIssue[]): FaultLocation[] => {
-    const [mildest] = faulty.toSorted(compareKinds).slice(-1);
-    if (mildest === undefined) return [];
-    // A link reports only its worst fault, so a link with a worse fault might also have this kind. Only good links and
-    // links with a milder fault are evidence against it. A link without replies shows nothing.
-    const others = links.filter(({ a, b }) => {
-      const issue = byPair.get(linkKeyOf({ from: a, to: b }));
-      if (issue === undefined) return true;
-      return issue.kind !== mildest.kind && issue.kind !== "no-answer" && compareKinds(issue, mildest) > 0;
-    });
-    return locateFaults(collectLinkEvidence(faulty, others, nodes));
-  };
-  // Each kind is located separately first, so that a cluster-wide fault does not hide a node's fault of another kind.
-  const byKind = [...new Set(issues.map(({ kind }) => kind))].flatMap((kind) =>
-    placesFor(issues.filter((issue) => issue.kind === kind)),
-  );
-  // One node's links can also be bad in different ways, such as some dead and some lossy.
-  const isSingle = ({ scope }: FaultLocation): boolean => scope === "link";
-  const single = byKind.filter(isSingle).flatMap((place) => place.issues);
-  const mixed = placesFor(single.filter(isBad)).filter(({ scope }) => scope === "host");
-  const wide = [...byKind.filter((place) => !isSingle(place)), ...mixed];
-  const findings = worstLocationPerNode(wide, issues).map((place) => ({ place, finding: buildFinding(place, inputs) }));
-  // A finding explains a link's fault only if the finding's level is at least as bad as the link's.
-  const explained = new Set(
-    findings.flatMap(({ place, finding }) => place.issues.filter((one) => finding.level === "bad" || !isBad(one))),
-  );
-  const ofLinks = issues
-    .filter((issue) => !explained.has(issue))
-    .map((issue) => buildFinding({ scope: "link", nodes: endsOf(issue), issues: [issue] }, inputs));
-  return [...findings.map(({ finding }) => finding), ...ofLinks].sort(compareFindings);
+/** Returns the findings, worst first. `allFaults` can also have the faults of other links, which are ignored. */
+export function findingsOf({ links, nodes, nowMs, labelsOf }: SignedLinks, allFaults: FaultsByLink): Finding[] {
+  const faults = new Map<LinkView, readonly LinkIssue[]>();
+  for (const link of allFaults.size === 0 ? [] : links) {
+    const ofLink = allFaults.get(link);
+    if (ofLink !== undefined) faults.set(link, ofLink);
+  }
+  if (faults.size === 0) return [];
+  const network = networkOf(links, labelsOf ?? ((node) => nodes.get(node)?.state?.record ?? {}));
+  return placeFaults({ ...network, faults, atMs: nowMs })
+    .map((placed) => buildFinding(placed, nodes))
+    .sort(compareFindings);
 }
 
 /** Sorts the worst finding first: by level, and then by scope in the order host, cluster, boundary, link. */
@@ -116,123 +98,63 @@ export function compareFindings(a: Finding, b: Finding): number {
   );
 }
 
-function isBad({ level }: LinkIssue): boolean {
-  return level === "bad";
-}
-
-/** Collects the evidence for locating the fault of the `faulty` links. `others` are the links without that fault. */
-function collectLinkEvidence(
-  faulty: readonly LinkIssue[],
-  others: readonly LinkView[],
-  nodes: LinksToDiagnose["nodes"],
-): LinkEvidence {
-  const isDelay = faulty.every(({ kind }) => kind === "slow");
-  const sinceMs = faulty.reduce((first, issue) => Math.min(first, issue.sinceMs ?? Infinity), Infinity);
-  const isScanned = faulty.every(({ kind }) => SCAN_ONLY_KINDS.has(kind));
-  // A good link is evidence only if its measurements could have shown the fault.
-  const couldShow = ({ fromA, fromB }: LinkView): boolean =>
-    [fromA?.half, fromB?.half].some(
-      (half) =>
-        half !== undefined &&
-        half.sent > 0 &&
-        (!isDelay || (half.watchedSinceMs ?? 0) < sinceMs) &&
-        (!isScanned || half.scanned !== undefined),
-    );
-  // After a repair, links recover one by one. The first ones must not shift the blame to the nodes of the last ones.
-  const kinds = new Set(faulty.map(({ kind }) => kind));
-  const hasJustRecovered = ({ fromA, fromB }: LinkView): boolean =>
-    [fromA?.half, fromB?.half].some((half) =>
-      half?.faults?.some(
-        ({ what, untilMs = 0 }) =>
-          kinds.has(FAULT_CLASSIFICATION[what].kind) && untilMs > Math.max(sinceMs, half.endMs - RECOVERY_SPREAD_MS),
-      ),
-    );
-  const isGood = (link: LinkView): boolean => isDecided(link) && !hasJustRecovered(link);
-  const ends = ({ a, b }: LinkView): LinkEndNames => [a.name, b.name];
-  // The set has the directions ("FROM TO") in which no probes are sent.
-  const unprobed = new Set(
-    others.flatMap(({ a, b, probedBy }) =>
-      probedBy === "a" ? [`${b.name} ${a.name}`] : probedBy === "b" ? [`${a.name} ${b.name}`] : [],
-    ),
-  );
-  return {
-    faulty,
-    probes: (node, peer) => !unprobed.has(`${node} ${peer}`),
-    good: others.filter((link) => isGood(link) && couldShow(link)).map(ends),
-    undecided: others.filter((link) => hasEnoughProbesToJudge(link) && !isGood(link)).map(ends),
-    labelsOf: (node) => nodes.get(node)?.state?.record ?? {},
-  };
-}
-
-/** The regular probes cannot detect these kinds of faults. Only scans (many flows, large packets, TCP) can. */
-const SCAN_ONLY_KINDS: ReadonlySet<FindingKind> = new Set(["large-packets", "some-paths", "new-flows", "tcp"]);
-
-/**
- * Keeps one location for each faulty node, the one with the most bad links, and adds the node's other faulty links to
- * it.
- */
-function worstLocationPerNode(places: readonly FaultLocation[], issues: readonly LinkIssue[]): FaultLocation[] {
-  const taken = new Set(places.flatMap(({ scope, issues: own }) => (scope === "host" ? [] : own)));
-  const badLinks = ({ issues: own }: FaultLocation): number => own.filter(isBad).length;
-  const hosts = new Map<string | undefined, FaultLocation>();
-  for (const place of places.filter(({ scope }) => scope === "host").sort((a, b) => badLinks(b) - badLinks(a))) {
-    const [node = ""] = place.nodes;
-    const more = issues.filter((one) => endsOf(one).includes(node) && !taken.has(one) && !place.issues.includes(one));
-    if (!hosts.has(node)) hosts.set(node, { ...place, issues: [...place.issues, ...more] });
-  }
-  return [...places.filter(({ scope }) => scope !== "host"), ...hosts.values()];
-}
-
-/** Builds the finding for a location. Its kind is that of the location's first link issue. */
-function buildFinding({ issues, ...place }: FaultLocation, inputs: LinksToDiagnose): Finding {
-  const alike = issues.filter(({ kind }) => kind === issues[0]?.kind).sort(compareIssues);
-  const worst = alike[0] as LinkIssue;
-  const [node = ""] = place.nodes;
-  // A single node's report cannot make another node bad.
-  const level = place.scope === "host" && !isBlamedByEnoughPeers(node, issues, "bad") ? "degraded" : worst.level;
-  const times = alike.flatMap(({ sinceMs }) => sinceMs ?? []);
-  const sinceMs = times.length === 0 ? undefined : commonStartMs(times);
-  const hint = findCauseHint(place, worst.kind, alike, inputs);
-  const isFailed = place.scope === "host" && isFailedInConsul(inputs.nodes.get(node));
-  const kind =
-    worst.kind === "late-tail" && hint?.type === "stalled"
-      ? "host-stalled"
-      : worst.kind === "tcp" && isFailed
-        ? "consul-port"
-        : worst.kind;
-  const shareRatio = median(alike.map((issue) => issue.shareRatio));
-  return omitUndefined({ kind, level, ...place, sinceMs, links: issues.length, worst, shareRatio, hint });
-}
-
 export function isFailedInConsul(view: NodeView | undefined): boolean {
   return view?.fault?.what === "agent-down" || view?.fault?.what === "node-down";
 }
 
-function findCauseHint(
-  place: Omit<FaultLocation, "issues">,
-  kind: FindingKind,
-  issues: readonly LinkIssue[],
-  { links, nodes }: LinksToDiagnose,
-): CauseHint | undefined {
-  const sinceMs = issues[0]?.sinceMs ?? 0;
-  if (kind === "probe-port") {
-    for (const node of new Set(issues.flatMap(endsOf))) {
-      const address = nodes.get(node)?.state?.record.unknownSender;
-      if (address !== undefined) return { type: "unknown-sender", node, address };
-    }
-    const signers = new Map(issues.map((issue) => [linkKeyOf(issue), issue.signers.map(({ node }) => node)]));
-    const isArriving = links.some(({ a, b, fromA, fromB }) =>
-      signers.get(linkKeyOf({ from: a, to: b }))?.some((signer) => {
-        const { isReceiving, endMs = 0 } = (signer === a.name ? fromB : fromA)?.half ?? {};
-        return isReceiving === true && endMs > sinceMs + MIN_REPORT_AFTER_OUTAGE_MS;
-      }),
-    );
-    return isArriving ? { type: "replies-blocked" } : undefined;
-  }
+/**
+ * Returns whether the node's sidecar has been running long enough since `sinceMs` to have replied to probes. After a
+ * start or a stall, its peers' records still show the outage for some seconds.
+ */
+function hasSidecarRunSince(view: NodeView | undefined, sinceMs: number, nowMs: number): boolean {
+  if (
+    view?.state === undefined ||
+    view.alive === false ||
+    view.fault?.what === "sidecar-down" ||
+    isFailedInConsul(view)
+  )
+    return false;
+  const { issuedAtMs, stalledAtMs = 0, links = [] } = view.state.record;
+  const startedMs = Math.min(issuedAtMs, ...links.map(({ watchedSinceMs = Infinity }) => watchedSinceMs));
+  const hasSignedSince = issuedAtMs - sinceMs > MIN_UPTIME_MS / 2;
+  return nowMs - Math.max(startedMs, stalledAtMs, hasSignedSince ? 0 : sinceMs) > MIN_UPTIME_MS;
+}
+
+function buildFinding(placed: PlacedFault, nodes: SignedLinks["nodes"]): Finding {
+  const { place, level, issues, explained } = placed;
+  const worst = issues.reduce((one, other) => (compareIssues(other, one) < 0 ? other : one));
+  const alike = issues.filter(({ kind }) => kind === worst.kind);
+  const times = alike.flatMap(({ sinceMs }) => sinceMs ?? []);
+  const sinceMs = times.length === 0 ? undefined : commonStartMs(times);
+  const shareRatio = median(alike.map((issue) => issue.shareRatio));
+  const hint = worst.kind === "probe-port" ? findFirewallHint(placed, nodes) : findStallHint(place, alike, nodes);
+  let { kind } = worst;
+  if (kind === "late-tail" && hint !== undefined) kind = "host-stalled";
+  if (kind === "tcp" && place.scope === "host" && isFailedInConsul(nodes.get(place.nodes[0] ?? "")))
+    kind = "consul-port";
+  return omitUndefined({ kind, level, ...place, sinceMs, links: explained.size, worst, shareRatio, hint });
+}
+
+function findStallHint(place: Place, issues: readonly LinkIssue[], nodes: SignedLinks["nodes"]): CauseHint | undefined {
   if (place.scope !== "host" && place.scope !== "link") return undefined;
-  const node = place.nodes.find((name) => {
-    const { stalledAtMs = -Infinity, issuedAtMs = 0 } = nodes.get(name)?.state?.record ?? {};
-    return stalledAtMs >= Math.max(sinceMs, issuedAtMs - STALL_REPORT_INTERVAL_MS) - STALL_REPORT_INTERVAL_MS;
-  });
-  return node !== undefined && (kind === "late-tail" || kind === "slow") ? { type: "stalled", node } : undefined;
+  const delays = issues.filter(({ kind }) => kind === "late-tail" || kind === "slow");
+  const node = place.nodes.find(
+    (name) =>
+      delays.filter((delay) => stallsExplainDelay(delay, nodes.get(name)?.state?.record)).length * 2 > delays.length,
+  );
+  return node === undefined ? undefined : { type: "stalled", node };
+}
+
+function findFirewallHint({ issues, explained }: PlacedFault, nodes: SignedLinks["nodes"]): CauseHint | undefined {
+  for (const node of new Set(issues.flatMap(endsOf))) {
+    const address = nodes.get(node)?.state?.record.unknownSender;
+    if (address !== undefined) return { type: "unknown-sender", node, address };
+  }
+  const isArriving = [...explained].some(([{ a, fromA, fromB }, [issue]]) =>
+    issue?.signers.some(({ node }) => {
+      const { isReceiving, endMs = 0 } = (node === a.name ? fromB : fromA)?.half ?? {};
+      return isReceiving === true && endMs > (issue.sinceMs ?? 0) + MIN_REPORT_AFTER_OUTAGE_MS;
+    }),
+  );
+  return isArriving ? { type: "replies-blocked" } : undefined;
 }

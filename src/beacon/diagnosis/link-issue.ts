@@ -1,5 +1,5 @@
 /**
- * Determines the worst fault of one link from what its two ends signed. The web page, the commands and the alerts all
+ * Determines the faults of one link from what its two ends signed. The web page, the commands and the alerts all
  * use this result. Pure.
  */
 import { provesFalseReport } from "../quality/join.js";
@@ -10,8 +10,8 @@ import {
   type FindingKind,
   type FaultLevel,
   FAULT_CLASSIFICATION,
+  KINDS,
   type Release02FindingKind,
-  toRelease02FindingKind,
 } from "./kinds.js";
 
 export interface LinkIssue extends Omit<LinkFault, "what" | "sinceMs"> {
@@ -25,7 +25,7 @@ export interface LinkIssue extends Omit<LinkFault, "what" | "sinceMs"> {
   lossRatio: number;
   /** The fault began at this time, in Unix milliseconds. The field is absent if neither end signed a start. */
   sinceMs?: number;
-  /** The list names the ends that signed a fault of the link, each with the level of its worst fault. */
+  /** The list names the ends that signed this fault or one that it explains, each with the level that it signed. */
   signers: readonly { node: string; level: FaultLevel }[];
 }
 
@@ -33,8 +33,6 @@ export interface LinkIssue extends Omit<LinkFault, "what" | "sinceMs"> {
 type ReportedFault = Partial<Omit<LinkFault, "what">> & Pick<LinkIssue, "kind" | "level">;
 
 export interface LinkIssueOptions {
-  /** This usual round-trip time is needed only if both ends run release 0.1, which signs no faults. */
-  usualUs?: number | undefined;
   /**
    * A fault that ended after this time still counts as active, because it might be intermittent. An outage that has
    * ended never counts.
@@ -65,81 +63,97 @@ export function isSlow(rttUs: number, usualUs: number): boolean {
 }
 
 /**
- * Returns the link's worst fault, or undefined if it has none. If both nodes run release 0.1, which signs no faults,
- * the link's loss and round-trip time decide.
+ * Returns the link's faults, one for each kind, worst first. If both nodes run release 0.1, which signs no faults, the
+ * link's loss and round-trip time decide.
  */
-export function linkIssueOf(link: LinkView, options: LinkIssueOptions): LinkIssue | undefined {
-  const { a, b, fromA, fromB, rtt, lossRatio = 0, aToBLossRatio = 0, bToALossRatio = 0, probedBy } = link;
-  if (probedBy === undefined) return undefined;
+export function linkIssuesOf(link: LinkView, options: LinkIssueOptions): LinkIssue[] {
+  const { a, b, fromA, fromB, aToBLossRatio = 0, bToALossRatio = 0, probedBy } = link;
+  if (probedBy === undefined) return [];
   const isJudged = fromA?.half.faults !== undefined || fromB?.half.faults !== undefined;
-  const claims = [
-    ...[worstReportedFault(fromA, b, options), worstReportedFault(fromB, a, options)].flatMap((claim, i) =>
-      claim === undefined ? [] : [{ node: (i === 0 ? a : b).name, claim }],
-    ),
-    // A fault that is computed from both reports counts as signed by both ends.
-    ...[isJudged ? undefined : inferFaultFromValues(link, options.usualUs), faultFromDispute(link)].flatMap((claim) =>
-      claim === undefined ? [] : [a, b].map(({ name }) => ({ node: name, claim })),
-    ),
-  ].sort((x, y) => compareKinds(x.claim, y.claim) || (x.claim.sinceMs ?? 0) - (y.claim.sinceMs ?? 0));
-  const [worst] = claims;
-  if (worst === undefined) return undefined;
-  const isBack =
-    worst.claim.kind === "host-stalled"
-      ? worst.node === b.name
-      : aToBLossRatio === bToALossRatio
-        ? probedBy === "b"
-        : bToALossRatio > aToBLossRatio;
-  return {
-    what: toRelease02FindingKind(worst.claim.kind),
-    ...(isBack ? { from: b, to: a } : { from: a, to: b }),
-    lossRatio,
-    ...(rtt && { rttUs: rtt.p50Us }),
-    ...worst.claim,
-    signers: claims.map(({ node, claim }) => ({ node, level: claim.level })),
+  const isBack = aToBLossRatio === bToALossRatio ? probedBy === "b" : bToALossRatio > aToBLossRatio;
+  const claims: LinkIssue[] = [];
+  const claim = (fault: ReportedFault, ...signers: LinkNode[]): void => {
+    // A stall is signed by the node that waited for the replies.
+    const [from, to] = (fault.kind === "host-stalled" ? signers[0] === b : isBack) ? [b, a] : [a, b];
+    claims.push({
+      what: KINDS[fault.kind].release02,
+      from,
+      to,
+      ...withCurrentValues(fault, link),
+      signers: signers.map(({ name }) => ({ node: name, level: fault.level })),
+    });
   };
+  for (const fault of activeFaults(fromA, b, options)) claim(fault, a);
+  for (const fault of activeFaults(fromB, a, options)) claim(fault, b);
+  // A fault that is computed from both reports counts as signed by both ends.
+  for (const fault of [isJudged ? undefined : inferFaultFromValues(link), faultFromDispute(link)])
+    if (fault !== undefined) claim(fault, a, b);
+  return mergeClaims(claims);
+}
+
+/**
+ * Merges what the two ends of a link claim into one fault for each kind, worst first. The signer of a fault that
+ * another one explains away becomes a witness of that one, so that a node cannot hide behind a false explanation.
+ */
+export function mergeClaims<Claim extends LinkIssue>(claims: Claim[]): Claim[] {
+  if (claims.length < 2) return claims;
+  const sorted = claims.toSorted((x, y) => compareKinds(x, y) || (x.sinceMs ?? 0) - (y.sinceMs ?? 0));
+  const causeOf = (claim: Claim): Claim => {
+    const cause = sorted.find(
+      ({ kind, level, signers: [signer] }) =>
+        KINDS[claim.kind].explainedBy.includes(kind) && (level === "bad" || signer?.node === claim.signers[0]?.node),
+    );
+    return cause === undefined ? (sorted.find(({ kind }) => kind === claim.kind) ?? claim) : causeOf(cause);
+  };
+  const signersByCause = new Map<Claim, LinkIssue["signers"]>();
+  for (const claim of sorted) {
+    const cause = causeOf(claim);
+    signersByCause.set(cause, [...(signersByCause.get(cause) ?? []), ...claim.signers]);
+  }
+  return [...signersByCause].map(([cause, signers]) => Object.assign({}, cause, { signers })).sort(compareKinds);
 }
 
 /** Converts a fault that `from` signed for its link with `to` into a link issue. */
 export function issueFromFault({ what, ...fault }: LinkFault, from: LinkNode, to: LinkNode): LinkIssue {
   const { kind, level } = FAULT_CLASSIFICATION[what];
   const signers = [{ node: from.name, level }];
-  return { kind, level, what: toRelease02FindingKind(kind), from, to, lossRatio: 0, ...fault, signers };
+  return { kind, level, what: KINDS[kind].release02, from, to, lossRatio: 0, ...fault, signers };
 }
 
-/**
- * Drops outages and losses that overlap in time with a fault of some parallel paths (ECMP). They only mean that the
- * regular probes took a faulty path.
- */
-export function withoutFaultsCausedByBadPaths(faults: readonly LinkFault[]): LinkFault[] {
-  const paths = faults.filter(({ what }) => FAULT_CLASSIFICATION[what].kind === "some-paths");
-  const isExplained = ({ what, sinceMs, untilMs = Infinity }: LinkFault): boolean =>
-    (what === "no-answer" || what === "loss") &&
-    paths.some(({ untilMs: endMs = Infinity, ...path }) => endMs > sinceMs && path.sinceMs < untilMs);
-  return faults.filter((fault) => !isExplained(fault));
-}
-
-function worstReportedFault(
+function activeFaults(
   end: LinkEnd | undefined,
   peer: LinkNode,
   { badAfterMs = Infinity, hasRunSince }: LinkIssueOptions,
-): ReportedFault | undefined {
-  const active = (end?.half.faults ?? []).filter(
-    ({ what, untilMs, becameUsual }) =>
-      untilMs === undefined || (what !== "no-answer" && becameUsual !== true && untilMs > badAfterMs),
-  );
-  if (active.length === 0) return undefined;
-  const claims = withoutFaultsCausedByBadPaths(active).map(({ what, ...fault }): ReportedFault => {
-    const isBlocked = fault.tcpPasses === true && hasRunSince?.(peer.name, fault.sinceMs) === true;
-    return { ...fault, ...FAULT_CLASSIFICATION[what], ...(isBlocked && { kind: "probe-port" }) };
-  });
-  return claims.sort(compareKinds)[0];
+): ReportedFault[] {
+  return (end?.half.faults ?? [])
+    .filter(
+      ({ what, untilMs, becameUsual }) =>
+        untilMs === undefined || (what !== "no-answer" && becameUsual !== true && untilMs > badAfterMs),
+    )
+    .map(({ what, ...fault }): ReportedFault => {
+      const { kind, level } = FAULT_CLASSIFICATION[what];
+      const isBlocked = fault.tcpPasses === true && hasRunSince?.(peer.name, fault.sinceMs) === true;
+      return { kind: isBlocked ? "probe-port" : kind, level, ...fault };
+    });
+}
+
+/**
+ * A signed fault has its worst values. An active one gets the link's current values instead, so that sizes of the same
+ * moment are compared, and the status line matches the tables.
+ */
+function withCurrentValues(
+  fault: ReportedFault,
+  { rtt, lossRatio = 0 }: LinkView,
+): ReportedFault & { lossRatio: number } {
+  const issue = { lossRatio, ...(rtt && { rttUs: rtt.p50Us }), ...fault };
+  if (fault.untilMs !== undefined || lossRatio === 1) return issue;
+  if (fault.kind === "slow" && rtt !== undefined && rtt.p50Us > (fault.usualUs ?? 0)) issue.rttUs = rtt.p50Us;
+  if (fault.kind === "loss" && lossRatio > 0) issue.lossRatio = lossRatio;
+  return issue;
 }
 
 /** Judges a link by its values. This is needed only if both ends run release 0.1, which signs no faults. */
-function inferFaultFromValues(
-  { rtt, lossRatio = 0 }: LinkView,
-  usualUs: number | undefined,
-): ReportedFault | undefined {
+function inferFaultFromValues({ rtt, lossRatio = 0, estimateUs: usualUs }: LinkView): ReportedFault | undefined {
   if (rtt === undefined && lossRatio === 1) return FAULT_CLASSIFICATION["no-answer"];
   if (isLossy(lossRatio)) return FAULT_CLASSIFICATION.loss;
   return rtt && usualUs !== undefined && isSlow(rtt.p50Us, usualUs)
@@ -165,4 +179,8 @@ export function compareIssues(a: LinkIssue, b: LinkIssue): number {
 /** Returns a key that is the same for both directions of a link. */
 export function linkKeyOf({ from, to }: Pick<LinkIssue, "from" | "to">): string {
   return from.name < to.name ? `${from.name} ${to.name}` : `${to.name} ${from.name}`;
+}
+
+export function endsOf({ from, to }: Pick<LinkIssue, "from" | "to">): readonly [string, string] {
+  return [from.name, to.name];
 }

@@ -1,7 +1,8 @@
 /** Puts findings into words for all outputs: what is wrong, the figures that show it, and what to do. Pure. */
 import type { Finding } from "./findings.js";
 import { type FaultFigures, FINDING_KINDS, type FindingKind, KINDS } from "./kinds.js";
-import type { FaultLocation, BoundarySide } from "./places.js";
+import type { BoundarySide } from "./boundaries.js";
+import type { Place } from "./places.js";
 
 export { bytesText, percentText, timeText } from "../figure-text.js";
 
@@ -16,7 +17,7 @@ export const KIND_WORDS = Object.fromEntries(
 const MAX_LISTED_NODES = 3;
 
 /** Returns a text such as `node-3`, `node-1 → node-4`, `The line between zone a and zone b` or `The whole network`. */
-export function locationText({ scope, nodes, sides }: Pick<FaultLocation, "scope" | "nodes" | "sides">): string {
+export function locationText({ scope, nodes, sides }: Place): string {
   if (sides !== undefined) return `The line between ${sides.map(boundarySideText).join(" and ")}`;
   return scope === "cluster" ? "The whole network" : nodes.join(" → ");
 }

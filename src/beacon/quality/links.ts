@@ -102,6 +102,24 @@ export function measuredLinks(views: readonly NodeView[], nowMs: number): LinkVi
   return probedLinksBetween(collectReportingNodes(views, nowMs));
 }
 
+/** Returns the node's links to peers whose own records are not available. Each has only this node's report. */
+export function oneSidedLinks(
+  { name, state, alive }: NodeView,
+  isPeer: (node: string) => boolean,
+  nowMs: number,
+): LinkView[] {
+  if (state === undefined || alive === false) return [];
+  return (state.record.links ?? []).flatMap((half): LinkView[] => {
+    const ageMs = nowMs - half.endMs;
+    if (half.sent === 0 || !isPeer(half.peer) || ageMs > state.record.validityMs) return [];
+    const fromA = withProbeLoss({ half, ageMs }, undefined);
+    const fiveMinutes = worseWindowValues(fromA);
+    const ends = { a: { name, publicKey: state.key.hex }, b: { name: half.peer, publicKey: half.peerKey } };
+    const values = combineCurrentValues(fromA, undefined, fiveMinutes);
+    return [{ state: "unconfirmed", probedBy: "a", fromA, fiveMinutes, ageMs, ...ends, ...values }];
+  });
+}
+
 /** Counts the pairs of trusted nodes. If `node` is given, it counts only the pairs that include it. */
 export function countPairs(views: readonly NodeView[], node?: NodeView): number {
   const trusted = views.filter((view) => trustedKeyOf(view) !== undefined);

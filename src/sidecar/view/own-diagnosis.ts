@@ -2,7 +2,6 @@
  * Keeps the diagnosis of this node's network up to date (beacon/diagnosis/own-host.ts). It normally needs only the
  * node's own state. While this node or a peer reports a fault on a link between them, it also reads the peers' states.
  */
-import type { FindingKind } from "../../beacon/diagnosis/kinds.js";
 import { diagnoseHost, type HostDiagnosis, isBoundaryOrClusterFinding } from "../../beacon/diagnosis/own-host.js";
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
@@ -24,7 +23,7 @@ export interface OwnNetworkDiagnosis extends HostDiagnosis {
 export interface OwnDiagnosisDeps {
   clock: Pick<Clock, "nowMs" | "monoMs">;
   self: Pick<Self, "records"> & { cadence: Pick<Cadence, "publishIntervalMs"> };
-  peerRecords: Pick<PeerRecords, "nodes" | "isAlive" | "faultReporters" | "reread">;
+  peerRecords: Pick<PeerRecords, "nodes" | "records" | "isAlive" | "faultReporters" | "reread">;
 }
 
 /**
@@ -40,11 +39,8 @@ const MIN_READ_INTERVAL_MS = 9_500;
 const READ_INTERVAL_PER_NODE_MS = 250;
 /** For this long after this sidecar has restarted or stalled, its peers might still report it as unresponsive. */
 const RESTART_GRACE_MS = 30_000;
-/**
- * For this long after a widespread fault, no single node is blamed, because the last links to recover can have a node
- * in common by chance.
- */
-const RECOVERY_GRACE_MS = 60_000;
+/** This many nodes of the same rack are read, which is enough to show that the rack shares this node's fault. */
+const RACK_NEIGHBOURS_TO_READ = 2;
 
 export class OwnDiagnosis {
   /** The diagnosis is undefined while this sidecar publishes nothing. */
@@ -52,8 +48,6 @@ export class OwnDiagnosis {
   #peerStates: Awaited<ReturnType<PeerRecords["reread"]>> | undefined;
   #readAtMs = Number.NEGATIVE_INFINITY;
   #startedMs: number | undefined;
-  /** The map has the monotonic time at which each kind of finding last affected many nodes. */
-  readonly #widespreadAtMs = new Map<FindingKind, number>();
 
   constructor(private readonly deps: OwnDiagnosisDeps) {}
 
@@ -76,15 +70,30 @@ export class OwnDiagnosis {
       this.#peerStates = undefined;
       return;
     }
+    const isHit = reporters.length >= 2 || faulty.length * 2 > links.filter(({ sent }) => sent > 0).length;
     const isSuspect =
-      findings.some(({ scope }) => scope === "host") ||
-      (!findings.some(isBoundaryOrClusterFinding) &&
-        (reporters.length >= 2 || faulty.length * 2 > links.filter(({ sent }) => sent > 0).length));
+      findings.some(({ scope }) => scope === "host") || (isHit && !findings.some(isBoundaryOrClusterFinding));
     const usualMs = Math.max(MIN_READ_INTERVAL_MS, (peerRecords.nodes?.size ?? 0) * READ_INTERVAL_PER_NODE_MS);
     const intervalMs = isSuspect ? SUSPECT_READ_INTERVAL_MS : Math.min(usualMs, self.cadence.publishIntervalMs);
     if (clock.monoMs() - this.#readAtMs < intervalMs) return;
     this.#readAtMs = clock.monoMs();
-    this.#peerStates = await peerRecords.reread([...links.map(({ peer }) => peer), ...reporters], signal);
+    const peers = new Set([...reporters, ...links.map(({ peer }) => peer)]);
+    // The neighbours take the places of the last peers, so that no more records are read.
+    const wanted = new Set([...(isHit || isSuspect ? this.#rackNeighbours(own, peers) : []), ...peers]);
+    this.#peerStates = await peerRecords.reread([...wanted].slice(0, peers.size), signal);
+  }
+
+  /** Returns a few nodes of this node's rack, or else of its zone. In a large cluster none of them might be a peer. */
+  #rackNeighbours(own: NodeState, peers: ReadonlySet<string>): string[] {
+    const { peerRecords } = this.deps;
+    const label = own.rack === undefined ? "zone" : "rack";
+    return (own[label] === undefined ? [] : peerRecords.records())
+      .filter(
+        ({ record }) => record[label] === own[label] && record.node !== own.node && peerRecords.isAlive(record.node),
+      )
+      .map(({ record }) => record.node)
+      .sort((a, b) => Number(peers.has(b)) - Number(peers.has(a)))
+      .slice(0, RACK_NEIGHBOURS_TO_READ);
   }
 
   #diagnose(): OwnNetworkDiagnosis | undefined {
@@ -95,17 +104,16 @@ export class OwnDiagnosis {
     const { records = [], knownUntilMs = 0 } = this.#peerStates ?? {};
     const runsSinceMs = Math.max((this.#startedMs ??= nowMs), state.record.stalledAtMs ?? 0);
     const hasJustResumed = this.current?.state !== "bad" && Math.abs(nowMs - runsSinceMs) < RESTART_GRACE_MS;
+    const labelled = records.length === 0 ? [] : [...peerRecords.records(), ...records, state];
+    const labels = new Map(labelled.map(({ record }) => [record.node, record]));
     const diagnosis = diagnoseHost({
       own: toTrustedView(state),
       peers: records.filter(({ record }) => peerRecords.isAlive(record.node)).map(toTrustedView),
       isMember: (node) => peerRecords.nodes?.has(node) === true,
-      isEnding: (kind) =>
-        (hasJustResumed && (kind === "no-answer" || kind === "probe-port")) ||
-        clock.monoMs() - (this.#widespreadAtMs.get(kind) ?? Number.NEGATIVE_INFINITY) < RECOVERY_GRACE_MS,
+      labelsOf: (node) => labels.get(node) ?? {},
+      hasJustResumed,
       nowMs,
     });
-    for (const { kind } of diagnosis.findings.filter(isBoundaryOrClusterFinding))
-      this.#widespreadAtMs.set(kind, clock.monoMs());
     return { node: state.record.node, atMs: nowMs, isKnown: knownUntilMs > nowMs, ...diagnosis };
   }
 }

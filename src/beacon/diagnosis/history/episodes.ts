@@ -1,48 +1,112 @@
 /**
- * Builds episodes from the link faults that nodes signed. An episode is one period during which one link, node or part
- * of the network was faulty. Pure.
+ * Groups the signed faults of the last day into episodes. An episode is one period during which one link, node or part
+ * of the network had one kind of fault. Pure.
+ *
+ * The worst fault that no episode covers yet gives a moment, and the faults of that moment are placed as present ones
+ * are (moment.ts). Each fault that remains in the end is an episode of its link.
  */
-import type { FaultLocation } from "../places.js";
-import type { SignedFault } from "./signed-faults.js";
+import { groupBy } from "../../group-by.js";
+import { commonStartMs, DETECTION_SPREAD_MS, type ReportedLink } from "../evidence.js";
+import { compareKinds, type KindAndLevel } from "../kinds.js";
+import { endsOf } from "../link-issue.js";
+import type { Place } from "../places.js";
+import { type PastPlace, placeMoment } from "./moment.js";
+import type { SignedFault, SignedFaults } from "./signed-faults.js";
 
-export interface TimeSpan {
+interface TimeSpan {
   sinceMs: number;
   untilMs: number;
 }
 
-export interface Episode extends TimeSpan {
-  place: Omit<FaultLocation, "issues">;
+export interface Episode extends TimeSpan, KindAndLevel {
+  place: Place;
   /**
    * The episode's figures come from these signed faults. Faults that began much earlier or ended much later than the
    * rest are left out.
    */
   faults: readonly SignedFault[];
-  /** The set has the keys of all links that the episode explains, including those whose faults are not in `faults`. */
-  pairs: ReadonlySet<string>;
+  /** The set has all links that the episode explains, including those whose faults are not in `faults`. */
+  links: ReadonlySet<ReportedLink>;
 }
 
-/**
- * Link faults with a common cause begin and end within about this time of each other. Episodes with a shorter pause
- * between them are merged.
- */
-const SAME_FAULT_TOLERANCE_MS = 60_000;
+/** The nodes' clocks and probe times differ by up to this much. */
+const SAME_MOMENT_TOLERANCE_MS = 5_000;
+/** This limits the faults of all examined moments together. In a large cluster, only the worst and newest are placed. */
+const MAX_EXAMINED_FAULTS = 50_000;
 
-export function buildEpisode(place: Episode["place"], all: readonly SignedFault[]): Episode {
+export function episodesOf({ faults, network }: SignedFaults): Episode[] {
+  const worstFirst = faults.toSorted((a, b) => compareKinds(a, b) || b.untilMs - a.untilMs);
+  const byNode = new Map<string, SignedFault[]>();
+  for (const fault of faults)
+    for (const node of endsOf(fault)) if (byNode.get(node)?.push(fault) === undefined) byNode.set(node, [fault]);
+  const found = new EpisodeList();
+  const examinedAtMs = new Map<SignedFault, number>();
+  let examined = 0;
+  for (const fault of worstFirst) {
+    if (examined > MAX_EXAMINED_FAULTS) break;
+    const [span] = fault.isLasting ? [] : found.uncoveredSpans(fault);
+    if (span === undefined) continue;
+    const atMs = (span.sinceMs + span.untilMs) / 2;
+    const toleranceMs = Math.max(SAME_MOMENT_TOLERANCE_MS, span.untilMs - span.sinceMs) / 4;
+    if (Math.abs((examinedAtMs.get(fault) ?? Infinity) - atMs) < toleranceMs) continue;
+    const isActive = (other: SignedFault): boolean =>
+      overlapMs(other, { sinceMs: atMs, untilMs: atMs }) >= -SAME_MOMENT_TOLERANCE_MS;
+    // Only faults on links that share a node can have a common cause.
+    const isShared = endsOf(fault).some((node) =>
+      byNode.get(node)?.some((one) => one.link !== fault.link && isActive(one)),
+    );
+    if (!isShared) continue;
+    const concurrent = faults.filter(isActive);
+    examined += concurrent.length + faults.length / 100;
+    for (const other of concurrent) examinedAtMs.set(other, atMs);
+    for (const place of placeMoment(concurrent, network, atMs)) found.add(buildEpisode(place));
+  }
+  for (const alike of groupBy(worstFirst, ({ kind, level }) => `${kind} ${level}`))
+    for (const fault of alike.filter((one) => found.uncoveredSpans(one).length > 0)) {
+      const place = { scope: "link", nodes: endsOf(fault) } as const;
+      found.add(buildEpisode({ place, level: fault.level, faults: [fault], links: new Set([fault.link]) }));
+    }
+  return mergeEpisodes(found.all);
+}
+
+class EpisodeList {
+  readonly all: Episode[] = [];
+  /** A node's episode is listed under the node's name, because it also covers links that were not faulty at first. */
+  readonly #byLinkOrNode = new Map<ReportedLink | string, Episode[]>();
+
+  add(episode: Episode): void {
+    this.all.push(episode);
+    for (const key of episode.place.scope === "host" ? episode.place.nodes : episode.links)
+      if (this.#byLinkOrNode.get(key)?.push(episode) === undefined) this.#byLinkOrNode.set(key, [episode]);
+  }
+
+  /**
+   * Returns the parts of the fault's time that no episode covers. An episode of the same kind covers its own time and
+   * the time that links need to notice it. An episode of a worse kind covers the fault if it spans over half of it.
+   */
+  uncoveredSpans(fault: SignedFault): TimeSpan[] {
+    let spans: TimeSpan[] = [fault];
+    for (const episode of [fault.link, ...endsOf(fault)].flatMap((key) => this.#byLinkOrNode.get(key) ?? [])) {
+      const [order, sharedMs] = [compareKinds(episode, fault), overlapMs(fault, episode)];
+      if (order < 0 && sharedMs * 2 > fault.untilMs - fault.sinceMs) return [];
+      if (order !== 0 || sharedMs < -SAME_MOMENT_TOLERANCE_MS) continue;
+      spans = spans
+        .flatMap(({ sinceMs, untilMs }) => [
+          { sinceMs, untilMs: Math.min(untilMs, episode.sinceMs - DETECTION_SPREAD_MS) },
+          { sinceMs: Math.max(sinceMs, episode.untilMs + DETECTION_SPREAD_MS), untilMs },
+        ])
+        .filter(({ sinceMs, untilMs }) => sinceMs < untilMs);
+    }
+    return spans;
+  }
+}
+
+function buildEpisode({ place, level, faults: all, links }: PastPlace): Episode {
+  const { kind } = all.reduce((worst, fault) => (compareKinds(fault, worst) < 0 ? fault : worst));
   const sinceMs = commonStartMs(all.map((fault) => fault.sinceMs));
   const untilMs = commonEndMs(all);
   const within = all.filter((fault) => fault.sinceMs >= sinceMs && fault.untilMs <= untilMs);
-  const faults = within.length > 0 ? within : all;
-  return { place, faults, pairs: new Set(all.map(({ pair }) => pair)), sinceMs, untilMs };
-}
-
-/**
- * Returns when a fault of several links began, given each link's start. Starts long before the median are ignored,
- * because such a link had another fault then, for example one of the node at its other end.
- */
-export function commonStartMs(timesMs: readonly number[]): number {
-  const sorted = [...timesMs].sort((a, b) => a - b);
-  const medianMs = sorted[Math.floor(sorted.length / 2)] ?? 0;
-  return sorted.find((ms) => ms >= medianMs - SAME_FAULT_TOLERANCE_MS) ?? medianMs;
+  return { place, kind, level, faults: within.length > 0 ? within : all, links, sinceMs, untilMs };
 }
 
 /**
@@ -57,45 +121,33 @@ function commonEndMs(faults: readonly SignedFault[]): number {
   return -commonStartMs(recovered.map((fault) => -fault.untilMs));
 }
 
-/** Merges the episodes of one location that overlap or follow each other closely. */
-export function mergeEpisodes(episodes: readonly Episode[]): Episode[] {
+/** Merges the episodes of one place and kind that overlap or follow each other closely. */
+function mergeEpisodes(episodes: readonly Episode[]): Episode[] {
   return groupBy(episodes, locationKey).flatMap((ofLocation) => {
     const merged: Episode[] = [];
     for (const next of ofLocation.sort((a, b) => a.sinceMs - b.sinceMs)) {
       const last = merged.at(-1);
-      if (last === undefined || next.sinceMs > last.untilMs + SAME_FAULT_TOLERANCE_MS) merged.push(next);
+      if (last === undefined || next.sinceMs > last.untilMs + DETECTION_SPREAD_MS / 2) merged.push(next);
       else merged[merged.length - 1] = extendEpisode(last, next);
     }
     return merged;
   });
 }
 
-function locationKey({ place: { scope, nodes, sides } }: Episode): string {
-  return JSON.stringify([scope, sides?.map((side) => side.label ?? side.nodes) ?? [...nodes].sort()]);
+function locationKey({ kind, level, place: { scope, nodes, sides } }: Episode): string {
+  return JSON.stringify([kind, level, scope, sides?.map((side) => side.label ?? side.nodes) ?? [...nodes].sort()]);
 }
 
 function extendEpisode(earlier: Episode, later: Episode): Episode {
   return {
     ...earlier,
     faults: [...earlier.faults, ...later.faults],
-    pairs: new Set([...earlier.pairs, ...later.pairs]),
+    links: new Set([...earlier.links, ...later.links]),
     untilMs: Math.max(earlier.untilMs, later.untilMs),
   };
 }
 
 /** Returns how long two spans overlap. The result is negative if there is a gap between them. */
-export function overlapMs(a: TimeSpan, b: TimeSpan): number {
+function overlapMs(a: TimeSpan, b: TimeSpan): number {
   return Math.min(a.untilMs, b.untilMs) - Math.max(a.sinceMs, b.sinceMs);
-}
-
-/** Returns the groups in the order of their first items. No group is empty. */
-export function groupBy<T>(items: readonly T[], keyOf: (item: T) => string): [T, ...T[]][] {
-  const groups = new Map<string, [T, ...T[]]>();
-  for (const item of items) {
-    const key = keyOf(item);
-    const group = groups.get(key);
-    if (group === undefined) groups.set(key, [item]);
-    else group.push(item);
-  }
-  return [...groups.values()];
 }

@@ -3,35 +3,27 @@
  * times. past.ts builds the list of past faults from them. Pure.
  */
 import type { LinkFault, NodeState } from "../../records/record.js";
+import { omitUndefined } from "../../omit-undefined.js";
 import { isTrusted, type NodeView } from "../../trust/node-view.js";
-import type { LinkEndNames, HostLabels } from "../places.js";
-import { linkKeyOf, type LinkIssue, issueFromFault, withoutFaultsCausedByBadPaths } from "../link-issue.js";
+import { DETECTION_SPREAD_MS, type Network, networkOf, type ReportedLink } from "../evidence.js";
+import { FAULT_CLASSIFICATION, KINDS } from "../kinds.js";
+import { linkKeyOf, type LinkIssue, issueFromFault } from "../link-issue.js";
 
 /** The node `from` signed this fault. While the fault is active, `untilMs` is the current time. */
 export interface SignedFault extends LinkIssue {
   sinceMs: number;
   untilMs: number;
   isLasting: boolean;
-  /** This key identifies the link, and is the same for both of its ends. */
-  pair: string;
-}
-
-export interface ProbedPair {
-  ends: LinkEndNames;
-  /** At least one end has probed the link without a break since this time. */
-  watchedSinceMs: number;
+  /** The link has the reports that its ends sign now, if they still probe it. */
+  link: ReportedLink;
 }
 
 export interface SignedFaults {
   faults: readonly SignedFault[];
-  /** The probed links are keyed by `pair`. The map is empty if there is no fault. */
-  links: ReadonlyMap<string, ProbedPair>;
-  labelsOf: (node: string) => HostLabels;
+  network: Network;
 }
 
 const DAY_MS = 86_400_000;
-/** After an outage, a node needs this long to notice that a fault from before the outage has also ended. */
-const RECOVERY_DETECTION_LAG_MS = 60_000;
 
 /** Collects the last day's signed faults. Outages towards a node for which `isDown` returns true stay active. */
 export function signedFaultsOf(
@@ -44,8 +36,16 @@ export function signedFaultsOf(
   );
   const former = nodes.flatMap(({ formerStates = [] }) => formerStates.map((state) => [state.node, state] as const));
   const states = new Map([...former, ...current]);
-  const isGone = (node: string): boolean => !current.has(node) || isDown(node);
+  // A node whose record has expired cannot publish, but it still runs, and its peers still probe it.
+  const unpublished = new Set(nodes.filter(({ trust, alive }) => trust === "expired" && alive).map(({ name }) => name));
+  const isGone = (node: string): boolean => (!current.has(node) && !unpublished.has(node)) || isDown(node);
   const nodeOf = (name: string) => ({ name, publicKey: "" });
+  const links = new Map<string, ReportedLink>();
+  const linkOf = (node: string, peer: string): ReportedLink => {
+    const [a, b] = [nodeOf(node), nodeOf(peer)];
+    const key = linkKeyOf({ from: a, to: b });
+    return links.get(key) ?? (links.set(key, { a, b }).get(key) as ReportedLink);
+  };
   const faults = [...states].flatMap(([signer, state]) =>
     [...faultsByPeer(state)].flatMap(([peer, signed]) => {
       const [from, to] = [nodeOf(signer), nodeOf(peer)];
@@ -58,11 +58,11 @@ export function signedFaultsOf(
           ? endFaultAsUnobserved(fault, state.issuedAtMs)
           : fault;
       };
-      return withCorrectedEnds(withoutFaultsCausedByBadPaths(signed))
+      return withCorrectedEnds(withoutFaultsOfBadPaths(signed))
         .map(ended)
         .filter(({ untilMs = nowMs }) => untilMs >= nowMs - DAY_MS)
         .map((fault): SignedFault => ({
-          pair: linkKeyOf({ from, to }),
+          link: linkOf(signer, peer),
           ...issueFromFault(fault, from, to),
           sinceMs: fault.sinceMs,
           untilMs: fault.untilMs ?? Math.max(nowMs, fault.sinceMs),
@@ -70,14 +70,14 @@ export function signedFaultsOf(
         }));
     }),
   );
-  const links = new Map<string, ProbedPair>();
   for (const [node, { links: reports = [] }] of faults.length === 0 ? [] : states)
-    for (const { peer, sent, watchedSinceMs = 0 } of reports) {
-      const pair = linkKeyOf({ from: nodeOf(node), to: nodeOf(peer) });
-      if (sent > 0 && watchedSinceMs < (links.get(pair)?.watchedSinceMs ?? Infinity))
-        links.set(pair, { ends: [node, peer], watchedSinceMs });
+    for (const report of reports.filter(({ sent }) => sent > 0)) {
+      const link = linkOf(node, report.peer);
+      // That a link is undecided now says nothing about the past.
+      const half = report.isUndecided ? omitUndefined({ ...report, isUndecided: undefined }) : report;
+      link[link.a.name === node ? "fromA" : "fromB"] = { half };
     }
-  return { faults, links, labelsOf: (node) => states.get(node) ?? {} };
+  return { faults, network: networkOf(links.values(), (node) => states.get(node) ?? {}) };
 }
 
 /** Groups the state's faults by peer name, with the most recently begun fault first. */
@@ -89,6 +89,15 @@ export function faultsByPeer({ links = [], otherFaults = [] }: NodeState): Map<s
   for (const { peer, fault } of otherFaults) add(peer, fault);
   for (const faults of byPeer.values()) faults.sort((a, b) => b.sinceMs - a.sinceMs);
   return byPeer;
+}
+
+/** Drops the faults that only mean that the regular probes took one of the bad paths that a scan found at that time. */
+function withoutFaultsOfBadPaths(faults: readonly LinkFault[]): LinkFault[] {
+  const paths = faults.filter(({ what }) => FAULT_CLASSIFICATION[what].kind === "some-paths");
+  const isExplained = ({ what, sinceMs, untilMs = Infinity }: LinkFault): boolean =>
+    KINDS[FAULT_CLASSIFICATION[what].kind].explainedBy.includes("some-paths") &&
+    paths.some(({ untilMs: endMs = Infinity, ...path }) => endMs > sinceMs && path.sinceMs < untilMs);
+  return faults.filter((fault) => !isExplained(fault));
 }
 
 /**
@@ -108,7 +117,7 @@ function withCorrectedEnds(faults: readonly LinkFault[]): LinkFault[] {
       (one) =>
         sinceMs <= one.sinceMs &&
         one.sinceMs < untilMs &&
-        untilMs <= (one.untilMs ?? Infinity) + RECOVERY_DETECTION_LAG_MS,
+        untilMs <= (one.untilMs ?? Infinity) + DETECTION_SPREAD_MS / 2,
     );
     return [outage === undefined ? fault : endFaultAsUnobserved(withoutEndTime(fault), outage.sinceMs)];
   });

@@ -116,8 +116,8 @@ describe("findingsOf: faulty nodes", () => {
 
   test("blames a node even if it signs its own links as undecided", () => {
     const reportOf = (from: number, to: number): ReportOverrides =>
-      from === 1 ? { isUndecided: true } : to === 1 && from <= 3 ? LOSS : undefined;
-    expect(found(cluster(6, reportOf))).toEqual(["bad host: h1 loses packets."]);
+      from === 1 ? { isUndecided: true } : to === 1 && from <= 4 ? LOSS : undefined;
+    expect(found(cluster(8, reportOf))).toEqual(["bad host: h1 loses packets."]);
   });
 
   test("does not blame the node whose links recover last from a cluster-wide fault", () => {
@@ -142,15 +142,95 @@ describe("findingsOf: faulty nodes", () => {
   });
 });
 
+describe("findingsOf: several faults at once", () => {
+  const delay = (ms: number) => signs(ms < 10 ? "slight-delay" : "slow", { rttUs: 300 + ms * 1_000, usualUs: 300 });
+  const loss = (percent: number) => signs(percent < 0.75 ? "slight-loss" : "loss", { lossRatio: percent / 100 });
+  const zones = (host: number) => ({ zone: host <= 4 ? "a" : "b" });
+  const isAcross = (from: number, to: number): boolean => from <= 4 !== to <= 4;
+
+  test("keeps a node degraded although its links to two bad nodes are bad", () => {
+    const nodes = cluster(
+      8,
+      (from, to) => ofHost(5, delay(30))(from, to) ?? ofHost(6, delay(30))(from, to) ?? ofHost(3, delay(3.7))(from, to),
+    );
+    expect(found(nodes)).toEqual(["bad host: h5 is slow.", "bad host: h6 is slow.", "degraded host: h3 is slow."]);
+  });
+
+  test.each([
+    [4, loss(40), loss(1.2), ["bad host: h2 loses packets.", "bad cluster: The whole network loses packets."]],
+    [12, loss(25), loss(3), ["bad host: h2 loses packets.", "bad cluster: The whole network loses packets."]],
+    [8, delay(200), delay(3.7), ["bad host: h2 is slow.", "degraded cluster: The whole network is slow."]],
+    [8, delay(300), delay(20), ["bad host: h2 is slow.", "bad cluster: The whole network is slow."]],
+    [8, loss(20), loss(12), ["bad cluster: The whole network loses packets."]],
+  ])("names a node beside the cluster only if it is far worse: case %#", (size, ofNode, ofAll, expected) => {
+    expect(found(cluster(size, (from, to) => ofHost(2, ofNode)(from, to) ?? ofAll))).toEqual(expected);
+  });
+
+  test.each([
+    [0.2, "degraded"],
+    [2, "bad"],
+  ])("names a node that loses 15 %% beside a line that loses %d %%, which keeps its own level", (percent, level) => {
+    const reportOf = (from: number, to: number) =>
+      ofHost(1, loss(15))(from, to) ?? (isAcross(from, to) ? loss(percent) : undefined);
+    expect(found(cluster(8, reportOf, zones))).toEqual([
+      "bad host: h1 loses packets.",
+      `${level} boundary: The line between zone a and zone b loses packets.`,
+    ]);
+  });
+
+  test("names a link that is far worse than the cluster's fault", () => {
+    expect(found(cluster(6, (from, to) => loss(from * to === 2 ? 50 : 1)))).toEqual([
+      "bad cluster: The whole network loses packets.",
+      "bad link: h1 → h2 loses packets.",
+    ]);
+  });
+
+  test.each([4, 5, 8])("does not blame a node for one faulty link and one lie: %i nodes", (size) => {
+    const nodes = cluster(size, (from, to) => (from * to === 2 || (from === 3 && to === 1) ? LOSS : undefined));
+    expect(found(nodes)).toEqual(["bad link: h1 → h2 loses packets.", "bad link: h1 → h3 loses packets."]);
+  });
+
+  test("blames a node whose links are bad in different ways", () => {
+    const kinds = [LOSS, signs("no-answer"), signs("flapping")];
+    const nodes = cluster(7, (from, to) => ofHost(1, kinds[(from + to) % 3])(from, to));
+    expect(found(nodes)).toEqual(["bad host: h1 does not answer."]);
+  });
+
+  test.each(["lossy-paths", "dead-paths"] as const)("blames a lossy node that signs %s as the cause", (what) => {
+    const nodes = cluster(5, (from, to) => (from === 1 ? signs(what) : to === 1 ? LOSS : undefined));
+    expect(json(nodes).findings).toMatchObject([{ scope: "host", level: "bad", nodes: ["h1"] }]);
+  });
+
+  test("names the slow node if all links began after its delay, but are far faster", () => {
+    const young = { watchedSinceMs: NOW_MS - 30_000, rtt: { minUs: 300, p50Us: 300, p95Us: 300, p99Us: 300 } };
+    expect(found(cluster(8, (from, to) => ofHost(3, delay(30))(from, to) ?? young))).toEqual(["bad host: h3 is slow."]);
+  });
+
+  test("does not blame the cluster while most links are still new", () => {
+    const nodes = cluster(5, (from, to) => (from + to <= 5 ? LOSS : { sent: 5, received: 5 }));
+    expect(json(nodes).findings.map(({ scope }) => scope)).toEqual(Array(4).fill("link"));
+  });
+});
+
 describe("findingsOf: self-reported hints", () => {
-  const stalled = (host: number) => (host === 2 ? { stalledAtMs: NOW_MS - 5_000 } : undefined);
+  const stalled = (host: number) =>
+    host === 2 ? { stalledAtMs: NOW_MS - 5_000, stalls: { shareRatio: 0.7, delayUs: 40_000 } } : undefined;
 
   test("ignores a self-reported stall that no peer sees", () => {
     expect(json(cluster(4, () => undefined, stalled))).toMatchObject({ level: "good", findings: [] });
   });
 
+  test.each([
+    [{ shareRatio: 0.3, delayUs: 40_000 }, "h2 stalls."],
+    [{ shareRatio: 0.01, delayUs: 16_000 }, "h2 delays some packets."],
+  ])("blames late replies on the node's stalls only if those explain them: %o", (stalls, text) => {
+    const late = signs("late-tail", { rttUs: 45_000, usualUs: 500, shareRatio: 0.3 });
+    const nodes = cluster(4, ofHost(2, late), (host) => (host === 2 ? { ...stalled(2), stalls } : undefined));
+    expect(found(nodes)).toEqual([`degraded host: ${text}`]);
+  });
+
   test("changes the advice but not the level for a slow node that reports a stall", () => {
-    const { findings } = json(cluster(4, ofHost(2, signs("slow")), stalled));
+    const { findings } = json(cluster(4, ofHost(2, signs("slow", { rttUs: 45_000, usualUs: 500 })), stalled));
     expect(findings).toMatchObject([
       { kind: "slow", level: "bad", advice: expect.stringContaining("processor of h2") },
     ]);

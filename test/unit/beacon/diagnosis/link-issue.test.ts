@@ -1,5 +1,5 @@
 import type { LinkView } from "../../../../src/beacon/quality/links.js";
-import { compareIssues, type LinkIssue, linkIssueOf } from "../../../../src/beacon/diagnosis/link-issue.js";
+import { compareIssues, type LinkIssue, linkIssuesOf } from "../../../../src/beacon/diagnosis/link-issue.js";
 
 const end = (name: string) => ({ name, publicKey: name });
 const link = (a: string, b: string, more: Partial<LinkView> = {}): LinkView => ({
@@ -15,7 +15,7 @@ const link = (a: string, b: string, more: Partial<LinkView> = {}): LinkView => (
 });
 const { rtt: _, ...unanswered } = link("n1", "n2", { lossRatio: 1, aToBLossRatio: 1 });
 
-describe("linkIssueOf", () => {
+describe("linkIssuesOf", () => {
   test.each<[string, LinkView, number | undefined, Partial<LinkIssue> | undefined]>([
     ["good", link("n1", "n2"), 400, undefined],
     ["a little loss", link("n1", "n2", { lossRatio: 0.01 }), 400, undefined],
@@ -48,7 +48,7 @@ describe("linkIssueOf", () => {
     ["only their medians differ", link("n1", "n2", { state: "disputed", reason: "rtt-apart" }), undefined, undefined],
     ["estimated: nobody measures it", { a: end("n1"), b: end("n2"), state: "estimated" }, 400, undefined],
   ])("judges a link without signed faults by its values: %s", (_name, given, usualUs, expected) => {
-    const found = linkIssueOf(given, { usualUs });
+    const [found] = linkIssuesOf({ ...given, ...(usualUs && { estimateUs: usualUs }) }, {});
     if (expected === undefined) expect(found).toBeUndefined();
     else expect(found).toMatchObject(expected);
   });
@@ -84,15 +84,13 @@ describe("compareIssues", () => {
   });
 });
 
-describe("linkIssueOf: signed faults", () => {
+describe("linkIssuesOf: signed faults", () => {
   test("uses the ends' active faults instead of the five-minute values", () => {
     const ended = { half: { faults: [{ what: "loss", sinceMs: 1_000, untilMs: 2_000 }] } };
     const now = { half: { faults: [{ what: "slow", sinceMs: 5_000, rttUs: 41_000, usualUs: 500 }] } };
     const lossy = { lossRatio: 0.12, aToBLossRatio: 0.12 };
-    expect(linkIssueOf(link("n1", "n2", { ...lossy, fromA: ended } as never), { usualUs: 400 })).toBeUndefined();
-    expect(
-      linkIssueOf(link("n1", "n2", { ...lossy, fromA: ended, fromB: now } as never), { usualUs: 400 }),
-    ).toMatchObject({
+    expect(linkIssuesOf(link("n1", "n2", { ...lossy, fromA: ended } as never), {})).toEqual([]);
+    expect(linkIssuesOf(link("n1", "n2", { ...lossy, fromA: ended, fromB: now } as never), {})[0]).toMatchObject({
       what: "slow",
       sinceMs: 5_000,
       rttUs: 41_000,

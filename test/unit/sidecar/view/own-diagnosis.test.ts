@@ -51,6 +51,7 @@ class Diagnoses {
     let listed = { atMs: -Infinity, accusers: [] as string[] };
     const peerRecords: OwnDiagnosisDeps["peerRecords"] = {
       nodes: new Map(hosts.map(({ name }) => [name, { keyId: "", contact: "", ports: "", draws: [] }])),
+      records: () => hosts.flatMap(stateOf),
       isAlive: (node) => hosts.find(({ name }) => name === node)?.isFailed === false,
       faultReporters: () => {
         if (clock.monoMs() - listed.atMs < 15_000) return listed.accusers;

@@ -1,0 +1,126 @@
+/**
+ * Says what each link shows about one fault: whether it has the fault, is known not to have it, or cannot tell. The
+ * verdict, the check "Network" and the history all weigh their links here. Pure.
+ */
+import { MIN_PROBES_TO_JUDGE_LINK } from "../quality/peer-measurements.js";
+import type { SignedLinkReport } from "../records/record.js";
+import { FAULT_CLASSIFICATION, type FindingKind, KINDS } from "./kinds.js";
+import type { LinkIssue } from "./link-issue.js";
+
+/** A link has the reports that its ends signed. A LinkView is one. */
+export interface ReportedLink {
+  a: { name: string };
+  b: { name: string };
+  fromA?: { half: SignedLinkReport } | undefined;
+  fromB?: { half: SignedLinkReport } | undefined;
+}
+
+export interface HostLabels {
+  zone?: string | undefined;
+  rack?: string | undefined;
+}
+
+export interface Network {
+  linksByNode: ReadonlyMap<string, readonly ReportedLink[]>;
+  labelsOf(node: string): HostLabels;
+}
+
+export interface Evidence extends Network {
+  /** The map has the faults of each faulty link at `atMs`, one for each kind. */
+  faults: ReadonlyMap<ReportedLink, readonly LinkIssue[]>;
+  atMs: number;
+}
+
+/**
+ *   faulty    The link has the fault.
+ *   good      The link was tested for the fault, and does not have it, or has a far smaller one.
+ *   unclear   The link may have the fault: it is being examined, has a somewhat smaller one, or has just recovered.
+ *   untested  The link is too new to have shown the fault, or has not had the test for it.
+ *   later     The link began after the moment in question, which lies in the past.
+ *   excused   Another cause explains the link's state, so the link says nothing about this fault.
+ */
+export type LinkState = "faulty" | "good" | "unclear" | "untested" | "later" | "excused";
+
+/** One round tries to place faults of about the same kind and size. */
+export interface Round extends Network {
+  /** The map has the links with such a fault that no place explains yet. */
+  faulty: ReadonlyMap<ReportedLink, LinkIssue>;
+  stateOf(link: ReportedLink): LinkState;
+}
+
+/** The links that share a fault notice its beginning, and its end, within this time of each other. */
+export const DETECTION_SPREAD_MS = 120_000;
+/** A fault is far worse than another if it is this many times as large. Chance does not separate estimates so far. */
+export const FAR_WORSE_FACTOR = 4;
+
+export function networkOf(links: Iterable<ReportedLink>, labelsOf: Network["labelsOf"]): Network {
+  const linksByNode = new Map<string, ReportedLink[]>();
+  const add = (node: string, link: ReportedLink): void =>
+    void (linksByNode.get(node)?.push(link) ?? linksByNode.set(node, [link]));
+  for (const link of links) {
+    add(link.a.name, link);
+    add(link.b.name, link);
+  }
+  return { linksByNode, labelsOf };
+}
+
+/**
+ * Returns when a fault of several links began, given each link's start. Starts long before the median are ignored,
+ * because such a link had another fault then, for example one of the node at its other end.
+ */
+export function commonStartMs(timesMs: readonly number[]): number {
+  const sorted = Float64Array.from(timesMs).sort();
+  const medianMs = sorted[Math.floor(sorted.length / 2)] ?? 0;
+  return sorted.find((ms) => ms >= medianMs - DETECTION_SPREAD_MS / 2) ?? medianMs;
+}
+
+export function peerOf({ a, b }: ReportedLink, node: string): string {
+  return a.name === node ? b.name : a.name;
+}
+
+export function sizeOf(fault: LinkIssue): number {
+  return KINDS[fault.kind].sizeOf?.(fault) ?? 1;
+}
+
+/** This describes the fault that a round looks for. Without a kind, any bad fault counts. */
+export interface SoughtFault {
+  kind: FindingKind | undefined;
+  size: number;
+  sinceMs: number;
+}
+
+/** Returns what a link without the sought fault shows about it. */
+export function weighLink(link: ReportedLink, sought: SoughtFault, { faults, atMs }: Evidence): LinkState {
+  const { kind, size, sinceMs } = sought;
+  for (const fault of faults.get(link) ?? []) {
+    if (kind !== undefined && KINDS[kind].explainedBy.includes(fault.kind)) return "excused";
+    if (fault.kind === kind && sizeOf(fault) * FAR_WORSE_FACTOR > size) return "unclear";
+  }
+  let state: LinkState = "later";
+  for (const report of [link.fromA?.half, link.fromB?.half]) {
+    if (report === undefined || report.sent === 0 || (report.watchedSinceMs ?? 0) > atMs) continue;
+    // After a repair, links recover one by one. The first ones must not shift the blame to the nodes of the last ones.
+    const hasJustRecovered = report.faults?.some(
+      ({ what, untilMs = 0 }) =>
+        untilMs > Math.max(sinceMs, atMs - DETECTION_SPREAD_MS) &&
+        untilMs <= atMs &&
+        FAULT_CLASSIFICATION[what].kind === (kind ?? FAULT_CLASSIFICATION[what].kind),
+    );
+    if (report.isUndecided === true || hasJustRecovered === true) return "unclear";
+    if (state !== "good") state = couldShow(report, sought) ? "good" : "untested";
+  }
+  return state;
+}
+
+function couldShow(report: SignedLinkReport, { kind, size, sinceMs }: SoughtFault): boolean {
+  if (report.sent < MIN_PROBES_TO_JUDGE_LINK) return false;
+  switch (kind && KINDS[kind].test) {
+    case "scan":
+      return report.scanned !== undefined;
+    case "baseline":
+      // A link that began during a delay takes it as usual, but its round trip cannot hide a delay that is longer.
+      return (report.watchedSinceMs ?? 0) < sinceMs || (report.rtt?.p50Us ?? Infinity) * 2 < size;
+    default:
+      return true;
+  }
+}
