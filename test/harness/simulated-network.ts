@@ -40,6 +40,8 @@ export interface NetworkOptions {
 const EPOCH_MS = 1_800_000;
 const FIRST_ROTATION_AT_MS = 1_795_464_000_000 + EPOCH_MS;
 const REPORT_INTERVAL_S = 5;
+/** A real sidecar updates its check after each report, which would take a third of the simulation's time. */
+const REPORTS_PER_CHECK = 2;
 /** Consul marks a host as failed after this many seconds without gossip. */
 const FAILED_AFTER_S = 10;
 /** The TTL check of a sidecar that has crashed turns critical after this many seconds. */
@@ -139,6 +141,7 @@ export class SimulatedHost {
   #run!: SimulatedSidecar;
   #leftAtMs: number | undefined;
   #writeDueMs = 0;
+  #reports = 0;
   #secondsRunning = 0;
   #secondsNotRunning = 0;
   #secondsWithoutGossip = 0;
@@ -261,7 +264,7 @@ export class SimulatedHost {
   async #report(): Promise<void> {
     await this.#run.evaluate();
     this.#publish();
-    if (this.network.hasChecks) await this.#run.updateCheck();
+    if (this.network.hasChecks && this.#reports++ % REPORTS_PER_CHECK === 0) await this.#run.updateCheck();
   }
 
   #publish(): void {

@@ -1,0 +1,63 @@
+/** Lists the stories in which a diagnosis goes wrong most easily, each with the bad findings that it must end with. */
+import type { FaultKindName } from "./fault-kinds.js";
+import type { Fault, Place, Story } from "./story.js";
+
+export interface NamedStory extends Story {
+  name: string;
+  /** Once the story has settled, these are its only bad findings, as `findingKey` writes them. */
+  bad: readonly string[];
+}
+
+const host = (number: number): Place => ({ scope: "host", hosts: [number] });
+const fault = (place: Place, kind: FaultKindName, size: number, startS = 60): Fault => ({ place, kind, size, startS });
+const EIGHT_NODES = { seed: 1, size: 8, pastHours: 6, isUnrepaired: true } as const;
+
+export const NAMED_STORIES: readonly NamedStory[] = [
+  {
+    name: "a slow node stays the culprit through a rolling restart",
+    ...EIGHT_NODES,
+    faults: [fault(host(3), "delay", 30)],
+    restart: { downS: 5, isCrash: false },
+    bad: ["bad slow host host-3"],
+  },
+  {
+    name: "two bad nodes do not make a degraded one bad",
+    ...EIGHT_NODES,
+    faults: [fault(host(3), "delay", 3.7), fault(host(5), "delay", 30, 130), fault(host(6), "delay", 30, 130)],
+    bad: ["bad slow host host-5", "bad slow host host-6"],
+  },
+  {
+    name: "a very slow node stands out from a slightly slow network",
+    ...EIGHT_NODES,
+    faults: [fault({ scope: "cluster" }, "delay", 3.7), fault(host(5), "delay", 200, 130)],
+    bad: ["bad slow host host-5"],
+  },
+  {
+    name: "a node that loses 40 % stands out from a network that loses 1.2 %",
+    ...EIGHT_NODES,
+    faults: [fault({ scope: "cluster" }, "loss", 0.012), fault(host(5), "loss", 0.4, 180)],
+    bad: ["bad loss cluster", "bad loss host host-5"],
+  },
+  {
+    name: "a lossy node does not make a slight loss between two zones bad",
+    ...EIGHT_NODES,
+    groups: { label: "zone", count: 2 },
+    faults: [fault({ scope: "boundary" }, "loss", 0.004), fault(host(1), "loss", 0.15, 120)],
+    bad: ["bad loss host host-1"],
+  },
+  {
+    name: "single blips of five nodes are not flapping",
+    ...EIGHT_NODES,
+    faults: [],
+    events: [1, 2, 3, 4, 5].map((number) => ({ what: "blip", host: number, atS: 60 * number })),
+    bad: [],
+  },
+  {
+    name: "the nodes of a rack do not blame themselves for its uplink",
+    ...EIGHT_NODES,
+    size: 24,
+    groups: { label: "rack", count: 6 },
+    faults: [fault({ scope: "boundary" }, "loss", 0.15)],
+    bad: ["bad loss boundary"],
+  },
+];
