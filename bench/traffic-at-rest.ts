@@ -65,7 +65,7 @@ async function measure({ nodes, "warm-up": warmUpS, seconds }: typeof DEFAULTS, 
     return {
       title: `Traffic that one node sends at rest, ${String(nodes)} nodes`,
       method:
-        `Method: each row is measured for ${String(seconds)} s, with events after a warm-up of ${String(warmUpS)} s.\n` +
+        `Method: each row takes ${String(seconds)} s, with events after a warm-up of ${String(warmUpS)} s.\n` +
         "Bytes are those of IP packets, and each figure is the mean of the nodes.",
       columns: [
         { key: "what", heading: "What" },

@@ -134,7 +134,7 @@ describe("RecordWrites", () => {
     expect(await tick()).toContain("event written");
   });
 
-  test("with --beacon-events off, sends no event at the start, at rest, or after a change of key or cluster", async () => {
+  test("with --beacon-events off, sends no event, not even after a change of key or cluster", async () => {
     const { consul, writes, tick } = fixture({ ...DEFAULT_LIMITS, beaconEvents: false });
     expect([await tick(), await tick()]).toEqual([["kv written", "pin written", "service written"], []]);
     await writes.rekey(() => {});
