@@ -3,6 +3,7 @@
  * verdict, the check "Network" and the history all weigh their links here. Pure.
  */
 import { MIN_PROBES_TO_JUDGE_LINK } from "../quality/peer-measurements.js";
+import { percentile } from "../quality/statistics.js";
 import type { SignedLinkReport } from "../records/record.js";
 import { FAULT_CLASSIFICATION, type FindingKind, KINDS } from "./kinds.js";
 import type { LinkIssue } from "./link-issue.js";
@@ -45,7 +46,16 @@ export type LinkState = "faulty" | "good" | "unclear" | "untested" | "later" | "
 export interface Round extends Network {
   /** The map has the links with such a fault that no place explains yet. */
   faulty: ReadonlyMap<ReportedLink, LinkIssue>;
-  stateOf(link: ReportedLink): LinkState;
+  /** The map has the number of these links at each node that has any. */
+  faultyLinksByNode: ReadonlyMap<string, number>;
+  linksOf(node: string): readonly WeighedLink[];
+}
+
+/** This is a link as seen from one of its nodes. */
+export interface WeighedLink {
+  link: ReportedLink;
+  peer: string;
+  state: LinkState;
 }
 
 /** The links that share a fault notice its beginning, and its end, within this time of each other. */
@@ -74,23 +84,56 @@ export function commonStartMs(timesMs: readonly number[]): number {
   return sorted.find((ms) => ms >= medianMs - DETECTION_SPREAD_MS / 2) ?? medianMs;
 }
 
-export function peerOf({ a, b }: ReportedLink, node: string): string {
-  return a.name === node ? b.name : a.name;
-}
-
 export function sizeOf(fault: LinkIssue): number {
   return KINDS[fault.kind].sizeOf?.(fault) ?? 1;
 }
 
-/** This describes the fault that a round looks for. Without a kind, any bad fault counts. */
-export interface SoughtFault {
+/** Returns the value below which this share of the faults' sizes lie, or 0 if there is no fault. */
+export function sizeQuantile(faults: Iterable<LinkIssue>, share: number): number {
+  const sizes = Float64Array.from(faults, sizeOf).sort();
+  return sizes.length === 0 ? 0 : percentile(sizes, share);
+}
+
+/**
+ * Returns a round for these faulty links. Without a kind, it looks for any bad fault. A node's links are weighed only
+ * when they are asked for, so a small fault costs little in a large cluster.
+ */
+export function roundOf(
+  evidence: Evidence,
+  kind: FindingKind | undefined,
+  faulty: Round["faulty"],
+  isExcused: (link: ReportedLink) => boolean,
+): Round {
+  const faultyLinksByNode = new Map<string, number>();
+  let sinceMs = Infinity;
+  for (const [{ a, b }, fault] of faulty) {
+    for (const { name } of [a, b]) faultyLinksByNode.set(name, (faultyLinksByNode.get(name) ?? 0) + 1);
+    sinceMs = Math.min(sinceMs, fault.sinceMs ?? Infinity);
+  }
+  const sought = { kind, size: sizeQuantile(faulty.values(), 1 / 2), sinceMs };
+  const weighed = new Map<string, WeighedLink[]>();
+  const linksOf = (node: string): WeighedLink[] => {
+    let links = weighed.get(node);
+    if (links !== undefined) return links;
+    links = (evidence.linksByNode.get(node) ?? []).map((link) => ({
+      link,
+      peer: link.a.name === node ? link.b.name : link.a.name,
+      state: faulty.has(link) ? "faulty" : isExcused(link) ? "excused" : weighLink(link, sought, evidence),
+    }));
+    weighed.set(node, links);
+    return links;
+  };
+  return { ...evidence, faulty, faultyLinksByNode, linksOf };
+}
+
+interface SoughtFault {
   kind: FindingKind | undefined;
   size: number;
   sinceMs: number;
 }
 
 /** Returns what a link without the sought fault shows about it. */
-export function weighLink(link: ReportedLink, sought: SoughtFault, { faults, atMs }: Evidence): LinkState {
+function weighLink(link: ReportedLink, sought: SoughtFault, { faults, atMs }: Evidence): LinkState {
   const { kind, size, sinceMs } = sought;
   for (const fault of faults.get(link) ?? []) {
     if (kind !== undefined && KINDS[kind].explainedBy.includes(fault.kind)) return "excused";

@@ -2,7 +2,7 @@
  * Finds the nodes that are to blame for their faulty links. Any one node can lie, and any one link can be faulty by
  * itself, so a node is blamed only on more evidence than those two together can make. Pure.
  */
-import { type LinkState, peerOf, type ReportedLink, type Round } from "./evidence.js";
+import type { LinkState, ReportedLink, Round, WeighedLink } from "./evidence.js";
 import type { FaultLevel } from "./kinds.js";
 
 const MIN_WITNESSES = 2;
@@ -10,73 +10,56 @@ const MIN_WITNESSES = 2;
 const MIN_FAULTY_LINKS = 3;
 
 export function findFaultyNodes(round: Round, level: FaultLevel): string[] {
-  const linksOf = (node: string) => round.linksByNode.get(node) ?? [];
-  const suspects = new Set<string>();
-  /** Counts the node's links by state. A link to a suspect says nothing about the node at its other end. */
-  const tally = (node: string): Record<LinkState | "cleared", number> => {
-    const counts = { faulty: 0, good: 0, unclear: 0, untested: 0, later: 0, excused: 0, cleared: 0 };
-    for (const link of linksOf(node)) {
-      const peer = peerOf(link, node);
-      const state = suspects.has(peer) ? "excused" : round.stateOf(link);
-      counts[state] += 1;
-      // A good link speaks for a node only if the peer probes it, because the node's own reports could be false.
-      if (state === "good" && isProbedBy(link, peer)) counts.cleared += 1;
-    }
-    return counts;
-  };
-
-  const candidates = nodesByFaultyLinks(round);
-  for (const node of candidates) {
-    const { faulty, cleared } = tally(node);
-    if (faulty >= MIN_WITNESSES && faulty > cleared) suspects.add(node);
-  }
+  const suspects = findSuspects(round);
   // If most nodes look faulty, they share the fault.
   if (suspects.size * 2 > round.linksByNode.size) return [];
-
-  const soundness = new Map<string, boolean>();
-  const isSound = (node: string): boolean => {
-    if (suspects.has(node)) return false;
-    if (!soundness.has(node)) {
-      const { good, later, faulty, unclear } = tally(node);
-      soundness.set(node, good + later > faulty + unclear);
-    }
-    return soundness.get(node) === true;
-  };
+  /** A link to a suspect says nothing about the node at its other end. */
+  const otherLinksOf = (node: string): WeighedLink[] => round.linksOf(node).filter(({ peer }) => !suspects.has(peer));
+  /** A sound node is no suspect, and most of its links are good. Only its word counts. */
+  const sound = new Set(
+    [...round.faultyLinksByNode.keys()].filter((node) => {
+      const links = suspects.size === 0 || suspects.has(node) ? [] : otherLinksOf(node);
+      return count(links, "good", "later") > count(links, "faulty", "unclear");
+    }),
+  );
   const hasSigned = (node: string, link: ReportedLink): boolean =>
     round.faulty.get(link)?.signers.some((one) => one.node === node && (level !== "bad" || one.level === level)) ===
     true;
 
   return [...suspects].filter((node) => {
-    const links = linksOf(node);
+    const links = round.linksOf(node);
     // Two faulty nodes have a faulty link between them. Suspects with a good one are on one side of a boundary.
-    const toSuspects = links.filter((link) => suspects.has(peerOf(link, node))).map((link) => round.stateOf(link));
-    if (count(toSuspects, "faulty") < count(toSuspects, "good") + count(toSuspects, "unclear")) return false;
-    const shown = links.filter((link) => round.faulty.has(link) && isSound(peerOf(link, node)));
-    if (shown.filter((link) => hasSigned(peerOf(link, node), link)).length < MIN_WITNESSES) return false;
+    const toSuspects = links.filter(({ peer }) => suspects.has(peer));
+    if (count(toSuspects, "faulty") < count(toSuspects, "good", "unclear")) return false;
+    const shown = links.filter(({ peer, state }) => state === "faulty" && sound.has(peer));
+    if (shown.filter(({ peer, link }) => hasSigned(peer, link)).length < MIN_WITNESSES) return false;
     if (shown.length >= MIN_FAULTY_LINKS) return true;
     // In a small cluster, two links must do. The node must have no better one, and must agree unless it has only two.
-    const { good, unclear, untested } = tally(node);
-    return (
-      good + unclear + untested === 0 && (links.length === shown.length || shown.every((link) => hasSigned(node, link)))
-    );
+    const hasAgreed = links.length === shown.length || shown.every(({ link }) => hasSigned(node, link));
+    return hasAgreed && count(otherLinksOf(node), "good", "unclear", "untested") === 0;
   });
 }
 
-/** Returns the nodes with several faulty links, those with the largest share of them first. */
-function nodesByFaultyLinks({ faulty, linksByNode }: Round): string[] {
-  const counts = new Map<string, number>();
-  for (const { a, b } of faulty.keys()) for (const { name } of [a, b]) counts.set(name, (counts.get(name) ?? 0) + 1);
-  return [...counts]
-    .filter(([, links]) => links >= MIN_WITNESSES)
-    .map(([node, links]) => ({ node, links, share: links / (linksByNode.get(node)?.length ?? 1) }))
-    .sort((x, y) => y.share - x.share || y.links - x.links || (x.node < y.node ? -1 : 1))
-    .map(({ node }) => node);
+/** Returns the nodes with more faulty links than good ones. Those with the largest share of them are taken first. */
+function findSuspects({ faultyLinksByNode, linksByNode, linksOf }: Round): Set<string> {
+  const candidates = [...faultyLinksByNode]
+    .filter(([, faulty]) => faulty >= MIN_WITNESSES)
+    .map(([node, faulty]) => ({ node, faulty, share: faulty / (linksByNode.get(node)?.length ?? 1) }))
+    .sort((x, y) => y.share - x.share || y.faulty - x.faulty || (x.node < y.node ? -1 : 1));
+  const suspects = new Set<string>();
+  for (const { node } of candidates) {
+    const links = linksOf(node).filter(({ peer }) => !suspects.has(peer));
+    // A good link speaks for a node only if the peer probes it, because the node's own reports could be false.
+    const [faulty, good] = [count(links, "faulty"), count(links.filter(isProbedByPeer), "good")];
+    if (faulty >= MIN_WITNESSES && faulty > good) suspects.add(node);
+  }
+  return suspects;
 }
 
-function isProbedBy({ a, fromA, fromB }: ReportedLink, node: string): boolean {
-  return ((a.name === node ? fromA : fromB)?.half.sent ?? 0) > 0;
+function isProbedByPeer({ link: { a, fromA, fromB }, peer }: WeighedLink): boolean {
+  return ((a.name === peer ? fromA : fromB)?.half.sent ?? 0) > 0;
 }
 
-function count(states: readonly LinkState[], wanted: LinkState): number {
-  return states.filter((state) => state === wanted).length;
+function count(links: readonly WeighedLink[], ...states: LinkState[]): number {
+  return links.reduce((sum, { state }) => sum + Number(states.includes(state)), 0);
 }

@@ -9,19 +9,18 @@
  *   cluster    More than two thirds of all links are faulty.
  *   link       Each fault that remains is its link's own.
  */
-import { percentile } from "../quality/statistics.js";
 import { type BoundarySide, findBoundary } from "./boundaries.js";
 import {
   type Evidence,
   FAR_WORSE_FACTOR,
-  type LinkState,
   type ReportedLink,
   type Round,
   sizeOf,
-  weighLink,
+  roundOf,
+  sizeQuantile,
 } from "./evidence.js";
 import { findFaultyNodes } from "./faulty-nodes.js";
-import { FAULT_LEVELS, type FaultLevel, FINDING_KINDS, type FindingKind, KINDS } from "./kinds.js";
+import { FAULT_LEVELS, type FaultLevel, FINDING_KINDS, type FindingKind } from "./kinds.js";
 import { endsOf, type LinkIssue } from "./link-issue.js";
 
 export { endsOf };
@@ -84,7 +83,7 @@ class Placing {
     // A bad link also bears witness to a degraded place, but only together with a degraded one.
     const open = this.#filterOpen(faults, (fault) => level === "degraded" || fault.level === "bad");
     if (![...open.values()].some((fault) => fault.level === level)) return;
-    for (const minSize of sizeThresholds(kind, open)) {
+    for (const minSize of sizeThresholds(open)) {
       const nextRound = (): Round =>
         this.#round(
           kind,
@@ -117,16 +116,10 @@ class Placing {
   }
 
   #round(kind: FindingKind | undefined, faulty: FaultyLinks): Round {
-    const { evidence } = this;
-    let sinceMs = Infinity;
-    for (const fault of faulty.values()) sinceMs = Math.min(sinceMs, fault.sinceMs ?? Infinity);
-    const sought = { kind, size: sizeQuantile(faulty, 1 / 2), sinceMs };
+    const isExplained = (fault: LinkIssue): boolean => fault.kind === kind && this.#explained.has(fault);
     const isExcused = (link: ReportedLink): boolean =>
-      this.#touchesBlamed(link) ||
-      evidence.faults.get(link)?.some((fault) => fault.kind === kind && this.#explained.has(fault)) === true;
-    const stateOf = (link: ReportedLink): LinkState =>
-      faulty.has(link) ? "faulty" : isExcused(link) ? "excused" : weighLink(link, sought, evidence);
-    return { ...evidence, faulty, stateOf };
+      this.#touchesBlamed(link) || this.evidence.faults.get(link)?.some(isExplained) === true;
+    return roundOf(this.evidence, kind, faulty, isExcused);
   }
 
   /** Returns whether it blamed any node. A node explains all faults of its links that are not worse than its level. */
@@ -148,7 +141,7 @@ class Placing {
 
   /** Adds a boundary or the cluster, which do not explain a fault that is far worse than most of theirs. */
   #addWidePlace(place: Place, level: FaultLevel, links: FaultyLinks): boolean {
-    const maxSize = FAR_WORSE_FACTOR * sizeQuantile(links, 3 / 4);
+    const maxSize = FAR_WORSE_FACTOR * sizeQuantile(links.values(), 3 / 4);
     const own = [...links].filter(([, fault]) => fault.level === level && sizeOf(fault) <= Math.max(0, maxSize));
     const explained = new Map(own.map(([link, fault]) => [link, [fault]]));
     if (own.length > 0) this.#add({ place, level, issues: own.map(([, fault]) => fault), explained });
@@ -189,39 +182,28 @@ class Placing {
  * Returns the smallest size of each round, largest first. A round has the faults that are far worse than the milder
  * ones of the next round, so faults that differ only by chance stay together.
  */
-function sizeThresholds(kind: FindingKind, faults: FaultyLinks): number[] {
+function sizeThresholds(faults: FaultyLinks): number[] {
   const thresholds = [-Infinity];
-  let sizes = KINDS[kind].sizeOf === undefined ? [] : sortedSizes(faults).filter((size) => size > 0);
-  while (sizes.length > 0) {
-    const threshold = FAR_WORSE_FACTOR * percentile(sizes, 1 / 4);
-    sizes = sizes.filter((size) => size >= threshold);
-    if (sizes.length > 1) thresholds.unshift(threshold);
+  let larger = [...faults.values()].filter((fault) => sizeOf(fault) > 0);
+  while (larger.length > 1) {
+    const threshold = FAR_WORSE_FACTOR * sizeQuantile(larger, 1 / 4);
+    larger = larger.filter((fault) => sizeOf(fault) >= threshold);
+    if (larger.length > 1) thresholds.unshift(threshold);
   }
   return thresholds;
 }
 
-function sortedSizes(faults: FaultyLinks): number[] {
-  return [...Float64Array.from(faults.values(), sizeOf).sort()];
-}
-
-function sizeQuantile(faults: FaultyLinks, share: number): number {
-  return faults.size === 0 ? 0 : percentile(sortedSizes(faults), share);
-}
-
 /** Links that are not known yet count against the cluster, so that it is blamed only when most links are known. */
-function isClusterWide({ faulty, linksByNode, stateOf }: Round): boolean {
-  const linksOf = (node: string) => linksByNode.get(node) ?? [];
-  const touched = new Set<string>();
-  for (const { a, b } of faulty.keys()) touched.add(a.name).add(b.name);
-  const isCounted = (link: ReportedLink): boolean => !["excused", "later"].includes(stateOf(link));
-  const isMostly = (nodes: Iterable<string>): boolean => {
-    let otherEnds = 0;
-    for (const node of nodes)
-      for (const link of linksOf(node)) otherEnds += Number(!faulty.has(link) && isCounted(link));
-    return faulty.size > otherEnds;
-  };
+function isClusterWide({ faulty, faultyLinksByNode, linksByNode, linksOf }: Round): boolean {
   // If the links that are known so far all have one node in common, they show nothing about the other nodes.
-  const isStar = [...touched].some((node) => linksOf(node).filter((link) => faulty.has(link)).length === faulty.size);
-  // The nodes with a fault are tested first, because a small fault must not cost a visit of all links.
-  return faulty.size >= MIN_LINKS_FOR_CLUSTER_FAULT && !isStar && isMostly(touched) && isMostly(linksByNode.keys());
+  if (faulty.size < MIN_LINKS_FOR_CLUSTER_FAULT || [...faultyLinksByNode.values()].includes(faulty.size)) return false;
+  // Each other link is counted at both its ends, so the faulty links must outnumber them two to one.
+  let otherEnds = 0;
+  for (const node of linksByNode.keys()) {
+    otherEnds += linksOf(node).filter(
+      ({ state }) => state === "good" || state === "unclear" || state === "untested",
+    ).length;
+    if (otherEnds >= faulty.size) return false;
+  }
+  return true;
 }
