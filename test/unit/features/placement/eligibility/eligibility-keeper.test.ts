@@ -782,6 +782,22 @@ describe("classifyNodes", () => {
     expect(classify({ knownUntilMs: Number.MAX_SAFE_INTEGER })).toMatchObject({ isUnjudged: true });
   });
 
+  test("does not classify a node as bad if it replies to probes but has stopped publishing", async () => {
+    const healthy = new SimulatedNetwork(4, 1);
+    await healthy.time.pass(120_000);
+    const frozen = healthy.hosts[2]?.view() as NodeView;
+    await healthy.time.pass(frozen.beacon?.record.validityMs ?? 0);
+    for (const [trust, condition] of [
+      [frozen.trust, "unclear"],
+      ["expired", "unresponsive"],
+    ] as const) {
+      const nodes = healthy.hosts.map((host) => (host.name === frozen.name ? { ...frozen, trust } : host.view()));
+      const verdict = clusterHealthOf({ nodes, silent: [], nowMs: healthy.time.nowMs() });
+      expect(verdict.findings).toMatchObject([{ kind: "not-publishing", nodes: [frozen.name] }]);
+      expect(classifyNodes(nodes, verdict)?.get(frozen.name)?.condition).toBe(condition);
+    }
+  });
+
   test("returns undefined during an outage of Consul's servers", () => {
     expect(conditions({}, [{ source: "consul-servers", reason: "no-leader", sinceMs: 0, forMs: 1 }])).toBeUndefined();
   });
