@@ -54,6 +54,8 @@ const LONG_ADVICE_CHARS = 80;
  */
 const TWO_LINE_SUSPECT_CHARS = 52;
 const ONE_LINE_EVIDENCE_CHARS = 80;
+/** With more text than this, as for several faults of nodes with long names, all three parts get smaller still. */
+const DENSE_HEADER_CHARS = 420;
 
 /** Wraps links, hyphenated names, and numbers with their units, in spans that prevent a line break inside them. */
 function withUnbreakableSpans(text: string) {
@@ -66,6 +68,7 @@ export function StatusHeader() {
   const { suspect, proof, advice, basis, mark, isBand, title } = headerContent();
   const isLong =
     proof.length > (suspect.length > TWO_LINE_SUSPECT_CHARS ? ONE_LINE_EVIDENCE_CHARS : LONG_EVIDENCE_CHARS);
+  const isDense = suspect.length + proof.length + advice.length > DENSE_HEADER_CHARS;
   useEffect(() => {
     document.title = title;
     document.querySelector("link[rel=icon]")?.setAttribute("href", `/page/icon.svg?look=${mark}`);
@@ -81,7 +84,7 @@ export function StatusHeader() {
           )}
           <path class="sign" d={ICON_PATHS[mark]} />
         </svg>
-        <div class={`said${advice.length > LONG_ADVICE_CHARS ? " wordy" : ""}`}>
+        <div class={`said${advice.length > LONG_ADVICE_CHARS ? " wordy" : ""}${isDense ? " dense" : ""}`}>
           <h1>
             <span class={`who${suspect.length > LONG_SUSPECT_CHARS ? " long" : ""}`}>
               {withUnbreakableSpans(suspect)}

@@ -157,11 +157,11 @@ export function markCutOffHosts(missed: readonly UnresponsiveHost[], remaining: 
   const vanished = missed.filter(({ what, cause }) => (what === "node-down" || what === "no-answer") && !cause);
   const cutOff = new Set([...atSameMoment(vanished, "silentSinceMs"), ...atSameMoment(vanished, "sinceMs")]);
   const firstMs = Math.min(...[...cutOff].map(({ sinceMs = Infinity }) => sinceMs));
-  // Consul notices the other nodes one by one, and a node that has lost all its peers waits before it signs that.
-  if (cutOff.size > 0 || (remaining === 1 && vanished.length > 1))
-    for (const host of vanished)
-      if (host.silentSinceMs === undefined && (host.sinceMs ?? Infinity) >= firstMs) cutOff.add(host);
-  return missed.map((host) => (cutOff.has(host) && cutOff.size > 1 ? { isCutOff: true, ...host } : host));
+  // Consul notices nodes one by one, and a node that has lost all its peers signs their outages late and one by one.
+  const undated = vanished.filter(({ silentSinceMs, sinceMs = Infinity }) => !silentSinceMs && sinceMs >= firstMs);
+  if (cutOff.size > 0) for (const host of undated) cutOff.add(host);
+  else if (remaining === 1 && undated.length > 0 && vanished.length > 1) for (const host of vanished) cutOff.add(host);
+  return missed.map((host) => (cutOff.has(host) ? { isCutOff: true, ...host } : host));
 }
 
 function atSameMoment(hosts: readonly UnresponsiveHost[], time: "silentSinceMs" | "sinceMs"): UnresponsiveHost[] {

@@ -52,6 +52,7 @@ function statementOnProblems(problems: readonly Problem[]): Statement | undefine
   const [first, second] = named;
   if (first === undefined || second === undefined) return first;
   const both = `${first.text} ${second.text}`;
+  const cures = [...new Set(named.map(({ advice: [cure] }) => cure))];
   const isShared = first.level === second.level && both.length <= MAX_SHARED_HEADLINE_CHARS;
   return {
     text: isShared ? both : first.text,
@@ -60,7 +61,7 @@ function statementOnProblems(problems: readonly Problem[]): Statement | undefine
       ...named.slice(isShared ? 2 : 1).map(({ text }) => `Also: ${text}`),
       problems.length > named.length ? "`hypercore cluster faults` lists more." : undefined,
     ],
-    advice: [...first.advice, ...named.slice(1).map(({ advice: [cure] }) => cure?.replace(/ first\.$/, " too."))],
+    advice: [...first.advice, ...cures.slice(1).map((cure) => cure?.replace(/ first\.$/, " too."))],
   };
 }
 

@@ -384,9 +384,10 @@ describe("statusLineOf: nodes that vanish", () => {
     );
   });
 
-  test("blames the network of the only node that is left, even before it has signed an outage", () => {
+  test("blames the network of the only node that is left, even before it has signed all outages", () => {
+    const otherFaults = [{ peer: "node-4", fault: { what: "no-answer", sinceMs: SINCE_MS } }];
     const gone = { alive: false, fault: { what: "node-down" } } as const;
-    const nodes = { 2: gone, 3: gone, 4: gone, 5: gone };
+    const nodes = { 1: signed({ issuedAtMs: NOW_MS, otherFaults }), 2: gone, 3: gone, 4: gone, 5: gone };
     expect(verdictJson(clusterHealthOf(cluster({ nodes })), NOW_MS)).toMatchObject({
       state: "hosts-down",
       suspect: "4 hosts are cut off from here.",
