@@ -3,11 +3,11 @@
  * comes and goes. decide.ts chooses such a node only if no other can run the workload.
  */
 import { FAULT_MERGE_WINDOW_MS } from "../beacon/diagnosis/detect/fault-log.js";
-import { clusterHealthOf } from "../beacon/diagnosis/verdict.js";
+import { currentHealthOf } from "../beacon/diagnosis/verdict.js";
 import type { ClusterCache } from "../beacon/quality/cluster-cache.js";
 import { measuredLinks } from "../beacon/quality/links.js";
 import { isInService, type NodeView } from "../beacon/trust/node-view.js";
-import { KIND_WORDS } from "../beacon/diagnosis/wording.js";
+import { KINDS } from "../beacon/diagnosis/kinds.js";
 import { formatSinceUtc } from "../beacon/time-text.js";
 
 /**
@@ -20,7 +20,7 @@ export function nodesWithWarnings(
   cache?: ClusterCache,
 ): Map<string, string> {
   const links = cache?.links(nodes, nowMs) ?? measuredLinks(nodes, nowMs);
-  const { missed, suspects } = clusterHealthOf({
+  const { missed, suspects } = currentHealthOf({
     nodes,
     links,
     silent: [],
@@ -32,10 +32,10 @@ export function nodesWithWarnings(
   return new Map([
     ...missed
       .filter(({ node }) => !down.has(node))
-      .map(({ node, sinceMs }): [string, string] => [node, `${KIND_WORDS["no-answer"].verbs[0]}${since(sinceMs)}`]),
+      .map(({ node, sinceMs }): [string, string] => [node, `${KINDS["no-answer"].words.one}${since(sinceMs)}`]),
     ...suspects.map(({ node, kind, links: count, sinceMs }): [string, string] => [
       node,
-      `${KIND_WORDS[kind].verbs[0]}${since(sinceMs)}: ${count} of its links are bad, or were within the last 2 minutes`,
+      `${KINDS[kind].words.one}${since(sinceMs)}: ${count} of its links are bad, or were within the last 2 minutes`,
     ]),
   ]);
 }

@@ -16,10 +16,9 @@ import {
   notPublishingFindings,
   ownNodeFinding,
   tooBusyFindings,
-} from "./node-findings.js";
-import { endsOf } from "./places.js";
-import { type LinkTestSummary, summarizeLinkTests } from "./test-coverage.js";
-import { linkKeyOf, type LinkIssue } from "./link-issue.js";
+} from "./summary/node-findings.js";
+import { type LinkTestSummary, summarizeLinkTests } from "./summary/test-coverage.js";
+import { endsOf, linkKeyOf, type LinkIssue } from "./link-issue.js";
 
 export type { PastFault };
 
@@ -90,11 +89,23 @@ const SHOW_ENDED_FAULT_FOR_MS = 300_000;
 /** Each node has links to this many peers, or to all peers in a smaller cluster. */
 export const LINKS_PER_NODE = 8;
 
-/** Returns the diagnosis, the history and their summary. A caller that shows no history calls diagnoseCluster(). */
+/** This is the part of the cluster's health that does not depend on the faults that have ended. */
+export type CurrentHealth = Omit<ClusterHealth, "state" | "past" | "pastDegraded">;
+
+/** Returns the diagnosis, the history and their summary. A caller that shows no history calls currentHealthOf(). */
 export function clusterHealthOf(inputs: ClusterHealthInputs): ClusterHealth {
+  const diagnosis = diagnosisOf(inputs);
+  return summaryOf(diagnosis, historyOf(inputs.nodes, diagnosis, inputs.nowMs), inputs);
+}
+
+/** Returns the same findings as clusterHealthOf(), without the cost of the history. */
+export function currentHealthOf(inputs: ClusterHealthInputs): CurrentHealth {
+  return summaryOf(diagnosisOf(inputs), { ended: [], outageStartsMs: new Map() }, inputs);
+}
+
+function diagnosisOf(inputs: DiagnosisInputs): Diagnosis {
   const { nodes, nowMs, links = measuredLinks(nodes, nowMs) } = inputs;
-  const diagnosis = diagnoseCluster({ ...inputs, links: [...links, ...linksToExpiredNodes(nodes, nowMs)] });
-  return summaryOf(diagnosis, historyOf(nodes, diagnosis, nowMs), inputs);
+  return diagnoseCluster({ ...inputs, links: [...links, ...linksToExpiredNodes(nodes, nowMs)] });
 }
 
 function summaryOf(

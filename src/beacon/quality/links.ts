@@ -70,7 +70,7 @@ export interface LinkView extends LinkValues {
   fromB?: LinkEnd;
   /** These values cover the whole windows of the two reports. They are absent if neither end probes. */
   fiveMinutes?: LinkValues;
-  /** The field is true if one of the link's nodes is unresponsive (diagnosis/unanswered.ts). */
+  /** The field is true if one of the link's nodes is unresponsive (diagnosis/summary/unanswered.ts). */
   isUnanswered?: true;
   /**
    * This round-trip time is estimated from the two signed coordinates. It never replaces a measurement that got no

@@ -1,5 +1,5 @@
 import { Args, Flags } from "@oclif/core";
-import { linksIncludingDownNodes, markUnresponsiveNodeLinks } from "../../beacon/diagnosis/unanswered.js";
+import { linksIncludingDownNodes, markUnresponsiveNodeLinks } from "../../beacon/diagnosis/summary/unanswered.js";
 import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
 import { countPairs, linksOf, linksOfNode, type LinkView } from "../../beacon/quality/links.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";

@@ -1,5 +1,5 @@
 /** Computes the metrics on link faults and on the cluster's health when Prometheus scrapes them. */
-import { type ClusterHealth, clusterHealthOf } from "../../beacon/diagnosis/verdict.js";
+import { type CurrentHealth, currentHealthOf } from "../../beacon/diagnosis/verdict.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Probe } from "../probe/create.js";
 import type { ClusterView } from "./cluster-view.js";
@@ -19,7 +19,7 @@ export interface HealthMetricsDeps {
 }
 
 export class HealthMetrics {
-  #cached: { untilMs: number; verdict: ClusterHealth } | undefined;
+  #cached: { untilMs: number; verdict: CurrentHealth } | undefined;
 
   constructor(private readonly deps: HealthMetricsDeps) {}
 
@@ -54,13 +54,13 @@ export class HealthMetrics {
   }
 
   /** A scrape does not start the cluster watch, or else every scraped sidecar would watch all the time. */
-  async #clusterHealthIfWatched(): Promise<ClusterHealth | undefined> {
+  async #clusterHealthIfWatched(): Promise<CurrentHealth | undefined> {
     const { clock, view } = this.deps;
     if (this.#cached !== undefined && clock.monoMs() < this.#cached.untilMs) return this.#cached.verdict;
     const nodes = await view.peek();
     if (nodes === undefined) return undefined;
     const nowMs = clock.nowMs();
-    const verdict = clusterHealthOf({ nodes, silent: view.outages(), nowMs, links: view.cache.links(nodes, nowMs) });
+    const verdict = currentHealthOf({ nodes, silent: view.outages(), nowMs, links: view.cache.links(nodes, nowMs) });
     this.#cached = { untilMs: clock.monoMs() + nodes.length * CACHE_TTL_PER_NODE_MS, verdict };
     return verdict;
   }

@@ -4,7 +4,7 @@
  */
 import { ClusterCache } from "../../beacon/quality/cluster-cache.js";
 import { type LinkView, linkStateIgnoringRttDispute } from "../../beacon/quality/links.js";
-import { linksIncludingDownNodes } from "../../beacon/diagnosis/unanswered.js";
+import { linksIncludingDownNodes } from "../../beacon/diagnosis/summary/unanswered.js";
 import { type ClusterHealth, clusterHealthOf } from "../../beacon/diagnosis/verdict.js";
 import {
   beaconWithMeasuredBandwidth,

@@ -4,7 +4,7 @@
  */
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
 import { toRelease02FindingKind } from "../../../beacon/diagnosis/kinds.js";
-import type { LinkTestSummary } from "../../../beacon/diagnosis/test-coverage.js";
+import type { LinkTestSummary } from "../../../beacon/diagnosis/summary/test-coverage.js";
 import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import type { PastFault, ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import { adviceText, findingText } from "../../../beacon/diagnosis/wording.js";

@@ -1,6 +1,6 @@
 /** Computes the STATE column of node tables: "good", or what is wrong. It agrees with the verdict above the table. */
-import { endsOf } from "../../../beacon/diagnosis/places.js";
-import { type ClusterHealth, clusterHealthOf } from "../../../beacon/diagnosis/verdict.js";
+import { endsOf } from "../../../beacon/diagnosis/link-issue.js";
+import { type ClusterHealth, type CurrentHealth, currentHealthOf } from "../../../beacon/diagnosis/verdict.js";
 import { isCurrent, isRejected, isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import { KINDS } from "../../../beacon/diagnosis/kinds.js";
 import type { Column, TableOptions } from "../../terminal/columns.js";
@@ -31,7 +31,7 @@ export const STATE_COLUMN: Column<{ state: StateText | undefined }> = {
 export function nodeStates(
   nodes: readonly NodeView[],
   nowMs: number,
-  { findings, bad, degraded, known, waiting }: ClusterHealth = clusterHealthOf({ nodes, silent: [], nowMs }),
+  { findings, bad, degraded, known, waiting }: CurrentHealth = currentHealthOf({ nodes, silent: [], nowMs }),
 ): StateText[] {
   const byNode = new Map(findings.flatMap((one) => (one.scope === "host" && one.worst ? [[one.nodes[0], one]] : [])));
   const others = [...bad, ...degraded].filter((trouble) => !endsOf(trouble).some((end) => byNode.has(end)));

@@ -4,7 +4,7 @@
  */
 import { isInterruption, type PastFault } from "../../../beacon/diagnosis/history/past.js";
 import { type FaultLevel, KINDS } from "../../../beacon/diagnosis/kinds.js";
-import type { LinkTestSummary } from "../../../beacon/diagnosis/test-coverage.js";
+import type { LinkTestSummary } from "../../../beacon/diagnosis/summary/test-coverage.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import { locationText } from "../../../beacon/diagnosis/wording.js";
 import { bytesText, percentText, timeText } from "../../../beacon/figure-text.js";

@@ -1,6 +1,6 @@
 /** Implements the key handling and rendering of `cluster top` as pure functions. The command does all I/O. */
 import { stripVTControlCharacters } from "node:util";
-import { linksIncludingDownNodes, markUnresponsiveNodeLinks } from "../../../beacon/diagnosis/unanswered.js";
+import { linksIncludingDownNodes, markUnresponsiveNodeLinks } from "../../../beacon/diagnosis/summary/unanswered.js";
 import { type LinkView, linksOfNode } from "../../../beacon/quality/links.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import type { NodeView, DependencyOutage } from "../../../beacon/trust/node-view.js";

@@ -1,5 +1,5 @@
 /** Classifies each node by the cluster's diagnosis, and tracks how long it has been in that condition. It does no I/O. */
-import { outageHidesNodeStates, type ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
+import { outageHidesNodeStates, type CurrentHealth } from "../../../beacon/diagnosis/verdict.js";
 import { findingText } from "../../../beacon/diagnosis/wording.js";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 
@@ -57,7 +57,7 @@ const FAULTS_THAT_STILL_PUBLISH: ReadonlySet<string | undefined> = new Set([unde
  */
 export function classifyNodes(
   nodes: readonly NodeView[],
-  verdict: ClusterHealth,
+  verdict: CurrentHealth,
 ): Map<string, NodeCondition> | undefined {
   if (verdict.silent.some((source) => outageHidesNodeStates(source, verdict.silent))) return undefined;
   const nodeFindings = verdict.findings.filter(({ scope }) => scope === "host");

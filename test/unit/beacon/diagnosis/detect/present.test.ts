@@ -1,7 +1,7 @@
 /** Tests a link's current values: what one end signs, and how a reader combines both ends. */
 import type { CountedProbe } from "../../../../../src/beacon/diagnosis/detect/probes.js";
 import { FaultLog } from "../../../../../src/beacon/diagnosis/detect/fault-log.js";
-import { linksIncludingDownNodes } from "../../../../../src/beacon/diagnosis/unanswered.js";
+import { linksIncludingDownNodes } from "../../../../../src/beacon/diagnosis/summary/unanswered.js";
 import { clusterHealthOf } from "../../../../../src/beacon/diagnosis/verdict.js";
 import { withNetworkValues } from "../../../../../src/beacon/quality/peer-measurements.js";
 import { linksOf } from "../../../../../src/beacon/quality/links.js";

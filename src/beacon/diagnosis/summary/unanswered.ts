@@ -2,10 +2,10 @@
  * Marks the links of unresponsive nodes as lost. The signed records do not show this reliably, because peers stop
  * reporting such links or have not published again yet. Pure.
  */
-import { linksOfNode, type LinkView, measuredLinks } from "../quality/links.js";
-import type { NodeView } from "../trust/node-view.js";
-import { linkKeyOf } from "./link-issue.js";
-import type { ClusterHealth } from "./verdict.js";
+import { linksOfNode, type LinkView, measuredLinks } from "../../quality/links.js";
+import type { NodeView } from "../../trust/node-view.js";
+import { linkKeyOf } from "../link-issue.js";
+import type { ClusterHealth } from "../verdict.js";
 
 type DownNodes = Pick<ClusterHealth, "missed" | "known">;
 

@@ -2,15 +2,14 @@
  * Finds what only a reader of the whole cluster can tell about single nodes: that one has stopped publishing, is too
  * busy to judge its links, or flaps, and that the reader's own node is the one in trouble. Pure.
  */
-import { type LinkView, probeLoss } from "../quality/links.js";
-import { omitUndefined } from "../omit-undefined.js";
-import type { NodeView } from "../trust/node-view.js";
-import type { Diagnosis } from "./diagnosis.js";
-import type { Finding } from "./findings.js";
-import { faultsByPeer } from "./history/signed-faults.js";
-import { issueFromFault, type LinkIssue } from "./link-issue.js";
-import { getsNoReply, reportsAbout } from "./members.js";
-import { endsOf } from "./places.js";
+import { type LinkView, oneSidedLinks } from "../../quality/links.js";
+import { omitUndefined } from "../../omit-undefined.js";
+import { isTrusted, type NodeView } from "../../trust/node-view.js";
+import type { Diagnosis } from "../diagnosis.js";
+import type { Finding } from "../findings.js";
+import { faultsByPeer } from "../history/signed-faults.js";
+import { endsOf, issueFromFault, type LinkIssue } from "../link-issue.js";
+import { getsNoReply, reportsAbout } from "../members.js";
 
 /** A node rewrites its records within a third of their validity, plus a tenth of that as jitter. */
 const MAX_PUBLISH_INTERVAL_PER_VALIDITY = 1.1 / 3;
@@ -24,20 +23,11 @@ const MIN_WITNESSES = 2;
  * that keeps a node from publishing would vanish with the node's last record.
  */
 export function linksToExpiredNodes(nodes: readonly NodeView[], nowMs: number): LinkView[] {
-  const expired = nodes.filter(({ trust, alive }) => trust === "expired" && alive === true);
-  return [...reportsAbout(expired, nodes).values()].flat().flatMap(({ signer: { name, state }, report: half }) => {
-    const [loss, ageMs] = [probeLoss(half), nowMs - half.endMs];
-    if (state === undefined || ageMs > state.record.validityMs) return [];
-    return omitUndefined({
-      a: { name, publicKey: state.key.hex },
-      b: { name: half.peer, publicKey: half.peerKey },
-      state: "unconfirmed" as const,
-      probedBy: "a" as const,
-      fromA: omitUndefined({ half, ageMs, loss }),
-      rtt: half.present?.rtt ?? half.rtt,
-      lossRatio: half.present?.lossRatio ?? loss?.ratio,
-    });
-  });
+  const expired = new Set(nodes.filter(({ trust, alive }) => trust === "expired" && alive).map(({ name }) => name));
+  if (expired.size === 0) return [];
+  return nodes
+    .filter(({ trust }) => isTrusted(trust))
+    .flatMap((view) => oneSidedLinks(view, (peer) => expired.has(peer), nowMs));
 }
 
 /**

@@ -1,8 +1,8 @@
-import { markUnresponsiveNodeLinks } from "../../../../src/beacon/diagnosis/unanswered.js";
-import { clusterHealthOf } from "../../../../src/beacon/diagnosis/verdict.js";
-import type { LinkView } from "../../../../src/beacon/quality/links.js";
-import { linkedView } from "../../../harness/links.js";
-import { NOW_MS } from "../../../harness/records.js";
+import { markUnresponsiveNodeLinks } from "../../../../../src/beacon/diagnosis/summary/unanswered.js";
+import { clusterHealthOf } from "../../../../../src/beacon/diagnosis/verdict.js";
+import type { LinkView } from "../../../../../src/beacon/quality/links.js";
+import { linkedView } from "../../../../harness/links.js";
+import { NOW_MS } from "../../../../harness/records.js";
 
 describe("markUnresponsiveNodeLinks", () => {
   test("does not show a link to a dead node as estimated", () => {

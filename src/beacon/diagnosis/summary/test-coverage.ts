@@ -1,6 +1,6 @@
 /** Summarizes what was tested on the links, which is the evidence for reporting the network as good. Pure. */
-import type { LinkView } from "../quality/links.js";
-import { omitUndefined } from "../omit-undefined.js";
+import type { LinkView } from "../../quality/links.js";
+import { omitUndefined } from "../../omit-undefined.js";
 
 export interface LinkTestSummary {
   /** No link loses more than this, with 95 % confidence. */
