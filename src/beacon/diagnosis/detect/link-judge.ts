@@ -7,7 +7,13 @@ import { type FaultCode, isNotInFuture, type LinkFault } from "../../records/rec
 import { type Baseline, isDelay, judgeDelay, recentBaseline } from "./delay.js";
 import { addInterruption, faultsOfSeries, type InterruptionSeries } from "./flapping.js";
 import { detectLoss, firstProbeAfterLoss, type ScanResult } from "./loss.js";
-import { detectInterruptions, detectOutage, firstProbeAfterOutage, type Interruption } from "./outages.js";
+import {
+  detectInterruptions,
+  detectOutage,
+  firstProbeAfterOutage,
+  type Interruption,
+  MIN_OUTAGE_PROBES,
+} from "./outages.js";
 import { type CountedProbe, isLost, MIN_PROBES } from "./probes.js";
 
 /** The link's stored history gives this baseline. Its oldest value was measured by `measuredSinceMs`. */
@@ -69,8 +75,8 @@ export function judgeLink(
   const active = known.filter(isActive);
   const counted = (before?.series ?? []).filter(({ untilMs }) => isNotInFuture(untilMs, nowMs));
   const others = all.filter((other) => other !== link).map((other) => other.probes);
-  const interruptions = detectInterruptions(probes, others).filter(({ sinceMs }) =>
-    counted.every(({ lastSinceMs }) => sinceMs > lastSinceMs),
+  const interruptions = detectInterruptions(probes, others).filter(
+    (next) => counted.every(({ lastSinceMs }) => next.sinceMs > lastSinceMs) && !isPartOfLoss(next, known),
   );
   const recent = recentBaseline(probes);
   const hasBecomeUsual = known.some(({ untilMs, becameUsual }) => becameUsual === true && untilMs === nowMs);
@@ -82,7 +88,7 @@ export function judgeLink(
       probes[0]?.sentAtMs ?? nowMs,
     ),
     fastest: isFastest ? recent : before?.fastest,
-    series: interruptions.reduce(addInterruption, counted).filter((series) => !isPartOfLoss(series, known)),
+    series: interruptions.reduce(addInterruption, counted),
   };
   // While a link is delayed, it keeps the usual round-trip time from before the delay.
   const delay = active.find(isDelay);
@@ -102,13 +108,11 @@ export function isActive({ untilMs }: LinkFault): boolean {
   return untilMs === undefined;
 }
 
-/** A lossy link also loses several probes in a row. That is not flapping, unless the link was flapping already. */
-function isPartOfLoss({ cause, lastSinceMs }: InterruptionSeries, known: readonly LinkFault[]): boolean {
-  const isDuring = (code: FaultCode): boolean =>
-    known.some(
-      ({ what, sinceMs, untilMs = Infinity }) => what === code && sinceMs <= lastSinceMs && lastSinceMs < untilMs,
-    );
-  return cause !== "stall" && isDuring("loss") && !isDuring("flapping");
+/** A lossy link also loses a few probes in a row, which is no sign of flapping. */
+function isPartOfLoss({ cause, sinceMs: atMs, lost }: Interruption, known: readonly LinkFault[]): boolean {
+  const covers = ({ what, sinceMs, untilMs = Infinity }: LinkFault): boolean =>
+    what === "loss" && sinceMs <= atMs && atMs < untilMs;
+  return cause !== "stall" && lost < MIN_OUTAGE_PROBES && known.some(covers);
 }
 
 function judgeOutage({ probes, scan }: ProbedLink, active: readonly LinkFault[]): LinkFault[] {

@@ -4,7 +4,7 @@ import { type CountedProbe, findChangePoint, isLost } from "./probes.js";
 
 /** An outage needs both this time and this many probes without a reply. A sidecar restarts faster than that. */
 const MIN_OUTAGE_MS = 12_000;
-const MIN_OUTAGE_PROBES = 5;
+export const MIN_OUTAGE_PROBES = 5;
 /**
  * An interruption is a run of at least this many lost probes, after at least MIN_REPLIES_BEFORE_INTERRUPTION replies.
  */
@@ -19,6 +19,8 @@ const MIN_STALL_LATE_REPLIES = 5;
 export interface Interruption {
   sinceMs: number;
   untilMs: number;
+  /** This many probes were lost in a row. */
+  lost: number;
   /**
    * `own` means that all links of this node were interrupted, and `link` that others were not. `stall` means that the
    * probes arrived but the peer was stalled, so that their replies came late.
@@ -63,7 +65,7 @@ export function detectInterruptions(
         const [sinceMs, untilMs] = [first.sentAtMs, probe.sentAtMs];
         const isStall = "isLate" in first || run.filter((lost) => "isLate" in lost).length >= MIN_STALL_LATE_REPLIES;
         const cause = isStall ? "stall" : areAllInterrupted(others, sinceMs, untilMs) ? "own" : "link";
-        found.push({ sinceMs, untilMs, cause, isOutage: detectOutage(run) !== undefined });
+        found.push({ sinceMs, untilMs, lost: run.length, cause, isOutage: detectOutage(run) !== undefined });
       }
       replies = 0;
       run = [];

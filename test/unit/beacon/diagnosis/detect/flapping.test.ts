@@ -39,7 +39,7 @@ describe("flapping", () => {
     [30 * 3_600, 3_600_000_000],
   ])("gives a stall of %i s a valid fault", (seconds, rttUs) => {
     const untilMs = START_MS + seconds * 1_000;
-    const series = addInterruption([], { cause: "stall", sinceMs: START_MS, untilMs, isOutage: true });
+    const series = addInterruption([], { cause: "stall", sinceMs: START_MS, untilMs, lost: 20, isOutage: true });
     const signed = faultsOfSeries(series, untilMs).map(
       (fault) => peerFaultField.read(peerFaultField.write({ peer: "b", fault })).fault,
     );
