@@ -39,6 +39,8 @@ interface Totals {
   amberS: number;
   outages: number;
   outagesFound: number;
+  /** These of the found outages were signed only as a stall of the peer, because their first probes got late replies. */
+  outagesAsStalls: number;
   rises: number;
   risesFound: number;
 }
@@ -85,7 +87,7 @@ function replay(recording: Recording, totals: Totals): void {
   const { samples } = recording;
   const [log, history, reach] = [new FaultLog(), new LinkHistory(), new ReachHistory()];
   const [outages, rises] = [outagesOf(recording), risesOf(recording)];
-  const found = new Set<Span>();
+  const [found, stalled] = [new Set<Span>(), new Set<Span>()];
   let baseline = history.baseline("self", PEER);
   for (const [second, ms] of samples.entries()) {
     reach.add(probesOf(ms, second).map((sample) => ({ id: PEER, sample })));
@@ -105,14 +107,19 @@ function replay(recording: Recording, totals: Totals): void {
     const active = signed.filter(({ untilMs }) => untilMs === undefined);
     totals.seconds += TICK_S;
     if (active.length > 0) totals[active.some(isBad) ? "redS" : "amberS"] += TICK_S;
-    const markCovered = (spans: readonly Span[], faults: readonly LinkFault[]): void => {
+    const markCovered = (spans: readonly Span[], faults: readonly LinkFault[], marked = found): void => {
       for (const { sinceMs, untilMs = nowMs } of faults)
         for (const span of spans)
-          if (sinceMs < START_MS + span.toS * 1_000 && untilMs > START_MS + span.fromS * 1_000) found.add(span);
+          if (sinceMs < START_MS + span.toS * 1_000 && untilMs > START_MS + span.fromS * 1_000) marked.add(span);
     };
     markCovered(
       outages,
       signed.filter((fault) => isBad(fault) && !isDelay(fault)),
+    );
+    markCovered(
+      outages,
+      signed.filter(({ what }) => what === "host-stalled"),
+      stalled,
     );
     // A delay that is only fading when a rise begins does not count.
     markCovered(
@@ -121,7 +128,8 @@ function replay(recording: Recording, totals: Totals): void {
     );
   }
   totals.outages += outages.length;
-  totals.outagesFound += outages.filter((span) => found.has(span)).length;
+  totals.outagesFound += outages.filter((span) => found.has(span) || stalled.has(span)).length;
+  totals.outagesAsStalls += outages.filter((span) => !found.has(span) && stalled.has(span)).length;
   totals.rises += rises.length;
   totals.risesFound += rises.filter((span) => found.has(span)).length;
 }
@@ -139,7 +147,16 @@ for (const { name, repository, commit, read } of traces) {
     process.exitCode = 2;
     continue;
   }
-  const totals = { seconds: 0, redS: 0, amberS: 0, outages: 0, outagesFound: 0, rises: 0, risesFound: 0 };
+  const totals = {
+    seconds: 0,
+    redS: 0,
+    amberS: 0,
+    outages: 0,
+    outagesFound: 0,
+    outagesAsStalls: 0,
+    rises: 0,
+    risesFound: 0,
+  };
   for (const recording of read(checkout)) replay(recording, totals);
   const percent = (seconds: number): string => `${((100 * seconds) / totals.seconds).toFixed(1)} %`;
   const [target, isMet] = TARGETS[name] ?? [];
@@ -149,7 +166,7 @@ for (const { name, repository, commit, read } of traces) {
     `${totals.seconds} samples`,
     `red ${percent(totals.redS)}`,
     `amber ${percent(totals.amberS)}`,
-    totals.outages > 0 && `${totals.outagesFound} of ${totals.outages} outages`,
+    totals.outages > 0 && `${totals.outagesFound} of ${totals.outages} outages (${totals.outagesAsStalls} as stalls)`,
     totals.rises > 0 && `${totals.risesFound} of ${totals.rises} lasting rises`,
     target !== undefined && `target "${target}" ${isMissed ? "MISSED" : "met"}`,
   ];

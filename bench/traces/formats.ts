@@ -33,10 +33,10 @@ function readPingLogs(folder: string, pattern: RegExp): Recording[] {
   return filesIn(join(folder, "data"), pattern)
     .flatMap((path) => readFileSync(path, "latin1").split("PING STARTED"))
     .map((text) => {
-      const bySequence = new Map<string | undefined, number | undefined>();
+      const bySequence = new Map<number, number | undefined>();
       for (const [, sequence, ms] of text.matchAll(/icmp_seq[= ](\d+)(?: ttl=\d+ time=([\d.]+))?/g))
-        bySequence.set(sequence, ms === undefined ? undefined : Number(ms));
-      return { samples: [...bySequence.values()] };
+        bySequence.set(Number(sequence), ms === undefined ? undefined : Number(ms));
+      return { samples: [...bySequence].sort(([a], [b]) => a - b).map(([, ms]) => ms) };
     });
 }
 
