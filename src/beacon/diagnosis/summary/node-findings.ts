@@ -52,7 +52,11 @@ export function notPublishingFindings({ present }: Pick<Diagnosis, "present">, n
 /** Returns a finding for each node that signs that it is too busy, unless another finding says that it stalls. */
 export function tooBusyFindings({ present, findings }: Pick<Diagnosis, "present" | "findings">): Finding[] {
   const stalled = new Set(
-    findings.flatMap(({ kind, scope, nodes }) => (kind === "host-stalled" && scope === "host" ? nodes : [])),
+    findings
+      .filter(({ kind }) => kind === "host-stalled")
+      .map(({ scope, nodes, hint, worst }) =>
+        scope === "host" ? nodes[0] : hint && "node" in hint ? hint.node : worst?.to.name,
+      ),
   );
   return [...present.values()]
     .filter(({ name, state }) => state?.record.isTooBusy === true && !stalled.has(name))

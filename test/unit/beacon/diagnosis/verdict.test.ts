@@ -517,6 +517,12 @@ describe("statusLineOf: links without a result", () => {
     expect(lineFor(undecided({ faults: all(slow, "2-3", "4-5") })).proof).toMatch(/^2 of 10 links are bad\./);
   });
 
+  test("does not call a node too busy if it is already said to stall", () => {
+    const stall = { what: "host-stalled", rttUs: 4_000_000 } as const;
+    const of = { faults: { "1-2": stall }, nodes: { 2: signed({ isTooBusy: true }) } };
+    expect(clusterHealthOf(cluster(of)).findings).toMatchObject([{ kind: "host-stalled" }]);
+  });
+
   test("says in amber which nodes are too busy to judge", () => {
     const busy = signed({ isTooBusy: true });
     expect(lineFor(undecided({ nodes: { 1: busy, 2: busy } }))).toMatchObject({
