@@ -26,7 +26,7 @@ const seriesFields = {
   sinceMs: time,
   lastSinceMs: time,
   untilMs: time,
-  maxPeriodMs: int(),
+  lastPeriodMs: int(),
   downMs: int(),
 };
 

@@ -13,8 +13,8 @@ export interface InterruptionSeries {
   sinceMs: number;
   lastSinceMs: number;
   untilMs: number;
-  /** This is the longest time from the start of one interruption to the start of the next. */
-  maxPeriodMs: number;
+  /** The last interruption began this long after the start of the one before it. */
+  lastPeriodMs: number;
   /** This is the total length of the interruptions. */
   downMs: number;
 }
@@ -23,7 +23,7 @@ export interface InterruptionSeries {
 const MAX_PERIOD_MS = 1_800_000;
 /** A longer interruption is an outage, and not part of any flapping. */
 const MAX_INTERRUPTION_MS = 60_000;
-/** Flapping has ended if the link has been stable for this many times its longest period. */
+/** Flapping has ended if the link has been stable for this many times its mean or last period. */
 const STABLE_PERIODS_TO_END = 2.5;
 /** Flapping and stalls are known only afterwards, so they stay active for at least this long. */
 const MIN_HOLD_MS = 120_000;
@@ -32,7 +32,7 @@ const MIN_HOLD_MS = 120_000;
 export function addInterruption(all: readonly InterruptionSeries[], next: Interruption): InterruptionSeries[] {
   const { cause, sinceMs, untilMs } = next;
   const downMs = untilMs - sinceMs;
-  const single = { cause, count: 1, sinceMs, lastSinceMs: sinceMs, untilMs, maxPeriodMs: 0, downMs };
+  const single = { cause, count: 1, sinceMs, lastSinceMs: sinceMs, untilMs, lastPeriodMs: 0, downMs };
   const last = all.find((series) => series.cause === cause);
   const others = all.filter((series) => series !== last);
   if (last === undefined || cause === "stall") return [single, ...others];
@@ -40,13 +40,16 @@ export function addInterruption(all: readonly InterruptionSeries[], next: Interr
   if (periodMs > MAX_PERIOD_MS || Math.max(downMs, last.untilMs - last.lastSinceMs) > MAX_INTERRUPTION_MS)
     return [single, ...others];
   const sums = { count: last.count + 1, downMs: last.downMs + downMs };
-  return [{ ...single, ...sums, sinceMs: last.sinceMs, maxPeriodMs: Math.max(last.maxPeriodMs, periodMs) }, ...others];
+  return [{ ...single, ...sums, sinceMs: last.sinceMs, lastPeriodMs: periodMs }, ...others];
 }
 
 /** Returns the fault of each series that shows one. It has an end once the link has been stable for long enough. */
 export function faultsOfSeries(all: readonly InterruptionSeries[], nowMs: number): LinkFault[] {
-  return all.flatMap(({ cause, count, sinceMs, untilMs, maxPeriodMs, downMs }): LinkFault[] => {
-    const end = nowMs - untilMs > Math.max(MIN_HOLD_MS, STABLE_PERIODS_TO_END * maxPeriodMs) && { untilMs };
+  return all.flatMap(({ cause, count, sinceMs, lastSinceMs, untilMs, lastPeriodMs, downMs }): LinkFault[] => {
+    const periodMs = Math.max(lastPeriodMs, (lastSinceMs - sinceMs) / Math.max(1, count - 1));
+    const end = nowMs - untilMs > Math.max(MIN_HOLD_MS, STABLE_PERIODS_TO_END * Math.min(periodMs, MAX_PERIOD_MS)) && {
+      untilMs,
+    };
     if (cause === "stall")
       return [{ what: "host-stalled", sinceMs, rttUs: Math.min(downMs * 1_000, MAX_RTT_US), ...end }];
     const lossRatio = Math.min(1, downMs / Math.max(1, untilMs - sinceMs));
@@ -60,7 +63,6 @@ export function faultsOfSeries(all: readonly InterruptionSeries[], nowMs: number
  */
 export function seriesOfSavedFault(fault: LinkFault, atMs: number): InterruptionSeries {
   const { sinceMs, interruptions: count = 2, lossRatio = 0 } = fault;
-  const maxPeriodMs = Math.min(MAX_PERIOD_MS, Math.round((atMs - sinceMs) / Math.max(1, count - 1)));
   const downMs = Math.round(lossRatio * (atMs - sinceMs));
-  return { cause: "link", count, sinceMs, lastSinceMs: atMs, untilMs: atMs, maxPeriodMs, downMs };
+  return { cause: "link", count, sinceMs, lastSinceMs: atMs, untilMs: atMs, lastPeriodMs: 0, downMs };
 }

@@ -28,6 +28,14 @@ describe("flapping", () => {
     expect(node.states(400)).toEqual(["", "loss", ""]);
   });
 
+  test("does not hold the fault longer for one interruption that a restart has missed", () => {
+    const node = new JudgingNode({ b: downAt(100, 160, 340, 400, 460, 520, 580), c: downAt() });
+    node.everyS = 5;
+    expect(node.pass(780).open()).toMatchObject([{ what: "flapping" }]);
+    expect(node.pass(20).open()).toEqual([]);
+    expect(node.faults()[0]).toMatchObject({ what: "flapping", sinceS: 100, untilS: 585 });
+  });
+
   test("counts an interruption from before a restart", () => {
     const node = new JudgingNode({ b: downAt(100, 340), c: downAt() }).pass(200).restarted();
     expect(node.pass(200).open()).toMatchObject([{ what: "flapping", sinceS: 100, interruptions: 2 }]);

@@ -91,7 +91,7 @@ describe("readObservations", () => {
 
   test("reads what the detectors remember of each link, and skips a link with an invalid value", () => {
     const folder = mkdtempSync(join(tmpdir(), "observations-"));
-    const times = { sinceMs: NOW_MS, lastSinceMs: NOW_MS, untilMs: NOW_MS + 5_000, maxPeriodMs: 0, downMs: 5_000 };
+    const times = { sinceMs: NOW_MS, lastSinceMs: NOW_MS, untilMs: NOW_MS + 5_000, lastPeriodMs: 0, downMs: 5_000 };
     const series = { cause: "own", count: 1, ...times } as const;
     const link = { peer: "node-a", watchedSinceMs: NOW_MS, fastest: { usualUs: 300, spreadUs: 40 }, series: [series] };
     const invalid = [
