@@ -32,7 +32,7 @@ const VOTING_SWEEPS = 3;
 /** A link votes for or against its ends being on one side. An unclear link decides only if there is no other. */
 const VOTE_BY_STATE = { good: 1, later: 0.01, unclear: 0.01, untested: 0, excused: 0, faulty: -1 };
 /** The links within a side must add up to more than 0 by these weights. */
-const BALANCE_BY_STATE = { good: 1, later: 1, unclear: -1, untested: 0, excused: 0, faulty: -1 };
+const BALANCE_BY_STATE = { good: 1, later: 1, unclear: -0.25, untested: 0, excused: 0, faulty: -1 };
 
 /** Returns the boundary that best explains the faulty links. On a tie, a zone or rack wins over an unnamed group. */
 export function findBoundary(round: Round): Boundary | undefined {

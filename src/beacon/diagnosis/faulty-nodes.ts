@@ -15,11 +15,11 @@ export function findFaultyNodes(round: Round, level: FaultLevel): string[] {
   if (suspects.size * 2 > round.linksByNode.size) return [];
   /** A link to a suspect says nothing about the node at its other end. */
   const otherLinksOf = (node: string): WeighedLink[] => round.linksOf(node).filter(({ peer }) => !suspects.has(peer));
-  /** A sound node is no suspect, and most of its links are good. Only its word counts. */
+  /** A sound node is no suspect, and at least half of its links are good. Only its word counts. */
   const sound = new Set(
     [...round.faultyLinksByNode.keys()].filter((node) => {
       const links = suspects.size === 0 || suspects.has(node) ? [] : otherLinksOf(node);
-      return count(links, "good", "later") > count(links, "faulty", "unclear");
+      return count(links, "good", "later") >= Math.max(1, count(links, "faulty", "unclear"));
     }),
   );
   const hasSigned = (node: string, link: ReportedLink): boolean =>

@@ -23,8 +23,6 @@ import { findFaultyNodes } from "./faulty-nodes.js";
 import { FAULT_LEVELS, type FaultLevel, FINDING_KINDS, type FindingKind } from "./kinds.js";
 import { endsOf, type LinkIssue } from "./link-issue.js";
 
-export { endsOf };
-
 export const FAULT_SCOPES = ["link", "host", "boundary", "cluster"] as const;
 export type Scope = (typeof FAULT_SCOPES)[number];
 

@@ -1,17 +1,10 @@
 /** Puts findings into words for all outputs: what is wrong, the figures that show it, and what to do. Pure. */
 import type { Finding } from "./findings.js";
-import { type FaultFigures, FINDING_KINDS, type FindingKind, KINDS } from "./kinds.js";
+import { type FaultFigures, type FindingKind, KINDS } from "./kinds.js";
 import type { BoundarySide } from "./boundaries.js";
 import type { Place } from "./places.js";
 
 export { bytesText, percentText, timeText } from "../figure-text.js";
-
-export const KIND_WORDS = Object.fromEntries(
-  FINDING_KINDS.map((kind) => {
-    const { one, several, past, short } = KINDS[kind].words;
-    return [kind, { verbs: [one, several], past, short }];
-  }),
-) as Readonly<Record<FindingKind, { verbs: [one: string, several: string]; past: string; short: string }>>;
 
 /** The text for one side of a boundary lists at most this many nodes. */
 const MAX_LISTED_NODES = 3;

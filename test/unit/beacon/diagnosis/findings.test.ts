@@ -190,6 +190,19 @@ describe("findingsOf: several faults at once", () => {
     expect(found(nodes)).toEqual(["bad link: h1 → h2 loses packets.", "bad link: h1 → h3 loses packets."]);
   });
 
+  test("names a lossy node among four although a link between two witnesses is undecided", () => {
+    const nodes = cluster(4, (from, to) => ofHost(1, LOSS)(from, to) ?? (from * to === 8 ? { isUndecided: true } : {}));
+    expect(found(nodes)).toEqual(["bad host: h1 loses packets."]);
+  });
+
+  test("names a line although one node has not decided its own links", () => {
+    const reportOf = (from: number, to: number): ReportOverrides =>
+      from === 1 ? { isUndecided: true } : isAcross(from, to) ? LOSS : undefined;
+    expect(found(cluster(7, reportOf))).toEqual([
+      "bad boundary: The line between (h5, h6, h7) and (h1, h2 and 2 more) loses packets.",
+    ]);
+  });
+
   test("blames a node whose links are bad in different ways", () => {
     const kinds = [LOSS, signs("no-answer"), signs("flapping")];
     const nodes = cluster(7, (from, to) => ofHost(1, kinds[(from + to) % 3])(from, to));
