@@ -11,7 +11,7 @@ const test = (...paths) => [process.execPath, join(root, "scripts/test.mjs"), "-
 
 const ELIGIBILITY = "test/long/eligibility.test.ts";
 const POOLS = "test/long/eligibility-pools.test.ts";
-const SCANS = ["test/long/update-to-scans.test.ts"];
+const SCANS = ["test/long/paced-scans.test.ts", "test/long/update-to-scans.test.ts"];
 const longTests = readdirSync(join(root, "test/long"))
   .filter((name) => name.endsWith(".test.ts"))
   .map((name) => `test/long/${name}`);

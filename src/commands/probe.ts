@@ -93,7 +93,7 @@ export default class Probe extends PlainCommand {
     "A host outside the cluster must run a STAMP reflector (RFC 8762). " +
     "The reflector's processing time is subtracted from the round-trip time.\n\n" +
     "If no probe gets a reply, the command explains why and exits with code 1.\n\n" +
-    "With --scan, the sidecar immediately runs all of its tests on the link to a node, which takes at most 15 s. " +
+    "With --scan, the sidecar immediately runs all of its tests on the link to a node, which takes about 30 s. " +
     "The exit code is 0 if all tests passed, and 1 if a test failed or could not run.";
   static override examples = this.examplesWith(
     "web-17",

@@ -87,13 +87,13 @@ const defineFault = (
 export const GRAY_FAULTS: readonly GrayFault[] = [
   defineFault("a host is silent", ["no-answer", "host", "bad", 30], lossy(100)),
   defineFault("a link is silent", ["no-answer", "link", "bad", 30], lossy(100)),
-  defineFault("a host loses 10 %", ["loss", "host", "bad", 30], lossy(10)),
-  defineFault("a link loses 10 %", ["loss", "link", "bad", 30], lossy(10)),
+  defineFault("a host loses 10 %", ["loss", "host", "bad", 60], lossy(10)),
+  defineFault("a link loses 10 %", ["loss", "link", "bad", 60], lossy(10)),
   defineFault("a host takes 30 ms more", ["slow", "host", "bad", 30], delayed(30)),
   defineFault("a link takes 30 ms more", ["slow", "link", "bad", 30], delayed(30)),
-  defineFault("a host loses 1 %", ["loss", "host", "bad", 90], lossy(1)),
-  defineFault("a host loses 0.5 %", ["loss", "host", "degraded", 180], lossy(0.5)),
-  defineFault("a host loses 0.1 %", ["loss", "host", "degraded", 900], lossy(0.1)),
+  defineFault("a host loses 1 %", ["loss", "host", "bad", 600], lossy(1)),
+  defineFault("a host loses 0.5 %", ["loss", "host", "degraded", 360], lossy(0.5)),
+  defineFault("a host loses 0.1 %", ["loss", "host", "degraded", 1800], lossy(0.1)),
   defineFault("a link is dead for 8 s every 150 s", ["flapping", "link", "bad", 30], flapping(8, 150)),
   defineFault("a link is dead for 8 s every 10 min", ["flapping", "link", "bad", 30], flapping(8, 600)),
   defineFault("a host's 0.3 ms become 4 ms", ["slow", "host", "degraded", 90], delayed(3.7)),
@@ -124,8 +124,8 @@ export const GRAY_FAULTS: readonly GrayFault[] = [
     ["consul-port", "host", "bad", 60],
     dropped(({ protocol }) => protocol !== "probe"),
   ),
-  defineFault("the line between two halves loses 15 %", ["loss", "boundary", "bad", 60], lossy(15)),
-  defineFault("the whole switch loses 15 %", ["loss", "cluster", "bad", 75], lossy(15)),
+  defineFault("the line between two halves loses 15 %", ["loss", "boundary", "bad", 120], lossy(15)),
+  defineFault("the whole switch loses 15 %", ["loss", "cluster", "bad", 150], lossy(15)),
   {
     ...defineFault(
       "the probe port is closed everywhere",
@@ -140,8 +140,8 @@ export const GRAY_FAULTS: readonly GrayFault[] = [
 
 /** These faults have the same kinds as GRAY_FAULTS, but other magnitudes and locations. */
 export const OTHER_FAULTS: readonly GrayFault[] = [
-  defineFault("a link loses 2 %", ["loss", "link", "bad", 120], lossy(2)),
-  defineFault("a host loses 40 %", ["loss", "host", "bad", 30], lossy(40)),
+  defineFault("a link loses 2 %", ["loss", "link", "bad", 240], lossy(2)),
+  defineFault("a host loses 40 %", ["loss", "host", "bad", 60], lossy(40)),
   defineFault("a host is dead for 5 s every minute", ["flapping", "host", "bad", 30], flapping(5, 60)),
   defineFault("a link's 0.3 ms become 6 ms", ["slow", "link", "degraded", 90], delayed(5.7)),
   defineFault("the line between two halves takes 20 ms more", ["slow", "boundary", "bad", 90], delayed(20)),

@@ -121,7 +121,7 @@ export class SimulatedProber {
       protocol: "probe",
       from: host.number,
       to: peer.number,
-      sourcePort: this.scans.steadyPort,
+      sourcePort: this.scans.regularPortTo(peer.number),
       isNewFlow: false,
       bytes: PROBE_BYTES,
     });

@@ -2,10 +2,11 @@
  * Builds codecs that convert between a protobuf message and a plain object from one table of fields, without
  * validation. The codecs of the probe messages are here too, because both client and server use them.
  */
-import { type Field, type Fields, flag, list, message, optional } from "../../beacon/records/fields.js";
+import { type Field, type Fields, flag, message, optional } from "../../beacon/records/fields.js";
 import type { ibrl } from "../../proto/messages.js";
 import type { ProbedNode, OnDemandProbeRequest } from "../../sidecar/probe/on-demand-probes.js";
 import type { ScanFigures } from "../../sidecar/probe/scan/on-demand-scan.js";
+import { fromRelease03ScanRounds, toRelease03ScanRounds } from "./earlier-releases.js";
 
 /** `consulStatus` is any string here, because a sidecar of a later release can send new values. */
 export type ProbedHost = Omit<ProbedNode, "consulStatus"> & { consulStatus: string };
@@ -40,9 +41,14 @@ export const PROBED_HOST_CODEC = messageCodec<ibrl.v1.ProbedHost.$Properties, Pr
   isGuest: flag,
 });
 
-export const SCAN_FIGURES_CODEC = messageCodec<ibrl.v1.ScanFigures.$Properties, ScanFigures>({
-  rounds: number,
-  replies: list(number, Infinity),
+const SCAN_FIELDS_CODEC = messageCodec<ibrl.v1.ScanFigures.$Properties, ScanFigures>({
+  sent: number,
+  lost: number,
+  newFlows: number,
+  answeredNewFlows: number,
+  isLossy: flag,
+  blocksNewFlows: flag,
+  largePacketLossRatio: optional(number),
   rttUs: optional(number),
   badPaths: optional(message({ shareRatio: number, lossRatio: number })),
   mtu: number,
@@ -50,3 +56,11 @@ export const SCAN_FIGURES_CODEC = messageCodec<ibrl.v1.ScanFigures.$Properties, 
   tcp: { ...text, read: (value) => ["connected", "refused", "blocked"].find((known) => known === value) ?? "unknown" },
   tcpPort: optional(number),
 });
+
+export const SCAN_FIGURES_CODEC: typeof SCAN_FIELDS_CODEC = {
+  read: (figures) => {
+    const isRelease03 = !figures.sent && Boolean(figures.rounds);
+    return { ...SCAN_FIELDS_CODEC.read(figures), ...(isRelease03 && fromRelease03ScanRounds(figures)) };
+  },
+  write: (figures) => ({ ...SCAN_FIELDS_CODEC.write(figures), ...toRelease03ScanRounds(figures) }),
+};

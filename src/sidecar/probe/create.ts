@@ -145,6 +145,7 @@ export function createProbe(
         ...(port.contact && { probe: port.contact, draws: observerSeeds(secret, clock.nowMs()) }),
         ...omitUndefined({
           scanMtu: port.contact && port.scanMtu,
+          pacesScans: port.contact && port.scanMtu !== undefined ? (true as const) : undefined,
           ...links.stallFields(),
           unknownSender: asked.unknownSender,
         }),

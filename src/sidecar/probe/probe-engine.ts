@@ -59,11 +59,15 @@ export class ProbeEngine {
   private scanError: string | undefined;
   /** The IDs of the targets whose address family has no socket. */
   private skippedTargetIds: string[] = [];
+  /** These peers were found to limit the rate of probes since the last report. */
+  private readonly rateLimitingPeerIds: string[] = [];
   private readonly windows = new Map<
     string,
     { target: ProbeTarget; window: ProbeWindow; link: ProbeWindow; linkSummary?: LinkSummary }
   >();
   private readonly sourceSockets = new Map<AddressFamily, UdpSocket>();
+  /** The map has, by target ID, the sockets of the targets that have left the source port of their address family. */
+  private readonly replacementSockets = new Map<string, UdpSocket>();
   private readonly listeners: UdpSocket[] = [];
   private cancelReportTimer: (() => void) | undefined;
   private running = false;
@@ -76,8 +80,12 @@ export class ProbeEngine {
   ) {
     const { signal } = this.stopping;
     const clock = systemClock;
-    const steadySocket = (family: AddressFamily) => this.sourceSockets.get(family);
-    this.scanNetwork = new StampNetwork({ settings, clock, steadySocket, signal });
+    this.scanNetwork = new StampNetwork({
+      settings,
+      clock,
+      regularSocket: (target) => this.regularSocket(target),
+      replaceRegularPort: (target) => this.replaceRegularPort(target),
+    });
     this.scanner = new Scanner({
       network: this.scanNetwork,
       clock,
@@ -85,6 +93,7 @@ export class ProbeEngine {
       random: Math.random,
       intervalMs: settings.intervalMs,
       onResult: (error) => (this.scanError = error?.message),
+      onRateLimit: (id) => this.rateLimitingPeerIds.push(id),
     });
     // The microtask lets the reply leave before the requested scan begins.
     this.reflector = new Reflector(settings.reflector, this.clock, (id, rounds) =>
@@ -94,7 +103,7 @@ export class ProbeEngine {
       clock: this.clock,
       timers: systemTimers,
       random: Math.random,
-      send: (packet, to) => this.sourceSockets.get(to.address.includes(":") ? "ipv6" : "ipv4")?.send(packet, to),
+      send: (packet, to) => this.regularSocket(to)?.send(packet, to),
       onSample: (target, sample) => {
         const windows = this.windows.get(target.id);
         windows?.window.add(sample);
@@ -121,8 +130,10 @@ export class ProbeEngine {
     this.sender.stop();
     this.scanner.setTargets([]);
     this.stopping.abort();
-    const sockets = [...this.listeners.splice(0), ...this.sourceSockets.values()];
+    this.scanNetwork.close();
+    const sockets = [...this.listeners.splice(0), ...this.sourceSockets.values(), ...this.replacementSockets.values()];
     this.sourceSockets.clear();
+    this.replacementSockets.clear();
     await Promise.all(sockets.map((socket) => socket.close()));
   }
 
@@ -147,12 +158,8 @@ export class ProbeEngine {
   /** Scans a peer at once, even if it is not a target. Rejects with the system's error if a socket cannot be opened. */
   async scan(target: ScanTarget, signal: AbortSignal): Promise<ScanFigures> {
     await this.openSource(familyOf(target.address) ?? "ipv4");
-    return scanNow(target, {
-      network: this.scanNetwork,
-      rounds: this.scanner.rounds,
-      clock: systemClock,
-      signal,
-    });
+    const release = this.scanner.reserve(target.id);
+    return scanNow(target, { network: this.scanNetwork, clock: systemClock, signal }).finally(release);
   }
 
   pause(forMs: number): void {
@@ -190,6 +197,7 @@ export class ProbeEngine {
       callers,
       receiving: reflector.receiving(),
       scans: omitUndefined({ error: this.scanError, ...this.scanNetwork.sent }),
+      rateLimitingPeerIds: this.rateLimitingPeerIds.splice(0),
       ...(this.openError && { skipped: { ids: this.skippedTargetIds, error: this.openError.message } }),
     };
   }
@@ -221,12 +229,40 @@ export class ProbeEngine {
 
   private async openSource(family: AddressFamily): Promise<void> {
     if (this.sourceSockets.has(family)) return;
-    const socket = await openSourceSocket(this.settings, family, (bytes, from, receivedNs) => {
-      if (!this.scanNetwork.receive(bytes)) this.sender.receive(bytes, from, receivedNs);
-    });
+    const socket = await this.openRegularSocket(family);
     // An on-demand scan and a change of peers can open a socket at the same time. The second socket is closed.
     if (this.sourceSockets.has(family) || !this.running) await socket.close();
     else this.sourceSockets.set(family, socket);
+  }
+
+  private openRegularSocket(family: AddressFamily): Promise<UdpSocket> {
+    return openSourceSocket(this.settings, family, (bytes, from, receivedNs) => {
+      if (!this.scanNetwork.receive(bytes)) this.sender.receive(bytes, from, receivedNs);
+    });
+  }
+
+  private regularSocket({ id, address }: Pick<ProbeTarget, "id" | "address">): UdpSocket | undefined {
+    return this.replacementSockets.get(id) ?? this.sourceSockets.get(address.includes(":") ? "ipv6" : "ipv4");
+  }
+
+  /**
+   * Gives one target a source port of its own. The other targets keep their flows, which still work. The link starts
+   * with empty windows, because the loss on the old flow says nothing about it.
+   */
+  private async replaceRegularPort({ id, address }: ScanTarget): Promise<void> {
+    const socket = await this.openRegularSocket(familyOf(address) ?? "ipv4");
+    const target = this.windows.get(id)?.target;
+    if (!this.running || target?.address !== address) return socket.close();
+    const before = this.replacementSockets.get(id);
+    this.replacementSockets.set(id, socket);
+    this.windows.set(id, { target, ...this.newWindows(target) });
+    this.sender.restartSession(id);
+    await before?.close();
+  }
+
+  private newWindows(target: ProbeTarget): { window: ProbeWindow; link: ProbeWindow } {
+    const { windowMs, linkWindowMs } = this.settings;
+    return { window: createProbeWindow(target, windowMs), link: createProbeWindow(target, linkWindowMs) };
   }
 
   /**
@@ -236,14 +272,15 @@ export class ProbeEngine {
   private updateWindows(targets: readonly ProbeTarget[]): void {
     const before = new Map(this.windows);
     this.windows.clear();
-    const { windowMs, linkWindowMs } = this.settings;
     for (const target of targets) {
       const known = before.get(target.id);
       const isSame = known?.target.address === target.address && known.target.port === target.port;
-      const windows = isSame
-        ? known
-        : { window: createProbeWindow(target, windowMs), link: createProbeWindow(target, linkWindowMs) };
-      this.windows.set(target.id, { ...windows, target });
+      this.windows.set(target.id, { ...(isSame ? known : this.newWindows(target)), target });
+    }
+    for (const [id, socket] of this.replacementSockets) {
+      if (this.windows.get(id)?.target.address === before.get(id)?.target.address) continue;
+      this.replacementSockets.delete(id);
+      void socket.close();
     }
   }
 

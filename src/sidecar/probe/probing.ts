@@ -165,7 +165,14 @@ export class Probing {
   /**
    * Returns undefined unless both ends accept scans. The reflector of an earlier release would drop most scan probes.
    */
-  scanTargetOf({ key: id, name, contact, keys, scanMtu }: ProbePeer & { keys: AgreedKeys }): ScanTarget | undefined {
+  scanTargetOf({
+    key: id,
+    name,
+    contact,
+    keys,
+    scanMtu,
+    pacesScans,
+  }: ProbePeer & { keys: AgreedKeys }): ScanTarget | undefined {
     const { peerRecords } = this.deps;
     const { scanMtu: ownMtu } = this.port;
     if (scanMtu === undefined || ownMtu === undefined) return undefined;
@@ -177,6 +184,7 @@ export class Probing {
       mtu: Math.min(scanMtu, ownMtu),
       gossip: peerRecords.gossipEndpointOf(name),
       isFailed: !peerRecords.isAlive(name),
+      pacesScans: pacesScans === true,
     });
   }
 }

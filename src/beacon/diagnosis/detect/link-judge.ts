@@ -2,11 +2,10 @@
  * Runs the detectors on one link, and remembers what they need beyond its newest probes. fault-log.ts decides which of
  * the results are signed. Pure.
  */
-import { UNRESPONSIVE_AFTER_PROBES } from "../../quality/node-summary.js";
 import { type FaultCode, isNotInFuture, type LinkFault } from "../../records/record.js";
 import { type Baseline, isDelay, judgeDelay, recentBaseline } from "./delay.js";
 import { addInterruption, faultsOfSeries, type InterruptionSeries } from "./flapping.js";
-import { detectLoss, firstProbeAfterLoss, type ScanResult } from "./loss.js";
+import { detectLoss, firstProbeAfterLoss, mayContinue, type ScanResult } from "./loss.js";
 import {
   detectInterruptions,
   detectOutage,
@@ -31,7 +30,7 @@ export interface ProbedLink {
   spreadUs?: number;
   measuredSinceMs?: number;
   /** The field is absent if the link is not scanned. */
-  scan?: (ScanResult & { isSettled?: boolean }) | undefined;
+  scan?: ScanResult | undefined;
   /** The field is true if Consul reports the peer as failed, and it does not reply. */
   isDead?: boolean;
 }
@@ -111,7 +110,7 @@ export function isActive({ untilMs }: LinkFault): boolean {
 /** A lossy link also loses a few probes in a row, which is no sign of flapping. */
 function isPartOfLoss({ cause, sinceMs: atMs, lost }: Interruption, known: readonly LinkFault[]): boolean {
   const covers = ({ what, sinceMs, untilMs = Infinity }: LinkFault): boolean =>
-    what === "loss" && sinceMs <= atMs && atMs < untilMs;
+    (what === "loss" || what === "lossy-paths") && sinceMs <= atMs && atMs < untilMs;
   return cause !== "stall" && lost < MIN_OUTAGE_PROBES && known.some(covers);
 }
 
@@ -129,24 +128,28 @@ function judgeOutage({ probes, scan }: ProbedLink, active: readonly LinkFault[])
 /** Returns the link's loss, and everything else that its scans have found. */
 function judgeLoss({ probes, scan }: ProbedLink, known: readonly LinkFault[]): LinkFault[] {
   const scanned = scan?.faults ?? [];
-  // After a restart, a fault continues until the link has been measured well enough to end it.
-  if (probes.length < MIN_PROBES || scan?.isSettled === false) {
-    const resumed = known.filter((fault) => isActive(fault) && SCAN_FAULTS.has(fault.what));
-    if (probes.length < MIN_PROBES || resumed.length > 0) return [...scanned, ...resumed];
+  const active = known.filter((fault) => isActive(fault) && SCAN_FAULTS.has(fault.what));
+  const loss = active.find(({ what }) => what === "loss");
+  if (scan !== undefined || probes.length < MIN_PROBES) {
+    // After a restart, a fault continues until the link has been measured well enough to end it.
+    const resumed = active.filter(
+      (fault) => scanned.every(({ what }) => what !== fault.what) && (scan === undefined || mayContinue(fault, scan)),
+    );
+    if (loss === undefined || [...scanned, ...resumed].some(({ what }) => what === "loss"))
+      return [...scanned, ...resumed];
+    // The loss has ended, and did so with its last lost probe.
+    const good = probes[1 + probes.findLastIndex((probe) => isLost(probe) || probe.sentAtMs < loss.sinceMs)];
+    return [...scanned, ...resumed, ...(good === undefined ? [] : [{ ...loss, untilMs: good.sentAtMs }])];
   }
-  const losses = known.filter(({ what }) => what === "loss");
-  const loss = losses.find(isActive);
-  // The loss is not updated from probes to a node that has just died, because they would overstate it.
-  if (loss !== undefined && probes.slice(-UNRESPONSIVE_AFTER_PROBES).every(isLost)) return [loss, ...scanned];
-  if (scanned.some(({ what }) => what === "loss") || (scan?.isBursting === true && loss === undefined))
-    return [...scanned];
-  const found = scan === undefined ? detectLoss(probes, false) : detectLoss(probesAfter(losses, probes), true);
-  if (loss === undefined) return found === undefined ? [...scanned] : [...scanned, found];
-  const since = probes.filter(({ sentAtMs }) => sentAtMs >= loss.sinceMs);
-  const good =
-    scan === undefined ? firstProbeAfterLoss(since) : found ? undefined : since[1 + since.findLastIndex(isLost)];
-  if (good !== undefined) return [...scanned, { ...loss, untilMs: good.sentAtMs }];
-  return scan === undefined || found !== undefined ? [...scanned, found ?? loss] : [...scanned];
+  const found = detectLoss(
+    probesAfter(
+      known.filter(({ what }) => what === "loss"),
+      probes,
+    ),
+  );
+  if (loss === undefined) return found === undefined ? [] : [found];
+  const good = firstProbeAfterLoss(probes, loss);
+  return [good === undefined ? (found ?? loss) : { ...loss, untilMs: good.sentAtMs }];
 }
 
 /** Returns the probes since the last of these faults ended, because earlier ones are no evidence for a new fault. */

@@ -1,67 +1,141 @@
-/** Detects packet loss in the newest regular probes of one link, and when it ended. Pure. */
+/**
+ * Decides from a link's counts of lost probes (loss-window.ts) whether it has a loss fault. Scanned links, links that
+ * have only regular probes, and `probe --scan` are all judged here. Pure.
+ *
+ * Every fault has the same hysteresis: it begins when the evidence is beyond chance, and lasts while the estimate
+ * itself stays above the limit.
+ */
+import { binomialTail } from "../../quality/binomial.js";
 import type { LinkFault, ScanCoverage } from "../../records/record.js";
-import { type CountedProbe, findChangePoint, isLost, recentProbeCount } from "./probes.js";
+import { evidenceOfMoreLoss, InterruptionFilter, type LossCounts, lossRatioOf, LossWindow } from "./loss-window.js";
+import { type CountedProbe, isLost, MIN_PROBES } from "./probes.js";
 
 /**
  * A scan tests a link with extra probes: from many source ports, with large packets and with TCP. This is what a link's
- * scans have found so far.
+ * scan shows now.
  */
 export interface ScanResult {
   faults: readonly LinkFault[];
   /** The field is absent until a scan has succeeded. */
   coverage?: ScanCoverage;
-  /**
-   * `sent` counts the probes since the link's last loss fault began or ended. `events` counts the lost ones, but at
-   * most two per scan round (link-loss.ts).
-   */
-  counts?: { sent: number; events: number };
+  /** These are the small probes, both regular and of the scan, since the link's loss rate last changed. */
+  counts?: LossCounts;
+  /** This counts the tests that have passed since the scan began at `sinceMs`. */
+  passed?: { sinceMs: number; probes: number; flows: number; largeProbes: number; handshakes: number };
   /** The field is true if a TCP handshake succeeded although no probe got a reply. */
   tcpPasses: boolean;
-  /** The field is true while a burst of probes measures how much the link loses, and on which paths. */
-  isBursting?: boolean;
-  /**
-   * The field is true while this link is being scanned to see whether it shares a fault of another link of this node.
-   */
+  /** The field is true while the scan has seen signs of a fault that it can neither name nor dismiss yet. */
+  isInDoubt?: boolean;
+  /** The field is true while this link awaits its verdict, and another link of this node has a fault. */
   isUndecided?: true;
 }
 
-/** In the CUSUM for loss, each lost probe adds 1 and each reply subtracts this drift. */
-const LOSS_CUSUM_DRIFT = 0.01;
-/** The CUSUM reaches this threshold if 3 of 30 probes are lost, or 6 of 300. */
-const LOSS_CUSUM_THRESHOLD = 2.7;
-/**
- * A link that also gets scans (bursts of extra probes) has twice the CUSUM threshold, because the scans detect smaller
- * losses. A background loss of 0.3 % never reaches this threshold.
- */
-const SCANNED_LOSS_CUSUM_THRESHOLD = 5.5;
-/**
- * A packet-loss fault has ended if, at the fault's loss rate, the current run of replies would be less likely than
- * this.
- */
-const LOSS_END_P_VALUE = 0.05;
+/** A link with this loss is bad. TCP's throughput suffers at 1 %, while 0.3 % is common on the internet. */
+export const BAD_LINK_LOSS_RATIO = 0.0075;
+/** A bad link must lose significantly more than this, so that a healthy network never seems bad by chance. */
+const MAX_HEALTHY_LOSS_RATIO = 0.004;
+/** A bad link stays bad down to this loss. */
+const RECOVERED_LOSS_RATIO = 0.006;
+/** Links are judged every second, so chance must be very unlikely. */
+const MAX_P_VALUE = 1e-6;
+/** Without scans there are few probes, and a stricter test would miss a loss of 2 %. */
+const UNSCANNED_MAX_P_VALUE = 1e-3;
+const MIN_UNSCANNED_LOSS_RATIO = 0.02;
+/** Their loss has ended if the current run of replies would be less likely than this at its rate. */
+const UNSCANNED_END_P_VALUE = 0.05;
+/** No loss fault rests on fewer lost probes. */
+export const MIN_LOSSES_FOR_FAULT = 5;
+/** A slight loss is this many times the usual loss of the node's links, with this log-likelihood ratio. */
+const SLIGHT_LOSS_FACTOR = 2;
+const EVIDENCE_FOR_SLIGHT_LOSS = 6;
+/** A link counts towards the usual loss, unless its own loss is this unlikely at the rate of the better links. */
+const OUTLIER_P_VALUE = 0.01;
 
-/**
- * Detects packet loss with a CUSUM. A long run of lost probes is an interruption rather than loss, so only its first
- * two probes count. On a link that is also scanned, none of the run counts, because repeated interruptions are reported
- * as flapping.
- */
-export function detectLoss(probes: readonly CountedProbe[], isScanned: boolean): LinkFault | undefined {
-  const isThird = (i: number): boolean => i >= 2 && probes.slice(i - 2, i + 1).filter(isLost).length === 3;
-  const isLeftOut = (i: number): boolean => isThird(i) || (isScanned && (isThird(i + 1) || isThird(i + 2)));
-  const { since, sum } = findChangePoint(probes, (probe, i) =>
-    !isLost(probe) ? -LOSS_CUSUM_DRIFT : isLeftOut(i) ? 0 : 1,
-  );
-  const [first] = since;
-  if (first === undefined || sum < (isScanned ? SCANNED_LOSS_CUSUM_THRESHOLD : LOSS_CUSUM_THRESHOLD)) return undefined;
-  if (firstProbeAfterLoss(since) !== undefined) return undefined;
-  const lossRatio = since.filter(isLost).length / Math.max(since.length, recentProbeCount(probes));
-  return { what: "loss", sinceMs: first.sentAtMs, lossRatio };
+/** Returns whether the counts exceed `ratio`: significantly, or just by their estimate if they did so before. */
+export function exceedsLoss(counts: LossCounts, ratio: number, didBefore: boolean, maxPValue = MAX_P_VALUE): boolean {
+  if (lossRatioOf(counts) <= ratio) return false;
+  return didBefore || binomialTail(counts.lost, counts.sent, ratio) < maxPValue;
 }
 
-export function firstProbeAfterLoss(probes: readonly CountedProbe[]): CountedProbe | undefined {
-  const good = probes.slice(1 + probes.findLastIndex(isLost));
-  const lossRatio = (probes.filter(isLost).length + 1) / (probes.length - good.length + 1);
-  return good.length >= recentProbeCount(probes) && (1 - lossRatio) ** good.length < LOSS_END_P_VALUE
-    ? good[0]
-    : undefined;
+function isBad(counts: LossCounts, wasBad: boolean, maxPValue?: number): boolean {
+  const limit = wasBad ? RECOVERED_LOSS_RATIO : BAD_LINK_LOSS_RATIO;
+  return lossRatioOf(counts) >= limit && exceedsLoss(counts, MAX_HEALTHY_LOSS_RATIO, wasBad, maxPValue);
+}
+
+/**
+ * Returns the loss fault that the counts show. `usual` comes from `usualLossOf`, and `before` is the previous result. A
+ * slight loss that all links share is no fault.
+ */
+export function judgeLoss(counts: LossCounts, usual: LossCounts, before?: string): "loss" | "slight-loss" | undefined {
+  if (before === undefined && counts.lost < MIN_LOSSES_FOR_FAULT) return undefined;
+  if (isBad(counts, before === "loss")) return "loss";
+  const evidence = evidenceOfMoreLoss(counts, usual);
+  const isSlight =
+    evidence >= (before === undefined ? EVIDENCE_FOR_SLIGHT_LOSS : EVIDENCE_FOR_SLIGHT_LOSS / 2) &&
+    exceedsLoss(counts, SLIGHT_LOSS_FACTOR * lossRatioOf(usual), before !== undefined);
+  return isSlight ? "slight-loss" : undefined;
+}
+
+/** Adds up the counts of a node's links, without those that lose clearly more than the better half. */
+export function usualLossOf(links: readonly LossCounts[]): LossCounts {
+  const sum = (all: readonly LossCounts[]): LossCounts => ({
+    sent: all.reduce((total, { sent }) => total + sent, 0),
+    lost: all.reduce((total, { lost }) => total + lost, 0),
+  });
+  const sorted = links.toSorted((a, b) => lossRatioOf(a) - lossRatioOf(b));
+  const better = sum(sorted.slice(0, Math.ceil(links.length / 2)));
+  const ratio = (better.lost + 1) / (better.sent + 1);
+  return sum(links.filter(({ sent, lost }) => binomialTail(lost, sent, ratio) >= OUTLIER_P_VALUE));
+}
+
+/** Returns the smallest loss ratio that this many probes show as a bad link in at least half of all cases. */
+export function smallestVisibleLoss(sent: number): number {
+  let lost = MIN_LOSSES_FOR_FAULT;
+  while (lost < sent && !isBad({ sent, lost }, false)) lost += 1;
+  return Math.min(1, lost / sent);
+}
+
+/**
+ * Returns whether a fault from before the scan began, as after a restart, may continue although the scan does not show
+ * it. It has ended once the scan has no doubt, and the fault would very likely have failed a test that has passed.
+ */
+export function mayContinue({ what, sinceMs, lossRatio = 1, shareRatio = 1 }: LinkFault, scan: ScanResult): boolean {
+  if (scan.passed === undefined || sinceMs >= scan.passed.sinceMs) return false;
+  const { probes, flows, largeProbes, handshakes } = scan.passed;
+  const passed = { "large-packets": largeProbes, tcp: handshakes, loss: probes, "slight-loss": probes };
+  const count = what in passed ? passed[what as keyof typeof passed] : flows;
+  // The signed ratio of a loss is its worst value, so the link might lose less by now.
+  const failing = Math.max(0.001, what === "loss" ? lossRatio / 2 : lossRatio * shareRatio);
+  return scan.isInDoubt === true || (1 - failing) ** count >= OUTLIER_P_VALUE;
+}
+
+/** Counts regular probes since their loss rate last changed. */
+export function lossWindowOf(probes: readonly CountedProbe[]): LossWindow {
+  const window = new LossWindow(Infinity);
+  const filter = new InterruptionFilter(window);
+  for (const probe of probes) filter.add(isLost(probe), probe.sentAtMs);
+  window.followChange();
+  return window;
+}
+
+/** Detects loss on a link that is not scanned. No examination can follow a suspicion, so a recent part may decide. */
+export function detectLoss(probes: readonly CountedProbe[]): LinkFault | undefined {
+  for (const { sent, lost, sinceMs } of lossWindowOf(probes).tails()) {
+    const counts = { lost, sent: Math.max(MIN_PROBES, sent) };
+    if (!isBad(counts, false, UNSCANNED_MAX_P_VALUE)) continue;
+    const fault = { what: "loss", sinceMs, lossRatio: lossRatioOf(counts) } as const;
+    return firstProbeAfterLoss(probes, fault) === undefined ? fault : undefined;
+  }
+  return undefined;
+}
+
+/** Returns the first probe after the loss of a link that is not scanned, or undefined if the loss continues. */
+export function firstProbeAfterLoss(probes: readonly CountedProbe[], loss: LinkFault): CountedProbe | undefined {
+  const since = probes.filter(({ sentAtMs }) => sentAtMs >= loss.sinceMs);
+  const end = 1 + since.findLastIndex(isLost);
+  const good = since.slice(end);
+  // After a restart the lost probes are unknown, so the fault's own rate applies.
+  const ratio = end < MIN_PROBES ? (loss.lossRatio ?? 0) : lossRatioOf(lossWindowOf(since.slice(0, end + 1)));
+  const chance = (1 - Math.max(ratio, MIN_UNSCANNED_LOSS_RATIO)) ** good.length;
+  return good.length >= MIN_PROBES && chance < UNSCANNED_END_P_VALUE ? good[0] : undefined;
 }

@@ -6,7 +6,8 @@
  * probes since the last change, including those of scans, because measuring a small loss takes thousands of probes.
  */
 import { type CountedProbe, isLost, MIN_PROBES } from "./probes.js";
-import type { ScanResult } from "./loss.js";
+import { lossWindowOf, type ScanResult } from "./loss.js";
+import { lossRatioOf } from "./loss-window.js";
 import { isSlow } from "../link-issue.js";
 import type { FaultCode, LinkFault, CurrentLinkValues, SignedLinkReport } from "../../records/record.js";
 import { omitUndefined } from "../../omit-undefined.js";
@@ -23,11 +24,6 @@ const RECENT_WINDOW_MS = 24_000;
  * shift.
  */
 const MIN_OUTLIER_RUN_LENGTH = 3;
-/**
- * The rate of an active loss fault has changed if the newest probes contradict it with at least this log-likelihood
- * ratio.
- */
-const MIN_LOG_LIKELIHOOD_RATIO = 8;
 /** An active fault is published again if its value rises or falls by more than this factor. */
 const REPUBLISH_FACTOR = 2;
 const LOSS_FAULTS: ReadonlySet<FaultCode> = new Set(["no-answer", "loss", "slight-loss", "flapping"]);
@@ -52,8 +48,8 @@ export function currentValuesOf(
   if (paths !== undefined) return { lossRatio: (paths.shareRatio ?? 1) * (paths.lossRatio ?? 1), ...times };
   const fault = findActiveFault(faults, "loss", "slight-loss", "flapping");
   if (fault === undefined) return { lossRatio: backgroundLoss(probes, faults, scan?.counts), ...times };
-  const { lossRatio, since } = lossDuringFault(probes, fault, scan?.faults ?? []);
-  return omitUndefined({ lossRatio, direction: recentLossByDirection(probes, since.length), ...times });
+  const { lossRatio, count } = lossDuringFault(probes, fault, scan?.faults ?? []);
+  return omitUndefined({ lossRatio, direction: recentLossByDirection(probes, count), ...times });
 }
 
 /** Returns whether an active loss or delay has become much worse or much better than its published value. */
@@ -149,44 +145,28 @@ function backgroundLoss(
   );
   // The scan's counts can include a loss fault that has ended, so they are used only if probes were also lost after it.
   if (!since.some(isLost) && changedMs > (probes[0]?.sentAtMs ?? 0)) return 0;
-  return counts !== undefined && counts.sent > since.length ? counts.events / counts.sent : lossRatioOf(since);
+  return counts !== undefined && counts.sent > since.length ? lossRatioOf(counts) : lostShareOf(since);
 }
 
-/** Returns the loss over the longest window that the newest probes do not contradict, and the probes in that window. */
+/** Returns the loss since its rate last changed, and the number of regular probes in that time. */
 function lossDuringFault(
   probes: readonly CountedProbe[],
   fault: LinkFault,
   scanned: readonly LinkFault[],
-): { lossRatio: number; since: readonly CountedProbe[] } {
+): { lossRatio: number; count: number } {
   const since = probes.filter(({ sentAtMs }) => sentAtMs >= fault.sinceMs);
-  if (fault.what === "flapping") return { lossRatio: fault.lossRatio ?? lossRatioOf(since), since };
-  // The scan's loss ratio is preferred, because the signed fault keeps its worst value.
-  let lossRatio = scanned.find(({ what }) => what === fault.what)?.lossRatio;
+  if (fault.what === "flapping") return { lossRatio: fault.lossRatio ?? lostShareOf(since), count: since.length };
   // The probes after the last lost one are left out, because the link might have been repaired since.
-  const lossy = since.slice(0, 1 + since.findLastIndex(isLost));
-  lossRatio ??= lossy.length > MIN_PROBES ? lossRatioOf(lossy) : (fault.lossRatio ?? 0);
-  const changed = probesSinceLossChange(lossy, lossRatio);
-  if (changed.length === 0) return { lossRatio, since };
-  return { lossRatio: lossRatioOf(changed), since: since.slice(lossy.length - changed.length) };
+  const lossy = since.slice(0, 2 + since.findLastIndex(isLost));
+  const window = lossWindowOf(lossy);
+  // The signed fault keeps its worst value, so it is the last choice.
+  const lossRatio =
+    scanned.find(({ what }) => what === fault.what)?.lossRatio ??
+    (window.sent >= MIN_PROBES ? lossRatioOf(window) : (fault.lossRatio ?? 0));
+  return { lossRatio, count: since.length - lossy.length + window.sent };
 }
 
-/**
- * Returns the probes since the likeliest change point (generalized likelihood ratio test), or none if `ratio` fits all.
- */
-function probesSinceLossChange(probes: readonly CountedProbe[], ratio: number): readonly CountedProbe[] {
-  const term = (count: number, expected: number): number => (count === 0 ? 0 : count * Math.log(count / expected));
-  let best = { evidence: MIN_LOG_LIKELIHOOD_RATIO, size: 0 };
-  let lost = 0;
-  for (const [i, probe] of probes.toReversed().entries()) {
-    const size = i + 1;
-    if (isLost(probe)) lost += 1;
-    const evidence = term(lost, size * ratio) + term(size - lost, size * (1 - ratio));
-    if (size >= MIN_PROBES && evidence > best.evidence) best = { evidence, size };
-  }
-  return probes.slice(probes.length - best.size);
-}
-
-function lossRatioOf(probes: readonly CountedProbe[]): number {
+function lostShareOf(probes: readonly CountedProbe[]): number {
   return probes.filter(isLost).length / Math.max(1, probes.length);
 }
 

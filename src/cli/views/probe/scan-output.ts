@@ -2,6 +2,11 @@
  * Formats the result of `hypercore probe --scan` as a checklist, with advice for each failure. A test that could not
  * run never counts as passed. schemas/probe.schema.json describes the JSON.
  */
+import {
+  BAD_LINK_LOSS_RATIO,
+  MIN_LOSSES_FOR_FAULT,
+  smallestVisibleLoss,
+} from "../../../beacon/diagnosis/detect/loss.js";
 import type { FindingKind } from "../../../beacon/diagnosis/kinds.js";
 import { toRelease02FindingKind } from "../../../beacon/diagnosis/kinds.js";
 import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
@@ -38,19 +43,12 @@ interface CheckResult {
 
 const STATUS_MARKS: Record<CheckResult["status"], string> = { passed: "ok", failed: "FAIL", "not-tested": "--" };
 
-/**
- * The sidecar's continuous monitoring uses the same loss threshold. Fewer than MIN_LOST_PROBES lost probes can be due
- * to chance.
- */
-const BAD_LOSS_RATIO = 0.0075;
-const MIN_LOST_PROBES = 5;
-/**
- * Each round of a scan sends one probe per UDP flow. With fewer rounds than this, missing replies prove neither that
- * the node is unresponsive nor that new flows fail.
- */
-const MIN_SCAN_ROUNDS = 3;
-/** A scan needs at least this many probes to show that the loss is below BAD_LOSS_RATIO. */
-const MIN_PROBES = 300;
+/** With fewer probes than this, missing replies do not prove that the node is unresponsive. */
+const MIN_UNANSWERED_PROBES = 10;
+/** A scan that was cut short below this many probes has not shown that the loss is low or that all paths work. */
+const MIN_PROBES = 200;
+/** A flow gets only a few probes, so on a lossy link some flows get no reply by chance. */
+const MIN_ANSWERED_FLOW_SHARE = 0.9;
 const TOO_FEW_PROBES_TEXT = "too few probes could be sent in time";
 
 const passed = (message: string): CheckResult => ({ status: "passed", message });
@@ -64,7 +62,7 @@ export function scanHeaderLine({ node, address, port }: ProbedHost, sidecar: str
 export type ScanDocument = ReturnType<typeof scanDocument>;
 
 export function scanDocument(given: string, sidecar: string, host: ProbedHost, figures: ScanFigures) {
-  const { rounds, replies, rttUs, badPaths, mtu, packetBytes } = figures;
+  const { sent, lost, rttUs, badPaths, mtu, packetBytes, largePacketLossRatio } = figures;
   const found = evaluateScan(host, figures);
   const checks = TEST_NAMES.map((test) => ({ test, ...found[test], advice: found[test].advice }));
   const has = (status: CheckResult["status"]): boolean => checks.some((check) => check.status === status);
@@ -74,12 +72,14 @@ export function scanDocument(given: string, sidecar: string, host: ProbedHost, f
     target: { host: given, node: host.node, address: host.address, port: host.port, sidecar },
     result: has("failed") ? ("failed" as const) : has("not-tested") ? ("incomplete" as const) : ("passed" as const),
     checks,
-    sent: rounds * replies.length,
-    received: sum(replies),
+    sent,
+    received: sent - lost,
+    visibleLossRatio: sent < MIN_PROBES ? undefined : smallestVisibleLoss(sent),
     rttMs: rttUs === undefined ? undefined : Math.round(rttUs) / 1_000,
     badPaths,
     mtu,
     packetBytes,
+    largePacketLossRatio,
   });
 }
 
@@ -111,25 +111,21 @@ export function scanRefusalText(given: string, report: SidecarReport): string {
 }
 
 function evaluateScan(host: ProbedHost, figures: ScanFigures): Record<TestName, CheckResult> {
-  const { rounds, replies, rttUs, badPaths } = figures;
-  const [steady = 0, ...ofNewFlows] = replies;
-  if (sum(replies) === 0) return evaluateUnansweredScan(host, figures);
-  const newFlows = ofNewFlows.filter((count) => count > 0).length;
+  const { sent, lost, newFlows, answeredNewFlows, blocksNewFlows, rttUs } = figures;
+  if (lost === sent) return evaluateUnansweredScan(host, figures);
   const reply = passed(rttUs === undefined ? "replies arrive" : `round trip ${timeText(rttUs)}`);
   const size = packetSizeCheck(host, figures);
-  if (newFlows === 0) {
+  if (blocksNewFlows || answeredNewFlows === 0) {
     const rest = untested("no new flow passes");
-    const message = `the old flow passes, and none of ${ofNewFlows.length} new ones`;
-    const flows =
-      steady < MIN_SCAN_ROUNDS ? untested(TOO_FEW_PROBES_TEXT) : failed(message, linkFaultAdvice("new-flows", host));
+    const message = `the old flow passes, and ${answeredNewFlows || "none"} of ${newFlows} new ones`;
+    const flows = blocksNewFlows ? failed(message, linkFaultAdvice("new-flows", host)) : untested(TOO_FEW_PROBES_TEXT);
     const tcp = { ...tcpCheck(host, figures), ...(flows.status === "failed" && { advice: undefined }) };
     return { reply, loss: rest, "new-flows": flows, paths: rest, "large-packets": size, tcp };
   }
-  const loss = lossCheck(host, rounds * replies.length, sum(replies));
   return {
     reply,
-    loss: badPaths === undefined ? loss : { ...loss, advice: undefined },
-    "new-flows": passed(`${newFlows} of ${ofNewFlows.length} new flows get replies`),
+    loss: lossCheck(host, figures),
+    "new-flows": passed(`${answeredNewFlows} of ${newFlows} new flows get replies`),
     paths: pathsCheck(host, figures),
     "large-packets": size,
     tcp: tcpCheck(host, figures),
@@ -137,10 +133,10 @@ function evaluateScan(host: ProbedHost, figures: ScanFigures): Record<TestName, 
 }
 
 function evaluateUnansweredScan(host: ProbedHost, figures: ScanFigures): Record<TestName, CheckResult> {
-  const { rounds, replies, tcp } = figures;
-  const isUnresponsive = rounds >= MIN_SCAN_ROUNDS;
+  const { sent, tcp } = figures;
+  const isUnresponsive = sent >= MIN_UNANSWERED_PROBES;
   const rest = untested(isUnresponsive ? "no probe gets a reply" : TOO_FEW_PROBES_TEXT);
-  const message = `none of ${rounds * replies.length} probes got a reply`;
+  const message = `none of ${sent} probes got a reply`;
   return {
     reply: isUnresponsive
       ? failed(message, noReplyAdvice(host, tcp))
@@ -161,29 +157,37 @@ function noReplyAdvice(host: ProbedHost, tcp: ScanFigures["tcp"]): string {
   return `${status}Check that ${node} is up, and that its connection table is not full.\n${linkFaultAdvice("no-answer", host)}`;
 }
 
-function lossCheck(host: ProbedHost, sent: number, received: number): CheckResult {
-  const lost = sent - received;
+function lossCheck(host: ProbedHost, { sent, lost, isLossy, badPaths }: ScanFigures): CheckResult {
   const message = `${lost} of ${sent} probes lost${lost === 0 ? "" : ` (${percentText(lost / sent)})`}`;
-  if (lost / sent < BAD_LOSS_RATIO) return sent < MIN_PROBES ? untested(TOO_FEW_PROBES_TEXT) : passed(message);
-  return lost < MIN_LOST_PROBES ? untested(TOO_FEW_PROBES_TEXT) : failed(message, linkFaultAdvice("loss", host));
+  if (badPaths !== undefined) return failed(message);
+  if (isLossy) return failed(message, linkFaultAdvice("loss", host));
+  if (sent < MIN_PROBES) return untested(TOO_FEW_PROBES_TEXT);
+  const limit = `This scan sees a loss of ${percentText(smallestVisibleLoss(sent))} or more`;
+  if (lost < MIN_LOSSES_FOR_FAULT || lost / sent < BAD_LINK_LOSS_RATIO) return passed(`${message}. ${limit}`);
+  const advice = "The sidecars measure smaller losses over minutes: see `hypercore cluster links`.";
+  return { status: "not-tested", message: `${message}, which can be chance. ${limit}`, advice };
 }
 
-function pathsCheck(host: ProbedHost, { rounds, replies, badPaths }: ScanFigures): CheckResult {
+function pathsCheck(host: ProbedHost, { sent, newFlows, answeredNewFlows, badPaths }: ScanFigures): CheckResult {
   if (badPaths !== undefined) {
     const { shareRatio, lossRatio } = badPaths;
     const what = lossRatio > 0.9 ? "fail" : `have ${percentText(lossRatio)} loss`;
     return failed(`${percentText(shareRatio)} of the flows ${what}`, linkFaultAdvice("some-paths", host));
   }
-  if (rounds * replies.length < MIN_PROBES) return untested(TOO_FEW_PROBES_TEXT);
-  if (replies.includes(0)) return untested("too many probes are lost");
-  return passed(`each of ${replies.length} flows gets replies`);
+  if (sent < MIN_PROBES) return untested(TOO_FEW_PROBES_TEXT);
+  if (answeredNewFlows < MIN_ANSWERED_FLOW_SHARE * newFlows) return untested("too many probes are lost");
+  return passed(`none of ${newFlows} flows loses clearly more than the others`);
 }
 
-function packetSizeCheck(host: ProbedHost, { mtu, packetBytes }: ScanFigures): CheckResult {
+function packetSizeCheck(host: ProbedHost, { mtu, packetBytes, largePacketLossRatio }: ScanFigures): CheckResult {
+  if (largePacketLossRatio !== undefined) {
+    const message = `${percentText(largePacketLossRatio)} of the packets of ${bytesText(mtu)} are lost`;
+    return failed(message, linkFaultAdvice("large-packets", host, { shareRatio: largePacketLossRatio }));
+  }
   if (packetBytes === undefined) return untested("too many small probes are lost, or the time ran out");
   if (packetBytes >= mtu) return passed(`${bytesText(packetBytes)} pass`);
   const message = `no packet above ${bytesText(packetBytes)} passes, and the hosts' MTU is ${bytesText(mtu)}`;
-  return failed(message, linkFaultAdvice("large-packets", host, packetBytes));
+  return failed(message, linkFaultAdvice("large-packets", host, { packetBytes }));
 }
 
 function tcpCheck(host: ProbedHost, { tcp, tcpPort }: ScanFigures): CheckResult {
@@ -202,21 +206,17 @@ function tcpCheck(host: ProbedHost, { tcp, tcpPort }: ScanFigures): CheckResult 
  * Returns advice that blames the link rather than one node, because a scan from one node cannot tell which of the two
  * is at fault.
  */
-function linkFaultAdvice(kind: FindingKind, { node }: ProbedHost, packetBytes = 0): string {
+function linkFaultAdvice(kind: FindingKind, { node }: ProbedHost, figures: Partial<LinkIssue> = {}): string {
   const ends = { from: { name: "this host", publicKey: "" }, to: { name: node, publicKey: "" } };
   const worst: LinkIssue = {
     kind,
     level: "bad",
     what: toRelease02FindingKind(kind),
     lossRatio: 0,
-    packetBytes,
+    ...figures,
     signers: [],
     ...ends,
   };
   const advice = adviceText({ kind, level: "bad", scope: "link", nodes: [ends.from.name, node], links: 1, worst });
   return advice.replace("between them", () => `between this host and ${node}`);
-}
-
-function sum(counts: readonly number[]): number {
-  return counts.reduce((total, count) => total + count, 0);
 }

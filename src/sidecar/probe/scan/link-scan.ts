@@ -1,222 +1,191 @@
 /**
- * Scans one link in rounds, each of which is one small probe from each of 33 source ports. Two activities run side by
- * side, so that neither waits for the other:
- *
- *   check   One round, one full-size packet and one TCP handshake. It runs routinely, and after lost probes.
- *   burst   As many rounds as it takes to tell loss from chance, and from the loss of some paths (link-loss.ts).
- *
- * scanner.ts decides when a link is checked.
+ * Scans one link with a stream of single packets, and passes their fates to the link's estimator. Each `step` sends the
+ * one packet that is most useful now, so the caller alone sets the pace (scanner.ts, on-demand-scan.ts).
  */
-import type { ScanResult } from "../../../beacon/diagnosis/detect/loss.js";
-import type { FaultCode, LinkFault, ScanCoverage } from "../../../beacon/records/record.js";
+import type { ScanCoverage } from "../../../beacon/records/record.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
-import { type BadPaths, findBadPaths } from "./bad-paths.js";
-import { LinkLoss } from "./link-loss.js";
-import { largestPacket, testTcp } from "./path-tests.js";
-import { PROBES_PER_ROUND, type RoundScheduler } from "./round-scheduler.js";
-import { SCAN_FLOW_COUNT, type ScanNetwork, type ScanTarget, STEADY_FLOW } from "./scan-network.js";
+import { LinkEstimator, type SmallProbe } from "./link-estimator.js";
+import type { Handshake, ScanFlow, ScanNetwork, ScanProbe, ScanTarget } from "./scan-network.js";
 
 export interface LinkScanDeps {
   network: ScanNetwork;
-  rounds: RoundScheduler;
-  clock: Clock;
-  /** Reports that the link has a new fault, or seems to. `lossRatio` is given if the fault is packet loss. */
-  onSuspicion(lossRatio?: number): void;
-  signal: AbortSignal;
+  clock: Pick<Clock, "nowMs">;
+  random?: () => number;
+  /** Runs after each attempt to open a flow. It gets the error if, for example, no source port was free. */
+  onResult?(error?: Error): void;
 }
 
-/** `silent` means that no probe got a reply. `unfinished` means that the check must be repeated soon. */
-export type CheckOutcome = "done" | "silent" | "unfinished";
+/** At the slow pace, any step can open a flow. At the others, only every STEPS_PER_FLOW-th step can. */
+export type Pace = "slow" | "fast" | "on-demand";
 
-/** Every routine check of a link tests packets up to this size. */
-const STANDARD_MTU = 1_500;
-/** Only every fifth check of a link tries a jumbo frame, because one has as many bytes as 66 small probes. */
-const CHECKS_PER_JUMBO_FRAME_TEST = 5;
-/**
- * The fault `new-flows` needs this many rounds of probes in which only the regular probes' source port gets replies.
- */
-const ROUNDS_TO_CONFIRM_BLOCKED_FLOWS = 3;
-/**
- * After this many rounds of probes, a burst may not use the part of the probe budget that is reserved for short bursts.
- */
-const MAX_SHORT_BURST_ROUNDS = 64;
-/** Paths with at least this loss count as dead. */
-const MIN_DEAD_PATH_LOSS_RATIO = 0.5;
-/**
- * Faulty paths look repaired in one check if no probe is lost where the fault would have lost this many. The fault ends
- * only after CLEAN_CHECKS_TO_END_PATH_FAULT such checks, because the source ports of one check can all miss a faulty
- * path.
- */
-const EXPECTED_LOSSES_PER_REPAIR_CHECK = 6;
-const CLEAN_CHECKS_TO_END_PATH_FAULT = 3;
+interface OpenFlow {
+  flow: ScanFlow;
+  /** This counts the probes under way. */
+  pending: number;
+  /** These count the retries since the flow became the suspect. */
+  retries: number;
+  lostRetries: number;
+}
+
+/** A TCP handshake counts as a new flow. */
+const STEPS_PER_FLOW = 5;
+const RETRIES_PER_SUSPECT = 10;
+/** This many flows find one dead path of eight in 99 of 100 cases, so the coverage states no more. */
+const MAX_STATED_PATHS = 32;
+/** A thorough check sends this many large probes, which show a loss of 30 % of them in 19 of 20 cases. */
+const THOROUGH_LARGE_PROBES = 8;
+const MAX_REQUEST_PROBES = 5;
 
 export class LinkScan {
-  readonly loss = new LinkLoss();
-  readonly #faults = new Map<FaultCode, LinkFault>();
-  #badPaths: (BadPaths & { sinceMs: number; cleanChecks: number }) | undefined;
-  #passedTests: ScanCoverage | undefined;
-  #tcpPasses = false;
-  #checkCount = 0;
-  /** The size of the largest packet that passed in the last check that tried the full MTU. */
-  #largestPassedBytes = 0;
+  readonly estimator = new LinkEstimator();
+  /** This is the result of the last TCP handshake. */
+  tcp: Handshake = "unknown";
+  /** This is true if a handshake has succeeded since the peer fell silent. Its host is then up. */
+  tcpPasses = false;
+  readonly #flows = new Set<OpenFlow>();
+  #current: OpenFlow | undefined;
+  /** This flow has lost a probe, and is retried to see whether it takes a bad path. */
+  #suspect: OpenFlow | undefined;
+  #stepsSinceFlow = STEPS_PER_FLOW;
+  #isTcpDue = true;
+  #isTcpPending = false;
+  #hasStarted = false;
+  #isClosed = false;
+  #request: { rounds: number; probesLeft: number } | undefined;
+  /** A lost probe is known only after its timeout. This queue lets the estimator see probes in the order of sending. */
+  #counted: Promise<unknown> = Promise.resolve();
 
   constructor(
     public target: ScanTarget,
     private readonly deps: LinkScanDeps,
   ) {}
 
-  result(): ScanResult {
-    const faults = [...this.#faults.values(), this.loss.fault, this.#pathFault()];
-    return omitUndefined({
-      faults: faults.filter((fault) => fault !== undefined),
-      coverage: this.#passedTests,
-      counts: this.loss.counts,
-      tcpPasses: this.#tcpPasses,
-    });
+  /** Says what has been found to work. It is undefined until a new flow and a large probe have been tested. */
+  get coverage(): ScanCoverage | undefined {
+    const { passed, sizes } = this.estimator;
+    if (passed.flows === 0 || sizes.passingBytes === undefined) return undefined;
+    const paths = Math.min(MAX_STATED_PATHS, passed.flows);
+    return omitUndefined({ paths, packetBytes: sizes.passingBytes, tcp: this.tcp === "connected" || undefined });
   }
 
-  /**
-   * The value is true if the link's loss is known to come from some of its parallel paths, so that it needs no further
-   * measuring.
-   */
-  get hasBadPaths(): boolean {
-    return this.#badPaths !== undefined;
+  /** This is true until the peer has got the request to scan back, or it is given up. */
+  get isAsking(): boolean {
+    return (this.#request?.probesLeft ?? 0) > 0;
   }
 
-  /**
-   * Checks the link's flows, packet size and TCP once. If `askRounds` is not 0, the peer is asked to scan the link from
-   * its side with that many rounds of probes. `isThorough` forces a test of the full MTU.
-   */
-  async check(askRounds: number, isThorough: boolean): Promise<CheckOutcome> {
-    const { network, clock } = this.deps;
-    const sinceMs = clock.nowMs();
-    const replies = await this.#sendRound(askRounds);
-    if (replies === undefined) return "unfinished";
-    if (!replies.includes(true)) return this.#checkTcpOnly();
-    this.#tcpPasses = false;
-    const flow = replies.lastIndexOf(true);
-    if (flow === STEADY_FLOW) return this.#checkNewFlows(sinceMs);
-    this.#faults.delete("new-flows");
-    const arePathsDecided = await this.#updateBadPathsFault(replies, sinceMs);
-    const [packetBytes, tcp] = await Promise.all([
-      this.#checkPacketSize(flow, isThorough, sinceMs),
-      testTcp(network, this.target),
-    ]);
-    if (tcp === "blocked") this.#recordFault({ what: "tcp", sinceMs });
-    else if (tcp !== "unknown") this.#faults.delete("tcp");
-    this.#passedTests = omitUndefined({ paths: SCAN_FLOW_COUNT, packetBytes, tcp: tcp === "connected" || undefined });
-    return arePathsDecided && packetBytes !== undefined ? "done" : "unfinished";
+  /** Makes the next steps test TCP and large packets. */
+  check(isThorough = false): void {
+    this.#isTcpDue = this.#hasStarted = true;
+    this.estimator.sizes.check(this.target.mtu, isThorough ? THOROUGH_LARGE_PROBES : 1);
   }
 
-  /**
-   * Sends rounds of probes until the link's loss is measured, the peer stops replying, or the daily probe budget is
-   * spent.
-   */
-  async burst(): Promise<void> {
-    const { rounds, clock, signal } = this.deps;
-    const sinceMs = clock.nowMs();
-    const results: boolean[][] = [];
-    const underWay: Promise<void>[] = [];
-    let isBroken = false;
-    let hasWarned = false;
-    const count = (replies: boolean[] | undefined): void => {
-      // If none of the scan's own source ports gets a reply, the link's fault is something other than loss.
-      isBroken ||= replies === undefined || replies.lastIndexOf(true) <= STEADY_FLOW;
-      if (isBroken || replies === undefined) return;
-      results.push(replies);
-      this.loss.add(PROBES_PER_ROUND, countLost(replies), clock.nowMs());
-      const { suspectedRatio } = this.loss;
-      if (suspectedRatio === undefined || hasWarned) return;
-      hasWarned = true;
-      this.deps.onSuspicion(suspectedRatio);
-    };
-    const isNeeded = (): boolean => (this.loss.needsProbes || this.loss.seemsRecovered) && !isBroken && !signal.aborted;
-    while (isNeeded() && rounds.tryTakeBurstRound(underWay.length > MAX_SHORT_BURST_ROUNDS)) {
-      const { started, replies } = await rounds.send(this.target);
-      const counted = replies.then(count);
-      underWay.push(counted);
-      // While loss is being measured, the next round starts after the first reply. While a repair is being confirmed,
-      // it waits for all replies, because one lost probe ends the burst.
-      await (this.loss.needsProbes ? started : counted);
+  /** Makes the next probes ask the peer to scan back, until one of them gets a reply. */
+  ask(rounds: number): void {
+    this.#request = { rounds, probesLeft: MAX_REQUEST_PROBES };
+  }
+
+  /** Sends at most one packet, and resolves when its fate is counted. It never rejects. */
+  async step(pace: Pace): Promise<void> {
+    const { estimator } = this;
+    const random = this.deps.random ?? Math.random;
+    if (!this.#hasStarted) this.check(pace === "on-demand");
+    const isFast = pace === "fast";
+    const mayOpen = (this.#stepsSinceFlow += 1) >= STEPS_PER_FLOW || pace === "slow";
+    const isTcpWanted = (this.#isTcpDue || estimator.isTcpInDoubt) && !this.#isTcpPending;
+    if (mayOpen && isTcpWanted && this.target.gossip !== undefined) return this.#handshake(this.target.gossip);
+    // Until a flow has had a reply, a firewall counts each of its packets as a new flow.
+    const isUnanswered = estimator.isSilent || estimator.areNewFlowsFailing || this.#current === undefined;
+    if (mayOpen && (pace !== "slow" || isUnanswered)) return this.#openFlow(isFast);
+    if (isUnanswered) return;
+    const bytes = estimator.isRegularFlowDown ? undefined : estimator.sizes.next(random());
+    if (bytes !== undefined) return this.#probeSize(bytes);
+    if (this.#suspect !== undefined && this.#isRetrying && random() < (estimator.guard.isPaused ? 0.9 : 0.5))
+      return this.#probe(this.#suspect, "retry", isFast);
+    return mayOpen ? this.#openFlow(isFast) : this.#probe(this.#current as OpenFlow, "later", isFast);
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#closeUnusedFlows();
+  }
+
+  /** A suspect that seems to take a bad path is retried further, also during the fault, because it shows the repair. */
+  get #isRetrying(): boolean {
+    const { estimator } = this;
+    if (this.#suspect === undefined) return false;
+    const { retries, lostRetries } = this.#suspect;
+    if (retries < RETRIES_PER_SUSPECT || estimator.has("dead-paths", "lossy-paths")) return true;
+    return lostRetries > 0 && estimator.arePathsSuspect;
+  }
+
+  async #handshake(to: NonNullable<ScanTarget["gossip"]>): Promise<void> {
+    const atMs = this.deps.clock.nowMs();
+    [this.#stepsSinceFlow, this.#isTcpDue, this.#isTcpPending] = [0, false, true];
+    const result = await this.deps.network.handshake(to);
+    this.#isTcpPending = false;
+    this.tcpPasses = result === "connected" && this.estimator.isSilent;
+    // One lost handshake proves nothing, so it leaves the coverage as it is.
+    if (result !== "blocked" || this.tcp === "unknown" || this.estimator.has("tcp")) this.tcp = result;
+    this.estimator.addHandshake(result, atMs);
+  }
+
+  async #openFlow(isFast: boolean): Promise<void> {
+    this.#stepsSinceFlow = 0;
+    let flow: ScanFlow;
+    try {
+      flow = await this.deps.network.openFlow(this.target);
+    } catch (error) {
+      return this.deps.onResult?.(error as Error);
     }
-    await Promise.all(underWay);
-    const paths = findBadPaths(results);
-    if (paths === undefined) return this.loss.endBurstIfLinkIsBad();
-    this.#badPaths = { sinceMs, cleanChecks: 0, ...paths };
-    this.loss.reset();
+    this.deps.onResult?.();
+    if (this.#isClosed) return flow.close();
+    this.#flows.add((this.#current = { flow, pending: 0, retries: 0, lostRetries: 0 }));
+    return this.#probe(this.#current, "first", isFast);
   }
 
-  async #sendRound(askRounds = 0): Promise<boolean[] | undefined> {
-    return (await this.deps.rounds.send(this.target, askRounds)).replies;
+  async #probe(open: OpenFlow, kind: SmallProbe["kind"], isFast: boolean): Promise<void> {
+    const probe = { kind, isFast, isControl: this.#isRetrying, atMs: this.deps.clock.nowMs() };
+    open.pending += 1;
+    if (kind === "retry") open.retries += 1;
+    const reply = this.#send({ flow: open.flow });
+    await (this.#counted = this.#counted.then(async () => {
+      const hasReply = await reply;
+      open.pending -= 1;
+      if (hasReply !== undefined) this.estimator.add({ isLost: !hasReply, ...probe });
+      if (hasReply === false && kind === "retry") open.lostRetries += 1;
+      else if (hasReply === false) this.#considerAsSuspect(open);
+      this.#closeUnusedFlows();
+    }));
   }
 
-  /** Tries TCP after no scan probe got a reply. If TCP connects, the host is up and something blocks the probes. */
-  async #checkTcpOnly(): Promise<CheckOutcome> {
-    const { gossip } = this.target;
-    this.#badPaths = undefined;
-    this.#tcpPasses = gossip !== undefined && (await this.deps.network.handshake(gossip)) === "connected";
-    return "silent";
+  #considerAsSuspect(open: OpenFlow): void {
+    const suspect = this.#suspect;
+    const isCleared = suspect?.lostRetries === 0 && suspect.retries >= RETRIES_PER_SUSPECT;
+    if (!this.estimator.isSilent && (!this.#isRetrying || isCleared)) this.#suspect = open;
   }
 
-  async #checkNewFlows(sinceMs: number): Promise<CheckOutcome> {
-    for (let round = 1; round < ROUNDS_TO_CONFIRM_BLOCKED_FLOWS && !this.#faults.has("new-flows"); round += 1)
-      if ((await this.#sendRound())?.lastIndexOf(true) !== STEADY_FLOW) return "unfinished";
-    this.#recordFault({ what: "new-flows", sinceMs });
-    return "done";
+  async #probeSize(bytes: number): Promise<void> {
+    const atMs = this.deps.clock.nowMs();
+    const hasReply = await this.#send(bytes === 0 ? {} : { bytes });
+    if (hasReply !== undefined) this.estimator.addSized(bytes, !hasReply, atMs);
+    else if (this.coverage === undefined) this.check(true);
   }
 
-  /** Returns false while bad paths seem to be repaired, and another check has to confirm that. */
-  async #updateBadPathsFault(replies: readonly boolean[], atMs: number): Promise<boolean> {
-    const paths = this.#badPaths;
-    if (paths === undefined) {
-      this.loss.add(PROBES_PER_ROUND, countLost(replies), atMs);
-      return true;
+  async #send(probe: ScanProbe): Promise<boolean | undefined> {
+    const request = this.#request;
+    const askRounds = request !== undefined && request.probesLeft-- > 0 ? request.rounds : undefined;
+    const hasReply = await this.deps.network.probe(this.target, { askRounds, ...probe });
+    if (hasReply === true && request !== undefined) request.probesLeft = 0;
+    return hasReply;
+  }
+
+  #closeUnusedFlows(): void {
+    if (!this.#isRetrying && !this.estimator.arePathsSuspect) this.#suspect = undefined;
+    for (const open of this.#flows) {
+      if (!this.#isClosed && (open.pending > 0 || open === this.#current || open === this.#suspect)) continue;
+      open.flow.close();
+      this.#flows.delete(open);
     }
-    const expectedPerRound = PROBES_PER_ROUND * paths.shareRatio * paths.lossRatio;
-    let isClean = countLost(replies) === 0;
-    for (let rounds = 1; isClean && rounds * expectedPerRound < EXPECTED_LOSSES_PER_REPAIR_CHECK; rounds += 1)
-      isClean = this.deps.rounds.tryTakeBurstRound(false) && (await this.#sendRound())?.includes(false) === false;
-    paths.cleanChecks = isClean ? paths.cleanChecks + 1 : 0;
-    if (paths.cleanChecks >= CLEAN_CHECKS_TO_END_PATH_FAULT) this.#badPaths = undefined;
-    return !isClean || this.#badPaths === undefined;
   }
-
-  /** Returns the size of the largest packet that is known to pass. */
-  async #checkPacketSize(flow: number, isThorough: boolean, sinceMs: number): Promise<number | undefined> {
-    const { mtu } = this.target;
-    const known = this.#faults.get("large-packets")?.packetBytes;
-    const isWhole = this.#checkCount++ % CHECKS_PER_JUMBO_FRAME_TEST === 0 || isThorough || known !== undefined;
-    const bytes = isWhole ? mtu : Math.min(mtu, STANDARD_MTU);
-    const packetBytes = await largestPacket(this.deps.network, this.target, { flow, bytes, known });
-    if (packetBytes === undefined) return undefined;
-    if (isWhole) this.#largestPassedBytes = packetBytes;
-    if (packetBytes < bytes) {
-      this.#recordFault({ what: "large-packets", sinceMs, packetBytes });
-      return packetBytes;
-    }
-    this.#faults.delete("large-packets");
-    return Math.min(mtu, Math.max(packetBytes, this.#largestPassedBytes));
-  }
-
-  #recordFault(fault: LinkFault): void {
-    const known = this.#faults.get(fault.what);
-    this.#faults.set(fault.what, { ...fault, sinceMs: known?.sinceMs ?? fault.sinceMs });
-    if (known === undefined) this.deps.onSuspicion();
-  }
-
-  #pathFault(): LinkFault | undefined {
-    if (this.#badPaths === undefined) return undefined;
-    const { sinceMs, shareRatio, lossRatio } = this.#badPaths;
-    return {
-      what: lossRatio >= MIN_DEAD_PATH_LOSS_RATIO ? "dead-paths" : "lossy-paths",
-      sinceMs,
-      shareRatio,
-      lossRatio,
-    };
-  }
-}
-
-function countLost(replies: readonly boolean[]): number {
-  return replies.filter((hasReply) => !hasReply).length;
 }

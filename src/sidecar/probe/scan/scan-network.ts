@@ -1,6 +1,6 @@
 /**
  * Defines the network operations that a scan uses. stamp-network.ts implements them with sockets, and the simulation in
- * test/ with a model.
+ * test/ with a model. Each operation sends at once, so the caller sets the pace.
  */
 import type { ProbeEndpoint } from "../probe-settings.js";
 
@@ -15,34 +15,28 @@ export interface ScanTarget extends ProbeEndpoint {
   gossip?: ProbeEndpoint;
   /** Whether Consul's gossip reports the peer as failed. */
   isFailed: boolean;
+  /** Whether the peer has signed that it paces its scans. Release 0.3 does not, so it is never asked to scan back. */
+  pacesScans: boolean;
 }
 
-/**
- * This is the number of the flow (source port) that the regular probes use. Every connection table on the path already
- * knows that flow, so a scan compares its new flows with it.
- */
-export const STEADY_FLOW = 0;
-/** A scan opens this many flows beside that of the regular probes, numbered from 1. Each has its own source port. */
-export const SCAN_FLOW_COUNT = 32;
-/**
- * A probe can ask the peer to scan the link from its side with at most this many rounds, because the field has 10 bits.
- */
+/** A request to scan back counts in rounds of this many probes. One round asks only for a check of the link. */
+export const PROBES_PER_REQUESTED_ROUND = 33;
+/** A request has at most this many rounds, because its field has 10 bits. */
 export const MAX_REQUESTED_SCAN_ROUNDS = 1_023;
 
-export interface ScanProbe {
-  flow: number;
-  /** The size of the IP packet. If this is absent, the probe is as small as possible. */
-  bytes?: number;
+/** A flow is a source port from which its target has not been probed lately. Several targets can share its socket. */
+export interface ScanFlow {
+  /** Gives the port up. Probes that are under way still get their replies. */
+  close(): void;
 }
 
-export interface PendingProbeBatch {
-  /** Resolves with the first reply, or at the timeout. */
-  started: Promise<void>;
-  /**
-   * Says for each probe whether it got a reply in time. It is undefined if the result says nothing about the network,
-   * because one of the two sidecars dropped probes itself or saturated the link.
-   */
-  replies: Promise<boolean[] | undefined>;
+export interface ScanProbe {
+  /** If this is absent, the probe uses the flow of the regular probes, which every connection table already knows. */
+  flow?: ScanFlow | undefined;
+  /** The size of the IP packet. If this is absent, the probe is as small as possible. */
+  bytes?: number | undefined;
+  /** Asks the peer to scan the link from its side with this many rounds. */
+  askRounds?: number | undefined;
 }
 
 /**
@@ -52,15 +46,14 @@ export interface PendingProbeBatch {
 export type Handshake = "connected" | "refused" | "blocked" | "unknown";
 
 export interface ScanNetwork {
+  /** Opens a flow without sending anything. Rejects if no source port is free. */
+  openFlow(target: ScanTarget): Promise<ScanFlow>;
   /**
-   * Runs `scan` while the sockets of the scan's extra source ports are open. Scans that overlap share them, and later
-   * ones get other ports. Rejects if the sockets cannot be opened.
+   * Sends one probe, and resolves with whether it got a reply in time. The result is undefined if it says nothing about
+   * the network, because one of the two sidecars dropped probes itself or saturated the link.
    */
-  withFlows<T>(target: ScanTarget, scan: () => Promise<T>): Promise<T>;
-  /**
-   * Sends the probes at once, in this order. With `askRounds`, they ask the peer to scan the link from its side with
-   * that many rounds.
-   */
-  exchange(target: ScanTarget, probes: readonly ScanProbe[], askRounds?: number): PendingProbeBatch;
+  probe(target: ScanTarget, probe: ScanProbe): Promise<boolean | undefined>;
   handshake(to: ProbeEndpoint): Promise<Handshake>;
+  /** Moves the regular probes of this target to another source port. */
+  replaceRegularPort(target: ScanTarget): Promise<void>;
 }

@@ -1,259 +1,376 @@
 /**
- * Decides when this node's links are scanned (link-scan.ts): every two minutes, and at once if steady probes are lost,
- * if Consul reports the peer as failed, or if the peer asks for it.
+ * Sets the pace of the scans of this node's links (link-scan.ts). At rest, each link gets one packet every four
+ * seconds. A link whose estimator has a doubt, or whose peer asks for it, is examined at up to ten packets a second.
+ * Only two links are examined at once, in turns.
  *
- * A new fault on one link puts all of the node's links in doubt. The scanner then sweeps them: it scans each one and
- * asks each peer to scan back. Within seconds the diagnosis knows which links share the fault, and has a second
- * signature for it.
+ * If several links are faulty or in doubt, the cause may be this node. The scanner then sweeps: it examines the other
+ * links too, and asks their peers to scan back, two at a time. The diagnosis thus gets both ends' word on each link.
  */
-import type { ScanResult } from "../../../beacon/diagnosis/detect/loss.js";
+import { type ScanResult, usualLossOf } from "../../../beacon/diagnosis/detect/loss.js";
 import type { ProbeSample } from "../../../beacon/quality/statistics.js";
+import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import type { Clock } from "../../../runtime/clock.js";
+import { TokenBucket } from "../../../runtime/token-bucket.js";
 import { LinkScan } from "./link-scan.js";
-import { PROBES_PER_ROUND, RoundScheduler, type RoundSchedulerDeps } from "./round-scheduler.js";
-import { MAX_REQUESTED_SCAN_ROUNDS, type ScanTarget, STEADY_FLOW } from "./scan-network.js";
+import { PROBES_PER_REQUESTED_ROUND, type ScanNetwork, type ScanTarget } from "./scan-network.js";
 
-export interface ScannerDeps extends RoundSchedulerDeps {
+export interface ScannerDeps {
+  network: ScanNetwork;
+  clock: Clock;
+  random: () => number;
+  /** Aborting this signal ends all scans. */
+  signal?: AbortSignal;
   /** This is the time between two regular probes to one peer. */
   intervalMs: number;
-  /** Runs after each scan. It gets the error if the scan could not run, for example because no source port was free. */
+  /** Runs after each attempt to open a flow. It gets the error if, for example, no source port was free. */
   onResult(error?: Error): void;
+  /** Reports that the peer with this ID limits the rate, and gets only the slow pace for a day. */
+  onRateLimit?(id: string): void;
 }
 
+/** All times are on the monotonic clock. */
 interface ScannedLink {
   scan: LinkScan;
-  /** This controller aborts the link's running scans when the peer stops being a target. */
-  ending: AbortController;
-  isChecking: boolean;
-  isBursting: boolean;
-  /** The monotonic time at which an extra check is due, ahead of the routine one. It is Infinity if none is wanted. */
-  dueMs: number;
-  /** The delay before a check is retried. It doubles while the peer is unresponsive. */
-  retryMs: number;
-  /**
-   * The next check asks the peer to scan the link from its side with this many rounds of probes. The field is absent
-   * for a routine check.
-   */
-  askRounds?: number;
-  /** When the peer last asked for a scan, on the monotonic clock. */
+  /** The link's steps at rest, which also run while it is examined, are counted to time its checks. */
+  slowSteps: number;
+  steppedAtMs: number;
+  isExamined: boolean;
+  examinedAtMs: number;
+  /** Until this time, the peer or a sweep wants the link examined. */
+  wantedUntilMs: number;
   askedAtMs: number;
-  /** The field is true while the link is being scanned because one of this node's links has a new fault. */
-  isSwept: boolean;
-  lostInRow: number;
+  portChanges: TokenBucket;
+  /** Until this time, a sweep examines the link. */
+  sweptUntilMs: number;
+  /** This is the end of the last rate limit that was reported, in Unix milliseconds. */
+  limitedUntilMs: number;
+  /** This time is in Unix milliseconds too. */
+  addedAtMs: number;
 }
 
-/** With this many regular probes between two routine checks, the checks add less than 50 % to a link's traffic. */
-const REGULAR_PROBES_BETWEEN_CHECKS = 120;
-const MIN_CHECK_INTERVAL_MS = 120_000;
-const FIRST_RETRY_MS = 5_000;
+/** A scan at rest sends one packet for so many regular probes, but never more often than MIN_SLOW_STEP_MS. */
+const REGULAR_PROBES_PER_SLOW_STEP = 4;
+const MIN_SLOW_STEP_MS = 4_000;
+/** So many links take their slow step together, because waking the thread costs more than a probe. */
+const LINKS_PER_WAKE_UP = 3;
+const SLOW_STEPS_PER_CHECK = 30;
+const FAST_STEP_MS = 100;
+/** Even if a slow step is out of turn, it keeps this distance from the previous one. */
+const MIN_FLOW_SPACING_MS = 500;
 /**
- * At most this often, a node scans all its links after a new fault (a sweep), or scans one link at the peer's request.
+ * One hiccup of a healthy node makes all its peers examine it. Without a sign of a fault, they share this rate, which
+ * keeps the node's whole input below 100 packets a second.
  */
-const SWEEP_INTERVAL_MS = 30_000;
+const CAUTIOUS_PROBES_PER_S = 36;
+const MAX_EXAMINED_LINKS = 2;
+const TURN_MS = 10_000;
+const MAX_ASKED_PEERS = 2;
 /**
- * A scan of all links after a new fault (a sweep) sends enough probes that the suspected loss would lose this many on
- * each link, and EXPECTED_SWEEP_LOSSES_TOTAL on all links together.
+ * A peer is asked for as many rounds as would lose EXPECTED_SWEEP_LOSSES to this node's faults, within these bounds of
+ * 7 s and 30 s. If it loses a probe, it goes on by itself.
  */
-const EXPECTED_SWEEP_LOSSES_PER_LINK = 5;
-const EXPECTED_SWEEP_LOSSES_TOTAL = 30;
-/** The request that a peer scan the link from its side is sent three times, since the link might lose packets. */
-const SCAN_BACK_REQUEST_PROBES = [{ flow: STEADY_FLOW }, { flow: STEADY_FLOW }, { flow: STEADY_FLOW }];
-/** This many lost regular probes in a row are an interruption. The link is checked when one starts and when it ends. */
-const MIN_INTERRUPTION_PROBES = 3;
+const ASKED_ROUNDS = { min: 2, max: 9 };
+const EXPECTED_SWEEP_LOSSES = 5;
+const ROUND_MS = PROBES_PER_REQUESTED_ROUND * FAST_STEP_MS;
+/** A peer's request is followed for at most this long, and at most once in MIN_REQUEST_INTERVAL_MS. */
+const MAX_REQUEST_MS = 30_000;
+const MIN_REQUEST_INTERVAL_MS = 60_000;
+const MIN_SWEEP_INTERVAL_MS = 60_000;
+const DOUBTFUL_LINKS_FOR_SWEEP = 3;
+/** If half of the paths are dead, it takes a few ports to find a good one. */
+const PORT_CHANGES = { perS: 1 / 600, burst: 4 };
+/**
+ * The budget for examinations earns this many probes for each regular probe, and saves up to MAX_BUDGET_PROBES. Hints
+ * and requests leave a share of it to the signs of faults.
+ */
+const BUDGET_PER_REGULAR_PROBE = 2;
+const MAX_BUDGET_PROBES = 90_000;
+const RESERVED_BUDGET_PROBES = 9_000;
 
 export class Scanner {
-  /** The round scheduler is public, so that on-demand scans share its rate limit. */
-  readonly rounds: RoundScheduler;
   readonly #links = new Map<string, ScannedLink>();
-  readonly #checkIntervalMs: number;
-  #inboundOnlyPeers: readonly ScanTarget[] = [];
-  #nextRoutineCheckMs: number;
-  #allLinksScannedAtMs = -Infinity;
+  readonly #budget = new TokenBucket(0, MAX_BUDGET_PROBES);
+  #callers: readonly ScanTarget[] = [];
+  #isResting = false;
+  #reservations = 0;
+  #reservedId: string | undefined;
+  /** These peers are still to be asked to scan back, and those that were asked scan until these times. */
+  #toAsk: ScanTarget[] = [];
+  #asked: { scan: LinkScan | undefined; forMs: number; untilMs: number }[] = [];
+  #sweptAtMs = -Infinity;
 
-  constructor(private readonly deps: ScannerDeps) {
-    this.rounds = new RoundScheduler(deps);
-    this.#checkIntervalMs = Math.max(MIN_CHECK_INTERVAL_MS, REGULAR_PROBES_BETWEEN_CHECKS * deps.intervalMs);
-    this.#nextRoutineCheckMs = deps.clock.monoMs() + this.#checkIntervalMs * (0.5 + deps.random() / 2);
-  }
+  constructor(private readonly deps: ScannerDeps) {}
 
   /**
    * Replaces the targets, and keeps the scans of those whose address is unchanged. `callers` are peers that probe this
-   * node without being targets, as in a large cluster. After a new fault, they too are asked to scan their link to this
-   * node.
+   * node without being targets, as in a large cluster. A sweep asks them too.
    */
   setTargets(targets: readonly ScanTarget[], callers: readonly ScanTarget[] = []): void {
-    this.#inboundOnlyPeers = callers;
-    for (const [id, { scan, ending }] of this.#links) {
+    this.#callers = callers;
+    for (const [id, { scan }] of this.#links) {
       const { address, port } = scan.target;
       if (targets.some((target) => target.id === id && target.address === address && target.port === port)) continue;
-      ending.abort();
+      scan.close();
       this.#links.delete(id);
     }
     for (const target of targets) {
-      const link = this.#links.get(target.id) ?? this.#addLink(target);
-      const before = link.scan.target;
-      if (before.isFailed !== target.isFailed || before.mtu !== target.mtu) this.#checkSoon(link, 0);
-      link.scan.target = target;
+      const { scan } = this.#links.get(target.id) ?? this.#addLink(target);
+      const before = scan.target;
+      scan.target = target;
+      if (before.isFailed !== target.isFailed || before.mtu !== target.mtu) scan.check(before.mtu !== target.mtu);
     }
-    this.rounds.setSteadyRate((targets.length * 1_000) / this.deps.intervalMs);
+    this.#budget.setRate((BUDGET_PER_REGULAR_PROBE * targets.length * 1_000) / this.deps.intervalMs, MAX_BUDGET_PROBES);
+    if (!this.#isResting) void this.#scanAtRest();
   }
 
-  /** Counts the outcome of a regular probe, and starts a scan of the link if the outcome calls for one. */
-  onSample(id: string, { outcome, sequence, sentAtMs }: ProbeSample): void {
+  /** Counts the outcome of a regular probe. */
+  onSample(id: string, { outcome, sentAtMs }: ProbeSample): void {
     const link = this.#links.get(id);
     if (link === undefined || outcome === "late" || outcome === "duplicate") return;
-    const { scan, lostInRow } = link;
-    const isLost = outcome === "lost";
-    link.lostInRow = isLost ? lostInRow + 1 : 0;
-    // An interruption counts as one lost probe, however long it is.
-    if (!scan.hasBadPaths && link.lostInRow <= 1) scan.loss.add(1, Number(isLost), sentAtMs);
-    const hasChanged = isLost ? link.lostInRow === MIN_INTERRUPTION_PROBES : lostInRow >= MIN_INTERRUPTION_PROBES;
-    if (hasChanged || (sequence === 0 && !isLost)) this.#checkSoon(link);
-    this.#startDueScans(link);
+    const { scan } = link;
+    const { estimator } = scan;
+    const wasDown = estimator.isRegularFlowDown;
+    estimator.add({ kind: "regular", isLost: outcome === "lost", atMs: sentAtMs, isFast: false });
+    // A probe from a new flow shows whether only the regular flow is down, and a handshake whether the host is up.
+    if (estimator.isRegularFlowDown && !wasDown) {
+      this.#stepSlowly(link);
+      scan.check();
+    }
+    if (outcome === "lost" || estimator.doubt !== undefined) this.#judge(link);
   }
 
-  /**
-   * Handles a peer's request that this node scan their link. It checks the link, and if `rounds` is more than 1 also
-   * measures its loss with that many rounds of probes.
-   */
+  /** Handles a peer's request that this node examine their link. The peer is not trusted to ask for little. */
   onScanRequest(id: string, rounds: number): void {
     const link = this.#links.get(id);
     const nowMs = this.deps.clock.monoMs();
-    if (link === undefined || nowMs - link.askedAtMs < SWEEP_INTERVAL_MS) return;
+    if (link === undefined || nowMs - link.askedAtMs < MIN_REQUEST_INTERVAL_MS) return;
     link.askedAtMs = nowMs;
-    this.#scheduleScan(link, rounds, 0);
+    this.#want(link, Math.min(MAX_REQUEST_MS, rounds * ROUND_MS));
   }
 
-  /** Starts the checks that are due. The owner calls it every few seconds. */
+  /** Stops all examinations, and all scan probes to this peer, until the returned function is called. */
+  reserve(id: string): () => void {
+    this.#reservations += 1;
+    this.#reservedId = id;
+    return () => {
+      if ((this.#reservations -= 1) === 0) this.#reservedId = undefined;
+    };
+  }
+
+  /** Compares the links with each other, and continues a sweep. The owner calls it every few seconds. */
   tick(): void {
-    const nowMs = this.deps.clock.monoMs();
-    // All links are checked together, so that they share one set of source ports.
-    const isRoutine = nowMs >= this.#nextRoutineCheckMs;
-    if (isRoutine) this.#nextRoutineCheckMs = nowMs + this.#checkIntervalMs;
-    for (const link of this.#links.values()) {
-      if (isRoutine) link.dueMs = 0;
-      this.#startDueScans(link);
+    const links = [...this.#links.values()];
+    const usual = usualLossOf(links.map(({ scan }) => scan.estimator.counts));
+    for (const link of links) {
+      link.scan.estimator.usual = usual;
+      this.#judge(link);
     }
+    const doubtful = links.filter(({ scan }) => scan.estimator.doubt && scan.estimator.faults.length === 0);
+    if (doubtful.length >= DOUBTFUL_LINKS_FOR_SWEEP) this.#sweep();
   }
 
   /** Returns each link's scan result, keyed by target ID. */
   results(): Map<string, ScanResult> {
-    const results = new Map<string, ScanResult>();
-    for (const [id, { scan, isBursting }] of this.#links) results.set(id, { isBursting, ...scan.result() });
-    // Links that are still being scanned count as undecided only if some link has a fault, so that a false alarm leaves
-    // the cluster's health at good.
-    if (![...results.values()].some(({ faults }) => faults.length > 0)) return results;
-    for (const [id, result] of results) if (this.#links.get(id)?.isSwept === true) result.isUndecided = true;
-    return results;
+    // Only a fault makes links undecided, so that a false alarm leaves the cluster's health at good.
+    const hasFault = this.#faultyLinks().length > 0;
+    const resultOf = (link: ScannedLink): ScanResult => {
+      const { estimator, coverage, tcpPasses, target } = link.scan;
+      const { faults, counts, passed } = estimator;
+      const isInDoubt = estimator.doubt === "sign" || estimator.guard.isPaused;
+      const isSwept = this.deps.clock.monoMs() < link.sweptUntilMs || this.#toAsk.some(({ id }) => id === target.id);
+      const isWaiting = (isInDoubt || isSwept) && !this.#isLimited(link);
+      return omitUndefined({
+        faults,
+        coverage,
+        counts: { sent: counts.sent, lost: counts.lost },
+        passed: { sinceMs: link.addedAtMs, ...passed },
+        tcpPasses: tcpPasses && estimator.isSilent,
+        isInDoubt,
+        isUndecided: (hasFault && faults.length === 0 && isWaiting) || undefined,
+      });
+    };
+    return new Map([...this.#links].map(([id, link]) => [id, resultOf(link)]));
   }
 
   #addLink(target: ScanTarget): ScannedLink {
-    const { network, clock } = this.deps;
-    const ending = new AbortController();
     const link: ScannedLink = {
-      scan: new LinkScan(target, {
-        network,
-        clock,
-        rounds: this.rounds,
-        signal: ending.signal,
-        onSuspicion: (lossRatio) => this.#scanAllLinks(lossRatio),
-      }),
-      ending,
-      isChecking: false,
-      isBursting: false,
-      // The first check is due at this time, or earlier when the peer first replies.
-      dueMs: clock.monoMs() + 2 * FIRST_RETRY_MS,
-      retryMs: FIRST_RETRY_MS,
+      scan: new LinkScan(target, this.deps),
+      slowSteps: Math.floor((this.deps.random() * SLOW_STEPS_PER_CHECK) / 2),
+      steppedAtMs: -Infinity,
+      isExamined: false,
+      examinedAtMs: -Infinity,
+      wantedUntilMs: -Infinity,
       askedAtMs: -Infinity,
-      isSwept: false,
-      lostInRow: 0,
+      portChanges: new TokenBucket(PORT_CHANGES.perS, PORT_CHANGES.burst),
+      sweptUntilMs: -Infinity,
+      limitedUntilMs: 0,
+      addedAtMs: this.deps.clock.nowMs(),
     };
     this.#links.set(target.id, link);
     return link;
   }
 
-  #scanAllLinks(lossRatio: number | undefined): void {
+  /** Steps through the links in small groups. The pauses are random, so that the sidecars of a cluster never align. */
+  async #scanAtRest(): Promise<void> {
+    const { clock, random, signal, intervalMs } = this.deps;
+    const stepMs = Math.max(MIN_SLOW_STEP_MS, REGULAR_PROBES_PER_SLOW_STEP * intervalMs);
+    this.#isResting = true;
+    for (let group = 0, isFirst = true; this.#links.size > 0 && signal?.aborted !== true; isFirst = false) {
+      const groups = Math.ceil(this.#links.size / LINKS_PER_WAKE_UP);
+      await clock.sleep(
+        isFirst ? (random() * MIN_SLOW_STEP_MS) / groups : (stepMs / groups) * (0.9 + random() / 5),
+        signal,
+      );
+      group = (group + 1) % groups;
+      for (const link of [...this.#links.values()].filter((_, at) => at % groups === group)) {
+        if ((link.slowSteps += 1) % SLOW_STEPS_PER_CHECK === 0) link.scan.check();
+        this.#stepSlowly(link);
+      }
+    }
+    this.#isResting = false;
+  }
+
+  #stepSlowly(link: ScannedLink): void {
+    const isExamined = link.isExamined && !link.scan.estimator.guard.isPaused;
     const nowMs = this.deps.clock.monoMs();
-    if (nowMs - this.#allLinksScannedAtMs < SWEEP_INTERVAL_MS) return;
-    this.#allLinksScannedAtMs = nowMs;
-    const losses = Math.max(
-      EXPECTED_SWEEP_LOSSES_PER_LINK,
-      EXPECTED_SWEEP_LOSSES_TOTAL / Math.max(1, this.#links.size - 1),
-    );
-    const needed = lossRatio === undefined ? 1 : Math.max(2, Math.ceil(losses / lossRatio / PROBES_PER_ROUND));
-    const rounds = Math.min(needed, MAX_REQUESTED_SCAN_ROUNDS);
-    for (const link of this.#links.values()) {
-      link.isSwept = true;
-      this.#scheduleScan(link, rounds, rounds);
+    if (isExamined || link.scan.target.id === this.#reservedId || nowMs - link.steppedAtMs < MIN_FLOW_SPACING_MS)
+      return;
+    link.steppedAtMs = nowMs;
+    void link.scan.step("slow");
+  }
+
+  /** Updates the link's faults, and acts on what has changed. */
+  #judge(link: ScannedLink): void {
+    const { estimator, target } = link.scan;
+    const { clock, network } = this.deps;
+    const hadFault = estimator.faults.length > 0;
+    if (estimator.judge(!this.#isLimited(link)).length > 0 && !hadFault) {
+      const faulty = this.#faultyLinks().length;
+      if (faulty === 1) this.#toAsk = [target, ...this.#toAsk.filter(({ id }) => id !== target.id)];
+      // The other links would show a loss by themselves, but large packets and TCP only at their next check.
+      if (faulty === (estimator.has("large-packets", "tcp") ? 1 : 2)) this.#sweep();
     }
-    for (const caller of this.#inboundOnlyPeers) this.deps.network.exchange(caller, SCAN_BACK_REQUEST_PROBES, rounds);
-  }
-
-  #scheduleScan(link: ScannedLink, rounds: number, askRounds: number): void {
-    const { scan } = link;
-    // A link that already has a loss fault needs no new measurement of its loss.
-    if (rounds > 1 && !scan.hasBadPaths && scan.loss.fault === undefined)
-      scan.loss.beginTrial(rounds * PROBES_PER_ROUND, this.deps.clock.nowMs());
-    this.#checkSoon(link, askRounds);
-  }
-
-  #checkSoon(link: ScannedLink, askRounds?: number): void {
-    link.dueMs = 0;
-    link.retryMs = FIRST_RETRY_MS;
-    if (askRounds !== undefined) link.askRounds = Math.max(askRounds, link.askRounds ?? 0);
-    this.#startDueScans(link);
-  }
-
-  #startDueScans(link: ScannedLink): void {
-    if (!link.isChecking && this.deps.clock.monoMs() >= link.dueMs) void this.#checkLink(link);
-    const { needsProbes, seemsRecovered } = link.scan.loss;
-    if (!link.isBursting && (needsProbes || (seemsRecovered && link.lostInRow === 0))) void this.#sendProbeBurst(link);
-  }
-
-  async #checkLink(link: ScannedLink): Promise<void> {
-    const { askRounds } = link;
-    delete link.askRounds;
-    link.isChecking = true;
-    link.dueMs = Infinity;
-    const outcome = await this.#withFlows(link, () => link.scan.check(askRounds ?? 0, askRounds !== undefined));
-    link.isChecking = false;
-    if (outcome !== "done") link.dueMs = Math.min(link.dueMs, this.deps.clock.monoMs() + link.retryMs);
-    link.retryMs = outcome === "done" ? FIRST_RETRY_MS : 2 * link.retryMs;
-    if (!link.ending.signal.aborted) this.#startDueScans(link);
-    this.#concludeLossTrials();
-  }
-
-  async #sendProbeBurst(link: ScannedLink): Promise<void> {
-    link.isBursting = true;
-    await this.#withFlows(link, () => link.scan.burst());
-    link.isBursting = false;
-    this.#concludeLossTrials();
-  }
-
-  /**
-   * Runs a scan with its extra source ports open. It never rejects: an error goes to `onResult`, and the result is
-   * undefined.
-   */
-  async #withFlows<T>({ scan }: ScannedLink, run: () => Promise<T>): Promise<T | undefined> {
-    try {
-      const result = await this.deps.network.withFlows(scan.target, run);
-      this.deps.onResult();
-      return result;
-    } catch (error) {
-      this.deps.onResult(error as Error);
-      return undefined;
+    if (estimator.guard.limitedUntilMs > link.limitedUntilMs) {
+      link.limitedUntilMs = estimator.guard.limitedUntilMs;
+      this.deps.onRateLimit?.(target.id);
     }
+    if (estimator.isRegularFlowStuck && link.portChanges.tryTake(clock.monoMs())) {
+      estimator.onNewRegularFlow();
+      network.replaceRegularPort(target).catch(this.deps.onResult);
+    }
+    if (!link.isExamined && this.#isWanted(link)) this.#startExaminations();
+    if (this.#toAsk.length > 0) this.#askPeers();
   }
 
-  /**
-   * Ends the loss measurements (trials) of all links together after the last burst of probes, because a slight loss
-   * shows only in comparison with the other links.
-   */
-  #concludeLossTrials(): void {
+  #want(link: ScannedLink, forMs: number): void {
+    link.wantedUntilMs = Math.max(link.wantedUntilMs, this.deps.clock.monoMs() + forMs);
+    link.scan.check(true);
+    this.#startExaminations();
+  }
+
+  #isLimited({ scan }: ScannedLink): boolean {
+    return this.deps.clock.nowMs() < scan.estimator.guard.limitedUntilMs;
+  }
+
+  #isWanted(link: ScannedLink): boolean {
+    const { estimator, target } = link.scan;
+    const isWanted = estimator.doubt !== undefined || this.deps.clock.monoMs() < link.wantedUntilMs;
+    const isPossible = !estimator.isSilent && !estimator.guard.isPaused && !this.#isLimited(link);
+    return isWanted && isPossible && this.#reservations === 0 && this.#links.get(target.id) === link;
+  }
+
+  /** Gives the free turns to the links that have waited longest. A link that may have a new fault comes first. */
+  #startExaminations(): void {
     const links = [...this.#links.values()];
-    if (!links.some(({ isBursting }) => isBursting)) {
-      const counts = links.map(({ scan }) => scan.loss.counts);
-      for (const [at, { scan }] of links.entries()) scan.loss.concludeTrial(counts.toSpliced(at, 1));
+    const isUrgent = ({ scan: { estimator } }: ScannedLink): number =>
+      Number(estimator.doubt === "sign" && estimator.faults.length === 0);
+    const free = MAX_EXAMINED_LINKS - links.filter(({ isExamined }) => isExamined).length;
+    const waiting = links.filter((link) => !link.isExamined && this.#isWanted(link));
+    waiting.sort((a, b) => isUrgent(b) - isUrgent(a) || a.examinedAtMs - b.examinedAtMs || 0);
+    for (const link of waiting.slice(0, Math.max(0, free))) void this.#examine(link);
+  }
+
+  async #examine(link: ScannedLink): Promise<void> {
+    const { clock, signal } = this.deps;
+    const { estimator } = link.scan;
+    const endMs = (link.examinedAtMs = clock.monoMs()) + TURN_MS;
+    link.isExamined = true;
+    let hasBudget = true;
+    while (hasBudget) {
+      await clock.sleep(link.steppedAtMs + this.#stepMs(link) - clock.monoMs(), signal);
+      if (clock.monoMs() >= endMs || !this.#isWanted(link) || signal?.aborted === true) break;
+      hasBudget = this.#budget.tryTake(clock.monoMs(), estimator.doubt === "sign" ? 0 : RESERVED_BUDGET_PROBES);
+      link.steppedAtMs = clock.monoMs();
+      if (hasBudget) void link.scan.step("fast");
     }
-    for (const link of links) link.isSwept &&= link.isChecking || link.scan.loss.isMeasuringLoss;
+    // A paused link keeps its turn, so that the examination of a third link does not trip the same rate limit.
+    const isHeld = (): boolean => estimator.guard.isPaused && !estimator.isSilent && this.#faultyLinks().length === 0;
+    const wasHeld = isHeld();
+    while (isHeld() && this.#links.get(link.scan.target.id) === link && signal?.aborted !== true)
+      await clock.sleep(1_000, signal);
+    if (wasHeld && estimator.counts.lost === 0) this.#calm();
+    link.isExamined = false;
+    if (hasBudget && signal?.aborted !== true) this.#startExaminations();
+  }
+
+  #stepMs({ scan, wantedUntilMs }: ScannedLink): number {
+    // Release 0.3 asks all its peers at once.
+    const isAsked = this.deps.clock.monoMs() < wantedUntilMs && scan.target.pacesScans;
+    if (isAsked || scan.estimator.doubt === "sign") return FAST_STEP_MS;
+    return Math.max(FAST_STEP_MS, (1_000 * this.#links.size) / CAUTIOUS_PROBES_PER_S);
+  }
+
+  /** Drops all suspicions and requests, because a rate limit of this node may have caused them. */
+  #calm(): void {
+    this.#toAsk = [];
+    for (const link of this.#links.values()) {
+      link.scan.estimator.calm();
+      link.wantedUntilMs = -Infinity;
+    }
+  }
+
+  #faultyLinks(): ScannedLink[] {
+    return [...this.#links.values()].filter(({ scan }) => scan.estimator.faults.length > 0);
+  }
+
+  #sweep(): void {
+    const nowMs = this.deps.clock.monoMs();
+    if (this.#toAsk.length > MAX_ASKED_PEERS || nowMs - this.#sweptAtMs < MIN_SWEEP_INTERVAL_MS) return;
+    this.#sweptAtMs = nowMs;
+    const scans = [...this.#links.values()].map(({ scan }) => scan);
+    const others = scans.filter(({ estimator }) => estimator.faults.length === 0).map(({ target }) => target);
+    this.#toAsk.push(...[...others, ...this.#callers].filter(({ id }) => this.#toAsk.every((each) => each.id !== id)));
+  }
+
+  #askPeers(): void {
+    const { clock, network } = this.deps;
+    const links = [...this.#links.values()];
+    if (links.some(({ scan }) => scan.estimator.guard.isPaused) && this.#faultyLinks().length === 0) return;
+    const faults = links.flatMap(({ scan }) => scan.estimator.faults);
+    const worst = Math.max(0, ...faults.map(({ lossRatio = 1, shareRatio = 1 }) => lossRatio * shareRatio));
+    const needed = Math.ceil(EXPECTED_SWEEP_LOSSES / worst / PROBES_PER_REQUESTED_ROUND);
+    const askRounds = Math.max(ASKED_ROUNDS.min, Math.min(ASKED_ROUNDS.max, needed));
+    const forMs = askRounds * ROUND_MS;
+    // A request rides on the link's next probes, so the peer's time begins only when one of them has arrived.
+    for (const ask of this.#asked)
+      if (ask.scan?.isAsking === true && this.#links.has(ask.scan.target.id)) ask.untilMs = clock.monoMs() + ask.forMs;
+    this.#asked = this.#asked.filter(({ untilMs }) => untilMs + MIN_SLOW_STEP_MS > clock.monoMs());
+    while (this.#asked.length < MAX_ASKED_PEERS && this.#toAsk.length > 0) {
+      const target = this.#toAsk.shift() as ScanTarget;
+      const link = this.#links.get(target.id);
+      if (link !== undefined && (this.#isLimited(link) || link.scan.estimator.isSilent)) continue;
+      this.#asked.push({ scan: link?.scan, forMs, untilMs: clock.monoMs() + forMs });
+      if (link !== undefined && link.scan.estimator.faults.length === 0) {
+        link.sweptUntilMs = clock.monoMs() + forMs;
+        this.#want(link, forMs);
+      }
+      if (!target.pacesScans) continue;
+      if (link !== undefined) link.scan.ask(askRounds);
+      else void this.#askCaller(() => network.probe(target, { askRounds }));
+    }
+  }
+
+  async #askCaller(ask: () => Promise<boolean | undefined>): Promise<void> {
+    for (let attempt = 0; attempt < 3; attempt += 1) if ((await ask()) !== false) return;
   }
 }

@@ -3,7 +3,6 @@
  * identifier, so the peer reflects them without a session (stamp/scan-packet.ts). Round trips are not timed.
  */
 import { connect } from "node:net";
-import { childController } from "../../../runtime/child-signal.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { ProbeEndpoint, ProbeSettings } from "../probe-settings.js";
 import { openSourceSocket } from "../stamp/source-socket.js";
@@ -18,29 +17,28 @@ import {
 import { CLOCK_ERROR_ESTIMATE, decodeReflectorPacket, encodeSenderPacket } from "../stamp/stamp-packet.js";
 import { AUTHENTICATED } from "../stamp/stamp-layout.js";
 import { type AddressFamily, familyOf, type UdpSocket } from "../stamp/udp-socket.js";
-import {
-  type PendingProbeBatch,
-  type Handshake,
-  SCAN_FLOW_COUNT,
-  type ScanNetwork,
-  type ScanProbe,
-  type ScanTarget,
-  STEADY_FLOW,
-} from "./scan-network.js";
+import type { Handshake, ScanFlow, ScanNetwork, ScanProbe, ScanTarget } from "./scan-network.js";
 
 export interface StampNetworkDeps {
   settings: Pick<ProbeSettings, "source" | "sourcePorts" | "timeoutMs">;
-  clock: Clock;
+  clock: Pick<Clock, "nowMs" | "monoMs">;
   /** Returns the socket of the regular probes. The caller must pass the scan replies that arrive on it to `receive`. */
-  steadySocket(family: AddressFamily): UdpSocket | undefined;
-  signal: AbortSignal;
+  regularSocket(target: ScanTarget): UdpSocket | undefined;
+  replaceRegularPort(target: ScanTarget): Promise<void>;
 }
 
 interface PendingProbe {
   target: ScanTarget;
   timestamp: bigint;
-  /** `dropped` is the peer's count of the probes that its own rate limit has dropped. */
-  onReply(dropped: number | undefined): void;
+  settle(isAnswered: boolean | undefined): void;
+}
+
+/** Each target gets one flow from a socket, so that all links of a node together need few sockets. */
+interface SharedSocket {
+  opening: Promise<UdpSocket>;
+  targetIds: Set<string>;
+  /** The socket is closed when it has no users: open flows, probes under way, and its place as the newest socket. */
+  users: number;
 }
 
 /** The combined size of the IP and UDP headers. */
@@ -49,7 +47,9 @@ const HEADER_BYTES: Record<AddressFamily, number> = { ipv4: 28, ipv6: 48 };
 const HANDSHAKE_TIMEOUT_MS = 1_500;
 /** This extra wait after a timeout lets the event loop read its sockets, because after a stall it runs timers first. */
 const SOCKET_READ_GRACE_MS = 2;
+/** On IPv6, Linux reports a firewall's "administratively prohibited" as EACCES. */
 const BLOCKED_CONNECT_ERROR_CODES: ReadonlySet<string | undefined> = new Set([
+  "EACCES",
   "EHOSTUNREACH",
   "ENETUNREACH",
   "ETIMEDOUT",
@@ -58,15 +58,18 @@ const BLOCKED_CONNECT_ERROR_CODES: ReadonlySet<string | undefined> = new Set([
 export class StampNetwork implements ScanNetwork {
   /** The number of scan probes sent so far, and their bytes including IP headers. */
   readonly sent = { probes: 0, bytes: 0 };
-  readonly #flowSockets = new Map<AddressFamily, { users: number; opening: Promise<void>; sockets: UdpSocket[] }>();
+  readonly #newestSockets = new Map<AddressFamily, SharedSocket>();
+  readonly #flows = new Map<ScanFlow, { shared: SharedSocket; socket: UdpSocket }>();
   readonly #pending = new Map<number, PendingProbe>();
+  readonly #handshakes = new Set<(result: Handshake) => void>();
   /**
-   * The map has, by HMAC key, each peer's last count of probes that its rate limit dropped. If the count changes during
-   * a batch of probes, their result is discarded.
+   * The map has, by HMAC key, each peer's last count of the probes that its own rate limit dropped. A probe is not lost if
+   * the count changes while it is under way.
    */
   readonly #peerDropCounts = new WeakMap<Uint8Array, number>();
   #lastProbeNumber = 0;
   #pausedUntilMs = 0;
+  #isClosed = false;
 
   constructor(private readonly deps: StampNetworkDeps) {}
 
@@ -76,115 +79,118 @@ export class StampNetwork implements ScanNetwork {
    */
   pause(forMs: number): void {
     this.#pausedUntilMs = this.deps.clock.monoMs() + forMs;
+    for (const probe of this.#pending.values()) probe.settle(undefined);
   }
 
-  async withFlows<T>(target: ScanTarget, scan: () => Promise<T>): Promise<T> {
+  /** Ends all probes and handshakes without a result, and closes all flows. */
+  close(): void {
+    this.#isClosed = true;
+    this.pause(Infinity);
+    for (const settle of this.#handshakes) settle("unknown");
+    for (const flow of this.#flows.keys()) flow.close();
+    for (const shared of this.#newestSockets.values()) release(shared);
+    this.#newestSockets.clear();
+  }
+
+  async openFlow(target: ScanTarget): Promise<ScanFlow> {
+    if (this.#isClosed) return { close: () => {} };
     const family = familyOf(target.address) ?? "ipv4";
-    const sockets: UdpSocket[] = [];
-    const flows = this.#flowSockets.get(family) ?? {
-      users: 0,
-      sockets,
-      opening: this.#openFlowSockets(family, sockets),
-    };
-    this.#flowSockets.set(family, flows);
-    flows.users += 1;
-    try {
-      await flows.opening;
-      return await scan();
-    } finally {
-      if ((flows.users -= 1) === 0) {
-        this.#flowSockets.delete(family);
-        await Promise.all(flows.sockets.map((socket) => socket.close()));
-      }
-    }
+    const newest = this.#newestSockets.get(family);
+    const shared = newest === undefined || newest.targetIds.has(target.id) ? this.#openSocket(family) : newest;
+    shared.targetIds.add(target.id);
+    shared.users += 1;
+    const socket = await shared.opening;
+    const flow: ScanFlow = { close: () => void (this.#flows.delete(flow) && release(shared)) };
+    this.#flows.set(flow, { shared, socket });
+    if (this.#isClosed) flow.close();
+    return flow;
   }
 
-  exchange(target: ScanTarget, probes: readonly ScanProbe[], askRounds = 0): PendingProbeBatch {
-    const { clock, settings, signal } = this.deps;
-    const startMs = clock.monoMs();
-    if (signal.aborted || startMs < this.#pausedUntilMs)
-      return { started: Promise.resolve(), replies: Promise.resolve(undefined) };
-    const replies = probes.map(() => false);
-    const complete = childController(signal);
-    let isValid = true;
-    let onStarted = (): void => {};
-    const started = new Promise<void>((resolve) => (onStarted = resolve));
-    const numbers = probes.map((probe, at) =>
-      this.#send(target, probe, askRounds, (dropped) => {
-        isValid &&= dropped !== undefined && dropped === (this.#peerDropCounts.get(target.key) ?? dropped);
-        if (dropped !== undefined) this.#peerDropCounts.set(target.key, dropped);
-        replies[at] = true;
-        onStarted();
-        if (!replies.includes(false)) complete.abort();
-      }),
-    );
-    const awaitReplies = async (): Promise<boolean[] | undefined> => {
-      await clock.sleep(settings.timeoutMs, complete.signal);
-      await clock.sleep(SOCKET_READ_GRACE_MS, complete.signal);
-      complete.abort();
-      for (const number of numbers) this.#pending.delete(number);
-      onStarted();
-      return isValid && !signal.aborted && startMs >= this.#pausedUntilMs ? replies : undefined;
-    };
-    return { started, replies: awaitReplies() };
+  probe(target: ScanTarget, { flow, bytes = 0, askRounds = 0 }: ScanProbe): Promise<boolean | undefined> {
+    const { clock, settings } = this.deps;
+    const { shared, socket } = flow ? { ...this.#flows.get(flow) } : { socket: this.deps.regularSocket(target) };
+    if (socket === undefined || clock.monoMs() < this.#pausedUntilMs) return Promise.resolve(undefined);
+    const headerBytes = HEADER_BYTES[familyOf(target.address) ?? "ipv4"];
+    const number = (this.#lastProbeNumber = (this.#lastProbeNumber + 1) % SCAN_NUMBER_MODULUS);
+    const timestamp = ntpFromUnixNs(BigInt(clock.nowMs()) * 1_000_000n);
+    const head = { sequence: encodeScanSequence(number, askRounds), timestamp, error: CLOCK_ERROR_ESTIMATE, ssid: 0 };
+    const packet = encodeSenderPacket(head, target.key, bytes - headerBytes);
+    socket.send(packet, target);
+    this.sent.probes += 1;
+    this.sent.bytes += packet.length + headerBytes;
+    if (shared !== undefined) shared.users += 1;
+    const dropsBefore = this.#peerDropCounts.get(target.key);
+    return new Promise((resolve) => {
+      const settle = (isAnswered: boolean | undefined): void => {
+        cancelTimeout();
+        this.#pending.delete(number);
+        if (shared !== undefined) release(shared);
+        resolve(isAnswered);
+      };
+      const cancelTimeout = onTimeout(settings.timeoutMs, () => {
+        const drops = this.#peerDropCounts.get(target.key);
+        settle(drops === (dropsBefore ?? drops) ? false : undefined);
+      });
+      this.#pending.set(number, { target, timestamp, settle });
+    });
   }
 
   /** Returns whether the datagram was the reply to a probe of a scan. */
   receive(bytes: Uint8Array): boolean {
     if (!isScanPacket(bytes)) return false;
     const view = new DataView(bytes.buffer, bytes.byteOffset);
-    const number = decodeScanProbeNumber(view.getUint32(AUTHENTICATED.reflector.senderSequence));
-    const pending = this.#pending.get(number);
+    const pending = this.#pending.get(decodeScanProbeNumber(view.getUint32(AUTHENTICATED.reflector.senderSequence)));
     const decoded = pending && decodeReflectorPacket(bytes, pending.target.key);
     if (decoded?.ok !== true || decoded.packet.senderTimestamp !== pending?.timestamp) return false;
-    this.#pending.delete(number);
-    pending.onReply(decodeDropCount(decoded.packet.sequence));
+    const drops = decodeDropCount(decoded.packet.sequence);
+    if (drops !== undefined) this.#peerDropCounts.set(pending.target.key, drops);
+    pending.settle(drops === undefined ? undefined : true);
     return true;
   }
 
-  async handshake({ address, port }: ProbeEndpoint): Promise<Handshake> {
-    const { clock, signal } = this.deps;
-    if (signal.aborted) return "unknown";
-    const settled = childController(signal);
-    let result: Handshake = "blocked";
-    const settle = (found: Handshake): void => {
-      if (!settled.signal.aborted) result = found;
-      settled.abort();
-    };
-    const socket = connect({ host: address, port }, () => settle("connected"));
-    socket.on("error", ({ code }: NodeJS.ErrnoException) =>
-      settle(code === "ECONNREFUSED" ? "refused" : BLOCKED_CONNECT_ERROR_CODES.has(code) ? "blocked" : "unknown"),
-    );
-    await clock.sleep(HANDSHAKE_TIMEOUT_MS, settled.signal);
-    await clock.sleep(SOCKET_READ_GRACE_MS, settled.signal);
-    settled.abort();
-    socket.destroy();
-    return signal.aborted ? "unknown" : result;
+  handshake({ address, port }: ProbeEndpoint): Promise<Handshake> {
+    if (this.#isClosed) return Promise.resolve("unknown");
+    return new Promise((resolve) => {
+      const settle = (result: Handshake): void => {
+        cancelTimeout();
+        this.#handshakes.delete(settle);
+        socket.destroy();
+        resolve(result);
+      };
+      const cancelTimeout = onTimeout(HANDSHAKE_TIMEOUT_MS, () => settle("blocked"));
+      const socket = connect({ host: address, port }, () => settle("connected"));
+      socket.on("error", ({ code }: NodeJS.ErrnoException) =>
+        settle(code === "ECONNREFUSED" ? "refused" : BLOCKED_CONNECT_ERROR_CODES.has(code) ? "blocked" : "unknown"),
+      );
+      this.#handshakes.add(settle);
+    });
   }
 
-  async #openFlowSockets(family: AddressFamily, sockets: UdpSocket[]): Promise<void> {
-    while (sockets.length < SCAN_FLOW_COUNT)
-      sockets.push(await openSourceSocket(this.deps.settings, family, (bytes) => void this.receive(bytes)));
+  replaceRegularPort(target: ScanTarget): Promise<void> {
+    return this.deps.replaceRegularPort(target);
   }
 
-  /** Sends one probe, and returns the number by which its reply is matched. */
-  #send(
-    target: ScanTarget,
-    { flow, bytes = 0 }: ScanProbe,
-    askRounds: number,
-    onReply: PendingProbe["onReply"],
-  ): number {
-    const family = familyOf(target.address) ?? "ipv4";
-    const number = (this.#lastProbeNumber = (this.#lastProbeNumber + 1) % SCAN_NUMBER_MODULUS);
-    const timestamp = ntpFromUnixNs(BigInt(this.deps.clock.nowMs()) * 1_000_000n);
-    const head = { sequence: encodeScanSequence(number, askRounds), timestamp, error: CLOCK_ERROR_ESTIMATE, ssid: 0 };
-    const packet = encodeSenderPacket(head, target.key, bytes - HEADER_BYTES[family]);
-    const socket =
-      flow === STEADY_FLOW ? this.deps.steadySocket(family) : this.#flowSockets.get(family)?.sockets[flow - 1];
-    this.#pending.set(number, { target, timestamp, onReply });
-    socket?.send(packet, target);
-    this.sent.probes += 1;
-    this.sent.bytes += packet.length + HEADER_BYTES[family];
-    return number;
+  /** Opens a socket as the newest of its family. The one before it closes later, so the two have different ports. */
+  #openSocket(family: AddressFamily): SharedSocket {
+    const before = this.#newestSockets.get(family);
+    const opening = openSourceSocket(this.deps.settings, family, (bytes) => void this.receive(bytes));
+    const shared: SharedSocket = { opening, targetIds: new Set(), users: 1 };
+    this.#newestSockets.set(family, shared);
+    void opening
+      .catch(() => this.#newestSockets.get(family) === shared && this.#newestSockets.delete(family))
+      .then(() => before && release(before));
+    return shared;
   }
+}
+
+function release(shared: SharedSocket): void {
+  shared.users -= 1;
+  // The caller of `openFlow` has been told if the socket could not be opened.
+  if (shared.users === 0) shared.opening.then((socket) => socket.close()).catch(() => {});
+}
+
+/** Returns the function that cancels the timeout. A plain timer costs less than a sleep with an AbortSignal. */
+function onTimeout(timeoutMs: number, run: () => void): () => void {
+  let timer = setTimeout(() => (timer = setTimeout(run, SOCKET_READ_GRACE_MS)), timeoutMs);
+  return () => clearTimeout(timer);
 }

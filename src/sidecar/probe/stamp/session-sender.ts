@@ -26,7 +26,7 @@ export interface SessionSenderDeps {
   /** Returns a random number in [0, 1). */
   random: () => number;
   /** Hands a packet to the kernel at once. If it cannot, the probe is lost. */
-  send(packet: Uint8Array, to: ProbeEndpoint): void;
+  send(packet: Uint8Array, to: ProbeTarget): void;
   onSample(target: ProbeTarget, sample: ProbeSample): void;
 }
 
@@ -129,6 +129,12 @@ export class SessionSender {
       );
     }
     if (this.running) this.wake();
+  }
+
+  /** Begins a new session with the target. The probe in flight is forgotten. */
+  restartSession(id: string): void {
+    const slot = this.targetStates.get(id);
+    if (slot !== undefined) slot.session = this.newSession(slot.session.target);
   }
 
   sessions(): PeerSession[] {

@@ -95,8 +95,12 @@ describe("requestProbes", () => {
 describe("requestScan", () => {
   test("returns the scan's figures unchanged", async () => {
     const figures: ScanFigures = {
-      rounds: 3,
-      replies: [3, 0, 2],
+      sent: 450,
+      lost: 20,
+      newFlows: 100,
+      answeredNewFlows: 99,
+      isLossy: true,
+      blocksNewFlows: false,
       rttUs: 400,
       mtu: 1_500,
       packetBytes: 1_400,

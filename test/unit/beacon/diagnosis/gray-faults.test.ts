@@ -101,7 +101,7 @@ describe("clusterHealthOf: simulated healthy network", () => {
     for (const { sent } of network.hosts) expect(sent.scanBytes).toBeLessThan(sent.steadyBytes / 2);
   });
 
-  test("stays good with a constant 0.3 % loss and 5 ms of jitter, and the scan bursts stop", async () => {
+  test("stays good with a constant 0.3 % loss and 5 ms of jitter, and the examinations stop", async () => {
     const network = new SimulatedNetwork(4, SEED);
     network.impairment = backgroundNoise(network);
     expect(await levelsIn(network, 15)).toEqual(["good"]);
@@ -146,14 +146,14 @@ describe("clusterHealthOf: simulated healthy network", () => {
   });
 });
 
-describe("scan bursts on a simulated network", () => {
-  test("send few probes once a persistent loss is found, and never more than 200 a second", async () => {
+describe("examinations on a simulated network", () => {
+  test("send few probes once a persistent loss is found, and never more than 25 a second", async () => {
     const { network } = await runGrayFault(faultNamed("the whole switch loses 15 %"), 4, SEED);
     const { sent } = network.host(1);
     const before = { ...sent };
     expect(await levelsIn(network, 20)).toEqual(["bad"]);
     expect(sent.scanBytes - before.scanBytes).toBeLessThan(2 * (sent.steadyBytes - before.steadyBytes));
-    expect(sent.maxProbesPerS).toBeLessThanOrEqual(200);
+    expect(sent.maxProbesPerS).toBeLessThanOrEqual(25);
   });
 });
 

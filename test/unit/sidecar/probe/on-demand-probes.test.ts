@@ -68,12 +68,22 @@ async function inLargeCluster() {
       key: keys.outgoing,
       mtu: 1_500,
       isFailed: false,
+      pacesScans: true,
     }),
     prober: {
       reach: new ReachHistory(),
       scan: async ({ address, mtu }) => {
         pinged.push(`scan ${address}`);
-        return { rounds: 0, replies: [], mtu, tcp: "unknown" };
+        return {
+          sent: 0,
+          lost: 0,
+          newFlows: 0,
+          answeredNewFlows: 0,
+          isLossy: false,
+          blocksNewFlows: false,
+          mtu,
+          tcp: "unknown",
+        };
       },
       ping: async ({ address }) => {
         pinged.push(node.known.find(({ contact }) => contact.address === address)?.name ?? "");

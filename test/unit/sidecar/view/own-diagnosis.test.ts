@@ -135,7 +135,7 @@ describe("OwnDiagnosis", () => {
     async (size, seed) => {
       const { network, diagnoses } = await warmedUp(size, seed);
       network.impairment = lose(network, 0.15);
-      await network.time.pass(50_000);
+      await network.time.pass(100_000);
       expect(diagnoses.states()).toEqual(all(size, "degraded"));
       network.impairment = () => 0;
       await network.time.pass(100_000);

@@ -191,7 +191,7 @@ describe("FaultLog", () => {
     expect(log.faultsForLinkReport("b")).toEqual(faults);
   });
 
-  test("does not reopen a scanned link's ended loss for one lost probe", () => {
+  test("ends a scanned link's loss with its last lost probe, and does not reopen it for one more", () => {
     const log = new FaultLog();
     const probes: CountedProbe[] = [];
     for (let sequence = 0; sequence <= 140; sequence += 1) {
@@ -199,11 +199,9 @@ describe("FaultLog", () => {
       const isLost = (sequence >= 40 && sequence <= 100 && sequence % 4 === 0) || sequence === 140;
       const reply = { outcome: "received", rttUs: MS, reflectorSequence: sequence, reordered: false } as const;
       probes.push(isLost ? { outcome: "lost", ...head } : { ...reply, ...head });
-      log.updateFaults(
-        [{ peer: "b", probes, usualUs: MS, scan: { faults: [], tcpPasses: false } }],
-        head.sentAtMs,
-        true,
-      );
+      const loss = { what: "loss", sinceMs: START_MS + 40 * MS, lossRatio: 0.25 } as const;
+      const scan = { faults: sequence >= 60 && sequence < 130 ? [loss] : [], tcpPasses: false };
+      log.updateFaults([{ peer: "b", probes, usualUs: MS, scan }], head.sentAtMs, true);
     }
     expect(log.faultsForLinkReport("b")).toMatchObject([
       { what: "loss", sinceMs: START_MS + 40 * MS, untilMs: START_MS + 101 * MS },

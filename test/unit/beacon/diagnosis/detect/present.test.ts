@@ -84,7 +84,7 @@ describe("currentValuesOf", () => {
       if (sequence === 90) return { outcome: "lost", ...head };
       return { outcome: "received", rttUs: 500, reflectorSequence: sequence, reordered: false, ...head };
     });
-    expect(currentValuesOf(probes, [], { faults: [], counts: { sent: 4_000, events: 2 } })?.lossRatio).toBe(0.0005);
+    expect(currentValuesOf(probes, [], { faults: [], counts: { sent: 4_000, lost: 2 } })?.lossRatio).toBe(0.0005);
     const fault: LinkFault = { what: "loss", sinceMs: NOW_MS + 90_000, lossRatio: 0.03 };
     expect(currentValuesOf(probes, [fault], { faults: [{ ...fault, lossRatio: 0.012 }] })?.lossRatio).toBe(0.012);
     const paths: LinkFault = { what: "dead-paths", sinceMs: NOW_MS, lossRatio: 1, shareRatio: 0.25 };

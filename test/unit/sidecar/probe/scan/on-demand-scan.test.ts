@@ -8,12 +8,11 @@ import { SCAN_FIGURES_CODEC } from "../../../../../src/api/messages/message-code
 import { scanDocument, scanRefusalText, scanText } from "../../../../../src/cli/views/probe/scan-output.js";
 import { projectRoot } from "../../../../../src/dev/project-root.js";
 import { ibrl } from "../../../../../src/proto/messages.js";
-import { scanNow } from "../../../../../src/sidecar/probe/scan/on-demand-scan.js";
-import { RoundScheduler } from "../../../../../src/sidecar/probe/scan/round-scheduler.js";
+import { type ScanFigures, scanNow } from "../../../../../src/sidecar/probe/scan/on-demand-scan.js";
 import type {
   Handshake,
   ScanNetwork,
-  ScanProbe,
+  ScanFlow,
   ScanTarget,
 } from "../../../../../src/sidecar/probe/scan/scan-network.js";
 import { seededRandom } from "../../../../harness/seeded-random.js";
@@ -33,39 +32,44 @@ const validate = new Ajv2020({ strict: true, allowUnionTypes: true }).compile(
   JSON.parse(readFileSync(join(projectRoot(), "schemas/probe.schema.json"), "utf8")) as object,
 );
 
+/** Flow 0 is that of the regular probes. */
+interface ModelledProbe {
+  flow: number;
+  bytes: number;
+}
+
 interface Link {
-  drops?: (probe: Required<ScanProbe>, random: () => number) => boolean;
+  drops?: (probe: ModelledProbe, random: () => number) => boolean;
   tcp?: Handshake;
   mtu?: number;
   hasGossip?: boolean;
   /** Whether a bandwidth test saturates the link. */
   isPaused?: boolean;
-  /** How many other links of the node send rounds continuously. */
-  bursts?: number;
 }
 
-async function scan({
-  drops = () => false,
-  tcp = "connected",
-  mtu = 1_500,
-  hasGossip = true,
-  isPaused = false,
-  bursts = 0,
-}: Link) {
+async function scan({ drops = () => false, tcp = "connected", mtu = 1_500, hasGossip = true, isPaused = false }: Link) {
   const clock = new VirtualTime(0);
   const random = seededRandom(1);
   const sentAtMs: number[] = [];
+  const begunAtMs: number[] = [];
+  const flowNumbers = new Map<ScanFlow | undefined, number>([[undefined, 0]]);
   const network: ScanNetwork = {
-    withFlows: (_, run) => run(),
-    handshake: () => clock.sleep(tcp === "blocked" ? 1_500 : 2).then(() => tcp),
-    exchange: (_, probes) => {
-      if (isPaused) return { started: Promise.resolve(), replies: Promise.resolve(undefined) };
-      if (probes.length > 1) sentAtMs.push(...probes.map(() => clock.monoMs()));
-      const replies = probes.map((probe) => !drops({ bytes: 140, ...probe }, random));
-      return {
-        started: clock.sleep(replies.includes(true) ? 2 : 1_000),
-        replies: clock.sleep(replies.includes(false) ? 1_000 : 2).then(() => replies),
-      };
+    openFlow: async () => ({ close: () => {} }),
+    replaceRegularPort: () => Promise.reject(new Error("a scan on demand leaves the regular probes alone")),
+    handshake: () => {
+      begunAtMs.push(clock.monoMs());
+      return clock.sleep(tcp === "blocked" ? 1_500 : 2).then(() => tcp);
+    },
+    probe: async (_, { flow, bytes = 140 }) => {
+      if (isPaused) return undefined;
+      sentAtMs.push(clock.monoMs());
+      if (!flowNumbers.has(flow)) {
+        flowNumbers.set(flow, flowNumbers.size);
+        begunAtMs.push(clock.monoMs());
+      }
+      const isLost = drops({ flow: flowNumbers.get(flow) ?? 0, bytes }, random);
+      await clock.sleep(isLost ? 1_000 : 2);
+      return !isLost;
     },
   };
   const gossip = hasGossip ? { gossip: { address: HOST.address, port: 8301 } } : {};
@@ -76,54 +80,47 @@ async function scan({
     key: new Uint8Array(),
     mtu,
     isFailed: false,
+    pacesScans: true,
     ...gossip,
   };
-  const rounds = new RoundScheduler({ network, clock, random });
-  const burst = (): void => void rounds.send(target).then(burst);
-  for (let link = 0; link < bursts; link += 1) burst();
-  const scanning = scanNow(target, { network, rounds, clock, signal: new AbortController().signal });
-  // The command needs the rest of its 15 s to start.
-  await clock.pass(14_000);
+  const scanning = scanNow(target, { network, clock, signal: new AbortController().signal });
+  await clock.pass(32_000);
   const figures = await Promise.race([scanning, Promise.resolve(undefined)]);
   if (figures === undefined) throw new Error("the scan did not end in time");
   const { ScanFigures: message } = ibrl.v1;
   const received = SCAN_FIGURES_CODEC.read(message.decode(message.encode(SCAN_FIGURES_CODEC.write(figures)).finish()));
   expect(received).toEqual(figures);
-  for (const [at, atMs] of sentAtMs.entries())
-    if (atMs - (sentAtMs[at - 200] ?? -Infinity) < 999) throw new Error("more than 200 probes in a second");
+  const smallestGapMs = (times: number[]) => Math.min(...times.slice(1).map((atMs, at) => atMs - times[at]!));
+  expect(smallestGapMs(sentAtMs)).toBeGreaterThanOrEqual(50);
+  expect(smallestGapMs(begunAtMs)).toBeGreaterThanOrEqual(250);
   const document = scanDocument("web-17", AT, HOST, received);
   validate(document);
   expect(validate.errors).toBeNull();
-  return { document, text: scanText(document) };
+  return { figures, document, text: scanText(document) };
 }
 
-const above = (limit: number) => (probe: Required<ScanProbe>) => probe.bytes > limit;
+const above = (limit: number) => (probe: ModelledProbe) => probe.bytes > limit;
+function everyNth(nth: number): () => boolean {
+  let count = 0;
+  return () => (count += 1) % nth === 0;
+}
 const SILENT = "FAIL -- -- -- --";
 
 describe("scanNow", () => {
   // The marks are those of reply, loss, new flows, paths, large packets and TCP.
   test.each<[string, Link, string, string]>([
-    ["a good link", {}, "ok ok ok ok ok ok", "0 of 990 probes lost"],
+    ["a good link", {}, "ok ok ok ok ok ok", "This scan sees a loss of"],
     ["0.2 % loss", { drops: (_, random) => random() < 0.002 }, "ok ok ok ok ok ok", "All 6 tests"],
+    ["1.5 % loss", { drops: everyNth(67) }, "ok -- ok ok ok ok", "which can be chance"],
     ["5 % loss", { drops: (_, random) => random() < 0.05 }, "ok FAIL ok ok ok ok", "path between this host and web-17"],
     ["an MTU of 1400", { drops: above(1_400) }, "ok ok ok ok FAIL ok", "lower the hosts' MTU to 1400."],
     ["jumbo frames behind an MTU of 576", { drops: above(576), mtu: 9_000 }, "ok ok ok ok FAIL ok", "above 576 bytes"],
-    [
-      "one dead path of four",
-      { drops: ({ flow }) => flow % 4 === 0 },
-      "ok FAIL ok FAIL ok ok",
-      "27 % of the flows fail",
-    ],
-    [
-      "a dead path, while eight links burst",
-      { drops: ({ flow }) => flow % 8 === 1, bursts: 8 },
-      "ok FAIL ok FAIL ok ok",
-      "bond",
-    ],
+    ["one dead path of four", { drops: ({ flow }) => flow % 4 === 1 }, "ok FAIL ok FAIL ok ok", "% of the flows fail"],
+    ["one dead path of eight", { drops: ({ flow }) => flow % 8 === 1 }, "ok FAIL ok FAIL ok ok", "bond"],
     [
       "a dead steady flow and no TCP",
       { drops: ({ flow }) => flow === 0, tcp: "blocked" },
-      "ok FAIL ok FAIL ok FAIL",
+      "ok FAIL ok ok -- FAIL",
       "8301",
     ],
     ["no new flows", { drops: ({ flow }) => flow > 0, tcp: "blocked" }, "ok -- FAIL -- ok FAIL", "nf_conntrack_max"],
@@ -132,12 +129,6 @@ describe("scanNow", () => {
     ["an unknown gossip port", { hasGossip: false }, "ok ok ok ok ok --", "No test failed, but 1 of 6 could not run."],
     ["a blocked probe port", { drops: () => true }, `${SILENT} ok`, "--probe-source-ports"],
     ["a cut link", { drops: () => true, tcp: "blocked" }, `${SILENT} FAIL`, "Check that web-17 is up"],
-    [
-      "a cut link, while eight links burst",
-      { drops: () => true, tcp: "blocked", bursts: 8 },
-      `${SILENT} FAIL`,
-      "is up",
-    ],
     ["a bandwidth test", { isPaused: true }, "-- -- -- -- -- ok", "Try again."],
   ])("yields the right checklist for %s", async (_, link, marks, words) => {
     const { document, text } = await scan(link);
@@ -147,12 +138,48 @@ describe("scanNow", () => {
     expect(document.result).toBe(marks.includes("FAIL") ? "failed" : marks.includes("--") ? "incomplete" : "passed");
   });
 
+  test.each([0.3, 0.6])("names a loss of %d of the large packets with its share", async (share) => {
+    const { document, text } = await scan({ drops: ({ bytes }, random) => bytes > 1_000 && random() < share });
+    expect(document.checks.filter(({ status }) => status !== "passed")).toMatchObject([{ test: "large-packets" }]);
+    expect(Math.abs((document.largePacketLossRatio ?? 0) - share)).toBeLessThan(0.15);
+    expect(text).toMatch(/\d % of the packets of 1,500 bytes are lost/);
+  });
+
   test("blames neither the MTU nor a firewall on a link that loses most packets", async () => {
     const { document } = await scan({
       drops: (probe, random) => probe.bytes > 1_400 || random() < 0.7,
       tcp: "blocked",
     });
     expect(document.checks.filter(({ status }) => status === "failed").map(({ test }) => test)).toEqual(["loss"]);
+  });
+});
+
+describe("SCAN_FIGURES_CODEC and release 0.3", () => {
+  const PASSED = { mtu: 1_500, packet_bytes: 1_500, tcp: "connected", tcp_port: 8301 };
+  const failedTests = (figures: ScanFigures): string[] =>
+    scanDocument("web-17", AT, HOST, figures).checks.flatMap(({ test, status }) => (status === "failed" ? [test] : []));
+
+  test.each([
+    ["a good link", 30, 30, []],
+    ["3 % loss", 30, 29, ["loss"]],
+    ["no new flows", 30, 0, ["new-flows"]],
+    ["no reply", 0, 0, ["reply"]],
+  ])("judges the rounds of an old sidecar for %s", (_, regular, others, expected) => {
+    const replies = [regular, ...Array<number>(32).fill(others)];
+    expect(failedTests(SCAN_FIGURES_CODEC.read({ rounds: 30, replies, ...PASSED }))).toEqual(expected);
+  });
+
+  test.each<[string, Link]>([
+    ["a good link", {}],
+    ["10 % loss", { drops: (_, random) => random() < 0.1 }],
+    ["no new flows", { drops: ({ flow }) => flow > 0 }],
+    ["no reply", { drops: () => true }],
+  ])("writes rounds from which an old command finds the same for %s", async (_, link) => {
+    const { figures } = await scan(link);
+    const old = SCAN_FIGURES_CODEC.read({ ...SCAN_FIGURES_CODEC.write(figures), sent: 0 });
+    expect(failedTests(old)).toEqual(failedTests(figures));
+    // The old command needs 300 probes to pass a link.
+    if (figures.answeredNewFlows > 0) expect(old.sent).toBeGreaterThanOrEqual(300);
   });
 });
 

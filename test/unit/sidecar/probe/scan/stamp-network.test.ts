@@ -4,13 +4,11 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import fc from "fast-check";
-import { childController } from "../../../../../src/runtime/child-signal.js";
 import { systemClock } from "../../../../../src/runtime/clock.js";
 import { resolveSettings } from "../../../../../src/settings.js";
 import { DEFAULT_PROBE_SETTINGS, type ProbeEndpoint } from "../../../../../src/sidecar/probe/probe-settings.js";
 import {
   MAX_REQUESTED_SCAN_ROUNDS,
-  SCAN_FLOW_COUNT,
   type ScanProbe,
   type ScanTarget,
 } from "../../../../../src/sidecar/probe/scan/scan-network.js";
@@ -40,9 +38,9 @@ import { ManualProbeClock } from "../../../../harness/probe-clock.js";
 const LOOPBACK = "127.0.0.1";
 const KEY = Buffer.alloc(32, 7);
 const SOURCE = { ipv4: LOOPBACK };
-/** Exchanges in which every probe gets a reply use this long timeout, so that a busy machine loses none. */
+/** Probes that get a reply use this long timeout, so that a busy machine loses none. */
 const LONG_TIMEOUT_MS = 20_000;
-/** Exchanges that are expected to time out use this short timeout. */
+/** Probes that are expected to time out use this short timeout. */
 const TIMEOUT_MS = 500;
 
 const cleanups: (() => unknown)[] = [];
@@ -54,8 +52,8 @@ function probeOf(sequence: number, ssid = 0, bytes = 0, timestamp = 1_000n): Buf
   return encodeSenderPacket({ sequence, timestamp, error: CLOCK_ERROR_ESTIMATE, ssid }, KEY, bytes);
 }
 
-function flows(count: number): ScanProbe[] {
-  return Array.from({ length: count }, (_, flow) => ({ flow: flow % (SCAN_FLOW_COUNT + 1) }));
+function smallProbes(count: number): ScanProbe[] {
+  return Array.from({ length: count }, () => ({}));
 }
 
 /** A reflector and a StampNetwork, each with its sockets. The reflector's clock moves only if the test moves it. */
@@ -76,24 +74,30 @@ async function loopbackLink() {
       if (reply !== undefined) listener.send(reply, from);
     },
   });
-  const ending = childController(undefined);
   const settings = { source: SOURCE, timeoutMs: LONG_TIMEOUT_MS };
   const network: StampNetwork = new StampNetwork({
     settings,
     clock: systemClock,
-    steadySocket: () => steady,
-    signal: ending.signal,
+    regularSocket: () => steady,
+    replaceRegularPort: async () => {},
   });
   const steady = await openSourceSocket(settings, "ipv4", (bytes) => void network.receive(bytes));
   cleanups.push(
-    () => ending.abort(),
+    () => network.close(),
     () => listener.close(),
     () => steady.close(),
   );
-  const target: ScanTarget = { id: "peer", ...listener.endpoint, key: KEY, mtu: 1_500, isFailed: false };
+  const target: ScanTarget = {
+    id: "peer",
+    ...listener.endpoint,
+    key: KEY,
+    mtu: 1_500,
+    isFailed: false,
+    pacesScans: true,
+  };
   const exchange = (probes: ScanProbe[], timeoutMs = LONG_TIMEOUT_MS, askRounds = 0) => {
     settings.timeoutMs = timeoutMs;
-    return network.withFlows(target, () => network.exchange(target, probes, askRounds).replies);
+    return Promise.all(probes.map((probe) => network.probe(target, { askRounds, ...probe })));
   };
   const reflect = (bytes: Uint8Array) => reflector.reflect(bytes, steady.endpoint, clock.monotonicNs());
   return { clock, reflector, asked, arrived, wire, network, steady, target, exchange, reflect };
@@ -136,13 +140,13 @@ describe("scan-packet", () => {
 describe("Reflector with scan probes", () => {
   test("creates no session for them, and leaves an existing session unchanged", async () => {
     const { reflector, exchange, reflect } = await loopbackLink();
-    await exchange(flows(33));
+    await exchange(smallProbes(33));
     expect([reflector.sessionCount, reflector.incoming(), reflector.receiving()]).toEqual([0, [], []]);
     // With the clock stopped, these probes leave one of the 40 replies in the peer's token bucket.
     for (let sequence = 0; sequence < 39; sequence += 1) reflect(probeOf(sequence, 9));
     const before = structuredClone(reflector.incoming());
     expect(before).toMatchObject([{ answered: 39, exchanges: { session: 9 } }]);
-    expect(await exchange(flows(33))).toEqual(Array(33).fill(true));
+    expect(await exchange(smallProbes(33))).toEqual(Array(33).fill(true));
     expect(structuredClone(reflector.incoming())).toEqual(before);
     const next = reflect(probeOf(39, 9));
     expect(next.ok && decodeReflectorPacket(next.reply, KEY)).toMatchObject({ packet: { sequence: 39 } });
@@ -150,7 +154,7 @@ describe("Reflector with scan probes", () => {
 
   test("drops a replay and starts no scan for it, even after its replay slot was reused", async () => {
     const { arrived, asked, exchange, reflect } = await loopbackLink();
-    await exchange(flows(1), LONG_TIMEOUT_MS, 5);
+    await exchange(smallProbes(1), LONG_TIMEOUT_MS, 5);
     const first = arrived[0]!.bytes;
     expect(reflect(first)).toEqual({ ok: false, reason: "replay" });
     expect(reflect(probeOf(1 + 256, 0, 0, 2n ** 64n - 1n)).ok).toBe(true);
@@ -167,8 +171,8 @@ describe("Reflector with scan probes", () => {
 
   test("reports its rate-limit drops to the sender, which does not count them as lost", async () => {
     const { clock, reflector, exchange } = await loopbackLink();
-    for (let round = 0; round < 10; round += 1) expect(await exchange(flows(25))).not.toContain(false);
-    const overRate = exchange(flows(10), 2 * TIMEOUT_MS);
+    for (let round = 0; round < 10; round += 1) expect(await exchange(smallProbes(25))).not.toContain(false);
+    const overRate = exchange(smallProbes(10), 2 * TIMEOUT_MS);
     // The rate allows the last five again, and their replies carry the count of the first five.
     const reflect = reflector.reflect.bind(reflector);
     reflector.reflect = (...args) => {
@@ -176,31 +180,33 @@ describe("Reflector with scan probes", () => {
       if (reflector.counters.dropped.rate === 5) clock.advance(1_000);
       return result;
     };
-    expect(await overRate).toBeUndefined();
+    expect(await overRate).toEqual([...Array(5).fill(undefined), ...Array(5).fill(true)]);
     expect(reflector.counters.dropped.rate).toBe(5);
-    expect(await exchange(flows(10))).toEqual(Array(10).fill(true));
+    expect(await exchange(smallProbes(10))).toEqual(Array(10).fill(true));
   });
 });
 
 describe("StampNetwork", () => {
-  test("uses a separate source port for each flow, and the steady socket for flow 0", async () => {
-    const { arrived, steady, exchange } = await loopbackLink();
-    expect(await exchange(flows(33))).toEqual(Array(33).fill(true));
+  test("gives each flow of a target its own source port, and uses the regular socket without a flow", async () => {
+    const { arrived, steady, network, target, exchange } = await loopbackLink();
+    const opened = await Promise.all([1, 2, 3].map(() => network.openFlow(target)));
+    expect(await exchange([{}, ...opened.map((flow) => ({ flow }))])).toEqual(Array(4).fill(true));
     const ports = arrived.map(({ from }) => from.port);
-    expect([new Set(ports).size, ports[0]]).toEqual([33, steady.endpoint.port]);
+    expect([new Set(ports).size, ports[0]]).toEqual([4, steady.endpoint.port]);
   });
 
-  test("sizes probes by their IP packet, and marks a lost probe at its position", async () => {
-    const { arrived, wire, network, exchange } = await loopbackLink();
+  test("sizes probes by their IP packet, and reports a lost one", async () => {
+    const { arrived, wire, network, target, exchange } = await loopbackLink();
+    const flow = await network.openFlow(target);
     wire.pass = (reply) => (reply.length === 1_472 ? undefined : reply);
-    const probes = [{ flow: 1, bytes: 9_000 }, { flow: 1, bytes: 1_500 }, { flow: 2 }];
+    const probes = [{ flow, bytes: 9_000 }, { flow, bytes: 1_500 }, { flow }];
     expect(await exchange(probes, TIMEOUT_MS)).toEqual([true, false, true]);
     expect(arrived.map(({ bytes }) => bytes.length)).toEqual([8_972, 1_472, 112]);
     expect(network.sent).toEqual({ probes: 3, bytes: 9_000 + 1_500 + 140 });
   });
 
   test.each([
-    ["lacks the scan bit, and discards the exchange", { sequence: 3 }, KEY, undefined],
+    ["lacks the scan bit, and has no result", { sequence: 3 }, KEY, [undefined]],
     ["has another key", {}, Buffer.alloc(32, 8), [false]],
     ["belongs to an earlier probe with the same number", { senderTimestamp: 1n }, KEY, [false]],
   ])("does not count a reply that %s", async (_, changed, key, expected) => {
@@ -209,22 +215,27 @@ describe("StampNetwork", () => {
       const decoded = decodeReflectorPacket(reply, KEY);
       return decoded.ok ? encodeReflectorPacket({ ...decoded.packet, ...changed }, reply, key) : undefined;
     };
-    expect(await exchange(flows(1), TIMEOUT_MS)).toEqual(expected);
+    expect(await exchange(smallProbes(1), TIMEOUT_MS)).toEqual(expected);
   });
 
-  test("discards a running exchange when paused, and sends nothing during the pause", async () => {
-    const { network, target, exchange } = await loopbackLink();
-    const { replies } = network.exchange(target, flows(1));
+  test("discards a probe under way when paused, and sends nothing during the pause", async () => {
+    const { network, target } = await loopbackLink();
+    const underWay = network.probe(target, {});
     network.pause(60_000);
-    expect([await replies, await exchange(flows(3)), network.sent.probes]).toEqual([undefined, undefined, 1]);
+    expect([await underWay, await network.probe(target, {}), network.sent.probes]).toEqual([undefined, undefined, 1]);
   });
 
-  test("shares the new flows between overlapping scans, and closes them after the last one", async () => {
-    const { arrived, network, target, exchange } = await loopbackLink();
-    await network.withFlows(target, async () => [await exchange([{ flow: 4 }]), await exchange([{ flow: 4 }])]);
-    const [first, second] = arrived.map(({ from }) => from.port);
-    expect(second).toBe(first);
-    await (await UdpSocket.open({ address: LOOPBACK, port: first!, onMessage: () => {} })).close();
+  test("shares a socket between targets, and closes it after its last flow and its last reply", async () => {
+    const { arrived, network, target } = await loopbackLink();
+    const other = { ...target, id: "other" };
+    const [first, shared] = [await network.openFlow(target), await network.openFlow(other)];
+    const next = await network.openFlow(target);
+    const replies = [first, shared, next].map((flow) => network.probe(target, { flow }));
+    for (const flow of [first, first, shared]) flow.close();
+    expect(await Promise.all(replies)).toEqual([true, true, true]);
+    const ports = arrived.map(({ from }) => from.port);
+    expect(ports.map((port) => port === ports[0])).toEqual([true, true, false]);
+    await (await UdpSocket.open({ address: LOOPBACK, port: ports[0]!, onMessage: () => {} })).close();
   });
 
   test("distinguishes a listening TCP port from a closed one", async () => {
@@ -255,19 +266,21 @@ describe("openSourceSocket", () => {
     await expect(open()).rejects.toMatchObject({ code: "EADDRINUSE" });
   });
 
-  test("fails a scan if the range is too small, and frees its ports again", async () => {
+  test("lets flows come and go in a small range, and rejects one only while all ports are in use", async () => {
     const { target } = await loopbackLink();
-    const { signal } = new AbortController();
-    const deps = {
+    const network = new StampNetwork({
       settings: { ...settings, timeoutMs: TIMEOUT_MS },
       clock: systemClock,
-      steadySocket: () => undefined,
-      signal,
-    };
-    await expect(new StampNetwork(deps).withFlows(target, async () => {})).rejects.toMatchObject({
-      code: "EADDRINUSE",
+      regularSocket: () => undefined,
+      replaceRegularPort: async () => {},
     });
-    await (await open()).close();
+    cleanups.push(() => network.close());
+    for (let count = 0; count < 20; count += 1) (await network.openFlow(target)).close();
+    const held = [];
+    for (let count = 0; count < 5; count += 1) held.push(await network.openFlow(target));
+    await expect(network.openFlow(target)).rejects.toMatchObject({ code: "EADDRINUSE" });
+    held[0]?.close();
+    await expect(network.openFlow(target)).resolves.toBeDefined();
   });
 });
 

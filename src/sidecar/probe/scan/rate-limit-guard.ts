@@ -1,0 +1,84 @@
+/**
+ * Tells a lossy link from a rate limit that scans have tripped. After a burst of losses, the link pauses at the slow
+ * pace and gets no new fault. If the slow probes are lost too, the loss is real. If they pass, it is forgotten. Pure.
+ */
+
+/**
+ * A burst has this many losses among BURST_PROBES probes. On a link that is known to lose, it needs more, because
+ * chance alone brings three close together.
+ */
+const BURST_LOSSES = { first: 3, known: 5 };
+const BURST_PROBES = 25;
+/** Other sidecars can trip the same limit for some seconds. The test ignores this time after each loss that it sees. */
+const SETTLING_MS = 5_000;
+/**
+ * The pause is a sequential probability ratio test of 6 % loss against 0.5 %. Two losses among 35 probes confirm the
+ * loss, and 70 replies in a row refute it.
+ */
+const SCORE = { perLoss: 2.5, perReply: -0.057, confirmed: 3, refuted: -4 };
+const CONFIRMATION_LIFETIME_MS = 60_000;
+/** The second strike limits the pace. This many fast probes without a burst show that the first one was chance. */
+const FAST_PROBES_TO_CLEAR_STRIKE = 300;
+const SLOW_PACE_MS = 86_400_000;
+
+interface Pause {
+  countsFromMs: number;
+  score: number;
+  wasFast: boolean;
+}
+
+export class RateLimitGuard {
+  /** Until this time, in Unix milliseconds, the peer counts as limiting the rate. */
+  limitedUntilMs = 0;
+  #pause: Pause | undefined;
+  #losses: { number: number; isFast: boolean }[] = [];
+  #probes = 0;
+  #confirmedUntilMs = 0;
+  /** This is positive after a first strike. */
+  #fastProbesToClearStrike = 0;
+
+  get isPaused(): boolean {
+    return this.#pause !== undefined;
+  }
+
+  /** Counts a small probe. Returns true if it has refuted the loss that began the pause. */
+  add(probe: { isLost: boolean; isFast: boolean; isRetry: boolean; atMs: number }, isKnownToLose: boolean): boolean {
+    const { isLost, isFast, isRetry, atMs } = probe;
+    if (this.#pause !== undefined) return !isFast && this.#test(this.#pause, isLost, atMs);
+    if (isFast && this.#fastProbesToClearStrike > 0) this.#fastProbesToClearStrike -= 1;
+    // Retries are sent on flows that lose, so they overstate the link's loss.
+    if (isRetry) return false;
+    this.#probes += 1;
+    if (!isLost) return false;
+    this.#losses = this.#losses.filter(({ number }) => number > this.#probes - BURST_PROBES);
+    const isBurst =
+      this.#losses.push({ number: this.#probes, isFast }) >= BURST_LOSSES[isKnownToLose ? "known" : "first"];
+    const wasFast = this.#losses.some((loss) => loss.isFast);
+    if (isBurst && atMs >= this.#confirmedUntilMs && (wasFast || !isKnownToLose))
+      this.#pause = { countsFromMs: atMs + SETTLING_MS, score: 0, wasFast };
+    return false;
+  }
+
+  /** Notes that the fast pace seems to have caused loss or silence. */
+  strike(atMs: number): void {
+    const isSecond = this.#fastProbesToClearStrike > 0;
+    this.#fastProbesToClearStrike = isSecond ? 0 : FAST_PROBES_TO_CLEAR_STRIKE;
+    if (isSecond) this.limitedUntilMs = atMs + SLOW_PACE_MS;
+  }
+
+  #test(pause: Pause, isLost: boolean, atMs: number): boolean {
+    if (atMs < pause.countsFromMs) return false;
+    pause.score += isLost ? SCORE.perLoss : SCORE.perReply;
+    if (isLost) pause.countsFromMs = atMs + SETTLING_MS;
+    if (pause.score > SCORE.refuted && pause.score < SCORE.confirmed) return false;
+    this.#pause = undefined;
+    this.#losses = [];
+    if (pause.score < 0) {
+      if (pause.wasFast) this.strike(atMs);
+      return true;
+    }
+    this.#confirmedUntilMs = atMs + CONFIRMATION_LIFETIME_MS;
+    this.#fastProbesToClearStrike = 0;
+    return false;
+  }
+}

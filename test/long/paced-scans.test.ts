@@ -1,0 +1,208 @@
+/**
+ * Tests paced scans on a real kernel: behind rate limits, beside sidecars of release 0.3, and with the faults that take
+ * too long for test/integration/lab-gray-faults.test.ts. bench/firewall-rates.ts has the rate limits with 13 nodes.
+ */
+import { readFileSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Finding } from "../../src/beacon/diagnosis/findings.js";
+import type { ScanDocument } from "../../src/cli/views/probe/scan-output.js";
+import type { RunFolder } from "../../src/dev/run-folder.js";
+import { builtProject } from "../harness/built-cli.js";
+import { eventually, testRunFolder } from "../harness/cluster.js";
+import { type Host, Lab, whyNoLab } from "../harness/lab.js";
+import * as faults from "../harness/lab-faults.js";
+import { limitRates, takeFirewallCounts } from "../harness/lab-firewall.js";
+import { pageOf } from "../harness/lab-outputs.js";
+import { missing, testUnless } from "../harness/needs.js";
+import { builtRelease, RELEASE_0_3, whyNoRelease } from "../harness/released.js";
+
+const test = testUnless(whyNoLab ?? missing("nft"));
+const WITHIN = { timeoutMs: 360_000, everyMs: 2_000 };
+const TEST_TIMEOUT_MS = 900_000;
+const NO_DROPS = { udpRate: 0, flowRate: 0, ban: 0 };
+const PORT = String(faults.PROBE_PORT);
+
+const labs: Lab[] = [];
+const folders: RunFolder[] = [];
+afterEach(() => Promise.all(labs.splice(0).map((lab) => lab.end())), 60_000);
+afterAll(() => Promise.all(folders.map((folder) => folder.remove())));
+
+/** Runs `prepare` for each host between the start of the agents and that of the sidecars. */
+async function startHosts(
+  count: number,
+  prepare: (host: Host) => unknown = () => {},
+): Promise<[Host, Host, Host, Host]> {
+  const lab = await Lab.start(0, { spare: count });
+  labs.push(lab);
+  await Promise.all(lab.hosts.map(({ agent }) => agent.start().then(() => agent.waitReady())));
+  for (const host of lab.hosts) await prepare(host);
+  await Promise.all(lab.hosts.map(({ sidecar }) => sidecar.start().then(() => sidecar.waitReady())));
+  await expectMeasured(lab.hosts);
+  return lab.hosts as [Host, Host, Host, Host];
+}
+
+function expectMeasured(hosts: readonly Host[]): Promise<void> {
+  const measured = (hosts.length * (hosts.length - 1)) / 2;
+  return eventually(async () => expect((await pageOf(hosts[0]!)).verdict).toMatchObject({ measured }), WITHIN);
+}
+
+/** Returns only the bad findings, because a busy machine can make a link degraded. */
+async function badFindings(host: Host): Promise<Finding[]> {
+  return (await pageOf(host)).verdict.findings.filter(({ level }) => level === "bad");
+}
+
+function expectFindings(host: Host, expected: readonly Partial<Finding>[]): Promise<void> {
+  return eventually(async () => expect(await badFindings(host)).toMatchObject(expected), WITHIN);
+}
+
+const failedTests = ({ checks }: ScanDocument) => checks.filter(({ status }) => status === "failed").map((c) => c.test);
+
+test(
+  "rate limits: drop nothing on a healthy node at the start, during `probe --scan`, or while another node has a fault",
+  async () => {
+    const [one, two, three, four] = await startHosts(4, limitRates);
+    expect(await one.json("probe", two.name, "--scan")).toMatchObject({ result: "passed" });
+    await faults.drop([[three], [one, two, four]], faults.roundTripLoss(10));
+    await expectFindings(one, [{ kind: "loss", scope: "host", nodes: [three.name] }]);
+    for (const host of [one, two, four]) expect((await takeFirewallCounts(host)).dropped).toEqual(NO_DROPS);
+  },
+  TEST_TIMEOUT_MS,
+);
+
+test(
+  "large packets: names a loss of 30 % with its share, as does `probe --scan`",
+  async () => {
+    const [one, two, three] = await startHosts(3);
+    await faults.drop([[two], [three]], `meta l4proto udp meta length > 1000 ${faults.roundTripLoss(30)}`);
+    await expectFindings(one, [{ kind: "large-packets", scope: "link" }]);
+    const scan = await two.json<ScanDocument>("probe", three.name, "--scan");
+    expect(failedTests(scan)).toEqual(["large-packets"]);
+    for (const share of [scan.largePacketLossRatio, (await badFindings(one))[0]?.worst?.shareRatio]) {
+      expect(share).toBeGreaterThan(0.1);
+      expect(share).toBeLessThan(0.6);
+    }
+  },
+  TEST_TIMEOUT_MS,
+);
+
+test.each([
+  ["the kernel's choice", []],
+  ["--probe-source-ports", ["--probe-source-ports=40000-40039"]],
+])(
+  "regular probes: leave a flow that a firewall drops for another port of %s, and no link is bad",
+  async (_, flags) => {
+    const [one, two, three] = await startHosts(3, (host) => host.flags.push(...flags));
+    await three.space.exec(
+      "nft",
+      "add table ip seen; add set ip seen ports { type inet_service; flags dynamic; }; " +
+        "add chain ip seen in { type filter hook input priority 0; }; " +
+        // Only regular probes have a session identifier, which is at byte 26 of the payload.
+        `add rule ip seen in ip saddr ${two.address} udp dport ${PORT} @th,272,16 != 0 add @ports { udp sport }`,
+    );
+    const ports = async () =>
+      (await three.space.exec("nft", "list set ip seen ports")).match(/\b\d{5}\b(?=,| })/g) ?? [];
+    await eventually(async () => expect(await ports()).toHaveLength(1));
+    const [stuck] = await ports();
+    await faults.drop([[two], [three]], `ip saddr ${two.address} udp sport ${stuck}`);
+    await eventually(async () => expect(await ports()).toHaveLength(2), WITHIN);
+    if (flags.length > 0) expect((await ports()).join(" ")).toMatch(/^400[0-3]\d 400[0-3]\d$/);
+    await sleep(30_000);
+    const { findings, past } = (await pageOf(one)).verdict;
+    expect([findings, past].flat().filter(({ kind }) => kind !== "host-stalled")).toEqual([]);
+    expect(await ports()).toHaveLength(2);
+  },
+  TEST_TIMEOUT_MS,
+);
+
+test(
+  "a node that leaves the cluster and is switched off has no outage",
+  async () => {
+    const [one, , three] = await startHosts(3);
+    await three.agent.stop();
+    await sleep(7_000);
+    await three.cut();
+    await sleep(60_000);
+    expect((await pageOf(one)).verdict.past.filter(({ kind }) => kind !== "host-stalled")).toEqual([]);
+    expect(await badFindings(one)).toEqual([]);
+  },
+  TEST_TIMEOUT_MS,
+);
+
+test(
+  "TCP: counts as blocked if a firewall rejects it on IPv6",
+  async () => {
+    const lab = await Lab.start(0, { spare: 2, consul: { retry_join: ["[fd77::1]"] } });
+    labs.push(lab);
+    const [one, two] = lab.hosts as [Host, Host];
+    for (const host of lab.hosts) await host.moveTo(`fd77::${String(host.number)}`);
+    await Promise.all(lab.hosts.map((host) => host.start()));
+    await expectMeasured(lab.hosts);
+    await two.space.exec(
+      "nft",
+      "add table inet fw; add chain inet fw in { type filter hook input priority 0; }; " +
+        "add rule inet fw in iif eth0 tcp dport 8301 reject with icmpx admin-prohibited",
+    );
+    expect(failedTests(await one.json("probe", two.name, "--scan"))).toEqual(["tcp"]);
+  },
+  TEST_TIMEOUT_MS,
+);
+
+test(
+  "a tight rate limit: is logged once by the peer whose scans hit it, and is not a finding",
+  async () => {
+    const [one, two] = await startHosts(2);
+    await faults.drop([[one], [two]], `udp dport ${PORT} limit rate over 4/second burst 5 packets`);
+    const logLines = () =>
+      [one, two].map(({ sidecar }) => readFileSync(sidecar.logFile, "utf8").match(/limits the rate/g)?.length ?? 0);
+    // A restarted sidecar checks its links at the fast pace.
+    await one.sidecar.restart();
+    await eventually(() => expect(logLines()[0]).toBe(1), { ...WITHIN, timeoutMs: 600_000 });
+    await sleep(60_000);
+    expect(Math.max(...logLines())).toBe(1);
+    expect(await badFindings(one)).toEqual([]);
+  },
+  TEST_TIMEOUT_MS,
+);
+
+testUnless(whyNoLab ?? missing("nft") ?? whyNoRelease(RELEASE_0_3))(
+  "release 0.3: is never asked to scan, agrees on a fault, and scans or is scanned with either command",
+  async () => {
+    folders.push(testRunFolder());
+    const [released, current] = [await builtRelease(folders.at(-1)!, RELEASE_0_3), builtProject()];
+    const hosts = await startHosts(4, (host) => (host.project = released));
+    // Consul's server is updated, one node is updated and rolled back, and one is updated last.
+    const [first, rolledBack, old, last] = hosts;
+    for (const [host, project] of [
+      [first, current],
+      [rolledBack, current],
+      [rolledBack, released],
+      [last, current],
+    ] as const) {
+      host.project = project;
+      await host.sidecar.restart();
+      await sleep(15_000);
+    }
+    await expectMeasured(hosts);
+    for (const host of hosts) expect(await badFindings(host)).toEqual([]);
+
+    // Each command asks the sidecar of the other release.
+    [first.project, old.project] = [released, current];
+    const scans = [first.json("probe", rolledBack.name, "--scan"), old.json("probe", last.name, "--scan")];
+    expect(await Promise.all(scans)).toMatchObject([{ result: "passed" }, { result: "passed" }]);
+
+    // A scan probe has no session identifier, and the first 10 bits of its payload ask for a scan.
+    const isRequest = `ip saddr { ${first.address}, ${last.address} } udp dport ${PORT} @th,272,16 0 @th,64,16 > 63`;
+    const rules = `add table ip seen; add chain ip seen in { type filter hook input priority 0; }; add rule ip seen in ${isRequest} counter`;
+    for (const { space } of hosts) await space.exec("nft", rules);
+    const isAsked = async ({ space }: Host) => !(await space.exec("nft", "list table ip seen")).includes("packets 0 ");
+    await faults.drop([[last], [first, rolledBack, old]], faults.roundTripLoss(15));
+    for (const host of [first, old]) await expectFindings(host, [{ kind: "loss", scope: "host", nodes: [last.name] }]);
+    const [toFirst, toRolledBack, toOld, toLast] = await Promise.all(hosts.map(isAsked));
+    expect({ toNew: toFirst === true || toLast, toRolledBack, toOld }).toEqual({
+      toNew: true,
+      toRolledBack: false,
+      toOld: false,
+    });
+  },
+  TEST_TIMEOUT_MS,
+);
