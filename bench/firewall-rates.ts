@@ -24,7 +24,11 @@ async function measure({ hosts, seconds }: typeof DEFAULTS, signal: AbortSignal)
   const observe = async (phase: string, isFaulty: boolean): Promise<void> => {
     await sleep(seconds * 1_000, undefined, { signal });
     const { findings } = (await pageOf(first)).verdict;
-    const found = findings.map(({ kind, scope, nodes }) => `${kind} of ${scope} ${nodes.join(" ")}`).join("; ") || null;
+    const found =
+      findings
+        .filter(({ level }) => level === "bad")
+        .map(({ kind, scope, nodes }) => `${kind} of ${scope} ${nodes.join(" ")}`)
+        .join("; ") || null;
     const groups = isFaulty ? { healthy, faulty: [faulty] } : { all: lab.hosts };
     for (const [nodes, group] of Object.entries(groups)) {
       const counts: FirewallCounts[] = [];
@@ -64,7 +68,7 @@ async function measure({ hosts, seconds }: typeof DEFAULTS, signal: AbortSignal)
       { key: "sourceFlowsPerS", heading: "From one source" },
       { key: "flowBurst", heading: "Needed burst" },
       { key: "dropped", heading: "Dropped" },
-      { key: "found", heading: "Findings at the end" },
+      { key: "found", heading: "Bad at the end" },
     ],
     rows,
   };

@@ -10,9 +10,9 @@ import type { Host } from "../../test/harness/lab.js";
 const PACKAGE = "prometheus-smokeping-prober";
 const PORT = 9374;
 /**
- * The ping rate matches a sidecar's, which sends each peer 120 steady probes and about 37 scan packets in two minutes.
+ * The ping rate matches a sidecar's, which sends each peer 120 regular probes and about 30 scan packets in two minutes.
  */
-const INTERVAL_MS = Math.round(120_000 / 157);
+const INTERVAL_MS = Math.round(120_000 / 150);
 /** A ping counts as late above this bucket bound of the default histogram, in seconds. */
 const LATE_BUCKET = "0.0032";
 const run = promisify(execFile);

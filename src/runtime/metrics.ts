@@ -414,7 +414,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
     ),
     scanBytes: counter(
       "hypercore_ibrl_scan_sent_bytes_total",
-      "Bytes that this node sent in link scans and in bursts of probes, including IP headers.",
+      "Bytes that this node sent in link scans, including IP headers.",
     ),
     probesLost: counter(
       "hypercore_ibrl_probes_lost_total",

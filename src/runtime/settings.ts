@@ -127,8 +127,8 @@ export const CORE_SETTINGS = [
   measuringSetting(
     "probe-scans",
     "choice",
-    "Whether to scan each link every two minutes with large packets, other source ports and TCP, and to " +
-      "confirm packet loss with bursts of probes. With off, the sidecar neither sends nor accepts scans.",
+    "Whether to scan each link with large packets, other source ports and TCP, and to " +
+      "confirm a suspected fault with up to 10 probes per second. With off, the sidecar neither sends nor accepts scans.",
     { default: "on", choices: ["on", "off"] },
   ),
   measuringSetting(
@@ -465,8 +465,8 @@ function parseProbeBind(setting: RawSetting): HostPort | null | undefined {
 }
 
 /**
- * A scan, which probes a link's network paths, uses 32 source ports. The regular probes and `hypercore probe` need a
- * few more.
+ * The scan of each link holds up to three source ports at once. The regular probes and `hypercore probe` need a few
+ * more.
  */
 const MIN_SOURCE_PORTS = 40;
 

@@ -18,7 +18,7 @@ import { builtRelease, RELEASE_0_3, whyNoRelease } from "../harness/released.js"
 
 const test = testUnless(whyNoLab ?? missing("nft"));
 const WITHIN = { timeoutMs: 360_000, everyMs: 2_000 };
-const TEST_TIMEOUT_MS = 900_000;
+const TEST_TIMEOUT_MS = 1_500_000;
 const NO_DROPS = { udpRate: 0, flowRate: 0, ban: 0 };
 const PORT = String(faults.PROBE_PORT);
 
@@ -51,8 +51,8 @@ async function badFindings(host: Host): Promise<Finding[]> {
   return (await pageOf(host)).verdict.findings.filter(({ level }) => level === "bad");
 }
 
-function expectFindings(host: Host, expected: readonly Partial<Finding>[]): Promise<void> {
-  return eventually(async () => expect(await badFindings(host)).toMatchObject(expected), WITHIN);
+function expectFindings(host: Host, expected: readonly Partial<Finding>[], within = WITHIN): Promise<void> {
+  return eventually(async () => expect(await badFindings(host)).toMatchObject(expected), within);
 }
 
 const failedTests = ({ checks }: ScanDocument) => checks.filter(({ status }) => status === "failed").map((c) => c.test);
@@ -74,7 +74,8 @@ test(
   async () => {
     const [one, two, three] = await startHosts(3);
     await faults.drop([[two], [three]], `meta l4proto udp meta length > 1000 ${faults.roundTripLoss(30)}`);
-    await expectFindings(one, [{ kind: "large-packets", scope: "link" }]);
+    // At rest, each end sends one large probe in two minutes.
+    await expectFindings(one, [{ kind: "large-packets", scope: "link" }], { ...WITHIN, timeoutMs: 1_200_000 });
     const scan = await two.json<ScanDocument>("probe", three.name, "--scan");
     expect(failedTests(scan)).toEqual(["large-packets"]);
     for (const share of [scan.largePacketLossRatio, (await badFindings(one))[0]?.worst?.shareRatio]) {
@@ -151,14 +152,19 @@ test(
   "a tight rate limit: is logged once by the peer whose scans hit it, and is not a finding",
   async () => {
     const [one, two] = await startHosts(2);
-    await faults.drop([[one], [two]], `udp dport ${PORT} limit rate over 4/second burst 5 packets`);
+    await two.space.exec(
+      "nft",
+      "add table inet fw; add chain inet fw in { type filter hook input priority 0; }; " +
+        `add rule inet fw in udp dport ${PORT} limit rate over 4/second burst 5 packets drop`,
+    );
     const logLines = () =>
       [one, two].map(({ sidecar }) => readFileSync(sidecar.logFile, "utf8").match(/limits the rate/g)?.length ?? 0);
-    // A restarted sidecar checks its links at the fast pace.
-    await one.sidecar.restart();
-    await eventually(() => expect(logLines()[0]).toBe(1), { ...WITHIN, timeoutMs: 600_000 });
+    // A single lost probe starts an examination.
+    await faults.drop([[one], [two]], `ip saddr ${one.address} udp dport ${PORT} limit rate 30/hour burst 1 packets`);
+    await eventually(() => expect(logLines()).toEqual([1, 0]), { ...WITHIN, timeoutMs: 600_000 });
+    await faults.repair([one, two]);
     await sleep(60_000);
-    expect(Math.max(...logLines())).toBe(1);
+    expect(logLines()).toEqual([1, 0]);
     expect(await badFindings(one)).toEqual([]);
   },
   TEST_TIMEOUT_MS,

@@ -12,7 +12,7 @@ import { builtRelease, RELEASE_0_2, whyNoRelease } from "../harness/released.js"
 
 const test = testUnless(whyNoLab ?? missing("nft") ?? whyNoRelease(RELEASE_0_2));
 const WITHIN = { timeoutMs: 240_000, everyMs: 2_000 };
-/** A link's first scan runs at once, and any loss that it caused would be signed within this time. */
+/** A link's scan begins at once, and any loss that it caused would be signed within this time. */
 const SCAN_MS = 30_000;
 let folder: RunFolder;
 let released: string;
@@ -74,7 +74,7 @@ test.each([
       await settle(SCAN_MS);
       // Each of the three peers has one flow of regular probes, and two of them got another one at their restart.
       expect(await flowsToOld()).toBeLessThanOrEqual(5);
-      expect(await flowsToNew()).toBeGreaterThan(32);
+      await eventually(async () => expect(await flowsToNew()).toBeGreaterThan(32), WITHIN);
       const mixed = await verdictOf(first);
       expect(mixed.tested).toMatchObject({ unscannedLinks: 5 });
       expect(mixed.basis).toContain("Not tested on 5 links: large packets, paths, TCP.");
