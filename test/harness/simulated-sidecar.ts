@@ -181,7 +181,7 @@ export class SimulatedSidecar {
         const names = new Set(nodes);
         const allowed = new Set([...(this.#signed?.record.links ?? []).map(({ peer }) => peer), ...faultReporters()]);
         host.checkReads.records += names.size;
-        host.checkReads.beyondPeersAndReporters += [...names].filter((name) => !allowed.has(name)).length;
+        host.checkReads.beyondPeersAndReporters += Math.max(0, names.size - allowed.size);
         const known = network.hosts.filter(({ name }) => names.has(name) && this.#listed.has(name));
         return { records: known.flatMap(({ published }) => published ?? []), knownUntilMs: undefined };
       },

@@ -22,7 +22,7 @@ export interface Look {
   nodes: readonly NodeView[];
   verdict: Pick<Diagnosis, "findings" | "bad" | "degraded">;
   checks: readonly OwnNetworkDiagnosis[];
-  /** Since the start, the checks have read this many records, and this many that they had no reason to read. */
+  /** Since the start, the checks have read this many records, and this many more than they may. */
   reads: SimulatedHost["checkReads"];
 }
 

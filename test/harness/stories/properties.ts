@@ -128,11 +128,11 @@ const checkBlamesOnlyWithVerdict: Property = ({ liar }, looks) => {
     .map(({ look, node, level }) => ({ look, reason: `only the check of ${node} calls it ${LEVELS[level]}` }));
 };
 
-/** A check may read the nodes with which it has a link, and those that report a fault about it. */
-const checkReadsOnlyPeersAndReporters: Property = (_, looks) => {
+/** In one update, a check may read as many records as its node has peers and nodes that report a fault about it. */
+const checkReadsNoMoreThanPeersAndReporters: Property = (_, looks) => {
   if (looks.at(-1)?.reads.records === 0) return undefined;
   const look = looks.find(({ reads }) => reads.beyondPeersAndReporters > 0);
-  return look === undefined ? [] : [{ look, reason: "a check has read the record of another node" }];
+  return look === undefined ? [] : [{ look, reason: "a check has read too many records" }];
 };
 
 export const PROPERTIES: Readonly<Record<string, Property>> = {
@@ -142,7 +142,7 @@ export const PROPERTIES: Readonly<Record<string, Property>> = {
   "A restart changes no finding": restartChangesNoFinding,
   "A repaired network clears": repairedNetworkClears,
   "A check blames its node only if the verdict does": checkBlamesOnlyWithVerdict,
-  "A check reads only its peers and reporters": checkReadsOnlyPeersAndReporters,
+  "A check reads no more than its peers and reporters": checkReadsNoMoreThanPeersAndReporters,
 };
 
 /** Identifies a finding without its figures. The nodes of a wide finding change with the peers, and are left out. */
