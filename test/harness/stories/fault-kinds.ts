@@ -25,8 +25,8 @@ export interface FaultKind {
   lossRatio?(size: number): number;
   delayMs?(size: number): number;
   /** These return the documented times to report the fault and to confirm its end, in a cluster of 8 nodes. */
-  detectionS(size: number): number;
-  recoveryS(size: number): number;
+  detectionS(size: number, isWide: boolean): number;
+  recoveryS(size: number, isWide: boolean): number;
 }
 
 const ANYWHERE = ["host", "link", "boundary", "cluster"] as const;
@@ -52,8 +52,9 @@ const KINDS = {
     text: (ratio) => `loses ${percent(ratio)}`,
     fate: (_, ratio, random) => dropIf(random() < ratio),
     lossRatio: (ratio) => ratio,
-    // The times are inversely proportional to the loss: 90 s to find 1 %, and half an hour to rule out 0.1 %.
-    detectionS: (ratio) => Math.max(30, 0.9 / ratio),
+    // The times are inversely proportional to the loss: 10 minutes to call 1 % bad, 6 minutes to find 0.5 %, and half
+    // an hour to rule out 0.1 %.
+    detectionS: (ratio, isWide) => Math.max(isWide ? 150 : 60, (ratio > 0.0075 ? 6 : 1.8) / ratio),
     recoveryS: (ratio) => Math.max(60, 1.8 / ratio),
   },
   delay: {

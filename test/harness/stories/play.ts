@@ -10,7 +10,7 @@ import type { OwnNetworkDiagnosis } from "../../../src/sidecar/view/own-diagnosi
 import { type Packet, type SimulatedHost, SimulatedNetwork } from "../simulated-network.js";
 import { FAULT_KINDS, starvedWaitMs } from "./fault-kinds.js";
 import { liarOf, LYING_VARIES_S } from "./lies.js";
-import { BLIP_S, type Fault, faultyHostOf, groupOf, type Story } from "./story.js";
+import { BLIP_S, type Fault, faultyHostOf, groupOf, isWide, type Story } from "./story.js";
 
 export type Phase = "faults" | "worse" | "restart" | "repair";
 
@@ -101,7 +101,7 @@ class Player {
         sizes: { degraded },
       } = FAULT_KINDS[fault.kind];
       if (time === "recoveryS" && fault.rampS !== undefined && degraded !== undefined) sizes.push(degraded[0]);
-      return Math.max(...sizes.map((size) => FAULT_KINDS[fault.kind][time](size)));
+      return Math.max(...sizes.map((size) => FAULT_KINDS[fault.kind][time](size, isWide(fault))));
     });
     return Math.max(MIN_SETTLING_S, Math.max(...timesS) * (this.story.size === 8 ? 1 : 2));
   }

@@ -20,7 +20,12 @@ describe("diagnoseCluster and OwnDiagnosis: stories", () => {
     const looks = await playStory(story);
     expect(violationsOf(story, looks)).toEqual([]);
     for (const { verdict } of looks.filter(({ isSettled }) => isSettled))
-      expect(verdict.findings.filter(({ level }) => level === "bad").map(findingKey).sort()).toEqual(story.bad);
+      expect(
+        verdict.findings
+          .filter(({ level }) => level === "bad")
+          .map(findingKey)
+          .sort(),
+      ).toEqual(story.bad);
   });
 
   test.each(SEEDS)("all properties hold in the generated story %i", async (seed) => {
