@@ -6,7 +6,7 @@ import { findingKey, PROPERTIES } from "../../../harness/stories/properties.js";
 import { faultyHostOf, type Story, storyText } from "../../../harness/stories/story.js";
 
 /** These stories are short, and each property applies to at least one of them. */
-const SEEDS = [1];
+const SEEDS = [1, 25, 77];
 
 function violationsOf(story: Story, looks: readonly Look[]): string[] {
   return Object.entries(PROPERTIES).flatMap(([property, check]) => {
