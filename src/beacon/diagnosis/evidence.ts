@@ -105,12 +105,11 @@ export function roundOf(
   isExcused: (link: ReportedLink) => boolean,
 ): Round {
   const faultyLinksByNode = new Map<string, number>();
-  let sinceMs = Infinity;
-  for (const [{ a, b }, fault] of faulty) {
+  for (const { a, b } of faulty.keys())
     for (const { name } of [a, b]) faultyLinksByNode.set(name, (faultyLinksByNode.get(name) ?? 0) + 1);
-    sinceMs = Math.min(sinceMs, fault.sinceMs ?? Infinity);
-  }
-  const sought = { kind, size: sizeQuantile(faulty.values(), 1 / 2), sinceMs };
+  const startsMs = Float64Array.from(faulty.values(), ({ sinceMs = Infinity }) => sinceMs).sort();
+  const [sinceMs = Infinity, medianSinceMs = Infinity] = [startsMs[0], startsMs[Math.floor(startsMs.length / 2)]];
+  const sought = { kind, size: sizeQuantile(faulty.values(), 1 / 2), sinceMs, medianSinceMs };
   const weighed = new Map<string, WeighedLink[]>();
   const linksOf = (node: string): WeighedLink[] => {
     let links = weighed.get(node);
@@ -129,7 +128,9 @@ export function roundOf(
 interface SoughtFault {
   kind: FindingKind | undefined;
   size: number;
+  /** The first link got the fault at `sinceMs`, and half of the links had it by `medianSinceMs`. */
   sinceMs: number;
+  medianSinceMs: number;
 }
 
 /** Returns what a link without the sought fault shows about it. */
@@ -149,10 +150,22 @@ function weighLink(link: ReportedLink, sought: SoughtFault, { faults, atMs }: Ev
         untilMs <= atMs &&
         FAULT_CLASSIFICATION[what].kind === (kind ?? FAULT_CLASSIFICATION[what].kind),
     );
-    if (report.isUndecided === true || hasJustRecovered === true) return "unclear";
+    if (hasJustRecovered === true || mayHideFault(report, sought, atMs)) return "unclear";
     if (state !== "good") state = couldShow(report, sought) ? "good" : "untested";
   }
   return state;
+}
+
+/**
+ * Returns whether the link may have the sought fault without signing it. A slight loss takes many minutes to begin and
+ * to end, so for a loss the lost probes of the report's whole window decide.
+ */
+function mayHideFault(report: SignedLinkReport, { kind, size, medianSinceMs }: SoughtFault, atMs: number): boolean {
+  const { sent, received, startMs, endMs, faults = [], isUndecided = false } = report;
+  if (kind !== "loss" || atMs < startMs) return isUndecided;
+  const hasLostAsMuch = (sent - received + 1) * FAR_WORSE_FACTOR > size * sent;
+  if (isUndecided) return hasLostAsMuch || endMs - medianSinceMs < DETECTION_SPREAD_MS;
+  return hasLostAsMuch && faults.some(({ what, untilMs = Infinity }) => what === "loss" && untilMs > startMs);
 }
 
 function couldShow(report: SignedLinkReport, { kind, size, sinceMs }: SoughtFault): boolean {

@@ -114,6 +114,22 @@ describe("findingsOf: faulty nodes", () => {
     expect(json(nodes)).toMatchObject({ state: "links-bad", links: { measured: 3, bad: 3, waiting: 3 } });
   });
 
+  test.each([
+    [1, ["bad host: h2 loses packets."]],
+    [20, []],
+  ])("judges links that stay undecided by the %i probes that they lost", (lost, expected) => {
+    const lasting = ofHost(2, signs("loss", { sinceMs: NOW_MS - 200_000 }));
+    const nodes = cluster(6, (from, to) => lasting(from, to) ?? { isUndecided: true, received: 300 - lost });
+    expect(found(nodes).filter((text) => text.includes("host:"))).toEqual(expected);
+  });
+
+  test("does not blame the node whose records are the last to show that a cluster-wide loss has fallen", () => {
+    const fallen = { ...LOSS, received: 280, present: { lossRatio: 0.01 } };
+    const stale = ofHost(2, { ...LOSS, received: 270, present: { lossRatio: 0.1 } });
+    const nodes = cluster(6, (from, to) => stale(from, to) ?? fallen);
+    expect(found(nodes).filter((text) => text.includes("host:"))).toEqual([]);
+  });
+
   test("blames a node even if it signs its own links as undecided", () => {
     const reportOf = (from: number, to: number): ReportOverrides =>
       from === 1 ? { isUndecided: true } : to === 1 && from <= 4 ? LOSS : undefined;
