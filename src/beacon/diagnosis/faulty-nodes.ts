@@ -11,8 +11,8 @@ const MIN_FAULTY_LINKS = 3;
 
 export function findFaultyNodes(round: Round, level: FaultLevel): string[] {
   const suspects = findSuspects(round);
-  // If most nodes look faulty, they share the fault.
-  if (suspects.size * 2 > round.linksByNode.size) return [];
+  // If half of the nodes look faulty, they share the fault.
+  if (suspects.size * 2 >= round.linksByNode.size) return [];
   /** A link to a suspect says nothing about the node at its other end. */
   const otherLinksOf = (node: string): WeighedLink[] => round.linksOf(node).filter(({ peer }) => !suspects.has(peer));
   /** A sound node is no suspect, and at least half of its links are good. Only its word counts. */

@@ -130,6 +130,11 @@ describe("findingsOf: faulty nodes", () => {
     expect(found(nodes).filter((text) => text.includes("host:"))).toEqual([]);
   });
 
+  test("blames no node among four if only one link does not have the fault", () => {
+    const nodes = cluster(4, (from, to) => (from * to === 4 ? undefined : signs("dead-paths")));
+    expect(found(nodes).filter((text) => text.includes("host:"))).toEqual([]);
+  });
+
   test("blames a node even if it signs its own links as undecided", () => {
     const reportOf = (from: number, to: number): ReportOverrides =>
       from === 1 ? { isUndecided: true } : to === 1 && from <= 4 ? LOSS : undefined;
