@@ -169,13 +169,16 @@ function mayHideFault(report: SignedLinkReport, { kind, size, medianSinceMs }: S
 }
 
 function couldShow(report: SignedLinkReport, { kind, size, sinceMs }: SoughtFault): boolean {
+  const test = kind && KINDS[kind].test;
+  // A round trip cannot hide a delay that is longer, even on a link that has only just begun or restarted.
+  if (test === "baseline" && (report.rtt?.p50Us ?? Infinity) * 2 < size) return true;
   if (report.sent < MIN_PROBES_TO_JUDGE_LINK) return false;
-  switch (kind && KINDS[kind].test) {
+  switch (test) {
     case "scan":
       return report.scanned !== undefined;
     case "baseline":
-      // A link that began during a delay takes it as usual, but its round trip cannot hide a delay that is longer.
-      return (report.watchedSinceMs ?? 0) < sinceMs || (report.rtt?.p50Us ?? Infinity) * 2 < size;
+      // A link that began during a delay takes it as usual.
+      return (report.watchedSinceMs ?? 0) < sinceMs;
     default:
       return true;
   }

@@ -135,6 +135,13 @@ describe("findingsOf: faulty nodes", () => {
     expect(found(nodes).filter((text) => text.includes("host:"))).toEqual([]);
   });
 
+  test("names a slow line, and not a node at it whose other links have only just restarted", () => {
+    const slow = signs("slow", { rttUs: 50_000, usualUs: 300 });
+    const restarted = { sent: 5, received: 5, rtt: { minUs: 300, p50Us: 300, p95Us: 300, p99Us: 300 } };
+    const nodes = cluster(8, (from, to) => (from <= 4 !== to <= 4 ? slow : from <= 4 ? restarted : undefined));
+    expect(json(nodes).findings).toMatchObject([{ scope: "boundary", links: 16 }]);
+  });
+
   test("blames a node even if it signs its own links as undecided", () => {
     const reportOf = (from: number, to: number): ReportOverrides =>
       from === 1 ? { isUndecided: true } : to === 1 && from <= 4 ? LOSS : undefined;
