@@ -29,14 +29,16 @@ export const NAMED_STORIES: readonly NamedStory[] = [
   {
     name: "a very slow node stands out from a slightly slow network",
     ...EIGHT_NODES,
+    size: 5,
     faults: [fault({ scope: "cluster" }, "delay", 3.7), fault(host(5), "delay", 200, 130)],
     bad: ["bad slow host host-5"],
   },
   {
     name: "a node that loses 40 % stands out from a network that loses 1.2 %",
     ...EIGHT_NODES,
-    faults: [fault({ scope: "cluster" }, "loss", 0.012), fault(host(5), "loss", 0.4, 180)],
-    bad: ["bad loss cluster", "bad loss host host-5"],
+    size: 4,
+    faults: [fault({ scope: "cluster" }, "loss", 0.012), fault(host(4), "loss", 0.4, 180)],
+    bad: ["bad loss cluster", "bad loss host host-4"],
   },
   {
     name: "a lossy node does not make a slight loss between two zones bad",

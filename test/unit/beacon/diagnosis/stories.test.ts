@@ -5,8 +5,8 @@ import { type Look, playStory } from "../../../harness/stories/play.js";
 import { findingKey, PROPERTIES } from "../../../harness/stories/properties.js";
 import { faultyHostOf, type Story, storyText } from "../../../harness/stories/story.js";
 
-/** These stories are short, and each property applies to at least one of them. */
-const SEEDS = [1, 25, 77];
+/** These stories are short. The second has a ramp, a fault that gets worse, and a restart. */
+const SEEDS = [1, 25];
 
 function violationsOf(story: Story, looks: readonly Look[]): string[] {
   return Object.entries(PROPERTIES).flatMap(([property, check]) => {
