@@ -122,7 +122,7 @@ describe("OwnDiagnosis", () => {
       await network.time.pass(60_000);
       expect(diagnoses.states()).toEqual(all(size, "good").with(1, "bad"));
       network.impairment = () => 0;
-      await network.time.pass(160_000);
+      await network.time.pass(100_000);
       const { reads } = diagnoses;
       await network.time.pass(30_000);
       expect([diagnoses.states(), diagnoses.reads]).toEqual([all(size, "good"), reads]);
