@@ -140,7 +140,7 @@ function findDelay(
   const slightUs = active?.what === "slight-delay" ? (usualUs + riseUs) / 2 : riseUs;
   return (
     byRules("slow", slow) ??
-    findLateTail(replies, baseline, riseUs, active) ??
+    findLateTail(replies, baseline, active) ??
     byRules("slight-delay", slightRules(slightUs, baseline))
   );
 }
@@ -176,21 +176,22 @@ function isEvenStep(replies: readonly ReceivedProbe[], limitUs: number): boolean
   return percentile(sortedUs, 0.75) <= EVEN_QUARTILE_RATIO * percentile(sortedUs, 0.25);
 }
 
-/** Finds repeated spikes. A spike is a late reply that follows one of the usual speed. */
+/** Finds repeated spikes. A spike is a run of late replies. */
 function findLateTail(
   replies: readonly ReceivedProbe[],
   { usualUs, spreadUs }: Baseline,
-  riseUs: number,
   active: LinkFault | undefined,
 ): LinkFault | undefined {
   const window = replies.slice(-WINDOW_REPLIES);
   const limitUs = lateReplyLimitUs(usualUs, spreadUs);
-  const spikes = window.filter(({ rttUs }, i) => rttUs >= limitUs && (window[i - 1]?.rttUs ?? 0) < riseUs);
+  const spikes = window.filter(({ rttUs }, i) => rttUs >= limitUs && (window[i - 1]?.rttUs ?? 0) < limitUs);
   const isActive = active?.what === "late-tail";
   const [first] = spikes;
   if (first === undefined || spikes.length < (isActive ? MAX_SPIKES_AT_RECOVERY + 1 : MIN_SPIKES_FOR_FAULT))
     return isActive && window.length < WINDOW_REPLIES ? active : undefined;
   const since = window.slice(window.indexOf(first));
+  // If hardly any reply is fast, the whole link has risen to about the limit.
+  if (shareAbove((usualUs + limitUs) / 2, since) > 0.9) return undefined;
   const rttUs = median(since.map(({ rttUs: us }) => (us >= limitUs ? us : undefined))) ?? limitUs;
   return { what: "late-tail", sinceMs: first.sentAtMs, rttUs, usualUs, shareRatio: shareAbove(limitUs, since) };
 }
