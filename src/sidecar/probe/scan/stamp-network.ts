@@ -173,7 +173,10 @@ export class StampNetwork implements ScanNetwork {
   /** Opens a socket as the newest of its family. The one before it closes later, so the two have different ports. */
   #openSocket(family: AddressFamily): SharedSocket {
     const before = this.#newestSockets.get(family);
-    const opening = openSourceSocket(this.deps.settings, family, (bytes) => void this.receive(bytes));
+    // A socket that has just been released closes in a microtask, and its port may be the only free one.
+    const opening = Promise.resolve().then(() =>
+      openSourceSocket(this.deps.settings, family, (bytes) => void this.receive(bytes)),
+    );
     const shared: SharedSocket = { opening, targetIds: new Set(), users: 1 };
     this.#newestSockets.set(family, shared);
     void opening
