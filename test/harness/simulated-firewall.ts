@@ -34,6 +34,7 @@ const FLOW_TIMEOUT_MS = 30_000;
 export class SimulatedFirewall {
   /** These count the dropped packets by rule. */
   readonly dropped = { udp: 0, newFlows: 0, ban: 0 };
+  #gossipAtMs: number;
   readonly #buckets = new Map<string, TokenBucket>();
   readonly #bannedUntilMs = new Map<number, number>();
   /** The map has the time of the last packet of each flow that has had a reply. */
@@ -50,20 +51,14 @@ export class SimulatedFirewall {
       const rttMs = roundTrip(packet);
       return rttMs !== undefined && this.#passes(packet) ? rttMs : undefined;
     };
-    // The gossip of one second arrives at random times. Packets that are close together share a timer.
-    const gossip = (): void => {
-      const perS = Math.min(MAX_GOSSIP_PER_S, network.hosts.length + 2);
-      network.time.after(100, gossip);
-      for (let left = perS / 10 + Math.log(network.random()); left > 0; left += Math.log(network.random()))
-        this.#allows("udp");
-    };
-    if (rules.udp !== undefined) gossip();
+    this.#gossipAtMs = network.time.monoMs();
   }
 
   #passes({ from, to, protocol, sourcePort }: Packet): boolean {
     const nowMs = this.network.time.monoMs();
     const hasReply = protocol !== "probe" || this.network.host(to).sidecar === "running";
     if (to !== this.host && (from !== this.host || !hasReply)) return true;
+    this.#receiveGossip(nowMs);
     const source = to === this.host ? from : to;
     if (nowMs < (this.#bannedUntilMs.get(source) ?? 0)) return this.#drop("ban");
     const flow = `${source} ${protocol} ${sourcePort}`;
@@ -78,12 +73,19 @@ export class SimulatedFirewall {
     return true;
   }
 
-  #allows(rule: keyof FirewallRules, source = 0): boolean {
+  /** Counts the gossip that has arrived until now. It is a Poisson process, and needs no timers this way. */
+  #receiveGossip(nowMs: number): void {
+    const perS = Math.min(MAX_GOSSIP_PER_S, this.network.hosts.length + 2);
+    for (; this.#gossipAtMs < nowMs; this.#gossipAtMs -= (1_000 * Math.log(1 - this.network.random())) / perS)
+      this.#allows("udp", 0, this.#gossipAtMs);
+  }
+
+  #allows(rule: keyof FirewallRules, source = 0, atMs = this.network.time.monoMs()): boolean {
     const limit = this.rules[rule];
     if (limit === undefined) return true;
     const bucket = this.#buckets.get(`${rule} ${source}`) ?? new TokenBucket(limit.perS, limit.burst);
     this.#buckets.set(`${rule} ${source}`, bucket);
-    return bucket.tryTake(this.network.time.monoMs()) || this.#drop(rule);
+    return bucket.tryTake(atMs) || this.#drop(rule);
   }
 
   #drop(rule: keyof FirewallRules): false {

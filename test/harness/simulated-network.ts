@@ -35,6 +35,8 @@ export interface NetworkOptions {
   firstRotationMs?: number;
   /** If set, each sidecar keeps its check "Network" up to date, which makes the simulation slower. */
   hasChecks?: boolean;
+  /** The hosts' seconds begin at multiples of this time. Hosts that share their timers simulate faster. */
+  phaseStepMs?: number;
 }
 
 const EPOCH_MS = 1_800_000;
@@ -57,13 +59,19 @@ export class SimulatedNetwork {
   /** The list includes the hosts that have left. */
   readonly hosts: SimulatedHost[] = [];
   readonly hasChecks: boolean;
+  readonly phaseStepMs: number;
   impairment: Impairment = () => 0;
 
-  constructor(size: number, seed: number, { firstRotationMs = EPOCH_MS, hasChecks = false }: NetworkOptions = {}) {
+  constructor(
+    size: number,
+    seed: number,
+    { firstRotationMs = EPOCH_MS, hasChecks = false, phaseStepMs = 100 }: NetworkOptions = {},
+  ) {
     this.time = new VirtualTime(FIRST_ROTATION_AT_MS - firstRotationMs);
     this.random = seededRandom(seed);
     this.datacenter = String(seed);
     this.hasChecks = hasChecks;
+    this.phaseStepMs = phaseStepMs;
     while (this.hosts.length < size) this.join();
   }
 
@@ -154,7 +162,9 @@ export class SimulatedHost {
     this.name = hostName(number);
     this.restart();
     this.#reportSecond = Math.floor(network.random() * REPORT_INTERVAL_S);
-    network.time.after(100 * Math.floor(network.random() * 10), () => this.#tick());
+    network.time.after(network.phaseStepMs * Math.floor((network.random() * 1_000) / network.phaseStepMs), () =>
+      this.#tick(),
+    );
   }
 
   /** Starts a new sidecar, which reads what the last one has saved. */

@@ -48,6 +48,8 @@ export const MIN_LOSSES_FOR_FAULT = 5;
 /** A slight loss is this many times the usual loss of the node's links, with this log-likelihood ratio. */
 const SLIGHT_LOSS_FACTOR = 2;
 const EVIDENCE_FOR_SLIGHT_LOSS = 6;
+/** In fewer probes, a healthy network with 0.3 % loss can seem to have none. */
+export const MIN_PROBES_FOR_USUAL_LOSS = 1_500;
 /** A link counts towards the usual loss, unless its own loss is this unlikely at the rate of the better links. */
 const OUTLIER_P_VALUE = 0.01;
 
@@ -69,6 +71,7 @@ function isBad(counts: LossCounts, wasBad: boolean, maxPValue?: number): boolean
 export function judgeLoss(counts: LossCounts, usual: LossCounts, before?: string): "loss" | "slight-loss" | undefined {
   if (before === undefined && counts.lost < MIN_LOSSES_FOR_FAULT) return undefined;
   if (isBad(counts, before === "loss")) return "loss";
+  if (before === undefined && usual.sent < MIN_PROBES_FOR_USUAL_LOSS) return undefined;
   const evidence = evidenceOfMoreLoss(counts, usual);
   const isSlight =
     evidence >= (before === undefined ? EVIDENCE_FOR_SLIGHT_LOSS : EVIDENCE_FOR_SLIGHT_LOSS / 2) &&

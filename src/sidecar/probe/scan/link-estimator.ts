@@ -13,6 +13,7 @@ import {
   exceedsLoss,
   judgeLoss,
   MIN_LOSSES_FOR_FAULT,
+  MIN_PROBES_FOR_USUAL_LOSS,
 } from "../../../beacon/diagnosis/detect/loss.js";
 import {
   EVIDENCE_FOR_DOUBT,
@@ -47,6 +48,8 @@ const LOSS_WINDOW_PROBES = 8_000;
  * this drift. On a clean network, one lost probe is thus followed by 1,000 fast ones, or by four minutes of waiting.
  */
 const MIN_SUSPICION_DRIFT = { fast: 0.0004, slow: 0.0013 };
+/** A higher loss never counts as usual. This one is assumed until the node's links have been measured. */
+const MAX_USUAL_LOSS_RATIO = 0.003;
 /** One hiccup of a peer can cost two probes, so only a higher suspicion is a sign of a fault. */
 const SUSPICION = { hint: 0.6, sign: 2.7, max: 4 };
 /** Loss is named only after this many scan probes, which can show that only some paths have it. */
@@ -56,11 +59,10 @@ const MIN_RETRIES_FOR_BAD_PATHS = 20;
 const PROBES_TO_DISMISS_PATHS = 150;
 /** Paths with at least this loss count as dead, and stay so down to the second ratio. */
 const DEAD_PATH_LOSS_RATIO = { begin: 0.5, end: 0.4 };
-/**
- * If lossy paths cost the whole link more than this, the link is bad and the fault is `loss`. The slow pace is enough
- * to see the end of such a loss.
- */
-const HEAVY_LOSS_RATIO = 0.04;
+/** If lossy paths cost the whole link more than this, the link is bad and the fault is `loss`. */
+const MAX_LOSSY_PATHS_MEAN_LOSS_RATIO = 0.04;
+/** The slow pace shows the end of a heavier loss within a minute. */
+const MAX_EXAMINED_LOSS_RATIO = 0.15;
 /** The fault `new-flows` needs this many failed flows in a row, and ends after the second number has passed. */
 const NEW_FLOWS = { failedToBegin: 24, passedToEnd: 3, failedForDoubt: 2 };
 const BLOCKED_HANDSHAKES_FOR_FAULT = 8;
@@ -110,6 +112,10 @@ export class LinkEstimator {
     return this.#regularLostSinceReply >= (isOnlyRegularDown ? SILENT_PROBES_ON_DEAD_FLOW : MIN_INTERRUPTION_PROBES);
   }
 
+  get regularLostInRow(): number {
+    return this.#runs.regular.failed;
+  }
+
   get isRegularFlowDown(): boolean {
     return this.#runs.regular.failed >= MIN_INTERRUPTION_PROBES;
   }
@@ -151,7 +157,8 @@ export class LinkEstimator {
       (this.#hasBadPaths ? this.#arePathsChanging : this.#arePathsInDoubt || this.#isLossChanging) ||
       this.#suspicion >= SUSPICION.sign;
     if (isSign) return "sign";
-    const isClean = 2 * this.#usualRatio < MIN_SUSPICION_DRIFT.fast;
+    const isClean =
+      2 * this.#usualRatio(2) < MIN_SUSPICION_DRIFT.fast && lossRatioOf(this.usual) < MAX_USUAL_LOSS_RATIO;
     return isClean && this.#suspicion > SUSPICION.hint ? "hint" : undefined;
   }
 
@@ -253,15 +260,16 @@ export class LinkEstimator {
     // The regular probes take one path, which says nothing about a link whose paths differ.
     if (isRegular && this.#hasBadPaths) return;
     const losses = this.#streams[isRegular ? "regular" : "scan"].add(isLost, atMs);
-    const drift = Math.max(2 * this.#usualRatio, MIN_SUSPICION_DRIFT[isFast ? "fast" : "slow"]);
+    const drift = Math.max(2 * this.#usualRatio(1), MIN_SUSPICION_DRIFT[isFast ? "fast" : "slow"]);
     const isKnown = this.has("loss", "slight-loss") || this.#hasBadPaths;
     this.#suspicion = isKnown ? 0 : Math.min(SUSPICION.max, Math.max(0, this.#suspicion + losses - drift));
   }
 
-  /** This is a lower confidence bound, so that a few lost probes do not become usual. Bad loss never does. */
-  get #usualRatio(): number {
+  /** Returns a lower confidence bound, so that a few lost probes do not become usual. */
+  #usualRatio(deviations: number): number {
     const { sent, lost } = this.usual;
-    return Math.min(BAD_LINK_LOSS_RATIO / 2, Math.max(0, lost - 2 * Math.sqrt(lost)) / Math.max(1, sent));
+    if (sent < MIN_PROBES_FOR_USUAL_LOSS) return MAX_USUAL_LOSS_RATIO;
+    return Math.min(MAX_USUAL_LOSS_RATIO, Math.max(0, lost - deviations * Math.sqrt(lost)) / Math.max(1, sent));
   }
 
   get #hasBadPaths(): boolean {
@@ -283,7 +291,7 @@ export class LinkEstimator {
 
   get #isLossChanging(): boolean {
     const { sent, lost, trend, isFull } = this.counts;
-    if (this.has("loss")) return trend === "falling" && lost / sent < HEAVY_LOSS_RATIO;
+    if (this.has("loss")) return trend === "falling" && lost / sent < MAX_EXAMINED_LOSS_RATIO;
     const canBeBad = lost >= MIN_LOSSES_FOR_FAULT && (lost + 2 * Math.sqrt(lost)) / sent >= BAD_LINK_LOSS_RATIO;
     return (canBeBad && !isFull) || (this.has("slight-loss") && trend !== undefined);
   }
@@ -303,7 +311,7 @@ export class LinkEstimator {
     if (isEarly && !this.#hasBadPaths) return undefined;
     const lossRatio = lossRatioOf(tested);
     const isDead = lossRatio >= DEAD_PATH_LOSS_RATIO[this.has("dead-paths") ? "end" : "begin"];
-    if (!isDead && exceedsLoss(controls, HEAVY_LOSS_RATIO, this.has("loss"), 1e-3)) return undefined;
+    if (!isDead && exceedsLoss(controls, MAX_LOSSY_PATHS_MEAN_LOSS_RATIO, this.has("loss"), 1e-3)) return undefined;
     const shareRatio = Math.min(1, Math.max(1, controls.lost) / controls.sent / lossRatio);
     return { what: isDead ? "dead-paths" : "lossy-paths", sinceMs: tested.sinceMs ?? 0, shareRatio, lossRatio };
   }

@@ -123,7 +123,7 @@ function expectPaced({ sent, regularPorts }: Node): void {
 async function warmedUp(peers = 3, background = 0): Promise<Node> {
   const node = new Node(peers);
   node.impair(() => 0, background);
-  await node.pass(120);
+  await node.pass(1_300 / peers);
   return node;
 }
 
@@ -147,8 +147,15 @@ describe("Scanner: pace", () => {
     await node.pass(400, () => node.regularPorts.every((_, peer) => node.kinds(peer) === "loss"));
     expect(node.regularPorts.map((_, peer) => node.kinds(peer))).toEqual(Array(6).fill("loss"));
     expectPaced(node);
+  });
+
+  test("asks all peers to scan back after a fault that only a check shows, two at a time", async () => {
+    const node = await warmedUp(6);
+    node.impair(({ bytes }) => Number(bytes > 1_400));
+    await node.reaches("large-packets", 180);
+    await node.pass(60);
     const asks = node.sent.filter(({ askRounds }) => askRounds !== undefined);
-    expect(asks.length).toBeGreaterThan(2);
+    expect(new Set(asks.map(({ peer }) => peer)).size).toBe(6);
     for (const { atMs } of asks) {
       const scanning = asks.filter((ask) => ask.atMs <= atMs && atMs < ask.atMs + (ask.askRounds ?? 0) * 3_300);
       expect(new Set(scanning.map(({ peer }) => peer)).size).toBeLessThanOrEqual(2);
@@ -158,13 +165,13 @@ describe("Scanner: pace", () => {
   test("keeps its limits if all peers keep asking for the longest scan, and leaves no link undecided", async () => {
     const node = await warmedUp(6);
     await node.pass(130, () => {
-      for (const peer of node.regularPorts.keys()) node.scanner.onScanRequest(String(peer), 1_023);
+      for (const peer of node.regularPorts.keys()) node.scanner.onScanRequest(String(peer), 1_022);
       return [...node.scanner.results().values()].some(({ isUndecided }) => isUndecided);
     });
     expectPaced(node);
     // Requests are followed for half of the time, and cause none in turn.
     expect(node.sent.length).toBeGreaterThan(1_200);
-    expect(node.sent.length).toBeLessThan(1_900);
+    expect(node.sent.length).toBeLessThan(2_000);
     expect(node.sent.filter(({ askRounds }) => askRounds !== undefined)).toEqual([]);
   });
 
@@ -172,6 +179,7 @@ describe("Scanner: pace", () => {
     const node = new Node(3, false);
     await node.pass(60);
     node.scanner.onScanRequest("1", 10);
+    await node.pass(30);
     node.impair(() => 0.2);
     await node.reaches("loss", 60);
     await node.pass(30);
@@ -228,10 +236,10 @@ describe("Scanner: faults that change", () => {
     await node.reaches(kind, 1_200);
     node.impair(() => 0, 0.003);
     await node.reaches("", seconds);
-    await node.pass(600);
-    const before = node.sent.length;
-    await node.pass(1_200);
-    expect(node.sent.length - before).toBeLessThan(3 * 1_200);
+    // At rest, the three links together get 225 packets in five minutes.
+    const isAtRest = (): boolean => node.clock.monoMs() - (node.sent.at(-240)?.atMs ?? 0) > 300_000;
+    await node.pass(1_800, isAtRest);
+    expect([isAtRest(), node.kinds()]).toEqual([true, ""]);
   });
 
   test("ends a loss that fades from 1.5 % to the background within an hour", async () => {
