@@ -4,6 +4,7 @@
  */
 import { type LinkView, oneSidedLinks } from "../../quality/links.js";
 import { omitUndefined } from "../../omit-undefined.js";
+import type { SignedLinkReport } from "../../records/record.js";
 import { isTrusted, type NodeView } from "../../trust/node-view.js";
 import type { Diagnosis } from "../diagnosis.js";
 import type { Finding } from "../findings.js";
@@ -49,7 +50,10 @@ export function notPublishingFindings({ present }: Pick<Diagnosis, "present">, n
   });
 }
 
-/** Returns a finding for each node that signs that it is too busy, unless another finding says that it stalls. */
+/**
+ * Returns a finding for each node that is too busy to confirm what one of its links shows, unless another finding says
+ * that it stalls. A busy node whose links look good is no concern of the network.
+ */
 export function tooBusyFindings({ present, findings }: Pick<Diagnosis, "present" | "findings">): Finding[] {
   const stalled = new Set(
     findings
@@ -59,8 +63,13 @@ export function tooBusyFindings({ present, findings }: Pick<Diagnosis, "present"
       ),
   );
   return [...present.values()]
-    .filter(({ name, state }) => state?.record.isTooBusy === true && !stalled.has(name))
+    .filter(({ name, state }) => state?.record.isTooBusy && state.record.links?.some(isUnjudged) && !stalled.has(name))
     .map((view) => degradedNode("too-busy", view));
+}
+
+/** A sidecar discards the round trips that it timed during a stall, so a link can have replies and no round trip. */
+function isUnjudged({ isUndecided, received, rtt }: SignedLinkReport): boolean {
+  return isUndecided === true || (received > 0 && rtt === undefined);
 }
 
 function degradedNode(kind: Finding["kind"], { name }: NodeView): Finding {

@@ -517,14 +517,25 @@ describe("statusLineOf: links without a result", () => {
     expect(lineFor(undecided({ faults: all(slow, "2-3", "4-5") })).proof).toMatch(/^2 of 10 links are bad\./);
   });
 
+  const busyWith = (link: object) =>
+    signed({ isTooBusy: true, links: [{ peer: "node-5", sent: 300, received: 300, ...link }] });
+  const rtt = { p50Us: 500 };
+
   test("does not call a node too busy if it is already said to stall", () => {
     const stall = { what: "host-stalled", rttUs: 4_000_000 } as const;
-    const of = { faults: { "1-2": stall }, nodes: { 2: signed({ isTooBusy: true }) } };
+    const of = { faults: { "1-2": stall }, nodes: { 2: busyWith({ isUndecided: true }) } };
     expect(clusterHealthOf(cluster(of)).findings).toMatchObject([{ kind: "host-stalled" }]);
   });
 
+  test.each([
+    ["stays good if its links look good", { rtt }, "good"],
+    ["is amber if it could time no reply", {}, "degraded"],
+  ])("with a busy node, %s", (_name, link, level) => {
+    expect(clusterHealthOf(cluster({ nodes: { 2: busyWith(link) } })).level).toBe(level);
+  });
+
   test("says in amber which nodes are too busy to judge", () => {
-    const busy = signed({ isTooBusy: true });
+    const busy = busyWith({ rtt, isUndecided: true });
     expect(lineFor(undecided({ nodes: { 1: busy, 2: busy } }))).toMatchObject({
       suspect: "node-1 and node-2 are too busy to judge their links.",
       proof: "Its sidecar stalls. 4 of 10 links show signs of a fault.",
