@@ -4,8 +4,6 @@ import { type FaultFigures, type FindingKind, KINDS } from "./kinds.js";
 import type { BoundarySide } from "./boundaries.js";
 import type { Place } from "./places.js";
 
-export { bytesText, percentText, timeText } from "../figure-text.js";
-
 /** The text for one side of a boundary lists at most this many nodes. */
 const MAX_LISTED_NODES = 3;
 

@@ -1,7 +1,8 @@
 /** Computes the status and output of "Network", the Consul check that shows this node's network diagnosis. */
 import { isBoundaryOrClusterFinding } from "../../beacon/diagnosis/own-host.js";
 import type { LinkIssue } from "../../beacon/diagnosis/link-issue.js";
-import { adviceText, findingText, percentText, timeText, linkIssueText } from "../../beacon/diagnosis/wording.js";
+import { adviceText, findingText, linkIssueText } from "../../beacon/diagnosis/wording.js";
+import { percentText, timeText } from "../../beacon/figure-text.js";
 import type { NetworkState } from "../../beacon/records/consul-documents.js";
 import type { Beacon } from "../../beacon/records/record.js";
 import type { TtlUpdate } from "../../agents/consul/api.js";

@@ -7,6 +7,7 @@ import { type FaultLevel, KINDS } from "../../../beacon/diagnosis/kinds.js";
 import type { UnresponsiveHost } from "../../../beacon/diagnosis/members.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import { adviceText, findingText, linkIssueText } from "../../../beacon/diagnosis/wording.js";
+import { groupBy } from "../../../beacon/group-by.js";
 import { formatSinceUtc, formatUtcTime } from "../../../beacon/time-text.js";
 import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { formatDuration, pluralize } from "../../terminal/format-values.js";
@@ -48,15 +49,6 @@ export function problemsOf(verdict: ClusterHealth, nowMs: number): Problem[] {
     ...(refused.length === 0 ? [] : [refusedHostsProblem(verdict)]),
   ];
   return problems.sort((a, b) => Number(a.level !== "bad") - Number(b.level !== "bad"));
-}
-
-function groupBy<T>(items: readonly T[], keyOf: (item: T) => unknown): Group<T>[] {
-  const groups = new Map<unknown, [T, ...T[]]>();
-  for (const item of items) {
-    const key = keyOf(item);
-    if (groups.get(key)?.push(item) === undefined) groups.set(key, [item]);
-  }
-  return [...groups.values()];
 }
 
 /** Findings with the same result differ only in their node or link. */

@@ -10,7 +10,8 @@ import {
 import type { FindingKind } from "../../../beacon/diagnosis/kinds.js";
 import { toRelease02FindingKind } from "../../../beacon/diagnosis/kinds.js";
 import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
-import { adviceText, bytesText, percentText, timeText } from "../../../beacon/diagnosis/wording.js";
+import { adviceText } from "../../../beacon/diagnosis/wording.js";
+import { bytesText, percentText, timeText } from "../../../beacon/figure-text.js";
 import type { ProbedHost } from "../../../api/messages/message-codecs.js";
 import type { ScanFigures } from "../../../sidecar/probe/scan/on-demand-scan.js";
 import { undefinedToNull, joinLines, printable } from "../../terminal/printable.js";
