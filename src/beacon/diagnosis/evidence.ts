@@ -117,7 +117,7 @@ export function roundOf(
     links = (evidence.linksByNode.get(node) ?? []).map((link) => ({
       link,
       peer: link.a.name === node ? link.b.name : link.a.name,
-      state: faulty.has(link) ? "faulty" : isExcused(link) ? "excused" : weighLink(link, sought, evidence),
+      state: faulty.has(link) ? "faulty" : isExcused(link) ? "excused" : weighLink(link, node, sought, evidence),
     }));
     weighed.set(node, links);
     return links;
@@ -133,15 +133,16 @@ interface SoughtFault {
   medianSinceMs: number;
 }
 
-/** Returns what a link without the sought fault shows about it. */
-function weighLink(link: ReportedLink, sought: SoughtFault, { faults, atMs }: Evidence): LinkState {
+/** Returns what a link of this node shows about the sought fault, which it does not have. */
+function weighLink(link: ReportedLink, node: string, sought: SoughtFault, { faults, atMs }: Evidence): LinkState {
   const { kind, size, sinceMs } = sought;
   for (const fault of faults.get(link) ?? []) {
     if (kind !== undefined && KINDS[kind].explainedBy.includes(fault.kind)) return "excused";
     if (fault.kind === kind && sizeOf(fault) * FAR_WORSE_FACTOR > size) return "unclear";
   }
+  const [own, ofPeer] = link.a.name === node ? [link.fromA, link.fromB] : [link.fromB, link.fromA];
   let state: LinkState = "later";
-  for (const report of [link.fromA?.half, link.fromB?.half]) {
+  for (const report of [own?.half, ofPeer?.half]) {
     if (report === undefined || report.sent === 0 || (report.watchedSinceMs ?? 0) > atMs) continue;
     // After a repair, links recover one by one. The first ones must not shift the blame to the nodes of the last ones.
     const hasJustRecovered = report.faults?.some(
@@ -150,7 +151,9 @@ function weighLink(link: ReportedLink, sought: SoughtFault, { faults, atMs }: Ev
         untilMs <= atMs &&
         FAULT_CLASSIFICATION[what].kind === (kind ?? FAULT_CLASSIFICATION[what].kind),
     );
-    if (hasJustRecovered === true || mayHideFault(report, sought, atMs)) return "unclear";
+    // A peer that scans all its links for a fault of its own casts no doubt on this node's scan.
+    const hasPassedScan = state === "good" && kind !== undefined && KINDS[kind].test === "scan";
+    if (hasJustRecovered === true || (!hasPassedScan && mayHideFault(report, sought, atMs))) return "unclear";
     if (state !== "good") state = couldShow(report, sought) ? "good" : "untested";
   }
   return state;

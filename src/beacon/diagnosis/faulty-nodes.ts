@@ -2,6 +2,7 @@
  * Finds the nodes that are to blame for their faulty links. Any one node can lie, and any one link can be faulty by
  * itself, so a node is blamed only on more evidence than those two together can make. Pure.
  */
+import { groupBy } from "../group-by.js";
 import type { LinkState, ReportedLink, Round, WeighedLink } from "./evidence.js";
 import type { FaultLevel } from "./kinds.js";
 
@@ -26,11 +27,22 @@ export function findFaultyNodes(round: Round, level: FaultLevel): string[] {
     round.faulty.get(link)?.signers.some((one) => one.node === node && (level !== "bad" || one.level === level)) ===
     true;
 
+  const racks = groupBy(suspects.size === 0 ? [] : [...round.linksByNode.keys()], (node) => groupOf(node, round));
+  const rackByNode = new Map(racks.flatMap((rack) => rack.map((node) => [node, rack])));
+  /** The nodes behind a faulty uplink notice it one after another. The first one must not be blamed for it. */
+  const sharesFaultWithRack = (node: string): boolean => {
+    const faultyPeers = new Set(round.linksOf(node).flatMap(({ peer, state }) => (state === "faulty" ? peer : [])));
+    const neighbours = (rackByNode.get(node) ?? []).filter((other) => other !== node);
+    const hit = neighbours.filter((other) => !faultyPeers.has(other) && count(otherLinksOf(other), "faulty") > 1);
+    return hit.length * 2 > neighbours.length;
+  };
+
   return [...suspects].filter((node) => {
     const links = round.linksOf(node);
     // Two faulty nodes have a faulty link between them. Suspects with a good one are on one side of a boundary.
     const toSuspects = links.filter(({ peer }) => suspects.has(peer));
     if (count(toSuspects, "faulty") < count(toSuspects, "good", "unclear")) return false;
+    if (sharesFaultWithRack(node)) return false;
     const shown = links.filter(({ peer, state }) => state === "faulty" && sound.has(peer));
     if (shown.filter(({ peer, link }) => hasSigned(peer, link)).length < MIN_WITNESSES) return false;
     if (shown.length >= MIN_FAULTY_LINKS) return true;
@@ -54,6 +66,12 @@ function findSuspects({ faultyLinksByNode, linksByNode, linksOf }: Round): Set<s
     if (faulty >= MIN_WITNESSES && faulty > good) suspects.add(node);
   }
   return suspects;
+}
+
+/** Returns the node's rack, or else its zone. A node with neither is a group of its own. */
+function groupOf(node: string, { labelsOf }: Round): string {
+  const { zone, rack } = labelsOf(node);
+  return zone === undefined && rack === undefined ? node : JSON.stringify([zone, rack]);
 }
 
 function isProbedByPeer({ link: { a, fromA, fromB }, peer }: WeighedLink): boolean {
