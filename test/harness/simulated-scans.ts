@@ -52,7 +52,7 @@ export class SimulatedScans implements ScanNetwork {
     const hasReply = rttMs !== undefined && rttMs < TIMEOUT_MS && peer.sidecar === "running";
     // A fast reply needs no timer, and most of the simulation's time would go into such timers.
     if (!hasReply || rttMs > 20) await network.time.sleep(hasReply ? rttMs : TIMEOUT_MS);
-    if (hasReply) peer.scans.scanner.onScanRequest(host.name, askRounds);
+    if (hasReply && askRounds > 0) peer.scans.scanner.onScanRequest(host.name, askRounds);
     return hasReply;
   }
 

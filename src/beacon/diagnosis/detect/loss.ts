@@ -35,7 +35,7 @@ export const BAD_LINK_LOSS_RATIO = 0.0075;
 /** A bad link must lose significantly more than this, so that a healthy network never seems bad by chance. */
 const MAX_HEALTHY_LOSS_RATIO = 0.004;
 /** A bad link stays bad down to this loss. */
-const RECOVERED_LOSS_RATIO = 0.006;
+export const RECOVERED_LOSS_RATIO = 0.006;
 /** Links are judged every second, so chance must be very unlikely. */
 const MAX_P_VALUE = 1e-6;
 /** Without scans there are few probes, and a stricter test would miss a loss of 2 %. */

@@ -14,6 +14,7 @@ import {
   judgeLoss,
   MIN_LOSSES_FOR_FAULT,
   MIN_PROBES_FOR_USUAL_LOSS,
+  RECOVERED_LOSS_RATIO,
 } from "../../../beacon/diagnosis/detect/loss.js";
 import {
   EVIDENCE_FOR_DOUBT,
@@ -291,7 +292,8 @@ export class LinkEstimator {
 
   get #isLossChanging(): boolean {
     const { sent, lost, trend, isFull } = this.counts;
-    if (this.has("loss")) return trend === "falling" && lost / sent < MAX_EXAMINED_LOSS_RATIO;
+    const canBeGood = (lost - 2 * Math.sqrt(lost)) / sent < RECOVERED_LOSS_RATIO && !isFull;
+    if (this.has("loss")) return canBeGood || (trend === "falling" && lost / sent < MAX_EXAMINED_LOSS_RATIO);
     const canBeBad = lost >= MIN_LOSSES_FOR_FAULT && (lost + 2 * Math.sqrt(lost)) / sent >= BAD_LINK_LOSS_RATIO;
     return (canBeBad && !isFull) || (this.has("slight-loss") && trend !== undefined);
   }

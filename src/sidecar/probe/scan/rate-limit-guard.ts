@@ -16,8 +16,6 @@ const SETTLING_MS = 5_000;
  * loss, and 70 replies in a row refute it.
  */
 const SCORE = { perLoss: 2.5, perReply: -0.057, confirmed: 3, refuted: -4 };
-/** A pause waits at most this long for other scans at this node to end, because peers could keep them going. */
-const MAX_WAIT_MS = 120_000;
 const CONFIRMATION_LIFETIME_MS = 60_000;
 /** The second strike limits the pace. This many fast probes without a burst show that the first one was chance. */
 const FAST_PROBES_TO_CLEAR_STRIKE = 300;
@@ -25,7 +23,6 @@ const SLOW_PACE_MS = 86_400_000;
 
 interface Pause {
   countsFromMs: number;
-  waitsUntilMs: number;
   score: number;
   wasFast: boolean;
 }
@@ -33,10 +30,6 @@ interface Pause {
 export class RateLimitGuard {
   /** Until this time, in Unix milliseconds, the peer counts as limiting the rate. */
   limitedUntilMs = 0;
-  /** The owner sets this while other scans to or from this node run at the fast pace. They can trip its own limit. */
-  isNodeBusy = false;
-  /** This counts the pauses that ended without loss. */
-  refutations = 0;
   #pause: Pause | undefined;
   #losses: { number: number; isFast: boolean }[] = [];
   #probes = 0;
@@ -59,17 +52,11 @@ export class RateLimitGuard {
     if (!isLost) return false;
     this.#losses = this.#losses.filter(({ number }) => number > this.#probes - BURST_PROBES);
     const isBurst =
-      this.#losses.push({ number: this.#probes, isFast: isFast || this.isNodeBusy }) >=
-      BURST_LOSSES[isKnownToLose ? "known" : "first"];
+      this.#losses.push({ number: this.#probes, isFast }) >= BURST_LOSSES[isKnownToLose ? "known" : "first"];
     const wasFast = this.#losses.some((loss) => loss.isFast);
-    if (isBurst && (wasFast || !isKnownToLose)) this.pause(atMs, wasFast);
+    if (isBurst && atMs >= this.#confirmedUntilMs && (wasFast || !isKnownToLose))
+      this.#pause = { countsFromMs: atMs + SETTLING_MS, score: 0, wasFast };
     return false;
-  }
-
-  /** Begins a pause, unless one has just confirmed the loss. If `wasFast`, a refutation counts as a strike. */
-  pause(atMs: number, wasFast: boolean): void {
-    if (atMs < this.#confirmedUntilMs) return;
-    this.#pause ??= { countsFromMs: atMs + SETTLING_MS, waitsUntilMs: atMs + MAX_WAIT_MS, score: 0, wasFast };
   }
 
   /** Notes that the fast pace seems to have caused loss or silence. */
@@ -80,14 +67,13 @@ export class RateLimitGuard {
   }
 
   #test(pause: Pause, isLost: boolean, atMs: number): boolean {
-    if (atMs < pause.countsFromMs || (this.isNodeBusy && atMs < pause.waitsUntilMs)) return false;
+    if (atMs < pause.countsFromMs) return false;
     pause.score += isLost ? SCORE.perLoss : SCORE.perReply;
     if (isLost) pause.countsFromMs = atMs + SETTLING_MS;
     if (pause.score > SCORE.refuted && pause.score < SCORE.confirmed) return false;
     this.#pause = undefined;
     this.#losses = [];
     if (pause.score < 0) {
-      this.refutations += 1;
       if (pause.wasFast) this.strike(atMs);
       return true;
     }

@@ -23,8 +23,6 @@ export interface ScanTarget extends ProbeEndpoint {
 export const PROBES_PER_REQUESTED_ROUND = 33;
 /** A request has at most this many rounds, because its field has 10 bits. */
 export const MAX_REQUESTED_SCAN_ROUNDS = 1_023;
-/** Among sidecars that pace their scans, this request asks for a pause, because the sender may limit the rate. */
-export const PAUSE_REQUEST = MAX_REQUESTED_SCAN_ROUNDS;
 
 /** A flow is a source port from which its target has not been probed lately. Several targets can share its socket. */
 export interface ScanFlow {

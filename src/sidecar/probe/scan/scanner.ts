@@ -9,12 +9,11 @@
 import { type ScanResult, usualLossOf } from "../../../beacon/diagnosis/detect/loss.js";
 import { MIN_INTERRUPTION_PROBES } from "../../../beacon/diagnosis/detect/loss-window.js";
 import type { ProbeSample } from "../../../beacon/quality/statistics.js";
-import type { LinkFault } from "../../../beacon/records/record.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { TokenBucket } from "../../../runtime/token-bucket.js";
 import { LinkScan } from "./link-scan.js";
-import { PAUSE_REQUEST, PROBES_PER_REQUESTED_ROUND, type ScanNetwork, type ScanTarget } from "./scan-network.js";
+import { PROBES_PER_REQUESTED_ROUND, type ScanNetwork, type ScanTarget } from "./scan-network.js";
 
 export interface ScannerDeps {
   network: ScanNetwork;
@@ -41,7 +40,6 @@ interface ScannedLink {
   /** Until this time, the peer or a sweep wants the link examined. */
   wantedUntilMs: number;
   askedAtMs: number;
-  refutations: number;
   portChanges: TokenBucket;
   /** Until this time, a sweep examines the link. */
   sweptUntilMs: number;
@@ -68,9 +66,6 @@ const MIN_FLOW_SPACING_MS = 500;
  */
 const CAUTIOUS_INPUT_PER_S = { total: 62, atRestPerLink: 4 };
 const MAX_EXAMINED_LINKS = 2;
-/** A lost probe is known this long after the fast pace that may have caused it. */
-const BUSY_MS = 2_000;
-const PAUSED_LINKS_TO_PAUSE_PEERS = 2;
 const TURN_MS = 10_000;
 const MAX_ASKED_PEERS = 2;
 /**
@@ -84,8 +79,6 @@ const ROUND_MS = PROBES_PER_REQUESTED_ROUND * FAST_STEP_MS;
 const MAX_REQUEST_MS = 30_000;
 const MIN_REQUEST_INTERVAL_MS = 60_000;
 const MIN_SWEEP_INTERVAL_MS = 60_000;
-/** The regular probes show such a loss on every link that has it, so it needs no sweep. */
-const HEAVY_LOSS_RATIO = 0.05;
 const DOUBTFUL_LINKS_FOR_SWEEP = 3;
 /** If half of the paths are dead, it takes a few ports to find a good one. */
 const PORT_CHANGES = { perS: 1 / 600, burst: 4 };
@@ -100,11 +93,6 @@ const RESERVED_BUDGET_PROBES = 9_000;
 export class Scanner {
   readonly #links = new Map<string, ScannedLink>();
   readonly #budget = new TokenBucket(0, MAX_BUDGET_PROBES);
-  /** This bucket runs empty if peers send more than their scans at rest. */
-  readonly #incoming = new TokenBucket(0, 0);
-  /** At this time, a scan to or from this node last ran at the fast pace. */
-  #fastAtMs = -Infinity;
-  readonly #pauseAskedAtMs = new Map<string, number>();
   #callers: readonly ScanTarget[] = [];
   #isResting = false;
   #reservations = 0;
@@ -135,8 +123,6 @@ export class Scanner {
       if (before.isFailed !== target.isFailed || before.mtu !== target.mtu) scan.check(before.mtu !== target.mtu);
     }
     this.#budget.setRate((BUDGET_PER_REGULAR_PROBE * targets.length * 1_000) / this.deps.intervalMs, MAX_BUDGET_PROBES);
-    const peers = targets.length + callers.length;
-    this.#incoming.setRate((2 * peers * 1_000) / MIN_SLOW_STEP_MS, peers);
     if (!this.#isResting) void this.#scanAtRest();
   }
 
@@ -146,9 +132,6 @@ export class Scanner {
     if (link === undefined || outcome === "late" || outcome === "duplicate") return;
     const { scan } = link;
     const { estimator } = scan;
-    // Once a loss is confirmed, further links need not wait for quiet.
-    estimator.guard.isNodeBusy =
-      this.deps.clock.monoMs() - this.#fastAtMs < BUSY_MS && this.#faultyLinks().length === 0;
     estimator.add({ kind: "regular", isLost: outcome === "lost", atMs: sentAtMs, isFast: false });
     // New flows show whether only the regular flow is down, and a handshake whether the host is up.
     const { regularLostInRow: lostInRow } = estimator;
@@ -158,20 +141,11 @@ export class Scanner {
     if (outcome === "lost" || estimator.doubt !== undefined) this.#judge(link);
   }
 
-  /**
-   * Handles a probe of a peer's scan. If `rounds` is not 0, the peer asks this node to examine their link. It is not
-   * trusted to ask for little.
-   */
+  /** Handles a peer's request that this node examine their link. The peer is not trusted to ask for little. */
   onScanRequest(id: string, rounds: number): void {
     const link = this.#links.get(id);
     const nowMs = this.deps.clock.monoMs();
-    if (!this.#incoming.tryTake(nowMs)) this.#onFastProbe(id, nowMs);
-    if (rounds === PAUSE_REQUEST && link?.scan.target.pacesScans === true) {
-      const { estimator } = link.scan;
-      if (estimator.faults.length === 0) estimator.guard.pause(this.deps.clock.nowMs(), link.isExamined);
-      return;
-    }
-    if (rounds === 0 || link === undefined || nowMs - link.askedAtMs < MIN_REQUEST_INTERVAL_MS) return;
+    if (link === undefined || nowMs - link.askedAtMs < MIN_REQUEST_INTERVAL_MS) return;
     link.askedAtMs = nowMs;
     this.#want(link, Math.min(MAX_REQUEST_MS, rounds * ROUND_MS));
   }
@@ -232,7 +206,6 @@ export class Scanner {
       examinedAtMs: -Infinity,
       wantedUntilMs: -Infinity,
       askedAtMs: -Infinity,
-      refutations: 0,
       portChanges: new TokenBucket(PORT_CHANGES.perS, PORT_CHANGES.burst),
       sweptUntilMs: -Infinity,
       limitedUntilMs: 0,
@@ -263,8 +236,9 @@ export class Scanner {
   }
 
   #stepSlowly(link: ScannedLink): void {
+    const isExamined = link.isExamined && !link.scan.estimator.guard.isPaused;
     const nowMs = this.deps.clock.monoMs();
-    if (link.isExamined || link.scan.target.id === this.#reservedId || nowMs - link.steppedAtMs < MIN_FLOW_SPACING_MS)
+    if (isExamined || link.scan.target.id === this.#reservedId || nowMs - link.steppedAtMs < MIN_FLOW_SPACING_MS)
       return;
     link.steppedAtMs = nowMs;
     void link.scan.step("slow");
@@ -274,12 +248,10 @@ export class Scanner {
   #judge(link: ScannedLink): void {
     const { estimator, target } = link.scan;
     const { clock, network } = this.deps;
-    if (link.refutations < estimator.guard.refutations) this.#calm();
-    link.refutations = estimator.guard.refutations;
     const hadFault = estimator.faults.length > 0;
     if (estimator.judge(!this.#isLimited(link)).length > 0 && !hadFault) {
       const faulty = this.#faultyLinks().length;
-      if (faulty === 1) this.#toAsk = [target];
+      if (faulty === 1) this.#toAsk = [target, ...this.#toAsk.filter(({ id }) => id !== target.id)];
       // The other links would show a loss by themselves, but large packets and TCP only at their next check.
       if (faulty === (estimator.has("large-packets", "tcp") ? 1 : 2)) this.#sweep();
     }
@@ -295,35 +267,10 @@ export class Scanner {
     if (this.#toAsk.length > 0) this.#askPeers();
   }
 
-  /**
-   * A limit on this node's input mostly drops the replies to its regular probes, which come close together. Its peers
-   * may then notice too little to pause by themselves, so it asks them to.
-   */
-  #onFastProbe(id: string, nowMs: number): void {
-    this.#fastAtMs = nowMs;
-    const target = this.#links.get(id)?.scan.target ?? this.#callers.find((caller) => caller.id === id);
-    const isDue = nowMs >= (this.#pauseAskedAtMs.get(id) ?? -Infinity) + BUSY_MS;
-    if (target?.pacesScans !== true || !isDue || this.#pausedLinks() < PAUSED_LINKS_TO_PAUSE_PEERS) return;
-    this.#pauseAskedAtMs.set(id, nowMs);
-    void this.deps.network.probe(target, { askRounds: PAUSE_REQUEST });
-  }
-
   #want(link: ScannedLink, forMs: number): void {
     link.wantedUntilMs = Math.max(link.wantedUntilMs, this.deps.clock.monoMs() + forMs);
     link.scan.check(true);
     this.#startExaminations();
-  }
-
-  /** One paused link holds all, because the rate limit may be this node's own. */
-  get #isHeld(): boolean {
-    return this.#reservations > 0 || this.#pausedLinks() > 0;
-  }
-
-  /** Counts the paused links. They do not count once a fault is confirmed. */
-  #pausedLinks(): number {
-    const estimators = [...this.#links.values()].map(({ scan }) => scan.estimator);
-    if (estimators.some(({ faults }) => faults.length > 0)) return 0;
-    return estimators.filter(({ guard, isSilent }) => guard.isPaused && !isSilent).length;
   }
 
   #isLimited({ scan }: ScannedLink): boolean {
@@ -334,7 +281,7 @@ export class Scanner {
     const { estimator, target } = link.scan;
     const isWanted = estimator.doubt !== undefined || this.deps.clock.monoMs() < link.wantedUntilMs;
     const isPossible = !estimator.isSilent && !estimator.guard.isPaused && !this.#isLimited(link);
-    return isWanted && isPossible && !this.#isHeld && this.#links.get(target.id) === link;
+    return isWanted && isPossible && this.#reservations === 0 && this.#links.get(target.id) === link;
   }
 
   /** Gives the free turns to the links that have waited longest. A link that may have a new fault comes first. */
@@ -358,9 +305,15 @@ export class Scanner {
       await clock.sleep(link.steppedAtMs + this.#stepMs(link) - clock.monoMs(), signal);
       if (clock.monoMs() >= endMs || !this.#isWanted(link) || signal?.aborted === true) break;
       hasBudget = this.#budget.tryTake(clock.monoMs(), estimator.doubt === "sign" ? 0 : RESERVED_BUDGET_PROBES);
-      link.steppedAtMs = this.#fastAtMs = clock.monoMs();
+      link.steppedAtMs = clock.monoMs();
       if (hasBudget) void link.scan.step("fast");
     }
+    // A paused link keeps its turn, so that the examination of a third link does not trip the same rate limit.
+    const isHeld = (): boolean => estimator.guard.isPaused && !estimator.isSilent && this.#faultyLinks().length === 0;
+    const wasHeld = isHeld();
+    while (isHeld() && this.#links.get(link.scan.target.id) === link && signal?.aborted !== true)
+      await clock.sleep(1_000, signal);
+    if (wasHeld && estimator.counts.lost === 0) this.#calm();
     link.isExamined = false;
     if (hasBudget && signal?.aborted !== true) this.#startExaminations();
   }
@@ -376,7 +329,6 @@ export class Scanner {
   /** Drops all suspicions and requests, because a rate limit of this node may have caused them. */
   #calm(): void {
     this.#toAsk = [];
-    this.#pauseAskedAtMs.clear();
     for (const link of this.#links.values()) {
       link.scan.estimator.calm();
       link.wantedUntilMs = -Infinity;
@@ -390,11 +342,8 @@ export class Scanner {
   #sweep(): void {
     const nowMs = this.deps.clock.monoMs();
     if (this.#toAsk.length > MAX_ASKED_PEERS || nowMs - this.#sweptAtMs < MIN_SWEEP_INTERVAL_MS) return;
-    const scans = [...this.#links.values()].map(({ scan }) => scan);
-    const isHeavy = ({ what, lossRatio = 0 }: LinkFault): boolean =>
-      what.endsWith("loss") && lossRatio > HEAVY_LOSS_RATIO;
-    if (this.#isHeld || scans.some(({ estimator }) => estimator.faults.some(isHeavy))) return;
     this.#sweptAtMs = nowMs;
+    const scans = [...this.#links.values()].map(({ scan }) => scan);
     const others = scans.filter(({ estimator }) => estimator.faults.length === 0).map(({ target }) => target);
     this.#toAsk.push(...[...others, ...this.#callers].filter(({ id }) => this.#toAsk.every((each) => each.id !== id)));
   }
@@ -402,7 +351,7 @@ export class Scanner {
   #askPeers(): void {
     const { clock, network } = this.deps;
     const links = [...this.#links.values()];
-    if (this.#isHeld) return;
+    if (links.some(({ scan }) => scan.estimator.guard.isPaused) && this.#faultyLinks().length === 0) return;
     const faults = links.flatMap(({ scan }) => scan.estimator.faults);
     const worst = Math.max(0, ...faults.map(({ lossRatio = 1, shareRatio = 1 }) => lossRatio * shareRatio));
     const needed = Math.ceil(EXPECTED_SWEEP_LOSSES / worst / PROBES_PER_REQUESTED_ROUND);

@@ -67,7 +67,7 @@ export class Reflector {
   constructor(
     settings: ReflectorSettings,
     private readonly clock: ProbeClock,
-    /** Runs for each scan probe of the peer with this ID. It asks for this many rounds of scanning back, or 0. */
+    /** Runs when the peer with this ID asks this node to scan their link with this many rounds of probes. */
     private readonly onScanRequest: (id: string, rounds: number) => void = () => {},
   ) {
     this.known = new KnownSenders(settings);
@@ -154,7 +154,8 @@ export class Reflector {
       entry.rateDrops += 1;
       return { ok: false, reason: "rate" };
     }
-    this.onScanRequest(entry.sender.id, decodeRequestedRounds(packet.sequence));
+    const rounds = decodeRequestedRounds(packet.sequence);
+    if (rounds > 0) this.onScanRequest(entry.sender.id, rounds);
     const { reply } = this.encode(
       packet,
       encodeScanReplySequence(entry.rateDrops),

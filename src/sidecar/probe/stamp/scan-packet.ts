@@ -3,7 +3,7 @@
  * which no session has, so they affect neither a link's values nor reputation. Their sequence numbers, which the HMAC
  * covers, carry what the two ends tell each other:
  *
- *   probe   10 bits: rounds to scan back with, 0, or pause   22 bits: the probe's number
+ *   probe   10 bits: rounds to scan back with, or 0          22 bits: the probe's number
  *   reply    1 bit: set, which no session's reply has        31 bits: how many probes the reflector dropped itself
  */
 import { AUTHENTICATED } from "./stamp-layout.js";

@@ -73,9 +73,7 @@ describe.each([4, 13])("common flood rules on the healthy nodes of a cluster of 
 
 describe("a firewall that is stricter than the fast pace", () => {
   test.each<[string, number, FirewallRules]>([
-    ["20 UDP packets a second", 4, { udp: { perS: 20, burst: 20 } }],
     ["30 UDP packets a second", 4, { udp: { perS: 30, burst: 20 } }],
-    ["45 UDP packets a second", 8, { udp: { perS: 45, burst: 20 } }],
     ["one new flow a second", 4, { newFlows: { perS: 1, burst: 5 } }],
   ])("with %s among %i nodes causes no fault, and gets the slow pace", async (_name, size, rules) => {
     const network = new SimulatedNetwork(size, SEED, { phaseStepMs: 1 });

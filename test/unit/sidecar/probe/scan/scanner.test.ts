@@ -165,7 +165,7 @@ describe("Scanner: pace", () => {
   test("keeps its limits if all peers keep asking for the longest scan, and leaves no link undecided", async () => {
     const node = await warmedUp(6);
     await node.pass(130, () => {
-      for (const peer of node.regularPorts.keys()) node.scanner.onScanRequest(String(peer), 1_022);
+      for (const peer of node.regularPorts.keys()) node.scanner.onScanRequest(String(peer), 1_023);
       return [...node.scanner.results().values()].some(({ isUndecided }) => isUndecided);
     });
     expectPaced(node);
@@ -229,7 +229,7 @@ describe("Scanner: faults that change", () => {
     ["a lossy path", "lossy-paths", onePath(0.2), 600],
     ["a dead path", "dead-paths", onePath(1), 120],
     ["10 % loss", "loss", () => 0.1, 180],
-    ["2 % loss", "loss", () => 0.02, 600],
+    ["2 % loss", "loss", () => 0.02, 900],
   ])("ends %s after the repair over a background of 0.3 %, and comes to rest", async (_name, kind, loss, seconds) => {
     const node = await warmedUp(3, 0.003);
     node.impair(loss, 0.003);

@@ -159,7 +159,7 @@ describe("Reflector with scan probes", () => {
     expect(reflect(first)).toEqual({ ok: false, reason: "replay" });
     expect(reflect(probeOf(1 + 256, 0, 0, 2n ** 64n - 1n)).ok).toBe(true);
     expect(reflect(first)).toEqual({ ok: false, reason: "replay" });
-    expect(asked.filter(([, rounds]) => rounds > 0)).toEqual([["sender", 5]]);
+    expect(asked).toEqual([["sender", 5]]);
   });
 
   test("drops a probe whose requested rounds were altered in transit", async () => {
