@@ -26,6 +26,8 @@ const RECENT_WINDOW_MS = 24_000;
 const MIN_OUTLIER_RUN_LENGTH = 3;
 /** An active fault is published again if its value rises or falls by more than this factor. */
 const REPUBLISH_FACTOR = 2;
+/** A link without a fault is published again when such a loss has ended. A smaller one can be chance. */
+const MIN_UNNAMED_LOSS_RATIO = 0.02;
 const LOSS_FAULTS: ReadonlySet<FaultCode> = new Set(["no-answer", "loss", "slight-loss", "flapping"]);
 const PATH_LOSS_FAULTS: ReadonlySet<FaultCode> = new Set(["dead-paths", "lossy-paths"]);
 
@@ -52,7 +54,7 @@ export function currentValuesOf(
   return omitUndefined({ lossRatio, direction: recentLossByDirection(probes, count), ...times });
 }
 
-/** Returns whether an active loss or delay has become much worse or much better than its published value. */
+/** Returns whether an active loss or delay has become much worse or much better than is published. */
 export function hasFaultSeverityChanged(
   before: readonly SignedLinkReport[] = [],
   now: readonly SignedLinkReport[] = [],
@@ -60,10 +62,15 @@ export function hasFaultSeverityChanged(
   const areApart = (a = 0, b = 0): boolean => Math.max(a, b) > REPUBLISH_FACTOR * Math.min(a, b);
   return now.some(({ peerKey, faults = [], present }) => {
     const [isDelayed, isLossy] = [findActiveFault(faults, "slow"), findActiveFault(faults, "loss")];
-    if (present === undefined || (isDelayed ?? isLossy) === undefined) return false;
     const published = before.find((half) => half.peerKey === peerKey)?.present;
-    if (published === undefined) return false;
+    if (present === undefined || published === undefined) return false;
+    // A short loss can end before its link has had its turn to be examined, so that no fault's end is published.
+    const hasEndedUnnamed =
+      faults.every(({ untilMs }) => untilMs !== undefined) &&
+      published.lossRatio >= MIN_UNNAMED_LOSS_RATIO &&
+      present.lossRatio < MIN_UNNAMED_LOSS_RATIO / REPUBLISH_FACTOR;
     return (
+      hasEndedUnnamed ||
       (isDelayed !== undefined && areApart(published.rtt?.p50Us, present.rtt?.p50Us)) ||
       (isLossy !== undefined && areApart(published.lossRatio, present.lossRatio))
     );
@@ -145,7 +152,9 @@ function backgroundLoss(
   );
   // The scan's counts can include a loss fault that has ended, so they are used only if probes were also lost after it.
   if (!since.some(isLost) && changedMs > (probes[0]?.sentAtMs ?? 0)) return 0;
-  return counts !== undefined && counts.sent > since.length ? lossRatioOf(counts) : lostShareOf(since);
+  return counts !== undefined && counts.sent >= Math.min(since.length + 1, MIN_PROBES)
+    ? lossRatioOf(counts)
+    : lostShareOf(since);
 }
 
 /** Returns the loss since its rate last changed, and the number of regular probes in that time. */

@@ -127,15 +127,20 @@ const now = (p50Us: number, lossRatio = 0): CurrentLinkValues => ({
 });
 
 describe("hasFaultSeverityChanged", () => {
-  test("returns true only if the value of an active fault has doubled or halved", () => {
-    const moved = (faults: LinkFault[], present: CurrentLinkValues): boolean =>
-      hasFaultSeverityChanged(
-        [linkReportAbout(2, { faults, present: now(40_000, 0.1) })],
-        [linkReportAbout(2, { faults, present })],
-      );
+  const moved = (faults: LinkFault[], present: CurrentLinkValues): boolean =>
+    hasFaultSeverityChanged(
+      [linkReportAbout(2, { faults, present: now(40_000, 0.1) })],
+      [linkReportAbout(2, { faults, present })],
+    );
+
+  test("returns true if the value of an active fault has doubled or halved", () => {
     const loss: LinkFault = { what: "loss", sinceMs: SINCE_MS };
     expect([moved([SLOW], now(90_000)), moved([SLOW], now(15_000)), moved([loss], now(1, 0.3))]).not.toContain(false);
     expect([moved([SLOW], now(60_000)), moved([loss], now(1, 0.15)), moved([], now(1, 0.9))]).not.toContain(true);
+  });
+
+  test("returns true if a published loss has ended without having been a fault", () => {
+    expect([moved([], now(1, 0.001)), moved([], now(1, 0.02))]).toEqual([true, false]);
   });
 
   test("returns false for a link that has no published value yet", () => {
