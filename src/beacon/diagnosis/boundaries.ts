@@ -29,8 +29,11 @@ const MIN_NODES_PER_SIDE = 2;
 /** If one node has a larger share of the faulty links, it is faulty or lying, and there is no boundary. */
 const MAX_SHARE_OF_ONE_NODE = 3 / 4;
 const VOTING_SWEEPS = 3;
-/** A link votes for or against its ends being on one side. An unclear link decides only if there is no other. */
-const VOTE_BY_STATE = { good: 1, later: 0.01, unclear: 0.01, untested: 0, excused: 0, faulty: -1 };
+/**
+ * A link votes for or against its ends being on one side. An unclear link decides only if there is no other. A faulty
+ * link wins a tie, because a good one may not have noticed the fault yet.
+ */
+const VOTE_BY_STATE = { good: 1, later: 0.01, unclear: 0.01, untested: 0, excused: 0, faulty: -1.01 };
 /** The links within a side must add up to more than 0 by these weights. */
 const BALANCE_BY_STATE = { good: 1, later: 1, unclear: -0.25, untested: 0, excused: 0, faulty: -1 };
 

@@ -81,7 +81,7 @@ export function networkOf(links: Iterable<ReportedLink>, labelsOf: Network["labe
 export function commonStartMs(timesMs: readonly number[]): number {
   const sorted = Float64Array.from(timesMs).sort();
   const medianMs = sorted[Math.floor(sorted.length / 2)] ?? 0;
-  return sorted.find((ms) => ms >= medianMs - DETECTION_SPREAD_MS / 2) ?? medianMs;
+  return sorted.find((ms) => ms >= medianMs - DETECTION_SPREAD_MS) ?? medianMs;
 }
 
 export function sizeOf(fault: LinkIssue): number {
