@@ -29,7 +29,7 @@ export function nextSteps(cluster: LocalCluster, program: string): string {
     `  ${program} cluster metrics`,
     // The suggested fault is packet loss, because its detection needs no baseline. A delay added this early would be
     // learned as the link's usual latency.
-    target && `Make ${target} lose packets. The web UI names it after about 30 s:`,
+    target && `Make ${target} lose packets. The web UI names it within a minute:`,
     target && `  ${program} dev --lossy ${target}`,
     "List more commands to try:",
     `  cat ${moreCommandsFile(cluster)}`,
