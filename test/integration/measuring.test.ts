@@ -41,7 +41,7 @@ let web: RoutedService;
 
 const test = testUnless(await whyNoNamespaces("iptables", "tc"));
 
-beforeAll(async () => {
+async function startLab(): Promise<void> {
   folder = testRunFolder();
   network = await NamespaceNetwork.create(3, folder);
   cluster = await startTestCluster({
@@ -59,12 +59,16 @@ beforeAll(async () => {
   nodes = cluster.nodes as typeof nodes;
   thirdNamespace = network.nodes[2]!;
   web = new RoutedService(cluster, network.nodes, folder);
-}, 180_000);
-afterAll(async () => {
+}
+
+async function stopLab(): Promise<void> {
   await web?.stop();
   await stopTestCluster(cluster);
   await network?.remove();
-}, 60_000);
+}
+
+beforeAll(startLab, 180_000);
+afterAll(stopLab, 60_000);
 
 interface Listed {
   latency_ms?: number;
@@ -242,6 +246,9 @@ test("shipped prepared query: resolves to the nearest instance, and to the next 
 }, 120_000);
 
 test("saturated uplink: the latency shows the queueing delay", async () => {
+  // The earlier tests leave faults on these links, so this one begins with a new cluster.
+  await stopLab();
+  await startLab();
   let before = Number.NaN;
   await eventually(async () => {
     before = (await selfListing(nodes[2])).latency_ms ?? Number.NaN;
