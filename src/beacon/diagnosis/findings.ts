@@ -45,7 +45,7 @@ export interface SignedLinks {
   nowMs: number;
   /** A fault that ended after this time still counts as active. By default no ended fault does. */
   badAfterMs?: number | undefined;
-  /** By default a node's zone and rack are those in its record. */
+  /** A node's zone and rack default to those in its record. */
   labelsOf?: Network["labelsOf"];
 }
 

@@ -5,7 +5,7 @@
 import { bytesText, percentText, timeText } from "../figure-text.js";
 import type { FaultCode, LinkFault } from "../records/record.js";
 
-/** Of two faults with one level, the kind that comes first is the worse one, because it can cause the later ones. */
+/** A kind is worse than the later ones of the same level, because it can cause them. */
 export const FINDING_KINDS = [
   "some-paths",
   "probe-port",

@@ -52,7 +52,7 @@ interface ScannedLink {
 /** A scan at rest sends one packet for so many regular probes, but never more often than MIN_SLOW_STEP_MS. */
 const REGULAR_PROBES_PER_SLOW_STEP = 4;
 const MIN_SLOW_STEP_MS = 4_000;
-/** So many links take their slow step together, because waking the thread costs more than a probe. */
+/** This many links take their slow step together, because waking the thread costs more than a probe. */
 const LINKS_PER_WAKE_UP = 3;
 const SLOW_STEPS_PER_CHECK = 30;
 /** An interruption begins with this many extra steps, which find a good path even if half of them are dead. */

@@ -27,7 +27,7 @@ const SESSION_IDLE_TIMEOUT_NS = 10_000_000_000n;
 const PACED_SCAN_REPLIES = { perS: 40, burst: 4 };
 /** A peer of release 0.3 sends up to 200 scan probes per second and a few large ones. */
 const UNPACED_SCAN_REPLIES = { perS: 250, burst: 250 };
-/** Of the regular probes that have piled up during a stall, this many are answered at once. */
+/** The reflector answers at once this many of the regular probes that have piled up during a stall. */
 const MAX_REPLIES_AT_ONCE = 3;
 /** The replay check tolerates scan probes that are reordered by up to this many. */
 const SCAN_REPLAY_WINDOW = 256;
