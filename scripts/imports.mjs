@@ -14,6 +14,7 @@ const LAYERS = [
   "settings.ts",
   // These are the optional features, and the policy library that only they use.
   "features/earlier-releases.ts",
+  "features/incidents/",
   "features/federation/",
   "features/bandwidth/",
   "features/run-records/",
@@ -35,6 +36,7 @@ const LAYERS = [
   "sidecar/earlier-releases.ts",
   "runtime/",
   "agents/",
+  "beacon/incidents/",
   "beacon/diagnosis/",
   "beacon/",
   "proto/",
