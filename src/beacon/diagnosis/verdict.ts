@@ -17,6 +17,7 @@ import {
   ownNodeFinding,
   tooBusyFindings,
 } from "./summary/node-findings.js";
+import type { SilencedFinding } from "./silences/matching.js";
 import { type LinkTestSummary, summarizeLinkTests } from "./summary/test-coverage.js";
 import { endsOf, linkKeyOf, type LinkIssue } from "./link-issue.js";
 
@@ -48,6 +49,11 @@ export interface ClusterHealth extends Omit<Diagnosis, "present" | "links" | "ju
   silent: readonly DependencyOutage[];
   /** The cluster is seen from this node, which has no good link to any other, so the fault is probably its own. */
   isolated?: string;
+  /**
+   * A silence or a `known` key covers these findings. They and their links are in none of the other lists, and do not
+   * affect the state.
+   */
+  silenced: readonly SilencedFinding[];
   /** These findings are about nodes that are known to flap, while `findings` says that they do not answer. */
   flapping: readonly Finding[];
   /**
@@ -150,6 +156,7 @@ function summaryOf(
     ...diagnosis,
     findings,
     known,
+    silenced: [],
     state,
     isBad,
     level: isBad ? "bad" : findings.length > 0 ? "degraded" : isKnown ? "good" : "unknown",

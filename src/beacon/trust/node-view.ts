@@ -7,6 +7,7 @@ import type { Verified } from "../records/envelope.js";
 import type { Beacon, NodeState } from "../records/record.js";
 import type { TrustState } from "./trust-state.js";
 import type { Rotation } from "../records/rotation.js";
+import type { Silence } from "../silence.js";
 import { omitUndefined } from "../omit-undefined.js";
 
 export interface Reputation {
@@ -100,6 +101,8 @@ export interface NodeView {
    * ibrl/v1/nodes/NODE/known DATE`. It is INVALID_ACKNOWLEDGEMENT_DATE if that value is not a date.
    */
   knownUntilMs?: number;
+  /** These silences name the node, one of its links, its metadata or the cluster. Some may have ended. */
+  silences?: readonly Silence[];
   /**
    * The beacon is absent if the node has no sidecar or is not trusted. In open mode an `unverified` node has one too.
    */

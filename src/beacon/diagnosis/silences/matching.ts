@@ -1,0 +1,126 @@
+/**
+ * Decides which findings the silences cover. Faults are placed first and matched afterwards, so a silence never changes
+ * which node is blamed, and never takes a neighbour's fault. Pure.
+ */
+import { isActive, type Silence } from "../../silence.js";
+import type { NodeView } from "../../trust/node-view.js";
+import { compareFindings, type FaultsByLink, type Finding, findingsOf, type SignedLinks } from "../findings.js";
+import { endsOf, type LinkIssue } from "../link-issue.js";
+import type { Place } from "../places.js";
+import { isWorseThan } from "./figures.js";
+
+export interface SilencedFinding extends Finding {
+  silence: Silence;
+}
+
+/** A reader can heed only some of the silences that cover a finding. */
+export type SilenceFilter = (silence: Silence, finding: Finding) => boolean;
+
+/** Returns the silence that covers a finding. */
+export type SilenceLookup = (finding: Finding) => Silence | undefined;
+
+/** An outage that is no longer than this is a part of flapping (detect/flapping.ts). */
+const MAX_INTERRUPTION_MS = 60_000;
+/** If several silences cover a finding, the one that says the most applies. */
+const MODE_ORDER: readonly Silence["mode"][] = ["accepted", "silenced", "known"];
+
+/** Returns a lookup in the silences and `known` keys of the nodes. Each node has the silences that name it. */
+export function silenceLookup(nodes: readonly NodeView[], nowMs: number, heeds?: SilenceFilter): SilenceLookup {
+  const named = new Map<string, { silence: Silence; nodes: Set<string> }>();
+  for (const { name, silences = [], knownUntilMs: untilMs = 0 } of nodes) {
+    const known: Silence[] =
+      untilMs > nowMs ? [{ id: `known/${name}`, mode: "known", target: { node: name }, untilMs, reason: "" }] : [];
+    for (const silence of [...silences, ...known]) {
+      if (!named.has(silence.id)) named.set(silence.id, { silence, nodes: new Set() });
+      named.get(silence.id)?.nodes.add(name);
+    }
+  }
+  const rank = ({ mode }: Silence): number => MODE_ORDER.indexOf(mode);
+  const active = [...named.values()]
+    .filter(({ silence }) => isActive(silence, nowMs))
+    .sort((a, b) => rank(a.silence) - rank(b.silence) || (a.silence.id < b.silence.id ? -1 : 1));
+  return (finding) =>
+    active.find(
+      ({ silence, nodes: names }) =>
+        coversFault(silence, finding, nowMs) &&
+        coversPlace(silence, names, finding) &&
+        (heeds?.(silence, finding) ?? true),
+    )?.silence;
+}
+
+function coversFault({ kind, upTo }: Silence, finding: Finding, nowMs: number): boolean {
+  if (kind === "flapping" && finding.kind === "no-answer") return nowMs - (finding.sinceMs ?? 0) <= MAX_INTERRUPTION_MS;
+  return kind === undefined || (kind === finding.kind && !isWorseThan(finding, upTo));
+}
+
+/** Returns whether the place lies within the silence's target. `names` has the nodes that the target names. */
+export function coversPlace({ target }: Pick<Silence, "target">, names: ReadonlySet<string>, place: Place): boolean {
+  const { scope, nodes, sides = [] } = place;
+  if ("cluster" in target) return true;
+  if ("link" in target) return scope === "link" && target.link.every((node) => nodes.includes(node));
+  if (scope === "host" || scope === "link") return nodes.some((node) => names.has(node));
+  return sides.some((side) => side.nodes.every((node) => names.has(node) || !nodes.includes(node)));
+}
+
+export interface SortedFindings {
+  /** No silence covers these findings. The worst is first. */
+  findings: Finding[];
+  silenced: SilencedFinding[];
+  /** Returns whether a fault of a link belongs only to silenced findings. */
+  isSilenced: (issue: LinkIssue) => boolean;
+}
+
+/**
+ * Separates the silenced findings from the others. A node's finding explains faults of all kinds on its links, so those
+ * that its silence does not cover are placed again, and become findings of their own.
+ */
+export function applySilences(
+  found: readonly Finding[],
+  { faults, ...signed }: SignedLinks & { faults: FaultsByLink },
+  silenceOf: SilenceLookup,
+): SortedFindings {
+  const findings: Finding[] = [];
+  const silenced: SilencedFinding[] = [];
+  let isSilenced: SortedFindings["isSilenced"] = () => false;
+  for (let next = found; next.length > 0;) {
+    const silencedBefore = silenced.length;
+    for (const finding of next) {
+      const silence = silenceOf(finding);
+      if (silence === undefined) findings.push(finding);
+      else silenced.push({ silence, ...finding });
+    }
+    if (silenced.length === silencedBefore) break;
+    const [loudAt, silencedAt] = [findingsAtLink(findings), findingsAtLink(silenced)];
+    const isCovered = (issue: LinkIssue): boolean =>
+      silencedAt(issue).some(({ silence, worst }) => silence.kind === undefined || worst?.kind === issue.kind);
+    const isTold = (issue: LinkIssue): boolean => loudAt(issue).some((finding) => explains(finding, issue));
+    isSilenced = (issue) => isCovered(issue) && !isTold(issue);
+    const hidden = [...faults].flatMap(([link, issues]) => {
+      const [worst, ...others] = issues.filter((one) => silencedAt(one).length > 0 && !isCovered(one) && !isTold(one));
+      return worst === undefined ? [] : [[link, [worst, ...others]] as const];
+    });
+    next = findingsOf(signed, new Map(hidden));
+  }
+  return { findings: findings.sort(compareFindings), silenced: silenced.sort(compareFindings), isSilenced };
+}
+
+/** Returns whether the finding, whose place has the fault's link, stands for that fault. */
+function explains({ scope, level, worst }: Finding, issue: LinkIssue): boolean {
+  return (level === "bad" || issue.level === level) && (scope === "host" || worst?.kind === issue.kind);
+}
+
+/** Returns a lookup of the findings whose place has a link. It is indexed, because thousands of links can be faulty. */
+function findingsAtLink<F extends Finding>(findings: readonly F[]): (issue: LinkIssue) => F[] {
+  const byNode = new Map<string | undefined, F[]>();
+  for (const finding of findings.filter(({ worst }) => worst !== undefined))
+    for (const node of finding.scope === "cluster" ? [undefined] : finding.nodes)
+      byNode.set(node, [...(byNode.get(node) ?? []), finding]);
+  return (issue) => {
+    const [ofFrom = [], ofTo = []] = endsOf(issue).map((node) => byNode.get(node));
+    return [
+      ...(byNode.get(undefined) ?? []),
+      ...ofFrom.filter((finding) => finding.scope === "host" || ofTo.includes(finding)),
+      ...ofTo.filter(({ scope }) => scope === "host"),
+    ];
+  };
+}
