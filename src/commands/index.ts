@@ -29,6 +29,7 @@ import IdentityAdopt from "./identity/adopt.js";
 import IdentityExport from "./identity/export.js";
 import IdentityRotate from "./identity/rotate.js";
 import IdentityShow from "./identity/show.js";
+import NotifyTest from "./notify/test.js";
 import PolicyCheck from "./policy/check.js";
 import PolicyGet from "./policy/get.js";
 import PolicyList from "./policy/list.js";
@@ -78,6 +79,7 @@ export const COMMANDS: Record<string, Command.Class> = {
   "identity:export": IdentityExport,
   "identity:rotate": IdentityRotate,
   "identity:show": IdentityShow,
+  "notify:test": NotifyTest,
   "policy:check": PolicyCheck,
   "policy:get": PolicyGet,
   "policy:list": PolicyList,

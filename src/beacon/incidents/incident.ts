@@ -4,6 +4,7 @@
  */
 import type { Finding } from "../diagnosis/findings.js";
 import type { FaultLevel } from "../diagnosis/kinds.js";
+import type { Told } from "./told.js";
 
 /** A fault that returns within this time continues its incident. After it, the incident is settled. */
 export const RETURN_WINDOW_MS = 1_800_000;
@@ -37,7 +38,7 @@ export interface Incident {
   silence?: { reason: string; untilMs?: number };
   /** The list has the newest actions in Nomad, oldest first. */
   actions: readonly IncidentAction[];
-  /** The field is absent until a notification has been delivered. */
+  /** The field is absent until a notification is due. */
   told?: Told;
 }
 
@@ -48,14 +49,6 @@ export interface IncidentAction {
   what: string;
   reason: string;
   isDryRun: boolean;
-}
-
-/** Describes the last notification that was delivered for an incident. */
-export interface Told {
-  status: "firing" | "resolved";
-  atMs: number;
-  /** This counts the `firing` notifications that were delivered. */
-  firings: number;
 }
 
 /** Returns whether the fault has been over for so long that its incident cannot change any more. */

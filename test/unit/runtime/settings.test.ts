@@ -183,7 +183,13 @@ describe("resolveSettings", () => {
 
   test("marks tokens and passwords as secret, so that they have no flag", () => {
     const secrets = (SETTINGS as readonly SettingSpec[]).filter((spec) => spec.secret === true).map((spec) => spec.env);
-    expect(secrets).toEqual(["CONSUL_HTTP_TOKEN", "CONSUL_HTTP_AUTH", "NOMAD_TOKEN", "NOMAD_HTTP_AUTH"]);
+    expect(secrets).toEqual([
+      "CONSUL_HTTP_TOKEN",
+      "CONSUL_HTTP_AUTH",
+      "NOMAD_TOKEN",
+      "NOMAD_HTTP_AUTH",
+      "IBRL_NOTIFY_URL",
+    ]);
   });
 });
 

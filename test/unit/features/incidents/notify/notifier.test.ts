@@ -1,0 +1,196 @@
+import type { DependencyOutage } from "../../../../../src/beacon/trust/node-view.js";
+import type { Message, NotifiedIncident } from "../../../../../src/features/incidents/notify/messages.js";
+import { Notifier } from "../../../../../src/features/incidents/notify/notifier.js";
+import { decodeTold } from "../../../../../src/beacon/incidents/told.js";
+import { VirtualTime } from "../../../../harness/virtual-time.js";
+
+const MINUTE_MS = 60_000;
+const NO_SERVERS: DependencyOutage = { source: "consul-servers", reason: "no-leader", sinceMs: 0, forMs: 0 };
+
+/** Plays the writer: every 5 s it stores what the notifier says with each incident, through JSON as KV does. */
+function cluster() {
+  const time = new VirtualTime(Date.UTC(2026, 0, 2, 3));
+  const incidents = new Map<string, NotifiedIncident>();
+  const received: Message[] = [];
+  const world = { isReceiverUp: true, isWriter: true, attempts: 0, outages: [] as DependencyOutage[] };
+  let running = new AbortController();
+  const start = () => {
+    running.abort();
+    running = new AbortController();
+    const started = new Notifier({
+      clock: time,
+      random: () => 0.5,
+      logger: { info: () => {} },
+      sender: () => ({ node: "node-1", datacenter: "dc1" }),
+      outages: () => world.outages,
+      post: async (message) => {
+        world.attempts += 1;
+        if (!world.isReceiverUp) throw new Error("down");
+        received.push(message);
+      },
+      onResult: () => {},
+    });
+    void started.run(running.signal);
+    return started;
+  };
+  let notifier = start();
+  const write = () => {
+    if (world.outages.length > 0) return;
+    if (!world.isWriter) return notifier.standBy();
+    for (const [id, one] of incidents)
+      incidents.set(id, { ...one, told: decodeTold(JSON.parse(JSON.stringify(notifier.toldOf(one) ?? null))) });
+    notifier.offer([...incidents.values()]);
+  };
+  const pass = async (ms: number) => {
+    for (let left = ms; left > 0; left -= 5_000) {
+      write();
+      await time.pass(5_000);
+    }
+  };
+  const set = (id: string, change: Partial<NotifiedIncident> = {}) => {
+    const fault = { text: `${id} loses packets.`, worst: "" };
+    const fresh = { id, level: "bad", isSilenced: false, sinceMs: time.nowMs(), outages: 1, fault };
+    incidents.set(id, { ...fresh, ...incidents.get(id), ...change });
+  };
+  const change = async (id: string, to: Partial<NotifiedIncident> = {}) => {
+    set(id, to);
+    await pass(10_000);
+  };
+  return {
+    world,
+    received,
+    pass,
+    set,
+    change,
+    end: (id: string) => change(id, { untilMs: time.nowMs() }),
+    told: () => received.map(({ id, status }) => `${id} ${status}`),
+    replaceSender: () => void (notifier = start()),
+  };
+}
+
+describe("Notifier", () => {
+  test("sends firing when an incident becomes bad and resolved when it ends, and nothing for a degraded one", async () => {
+    const { change, end, told } = cluster();
+    await change("a", { level: "degraded" });
+    await change("b", { level: "degraded" });
+    expect(told()).toEqual([]);
+    for (const level of ["bad", "degraded", "bad"]) await change("a", { level });
+    await end("a");
+    await end("b");
+    expect(told()).toEqual(["a firing", "a resolved"]);
+  });
+
+  test("sends one more firing for any number of returns, and resolved after 30 quiet minutes", async () => {
+    const { change, end, told, pass } = cluster();
+    for (let outage = 0; outage < 6; outage++) {
+      await change("a", { untilMs: undefined });
+      await end("a");
+    }
+    await pass(29 * MINUTE_MS);
+    expect(told()).toEqual(["a firing", "a resolved", "a firing"]);
+    await pass(2 * MINUTE_MS);
+    expect(told().slice(3)).toEqual(["a resolved"]);
+  });
+
+  test("sends nothing for a silenced incident until its silence ends", async () => {
+    const { change, end, told } = cluster();
+    await change("a", { isSilenced: true });
+    await change("b", { isSilenced: true });
+    await end("b");
+    expect(told()).toEqual([]);
+    await change("a", { isSilenced: false });
+    expect(told()).toEqual(["a firing"]);
+  });
+
+  test("repeats firing when a later silence ends, but not each time that a fault crosses the silence's limit", async () => {
+    const { change, end, told } = cluster();
+    for (const isSilenced of [false, true, false, true, false, true]) await change("a", { isSilenced });
+    await end("a");
+    expect(told()).toEqual(["a firing", "a firing", "a resolved"]);
+  });
+
+  test("backs off while the receiver is down, and the next sender delivers a fault that has ended meanwhile", async () => {
+    const { change, end, told, pass, world, replaceSender } = cluster();
+    world.isReceiverUp = false;
+    await change("a");
+    await end("a");
+    await pass(10 * MINUTE_MS);
+    expect(world.attempts).toBeGreaterThan(20);
+    expect(world.attempts).toBeLessThan(40);
+    replaceSender();
+    await pass(MINUTE_MS);
+    world.isReceiverUp = true;
+    await pass(35_000);
+    expect(told()).toEqual(["a firing", "a resolved"]);
+  });
+
+  test("repeats a message only if the sender dies before the incident counts it", async () => {
+    const { set, told, pass, replaceSender } = cluster();
+    set("a");
+    await pass(5_000);
+    replaceSender();
+    await pass(10_000);
+    replaceSender();
+    await pass(MINUTE_MS);
+    expect(told()).toEqual(["a firing", "a firing"]);
+  });
+
+  test("sends one summary for 200 incidents that begin at once", async () => {
+    const { set, pass, received } = cluster();
+    for (let index = 0; index < 200; index++) set(`n${index}`);
+    await pass(MINUTE_MS);
+    expect(received).toMatchObject([{ id: "summary", status: "firing", incidents: { length: 200 } }]);
+    expect(received[0]?.text.split("\n")).toHaveLength(12);
+    expect(received[0]?.text).toContain("And 190 more.");
+  });
+
+  test("sends two messages a minute in a lasting storm, and names each incident once", async () => {
+    const { set, pass, received } = cluster();
+    const ids = Array.from({ length: 120 }, (_, index) => `n${index}`);
+    for (const id of ids) {
+      set(id);
+      await pass(5_000);
+    }
+    await pass(30_000);
+    expect(received.length).toBeLessThanOrEqual(10 + 21);
+    expect(received.flatMap((one) => one.incidents ?? [one]).map(({ id }) => id)).toEqual(ids);
+  });
+
+  test("says once that the last sender has not reached Consul for 60 s, also if the connection flaps", async () => {
+    const { pass, world, received } = cluster();
+    await pass(5_000);
+    world.outages = [NO_SERVERS];
+    await pass(55_000);
+    expect(received).toEqual([]);
+    for (let flap = 0; flap < 5; flap++) {
+      world.outages = [NO_SERVERS];
+      await pass(20_000);
+      world.outages = [];
+      await pass(5_000);
+    }
+    world.isWriter = false;
+    await pass(30_000);
+    expect(received.map(({ status, text }) => [status, text.split("\n")[0]])).toEqual([
+      ["firing", "FIRING in dc1: node-1 has not reached Consul since 03:00:06 UTC."],
+      ["resolved", "RESOLVED in dc1: node-1 reaches Consul again."],
+    ]);
+    expect(received[1]?.id).toBe(received[0]?.id);
+  });
+
+  test("sends nothing from a sidecar that is not the writer, also without Consul", async () => {
+    const { change, pass, world, received } = cluster();
+    await pass(5_000);
+    world.isWriter = false;
+    await change("a");
+    world.outages = [NO_SERVERS];
+    await pass(3 * MINUTE_MS);
+    expect(received).toEqual([]);
+  });
+});
+
+describe("decodeTold", () => {
+  test.each([undefined, null, 3, {}, { status: "firing", sent: -1, due: [] }, { status: "firing", sent: 0, due: [1] }])(
+    "ignores %j",
+    (value) => expect(decodeTold(value)).toBeUndefined(),
+  );
+});

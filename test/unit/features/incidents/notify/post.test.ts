@@ -1,0 +1,108 @@
+import { once } from "node:events";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { createServer, type RequestListener, type Server } from "node:http";
+import type { AddressInfo } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { text } from "node:stream/consumers";
+import { inspect } from "node:util";
+import { testMessage } from "../../../../../src/features/incidents/notify/messages.js";
+import { postMessage } from "../../../../../src/features/incidents/notify/post.js";
+import { NOTIFY_SETTINGS, readWebhook, type Webhook } from "../../../../../src/features/incidents/notify/settings.js";
+import { readSettingValues } from "../../../../../src/runtime/setting-table.js";
+
+const MESSAGE = testMessage({ node: "node-1" });
+const directory = mkdtempSync(join(tmpdir(), "notify-"));
+const servers: Server[] = [];
+
+afterAll(() => {
+  for (const server of servers) server.close().closeAllConnections();
+  rmSync(directory, { recursive: true });
+});
+
+async function listen(listener: RequestListener): Promise<string> {
+  const server = createServer(listener).listen(0, "127.0.0.1");
+  servers.push(server);
+  await once(server, "listening");
+  return `127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+function webhookOf(env: Record<string, string>): Webhook | undefined {
+  return readWebhook(readSettingValues(NOTIFY_SETTINGS, { flags: {}, env, hostname: "h", isRoot: false }), env);
+}
+
+function fileWith(content: string): string {
+  const path = join(directory, "url");
+  writeFileSync(path, content);
+  return path;
+}
+
+const post = (url: string, timeoutMs = 5_000) =>
+  postMessage(webhookOf({ IBRL_NOTIFY_URL: url }) as Webhook, MESSAGE, { timeoutMs });
+
+describe("readWebhook", () => {
+  test("prefers the file to the variable unless it is empty, and does not show the URL", () => {
+    const read = (content: string) =>
+      webhookOf({ IBRL_NOTIFY_URL: "https://a.test/s3cret", IBRL_NOTIFY_URL_FILE: fileWith(content) });
+    expect(read("https://b.test/s3cret\r\n")?.url().href).toBe("https://b.test/s3cret");
+    expect(read("\n")?.url().href).toBe("https://a.test/s3cret");
+    expect(inspect(read(""), { depth: 9 })).not.toContain("s3cret");
+    expect(webhookOf({ IBRL_NOTIFY_URL_FILE: fileWith("") })).toBeUndefined();
+  });
+
+  test.each(["a.test/s3cret", "ftp://a.test/s3cret", "https://a.test/s3cret\nhttps://b", "https://u:s3cret%@a.test"])(
+    "refuses %j without quoting it",
+    (url) => {
+      for (const env of [{ IBRL_NOTIFY_URL: url }, { IBRL_NOTIFY_URL_FILE: fileWith(url) }])
+        expect(() => webhookOf(env)).toThrow(/^IBRL_NOTIFY_URL(?!.*s3cret).*one valid URL/s);
+    },
+  );
+
+  test.each(["https://a.test/s3cret", "https://a.test/s3cret?KEY=1;", ' "https://a.test/s3cret"'])(
+    "refuses the URL %j in place of the file without quoting it",
+    (url) => expect(() => webhookOf({ IBRL_NOTIFY_URL_FILE: url })).toThrow(/^(?!.*s3cret).*is a URL/s),
+  );
+});
+
+describe("postMessage", () => {
+  test("posts JSON with the URL's path and credentials, and accepts status 204", async () => {
+    let seen: unknown;
+    const address = await listen(async (request, response) => {
+      const { method, url, headers } = request;
+      seen = [method, url, headers["content-type"], headers.authorization, JSON.parse(await text(request))];
+      response.writeHead(204).end();
+    });
+    await post(`http://u:p@${address}/hooks/s3cret?a=1`);
+    expect(seen).toEqual(["POST", "/hooks/s3cret?a=1", "application/json", "Basic dTpw", MESSAGE]);
+  });
+
+  test("sends the request to the proxy of HTTP_PROXY", async () => {
+    let seen: unknown;
+    const proxy = await listen(({ url, headers }, response) => void ((seen = [url, headers.host]), response.end()));
+    await postMessage(webhookOf({ IBRL_NOTIFY_URL: "http://chat.test/x", HTTP_PROXY: proxy }) as Webhook, MESSAGE);
+    expect(seen).toEqual(["http://chat.test/x", "chat.test"]);
+  });
+
+  test.each([
+    [302, false],
+    [404, false],
+    [429, true],
+    [503, true],
+  ])("reports status %i without the response, which quotes the URL", async (status, transient) => {
+    const address = await listen(({ url }, response) => void response.writeHead(status, { location: url }).end(url));
+    const error = await post(`http://${address}/s3cret`).catch((thrown: unknown) => thrown);
+    expect(error).toMatchObject({ code: "rejected", transient, message: expect.stringContaining(`status ${status}`) });
+    expect(inspect(error)).not.toContain("s3cret");
+  });
+
+  test("times out if the receiver never responds", async () => {
+    await expect(post(`http://${await listen(() => {})}/`, 50)).rejects.toMatchObject({ code: "timeout" });
+  });
+
+  test("reports a failed connection without the address", async () => {
+    const address = await listen(() => {});
+    const error = await post(`https://${address}/s3cret`).catch((thrown: unknown) => thrown);
+    expect(error).toMatchObject({ code: "unreachable" });
+    expect(inspect(error)).not.toMatch(/s3cret|127\.0/);
+  });
+});
