@@ -74,7 +74,7 @@ groups:
         annotations:
           summary: >-
             {{ if $labels.node }}{{ $labels.node }} is down or does not answer
-            {{- else }}{{ $value }} hosts are down or do not answer: `hypercore cluster top` names them{{ end }}
+            {{- else }}{{ $value }} nodes are down or do not answer: `hypercore cluster top` names them{{ end }}
 
       # The kind of fault is not a label, so that a host has one alert, which continues if the kind changes.
       - alert: IbrlBadHost
@@ -86,7 +86,7 @@ groups:
             {{ if $labels.node }}The network of {{ $labels.node }} is bad:
             {{- range printf `max by (kind) (hypercore_ibrl_finding{scope="host",level="bad",node=%q})` $labels.node | query | sortByLabel "kind" }}
             {{ .Labels.kind }}{{ end }}
-            {{- else }}Most links of {{ $value }} hosts are bad: `hypercore cluster top` names them{{ end }}
+            {{- else }}Most links of {{ $value }} nodes are bad: `hypercore cluster top` names them{{ end }}
 
       - alert: IbrlBadNetwork
         expr: max by (scope, kind) (hypercore_ibrl_finding{scope=~"boundary|cluster",level="bad"})
@@ -94,7 +94,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: >-
-            The network {{ if eq $labels.scope "cluster" }}of the whole cluster{{ else }}between groups of hosts{{ end }}
+            The network {{ if eq $labels.scope "cluster" }}of the whole cluster{{ else }}between groups of nodes{{ end }}
             is bad ({{ $labels.kind }}): `hypercore cluster top` says more
 
       # A sidecar exports no sample for a value that is unknown.
@@ -109,7 +109,7 @@ groups:
         expr: max by (trust) (hypercore_ibrl_nodes{trust=~"pin-conflict|id-collision|equivocation"}) > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} hosts are {{ $labels.trust }}: `hypercore trust list` names them"
+          summary: "{{ $value }} nodes are {{ $labels.trust }}: `hypercore trust list` names them"
 
       - alert: IbrlConsulDown
         expr: hypercore_ibrl_consul_up == 0
@@ -124,7 +124,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "No sidecar moves workloads if a host fails: is Consul without a leader?"
+          summary: "No sidecar moves workloads if a node fails: is Consul without a leader?"
 
       - alert: IbrlWorkloadStuck
         expr: max(hypercore_ibrl_workloads_stuck{state=~"moved-too-often|may-live"}) > 0

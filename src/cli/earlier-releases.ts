@@ -5,7 +5,7 @@ export const VERSION_OF_RELEASE_0_1 = "earlier";
 
 /** This hint follows the advice for a node that never replied to `hypercore probe`. */
 export const LARGE_CLUSTER_PROBE_HINT =
-  "In a cluster of more than 100 hosts, a sidecar of an older release answers only some of them.";
+  "In a cluster of more than 100 nodes, a sidecar of an older release answers only some of them.";
 
 /** Returns the part of an error message which says that a sidecar of release 0.1 lacks the gRPC call Probe. */
 export function sidecarCannotProbeText(address: string): string {

@@ -9,7 +9,7 @@ import { resolveSettings, type SettingName, SETTINGS } from "../settings.js";
 import { readConfigFile } from "../runtime/setting-values.js";
 
 export default class Sidecar extends BaseCommand {
-  static override summary = "Run the sidecar next to this host's Consul agent.";
+  static override summary = "Run the sidecar next to this node's Consul agent.";
   static override description =
     "The sidecar measures this node's network and publishes the signed measurements through Consul. " +
     "It also verifies the records of the other nodes. " +

@@ -120,7 +120,7 @@ function computeCell(
 ): Cell {
   const isCross = row.isSuspect || column.isSuspect;
   const isSelf = !row.isGroup && !column.isGroup && row.members[0] === column.members[0];
-  if (isSelf) return { look: row.isSuspect ? "bad" : "self", isOld: false, text: "", description: "the host itself" };
+  if (isSelf) return { look: row.isSuspect ? "bad" : "self", isOld: false, text: "", description: "the node itself" };
   if ([...row.members, ...column.members].every((index) => isSilentHost(nodeNameByIndex(index))))
     return { look: "none", isOld: false, text: "?", description: "unknown, because neither end answers" };
   const lost = [row, column].find(({ members }) =>

@@ -219,7 +219,7 @@ function clusterChartCaption(verdict: ClusterHealth | undefined): string {
   if (verdict === undefined) return "";
   const { hosts, measured, bad, degraded, state, waiting } = verdict;
   if (unresponsiveHosts.value.size > 0)
-    return `${unresponsiveHosts.value.size} of ${hosts.toLocaleString("en")} hosts missing`;
+    return `${unresponsiveHosts.value.size} of ${hosts.toLocaleString("en")} nodes missing`;
   if (bad.length > 0) return `${bad.length} of ${measured.toLocaleString("en")} links bad`;
   if (degraded.length > 0) return `${degraded.length} of ${measured.toLocaleString("en")} links degraded`;
   return state === "consul-silent" ? "old values" : waiting > 0 ? "measuring" : "all good";

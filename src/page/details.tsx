@@ -27,9 +27,9 @@ import {
 } from "./words.js";
 
 const LINK_STATE_TEXTS: Readonly<Record<PageLink["state"], string>> = {
-  agreed: "Both hosts saw the same packets.",
-  disputed: "The two hosts contradict each other",
-  unconfirmed: "Only one host has measured.",
+  agreed: "Both nodes saw the same packets.",
+  disputed: "The two nodes contradict each other",
+  unconfirmed: "Only one node has measured.",
   estimated: "Estimated, not measured.",
   unknown: "Not measured.",
 };
@@ -108,7 +108,7 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
       )}
       <LinkChart from={from} to={to} moments={moments} highest={chartScaleMaxUs([moments])} />
       {link === undefined ? (
-        <p>These two hosts do not probe each other.</p>
+        <p>These two nodes do not probe each other.</p>
       ) : (
         <DefinitionList
           all={[

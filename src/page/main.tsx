@@ -7,19 +7,19 @@ import { HistoryCharts } from "./days.js";
 import { Details } from "./details.js";
 import { Faults, faults } from "./faults.js";
 import { StatusHeader } from "./headline.js";
-import { Hosts } from "./hosts.js";
+import { Nodes } from "./nodes.js";
 import { Matrix } from "./matrix.js";
 import { cluster, subscribeToState } from "./state.js";
 import { placedWorkloads, PolicyDryRun, Workloads } from "./work.js";
 
-const TABS = { Hosts, Faults, Workloads, "Try a policy": PolicyDryRun } as const;
-const activeTab = signal<keyof typeof TABS>("Hosts");
+const TABS = { Nodes, Faults, Workloads, "Try a policy": PolicyDryRun } as const;
+const activeTab = signal<keyof typeof TABS>("Nodes");
 
 function Tabs() {
   const names = Object.keys(TABS) as (keyof typeof TABS)[];
   const Shown = TABS[activeTab.value];
   const counts: Partial<Record<keyof typeof TABS, number>> = {
-    Hosts: cluster.value?.nodes.length ?? 0,
+    Nodes: cluster.value?.nodes.length ?? 0,
     Faults: faults.value.length,
     Workloads: placedWorkloads().length,
   };
@@ -27,7 +27,7 @@ function Tabs() {
     const step = { ArrowLeft: -1, ArrowRight: 1 }[key];
     if (step === undefined) return;
     const next = (names.indexOf(activeTab.value) + step + names.length) % names.length;
-    activeTab.value = names[next] ?? "Hosts";
+    activeTab.value = names[next] ?? "Nodes";
     (currentTarget.children[next] as HTMLElement).focus();
   };
   return (

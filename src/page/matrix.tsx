@@ -315,7 +315,7 @@ function Legend() {
         <i class="one" /> one cell: a link
       </span>
       <span>
-        <i class="cross" /> cross: a host
+        <i class="cross" /> cross: a node
       </span>
       <span>
         <i class="good-1" />

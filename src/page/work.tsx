@@ -122,7 +122,7 @@ export function PolicyDryRun() {
     );
   return (
     <>
-      <p class="quiet">Which hosts would it choose now? Nothing is stored, and nothing is started.</p>
+      <p class="quiet">Which nodes would it choose now? Nothing is stored, and nothing is started.</p>
       <textarea
         aria-label="Policy"
         rows={12}
@@ -131,7 +131,7 @@ export function PolicyDryRun() {
       />
       <p>
         <button class="main" onClick={rank}>
-          Rank the hosts
+          Rank the nodes
         </button>
       </p>
       {ranking?.problems.map((problem) => (
@@ -144,7 +144,7 @@ export function PolicyDryRun() {
           <thead>
             <tr>
               <th>place</th>
-              <th>host</th>
+              <th>node</th>
               <th>score</th>
               <th>what it lacks</th>
             </tr>

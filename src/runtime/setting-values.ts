@@ -277,7 +277,7 @@ export function parseAdvertiseAddress(found: RawSetting): string | undefined {
   if (isIP(value) > 0 && !isWildcard(value)) return value;
   throw new SettingsError(
     found.where,
-    `${JSON.stringify(value)} is not an address at which other hosts reach this one. Write its IP address, such as 10.0.0.5, ` +
+    `${JSON.stringify(value)} is not an address at which other nodes reach this one. Write its IP address, such as 10.0.0.5, ` +
       "or leave this out to use the address of the Consul agent.",
   );
 }

@@ -56,7 +56,7 @@ const STATES: Record<string, [shown: ShownCluster, says: string]> = {
   ],
   "two dead hosts and no leader": [
     { hosts: 5, isDown: (host) => host === 2 || host === 3, silent: [NO_LEADER] },
-    "Two hosts and Consul do not answer.",
+    "Two nodes and Consul do not answer.",
   ],
   "Consul without a leader": [{ hosts: 5, silent: [NO_LEADER] }, "Consul has no leader."],
   over: [{ hosts: 5, faultOf: ofHost(3, { ...SLOW, untilMs: NOW_MS - 38_000 }) }, "node-3 is good again."],

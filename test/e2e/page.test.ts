@@ -67,7 +67,7 @@ test("web UI: opens a link's details by keyboard with the counts of both ends, a
 
 test("web UI: sorts and filters the table of nodes", async () => {
   const names = () => page.locator("[role=tabpanel] tbody tr td:first-child").allInnerTexts();
-  const byName = page.getByRole("columnheader", { name: "host" }).getByRole("button");
+  const byName = page.getByRole("columnheader", { name: "node" }).getByRole("button");
   await byName.click();
   await byName.click();
   await eventually(async () => expect(await names()).toEqual(["node-3", "node-2", "node-1"]));
@@ -95,9 +95,9 @@ test("web UI: explains a workload's placement, and ranks the nodes by a policy",
     ),
   );
   await page.getByRole("tab", { name: "Try a policy" }).click();
-  await page.getByRole("button", { name: "Rank the hosts" }).click();
+  await page.getByRole("button", { name: "Rank the nodes" }).click();
   await eventually(async () => expect(await page.locator("[role=tabpanel] tbody tr").count()).toBe(3));
-  await page.getByRole("tab", { name: "Hosts" }).click();
+  await page.getByRole("tab", { name: "Nodes" }).click();
 }, 120_000);
 
 test("web UI: names a slow node within a minute, marks its row and column, and shows its recovery", async () => {

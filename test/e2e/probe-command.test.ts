@@ -152,7 +152,7 @@ test("probe: exits with 1 and suggests causes if the reflector ignores unknown s
   expect(code).toBe(1);
   expect(stdout).toContain("seq=0  no answer\nseq=1  no answer\n");
   expect(stdout).toContain("not measured: 2 probes sent, none answered");
-  expect(stdout).toContain("Only a sidecar can measure hosts of its cluster: no sidecar answers at 127.0.0.1:1 ");
+  expect(stdout).toContain("Only a sidecar can measure nodes of its cluster: no sidecar answers at 127.0.0.1:1 ");
 });
 
 test("probe: reports a closed port, as text and as JSON", async () => {

@@ -207,7 +207,7 @@ test("probe: exits with 1 for a name that is neither a node nor resolvable", asy
   expect(code).toBe(1);
   expect(stdout).toBe("");
   expect(flat(stderr)).toMatch(
-    /not measured: cannot resolve web-99\.invalid: .* web-99\.invalid is not a host of this cluster/,
+    /not measured: cannot resolve web-99\.invalid: .* web-99\.invalid is not a node of this cluster/,
   );
 });
 

@@ -148,7 +148,7 @@ export const ALERT_CASES: AlertCase[] = [
       [
         "IbrlBadNetwork",
         { ...CRITICAL, scope: "boundary", kind: "slow" },
-        "The network between groups of hosts is bad (slow): `hypercore cluster top` says more",
+        "The network between groups of nodes is bad (slow): `hypercore cluster top` says more",
       ],
       [
         "IbrlBadNetwork",
@@ -165,8 +165,8 @@ export const ALERT_CASES: AlertCase[] = [
       metric("faults", "a", { kind: "hosts-bad" }),
     ],
     fires: [
-      ["IbrlHostDown", CRITICAL, "2 hosts are down or do not answer: `hypercore cluster top` names them"],
-      ["IbrlBadHost", {}, "Most links of 1 hosts are bad: `hypercore cluster top` names them"],
+      ["IbrlHostDown", CRITICAL, "2 nodes are down or do not answer: `hypercore cluster top` names them"],
+      ["IbrlBadHost", {}, "Most links of 1 nodes are bad: `hypercore cluster top` names them"],
     ],
   },
   {
@@ -226,9 +226,9 @@ export const ALERT_CASES: AlertCase[] = [
       [
         "IbrlKeyConflict",
         { ...CRITICAL, trust: "pin-conflict" },
-        "2 hosts are pin-conflict: `hypercore trust list` names them",
+        "2 nodes are pin-conflict: `hypercore trust list` names them",
       ],
-      ["IbrlNoPlacementLeader", CRITICAL, "No sidecar moves workloads if a host fails: is Consul without a leader?"],
+      ["IbrlNoPlacementLeader", CRITICAL, "No sidecar moves workloads if a node fails: is Consul without a leader?"],
       ["IbrlWorkloadStuck", CRITICAL, "3 workloads should move and cannot: the log of the placement leader says why"],
     ],
   },

@@ -166,7 +166,7 @@ test("status line: names one dead node, then two, and then the loss of Consul's 
   });
   two.agent.kill();
   three.agent.kill();
-  await expectStatusLine("Two hosts and Consul do not answer.", [one]);
+  await expectStatusLine("Two nodes and Consul do not answer.", [one]);
 }, 480_000);
 
 test("status line: is good again after all nodes have restarted", async () => {
@@ -183,10 +183,10 @@ test("status line: a cut-off node reports that nobody responds, and the others r
   const [one, two, , , five] = hosts;
   await five.cut();
   await expectStatusLine("host-5 is down.", [one, two]);
-  await expectStatusLine("Four hosts and Consul do not answer.", [five]);
+  await expectStatusLine("Four nodes and Consul do not answer.", [five]);
   const { verdict } = await five.json<{ verdict: OutputSnapshot["verdict"] }>("cluster", "top");
   expect(verdict.proof).toMatch(/^They vanished together at .*, as in a partition\./);
-  expect(verdict.advice).toBe("No other host answers: look at host-5's own network first.");
+  expect(verdict.advice).toBe("No other node answers: look at host-5's own network first.");
 }, 300_000);
 
 test("force-leave: the node is not reported as down, counted or routed to", async () => {

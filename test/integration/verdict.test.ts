@@ -100,7 +100,7 @@ test(
   "status line: reports the dead nodes and Consul if two of three servers die",
   async () => {
     for (const node of cluster.nodes.slice(1, 3)) kill(node);
-    await expectStatusLine("Three hosts and Consul do not answer.");
+    await expectStatusLine("Three nodes and Consul do not answer.");
     expect(await strictExitCode()).toBe(3);
   },
   TEST_TIMEOUT_MS,

@@ -205,7 +205,7 @@ describeIfPossible(`hypercore-ibrl.service${skipReason === null ? "" : ` (not ru
     await host.exec("mv", "/var/lib/hypercore-ibrl", trial);
     await host.exec("chown", "-R", "someone:someone", "/home/someone");
     await expect(host.exec("systemctl", "start", UNIT)).rejects.toThrow("control process exited with error code");
-    const [, command = ""] = /^The other hosts know the key in .*someone.* Run: sudo (.+)$/m.exec(await log()) ?? [];
+    const [, command = ""] = /^The other nodes know the key in .*someone.* Run: sudo (.+)$/m.exec(await log()) ?? [];
     expect(existsSync(join(root, "var/lib/hypercore-ibrl/identity.pem"))).toBe(false);
     expect(await host.exec("sh", "-c", command)).toContain(`Moved ${trial} to /var/lib/hypercore-ibrl`);
     await expectRestarted(before);

@@ -78,7 +78,7 @@ test.each([
       const mixed = await verdictOf(first);
       expect(mixed.tested).toMatchObject({ unscannedLinks: 5 });
       expect(mixed.basis).toContain("Not tested on 5 links: large packets, paths, TCP.");
-      expect(mixed.advice).toContain("Loss and delay between these hosts are as usual");
+      expect(mixed.advice).toContain("Loss and delay between these nodes are as usual");
 
       await install(builtProject(), third, last);
       await eventually(async () => {

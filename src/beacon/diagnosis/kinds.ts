@@ -91,7 +91,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     words: words("cannot be probed", "cannot be probed", "could not be probed", "probes blocked"),
     figuresText: () => "no reply to probes, while TCP passes",
     cure: ({ where, scope }) =>
-      `Open the probe port (UDP 8862 by default) ${scope === "cluster" ? "between all hosts" : `in the firewall ${where}`}.`,
+      `Open the probe port (UDP 8862 by default) ${scope === "cluster" ? "between all nodes" : `in the firewall ${where}`}.`,
   },
   "no-answer": {
     // An interruption has already ended when it is signed, so it appears only in the history.
@@ -122,7 +122,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     figuresText: ({ rttUs = 0 }) => `probes waited for ${Math.round(rttUs / 1e6)} s`,
     cure: ({ node }) =>
       node === undefined
-        ? "It is not the network: look at the processors of these hosts, and at the machine that runs them."
+        ? "It is not the network: look at the processors of these nodes, and at the machine that runs them."
         : `It is not the network: look at the processor of ${node}, its CPU quota, and whether it swaps or was paused.`,
   },
   loss: {
@@ -146,7 +146,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
         : `${percentText(shareRatio)} of the large packets are lost`,
     cure: ({ where, worst }) =>
       worst?.shareRatio === undefined
-        ? `Look at the MTU of the tunnels and switch ports ${where}, or lower the hosts' MTU to ${worst?.packetBytes}.`
+        ? `Look at the MTU of the tunnels and switch ports ${where}, or lower the nodes' MTU to ${worst?.packetBytes}.`
         : `Look at the cables, optics and offloads ${where}, and for one of several paths with a smaller MTU.`,
   },
   "consul-port": {
@@ -200,7 +200,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     explainedBy: DEAD_LINK,
     release02: "disputed",
     words: words("measures what others contradict", "measure what others contradict", "was disputed", "contradicted"),
-    figuresText: () => "its two hosts sign different things of the same packets",
+    figuresText: () => "its two nodes sign different things of the same packets",
   },
   "not-publishing": {
     codes: {},

@@ -31,14 +31,14 @@ export function linkIssueText(issue: FaultFigures & { kind: FindingKind }): stri
 /** Returns the advice that tells an operator what to do about a finding. */
 export function adviceText({ kind, scope, nodes: [first], worst, hint }: Finding): string {
   if (hint?.type === "unknown-sender")
-    return `Probes reach ${hint.node} from ${hint.address}, which is no host of the cluster. Let that gateway keep the source addresses.`;
+    return `Probes reach ${hint.node} from ${hint.address}, which is no node of the cluster. Let that gateway keep the source addresses.`;
   if (hint?.type === "replies-blocked")
     return "Probes arrive and replies do not. Allow UDP from the probe port (8862 by default) too: see --probe-source-ports.";
   const [where, whereToLook] = (
     {
       host: [`of ${first}`, `Look at ${first} first.`],
       link: ["between them", "Look at the path between them: cables, switches, routes."],
-      boundary: ["on that line", "Look at the uplinks and routes between these groups. Their hosts are not at fault."],
+      boundary: ["on that line", "Look at the uplinks and routes between these groups. Their nodes are not at fault."],
       cluster: ["of the network", "Look at what all links have in common: switches, routes, uplinks."],
     } as const
   )[scope];

@@ -307,7 +307,7 @@ export class PinStore {
 
   /** Returns the instruction that tells an operator how to pin this key for the node. */
   howToAccept(node: string, publicKeyHex: string): string {
-    return `\`sudo hypercore trust pin ${node} ${publicKeyHex} --replace\` on each host`;
+    return `\`sudo hypercore trust pin ${node} ${publicKeyHex} --replace\` on each node`;
   }
 
   /** Replaces all pins after an operator edited them. */

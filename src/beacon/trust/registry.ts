@@ -248,7 +248,7 @@ export class Registry {
     // A sidecar trusts its own key even before its pin is written.
     if (standing.refused === "unpinned" && carrier === "self") return { trust: "first-use" };
     if (standing.refused !== "pin-conflict" || verified.record.node !== this.#ownNode) return standing;
-    return { ...standing, detail: `it has key ${verified.key.hex}, and this host expects ${standing.expected ?? ""}` };
+    return { ...standing, detail: `it has key ${verified.key.hex}, and this node expects ${standing.expected ?? ""}` };
   }
 
   /**

@@ -24,10 +24,10 @@ export const consulFlags = {
 /** The commands that change a pinned key share these flags. */
 export const pinFlags = {
   "only-here": Flags.boolean({
-    summary: "Change the pinned key only in this host's state directory, and not in Consul KV.",
+    summary: "Change the pinned key only in this node's state directory, and not in Consul KV.",
   }),
   "state-dir": stateDirFlag(
-    "State directory of this host's sidecar, where the pinned key is also changed. Default: " +
+    "State directory of this node's sidecar, where the pinned key is also changed. Default: " +
       "the same as for `identity show`.",
   ),
   ...consulFlags,

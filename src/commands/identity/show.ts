@@ -5,7 +5,7 @@ import { identityDocument, identityText } from "../../cli/views/trust/identity.j
 export default class IdentityShow extends StateCommand {
   static override summary = "Show this node's public key and the node names that it signs for.";
   static override description =
-    "The command reads the state directory of this host's sidecar, which can be running or stopped. " +
+    "The command reads the state directory of this node's sidecar, which can be running or stopped. " +
     "If the sidecar runs as a service, use sudo. The private key is never printed.";
   static override examples = [
     "<%= config.bin %> identity show",

@@ -6,7 +6,7 @@ export default class ProofList extends StateCommand {
   static override summary = "List the run records of this node's Nomad allocations.";
   static override description =
     "A run record is a node's signed log of one Nomad allocation. " +
-    "The command reads the state directory of this host's sidecar, which can be running or stopped. " +
+    "The command reads the state directory of this node's sidecar, which can be running or stopped. " +
     "docs/reference/run-records.md explains what is recorded and for how long.";
   static override examples = this.examplesWith("", "--json");
 

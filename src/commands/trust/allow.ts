@@ -118,7 +118,7 @@ export default class TrustAllow extends TrustCommand {
       if (refusal !== null) process.exitCode = 1;
       const warnings = [
         ...signed.warnings,
-        ...(refusal === null ? [] : [`the list is stored in Consul KV, but not on this host. ${refusal}`]),
+        ...(refusal === null ? [] : [`the list is stored in Consul KV, but not on this node. ${refusal}`]),
       ];
       const document = allowListChangeDocument(signed, operatorKey, written !== null, warnings);
       for (const warning of warnings) this.logToStderr(`warning: ${warning}`);

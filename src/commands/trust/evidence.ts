@@ -8,7 +8,7 @@ import { evidenceListDocument, evidenceText } from "../../cli/views/trust/eviden
 export default class TrustEvidence extends StateCommand {
   static override summary = "Show conflicting signed records that this node's sidecar has stored.";
   static override description =
-    "The command reads the state directory of this host's sidecar, which can be running or stopped. " +
+    "The command reads the state directory of this node's sidecar, which can be running or stopped. " +
     "With --json, the output contains the original records, which anyone can verify. " +
     "docs/explain/trust.md explains the kinds of conflicts.\n\n" +
     "The exit code is 3 if a stored conflict fails verification.";

@@ -5,11 +5,11 @@ import { parseNodeName, pinFlags, TrustCommand, parsePublicKeyArgument } from ".
 import { changeLocalPin } from "../../cli/local/local-pins.js";
 
 export default class TrustPin extends TrustCommand {
-  static override summary = "Set a node's pinned key, in Consul KV and on this host.";
+  static override summary = "Set a node's pinned key, in Consul KV and on this node.";
   static override description =
     "Use this command before the node's first start, or after its key was replaced. " +
     "A sidecar that has already pinned a different key ignores the change in Consul KV. " +
-    "Run this command with --only-here on the host of each such sidecar. " +
+    "Run this command with --only-here on the node of each such sidecar. " +
     "To see a node's key, run `hypercore identity show` on that node.";
   static override examples = this.examplesWith(
     "node-3 817f01133a197f3304801662e6f3ac0d22e77de3ed008f792568a5a96d7476cc",

@@ -5,7 +5,7 @@ import { parseNodeName, pinFlags, TrustCommand } from "../../cli/command/trust-c
 import { changeLocalPin } from "../../cli/local/local-pins.js";
 
 export default class TrustUnpin extends TrustCommand {
-  static override summary = "Delete a node's pinned key, in Consul KV and on this host.";
+  static override summary = "Delete a node's pinned key, in Consul KV and on this node.";
   static override description =
     "The next key that the node publishes is then trusted. " +
     "Use this command for a node that was removed or has lost its key. " +

@@ -126,7 +126,7 @@ export class OnDemandProbes {
     try {
       emit({ host });
       const { keys } = peer;
-      if (keys === undefined) throw new ProberError("NO-KEY", "this host and that one have no common key");
+      if (keys === undefined) throw new ProberError("NO-KEY", "this node and that one have no common key");
       if ("isScan" in order) return emit({ scan: await this.#scan({ ...peer, keys }, host, signal) });
       // The number of samples is capped, because anyone on the path can replay a reply.
       let left = 3 * order.count;
@@ -149,7 +149,7 @@ export class OnDemandProbes {
   async #scan(peer: ProbePeer & { keys: AgreedKeys }, host: ProbedNode, signal: AbortSignal): Promise<ScanFigures> {
     const { prober, scanTargetOf } = this.deps;
     const target = scanTargetOf(peer);
-    if (target === undefined) throw new ProberError("NO-SCANS", "one of the two hosts takes no scans");
+    if (target === undefined) throw new ProberError("NO-SCANS", "one of the two nodes takes no scans");
     // A node that does not know this one drops probes until it has read this node's record. A warm-up probe keeps those
     // drops out of the scan's loss.
     if (host.isGuest) await prober.ping(pingOptions(SCAN_WARM_UP_PING, host, peer.keys), () => {}, signal);

@@ -138,7 +138,7 @@ export class Prober {
   ): Promise<R> {
     const isAway = this.endpoints.length === 0;
     if (isAway || this.#onDemandRun !== undefined)
-      throw new ProberError("BUSY", "the prober cannot probe another host now");
+      throw new ProberError("BUSY", "the prober cannot probe another node now");
     const end = (): void => this.#post({ type: "end-ping" });
     try {
       return await new Promise<R>((done, failed) => {

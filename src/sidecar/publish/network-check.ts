@@ -33,7 +33,7 @@ export function networkCheck(
 
 function buildCheck(network: OwnNetworkDiagnosis | undefined, { latency, lossRatio }: Beacon): NetworkCheck {
   if (network?.state === undefined)
-    return { status: "passing", state: undefined, subject: "", output: "No link of this host is measured yet." };
+    return { status: "passing", state: undefined, subject: "", output: "No link of this node is measured yet." };
   const { node, state, findings, troubles, isKnown, atMs } = network;
   const at = `${new Date(atMs).toISOString().slice(0, 16).replace("T", " ")} UTC`;
   const finding = findings.find(({ scope }) => scope === "host") ?? findings.find(isBoundaryOrClusterFinding);

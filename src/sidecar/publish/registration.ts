@@ -26,7 +26,7 @@ const DEREGISTER_AFTER_MS = 86_400_000;
 const NETWORK_CHECK: TtlCheck = {
   id: NETWORK_CHECK_ID,
   name: "Network",
-  notes: "Warns while this host's network is bad. It is up to date only while the check of the sidecar passes.",
+  notes: "Warns while this node's network is bad. It is up to date only while the check of the sidecar passes.",
   // The TTL is ten years, because an expired check turns critical, and this one must never do so.
   ttlMs: 10 * 365 * 86_400_000,
 };

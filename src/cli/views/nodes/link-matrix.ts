@@ -12,7 +12,7 @@ import { displayWidth, padTo, truncate } from "../../terminal/width.js";
 const MAX_HEADING_WIDTH = 12;
 const COLUMN_GAP = "  ";
 const LEGEND =
-  "median latency in ms, the worse of both hosts' measurements · ~ estimated · ! disputed · x no answer · ? not measured";
+  "median latency in ms, the worse of both nodes' measurements · ~ estimated · ! disputed · x no answer · ? not measured";
 
 /** Renders the matrix without a trailing newline. If a node is given, the matrix has only that node's column. */
 export function linkMatrix(links: readonly LinkView[], { columns }: { columns: number }, onlyNode?: NodeView): string {

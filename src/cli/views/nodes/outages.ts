@@ -50,7 +50,7 @@ export function consulAdvice({ source, reason, detail = "" }: DependencyOutage):
   if (reason === "refused") return "Look at the sidecar's Consul token.";
   // An agent that cannot reach its servers can hang too.
   return source === "consul-agent"
-    ? "Look at this host's Consul agent, at its way to the servers (TCP 8300 by default), and at the sidecar's CONSUL_HTTP_ADDR."
+    ? "Look at this node's Consul agent, at its way to the servers (TCP 8300 by default), and at the sidecar's CONSUL_HTTP_ADDR."
     : "Look at Consul's servers, and at the way to them (TCP 8300 by default).";
 }
 

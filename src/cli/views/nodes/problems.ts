@@ -103,7 +103,7 @@ function faultyLinksText(group: Group<Finding>, verdict: ClusterHealth): string 
       ? group.flatMap((finding) => finding.nodes)
       : nodes.filter((node) => scope === "link" && group.every((finding) => finding.nodes.includes(node)));
   const own = faulty.filter(({ from, to }) => ends.includes(from.name) || ends.includes(to.name)).length;
-  const where = `${own === faulty.length ? "all" : own} with ${ends.length > 2 ? "one of these hosts" : ends.join(" or ")}`;
+  const where = `${own === faulty.length ? "all" : own} with ${ends.length > 2 ? "one of these nodes" : ends.join(" or ")}`;
   const count = `${faulty.length} of ${pluralize(verdict.allLinks, "link")}`;
   return `${count} ${faulty.length === 1 ? "is" : "are"} ${level}${own === 0 ? "" : `, ${where} at one end`}.`;
 }
@@ -118,14 +118,14 @@ function otherLinksText(verdict: ClusterHealth, named = 0): string | undefined {
   if (measured < allLinks) return `${good} of ${allLinks} links ${good === 1 ? "is" : "are"} known to be good.`;
   const isAll = named + missed.length + refused.length === 0;
   if (good === 1) return `The ${isAll ? "only" : "other"} link is good.`;
-  return `${isAll ? "All" : "The other"} ${good} links are good${named > 0 ? ", also those of these two hosts" : ""}.`;
+  return `${isAll ? "All" : "The other"} ${good} links are good${named > 0 ? ", also those of these two nodes" : ""}.`;
 }
 
 /** `NAMES` stands for the hosts. Where a text has `{one|several}`, their number selects the word. */
 const LOST_HOST_WORDS = {
   "agent-down": [
     "The Consul agent{|s} on NAMES {is|are} down.",
-    "Start the agent{|s} on NAMES. The host itself answers.",
+    "Start the agent{|s} on NAMES. The node itself answers.",
   ],
   "sidecar-down": [
     "The sidecar{|s} on NAMES {is|are} down.",
@@ -178,7 +178,7 @@ function ownNetworkAdvice({ isolated, reached }: ClusterHealth): string | undefi
   if (isolated === undefined) return undefined;
   return reached > 1
     ? `Look at ${isolated}'s own network first: all its links are bad, and it cannot read its peers.`
-    : `No other host answers: look at ${isolated}'s own network first.`;
+    : `No other node answers: look at ${isolated}'s own network first.`;
 }
 
 /** Returns a sentence such as `Consul and 3 of 3 hosts say so, since 03:04:20 UTC.` */
@@ -187,7 +187,7 @@ function witnessesText(hosts: readonly UnresponsiveHost[], nowMs: number): strin
   const witnesses = Math.min(...hosts.map((host) => host.witnesses));
   const who = [
     ...(hosts.every(({ what }) => what !== "no-answer") ? ["Consul"] : []),
-    ...(witnesses > 0 ? [`${witnesses} of ${pluralize(observers, "host")}`] : []),
+    ...(witnesses > 0 ? [`${witnesses} of ${pluralize(observers, "node")}`] : []),
   ];
   const since = hosts.flatMap(({ sinceMs }) => sinceMs ?? []).sort((a, b) => a - b);
   const times = [...new Set(since.map((ms) => formatUtcTime(ms, nowMs)))];
@@ -248,10 +248,10 @@ function outageProblem(
   const isPartition = lost.every(({ isCutOff }) => isCutOff);
   const advice = isPartition
     ? lostHostsWords([first, ...others]).advice
-    : `Look at ${isOne ? first.node : "these hosts"} first, then at Consul's servers.`;
+    : `Look at ${isOne ? first.node : "these nodes"} first, then at Consul's servers.`;
   return {
     level,
-    text: `${isOne ? first.node : `${NUMBER_WORDS[lost.length - 2] ?? lost.length} hosts`} and Consul do not answer.`,
+    text: `${isOne ? first.node : `${NUMBER_WORDS[lost.length - 2] ?? lost.length} nodes`} and Consul do not answer.`,
     proof: [
       (isPartition ? partitionText : lostSinceText)(lost, nowMs),
       `${consul}, and cannot say if ${isOne ? "it is" : "they are"} down.`,
@@ -267,8 +267,8 @@ function outageProblem(
 function reachedText({ reached, hosts, missed }: ClusterHealth): string | undefined {
   const others = reached - 1;
   if (others <= 0) return undefined;
-  const all = others === 1 ? "the other host" : others === 2 ? "both other hosts" : `all ${others} other hosts`;
-  return `This sidecar still reaches ${others === hosts - 1 - missed.length ? all : pluralize(others, "other host")}.`;
+  const all = others === 1 ? "the other node" : others === 2 ? "both other nodes" : `all ${others} other nodes`;
+  return `This sidecar still reaches ${others === hosts - 1 - missed.length ? all : pluralize(others, "other node")}.`;
 }
 
 function refusedHostsProblem(verdict: ClusterHealth): Problem {
@@ -287,7 +287,7 @@ function refusedHostsProblem(verdict: ClusterHealth): Problem {
 export function hostsText(hosts: readonly { node: string; zone?: string }[]): string {
   if (hosts.length <= 2) return hosts.map(({ node }) => node).join(" and ");
   const [zone, ...others] = new Set(hosts.map((host) => host.zone));
-  return `${hosts.length} hosts${zone === undefined || others.length > 0 ? "" : ` in ${zone}`}`;
+  return `${hosts.length} nodes${zone === undefined || others.length > 0 ? "" : ` in ${zone}`}`;
 }
 
 function workloadsText(

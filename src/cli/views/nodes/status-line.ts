@@ -71,16 +71,16 @@ function statementAtRest(verdict: ClusterHealth, nowMs: number): Statement {
   if (state === "over" && past[0] !== undefined) return statementOnEndedFault(past[0], nowMs);
   if (state === "nothing-measured")
     return hosts === 0 && aside["not-trusted"] > 0
-      ? { text: "No host is trusted.", proof: [], advice: [TRUST_LIST_ADVICE] }
+      ? { text: "No node is trusted.", proof: [], advice: [TRUST_LIST_ADVICE] }
       : {
           text: "No link is measured yet.",
-          proof: hosts === 1 ? ["There is one host with a sidecar."] : [],
-          advice: ["Start a sidecar on a second host."],
+          proof: hosts === 1 ? ["There is one node with a sidecar."] : [],
+          advice: ["Start a sidecar on a second node."],
         };
   const usual = hosts - known.length;
   return {
     text: measured === 1 ? "The only link is good." : `All ${measured} links are good.`,
-    proof: [usual < 2 ? undefined : `${usual} hosts reach each other as usual.`, lastFaultText(past, nowMs)],
+    proof: [usual < 2 ? undefined : `${usual} nodes reach each other as usual.`, lastFaultText(past, nowMs)],
     advice: [tested && adviceWhenGood(tested)],
   };
 }
@@ -129,7 +129,7 @@ function statementOnEndedFault(last: PastFault, nowMs: number): Statement {
 const HIGH_RTT_US = 20_000;
 
 function adviceWhenGood({ slowest, farNode }: LinkTestSummary): string {
-  const usual = "Something is slow? Loss and delay between these hosts are as usual";
+  const usual = "Something is slow? Loss and delay between these nodes are as usual";
   if (farNode !== undefined) return `${usual}, but ${farNode.node} is ${timeText(farNode.rttUs)} from the others.`;
   if (slowest === undefined || slowest.rttUs < HIGH_RTT_US) return `${usual}.`;
   return `${usual}, but ${slowest.from} and ${slowest.to} are ${timeText(slowest.rttUs)} apart.`;
@@ -225,7 +225,7 @@ function lastFaultText([last]: readonly PastFault[], nowMs: number): string | un
 }
 
 function acknowledgedFaultsText({ known }: ClusterHealth): string | undefined {
-  if (known.length > 2) return `${known.length} other hosts have a known trouble.`;
+  if (known.length > 2) return `${known.length} other nodes have a known trouble.`;
   return joinSentences(
     known.map(({ node, untilMs, what }) => {
       const [day = "", time = ""] = formatIsoTime(untilMs).split("T");
@@ -248,7 +248,7 @@ function excludedNodesText({ aside }: ClusterHealth): string | undefined {
   const counts = (Object.keys(EXCLUSION_PHRASES) as (keyof typeof EXCLUSION_PHRASES)[]).filter(
     (reason) => aside[reason] > 0,
   );
-  const texts = counts.map((reason) => `${pluralize(aside[reason], "host")} ${EXCLUSION_PHRASES[reason]}`);
+  const texts = counts.map((reason) => `${pluralize(aside[reason], "node")} ${EXCLUSION_PHRASES[reason]}`);
   return texts.length === 0 ? undefined : `Not counted: ${texts.join(", ")}.`;
 }
 

@@ -119,11 +119,11 @@ export function clusterNodeRefusalText({
   consulStatus = "",
 }: SidecarReport): string | undefined {
   const node = printable(name);
-  if (refusal === "itself") return `${node} is the host that sends the probes. Name another one.`;
+  if (refusal === "itself") return `${node} is the node that sends the probes. Name another one.`;
   if (refusal === "busy")
     return `The sidecar at ${at} sends probes for another user now. Try again when that has ended.`;
   if (node === "" || (refusal !== "no-sidecar" && refusal !== "not-trusted")) return undefined;
-  if (isDown(consulStatus)) return `${consulStatusText(node, consulStatus)} Check if the host is up.`;
+  if (isDown(consulStatus)) return `${consulStatusText(node, consulStatus)} Check if the node is up.`;
   if (refusal === "no-sidecar") return `No sidecar runs on ${node}. Start one there with \`hypercore sidecar\`.`;
   return `The sidecar at ${at} cannot use the record of ${node}. \`hypercore cluster list --node ${node}\` says why.`;
 }
@@ -138,7 +138,7 @@ function clusterNodeNoReplyText(
   const { node: name = "", consulStatus = "", isKnown = true, isGuest = false } = report;
   const node = printable(name);
   if (node === "" || (summary.sent === 0 && unreachable === undefined)) return undefined;
-  if (isDown(consulStatus)) return `${consulStatusText(node, consulStatus)} Check if the host is up.`;
+  if (isDown(consulStatus)) return `${consulStatusText(node, consulStatus)} Check if the node is up.`;
   if (unreachable === "ECONNREFUSED")
     return `No program uses UDP port ${port} on ${node} (${address}). Start the sidecar there.`;
   if (unreachable !== undefined) return undefined;
@@ -155,13 +155,13 @@ export function whySidecarDidNotProbe(
   host: string,
   { at, failure, refusal, node = "", port = 0 }: SidecarReport,
 ): string {
-  if (failure !== undefined) return `Only a sidecar can measure hosts of its cluster: ${failure}`;
+  if (failure !== undefined) return `Only a sidecar can measure nodes of its cluster: ${failure}`;
   if (refusal === "other-port" && port !== 0)
     return `The sidecar of ${printable(node)} answers probes at port ${port}.`;
   if (refusal === "not-ready")
     return `The sidecar at ${at} does not send probes: it has not joined the cluster yet, or its probing is off.`;
   if (refusal === "unknown-host")
-    return `${printable(host)} is not a host of this cluster. \`hypercore cluster list\` shows all.`;
+    return `${printable(host)} is not a node of this cluster. \`hypercore cluster list\` shows all.`;
   return `The sidecar at ${at} did not send the probes: ${printable(refusal ?? "it gave no reason")}.`;
 }
 
@@ -177,5 +177,5 @@ export function notesBeforeProbing({ node, consulStatus, isKnown }: ProbedHost):
 export function overLimitsText(host: string): string {
   const { count, intervalMs, sizeBytes } = ON_DEMAND_LIMITS;
   const limits = `-c ${count.max} or fewer, -i ${intervalMs.min}ms or longer, and --size ${sizeBytes.min} or more`;
-  return `${printable(host)} is a host of the cluster: use ${limits}`;
+  return `${printable(host)} is a node of the cluster: use ${limits}`;
 }

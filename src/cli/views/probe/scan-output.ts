@@ -92,7 +92,7 @@ export function scanText({ checks, result, target }: ScanDocument): string {
     ),
     "",
     {
-      passed: `All ${checks.length} tests from this host to ${target.node} passed.`,
+      passed: `All ${checks.length} tests from this node to ${target.node} passed.`,
       failed: `${pluralize(count("failed"), "test")} of ${checks.length} failed.`,
       incomplete: `No test failed, but ${count("not-tested")} of ${checks.length} could not run.`,
     }[result],
@@ -187,7 +187,7 @@ function packetSizeCheck(host: ProbedHost, { mtu, packetBytes, largePacketLossRa
   }
   if (packetBytes === undefined) return untested("too many small probes are lost, or the time ran out");
   if (packetBytes >= mtu) return passed(`${bytesText(packetBytes)} pass`);
-  const message = `no packet above ${bytesText(packetBytes)} passes, and the hosts' MTU is ${bytesText(mtu)}`;
+  const message = `no packet above ${bytesText(packetBytes)} passes, and the nodes' MTU is ${bytesText(mtu)}`;
   return failed(message, linkFaultAdvice("large-packets", host, { packetBytes }));
 }
 
@@ -208,7 +208,7 @@ function tcpCheck(host: ProbedHost, { tcp, tcpPort }: ScanFigures): CheckResult 
  * is at fault.
  */
 function linkFaultAdvice(kind: FindingKind, { node }: ProbedHost, figures: Partial<LinkIssue> = {}): string {
-  const ends = { from: { name: "this host", publicKey: "" }, to: { name: node, publicKey: "" } };
+  const ends = { from: { name: "this node", publicKey: "" }, to: { name: node, publicKey: "" } };
   const worst: LinkIssue = {
     kind,
     level: "bad",
@@ -219,5 +219,5 @@ function linkFaultAdvice(kind: FindingKind, { node }: ProbedHost, figures: Parti
     ...ends,
   };
   const advice = adviceText({ kind, level: "bad", scope: "link", nodes: [ends.from.name, node], links: 1, worst });
-  return advice.replace("between them", () => `between this host and ${node}`);
+  return advice.replace("between them", () => `between this node and ${node}`);
 }

@@ -30,10 +30,10 @@ export function pinChangeText(
     `${node} in ${datacenter}: expected key ${set}`,
     kv && `  KV: ${kv.change}${was(kv.before)}`,
     host === null
-      ? `  This host: ${stateDir.path} has no keys. If the sidecar uses another directory, add --state-dir.`
+      ? `  This node: ${stateDir.path} has no keys. If the sidecar uses another directory, add --state-dir.`
       : host.error !== null
-        ? `  This host: not changed. ${host.error} Then repeat the command with --only-here.`
-        : `  This host: changed in ${host.folder}${was(host.before)}. A running sidecar reads it within a second.`,
-    `  Other hosts: sidecars that know ${which} key show pin-conflict until you repeat this on their hosts with --only-here.${more}`,
+        ? `  This node: not changed. ${host.error} Then repeat the command with --only-here.`
+        : `  This node: changed in ${host.folder}${was(host.before)}. A running sidecar reads it within a second.`,
+    `  Other nodes: sidecars that know ${which} key show pin-conflict until you repeat this on their nodes with --only-here.${more}`,
   );
 }

@@ -133,7 +133,7 @@ function jobKey({ namespace, jobId }: JobName): string {
 }
 
 function noCapacityReason(obstacles: readonly string[]): string | undefined {
-  return obstacles.length === 0 ? undefined : `No host has room for another copy: ${obstacles.join(", ")}.`;
+  return obstacles.length === 0 ? undefined : `No node has room for another copy: ${obstacles.join(", ")}.`;
 }
 
 function toMovedLedgerAction(

@@ -28,7 +28,7 @@ export function reasonToStay(
   const others = all.filter(({ id, group, isLive }) => id !== allocation.id && group === allocation.group && isLive);
   const elsewhere = others.filter(({ clientId }) => clientId !== allocation.clientId && !avoided.has(clientId));
   if (elsewhere.filter(({ isHealthy }) => isHealthy).length < MIN_HEALTHY_ALLOCATIONS_ELSEWHERE)
-    return "Its group has fewer than two healthy copies on other hosts.";
+    return "Its group has fewer than two healthy copies on other nodes.";
   const isSettled = others.length + 1 === wanted.count && elsewhere.every(({ isHealthy }) => isHealthy);
   return isSettled ? undefined : "Its group is being deployed, or another copy is not healthy.";
 }

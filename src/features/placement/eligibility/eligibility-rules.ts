@@ -132,7 +132,7 @@ function reasonToStayEligible(
   limit: number,
 ): string | undefined {
   if (notes.filter(({ phase }) => phase !== "operator").length >= limit)
-    return `At most ${limit} of the hosts can be ineligible.`;
+    return `At most ${limit} of the nodes can be ineligible.`;
   return reasonPoolNeeds(client, notes, listed);
 }
 
@@ -225,7 +225,7 @@ function reasonToMakeEligible(
   if (isLongUnresponsive(host)) return "Its sidecar does not publish.";
   if (hasRecovered(host)) return "It has been good for five minutes.";
   if (host?.clientId !== undefined && host.clientId !== note.clientId) return "It has another Nomad client.";
-  if (isOverLimit) return "Too few other hosts take work.";
+  if (isOverLimit) return "Too few other nodes take work.";
   const client = clients.get(note.clientId);
   return client && reasonPoolNeeds(client, ledger.notes, listed);
 }
@@ -266,9 +266,9 @@ function verifiedClient(
   { clients, datacenter }: EligibilityInput,
 ): NomadClient | string {
   const client = clients.get(clientId);
-  if (client === undefined) return "Nomad does not show the client that the host names.";
+  if (client === undefined) return "Nomad does not show the client that the node names.";
   if (client.consulNode !== node || client.consulDatacenter !== datacenter)
-    return "The Nomad client that the host names does not run beside its Consul agent.";
+    return "The Nomad client that the node names does not run beside its Consul agent.";
   return client.isReady ? client : "Its Nomad client is not ready.";
 }
 

@@ -118,7 +118,7 @@ export function parseLedger(key: string, value: Uint8Array): Ledger {
   } catch (error) {
     const problem = error instanceof ShapeError ? error.message : "it is not JSON";
     throw new LedgerError(
-      `The Consul key ${key} is not valid: ${problem}. Delete it, and check \`nomad node status\` for ineligible hosts.`,
+      `The Consul key ${key} is not valid: ${problem}. Delete it, and check \`nomad node status\` for ineligible nodes.`,
     );
   }
 }

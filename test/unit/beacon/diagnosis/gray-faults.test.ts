@@ -38,7 +38,7 @@ const SENTENCES: Record<string, [string, RegExp, RegExp]> = {
   "the line between two halves loses 15 %": [
     "The line between (host-1, host-2 and 2 more) and (host-5, host-6 and 2 more) loses packets.",
     /16 of 28 links/,
-    /hosts are not at fault/,
+    /nodes are not at fault/,
   ],
 };
 
@@ -93,7 +93,7 @@ describe("clusterHealthOf: simulated healthy network", () => {
     for (const host of network.hosts.slice(0, 3)) host.stateFields.scanMtu = 9_000;
     expect(await levelsIn(network, 30)).toEqual(["good"]);
     expect(lineFor(network)).toMatchObject({
-      advice: "Something is slow? Loss and delay between these hosts are as usual.",
+      advice: "Something is slow? Loss and delay between these nodes are as usual.",
       basis: expect.stringMatching(
         /^Tested: loss above 0\.5 %, packets of 1,500 bytes, 32 paths, TCP\. Not tested: bandwidth, .*\. Slowest link: 0\.3 ms/,
       ),
@@ -140,7 +140,7 @@ describe("clusterHealthOf: simulated healthy network", () => {
     };
     expect(await levelsIn(network, 5)).toEqual(["good"]);
     expect(lineFor(network)).toMatchObject({
-      advice: "Something is slow? Loss and delay between these hosts are as usual.",
+      advice: "Something is slow? Loss and delay between these nodes are as usual.",
       basis: expect.stringContaining("Not tested on 3 links: large packets, paths, TCP."),
     });
   });

@@ -173,8 +173,8 @@ describe("statusLineOf", () => {
       "all good",
       { faults: all(wasSlow, "1-3", "2-3", "3-4", "3-5") },
       "All 10 links are good.",
-      "5 hosts reach each other as usual. The last fault ended yesterday at 06:46:20 UTC: node-3 was slow for 14 min.",
-      "Something is slow? Loss and delay between these hosts are as usual.",
+      "5 nodes reach each other as usual. The last fault ended yesterday at 06:46:20 UTC: node-3 was slow for 14 min.",
+      "Something is slow? Loss and delay between these nodes are as usual.",
     ],
     [
       "measuring",
@@ -187,7 +187,7 @@ describe("statusLineOf", () => {
       "one bad link",
       { faults: { "1-4": { what: "loss", lossRatio: 0.12, sinceMs: at("02:53:31") } } },
       "node-1 → node-4 loses packets.",
-      "12 % loss since 02:53:31 UTC. The other 9 links are good, also those of these two hosts.",
+      "12 % loss since 02:53:31 UTC. The other 9 links are good, also those of these two nodes.",
       "Look at the path between them: cables, switches, routes.",
     ],
     [
@@ -220,15 +220,15 @@ describe("statusLineOf", () => {
         nodes: { 2: { ...lost("03:04:20"), ...running("web") }, 3: lost("03:06:02") },
         silent: [noLeader("03:06:10")],
       },
-      "Two hosts and Consul do not answer.",
-      "node-2 since 03:04:20 UTC, node-3 since 03:06:02 UTC. Consul has had no leader since 03:06:10 UTC, and cannot say if they are down. This sidecar still reaches both other hosts. The other 3 links are good.",
-      "Look at these hosts first, then at Consul's servers. 1 workload ran there: web.",
+      "Two nodes and Consul do not answer.",
+      "node-2 since 03:04:20 UTC, node-3 since 03:06:02 UTC. Consul has had no leader since 03:06:10 UTC, and cannot say if they are down. This sidecar still reaches both other nodes. The other 3 links are good.",
+      "Look at these nodes first, then at Consul's servers. 1 workload ran there: web.",
     ],
     [
       "only Consul is silent",
       { silent: [noLeader("03:12:13")] },
       "Consul has no leader.",
-      "Since 03:12:13 UTC. This sidecar still reaches all 4 other hosts. Other values are up to 27 s old. All 10 links are good.",
+      "Since 03:12:13 UTC. This sidecar still reaches all 4 other nodes. Other values are up to 27 s old. All 10 links are good.",
       "Look at Consul's servers, and at the way to them (TCP 8300 by default).",
     ],
     [
@@ -261,9 +261,9 @@ describe("statusLineOf", () => {
       ),
       nodes: Object.fromEntries(zones.map((name, i) => [6 + i, zone(name)])),
     });
-    expect(lineFor(faultyCluster("eu-1", "eu-1", "eu-1")).suspect).toBe("3 hosts in eu-1 are slow.");
-    expect(lineFor(faultyCluster("eu-1", "eu-2", "eu-1")).suspect).toBe("3 hosts are slow.");
-    expect(lineFor(faultyCluster()).suspect).toBe("3 hosts are slow.");
+    expect(lineFor(faultyCluster("eu-1", "eu-1", "eu-1")).suspect).toBe("3 nodes in eu-1 are slow.");
+    expect(lineFor(faultyCluster("eu-1", "eu-2", "eu-1")).suspect).toBe("3 nodes are slow.");
+    expect(lineFor(faultyCluster()).suspect).toBe("3 nodes are slow.");
   });
 
   test("says that it is still measuring in a new cluster and after a node joins", () => {
@@ -305,7 +305,7 @@ describe("statusLineOf", () => {
     expect(lineFor({ ...inputs, nodes: [...inputs.nodes, ...others] })).toMatchObject({
       suspect: "All 6 links are good.",
       proof:
-        "4 hosts reach each other as usual. Not counted: 1 host left the cluster, 1 host in maintenance, 1 host without a sidecar, 1 host in other clusters, 1 host not trusted.",
+        "4 nodes reach each other as usual. Not counted: 1 node left the cluster, 1 node in maintenance, 1 node without a sidecar, 1 node in other clusters, 1 node not trusted.",
       look: "good",
     });
   });
@@ -327,8 +327,8 @@ describe("statusLineOf", () => {
   test("advises checking the local node if its sidecar reaches no other node", () => {
     const nodes = { 2: lost("03:12:00"), 3: lost("03:12:00"), 4: lost("03:12:01") };
     expect(lineFor({ hosts: 4, nodes, silent: [noLeader("03:12:02")] })).toMatchObject({
-      suspect: "Three hosts and Consul do not answer.",
-      advice: "No other host answers: look at node-1's own network first.",
+      suspect: "Three nodes and Consul do not answer.",
+      advice: "No other node answers: look at node-1's own network first.",
     });
   });
 
@@ -390,8 +390,8 @@ describe("statusLineOf: nodes that vanish", () => {
     const nodes = { 1: signed({ issuedAtMs: NOW_MS, otherFaults }), 2: gone, 3: gone, 4: gone, 5: gone };
     expect(verdictJson(clusterHealthOf(cluster({ nodes })), NOW_MS)).toMatchObject({
       state: "hosts-down",
-      suspect: "4 hosts are cut off from here.",
-      advice: "No other host answers: look at node-1's own network first.",
+      suspect: "4 nodes are cut off from here.",
+      advice: "No other node answers: look at node-1's own network first.",
     });
   });
 
@@ -399,7 +399,7 @@ describe("statusLineOf: nodes that vanish", () => {
     const nodes = { 1: lost("03:12:00"), 2: lost("03:12:00"), 3: lost("03:12:01") };
     expect(lineFor({ nodes, silent: [noLeader("03:12:02")] })).toMatchObject({
       proof: expect.stringMatching(/^They vanished together at 03:12:00 UTC, as in a partition\./),
-      advice: expect.stringMatching(/^Look at the network between this side and the 3 hosts/),
+      advice: expect.stringMatching(/^Look at the network between this side and the 3 nodes/),
     });
   });
 
@@ -442,7 +442,7 @@ describe("statusLineOf: a node that cannot read its peers", () => {
   });
 
   test("looks at Consul if one of its links is good", () => {
-    expect(lineFor(cutFromConsul(linksOf(4).slice(1))).advice).toMatch(/^Look at this host's Consul agent/);
+    expect(lineFor(cutFromConsul(linksOf(4).slice(1))).advice).toMatch(/^Look at this node's Consul agent/);
   });
 });
 
@@ -551,13 +551,13 @@ describe("statusLineOf: several faults", () => {
       "two nodes with different faults",
       { faults: { ...third, ...all(lossy, ...linksOf(5, 8)) } },
       ["node-5 loses packets.", "node-3 drops large packets."],
-      ["Look at node-5 first.", "of node-3, or lower the hosts' MTU to 1380"],
+      ["Look at node-5 first.", "of node-3, or lower the nodes' MTU to 1380"],
     ],
     [
       "two nodes with one kind of fault and different cures",
       { faults: { ...all(mtu(1_200), ...linksOf(5, 8)), ...third } },
       ["node-5 drops large packets.", "node-3 drops large packets."],
-      ["of node-5, or lower the hosts' MTU to 1200", "of node-3, or lower the hosts' MTU to 1380"],
+      ["of node-5, or lower the nodes' MTU to 1200", "of node-3, or lower the nodes' MTU to 1380"],
     ],
     [
       "a bad node and a degraded link",

@@ -18,7 +18,7 @@ describe("adviceText", () => {
 describe("linkIssueText", () => {
   test("explains a disputed link without figures", () => {
     expect(linkIssueText({ kind: "disputed", lossRatio: 0 })).toBe(
-      "its two hosts sign different things of the same packets",
+      "its two nodes sign different things of the same packets",
     );
   });
 });

@@ -363,7 +363,7 @@ describe("Registry.trustOf", () => {
     pins.replace([pinOf(b)]);
     expect(registry.trustOf("n1", 0)).toEqual({
       trust: "pin-conflict",
-      detail: `it has key ${hex(a.publicKey)}, and this host expects ${hex(b.publicKey)}`,
+      detail: `it has key ${hex(a.publicKey)}, and this node expects ${hex(b.publicKey)}`,
     });
   });
 

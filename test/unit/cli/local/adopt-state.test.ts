@@ -109,7 +109,7 @@ describe("moveState, if the target has a different key", () => {
     const [known, accepted] = [to, from].map((folder) => ({ ...pins[0]!, node: "n1", publicKey: keyOf(folder) }));
     writePins(from, [known!]);
     chownTree(from, MANUAL_RUN_UID);
-    expect(() => move(true)).toThrow(`The other hosts expect the key of ${to}`);
+    expect(() => move(true)).toThrow(`The other nodes expect the key of ${to}`);
     writePins(from, [known!, accepted!]);
     chownTree(from, MANUAL_RUN_UID);
     expect(move(true)).toBe(join(to, `replaced-${other}`));
@@ -219,7 +219,7 @@ describe("handOver and runWithHandover", () => {
     writePins(from, [{ ...pins[0]!, publicKey: keyOf(to) }]);
     chownTree(from, MANUAL_RUN_UID);
     prepareHandover(to, keyOf(from));
-    expect(() => handOver(from, to)).toThrow("The other hosts expect the key of");
+    expect(() => handOver(from, to)).toThrow("The other nodes expect the key of");
     expect(existsSync(join(from, IDENTITY_FILE))).toBe(true);
   });
 

@@ -252,7 +252,7 @@ describe("the output of the trust commands", () => {
       host: null,
     };
     expect(pinChangeText(change, { path: "/var/lib/x", hasState: false })).toMatch(
-      /expected key set to .* \(key ID .*\)\n {2}KV: replaced, was .*\n {2}This host: \/var\/lib\/x has no keys.*\n {2}Other hosts: /,
+      /expected key set to .* \(key ID .*\)\n {2}KV: replaced, was .*\n {2}This node: \/var\/lib\/x has no keys.*\n {2}Other nodes: /,
     );
     const gone = {
       ...change,
@@ -283,7 +283,7 @@ describe("the output of the trust commands", () => {
         },
         folder,
       );
-      expect(text).toMatch(/\n {2}KV: added\n {2}This host: not changed\. .*has mode 0644.*--only-here/);
+      expect(text).toMatch(/\n {2}KV: added\n {2}This node: not changed\. .*has mode 0644.*--only-here/);
     } finally {
       rmSync(path, { recursive: true });
     }

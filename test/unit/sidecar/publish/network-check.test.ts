@@ -30,7 +30,7 @@ describe("networkCheck", () => {
     ["known to be bad", { ...named(lossy(0.2)), isKnown: true }, "marked this as known"],
     ["at a bad link", { ...GOOD, troubles: [lossy(0.3)] }, "Bad link at 1970-01-01 00:00 UTC: b → a, 30 % loss."],
     ["good", GOOD, "No link is bad. Latency 0.4 ms, packet loss 0 %."],
-    ["not measured", undefined, "No link of this host is measured yet."],
+    ["not measured", undefined, "No link of this node is measured yet."],
   ])("passes for a host that is %s", (_, network, words) => {
     expect(networkCheck(network, beacon(400))).toMatchObject({
       status: "passing",

@@ -197,7 +197,7 @@ describe("linksOf: current values", () => {
       const ofDead = lines.filter((line) => line.includes("node-3"));
       expect(ofDead).toEqual([expect.stringContaining("no answer"), expect.stringContaining("no answer")]);
       const { proof, advice } = statusLineOf(verdict, NOW_MS);
-      expect(knownUntilMs === undefined ? advice : proof).toMatch(/^(Start node-3\.|2 hosts reach each other)/);
+      expect(knownUntilMs === undefined ? advice : proof).toMatch(/^(Start node-3\.|2 nodes reach each other)/);
     },
   );
 });

@@ -171,7 +171,7 @@ describe("linkTable", () => {
 });
 
 const LEGEND =
-  "median latency in ms, the worse of both hosts' measurements · ~ estimated · ! disputed · x no answer · ? not measured";
+  "median latency in ms, the worse of both nodes' measurements · ~ estimated · ! disputed · x no answer · ? not measured";
 
 describe("linkMatrix", () => {
   test("marks estimated, unanswered and unmeasured links", () => {

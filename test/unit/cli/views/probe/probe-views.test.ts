@@ -183,7 +183,7 @@ describe("diagnoseUnansweredRun", () => {
       "no-answer",
       "cluster list --node web-17",
     ],
-    ["the host itself", { ...REPORT, refusal: "itself" }, {}, "no-answer", "web-17 is the host that sends the probes."],
+    ["the node itself", { ...REPORT, refusal: "itself" }, {}, "no-answer", "web-17 is the node that sends the probes."],
     ["another user's run", { ...REPORT, refusal: "busy" }, {}, "no-answer", "for another user now"],
     [
       "another port than the sidecar's",
@@ -204,7 +204,7 @@ describe("diagnoseUnansweredRun", () => {
       { at: SIDECAR_ADDRESS, refusal: "unknown-host" },
       {},
       "no-answer",
-      "far.example is not a host of this cluster.",
+      "far.example is not a node of this cluster.",
     ],
     [
       "a reason of a later release",
@@ -218,7 +218,7 @@ describe("diagnoseUnansweredRun", () => {
       { at: SIDECAR_ADDRESS, failure: "no sidecar answers" },
       {},
       "no-answer",
-      "hosts of its cluster: no sidecar answers",
+      "nodes of its cluster: no sidecar answers",
     ],
     [
       "an older sidecar here",

@@ -161,7 +161,7 @@ describe("EligibilityKeeper: limit on ineligible nodes", () => {
     await model.pass(25);
     expect(model.ineligible).toEqual([3]);
     await model.pass(15);
-    expect((await model.ledger()).actions.at(-1)?.reason).toBe("Too few other hosts take work.");
+    expect((await model.ledger()).actions.at(-1)?.reason).toBe("Too few other nodes take work.");
     expect(model.ineligible).toEqual([]);
   });
 });

@@ -112,8 +112,8 @@ describe("scanNow", () => {
     ["a good link", {}, "ok ok ok ok ok ok", "This scan sees a loss of"],
     ["0.2 % loss", { drops: (_, random) => random() < 0.002 }, "ok ok ok ok ok ok", "All 6 tests"],
     ["1.5 % loss", { drops: everyNth(67) }, "ok -- ok ok ok ok", "which can be chance"],
-    ["5 % loss", { drops: (_, random) => random() < 0.05 }, "ok FAIL ok ok ok ok", "path between this host and web-17"],
-    ["an MTU of 1400", { drops: above(1_400) }, "ok ok ok ok FAIL ok", "lower the hosts' MTU to 1400."],
+    ["5 % loss", { drops: (_, random) => random() < 0.05 }, "ok FAIL ok ok ok ok", "path between this node and web-17"],
+    ["an MTU of 1400", { drops: above(1_400) }, "ok ok ok ok FAIL ok", "lower the nodes' MTU to 1400."],
     ["jumbo frames behind an MTU of 576", { drops: above(576), mtu: 9_000 }, "ok ok ok ok FAIL ok", "above 576 bytes"],
     ["one dead path of four", { drops: ({ flow }) => flow % 4 === 1 }, "ok FAIL ok FAIL ok ok", "% of the flows fail"],
     ["one dead path of eight", { drops: ({ flow }) => flow % 8 === 1 }, "ok FAIL ok FAIL ok ok", "bond"],
@@ -189,7 +189,7 @@ describe("scanRefusal", () => {
     ["scans-off", `The sidecar at ${AT} runs with --probe-scans off.`],
     ["peer-takes-no-scans", "web-17 takes no scans"],
     ["no-sidecar", "No sidecar runs on web-17."],
-    ["unknown-host", "web-17 is not a host of this cluster."],
+    ["unknown-host", "web-17 is not a node of this cluster."],
   ])("explains %s", (refusal, words) => {
     expect(scanRefusalText("web-17", { at: AT, refusal, ...HOST })).toContain(words);
   });

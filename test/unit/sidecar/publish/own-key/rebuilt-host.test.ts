@@ -65,7 +65,7 @@ describe("TrustPolicy with a reinstalled node", () => {
 
   test.each([
     [[keyHex(OPERATOR)], `\`hypercore trust allow n1=${keyHex(2)}\``],
-    [[], `\`sudo hypercore trust pin n1 ${keyHex(2)} --replace\` on each host`],
+    [[], `\`sudo hypercore trust pin n1 ${keyHex(2)} --replace\` on each node`],
   ])("rejects the new key until it is approved, and names the command that approves it", (operators, command) => {
     expect(reader(operators).admits(2)).toMatchObject({
       detail: expect.stringMatching(new RegExp(`${command.replaceAll(/[$`]/g, ".")}$`)) as string,

@@ -35,7 +35,7 @@ function numberColumn({
 const stateText = (node: PageNode): [string, boolean] =>
   cluster.value === undefined ? ["", false] : hostStateText(node, cluster.value.verdict);
 const COLUMNS: readonly Column[] = [
-  { name: "host", value: ({ name }) => name, text: ({ name }) => name, widthRem: 5 },
+  { name: "node", value: ({ name }) => name, text: ({ name }) => name, widthRem: 5 },
   {
     name: "state",
     value: (node) => `${stateText(node)[1] ? 0 : 1} ${node.name}`,
@@ -84,7 +84,7 @@ const filter = signal("");
 const ROWS_PER_PAGE = 50;
 const maxRows = signal(ROWS_PER_PAGE);
 
-export function Hosts() {
+export function Nodes() {
   const { by, isDown } = sortOrder.value;
   const { nodes: all = [] } = cluster.value ?? {};
   const words = filter.value.toLowerCase().split(/\s+/);
@@ -104,7 +104,7 @@ export function Hosts() {
       <input
         type="search"
         placeholder="Filter: docker down eu-1"
-        aria-label="Filter hosts"
+        aria-label="Filter nodes"
         value={filter.value}
         onInput={({ currentTarget }) => (filter.value = currentTarget.value)}
       />
@@ -140,7 +140,7 @@ export function Hosts() {
                     key={name}
                     class={isNumber === true ? "number" : name === "state" && stateText(node)[1] ? "bad" : ""}
                   >
-                    {name === "host" ? (
+                    {name === "node" ? (
                       <button onClick={() => openDetails({ node: node.name })}>{node.name}</button>
                     ) : (
                       text(node)
@@ -152,7 +152,7 @@ export function Hosts() {
           </tbody>
         </table>
       </div>
-      {nodes.length === 0 && <p class="quiet">No host matches.</p>}
+      {nodes.length === 0 && <p class="quiet">No node matches.</p>}
       {nodes.length > maxRows.value && (
         <button onClick={() => (maxRows.value += ROWS_PER_PAGE)}>
           {(nodes.length - maxRows.value).toLocaleString("en")} more
