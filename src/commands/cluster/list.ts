@@ -5,12 +5,14 @@ import { toPlacementSource } from "../../cli/sources/placement-source.js";
 import { listDocument } from "../../cli/views/nodes/list-document.js";
 import { nodeList } from "../../cli/views/nodes/node-list.js";
 import { type NotRunningWorkloads, workloadListing } from "../../cli/views/nodes/workload-listing.js";
+import { EligibilityActions } from "../../cli/views/work/eligibility-actions.js";
 
 export default class ClusterList extends ReadingCommand {
   static override summary = "List the nodes and their workloads.";
   static override description =
     "Workloads that have failed, were lost with their node, or are waiting to start are listed last, with the reason. " +
-    "If a node is not trusted or does not run Nomad, its workloads are unknown.\n\n" +
+    "If a node is not trusted or does not run Nomad, its workloads are unknown. " +
+    "With --nomad-eligibility, the list ends with the placement leader and the nodes that it holds ineligible.\n\n" +
     `${FILTER_HELP} An unknown value matches only the filter FIELD=unknown.`;
   static override examples = this.examplesWith("", "node-1 --json", "--filter 'workloads>=1' --consul");
   static override args = nodesArgument.args;
@@ -19,19 +21,22 @@ export default class ClusterList extends ReadingCommand {
   async run() {
     const { flags } = await this.parse(ClusterList);
     let notRunning: NotRunningWorkloads;
+    const nomad = new EligibilityActions();
+    const withNomad = (text: string) => [text, nomad.lines().join("\n")].filter(Boolean).join("\n\n");
     return this.readAndPrint(flags, {
       readAlongside: async (source, signal) => {
         const placement = await toPlacementSource(source);
-        notRunning = await placement.workloads(undefined, signal).catch((error: unknown) => {
+        const failing = placement.workloads(undefined, signal).catch((error: unknown) => {
           if (error instanceof Error && error.name === "ApiError") return error.message;
           throw error;
         });
+        [notRunning] = await Promise.all([failing, nomad.read(placement.stored)]);
       },
       text: rendererForFormat(flags.format, {
-        table: (nodes, options) => nodeList(nodes, options, Date.now(), notRunning),
-        listing: (nodes) => workloadListing(nodes, Date.now(), notRunning),
+        table: (nodes, options) => withNomad(nodeList(nodes, options, Date.now(), notRunning)),
+        listing: (nodes) => [workloadListing(nodes, Date.now(), notRunning), ...nomad.lines()].join("\n"),
       }),
-      document: (nodes, silent) => listDocument(nodes, silent, notRunning),
+      document: (nodes, silent) => ({ ...listDocument(nodes, silent, notRunning), nomad: nomad.status }),
     });
   }
 }

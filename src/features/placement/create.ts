@@ -121,7 +121,7 @@ function createLeaderLoops(
 ): Loops {
   const { clock, logger, random } = runtime;
   const { consul, consulHealth, leftOut } = agents;
-  const lock = new LeaderLock({ consul, clock, self });
+  const lock = new LeaderLock({ consul, clock, self, eligibility: settings.eligibility });
   const leader = new PlacementLeader({
     nomad,
     consul,

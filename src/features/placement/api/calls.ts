@@ -14,7 +14,7 @@ import { type PolicyQueries, PolicyQueryError } from "../choose/policy-queries.j
 import { PlacementError } from "../placement-error.js";
 import { checkJsonFields } from "../spawn-order.js";
 import type { Workloads } from "../workloads.js";
-import { pageRoutes } from "./page-routes.js";
+import { nomadRoute, pageRoutes } from "./page-routes.js";
 import { grpcStatusOf, PLACEMENT_STATUS } from "./placement-status.js";
 import { policyCalls, type PolicyService } from "./policy-calls.js";
 import { policyQueryEvent } from "./policy-query-event.js";
@@ -48,7 +48,7 @@ export function policyApi(service: PolicyService, queries: PolicyQueries): Featu
   return {
     services: [grpcService(PoliciesDefinition, policyCalls(service))],
     events: [policyQueryEvent(queries)],
-    routes: pageRoutes(service),
+    routes: { ...pageRoutes(service), ...nomadRoute(service.stored) },
     statusOf: grpcStatusOfError,
   };
 }

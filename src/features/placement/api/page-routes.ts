@@ -17,6 +17,7 @@ import { reasonsRankedLower, describeMoveConditions, whyChosen } from "../../../
 import { problemText } from "../../../policy/wording.js";
 import { referencedServiceNames } from "../choose/service-nodes.js";
 import type { StoredRecords } from "../choose/stored-records.js";
+import { nomadReportOf } from "../eligibility/nomad-status.js";
 
 export interface PageRouteDeps {
   stored: Pick<StoredRecords, "decision">;
@@ -28,6 +29,16 @@ export function pageRoutes(deps: PageRouteDeps): Routes {
     "/page/why": { methods: READ_METHODS, read: (context, request) => explainPlacement(deps, context, request) },
     "/page/rank": { methods: ["POST"], read: (context, request) => rankNodes(deps, context, request) },
   };
+}
+
+/** Serves what --nomad-eligibility does, and its actions with the newest first. */
+export function nomadRoute(stored: Pick<StoredRecords, "eligibility">): Routes {
+  const read = async ({ page }: RouteContext, { signal }: HttpRequest): Promise<HttpResponse> => {
+    if (page === undefined) return WEB_UI_NOT_FOUND;
+    const { status, actions } = nomadReportOf(await stored.eligibility({ signal }));
+    return jsonResponse(200, { ...status, actions: actions.reverse() });
+  };
+  return { "/page/nomad": { methods: READ_METHODS, read } };
 }
 
 /** Handles `?decision=ID&node=node-1`: explains why the workload is on that node, and what would move it. */

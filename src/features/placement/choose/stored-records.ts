@@ -9,6 +9,7 @@ import { MAX_STORED_POLICY_BYTES, policyBytesKey, policyNameKey } from "../../..
 import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
 import { rejectIfFilteredByAcl } from "../../../agents/consul/complete-read.js";
 import { isLedgerKey, LEDGERS_PREFIX } from "../eligibility/ledger.js";
+import { isLeaderLockKey } from "../move/leader-lock.js";
 import { Semaphore } from "../../../runtime/semaphore.js";
 
 export interface StoredDocument {
@@ -29,8 +30,8 @@ export interface StoredRecords {
   /** Returns the matching traffic reports, each named by its KV key. */
   usage(query: UsageQuery, options?: ReadOptions): Promise<StoredDocument[]>;
   /**
-   * Returns the unsigned KV document that records which Nomad clients --nomad-eligibility has made ineligible. The list
-   * is empty if there is no such document.
+   * Returns the unsigned KV document that records which Nomad clients --nomad-eligibility has made ineligible, and the
+   * leader lock while it is held. The list is empty if there is neither.
    */
   eligibility(options?: ReadOptions): Promise<StoredDocument[]>;
 }
@@ -57,7 +58,9 @@ export function storedRecordsInConsul(
           "kv.list",
           `key:read below "${prefix}"`,
         );
-        return value.map((entry) => ({ name: entry.key, value: entry.value }));
+        // The lock's key keeps the last leader's name after its session has ended.
+        const current = value.filter(({ key, session }) => session !== undefined || !isLeaderLockKey(key));
+        return current.map((entry) => ({ name: entry.key, value: entry.value }));
       },
       signal,
     );
@@ -83,7 +86,7 @@ export function storedRecordsInConsul(
       };
       return list(USAGE_PREFIX, options, JSON.stringify(query), isWanted);
     },
-    eligibility: (options) => list(LEDGERS_PREFIX, options, "", isLedgerKey),
+    eligibility: (options) => list(LEDGERS_PREFIX, options, "", (key) => isLedgerKey(key) || isLeaderLockKey(key)),
     policies: (options) => listByName(POLICY_NAMES_PREFIX, options),
   };
 }

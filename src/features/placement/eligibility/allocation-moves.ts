@@ -35,8 +35,15 @@ export class AllocationMoves {
   readonly #nextCheckAtMsByJob = new Map<string, number>();
   /** A dry run reports each allocation only once, so it keeps their IDs here. */
   readonly #reportedInDryRun = new Set<string>();
+  /** The map has the allocations that could not move at each job's last check. */
+  readonly #staysByJob = new Map<string, { node: string; reason: string }[]>();
 
   constructor(private readonly deps: AllocationMovesDeps) {}
+
+  /** Returns why allocations stay on the nodes that the last call of findNextMove() was given. */
+  stays(): { node: string; reason: string }[] {
+    return [...this.#staysByJob.values()].flat();
+  }
 
   /**
    * Checks the progress of an allocation's move, and returns what to record in KV. Rejects with NomadError, but only
@@ -75,10 +82,18 @@ export class AllocationMoves {
     if (notes.length === 0) {
       this.#nextCheckAtMsByJob.clear();
       this.#reportedInDryRun.clear();
+      this.#staysByJob.clear();
       return {};
     }
     const dueAtMs = (name: JobName) => this.#nextCheckAtMsByJob.get(jobKey(name)) ?? Number.MIN_SAFE_INTEGER;
-    const due = (await nomad.movableJobs({ signal })).filter((name) => dueAtMs(name) <= clock.monoMs());
+    const movable = await nomad.movableJobs({ signal });
+    const keys = new Set(movable.map(jobKey));
+    for (const [key, stays] of this.#staysByJob)
+      this.#staysByJob.set(
+        key,
+        keys.has(key) ? stays.filter((stay) => notes.some(({ node }) => node === stay.node)) : [],
+      );
+    const due = movable.filter((name) => dueAtMs(name) <= clock.monoMs());
     // The job that has waited longest goes first, so that jobs whose calls fail cannot take every turn.
     for (const name of due.sort((a, b) => dueAtMs(a) - dueAtMs(b))) {
       try {
@@ -107,6 +122,8 @@ export class AllocationMoves {
   ) {
     const { nomad, clock, onStay } = this.deps;
     const all = await nomad.allocations(name, { signal });
+    const stays: { node: string; reason: string }[] = [];
+    this.#staysByJob.set(jobKey(name), stays);
     for (const allocation of all.filter(({ id, isLive }) => isLive && !this.#reportedInDryRun.has(id))) {
       const { id, group } = allocation;
       const note = notes.find(({ clientId }) => clientId === allocation.clientId);
@@ -117,6 +134,7 @@ export class AllocationMoves {
         noCapacityReason(await nomad.planExtraCopy(job, group, { signal }));
       if (reason !== undefined) {
         onStay({ node: note.node, job: name.jobId, allocation: id, reason });
+        stays.push({ node: note.node, reason: `${allocationText({ ...name, group, allocationId: id })} ${reason}` });
         continue;
       }
       const move = { node: note.node, ...name, group, allocationId: id, atMs: clock.nowMs(), isStopped: false };
@@ -136,11 +154,11 @@ function noCapacityReason(obstacles: readonly string[]): string | undefined {
   return obstacles.length === 0 ? undefined : `No node has room for another copy: ${obstacles.join(", ")}.`;
 }
 
-function toMovedLedgerAction(
-  { node, namespace, jobId, group, allocationId, atMs }: AllocationMove,
-  isDryRun: boolean,
-): LedgerAction {
+function toMovedLedgerAction(move: AllocationMove, isDryRun: boolean): LedgerAction {
+  return { atMs: move.atMs, node: move.node, what: "moved", reason: allocationText(move), isDryRun };
+}
+
+function allocationText({ namespace, jobId, group, allocationId }: JobName & { group: string; allocationId: string }) {
   const job = namespace === "default" ? jobId : `${namespace}/${jobId}`;
-  const reason = `Allocation ${allocationId.slice(0, 8)} of job ${job}, group ${group}.`;
-  return { atMs, node, what: "moved", reason, isDryRun };
+  return `Allocation ${allocationId.slice(0, 8)} of job ${job}, group ${group}.`;
 }

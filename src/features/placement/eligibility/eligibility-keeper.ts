@@ -23,6 +23,7 @@ import {
   ledgerKey,
   readLedger,
   appendToHistory,
+  withRefusals,
 } from "./ledger.js";
 
 export interface EligibilityKeeperDeps {
@@ -74,6 +75,8 @@ export class EligibilityKeeper {
   #nextRoundDelayMs = ROUND_INTERVAL_MS;
   /** Nomad refused this call about a client in the current round. It is reported when the round ends. */
   #refusal: NomadError | undefined;
+  /** These bad nodes stayed eligible in the current round. */
+  #skipped: readonly { node: string; reason: string }[] = [];
   readonly #loggedWarnings = new Set<string>();
   readonly #moves: AllocationMoves;
 
@@ -111,6 +114,7 @@ export class EligibilityKeeper {
     const datacenter = leads();
     this.#nextRoundDelayMs = ROUND_INTERVAL_MS;
     this.#refusal = undefined;
+    this.#skipped = [];
     if (datacenter === undefined) {
       this.#conditions = NO_CONDITIONS;
       this.#ledgerState = "unknown";
@@ -128,7 +132,19 @@ export class EligibilityKeeper {
       this.#conditions = addObservation(before, await conditions(), inLedger, clock.monoMs());
       if (this.#conditions.state !== "fresh") return;
     }
-    if (!(await this.#reconcileClients(mode, stored, signal))) await this.#reconcileAllocations(mode, stored, signal);
+    if ((await this.#reconcileClients(mode, stored, signal)) || mode === "stopping") return;
+    if (!(await this.#reconcileAllocations(mode, stored, signal))) await this.#recordRefusals(mode, stored, signal);
+  }
+
+  /** Stores what the leader declines to do, so that every node can show it. It writes only if that has changed. */
+  async #recordRefusals(mode: EligibilityMode, stored: StoredLedger, signal: AbortSignal): Promise<void> {
+    const atMs = this.deps.clock.nowMs();
+    const present = [
+      ...this.#skipped.map((one) => ({ what: "stays-eligible", ...one })),
+      ...this.#moves.stays().map((one) => ({ what: "stays", ...one })),
+    ].map(({ node, what, reason }) => ({ atMs, node, what, reason, isDryRun: mode === "dry-run" }));
+    const ledger = withRefusals(stored.ledger, present, atMs);
+    if (encodeLedger(ledger) !== encodeLedger(stored.ledger)) await this.#writeLedger(mode, stored, ledger, [], signal);
   }
 
   /** Changes the eligibility of Nomad clients as the rules decide. Returns true if `stored` is out of date. */
@@ -149,6 +165,7 @@ export class EligibilityKeeper {
       if (client !== undefined) clients.set(id, client);
     });
     const { notes, actions, calls, skipped } = decideEligibility({ ...known, listed, clients, nowMs: clock.nowMs() });
+    this.#skipped = skipped;
     for (const fields of skipped) this.#warnOnce(fields, "a bad host stays eligible in Nomad");
     const ledger = appendToHistory({ ...stored.ledger, notes }, actions);
     const isChanged = encodeLedger(ledger) !== encodeLedger(stored.ledger);
@@ -171,17 +188,19 @@ export class EligibilityKeeper {
     }
   }
 
-  async #reconcileAllocations(mode: EligibilityMode, stored: StoredLedger, signal: AbortSignal): Promise<void> {
-    if (mode === "stopping") return;
+  /** Moves allocations off ineligible nodes, one step in each round. Returns true if `stored` is out of date. */
+  async #reconcileAllocations(mode: EligibilityMode, stored: StoredLedger, signal: AbortSignal): Promise<boolean> {
     const { move, actions = [], shouldStop } = await this.#nextAllocationMoveStep(mode, stored.ledger, signal);
     const ledger = appendToHistory({ ...stored.ledger, move }, actions);
-    if (encodeLedger(ledger) === encodeLedger(stored.ledger)) return;
-    if (!(await this.#writeLedger(mode, stored, ledger, actions, signal)) || move === undefined || !shouldStop) return;
+    if (encodeLedger(ledger) === encodeLedger(stored.ledger)) return false;
+    if (!(await this.#writeLedger(mode, stored, ledger, actions, signal)) || move === undefined || !shouldStop)
+      return true;
     await this.deps.nomad.stopAllocation(move.namespace, move.allocationId, { signal }).catch((error: unknown) => {
       this.#moves.postpone(move, 5 * CALL_LOST_AFTER_MS);
       throw error;
     });
     this.#nextRoundDelayMs = CONFIRM_DELAY_MS;
+    return true;
   }
 
   async #nextAllocationMoveStep(

@@ -64,16 +64,26 @@ export interface LedgerAction {
   isDryRun: boolean;
 }
 
+/** The leader declines to make a bad node ineligible (`stays-eligible`), or to move an allocation off it (`stays`). */
+export interface Refusal extends LedgerAction {
+  /** The field is absent while the reason holds. */
+  untilMs?: number;
+}
+
 export interface Ledger {
   notes: readonly LedgerEntry[];
   move?: AllocationMove | undefined;
   /** The oldest action comes first. */
   actions: readonly LedgerAction[];
+  /** Refusals have their own list, so that many of them cannot push the actions out. */
+  refusals?: readonly Refusal[] | undefined;
 }
 
 /** A call to Nomad that shows no effect after this time is assumed to be lost. */
 export const CALL_LOST_AFTER_MS = 60_000;
 const MAX_HISTORY_ACTIONS = 200;
+/** The ledger keeps this many present refusals, and as many past ones. */
+const MAX_REFUSALS = 50;
 const LEDGER_VERSION = 1;
 
 export class LedgerError extends Error {
@@ -95,6 +105,24 @@ export function isLedgerKey(key: string): boolean {
 
 export function appendToHistory(ledger: Ledger, actions: readonly LedgerAction[]): Ledger {
   return { ...ledger, actions: [...ledger.actions, ...actions].slice(-MAX_HISTORY_ACTIONS) };
+}
+
+/** Ends the ledger's refusals that are not among the `present` ones, and adds those that are new. */
+export function withRefusals(ledger: Ledger, present: readonly LedgerAction[], nowMs: number): Ledger {
+  const keyOf = ({ node, what, reason, isDryRun }: LedgerAction) => JSON.stringify([node, what, reason, isDryRun]);
+  const added = new Map(present.map((one) => [keyOf(one), one]));
+  const known = (ledger.refusals ?? []).map((one) =>
+    one.untilMs !== undefined || added.delete(keyOf(one)) ? one : { ...one, untilMs: nowMs },
+  );
+  const ended = known.filter(({ untilMs }) => untilMs !== undefined).slice(-MAX_REFUSALS);
+  const lasting = [...known.filter(({ untilMs }) => untilMs === undefined), ...added.values()].slice(0, MAX_REFUSALS);
+  return ended.length + lasting.length === 0 ? ledger : { ...ledger, refusals: [...ended, ...lasting] };
+}
+
+/** Returns what the leader did and what it declined to do, the oldest first. */
+export function actionsOf({ actions, refusals = [] }: Ledger): LedgerAction[] {
+  const declined = refusals.map(({ atMs, node, what, reason, isDryRun }) => ({ atMs, node, what, reason, isDryRun }));
+  return [...actions, ...declined].sort((a, b) => a.atMs - b.atMs);
 }
 
 /**
@@ -123,8 +151,8 @@ export function parseLedger(key: string, value: Uint8Array): Ledger {
   }
 }
 
-export function encodeLedger({ notes, move, actions }: Ledger): string {
-  return JSON.stringify({ version: LEDGER_VERSION, notes, move, actions });
+export function encodeLedger({ notes, move, actions, refusals }: Ledger): string {
+  return JSON.stringify({ version: LEDGER_VERSION, notes, move, actions, refusals });
 }
 
 function decodeLedger(value: unknown): Ledger {
@@ -133,14 +161,24 @@ function decodeLedger(value: unknown): Ledger {
   return {
     notes: readObjects(ledger, "notes").map(decodeEntry),
     move: ledger["move"] === undefined ? undefined : decodeMove(asObject(ledger["move"], "move")),
-    actions: readObjects(ledger, "actions").map((action) => ({
-      atMs: readCount(action, "atMs"),
-      node: readText(action, "node"),
-      what: readText(action, "what"),
-      reason: readString(action, "reason"),
-      isDryRun: action["isDryRun"] === true,
-    })),
+    actions: readObjects(ledger, "actions").map(decodeAction),
+    refusals: ledger["refusals"] === undefined ? undefined : readObjects(ledger, "refusals").map(decodeRefusal),
   };
+}
+
+function decodeAction(action: JsonObject): LedgerAction {
+  return {
+    atMs: readCount(action, "atMs"),
+    node: readText(action, "node"),
+    what: readText(action, "what"),
+    reason: readString(action, "reason"),
+    isDryRun: action["isDryRun"] === true,
+  };
+}
+
+function decodeRefusal(refusal: JsonObject): Refusal {
+  const action = decodeAction(refusal);
+  return refusal["untilMs"] === undefined ? action : { ...action, untilMs: readCount(refusal, "untilMs") };
 }
 
 function decodeEntry(note: JsonObject): LedgerEntry {

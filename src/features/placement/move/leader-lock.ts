@@ -24,6 +24,21 @@ function leaderLockKey(datacenter: string): string {
   return `${placementPrefix(datacenter)}mover`;
 }
 
+export function isLeaderLockKey(key: string): boolean {
+  return key === leaderLockKey(key.split("/").at(-2) ?? "");
+}
+
+/** Reads the leader's node and its --nomad-eligibility from the value of a lock that is held. */
+export function parseLeaderLock(value: Uint8Array): { node: string; mode?: "on" | "dry-run" } | undefined {
+  try {
+    const { node, eligibility: mode } = JSON.parse(Buffer.from(value).toString("utf8")) as Record<string, unknown>;
+    if (typeof node !== "string") return undefined;
+    return mode === "on" || mode === "dry-run" ? { node, mode } : { node };
+  } catch {
+    return undefined;
+  }
+}
+
 /**
  * Reads from the leader lock why workloads cannot move, by job ID. The map is empty if there is no leader, or if this
  * sidecar may not read the lock.
@@ -57,6 +72,8 @@ export interface LeaderLockDeps {
   consul: Pick<ConsulConnection, "kvGet" | "createSession" | "renewSession" | "destroySession" | "acquireLock">;
   clock: Pick<Clock, "monoMs">;
   self: Pick<Self, "nodeRef">;
+  /** The lock's value shows this sidecar's --nomad-eligibility to the other nodes. */
+  eligibility?: string;
 }
 
 export class LeaderLock {
@@ -92,7 +109,7 @@ export class LeaderLock {
     if (this.#session === undefined || clock.monoMs() - this.#session.renewedAtMs > RENEW_INTERVAL_MS)
       await this.stillHeld(signal);
     if (this.#state.role !== "leader" && this.#session !== undefined) {
-      const value = JSON.stringify({ node: nodeRef.node, withoutNode: [] });
+      const value = JSON.stringify({ node: nodeRef.node, eligibility: this.deps.eligibility, withoutNode: [] });
       if (await consul.acquireLock(key, this.#session.id, value, { signal })) this.#state = { role: "leader", value };
     }
     return this.#state.role === "leader";
@@ -108,6 +125,7 @@ export class LeaderLock {
     if (state.role !== "leader" || this.#session === undefined || nodeRef === undefined) return;
     const value = JSON.stringify({
       node: nodeRef.node,
+      eligibility: this.deps.eligibility,
       withoutNode: [...withoutNode]
         .slice(0, MAX_PUBLISHED_BLOCKED_JOBS)
         .map(([job, reason]) => [job, reason.slice(0, MAX_REASON_LENGTH)]),
