@@ -37,7 +37,7 @@ const STATES: Record<string, [shown: ShownCluster, says: string]> = {
   measuring: [{ hosts: 5, sent: 9 }, "Still measuring: 0 of 10 links are known."],
   "one bad link": [
     { hosts: 5, faultOf: (a, b) => (a + b === 5 && a * b === 4 ? LOSSY : undefined) },
-    "node-1 → node-4 loses packets.",
+    "node-1 ↔ node-4 loses packets.",
   ],
   "a degraded host": [{ hosts: 5, faultOf: ofHost(3, SLIGHT) }, "node-3 loses packets."],
   "all good, with what was tested and a fault of the night": [

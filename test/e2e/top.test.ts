@@ -48,9 +48,9 @@ testUnless(missing("tmux"))(
     await press("l");
     await eventually(async () => expect(await screen()).toMatch(/^NODE +PEER +P50/m));
     await press("n", "Down", "Enter");
-    await eventually(async () => expect(await screen()).toContain("IBRL Cluster Metrics:"));
+    await eventually(async () => expect(await screen()).toContain("Packet Loss:"));
     await press("Escape"); // A key sent right after Escape would be read as part of an escape sequence.
-    await eventually(async () => expect(await screen()).not.toContain("IBRL Cluster Metrics:"));
+    await eventually(async () => expect(await screen()).not.toContain("Packet Loss:"));
     await press("/", "node-3", "Enter");
     await eventually(async () => expect(await screen()).not.toMatch(/^node-1 /m));
     await press("q");

@@ -21,8 +21,10 @@ export interface LinkIssue extends Omit<LinkFault, "what" | "sinceMs"> {
   /** `from` and `to` give the direction with more loss. If that is unknown, `from` is a node that probes the link. */
   from: LinkNode;
   to: LinkNode;
-  /** The ratio is between 0 and 1. */
+  /** This is the round-trip loss, between 0 and 1. */
   lossRatio: number;
+  /** This is the loss from `from` to `to`. The field is present only if the way back clearly loses next to nothing. */
+  oneWayLossRatio?: number;
   /** The fault began at this time, in Unix milliseconds. The field is absent if neither end signed a start. */
   sinceMs?: number;
   /** The list names the ends that signed this fault or one that it explains, each with the level that it signed. */
@@ -143,13 +145,25 @@ function activeFaults(
  */
 function withCurrentValues(
   fault: ReportedFault,
-  { rtt, lossRatio = 0 }: LinkView,
-): ReportedFault & { lossRatio: number } {
+  link: LinkView,
+): ReportedFault & Pick<LinkIssue, "lossRatio" | "oneWayLossRatio"> {
+  const { rtt, lossRatio = 0 } = link;
   const issue = { lossRatio, ...(rtt && { rttUs: rtt.p50Us }), ...fault };
   if (fault.untilMs !== undefined || lossRatio === 1) return issue;
   if (fault.kind === "slow" && rtt !== undefined && rtt.p50Us > (fault.usualUs ?? 0)) issue.rttUs = rtt.p50Us;
   if (fault.kind === "loss" && lossRatio > 0) issue.lossRatio = lossRatio;
-  return issue;
+  const oneWayLossRatio = fault.kind === "loss" ? oneWayLossOf(link) : undefined;
+  return oneWayLossRatio === undefined ? issue : { ...issue, oneWayLossRatio };
+}
+
+/** Even loss takes this many probes in the same direction in fewer than 1 of 100 cases. */
+const MIN_LOST_FOR_DIRECTION = 8;
+const MAX_RETURN_LOSS_SHARE = 0.1;
+
+function oneWayLossOf({ aToBLossRatio = 0, bToALossRatio = 0, fromA, fromB }: LinkView): number | undefined {
+  const [more, less] = [Math.max(aToBLossRatio, bToALossRatio), Math.min(aToBLossRatio, bToALossRatio)];
+  const lost = [fromA, fromB].reduce((sum, end) => sum + (end ? end.half.sent - end.half.received : 0), 0);
+  return lost >= MIN_LOST_FOR_DIRECTION && less < more * MAX_RETURN_LOSS_SHARE ? more : undefined;
 }
 
 /** Judges a link by its values. This is needed only if both ends run release 0.1, which signs no faults. */

@@ -1,31 +1,45 @@
 /** Puts findings into words for all outputs: what is wrong, the figures that show it, and what to do. Pure. */
 import type { Finding } from "./findings.js";
-import { type FaultFigures, type FindingKind, KINDS } from "./kinds.js";
+import { type FaultFigures, KINDS } from "./kinds.js";
 import type { BoundarySide } from "./boundaries.js";
+import type { LinkIssue } from "./link-issue.js";
 import type { Place } from "./places.js";
 
 /** The text for one side of a boundary lists at most this many nodes. */
 const MAX_LISTED_NODES = 3;
 
-/** Returns a text such as `node-3`, `node-1 → node-4`, `The line between zone a and zone b` or `The whole network`. */
-export function locationText({ scope, nodes, sides }: Place): string {
+/** Returns a text such as `node-3`, `node-1 ↔ node-4`, `The line between zone a and zone b` or `The whole network`. */
+export function locationText({ scope, nodes, sides, worst }: Place & Pick<Finding, "worst">): string {
   if (sides !== undefined) return `The line between ${sides.map(boundarySideText).join(" and ")}`;
-  return scope === "cluster" ? "The whole network" : nodes.join(" → ");
+  return scope === "cluster" ? "The whole network" : joinEnds(nodes, worst);
+}
+
+/** Returns `node-1 → node-4` if `linkIssueText` has a one-way figure for the issue, and else `node-1 ↔ node-4`. */
+export function linkNameText(issue: LinkIssue): string {
+  return joinEnds([issue.from.name, issue.to.name], issue);
+}
+
+/** The ends of a round trip are sorted, because their order would otherwise change by chance. */
+function joinEnds(ends: readonly string[], issue: LinkIssue | undefined): string {
+  return issue?.oneWayLossRatio === undefined ? ends.toSorted().join(" ↔ ") : ends.join(" → ");
+}
+
+/** Returns the stalled end of a link. A stall is a fault of a node, even if only one link shows it. */
+export function stalledEndOf({ kind, scope, hint, worst }: Finding): string | undefined {
+  if (kind !== "host-stalled" || scope !== "link") return undefined;
+  return hint?.type === "stalled" ? hint.node : worst?.to.name;
 }
 
 /** Returns a sentence such as `node-3 drops large packets.` */
 export function findingText(finding: Finding): string {
-  const { kind, scope, hint, worst } = finding;
+  const { kind, scope } = finding;
   if (kind === "probe-port" && scope === "cluster") return "No probe gets through.";
-  // A stall is a fault of a node, so the text names the stalled end instead of the link.
-  const stalled =
-    kind === "host-stalled" && scope === "link" ? (hint?.type === "stalled" ? hint.node : worst?.to.name) : undefined;
-  return `${stalled ?? locationText(finding)} ${KINDS[kind].words.one}.`;
+  return `${stalledEndOf(finding) ?? locationText(finding)} ${KINDS[kind].words.one}.`;
 }
 
 /** Returns the figures of a link issue, such as `12 % loss` or `41 ms (usually 0.5 ms)`. */
-export function linkIssueText(issue: FaultFigures & { kind: FindingKind }): string {
-  return KINDS[issue.kind].figuresText(issue);
+export function linkIssueText(issue: FaultFigures & Pick<LinkIssue, "kind" | "oneWayLossRatio">): string {
+  return KINDS[issue.kind].figuresText({ ...issue, lossRatio: issue.oneWayLossRatio ?? issue.lossRatio });
 }
 
 /** Returns the advice that tells an operator what to do about a finding. */
@@ -52,3 +66,6 @@ function boundarySideText({ label, nodes }: BoundarySide): string {
   const more = nodes.length - MAX_LISTED_NODES + 1;
   return `(${more > 1 ? `${nodes.slice(0, MAX_LISTED_NODES - 1).join(", ")} and ${more} more` : nodes.join(", ")})`;
 }
+
+export const STALLED_NODE_NOTE =
+  "The sidecar stalls, so Consul's tags and Nomad's metadata have no latency or loss for this node. Look at its CPU load.";

@@ -3,6 +3,7 @@
 const ASCII_REPLACEMENTS: Record<string, string> = {
   "→": ">",
   "←": "<",
+  "↔": "<>",
   "↑": "^",
   "↓": "v",
   "…": "~",

@@ -68,7 +68,11 @@ export const NODE_COLUMNS: Columns<Row> = {
 };
 
 /** Renders the table without a trailing newline. */
-export function metricsTable(nodes: readonly NodeView[], options: NodeTableOptions, nowMs = Date.now()): string {
+export function metricsTable(
+  nodes: readonly NodeView[],
+  { isInTop = false, ...options }: NodeTableOptions & { isInTop?: boolean },
+  nowMs = Date.now(),
+): string {
   const isTerminal = options.columns !== Infinity;
   const states = isTerminal ? nodeStates(nodes, nowMs, options.verdict) : [];
   const rows = nodes.map((view, i) => ({ view, nowMs, state: states[i], ...nodeDisplayValues(view) }));
@@ -78,9 +82,9 @@ export function metricsTable(nodes: readonly NodeView[], options: NodeTableOptio
       (column) => !laidOut.dropped.includes(column) && laidOut.cells[column]?.some((cell) => cell.includes(sign)),
     );
   return renderTableWithNotes(
-    { ...laidOut, hasWideFormat: true },
+    { ...laidOut, hasWideFormat: !isInTop },
     has("~", "latency") && "~ estimated from Consul's coordinates",
-    has("!", "loss") && "! too much loss: `hypercore cluster top` shows which links",
+    has("!", "loss") && `! too much loss: ${isInTop ? "Enter" : "`hypercore cluster top`"} shows which links`,
     has("*", "latency", "jitter", "loss", "bandwidth") &&
       (isTerminal ? "* declared, not measured by others" : "* declared, not measured"),
     nodes.some((view) => view.beacon !== undefined && !isCurrent(view)) && "( ) last value, not the present one",

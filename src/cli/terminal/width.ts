@@ -3,8 +3,8 @@ import { eastAsianWidth } from "get-east-asian-width";
 
 // This file replaces the npm package string-width, because loading that package would add 40 ms to every command.
 
-/** Matches text in which every character is one column wide: ASCII and the symbols µ · … ← →. */
-const SINGLE_WIDTH_TEXT = /^[ -~\u00b5\u00b7\u2026\u2190\u2192]*$/;
+/** Matches text in which every character is one column wide: ASCII and the symbols µ · … ← → ↔. */
+const SINGLE_WIDTH_TEXT = /^[ -~\u00b5\u00b7\u2026\u2190\u2192\u2194]*$/;
 const EMOJI = /^\p{Emoji_Presentation}|^\p{Emoji}(\ufe0f|\u20e3|\p{Emoji_Modifier})|\u200d\p{Extended_Pictographic}/u;
 const ZERO_WIDTH = /[\p{Default_Ignorable_Code_Point}\p{Cc}\p{Cf}\p{Cs}\p{Mn}\p{Me}]/gu;
 /** After the first character of a grapheme, only spacing marks and halfwidth forms take more columns. */

@@ -15,7 +15,7 @@ const MAX_NODES_FOR_ALL_PAIRS = 100;
 export default class ClusterLinks extends ReadingCommand {
   static override summary = "Show latency and packet loss between nodes.";
   static override description =
-    "Both nodes measure a link, and the worse of their two values is shown. LOSS is the round-trip loss. " +
+    "Both nodes measure a link, and the worse of their two values is shown. LOSS ↔ is the round-trip loss. " +
     "LOSS → is the loss from NODE to PEER, and LOSS ← is the loss from PEER to NODE.\n\n" +
     "Latency and jitter cover the last 24 s. Loss covers all probes since the loss rate last changed. " +
     "In JSON, these values are in `present`, and the other fields cover the last 5 minutes.\n\n" +

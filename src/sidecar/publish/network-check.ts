@@ -1,7 +1,13 @@
 /** Computes the status and output of "Network", the Consul check that shows this node's network diagnosis. */
 import { isBoundaryOrClusterFinding } from "../../beacon/diagnosis/own-host.js";
 import type { LinkIssue } from "../../beacon/diagnosis/link-issue.js";
-import { adviceText, findingText, linkIssueText } from "../../beacon/diagnosis/wording.js";
+import {
+  adviceText,
+  findingText,
+  linkIssueText,
+  linkNameText,
+  STALLED_NODE_NOTE,
+} from "../../beacon/diagnosis/wording.js";
 import { percentText, timeText } from "../../beacon/figure-text.js";
 import type { NetworkState } from "../../beacon/records/consul-documents.js";
 import type { Beacon } from "../../beacon/records/record.js";
@@ -59,13 +65,15 @@ function buildCheck(network: OwnNetworkDiagnosis | undefined, { latency, lossRat
     return { status: "passing", state, subject: [state, ...peers.sort()].join(), output };
   }
   const passing = { status: "passing", state, subject: state } as const;
-  if (latency?.source !== "measured" || lossRatio === undefined) return { ...passing, output: "No link is bad." };
+  // A node whose links are good has no latency only after a long stall (probe/links/stall-monitor.ts).
+  if (latency === undefined) return { ...passing, output: `No link is bad. ${STALLED_NODE_NOTE}` };
+  if (latency.source !== "measured" || lossRatio === undefined) return { ...passing, output: "No link is bad." };
   const output = `No link is bad. Latency ${timeText(latency.us)}, packet loss ${percentText(lossRatio)}.`;
   return { ...passing, output, figures: { latencyUs: latency.us, lossRatio } };
 }
 
 function linkText(trouble: LinkIssue): string {
-  return `${trouble.from.name} → ${trouble.to.name}, ${linkIssueText(trouble)}`;
+  return `${linkNameText(trouble)}, ${linkIssueText(trouble)}`;
 }
 
 /** Applies a deadband to latency and loss. A drop of the loss to zero always counts as a change. */

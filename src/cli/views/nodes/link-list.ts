@@ -93,6 +93,12 @@ export const LINK_COLUMNS: Columns<LinkRow> = {
   age: { cell: ({ ageMs }) => formatOrDash(ageMs, formatDuration), dropOrder: 1 },
 };
 
+/** A pipe keeps the heading LOSS, by which scripts find the column. */
+const TERMINAL_LINK_COLUMNS: Columns<LinkRow> = {
+  ...LINK_COLUMNS,
+  loss: { ...LINK_COLUMNS["loss"], heading: "LOSS ↔" },
+};
+
 function directionBandwidthText(arrow: string, test: LinkBandwidthResult | undefined): string[] {
   if (test === undefined) return [];
   if (test.kbit === undefined) return [`${arrow} refused`];
@@ -120,7 +126,7 @@ export function linkTable(
   const isUnmarked = (link: LinkView): boolean => !KINDS_SHOWN_IN_OTHER_COLUMNS.has(troubleOf(link)?.kind);
   const needsFaultColumn = options.columns !== Infinity && links.some(isUnmarked);
   const laidOut = layOutTable(
-    LINK_COLUMNS,
+    options.columns === Infinity ? LINK_COLUMNS : TERMINAL_LINK_COLUMNS,
     links.map((link): LinkRow => {
       const { reason: _, ...rest } = link;
       return { trouble: troubleOf(link)?.kind, ...rest, ...linkStateIgnoringRttDispute(link) };

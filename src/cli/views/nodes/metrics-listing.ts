@@ -36,7 +36,7 @@ export function keyIdLine({ trust }: NodeView, beaconId: string | undefined): st
     : `${`  ${keyIdLabel()}:`.padEnd(19)}${beaconId}${isTrusted(trust) ? "" : ` (${trust})`}`;
 }
 
-function nodeMetricsLines(view: NodeView, isTerminal: boolean, state: string | undefined): string[] {
+export function nodeMetricsLines(view: NodeView, isTerminal: boolean, state?: string): string[] {
   const figures = nodeDisplayValues(view);
   const { beaconId, latencySource, declaredReputation: declared } = figures;
   const last = staleSuffix(view);

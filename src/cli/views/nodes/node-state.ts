@@ -3,6 +3,7 @@ import { endsOf } from "../../../beacon/diagnosis/link-issue.js";
 import { type ClusterHealth, type CurrentHealth, currentHealthOf } from "../../../beacon/diagnosis/verdict.js";
 import { isCurrent, isRejected, isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import { KINDS } from "../../../beacon/diagnosis/kinds.js";
+import { stalledEndOf } from "../../../beacon/diagnosis/wording.js";
 import type { Column, TableOptions } from "../../terminal/columns.js";
 import { nodeDisplayValues } from "../../terminal/figures.js";
 import { formatDuration, pluralize } from "../../terminal/format-values.js";
@@ -34,6 +35,10 @@ export function nodeStates(
   { findings, bad, degraded, known, waiting }: CurrentHealth = currentHealthOf({ nodes, silent: [], nowMs }),
 ): StateText[] {
   const byNode = new Map(findings.flatMap((one) => (one.scope === "host" && one.worst ? [[one.nodes[0], one]] : [])));
+  for (const finding of findings) {
+    const stalled = stalledEndOf(finding);
+    if (stalled !== undefined && !byNode.has(stalled)) byNode.set(stalled, finding);
+  }
   const others = [...bad, ...degraded].filter((trouble) => !endsOf(trouble).some((end) => byNode.has(end)));
   // These findings are about a node itself, and explain none of its links.
   const notes = new Map(

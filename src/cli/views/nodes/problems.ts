@@ -6,7 +6,7 @@ import type { Finding } from "../../../beacon/diagnosis/findings.js";
 import { type FaultLevel, KINDS } from "../../../beacon/diagnosis/kinds.js";
 import type { UnresponsiveHost } from "../../../beacon/diagnosis/members.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
-import { adviceText, findingText, linkIssueText } from "../../../beacon/diagnosis/wording.js";
+import { adviceText, findingText, linkIssueText, linkNameText } from "../../../beacon/diagnosis/wording.js";
 import { groupBy } from "../../../beacon/group-by.js";
 import { formatSinceUtc, formatUtcTime } from "../../../beacon/time-text.js";
 import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
@@ -70,7 +70,7 @@ function findingsProblem(group: Group<Finding>, verdict: ClusterHealth, nowMs: n
   const { sinceMs } = worst ?? first;
   const since = sinceMs === undefined ? "" : ` ${formatSinceUtc(sinceMs, nowMs)}`;
   const figures = `${linkIssueText(worst ?? { kind, lossRatio: 1 })}${since}.`;
-  const link = worst && `${worst.from.name} → ${worst.to.name}`;
+  const link = worst && linkNameText(worst);
   const isFailed =
     scope === "host" &&
     verdict.missed.some(({ node, what }) => node === first.nodes[0] && /^(node|agent)-down$/.test(what));
@@ -297,7 +297,15 @@ function workloadsText(
   const names = hosts.flatMap(({ workloads = [] }) => workloads);
   if (names.length === 0) return undefined;
   const what = `${pluralize(names.length, "workload")} ${verb === "run" && names.length === 1 ? "runs" : verb} there`;
-  return names.length > 3 ? `${what}.` : `${what}: ${names.join(", ")}.`;
+  const distinct = countedNames(names);
+  return distinct.length > 3 ? `${what}.` : `${what}: ${distinct.join(", ")}.`;
+}
+
+/** Lists each name once, with its count if it repeats: `web (2)`, `cron`. */
+export function countedNames(names: readonly string[]): string[] {
+  return groupBy(names, (name) => name).map(
+    ([name, ...more]) => `${name}${more.length > 0 ? ` (${more.length + 1})` : ""}`,
+  );
 }
 
 function capitalize(text: string): string {

@@ -11,7 +11,7 @@ import { bytesText, percentText, timeText } from "../../../beacon/figure-text.js
 import { formatUtcTime } from "../../../beacon/time-text.js";
 import type { NodeView, DependencyOutage } from "../../../beacon/trust/node-view.js";
 import type { TableOptions } from "../../terminal/columns.js";
-import { formatDuration, pluralize, formatIsoTime } from "../../terminal/format-values.js";
+import { formatDuration, formatTimeSpan, pluralize, formatIsoTime } from "../../terminal/format-values.js";
 import { printable } from "../../terminal/printable.js";
 import { displayWidth } from "../../terminal/width.js";
 import { nodeFaultLines, outageLines } from "./outages.js";
@@ -120,7 +120,7 @@ function statementOnEndedFault(last: PastFault, nowMs: number): Statement {
   const [since, until] = [sinceMs, untilMs].map((ms) => formatUtcTime(ms, nowMs));
   return {
     text: `${locationText(last)} is good again.`,
-    proof: [`It ${KINDS[kind].words.past} for ${formatDuration(untilMs - sinceMs)}, ${since} to ${until} UTC.`],
+    proof: [`It ${KINDS[kind].words.past} for ${formatTimeSpan(untilMs - sinceMs)}, ${since} to ${until} UTC.`],
     advice: ["Nothing to do now."],
   };
 }
@@ -197,7 +197,7 @@ export function statusHeaderLines(
   ];
 }
 
-function wrapWords(text: string, columns: number): string[] {
+export function wrapWords(text: string, columns: number): string[] {
   const lines = [""];
   for (const word of text.split(" ")) {
     const longer = `${lines.at(-1) ?? ""} ${word}`.trimStart();
@@ -213,7 +213,7 @@ export function endedFaultText(past: PastFault): string {
   // A stalled host is a fault of one node, so the text names that node instead of the link.
   const place = kind === "host-stalled" && scope === "link" ? to : locationText(past);
   const verb = isInterruption(past) ? "was interrupted" : KINDS[kind].words.past;
-  const time = `${isCutShort ? "at least " : ""}${formatDuration(untilMs - sinceMs)}`;
+  const time = `${isCutShort ? "at least " : ""}${formatTimeSpan(untilMs - sinceMs)}`;
   return `${place} ${verb} for ${time}${becameUsual ? ", which is usual now" : ""}`;
 }
 

@@ -1,6 +1,7 @@
 /** Implements the key handling and rendering of `cluster top` as pure functions. The command does all I/O. */
 import { stripVTControlCharacters } from "node:util";
 import { linksIncludingDownNodes, markUnresponsiveNodeLinks } from "../../../beacon/diagnosis/summary/unanswered.js";
+import { STALLED_NODE_NOTE } from "../../../beacon/diagnosis/wording.js";
 import { type LinkView, linksOfNode } from "../../../beacon/quality/links.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import type { NodeView, DependencyOutage } from "../../../beacon/trust/node-view.js";
@@ -11,10 +12,10 @@ import { metricsTable } from "../../terminal/metrics-table.js";
 import { displayWidth, padTo, truncate } from "../../terminal/width.js";
 import { faultLines, ongoingAndEndedFaults, FAULTS_HEADING, verdictJson } from "./faults.js";
 import { linkTable, sortLinksWorstFirst } from "./link-list.js";
-import { metricsListing } from "./metrics-listing.js";
+import { nodeMetricsLines } from "./metrics-listing.js";
 import type { NodeTableOptions } from "./node-state.js";
 import { documentHeader, invalidKnownDateWarnings } from "./outages.js";
-import { statusHeaderLines } from "./status-line.js";
+import { statusHeaderLines, wrapWords } from "./status-line.js";
 import { listedWorkloads, workloadTable } from "./node-list.js";
 
 export interface TopState {
@@ -26,6 +27,8 @@ export interface TopState {
   selected: number;
   /** Holds the detail view that Enter opened for the node or job `of`. If `text` is set, it is shown unchanged. */
   detail: { of: string; text?: string } | undefined;
+  /** The detail view is scrolled down by this many lines. */
+  scrolled: number;
 }
 export const INITIAL_TOP_STATE: TopState = {
   tab: "nodes",
@@ -34,6 +37,7 @@ export const INITIAL_TOP_STATE: TopState = {
   isTyping: false,
   selected: 0,
   detail: undefined,
+  scrolled: 0,
 };
 
 export interface ClusterSnapshot {
@@ -53,7 +57,8 @@ interface Tab {
 }
 const TABS = {
   nodes: {
-    text: ({ nodes, nowMs }, options, sort) => metricsTable(sortNodes(nodes, sort), options, nowMs),
+    text: ({ nodes, nowMs }, options, sort) =>
+      metricsTable(sortNodes(nodes, sort), { ...options, isInTop: true }, nowMs),
     ids: ({ nodes }, sort) => sortNodes(nodes, sort).map(({ name }) => name),
   },
   links: {
@@ -105,10 +110,14 @@ function stateChangeForKey(key: string, top: TopState, cluster: ClusterSnapshot)
       return top.detail === undefined ? { filter: "" } : { detail: undefined };
     case ENTER: {
       const of = tabContent(top, cluster).rows[top.selected]?.id;
-      return { detail: of ? { of } : undefined };
+      return { detail: of ? { of } : undefined, scrolled: 0 };
     }
-    default:
-      return { selected: top.selected + (ROWS_MOVED_BY_KEY[key] ?? 0) };
+    default: {
+      const rows = ROWS_MOVED_BY_KEY[key] ?? 0;
+      if (top.detail === undefined) return { selected: top.selected + rows };
+      const last = detailLines(top.detail, cluster, UNLIMITED_WIDTH).length - 1;
+      return { scrolled: Math.max(0, Math.min(top.scrolled + rows, last)) };
+    }
   }
 }
 
@@ -151,7 +160,7 @@ export function topFrame(
   const body =
     top.detail === undefined
       ? visibleTableLines(top, cluster, columns, left, inverted)
-      : detailLines(top.detail, cluster, columns);
+      : fitToHeight(detailLines(top.detail, cluster, columns).slice(top.scrolled), left);
   return [...head, ...body.slice(0, Math.max(1, left)), keys].join("\n");
 }
 
@@ -201,10 +210,17 @@ function detailLines(
   const node = nodes.find(({ name }) => name === of);
   const options = { columns, color: false, verdict };
   const known = node && [
-    metricsListing([node], options),
     linkTable(markUnresponsiveNodeLinks(linksOfNode(node, nodes, nowMs), nodes, verdict), options, node),
+    ...(node.state?.record.isTooBusy ? wrapWords(STALLED_NODE_NOTE, columns) : []),
+    "",
+    ...nodeMetricsLines(node, true).filter(Boolean).map(printable),
   ];
   return (text ?? known?.join("\n") ?? "Asking why …").split("\n").map((line) => fitToWidth(line, columns));
+}
+
+function fitToHeight(lines: readonly string[], height: number): readonly string[] {
+  const kept = Math.max(1, height - 1);
+  return lines.length <= kept + 1 ? lines : [...lines.slice(0, kept), `↓ ${lines.length - kept} more lines`];
 }
 
 /** Truncates a line to the terminal's width. Colour codes do not count, and a truncated line loses them. */

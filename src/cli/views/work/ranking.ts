@@ -11,6 +11,7 @@ import type { Route } from "../../../policy/route.js";
 import type { WinningChange, WhyNotResult } from "../../../policy/why-not.js";
 import { failureText, candidateValueText, valueText } from "../../../policy/wording.js";
 import { areEquallyGood, reasonsRankedLower } from "../../../policy/why.js";
+import { pluralize } from "../../terminal/format-values.js";
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
 import { undefinedToNull, joinLines, pick, printable } from "../../terminal/printable.js";
 
@@ -182,5 +183,5 @@ function reasonsText(decision: Decision, candidate: Candidate): string {
 function freeCapacityText({ freeCpuPpm, freeMemoryPpm, workloadCount }: Candidate): string[] {
   if (freeCpuPpm === undefined || freeMemoryPpm === undefined) return [];
   const [cpu, memory] = [freeCpuPpm, freeMemoryPpm].map((ppm) => `${Math.round(ppm / 10_000)}%`);
-  return [`free: ${cpu} CPU, ${memory} memory; ${workloadCount} workloads`];
+  return [`free: ${cpu} CPU, ${memory} memory; ${pluralize(workloadCount ?? 0, "workload")}`];
 }

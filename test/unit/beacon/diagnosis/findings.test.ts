@@ -105,7 +105,7 @@ describe("findingsOf: faulty nodes", () => {
 
   test("keeps a node degraded if only one peer signs a bad fault", () => {
     const nodes = cluster(5, (from, to) => (to !== 2 ? undefined : from === 1 ? LOSS : signs("slight-loss")));
-    expect(found(nodes)).toEqual(["bad link: h1 → h2 loses packets.", "degraded host: h2 loses packets."]);
+    expect(found(nodes)).toEqual(["bad link: h1 ↔ h2 loses packets.", "degraded host: h2 loses packets."]);
     expect(nodesWithWarnings(nodes, NOW_MS).size).toBe(0);
   });
 
@@ -209,13 +209,13 @@ describe("findingsOf: several faults at once", () => {
   test("names a link that is far worse than the cluster's fault", () => {
     expect(found(cluster(6, (from, to) => loss(from * to === 2 ? 50 : 1)))).toEqual([
       "bad cluster: The whole network loses packets.",
-      "bad link: h1 → h2 loses packets.",
+      "bad link: h1 ↔ h2 loses packets.",
     ]);
   });
 
   test.each([4, 5, 8])("does not blame a node for one faulty link and one lie: %i nodes", (size) => {
     const nodes = cluster(size, (from, to) => (from * to === 2 || (from === 3 && to === 1) ? LOSS : undefined));
-    expect(found(nodes)).toEqual(["bad link: h1 → h2 loses packets.", "bad link: h1 → h3 loses packets."]);
+    expect(found(nodes)).toEqual(["bad link: h1 ↔ h2 loses packets.", "bad link: h1 ↔ h3 loses packets."]);
   });
 
   test("names a lossy node among four although a link between two witnesses is undecided", () => {

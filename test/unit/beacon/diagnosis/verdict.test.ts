@@ -186,16 +186,16 @@ describe("statusLineOf", () => {
     [
       "one bad link",
       { faults: { "1-4": { what: "loss", lossRatio: 0.12, sinceMs: at("02:53:31") } } },
-      "node-1 → node-4 loses packets.",
+      "node-1 ↔ node-4 loses packets.",
       "12 % loss since 02:53:31 UTC. The other 9 links are good, also those of these two nodes.",
       "Look at the path between them: cables, switches, routes.",
     ],
     [
       "two bad links of one host",
       { faults: { "1-3": { ...slow, rttUs: 42_000 }, "3-4": slow } },
-      "node-1 → node-3 and node-3 → node-4 are slow.",
-      "2 of 10 links are bad, all with node-3 at one end. Worst: node-1 → node-3, 42 ms (usually 0.5 ms) since 03:11:40 UTC.",
-      "Look at the path of node-1 → node-3 and node-3 → node-4: cables, switches, routes.",
+      "node-1 ↔ node-3 and node-3 ↔ node-4 are slow.",
+      "2 of 10 links are bad, all with node-3 at one end. Worst: node-1 ↔ node-3, 42 ms (usually 0.5 ms) since 03:11:40 UTC.",
+      "Look at the path of node-1 ↔ node-3 and node-3 ↔ node-4: cables, switches, routes.",
     ],
     [
       "one bad host",
@@ -204,7 +204,7 @@ describe("statusLineOf", () => {
         nodes: { 3: running("web", "cron") },
       },
       "node-3 is slow.",
-      "4 of 10 links are bad, all with node-3 at one end. Worst: node-2 → node-3, 42 ms (usually 0.5 ms) since 02:41:07 UTC.",
+      "4 of 10 links are bad, all with node-3 at one end. Worst: node-2 ↔ node-3, 42 ms (usually 0.5 ms) since 02:41:07 UTC.",
       "Look at node-3 first. 2 workloads run there: web, cron.",
     ],
     [
@@ -245,8 +245,8 @@ describe("statusLineOf", () => {
   test("quotes the suspect's own worst link even if another link is worse", () => {
     const faults = { ...all(slow, "1-3", "2-3", "3-4", "3-5"), "1-4": { what: "loss", lossRatio: 0.5 } as const };
     expect(lineFor({ faults })).toMatchObject({
-      suspect: "node-3 is slow. node-1 → node-4 loses packets.",
-      proof: expect.stringMatching(/^node-1 → node-3: 41 ms .* node-1 → node-4: 50 % loss/) as string,
+      suspect: "node-3 is slow. node-1 ↔ node-4 loses packets.",
+      proof: expect.stringMatching(/^node-1 ↔ node-3: 41 ms .* node-1 ↔ node-4: 50 % loss/) as string,
     });
   });
 
@@ -562,14 +562,14 @@ describe("statusLineOf: several faults", () => {
     [
       "a bad node and a degraded link",
       { faults: { ...third, "1-2": { what: "late-tail", rttUs: 90_000, usualUs: 500, shareRatio: 0.1 } } },
-      ["node-3 drops large packets.", "node-1 → node-2 delays some packets."],
-      ["MTU to 1380", "full queue on the path of node-1 → node-2"],
+      ["node-3 drops large packets.", "node-1 ↔ node-2 delays some packets."],
+      ["MTU to 1380", "full queue on the path of node-1 ↔ node-2"],
     ],
     [
       "two faults beside a dead node",
       { faults: { ...third, "1-2": { what: "tcp" } }, nodes: { 8: down("03:00:00") } },
-      ["node-8 is down.", "node-3 drops large packets.", "node-1 → node-2 drops TCP."],
-      ["Start node-8.", "MTU to 1380", "firewall rules of node-1 → node-2"],
+      ["node-8 is down.", "node-3 drops large packets.", "node-1 ↔ node-2 drops TCP."],
+      ["Start node-8.", "MTU to 1380", "firewall rules of node-1 ↔ node-2"],
     ],
   ])("names %s, each with its cure", (_, of, names, cures) => {
     const { suspect, proof, advice } = lineFor({ hosts: 8, ...of });
@@ -617,14 +617,14 @@ describe("verdictJson", () => {
         hosts: ["node-4", "node-5"],
         sinceMs: SINCE_MS,
         untilMs: null,
-        text: "node-4 → node-5 loses packets.",
+        text: "node-4 ↔ node-5 loses packets.",
       },
       {
         what: "loss",
         hosts: ["node-1", "node-2"],
         sinceMs: at("01:00:00"),
         untilMs: at("01:00:30"),
-        text: "node-1 → node-2 lost packets for 30 s.",
+        text: "node-1 ↔ node-2 lost packets for 30 s.",
       },
       {
         what: "slow",

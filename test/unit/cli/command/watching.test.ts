@@ -110,6 +110,15 @@ describe("Screen", () => {
     expect(terminal.listeners).toEqual([]);
   });
 
+  test("clears nothing after a line that fills the width, because that would erase its last character", () => {
+    const terminal = new FakeTerminal(5, 3);
+    const screen = new Screen(terminal);
+    screen.draw(() => "\u001b[31m12345\u001b[0m\n1234\n12345");
+    expect(terminal.take()).toMatch(/12345.\[0m\n1234.\[K\n12345$/);
+    screen.draw(() => "12345");
+    expect(terminal.take()).toBe("\u001b[H12345\n\u001b[J");
+  });
+
   test("truncates a frame that is too tall, counts the hidden lines, and redraws after a resize", () => {
     const terminal = new FakeTerminal(80, 3);
     const screen = new Screen(terminal);

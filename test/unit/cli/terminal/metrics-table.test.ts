@@ -177,7 +177,7 @@ describe("displayWidth, truncate and padTo", () => {
   const text = fc.string({ unit: "grapheme", maxLength: 30 });
 
   test("agree with string-width on the symbols of the fast path", () => {
-    for (const sign of "µ·…←→") expect([sign, displayWidth(sign)]).toEqual([sign, stringWidth(sign)]);
+    for (const sign of "µ·…←→↔") expect([sign, displayWidth(sign)]).toEqual([sign, stringWidth(sign)]);
   });
 
   test.each([

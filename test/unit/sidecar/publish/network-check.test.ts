@@ -20,7 +20,7 @@ const named = (worst: LinkIssue, level: "bad" | "degraded" = "bad"): OwnNetworkD
 describe("networkCheck", () => {
   test("warns with the finding's text, and keeps it while the finding is the same", () => {
     const shown = networkCheck(named(lossy(0.2)), beacon(400));
-    const output = "a loses packets. Worst link at 1970-01-01 00:00 UTC: b → a, 20 % loss. Look at a first.";
+    const output = "a loses packets. Worst link at 1970-01-01 00:00 UTC: a ↔ b, 20 % loss. Look at a first.";
     expect(shown).toMatchObject({ status: "warning", output });
     expect(networkCheck({ ...named(lossy(0.4, "c")), atMs: 600_000 }, beacon(9_000, 0.4), shown)).toBe(shown);
   });
@@ -28,7 +28,7 @@ describe("networkCheck", () => {
   test.each([
     ["degraded", named(lossy(0.005), "degraded"), "a loses packets."],
     ["known to be bad", { ...named(lossy(0.2)), isKnown: true }, "marked this as known"],
-    ["at a bad link", { ...GOOD, troubles: [lossy(0.3)] }, "Bad link at 1970-01-01 00:00 UTC: b → a, 30 % loss."],
+    ["at a bad link", { ...GOOD, troubles: [lossy(0.3)] }, "Bad link at 1970-01-01 00:00 UTC: a ↔ b, 30 % loss."],
     ["good", GOOD, "No link is bad. Latency 0.4 ms, packet loss 0 %."],
     ["not measured", undefined, "No link of this node is measured yet."],
   ])("passes for a host that is %s", (_, network, words) => {
@@ -49,8 +49,12 @@ describe("networkCheck", () => {
     const outgoing = { ...lossy(0.3), from: { name: "a" }, to: { name: "f" } } as LinkIssue;
     const troubles = [...["e", "d", "c", "b"].map((peer) => lossy(0.3, peer)), outgoing];
     const { output, subject } = networkCheck({ ...GOOD, troubles }, beacon(400));
-    expect(output).toMatch(/^Bad links at .*: e → a, .*; b → a, 30 % loss; and 1 more\.$/);
+    expect(output).toMatch(/^Bad links at .*: a ↔ e, .*; a ↔ b, 30 % loss; and 1 more\.$/);
     expect(subject).toBe("good,b loss,c loss,d loss,e loss,f loss");
+  });
+
+  test("says why a node with good links has no latency", () => {
+    expect(networkCheck(GOOD, {} as Beacon).output).toMatch(/^No link is bad\. The sidecar stalls, so .* no latency/);
   });
 
   test("does not show an estimated latency", () => {

@@ -171,7 +171,7 @@ describe("pastFaults", () => {
         ? [slow(0, 3_600)]
         : [1, 3, 4, 5].flatMap((bad) => ofHost(bad, slow(bad * 600, bad * 600 + 120))(host, peer));
     expect(textsOf({ hosts: [1, 2, 3, 4, 5], faults })).toEqual([
-      "node-1 → node-2 was slow for 1 h.",
+      "node-1 ↔ node-2 was slow for 1 h.",
       ...[5, 4, 3, 1].map((host) => `node-${host} was slow for 2 min.`),
     ]);
   });

@@ -39,6 +39,12 @@ describe("nodeStates", () => {
     expect(texts(nodes)).toEqual(["1 bad link", "good", "good", "1 bad link", "good"]);
   });
 
+  test("names only the stalled end of a link", () => {
+    const stalled: LinkFault = { what: "host-stalled", rttUs: 4e6, ...SINCE };
+    const nodes = cluster([], stalled).with(0, cluster(["1-4"], stalled)[0] as NodeView);
+    expect(texts(nodes)).toEqual(["good", "good", "good", "stalls 1 min", "good"]);
+  });
+
   test("uses the whole cluster's verdict for a subset of the nodes", () => {
     const nodes = cluster(["1-3", "2-3", "3-4", "3-5"], { what: "slow", rttUs: 90_000, usualUs: 500, ...SINCE });
     const verdict = clusterHealthOf({ nodes, silent: [], nowMs: NOW_MS });

@@ -51,8 +51,37 @@ describe("topFrame and handleKey", () => {
     expect(frame("/", "node-2", "\u007f", "3").join("\n")).toMatch(/^node-3 /m);
     expect(after("/", "q", "\u001b").filter).toBe("");
     expect(after("j", "\r").detail).toEqual({ of: "node-2" });
-    expect(frame("j", "\r").join("\n")).toContain("IBRL Cluster Metrics:");
+    expect(frame("j", "\r").join("\n")).toContain("Packet Loss:");
     expect(after("\r", "\u001b").detail).toBeUndefined();
+  });
+
+  test.each([
+    ["all in one direction", 14, 0, "node-1 → node-3 loses packets. 22 % loss."],
+    ["all on the way back", 0, 14, "node-3 → node-1 loses packets. 22 % loss."],
+    ["nearly all in one direction", 29, 1, "node-1 → node-3 loses packets. 45 % loss."],
+    ["in both directions", 5, 9, "node-1 ↔ node-3 loses packets. 22 % loss."],
+    ["too few to show a direction", 0, 4, "node-1 ↔ node-3 loses packets. 6.3 % loss."],
+  ])("give an arrow only a one-way figure, if the lost probes are %s", (_, forwardLost, backwardLost, line) => {
+    const received = 64 - forwardLost - backwardLost;
+    const lossy = clusterOf([
+      linkedView(1, [linkReportAbout(2), linkReportAbout(3, { received, direction: { forwardLost, backwardLost } })]),
+      linkedView(2, [linkReportAbout(1)]),
+      linkedView(3, [linkReportAbout(1)]),
+    ]);
+    expect(topFrame(INITIAL_TOP_STATE, lossy, size)).toContain(line);
+  });
+
+  test("refer neither to `cluster top` nor to a flag that it lacks", () => {
+    const text = topFrame(INITIAL_TOP_STATE, cluster, { ...size, columns: 60 });
+    expect(text).toContain("too narrow for: ");
+    expect(text).not.toMatch(/--format|cluster top/);
+  });
+
+  test("show a node's links first, count the lines that do not fit, and scroll to them", () => {
+    const short = (...keys: string[]): string => topFrame(after(...keys), cluster, { ...size, rows: 12 });
+    expect(short("\r")).toMatch(/^NODE +PEER .* LOSS ↔ .*\nnode-1 +node-2 .*\nnode-1 +node-3 [^]*^↓ \d+ more lines$/m);
+    expect(short("\r", "\u001b[6~", "j", "j")).toContain("Workloads:");
+    expect(after("\r", "j").selected).toBe(0);
   });
 
   test("list the bad link first and keep the selected row visible", () => {
