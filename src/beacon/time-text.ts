@@ -9,3 +9,16 @@ export function formatUtcTime(atMs: number, nowMs: number): string {
   const time = new Date(atMs).toISOString();
   return `${nowMs - atMs >= 86_400_000 ? `${time.slice(0, 10)} ` : ""}${time.slice(11, 19)}`;
 }
+
+const DURATION_UNITS: readonly (readonly [unit: string, ms: number])[] = [
+  ["d", 86_400_000],
+  ["h", 3_600_000],
+  ["min", 60_000],
+  ["s", 1_000],
+];
+
+/** Formats a duration in its largest whole unit: `12 s`, `5 min`, `3 h`. A negative duration gives `0 s`. */
+export function formatDuration(ms: number): string {
+  const [unit, size] = DURATION_UNITS.find(([, size]) => ms >= size) ?? ["s", 1_000];
+  return `${Math.max(0, Math.floor(ms / size))} ${unit}`;
+}

@@ -4,13 +4,18 @@
  */
 import type { Finding } from "../diagnosis/findings.js";
 import type { FaultLevel } from "../diagnosis/kinds.js";
+import type { Silence } from "../silence.js";
 import type { Told } from "./told.js";
 
 /** A fault that returns within this time continues its incident. After it, the incident is settled. */
 export const RETURN_WINDOW_MS = 1_800_000;
+/** An incident is deleted this long after its end. */
+export const KEEP_MS = 30 * 86_400_000;
 
-/** These are the ways in which a whole node can be unresponsive. */
-export const NODE_CONDITIONS = ["down", "cut-off", "silent", "sidecar-down", "agent-down"] as const;
+export const INCIDENT_ID_RULE = /^[0-9a-f]{8}$/;
+
+/** These are the ways in which a whole node can be unresponsive, the worst first. */
+export const NODE_CONDITIONS = ["down", "cut-off", "silent", "agent-down", "sidecar-down"] as const;
 export type NodeCondition = (typeof NODE_CONDITIONS)[number];
 
 export interface Incident {
@@ -35,7 +40,7 @@ export interface Incident {
   /** The fault turned out to be a part of the incident with this ID. It ends with that one, and lists leave it out. */
   partOf?: string;
   /** The field is present while a silence covers the fault, and stays if the fault ends under it. */
-  silence?: { reason: string; untilMs?: number };
+  silence?: Pick<Silence, "id" | "mode" | "reason" | "untilMs">;
   /** The list has the newest actions in Nomad, oldest first. */
   actions: readonly IncidentAction[];
   /** The field is absent until a notification is due. */

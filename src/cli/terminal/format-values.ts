@@ -1,4 +1,5 @@
 /** Formats numbers, times and sizes in the same way for all views. */
+import { formatDuration } from "../../beacon/time-text.js";
 import { isCurrent, type NodeView } from "../../beacon/trust/node-view.js";
 
 /** Formats a score from 0 to 1 with two decimals, or one if the second is 0: `0.87`, `1.0`. */
@@ -41,18 +42,7 @@ export function formatOrDash<T>(value: T | undefined, write: (value: T) => strin
   return value === undefined ? "-" : write(value);
 }
 
-const DURATION_UNITS: readonly (readonly [unit: string, ms: number])[] = [
-  ["d", 86_400_000],
-  ["h", 3_600_000],
-  ["min", 60_000],
-  ["s", 1_000],
-];
-
-/** Formats a duration in its largest whole unit: `12 s`, `5 min`, `3 h`. A negative duration gives `0 s`. */
-export function formatDuration(ms: number): string {
-  const [unit, size] = DURATION_UNITS.find(([, size]) => ms >= size) ?? ["s", 1_000];
-  return `${Math.max(0, Math.floor(ms / size))} ${unit}`;
-}
+export { formatDuration };
 
 /** Formats how long something lasted. A count below 5 also gets the next unit: `1 min 48 s`, `2 h 5 min`, `14 min`. */
 export function formatTimeSpan(ms: number): string {

@@ -1,0 +1,75 @@
+/** Decides whether two faults can be the same one, although their diagnosis differs. Pure. */
+import type { FindingKind } from "../diagnosis/kinds.js";
+import type { Place } from "../diagnosis/places.js";
+import type { EndedFault, Fault } from "./observed.js";
+import type { Incident } from "./incident.js";
+
+/** One cause shows as different kinds of one family, from minute to minute or as the tests tell more about it. */
+const FAMILIES: readonly (readonly FindingKind[])[] = [
+  ["no-answer", "probe-port", "flapping"],
+  ["loss", "some-paths", "new-flows", "flapping", "disputed"],
+  ["slow", "late-tail", "host-stalled", "too-busy"],
+  ["tcp", "consul-port", "new-flows"],
+];
+/** A sick link goes back and forth between loss and silence. For a node, the step from loss to silence is news. */
+const LINK_FAMILY: readonly FindingKind[] = ["no-answer", "loss", "some-paths", "disputed"];
+
+/** The nodes' clocks and the times that links need to notice a fault differ by up to this much. */
+const TIME_TOLERANCE_MS = 60_000;
+
+/** Returns how the place of `fault` relates to that of `to`, or undefined if the two are different faults. */
+export function relationOf(
+  { finding: fault }: Fault,
+  { finding: to }: Fault,
+): "same" | "wider" | "narrower" | undefined {
+  const families = fault.scope === "link" || to.scope === "link" ? [...FAMILIES, LINK_FAMILY] : FAMILIES;
+  if (fault.kind !== to.kind && !families.some((kinds) => kinds.includes(fault.kind) && kinds.includes(to.kind)))
+    return undefined;
+  if (fault.scope === to.scope) return isSamePlace(fault, to) ? "same" : undefined;
+  if (contains(fault, to)) return "wider";
+  return contains(to, fault) ? "narrower" : undefined;
+}
+
+/**
+ * Returns whether the incident accounts for a fault of the nodes' signed history. That history is diagnosed anew at
+ * each look, so it can name another place or kind for what the incident has recorded.
+ */
+export function accountsFor(incident: Incident, ended: EndedFault): boolean {
+  const { finding, sinceMs, untilMs = Infinity } = incident;
+  if (ended.untilMs < sinceMs - TIME_TOLERANCE_MS || ended.sinceMs > untilMs + TIME_TOLERANCE_MS) return false;
+  const relation = relationOf(ended, incident);
+  if (ended.sinceMs > untilMs && relation === "same") return false;
+  if (relation !== undefined) return true;
+  // An outage or a bad fault has side effects of other kinds, but a milder fault does not explain a worse one.
+  const isSideEffect = finding.level === "bad" && (ended.finding.level !== "bad" || ended.finding.kind !== "no-answer");
+  return isSideEffect && (contains(finding, ended.finding) || contains(ended.finding, finding));
+}
+
+/** Returns the ended fault that shows when the incident's newest occurrence ended, if the nodes have signed that. */
+export function signedEndOf(incident: Incident, ended: readonly EndedFault[]): EndedFault | undefined {
+  return ended
+    .filter((one) => one.untilMs > incident.lastSinceMs && relationOf(one, incident) === "same")
+    .sort((a, b) => b.untilMs - a.untilMs)[0];
+}
+
+function isSamePlace(a: Place, b: Place): boolean {
+  if (a.sides === undefined || b.sides === undefined) return contains(a, b);
+  // The members of a side change as links are sampled, and the two sides can swap if they are equally large.
+  const [side] = a.sides;
+  const isLike = ({ label, nodes }: typeof side): boolean =>
+    label !== undefined && side.label !== undefined
+      ? label.name === side.label.name
+      : nodes.filter((node) => side.nodes.includes(node)).length * 2 > Math.min(nodes.length, side.nodes.length);
+  return isLike(b.sides[0]) || (isLike(b.sides[1]) && b.sides[1].nodes.length <= side.nodes.length + 1);
+}
+
+function contains(outer: Place, inner: Place): boolean {
+  if (outer.scope === "cluster" || inner.scope === "cluster") return outer.scope === "cluster";
+  const isInOuter = (node: string): boolean => outer.nodes.includes(node);
+  if (outer.scope === "boundary")
+    return inner.scope === "host"
+      ? inner.nodes.some((node) => outer.sides?.[0].nodes.includes(node))
+      : inner.nodes.every(isInOuter);
+  if (outer.scope === "host") return inner.scope !== "boundary" && inner.nodes.some(isInOuter);
+  return inner.scope === "link" && inner.nodes.every(isInOuter);
+}

@@ -1,0 +1,49 @@
+/** Puts incidents into words for all outputs. Pure. */
+import { KINDS } from "../diagnosis/kinds.js";
+import type { Place } from "../diagnosis/places.js";
+import { findingText, locationText } from "../diagnosis/wording.js";
+import { formatDuration } from "../time-text.js";
+import type { Incident, NodeCondition } from "./incident.js";
+import type { Fault } from "./observed.js";
+
+/** `NODE` stands for the node's name. */
+const CONDITION_WORDS: Readonly<Record<NodeCondition, { now: string; past: string }>> = {
+  down: { now: "NODE is down", past: "NODE was down" },
+  "cut-off": { now: "NODE is cut off", past: "NODE was cut off" },
+  silent: { now: "NODE does not answer", past: "NODE did not answer" },
+  "sidecar-down": { now: "The sidecar on NODE is down", past: "The sidecar on NODE was down" },
+  "agent-down": { now: "The Consul agent on NODE is down", past: "The Consul agent on NODE was down" },
+};
+
+/** Returns a sentence such as `node-3 loses packets.` or `node-3 is down.` */
+export function faultText({ finding, condition }: Fault): string {
+  return condition === undefined ? findingText(finding) : `${conditionText(condition, "now", finding)}.`;
+}
+
+/** Works like faultText() while the fault lasts, and then returns a sentence like `node-3 was down for 9 min.` */
+export function incidentText(incident: Incident): string {
+  const { finding, condition, sinceMs, untilMs, isCutShort, occurrences } = incident;
+  if (untilMs === undefined) return faultText(incident);
+  const past = condition && conditionText(condition, "past", finding);
+  const { kind, scope, hint, worst } = finding;
+  // A stall is a fault of a node, so the text names the stalled end instead of the link.
+  const stalled =
+    kind === "host-stalled" && scope === "link" ? (hint?.type === "stalled" ? hint.node : worst?.to.name) : undefined;
+  const what = past ?? `${stalled ?? locationText(finding)} ${KINDS[kind].words.past}`;
+  const time = `${isCutShort ? "at least " : ""}${formatDuration(untilMs - sinceMs)}`;
+  return occurrences > 1 ? `${what} ${occurrences} times in ${time}.` : `${what} for ${time}.`;
+}
+
+/** Returns a text such as `14 outages, the last 9 min ago`, or undefined if the fault has not returned. */
+export function returnsText(
+  { kind, occurrences, lastSinceMs }: { kind: string; occurrences: number; lastSinceMs: number | null },
+  nowMs: number,
+): string | undefined {
+  if (occurrences < 2 || lastSinceMs === null) return undefined;
+  const what = kind === "flapping" || kind === "no-answer" ? "outages" : "times";
+  return `${occurrences} ${what}, the last ${formatDuration(nowMs - lastSinceMs)} ago`;
+}
+
+function conditionText(condition: NodeCondition, tense: "now" | "past", place: Place): string {
+  return CONDITION_WORDS[condition][tense].replace("NODE", () => locationText(place));
+}

@@ -1,0 +1,281 @@
+/**
+ * Computes the next state of the incidents from their stored state, the faults that the diagnosis shows, and the time.
+ * A writer that takes over therefore continues where the last one stopped. Pure.
+ *
+ *   ongoing ──the fault ends──▶ ended ──30 minutes──▶ settled ──30 days──▶ deleted
+ *      ▲──────the fault returns───┘
+ */
+import { hash } from "node:crypto";
+import type { Finding } from "../../beacon/diagnosis/findings.js";
+import { compareKinds, KINDS } from "../../beacon/diagnosis/kinds.js";
+import {
+  type Incident,
+  type IncidentAction,
+  isSettled,
+  KEEP_MS,
+  NODE_CONDITIONS,
+  RETURN_WINDOW_MS,
+} from "../../beacon/incidents/incident.js";
+import type { EndedFault, Fault } from "../../beacon/incidents/observed.js";
+import { accountsFor, relationOf, signedEndOf } from "../../beacon/incidents/relation.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
+
+export interface Observation {
+  /** An incident begins or ends only if this look and the one before it agree. The worst fault comes first. */
+  present: readonly Fault[];
+  previous: readonly Fault[];
+  /** These faults are from the nodes' signed history, oldest first. */
+  ended: readonly EndedFault[];
+  /** Returns whether the node's links are still diagnosed. If they are not, the end of its fault is no recovery. */
+  isMeasured: (node: string) => boolean;
+  actions: readonly IncidentAction[];
+}
+
+export const MAX_INCIDENTS = 1_000;
+/** A storm opens no more than this many incidents of each level, so that it does not displace the whole history. */
+const MAX_UNSETTLED_PER_LEVEL = 100;
+/** The diagnosis needs up to this long to move a fault from its first links to their node, or back. */
+const LOCATING_MS = 120_000;
+/** The signed history of a fault is final after this time, when all its links have recovered. */
+const HISTORY_FINAL_AFTER_MS = 60_000;
+const MAX_ACTIONS = 6;
+
+/** Returns the incidents to keep. A settled incident is returned as the same object. */
+export function trackIncidents(stored: readonly Incident[], observation: Observation, nowMs: number): Incident[] {
+  const round = new Round(stored, observation, nowMs);
+  const { present, ended } = observation;
+  const unmatched = present.filter((fault) => !round.continueSame(fault));
+  for (const fault of unmatched) if (!round.continueRelated(fault)) round.open(fault);
+  round.endTheRest();
+  for (const fault of ended) round.addIfMissed(fault);
+  return keptOf(round.incidents(), nowMs);
+}
+
+class Round {
+  readonly #settled: Incident[];
+  readonly #open: Map<string, Incident>;
+  /** A present fault has continued each of these incidents in this round. */
+  readonly #continued = new Set<string>();
+
+  constructor(
+    stored: readonly Incident[],
+    private readonly observation: Observation,
+    private readonly nowMs: number,
+  ) {
+    const oldestFirst = stored.toSorted((a, b) => a.sinceMs - b.sinceMs || a.id.localeCompare(b.id));
+    this.#settled = oldestFirst.filter((one) => isSettled(one, nowMs));
+    this.#open = new Map(oldestFirst.filter((one) => !isSettled(one, nowMs)).map((one) => [one.id, one]));
+  }
+
+  incidents(): Incident[] {
+    return [...this.#settled, ...[...this.#open.values()].map((one) => withActions(one, this.observation.actions))];
+  }
+
+  /** Continues the incident at the fault's own place. Returns false if there is none. */
+  continueSame(fault: Fault): boolean {
+    const same = this.#related(fault, "same").filter(({ partOf }) => partOf === undefined);
+    const incident = same.find(isOngoing) ?? same.at(-1);
+    if (incident !== undefined) this.#continue(incident, fault);
+    return incident !== undefined;
+  }
+
+  /** Continues an incident whose place the diagnosis has just widened or narrowed. Returns false if there is none. */
+  continueRelated(fault: Fault): boolean {
+    const { sinceMs = this.nowMs } = fault.finding;
+    const part = this.#related(fault, "wider").find(
+      (one) => this.#isFree(one) && isOngoing(one) && Math.abs(one.sinceMs - sinceMs) < LOCATING_MS,
+    );
+    if (part !== undefined) {
+      if (this.#isSteady(fault)) this.#continue({ ...part, finding: fault.finding }, fault);
+      return true;
+    }
+    return this.#related(fault, "narrower").some((whole) => {
+      // The return of a node's fault shows on one link first, so that link waits for the diagnosis.
+      if (!isOngoing(whole)) return whole.finding.scope === "host" && this.nowMs - sinceMs < LOCATING_MS / 2;
+      const { narrowedAtMs = this.nowMs } = whole;
+      const isHeld = this.#continued.has(whole.id) ? whole.narrowedAtMs !== undefined : whole.partOf === undefined;
+      if (!isHeld || this.nowMs - narrowedAtMs >= LOCATING_MS) return false;
+      this.#put({ ...whole, narrowedAtMs }, true);
+      return true;
+    });
+  }
+
+  open(fault: Fault): void {
+    const sinceMs = Math.min(fault.finding.sinceMs ?? this.nowMs, this.nowMs);
+    if (this.#isSteady(fault) && this.#hasRoomFor(fault)) this.#put(this.#create(fault, sinceMs), true);
+  }
+
+  /** Ends the incidents that no fault has continued, unless a wider fault hides theirs. */
+  endTheRest(): void {
+    const { present, previous } = this.observation;
+    const rest = [...this.#open.values()].filter((one) => isOngoing(one) && !this.#continued.has(one.id));
+    for (const incident of rest.filter(({ partOf }) => partOf === undefined)) {
+      const whole = this.#related(incident, "narrower").find(({ id }) => this.#continued.has(id));
+      const isShown = (fault: Fault): boolean => ["same", "wider"].includes(relationOf(fault, incident) ?? "");
+      if (whole !== undefined && Math.abs(whole.lastSinceMs - incident.sinceMs) < LOCATING_MS)
+        this.#put({ ...incident, partOf: whole.id });
+      else if (!present.some(isShown) && !previous.some(isShown)) this.#put(this.#ended(incident));
+    }
+    for (const part of rest.filter(({ partOf }) => partOf !== undefined)) {
+      const { untilMs } = this.#open.get(part.partOf ?? "") ?? { untilMs: this.nowMs };
+      if (untilMs !== undefined) this.#put({ ...part, untilMs: Math.max(untilMs, part.sinceMs) });
+    }
+  }
+
+  /** Records a fault that came and went while no writer looked, as during an outage of Consul. */
+  addIfMissed(fault: EndedFault): void {
+    const { sinceMs, untilMs } = fault;
+    const isAccounted = (incident: Incident): boolean => accountsFor(incident, fault);
+    if (this.nowMs - untilMs < HISTORY_FINAL_AFTER_MS) return;
+    if ([...this.#open.values()].some(isAccounted) || this.#settled.some(isAccounted)) return;
+    const end = omitUndefined({ untilMs, isCutShort: fault.isCutShort });
+    const earlier = this.#related(fault, "same").find(
+      (one) =>
+        one.partOf === undefined && one.untilMs !== undefined && isWithin(sinceMs - one.untilMs, RETURN_WINDOW_MS),
+    );
+    if (earlier !== undefined) this.#put({ ...withWorst(returned(earlier, sinceMs), fault), ...end });
+    else if (isSettled(fault, this.nowMs) || this.#hasRoomFor(fault))
+      this.#put({ ...this.#create(fault, sinceMs), ...end });
+  }
+
+  #continue(incident: Incident, fault: Fault): void {
+    const { kind, level, sinceMs = this.nowMs } = fault.finding;
+    if (!isOngoing(incident) && !this.#isSteady(fault)) return;
+    // Two faults of one family can show at one place. The first is the worse one, and it sets the level.
+    if (this.#continued.has(incident.id)) return this.#put(withWorst(incident, fault));
+    // A link counts as flapping between its outages, so each new outage is a return.
+    const before = this.observation.previous.find((one) => relationOf(one, fault) === "same");
+    const isNewOutage = kind === "no-answer" && before?.finding.kind === "flapping";
+    const { untilMs = incident.lastSinceMs } = incident;
+    const atMs = Math.min(sinceMs > untilMs ? sinceMs : Infinity, this.nowMs);
+    const {
+      narrowedAtMs: _,
+      silence: __,
+      ...rest
+    } = isOngoing(incident) && !isNewOutage ? incident : returned(incident, atMs);
+    this.#put(withWorst({ ...rest, level, ...omitUndefined({ silence: fault.silence }) }, fault), true);
+  }
+
+  #ended(incident: Incident): Incident {
+    const { narrowedAtMs = this.nowMs, ...rest } = incident;
+    const { scope, nodes } = incident.finding;
+    const signed = signedEndOf(incident, this.observation.ended);
+    const isUnmeasured = (scope === "host" || scope === "link") && !nodes.every(this.observation.isMeasured);
+    const untilMs = Math.max(incident.lastSinceMs, Math.min(signed?.untilMs ?? Infinity, narrowedAtMs));
+    return { ...rest, untilMs, ...omitUndefined({ isCutShort: isUnmeasured ? (true as const) : signed?.isCutShort }) };
+  }
+
+  #create({ finding, condition, silence }: Fault, sinceMs: number): Incident {
+    const isTaken = (id: string): boolean => this.#open.has(id) || this.#settled.some((one) => one.id === id);
+    let id = idOf(finding, sinceMs, 0);
+    for (let attempt = 1; isTaken(id); attempt += 1) id = idOf(finding, sinceMs, attempt);
+    const { level } = finding;
+    return omitUndefined({
+      id,
+      finding,
+      condition,
+      level,
+      sinceMs,
+      occurrences: 1,
+      lastSinceMs: sinceMs,
+      silence,
+      actions: [],
+    });
+  }
+
+  #related(fault: Fault, relation: ReturnType<typeof relationOf>): Incident[] {
+    return [...this.#open.values()].filter((incident) => relationOf(fault, incident) === relation);
+  }
+
+  #isSteady(fault: Fault): boolean {
+    return this.observation.previous.some((before) => relationOf(fault, before) !== undefined);
+  }
+
+  #isFree({ id, partOf }: Incident): boolean {
+    return partOf === undefined && !this.#continued.has(id);
+  }
+
+  /** Unresponsive nodes and silenced faults have limits of their own, because many of them can last for days. */
+  #hasRoomFor(fault: Fault): boolean {
+    const classOf = ({ finding, condition, silence }: Fault): string =>
+      silence !== undefined ? "silenced" : condition !== undefined ? "node" : finding.level;
+    return [...this.#open.values()].filter((one) => classOf(one) === classOf(fault)).length < MAX_UNSETTLED_PER_LEVEL;
+  }
+
+  #put(incident: Incident, isContinued = false): void {
+    this.#open.set(incident.id, incident);
+    if (isContinued) this.#continued.add(incident.id);
+  }
+}
+
+/**
+ * Derives the ID from the place, the kind and the half hour of the beginning. If a writer dies before it has stored an
+ * incident, the next one thus arrives at the same ID.
+ */
+function idOf({ kind, scope, nodes, sides }: Finding, sinceMs: number, attempt: number): string {
+  const place = sides?.[0].label ?? (sides?.[0].nodes ?? nodes).toSorted();
+  return hash("sha256", JSON.stringify([kind, scope, place, Math.floor(sinceMs / RETURN_WINDOW_MS), attempt])).slice(
+    0,
+    8,
+  );
+}
+
+function isOngoing({ untilMs }: Incident): boolean {
+  return untilMs === undefined;
+}
+
+function isWithin(ms: number, limitMs: number): boolean {
+  return ms >= 0 && ms <= limitMs;
+}
+
+function returned({ untilMs: _, isCutShort: __, ...incident }: Incident, atMs: number): Incident {
+  return { ...incident, occurrences: incident.occurrences + 1, lastSinceMs: atMs };
+}
+
+function withWorst(incident: Incident, fault: Fault): Incident {
+  if (!isWorse(fault, incident)) return incident;
+  const { finding, condition } = fault;
+  return { ...incident, finding, ...omitUndefined({ condition }) };
+}
+
+/** What Consul knows about a node outranks what its links show. */
+function isWorse(a: Fault, b: Fault): boolean {
+  const rank = ({ condition }: Fault): number =>
+    condition === undefined ? NODE_CONDITIONS.length : NODE_CONDITIONS.indexOf(condition);
+  const [one, other] = [a.finding.worst, b.finding.worst];
+  const order =
+    rank(a) - rank(b) ||
+    compareKinds(a.finding, b.finding) ||
+    (one?.packetBytes ?? 0) - (other?.packetBytes ?? 0) ||
+    sizeOf(other) - sizeOf(one) ||
+    b.finding.links - a.finding.links;
+  return order < 0;
+}
+
+function sizeOf(worst: Finding["worst"]): number {
+  if (worst === undefined) return 0;
+  return KINDS[worst.kind].sizeOf?.(worst) ?? worst.interruptions ?? worst.shareRatio ?? worst.rttUs ?? 0;
+}
+
+/** Adds the actions on the incident's node. Its eligibility returns only some minutes after the fault has ended. */
+function withActions(incident: Incident, actions: readonly IncidentAction[]): Incident {
+  const { finding, sinceMs, untilMs = Infinity } = incident;
+  if (finding.scope !== "host" || finding.level !== "bad") return incident;
+  const lastMs = incident.actions.at(-1)?.atMs ?? sinceMs - 1;
+  const added = actions.filter(
+    ({ node, atMs, what }) => node === finding.nodes[0] && atMs > lastMs && (atMs <= untilMs || what === "eligible"),
+  );
+  if (added.length === 0) return incident;
+  // The first action is kept, because it says when the node was taken out.
+  const all = [...incident.actions, ...added];
+  return { ...incident, actions: [...all.slice(0, 1), ...all.slice(1).slice(1 - MAX_ACTIONS)] };
+}
+
+/** Drops the incidents that are too old. If there are still too many, settled degraded ones go first, oldest first. */
+function keptOf(incidents: readonly Incident[], nowMs: number): Incident[] {
+  const rank = (one: Incident): number => (!isSettled(one, nowMs) ? 0 : one.finding.level === "bad" ? 1 : 2);
+  return incidents
+    .filter(({ untilMs = nowMs }) => nowMs - untilMs <= KEEP_MS)
+    .sort((a, b) => rank(a) - rank(b) || (b.untilMs ?? nowMs) - (a.untilMs ?? nowMs) || a.id.localeCompare(b.id))
+    .slice(0, MAX_INCIDENTS);
+}

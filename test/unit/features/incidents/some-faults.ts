@@ -1,0 +1,24 @@
+/** Builds the faults that the tests of incidents feed to the tracker and the writer. */
+import type { Finding } from "../../../../src/beacon/diagnosis/findings.js";
+import type { EndedFault, Fault } from "../../../../src/beacon/incidents/observed.js";
+import { NOW_MS } from "../../../harness/records.js";
+
+export const at = (seconds: number): number => NOW_MS + seconds * 1_000;
+
+/** One name gives a fault of that node, and two give one of their link. */
+export function fault(nodes: string[], sinceS: number, more: Partial<Finding> & { lossRatio?: number } = {}): Fault {
+  const { lossRatio = 0.1, kind = "loss", level = "bad", ...rest } = more;
+  const [from, to] = [nodes[0] ?? "a", nodes[1] ?? "peer"].map((name) => ({ name, publicKey: "" }));
+  const worst = { kind, level, what: "loss", from, to, lossRatio, signers: [] } as NonNullable<Finding["worst"]>;
+  const scope = nodes.length === 1 ? "host" : "link";
+  return { finding: { kind, level, scope, nodes, sinceMs: at(sinceS), links: 1, worst, ...rest } };
+}
+
+export function down(node: string, sinceS: number, condition: Fault["condition"] & {} = "down"): Fault {
+  const { worst: _, ...finding } = fault([node], sinceS, { kind: "no-answer" }).finding;
+  return { finding, condition };
+}
+
+export function ended(of: Fault, untilS: number): EndedFault {
+  return { ...of, sinceMs: of.finding.sinceMs ?? 0, untilMs: at(untilS) };
+}

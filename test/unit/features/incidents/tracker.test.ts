@@ -1,0 +1,181 @@
+import fc from "fast-check";
+import { type Incident, isSettled } from "../../../../src/beacon/incidents/incident.js";
+import type { Fault } from "../../../../src/beacon/incidents/observed.js";
+import { incidentText, returnsText } from "../../../../src/beacon/incidents/wording.js";
+import { MAX_INCIDENTS, type Observation, trackIncidents } from "../../../../src/features/incidents/tracker.js";
+import { at, down, ended, fault } from "./some-faults.js";
+
+/** Runs the tracker every five seconds. */
+class Night {
+  incidents: Incident[] = [];
+  rest: Omit<Observation, "present" | "previous"> = { ended: [], actions: [], isMeasured: () => true };
+  #previous: readonly Fault[] = [];
+
+  constructor(public seconds = 0) {}
+
+  pass(seconds: number, ...present: Fault[]): this {
+    for (const endS = this.seconds + seconds; this.seconds < endS; this.#previous = present) {
+      this.seconds += 5;
+      const observation = { present, previous: this.#previous, ...this.rest };
+      this.incidents = trackIncidents(this.incidents, observation, at(this.seconds));
+    }
+    return this;
+  }
+
+  get texts(): string[] {
+    const listed = this.incidents.filter(({ partOf }) => partOf === undefined);
+    return listed.map((one) => incidentText(one)).sort();
+  }
+}
+
+describe("trackIncidents", () => {
+  test("keeps the worst values and level, and takes the end from the signed history", () => {
+    const night = new Night().pass(60, fault(["a"], 0, { level: "degraded", lossRatio: 0.01 }));
+    const [first] = night.incidents;
+    night.pass(60, fault(["a"], 0, { lossRatio: 0.3 })).pass(60, fault(["a"], 0, { lossRatio: 0.05 }));
+    night.pass(60, fault(["a"], 0, { level: "degraded", lossRatio: 0.01 }));
+    night.rest.ended = [ended(fault(["a"], 0), 200)];
+    expect(night.pass(600).incidents).toMatchObject([
+      { id: first?.id, level: "degraded", sinceMs: at(0), untilMs: at(200), occurrences: 1 },
+    ]);
+    expect(night.incidents[0]?.finding).toMatchObject({ level: "bad", worst: { lossRatio: 0.3 } });
+  });
+
+  test("ignores what only one look shows, in both directions", () => {
+    expect(new Night().pass(5, fault(["a"], 0)).pass(60).incidents).toEqual([]);
+    const night = new Night()
+      .pass(60, fault(["a"], 0))
+      .pass(5)
+      .pass(60, fault(["a"], 0));
+    expect(night.incidents).toMatchObject([{ occurrences: 1 }]);
+  });
+
+  test.each([
+    [29, ["a was down 2 times in 31 min."]],
+    [31, ["a was down for 1 min.", "a was down for 1 min."]],
+  ])("with a return after %d minutes", (minutes, texts) => {
+    const night = new Night().pass(60, down("a", 0)).pass(minutes * 60);
+    expect(night.pass(60, down("a", night.seconds)).pass(10).texts).toEqual(texts);
+  });
+
+  test("counts each outage of a flapping link, whichever end is named first", () => {
+    const night = new Night();
+    for (let i = 0; i < 14; i += 1)
+      night
+        .pass(20, fault(["a", "b"], night.seconds, { kind: "no-answer" }))
+        .pass(520, fault(["b", "a"], 0, { kind: "flapping" }));
+    const returns = night.incidents.map((one) => returnsText({ ...one, kind: one.finding.kind }, at(night.seconds)));
+    expect(returns).toEqual(["14 outages, the last 9 min ago"]);
+  });
+
+  test("is one incident while the diagnosis moves a fault from links to their node and back", () => {
+    const night = new Night().pass(15, fault(["a", "b"], 0), fault(["c", "a"], 0));
+    const ids = night.incidents.map(({ id }) => id);
+    night.pass(300, fault(["a"], 0)).pass(30, fault(["a", "d"], 0));
+    expect(night.texts).toEqual(["a loses packets."]);
+    expect(night.pass(10).texts).toEqual(["a lost packets for 5 min."]);
+    expect(night.incidents.map(({ id }) => id).sort()).toEqual(ids.sort());
+    expect(night.incidents.map(({ untilMs }) => untilMs)).toEqual([at(320), at(320)]);
+    night.pass(15, fault(["a", "b"], night.seconds)).pass(60, fault(["a"], 355));
+    expect(night.incidents).toHaveLength(2);
+  });
+
+  test("keeps an older fault of a link apart from that of its node", () => {
+    const link = fault(["a", "b"], 0);
+    const night = new Night()
+      .pass(3_600, link)
+      .pass(300, fault(["a"], 3_600))
+      .pass(60, link);
+    expect(night.incidents.map(({ finding, untilMs, occurrences }) => [finding.scope, untilMs, occurrences])).toEqual([
+      ["link", undefined, 1],
+      ["host", at(3_910), 1],
+    ]);
+  });
+
+  test("gives a link its own incident if it stays bad after its node is repaired", () => {
+    const night = new Night().pass(300, fault(["a"], 0)).pass(300, fault(["a", "b"], 0));
+    expect(night.texts).toEqual(["a lost packets for 5 min.", expect.stringMatching(/^a . b loses packets/)]);
+  });
+
+  test("the death of a lossy, silenced node is an incident of its own, and no recovery", () => {
+    const silence = { id: "1", mode: "silenced", reason: "cable ordered" } as const;
+    const night = new Night().pass(300, { ...fault(["a"], 0), silence });
+    night.rest.isMeasured = (node) => node !== "a";
+    night
+      .pass(10, down("a", 300, "sidecar-down"))
+      .pass(60, down("a", 300))
+      .pass(10, down("a", 300, "sidecar-down"));
+    expect(night.texts).toEqual(["a is down.", "a lost packets for at least 5 min."]);
+    expect(night.incidents.map((one) => one.silence)).toEqual([undefined, silence]);
+  });
+
+  test("a writer that takes over before anything was stored arrives at the same ID", () => {
+    const [first, second] = [new Night().pass(10, down("a", 0)), new Night(40).pass(10, down("a", 2))];
+    expect(second.incidents[0]?.id).toBe(first.incidents[0]?.id);
+    expect(new Night().pass(10, down("b", 0)).incidents[0]?.id).not.toBe(first.incidents[0]?.id);
+  });
+
+  test("records faults that no writer saw, but not another diagnosis of what it has recorded", () => {
+    const night = new Night().pass(120, down("a", 0)).pass(7_200);
+    night.rest.ended = [
+      ended(fault(["d", "a"], 0, { kind: "no-answer" }), 115),
+      ended(fault([], 10, { scope: "cluster" }), 100),
+      ended(fault(["b"], 1_000), 1_100),
+      ended(fault(["b"], 1_500), 1_600),
+    ];
+    expect(night.pass(20).texts).toEqual(["a was down for 2 min.", "b lost packets 2 times in 10 min."]);
+  });
+
+  test("takes the actions on its node in its time, and the return of the eligibility after it", () => {
+    const action = (atS: number, node: string, what: string) => ({
+      atMs: at(atS),
+      node,
+      what,
+      reason: "",
+      isDryRun: false,
+    });
+    const own = [action(120, "a", "ineligible"), action(600, "a", "eligible")];
+    const night = new Night().pass(300, fault(["a"], 0)).pass(400);
+    night.rest.actions = [action(-60, "a", "eligible"), action(100, "b", "ineligible"), ...own];
+    expect(night.pass(20).incidents[0]?.actions).toEqual(own);
+  });
+
+  test("deletes after 30 days, and degraded incidents before bad ones", () => {
+    const [old] = new Night().pass(60, fault(["a"], 0)).pass(10).incidents as [Incident];
+    const keptAfter = (days: number) =>
+      trackIncidents([old], { present: [], previous: [], ...new Night().rest }, at(days * 86_400));
+    expect([keptAfter(29.9), keptAfter(30.1)]).toEqual([[old], []]);
+    const night = new Night(86_400);
+    const degraded = { ...old, finding: { ...old.finding, level: "degraded" as const }, untilMs: at(5_000) };
+    night.incidents = [old, ...Array.from({ length: MAX_INCIDENTS - 1 }, (_, i) => ({ ...degraded, id: `${i}` }))];
+    const storm = Array.from({ length: 300 }, (_, i) => fault([`x${i}`, `y${i}`], 86_400));
+    night.pass(10, down("z", 86_400), ...storm);
+    expect(night.incidents).toHaveLength(MAX_INCIDENTS);
+    expect(night.incidents).toContain(old);
+    expect(night.incidents.filter(({ untilMs }) => untilMs === undefined)).toHaveLength(101);
+  });
+
+  test("whatever the diagnosis shows, a settled incident never changes and every incident ends", () => {
+    const nodes = fc.subarray(["a", "b", "c"], { minLength: 1, maxLength: 2 });
+    const faults = fc.array(fc.tuple(nodes, fc.constantFrom("loss", "no-answer", "flapping", "slow")), {
+      maxLength: 3,
+    });
+    const steps = fc.array(fc.tuple(fc.constantFrom(5, 10, 130), faults, fc.constantFrom(0, 0, 1_900)), {
+      maxLength: 12,
+    });
+    const check = fc.property(steps, (story) => {
+      const night = new Night();
+      for (const [seconds, shown, pauseS] of story) {
+        const present = shown.map(([names, kind]) => fault(names, night.seconds, { kind }));
+        const settled = night.incidents.filter((one) => isSettled(one, at(night.seconds)));
+        night.pass(seconds, ...present).seconds += pauseS;
+        night.rest.ended = [...night.rest.ended, ...present.map((one) => ended(one, night.seconds - pauseS))];
+        for (const incident of settled) expect(night.incidents).toContain(incident);
+      }
+      const { incidents } = night.pass(15);
+      expect(incidents.filter(({ sinceMs, untilMs = 0 }) => untilMs < sinceMs)).toEqual([]);
+      expect(new Set(incidents.map(({ id }) => id)).size).toBe(incidents.length);
+    });
+    fc.assert(check, { seed: 1, numRuns: 150 });
+  });
+});
