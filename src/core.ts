@@ -110,5 +110,5 @@ export async function createCore(
     }
   }
 
-  return { settings, inputs, runtime, agents, self, watch, probe, view, attestor, tls, run };
+  return { settings, inputs, runtime, agents, self, watch, probe, view, diagnosis, attestor, tls, run };
 }

@@ -9,6 +9,7 @@ import type { Probe } from "./sidecar/probe/create.js";
 import type { RecordContribution } from "./sidecar/publish/contribution.js";
 import type { Attestor } from "./sidecar/view/attestor.js";
 import type { ClusterView } from "./sidecar/view/cluster-view.js";
+import type { OwnDiagnosis } from "./sidecar/view/own-diagnosis.js";
 import type { WatchParts } from "./sidecar/watch/create.js";
 
 /** The parts of the core that a feature can use. */
@@ -16,6 +17,7 @@ export interface Core extends SidecarContext {
   watch: WatchParts;
   probe: Probe;
   view: ClusterView;
+  diagnosis: Pick<OwnDiagnosis, "current">;
   attestor: Attestor;
   /** The field is undefined if the sidecar has no certificate. */
   tls: TlsFiles | undefined;

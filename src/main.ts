@@ -4,6 +4,7 @@ import { createCore } from "./core.js";
 import { createBandwidth } from "./features/bandwidth/create.js";
 import { withEarlierDefaults } from "./features/earlier-releases.js";
 import { createFederation, loadFederationConfig } from "./features/federation/create.js";
+import { createIncidents } from "./features/incidents/create.js";
 import { createPlacement } from "./features/placement/create.js";
 import { loadPlacementConfig } from "./features/placement/config.js";
 import { createRunRecords } from "./features/run-records/create.js";
@@ -34,6 +35,7 @@ export async function runSidecar(
   const effectiveSettings = withEarlierDefaults(settings, logger);
   const runRecords = createRunRecords(core, effectiveSettings);
   await core.run([
+    createIncidents(core, settings),
     createPlacement(core, placementConfig),
     runRecords,
     createBandwidth(core, effectiveSettings, runRecords.traffic),

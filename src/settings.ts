@@ -6,6 +6,7 @@ import { nearestName } from "./beacon/nearest-name.js";
 import { BANDWIDTH_SETTINGS, bandwidthSettings } from "./features/bandwidth/settings.js";
 import { FEDERATION_SETTINGS, federationSettings } from "./features/federation/settings.js";
 import { NOTIFY_SETTINGS, readWebhook } from "./features/incidents/notify/settings.js";
+import { INCIDENT_SETTINGS, incidentSettings } from "./features/incidents/settings.js";
 import { PLACEMENT_SETTINGS, placementSettings } from "./features/placement/settings.js";
 import { RUN_RECORD_SETTINGS, runRecordSettings } from "./features/run-records/settings.js";
 import { readSettingValues } from "./runtime/setting-table.js";
@@ -14,6 +15,7 @@ import { CORE_SETTINGS, coreSettings } from "./runtime/settings.js";
 
 export const SETTINGS = [
   ...CORE_SETTINGS,
+  ...INCIDENT_SETTINGS,
   ...NOTIFY_SETTINGS,
   ...PLACEMENT_SETTINGS,
   ...RUN_RECORD_SETTINGS,
@@ -29,6 +31,7 @@ export function resolveSettings(sources: SettingSources) {
   const values = readSettingValues<SettingName>(SETTINGS, sources);
   return {
     ...coreSettings(values, sources),
+    ...incidentSettings(values),
     webhook: readWebhook(values, sources.env),
     placement: placementSettings(values),
     ...runRecordSettings(values),

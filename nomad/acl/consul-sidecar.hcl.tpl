@@ -25,5 +25,8 @@ key "ibrl/v1/pins/{{datacenter}}/{{node}}" { policy = "write" }
 # Write this node's key rotations.
 key_prefix "ibrl/v1/rotations/{{datacenter}}/{{node}}/" { policy = "write" }
 
+# Record the incidents, while this sidecar is their one writer. It can then forge or withhold them (SECURITY.md).
+key_prefix "ibrl/v1/incidents/{{datacenter}}/" { policy = "write" }
+
 # Send new values as user events, between two writes to Consul.
 event "ibrl" { policy = "write" }

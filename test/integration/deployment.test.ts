@@ -461,7 +461,7 @@ describe("Nomad system job", () => {
     for (const name of NODES) expect(after[name]?.key).toBe(before[name]?.key);
   }, 200_000);
 
-  test("when purged, leaves only pinned keys, run record roots and traffic reports in Consul, and the volumes on the hosts", async () => {
+  test("when purged, leaves only pinned keys, run record roots, traffic reports and incidents in Consul, and the volumes on the hosts", async () => {
     await nomad("job", "stop", "-purge", "-detach", JOB);
     const keys = async (): Promise<string[]> => {
       const answer = await consul().request("/v1/kv/ibrl/?keys", {});
@@ -476,9 +476,9 @@ describe("Nomad system job", () => {
       }
       expect(processes()).toEqual([]);
       const left = await keys();
-      expect(left.filter((key) => !key.endsWith("/proofs") && !key.startsWith("ibrl/v1/usage/dc1/"))).toEqual(
-        NODES.map((name) => `ibrl/v1/pins/dc1/${name}`),
-      );
+      expect(
+        left.filter((key) => !key.endsWith("/proofs") && !/^ibrl\/v1\/(usage|incidents)\/dc1\//.test(key)),
+      ).toEqual(NODES.map((name) => `ibrl/v1/pins/dc1/${name}`));
     }, LONG_WAIT);
     for (const key of await keys()) await consul().request(`/v1/kv/${key}`, { method: "DELETE" });
     expect(await keys()).toEqual([]);

@@ -3,6 +3,7 @@
  * the same status line and the same, correct values.
  */
 import type { ListedFault } from "../../src/cli/views/nodes/fault-list.js";
+import type { IncidentListing } from "../../src/features/incidents/listing.js";
 import { eventually } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
 import {
@@ -137,6 +138,11 @@ test("listings: show good values as soon as the status line reports the repair",
     for (const { name } of hosts) expectHealthy(look, name);
     expect(look).toMatchObject({ filtered: [], verdict: { bad: false } });
   });
+  // The list shows an end at once, and the writer stores it with the final figures some seconds later.
+  await eventually(async () => {
+    const { incidents } = await hosts[0].sidecar.getJson<IncidentListing>("/incidents");
+    expect(incidents.filter(({ level, untilMs }) => level === "bad" && untilMs === undefined)).toEqual([]);
+  }, WITHIN);
   repairedFaults = await endedFaultsOfHosts();
   expect(repairedFaults).toMatchObject([
     { kind: "loss", nodes: ["host-4"] },

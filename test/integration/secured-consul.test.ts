@@ -169,12 +169,14 @@ const ROUNDS: MissingRule[][] = [
 ];
 
 // This cluster has no workloads. test/contract/consul-acl.test.ts covers the rule for traffic reports.
-test("sidecar ACL policy: the rounds cover every rule once, except those for traffic reports and key rotation", () => {
+test("sidecar ACL policy: the rounds cover every rule once, except those for traffic reports, key rotation and incidents", () => {
   const covered = ROUNDS.flat().map(({ rule, at }) =>
     rulesOf(nodeAt(at).name).findIndex((line) => line.startsWith(rule)),
   );
   const uncovered = rulesOf("node-2").filter((_, i) => !covered.includes(i));
-  expect(uncovered).toEqual([expect.stringContaining("ibrl/v1/usage/"), expect.stringContaining("ibrl/v1/rotations/")]);
+  expect(uncovered).toEqual(
+    ["usage", "rotations", "incidents"].map((name) => expect.stringContaining(`ibrl/v1/${name}/`)),
+  );
   expect(new Set(covered).size).toBe(covered.length);
 });
 

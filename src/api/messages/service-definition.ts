@@ -64,6 +64,10 @@ export const PoliciesDefinition = defineService("ibrl.v1.Policies", ibrl.v1, {
   FindServices: ["ServicesQuery", "ServicePlaces", "public"],
 });
 
+export const IncidentsDefinition = defineService("ibrl.v1.Incidents", ibrl.v1, {
+  List: ["IncidentsQuery", "IncidentDocuments", "public"],
+});
+
 export const ProbesDefinition = defineService("ibrl.v1.Probes", ibrl.v1, {
   Probe: ["ProbeRequest", "stream ProbeAnswer", "local"],
   Scan: ["ScanRequest", "stream ProbeAnswer", "local"],

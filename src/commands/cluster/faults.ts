@@ -1,29 +1,36 @@
 import { Args, Flags } from "@oclif/core";
 import { type ClusterHealth, clusterHealthOf } from "../../beacon/diagnosis/verdict.js";
+import { INCIDENT_ID_RULE, KEEP_MS } from "../../beacon/incidents/incident.js";
+import { returnsText } from "../../beacon/incidents/wording.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
+import { CommandError } from "../../cli/command/command-error.js";
+import { UsageError } from "../../cli/command/failure.js";
 import { ReadingCommand } from "../../cli/command/reading-command.js";
 import { findNodeName, selectNodes } from "../../cli/flags/choose-nodes.js";
-import { failOnFlag, type readingFlags, sourceFlags, watchFlags } from "../../cli/flags/flags.js";
+import { failOnFlag, type ReadingFlags, type readingFlags, sourceFlags, watchFlags } from "../../cli/flags/flags.js";
+import { type ReadIncidents, readIncidents } from "../../cli/sources/incident-source.js";
 import { toPlacementSource } from "../../cli/sources/placement-source.js";
 import { type Columns, layOutTable, type TableOptions, renderTableWithNotes } from "../../cli/terminal/columns.js";
 import { printable } from "../../cli/terminal/printable.js";
 import { formatIsoTime } from "../../cli/terminal/format-values.js";
-import { involvesNode, listFaults, type ListedFault } from "../../cli/views/nodes/fault-list.js";
+import { incidentLines, signerOf } from "../../cli/views/incidents/incident.js";
+import { faultFromIncident, involvesNode, listFaults, type ListedFault } from "../../cli/views/nodes/fault-list.js";
 import { documentHeader } from "../../cli/views/nodes/outages.js";
 import { EligibilityActions, actionTable } from "../../cli/views/work/eligibility-actions.js";
-import { formatUtcTime } from "../../beacon/time-text.js";
+import { formatSinceUtc, formatUtcTime } from "../../beacon/time-text.js";
 import { parseSinceFlag } from "../../cli/flags/time-flag.js";
 
 export default class ClusterFaults extends ReadingCommand {
-  static override summary = "List the network faults of the last 24 hours.";
+  static override summary = "List the network faults of the last 24 hours, or the incidents of up to 30 days.";
   static override description =
     "Ongoing faults come first, followed by past faults from newest to oldest. " +
-    "Each row shows where the fault is, when it began and ended (UTC), and the measurements of its worst link.\n\n" +
+    "Each row shows where the fault is, when it began and ended (UTC), and the measurements of its worst link. " +
+    "A fault that returns within 30 minutes stays one incident, with one ID.\n\n" +
     "LEVEL is bad (raises an alert), degraded (worth checking) or info (a single interruption of a few seconds).\n\n" +
     "If --nomad-eligibility has changed a node's eligibility in Nomad, a second table lists these actions.\n\n" +
-    "The list is built from the nodes' signed records, so you can ask any sidecar. " +
-    "A node's faults stay in the list after the node has failed or left the cluster.";
-  static override examples = this.examplesWith("", "node-3", "--since 2h", "--watch", "--json");
+    "Incidents are stored in Consul, so every sidecar gives the same list. " +
+    "A row without an ID comes from the nodes' signed records, which cover 24 hours.";
+  static override examples = this.examplesWith("", "node-3", "--since 30d", "--id 3f9a1c07", "--watch", "--json");
   static override args = {
     node: Args.string({
       description: "Show only the faults of this node and its links, even if the node has left the cluster.",
@@ -35,67 +42,128 @@ export default class ClusterFaults extends ReadingCommand {
     since: Flags.string({
       summary:
         "Show only faults that were active at or after this time in UTC: 03:00, 2026-11-29T03:00Z, today, or how " +
-        "long ago (90m, 6h).",
+        "long ago (90m, 6h, 30d).",
       helpValue: "TIME",
+    }),
+    id: Flags.string({
+      summary: "Show one incident, with its worst values and what was done in Nomad.",
+      helpValue: "ID",
+      exclusive: ["since"],
     }),
   };
 
   async run() {
     const { args, flags } = await this.parse(ClusterFaults);
+    if (flags.id !== undefined && args.node !== undefined) throw new UsageError("Give a node or --id, not both.");
+    if (flags.id !== undefined) return this.#showOne(flags.id.trim().toLowerCase(), flags);
     const sinceMs = parseSinceFlag(flags.since, Date.now());
-    if (sinceMs !== undefined && Date.now() - sinceMs > DAY_MS + 60_000)
-      this.logToStderr("Faults are kept for 24 hours. Older ones are in the sidecars' logs.");
-    const selectedFaults = (nodes: readonly NodeView[], verdict: ClusterHealth): ListedFault[] => {
-      const all = listFaults(verdict);
+    const fromMs = (): number => sinceMs ?? Date.now() - DAY_MS;
+    const isOverADay = Date.now() - fromMs() > DAY_MS + 60_000;
+    const actions = new EligibilityActions();
+    let stored: ReadIncidents | undefined;
+    const select = (nodes: readonly NodeView[], verdict: ClusterHealth) => {
+      const all = listFaults(verdict, stored?.incidents);
       const node = args.node === undefined ? undefined : resolveNodeName(args.node, nodes, all);
-      return all.filter(
+      const faults = all.filter(
         (fault) => (node === undefined || involvesNode(fault, node)) && (fault.untilMs ?? Infinity) >= (sinceMs ?? 0),
       );
+      const done = actions.since(fromMs())?.filter((action) => node === undefined || action.node === node);
+      return { faults, actions: done ?? null };
     };
-    const none = [
-      "No fault",
-      args.node !== undefined && `of ${printable(args.node)}`,
-      sinceMs === undefined || Date.now() - sinceMs > DAY_MS
-        ? "in the last 24 hours."
-        : `since ${formatUtcTime(sinceMs, Date.now())} UTC.`,
-    ];
-    const actions = new EligibilityActions();
-    const selectedActions = (nodes: readonly NodeView[]) => {
-      const all = actions.since(sinceMs ?? Date.now() - DAY_MS);
-      if (args.node === undefined || all === null) return all;
-      const name = resolveNodeName(
-        args.node,
-        nodes,
-        listFaults(clusterHealthOf({ nodes, silent: [], nowMs: Date.now() })),
+    const noFaultText = (): string => {
+      const isRecent = sinceMs === undefined || (isOverADay && stored?.isStored !== true);
+      const when = isRecent
+        ? "in the last 24 hours"
+        : `since ${formatUtcTime(Math.max(sinceMs, Date.now() - KEEP_MS), Date.now())} UTC`;
+      return `No fault ${args.node === undefined ? "" : `of ${printable(args.node)} `}${when}.`;
+    };
+    const notes = new Set<string>();
+    return this.readAndPrint(
+      { ...flags, sort: "name" },
+      {
+        readAlongside: async (source) => {
+          const reading = readIncidents(source, { sinceMs: fromMs() });
+          await actions.read((await toPlacementSource(source)).stored);
+          stored = await reading;
+          for (const note of notesOn(stored, Date.now() - fromMs()).filter((one) => !notes.has(one))) {
+            notes.add(note);
+            this.logToStderr(note);
+          }
+        },
+        check: (nodes) =>
+          args.node !== undefined && select(nodes, clusterHealthOf({ nodes, silent: [], nowMs: Date.now() })),
+        text: (nodes, options) => {
+          const { faults, actions: done } = select(nodes, options.verdict);
+          const first = faults.length === 0 ? `${noFaultText()}${justStartedText(nodes)}` : faultTable(faults, options);
+          // During a Consul outage the status line already explains why the read failed.
+          const problem = options.verdict.silent.length === 0 ? actions.problem : undefined;
+          const second = done?.length ? actionTable(done, chooseTimeFormatter(options), options) : problem;
+          return second === undefined ? first : `${first}\n\n${second}`;
+        },
+        document: (nodes, silent, verdict) => ({ ...documentHeader(silent), ...select(nodes, verdict) }),
+      },
+    );
+  }
+
+  #showOne(id: string, flags: Omit<ReadingFlags, "sort">) {
+    if (!INCIDENT_ID_RULE.test(id))
+      throw new UsageError(
+        `--id: ${JSON.stringify(id)} is not an ID. An ID has eight hexadecimal digits, as in 3f9a1c07.`,
       );
-      return all.filter(({ node }) => node === name);
+    let stored: ReadIncidents | undefined;
+    const find = (nodes: readonly NodeView[]) => {
+      const [incident, signed] = [stored?.incidents[0], stored?.records.get(id)];
+      if (incident !== undefined && signed !== undefined) return { incident, signer: signerOf(signed, nodes) };
+      const cause = stored && notesOn(stored, KEEP_MS)[0];
+      const advice = cause ?? "`hypercore cluster faults --since 30d` lists all incidents.";
+      throw new CommandError("not-found", `No incident has the ID ${id}. ${advice}`);
     };
     return this.readAndPrint(
       { ...flags, sort: "name" },
       {
-        readAlongside: async (source) => actions.read((await toPlacementSource(source)).stored),
-        check: (nodes) =>
-          args.node !== undefined && selectedFaults(nodes, clusterHealthOf({ nodes, silent: [], nowMs: Date.now() })),
+        readAlongside: async (source) => void (stored = await readIncidents(source, { sinceMs: 0, id })),
+        check: find,
         text: (nodes, options) => {
-          const faults = selectedFaults(nodes, options.verdict);
-          const first = faults.length === 0 ? none.filter(Boolean).join(" ") : faultTable(faults, options);
-          const done = selectedActions(nodes) ?? [];
-          // During a Consul outage the status line already explains why the read failed.
-          const problem = options.verdict.silent.length === 0 ? actions.problem : undefined;
-          const second = done.length === 0 ? problem : actionTable(done, chooseTimeFormatter(options), options);
-          return second === undefined ? first : `${first}\n\n${second}`;
+          const { incident, signer } = find(nodes);
+          const timeText = chooseTimeFormatter(options);
+          const actions = incident.actions.toReversed();
+          const table = actions.length === 0 ? [] : ["", actionTable(actions, timeText, options)];
+          return [...incidentLines(incident, signer, timeText), ...table].join("\n");
         },
-        document: (nodes, silent, verdict) => ({
-          ...documentHeader(silent),
-          faults: selectedFaults(nodes, verdict),
-          actions: selectedActions(nodes),
-        }),
+        document: (nodes, silent) => {
+          const { incident, signer } = find(nodes);
+          const actions = incident.actions.toReversed();
+          return { ...documentHeader(silent), faults: [faultFromIncident(incident)], actions, signer };
+        },
       },
     );
   }
 }
 
 const DAY_MS = 86_400_000;
+
+/** In the cluster's first hour, an empty list must not pass for a good day. */
+function justStartedText(nodes: readonly NodeView[]): string {
+  const reports = nodes.flatMap(({ state }) => state?.record.links ?? []);
+  if (reports.length === 0) return "";
+  const sinceMs = reports.reduce((first, { watchedSinceMs = 0 }) => Math.min(first, watchedSinceMs), Date.now());
+  return Date.now() - sinceMs < DAY_MS / 24
+    ? ` The links have been probed ${formatSinceUtc(sinceMs, Date.now())}.`
+    : "";
+}
+
+/** Returns the reasons why a list that goes back by `spanMs` may lack incidents. */
+function notesOn({ problem, invalidKeys, isStored }: ReadIncidents, spanMs: number): string[] {
+  const isBeyond = (limitMs: number): boolean => problem === undefined && spanMs > limitMs + 60_000;
+  return [
+    problem !== undefined && `Cannot read the stored incidents: ${problem}`,
+    invalidKeys.length > 0 && `Left out, because they are not signed incidents: ${invalidKeys.slice(0, 3).join(", ")}.`,
+    isStored && isBeyond(KEEP_MS) && "Incidents are kept for 30 days.",
+    !isStored &&
+      isBeyond(DAY_MS) &&
+      "Faults are kept for 24 hours, because no sidecar records incidents. Older ones are in the sidecars' logs.",
+  ].flatMap((note) => (note === false ? [] : printable(note)));
+}
 
 /**
  * Resolves the node argument. A node that has left is found by its name in the faults. Throws CommandError if unknown.
@@ -122,10 +190,24 @@ function faultTable(faults: readonly ListedFault[], options: TableOptions): stri
     level: {
       isLeftAligned: true,
       dropOrder: 1,
-      color: (_, { level, untilMs }) => (untilMs !== null ? undefined : level === "bad" ? 31 : 33),
+      color: (_, { level, untilMs, silence }) =>
+        untilMs !== null ? undefined : silence ? 90 : level === "bad" ? 31 : 33,
     },
-    text: { heading: "FAULT", isLeftAligned: true, shrinkOrder: 2 },
+    text: {
+      heading: "FAULT",
+      isLeftAligned: true,
+      shrinkOrder: 2,
+      cell: faultCell,
+      color: (_, { silence }) => (silence ? 90 : undefined),
+    },
     worst: { isLeftAligned: true, shrinkOrder: 1, cell: ({ worst }) => worst || "-" },
+    id: { isLeftAligned: true, cell: ({ id }) => id ?? undefined },
   };
   return renderTableWithNotes(layOutTable(columns, faults, options));
+}
+
+/** The text of an ended fault counts its returns itself. */
+function faultCell(fault: ListedFault): string {
+  const returns = fault.untilMs === null ? returnsText(fault, Date.now()) : undefined;
+  return [fault.text, ...[returns, fault.silence?.text].flatMap((note) => (note ? `(${note})` : []))].join(" ");
 }

@@ -228,8 +228,9 @@ function isWithin(ms: number, limitMs: number): boolean {
   return ms >= 0 && ms <= limitMs;
 }
 
-function returned({ untilMs: _, isCutShort: __, ...incident }: Incident, atMs: number): Incident {
-  return { ...incident, occurrences: incident.occurrences + 1, lastSinceMs: atMs };
+function returned(incident: Incident, atMs: number): Incident {
+  const { untilMs: _, isCutShort: __, ...ongoing } = incident;
+  return { ...ongoing, occurrences: incident.occurrences + 1, lastSinceMs: atMs };
 }
 
 function withWorst(incident: Incident, fault: Fault): Incident {

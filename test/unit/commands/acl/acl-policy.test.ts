@@ -8,6 +8,7 @@ import {
   SERVICE_NAME,
   stateKey,
 } from "../../../../src/beacon/records/consul-documents.js";
+import { leaseKey } from "../../../../src/features/incidents/store/documents.js";
 import { decisionKey } from "../../../../src/policy/decision/decision-document.js";
 import { policyBytesKey, policyNameKey } from "../../../../src/policy/stored-policy.js";
 import { ACL_ROLES, aclPolicy } from "../../../../src/commands/acl/render.js";
@@ -31,6 +32,7 @@ describe("aclPolicy", () => {
   test.each([
     ["its own state", "key_prefix", "write", (label: string) => stateKey("node-1").startsWith(label)],
     ["its own pin", "key", "write", (label: string) => label === pinKey("dc7", "node-1")],
+    ["the incidents", "key_prefix", "write", (label: string) => leaseKey("dc7").startsWith(label)],
     ["all states", "key_prefix", "list", (label: string) => NODES_PREFIX.startsWith(label)],
     ["all pins", "key_prefix", "list", (label: string) => pinsPrefix("dc7").startsWith(label)],
     ["the service", "service", "write", (label: string) => label === SERVICE_NAME],
@@ -56,8 +58,8 @@ describe("aclPolicy", () => {
 
   /** Matches the prefixes that an operator may write. */
   const OPERATOR_PREFIXES = /^ibrl\/v1\/(?:trust|pins)\/dc7\/$/;
-  /** Matches what a placer may write: its own node's keys and the shared lock, decisions and policies. */
-  const PLACER_PREFIXES = /\/node-1\b|^ibrl\/v1\/(?:placement\/dc7|decisions|policies)\/$/;
+  /** Matches what a placer may write: its own node's keys and the shared lock, incidents, decisions and policies. */
+  const PLACER_PREFIXES = /\/node-1\b|^ibrl\/v1\/(?:(?:placement|incidents)\/dc7|decisions|policies)\/$/;
 
   test.each([
     ["decisions", decisionKey("0".repeat(32))],
@@ -86,7 +88,7 @@ describe("aclPolicy", () => {
                 ? OPERATOR_PREFIXES
                 : role === "network"
                   ? /^ibrl\/v1\/network\/$/
-                  : /\/node-1\b/,
+                  : /\/node-1\b|^ibrl\/v1\/incidents\/dc7\/$/,
           );
       }
       expect(hcl.split("\n").filter((line) => line !== "" && !line.startsWith("#"))).toHaveLength(rulesIn(hcl).length);

@@ -1,0 +1,81 @@
+/** Reads the stored incidents from a sidecar or from Consul, and verifies each of them. */
+import type { Signed } from "../../beacon/records/envelope.js";
+import { type IncidentListing, type IncidentQuery, listingOf } from "../../features/incidents/listing.js";
+import {
+  type IncidentRecord,
+  INCIDENTS_PREFIX,
+  MAX_DOCUMENT_BYTES,
+  verifyIncident,
+  verifyLease,
+} from "../../features/incidents/store/documents.js";
+import type { ClusterSource } from "./source.js";
+
+export interface ReadIncidents extends IncidentListing {
+  /** The map has the signed record of each incident, by ID. */
+  records: ReadonlyMap<string, Signed<IncidentRecord>>;
+  /** These keys have a value that is not a signed incident. */
+  invalidKeys: readonly string[];
+  /** The field says why the incidents could not be read, or may be out of date. */
+  problem?: string;
+}
+
+interface Documents {
+  documents: readonly { key: string; value: Uint8Array }[];
+  problem?: string | undefined;
+}
+
+/** If the source takes longer than this, the faults are listed from the nodes' records alone. */
+const READ_TIMEOUT_MS = 5_000;
+
+/** Never rejects, and reports a failure in `problem` instead. */
+export async function readIncidents({ endpoint }: ClusterSource, query: IncidentQuery): Promise<ReadIncidents> {
+  const { documents, problem } = await readDocuments(endpoint, query).catch((error: unknown): Documents => ({
+    documents: [],
+    problem: error instanceof Error ? error.message : String(error),
+  }));
+  const [lease] = documents.flatMap(({ key, value }) => (isLease(key) && verifyLease(key, value)?.record) || []);
+  const verified = documents.flatMap(({ key, value }) =>
+    isLease(key) ? [] : { key, signed: verifyIncident(key, value) },
+  );
+  const records = verified.flatMap(({ signed }) => signed ?? []);
+  // A sidecar that has lost Consul has an old lease, which does not show that the writer is gone.
+  const atMs = problem === undefined ? Date.now() : (lease?.writtenAtMs ?? 0);
+  return {
+    ...listingOf(records, lease, query, atMs),
+    records: new Map(records.map((signed) => [signed.record.incident.id, signed])),
+    invalidKeys: verified.filter(({ signed }) => signed === undefined).map(({ key }) => key),
+    ...(problem !== undefined && { problem }),
+  };
+}
+
+function isLease(key: string): boolean {
+  return key.endsWith("/writer");
+}
+
+async function readDocuments(
+  endpoint: ClusterSource["endpoint"],
+  { sinceMs, id = "" }: IncidentQuery,
+): Promise<Documents> {
+  if (endpoint.kind === "consul") {
+    const options = { consistency: "stale", timeoutMs: READ_TIMEOUT_MS, maxValueBytes: MAX_DOCUMENT_BYTES } as const;
+    return { documents: (await endpoint.consul.kvList(INCIDENTS_PREFIX, options)).value };
+  }
+  const [{ callSidecar }, { ApiError }, { IncidentsDefinition }] = await Promise.all([
+    import("../../api/client/client.js"),
+    import("../../api/messages/api-error.js"),
+    import("../../api/messages/service-definition.js"),
+  ]);
+  try {
+    const request = { since_ms: Math.max(0, Math.floor(sinceMs)), id };
+    const options = { ...endpoint.options, timeoutMs: READ_TIMEOUT_MS };
+    const { documents, problem } = await callSidecar(IncidentsDefinition.List, request, options);
+    return {
+      documents: (documents ?? []).map(({ name, value }) => ({ key: name ?? "", value: value ?? new Uint8Array() })),
+      problem: problem || undefined,
+    };
+  } catch (error) {
+    // A sidecar before release 0.4 does not serve incidents.
+    if (error instanceof ApiError && error.code === "unimplemented") return { documents: [] };
+    throw error;
+  }
+}

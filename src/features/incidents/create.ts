@@ -1,0 +1,112 @@
+/** Builds the incidents feature: the election of the writer, the writer's rounds, and the calls that list incidents. */
+import { ConsulError } from "../../agents/consul/api.js";
+import { clusterHealthOf } from "../../beacon/diagnosis/verdict.js";
+import { endedFaultsOf, presentFaultsOf } from "../../beacon/incidents/observed.js";
+import { isTrusted } from "../../beacon/trust/node-view.js";
+import type { Core, Feature } from "../../feature.js";
+import { onTick } from "../../runtime/loops.js";
+import { type LedgerAction, readLedger } from "../placement/eligibility/ledger.js";
+import { incidentCalls } from "./calls.js";
+import { Lease } from "./lease.js";
+import { createIncidentMetrics } from "./metrics.js";
+import type { IncidentSettings } from "./settings.js";
+import { IncidentStore } from "./store/incident-store.js";
+import { Writer, type WriterDeps } from "./writer.js";
+
+const ROUND_INTERVAL_MS = 5_000;
+/** In a larger cluster, a round takes place at every second tick, because the diagnosis costs more. */
+const LARGE_CLUSTER_NODES = 300;
+/** A node counts as having a finding for this long afterwards, so that the lease does not go back and forth. */
+const FINDING_MEMORY_MS = 300_000;
+/** A writer that has been unable to read the cluster for this long lets another sidecar take over. */
+const BLIND_AFTER_MS = 30_000;
+
+export function createIncidents(core: Core, settings: IncidentSettings): Feature {
+  const { self, watch } = core;
+  const { clock, random, logger, metrics } = core.runtime;
+  const { consul, consulHealth } = core.agents;
+  const calls = [incidentCalls({ consul, clock, datacenter: () => self.nodeRef?.datacenter })];
+  const { isIncidentWriter } = createIncidentMetrics(metrics.registry);
+  if (!settings.incidents) return { loops: {}, calls };
+
+  const signing = () => {
+    const state = self.records?.state;
+    return state !== undefined && watch.trust.trustOf(state).by !== undefined ? self.signing : undefined;
+  };
+  const sidecars = (): number => watch.peerRecords.nodes?.size ?? 0;
+  let [findingAtMs, observedAtMs] = [Number.NEGATIVE_INFINITY, 0];
+  const hasFinding = (): boolean => {
+    const nowMs = clock.monoMs();
+    if (!lease.isHeld) observedAtMs = nowMs;
+    if (core.diagnosis.current?.state === "bad" || nowMs - observedAtMs > BLIND_AFTER_MS) findingAtMs = nowMs;
+    return nowMs - findingAtMs < FINDING_MEMORY_MS;
+  };
+  // The lease reports a missing right to write, and the core reports every other problem with the token.
+  const logResult = (dependency: string) => {
+    const { onResult } = consulHealth.health(dependency);
+    return (error: unknown) => void ((error instanceof ConsulError && error.code === "permission") || onResult(error));
+  };
+  const notifier = undefined;
+  const lease: Lease = new Lease({
+    consul,
+    clock,
+    random,
+    logger,
+    signing,
+    sidecars,
+    offer: () => ({ canNotify: notifier !== undefined, hasFinding: hasFinding() }),
+    onResult: logResult("consul incident writer"),
+  });
+  const observeCluster = clusterObserver(core);
+  const observe: WriterDeps["observe"] = async (signal) => {
+    const observation = await observeCluster(signal);
+    if (observation !== undefined) observedAtMs = clock.monoMs();
+    return observation;
+  };
+  const writer = new Writer({ lease, store: new IncidentStore(consul), clock, logger, signing, observe, notifier });
+  const round = (signal: AbortSignal): Promise<void> => {
+    isIncidentWriter.set(Number(lease.isHeld));
+    return writer.round(signal);
+  };
+  const intervalMs = (): number => ROUND_INTERVAL_MS * (sidecars() > LARGE_CLUSTER_NODES ? 2 : 1);
+  return {
+    calls,
+    loops: {
+      "incident writer": (signal) => lease.run(signal),
+      incidents: onTick(clock, intervalMs, round, { onResult: logResult("consul incidents") }),
+    },
+  };
+}
+
+/** The ledger of --nomad-eligibility is read at this interval, and only after a node has had a bad fault that day. */
+const LEDGER_INTERVAL_MS = 15_000;
+
+function clusterObserver({ view, watch, self, runtime: { clock }, agents }: Core): WriterDeps["observe"] {
+  let actions: readonly LedgerAction[] = [];
+  let ledgerAtMs = Number.NEGATIVE_INFINITY;
+  return async (signal) => {
+    watch.demand.keepAlive();
+    // Until the first read of the catalog has ended, list() has only this node's peers, and peek() has nothing.
+    const nodes = (await view.peek()) ?? (await view.list().then(() => view.peek()));
+    if (nodes === undefined) return undefined;
+    const nowMs = clock.nowMs();
+    const verdict = clusterHealthOf({ nodes, silent: view.outages(), nowMs, links: view.cache.links(nodes, nowMs) });
+    if (verdict.silent.some(({ source }) => source !== "this-host")) return undefined;
+    const [present, ended] = [presentFaultsOf(verdict), endedFaultsOf(verdict)];
+    const isAnyNodeBad = [...present, ...ended].some(
+      ({ finding }) => finding.scope === "host" && finding.level === "bad",
+    );
+    if (isAnyNodeBad && clock.monoMs() - ledgerAtMs >= LEDGER_INTERVAL_MS) {
+      ledgerAtMs = clock.monoMs();
+      // The placement leader reports a broken ledger. It must not keep an incident from being stored.
+      const read = await readLedger(agents.consul, self.nodeRef?.datacenter ?? "", { signal }).catch(() => undefined);
+      actions = read?.ledger.actions ?? actions;
+    }
+    const measured = new Set(
+      nodes
+        .filter(({ trust, alive, fault }) => isTrusted(trust) && alive !== false && fault?.isMaintenance !== true)
+        .map(({ name }) => name),
+    );
+    return { present, ended, actions, isMeasured: (node) => measured.has(node) };
+  };
+}

@@ -1,0 +1,140 @@
+/**
+ * Elects the one sidecar that writes the incidents. The writer renews a signed value in Consul KV with check-and-set.
+ * Another sidecar takes its place if the value stops changing, or if it is the better writer. The election compares no
+ * wall clocks, and it needs no session.
+ */
+import type { Logger } from "pino";
+import { ConsulError, type KvEntry } from "../../agents/consul/api.js";
+import { type Clock, msUntilTick } from "../../runtime/clock.js";
+import type { SigningContext } from "../../sidecar/self/self.js";
+import { INCIDENTS_PREFIX, leaseDocument, leaseKey, type LeaseRecord, verifyLease } from "./store/documents.js";
+import type { IncidentKv } from "./store/incident-store.js";
+
+export type Offer = Pick<LeaseRecord, "canNotify" | "hasFinding">;
+
+export interface LeaseDeps {
+  consul: Pick<IncidentKv, "kvGet" | "kvPut">;
+  clock: Clock;
+  random: () => number;
+  logger: Pick<Logger, "info" | "warn">;
+  /** Returns undefined while this sidecar must not be the writer. */
+  signing: () => SigningContext | undefined;
+  offer: () => Offer;
+  sidecars: () => number;
+  /** This callback gets the error of each failed request, and undefined for a successful one. */
+  onResult: (error: unknown) => void;
+}
+
+const RENEW_INTERVAL_MS = 5_000;
+/** A lease that has not changed for this long is free. The time is just under three ticks, at which it is read. */
+const LEASE_TTL_MS = 14_000;
+/** Each waiting sidecar looks twice in this time multiplied by their number, which is ten reads a second in all. */
+const LOOK_INTERVAL_PER_NODE_MS = 200;
+const RETRY_AFTER_REFUSAL_MS = 300_000;
+
+export class Lease {
+  /** Another sidecar held the lease when it was last read. */
+  isHeldByOther = false;
+  /** This counts how often this sidecar has become the writer. */
+  term = 0;
+  #heldUntilMs = Number.NEGATIVE_INFINITY;
+  /** The other writer's lease was first seen with this index at this monotonic time. */
+  #seen: { index: string; atMs: number } | undefined;
+  #isWriter = false;
+  #isRefused = false;
+
+  constructor(private readonly deps: LeaseDeps) {}
+
+  /** Returns false as soon as another sidecar may have taken over. */
+  get isHeld(): boolean {
+    return this.#isWriter && this.deps.clock.monoMs() < this.#heldUntilMs;
+  }
+
+  /** Runs until the signal aborts. Never rejects. */
+  async run(signal: AbortSignal): Promise<void> {
+    const { clock, onResult } = this.deps;
+    while (!signal.aborted) {
+      const pauseMs = await this.#step(signal).catch((error: unknown) => {
+        if (error instanceof ConsulError && error.fields.permission?.startsWith("key:write")) return this.#refused();
+        this.#seen = undefined;
+        onResult(error);
+        return this.#untilTickAfter(this.#isWriter ? 0 : LEASE_TTL_MS);
+      });
+      await clock.sleep(pauseMs, signal);
+    }
+  }
+
+  /** Resolves with the pause before the next step. */
+  async #step(signal: AbortSignal): Promise<number> {
+    const { consul, clock, random, sidecars, onResult } = this.deps;
+    const signing = this.deps.signing();
+    // A single node has no links. The writer stays when it is left alone, because it has incidents to end.
+    if (signing === undefined || (sidecars() < 2 && !this.#isWriter)) return this.#untilTickAfter(0);
+    const key = leaseKey(signing.datacenter);
+    const options = { signal, timeoutMs: RENEW_INTERVAL_MS };
+    // A stale value is harmless, because the check-and-set then fails.
+    const { value: entry } = await consul.kvGet(key, { ...options, consistency: this.#isWriter ? "default" : "stale" });
+    const holder = entry === null ? undefined : verifyLease(key, entry.value)?.record;
+    const offer = this.deps.offer();
+    const isOwn = holder?.node === signing.node;
+    if (entry !== null && !isOwn) this.#setWriter(false, holder);
+    if (entry === null || isOwn || this.#hasExpired(entry) || (holder && rankOf(offer) > rankOf(holder))) {
+      const startedMs = clock.monoMs();
+      const value = leaseDocument(offer, signing, clock.nowMs());
+      const isWritten = await consul.kvPut(key, value, { ...options, cas: entry?.modifyIndex ?? "0" });
+      [this.#isRefused, this.#seen] = [false, undefined];
+      if (isWritten) {
+        this.#heldUntilMs = startedMs + LEASE_TTL_MS;
+        this.#setWriter(true);
+      }
+      onResult(undefined);
+      // A better writer whose tick coincides with the renewal must not lose the race each time.
+      return isWritten ? this.#untilTickAfter(0) : RENEW_INTERVAL_MS * (0.1 + 0.8 * random());
+    }
+    onResult(undefined);
+    const restMs = sidecars() * LOOK_INTERVAL_PER_NODE_MS - LEASE_TTL_MS;
+    if (restMs > LEASE_TTL_MS && this.#seen !== undefined && this.#seen.index !== entry.modifyIndex) {
+      this.#seen = undefined;
+      return this.#untilTickAfter(restMs * 2 * random());
+    }
+    if (this.#seen?.index !== entry.modifyIndex) this.#seen = { index: entry.modifyIndex, atMs: clock.monoMs() };
+    return this.#untilTickAfter(LEASE_TTL_MS);
+  }
+
+  /** Returns the time until the first tick after the pause. An idle sidecar wakes up at that tick anyway. */
+  #untilTickAfter(pauseMs: number): number {
+    return pauseMs + msUntilTick(this.deps.clock.monoMs() + pauseMs, RENEW_INTERVAL_MS);
+  }
+
+  #hasExpired({ modifyIndex }: KvEntry): boolean {
+    return this.#seen?.index === modifyIndex && this.deps.clock.monoMs() - this.#seen.atMs >= LEASE_TTL_MS;
+  }
+
+  #setWriter(isWriter: boolean, other?: LeaseRecord): void {
+    const { logger } = this.deps;
+    this.isHeldByOther = !isWriter;
+    if (isWriter === this.#isWriter) return;
+    this.#isWriter = isWriter;
+    if (isWriter) this.term += 1;
+    if (isWriter) logger.info({}, "writing the incidents");
+    else logger.info({ writer: other?.node }, "another sidecar writes the incidents");
+  }
+
+  #refused(): number {
+    if (!this.#isRefused)
+      this.deps.logger.warn(
+        {
+          prefix: INCIDENTS_PREFIX,
+          advice: "Update the token's policy from `hypercore acl render`, or use --no-incidents.",
+        },
+        "this sidecar cannot store incidents or send notifications, because its token may not write them",
+      );
+    [this.#isRefused, this.#isWriter, this.isHeldByOther] = [true, false, true];
+    return RETRY_AFTER_REFUSAL_MS;
+  }
+}
+
+/** A writer that cannot notify would lose messages, so that weighs more than a finding. */
+function rankOf({ canNotify, hasFinding }: Offer): number {
+  return (canNotify ? 2 : 0) + (hasFinding ? 0 : 1);
+}

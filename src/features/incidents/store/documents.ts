@@ -1,0 +1,127 @@
+/**
+ * Defines how incidents and the writer's lease are stored in Consul KV. Each value has the signed bytes for programs
+ * and a readable copy for people. The signed payload is JSON, so a later release can add fields.
+ */
+import { asObject, type JsonObject, readString, readText, ShapeError } from "../../../agents/json.js";
+import { linkIssueText } from "../../../beacon/diagnosis/wording.js";
+import type { Incident } from "../../../beacon/incidents/incident.js";
+import { incidentText } from "../../../beacon/incidents/wording.js";
+import { signedDocument, verifyDocument } from "../../../beacon/records/consul-documents.js";
+import { type Purpose, type Signed, signRecord } from "../../../beacon/records/envelope.js";
+import { ibrl } from "../../../proto/messages.js";
+import type { SigningContext } from "../../../sidecar/self/self.js";
+import { decodeIncident, readTime } from "./incident-codec.js";
+
+export const INCIDENTS_PREFIX = "ibrl/v1/incidents/";
+export const MAX_DOCUMENT_BYTES = 4_096;
+
+export function leaseKey(datacenter: string): string {
+  return `${INCIDENTS_PREFIX}${datacenter}/writer`;
+}
+
+export function listPrefix(datacenter: string): string {
+  return `${INCIDENTS_PREFIX}${datacenter}/list/`;
+}
+
+/** The key begins with the date, so that Consul's UI lists the incidents by day. */
+export function incidentKey(datacenter: string, { id, sinceMs }: Incident): string {
+  return `${listPrefix(datacenter)}${isoTime(sinceMs).slice(0, 10)}-${id}`;
+}
+
+interface Written {
+  node: string;
+  datacenter: string;
+  writtenAtMs: number;
+}
+
+export interface IncidentRecord extends Written {
+  /** The writer's own words are signed, so that the readable copy does not depend on the reader's release. */
+  text: string;
+  incident: Incident;
+}
+
+export interface LeaseRecord extends Written {
+  canNotify: boolean;
+  hasFinding: boolean;
+}
+
+const INCIDENT = jsonPurpose("ibrl/v1/incident", ibrl.v1.PayloadType.INCIDENT, (fields) => ({
+  text: readString(fields, "text"),
+  incident: decodeIncident(fields["incident"]),
+}));
+
+const LEASE = jsonPurpose("ibrl/v1/incident-writer", ibrl.v1.PayloadType.INCIDENT_WRITER, (fields) => ({
+  canNotify: fields["canNotify"] === true,
+  hasFinding: fields["hasFinding"] === true,
+}));
+
+export function incidentDocument(incident: Incident, { node, datacenter, identity }: SigningContext, nowMs: number) {
+  const { worst } = incident.finding;
+  const figures = worst === undefined || worst.kind === "no-answer" ? "" : ` At worst: ${linkIssueText(worst)}.`;
+  const record = { node, datacenter, writtenAtMs: nowMs, text: `${incidentText(incident)}${figures}`, incident };
+  return signedDocument("incident", readableIncident(record), signRecord(INCIDENT, record, identity));
+}
+
+/** Returns undefined unless the value is a signed incident that belongs under this key. */
+export function verifyIncident(key: string, value: Uint8Array): Signed<IncidentRecord> | undefined {
+  const result = verifyDocument(INCIDENT, value, "incident", ({ record }) => readableIncident(record));
+  if (!result.ok) return undefined;
+  const { datacenter, incident } = result.signed.record;
+  return key === incidentKey(datacenter, incident) ? result.signed : undefined;
+}
+
+export function leaseDocument(
+  offer: Omit<LeaseRecord, keyof Written>,
+  { node, datacenter, identity }: SigningContext,
+  nowMs: number,
+): string {
+  const record = { node, datacenter, writtenAtMs: nowMs, ...offer };
+  return signedDocument("writer", readableLease(record), signRecord(LEASE, record, identity));
+}
+
+/** Returns undefined unless the value is a signed lease that belongs under this key. */
+export function verifyLease(key: string, value: Uint8Array): Signed<LeaseRecord> | undefined {
+  const result = verifyDocument(LEASE, value, "writer", ({ record }) => readableLease(record));
+  return result.ok && key === leaseKey(result.signed.record.datacenter) ? result.signed : undefined;
+}
+
+function readableIncident({ node, text, incident }: IncidentRecord): object {
+  const { id, finding, sinceMs, untilMs, occurrences, actions, silence, partOf = null } = incident;
+  return {
+    id,
+    text,
+    level: finding.level,
+    since: isoTime(sinceMs),
+    until: untilMs === undefined ? null : isoTime(untilMs),
+    occurrences,
+    // A node can write its own `known` key, so that key must not quiet a watch.
+    silenced: silence !== undefined && silence.mode !== "known",
+    partOf,
+    nomad: actions.map(({ atMs, what, isDryRun }) => `${isoTime(atMs)} ${what}${isDryRun ? " (dry run)" : ""}`),
+    writer: node,
+  };
+}
+
+function readableLease({ node, writtenAtMs, canNotify, hasFinding }: LeaseRecord): object {
+  return { node, renewed: isoTime(writtenAtMs), canNotify, hasFinding };
+}
+
+function isoTime(ms: number): string {
+  return `${new Date(ms).toISOString().slice(0, 19)}Z`;
+}
+
+function jsonPurpose<R>(domain: string, type: number, read: (fields: JsonObject) => R): Purpose<Written & R> {
+  return {
+    domain,
+    type,
+    // The writer measures the whole document. This limit only keeps a reader from verifying something absurd.
+    maxBytes: 1024 * 1024,
+    encode: (record) => Buffer.from(JSON.stringify(record)),
+    decode: (payload) => {
+      const fields = asObject(JSON.parse(Buffer.from(payload).toString("utf8")), "the payload");
+      const [node, datacenter] = [readText(fields, "node"), readText(fields, "datacenter")];
+      if (datacenter.includes("/")) throw new ShapeError("datacenter is not a name");
+      return { node, datacenter, writtenAtMs: readTime(fields, "writtenAtMs"), ...read(fields) };
+    },
+  };
+}

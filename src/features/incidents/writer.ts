@@ -1,0 +1,118 @@
+/** While this sidecar holds the lease, it diagnoses the whole cluster and stores each change of an incident. */
+import { isDeepStrictEqual } from "node:util";
+import type { Logger } from "pino";
+import type { Incident } from "../../beacon/incidents/incident.js";
+import type { Fault } from "../../beacon/incidents/observed.js";
+import { incidentText } from "../../beacon/incidents/wording.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { SigningContext } from "../../sidecar/self/self.js";
+import type { Lease } from "./lease.js";
+import { fitIncident } from "./store/incident-codec.js";
+import type { IncidentStore } from "./store/incident-store.js";
+import { type Observation, trackIncidents } from "./tracker.js";
+
+/** The notifier keeps its state in the incidents, so that the next writer knows what remains to be told. */
+export interface WriterNotifier {
+  /** Returns what to store as the incident's `told`. It is the same object if nothing has changed. */
+  toldOf(incident: Incident): Incident["told"];
+  /** Takes the incidents as they are stored. */
+  offer(stored: readonly Incident[]): void;
+  standBy(): void;
+}
+
+export interface WriterDeps {
+  lease: Pick<Lease, "isHeld" | "isHeldByOther" | "term">;
+  store: IncidentStore;
+  clock: Pick<Clock, "nowMs" | "monoMs">;
+  logger: Pick<Logger, "info">;
+  signing: () => SigningContext | undefined;
+  /** Resolves with undefined if the cluster's records are not current. Rejects with ConsulError. */
+  observe: (signal: AbortSignal) => Promise<Omit<Observation, "previous"> | undefined>;
+  notifier: WriterNotifier | undefined;
+}
+
+/** The stored incidents are read again at this interval, in case somebody has deleted or restored them. */
+const REFRESH_INTERVAL_MS = 60_000;
+/** If only its figures have grown, an incident is written no more often than this. */
+const FIGURES_INTERVAL_MS = 60_000;
+/** In a storm, the remaining writes wait for the next round. */
+const MAX_WRITES_PER_ROUND = 25;
+
+export class Writer {
+  #term = 0;
+  #refreshedAtMs = Number.NEGATIVE_INFINITY;
+  #previous: readonly Fault[] | undefined;
+  /** These incidents have changes that are not stored yet. */
+  #drafts = new Map<string, Incident>();
+  #figuresAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(private readonly deps: WriterDeps) {}
+
+  /** Does nothing unless this sidecar is the writer. Rejects with ConsulError. */
+  async round(signal: AbortSignal): Promise<void> {
+    const { lease, store, clock, observe, notifier } = this.deps;
+    const signing = this.deps.signing();
+    if (lease.isHeldByOther) notifier?.standBy();
+    if (!lease.isHeld || signing === undefined) return void (this.#previous = undefined);
+    if (this.#term !== lease.term || clock.monoMs() - this.#refreshedAtMs >= REFRESH_INTERVAL_MS) {
+      const { term } = lease;
+      await store.refresh(signing.datacenter, { signal });
+      if (this.#term !== term) this.#drafts.clear();
+      [this.#term, this.#refreshedAtMs] = [term, clock.monoMs()];
+    }
+    const [observation, previous] = [await observe(signal), this.#previous];
+    this.#previous = observation?.present;
+    try {
+      if (observation !== undefined && previous !== undefined)
+        await this.#update({ previous, ...observation }, signing, signal);
+    } finally {
+      if (!lease.isHeldByOther) notifier?.offer(store.incidents());
+    }
+  }
+
+  async #update(observation: Observation, signing: SigningContext, signal: AbortSignal): Promise<void> {
+    const { lease, store, clock } = this.deps;
+    const stored = new Map(store.incidents().map((one) => [one.id, one]));
+    const current = [...new Map([...stored, ...this.#drafts]).values()];
+    const next = trackIncidents(current, observation, clock.nowMs()).map((one) => this.#withTold(one));
+    const changed = next
+      .filter((one) => one !== stored.get(one.id))
+      .map(fitIncident)
+      .filter((one) => !isDeepStrictEqual(one, stored.get(one.id)));
+    this.#drafts = new Map(changed.map((one) => [one.id, one]));
+
+    // The deletions come first, so that the store never exceeds its limit.
+    const kept = new Set(next.map(({ id }) => id));
+    const dropped = [...stored.values()].filter(({ id }) => !kept.has(id));
+    for (const incident of dropped.slice(0, MAX_WRITES_PER_ROUND))
+      if (lease.isHeld) await store.delete(incident, signing.datacenter, { signal });
+
+    const areFiguresDue = clock.monoMs() - this.#figuresAtMs >= FIGURES_INTERVAL_MS;
+    if (areFiguresDue) this.#figuresAtMs = clock.monoMs();
+    const news = changed.filter((one) => isNews(one, stored.get(one.id)));
+    const due = areFiguresDue ? [...new Set([...news, ...changed])] : news;
+    for (const incident of due.slice(0, MAX_WRITES_PER_ROUND)) {
+      if (!lease.isHeld) return;
+      if (await store.put(incident, signing, clock.nowMs(), { signal })) this.#log(incident, stored.get(incident.id));
+      this.#drafts.delete(incident.id);
+    }
+  }
+
+  #withTold(incident: Incident): Incident {
+    const told = this.deps.notifier?.toldOf(incident);
+    return told === undefined || told === incident.told ? incident : { ...incident, told };
+  }
+
+  #log(incident: Incident, before: Incident | undefined): void {
+    const { id, level, untilMs } = incident;
+    if (before !== undefined && (before.untilMs === undefined) === (untilMs === undefined)) return;
+    const message = untilMs === undefined ? "an incident has begun" : "an incident has ended";
+    this.deps.logger.info({ incident: id, faultLevel: level, text: incidentText(incident) }, message);
+  }
+}
+
+/** Returns whether more has changed than the figures of the finding. */
+function isNews(incident: Incident, before: Incident | undefined): boolean {
+  const withoutFigures = ({ finding: { kind, level, scope }, ...rest }: Incident) => [kind, level, scope, rest];
+  return before === undefined || !isDeepStrictEqual(withoutFigures(incident), withoutFigures(before));
+}
