@@ -1,6 +1,7 @@
 /**
  * Plays generated stories on the simulated network, and gives the share of them in which each property of the diagnosis
  * holds (test/harness/stories). Seeds below 1,000 are for tuning. The default seeds are kept for measuring.
+ * Each story's result is printed as it comes, and an interrupted run reports the stories that it has finished.
  *
  *   --first SEED --stories N   the range of seeds
  *   --workers N                how many threads play the stories
@@ -19,7 +20,7 @@ import { findingKey, PROPERTIES, type Violation } from "../test/harness/stories/
 import { type Story, storyText } from "../test/harness/stories/story.js";
 import { type Report, runBench } from "./report.js";
 
-const DEFAULTS = { first: 100_000, stories: 500, workers: 1, replay: "", dump: "" };
+const DEFAULTS = { first: 101_000, stories: 500, workers: 1, replay: "", dump: "" };
 
 interface Outcome {
   seed: number;
@@ -37,11 +38,17 @@ async function measure(flags: typeof DEFAULTS, signal: AbortSignal): Promise<Rep
   if (workers === 0) throw new RangeError("--workers 0: at least one thread is needed");
   const jobs = Array.from({ length: workers }, (): Job => ({ seeds: [], dump }));
   for (let i = 0; i < stories; i += 1) jobs[i % workers]?.seeds.push(first + i);
-  const inWorker = async (job: Job): Promise<Outcome[]> =>
-    (await once(new Worker(new URL(import.meta.url), { workerData: job }), "message", { signal }))[0] as Outcome[];
-  const outcomes = replay === "" ? (await Promise.all(jobs.map(inWorker))).flat() : [await replayStory(replay, dump)];
+  const outcomes: Outcome[] = [];
+  const inWorker = async (job: Job): Promise<void> => {
+    const worker = new Worker(new URL(import.meta.url), { workerData: job });
+    worker.on("message", (outcome: Outcome) => outcomes.push(outcome));
+    signal.addEventListener("abort", () => void worker.terminate());
+    await once(worker, "exit");
+  };
+  if (replay === "") await Promise.all(jobs.map(inWorker));
+  else outcomes.push(await replayStory(replay, dump));
   const { user, system } = process.cpuUsage();
-  const played = replay === "" ? `seeds ${first} to ${first + stories - 1}` : `story ${replay}`;
+  const played = replay === "" ? `${outcomes.length} stories from seed ${first} on` : `story ${replay}`;
   return {
     title: "Properties of the diagnosis over generated stories",
     method: `Method: ${played} in virtual time, which took ${Math.round((user + system) / 1e6)} s of CPU time.`,
@@ -97,7 +104,7 @@ function judge(story: Story, looks: readonly Look[], dump: string): Outcome {
     lines.push(`  FAILS "${property}" at ${look.atS} s (${look.phase}, ${count} looks): ${reason}`);
     if (dump !== "") writeDump(dump, `${story.seed}-${i + 1}.json`, story, violation);
   }
-  if (lines.length > 0) console.error([storyText(story), ...lines].join("\n"));
+  console.error(lines.length === 0 ? `Seed ${story.seed}: all hold` : [storyText(story), ...lines].join("\n"));
   return { seed: story.seed, holds };
 }
 
@@ -110,7 +117,5 @@ function writeDump(directory: string, file: string, story: Story, { look, reason
 if (isMainThread) await runBench(DEFAULTS, measure);
 else {
   const { seeds, dump } = workerData as Job;
-  const outcomes: Outcome[] = [];
-  for (const story of seeds.map(generateStory)) outcomes.push(judge(story, await playStory(story), dump));
-  parentPort?.postMessage(outcomes);
+  for (const story of seeds.map(generateStory)) parentPort?.postMessage(judge(story, await playStory(story), dump));
 }

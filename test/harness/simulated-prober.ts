@@ -10,7 +10,6 @@ import type { SimulatedHost, SimulatedNetwork } from "./simulated-network.js";
 import { PROBE_BYTES, SimulatedScans } from "./simulated-scans.js";
 
 const WARM_UP_PROBES = 17;
-const NODE_WINDOW_MS = 30_000;
 const LINK_WINDOW_MS = 300_000;
 /** The five-minute summary is reused until it lacks this share of its probes, because computing it is slow. */
 const MAX_UNSUMMARIZED_SHARE = 0.2;
@@ -27,7 +26,6 @@ interface Session {
 interface Link {
   peer: SimulatedHost;
   session: Session;
-  nodeWindow: ProbeWindow;
   linkWindow: ProbeWindow;
   linkSummary?: LinkSummary | undefined;
   /** This probe is counted as lost in the next round. */
@@ -62,8 +60,8 @@ export class SimulatedProber {
     for (const id of this.#links.keys()) if (!ids.has(id)) this.#links.delete(id);
     for (const { id, port } of targets) {
       if (!ids.has(id) || this.#links.has(id)) continue;
-      const windows = { nodeWindow: windowOf(NODE_WINDOW_MS), linkWindow: windowOf(LINK_WINDOW_MS) };
-      this.#links.set(id, { peer: this.network.host(port), session: this.#newSession(), waiting: [], ...windows });
+      const linkWindow = newLinkWindow();
+      this.#links.set(id, { peer: this.network.host(port), session: this.#newSession(), waiting: [], linkWindow });
     }
     this.#senders = new Set(senders.map(({ id }) => id));
     this.scans.scanner.setTargets(scans, callers);
@@ -100,7 +98,7 @@ export class SimulatedProber {
     if (!wasCutOff || this.#isCutOff) return;
     for (const link of this.#links.values()) {
       link.session = this.#newSession();
-      link.linkWindow = windowOf(LINK_WINDOW_MS);
+      link.linkWindow = newLinkWindow();
       link.linkSummary = link.lost = undefined;
     }
   }
@@ -157,8 +155,7 @@ export class SimulatedProber {
     return seen.answered++;
   }
 
-  #count({ peer: { name: id }, nodeWindow, linkWindow }: Link, sample: ProbeSample): void {
-    nodeWindow.add(sample);
+  #count({ peer: { name: id }, linkWindow }: Link, sample: ProbeSample): void {
     linkWindow.add(sample);
     this.reach.add([{ id, sample }]);
     this.scans.scanner.onSample(id, sample);
@@ -178,8 +175,9 @@ class LinkMeasurements {
     this.exchanges = source.session.exchanges;
   }
 
+  /** Only reputation uses the summary of the last 30 s, and the model leaves reputation out. */
   get summary(): LinkSummary {
-    return this.source.nodeWindow.summary(this.atMs);
+    return this.link;
   }
 
   get link(): LinkSummary {
@@ -191,6 +189,6 @@ class LinkMeasurements {
   }
 }
 
-function windowOf(windowMs: number): ProbeWindow {
-  return new ProbeWindow({ windowMs, reflector: "stateful" });
+function newLinkWindow(): ProbeWindow {
+  return new ProbeWindow({ windowMs: LINK_WINDOW_MS, reflector: "stateful" });
 }

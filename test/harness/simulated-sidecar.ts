@@ -41,6 +41,8 @@ export class SimulatedSidecar {
   /** The check "Network" shows this diagnosis. */
   readonly diagnosis: OwnDiagnosis;
   readonly #history: LinkHistory;
+  /** The baselines change only when the history is saved. */
+  readonly #baselines = new Map<string, ReturnType<LinkHistory["baseline"]>>();
   readonly #exit = new AbortController();
   #signed: Verified<NodeState> | undefined;
   /** The map has the other nodes' records as they were when this sidecar last listed the nodes. */
@@ -81,7 +83,10 @@ export class SimulatedSidecar {
       advertiseAddr: undefined,
       publicKey: name,
       deriveKeys: () => KEYS,
-      baselineOf: (peer) => this.#history.baseline(name, peer),
+      baselineOf: (peer) => {
+        if (!this.#baselines.has(peer)) this.#baselines.set(peer, this.#history.baseline(name, peer));
+        return this.#baselines.get(peer);
+      },
       saved: { ...structuredClone(disk.observed), write: (observed) => (disk.observed = observed) },
       onJudged: (faults) => {
         this.#faultsFingerprint = faults
@@ -98,7 +103,10 @@ export class SimulatedSidecar {
   start(): void {
     const { host } = this;
     const own = () => ({ node: host.name, halves: host.sidecar === "running" ? this.probing.links.linkReports() : [] });
-    const keep = (history: SavedHistory) => (host.disk.history = history);
+    const keep = (history: SavedHistory): void => {
+      host.disk.history = history;
+      this.#baselines.clear();
+    };
     const deps = { history: this.#history, clock: this.network.time, own, nodes: undefined, keep };
     void recordHistory({ onKept: RETHROW.onResult, ...deps }, this.#exit.signal);
   }

@@ -155,5 +155,5 @@ function judgeLoss({ probes, scan }: ProbedLink, known: readonly LinkFault[]): L
 /** Returns the probes since the last of these faults ended, because earlier ones are no evidence for a new fault. */
 function probesAfter(faults: readonly LinkFault[], probes: readonly CountedProbe[]): readonly CountedProbe[] {
   const fromMs = Math.max(0, ...faults.map(({ untilMs = 0 }) => untilMs));
-  return probes.filter(({ sentAtMs }) => sentAtMs >= fromMs);
+  return faults.length === 0 ? probes : probes.filter(({ sentAtMs }) => sentAtMs >= fromMs);
 }

@@ -5,20 +5,15 @@
  * Round-trip time and jitter use the replies of the last 24 s, without those from before a level shift. Loss uses all
  * probes since the last change, including those of scans, because measuring a small loss takes thousands of probes.
  */
-import { type CountedProbe, isLost, MIN_PROBES } from "./probes.js";
+import { type CountedProbe, hasRtt, isLost, MIN_PROBES, recentProbeCount } from "./probes.js";
 import { lossWindowOf, type ScanResult } from "./loss.js";
 import { lossRatioOf } from "./loss-window.js";
-import { isSlow } from "../link-issue.js";
+import { isLossy, isSlow } from "../link-issue.js";
 import type { FaultCode, LinkFault, CurrentLinkValues, SignedLinkReport } from "../../records/record.js";
 import { omitUndefined } from "../../omit-undefined.js";
 import { lossDirection } from "../../quality/direction.js";
 import { median, percentile } from "../../quality/statistics.js";
 
-/**
- * The current round-trip time comes from the replies in this window. delay.ts detects slow links in the
- * same window.
- */
-const RECENT_WINDOW_MS = 24_000;
 /**
  * This many lost probes in a row are an interruption, and this many unusual round-trip times in a row are a level
  * shift.
@@ -26,8 +21,6 @@ const RECENT_WINDOW_MS = 24_000;
 const MIN_OUTLIER_RUN_LENGTH = 3;
 /** An active fault is published again if its value rises or falls by more than this factor. */
 const REPUBLISH_FACTOR = 2;
-/** A link without a fault is published again when such a loss has ended. A smaller one can be chance. */
-const MIN_UNNAMED_LOSS_RATIO = 0.02;
 const LOSS_FAULTS: ReadonlySet<FaultCode> = new Set(["no-answer", "loss", "slight-loss", "flapping"]);
 const PATH_LOSS_FAULTS: ReadonlySet<FaultCode> = new Set(["dead-paths", "lossy-paths"]);
 
@@ -61,18 +54,18 @@ export function hasFaultSeverityChanged(
 ): boolean {
   const areApart = (a = 0, b = 0): boolean => Math.max(a, b) > REPUBLISH_FACTOR * Math.min(a, b);
   return now.some(({ peerKey, faults = [], present }) => {
-    const [isDelayed, isLossy] = [findActiveFault(faults, "slow"), findActiveFault(faults, "loss")];
+    const [delay, loss] = [findActiveFault(faults, "slow"), findActiveFault(faults, "loss")];
     const published = before.find((half) => half.peerKey === peerKey)?.present;
     if (present === undefined || published === undefined) return false;
     // A short loss can end before its link has had its turn to be examined, so that no fault's end is published.
     const hasEndedUnnamed =
       faults.every(({ untilMs }) => untilMs !== undefined) &&
-      published.lossRatio >= MIN_UNNAMED_LOSS_RATIO &&
-      present.lossRatio < MIN_UNNAMED_LOSS_RATIO / REPUBLISH_FACTOR;
+      isLossy(published.lossRatio) &&
+      !isLossy(REPUBLISH_FACTOR * present.lossRatio);
     return (
       hasEndedUnnamed ||
-      (isDelayed !== undefined && areApart(published.rtt?.p50Us, present.rtt?.p50Us)) ||
-      (isLossy !== undefined && areApart(published.lossRatio, present.lossRatio))
+      (delay !== undefined && areApart(published.rtt?.p50Us, present.rtt?.p50Us)) ||
+      (loss !== undefined && areApart(published.lossRatio, present.lossRatio))
     );
   });
 }
@@ -85,11 +78,10 @@ function currentRttAndJitter(
   probes: readonly CountedProbe[],
   faults: readonly LinkFault[],
 ): Pick<CurrentLinkValues, "rtt" | "jitterUs"> {
-  const replies = probes.filter((probe) => probe.outcome === "received");
-  const fromMs = (probes.at(-1)?.sentAtMs ?? 0) - RECENT_WINDOW_MS;
-  const recent = replies
-    .filter(({ sentAtMs }, i) => sentAtMs > fromMs || i >= replies.length - MIN_PROBES)
-    .map(({ rttUs }) => rttUs);
+  const count = recentProbeCount(probes);
+  const newest = probes.slice(-count).filter(hasRtt);
+  const replies = newest.length >= MIN_PROBES ? newest : probes.filter(hasRtt).slice(-MIN_PROBES);
+  const recent = replies.map(({ rttUs }) => rttUs);
   const timesUs = rttsAtCurrentLatency(recent, faults);
   if (timesUs.length === 0) return {};
   const sorted = timesUs.toSorted((a, b) => a - b);
@@ -146,12 +138,14 @@ function backgroundLoss(
     LOSS_FAULTS.has(what) || PATH_LOSS_FAULTS.has(what) ? untilMs : 0,
   );
   const changedMs = Math.max(0, ...ends);
+  const hasChanged = changedMs > (probes[0]?.sentAtMs ?? 0);
+  if (!hasChanged && counts !== undefined && counts.sent >= MIN_PROBES) return lossRatioOf(counts);
   const since = withoutOutlierRuns(
     probes.filter(({ sentAtMs }) => sentAtMs >= changedMs),
     isLost,
   );
   // The scan's counts can include a loss fault that has ended, so they are used only if probes were also lost after it.
-  if (!since.some(isLost) && changedMs > (probes[0]?.sentAtMs ?? 0)) return 0;
+  if (hasChanged && !since.some(isLost)) return 0;
   return counts !== undefined && counts.sent >= Math.min(since.length + 1, MIN_PROBES)
     ? lossRatioOf(counts)
     : lostShareOf(since);
