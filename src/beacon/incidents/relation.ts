@@ -11,8 +11,8 @@ const FAMILIES: readonly (readonly FindingKind[])[] = [
   ["slow", "late-tail", "host-stalled", "too-busy"],
   ["tcp", "consul-port", "new-flows"],
 ];
-/** A sick link goes back and forth between loss and silence. For a node, the step from loss to silence is news. */
-const LINK_FAMILY: readonly FindingKind[] = ["no-answer", "loss", "some-paths", "disputed"];
+/** A sick link goes back and forth between loss, late replies and none. For a node, each of these is news. */
+const LINK_FAMILY: readonly FindingKind[] = ["no-answer", "host-stalled", "flapping", "loss", "some-paths", "disputed"];
 
 /** The nodes' clocks and the times that links need to notice a fault differ by up to this much. */
 const TIME_TOLERANCE_MS = 60_000;

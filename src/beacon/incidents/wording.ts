@@ -1,8 +1,8 @@
 /** Puts incidents into words for all outputs. Pure. */
 import { KINDS } from "../diagnosis/kinds.js";
 import type { Place } from "../diagnosis/places.js";
-import { findingText, locationText } from "../diagnosis/wording.js";
-import { formatDuration } from "../time-text.js";
+import { findingText, locationText, stalledEndOf } from "../diagnosis/wording.js";
+import { formatDuration, formatTimeSpan } from "../time-text.js";
 import type { Incident, NodeCondition } from "./incident.js";
 import type { Fault } from "./observed.js";
 
@@ -25,12 +25,8 @@ export function incidentText(incident: Incident): string {
   const { finding, condition, sinceMs, untilMs, isCutShort, occurrences } = incident;
   if (untilMs === undefined) return faultText(incident);
   const past = condition && conditionText(condition, "past", finding);
-  const { kind, scope, hint, worst } = finding;
-  // A stall is a fault of a node, so the text names the stalled end instead of the link.
-  const stalled =
-    kind === "host-stalled" && scope === "link" ? (hint?.type === "stalled" ? hint.node : worst?.to.name) : undefined;
-  const what = past ?? `${stalled ?? locationText(finding)} ${KINDS[kind].words.past}`;
-  const time = `${isCutShort ? "at least " : ""}${formatDuration(untilMs - sinceMs)}`;
+  const what = past ?? `${stalledEndOf(finding) ?? locationText(finding)} ${KINDS[finding.kind].words.past}`;
+  const time = `${isCutShort ? "at least " : ""}${formatTimeSpan(untilMs - sinceMs)}`;
   return occurrences > 1 ? `${what} ${occurrences} times in ${time}.` : `${what} for ${time}.`;
 }
 

@@ -1,5 +1,5 @@
 /** Formats numbers, times and sizes in the same way for all views. */
-import { formatDuration } from "../../beacon/time-text.js";
+import { formatDuration, formatTimeSpan } from "../../beacon/time-text.js";
 import { isCurrent, type NodeView } from "../../beacon/trust/node-view.js";
 
 /** Formats a score from 0 to 1 with two decimals, or one if the second is 0: `0.87`, `1.0`. */
@@ -42,15 +42,7 @@ export function formatOrDash<T>(value: T | undefined, write: (value: T) => strin
   return value === undefined ? "-" : write(value);
 }
 
-export { formatDuration };
-
-/** Formats how long something lasted. A count below 5 also gets the next unit: `1 min 48 s`, `2 h 5 min`, `14 min`. */
-export function formatTimeSpan(ms: number): string {
-  const index = DURATION_UNITS.findIndex(([, size]) => ms >= size);
-  const [size = 1, next = Infinity] = [index, index + 1].map((i) => DURATION_UNITS[i]?.[1]);
-  const hasRest = index >= 0 && ms < 5 * size && ms % size >= next;
-  return hasRest ? `${formatDuration(ms)} ${formatDuration(ms % size)}` : formatDuration(ms);
-}
+export { formatDuration, formatTimeSpan };
 
 /** Returns the suffix ` (last, 2 min ago)` if the node's values are stale, and an empty string otherwise. */
 export function staleSuffix(view: NodeView): string {

@@ -1,6 +1,6 @@
 /** Formats one incident for `cluster faults --id`. */
 import { silenceText } from "../../../beacon/diagnosis/silences/words.js";
-import { adviceText, linkIssueText } from "../../../beacon/diagnosis/wording.js";
+import { adviceText, linkIssueText, linkNameText } from "../../../beacon/diagnosis/wording.js";
 import type { Incident } from "../../../beacon/incidents/incident.js";
 import { incidentText, returnsText } from "../../../beacon/incidents/wording.js";
 import type { Signed } from "../../../beacon/records/envelope.js";
@@ -35,7 +35,7 @@ export function incidentLines(incident: Incident, signer: IncidentSigner, timeTe
     Until: isOngoing ? "now" : timeText(untilMs),
     Returns: returnsText({ ...incident, kind: finding.kind }, Date.now()),
     Links: links === 0 ? undefined : String(links),
-    Worst: worst && `${linkIssueText(worst)}, between ${worst.from.name} and ${worst.to.name}`,
+    Worst: worst && `${linkNameText(worst)}, ${linkIssueText(worst)}`,
     Silence: silence && silenceText(silence),
     "Part of": partOf,
     Advice: condition === undefined ? adviceText(finding) : undefined,

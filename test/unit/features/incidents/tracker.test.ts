@@ -52,7 +52,7 @@ describe("trackIncidents", () => {
 
   test.each([
     [29, ["a was down 2 times in 31 min."]],
-    [31, ["a was down for 1 min.", "a was down for 1 min."]],
+    [31, ["a was down for 1 min 10 s.", "a was down for 1 min 10 s."]],
   ])("with a return after %d minutes", (minutes, texts) => {
     const night = new Night().pass(60, down("a", 0)).pass(minutes * 60);
     expect(night.pass(60, down("a", night.seconds)).pass(10).texts).toEqual(texts);
@@ -123,7 +123,7 @@ describe("trackIncidents", () => {
       ended(fault(["b"], 1_000), 1_100),
       ended(fault(["b"], 1_500), 1_600),
     ];
-    expect(night.pass(20).texts).toEqual(["a was down for 2 min.", "b lost packets 2 times in 10 min."]);
+    expect(night.pass(20).texts).toEqual(["a was down for 2 min 10 s.", "b lost packets 2 times in 10 min."]);
   });
 
   test("takes the actions on its node in its time, and the return of the eligibility after it", () => {
