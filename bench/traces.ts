@@ -16,6 +16,7 @@ import type { LinkFault } from "../src/beacon/records/record.js";
 import { HISTORY_STEP_MS, LinkHistory } from "../src/sidecar/probe/links/link-history.js";
 import { ReachHistory } from "../src/sidecar/probe/links/reach-history.js";
 import { type Recording, TRACES } from "./traces/formats.js";
+import { LinkIncidents } from "./traces/incidents.js";
 
 const START_MS = 1_795_464_000_000;
 const TICK_S = 5;
@@ -27,6 +28,8 @@ const MIN_OUTAGE_S = 15;
 const MIN_RISE_MS = 10;
 const MIN_RISE_SAMPLES = 60;
 const PEER = "peer";
+/** With its recordings joined, this trace may give at most this many incidents a day. */
+const MAX_INCIDENTS_A_DAY: Record<string, number> = { campus: 12 };
 
 interface Span {
   fromS: number;
@@ -83,7 +86,7 @@ function risesOf({ samples, changes = [] }: Recording): Span[] {
 }
 
 /** Replays one recording with a new sidecar, and adds its results to the totals. */
-function replay(recording: Recording, totals: Totals): void {
+function replay(recording: Recording, totals: Totals, incidents?: LinkIncidents): void {
   const { samples } = recording;
   const [log, history, reach] = [new FaultLog(), new LinkHistory(), new ReachHistory()];
   const [outages, rises] = [outagesOf(recording), risesOf(recording)];
@@ -104,6 +107,7 @@ function replay(recording: Recording, totals: Totals): void {
     if ((second + 1) % TICK_S !== 0) continue;
     log.updateFaults([{ peer: PEER, probes: reach.probes(PEER), ...baseline }], nowMs, true);
     const signed = log.faultsForLinkReport(PEER);
+    incidents?.update(signed, nowMs);
     const active = signed.filter(({ untilMs }) => untilMs === undefined);
     totals.seconds += TICK_S;
     if (active.length > 0) totals[active.some(isBad) ? "redS" : "amberS"] += TICK_S;
@@ -157,7 +161,11 @@ for (const { name, repository, commit, read } of traces) {
     rises: 0,
     risesFound: 0,
   };
-  for (const recording of read(checkout)) replay(recording, totals);
+  const recordings = [...read(checkout)];
+  const [maxIncidents, incidents] = [MAX_INCIDENTS_A_DAY[name], new LinkIncidents()];
+  if (maxIncidents !== undefined)
+    replay({ samples: recordings.flatMap(({ samples }) => samples) }, { ...totals }, incidents);
+  for (const recording of recordings) replay(recording, totals);
   const percent = (seconds: number): string => `${((100 * seconds) / totals.seconds).toFixed(1)} %`;
   const [target, isMet] = TARGETS[name] ?? [];
   const isMissed = totals.seconds === 0 || isMet?.(totals) === false;
@@ -171,4 +179,13 @@ for (const { name, repository, commit, read } of traces) {
     target !== undefined && `target "${target}" ${isMissed ? "MISSED" : "met"}`,
   ];
   console.log(`${name} (data: ${repository}): ${parts.filter(Boolean).join(", ")}`);
+  if (maxIncidents === undefined) continue;
+  const { all, mostInADay } = incidents;
+  const bad = all.filter(({ finding }) => finding.level === "bad").length;
+  const perDay = (all.length * 86_400) / totals.seconds;
+  if (perDay > maxIncidents) process.exitCode ??= 1;
+  console.log(
+    `${name}, joined: ${all.length} incidents (${bad} bad), ${perDay.toFixed(1)} a day, at most ${mostInADay} in 24 hours, ` +
+      `target "${maxIncidents} a day" ${perDay > maxIncidents ? "MISSED" : "met"}`,
+  );
 }
