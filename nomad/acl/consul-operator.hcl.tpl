@@ -1,7 +1,10 @@
-# This policy is for people who use hypercore trust allow, pin and unpin. They also need the reader's policy, consul-reader.hcl.tpl.
+# This policy is for people who use hypercore trust allow, pin and unpin, or hypercore silence add and remove. They also need the reader's policy, consul-reader.hcl.tpl.
 
 # Write the allow-list. Sidecars accept it only with an operator's signature.
 key_prefix "ibrl/v1/trust/{{datacenter}}/" { policy = "write" }
 
 # Write the pinned key of any node. A reader that has not seen the node before trusts what is stored here (SECURITY.md).
 key_prefix "ibrl/v1/pins/{{datacenter}}/" { policy = "write" }
+
+# Add and remove silences. A person who only does that needs only this rule. Never give it to a sidecar.
+key_prefix "ibrl/v1/silences/{{datacenter}}/" { policy = "write" }

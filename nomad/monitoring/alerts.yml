@@ -1,22 +1,26 @@
 # These Prometheus alerts expect the sidecars as scrape job "ibrl". docs/how-to/monitor.md says what to do about each.
+# A fault that `hypercore silence` covers fires none of them.
 # The label `instance` must be the host's name in Consul.
 groups:
   - name: ibrl
     rules:
       # A dead host exports nothing, and its peers stop probing it. If no sidecar reads the whole cluster, IbrlSidecarDown names it.
       - record: ibrl:host_down
-        expr: max by (node) (hypercore_ibrl_finding{scope="host",kind="no-answer"})
+        expr: max by (node) (hypercore_ibrl_finding{scope="host",kind="no-answer"} unless on (kind, scope, level, node) hypercore_ibrl_finding_silenced)
 
       - record: ibrl:host_bad
-        expr: max by (node) (hypercore_ibrl_finding{scope="host",level="bad"})
+        expr: max by (node) (hypercore_ibrl_finding{scope="host",level="bad"} unless on (kind, scope, level, node) hypercore_ibrl_finding_silenced)
 
       # This rule suppresses the link alerts of a host that is bad as a whole.
       - record: ibrl:link_of_bad_host
         expr: count by (instance, peer) (hypercore_ibrl_link_fault and on (peer) label_replace(ibrl:host_bad, "peer", "$1", "node", "(.*)") or hypercore_ibrl_link_fault and on (instance) label_replace(ibrl:host_bad, "instance", "$1", "node", "(.*)"))
 
+      - record: ibrl:silenced_hosts_down
+        expr: count by (instance) (hypercore_ibrl_finding_silenced{scope="host",kind=~"no-answer|consul-port"})
+
       # A sidecar that stops removes its service from Consul. Its `up` then ends, and does not become 0.
       - alert: IbrlSidecarDown
-        expr: up{job="ibrl"} == 0 or (max_over_time(up{job="ibrl"}[1h]) unless on (instance) up{job="ibrl"})
+        expr: (up{job="ibrl"} == 0 or (max_over_time(up{job="ibrl"}[1h]) unless on (instance) up{job="ibrl"})) unless on (instance) label_replace(hypercore_ibrl_finding_silenced{scope="host",kind="no-answer"}, "instance", "$1", "node", "(.*)")
         for: 2m
         labels: { severity: warning }
         annotations:
@@ -30,7 +34,7 @@ groups:
           summary: "Prometheus finds no sidecar"
 
       - alert: IbrlPacketLoss
-        expr: hypercore_ibrl_loss_ratio > 0.01 unless on (instance) ibrl:link_of_bad_host
+        expr: hypercore_ibrl_loss_ratio > 0.01 unless on (instance) ibrl:link_of_bad_host unless on (instance) hypercore_ibrl_link_silenced{kind=~"loss|some-paths|flapping|no-answer|probe-port"}
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -38,21 +42,21 @@ groups:
 
       # The part after `or` is for older sidecars, which export no link faults but only the five-minute average loss.
       - alert: IbrlBadLink
-        expr: hypercore_ibrl_link_fault{fault="loss"} == 1 unless on (instance, peer) ibrl:link_of_bad_host or (hypercore_ibrl_link_loss_ratio > 0.02 unless on (instance, peer) hypercore_ibrl_link_fault)
+        expr: hypercore_ibrl_link_fault{fault="loss"} == 1 unless on (instance, peer) ibrl:link_of_bad_host unless on (instance, peer) hypercore_ibrl_link_silenced or (hypercore_ibrl_link_loss_ratio > 0.02 unless on (instance, peer) hypercore_ibrl_link_fault)
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} loses packets on its link with {{ $labels.peer }}"
 
       - alert: IbrlSlowLink
-        expr: hypercore_ibrl_link_fault{fault="slow"} == 1 unless on (instance, peer) ibrl:link_of_bad_host
+        expr: hypercore_ibrl_link_fault{fault="slow"} == 1 unless on (instance, peer) ibrl:link_of_bad_host unless on (instance, peer) hypercore_ibrl_link_silenced
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: "The link between {{ $labels.instance }} and {{ $labels.peer }} is much slower than usual"
 
       - alert: IbrlSilentLink
-        expr: hypercore_ibrl_link_fault{fault="no-answer"} == 1 unless on (instance, peer) ibrl:link_of_bad_host
+        expr: hypercore_ibrl_link_fault{fault="no-answer"} == 1 unless on (instance, peer) ibrl:link_of_bad_host unless on (instance, peer) hypercore_ibrl_link_silenced
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -60,7 +64,7 @@ groups:
 
       # This alert covers the kinds of fault that the three alerts above do not. It fires for both ends of the link.
       - alert: IbrlFaultyLink
-        expr: max by (node, kind) (hypercore_ibrl_finding{scope="link",level="bad",kind!~"loss|slow|no-answer"}) unless on (node) ibrl:host_bad
+        expr: max by (node, kind) (hypercore_ibrl_finding{scope="link",level="bad",kind!~"loss|slow|no-answer"} unless on (kind, scope, level, node) hypercore_ibrl_finding_silenced) unless on (node) ibrl:host_bad
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -68,7 +72,7 @@ groups:
 
       # In this alert and the next, the part after `or` is for sidecars that export only the number of faulty hosts.
       - alert: IbrlHostDown
-        expr: ibrl:host_down or (max(hypercore_ibrl_faults{kind="hosts-down"}) > 0 unless on () ibrl:host_down)
+        expr: ibrl:host_down or (max(hypercore_ibrl_faults{kind="hosts-down"} - on (instance) (ibrl:silenced_hosts_down or on (instance) 0 * hypercore_ibrl_faults{kind="hosts-down"})) > 0 unless on () ibrl:host_down)
         for: 30s
         labels: { severity: critical }
         annotations:
@@ -89,7 +93,7 @@ groups:
             {{- else }}Most links of {{ $value }} nodes are bad: `hypercore cluster top` names them{{ end }}
 
       - alert: IbrlBadNetwork
-        expr: max by (scope, kind) (hypercore_ibrl_finding{scope=~"boundary|cluster",level="bad"})
+        expr: max by (scope, kind) (hypercore_ibrl_finding{scope=~"boundary|cluster",level="bad"} unless on (kind, scope, level, node) hypercore_ibrl_finding_silenced)
         for: 30s
         labels: { severity: critical }
         annotations:
@@ -99,7 +103,7 @@ groups:
 
       # A sidecar exports no sample for a value that is unknown.
       - alert: IbrlNotMeasured
-        expr: up{job="ibrl"} == 1 unless on (instance) hypercore_ibrl_latency_seconds{source="measured"}
+        expr: up{job="ibrl"} == 1 unless on (instance) hypercore_ibrl_latency_seconds{source="measured"} unless on (instance) hypercore_ibrl_link_silenced{kind="probe-port"}
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -33,3 +33,26 @@ export interface Silence {
 export function isActive({ untilMs = Infinity }: Silence, nowMs: number): boolean {
   return untilMs > nowMs;
 }
+
+/** A node's labels are its metadata in Consul, and the zone and rack that it signs. */
+export interface LabelledNode {
+  name: string;
+  labels: Readonly<Record<string, string | undefined>>;
+}
+
+export function namesNode(target: SilenceTarget, { name, labels }: LabelledNode): boolean {
+  if ("node" in target) return target.node === name;
+  if ("link" in target) return target.link.includes(name);
+  return "cluster" in target || Object.entries(target.meta).every(([key, value]) => labels[key] === value);
+}
+
+export function labelledNode(
+  name: string,
+  nodeMeta: Readonly<Record<string, string>> | undefined,
+  signed: { zone?: string; rack?: string } | undefined,
+): LabelledNode {
+  return {
+    name,
+    labels: { ...nodeMeta, zone: signed?.zone ?? nodeMeta?.["zone"], rack: signed?.rack ?? nodeMeta?.["rack"] },
+  };
+}

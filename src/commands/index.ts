@@ -43,6 +43,9 @@ import ProofList from "./proof/list.js";
 import ProofMerge from "./proof/merge.js";
 import ProofVerify from "./proof/verify.js";
 import Sidecar from "./sidecar.js";
+import SilenceAdd from "./silence/add.js";
+import SilenceList from "./silence/list.js";
+import SilenceRemove from "./silence/remove.js";
 import TrustAllow from "./trust/allow.js";
 import TrustAttest from "./trust/attest.js";
 import TrustEvidence from "./trust/evidence.js";
@@ -93,6 +96,9 @@ export const COMMANDS: Record<string, Command.Class> = {
   "proof:merge": ProofMerge,
   "proof:verify": ProofVerify,
   sidecar: Sidecar,
+  "silence:add": SilenceAdd,
+  "silence:list": SilenceList,
+  "silence:remove": SilenceRemove,
   "trust:allow": TrustAllow,
   "trust:attest": TrustAttest,
   "trust:evidence": TrustEvidence,

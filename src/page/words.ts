@@ -1,4 +1,5 @@
 /** Formats the page's values and host states. */
+import { silenceText } from "../beacon/diagnosis/silences/words.js";
 import { formatDuration, formatMbit, formatMs, formatPercent } from "../cli/terminal/format-values.js";
 import { NODE_FAULT_TEXTS } from "../cli/views/nodes/outages.js";
 import { type StatusLine, statusLineOf } from "../cli/views/nodes/status-line.js";
@@ -65,8 +66,8 @@ export function hostStateText(
   if (suspect !== undefined) return [KINDS[suspect.kind].words.short, true];
   const degraded = verdict.findings.find(({ scope, nodes }) => scope === "host" && nodes[0] === name);
   if (degraded !== undefined) return [`degraded: ${KINDS[degraded.kind].words.short}`, false];
-  const known = verdict.known.find(({ node }) => node === name);
-  if (known !== undefined) return [`known until ${formatUtcTime(known.untilMs, known.untilMs)} UTC`, false];
+  const known = verdict.silenced.find(({ scope, nodes }) => scope === "host" && nodes[0] === name);
+  if (known !== undefined) return [silenceText(known.silence), false];
   const refused = verdict.refused.find(({ node }) => node === name);
   if (refused !== undefined) return [`not trusted: ${refused.trust}`, true];
   if (fault?.isMaintenance === true) return ["in maintenance", false];

@@ -3,7 +3,7 @@
  * comes and goes. decide.ts chooses such a node only if no other can run the workload.
  */
 import { FAULT_MERGE_WINDOW_MS } from "../beacon/diagnosis/detect/fault-log.js";
-import { currentHealthOf } from "../beacon/diagnosis/verdict.js";
+import { healthForWorkOf } from "../beacon/diagnosis/verdict.js";
 import type { ClusterCache } from "../beacon/quality/cluster-cache.js";
 import { measuredLinks } from "../beacon/quality/links.js";
 import { isInService, type NodeView } from "../beacon/trust/node-view.js";
@@ -20,7 +20,7 @@ export function nodesWithWarnings(
   cache?: ClusterCache,
 ): Map<string, string> {
   const links = cache?.links(nodes, nowMs) ?? measuredLinks(nodes, nowMs);
-  const { missed, suspects } = currentHealthOf({
+  const { missed, suspects } = healthForWorkOf({
     nodes,
     links,
     silent: [],

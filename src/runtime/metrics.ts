@@ -77,6 +77,10 @@ export interface FaultMetricCallbacks {
    */
   cluster: () => Promise<Record<"hosts-down" | "hosts-bad" | "links-bad", number> | undefined>;
   findings: () => Promise<readonly Pick<Finding, "kind" | "scope" | "level" | "nodes">[]>;
+  /** Returns those of the findings that a silence covers. */
+  silencedFindings: FaultMetricCallbacks["findings"];
+  /** Returns the faults of this node's links that a silence covers. */
+  silencedLinks: () => { peer: string; kind: Finding["kind"] }[];
 }
 
 export interface MetricsOptions {
@@ -196,16 +200,31 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
       for (const [kind, count] of Object.entries(counts ?? {})) this.set({ kind }, count);
     },
   );
-  scraped(
-    "hypercore_ibrl_finding",
-    "1 for each current finding and each node that the finding names. The label node is empty for a finding " +
-      "about the whole cluster.",
-    ["kind", "scope", "level", "node"],
-    async function () {
-      const findings = (await faultSources?.findings()) ?? [];
+  const findingGauge = (name: string, help: string, source: "findings" | "silencedFindings") =>
+    scraped(name, help, ["kind", "scope", "level", "node"], async function () {
+      const findings = (await faultSources?.[source]()) ?? [];
       this.reset();
       for (const { kind, scope, level, nodes } of findings)
         for (const node of nodes.length === 0 ? [""] : nodes) this.set({ kind, scope, level, node }, 1);
+    });
+  findingGauge(
+    "hypercore_ibrl_finding",
+    "1 for each current finding and each node that the finding names. The label node is empty for a finding " +
+      "about the whole cluster.",
+    "findings",
+  );
+  findingGauge(
+    "hypercore_ibrl_finding_silenced",
+    "1 for each sample of hypercore_ibrl_finding that is silenced or accepted, with the same labels.",
+    "silencedFindings",
+  );
+  scraped(
+    "hypercore_ibrl_link_silenced",
+    "1 for each silenced or accepted fault of this node's link to the peer, if the link has no other bad fault.",
+    ["peer", "kind"],
+    function () {
+      this.reset();
+      for (const labels of faultSources?.silencedLinks() ?? []) this.set(labels, 1);
     },
   );
   interfaceBytes(

@@ -49,6 +49,16 @@ const finding = (instance: string, node: string, scope: string, kind: string, le
 const linksOfD = (fault: string): Series[] =>
   ["a", "b", "c"].flatMap((other) => [link(other, "d", fault), link("d", other, fault)]);
 
+const silencedFinding = (instance: string, node: string, scope: string, kind: string): Series[] => [
+  finding(instance, node, scope, kind),
+  metric("finding_silenced", instance, { node, scope, kind, level: "bad" }),
+];
+const silencedLinksOfD = (kind: string): Series[] =>
+  ["a", "b", "c"].flatMap((other) => [
+    metric("link_silenced", other, { peer: "d", kind }),
+    metric("link_silenced", "d", { peer: other, kind }),
+  ]);
+
 export const ALERT_CASES: AlertCase[] = [
   {
     title: "a healthy cluster fires none",
@@ -92,6 +102,45 @@ export const ALERT_CASES: AlertCase[] = [
         "The link between a and b is much slower than usual",
       ],
     ],
+  },
+  {
+    title: "a silenced bad host, link and cluster fire none",
+    input: [
+      ...running(...HOSTS),
+      ...["a", "d"].flatMap((by) => silencedFinding(by, "d", "host", "loss")),
+      ...["a", "b"].flatMap((end) => silencedFinding("a", end, "link", "tcp")),
+      ...silencedFinding("a", "", "cluster", "large-packets"),
+      ...linksOfD("loss"),
+      ...silencedLinksOfD("loss"),
+      ...HOSTS.map((host) => metric("loss_ratio", host, {}, "0.07x200")),
+      metric("faults", "a", { kind: "hosts-bad" }),
+    ],
+    fires: [],
+  },
+  {
+    title: "a silence of loss hides neither another kind on that host nor another link",
+    input: [
+      ...running(...HOSTS),
+      ...silencedFinding("a", "d", "host", "loss"),
+      finding("a", "d", "host", "no-answer"),
+      link("a", "b", "loss"),
+    ],
+    fires: [
+      ["IbrlHostDown", { ...CRITICAL, node: "d" }, "d is down or does not answer"],
+      ["IbrlBadLink", sidecarLabels("a", { peer: "b", fault: "loss" }), "a loses packets on its link with b"],
+    ],
+  },
+  {
+    title: "a dead host with a silence fires none",
+    input: [
+      ...running("a", "b", "c"),
+      up("d", "1x4 0x200"),
+      ...silencedFinding("a", "d", "host", "no-answer"),
+      link("b", "d", "no-answer"),
+      metric("link_silenced", "b", { peer: "d", kind: "no-answer" }),
+      metric("faults", "a", { kind: "hosts-down" }),
+    ],
+    fires: [],
   },
   {
     title: "a degraded host and a finding that has ended fire none",

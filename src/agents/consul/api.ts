@@ -125,6 +125,8 @@ export interface CatalogNode {
   nodeId: string;
   datacenter: string;
   address: string;
+  /** This is the metadata that an operator has given the node. It is absent if there is none. */
+  nodeMeta?: Readonly<Record<string, string>>;
 }
 
 export interface KvEntry {

@@ -61,7 +61,7 @@ export function catalogCalls(transport: Transport): CatalogCalls {
     nodes: (options) =>
       list(
         { operation: "catalog.nodes", needs: "node:read", request: requests.catalog.node.list() },
-        decodeCatalogNode,
+        decodeNodeWithMeta,
         options,
       ),
     nodeEntry: (node, options) =>
@@ -73,7 +73,7 @@ export function catalogCalls(transport: Transport): CatalogCalls {
           decode: (response) => {
             const { Node } = asObject(response.json() ?? {}, "the answer");
             return Node
-              ? { ...decodeCatalogNode(Node), modifyIndex: readCount(asObject(Node, "Node"), "ModifyIndex") }
+              ? { ...decodeNodeWithMeta(Node), modifyIndex: readCount(asObject(Node, "Node"), "ModifyIndex") }
               : null;
           },
         },
@@ -128,6 +128,15 @@ function decodeCatalogNode(raw: unknown): CatalogNode {
     datacenter: readText(node, "Datacenter"),
     address: readString(node, "Address"),
   };
+}
+
+function decodeNodeWithMeta(raw: unknown): CatalogNode {
+  const node = decodeCatalogNode(raw);
+  // Consul reserves the keys that begin with `consul-` for its own use.
+  const pairs = Object.entries(readStringMap({ Meta: null, ...asObject(raw, "node") }, "Meta")).filter(
+    ([key]) => !key.startsWith("consul-"),
+  );
+  return pairs.length === 0 ? node : { nodeMeta: Object.fromEntries(pairs), ...node };
 }
 
 function decodeInstance(raw: unknown): ServiceInstance {

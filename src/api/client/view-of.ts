@@ -2,9 +2,9 @@
  * Converts one node of a List response to a NodeView in a client. All measured values come from signed records, which
  * are verified here. The response also has unsigned copies of them, and a copy that differs shows that it was altered.
  *
- * Some fields cannot be verified and are taken from the server: the node ID, the address, `alive` and the expired node
- * states. The server's trust state is taken if it is worse than the client's, because the server knows the node's
- * earlier keys. client.ts computes the reputation itself.
+ * Some fields cannot be verified and are taken from the server: the node ID, the address, `alive`, the silences and the
+ * expired node states. The server's trust state is taken if it is worse than the client's, because the server knows
+ * the node's earlier keys. client.ts computes the reputation itself.
  */
 import {
   BEACON,
@@ -26,6 +26,7 @@ import {
   type DependencyOutage,
   DEPENDENCY_NAMES,
 } from "../../beacon/trust/node-view.js";
+import { decodeSilence } from "../../beacon/silence-codec.js";
 import { sanitizeText } from "../../beacon/records/fields.js";
 import { decodeState, policyMessage } from "../../beacon/records/state-codec.js";
 import type { Beacon, NodeState } from "../../beacon/records/record.js";
@@ -87,6 +88,8 @@ export function verifyNodeMessage(message: NodeStateMessage, nowMs: number): Nod
   if (fault !== undefined) view.fault = fault;
   const knownUntilMs = Number(message.known_until_ms ?? 0);
   if (knownUntilMs > 0 || knownUntilMs === INVALID_ACKNOWLEDGEMENT_DATE) view.knownUntilMs = knownUntilMs;
+  const silences = (message.silences ?? []).flatMap((text) => decodeSilence(text) ?? []);
+  if (silences.length > 0) view.silences = silences;
   const detail = records.ok ? claim.detail : `${records.reason}: ${records.detail}`;
   if (detail !== undefined) view.detail = sanitizeServerText(detail);
   if (!isTrusted(trust)) {

@@ -4,6 +4,7 @@
  * signed bytes that are sent along (view-of.ts). An unknown value is absent, and a known 0 is written. The units are
  * Hypercore's: milliseconds, percent, dollars per GB and Unix seconds.
  */
+import { encodeSilence } from "../../beacon/silence-codec.js";
 import type { Verified } from "../../beacon/records/envelope.js";
 import {
   isTrusted,
@@ -114,6 +115,7 @@ export function buildNodeMessage(view: NodeView): NodeStateMessage {
     fault_since_ms: fault?.sinceMs ?? null,
     in_maintenance: fault?.isMaintenance ?? null,
     known_until_ms: knownUntilMs ?? null,
+    ...(view.silences && { silences: view.silences.map(encodeSilence) }),
     values_are_last: (beacon !== undefined && !isCurrent(view)) || null,
     sealed_beacon: beacon?.sealed ?? null,
     sealed_state: state?.sealed ?? null,

@@ -11,11 +11,8 @@ import {
   isFailedInConsul,
   type SignedLinks,
 } from "./findings.js";
-import { compareKinds } from "./kinds.js";
 import { compareIssues, endsOf, type LinkIssue } from "./link-issue.js";
 import {
-  type AcknowledgedFault,
-  acknowledgedUntilMs,
   type HostDetails,
   hostDetailsOf,
   type Members,
@@ -33,7 +30,7 @@ export interface DiagnosisInputs {
   badAfterMs?: number;
 }
 
-export interface Diagnosis extends Omit<Members, "knownDown"> {
+export interface Diagnosis extends Members {
   /** The findings are sorted with the worst first. */
   findings: readonly Finding[];
   /** These nodes are responsive, but a bad finding names them. The worst is first. */
@@ -42,8 +39,8 @@ export interface Diagnosis extends Omit<Members, "knownDown"> {
   bad: readonly LinkIssue[];
   /** The list has all degraded links, worst first, except those of unresponsive nodes. */
   degraded: readonly LinkIssue[];
-  /** An operator has acknowledged these faults, so they do not affect the state until `untilMs`. */
-  known: readonly AcknowledgedFault[];
+  /** The map has all faults of each faulty link between present nodes. */
+  faults: FaultsByLink;
   /** These are the links between present nodes. */
   links: readonly LinkView[];
   /** These of the links are known to be good or faulty. */
@@ -57,36 +54,38 @@ export interface SuspectHost extends HostDetails, Omit<Finding, "scope" | "level
 export function diagnoseCluster(inputs: DiagnosisInputs): Diagnosis {
   const { nodes, nowMs, links = measuredLinks(nodes, nowMs), badAfterMs } = inputs;
   const byName = new Map(nodes.map((view) => [view.name, view]));
-  const { knownDown, ...members } = membersOf(nodes, nowMs);
+  const members = membersOf(nodes);
   const { present } = members;
-  const isKnown = (node: string): boolean => acknowledgedUntilMs(byName.get(node), nowMs) !== undefined;
   const signed = { nodes: byName, nowMs, badAfterMs };
   // Consul can report a node as failed because of its network, so the links of such a node are judged too.
   const failed = new Set(members.missed.map(({ node }) => node).filter((node) => isFailedInConsul(byName.get(node))));
   const counted = linksBetween(links, (node) => present.has(node) || failed.has(node));
   const faults = faultsByLink({ links: counted, ...signed });
-  const diagnosed = linksBetween(counted, (node) => !isKnown(node));
-  const ofPresent = linksBetween(diagnosed, (node) => present.has(node));
+  const ofPresent = linksBetween(counted, (node) => present.has(node));
 
   const findings = findingsOf({ links: ofPresent, ...signed }, faults);
-  const missed = withNetworkCauses(members.missed, failed, { links: diagnosed, ...signed }, faults);
+  const missed = withNetworkCauses(members.missed, failed, { links: counted, ...signed }, faults);
   const issues = ofPresent.flatMap((link) => faults.get(link)?.[0] ?? []).sort(compareIssues);
-  const own = linksBetween(counted, (node) => present.has(node));
   return {
     ...members,
     missed,
     findings: [...missed.flatMap(unresponsiveNodeFindings), ...findings].sort(compareFindings),
-    suspects: findings.flatMap(({ scope, level, nodes: [node = ""], worst, ...finding }) =>
-      scope === "host" && level === "bad" && worst
-        ? { node, worst, ...finding, ...hostDetailsOf(byName.get(node)) }
-        : [],
-    ),
+    suspects: suspectsOf(findings, present),
     bad: issues.filter(({ level }) => level === "bad"),
     degraded: issues.filter(({ level }) => level === "degraded"),
-    known: [...knownDown, ...acknowledgedFaults(faults, byName, nowMs)],
-    links: own,
-    judged: own.filter((link) => faults.has(link) || isDecided(link)),
+    faults: new Map([...faults].filter(([{ a, b }]) => present.has(a.name) && present.has(b.name))),
+    links: ofPresent,
+    judged: ofPresent.filter((link) => faults.has(link) || isDecided(link)),
   };
+}
+
+/** Returns the nodes that these findings on the links of present nodes name as bad. */
+export function suspectsOf(findings: readonly Finding[], present: Members["present"]): SuspectHost[] {
+  return findings.flatMap(({ scope, level, nodes: [node = ""], worst, ...finding }) =>
+    scope === "host" && level === "bad" && worst
+      ? { node, worst, ...finding, ...hostDetailsOf(present.get(node)) }
+      : [],
+  );
 }
 
 function linksBetween(links: readonly LinkView[], isIncluded: (node: string) => boolean): LinkView[] {
@@ -96,17 +95,6 @@ function linksBetween(links: readonly LinkView[], isIncluded: (node: string) => 
 /** Returns whether the link has enough probes and neither end is still confirming a suspected fault. */
 function isDecided(link: LinkView): boolean {
   return hasEnoughProbesToJudge(link) && link.fromA?.half.isUndecided !== true && link.fromB?.half.isUndecided !== true;
-}
-
-/** Returns the worst fault of each node that an operator has marked. */
-function acknowledgedFaults(faults: FaultsByLink, nodes: SignedLinks["nodes"], nowMs: number): AcknowledgedFault[] {
-  const worst = new Map<string, LinkIssue>();
-  for (const [issue] of faults.values())
-    for (const node of endsOf(issue)) if (compareKinds(issue, worst.get(node) ?? issue) <= 0) worst.set(node, issue);
-  return [...worst].flatMap(([node, { kind }]) => {
-    const untilMs = acknowledgedUntilMs(nodes.get(node), nowMs);
-    return untilMs === undefined ? [] : { node, untilMs, what: kind };
-  });
 }
 
 /** Adds `cause` to each running node that Consul reports as failed because of its network or a blocked port. */

@@ -1,10 +1,9 @@
-/** Sorts the nodes by what Consul and the operator know about them, which decides whose links are diagnosed. Pure. */
+/** Sorts the nodes by what Consul knows about them, which decides whose links are diagnosed. Pure. */
 import type { SignedLinkReport } from "../records/record.js";
 import { workloadName } from "../records/workload-name.js";
 import { isTrusted, type NodeFault, type NodeView } from "../trust/node-view.js";
 import type { TrustState } from "../trust/trust-state.js";
 import type { Finding } from "./findings.js";
-import type { FindingKind } from "./kinds.js";
 
 /** A node in one of these categories is counted, but does not affect the cluster's health. */
 export const EXCLUSION_REASONS = ["left", "maintenance", "no-sidecar", "other-cluster", "not-trusted"] as const;
@@ -14,8 +13,6 @@ export interface Members {
   present: ReadonlyMap<string, NodeView>;
   /** These nodes had a sidecar and are unresponsive. */
   missed: readonly UnresponsiveHost[];
-  /** These nodes are unresponsive, and an operator has acknowledged that. */
-  knownDown: readonly AcknowledgedFault[];
   /**
    * The records of these nodes are refused, because of a key that differs from the pinned one, a duplicate ID, or two
    * contradicting signed states.
@@ -53,35 +50,25 @@ export interface UnresponsiveHost extends HostDetails {
   isCutOff?: true;
 }
 
-export interface AcknowledgedFault {
-  node: string;
-  untilMs: number;
-  what: FindingKind | "down";
-}
-
 /** Only these trust states raise an alarm. The others are trusted or temporary, as for a new or returning node. */
 const TRUST_CONFLICT_STATES: ReadonlySet<TrustState> = new Set(["pin-conflict", "id-collision", "equivocation"]);
 
-export function membersOf(nodes: readonly NodeView[], nowMs: number): Members {
+export function membersOf(nodes: readonly NodeView[]): Members {
   const aside = { left: 0, maintenance: 0, "no-sidecar": 0, "other-cluster": 0, "not-trusted": 0 };
   const present = new Map<string, NodeView>();
   const unresponsive: NodeView[] = [];
-  const knownDown: AcknowledgedFault[] = [];
   const refused: Members["refused"][number][] = [];
   for (const view of nodes) {
     const { name, trust } = view;
     const reason = exclusionReasonOf(view);
-    const untilMs = acknowledgedUntilMs(view, nowMs);
     if (reason !== undefined) aside[reason] += 1;
-    else if (!isUnresponsive(view)) {
-      if (TRUST_CONFLICT_STATES.has(trust)) refused.push({ node: name, trust });
-      else present.set(name, view);
-    } else if (untilMs === undefined) unresponsive.push(view);
-    else knownDown.push({ node: name, untilMs, what: "down" });
+    else if (isUnresponsive(view)) unresponsive.push(view);
+    else if (TRUST_CONFLICT_STATES.has(trust)) refused.push({ node: name, trust });
+    else present.set(name, view);
   }
   const reports = reportsAbout(unresponsive, present.values());
   const missed = unresponsive.map((view) => unresponsiveHostOf(view, reports.get(view.name) ?? []));
-  return { present, missed, knownDown, refused, aside };
+  return { present, missed, refused, aside };
 }
 
 function exclusionReasonOf({ trust, fault, beacon }: NodeView): (typeof EXCLUSION_REASONS)[number] | undefined {
@@ -169,10 +156,6 @@ function atSameMoment(hosts: readonly UnresponsiveHost[], time: "silentSinceMs" 
   dated.sort((a, b) => a.atMs - b.atMs);
   const isNear = (i: number, atMs: number): boolean => Math.abs((dated[i]?.atMs ?? Infinity) - atMs) <= SAME_MOMENT_MS;
   return dated.filter(({ atMs }, i) => isNear(i - 1, atMs) || isNear(i + 1, atMs)).map(({ host }) => host);
-}
-
-export function acknowledgedUntilMs(view: NodeView | undefined, nowMs: number): number | undefined {
-  return (view?.knownUntilMs ?? 0) > nowMs ? view?.knownUntilMs : undefined;
 }
 
 export function hostDetailsOf(view: NodeView | undefined): HostDetails {

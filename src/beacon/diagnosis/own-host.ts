@@ -9,14 +9,29 @@ import type { NodeView } from "../trust/node-view.js";
 import type { Network } from "./evidence.js";
 import { faultsByLink, type Finding, findingsOf } from "./findings.js";
 import { compareIssues, endsOf, type LinkIssue } from "./link-issue.js";
+import {
+  applySilences,
+  countsForWork,
+  type NodeSilences,
+  type SilencedFinding,
+  type SilenceFilter,
+  silenceLookup,
+} from "./silences/matching.js";
 
 export interface HostDiagnosis {
   /** The state is absent while none of the node's links has enough probes. */
   state?: NetworkState;
-  /** The list has the findings that name the node, and the cluster-wide ones that affect it. The worst is first. */
+  /**
+   * The list has the findings that name the node, and the cluster-wide ones that affect it. The worst is first. Like
+   * `state` and `troubles`, it leaves out what an operator has accepted.
+   */
   findings: readonly Finding[];
   /** The list has the node's faulty links, worst first. */
   troubles: readonly LinkIssue[];
+  /** A silence of any mode or the node's `known` key covers these findings of the node. */
+  silenced: readonly SilencedFinding[];
+  /** These faults of the node's links are silenced or accepted, and their links have no other bad fault. */
+  silencedIssues: readonly LinkIssue[];
 }
 
 export interface OwnHostDiagnosisInput extends Pick<Network, "labelsOf"> {
@@ -27,37 +42,55 @@ export interface OwnHostDiagnosisInput extends Pick<Network, "labelsOf"> {
   isMember: (node: string) => boolean;
   /** The field is true if this sidecar has just started or stalled, so that its peers still sign its own downtime. */
   hasJustResumed: boolean;
+  /** The list has the silences of the node and its peers. */
+  silences?: readonly NodeSilences[];
   nowMs: number;
 }
 
 export function diagnoseHost(input: OwnHostDiagnosisInput): HostDiagnosis {
-  const { own, peers, isMember, hasJustResumed, labelsOf, nowMs } = input;
+  const { own, peers, isMember, hasJustResumed, labelsOf, silences = [], nowMs } = input;
   const read = [own, ...peers];
   const nodes = new Map(read.map((view) => [view.name, view]));
   const isUnread = (node: string): boolean => !nodes.has(node) && isMember(node);
   const links = [...measuredLinks(read, nowMs), ...read.flatMap((view) => oneSidedLinks(view, isUnread, nowMs))];
   const faults = faultsByLink({ links, nodes, nowMs });
-  const visible = findingsOf({ links, nodes, nowMs, labelsOf }, faults);
-  const troubles = [...faults.values()]
-    .flatMap(([worst]) => (endsOf(worst).includes(own.name) ? worst : []))
-    .sort(compareIssues);
-  const signed = troubles.filter(({ signers }) => signers.some(({ node }) => node === own.name));
+  const found = findingsOf({ links, nodes, nowMs, labelsOf }, faults);
+  const sorted = (heeds?: SilenceFilter) =>
+    applySilences(found, { links, nodes, nowMs, labelsOf, faults }, silenceLookup(silences, nowMs, heeds));
+  const { findings: visible, isSilenced: isAccepted } = sorted(
+    (silence, finding) => silence.mode === "accepted" && countsForWork(silence, finding),
+  );
+  const ownFaults = [...faults.values()].filter(([worst]) => endsOf(worst).includes(own.name));
+  const troubles = ownFaults.flatMap((all) => all.find((one) => !isAccepted(one)) ?? []).sort(compareIssues);
+  const isSigned = ({ signers }: LinkIssue): boolean => signers.some(({ node }) => node === own.name);
   const isOwnDowntime = ({ scope, kind }: Finding): boolean =>
     hasJustResumed && scope === "host" && (kind === "no-answer" || kind === "probe-port");
-  const findings = visible.filter((finding) =>
-    finding.scope === "cluster" ? signed.length > 0 : finding.nodes.includes(own.name) && !isOwnDowntime(finding),
-  );
+  const isOwn = (finding: Finding): boolean =>
+    finding.scope === "cluster"
+      ? ownFaults.some(([worst]) => isSigned(worst))
+      : finding.nodes.includes(own.name) && !isOwnDowntime(finding);
+  const findings = visible.filter(isOwn);
+  const { isSilenced } = sorted(({ mode }) => mode !== "known");
+  const result = {
+    findings,
+    troubles,
+    silenced: sorted().silenced.filter(isOwn),
+    silencedIssues: ownFaults.flatMap((all) =>
+      all.every((one) => one.level !== "bad" || isSilenced(one)) ? all.filter(isSilenced) : [],
+    ),
+  };
   const ofHost = findings.find(({ scope }) => scope === "host");
-  if (ofHost !== undefined) return { state: ofHost.level, findings, troubles };
+  if (ofHost !== undefined) return { state: ofHost.level, ...result };
 
   // From here on only faults that the node signed itself count, so that one lying peer cannot degrade the node.
   const blamed = new Set(visible.flatMap((finding) => (finding.scope === "host" ? finding.nodes : [])));
+  const signed = troubles.filter(isSigned);
   const unexplained = signed.filter((issue) => !endsOf(issue).some((node) => node !== own.name && blamed.has(node)));
   const probed = links.filter(({ a, fromA }) => a.name === own.name && fromA !== undefined && fromA.half.sent > 0);
-  if (!probed.some(hasEnoughProbesToJudge)) return { findings, troubles };
+  if (!probed.some(hasEnoughProbesToJudge)) return result;
   const isAffected =
     unexplained.length * 2 > probed.length || (unexplained.length > 0 && findings.some(isBoundaryOrClusterFinding));
-  return { state: isAffected ? "degraded" : "good", findings, troubles };
+  return { state: isAffected ? "degraded" : "good", ...result };
 }
 
 /** Returns whether the finding concerns a boundary or the whole cluster, rather than one node or link. */

@@ -9,7 +9,7 @@ import { diagnoseCluster, type Diagnosis, type DiagnosisInputs } from "./diagnos
 import { compareFindings, type Finding } from "./findings.js";
 import { historyOf, type History, type PastFault } from "./history/past.js";
 import type { FaultLevel } from "./kinds.js";
-import { acknowledgedUntilMs, markCutOffHosts } from "./members.js";
+import { markCutOffHosts } from "./members.js";
 import {
   flappingFindings,
   linksToExpiredNodes,
@@ -17,7 +17,8 @@ import {
   ownNodeFinding,
   tooBusyFindings,
 } from "./summary/node-findings.js";
-import type { SilencedFinding } from "./silences/matching.js";
+import { countsForWork, type SilenceFilter, silenceLookup } from "./silences/matching.js";
+import { type Silenced, withoutSilenced } from "./silences/unsilenced.js";
 import { type LinkTestSummary, summarizeLinkTests } from "./summary/test-coverage.js";
 import { endsOf, linkKeyOf, type LinkIssue } from "./link-issue.js";
 
@@ -36,7 +37,7 @@ export const CLUSTER_STATES = [
   "nothing-measured",
 ] as const;
 
-export interface ClusterHealth extends Omit<Diagnosis, "present" | "links" | "judged"> {
+export interface ClusterHealth extends Omit<Diagnosis, "present" | "links" | "faults" | "judged">, Silenced {
   state: (typeof CLUSTER_STATES)[number];
   /** The field is true if an operator should investigate. */
   isBad: boolean;
@@ -49,11 +50,6 @@ export interface ClusterHealth extends Omit<Diagnosis, "present" | "links" | "ju
   silent: readonly DependencyOutage[];
   /** The cluster is seen from this node, which has no good link to any other, so the fault is probably its own. */
   isolated?: string;
-  /**
-   * A silence or a `known` key covers these findings. They and their links are in none of the other lists, and do not
-   * affect the state.
-   */
-  silenced: readonly SilencedFinding[];
   /** These findings are about nodes that are known to flap, while `findings` says that they do not answer. */
   flapping: readonly Finding[];
   /**
@@ -88,6 +84,8 @@ export interface ClusterHealth extends Omit<Diagnosis, "present" | "links" | "ju
 
 export interface ClusterHealthInputs extends DiagnosisInputs {
   silent: readonly DependencyOutage[];
+  /** By default all silences and `known` keys apply. */
+  heeds?: SilenceFilter;
 }
 
 /** The cluster's state still mentions a fault for this long after the fault has ended. */
@@ -109,6 +107,11 @@ export function currentHealthOf(inputs: ClusterHealthInputs): CurrentHealth {
   return summaryOf(diagnosisOf(inputs), { ended: [], outageStartsMs: new Map() }, inputs);
 }
 
+/** Returns the health by which work is placed. Only accepted faults and `known` keys are left out of it. */
+export function healthForWorkOf(inputs: ClusterHealthInputs): CurrentHealth {
+  return currentHealthOf({ heeds: countsForWork, ...inputs });
+}
+
 function diagnosisOf(inputs: DiagnosisInputs): Diagnosis {
   const { nodes, nowMs, links = measuredLinks(nodes, nowMs) } = inputs;
   return diagnoseCluster({ ...inputs, links: [...links, ...linksToExpiredNodes(nodes, nowMs)] });
@@ -117,29 +120,33 @@ function diagnosisOf(inputs: DiagnosisInputs): Diagnosis {
 function summaryOf(
   whole: Diagnosis,
   { ended, outageStartsMs }: History,
-  { silent, nowMs }: Pick<ClusterHealthInputs, "silent" | "nowMs">,
+  { nodes, silent, nowMs, heeds }: ClusterHealthInputs,
 ): ClusterHealth {
-  const { present, links: _, judged, ...diagnosis } = whole;
-  const { suspects, bad, refused } = diagnosis;
   const outages = silent.filter((one) => one.source === "this-host" || outageHidesNodeStates(one, silent));
   const isConsulSilent = outages.some(({ source }) => source !== "this-host");
-  const missed = markCutOffHosts(
-    diagnosis.missed.map((host) => {
+  const lost = markCutOffHosts(
+    whole.missed.map((host) => {
       const silentSinceMs = outageStartsMs.get(host.node);
       return silentSinceMs === undefined ? host : { silentSinceMs, ...host };
     }),
-    present.size,
+    whole.present.size,
   );
-  const own = isConsulSilent ? ownNodeFinding(whole) : undefined;
+  const ofNodes = [...(isConsulSilent ? [] : notPublishingFindings(whole, nowMs)), ...tooBusyFindings(whole)];
+  const silenceOf = silenceLookup(nodes, nowMs, heeds);
+  const rest = withoutSilenced({ ...whole, missed: lost, findings: [...whole.findings, ...ofNodes] }, silenceOf, nowMs);
+  const { present, links: _links, faults: _faults, judged, ...diagnosis } = rest;
+  const { missed, suspects, bad, refused } = diagnosis;
+  const own = isConsulSilent ? ownNodeFinding(rest) : undefined;
   const isAlone =
     present.size === 1 && missed.length > 1 && (isConsulSilent || missed.some(({ isCutOff }) => isCutOff));
   const [isolated] = isAlone ? present.keys() : (own?.nodes ?? []);
-  const ofNodes = [...(isConsulSilent ? [] : notPublishingFindings(whole, nowMs)), ...tooBusyFindings(whole)];
-  const { findings, known } = withNodeFindings(whole, own, ofNodes, nowMs);
+  const findings = withOwnFinding(diagnosis.findings, own);
   const waiting = countUnmeasuredLinks(whole);
   const past = ended.filter(({ level }) => level === "bad");
-  const knownNodes = new Set(known.map(({ node }) => node));
-  const tested = summarizeLinkTests(judged.filter(({ a, b }) => !knownNodes.has(a.name) && !knownNodes.has(b.name)));
+  const silencedLinks = new Set(diagnosis.silencedLinks.map(linkKeyOf));
+  const tested = summarizeLinkTests(
+    silencedLinks.size === 0 ? judged : judged.filter(({ a, b }) => !silencedLinks.has(linkKeyOf({ from: a, to: b }))),
+  );
   const state = firstApplicableState({
     "consul-silent": outages.length > 0,
     "hosts-down": missed.length > 0,
@@ -155,17 +162,14 @@ function summaryOf(
   return {
     ...diagnosis,
     findings,
-    known,
-    silenced: [],
     state,
     isBad,
     level: isBad ? "bad" : findings.length > 0 ? "degraded" : isKnown ? "good" : "unknown",
-    hosts: present.size + missed.length + known.filter(({ what }) => what === "down").length,
+    hosts: present.size + lost.length,
     reached: [...present.values()].filter(({ alive }) => alive === true).length,
     silent: outages,
-    missed,
     ...(isolated !== undefined && { isolated }),
-    flapping: flappingFindings(whole),
+    flapping: flappingFindings(rest).filter((finding) => silenceOf(finding) === undefined),
     ...(tested && { tested }),
     measured: judged.length,
     ...waiting,
@@ -174,32 +178,22 @@ function summaryOf(
   };
 }
 
-/** Adds the findings `ofNodes` unless they are acknowledged, and `own` in place of the findings that it explains. */
-function withNodeFindings(
-  diagnosis: Diagnosis,
-  own: Finding | undefined,
-  ofNodes: readonly Finding[],
-  nowMs: number,
-): Pick<Diagnosis, "findings" | "known"> {
+/** Puts `own` in place of the findings that it explains. */
+function withOwnFinding(findings: readonly Finding[], own: Finding | undefined): Finding[] {
   const isExplained = ({ worst }: Finding): boolean =>
     own !== undefined && worst !== undefined && endsOf(worst).some((node) => own.nodes.includes(node));
-  const findings = [...(own === undefined ? [] : [own]), ...diagnosis.findings.filter((one) => !isExplained(one))];
-  const known = [...diagnosis.known];
-  for (const finding of ofNodes) {
-    const [node = ""] = finding.nodes;
-    const untilMs = acknowledgedUntilMs(diagnosis.present.get(node), nowMs);
-    if (untilMs === undefined) findings.push(finding);
-    else if (!known.some((one) => one.node === node)) known.push({ node, untilMs, what: finding.kind });
-  }
-  return { findings: findings.sort(compareFindings), known };
+  return [...(own === undefined ? [] : [own]), ...findings.filter((one) => !isExplained(one))].sort(compareFindings);
 }
 
-/** Returns a function that looks up a link's bad or degraded issue. */
+/** Returns a function that looks up a link's issue, also if it is silenced. */
 export function linkIssueLookup({
   bad,
   degraded,
-}: Pick<ClusterHealth, "bad" | "degraded">): (link: Pick<LinkView, "a" | "b">) => LinkIssue | undefined {
-  const issues = new Map([...bad, ...degraded].map((issue) => [linkKeyOf(issue), issue]));
+  silencedLinks = [],
+}: Pick<ClusterHealth, "bad" | "degraded"> & Partial<Silenced>): (
+  link: Pick<LinkView, "a" | "b">,
+) => LinkIssue | undefined {
+  const issues = new Map([...bad, ...degraded, ...silencedLinks].map((issue) => [linkKeyOf(issue), issue]));
   return ({ a, b }) => issues.get(linkKeyOf({ from: a, to: b }));
 }
 

@@ -19,7 +19,7 @@ export function presentFaultsOf(verdict: Pick<ClusterHealth, "missed" | "finding
     ...findings
       .filter(({ scope, nodes }) => scope !== "host" || !lost.has(nodes[0] ?? ""))
       .map((finding) => ({ finding })),
-    ...silenced.map(({ silence, lost: node, ...finding }: (typeof silenced)[number] & { lost?: UnresponsiveHost }) => ({
+    ...silenced.map(({ silence, lost: node, ...finding }) => ({
       silence: silenceOf(silence),
       ...(node === undefined ? { finding } : faultOfLostNode(node)),
     })),

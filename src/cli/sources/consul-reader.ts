@@ -18,6 +18,8 @@ import { RotationReader } from "../../sidecar/watch/rotation-reader.js";
 import { StateStore } from "../../sidecar/watch/state-store.js";
 import { readAllowListDocument } from "./trust-records.js";
 import { buildNodeViews } from "../../sidecar/view/cluster-view.js";
+import { attachSilences, readSilences } from "../../sidecar/view/silence-reader.js";
+import { undefinedOnError } from "../../agents/agent-error.js";
 import { rejectIfFilteredByAcl } from "../../agents/consul/complete-read.js";
 
 /** Configures which keys the reader trusts. */
@@ -63,9 +65,11 @@ export async function readCluster(
   const nodes = await rejectIfFilteredByAcl(consul.nodes(call), "catalog.nodes", "node:read");
   const only = new Set(nodes.value.map(({ node }) => node));
   const states = new StateStore(consul, systemClock);
-  const [instances, list] = await Promise.all([
+  const [instances, list, stored] = await Promise.all([
     readRecords(),
     lists.hasOperator ? readAllowListDocument(consul, datacenter, call) : null,
+    // A token that may not read the silences still shows the cluster, with all its alarms.
+    undefinedOnError("permission", readSilences(consul, datacenter, call)),
     states.read(datacenter, { ...call, only }),
   ]);
   for (const document of [trust.file, list?.document]) if (document !== undefined) lists.offer(document, datacenter);
@@ -79,5 +83,6 @@ export async function readCluster(
     states,
     clock: systemClock,
   });
+  attachSilences(views, stored?.silences ?? [], nodes.value);
   return withPeerMeasurements(views, systemClock.nowMs(), options.cache);
 }

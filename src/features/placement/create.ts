@@ -3,7 +3,7 @@ import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { Logger } from "pino";
 import type { NomadJobs } from "../../agents/nomad/api.js";
-import { currentHealthOf } from "../../beacon/diagnosis/verdict.js";
+import { healthForWorkOf } from "../../beacon/diagnosis/verdict.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import type { Core, Feature } from "../../feature.js";
@@ -151,7 +151,7 @@ function createLeaderLoops(
       const views = await nodes();
       const nowMs = clock.nowMs();
       const links = view.cache.links(views, nowMs);
-      return classifyNodes(views, currentHealthOf({ nodes: views, silent: view.outages(), nowMs, links }));
+      return classifyNodes(views, healthForWorkOf({ nodes: views, silent: view.outages(), nowMs, links }));
     },
   });
   return {

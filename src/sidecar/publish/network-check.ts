@@ -1,6 +1,7 @@
 /** Computes the status and output of "Network", the Consul check that shows this node's network diagnosis. */
 import { isBoundaryOrClusterFinding } from "../../beacon/diagnosis/own-host.js";
 import type { LinkIssue } from "../../beacon/diagnosis/link-issue.js";
+import { silenceText } from "../../beacon/diagnosis/silences/words.js";
 import {
   adviceText,
   findingText,
@@ -40,20 +41,18 @@ export function networkCheck(
 function buildCheck(network: OwnNetworkDiagnosis | undefined, { latency, lossRatio }: Beacon): NetworkCheck {
   if (network?.state === undefined)
     return { status: "passing", state: undefined, subject: "", output: "No link of this node is measured yet." };
-  const { node, state, findings, troubles, isKnown, atMs } = network;
+  const { node, state, findings, troubles, silenced, atMs } = network;
   const at = `${new Date(atMs).toISOString().slice(0, 16).replace("T", " ")} UTC`;
   const finding = findings.find(({ scope }) => scope === "host") ?? findings.find(isBoundaryOrClusterFinding);
   if (finding?.worst !== undefined) {
     const { kind, scope, worst } = finding;
+    const { silence } = silenced.find((one) => one.kind === kind && one.scope === scope) ?? {};
+    const note = silence && `An operator has marked this as ${silenceText({ ...silence, reason: "" })}.`;
     return {
-      status: state === "bad" && !isKnown ? "warning" : "passing",
+      status: state === "bad" && silence?.mode !== "known" ? "warning" : "passing",
       state,
-      subject: [state, scope, kind, isKnown].join(),
-      output: [
-        findingText(finding),
-        `Worst link at ${at}: ${linkText(worst)}.`,
-        isKnown ? "An operator has marked this as known." : adviceText(finding),
-      ].join(" "),
+      subject: [state, scope, kind, note].join(),
+      output: [findingText(finding), `Worst link at ${at}: ${linkText(worst)}.`, note ?? adviceText(finding)].join(" "),
     };
   }
   const bad = troubles.filter(({ level }) => level === "bad");
@@ -63,6 +62,11 @@ function buildCheck(network: OwnNetworkDiagnosis | undefined, { latency, lossRat
     const list = [...bad.slice(0, MAX_LINKS_SHOWN).map(linkText), ...more].join("; ");
     const output = `Bad ${bad.length === 1 ? "link" : "links"} at ${at}: ${list}.`;
     return { status: "passing", state, subject: [state, ...peers.sort()].join(), output };
+  }
+  const accepted = silenced.find(({ silence }) => silence.mode === "accepted");
+  if (accepted !== undefined) {
+    const output = `${findingText(accepted)} An operator has accepted this. No other fault makes a link bad.`;
+    return { status: "passing", state, subject: [state, accepted.silence.id].join(), output };
   }
   const passing = { status: "passing", state, subject: state } as const;
   // A node whose links are good has no latency only after a long stall (probe/links/stall-monitor.ts).

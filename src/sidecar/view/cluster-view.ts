@@ -30,6 +30,7 @@ import type { StateStore, StateResult } from "../watch/state-store.js";
 import type { PeerReach } from "../probe/links/reach-history.js";
 import type { ConsulHealth } from "../self/consul-health.js";
 import { FormerStates } from "./former-states.js";
+import { attachSilences, type SilenceReader } from "./silence-reader.js";
 
 interface Snapshot {
   nodes: readonly CatalogNode[];
@@ -71,6 +72,7 @@ export interface ClusterViewDeps {
   registry: Registry;
   pins: PinStore;
   states: StateStore;
+  silences?: Pick<SilenceReader, "current" | "refresh">;
   clock: Clock;
   self: Pick<Self, "node" | "joined" | "newest" | "steppedDown"> & { cadence: Pick<Cadence, "catalogReadMs"> };
   consulHealth: Pick<ConsulHealth, "isCatalogCurrent" | "poll" | "outages">;
@@ -130,6 +132,7 @@ export class ClusterView {
       states: { get: (node) => this.#stateOf(node) },
       clock,
     });
+    attachSilences(views, this.deps.silences?.current ?? [], this.#snapshot.nodes);
     const formerStates = this.#formerStates.update(views, clock.nowMs());
     const own = views.find(({ name }) => name === self.node);
     if (own !== undefined && formerStates.length > 0) own.formerStates = formerStates;
@@ -177,8 +180,8 @@ export class ClusterView {
   }
 
   async #read(datacenter: string): Promise<void> {
-    const { watcher, states, clock, registry } = this.deps;
-    await watcher.current();
+    const { watcher, states, silences, clock, registry, signal } = this.deps;
+    await Promise.all([watcher.current(), silences?.refresh(datacenter, signal)]);
     const listed = await watcher.nodes();
     const gone = this.#serversMissingFromCatalog(listed, datacenter);
     const nodes = [...listed, ...gone];

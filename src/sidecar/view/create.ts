@@ -11,6 +11,7 @@ import { type RecordHistoryDeps, recordHistory } from "../probe/links/link-histo
 import { HealthMetrics } from "./health-metrics.js";
 import { PageStateCache } from "./live-state.js";
 import { OwnDiagnosis } from "./own-diagnosis.js";
+import { SilenceReader } from "./silence-reader.js";
 
 export interface ViewDeps {
   watch: WatchParts;
@@ -43,6 +44,12 @@ export function createView(
     metrics.reputation.set(own?.score);
     metrics.reputationObservers.set(own?.observers);
   };
+  const silences = new SilenceReader({
+    consul: agents.consul,
+    clock,
+    logger,
+    onRead: consulHealth.health("consul silences").onResult,
+  });
   const view: ClusterView = new ClusterView({
     consulHealth,
     registry,
@@ -50,6 +57,7 @@ export function createView(
     pins,
     signal,
     states,
+    silences,
     self,
     demand,
     watcher,
@@ -79,7 +87,7 @@ export function createView(
     keep: (all) => writeHistory(settings.stateDir, all),
     onKept: consulHealth.health("link history on disk").onResult,
   };
-  const diagnosis = new OwnDiagnosis({ clock, self, peerRecords: watch.peerRecords });
+  const diagnosis = new OwnDiagnosis({ clock, self, peerRecords: watch.peerRecords, silences });
   metrics.setFaultSources(new HealthMetrics({ clock, probe, view, diagnosis }));
   return {
     view,

@@ -1,5 +1,8 @@
 /** Computes the metrics on link faults and on the cluster's health when Prometheus scrapes them. */
+import type { Finding } from "../../beacon/diagnosis/findings.js";
+import type { SilencedFinding } from "../../beacon/diagnosis/silences/matching.js";
 import { type CurrentHealth, currentHealthOf } from "../../beacon/diagnosis/verdict.js";
+import type { Silence } from "../../beacon/silence.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Probe } from "../probe/create.js";
 import type { ClusterView } from "./cluster-view.js";
@@ -18,8 +21,15 @@ export interface HealthMetricsDeps {
   diagnosis: Pick<OwnDiagnosis, "current">;
 }
 
+interface CachedHealth {
+  untilMs: number;
+  verdict: CurrentHealth;
+  /** This health heeds no silence, so that the counts do not change with one. */
+  counted: CurrentHealth;
+}
+
 export class HealthMetrics {
-  #cached: { untilMs: number; verdict: CurrentHealth } | undefined;
+  #cached: CachedHealth | undefined;
 
   constructor(private readonly deps: HealthMetricsDeps) {}
 
@@ -31,37 +41,75 @@ export class HealthMetrics {
     });
   }
 
-  /** Counts the bad nodes and links of the cluster. Returns undefined while the cluster watch is not running. */
+  /** Returns the silenced or accepted faults of this node's links. */
+  silencedLinks() {
+    const { node, silencedIssues = [] } = this.deps.diagnosis.current ?? {};
+    return silencedIssues.map(({ from, to, kind }) => ({ peer: from.name === node ? to.name : from.name, kind }));
+  }
+
+  /**
+   * Counts the bad nodes and links of the cluster, also the silenced ones. Returns undefined while the cluster watch is
+   * not running.
+   */
   async cluster() {
-    const verdict = await this.#clusterHealthIfWatched();
-    if (verdict === undefined) return undefined;
+    const { counted } = (await this.#clusterHealthIfWatched()) ?? {};
+    if (counted === undefined) return undefined;
     return {
-      "hosts-down": verdict.missed.length,
-      "hosts-bad": verdict.suspects.length,
-      "links-bad": verdict.bad.length,
+      "hosts-down": counted.missed.length,
+      "hosts-bad": counted.suspects.length,
+      "links-bad": counted.bad.length,
     };
   }
 
   /**
-   * Returns the diagnosed faults of the whole cluster while the cluster watch runs. Otherwise it returns those of this
-   * node, unless an operator has marked them as known.
+   * Returns the diagnosed faults of the whole cluster while the cluster watch runs, and otherwise those of this node.
+   * Those that a `known` key covers are left out.
    */
-  async findings() {
-    const verdict = await this.#clusterHealthIfWatched();
-    if (verdict !== undefined) return verdict.findings;
-    const own = this.deps.diagnosis.current;
-    return own?.isKnown === false ? own.findings : [];
+  async findings(): Promise<Finding[]> {
+    const { loud, silenced } = await this.#sortedFindings();
+    // A node whose agent alone is down has no finding of its own.
+    return [...loud, ...silenced.filter(({ lost }) => lost?.what !== "agent-down" || lost.cause !== undefined)];
+  }
+
+  /** A finding's node is left out if it has another finding with the same labels, whose alert must fire. */
+  async silencedFindings(): Promise<SilencedFinding[]> {
+    const { loud, silenced } = await this.#sortedFindings();
+    const labelsOf = ({ kind, scope, level }: Finding, node: string): string => [kind, scope, level, node].join();
+    const taken = new Set(loud.flatMap((finding) => finding.nodes.map((node) => labelsOf(finding, node))));
+    return silenced.flatMap((finding) => {
+      const nodes = finding.nodes.filter((node) => !taken.has(labelsOf(finding, node)));
+      return nodes.length === 0 && finding.scope !== "cluster" ? [] : { ...finding, nodes };
+    });
+  }
+
+  async #sortedFindings(): Promise<{ loud: Finding[]; silenced: SilencedFinding[] }> {
+    const { verdict } = (await this.#clusterHealthIfWatched()) ?? {};
+    const { findings = [], silenced = [] } = verdict ?? this.deps.diagnosis.current ?? {};
+    // A node's own findings include those that are silenced but not accepted.
+    const keyOf = ({ kind, scope, nodes }: Finding): string => [kind, scope, nodes].join();
+    const covered = new Set(silenced.map(keyOf));
+    return {
+      loud: findings.filter((finding) => !covered.has(keyOf(finding))),
+      silenced: silenced.filter(({ silence }) => !isKnownKey(silence)),
+    };
   }
 
   /** A scrape does not start the cluster watch, or else every scraped sidecar would watch all the time. */
-  async #clusterHealthIfWatched(): Promise<CurrentHealth | undefined> {
+  async #clusterHealthIfWatched(): Promise<CachedHealth | undefined> {
     const { clock, view } = this.deps;
-    if (this.#cached !== undefined && clock.monoMs() < this.#cached.untilMs) return this.#cached.verdict;
+    if (this.#cached !== undefined && clock.monoMs() < this.#cached.untilMs) return this.#cached;
     const nodes = await view.peek();
     if (nodes === undefined) return undefined;
     const nowMs = clock.nowMs();
-    const verdict = currentHealthOf({ nodes, silent: view.outages(), nowMs, links: view.cache.links(nodes, nowMs) });
-    this.#cached = { untilMs: clock.monoMs() + nodes.length * CACHE_TTL_PER_NODE_MS, verdict };
-    return verdict;
+    const inputs = { nodes, silent: view.outages(), nowMs, links: view.cache.links(nodes, nowMs) };
+    const verdict = currentHealthOf(inputs);
+    const counted = verdict.silenced.every(({ silence }) => isKnownKey(silence))
+      ? verdict
+      : currentHealthOf({ heeds: isKnownKey, ...inputs });
+    return (this.#cached = { untilMs: clock.monoMs() + nodes.length * CACHE_TTL_PER_NODE_MS, verdict, counted });
   }
+}
+
+function isKnownKey({ mode }: Silence): boolean {
+  return mode === "known";
 }

@@ -2,6 +2,7 @@
  * Keeps the diagnosis of this node's network up to date (beacon/diagnosis/own-host.ts). It normally needs only the
  * node's own state. While this node or a peer reports a fault on a link between them, it also reads the peers' states.
  */
+import type { CatalogNode } from "../../agents/consul/api.js";
 import { diagnoseHost, type HostDiagnosis, isBoundaryOrClusterFinding } from "../../beacon/diagnosis/own-host.js";
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
@@ -11,19 +12,19 @@ import type { Clock } from "../../runtime/clock.js";
 import type { Cadence } from "../self/cadence.js";
 import type { Self } from "../self/self.js";
 import type { PeerRecords } from "../watch/peer-records.js";
+import { attachSilences, type SilenceReader } from "./silence-reader.js";
 
 export interface OwnNetworkDiagnosis extends HostDiagnosis {
   node: string;
   /** The diagnosis was made at this Unix time. */
   atMs: number;
-  /** The field is true if an operator has marked the node's fault as known. */
-  isKnown: boolean;
 }
 
 export interface OwnDiagnosisDeps {
   clock: Pick<Clock, "nowMs" | "monoMs">;
   self: Pick<Self, "records"> & { cadence: Pick<Cadence, "publishIntervalMs"> };
   peerRecords: Pick<PeerRecords, "nodes" | "records" | "isAlive" | "faultReporters" | "reread">;
+  silences?: Pick<SilenceReader, "current" | "refresh" | "catalogOf">;
 }
 
 /**
@@ -46,6 +47,7 @@ export class OwnDiagnosis {
   /** The diagnosis is undefined while this sidecar publishes nothing. */
   current: OwnNetworkDiagnosis | undefined;
   #peerStates: Awaited<ReturnType<PeerRecords["reread"]>> | undefined;
+  #catalog: readonly CatalogNode[] = [];
   #readAtMs = Number.NEGATIVE_INFINITY;
   #startedMs: number | undefined;
 
@@ -62,7 +64,7 @@ export class OwnDiagnosis {
   }
 
   async #readPeerStatesIfDue(own: NodeState, signal: AbortSignal): Promise<void> {
-    const { clock, self, peerRecords } = this.deps;
+    const { clock, self, peerRecords, silences } = this.deps;
     const { links = [] } = own;
     const [faulty, reporters] = [faultyPeers(own), peerRecords.faultReporters()];
     const { findings = [], troubles = [] } = this.current ?? {};
@@ -80,6 +82,10 @@ export class OwnDiagnosis {
     const peers = new Set([...reporters, ...links.map(({ peer }) => peer)]);
     // The neighbours take the places of the last peers, so that no more records are read.
     const wanted = new Set([...(isHit || isSuspect ? this.#rackNeighbours(own, peers) : []), ...peers]);
+    if (silences !== undefined) {
+      await silences.refresh(own.datacenter, signal);
+      this.#catalog = await silences.catalogOf([own.node, ...peers], signal);
+    }
     this.#peerStates = await peerRecords.reread([...wanted].slice(0, peers.size), signal);
   }
 
@@ -106,15 +112,21 @@ export class OwnDiagnosis {
     const hasJustResumed = this.current?.state !== "bad" && Math.abs(nowMs - runsSinceMs) < RESTART_GRACE_MS;
     const labelled = records.length === 0 ? [] : [...peerRecords.records(), ...records, state];
     const labels = new Map(labelled.map(({ record }) => [record.node, record]));
+    const { node, links = [] } = state.record;
+    const silences = [
+      ...new Set([node, ...links.map(({ peer }) => peer), ...records.map(({ record }) => record.node)]),
+    ].map((name) => ({ name, ...(name === node && { knownUntilMs }) }));
+    attachSilences(silences, this.deps.silences?.current ?? [], this.#catalog, (name) => labels.get(name));
     const diagnosis = diagnoseHost({
       own: toTrustedView(state),
       peers: records.filter(({ record }) => peerRecords.isAlive(record.node)).map(toTrustedView),
       isMember: (node) => peerRecords.nodes?.has(node) === true,
       labelsOf: (node) => labels.get(node) ?? {},
       hasJustResumed,
+      silences,
       nowMs,
     });
-    return { node: state.record.node, atMs: nowMs, isKnown: knownUntilMs > nowMs, ...diagnosis };
+    return { node, atMs: nowMs, ...diagnosis };
   }
 }
 

@@ -30,6 +30,9 @@ const GAUGE_LABELS: Readonly<Record<string, readonly string[]>> = {
   "hypercore_ibrl_faults kind": CLUSTER_STATES,
   "hypercore_ibrl_finding kind": FINDING_KINDS,
   "hypercore_ibrl_finding scope": FAULT_SCOPES,
+  "hypercore_ibrl_finding_silenced kind": FINDING_KINDS,
+  "hypercore_ibrl_finding_silenced scope": FAULT_SCOPES,
+  "hypercore_ibrl_link_silenced kind": FINDING_KINDS,
   "hypercore_ibrl_finding level": FAULT_LEVELS,
 };
 

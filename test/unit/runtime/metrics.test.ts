@@ -199,11 +199,15 @@ describe("createMetrics: links, faults and trust", () => {
         { kind: "loss", scope: "link", level: "bad", nodes: ["a", "b"] },
         { kind: "slow", scope: "cluster", level: "bad", nodes: [] },
       ],
+      silencedFindings: async () => [{ kind: "slow", scope: "cluster", level: "bad", nodes: [] }],
+      silencedLinks: () => [{ peer: "b", kind: "slow" }],
     });
     const scrape = async () => [
       await samples(metrics, "hypercore_ibrl_link_fault"),
       await samples(metrics, "hypercore_ibrl_faults"),
       await samples(metrics, "hypercore_ibrl_finding"),
+      await samples(metrics, "hypercore_ibrl_finding_silenced"),
+      await samples(metrics, "hypercore_ibrl_link_silenced"),
     ];
     expect(await scrape()).toEqual([
       { '{peer="a",fault="no-answer"}': 0, '{peer="a",fault="loss"}': 1, '{peer="a",fault="slow"}': 0 },
@@ -213,9 +217,17 @@ describe("createMetrics: links, faults and trust", () => {
         '{kind="loss",scope="link",level="bad",node="b"}': 1,
         '{kind="slow",scope="cluster",level="bad",node=""}': 1,
       },
+      { '{kind="slow",scope="cluster",level="bad",node=""}': 1 },
+      { '{peer="b",kind="slow"}': 1 },
     ]);
-    metrics.setFaultSources({ links: () => [], cluster: async () => undefined, findings: async () => [] });
-    expect(await scrape()).toEqual([{}, {}, {}]);
+    metrics.setFaultSources({
+      links: () => [],
+      cluster: async () => undefined,
+      findings: async () => [],
+      silencedFindings: async () => [],
+      silencedLinks: () => [],
+    });
+    expect(await scrape()).toEqual([{}, {}, {}, {}, {}]);
   });
 
   test("exports 1 for the trust mode in use and 0 for the others", async () => {

@@ -31,16 +31,9 @@ export interface History {
   outageStartsMs: ReadonlyMap<string, number>;
 }
 
-export function historyOf(
-  nodes: readonly NodeView[],
-  { missed, known }: Pick<Diagnosis, "missed" | "known">,
-  nowMs: number,
-): History {
+export function historyOf(nodes: readonly NodeView[], { missed }: Pick<Diagnosis, "missed">, nowMs: number): History {
   const down = new Set(
-    [
-      ...known.filter(({ what }) => what === "down"),
-      ...missed.filter(({ cause, what }) => cause === undefined && what !== "agent-down"),
-    ].map(({ node }) => node),
+    missed.filter(({ cause, what }) => cause === undefined && what !== "agent-down").map(({ node }) => node),
   );
   const signed = signedFaultsOf(nodes, (node) => down.has(node), nowMs);
   const outages = signed.faults.filter(({ kind, isLasting }) => isLasting && kind === "no-answer");

@@ -48,7 +48,7 @@ export function defaultUpTo(findings: readonly Finding[]): number | undefined {
   if (findings[0] === undefined || figures.length === 0) return undefined;
   const unit = figureUnitOf(findings[0].kind);
   if (unit === "us") return Math.ceil(DEFAULT_FACTOR * Math.max(...figures));
-  if (unit === "ratio") return Math.min(1, Math.ceil(DEFAULT_FACTOR * Math.max(...figures) * 1e4) / 1e4);
+  if (unit === "ratio") return Math.min(1, Number((DEFAULT_FACTOR * Math.max(...figures)).toPrecision(2)));
   // The size of this fault is what a path lacks to Ethernet's MTU.
   const bytes = Math.min(...figures);
   return Math.max(0, Math.min(bytes, ETHERNET_MTU_BYTES - DEFAULT_FACTOR * (ETHERNET_MTU_BYTES - bytes)));

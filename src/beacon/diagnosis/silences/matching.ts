@@ -6,11 +6,14 @@ import { isActive, type Silence } from "../../silence.js";
 import type { NodeView } from "../../trust/node-view.js";
 import { compareFindings, type FaultsByLink, type Finding, findingsOf, type SignedLinks } from "../findings.js";
 import { endsOf, type LinkIssue } from "../link-issue.js";
+import type { UnresponsiveHost } from "../members.js";
 import type { Place } from "../places.js";
 import { isWorseThan } from "./figures.js";
 
 export interface SilencedFinding extends Finding {
   silence: Silence;
+  /** The field is present if the finding stands for a node that is unresponsive. */
+  lost?: UnresponsiveHost;
 }
 
 /** A reader can heed only some of the silences that cover a finding. */
@@ -24,8 +27,14 @@ const MAX_INTERRUPTION_MS = 60_000;
 /** If several silences cover a finding, the one that says the most applies. */
 const MODE_ORDER: readonly Silence["mode"][] = ["accepted", "silenced", "known"];
 
+/** Work avoids a node whose fault is only silenced, and always a node that does not answer. */
+export const countsForWork: SilenceFilter = ({ mode }, { kind }) =>
+  mode === "known" || (mode === "accepted" && kind !== "no-answer");
+
+export type NodeSilences = Pick<NodeView, "name" | "silences" | "knownUntilMs">;
+
 /** Returns a lookup in the silences and `known` keys of the nodes. Each node has the silences that name it. */
-export function silenceLookup(nodes: readonly NodeView[], nowMs: number, heeds?: SilenceFilter): SilenceLookup {
+export function silenceLookup(nodes: readonly NodeSilences[], nowMs: number, heeds?: SilenceFilter): SilenceLookup {
   const named = new Map<string, { silence: Silence; nodes: Set<string> }>();
   for (const { name, silences = [], knownUntilMs: untilMs = 0 } of nodes) {
     const known: Silence[] =

@@ -7,7 +7,7 @@ export function silenceText({ mode, untilMs, reason }: Pick<Silence, "mode" | "u
   return `${mode}${untilMs === undefined ? "" : ` until ${endText(untilMs)}`}${reason === "" ? "" : `: ${reason}`}`;
 }
 
-function endText(untilMs: number): string {
+export function endText(untilMs: number): string {
   const [day = "", time = ""] = new Date(untilMs).toISOString().split("T");
   return time === "00:00:00.000Z" ? day : `${day} ${time.slice(0, 5)} UTC`;
 }

@@ -7,7 +7,7 @@ import type { NodeView } from "../../trust/node-view.js";
 import { linkKeyOf } from "../link-issue.js";
 import type { ClusterHealth } from "../verdict.js";
 
-type DownNodes = Pick<ClusterHealth, "missed" | "known">;
+type DownNodes = Pick<ClusterHealth, "missed" | "silenced">;
 
 /**
  * Gives each link to an unresponsive node total loss and no round-trip time. A link between two such nodes is unknown,
@@ -53,10 +53,8 @@ export function linksIncludingDownNodes(
  * Returns the unresponsive nodes. It leaves out nodes whose Consul agent alone is down, or that Consul lost through a
  * network fault.
  */
-function unresponsiveNodes(nodes: readonly NodeView[], { missed, known }: DownNodes): NodeView[] {
-  const names = new Set([
-    ...missed.filter(({ cause }) => cause === undefined).map(({ node }) => node),
-    ...known.filter(({ what }) => what === "down").map(({ node }) => node),
-  ]);
+function unresponsiveNodes(nodes: readonly NodeView[], { missed, silenced }: DownNodes): NodeView[] {
+  const lost = [...missed, ...silenced.flatMap((finding) => finding.lost ?? [])];
+  const names = new Set(lost.filter(({ cause }) => cause === undefined).map(({ node }) => node));
   return nodes.filter(({ name, fault }) => names.has(name) && fault?.what !== "agent-down");
 }

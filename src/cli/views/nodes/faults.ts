@@ -10,13 +10,14 @@ import type { PastFault, ClusterHealth } from "../../../beacon/diagnosis/verdict
 import { adviceText, findingText } from "../../../beacon/diagnosis/wording.js";
 import { formatUtcTime } from "../../../beacon/time-text.js";
 import { printable } from "../../terminal/printable.js";
-import { outageText, unresponsiveNodeText } from "./problems.js";
+import { silenceJson } from "../silences.js";
+import { outageText, silencedFindingText, unresponsiveNodeText } from "./problems.js";
 import { endedFaultText, statusLineOf } from "./status-line.js";
 
 export type VerdictJson = ReturnType<typeof verdictJson>;
 
 export function verdictJson(verdict: ClusterHealth, nowMs: number) {
-  const { state, isBad, level, findings, tested, measured, bad, degraded, waiting } = verdict;
+  const { state, isBad, level, findings, tested, measured, bad, degraded, waiting, silenced, silencedLinks } = verdict;
   const { suspect, proof, advice, basis } = statusLineOf(verdict, nowMs);
   return {
     state,
@@ -29,8 +30,10 @@ export function verdictJson(verdict: ClusterHealth, nowMs: number) {
     advice,
     /** If all is good, this text says what was tested. Otherwise it is empty. */
     basis,
-    links: { measured, bad: bad.length, degraded: degraded.length, waiting },
+    links: { measured, bad: bad.length, degraded: degraded.length, waiting, silenced: silencedLinks.length },
     findings: findings.map(findingJson),
+    /** These findings do not affect `state`, `bad` and `level`. */
+    silenced: silenced.map((finding) => ({ ...findingJson(finding), silence: silenceJson(finding.silence) })),
     tested: tested === undefined ? null : testCoverageJson(tested),
     faults: ongoingAndEndedFaults(verdict, "bad"),
   };
@@ -90,7 +93,10 @@ function usToMs(us: number | undefined): number | null {
   return us === undefined ? null : Math.round(us) / 1_000;
 }
 
-/** Returns the ongoing faults, then those that ended in the last 24 hours, newest first. `level` filters them. */
+/**
+ * Returns the ongoing faults, then those that ended in the last 24 hours, newest first. `level` filters
+ * them, and leaves out the silenced ones.
+ */
 export function ongoingAndEndedFaults(verdict: ClusterHealth, level?: "bad") {
   const { silent, missed, findings } = verdict;
   const past = level === undefined ? endedFaults(verdict) : verdict.past;
@@ -114,6 +120,9 @@ export function ongoingAndEndedFaults(verdict: ClusterHealth, level?: "bad") {
     ...findings
       .filter((one) => !isMissed(one) && one.level === (level ?? one.level))
       .map((one) => fault(toRelease02FindingKind(one.kind), one.nodes, one.sinceMs, findingText(one))),
+    ...(level === undefined ? verdict.silenced : []).map((one) =>
+      fault(toRelease02FindingKind(one.kind), one.nodes, one.sinceMs, silencedFindingText(one)),
+    ),
     ...past.map((one) => fault(one.what, one.nodes, one.sinceMs, `${endedFaultText(one)}.`, one.untilMs)),
   ];
 }

@@ -16,10 +16,10 @@ export interface NodeTableOptions extends TableOptions {
 
 export interface StateText {
   text: string;
-  look: "good" | "wait" | "degraded" | "bad";
+  look: "good" | "wait" | "degraded" | "bad" | "silenced";
 }
 
-const COLORS: Record<StateText["look"], number> = { good: 32, wait: 33, degraded: 33, bad: 31 };
+const COLORS: Record<StateText["look"], number> = { good: 32, wait: 33, degraded: 33, bad: 31, silenced: 90 };
 
 export const STATE_COLUMN: Column<{ state: StateText | undefined }> = {
   cell: ({ state }) => state?.text,
@@ -32,7 +32,11 @@ export const STATE_COLUMN: Column<{ state: StateText | undefined }> = {
 export function nodeStates(
   nodes: readonly NodeView[],
   nowMs: number,
-  { findings, bad, degraded, known, waiting }: CurrentHealth = currentHealthOf({ nodes, silent: [], nowMs }),
+  { findings, bad, degraded, silenced, silencedLinks, waiting }: CurrentHealth = currentHealthOf({
+    nodes,
+    silent: [],
+    nowMs,
+  }),
 ): StateText[] {
   const byNode = new Map(findings.flatMap((one) => (one.scope === "host" && one.worst ? [[one.nodes[0], one]] : [])));
   for (const finding of findings) {
@@ -44,17 +48,19 @@ export function nodeStates(
   const notes = new Map(
     findings.flatMap((one) => (one.level === "degraded" && !one.worst ? [[one.nodes[0], one]] : [])),
   );
+  const quietNodes = new Set(silenced.flatMap(({ scope, nodes: names }) => (scope === "host" ? names : [])));
   return nodes.map((view) => {
     const fault = shortFaultText(view, nowMs);
     const finding = byNode.get(view.name) ?? notes.get(view.name);
-    if (!isTrusted(view.trust) && (view.trust !== "expired" || finding === undefined))
+    if (!isTrusted(view.trust) && (view.trust !== "expired" || (finding === undefined && !quietNodes.has(view.name))))
       return { text: trustText(view, nowMs), look: isRejected(view.trust) ? "bad" : "wait" };
     if (view.fault?.isMaintenance === true) return { text: "maintenance", look: "wait" };
-    const expected = known.find(({ node }) => node === view.name)?.what;
-    if (expected !== undefined)
+    const covered = silenced.find(({ scope, nodes: [node] }) => scope === "host" && node === view.name);
+    const links = others.filter((trouble) => endsOf(trouble).includes(view.name));
+    if (covered !== undefined && finding === undefined && (covered.lost !== undefined || links.length === 0))
       return {
-        text: `${fault ?? (expected === "down" ? expected : KINDS[expected].words.short)}, known`,
-        look: "wait",
+        text: `${(covered.lost && fault) ?? KINDS[covered.kind].words.short}, ${covered.silence.mode}`,
+        look: "silenced",
       };
     if (fault !== undefined && (finding === undefined || finding.kind === "no-answer"))
       return { text: fault, look: isCurrent(view) ? "wait" : "bad" };
@@ -62,9 +68,12 @@ export function nodeStates(
       const since = finding.sinceMs === undefined ? "" : ` ${formatDuration(nowMs - finding.sinceMs)}`;
       return { text: `${KINDS[finding.kind].words.short}${since}`, look: finding.level };
     }
-    const links = others.filter((trouble) => endsOf(trouble).includes(view.name));
     const worst = links.filter(({ level }) => level === links[0]?.level);
     if (worst[0] !== undefined) return { text: pluralize(worst.length, `${worst[0].level} link`), look: "wait" };
+    const quiet = silencedLinks.filter(
+      (one) => endsOf(one).includes(view.name) && !endsOf(one).some((end) => quietNodes.has(end)),
+    );
+    if (quiet.length > 0) return { text: pluralize(quiet.length, "silenced link"), look: "silenced" };
     if (nodeDisplayValues(view).measuredBy === "others") return { text: "good", look: "good" };
     return { text: waiting > 0 ? "measuring" : "not measured", look: "wait" };
   });

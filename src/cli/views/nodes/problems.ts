@@ -5,6 +5,8 @@
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
 import { type FaultLevel, KINDS } from "../../../beacon/diagnosis/kinds.js";
 import type { UnresponsiveHost } from "../../../beacon/diagnosis/members.js";
+import type { SilencedFinding } from "../../../beacon/diagnosis/silences/matching.js";
+import { silenceText } from "../../../beacon/diagnosis/silences/words.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import { adviceText, findingText, linkIssueText, linkNameText } from "../../../beacon/diagnosis/wording.js";
 import { groupBy } from "../../../beacon/group-by.js";
@@ -110,11 +112,12 @@ function faultyLinksText(group: Group<Finding>, verdict: ClusterHealth): string 
 
 /** Says what is known about the links that are not faulty, unless more than the `named` ones are faulty. */
 function otherLinksText(verdict: ClusterHealth, named = 0): string | undefined {
-  const { measured, allLinks, undecided, bad, degraded, missed, refused, findings } = verdict;
-  const good = measured - named;
+  const { measured, allLinks, undecided, bad, degraded, missed, refused, findings, silencedLinks } = verdict;
+  const good = measured - named - silencedLinks.length;
   if (bad.length + degraded.length > named) return undefined;
   if (undecided > 0) return `${undecided} of ${allLinks} links ${undecided === 1 ? "shows" : "show"} signs of a fault.`;
   if (good <= 0 || findings.some(({ kind }) => kind === "too-busy")) return undefined;
+  if (silencedLinks.length > 0) return `${good} of ${allLinks} links ${good === 1 ? "is" : "are"} good.`;
   if (measured < allLinks) return `${good} of ${allLinks} links ${good === 1 ? "is" : "are"} known to be good.`;
   const isAll = named + missed.length + refused.length === 0;
   if (good === 1) return `The ${isAll ? "only" : "other"} link is good.`;
@@ -155,6 +158,12 @@ function lostHostsWords(hosts: Group<UnresponsiveHost>): { text: string; advice:
 /** Returns a sentence such as `node-2 is down.` */
 export function unresponsiveNodeText(host: UnresponsiveHost): string {
   return host.cause === undefined ? lostHostsWords([host]).text : findingText(host.cause);
+}
+
+/** Returns a sentence such as `node-3 loses packets (silenced until 2026-01-05 17:30 UTC: cable ordered).` */
+export function silencedFindingText(finding: SilencedFinding): string {
+  const text = finding.lost === undefined ? findingText(finding) : unresponsiveNodeText(finding.lost);
+  return `${text.slice(0, -1)} (${silenceText(finding.silence)}).`;
 }
 
 function partitionText(hosts: readonly UnresponsiveHost[], nowMs: number): string {

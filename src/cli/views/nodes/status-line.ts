@@ -15,7 +15,14 @@ import { formatDuration, formatTimeSpan, pluralize, formatIsoTime } from "../../
 import { printable } from "../../terminal/printable.js";
 import { displayWidth } from "../../terminal/width.js";
 import { nodeFaultLines, outageLines } from "./outages.js";
-import { hostsText, type Problem, problemsOf, type Sentences, TRUST_LIST_ADVICE } from "./problems.js";
+import {
+  hostsText,
+  type Problem,
+  problemsOf,
+  type Sentences,
+  silencedFindingText,
+  TRUST_LIST_ADVICE,
+} from "./problems.js";
 
 export interface StatusLine {
   suspect: string;
@@ -35,7 +42,7 @@ export function statusLineOf(verdict: ClusterHealth, nowMs: number): StatusLine 
   const look = level === "unknown" ? "wait" : level === "good" && state === "over" ? state : level;
   return {
     suspect: printable(text),
-    proof: joinSentences([...proof, acknowledgedFaultsText(verdict), excludedNodesText(verdict)]),
+    proof: joinSentences([...proof, silencedText(verdict), excludedNodesText(verdict)]),
     advice: joinSentences(advice),
     basis: look === "good" && tested !== undefined ? joinSentences(testedSentences(tested)) : "",
     look,
@@ -66,7 +73,7 @@ function statementOnProblems(problems: readonly Problem[]): Statement | undefine
 }
 
 function statementAtRest(verdict: ClusterHealth, nowMs: number): Statement {
-  const { state, measured, hosts, known, past, tested, aside } = verdict;
+  const { state, measured, hosts, silenced, silencedLinks, past, tested, aside } = verdict;
   if (state === "measuring") return statementOnWaitingLinks(verdict);
   if (state === "over" && past[0] !== undefined) return statementOnEndedFault(past[0], nowMs);
   if (state === "nothing-measured")
@@ -77,7 +84,13 @@ function statementAtRest(verdict: ClusterHealth, nowMs: number): Statement {
           proof: hosts === 1 ? ["There is one node with a sidecar."] : [],
           advice: ["Start a sidecar on a second node."],
         };
-  const usual = hosts - known.length;
+  if (silencedLinks.length > 0) {
+    const good = measured - silencedLinks.length;
+    const text =
+      good === 0 ? "No link has a new fault." : `${good} of ${measured} links ${good === 1 ? "is" : "are"} good.`;
+    return { text, proof: [lastFaultText(past, nowMs)], advice: [] };
+  }
+  const usual = hosts - new Set(silenced.flatMap(({ nodes }) => nodes)).size;
   return {
     text: measured === 1 ? "The only link is good." : `All ${measured} links are good.`,
     proof: [usual < 2 ? undefined : `${usual} nodes reach each other as usual.`, lastFaultText(past, nowMs)],
@@ -85,7 +98,8 @@ function statementAtRest(verdict: ClusterHealth, nowMs: number): Statement {
   };
 }
 
-function statementOnWaitingLinks({ measured, allLinks, undecided, readyInMs, unlinked }: ClusterHealth): Statement {
+function statementOnWaitingLinks(verdict: ClusterHealth): Statement {
+  const { measured, allLinks, undecided, readyInMs, unlinked, silencedLinks } = verdict;
   const all = pluralize(allLinks, "link");
   if (undecided > 0)
     return {
@@ -101,7 +115,7 @@ function statementOnWaitingLinks({ measured, allLinks, undecided, readyInMs, unl
       measured === 0
         ? [`They need 20 probes each${wait}.`]
         : [
-            measured === 1 ? "It is good." : `All ${measured} are good.`,
+            silencedLinks.length > 0 ? undefined : measured === 1 ? "It is good." : `All ${measured} are good.`,
             names && `${names} ${unlinked.length === 1 ? "has" : "have"} no link yet.`,
             `The others need 20 probes each${wait}.`,
           ],
@@ -176,7 +190,11 @@ export function statusHeaderLines(
 ): string[] {
   const { look, advice, basis } = statusLineOf(verdict, nowMs);
   const code = COLORS[look];
-  const named = new Set(verdict.missed.length > 2 ? [] : verdict.missed.map(({ node }) => node));
+  const lost = [
+    ...(verdict.missed.length > 2 ? [] : verdict.missed),
+    ...verdict.silenced.flatMap((one) => one.lost ?? []),
+  ];
+  const named = new Set(lost.map(({ node }) => node));
   const more = [
     advice,
     basis,
@@ -224,16 +242,10 @@ function lastFaultText([last]: readonly PastFault[], nowMs: number): string | un
   return `The last fault ended ${when} ${formatUtcTime(last.untilMs, nowMs)} UTC: ${endedFaultText(last)}.`;
 }
 
-function acknowledgedFaultsText({ known }: ClusterHealth): string | undefined {
-  if (known.length > 2) return `${known.length} other nodes have a known trouble.`;
-  return joinSentences(
-    known.map(({ node, untilMs, what }) => {
-      const [day = "", time = ""] = formatIsoTime(untilMs).split("T");
-      const until = time === "00:00:00.000Z" ? day : `${day} ${time.slice(0, 5)} UTC`;
-      const verb = what === "down" ? "is down" : KINDS[what].words.one;
-      return `${node} ${verb}, as is known until ${until}.`;
-    }),
-  );
+function silencedText({ silenced }: ClusterHealth): string {
+  return silenced.length > 2
+    ? `${silenced.length} faults are silenced or known: \`hypercore cluster faults\` lists them.`
+    : joinSentences(silenced.map(silencedFindingText));
 }
 
 const EXCLUSION_PHRASES: Record<keyof ClusterHealth["aside"], string> = {

@@ -62,7 +62,10 @@ export function classifyNodes(
   if (verdict.silent.some((source) => outageHidesNodeStates(source, verdict.silent))) return undefined;
   const nodeFindings = verdict.findings.filter(({ scope }) => scope === "host");
   // The diagnosis cannot judge these nodes, so the lack of a finding does not mean that their network is good.
-  const unjudged = new Set([...verdict.unlinked, ...verdict.known.map(({ node }) => node)]);
+  const known = verdict.silenced.flatMap(({ silence: { mode, target } }) =>
+    mode === "known" && "node" in target ? target.node : [],
+  );
+  const unjudged = new Set([...verdict.unlinked, ...known]);
   const failedByNetwork = new Set(verdict.missed.flatMap(({ node, cause }) => (cause?.level === "bad" ? node : [])));
   const conditionOf = ({ name, trust, alive, fault, state }: NodeView): NodeCondition => {
     const clientId = state?.record.nomadNodeId;

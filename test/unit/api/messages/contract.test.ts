@@ -22,6 +22,7 @@ import {
   verifiedState,
   workload,
 } from "../../../harness/records.js";
+import { silence } from "../../../harness/silenced-cluster.js";
 import { rotation } from "../../../harness/rotations.js";
 
 const wire = cluster.services.api.NodeStateResponse;
@@ -318,6 +319,11 @@ describe("verifyNodeMessage", () => {
       detail: "wrong-node: the beacon is from node-a.dc1, not from node-b.dc1",
     });
     expect(renamed).not.toHaveProperty("beacon");
+  });
+
+  test("carries a node's silences, and skips one that cannot be decoded", () => {
+    const silences = [silence({ node: "node-a" }, "loss", { upTo: 0.3 })];
+    expect(roundTrip({ ...full, silences }, (m) => m.silences?.push("{"))).toMatchObject({ silences });
   });
 
   test("skips a former state that cannot be decoded, and keeps the others", () => {

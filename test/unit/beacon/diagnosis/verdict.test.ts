@@ -344,9 +344,9 @@ describe("statusLineOf", () => {
       nodes: { 3: { knownUntilMs: untilMs }, 4: { ...down("03:00:00"), knownUntilMs: untilMs } },
     });
     expect(lineFor(faultyCluster(at("00:00:00", 5)))).toMatchObject({
-      suspect: "All 6 links are good.",
+      suspect: "3 of 6 links are good.",
       proof: expect.stringContaining(
-        "node-4 is down, as is known until 2026-01-05. node-3 is slow, as is known until 2026-01-05.",
+        "node-3 is slow (known until 2026-01-05). node-4 is down (known until 2026-01-05).",
       ) as string,
       look: "good",
     });

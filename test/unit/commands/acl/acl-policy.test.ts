@@ -13,6 +13,7 @@ import { decisionKey } from "../../../../src/policy/decision/decision-document.j
 import { policyBytesKey, policyNameKey } from "../../../../src/policy/stored-policy.js";
 import { ACL_ROLES, aclPolicy } from "../../../../src/commands/acl/render.js";
 import { policyOf } from "../../../harness/cluster.js";
+import { silencesPrefix } from "../../../../src/beacon/silence-codec.js";
 
 interface Rule {
   resource: string;
@@ -43,8 +44,8 @@ describe("aclPolicy", () => {
     ).toHaveLength(1);
   });
 
-  test("lets an operator, but not a reader, write the allow-list and pins", () => {
-    for (const key of [allowListKey("dc7"), pinKey("dc7", "node-1")]) {
+  test("lets an operator, but neither a reader nor a sidecar, write the allow-list, pins and silences", () => {
+    for (const key of [allowListKey("dc7"), pinKey("dc7", "node-1"), silencesPrefix("dc7")]) {
       const writes = (rules: Rule[]) =>
         rules.filter(
           ({ resource, policy, label }) => resource === "key_prefix" && policy === "write" && key.startsWith(label),
@@ -52,12 +53,13 @@ describe("aclPolicy", () => {
       expect([
         writes(rulesIn(policyOf("operator", undefined, "dc7"))).length,
         writes(rulesIn(policyOf("reader"))).length,
-      ]).toEqual([1, 0]);
+        writes(sidecar).length,
+      ]).toEqual([1, 0, 0]);
     }
   });
 
   /** Matches the prefixes that an operator may write. */
-  const OPERATOR_PREFIXES = /^ibrl\/v1\/(?:trust|pins)\/dc7\/$/;
+  const OPERATOR_PREFIXES = /^ibrl\/v1\/(?:trust|pins|silences)\/dc7\/$/;
   /** Matches what a placer may write: its own node's keys and the shared lock, incidents, decisions and policies. */
   const PLACER_PREFIXES = /\/node-1\b|^ibrl\/v1\/(?:(?:placement|incidents)\/dc7|decisions|policies)\/$/;
 

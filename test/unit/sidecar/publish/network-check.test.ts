@@ -2,12 +2,21 @@ import type { LinkIssue } from "../../../../src/beacon/diagnosis/link-issue.js";
 import { networkLabels } from "../../../../src/beacon/records/consul-documents.js";
 import type { Beacon, NodeState } from "../../../../src/beacon/records/record.js";
 import { digestKey, parseDigests, faultyPeersKey, hashPeerName } from "../../../../src/beacon/records/record-digest.js";
+import type { Silence } from "../../../../src/beacon/silence.js";
 import { networkCheck } from "../../../../src/sidecar/publish/network-check.js";
 import type { OwnNetworkDiagnosis } from "../../../../src/sidecar/view/own-diagnosis.js";
 import { identity, verifiedState } from "../../../harness/records.js";
 
 const beacon = (us: number, lossRatio = 0) => ({ latency: { us, source: "measured" }, lossRatio }) as Beacon;
-const GOOD: OwnNetworkDiagnosis = { node: "a", state: "good", findings: [], troubles: [], isKnown: false, atMs: 0 };
+const GOOD: OwnNetworkDiagnosis = {
+  node: "a",
+  state: "good",
+  findings: [],
+  troubles: [],
+  silenced: [],
+  silencedIssues: [],
+  atMs: 0,
+};
 const lossy = (lossRatio: number, peer = "b") =>
   ({ kind: "loss", level: "bad", from: { name: peer }, to: { name: "a" }, lossRatio }) as LinkIssue;
 const named = (worst: LinkIssue, level: "bad" | "degraded" = "bad"): OwnNetworkDiagnosis => ({
@@ -16,8 +25,20 @@ const named = (worst: LinkIssue, level: "bad" | "degraded" = "bad"): OwnNetworkD
   findings: [{ kind: "loss", scope: "host", level, nodes: ["a"], links: 2, worst }],
   troubles: [worst],
 });
+function marked(mode: Silence["mode"]): OwnNetworkDiagnosis {
+  const network = named(lossy(0.2));
+  const silence = { id: "1", mode, target: { node: "a" }, untilMs: Date.UTC(2026, 0, 5), reason: "" };
+  return { ...network, silenced: network.findings.map((finding) => ({ silence, ...finding })) };
+}
 
 describe("networkCheck", () => {
+  test("still warns of a silenced fault, and says that it is silenced", () => {
+    expect(networkCheck(marked("silenced"), beacon(400), networkCheck(named(lossy(0.2)), beacon(400)))).toMatchObject({
+      status: "warning",
+      output: expect.stringContaining("marked this as silenced until 2026-01-05.") as string,
+    });
+  });
+
   test("warns with the finding's text, and keeps it while the finding is the same", () => {
     const shown = networkCheck(named(lossy(0.2)), beacon(400));
     const output = "a loses packets. Worst link at 1970-01-01 00:00 UTC: a ↔ b, 20 % loss. Look at a first.";
@@ -27,7 +48,8 @@ describe("networkCheck", () => {
 
   test.each([
     ["degraded", named(lossy(0.005), "degraded"), "a loses packets."],
-    ["known to be bad", { ...named(lossy(0.2)), isKnown: true }, "marked this as known"],
+    ["known to be bad", marked("known"), "marked this as known until 2026-01-05."],
+    ["accepted", { ...GOOD, silenced: marked("accepted").silenced }, "a loses packets. An operator has accepted this."],
     ["at a bad link", { ...GOOD, troubles: [lossy(0.3)] }, "Bad link at 1970-01-01 00:00 UTC: a ↔ b, 30 % loss."],
     ["good", GOOD, "No link is bad. Latency 0.4 ms, packet loss 0 %."],
     ["not measured", undefined, "No link of this node is measured yet."],

@@ -5,7 +5,15 @@ import { type OwnNetworkDiagnosis } from "../../../../src/sidecar/view/own-diagn
 import { verifiedBeacon } from "../../../harness/records.js";
 
 const { signal } = new AbortController();
-const GOOD: OwnNetworkDiagnosis = { node: "a", state: "good", findings: [], troubles: [], isKnown: false, atMs: 0 };
+const GOOD: OwnNetworkDiagnosis = {
+  node: "a",
+  state: "good",
+  findings: [],
+  troubles: [],
+  silenced: [],
+  silencedIssues: [],
+  atMs: 0,
+};
 const worst = { kind: "loss", level: "bad", from: { name: "b" }, to: { name: "a" }, lossRatio: 0.2 } as LinkIssue;
 const BAD: OwnNetworkDiagnosis = {
   ...GOOD,

@@ -4,6 +4,9 @@ import { HealthMetrics } from "../../../../src/sidecar/view/health-metrics.js";
 import { type OwnNetworkDiagnosis } from "../../../../src/sidecar/view/own-diagnosis.js";
 import { fullView } from "../../../harness/node-views.js";
 import { NOW_MS } from "../../../harness/records.js";
+import { silence, silencedCluster } from "../../../harness/silenced-cluster.js";
+
+const LOSS = silence({ node: "node-3" }, "loss");
 
 function fixture(linkReports: object[] = []) {
   const world = { monoMs: 0, nodes: undefined as NodeView[] | undefined };
@@ -33,13 +36,25 @@ describe("HealthMetrics", () => {
   test("reports this node's findings only while the cluster is not watched and they are not known", async () => {
     const { world, diagnosis, metrics } = fixture();
     expect([await metrics.cluster(), await metrics.findings()]).toEqual([undefined, []]);
-    const own = { findings: [{ kind: "loss", scope: "host" }], isKnown: false } as unknown as OwnNetworkDiagnosis;
+    const own = { findings: [{ kind: "loss", scope: "host", nodes: ["a"] }] } as unknown as OwnNetworkDiagnosis;
     diagnosis.current = own;
     expect(await metrics.findings()).toEqual(own.findings);
-    diagnosis.current = { ...own, isKnown: true };
+    diagnosis.current = {
+      ...own,
+      silenced: own.findings.map((one) => ({ silence: { ...LOSS, mode: "known" }, ...one })),
+    };
     expect(await metrics.findings()).toEqual([]);
     [diagnosis.current, world.nodes] = [own, [fullView()]];
     expect(await metrics.findings()).toEqual([]);
+  });
+
+  test("keeps its counts and findings under a silence, and marks only what no other finding shares", async () => {
+    const { world, metrics } = fixture();
+    const lossy = ["1-3", "1-2"].map((link) => [link, { what: "loss", lossRatio: 0.1 }] as const);
+    world.nodes = silencedCluster(lossy, [LOSS]);
+    expect(await metrics.cluster()).toMatchObject({ "links-bad": 2 });
+    expect(await metrics.findings()).toHaveLength(2);
+    expect(await metrics.silencedFindings()).toMatchObject([{ scope: "link", nodes: ["node-3"] }]);
   });
 
   test("counts a node that is down, after the cached result has expired", async () => {

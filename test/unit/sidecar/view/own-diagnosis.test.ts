@@ -167,8 +167,8 @@ describe("OwnDiagnosis", () => {
     diagnoses.knownUntilMs = network.time.nowMs() + 70_000;
     network.impairment = lose(network, 0.2, touches(2));
     await network.time.pass(60_000);
-    expect(diagnoses.of(2).current).toMatchObject({ state: "bad", isKnown: true });
+    expect(diagnoses.of(2).current).toMatchObject({ state: "bad", silenced: [{ silence: { mode: "known" } }] });
     await network.time.pass(20_000);
-    expect(diagnoses.of(2).current).toMatchObject({ state: "bad", isKnown: false });
+    expect(diagnoses.of(2).current).toMatchObject({ state: "bad", silenced: [] });
   });
 });

@@ -58,8 +58,8 @@ describe("nodeStates", () => {
     const down = { ...second, ...until, alive: false, fault: { what: "node-down", ...SINCE } } as const;
     expect(nodeStates([first, down, { ...third, ...until }, ...others], NOW_MS).slice(0, 3)).toEqual([
       { text: "good", look: "good" },
-      { text: "down 1 min, known", look: "wait" },
-      { text: "loses packets, known", look: "wait" },
+      { text: "down 1 min, known", look: "silenced" },
+      { text: "loses packets, known", look: "silenced" },
     ]);
   });
 

@@ -1,0 +1,82 @@
+import { Args, Flags } from "@oclif/core";
+import { FINDING_KINDS } from "../../beacon/diagnosis/kinds.js";
+import { findingText } from "../../beacon/diagnosis/wording.js";
+import { UsageError } from "../../cli/command/failure.js";
+import { consulFlags, TrustCommand } from "../../cli/command/trust-command.js";
+import { parseFor, parseKind, parseMeta, parseReason, parseUpTo } from "../../cli/flags/silence-flags.js";
+import { printable } from "../../cli/terminal/printable.js";
+import { addedSilenceText, silenceJson } from "../../cli/views/silences.js";
+
+export default class SilenceAdd extends TrustCommand {
+  static override summary = "Stop the alarms for one kind of fault at one place.";
+  static override description =
+    "Name a node, both ends of a link, --meta or --cluster. The fault stays listed, and work still avoids the node. " +
+    "A fault of another kind, or one above --up-to, raises its alarm. " +
+    "A silence for the same place and kind is replaced. The command writes to Consul KV, and needs no sidecar.";
+  static override examples = this.examplesWith(
+    'node-3 --kind loss --for 2d --reason "cable ordered"',
+    "node-1 node-4 --kind slow --up-to 200ms --for 12h",
+    '--meta lifecycle=spot --kind no-answer --accept --reason "spot nodes vanish"',
+  );
+  static override args = {
+    node: Args.string({ description: "Consul node name." }),
+    peer: Args.string({ description: "Other end of the link. Without it, the silence is for the node." }),
+  };
+  static override flags = {
+    meta: Flags.string({
+      summary: "Silence all nodes with this Consul metadata. If you repeat the flag, a node must match all.",
+      helpValue: "KEY=VALUE",
+      multiple: true,
+      multipleNonGreedy: true,
+    }),
+    cluster: Flags.boolean({ summary: "Silence this kind of fault everywhere in the cluster." }),
+    kind: Flags.string({
+      summary: "Kind of fault. Default: the kind that the place has now.",
+      description: `The kinds are ${FINDING_KINDS.join(", ")}. A node that is down has the kind no-answer.`,
+      helpValue: "KIND",
+    }),
+    for: Flags.string({ summary: "How long the silence lasts, such as 90m or 2d.", helpValue: "DURATION" }),
+    reason: Flags.string({ summary: "Reason, which is shown beside the fault.", helpValue: "TEXT" }),
+    "up-to": Flags.string({
+      summary: "Worst figure to cover, such as 30%, 200ms or 1400 (bytes). Default: three times the present one.",
+      helpValue: "FIGURE",
+    }),
+    accept: Flags.boolean({
+      summary: "Accept the fault as normal: the check, the tags and placement count the node as good. Needs no --for.",
+    }),
+    ...consulFlags,
+  };
+
+  async run() {
+    const { args, flags } = await this.parse(SilenceAdd);
+    const nodes = [args.node, args.peer].filter((name) => name !== undefined);
+    if ([nodes.length > 0, flags.meta !== undefined, flags.cluster].filter(Boolean).length !== 1)
+      throw new UsageError("Name one place: a node, the two nodes of a link, --meta KEY=VALUE or --cluster.");
+    const kind = flags.kind === undefined ? undefined : parseKind(flags.kind);
+    const request = {
+      nodes,
+      meta: flags.meta && parseMeta(flags.meta),
+      kind,
+      upTo: flags["up-to"],
+      forMs: parseFor(flags.for, flags.accept),
+      reason: parseReason(flags.reason),
+      mode: flags.accept ? "accepted" : "silenced",
+    } as const;
+    // A wrong figure is reported before Consul is asked.
+    if (kind !== undefined && request.upTo !== undefined) parseUpTo(request.upTo, kind);
+    const { addSilence } = await import("../../cli/sources/add-silence.js");
+    const { silence, ...effect } = await this.withConsul(flags.datacenter, (consul, datacenter) =>
+      addSilence(consul, datacenter, request),
+    );
+    this.log(addedSilenceText(silence, effect));
+    const [covered, uncovered] = [effect.covered, effect.uncovered].map((findings) =>
+      findings.map((one) => ({
+        kind: one.kind,
+        scope: one.scope,
+        nodes: one.nodes,
+        text: printable(findingText(one)),
+      })),
+    );
+    return { schemaVersion: 1, silence: silenceJson(silence), replaced: effect.replaced, covered, uncovered };
+  }
+}

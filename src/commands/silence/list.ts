@@ -1,0 +1,27 @@
+import { isActive } from "../../beacon/silence.js";
+import { consulFlags, TrustCommand } from "../../cli/command/trust-command.js";
+import { stdoutTableOptions } from "../../cli/terminal/columns.js";
+import { printable } from "../../cli/terminal/printable.js";
+import { silenceJson, silenceTable } from "../../cli/views/silences.js";
+import { readSilences } from "../../sidecar/view/silence-reader.js";
+
+export default class SilenceList extends TrustCommand {
+  static override summary = "List the silences that have not ended.";
+  static override description = "The command reads Consul KV, and needs no sidecar.";
+  static override examples = this.examplesWith("", "--json");
+  static override flags = {
+    datacenter: { ...consulFlags.datacenter, summary: "Datacenter to read. Default: the Consul agent's datacenter." },
+  };
+
+  async run() {
+    const { flags } = await this.parse(SilenceList);
+    const stored = await this.withConsul(flags.datacenter, readSilences);
+    for (const key of stored.invalidKeys)
+      this.logToStderr(printable(`warning: ${key} in Consul KV is not a valid silence, and has no effect.`));
+    const silences = stored.silences
+      .filter((silence) => isActive(silence, Date.now()))
+      .sort((a, b) => (a.untilMs ?? Number.MAX_SAFE_INTEGER) - (b.untilMs ?? Number.MAX_SAFE_INTEGER));
+    this.log(silenceTable(silences, stdoutTableOptions()));
+    return { schemaVersion: 1, silences: silences.map(silenceJson) };
+  }
+}
