@@ -137,11 +137,15 @@ job "hypercore-ibrl" {
         env = true
       }
 
+      # The Nomad variable can also have notify_url, the webhook for notifications (docs/how-to/get-notified.md).
       template {
         destination = "${NOMAD_SECRETS_DIR}/nomad.env"
         env         = true
         data        = <<-EOT
-          {{ if nomadVarExists "nomad/jobs/hypercore-ibrl" }}{{ with nomadVar "nomad/jobs/hypercore-ibrl" }}NOMAD_TOKEN={{ .nomad_token }}{{ end }}{{ end }}
+          {{ if nomadVarExists "nomad/jobs/hypercore-ibrl" }}{{ with nomadVar "nomad/jobs/hypercore-ibrl" }}{{ range .Tuples }}
+          {{ if eq .K "nomad_token" }}NOMAD_TOKEN={{ .V }}{{ end }}
+          {{ if eq .K "notify_url" }}IBRL_NOTIFY_URL={{ .V | toJSON }}{{ end }}
+          {{ end }}{{ end }}{{ end }}
         EOT
       }
 
