@@ -11,6 +11,7 @@ const test = (...paths) => [process.execPath, join(root, "scripts/test.mjs"), "-
 
 const ELIGIBILITY = "test/long/eligibility.test.ts";
 const POOLS = "test/long/eligibility-pools.test.ts";
+const INCIDENTS = "test/long/incidents.test.ts";
 const SCANS = ["test/long/paced-scans.test.ts", "test/long/update-to-scans.test.ts"];
 const longTests = readdirSync(join(root, "test/long"))
   .filter((name) => name.endsWith(".test.ts"))
@@ -27,9 +28,14 @@ const SUITES = [
   { name: "soak", command: test("test/integration/soak.test.ts"), env: { HYPERCORE_TEST_SOAK_MINUTES: "60" } },
   // This suite starts its own Docker engines, systemd and an OpenTelemetry Collector. It needs root, Go, and Debian's
   // docker.io, debootstrap and systemd-container.
-  { name: "deployed", command: test(...longTests.filter((path) => ![ELIGIBILITY, POOLS, ...SCANS].includes(path))) },
+  {
+    name: "deployed",
+    command: test(...longTests.filter((path) => ![ELIGIBILITY, POOLS, INCIDENTS, ...SCANS].includes(path))),
+  },
   // This suite tests scans behind the kernel's rate limits and beside earlier releases. It needs root and nftables.
   { name: "scans", command: test(...SCANS) },
+  // This suite follows incidents to a webhook, with ACLs and default timings. It needs root and nftables.
+  { name: "incidents", command: test(INCIDENTS) },
   // These two suites test --nomad-eligibility with its production delays, so each takes about 20 minutes.
   { name: "eligibility", command: test(ELIGIBILITY) },
   { name: "eligibility-secured", command: test(ELIGIBILITY), env: { HYPERCORE_TEST_SECURED: "1" } },

@@ -21,27 +21,41 @@ export interface Told {
   unsilencedAtMs?: number;
 }
 
-export interface IncidentState {
+/** These are the fields of an incident that the rules need. */
+interface IncidentState {
   told?: Told | undefined;
-  /** This is the present level, not the worst. */
+  /** This is the present level. The finding has the worst one. */
   level: string;
-  isSilenced: boolean;
-  /** The time is undefined while the fault is ongoing. */
-  untilMs?: number | undefined;
+  finding: { level: string };
+  silence?: { mode: string };
+  partOf?: string;
+  sinceMs: number;
+  untilMs?: number;
 }
 
 const QUIET_TIME_MS = 30 * 60_000;
+/** A shorter fault that was over before a sender saw it is listed, but wakes nobody. */
+const MIN_MISSED_FAULT_MS = 60_000;
 /** Stored incidents come from other nodes. An honest sender has this many only if its receiver is down for hours. */
 const MAX_DUE_MESSAGES = 16;
 
 /** Adds the message that the incident's state calls for. Returns the same object if nothing changes. */
-export function withDueMessage({ told, level, isSilenced, untilMs }: IncidentState, nowMs: number): Told | undefined {
+export function withDueMessage(incident: IncidentState, nowMs: number): Told | undefined {
+  const { told, level, finding, silence, partOf, sinceMs, untilMs } = incident;
+  // A node can write its own `known` key, so that key must not hide its fault.
+  const isSilenced = silence !== undefined && silence.mode !== "known";
   if (untilMs !== undefined) {
-    const isOver = told?.status === "firing" && (!told.hasReturned || nowMs - untilMs >= QUIET_TIME_MS);
-    return isOver ? append(told, "resolved") : told;
+    const isQuiet = nowMs - untilMs >= QUIET_TIME_MS;
+    if (told !== undefined)
+      return told.status === "firing" && (!told.hasReturned || isQuiet) ? append(told, "resolved") : told;
+    // The fault came and went while no sender looked, as during an outage of Consul.
+    const isMissed = finding.level === "bad" && untilMs - sinceMs >= MIN_MISSED_FAULT_MS && !isQuiet;
+    return isMissed && !isSilenced && !partOf
+      ? { status: "resolved", sent: 0, due: ["firing", "resolved"] }
+      : undefined;
   }
   if (isSilenced) return told?.status === "firing" && !told.wasSilenced ? { ...told, wasSilenced: true } : told;
-  if (level !== "bad") return told;
+  if (level !== "bad" || partOf !== undefined) return told;
   if (told === undefined) return { status: "firing", sent: 0, due: ["firing"] };
   const { wasSilenced, ...rest } = told;
   if (told.status === "resolved") return append({ ...rest, hasReturned: true }, "firing");

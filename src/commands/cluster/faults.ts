@@ -27,7 +27,8 @@ export default class ClusterFaults extends ReadingCommand {
     "Each row shows where the fault is, when it began and ended (UTC), and the measurements of its worst link. " +
     "A fault that returns within 30 minutes stays one incident, with one ID.\n\n" +
     "LEVEL is bad (raises an alert), degraded (worth checking) or info (a single interruption of a few seconds).\n\n" +
-    "If --nomad-eligibility has changed a node's eligibility in Nomad, a second table lists these actions.\n\n" +
+    "With --nomad-eligibility, the list names the placement leader and the nodes that it holds ineligible. " +
+    "A second table has what the leader did in Nomad, and what it declined to do.\n\n" +
     "Incidents are stored in Consul, so every sidecar gives the same list. " +
     "A row without an ID comes from the nodes' signed records, which cover 24 hours.";
   static override examples = this.examplesWith("", "node-3", "--since 30d", "--id 3f9a1c07", "--watch", "--json");
@@ -98,9 +99,13 @@ export default class ClusterFaults extends ReadingCommand {
           // During a Consul outage the status line already explains why the read failed.
           const problem = options.verdict.silent.length === 0 ? actions.problem : undefined;
           const second = done?.length ? actionTable(done, chooseTimeFormatter(options), options) : problem;
-          return second === undefined ? first : `${first}\n\n${second}`;
+          return [first, actions.lines().join("\n"), second].filter(Boolean).join("\n\n");
         },
-        document: (nodes, silent, verdict) => ({ ...documentHeader(silent), ...select(nodes, verdict) }),
+        document: (nodes, silent, verdict) => ({
+          ...documentHeader(silent),
+          ...select(nodes, verdict),
+          nomad: actions.status,
+        }),
       },
     );
   }

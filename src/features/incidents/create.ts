@@ -5,10 +5,12 @@ import { endedFaultsOf, presentFaultsOf } from "../../beacon/incidents/observed.
 import { isTrusted } from "../../beacon/trust/node-view.js";
 import type { Core, Feature } from "../../feature.js";
 import { onTick } from "../../runtime/loops.js";
-import { type LedgerAction, readLedger } from "../placement/eligibility/ledger.js";
+import { actionsOf, type LedgerAction, readLedger } from "../placement/eligibility/ledger.js";
 import { incidentCalls } from "./calls.js";
 import { Lease } from "./lease.js";
 import { createIncidentMetrics } from "./metrics.js";
+import { createNotifier } from "./notify/create.js";
+import type { Webhook } from "./notify/settings.js";
 import type { IncidentSettings } from "./settings.js";
 import { IncidentStore } from "./store/incident-store.js";
 import { Writer, type WriterDeps } from "./writer.js";
@@ -21,12 +23,14 @@ const FINDING_MEMORY_MS = 300_000;
 /** A writer that has been unable to read the cluster for this long lets another sidecar take over. */
 const BLIND_AFTER_MS = 30_000;
 
-export function createIncidents(core: Core, settings: IncidentSettings): Feature {
+export function createIncidents(core: Core, settings: IncidentSettings & { webhook: Webhook | undefined }): Feature {
   const { self, watch } = core;
   const { clock, random, logger, metrics } = core.runtime;
   const { consul, consulHealth } = core.agents;
   const calls = [incidentCalls({ consul, clock, datacenter: () => self.nodeRef?.datacenter })];
   const { isIncidentWriter } = createIncidentMetrics(metrics.registry);
+  if (!settings.incidents && settings.webhook !== undefined)
+    logger.warn({}, "this sidecar sends no notifications, because it runs with --no-incidents");
   if (!settings.incidents) return { loops: {}, calls };
 
   const signing = () => {
@@ -46,7 +50,7 @@ export function createIncidents(core: Core, settings: IncidentSettings): Feature
     const { onResult } = consulHealth.health(dependency);
     return (error: unknown) => void ((error instanceof ConsulError && error.code === "permission") || onResult(error));
   };
-  const notifier = undefined;
+  const notifier = createNotifier(core, settings.webhook);
   const lease: Lease = new Lease({
     consul,
     clock,
@@ -74,6 +78,7 @@ export function createIncidents(core: Core, settings: IncidentSettings): Feature
     loops: {
       "incident writer": (signal) => lease.run(signal),
       incidents: onTick(clock, intervalMs, round, { onResult: logResult("consul incidents") }),
+      notifications: (signal) => notifier?.run(signal),
     },
   };
 }
@@ -100,7 +105,7 @@ function clusterObserver({ view, watch, self, runtime: { clock }, agents }: Core
       ledgerAtMs = clock.monoMs();
       // The placement leader reports a broken ledger. It must not keep an incident from being stored.
       const read = await readLedger(agents.consul, self.nodeRef?.datacenter ?? "", { signal }).catch(() => undefined);
-      actions = read?.ledger.actions ?? actions;
+      if (read !== undefined) actions = actionsOf(read.ledger);
     }
     const measured = new Set(
       nodes

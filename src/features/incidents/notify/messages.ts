@@ -1,20 +1,14 @@
 /** Builds the JSON that the receiver gets (docs/how-to/get-notified.md). Pure. */
-import { formatSinceUtc } from "../../../beacon/time-text.js";
+import { adviceText, linkIssueText } from "../../../beacon/diagnosis/wording.js";
+import { faultMeasurementsJson, faultSidesJson } from "../../../beacon/incidents/figures-json.js";
+import type { Incident } from "../../../beacon/incidents/incident.js";
+import { incidentText, returnsText } from "../../../beacon/incidents/wording.js";
+import { formatSinceUtc, formatUtcTime } from "../../../beacon/time-text.js";
 import { escapeCharacter, UNSAFE_CHARACTERS } from "../../../runtime/unsafe-text.js";
-import type { IncidentState, MessageStatus } from "../../../beacon/incidents/told.js";
-
-/** The notifier needs these facts about an incident. */
-export interface NotifiedIncident extends IncidentState {
-  id: string;
-  sinceMs: number;
-  outages: number;
-  /** The message has this object as `finding`. `text` is a sentence, and `worst` has the figures, or is empty. */
-  fault: { text: string; worst: string };
-  advice?: string | undefined;
-}
+import type { MessageStatus } from "../../../beacon/incidents/told.js";
 
 export interface DueMessage {
-  incident: NotifiedIncident;
+  incident: Incident;
   status: MessageStatus;
 }
 
@@ -41,15 +35,16 @@ export interface Message {
 const MAX_SUMMARY_LINES = 10;
 
 export function incidentMessage({ incident, status }: DueMessage, from: Sender, nowMs: number): Message {
-  const { id, fault, sinceMs, outages, advice = "" } = incident;
-  const count = outages > 1 ? `, ${outages} outages` : "";
+  const { id, finding, sinceMs, untilMs, isCutShort } = incident;
+  const returns = untilMs === undefined ? returnsText({ ...incident, kind: finding.kind }, nowMs) : undefined;
   const lines = [
     `${heading(status, from)} ${faultText(incident)}`,
     // The advice marks commands with backticks, which would be escaped.
-    ...(status === "firing" && advice !== "" ? [advice.replaceAll("`", "")] : []),
-    `Incident ${id}, ${formatSinceUtc(sinceMs, nowMs)}${count}. Details: hypercore cluster faults --id ${id}`,
+    status === "firing" ? adviceText(finding).replaceAll("`", "") : "",
+    status === "resolved" && isCutShort ? "No recovery was seen: its links are not probed any more." : "",
+    `It began at ${formatUtcTime(sinceMs, nowMs)} UTC${returns ? ` (${returns})` : ""}. Details: hypercore cluster faults --id ${id}`,
   ];
-  return message({ id, status, finding: fault }, from, lines);
+  return message({ id, status, finding: findingJson(incident) }, from, lines);
 }
 
 /** Joins many messages into one. Its status is `firing` if the last message of any incident has that status. */
@@ -66,7 +61,7 @@ export function summaryMessage(due: readonly DueMessage[], from: Sender): Messag
       .map((one) => `${one.status.toUpperCase()} ${one.incident.id}: ${faultText(one.incident)}`),
     `${more > 0 ? `And ${more} more. ` : ""}Details: hypercore cluster faults`,
   ];
-  const incidents = due.map(({ incident, status }) => ({ id: incident.id, status, finding: incident.fault }));
+  const incidents = due.map(({ incident, status }) => ({ id: incident.id, status, finding: findingJson(incident) }));
   return message({ id: "summary", status, finding: null, incidents }, from, lines);
 }
 
@@ -105,8 +100,34 @@ function heading(status: Message["status"], { datacenter }: Sender): string {
   return `${status.toUpperCase()}${datacenter === undefined ? "" : ` in ${datacenter}`}:`;
 }
 
-function faultText({ fault: { text, worst } }: NotifiedIncident): string {
-  return worst === "" ? text : `${text} Worst link: ${worst}.`;
+function faultText(incident: Incident): string {
+  const worst = worstText(incident);
+  return `${incidentText(incident)}${worst === "" ? "" : ` At worst: ${worst}.`}`;
+}
+
+function worstText({ finding: { worst } }: Incident): string {
+  return worst === undefined || worst.kind === "no-answer" ? "" : linkIssueText(worst);
+}
+
+/** The fields have the names and values that they have in `cluster faults --json`. */
+function findingJson(incident: Incident) {
+  const { finding, condition, sinceMs, untilMs = null, isCutShort = false, occurrences } = incident;
+  const { kind, scope, level, nodes, sides, links, worst, shareRatio } = finding;
+  return {
+    kind: condition === "agent-down" || condition === "sidecar-down" ? condition : kind,
+    scope,
+    level,
+    nodes,
+    sides: faultSidesJson(sides),
+    links,
+    sinceMs,
+    untilMs,
+    cutShort: isCutShort,
+    occurrences,
+    figures: faultMeasurementsJson(worst, shareRatio),
+    text: incidentText(incident),
+    worst: worstText(incident),
+  };
 }
 
 /** Slack and Mattermost give no meaning to a word of letters, digits and hyphens, to a number, or to these signs. */

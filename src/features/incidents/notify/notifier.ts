@@ -3,6 +3,7 @@
  * incidents offers any, so the cluster sends each message once. A slow receiver never delays that writer.
  */
 import type { Logger } from "pino";
+import type { Incident } from "../../../beacon/incidents/incident.js";
 import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { Backoff } from "../../../runtime/backoff.js";
 import { type Clock, msUntilTick } from "../../../runtime/clock.js";
@@ -13,7 +14,6 @@ import {
   type DueMessage,
   incidentMessage,
   type Message,
-  type NotifiedIncident,
   type Sender,
   summaryMessage,
 } from "./messages.js";
@@ -57,7 +57,7 @@ interface ConsulOutage {
 
 export class Notifier {
   /** The list is undefined unless this sidecar was the writer when it last read Consul. */
-  #stored: readonly NotifiedIncident[] | undefined;
+  #stored: readonly Incident[] | undefined;
   /** The map counts, by incident ID, the accepted messages that the stored incident may not count yet. */
   readonly #sentById = new Map<string, number>();
   #consulOutage: ConsulOutage | undefined;
@@ -69,12 +69,13 @@ export class Notifier {
   constructor(private readonly deps: NotifierDeps) {}
 
   /** Returns what the writer must store with the incident. It is the same object if nothing has changed. */
-  toldOf(incident: NotifiedIncident): Told | undefined {
-    return withDueMessage({ ...incident, told: this.#withSent(incident) }, this.deps.clock.nowMs());
+  toldOf(incident: Incident): Told | undefined {
+    const told = this.#withSent(incident);
+    return withDueMessage(told === incident.told ? incident : { ...incident, told }, this.deps.clock.nowMs());
   }
 
   /** Takes the incidents as they are stored, so that a message has an ID that the next sender knows too. */
-  offer(stored: readonly NotifiedIncident[]): void {
+  offer(stored: readonly Incident[]): void {
     this.#stored = stored.filter(({ told }) => told !== undefined && told.due.length > 0);
     const ids = new Set(stored.map(({ id }) => id));
     for (const id of this.#sentById.keys()) if (!ids.has(id)) this.#sentById.delete(id);
@@ -136,7 +137,7 @@ export class Notifier {
       });
   }
 
-  #withSent({ id, told }: NotifiedIncident): Told | undefined {
+  #withSent({ id, told }: Incident): Told | undefined {
     return told && withSentCount(told, this.#sentById.get(id) ?? 0);
   }
 

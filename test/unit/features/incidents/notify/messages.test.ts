@@ -1,29 +1,54 @@
 import fc from "fast-check";
+import type { LinkIssue } from "../../../../../src/beacon/diagnosis/link-issue.js";
+import type { Incident } from "../../../../../src/beacon/incidents/incident.js";
 import { incidentMessage } from "../../../../../src/features/incidents/notify/messages.js";
 
 const SINCE_MS = Date.UTC(2026, 0, 2, 3, 4, 5);
 
-function messageAbout(node: string, advice?: string) {
-  const fault = { text: `${node} loses packets.`, worst: "9.5 % loss (usually 0 %)" };
-  const incident = { id: "k3f9a2", level: "bad", isSilenced: false, sinceMs: SINCE_MS, outages: 2, fault, advice };
-  return incidentMessage({ incident, status: "firing" }, { node: "node-1", datacenter: "dc1" }, SINCE_MS + 20_000);
+function messageAbout(node: string, more: Partial<Incident> = {}) {
+  const end = (name: string) => ({ name, publicKey: "" });
+  const worst: LinkIssue = {
+    kind: "loss",
+    what: "loss",
+    level: "bad",
+    from: end("node-1"),
+    to: end(node),
+    signers: [],
+    lossRatio: 0.095,
+  };
+  const incident: Incident = {
+    id: "3f9a1c07",
+    level: "bad",
+    finding: { kind: "loss", scope: "host", level: "bad", nodes: [node], links: 3, worst },
+    sinceMs: SINCE_MS,
+    lastSinceMs: SINCE_MS + 60_000,
+    occurrences: 2,
+    actions: [],
+    ...more,
+  };
+  const status = incident.untilMs === undefined ? "firing" : "resolved";
+  return incidentMessage({ incident, status }, { node: "node-1", datacenter: "dc1" }, SINCE_MS + 80_000);
 }
 
 describe("incidentMessage", () => {
   test("has the ID, the status, the finding, and a text without markup for an ordinary name", () => {
-    expect(messageAbout("node-3", "Look at node-3 first.")).toEqual({
-      schemaVersion: 1,
-      id: "k3f9a2",
+    expect(messageAbout("node-3")).toMatchObject({
+      id: "3f9a1c07",
       status: "firing",
       datacenter: "dc1",
       sender: "node-1",
-      finding: { text: "node-3 loses packets.", worst: "9.5 % loss (usually 0 %)" },
+      finding: { kind: "loss", nodes: ["node-3"], untilMs: null, figures: { lossPercent: 9.5 } },
       text:
-        "FIRING in dc1: node-3 loses packets. Worst link: 9.5 % loss (usually 0 %).\n" +
+        "FIRING in dc1: node-3 loses packets. At worst: 9.5 % loss.\n" +
         "Look at node-3 first.\n" +
-        "Incident k3f9a2, since 03:04:05 UTC, 2 outages. Details: hypercore cluster faults --id k3f9a2",
-      parse: "none",
+        "It began at 03:04:05 UTC (2 times, the last 20 s ago). Details: hypercore cluster faults --id 3f9a1c07",
     });
+  });
+
+  test("does not call it a recovery if the node has stopped being probed", () => {
+    const ended = { untilMs: SINCE_MS + 70_000 };
+    expect(messageAbout("node-3", ended).text).toMatch(/^RESOLVED in dc1: node-3 lost packets .*\nIt began/);
+    expect(messageAbout("node-3", { ...ended, isCutShort: true }).text).toContain("No recovery was seen");
   });
 
   test.each([
@@ -42,7 +67,7 @@ describe("incidentMessage", () => {
     fc.assert(
       fc.property(fc.string({ unit }), (name) => {
         const { text } = messageAbout(name);
-        expect(text.split("\n")).toHaveLength(2);
+        expect(text.split("\n")).toHaveLength(3);
         expect(text).not.toMatch(/[<>&@\u202e]|:\/\//);
         expect(text.replace(/`[^`\n]+`/g, "")).not.toMatch(/[`*_~[\]#|\\/]|[a-z]\.[a-z]/);
       }),

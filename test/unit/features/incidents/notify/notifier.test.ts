@@ -1,16 +1,21 @@
+import type { Incident } from "../../../../../src/beacon/incidents/incident.js";
+import { omitUndefined } from "../../../../../src/beacon/omit-undefined.js";
 import type { DependencyOutage } from "../../../../../src/beacon/trust/node-view.js";
-import type { Message, NotifiedIncident } from "../../../../../src/features/incidents/notify/messages.js";
+import type { Message } from "../../../../../src/features/incidents/notify/messages.js";
 import { Notifier } from "../../../../../src/features/incidents/notify/notifier.js";
 import { decodeTold } from "../../../../../src/beacon/incidents/told.js";
 import { VirtualTime } from "../../../../harness/virtual-time.js";
 
 const MINUTE_MS = 60_000;
 const NO_SERVERS: DependencyOutage = { source: "consul-servers", reason: "no-leader", sinceMs: 0, forMs: 0 };
+const SILENCE = { id: "s", mode: "silenced", reason: "" } as const;
+
+type Change = { [Field in keyof Incident]?: Incident[Field] | undefined };
 
 /** Plays the writer: every 5 s it stores what the notifier says with each incident, through JSON as KV does. */
 function cluster() {
   const time = new VirtualTime(Date.UTC(2026, 0, 2, 3));
-  const incidents = new Map<string, NotifiedIncident>();
+  const incidents = new Map<string, Incident>();
   const received: Message[] = [];
   const world = { isReceiverUp: true, isWriter: true, attempts: 0, outages: [] as DependencyOutage[] };
   let running = new AbortController();
@@ -38,7 +43,7 @@ function cluster() {
     if (world.outages.length > 0) return;
     if (!world.isWriter) return notifier.standBy();
     for (const [id, one] of incidents)
-      incidents.set(id, { ...one, told: decodeTold(JSON.parse(JSON.stringify(notifier.toldOf(one) ?? null))) });
+      set(id, { told: decodeTold(JSON.parse(JSON.stringify(notifier.toldOf(one) ?? null))) });
     notifier.offer([...incidents.values()]);
   };
   const pass = async (ms: number) => {
@@ -47,16 +52,19 @@ function cluster() {
       await time.pass(5_000);
     }
   };
-  const set = (id: string, change: Partial<NotifiedIncident> = {}) => {
-    const fault = { text: `${id} loses packets.`, worst: "" };
-    const fresh = { id, level: "bad", isSilenced: false, sinceMs: time.nowMs(), outages: 1, fault };
-    incidents.set(id, { ...fresh, ...incidents.get(id), ...change });
+  const set = (id: string, change: Change = {}) => {
+    const { level = "bad" } = change;
+    const finding = { kind: "loss", scope: "host", level, nodes: [id], links: 3 };
+    const sinceMs = time.nowMs();
+    const fresh = { id, level, finding, sinceMs, lastSinceMs: sinceMs, occurrences: 1, actions: [] };
+    incidents.set(id, omitUndefined({ ...fresh, ...incidents.get(id), ...change }) as Incident);
   };
-  const change = async (id: string, to: Partial<NotifiedIncident> = {}) => {
+  const change = async (id: string, to: Change = {}) => {
     set(id, to);
     await pass(10_000);
   };
   return {
+    time,
     world,
     received,
     pass,
@@ -74,7 +82,7 @@ describe("Notifier", () => {
     await change("a", { level: "degraded" });
     await change("b", { level: "degraded" });
     expect(told()).toEqual([]);
-    for (const level of ["bad", "degraded", "bad"]) await change("a", { level });
+    for (const level of ["bad", "degraded", "bad"] as const) await change("a", { level });
     await end("a");
     await end("b");
     expect(told()).toEqual(["a firing", "a resolved"]);
@@ -94,19 +102,39 @@ describe("Notifier", () => {
 
   test("sends nothing for a silenced incident until its silence ends", async () => {
     const { change, end, told } = cluster();
-    await change("a", { isSilenced: true });
-    await change("b", { isSilenced: true });
+    await change("a", { silence: SILENCE });
+    await change("b", { silence: SILENCE });
     await end("b");
     expect(told()).toEqual([]);
-    await change("a", { isSilenced: false });
+    await change("a", { silence: undefined });
     expect(told()).toEqual(["a firing"]);
   });
 
   test("repeats firing when a later silence ends, but not each time that a fault crosses the silence's limit", async () => {
     const { change, end, told } = cluster();
-    for (const isSilenced of [false, true, false, true, false, true]) await change("a", { isSilenced });
+    for (const isSilenced of [false, true, false, true, false, true])
+      await change("a", { silence: isSilenced ? SILENCE : undefined });
     await end("a");
     expect(told()).toEqual(["a firing", "a firing", "a resolved"]);
+  });
+
+  test("is not stopped by a known key, and sends nothing for a part of another incident", async () => {
+    const { change, told } = cluster();
+    await change("a", { silence: { ...SILENCE, mode: "known" } });
+    await change("b", { partOf: "a" });
+    expect(told()).toEqual(["a firing"]);
+  });
+
+  test("tells a fault that was over when it was recorded, unless it was short or is settled", async () => {
+    const { change, told, time } = cluster();
+    const ago = (since: number, until: number) => ({
+      sinceMs: time.nowMs() - since * MINUTE_MS,
+      untilMs: time.nowMs() - until * MINUTE_MS,
+    });
+    await change("missed", ago(9, 2));
+    await change("short", ago(2.5, 2));
+    await change("settled", ago(90, 31));
+    expect(told()).toEqual(["missed firing", "missed resolved"]);
   });
 
   test("backs off while the receiver is down, and the next sender delivers a fault that has ended meanwhile", async () => {

@@ -1,0 +1,134 @@
+/**
+ * Runs four nodes in network namespaces, with ACLs, TLS, the shipped policies and default timings. A webhook in a fifth
+ * namespace records what it is sent. node-1 runs the Consul server and has no URL, so another node writes incidents.
+ */
+import { spawn } from "node:child_process";
+import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import type { LocalCluster, LocalClusterOptions, LocalNode } from "../../src/dev/local-cluster.js";
+import type { Message } from "../../src/features/incidents/notify/messages.js";
+import { builtProject, type Finished, finished, plainEnvironment } from "./built-cli.js";
+import { eventually, policyOf, SHIPPED_RULES, startTestCluster, stopTestCluster, testRunFolder } from "./cluster.js";
+import type { Host } from "./lab.js";
+import { type Namespace, NamespaceNetwork } from "./netns.js";
+import { sidecarOf } from "./observe.js";
+
+const NODES = 4;
+export const URL_SECRET = "s3cret-of-the-hook";
+
+/** The webhook appends each message to a file, and responds with 503 while a second file exists. */
+const WEBHOOK = `
+const { appendFileSync, existsSync } = require("node:fs");
+const [, messages, broken] = process.argv;
+require("node:http").createServer(async (request, response) => {
+  const message = await require("node:stream/consumers").json(request);
+  const isAccepted = !existsSync(broken);
+  appendFileSync(messages, JSON.stringify({ ...message, isAccepted, atMs: Date.now() }) + "\\n");
+  response.writeHead(isAccepted ? 200 : 503).end(request.url);
+}).listen(8080);`;
+
+export type Received = Message & {
+  finding: { kind: string; nodes: string[] } | null;
+  isAccepted: boolean;
+  atMs: number;
+};
+
+export class NotifiedCluster {
+  readonly folder = testRunFolder();
+  #network: NamespaceNetwork | undefined;
+  #cluster: LocalCluster | undefined;
+
+  async start(options: Partial<LocalClusterOptions> = {}): Promise<void> {
+    const network = (this.#network = await NamespaceNetwork.create(NODES + 1, this.folder));
+    writeFileSync(this.path("messages"), "");
+    const space = this.space(NODES + 1);
+    await space.start("webhook", process.execPath, "-e", WEBHOOK, this.path("messages"), this.path("broken"));
+    writeFileSync(this.path("url"), `http://${space.address}:8080/hooks/${URL_SECRET}\n`);
+    const role = options.nomad === true ? "placer" : "sidecar";
+    this.#cluster = await startTestCluster({
+      nodes: NODES,
+      secured: { ...SHIPPED_RULES, sidecar: (node, datacenter) => policyOf(role, node, datacenter) },
+      placement: (index) => (network.nodes[index] as Namespace).placement,
+      sidecarArgs: (index) => ["--insecure-bind", ...(index === 0 ? [] : [`--notify-url-file=${this.path("url")}`])],
+      ...options,
+    });
+  }
+
+  async end(): Promise<void> {
+    await stopTestCluster(this.#cluster);
+    await this.#network?.remove();
+  }
+
+  get cluster(): LocalCluster {
+    return this.#cluster as LocalCluster;
+  }
+
+  path(name: string): string {
+    return join(this.folder.path, name);
+  }
+
+  /** Nodes and namespaces are numbered from 1. */
+  node(number: number): LocalNode {
+    return this.cluster.nodes[number - 1] as LocalNode;
+  }
+
+  space(number: number): Namespace {
+    return this.#network?.nodes[number - 1] as Namespace;
+  }
+
+  /** Returns the nodes in the form that lab-faults.ts needs to drop packets. */
+  hosts(...numbers: number[]): Host[] {
+    return numbers.map((number) => ({ space: this.space(number), address: this.space(number).address }) as Host);
+  }
+
+  hostsExcept(number: number): Host[] {
+    return this.hosts(...[1, 2, 3, 4].filter((other) => other !== number));
+  }
+
+  /** Runs `hypercore` on a node with the reader's token. */
+  run(number: number, args: readonly string[], env: Record<string, string> = {}): Promise<Finished> {
+    const line = [...this.space(number).prefix, process.execPath, join(builtProject(), "bin/run.js"), ...args];
+    const all = plainEnvironment({ ...this.cluster.environment(number - 1), ...env });
+    return finished(spawn(line[0] ?? "", line.slice(1), { env: all, stdio: ["ignore", "pipe", "pipe"] }));
+  }
+
+  async json<T>(number: number, ...args: string[]): Promise<T> {
+    return JSON.parse((await this.run(number, [...args, "--json"])).stdout) as T;
+  }
+
+  /** Waits until a sidecar with the URL holds the writer's lease, and returns its node's number. */
+  writer(): Promise<number> {
+    const read = () =>
+      this.node(1).consul.getJson<{ writer: { node: string; canNotify: boolean } }>(
+        "/v1/kv/ibrl/v1/incidents/dc1/writer?raw",
+      );
+    return eventually(
+      async () => {
+        const { writer } = await read();
+        if (!writer.canNotify) throw new Error(`${writer.node} cannot notify`);
+        return Number(writer.node.slice("node-".length));
+      },
+      { timeoutMs: 120_000, everyMs: 1_000 },
+    );
+  }
+
+  setWebhookBroken(isBroken: boolean): void {
+    if (isBroken) writeFileSync(this.path("broken"), "");
+    else rmSync(this.path("broken"));
+  }
+
+  /** Returns every POST, also the refused ones. */
+  posts(): Received[] {
+    const lines = readFileSync(this.path("messages"), "utf8").split("\n").slice(0, -1);
+    return lines.map((line) => JSON.parse(line) as Received);
+  }
+
+  messages(): Received[] {
+    return this.posts().filter(({ isAccepted }) => isAccepted);
+  }
+
+  logs(): string {
+    const files = (this.#cluster?.nodes ?? []).map((node) => sidecarOf(node).logFile).filter(existsSync);
+    return files.map((file) => readFileSync(file, "utf8")).join("");
+  }
+}
