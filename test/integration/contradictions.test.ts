@@ -135,6 +135,11 @@ test("duplicate process: both processes detect the shared key, the older one sto
     check: "passing",
   });
   expect(yieldedAtSequence).toBeGreaterThan(0);
+  // The proof is the older process's last beacon, which the twin can read up to 15 s after an earlier one warned it.
+  await eventually(
+    async () => expect(await metric(twin, "hypercore_ibrl_evidence_kept_total", { kind: "duplicate-process" })).toBe(1),
+    WITHIN,
+  );
   for (const process of both) {
     const found = await evidence(process.stateFolder, duplicatedNode.name);
     expect(found).toMatchObject({
