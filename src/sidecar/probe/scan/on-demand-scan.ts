@@ -44,6 +44,7 @@ export interface ScanFigures {
 export interface OnDemandScanDeps {
   network: ScanNetwork;
   clock: Clock;
+  random?: () => number;
   signal: AbortSignal;
 }
 
@@ -60,10 +61,11 @@ const FIRST_REPLY_TIMEOUT_MS = 10_000;
 const MAX_LOSS_RATIO_FOR_TCP_TEST = 1 / 3;
 
 /** Rejects if the scan's source ports cannot be opened. If the signal aborts, it resolves with the figures so far. */
-export async function scanNow(target: ScanTarget, { network, clock, signal }: OnDemandScanDeps): Promise<ScanFigures> {
+export async function scanNow(target: ScanTarget, deps: OnDemandScanDeps): Promise<ScanFigures> {
+  const { network, clock, signal } = deps;
   const tally = new ProbeTally(network, clock);
   let failure: Error | undefined;
-  const scan = new LinkScan(target, { network: tally, clock, onResult: (error) => (failure ??= error) });
+  const scan = new LinkScan(target, { ...deps, network: tally, onResult: (error) => (failure ??= error) });
   const { estimator } = scan;
   const probeRegularFlow = async (atMs: number): Promise<void> => {
     const isAnswered = await tally.probe(target, {});

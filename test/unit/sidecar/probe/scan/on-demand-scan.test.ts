@@ -83,7 +83,7 @@ async function scan({ drops = () => false, tcp = "connected", mtu = 1_500, hasGo
     pacesScans: true,
     ...gossip,
   };
-  const scanning = scanNow(target, { network, clock, signal: new AbortController().signal });
+  const scanning = scanNow(target, { network, clock, random: seededRandom(2), signal: new AbortController().signal });
   await clock.pass(32_000);
   const figures = await Promise.race([scanning, Promise.resolve(undefined)]);
   if (figures === undefined) throw new Error("the scan did not end in time");
