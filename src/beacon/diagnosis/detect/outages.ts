@@ -10,11 +10,8 @@ export const MIN_OUTAGE_PROBES = 5;
  */
 const MIN_INTERRUPTION_PROBES = 3;
 const MIN_REPLIES_BEFORE_INTERRUPTION = 10;
-/**
- * A run of lost probes counts as a stall of the peer if its first probe, or this many of its probes, got a late reply.
- * A dead link causes fewer late replies, because ARP queues only the last few probes.
- */
-const MIN_STALL_LATE_REPLIES = 5;
+/** While a link is down, ARP or a Wi-Fi driver queues a few probes. The socket of a stalled peer keeps many more. */
+const MAX_PROBES_QUEUED_BY_LINK = 7;
 
 export interface Interruption {
   sinceMs: number;
@@ -63,8 +60,7 @@ export function detectInterruptions(
     if (first !== undefined) {
       if (run.length >= MIN_INTERRUPTION_PROBES && replies >= MIN_REPLIES_BEFORE_INTERRUPTION) {
         const [sinceMs, untilMs] = [first.sentAtMs, probe.sentAtMs];
-        const isStall = "isLate" in first || run.filter((lost) => "isLate" in lost).length >= MIN_STALL_LATE_REPLIES;
-        const cause = isStall ? "stall" : areAllInterrupted(others, sinceMs, untilMs) ? "own" : "link";
+        const cause = isStall(run) ? "stall" : areAllInterrupted(others, sinceMs, untilMs) ? "own" : "link";
         found.push({ sinceMs, untilMs, lost: run.length, cause, isOutage: detectOutage(run) !== undefined });
       }
       replies = 0;
@@ -73,6 +69,13 @@ export function detectInterruptions(
     replies += 1;
   }
   return found;
+}
+
+/** A peer that has stalled answers late what has waited for it: the first probe and most others, or a large number. */
+function isStall(run: readonly CountedProbe[]): boolean {
+  const areLate = run.map((probe) => "isLate" in probe);
+  const late = areLate.filter(Boolean).length;
+  return late > MAX_PROBES_QUEUED_BY_LINK || (areLate[0] === true && 2 * late >= run.length);
 }
 
 /** Returns whether other links were probed during this time, and all of them lost probes. */

@@ -164,20 +164,21 @@ describe("FaultLog", () => {
   });
 
   test.each([
-    ["its first probe got a late reply", [100], ["host-stalled"]],
-    ["only its last probes did, as after ARP", [106, 107], []],
-  ])("tells a stall of the peer from an outage if %s", (_name, lateS, expected) => {
-    const probes = Array.from({ length: 120 }, (_, sequence): CountedProbe => {
+    ["all probes got a late reply", "LLLL", ["host-stalled"]],
+    ["the first ones did, until the peer's socket was full", "LLLLLLLLLLLLxxxxxxxxxxxxxxxxxx", ["host-stalled"]],
+    ["only the last probes did, as after ARP", "xxxLLL", []],
+    ["only the first few did, as after a Wi-Fi outage", "LLLLLxxxxxxxxx", ["no-answer"]],
+  ])("tells a stall of the peer from an outage if %s", (_name, run, expected) => {
+    const probes = Array.from({ length: 140 }, (_, sequence): CountedProbe => {
       const head = { sequence, sentAtMs: START_MS + sequence * MS };
-      if (sequence < 100 || sequence >= 108)
+      const fate = run[sequence - 100];
+      if (fate === undefined)
         return { outcome: "received", rttUs: MS, reflectorSequence: sequence, reordered: false, ...head };
-      return { outcome: "lost", ...head, ...(lateS.includes(sequence) && { isLate: true as const }) };
+      return { outcome: "lost", ...head, ...(fate === "L" && { isLate: true as const }) };
     });
     const log = new FaultLog();
-    log.updateFaults([{ peer: "b", probes, usualUs: MS }], START_MS + 120 * MS, true);
-    expect(log.faultsForLinkReport("b").flatMap(({ what, untilMs }) => (untilMs === undefined ? [what] : []))).toEqual(
-      expected,
-    );
+    log.updateFaults([{ peer: "b", probes, usualUs: MS }], START_MS + 140 * MS, true);
+    expect(log.faultsForLinkReport("b").map(({ what }) => what)).toEqual(expected);
   });
 
   test("signs a fault that a scan found even if its own node stalled", () => {
