@@ -42,8 +42,6 @@ interface Totals {
   amberS: number;
   outages: number;
   outagesFound: number;
-  /** These of the found outages were signed only as a stall of the peer, because their first probes got late replies. */
-  outagesAsStalls: number;
   rises: number;
   risesFound: number;
 }
@@ -90,7 +88,7 @@ function replay(recording: Recording, totals: Totals, incidents?: LinkIncidents)
   const { samples } = recording;
   const [log, history, reach] = [new FaultLog(), new LinkHistory(), new ReachHistory()];
   const [outages, rises] = [outagesOf(recording), risesOf(recording)];
-  const [found, stalled] = [new Set<Span>(), new Set<Span>()];
+  const found = new Set<Span>();
   let baseline = history.baseline("self", PEER);
   for (const [second, ms] of samples.entries()) {
     reach.add(probesOf(ms, second).map((sample) => ({ id: PEER, sample })));
@@ -111,19 +109,14 @@ function replay(recording: Recording, totals: Totals, incidents?: LinkIncidents)
     const active = signed.filter(({ untilMs }) => untilMs === undefined);
     totals.seconds += TICK_S;
     if (active.length > 0) totals[active.some(isBad) ? "redS" : "amberS"] += TICK_S;
-    const markCovered = (spans: readonly Span[], faults: readonly LinkFault[], marked = found): void => {
+    const markCovered = (spans: readonly Span[], faults: readonly LinkFault[]): void => {
       for (const { sinceMs, untilMs = nowMs } of faults)
         for (const span of spans)
-          if (sinceMs < START_MS + span.toS * 1_000 && untilMs > START_MS + span.fromS * 1_000) marked.add(span);
+          if (sinceMs < START_MS + span.toS * 1_000 && untilMs > START_MS + span.fromS * 1_000) found.add(span);
     };
     markCovered(
       outages,
       signed.filter((fault) => isBad(fault) && !isDelay(fault)),
-    );
-    markCovered(
-      outages,
-      signed.filter(({ what }) => what === "host-stalled"),
-      stalled,
     );
     // A delay that is only fading when a rise begins does not count.
     markCovered(
@@ -132,8 +125,7 @@ function replay(recording: Recording, totals: Totals, incidents?: LinkIncidents)
     );
   }
   totals.outages += outages.length;
-  totals.outagesFound += outages.filter((span) => found.has(span) || stalled.has(span)).length;
-  totals.outagesAsStalls += outages.filter((span) => !found.has(span) && stalled.has(span)).length;
+  totals.outagesFound += outages.filter((span) => found.has(span)).length;
   totals.rises += rises.length;
   totals.risesFound += rises.filter((span) => found.has(span)).length;
 }
@@ -157,7 +149,6 @@ for (const { name, repository, commit, read } of traces) {
     amberS: 0,
     outages: 0,
     outagesFound: 0,
-    outagesAsStalls: 0,
     rises: 0,
     risesFound: 0,
   };
@@ -174,7 +165,7 @@ for (const { name, repository, commit, read } of traces) {
     `${totals.seconds} samples`,
     `red ${percent(totals.redS)}`,
     `amber ${percent(totals.amberS)}`,
-    totals.outages > 0 && `${totals.outagesFound} of ${totals.outages} outages (${totals.outagesAsStalls} as stalls)`,
+    totals.outages > 0 && `${totals.outagesFound} of ${totals.outages} outages`,
     totals.rises > 0 && `${totals.risesFound} of ${totals.rises} lasting rises`,
     target !== undefined && `target "${target}" ${isMissed ? "MISSED" : "met"}`,
   ];

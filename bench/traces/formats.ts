@@ -5,6 +5,8 @@
 import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
+import { groupBy } from "../../src/beacon/group-by.js";
+import { seededRandom } from "../../test/harness/seeded-random.js";
 
 /** Each sample is a round-trip time in milliseconds, or undefined for a lost probe. */
 export interface Recording {
@@ -70,6 +72,25 @@ function readLabelledSeries(path: string): Recording {
   };
 }
 
+/** Each row has a time, two VMs, and the minimum, mean and maximum of ten TCP handshakes. Each pair is a recording. */
+function readHandshakes(path: string): Recording[] {
+  const rows = linesOf(path).map((line) => line.split(", "));
+  const pairs = groupBy(
+    rows.filter(([, from, to]) => from !== to),
+    ([, from, to]) => `${from} ${to}`,
+  );
+  return pairs.map((own) => ({ samples: own.map((row) => Number(row[4])) }));
+}
+
+/** The file has ten rows a second. They are read as two rates, two one-way delays in ms, and two loss ratios. */
+function readStarlink(path: string): Recording[] {
+  const rows = linesOf(path).map((line) => line.split(",").map(Number));
+  const random = seededRandom(1);
+  const sampleOf = ([, , upMs = 0, downMs = 0, upLoss = 0, downLoss = 0]: number[]): number | undefined =>
+    random() < upLoss || random() < downLoss ? undefined : upMs + downMs;
+  return [{ samples: rows.filter((_, i) => i % 10 === 0).map(sampleOf) }];
+}
+
 const campus = { repository: "nikiljos-bot/ping-logs-lpu", commit: "5e983f5a" };
 const home = { repository: "leorehm/ping-analysis", commit: "36e68947" };
 
@@ -83,6 +104,18 @@ export const TRACES: readonly Trace[] = [
     repository: "DanieleDeSensi/cloud_noise_data",
     commit: "8ecb8213",
     read: (folder) => CLOUD_RUNS.map((run) => readCloudRun(folder, run)),
+  },
+  {
+    name: "azure",
+    repository: "consensus-oracle/azure-measurements",
+    commit: "63039d63",
+    read: (folder) => readHandshakes(join(folder, "results/latency-results.csv")),
+  },
+  {
+    name: "starlink",
+    repository: "Peter-LiDP/Starlink-Emulator",
+    commit: "39055a4e",
+    read: (folder) => readStarlink(join(folder, "lagos.csv")),
   },
   {
     name: "ripe-atlas",
