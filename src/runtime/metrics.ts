@@ -191,8 +191,8 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
     "hypercore_ibrl_faults",
     "Number of problems in the web UI's status line, by kind: nodes that are down (hosts-down), bad nodes " +
       "(hosts-bad) and bad links (links-bad). A sidecar exports this metric only while it reads the whole " +
-      "cluster. A placement sidecar always does, and other sidecars do while their web UI or a listing is in " +
-      "use.",
+      "cluster. A placement sidecar and the writer of the incidents always do, and other sidecars do while " +
+      "their web UI or a listing is in use.",
     ["kind"],
     async function () {
       const counts = await faultSources?.cluster();
