@@ -11,9 +11,9 @@ groups:
       - record: ibrl:host_bad
         expr: max by (node) (hypercore_ibrl_finding{scope="host",level="bad"} unless on (kind, scope, level, node) hypercore_ibrl_finding_silenced)
 
-      # This rule suppresses the link alerts of a host that is bad as a whole.
+      # This rule suppresses the link alerts of a host that is bad as a whole, or down and silenced.
       - record: ibrl:link_of_bad_host
-        expr: count by (instance, peer) (hypercore_ibrl_link_fault and on (peer) label_replace(ibrl:host_bad, "peer", "$1", "node", "(.*)") or hypercore_ibrl_link_fault and on (instance) label_replace(ibrl:host_bad, "instance", "$1", "node", "(.*)"))
+        expr: count by (instance, peer) (hypercore_ibrl_link_fault and on (peer) label_replace(ibrl:host_bad or hypercore_ibrl_finding_silenced{scope="host",kind="no-answer"}, "peer", "$1", "node", "(.*)") or hypercore_ibrl_link_fault and on (instance) label_replace(ibrl:host_bad, "instance", "$1", "node", "(.*)"))
 
       - record: ibrl:silenced_hosts_down
         expr: count by (instance) (hypercore_ibrl_finding_silenced{scope="host",kind=~"no-answer|consul-port"})

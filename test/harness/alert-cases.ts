@@ -137,7 +137,6 @@ export const ALERT_CASES: AlertCase[] = [
       up("d", "1x4 0x200"),
       ...silencedFinding("a", "d", "host", "no-answer"),
       link("b", "d", "no-answer"),
-      metric("link_silenced", "b", { peer: "d", kind: "no-answer" }),
       metric("faults", "a", { kind: "hosts-down" }),
     ],
     fires: [],

@@ -8,11 +8,13 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { type LocalCluster, type LocalNode, withoutClusterVariables } from "../../src/dev/local-cluster.js";
 import { projectRoot } from "../../src/dev/project-root.js";
+import { runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 import { Haproxy, serveName } from "../harness/haproxy.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { disturb, networkOf } from "../harness/network-check.js";
 import { metric, sidecarOf } from "../harness/observe.js";
+import { operatorEnvironment } from "../harness/secured.js";
 
 const START_TIMEOUT_MS = 600_000; // The programs may have to be built first.
 const TEST_TIMEOUT_MS = 120_000;
@@ -150,6 +152,35 @@ async function rejectedByExample(): Promise<unknown> {
   return plan.FailedTGAllocs.work.ConstraintFiltered;
 }
 
+/** Silences the node's loss, accepts it, and removes the silence again. */
+async function expectSilenceToApply(lossy: LocalNode): Promise<void> {
+  const env = await operatorEnvironment(cluster);
+  const silence = async (...args: string[]) => {
+    const { code, stdout } = await runCli(["silence", ...args, "--json"], env);
+    expect({ code, stdout }).toMatchObject({ code: 0 });
+    return JSON.parse(stdout) as { silence: { id: string } };
+  };
+  const expectShown = (shown: object) =>
+    eventually(async () => expect(await networkOf(node(0).consul, lossy.name)).toMatchObject(shown), WITHIN);
+  const add = ["add", lossy.name, "--kind=loss", "--up-to=90%", "--reason=cable ordered"];
+  const { id } = (await silence(...add, "--for=2d")).silence;
+  await expectShown({ status: "warning", tags: ["network-bad"], output: expect.stringContaining("as silenced until") });
+  const labels = { kind: "loss", scope: "host", level: "bad", node: lossy.name };
+  await eventually(async () => {
+    const { code, stdout } = await runCli(["cluster", "top", "--fail-on=bad"], env);
+    expect({ code, stdout }).toMatchObject({
+      code: 0,
+      stdout: expect.stringMatching(/silenced until .*: cable ordered/),
+    });
+    for (const name of ["hypercore_ibrl_finding", "hypercore_ibrl_finding_silenced"])
+      expect(await metric(sidecarOf(lossy), name, labels)).toBe(1);
+  }, WITHIN);
+  await silence(...add, "--accept");
+  await expectShown({ status: "passing", tags: ["network-good"] });
+  await silence("remove", id);
+  await expectShown({ status: "warning", tags: ["network-bad"] });
+}
+
 testUnless(missing("haproxy", "jq", "curl"))(
   "lossy node: has a warning in Consul, is bad in Nomad and gets no requests from HAProxy until it is repaired",
   async () => {
@@ -174,6 +205,7 @@ testUnless(missing("haproxy", "jq", "curl"))(
       expect(await metric(sidecarOf(lossy), "hypercore_ibrl_finding", labels)).toBe(1);
       expect(await rejectedByExample()).toEqual({ "${meta.unique.ibrl.state} != bad": 1, distinct_hosts: 2 });
       await answering("node-1", "node-2");
+      await expectSilenceToApply(lossy);
       await Promise.all(stops.splice(0, 2).map((stop) => stop()));
       await answering("node-3");
       repair();

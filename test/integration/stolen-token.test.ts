@@ -80,6 +80,7 @@ describe("what a stolen node token cannot do", () => {
     ["pin a key for a node that has not joined yet", ["PUT", `/v1/kv/${pinKey("dc1", "node-20")}`, "x"], "key:write"],
     ["write its own pinned key in another datacenter", ["PUT", `/v1/kv/${pinKey("dc2", "node-2")}`, "x"], "key:write"],
     ["write the allow-list", ["PUT", "/v1/kv/ibrl/v1/trust/allow", "x"], "key:write"],
+    ["silence its own fault", ["PUT", "/v1/kv/ibrl/v1/silences/dc1/a5442a76", "x"], "key:write"],
     ["write another node's key rotation", ["PUT", "/v1/kv/ibrl/v1/rotations/dc1/node-3/1", "x"], "key:write"],
     ["read any other key", ["GET", "/v1/kv/secrets/database"], "key:read"],
     ["register another service", ["PUT", "/v1/agent/service/register", { ID: "web", Name: "web" }], "service:write"],

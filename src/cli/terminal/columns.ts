@@ -123,8 +123,13 @@ export function layOutTable<R>(
   };
 }
 
-/** Returns red for a cell that contains the warning mark "!". */
-export const warningMarkColor = (cell: string): number | undefined => (cell.includes("!") ? 31 : undefined);
+/** This is the ANSI colour of a silenced fault. */
+export const GREY = 90;
+
+/** Returns red for a cell that contains the warning mark "!", or grey if its fault is silenced. */
+export function warningMarkColor(cell: string, isSilenced: boolean): number | undefined {
+  return cell.includes("!") ? (isSilenced ? GREY : 31) : undefined;
+}
 
 /** Returns the table as text, followed by the notes and a line that names the dropped columns. */
 export function renderTableWithNotes(

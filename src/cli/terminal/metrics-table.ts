@@ -40,7 +40,7 @@ export const NODE_COLUMNS: Columns<Row> = {
     cell: (row) =>
       formatMeasurement(row, row.lossRatio, (ratio) => `${isLossy(ratio) ? "!" : ""}${formatPercent(ratio)}`),
     dropOrder: 11,
-    color: warningMarkColor,
+    color: (cell, { state }) => warningMarkColor(cell, state?.look === "silenced"),
   },
   queue: { cell: (row) => formatCurrentOrLastKnown(row, row.queueDepth, String), dropOrder: 5 },
   bandwidth: { cell: bandwidthText, dropOrder: 2 },

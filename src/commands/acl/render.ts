@@ -22,7 +22,8 @@ export default class AclRender extends BaseCommand {
     "Create one ACL policy and one token for each node. A node's token can write only that node's data. " +
     "SECURITY.md explains what a stolen token can do.\n\n" +
     "Use the role `sidecar` for each node, or `placer` if the node's sidecar has placement enabled. " +
-    "Use `reader` for commands with --consul. Use `operator` for `trust allow`, `trust pin` and `trust unpin`. " +
+    "Use `reader` for commands with --consul. " +
+    "Use `operator` for `trust allow`, `trust pin`, `trust unpin`, `silence add` and `silence remove`. " +
     "Use `network` for `beacon serve`.";
   static override examples = [
     "<%= config.bin %> <%= command.id %> --node node-1 | consul acl policy create -name ibrl-sidecar-node-1 -rules -",

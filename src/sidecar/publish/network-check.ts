@@ -41,7 +41,7 @@ export function networkCheck(
 function buildCheck(network: OwnNetworkDiagnosis | undefined, { latency, lossRatio }: Beacon): NetworkCheck {
   if (network?.state === undefined)
     return { status: "passing", state: undefined, subject: "", output: "No link of this node is measured yet." };
-  const { node, state, findings, troubles, silenced, atMs } = network;
+  const { node, state, findings, troubles, silenced, silencedIssues, atMs } = network;
   const at = `${new Date(atMs).toISOString().slice(0, 16).replace("T", " ")} UTC`;
   const finding = findings.find(({ scope }) => scope === "host") ?? findings.find(isBoundaryOrClusterFinding);
   if (finding?.worst !== undefined) {
@@ -63,10 +63,12 @@ function buildCheck(network: OwnNetworkDiagnosis | undefined, { latency, lossRat
     const output = `Bad ${bad.length === 1 ? "link" : "links"} at ${at}: ${list}.`;
     return { status: "passing", state, subject: [state, ...peers.sort()].join(), output };
   }
+  // A bad link that is only silenced has been listed above, so any that remains is accepted.
   const accepted = silenced.find(({ silence }) => silence.mode === "accepted");
-  if (accepted !== undefined) {
-    const output = `${findingText(accepted)} An operator has accepted this. No other fault makes a link bad.`;
-    return { status: "passing", state, subject: [state, accepted.silence.id].join(), output };
+  if (accepted !== undefined || silencedIssues.some(({ level }) => level === "bad")) {
+    const fault = accepted === undefined ? "A link has a fault." : findingText(accepted);
+    const output = `${fault} An operator has accepted this. No other link is bad.`;
+    return { status: "passing", state, subject: [state, output].join(), output };
   }
   const passing = { status: "passing", state, subject: state } as const;
   // A node whose links are good has no latency only after a long stall (probe/links/stall-monitor.ts).

@@ -6,10 +6,12 @@ import type { LinkBandwidthResult } from "../../../beacon/quality/capacity.js";
 import { type LinkState, type LinkView, linkStateIgnoringRttDispute } from "../../../beacon/quality/links.js";
 import { compareIssues, type LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import { linkIssueLookup, type ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
+import type { Silenced } from "../../../beacon/diagnosis/silences/unsilenced.js";
 import { KINDS } from "../../../beacon/diagnosis/kinds.js";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import {
   type Columns,
+  GREY,
   layOutTable,
   warningMarkColor,
   type TableOptions,
@@ -37,7 +39,9 @@ const KINDS_SHOWN_IN_OTHER_COLUMNS: ReadonlySet<string | undefined> = new Set([
 ]);
 const microsecondsCell = (us: number | undefined): string => formatOrDash(us, (known) => formatMs(known / 1_000));
 
-type LinkRow = LinkView & { trouble: LinkIssue["kind"] | undefined };
+type LinkRow = LinkView & { trouble: LinkIssue["kind"] | undefined; isSilenced: boolean };
+
+const markColor = (cell: string, { isSilenced }: LinkRow) => warningMarkColor(cell, isSilenced);
 
 export const LINK_COLUMNS: Columns<LinkRow> = {
   node: { cell: ({ a }) => a.name, isLeftAligned: true, shrinkOrder: 1 },
@@ -48,7 +52,7 @@ export const LINK_COLUMNS: Columns<LinkRow> = {
       if (latency === undefined) return hasNoAnswer(link) ? KINDS["no-answer"].words.short : "unmeasured";
       return `${trouble === "slow" ? "!" : ""}${latency.source === "estimated" ? "~" : ""}${formatMs(latency.ms)}`;
     },
-    color: warningMarkColor,
+    color: markColor,
   },
   p95: { cell: ({ rtt }) => microsecondsCell(rtt?.p95Us), dropOrder: 2 },
   jitter: { cell: ({ jitterUs }) => microsecondsCell(jitterUs), dropOrder: 3 },
@@ -60,7 +64,7 @@ export const LINK_COLUMNS: Columns<LinkRow> = {
           `${isUnanswered || trouble === "loss" || trouble === "no-answer" || trouble === "probe-port" ? "!" : ""}${formatPercent(ratio)}`,
       ),
     dropOrder: 8,
-    color: warningMarkColor,
+    color: markColor,
   },
   to: { heading: "LOSS →", cell: ({ aToBLossRatio }) => formatOrDash(aToBLossRatio, formatPercent), dropOrder: 7 },
   from: { heading: "LOSS ←", cell: ({ bToALossRatio }) => formatOrDash(bToALossRatio, formatPercent), dropOrder: 6 },
@@ -88,7 +92,7 @@ export const LINK_COLUMNS: Columns<LinkRow> = {
   fault: {
     cell: ({ trouble }) => (trouble === undefined ? "" : KINDS[trouble].words.short),
     isLeftAligned: true,
-    color: () => 31,
+    color: (_, { isSilenced }) => (isSilenced ? GREY : 31),
   },
   age: { cell: ({ ageMs }) => formatOrDash(ageMs, formatDuration), dropOrder: 1 },
 };
@@ -112,7 +116,7 @@ function directionBandwidthText(arrow: string, test: LinkBandwidthResult | undef
  */
 export function linkTable(
   links: readonly LinkView[],
-  options: TableOptions & { verdict: Pick<ClusterHealth, "bad" | "degraded">; unprobed?: number },
+  options: TableOptions & { verdict: Pick<ClusterHealth, "bad" | "degraded"> & Partial<Silenced>; unprobed?: number },
   onlyNode?: NodeView,
 ): string {
   const { unprobed = 0 } = options;
@@ -120,6 +124,8 @@ export function linkTable(
   if (links.length === 0)
     return unprobed === 0 ? noLinksMessage(onlyNode) : `No link is measured yet.\n${unprobedNote}`;
   const troubleOf = linkIssueLookup(options.verdict);
+  const silencedLinks = new Set<LinkIssue | undefined>(options.verdict.silencedLinks);
+  const silencedDown = new Set(options.verdict.silenced?.map(({ lost }) => lost?.node));
   // The bandwidth column is hidden if no link was tested, as in a local development cluster.
   const isTested = links.some(({ aToBTest, bToATest }) => aToBTest !== undefined || bToATest !== undefined);
   // The FAULT column is never added in a pipe, where programs read the columns by position.
@@ -129,7 +135,11 @@ export function linkTable(
     options.columns === Infinity ? LINK_COLUMNS : TERMINAL_LINK_COLUMNS,
     links.map((link): LinkRow => {
       const { reason: _, ...rest } = link;
-      return { trouble: troubleOf(link)?.kind, ...rest, ...linkStateIgnoringRttDispute(link) };
+      const trouble = troubleOf(link);
+      const isSilenced = link.isUnanswered
+        ? silencedDown.has(link.a.name) || silencedDown.has(link.b.name)
+        : silencedLinks.has(trouble);
+      return { trouble: trouble?.kind, isSilenced, ...rest, ...linkStateIgnoringRttDispute(link) };
     }),
     options,
     [...(isTested ? [] : ["bandwidth"]), ...(needsFaultColumn ? [] : ["fault"])],

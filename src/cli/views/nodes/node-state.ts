@@ -4,7 +4,7 @@ import { type ClusterHealth, type CurrentHealth, currentHealthOf } from "../../.
 import { isCurrent, isRejected, isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import { KINDS } from "../../../beacon/diagnosis/kinds.js";
 import { stalledEndOf } from "../../../beacon/diagnosis/wording.js";
-import type { Column, TableOptions } from "../../terminal/columns.js";
+import { type Column, GREY, type TableOptions } from "../../terminal/columns.js";
 import { nodeDisplayValues } from "../../terminal/figures.js";
 import { formatDuration, pluralize } from "../../terminal/format-values.js";
 import { shortFaultText, trustText } from "./outages.js";
@@ -19,7 +19,7 @@ export interface StateText {
   look: "good" | "wait" | "degraded" | "bad" | "silenced";
 }
 
-const COLORS: Record<StateText["look"], number> = { good: 32, wait: 33, degraded: 33, bad: 31, silenced: 90 };
+const COLORS: Record<StateText["look"], number> = { good: 32, wait: 33, degraded: 33, bad: 31, silenced: GREY };
 
 export const STATE_COLUMN: Column<{ state: StateText | undefined }> = {
   cell: ({ state }) => state?.text,

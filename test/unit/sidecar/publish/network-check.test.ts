@@ -51,6 +51,7 @@ describe("networkCheck", () => {
     ["known to be bad", marked("known"), "marked this as known until 2026-01-05."],
     ["accepted", { ...GOOD, silenced: marked("accepted").silenced }, "a loses packets. An operator has accepted this."],
     ["at a bad link", { ...GOOD, troubles: [lossy(0.3)] }, "Bad link at 1970-01-01 00:00 UTC: a ↔ b, 30 % loss."],
+    ["a peer of an accepted one", { ...GOOD, silencedIssues: [lossy(0.2)] }, "A link has a fault. An operator has"],
     ["good", GOOD, "No link is bad. Latency 0.4 ms, packet loss 0 %."],
     ["not measured", undefined, "No link of this node is measured yet."],
   ])("passes for a host that is %s", (_, network, words) => {
