@@ -1,16 +1,19 @@
 /**
  * Charts the worst links on a common time axis and scale, for the last day, the last hour, or the time around a fault.
- * The line is the median round-trip time, and the band reaches up to the 95th percentile.
+ * The line is the median round-trip time, and the band reaches up to the 95th percentile. The chart of a link that
+ * loses packets shows its round-trip loss instead.
  */
 import { signal } from "@preact/signals";
 import { useEffect, useRef, useState } from "preact/hooks";
-import type { FaultLevel } from "../beacon/diagnosis/kinds.js";
 import { isInterruption } from "../beacon/diagnosis/history/past.js";
 import { isLossy, isSlow } from "../beacon/diagnosis/link-issue.js";
 import { LINKS_PER_NODE, type ClusterHealth } from "../beacon/diagnosis/verdict.js";
 import type { ListedFault } from "../cli/views/nodes/fault-list.js";
 import type { LinkStepStats } from "../sidecar/probe/links/link-history.js";
+import { SelectedFaultFacts } from "./faults.js";
+import { chartPeriod, leadingFault, selectedFault, selection } from "./incidents.js";
 import {
+  type FaultPeriod,
   fetchJson,
   badLinks,
   openDetails,
@@ -22,7 +25,7 @@ import {
   linkBetween,
   unresponsiveHosts,
   nodeNameByIndex,
-  chartPeriod,
+  silencedIssueBetween,
   shortName,
   issueBetween,
   verdictKey,
@@ -55,19 +58,19 @@ interface TimeRange {
 const HOUR_MS = 3_600_000;
 /** The charts show at least this much time before and after a fault. */
 const FAULT_MARGIN_MS = 300_000;
-const PERIOD_LABELS = { day: "24 h", hour: "1 h" } as const;
+const PERIOD_LABELS = { fault: "fault", day: "24 h", hour: "1 h" } as const;
 
 function faultRange({ sinceMs, untilMs }: ListedFault, atMs: number): TimeRange {
   return { sinceMs: sinceMs ?? atMs, untilMs: untilMs ?? atMs };
 }
 
 /** Returns the time range that the charts show, or undefined for the whole day. */
-function zoomRange(shown: typeof chartPeriod.value, atMs: number): TimeRange | undefined {
-  if (shown === "day") return undefined;
+function zoomRange(shown: ListedFault | "day" | "hour" | undefined, atMs: number): TimeRange | undefined {
+  if (shown === undefined || shown === "day") return undefined;
   if (shown === "hour") return { sinceMs: atMs - HOUR_MS, untilMs: atMs };
   const { sinceMs, untilMs } = faultRange(shown, atMs);
   const marginMs = Math.max(FAULT_MARGIN_MS, (untilMs - sinceMs) / 2);
-  return { sinceMs: sinceMs - marginMs, untilMs: Math.min(atMs, untilMs + marginMs) };
+  return { sinceMs: Math.max(atMs - DAY_MS, sinceMs - marginMs), untilMs: Math.min(atMs, untilMs + marginMs) };
 }
 
 /**
@@ -111,14 +114,14 @@ export function useLinkHistories(pairs: readonly HostPair[]): (pair: HostPair) =
 }
 
 /**
- * Returns the faulty links, worst first. If there are none, it returns the recently faulty ones and then the slowest.
- * The order stays fixed until the verdict changes.
+ * Returns the faulty links, worst first. If there are none, it returns the silenced or recently faulty ones and then
+ * the slowest. The order stays fixed until the verdict changes.
  */
 function useWorstLinks(): { pairs: HostPair[]; isBad: boolean } {
   const kept = useRef<{ key: string; pairs: HostPair[] }>({ key: "", pairs: [] });
-  const { links = [] } = cluster.value ?? {};
+  const { links = [], verdict } = cluster.value ?? {};
   const bad = badLinks.value.map(({ from, to }) => ({ from: from.name, to: to.name }));
-  const key = `${verdictKey.value}\n${links.length}`;
+  const key = `${verdictKey.value}\n${links.length} ${verdict?.silencedLinks.length}`;
   if (kept.current.key !== key) {
     const others = (): HostPair[] =>
       links
@@ -128,7 +131,7 @@ function useWorstLinks(): { pairs: HostPair[]; isBad: boolean } {
             from,
             to,
             us: rtt?.p50Us ?? 0,
-            was: Number(recentlyEndedFaults.value.some((past) => faultAffectsLink(past, from, to))),
+            was: Number(quietFaultKind({ from, to }) !== undefined),
           };
         })
         .sort((x, y) => y.was - x.was || y.us - x.us)
@@ -138,80 +141,130 @@ function useWorstLinks(): { pairs: HostPair[]; isBad: boolean } {
   return { pairs: kept.current.pairs, isBad: bad.length > 0 };
 }
 
+/** Returns the kind of the link's fault if that is silenced or has just ended. */
+function quietFaultKind({ from, to }: HostPair): string | undefined {
+  return (silencedIssueBetween(from, to) ?? recentlyEndedFaults.value.find((past) => faultAffectsLink(past, from, to)))
+    ?.kind;
+}
+
 const showsAllCharts = signal(false);
+const timeText = (ms: number): string => clockText(ms, ms).slice(0, 5);
+
+function chartsTitle(period: ListedFault | "day" | "hour" | undefined, atMs: number): string {
+  const id = typeof selection.value === "string" ? selection.value : selectedFault.value?.id;
+  if (id) return `Incident ${id}`;
+  if (typeof period === "object") return `Around ${timeText(faultRange(period, atMs).sinceMs)}`;
+  return period === "hour" ? "Last hour" : "Last 24 hours";
+}
 
 export function HistoryCharts() {
   const { atMs = 0, verdict } = cluster.value ?? {};
   const worst = useWorstLinks();
-  const fault = typeof chartPeriod.value === "string" ? undefined : chartPeriod.value;
-  const zoom = zoomRange(chartPeriod.value, atMs);
+  const [isSelected, fault] = [selection.value !== undefined, selectedFault.value];
+  const period = fault ?? (chartPeriod.value === "fault" ? leadingFault.value : chartPeriod.value);
+  const zoom = zoomRange(period, atMs);
+  const hasCharts = !isSelected || (fault !== undefined && faultRange(fault, atMs).untilMs > atMs - DAY_MS);
   const [pairs, isBad] = fault === undefined ? [worst.pairs, worst.isBad] : [affectedLinks(fault), false];
   const rows = (cluster.value?.nodes.length ?? 0) > 8 ? MAX_INITIAL_CHARTS : MAX_INITIAL_CHARTS - 2;
-  const shown = showsAllCharts.value && isBad ? pairs.slice(0, 50) : pairs.slice(0, rows);
+  const shown = pairs.slice(0, !hasCharts ? 0 : showsAllCharts.value && isBad ? 50 : rows);
   const dayOf = useLinkHistories(shown);
+  const charts = shown.map((pair) => {
+    const kind = fault?.kind ?? issueBetween(pair.from, pair.to)?.kind ?? quietFaultKind(pair);
+    return { ...pair, moments: dayOf(pair), showsLoss: kind === "loss", zoom };
+  });
+  const scale = chartScaleOf(charts);
   const { sinceMs, untilMs } = zoom ?? { sinceMs: atMs - DAY_MS, untilMs: atMs };
-  const steps = overlappingHistorySteps({ sinceMs, untilMs }, atMs);
-  const highest = chartScaleMaxUs(shown.map((pair) => steps.map((step) => dayOf(pair)[step] ?? null)));
-  const timeText = (ms: number): string => clockText(ms, ms).slice(0, 5);
   return (
     <section class="days" aria-labelledby="days" hidden={detailsTarget.value !== undefined}>
       <div class="head">
         <h2 id="days" tabIndex={-1}>
-          {fault ? `Around ${timeText(faultRange(fault, atMs).sinceMs)}` : zoom ? "Last hour" : "Last 24 hours"}
+          {chartsTitle(period, atMs)}
         </h2>
-        <span class="unit">UTC, 0 to {compactLatencyText(highest)}</span>
-        <div class="choice" role="radiogroup" aria-label="Time">
-          {(["day", "hour"] as const).map((name) => (
-            <label key={name}>
-              <input
-                type="radio"
-                name="period"
-                checked={chartPeriod.value === name}
-                onChange={() => (chartPeriod.value = name)}
-              />
-              <span>{PERIOD_LABELS[name]}</span>
-            </label>
-          ))}
-        </div>
+        {hasCharts && <span class="unit">UTC, {scaleText(scale)}</span>}
+        <PeriodChoice />
       </div>
-      <p class="axis">
-        {[0, 1, 2, 3, 4].map((quarters) => {
-          const ms = sinceMs + (quarters * (untilMs - sinceMs)) / 4;
-          return <span key={quarters}>{ms === atMs ? "now" : timeText(ms)}</span>;
-        })}
-      </p>
-      <ul>
-        <li>
-          <strong>{fault?.text ?? "Whole cluster"}</strong>
-          <span class={isBad ? (verdict?.isBad === true ? "bad" : "degraded") : ""}>
-            {fault?.worst ?? clusterChartCaption(verdict)}
-          </span>
-          <ClusterChart zoom={zoom} />
-        </li>
-        {shown.map(({ from, to }) => {
-          // While the charts are zoomed to a fault, the link's current values are hidden, because they would be read as
-          // those of the fault.
-          const issue = fault ? undefined : issueBetween(from, to);
-          const rtt = fault ? undefined : linkBetween(from, to)?.rtt;
-          return (
-            <li key={`${from} ${to}`}>
-              <button onClick={() => openDetails({ from, to })}>
-                {shortName(from)} → {shortName(to)}
-              </button>
-              <span class={issue?.level ?? ""}>
-                {issue !== undefined ? troubleText(issue) : rtt === undefined ? "" : compactLatencyText(rtt.p50Us)}
+      {hasCharts && (
+        <>
+          <p class="axis">
+            {[0, 1, 2, 3, 4].map((quarters) => {
+              const ms = sinceMs + (quarters * (untilMs - sinceMs)) / 4;
+              return <span key={quarters}>{ms === atMs ? "now" : timeText(ms)}</span>;
+            })}
+          </p>
+          <ul class="charts">
+            <li>
+              <strong>{fault?.text ?? "Whole cluster"}</strong>
+              <span class={isBad ? (verdict?.isBad === true ? "bad" : "degraded") : ""}>
+                {fault?.worst ?? clusterChartCaption(verdict)}
               </span>
-              <LinkChart from={from} to={to} moments={dayOf({ from, to })} highest={highest} zoom={zoom} />
+              <ClusterChart zoom={zoom} />
             </li>
-          );
-        })}
-      </ul>
-      {isBad && pairs.length > rows && (
+            {charts.map((chart) => (
+              <li key={`${chart.from} ${chart.to}`}>
+                {/* The present values would be read as those of a fault that has ended. */}
+                <LinkCaption from={chart.from} to={chart.to} hasValues={typeof fault?.untilMs !== "number"} />
+                <LinkChart {...chart} scale={scale} />
+              </li>
+            ))}
+          </ul>
+        </>
+      )}
+      {!hasCharts && fault !== undefined && (
+        <p class="none">
+          <strong>{fault.text}</strong> {fault.worst !== "" && `Worst: ${fault.worst}. `}The charts reach back only 24
+          hours.
+        </p>
+      )}
+      {isSelected && <SelectedFaultFacts />}
+      {!isSelected && isBad && pairs.length > rows && (
         <button onClick={() => (showsAllCharts.value = !showsAllCharts.value)}>
           {showsAllCharts.value ? "fewer" : `${pairs.length - rows} more`}
         </button>
       )}
     </section>
+  );
+}
+
+function PeriodChoice() {
+  const hasFault = leadingFault.value !== undefined;
+  const chosen = chartPeriod.value === "fault" && !hasFault ? "day" : chartPeriod.value;
+  const choose = (name: typeof chosen): void => {
+    selection.value = undefined;
+    // Without a fault, the day is the default, and the charts still open on the next fault.
+    chartPeriod.value = name === "day" && !hasFault ? "fault" : name;
+  };
+  return (
+    <div class="choice" role="radiogroup" aria-label="Time">
+      {(["fault", "day", "hour"] as const).slice(hasFault ? 0 : 1).map((name) => (
+        <label key={name}>
+          <input
+            type="radio"
+            name="period"
+            checked={selection.value === undefined && chosen === name}
+            onChange={() => choose(name)}
+          />
+          <span>{PERIOD_LABELS[name]}</span>
+        </label>
+      ))}
+    </div>
+  );
+}
+
+function LinkCaption({ from, to, hasValues }: HostPair & { hasValues: boolean }) {
+  const bad = hasValues ? issueBetween(from, to) : undefined;
+  const issue = hasValues ? (bad ?? silencedIssueBetween(from, to)) : undefined;
+  const rtt = hasValues ? linkBetween(from, to)?.rtt : undefined;
+  return (
+    <>
+      <button onClick={() => openDetails({ from, to })}>
+        {issue?.oneWayLossRatio === undefined
+          ? [from, to].sort().map(shortName).join(" ↔ ")
+          : `${shortName(issue.from.name)} → ${shortName(issue.to.name)}`}
+      </button>
+      <span class={bad?.level ?? ""}>
+        {issue !== undefined ? troubleText(issue) : rtt === undefined ? "" : compactLatencyText(rtt.p50Us)}
+      </span>
+    </>
   );
 }
 
@@ -222,12 +275,57 @@ function clusterChartCaption(verdict: ClusterHealth | undefined): string {
     return `${unresponsiveHosts.value.size} of ${hosts.toLocaleString("en")} nodes missing`;
   if (bad.length > 0) return `${bad.length} of ${measured.toLocaleString("en")} links bad`;
   if (degraded.length > 0) return `${degraded.length} of ${measured.toLocaleString("en")} links degraded`;
+  const silenced = verdict.silenced.length;
+  if (silenced > 0) return `${silenced} ${silenced === 1 ? "fault" : "faults"} silenced`;
   return state === "consul-silent" ? "old values" : waiting > 0 ? "measuring" : "all good";
 }
 
-/** Returns the top of the charts' scale: the highest 95th percentile, but at least 1 ms. */
-export function chartScaleMaxUs(days: readonly LinkHistory[]): number {
-  return Math.max(1_000, ...days.flatMap((moments) => moments.map((moment) => moment?.p95Us ?? 0)));
+interface LinkChartData extends HostPair {
+  moments: LinkHistory;
+  showsLoss: boolean;
+  zoom?: TimeRange | undefined;
+}
+
+/** These are the tops of the charts' scales. A field is undefined if no chart has that scale. */
+interface ChartScale {
+  us: number | undefined;
+  lossRatio: number | undefined;
+}
+
+/** The scales reach the highest 95th percentile and the highest loss, but at least 1 ms and 1 %. */
+export function chartScaleOf(charts: readonly LinkChartData[]): ChartScale {
+  const { atMs = 0 } = cluster.value ?? {};
+  const lossy = charts.filter(({ showsLoss }) => showsLoss);
+  const times = charts.flatMap(({ moments, showsLoss, zoom }) =>
+    showsLoss ? [] : columnsOf(zoom, atMs).map(({ sinceMs }) => moments[historyStepIndex(sinceMs, atMs)]?.p95Us ?? 0),
+  );
+  const losses = lossy.flatMap((chart) => lossByColumn(chart, atMs));
+  return {
+    us: lossy.length > 0 && lossy.length === charts.length ? undefined : Math.max(1_000, ...times),
+    lossRatio: lossy.length === 0 ? undefined : Math.max(0.01, ...losses),
+  };
+}
+
+export function scaleText({ us, lossRatio }: ChartScale): string {
+  return `0 to ${[us && compactLatencyText(us), lossRatio && `${percent(lossRatio)} loss`].filter(Boolean).join(" or ")}`;
+}
+
+function roundTripLossOf(moment: LinkStepStats | null | undefined): number {
+  return moment ? 1 - (1 - moment.toLossRatio) * (1 - moment.fromLossRatio) : 0;
+}
+
+/**
+ * Returns the round-trip loss of each column, which is an average over five minutes. A fault that lasts has its present
+ * loss in the newest step, because an average would make it look smaller.
+ */
+function lossByColumn({ from, to, moments, zoom }: LinkChartData, atMs: number): number[] {
+  const issue = issueBetween(from, to) ?? silencedIssueBetween(from, to);
+  const sinceMs = issue?.kind === "loss" ? (issue.sinceMs ?? Infinity) : Infinity;
+  return columnsOf(zoom, atMs).map((column) => {
+    const step = historyStepIndex(column.sinceMs, atMs);
+    if (step === STEPS_PER_DAY - 1 && sinceMs < Infinity) return column.untilMs < sinceMs ? 0 : (issue?.lossRatio ?? 0);
+    return roundTripLossOf(moments[step]);
+  });
 }
 
 /** Charts how many links were faulty at each time, according to the fault records that the links' hosts signed. */
@@ -244,14 +342,20 @@ function ClusterChart({ zoom }: { zoom: TimeRange | undefined }) {
       sinceMs,
       untilMs: atMs,
     })),
+    ...(verdict?.silenced ?? []).map(({ links, sinceMs = atMs }) => ({
+      level: "silenced",
+      links: Math.max(1, links),
+      sinceMs,
+      untilMs: atMs,
+    })),
   ];
-  const columns = zoom === undefined ? wholeDayColumns(atMs) : splitIntoChartColumns(zoom);
-  const countsOf = (level: FaultLevel): number[] =>
+  const columns = columnsOf(zoom, atMs);
+  const countsOf = (level: FaultPeriod["level"]): number[] =>
     columns.map((column) =>
       faults.reduce((sum, fault) => sum + (fault.level === level && overlaps(fault, column) ? fault.links : 0), 0),
     );
-  const [bad, degraded] = [countsOf("bad"), countsOf("degraded")];
-  const most = Math.max(1, ...bad, ...degraded);
+  const [bad, degraded, silenced] = [countsOf("bad"), countsOf("degraded"), countsOf("silenced")];
+  const most = Math.max(1, ...bad, ...degraded, ...silenced);
   const heights = (counts: readonly number[]): number[] => counts.map((count) => (count / most) * 0.8 * CHART_HEIGHT);
   return (
     <Chart
@@ -259,64 +363,76 @@ function ClusterChart({ zoom }: { zoom: TimeRange | undefined }) {
         bad.map((count) => count > 0),
         columns,
       )}
+      band={heights(silenced)}
       degraded={heights(degraded)}
       bad={heights(bad)}
     />
   );
 }
 
-export function LinkChart({
-  from,
-  to,
-  moments: ofDay,
-  highest,
-  zoom,
-}: HostPair & { moments: LinkHistory; highest: number; zoom?: TimeRange | undefined }) {
+/** A fault keeps a bar of this height where its values are unknown or small. */
+const MIN_FAULT_BAR_HEIGHT = 2;
+
+export function LinkChart({ scale, ...chart }: LinkChartData & { scale: ChartScale }) {
+  const { from, to, moments: ofDay, showsLoss, zoom } = chart;
   const { atMs = 0 } = cluster.value ?? {};
   const times = ofDay.flatMap((moment) => moment?.p50Us ?? []).sort((a, b) => a - b);
   const usualUs = times[Math.floor(times.length / 2)];
-  const high = (us: number): number => (CHART_HEIGHT - 1) * Math.min(1, us / highest);
-  const columns = zoom === undefined ? wholeDayColumns(atMs) : splitIntoChartColumns(zoom);
+  const high = (value: number, top = scale.us ?? 1): number => (CHART_HEIGHT - 1) * Math.min(1, value / top);
+  const columns = columnsOf(zoom, atMs);
   const moments = columns.map(({ sinceMs }) => ofDay[historyStepIndex(sinceMs, atMs)] ?? null);
-  // The faults that hosts signed take precedence over the history, because their times are exact. The history's
-  // five-minute averages miss a short fault and outlast a long one.
   const faults = linkFaultPeriods(from, to);
-  const levels = columns.map((column, i): FaultLevel | undefined => {
-    const own = faults.filter((fault) => overlaps(fault, column));
-    if (own.length > 0) return own.some(({ level }) => level === "bad") ? "bad" : "degraded";
-    const moment = moments[i] ?? null;
-    const near = { sinceMs: column.sinceMs - 2 * HISTORY_STEP_MS, untilMs: column.untilMs + HISTORY_STEP_MS };
-    if (moment === null || faults.some((fault) => overlaps(fault, near))) return undefined;
-    const { p50Us, toLossRatio, fromLossRatio } = moment;
-    const isLost = p50Us === undefined || isLossy(Math.max(toLossRatio, fromLossRatio));
-    return isLost || isSlow(p50Us, usualUs ?? p50Us) ? "bad" : undefined;
+  const levels = columns.map((column, i) => levelOfColumn(column, moments[i] ?? null, faults, usualUs));
+  const losses = lossByColumn(chart, atMs);
+  const heights = moments.map((moment, i) => {
+    const isFaulty = levels[i] !== undefined;
+    if (showsLoss) return Math.max(isFaulty ? MIN_FAULT_BAR_HEIGHT : 0, high(losses[i] ?? 0, scale.lossRatio));
+    // A fault that is not slowness does not show in round-trip times, so its bar gets the full height.
+    if (isFaulty && !isSlow(moment?.p50Us ?? 0, usualUs ?? 0)) return CHART_HEIGHT;
+    return moment === null ? 0 : Math.max(1, high(moment.p95Us ?? 0));
   });
-  // A fault that is not slowness does not show in round-trip times, so its bar gets the full height.
-  const heights = moments.map((moment, i) =>
-    levels[i] !== undefined && !isSlow(moment?.p50Us ?? 0, usualUs ?? 0)
-      ? CHART_HEIGHT
-      : moment === null
-        ? 0
-        : Math.max(1, high(moment.p95Us ?? 0)),
-  );
-  const heightsOf = (level?: FaultLevel): number[] => heights.map((height, i) => (levels[i] === level ? height : 0));
-  const worst = Math.max(0, ...moments.map((moment) => Math.max(moment?.toLossRatio ?? 0, moment?.fromLossRatio ?? 0)));
+  const heightsOf = (...shown: (typeof levels)[number][]): number[] =>
+    heights.map((height, i) => (shown.includes(levels[i]) ? height : 0));
   const usual =
     usualUs === undefined
       ? "Not measured yet"
-      : `Usually ${milliseconds(usualUs / 1_000)}, at most ${percent(worst)} loss in 5 minutes`;
+      : `Usually ${milliseconds(usualUs / 1_000)}, at most ${percent(Math.max(...losses))} loss`;
   const isBad = levels.map((level) => level === "bad");
   return (
     <Chart
       description={`${usual}; ${badPeriodsText(isBad, columns)}`}
-      band={heightsOf()}
+      band={heightsOf(undefined, "silenced")}
       degraded={heightsOf("degraded")}
       bad={heightsOf("bad")}
       line={moments.map((moment) =>
-        moment?.p50Us === undefined || high(moment.p50Us) < 2 ? undefined : CHART_HEIGHT - high(moment.p50Us),
+        showsLoss || moment?.p50Us === undefined || high(moment.p50Us) < 2
+          ? undefined
+          : CHART_HEIGHT - high(moment.p50Us),
       )}
     />
   );
+}
+
+/**
+ * The faults that nodes signed take precedence over the history, because their times are exact. The history's
+ * five-minute averages miss a short fault and outlast a long one.
+ */
+function levelOfColumn(
+  column: TimeRange,
+  moment: LinkStepStats | null,
+  faults: readonly FaultPeriod[],
+  usualUs: number | undefined,
+): FaultPeriod["level"] | undefined {
+  const own = faults.filter((fault) => overlaps(fault, column) && (fault.isCertain || moment !== null));
+  if (own.length > 0) return own.some(({ level }) => level === "bad") ? "bad" : own[0]?.level;
+  const near = { sinceMs: column.sinceMs - 2 * HISTORY_STEP_MS, untilMs: column.untilMs + HISTORY_STEP_MS };
+  if (moment === null || faults.some((fault) => overlaps(fault, near))) return undefined;
+  const { p50Us } = moment;
+  return p50Us === undefined || isLossy(roundTripLossOf(moment)) || isSlow(p50Us, usualUs ?? p50Us) ? "bad" : undefined;
+}
+
+function columnsOf(zoom: TimeRange | undefined, atMs: number): TimeRange[] {
+  return zoom === undefined ? wholeDayColumns(atMs) : splitIntoChartColumns(zoom);
 }
 
 /** Splits the time range into 288 chart columns, as many as a day has 5-minute steps. */
@@ -340,15 +456,6 @@ function overlaps(fault: TimeRange, column: TimeRange): boolean {
 
 function historyStepIndex(ms: number, atMs: number): number {
   return STEPS_PER_DAY - 1 + Math.floor(ms / HISTORY_STEP_MS) - Math.floor(atMs / HISTORY_STEP_MS);
-}
-
-/**
- * Returns the indexes of the 5-minute history steps that overlap the range. The last of the day's 288 steps contains
- * `atMs`.
- */
-function overlappingHistorySteps({ sinceMs, untilMs }: TimeRange, atMs: number): number[] {
-  const first = Math.max(0, historyStepIndex(sinceMs, atMs));
-  return Array.from({ length: Math.max(0, historyStepIndex(untilMs, atMs) - first + 1) }, (_, i) => first + i);
 }
 
 /** Describes the bad periods, such as `bad 06:20 to 06:35 and since 08:40 UTC`. */

@@ -1,9 +1,12 @@
 /** Shows the details of a link or a host. The panel covers the charts but never the matrix, and Escape closes it. */
-import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
+import { STALLED_NODE_NOTE } from "../beacon/diagnosis/wording.js";
 import { INVALID_KNOWN_DATE_WARNING } from "../cli/views/nodes/outages.js";
+import { silencedFindingText } from "../cli/views/nodes/problems.js";
 import type { PageLink, PageNode } from "../sidecar/view/live-state.js";
-import { LinkChart, chartScaleMaxUs, useLinkHistories } from "./days.js";
+import { chartScaleOf, LinkChart, scaleText, useLinkHistories } from "./days.js";
+import { DefinitionList } from "./faults.js";
+import { nomadStateOf } from "./nomad.js";
 import {
   openDetails,
   detailsTarget,
@@ -13,6 +16,7 @@ import {
   nodeNameByIndex,
   nowMs,
   issueBetween,
+  silencedIssueBetween,
 } from "./state.js";
 import {
   age,
@@ -22,6 +26,8 @@ import {
   sinceText,
   hostStateText,
   troubleText,
+  isOneWay,
+  linkNameText,
   linkValue,
   valueText,
 } from "./words.js";
@@ -65,26 +71,14 @@ export function Details() {
   );
 }
 
-function DefinitionList({ all }: { all: readonly (readonly [string, ComponentChildren])[] }) {
-  return (
-    <dl>
-      {all.map(([name, value]) =>
-        value === undefined ? null : (
-          <div key={name}>
-            <dt>{name}</dt>
-            <dd>{value}</dd>
-          </div>
-        ),
-      )}
-    </dl>
-  );
-}
-
 function LinkDetails({ from, to }: { from: string; to: string }) {
   const link = linkBetween(from, to);
   const isBack = link !== undefined && nodeNameByIndex(link.a) !== from;
   const bad = issueBetween(from, to);
+  const issue = bad ?? silencedIssueBetween(from, to);
   const moments = useLinkHistories([{ from, to }])({ from, to });
+  const chart = { from, to, moments, showsLoss: issue?.kind === "loss" };
+  const scale = chartScaleOf([chart]);
   const ends = isBack ? [...(link?.ends ?? [])].reverse() : (link?.ends ?? []);
   const end = (i: number): string | undefined => {
     const { sent = 0, received = 0, p50Us } = ends[i] ?? {};
@@ -92,21 +86,28 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
       ? "no measurement known"
       : `${received} of ${sent} probes answered in 5 minutes${p50Us === undefined ? "" : `, ${milliseconds(p50Us / 1_000)}`}`;
   };
-  const text = (measure: "latency" | "jitter" | "loss" | "bandwidth", back: boolean): string =>
+  const text = (measure: "latency" | "jitter" | "bandwidth", back: boolean): string =>
     link?.lossRatio === 1 && (measure === "latency" || measure === "jitter")
       ? "no answer"
       : valueText(linkValue(link, measure, back), measure);
+  const oneWayLoss = (back: boolean): string => {
+    const isKnown = link !== undefined && (isOneWay(link, "loss") || issue?.oneWayLossRatio !== undefined);
+    return isKnown ? percent((back ? link.bToALossRatio : link.aToBLossRatio) ?? 0) : "not known yet";
+  };
   return (
     <>
       <h2 id="details" tabIndex={-1}>
-        {from} → {to}
+        {from} ↔ {to}
       </h2>
-      {bad !== undefined && (
-        <p class="bad">
-          {troubleText(bad)} {bad.sinceMs === undefined ? "" : sinceText(bad.sinceMs, nowMs.value)}
+      {issue !== undefined && (
+        <p class={bad === undefined ? "quiet" : "bad"}>
+          {issue.oneWayLossRatio !== undefined && `${linkNameText(issue)}: `}
+          {troubleText(issue)} {issue.sinceMs === undefined ? "" : sinceText(issue.sinceMs, nowMs.value)}
+          {bad === undefined && ", silenced"}
         </p>
       )}
-      <LinkChart from={from} to={to} moments={moments} highest={chartScaleMaxUs([moments])} />
+      <LinkChart {...chart} scale={scale} />
+      <p class="unit">Last 24 hours, {scaleText(scale)}</p>
       {link === undefined ? (
         <p>These two nodes do not probe each other.</p>
       ) : (
@@ -117,20 +118,17 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
               `${text("latency", isBack)}${link.rtt === undefined ? "" : `, 95 % below ${milliseconds(link.rtt.p95Us / 1_000)}`}`,
             ],
             ["Jitter", text("jitter", isBack)],
-            [`Loss to ${to}`, text("loss", isBack)],
-            [`Loss to ${from}`, text("loss", !isBack)],
-            [`Bandwidth to ${to}`, text("bandwidth", isBack)],
+            ["Loss, round trip", valueText(link.lossRatio, "loss")],
+            [`Loss → ${to}`, oneWayLoss(isBack)],
+            [`Loss → ${from}`, oneWayLoss(!isBack)],
+            [`Bandwidth → ${to}`, text("bandwidth", isBack)],
+            [`Bandwidth → ${from}`, text("bandwidth", !isBack)],
             [`Measured by ${from}`, end(0)],
             [`Measured by ${to}`, end(1)],
             ["Trust", `${LINK_STATE_TEXTS[link.state]}${link.reason === undefined ? "" : `: ${link.reason}`}`],
           ]}
         />
       )}
-      <p>
-        <button onClick={() => openDetails({ from: to, to: from })}>
-          {to} → {from}
-        </button>
-      </p>
     </>
   );
 }
@@ -145,6 +143,7 @@ function HostDetails({ name }: { name: string }) {
         {name} is gone
       </h2>
     );
+  const silences = verdict.silenced.filter((finding) => finding.nodes.includes(name));
   const peers = links.filter(({ a, b }) => a === index || b === index);
   return (
     <>
@@ -155,6 +154,9 @@ function HostDetails({ name }: { name: string }) {
         all={[
           ["State", hostStateText(node, verdict)[0]],
           ["Warning", node.hasUndatedKey && INVALID_KNOWN_DATE_WARNING],
+          ["Silence", silences.length === 0 ? undefined : silences.map(silencedFindingText).join(" ")],
+          ["Load", node.isTooBusy && STALLED_NODE_NOTE],
+          ["Nomad", nomadStateOf(name)?.lines.join(" ")],
           ["Trust", `${node.trust}${node.detail === undefined ? "" : `: ${node.detail}`}`],
           [
             "Evidence",
@@ -190,7 +192,7 @@ function HostDetails({ name }: { name: string }) {
                   ? link.isUnanswered
                     ? "no answer"
                     : `${valueText(linkValue(link, "latency", false), "latency")}, ${percent(link.lossRatio ?? 0)} loss`
-                  : troubleText(bad)}
+                  : `${bad.oneWayLossRatio === undefined ? "" : `${linkNameText(bad)}: `}${troubleText(bad)}`}
               </span>
             </li>
           );

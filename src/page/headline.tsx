@@ -60,7 +60,7 @@ const DENSE_HEADER_CHARS = 420;
 /** Wraps links, hyphenated names, and numbers with their units, in spans that prevent a line break inside them. */
 function withUnbreakableSpans(text: string) {
   return text
-    .split(/(\S+ → \S+|\S*-\S*|\S+ (?:%|(?:ms|s|min|h|UTC)\b)\S*)/)
+    .split(/(\S+ [→↔] \S+|\S*-\S*|\S+ (?:%|(?:ms|s|min|h|UTC)\b)\S*)/)
     .map((part, i) => (i % 2 === 0 ? part : <span key={i}>{part}</span>));
 }
 

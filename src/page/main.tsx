@@ -1,22 +1,24 @@
 /**
  * This is the web page's entry point. It shows whether the network is at fault, then which host or link, then the rest.
  */
-import { signal } from "@preact/signals";
 import { render } from "preact";
 import { HistoryCharts } from "./days.js";
 import { Details } from "./details.js";
-import { Faults, faults } from "./faults.js";
+import { Faults } from "./faults.js";
 import { StatusHeader } from "./headline.js";
+import { faults, followIncidents } from "./incidents.js";
+import { Matrix } from "./map/matrix.js";
 import { Nodes } from "./nodes.js";
-import { Matrix } from "./matrix.js";
-import { cluster, subscribeToState } from "./state.js";
+import { followNomad, Nomad, nomad } from "./nomad.js";
+import { activeTab, cluster, subscribeToState } from "./state.js";
 import { placedWorkloads, PolicyDryRun, Workloads } from "./work.js";
 
-const TABS = { Nodes, Faults, Workloads, "Try a policy": PolicyDryRun } as const;
-const activeTab = signal<keyof typeof TABS>("Nodes");
+const TABS = { Nodes, Faults, Workloads, Nomad, "Try a policy": PolicyDryRun } as const;
 
 function Tabs() {
-  const names = Object.keys(TABS) as (keyof typeof TABS)[];
+  const names = (Object.keys(TABS) as (keyof typeof TABS)[]).filter(
+    (name) => name !== "Nomad" || nomad.value !== undefined,
+  );
   const Shown = TABS[activeTab.value];
   const counts: Partial<Record<keyof typeof TABS, number>> = {
     Nodes: cluster.value?.nodes.length ?? 0,
@@ -73,4 +75,6 @@ function Page() {
 }
 
 subscribeToState();
+followIncidents();
+followNomad();
 render(<Page />, document.body);

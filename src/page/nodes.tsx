@@ -3,8 +3,10 @@ import { signal } from "@preact/signals";
 import { useRef } from "preact/hooks";
 import type { PageNode } from "../sidecar/view/live-state.js";
 import { formatDollars } from "../cli/terminal/format-values.js";
+import { countedNames } from "../cli/views/nodes/problems.js";
+import { nomadStateOf } from "./nomad.js";
 import { openDetails, cluster, verdictKey } from "./state.js";
-import { megabits, compactLatencyText, compactValueText, hostStateText } from "./words.js";
+import { megabits, compactLatencyText, hostStateText, percent } from "./words.js";
 
 interface Column {
   name: string;
@@ -39,7 +41,10 @@ const COLUMNS: readonly Column[] = [
   {
     name: "state",
     value: (node) => `${stateText(node)[1] ? 0 : 1} ${node.name}`,
-    text: (node) => `${stateText(node)[0]}${node.hasUndatedKey ? `, "known" has no date` : ""}`,
+    text: (node) =>
+      [stateText(node)[0], nomadStateOf(node.name)?.word, node.hasUndatedKey && `"known" has no date`]
+        .filter(Boolean)
+        .join(", "),
     widthRem: 17,
   },
   numberColumn({
@@ -52,7 +57,7 @@ const COLUMNS: readonly Column[] = [
   numberColumn({
     name: "loss",
     value: ({ lossRatio }) => lossRatio,
-    write: (ratio) => compactValueText(ratio, "loss"),
+    write: percent,
     widthRem: 5,
   }),
   {
@@ -203,7 +208,9 @@ function bandwidthText({ bandwidth: { limitKbit, freeKbit, usedKbit, isMeasured,
 /** Names the first two workloads and counts the rest. Those of a host that is down are marked with "ran". */
 function workloadsText({ workloads, isCurrent }: PageNode): string {
   if (workloads === undefined) return "–";
-  const names = workloads.filter(({ status }) => status === "running" || status === "pending").map((work) => work.name);
+  const names = countedNames(
+    workloads.filter(({ status }) => status === "running" || status === "pending").map((work) => work.name),
+  );
   const text = `${names.slice(0, 2).join(", ")}${names.length > 2 ? `, ${names.length - 2} more` : ""}`;
   return text === "" ? "none" : isCurrent ? text : `ran: ${text}`;
 }

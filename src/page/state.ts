@@ -1,9 +1,8 @@
 /** Holds the page's state as signals: the cluster as the sidecar streams it, and what the user has selected. */
-import { computed, signal } from "@preact/signals";
+import { computed, type Signal, signal } from "@preact/signals";
 import { isInterruption } from "../beacon/diagnosis/history/past.js";
 import type { LinkIssue } from "../beacon/diagnosis/link-issue.js";
 import type { PastFault } from "../beacon/diagnosis/verdict.js";
-import type { ListedFault } from "../cli/views/nodes/fault-list.js";
 import { sharedNamePrefix } from "../cli/views/nodes/matrix-bands.js";
 import type { PageLink, PageNode, PageState } from "../sidecar/view/live-state.js";
 
@@ -44,11 +43,10 @@ export function closeDetails(): void {
   setTimeout(() => detailsOpener instanceof HTMLElement && detailsOpener.focus());
 }
 
-/** The charts show the last day, the last hour, or the time around this fault. */
-export const chartPeriod = signal<"day" | "hour" | ListedFault>("day");
+export const activeTab = signal<"Nodes" | "Faults" | "Workloads" | "Nomad" | "Try a policy">("Nodes");
 
 /** The matrix still marks a fault for this long after it has ended. */
-const RECENT_FAULT_MS = 300_000;
+export const RECENT_FAULT_MS = 300_000;
 export const recentlyEndedFaults = computed((): readonly PastFault[] => {
   const { verdict, atMs = 0 } = cluster.value ?? {};
   return verdict?.past.filter(({ untilMs, isCutShort }) => untilMs > atMs - RECENT_FAULT_MS && !isCutShort) ?? [];
@@ -95,6 +93,15 @@ export function issueBetween(a: string, b: string): LinkIssue | undefined {
   return unresponsiveHosts.value.get(a) ?? unresponsiveHosts.value.get(b) ?? issuesByPair.value.get(pairKey(a, b));
 }
 
+const silencedByPair = computed(
+  () => new Map(cluster.value?.verdict.silencedLinks.map((issue) => [pairKey(issue.from.name, issue.to.name), issue])),
+);
+
+/** Returns the link's issue if a silence covers it. The order of the two names does not matter. */
+export function silencedIssueBetween(a: string, b: string): LinkIssue | undefined {
+  return silencedByPair.value.get(pairKey(a, b));
+}
+
 export function isSilentHost(name: string): boolean {
   return unresponsiveHosts.value.get(name)?.kind === "no-answer";
 }
@@ -107,14 +114,23 @@ export function pairKey(a: string, b: string): string {
 export const commonNamePrefix = computed(() => sharedNamePrefix(cluster.value?.nodes ?? []));
 export const shortName = (name: string): string => name.slice(commonNamePrefix.value.length);
 
-/** Returns the periods of the last day in which the link was bad or degraded, including a current one. */
-export function linkFaultPeriods(from: string, to: string): Pick<PastFault, "level" | "sinceMs" | "untilMs">[] {
+export interface FaultPeriod extends Pick<PastFault, "sinceMs" | "untilMs"> {
+  level: PastFault["level"] | "silenced";
+  /** The field is false if the link only lies within the fault's scope, and might not have existed at that time. */
+  isCertain: boolean;
+}
+
+/** Returns the periods of the last day in which the link had a fault, including a current one. */
+export function linkFaultPeriods(from: string, to: string): FaultPeriod[] {
   const { verdict, atMs = 0 } = cluster.value ?? {};
-  const now = issueBetween(from, to);
+  const issue = issueBetween(from, to);
+  const { sinceMs } = issue ?? silencedIssueBetween(from, to) ?? {};
+  const level: FaultPeriod["level"] = issue?.level ?? "silenced";
   return [
-    ...(verdict?.past ?? []).filter((past) => faultAffectsLink(past, from, to)),
-    ...(verdict?.pastDegraded ?? []).filter((past) => faultAffectsLink(past, from, to) && !isInterruption(past)),
-    ...(now?.sinceMs === undefined ? [] : [{ level: now.level, sinceMs: now.sinceMs, untilMs: atMs }]),
+    ...[...(verdict?.past ?? []), ...(verdict?.pastDegraded ?? [])]
+      .filter((past) => faultAffectsLink(past, from, to) && !isInterruption(past))
+      .map((past) => ({ ...past, isCertain: pairKey(past.from, past.to) === pairKey(from, to) })),
+    ...(sinceMs === undefined ? [] : [{ level, sinceMs, untilMs: atMs, isCertain: true }]),
   ];
 }
 
@@ -155,6 +171,25 @@ export function subscribeToState(): void {
     stateReceivedAtMs.value = tickMs.value = Date.now();
   };
   setInterval(() => (tickMs.value = Date.now()), 1_000);
+}
+
+const RETRY_INTERVAL_MS = 10_000;
+/** A path is absent if its feature is off, which only a restart of the sidecar changes. */
+const ABSENT_PATH_INTERVAL_MS = 600_000;
+
+/** Keeps `target` up to date with the JSON at `path`, or with `absent` if the sidecar does not have that path. */
+export function poll<T>(path: string, intervalMs: number, target: Signal<T>, absent: T): void {
+  const read = async (): Promise<number> => {
+    const response = await fetch(path);
+    if (!response.ok && response.status !== 404) return RETRY_INTERVAL_MS;
+    target.value = response.ok ? ((await response.json()) as T) : absent;
+    return response.ok ? intervalMs : ABSENT_PATH_INTERVAL_MS;
+  };
+  const next = (): void =>
+    void read()
+      .catch(() => RETRY_INTERVAL_MS)
+      .then((delayMs) => setTimeout(next, delayMs));
+  next();
 }
 
 /** Sends a GET, or a POST if there is a body. Rejects with the error message in the server's response. */

@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { gzipSync } from "node:zlib";
 import axe from "axe-core";
 import { type Browser, type BrowserContextOptions, type CDPSession, chromium, type Page } from "playwright-core";
+import type { Incident } from "../../src/beacon/incidents/incident.js";
 import type { LinkFault } from "../../src/beacon/records/record.js";
 import { eventually } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
@@ -247,6 +248,125 @@ test("web UI: lists the day's faults, zooms the time axis to a clicked fault, an
   });
 }, 120_000);
 
+test("web UI: an arrow has a one-way figure, and a round trip has ↔", async () => {
+  const faultOf = (a: number, b: number) => (a * b === 3 ? { ...LOSSY, lossRatio: 0.19 } : undefined);
+  await withPage(
+    { hosts: 3, faultOf },
+    async (page, { show }) => {
+      const shows = (...texts: string[]) =>
+        eventually(async () =>
+          expect(await page.locator(".who, [role=grid] td.bad, .charts li:nth-child(2)").allTextContents()).toEqual(
+            texts.map((text) => expect.stringContaining(text) as string),
+          ),
+        );
+      await shows("node-1 ↔ node-3 loses packets.", "↔19%", "↔19%", "node-1 ↔ node-319 % loss");
+      show({ hosts: 3, faultOf, forwardShareOf: () => 10 / 19 });
+      await shows("node-1 ↔ node-3 loses packets.", "10%", "10%", "node-1 ↔ node-319 % loss");
+      await page.locator("[role=grid] td.bad").first().hover();
+      await eventually(async () => expect(await page.locator("#cell").innerText()).toMatch(/^node-1 → node-3: 10 % /));
+      show({ hosts: 3, faultOf, forwardShareOf: (a) => Number(a === 3) });
+      await shows("node-3 → node-1 loses packets.", "19%", "node-3 → node-119 % loss");
+    },
+    { speed: 10 },
+  );
+}, 120_000);
+
+test("web UI: the charts open on the fault, and show its loss over time", async () => {
+  await withPage(
+    { hosts: 3 },
+    async (page, { show, history }) => {
+      await page.getByRole("heading", { name: "Last 24 hours" }).waitFor();
+      for (let atMs = NOW_MS - 2_700_000; atMs < NOW_MS; atMs += 300_000)
+        history.add(atMs, [["node-1", "node-3", { p50Us: 400, toLossRatio: 0.04, fromLossRatio: 0 }]]);
+      show({ hosts: 3, faultOf: (a, b) => (a * b === 3 ? LOSSY : undefined) });
+      await page.getByRole("heading", { name: `Around ${new Date(SINCE_MS).toISOString().slice(11, 16)}` }).waitFor();
+      await eventually(async () => {
+        expect(await page.locator(".days .unit").innerText()).toBe("UTC, 0 to 12 % loss");
+        const path = await page.locator(".charts li:nth-child(2) path.bad").getAttribute("d");
+        const heights = new Set(path?.match(/(?<=v-)[\d.]+/g)?.map((height) => Math.round(Number(height))));
+        expect([...heights]).toEqual([8, 23]);
+      });
+    },
+    { speed: 10 },
+  );
+}, 120_000);
+
+const FRIDAY_MS = NOW_MS - 3 * 86_400_000;
+const HELD = { node: "node-3", reason: "node-3 loses packets.", isDryRun: false };
+const lossOfNode3 = (id: string, sinceMs: number, more: Partial<Incident> = {}): Incident => ({
+  id,
+  finding: { kind: "loss", scope: "host", level: "bad", nodes: ["node-3"], links: 4 },
+  level: "bad",
+  sinceMs,
+  lastSinceMs: sinceMs,
+  occurrences: 1,
+  actions: [],
+  ...more,
+});
+
+test("web UI: each incident has an address, and a fault that lasts has its silence command", async () => {
+  const incidents = [
+    lossOfNode3("0000aaaa", SINCE_MS),
+    lossOfNode3("0000bbbb", FRIDAY_MS, {
+      untilMs: FRIDAY_MS + 540_000,
+      actions: [{ ...HELD, atMs: FRIDAY_MS + 120_000, what: "ineligible" }],
+    }),
+    lossOfNode3("0000cccc", FRIDAY_MS, { untilMs: FRIDAY_MS + 540_000, partOf: "0000bbbb" }),
+  ];
+  await withPage({ hosts: 5, faultOf: ofHost(3, LOSSY), incidents }, async (page, { url }) => {
+    await page.getByRole("tab", { name: "Faults 2" }).click();
+    expect(await page.locator(".faults code").allInnerTexts()).toEqual([
+      expect.stringMatching(/^hypercore silence add node-3 --kind loss /),
+    ]);
+    await page.getByRole("link", { name: "node-3 loses packets." }).click();
+    await page.getByRole("heading", { name: "Incident 0000aaaa" }).waitFor();
+    expect(page.url()).toBe(`${url}#incident=0000aaaa`);
+    await page.goto("about:blank");
+    await page.goto(`${url}#incident=0000cccc`);
+    await page.getByText("node-3: made ineligible.").waitFor();
+    expect(await page.locator(".days").innerText()).toMatch(/^Incident 0000bbbb[^]*node-3 lost packets for 9 min\./);
+    expect(await accessibilityViolations(page)).toEqual([]);
+    await page.goto(`${url}#incident=0000dddd`);
+    await page.getByText("No incident has the ID 0000dddd.").waitFor();
+    await page.getByText("24 h", { exact: true }).click();
+    await eventually(() => expect(page.url()).toBe(url));
+  });
+}, 120_000);
+
+test("web UI: shows a silenced fault in grey, and what the leader does in Nomad", async () => {
+  const untilMs = NOW_MS + 2 * 86_400_000;
+  const shown: ShownCluster = {
+    hosts: 5,
+    faultOf: ofHost(3, LOSSY),
+    silences: [
+      { id: "1", mode: "silenced", target: { node: "node-3" }, kind: "loss", untilMs, reason: "cable ordered" },
+    ],
+    nomad: {
+      leader: "node-2",
+      mode: "on",
+      ineligible: [{ ...HELD, sinceMs: SINCE_MS }],
+      declined: [{ ...HELD, sinceMs: SINCE_MS, what: "stays", reason: "No node has room." }],
+      actions: [{ ...HELD, atMs: SINCE_MS, what: "ineligible" }],
+    },
+  };
+  await withPage(shown, async (page) => {
+    await page.getByRole("cell", { name: /silenced.*, ineligible$/ }).waitFor();
+    expect(await page.locator("[role=grid] td.silenced").count()).toBe(8);
+    expect(await page.locator("header.bad, td.bad, path.bad:not([d=''])").count()).toBe(0);
+    await page.getByRole("tab", { name: "Faults 1" }).click();
+    const until = new Date(untilMs).toISOString().slice(0, 10);
+    expect(await page.locator(".faults .silenced").innerText()).toMatch(new RegExp(`until ${until}.*: cable ordered$`));
+    for (const colorScheme of ["light", "dark"] as const) {
+      await page.emulateMedia({ colorScheme });
+      expect(await accessibilityViolations(page)).toEqual([]);
+    }
+    await page.getByRole("tab", { name: "Nomad" }).click();
+    expect(await page.getByRole("tabpanel").innerText()).toMatch(
+      /node-2 is the placement leader[^]*node-3 is held ineligible[^]*No node has room\.[^]*made ineligible/,
+    );
+  });
+}, 120_000);
+
 test("web UI: updated values do not shift the layout", async () => {
   const places = (page: Page): Promise<string[]> =>
     page.evaluate(
@@ -297,7 +417,7 @@ test("web UI: does not leak memory over hundreds of updates", async () => {
         show({ hosts: 5 });
         await says("All 10 links are good.");
         // The histories of the three slowest links must have loaded too.
-        await page.locator(".days li:nth-child(4) svg[aria-label^=Usually]").waitFor();
+        await page.locator(".charts li:nth-child(4) svg[aria-label^=Usually]").waitFor();
         return countHeapObjects(session);
       };
       const before = await heapObjectsAfter(100);

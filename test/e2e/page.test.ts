@@ -49,14 +49,14 @@ test("web UI: shows that all links are good, and loads nothing from other hosts"
 test("web UI: opens a link's details by keyboard with the counts of both ends, and Escape closes them", async () => {
   await page.locator("[role=grid] [tabindex='0']").focus();
   await page.keyboard.press("ArrowRight");
-  expect(await page.locator("#cell").innerText()).toMatch(/^node-1 → node-2: \d+\.\d\d ms$/);
+  expect(await page.locator("#cell").innerText()).toMatch(/^node-1 ↔ node-2: \d+\.\d\d ms$/);
   await page.keyboard.press("Enter");
   const details = page.locator(".details");
   // Both ends have to publish first.
   await eventually(
     async () =>
       expect(await details.innerText()).toMatch(
-        /node-1 → node-2[\s\S]*Measured by node-1\s+\d+ of \d+ probes answered[\s\S]*Measured by node-2\s+\d+ of \d+/,
+        /node-1 ↔ node-2[\s\S]*Measured by node-1\s+\d+ of \d+ probes answered[\s\S]*Measured by node-2\s+\d+ of \d+/,
       ),
     { timeoutMs: 60_000 },
   );
@@ -107,6 +107,14 @@ test("web UI: names a slow node within a minute, marks its row and column, and s
     await eventually(async () => expect(await suspect()).toMatch(/^node-3 /), { timeoutMs: 60_000, everyMs: 500 });
     expect(await page.locator("[role=grid] th.suspect").allInnerTexts()).toEqual(["node-3", "node-3"]);
     await picture("bad");
+    await page.getByRole("tab", { name: "Faults" }).click();
+    await page
+      .getByRole("link", { name: /^node-3 / })
+      .first()
+      .click({ timeout: 60_000 });
+    await page.getByRole("heading", { name: /^Incident [\da-f]{8}$/ }).waitFor();
+    await page.getByRole("tab", { name: "Nomad" }).click();
+    expect(await page.getByRole("tabpanel").innerText()).toMatch(/^node-\d is the placement leader\./);
   } finally {
     ending.abort();
     await slow;

@@ -5,11 +5,16 @@
 import { pino } from "pino";
 import { Registry } from "prom-client";
 import { HttpApi } from "../../src/api/server/http-server.js";
+import { jsonResponse } from "../../src/api/server/http-response.js";
+import type { Incident, IncidentAction } from "../../src/beacon/incidents/incident.js";
 import { withPeerMeasurements } from "../../src/beacon/quality/peer-measurements.js";
 import type { LinkFault, SignedLinkReport } from "../../src/beacon/records/record.js";
+import type { Silence } from "../../src/beacon/silence.js";
 import type { NodeView, DependencyOutage } from "../../src/beacon/trust/node-view.js";
+import { isSelected } from "../../src/features/incidents/listing.js";
 import { workloadApi } from "../../src/features/placement/api/calls.js";
 import { pageRoutes } from "../../src/features/placement/api/page-routes.js";
+import type { NomadStatus } from "../../src/features/placement/eligibility/nomad-status-fields.js";
 import { LinkHistory, HISTORY_STEP_MS, STEPS_PER_DAY } from "../../src/sidecar/probe/links/link-history.js";
 import { PageStateCache } from "../../src/sidecar/view/live-state.js";
 import { fullView } from "./node-views.js";
@@ -31,8 +36,15 @@ export interface ShownCluster {
   silent?: readonly DependencyOutage[];
   /** Each link's measurement window contains this many probes. */
   sent?: number;
+  /** Returns which share of the loss between two hosts is on the way from `a` to `b`. By default that is unknown. */
+  forwardShareOf?: (a: number, b: number) => number;
+  silences?: readonly Silence[];
+  incidents?: readonly Incident[];
+  /** The page gets this from /page/nomad. */
+  nomad?: NomadStatus & { actions: readonly IncidentAction[] };
 }
 
+const IDLE_NOMAD = { leader: "node-1", mode: null, ineligible: [], declined: [], actions: [] };
 const PEERS = 8;
 const DAY_MS = HISTORY_STEP_MS * STEPS_PER_DAY;
 
@@ -61,6 +73,7 @@ export function viewsOf(cluster: ShownCluster): NodeView[] {
       key: host,
       view: {
         alive: !down,
+        ...(cluster.silences && { silences: cluster.silences }),
         ...(down
           ? { fault: { what: "node-down", sinceMs: NOW_MS - 120_000 - (cluster.isPartition ? 0 : host * 10_000) } }
           : {}),
@@ -89,7 +102,7 @@ function peersIn(hosts: number): number[][] {
 }
 
 function linkReportOf(
-  { nameOf, faultOf, zoneOf, sent = 300 }: ShownCluster,
+  { nameOf, faultOf, zoneOf, forwardShareOf, sent = 300 }: ShownCluster,
   host: number,
   peer: number,
   peerKey: string,
@@ -106,7 +119,9 @@ function linkReportOf(
   const usualUs = 300 + ((host * peer * 37) % 200) + apart * 2_000;
   const rttUs = isLasting && fault.what === "slow" ? (fault.rttUs ?? usualUs) : usualUs;
   const received = isSilent ? 0 : Math.round(sent * (1 - (isLasting ? (fault.lossRatio ?? 0) : 0)));
+  const forwardLost = forwardShareOf && Math.round((sent - received) * forwardShareOf(host, peer));
   return {
+    ...(forwardLost !== undefined && { direction: { forwardLost, backwardLost: sent - received - forwardLost } }),
     peerKey,
     peer: (nameOf ?? defaultName)(peer),
     startMs: NOW_MS - 301_000,
@@ -153,6 +168,10 @@ export async function servePage(first: ShownCluster, speed = 1) {
     // The clock advances 1 ms per state, so that each state differs but no record expires.
     clock: { nowMs: () => NOW_MS + states, monoMs: () => performance.now() * speed },
   });
+  const listing = (query: URLSearchParams) => {
+    const wanted = { sinceMs: Number(query.get("since") ?? NOW_MS - DAY_MS), id: query.get("id") ?? undefined };
+    return { incidents: shown.incidents?.filter((one) => isSelected(one, wanted)) ?? [], isStored: !!shown.incidents };
+  };
   const api = new HttpApi({
     bind: { host: "127.0.0.1", port: 0 },
     insecureBind: false,
@@ -160,6 +179,12 @@ export async function servePage(first: ShownCluster, speed = 1) {
     calls: [
       workloadApi(someWorkloads()),
       { routes: pageRoutes({ services: async () => new Map(), stored: { decision: async () => undefined } }) },
+      {
+        routes: {
+          "/incidents": { methods: ["GET"], read: (_, { query }) => jsonResponse(200, listing(query)) },
+          "/page/nomad": { methods: ["GET"], read: () => jsonResponse(200, shown.nomad ?? IDLE_NOMAD) },
+        },
+      },
     ],
     logger: pino({ level: "silent" }),
     registry: new Registry(),
@@ -183,6 +208,7 @@ export async function servePage(first: ShownCluster, speed = 1) {
   return {
     url: `http://127.0.0.1:${String(port)}/`,
     live,
+    history,
     show: (next: ShownCluster): void => {
       [shown, views] = [next, viewsOf(next)];
     },

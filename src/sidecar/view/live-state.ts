@@ -42,6 +42,8 @@ export interface PageNode {
    * end date.
    */
   hasUndatedKey?: true;
+  /** The field is set while the node's sidecar stalls so much that it publishes no latency or loss. */
+  isTooBusy?: true;
   /** If this is false, the other fields hold the node's last known values. */
   isCurrent: boolean;
   publicKey?: string;
@@ -184,6 +186,7 @@ function toPageNode(view: NodeView, evidence: readonly Evidence[]): PageNode {
     alive,
     fault,
     hasUndatedKey: view.knownUntilMs === INVALID_ACKNOWLEDGEMENT_DATE || undefined,
+    isTooBusy: (isCurrent(view) && state?.isTooBusy) || undefined,
     zone: state?.zone,
     isCurrent: isCurrent(view),
     publicKey: beacon?.key.hex,

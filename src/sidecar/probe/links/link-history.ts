@@ -184,19 +184,24 @@ export function stepStatsOf({ fiveMinutes = {} }: LinkView): LinkStepStats {
   return omitUndefined({
     p50Us: rtt?.p50Us,
     p95Us: rtt?.p95Us,
-    toLossRatio: aToBLossRatio ?? lossRatio,
-    fromLossRatio: bToALossRatio ?? lossRatio,
+    toLossRatio: aToBLossRatio ?? evenShareOf(lossRatio),
+    fromLossRatio: bToALossRatio ?? evenShareOf(lossRatio),
   });
 }
 
 function stepStatsOfReport({ rtt, sent, received, direction }: SignedLinkReport): LinkStepStats {
-  const lost = sent - received;
+  const even = evenShareOf((sent - received) / sent);
   return omitUndefined({
     p50Us: rtt?.p50Us,
     p95Us: rtt?.p95Us,
-    toLossRatio: (direction?.forwardLost ?? lost) / sent,
-    fromLossRatio: (direction?.backwardLost ?? lost) / sent,
+    toLossRatio: direction === undefined ? even : direction.forwardLost / sent,
+    fromLossRatio: direction === undefined ? even : direction.backwardLost / Math.max(1, sent - direction.forwardLost),
   });
+}
+
+/** A loss of unknown direction is stored as two equal one-way losses, so that they still make up its round trip. */
+function evenShareOf(roundTripLossRatio: number): number {
+  return 1 - Math.sqrt(1 - roundTripLossRatio);
 }
 
 function stepNumberOf(atMs: number): number {

@@ -176,14 +176,14 @@ describe("readHistory", () => {
 });
 
 describe("stepStatsOf", () => {
-  test("counts a loss of unknown direction for both directions", () => {
+  test("splits a round-trip loss of unknown direction evenly", () => {
     const [a, b] = [
       { name: "a", publicKey: "" },
       { name: "b", publicKey: "" },
     ];
-    expect(stepStatsOf({ a, b, state: "agreed", fiveMinutes: { lossRatio: 0.2 } })).toEqual({
-      toLossRatio: 0.2,
-      fromLossRatio: 0.2,
+    expect(stepStatsOf({ a, b, state: "agreed", fiveMinutes: { lossRatio: 0.75 } })).toEqual({
+      toLossRatio: 0.5,
+      fromLossRatio: 0.5,
     });
   });
 });

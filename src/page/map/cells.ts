@@ -1,11 +1,10 @@
 /** Computes the cells of the link matrix. Each cell summarizes the links from its row's hosts to its column's hosts. */
-import { coordinateDistanceUs } from "../beacon/quality/coordinate.js";
-import { MIN_PROBES_TO_JUDGE_LINK } from "../beacon/quality/peer-measurements.js";
-import { isLossy } from "../beacon/diagnosis/link-issue.js";
-import type { FaultLevel } from "../beacon/diagnosis/kinds.js";
-import type { LinkIssue } from "../beacon/diagnosis/link-issue.js";
-import type { MatrixBand } from "../cli/views/nodes/matrix-bands.js";
-import type { PageLink, PageState } from "../sidecar/view/live-state.js";
+import { coordinateDistanceUs } from "../../beacon/quality/coordinate.js";
+import { MIN_PROBES_TO_JUDGE_LINK } from "../../beacon/quality/peer-measurements.js";
+import type { FaultLevel } from "../../beacon/diagnosis/kinds.js";
+import type { LinkIssue } from "../../beacon/diagnosis/link-issue.js";
+import type { MatrixBand } from "../../cli/views/nodes/matrix-bands.js";
+import type { PageLink, PageState } from "../../sidecar/view/live-state.js";
 import {
   faultAffectsLink,
   recentlyEndedFaults,
@@ -15,20 +14,24 @@ import {
   nodeByIndex,
   issueBetween,
   isSilentHost,
-} from "./state.js";
-import { milliseconds, compactValueText, sinceText, troubleText, linkValue, valueText } from "./words.js";
+  silencedIssueBetween,
+  cluster,
+} from "../state.js";
+import { isOneWay, milliseconds, compactValueText, sinceText, troubleText, linkValue, valueText } from "../words.js";
 
 export interface Cell {
   /**
    * This is the cell's CSS class. `wait` means too few probes so far, and `was` means bad until a moment ago. `tint`
    * marks a fault-free cell in the row or column of a suspected host, such as the return path of a lossy link.
    */
-  look: "self" | "none" | "wait" | "good-1" | "good-2" | "good-3" | FaultLevel | "tint" | "was";
+  look: "self" | "none" | "wait" | "good-1" | "good-2" | "good-3" | FaultLevel | "silenced" | "tint" | "was";
   /** The field is true if a link's values date from before the current Consul outage. */
   isOld: boolean;
   text: string;
   /** This sentence describes the cell below the matrix and for screen readers. */
   description: string;
+  /** The field is true if the cell has a figure for the way from its row to its column, and not for a round trip. */
+  isOneWay?: boolean;
 }
 
 /** A good cell has one of three shades: up to the first threshold, up to the second, or above. */
@@ -44,7 +47,9 @@ interface CellLinks {
   links: number;
   values: number[];
   /** Each faulty link is listed with the value that makes it faulty. */
-  bad: { text: string; description: string; level: FaultLevel }[];
+  bad: (Pick<Cell, "text" | "description"> & { level: FaultLevel | "silenced"; isOneWay: boolean })[];
+  /** The field is true if one of the values is that of a round trip. */
+  hasRoundTrip: boolean;
   /** This many links were bad until a moment ago. */
   recentlyBad: number;
   unanswered: number;
@@ -65,6 +70,7 @@ export function computeMatrixCells(
       links: 0,
       values: [],
       bad: [],
+      hasRoundTrip: false,
       recentlyBad: 0,
       unanswered: 0,
       isOld: false,
@@ -83,16 +89,23 @@ export function computeMatrixCells(
     cell.isSettled ||= link.ends.some(({ sent }) => sent >= MIN_PROBES_TO_JUDGE_LINK);
     cell.isOld ||= link.ends.every(({ ageMs = Infinity }) => atMs - ageMs < outageSinceMs);
     if (link.isUnanswered) cell.unanswered += 1;
-    const bad = issueBetween(a, b);
-    const lossRatio = linkValue(link, "loss", isBack) ?? 0;
-    // A link can lose packets in one direction only, so the cell of the other direction is not marked as bad.
-    if (bad !== undefined && (bad.kind !== "loss" || bad.level !== "bad" || bad.from.name === a || isLossy(lossRatio)))
+    const issue = issueBetween(a, b);
+    const faulty = issue ?? silencedIssueBetween(a, b);
+    // If a link loses packets in one direction only, the cell of the other direction is not marked.
+    if (faulty !== undefined && (faulty.oneWayLossRatio === undefined || faulty.from.name === a)) {
+      const shown = withLossOfCell(faulty, link, isBack);
+      const since = shown.sinceMs === undefined ? "" : ` ${sinceText(shown.sinceMs, atMs)}`;
       cell.bad.push({
-        level: bad.level,
-        text: faultCellText(bad, bad.from.name === a || bad.level !== "bad" ? bad.lossRatio : lossRatio),
-        description: `${troubleText(bad)}${bad.sinceMs === undefined ? "" : ` ${sinceText(bad.sinceMs, atMs)}`}`,
+        level: issue?.level ?? "silenced",
+        text: faultCellText(shown),
+        description: `${troubleText(shown)}${since}${issue === undefined ? ", silenced" : ""}`,
+        isOneWay: shown.oneWayLossRatio !== undefined,
       });
-    else if (value !== undefined && !link.isUnanswered) cell.values.push(value);
+    } else if (value !== undefined && !link.isUnanswered) {
+      const isWayBack = faulty !== undefined && measure === "loss";
+      cell.values.push(isWayBack ? ((isBack ? link.bToALossRatio : link.aToBLossRatio) ?? 0) : value);
+      cell.hasRoundTrip ||= !isWayBack && !isOneWay(link, measure);
+    }
     if (recentlyEndedFaults.value.some((fault) => faultAffectsLink(fault, a, b))) cell.recentlyBad += 1;
   };
   for (const link of state.links) {
@@ -104,9 +117,17 @@ export function computeMatrixCells(
   );
 }
 
+/** Gives a loss in both directions the figure of the cell's own direction, if enough probes show it. */
+function withLossOfCell(issue: LinkIssue, link: PageLink, isBack: boolean): LinkIssue {
+  const isPresent = issue.kind === "loss" && issue.lossRatio === link.lossRatio;
+  if (!isPresent || issue.oneWayLossRatio !== undefined || !isOneWay(link, "loss")) return issue;
+  return { ...issue, oneWayLossRatio: linkValue(link, "loss", isBack) ?? 0 };
+}
+
 /** Returns the value that makes a link bad, or a symbol for the kind of fault. */
-function faultCellText({ kind, rttUs = 0, packetBytes }: LinkIssue, lossRatio: number): string {
-  if (kind === "loss") return compactValueText(lossRatio, "loss");
+function faultCellText({ kind, rttUs = 0, packetBytes, lossRatio, oneWayLossRatio }: LinkIssue): string {
+  if (kind === "loss")
+    return `${oneWayLossRatio === undefined ? "↔" : ""}${compactValueText(oneWayLossRatio ?? lossRatio, "loss")}`;
   if (kind === "slow" || kind === "late-tail") return compactValueText(rttUs / 1_000, "latency");
   if (kind === "large-packets") return `≤${packetBytes}`;
   return kind === "tcp" ? "TCP" : kind === "no-answer" || kind === "probe-port" ? "×" : "!";
@@ -115,7 +136,7 @@ function faultCellText({ kind, rttUs = 0, packetBytes }: LinkIssue, lossRatio: n
 function computeCell(
   row: MatrixBand,
   column: MatrixBand,
-  { links, values, bad, recentlyBad, unanswered, isOld, isSettled }: CellLinks,
+  { links, values, bad, hasRoundTrip, recentlyBad, unanswered, isOld, isSettled }: CellLinks,
   measure: LinkMetric,
 ): Cell {
   const isCross = row.isSuspect || column.isSuspect;
@@ -127,12 +148,13 @@ function computeCell(
     members.every((index) => unresponsiveHosts.value.has(nodeNameByIndex(index))),
   );
   if (lost !== undefined) return { look: "bad", isOld: false, text: "×", description: unresponsiveText(lost) };
-  // An operator has acknowledged that the host is down, so the cell has no colour.
+  if ([row, column].some(({ members }) => members.every(isSilencedOutage)))
+    return { look: "silenced", isOld: false, text: "×", description: "no answer, silenced" };
   if (unanswered > 0 && unanswered === links)
     return { look: "none", isOld: false, text: "×", description: "no answer" };
   values.sort((a, b) => a - b);
   const median = values[Math.floor((values.length - 1) / 2)];
-  const worst = bad.find(({ level }) => level === "bad") ?? bad[0];
+  const worst = bad.find(({ level }) => level === "bad") ?? bad.find(({ level }) => level === "degraded") ?? bad[0];
   const isOne = links === 1 && !row.isGroup && !column.isGroup;
   const description =
     links === 0
@@ -144,14 +166,20 @@ function computeCell(
             ...(worst === undefined ? [] : [worst.description]),
             ...(median === undefined ? [] : [`median ${valueText(median, measure)}`]),
           ].join(", ");
-  if (worst !== undefined) return { look: worst.level, isOld, text: worst.text, description };
-  const text = median === undefined ? "" : compactValueText(median, measure);
-  if (isCross) return { look: "tint", isOld: isOld && links > 0, text, description };
-  if (recentlyBad > 0) return { look: "was", isOld, text, description: `${description}, was bad a moment ago` };
-  if (median === undefined) return { look: "none", isOld: false, text, description };
-  if (!isSettled) return { look: "wait", isOld, text, description: `${description}, still measuring` };
+  if (worst !== undefined) return { look: worst.level, isOld, text: worst.text, description, isOneWay: worst.isOneWay };
+  const arrow = measure === "loss" && hasRoundTrip ? "↔" : "";
+  const text = median === undefined ? "" : `${arrow}${compactValueText(median, measure)}`;
+  const cell = { isOld, text, description, isOneWay: median !== undefined && !hasRoundTrip };
+  if (isCross) return { ...cell, look: "tint", isOld: isOld && links > 0 };
+  if (recentlyBad > 0) return { ...cell, look: "was", description: `${description}, was bad a moment ago` };
+  if (median === undefined) return { ...cell, look: "none", isOld: false };
+  if (!isSettled) return { ...cell, look: "wait", description: `${description}, still measuring` };
   const [first, second] = SHADE_THRESHOLDS[measure];
-  return { look: median <= first ? "good-1" : median <= second ? "good-2" : "good-3", isOld, text, description };
+  return { ...cell, look: median <= first ? "good-1" : median <= second ? "good-2" : "good-3" };
+}
+
+function isSilencedOutage(index: number): boolean {
+  return cluster.value?.verdict.silenced.some(({ lost }) => lost?.node === nodeNameByIndex(index)) === true;
 }
 
 function unresponsiveText({ label, members: [index = -1] }: MatrixBand): string {

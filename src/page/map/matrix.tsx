@@ -5,7 +5,7 @@
  */
 import { computed, signal } from "@preact/signals";
 import { useLayoutEffect, useRef } from "preact/hooks";
-import { type MatrixBand, buildMatrixBands } from "../cli/views/nodes/matrix-bands.js";
+import { type MatrixBand, buildMatrixBands } from "../../cli/views/nodes/matrix-bands.js";
 import { type Cell, computeMatrixCells, SHADE_THRESHOLDS } from "./cells.js";
 import {
   openDetails,
@@ -17,8 +17,8 @@ import {
   LINK_METRICS,
   nodeNameByIndex,
   commonNamePrefix,
-} from "./state.js";
-import { megabits } from "./words.js";
+} from "../state.js";
+import { megabits } from "../words.js";
 
 /** This stack has one entry for each group cell that the user has opened: the host names of its row and its column. */
 const drillDownStack = signal<readonly (readonly [rows: readonly string[], columns: readonly string[]])[]>([]);
@@ -161,7 +161,10 @@ export function Matrix() {
       </div>
       <div class="frame" onMouseLeave={() => (pointedCell.value = undefined)}>
         <table ref={table} role="grid" class={isStale.value ? "old" : ""} onKeyDown={onKeyDown}>
-          <caption>{UNITS[selectedMetric.value]}, the row sends to the column</caption>
+          <caption>
+            {UNITS[selectedMetric.value]}. Loss and bandwidth are from the row to the column, unless ↔ marks a round
+            trip.
+          </caption>
           <colgroup>
             <col style={{ width: `${sizes.nameRem}rem` }} />
             {columns.map(({ key, share }) => (
@@ -199,7 +202,7 @@ export function Matrix() {
                   return (
                     <td
                       key={key}
-                      class={`${look}${isCellOld ? " old" : ""}${textClass(text, look === "bad", spaceRem)}`}
+                      class={`${look}${isCellOld ? " old" : ""}${textClass(text, look === "bad" || look === "degraded", spaceRem)}`}
                       {...cellProps(row, column)}
                     >
                       {text}
@@ -300,6 +303,7 @@ function Legend() {
   for (const { look, isOld: isCellOld, text } of (grid.value?.cells ?? []).flat()) {
     looks.add(isCellOld ? "old" : look);
     if (text === "×") looks.add("×");
+    if (text.startsWith("↔")) looks.add("↔");
   }
   const [first, second] = SHADE_THRESHOLDS[selectedMetric.value];
   const upTo = {
@@ -310,7 +314,8 @@ function Legend() {
   };
   return (
     <p class="legend">
-      <span>Row sends to column</span>
+      <span>{selectedMetric.value === "bandwidth" ? "Row → column" : "Loss: row → column"}</span>
+      {looks.has("↔") && <span>↔ round trip</span>}
       <span>
         <i class="one" /> one cell: a link
       </span>
@@ -326,6 +331,11 @@ function Legend() {
       {looks.has("tint") && (
         <span>
           <i class="tint" /> no fault seen
+        </span>
+      )}
+      {looks.has("silenced") && (
+        <span>
+          <i class="silenced" /> silenced
         </span>
       )}
       {looks.has("was") && (
@@ -347,12 +357,13 @@ function CellDescription() {
   const { rows = [], columns = [], cells = [] } = grid.value ?? {};
   const at = pointedCell.value;
   const [row, column] = at === undefined ? [] : [rows[at[0]], columns[at[1]]];
+  const cell = at && cells[at[0]]?.[at[1]];
   const description =
     at === undefined || row === undefined
       ? ""
       : column === undefined
         ? bandHostNames(row).join(", ")
-        : `${row.label} → ${column.label}: ${cells[at[0]]?.[at[1]]?.description ?? ""}`;
+        : `${row.label} ${cell?.isOneWay ? "→" : "↔"} ${column.label}: ${cell?.description ?? ""}`;
   return (
     <p class="pointed">
       <span id="cell">{description}</span>

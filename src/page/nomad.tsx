@@ -1,0 +1,65 @@
+/** Shows what the placement leader does in Nomad: which nodes it holds ineligible, what it declines, and its actions. */
+import { signal } from "@preact/signals";
+import type { IncidentAction } from "../beacon/incidents/incident.js";
+import { actionText, nomadStatusLines } from "../cli/views/work/nomad-status.js";
+import type { NomadStatus } from "../features/placement/eligibility/nomad-status-fields.js";
+import { cluster, poll } from "./state.js";
+import { clockText } from "./words.js";
+
+/** The newest action comes first. */
+type NomadReport = NomadStatus & { actions: readonly IncidentAction[] };
+
+const POLL_INTERVAL_MS = 10_000;
+/** The report is undefined if this sidecar runs without --enable-placement. */
+export const nomad = signal<NomadReport | undefined>(undefined);
+
+export function followNomad(): void {
+  poll("/page/nomad", POLL_INTERVAL_MS, nomad, undefined);
+}
+
+export function Nomad() {
+  const { atMs = 0 } = cluster.value ?? {};
+  if (nomad.value === undefined) return null;
+  const { leader, actions } = nomad.value;
+  const lines = nomadStatusLines(nomad.value, atMs);
+  const idle = `${leader === null ? "No placement leader is known" : `${leader} is the placement leader`}. Without --nomad-eligibility, no bad node is made ineligible.`;
+  return (
+    <>
+      <ul class="works">
+        {(lines.length > 0 ? lines : [idle]).map((line) => (
+          <li key={line}>{line}</li>
+        ))}
+      </ul>
+      {actions.length > 0 && <h3>Actions, newest first</h3>}
+      <ActionList actions={actions} />
+    </>
+  );
+}
+
+export function ActionList({ actions }: { actions: readonly IncidentAction[] }) {
+  const { atMs: nowMs = 0 } = cluster.value ?? {};
+  return (
+    <ul class="actions">
+      {actions.map((action) => (
+        <li key={`${action.atMs} ${action.node} ${action.what} ${action.reason}`}>
+          {clockText(action.atMs, nowMs)} UTC, {action.node}: {actionText(action)}.{" "}
+          <span class="quiet">{action.reason}</span>
+        </li>
+      ))}
+    </ul>
+  );
+}
+
+/** Says in a word and in sentences what the leader does with this node. Returns undefined if it does nothing. */
+export function nomadStateOf(name: string): { word: string; lines: string[] } | undefined {
+  if (nomad.value === undefined) return undefined;
+  const ineligible = nomad.value.ineligible.filter(({ node }) => node === name);
+  const declined = nomad.value.declined.filter(({ node }) => node === name);
+  const [held] = ineligible;
+  if (held === undefined && declined.length === 0) return undefined;
+  return {
+    word: held === undefined ? "stays eligible" : held.isDryRun ? "would be ineligible" : "ineligible",
+    // The first line names the leader.
+    lines: nomadStatusLines({ ...nomad.value, ineligible, declined }, cluster.value?.atMs ?? 0).slice(1),
+  };
+}
