@@ -26,7 +26,14 @@ export class LinkIncidents {
     const ended = faults
       .flatMap(({ untilMs, ...fault }) => (untilMs === undefined ? [] : { untilMs, ...fault }))
       .sort((a, b) => a.sinceMs - b.sinceMs);
-    const observation = { present, previous: this.#previous, ended, actions: [], isMeasured: () => true };
+    const observation = {
+      present,
+      previous: this.#previous,
+      ended,
+      actions: [],
+      isMeasured: () => true,
+      isBeingLocated: () => false,
+    };
     this.all = trackIncidents(this.all, observation, nowMs);
     this.#previous = present;
   }

@@ -166,7 +166,7 @@ function notesOn({ problem, invalidKeys, isStored }: ReadIncidents, spanMs: numb
     isStored && isBeyond(KEEP_MS) && "Incidents are kept for 30 days.",
     !isStored &&
       isBeyond(DAY_MS) &&
-      "Faults are kept for 24 hours, because no sidecar records incidents. Older ones are in the sidecars' logs.",
+      "Faults are kept for 24 hours, because no sidecar records incidents, or this one is older than 0.4.",
   ].flatMap((note) => (note === false ? [] : printable(note)));
 }
 

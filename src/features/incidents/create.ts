@@ -1,16 +1,13 @@
 /** Builds the incidents feature: the election of the writer, the writer's rounds, and the calls that list incidents. */
 import { ConsulError } from "../../agents/consul/api.js";
-import { clusterHealthOf } from "../../beacon/diagnosis/verdict.js";
-import { endedFaultsOf, presentFaultsOf } from "../../beacon/incidents/observed.js";
-import { isTrusted } from "../../beacon/trust/node-view.js";
 import type { Core, Feature } from "../../feature.js";
 import { onTick } from "../../runtime/loops.js";
-import { actionsOf, type LedgerAction, readLedger } from "../placement/eligibility/ledger.js";
 import { incidentCalls } from "./calls.js";
 import { Lease } from "./lease.js";
 import { createIncidentMetrics } from "./metrics.js";
 import { createNotifier } from "./notify/create.js";
 import type { Webhook } from "./notify/settings.js";
+import { clusterObserver } from "./observer.js";
 import type { IncidentSettings } from "./settings.js";
 import { IncidentStore } from "./store/incident-store.js";
 import { Writer, type WriterDeps } from "./writer.js";
@@ -80,38 +77,5 @@ export function createIncidents(core: Core, settings: IncidentSettings & { webho
       incidents: onTick(clock, intervalMs, round, { onResult: logResult("consul incidents") }),
       notifications: (signal) => notifier?.run(signal),
     },
-  };
-}
-
-/** The ledger of --nomad-eligibility is read at this interval, and only after a node has had a bad fault that day. */
-const LEDGER_INTERVAL_MS = 15_000;
-
-function clusterObserver({ view, watch, self, runtime: { clock }, agents }: Core): WriterDeps["observe"] {
-  let actions: readonly LedgerAction[] = [];
-  let ledgerAtMs = Number.NEGATIVE_INFINITY;
-  return async (signal) => {
-    watch.demand.keepAlive();
-    // Until the first read of the catalog has ended, list() has only this node's peers, and peek() has nothing.
-    const nodes = (await view.peek()) ?? (await view.list().then(() => view.peek()));
-    if (nodes === undefined) return undefined;
-    const nowMs = clock.nowMs();
-    const verdict = clusterHealthOf({ nodes, silent: view.outages(), nowMs, links: view.cache.links(nodes, nowMs) });
-    if (verdict.silent.some(({ source }) => source !== "this-host")) return undefined;
-    const [present, ended] = [presentFaultsOf(verdict), endedFaultsOf(verdict)];
-    const isAnyNodeBad = [...present, ...ended].some(
-      ({ finding }) => finding.scope === "host" && finding.level === "bad",
-    );
-    if (isAnyNodeBad && clock.monoMs() - ledgerAtMs >= LEDGER_INTERVAL_MS) {
-      ledgerAtMs = clock.monoMs();
-      // The placement leader reports a broken ledger. It must not keep an incident from being stored.
-      const read = await readLedger(agents.consul, self.nodeRef?.datacenter ?? "", { signal }).catch(() => undefined);
-      if (read !== undefined) actions = actionsOf(read.ledger);
-    }
-    const measured = new Set(
-      nodes
-        .filter(({ trust, alive, fault }) => isTrusted(trust) && alive !== false && fault?.isMaintenance !== true)
-        .map(({ name }) => name),
-    );
-    return { present, ended, actions, isMeasured: (node) => measured.has(node) };
   };
 }

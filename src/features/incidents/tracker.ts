@@ -28,6 +28,8 @@ export interface Observation {
   ended: readonly EndedFault[];
   /** Returns whether the node's links are still diagnosed. If they are not, the end of its fault is no recovery. */
   isMeasured: (node: string) => boolean;
+  /** Returns true for the new fault of a link while other links suggest that the diagnosis will soon name a node. */
+  isBeingLocated: (fault: Fault) => boolean;
   actions: readonly IncidentAction[];
 }
 
@@ -102,7 +104,8 @@ class Round {
 
   open(fault: Fault): void {
     const sinceMs = Math.min(fault.finding.sinceMs ?? this.nowMs, this.nowMs);
-    if (this.#isSteady(fault) && this.#hasRoomFor(fault)) this.#put(this.#create(fault, sinceMs), true);
+    if (!this.#isSteady(fault) || !this.#hasRoomFor(fault) || this.#awaitsNodeFinding(fault)) return;
+    this.#put(this.#create(fault, sinceMs), true);
   }
 
   /** Ends the incidents that no fault has continued, unless a wider fault hides theirs. */
@@ -189,6 +192,22 @@ class Round {
 
   #isSteady(fault: Fault): boolean {
     return this.observation.previous.some((before) => relationOf(fault, before) !== undefined);
+  }
+
+  /** The links of a bad node are reported one by one. Only the first opens an incident, which the node takes over. */
+  #awaitsNodeFinding(fault: Fault): boolean {
+    const { scope, nodes, level } = fault.finding;
+    if (scope !== "link") return false;
+    const isFirstLink = (one: Incident): boolean =>
+      isOngoing(one) &&
+      one.finding.scope === "link" &&
+      one.silence === undefined &&
+      (one.level === "bad" || level !== "bad") &&
+      this.nowMs - one.sinceMs < LOCATING_MS &&
+      nodes.some(
+        (node) => relationOf(one, { finding: { ...fault.finding, scope: "host", nodes: [node] } }) === "narrower",
+      );
+    return this.observation.isBeingLocated(fault) || [...this.#open.values()].some(isFirstLink);
   }
 
   #isFree({ id, partOf }: Incident): boolean {

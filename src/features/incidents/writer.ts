@@ -104,7 +104,8 @@ export class Writer {
   }
 
   #log(incident: Incident, before: Incident | undefined): void {
-    const { id, level, untilMs } = incident;
+    const { id, level, untilMs, partOf } = incident;
+    if (partOf !== undefined) return;
     if (before !== undefined && (before.untilMs === undefined) === (untilMs === undefined)) return;
     const message = untilMs === undefined ? "an incident has begun" : "an incident has ended";
     this.deps.logger.info({ incident: id, faultLevel: level, text: incidentText(incident) }, message);

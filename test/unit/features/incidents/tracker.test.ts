@@ -8,7 +8,12 @@ import { at, down, ended, fault } from "./some-faults.js";
 /** Runs the tracker every five seconds. */
 class Night {
   incidents: Incident[] = [];
-  rest: Omit<Observation, "present" | "previous"> = { ended: [], actions: [], isMeasured: () => true };
+  rest: Omit<Observation, "present" | "previous"> = {
+    ended: [],
+    actions: [],
+    isMeasured: () => true,
+    isBeingLocated: () => false,
+  };
   #previous: readonly Fault[] = [];
 
   constructor(public seconds = 0) {}
@@ -71,13 +76,30 @@ describe("trackIncidents", () => {
   test("is one incident while the diagnosis moves a fault from links to their node and back", () => {
     const night = new Night().pass(15, fault(["a", "b"], 0), fault(["c", "a"], 0));
     const ids = night.incidents.map(({ id }) => id);
+    expect(ids).toHaveLength(1);
     night.pass(300, fault(["a"], 0)).pass(30, fault(["a", "d"], 0));
     expect(night.texts).toEqual(["a loses packets."]);
     expect(night.pass(10).texts).toEqual(["a lost packets for 5 min."]);
     expect(night.incidents.map(({ id }) => id).sort()).toEqual(ids.sort());
-    expect(night.incidents.map(({ untilMs }) => untilMs)).toEqual([at(320), at(320)]);
+    expect(night.incidents.map(({ untilMs }) => untilMs)).toEqual([at(320)]);
     night.pass(15, fault(["a", "b"], night.seconds)).pass(60, fault(["a"], 355));
-    expect(night.incidents).toHaveLength(2);
+    expect(night.incidents).toMatchObject([{ id: ids[0], occurrences: 2 }]);
+  });
+
+  test("a link waits while its node is suspected, and a second link of that node for two minutes", () => {
+    const links = [fault(["a", "b"], 0), fault(["c", "a"], 0), fault(["d", "e"], 0)];
+    const night = new Night();
+    night.rest.isBeingLocated = () => true;
+    expect(night.pass(15, ...links).incidents).toHaveLength(0);
+    night.rest.isBeingLocated = () => false;
+    expect(night.pass(100, ...links).incidents).toHaveLength(2);
+    expect(night.pass(10, ...links).incidents).toHaveLength(3);
+  });
+
+  test("incidents that turn out to be parts of a wider one end with it", () => {
+    const night = new Night().pass(20, fault(["a"], 0), fault(["b"], 0)).pass(600, fault([], 0, { scope: "cluster" }));
+    expect(night.texts).toEqual(["The whole network loses packets."]);
+    expect(night.pass(10).incidents.map(({ untilMs }) => untilMs)).toEqual([at(630), at(630)]);
   });
 
   test("keeps an older fault of a link apart from that of its node", () => {

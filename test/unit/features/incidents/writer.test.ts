@@ -65,7 +65,7 @@ class Cluster {
     });
     const observe = async () => (
       (state.looks += 1),
-      { present: this.present, ended: [], actions: [], isMeasured: () => true }
+      { present: this.present, ended: [], actions: [], isMeasured: () => true, isBeingLocated: () => false }
     );
     const writer = new Writer({ lease, store: new IncidentStore(consul), observe, notifier: undefined, ...common });
     void lease.run(stop.signal);
