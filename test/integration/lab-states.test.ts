@@ -216,3 +216,12 @@ test("cluster faults: still lists both ended faults after the nodes' deaths, a r
   });
   expect(listed.map(stableFields)).toEqual(repairedFaults.map(stableFields));
 });
+
+test("cluster faults: a restarted node and --consul list the same incidents, and --id shows one", async () => {
+  const read = async (host: Host, ...flags: string[]) =>
+    (await host.json<{ faults: ListedFault[] }>("cluster", "faults", ...flags)).faults;
+  const [loss] = repairedFaults;
+  expect(loss?.id).toMatch(/^[0-9a-f]{8}$/);
+  expect(await read(hosts[3], "--since", "30d")).toEqual(expect.arrayContaining(repairedFaults));
+  expect(await read(hosts[1], "--consul", "--id", loss?.id ?? "")).toEqual([loss]);
+}, 60_000);

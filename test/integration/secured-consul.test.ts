@@ -78,6 +78,13 @@ describe("secured Consul with the shipped ACL policy", () => {
     }, WITHIN);
   });
 
+  test("exactly one sidecar writes the incidents", async () => {
+    await eventually(async () => {
+      const writers = cluster.nodes.map((node) => metric(sidecarOf(node), "hypercore_ibrl_incident_writer"));
+      expect((await Promise.all(writers)).sort()).toEqual([0, 0, 0, 0, 1]);
+    }, WITHIN);
+  });
+
   test("cluster metrics verifies all nodes, through a sidecar and with the reader's token and certificates", async () => {
     for (const source of [[], ["--consul"]]) {
       const result = await cli(cluster.environment(), ...source);
