@@ -131,9 +131,9 @@ scenario(
     note("node-3 loses 15 %");
     await within(3, async () => {
       const { verdict } = await lab.json<Faults>(4, "cluster", "faults");
-      expect(verdict.findings).toMatchObject([{ kind: "loss", level: "bad" }]);
+      expect(verdict.findings).toMatchObject([{ kind: "loss", level: "bad", nodes: ["node-3"] }]);
     });
-    note("the status line has the fault");
+    note("the status line names the node");
     const shownAtMs = Date.now();
     const firing = await message(lab, "firing", about("loss", 3));
     expect(firing.atMs - shownAtMs).toBeLessThan(30_000);

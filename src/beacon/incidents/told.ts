@@ -13,6 +13,8 @@ export interface Told {
   sent: number;
   /** These messages follow, the oldest first. */
   due: readonly MessageStatus[];
+  /** The last `firing` is about a single link. */
+  isAboutLink?: true;
   /** The incident has returned after a `resolved`. */
   hasReturned?: true;
   /** The incident has been silenced since the last `firing`. */
@@ -26,7 +28,7 @@ interface IncidentState {
   told?: Told | undefined;
   /** This is the present level. The finding has the worst one. */
   level: string;
-  finding: { level: string };
+  finding: { level: string; scope: string };
   silence?: { mode: string };
   partOf?: string;
   sinceMs: number;
@@ -56,7 +58,13 @@ export function withDueMessage(incident: IncidentState, nowMs: number): Told | u
   }
   if (isSilenced) return told?.status === "firing" && !told.wasSilenced ? { ...told, wasSilenced: true } : told;
   if (level !== "bad" || partOf !== undefined) return told;
-  if (told === undefined) return { status: "firing", sent: 0, due: ["firing"] };
+  const isAboutLink = finding.scope === "link";
+  if (told === undefined) return { status: "firing", sent: 0, due: ["firing"], ...(isAboutLink && { isAboutLink }) };
+  if (told.isAboutLink && !isAboutLink && told.status === "firing") {
+    // The diagnosis has traced the fault to a node. A message that is still due will say so.
+    const { isAboutLink: _, ...located } = told;
+    return told.due.length > 0 ? located : append(located, "firing");
+  }
   const { wasSilenced, ...rest } = told;
   if (told.status === "resolved") return append({ ...rest, hasReturned: true }, "firing");
   // A fault that hovers around the limit of its silence must not be told at each crossing.
@@ -72,12 +80,16 @@ export function withSentCount(told: Told, sent: number): Told {
 
 /** Reads a stored value. Returns undefined if it is absent or invalid, so an ongoing incident is then told again. */
 export function decodeTold(value: unknown): Told | undefined {
-  const { status, sent, due, hasReturned, wasSilenced, unsilencedAtMs } = (value ?? {}) as Record<string, unknown>;
+  const { status, sent, due, isAboutLink, hasReturned, wasSilenced, unsilencedAtMs } = (value ?? {}) as Record<
+    string,
+    unknown
+  >;
   if (!isStatus(status) || !isCount(sent) || !Array.isArray(due) || !due.every(isStatus)) return undefined;
   return {
     status,
     sent,
     due: due.slice(0, MAX_DUE_MESSAGES),
+    ...(isAboutLink === true && { isAboutLink }),
     ...(hasReturned === true && { hasReturned }),
     ...(wasSilenced === true && { wasSilenced }),
     ...(isCount(unsilencedAtMs) && { unsilencedAtMs }),

@@ -4,12 +4,11 @@ import { endedFaultsOf, type Fault, presentFaultsOf } from "../../beacon/inciden
 import { isTrusted } from "../../beacon/trust/node-view.js";
 import { actionsOf, type LedgerAction, readLedger } from "../placement/eligibility/ledger.js";
 import type { Core } from "../../feature.js";
+import { waitForNodeMs } from "./locating.js";
 import type { WriterDeps } from "./writer.js";
 
 /** The ledger of --nomad-eligibility is read at this interval, and only after a node has had a bad fault that day. */
 const LEDGER_INTERVAL_MS = 15_000;
-/** A link's incident waits at most this long for a finding on its node, so that its message still comes within 30 s. */
-const MAX_WAIT_FOR_NODE_MS = 17_000;
 
 export function clusterObserver({ view, watch, self, runtime: { clock }, agents }: Core): WriterDeps["observe"] {
   let actions: readonly LedgerAction[] = [];
@@ -21,7 +20,8 @@ export function clusterObserver({ view, watch, self, runtime: { clock }, agents 
     const nodes = (await view.peek()) ?? (await view.list().then(() => view.peek()));
     if (nodes === undefined) return undefined;
     const nowMs = clock.nowMs();
-    const verdict = clusterHealthOf({ nodes, silent: view.outages(), nowMs, links: view.cache.links(nodes, nowMs) });
+    const links = view.cache.links(nodes, nowMs);
+    const verdict = clusterHealthOf({ nodes, silent: view.outages(), nowMs, links });
     if (verdict.silent.some(({ source }) => source !== "this-host")) return undefined;
     const [present, ended] = [presentFaultsOf(verdict), endedFaultsOf(verdict)];
     const isAnyNodeBad = [...present, ...ended].some(
@@ -38,11 +38,11 @@ export function clusterObserver({ view, watch, self, runtime: { clock }, agents 
         .filter(({ trust, alive, fault }) => isTrusted(trust) && alive !== false && fault?.isMaintenance !== true)
         .map(({ name }) => name),
     );
-    const links = present.filter(({ finding }) => finding.scope === "link").map(linkOf);
-    firstSeenMs = new Map(links.map((link) => [link, firstSeenMs.get(link) ?? clock.monoMs()]));
+    const ofLinks = present.filter(({ finding }) => finding.scope === "link");
+    firstSeenMs = new Map(ofLinks.map(linkOf).map((link) => [link, firstSeenMs.get(link) ?? clock.monoMs()]));
+    const evidence = { links, findings: ofLinks.map(({ finding }) => finding), undecided: verdict.undecided };
     const isBeingLocated = (fault: Fault): boolean =>
-      (verdict.undecided > 0 || links.length > 1) &&
-      clock.monoMs() - (firstSeenMs.get(linkOf(fault)) ?? 0) < MAX_WAIT_FOR_NODE_MS;
+      clock.monoMs() - (firstSeenMs.get(linkOf(fault)) ?? 0) < waitForNodeMs(fault.finding, evidence);
     return { present, ended, actions, isBeingLocated, isMeasured: (node) => measured.has(node) };
   };
 }

@@ -77,8 +77,8 @@ export function consulMessage(
       ? `${node} has not reached Consul ${formatSinceUtc(sinceMs, nowMs)}.`
       : `${node} reaches Consul again.`;
   const advice = "It sends the notifications. If no other node reaches Consul either, faults are not reported.";
-  const finding = { kind: "consul-unreachable", scope: "host", level: "bad", nodes: [node], sinceMs, text };
-  const lines = [`${heading(status, from)} ${text}`, ...(status === "firing" ? [detail, advice] : [])];
+  const finding = { kind: "consul-unreachable", scope: "host", level: "bad", nodes: [node], sinceMs, text, detail };
+  const lines = [`${heading(status, from)} ${text}`, ...(status === "firing" ? [advice] : [])];
   return message({ id: `consul-${node}-${Math.floor(sinceMs / 1_000)}`, status, finding }, from, lines);
 }
 

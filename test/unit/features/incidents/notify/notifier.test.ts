@@ -118,6 +118,29 @@ describe("Notifier", () => {
     expect(told()).toEqual(["a firing", "a firing", "a resolved"]);
   });
 
+  test("names the node in a second message only if the first one has named a link", async () => {
+    const { change, received, world, pass } = cluster();
+    const link = {
+      kind: "loss",
+      scope: "link",
+      level: "bad",
+      nodes: ["x", "y"],
+      links: 1,
+    } satisfies Incident["finding"];
+    const node = { ...link, scope: "host", nodes: ["y"] } satisfies Incident["finding"];
+    for (const id of ["told", "pending"]) {
+      world.isReceiverUp = id === "told";
+      for (const finding of [link, node, node]) await change(id, { finding });
+    }
+    world.isReceiverUp = true;
+    await pass(MINUTE_MS);
+    expect(received.map(({ id, text }) => `${id}${/: .*? loses/.exec(text)?.[0]}`)).toEqual([
+      "told: x ↔ y loses",
+      "told: y loses",
+      "pending: y loses",
+    ]);
+  });
+
   test("is not stopped by a known key, and sends nothing for a part of another incident", async () => {
     const { change, told } = cluster();
     await change("a", { silence: { ...SILENCE, mode: "known" } });

@@ -1,0 +1,34 @@
+import type { Finding } from "../../../../src/beacon/diagnosis/findings.js";
+import { waitForNodeMs } from "../../../../src/features/incidents/locating.js";
+
+const finding = (kind: Finding["kind"], ends: string): Finding => ({
+  kind,
+  level: "bad",
+  scope: "link",
+  nodes: [...ends],
+  links: 1,
+});
+
+/** Four nodes have all six links. The named links lose 1 % of their probes. */
+function waitMs([first, ...others]: [Finding, ...Finding[]], ...lossy: string[]): number {
+  const links = ["ab", "ac", "ad", "bc", "bd", "cd"].map((ends) => ({
+    a: { name: ends.charAt(0), publicKey: "" },
+    b: { name: ends.charAt(1), publicKey: "" },
+    fiveMinutes: { lossRatio: lossy.includes(ends) ? 0.01 : 0 },
+  }));
+  return waitForNodeMs(first, { links, findings: [first, ...others], undecided: 0 });
+}
+
+describe("waitForNodeMs", () => {
+  test("lets a link wait long only if other links of one end show the same fault", () => {
+    expect(waitMs([finding("loss", "ab")], "ab", "bc", "bd")).toBe(90_000);
+    expect(waitMs([finding("large-packets", "ab"), finding("large-packets", "ca")])).toBe(90_000);
+  });
+
+  test("leaves time for a message within 30 s if the fault is the link's own", () => {
+    expect(waitMs([finding("loss", "ab")], "ab", "cd")).toBe(0);
+    expect(waitMs([finding("slow", "ab")], "bc", "bd")).toBe(0);
+    expect(waitMs([finding("large-packets", "ab")])).toBe(17_000);
+    expect(waitMs([finding("loss", "ab"), finding("loss", "cd")], "ab", "cd")).toBe(17_000);
+  });
+});
