@@ -47,7 +47,10 @@ export function createIncidents(core: Core, settings: IncidentSettings & { webho
     const { onResult } = consulHealth.health(dependency);
     return (error: unknown) => void ((error instanceof ConsulError && error.code === "permission") || onResult(error));
   };
-  const notifier = createNotifier(core, settings.webhook);
+  // If this write fails, the next round repeats it.
+  const notifier = createNotifier(core, settings.webhook, (ids, signal) =>
+    writer.storeSent(ids, signal).catch(() => {}),
+  );
   const lease: Lease = new Lease({
     consul,
     clock,
@@ -64,7 +67,15 @@ export function createIncidents(core: Core, settings: IncidentSettings & { webho
     if (observation !== undefined) observedAtMs = clock.monoMs();
     return observation;
   };
-  const writer = new Writer({ lease, store: new IncidentStore(consul), clock, logger, signing, observe, notifier });
+  const writer: Writer = new Writer({
+    lease,
+    store: new IncidentStore(consul),
+    clock,
+    logger,
+    signing,
+    observe,
+    notifier,
+  });
   const round = (signal: AbortSignal): Promise<void> => {
     isIncidentWriter.set(Number(lease.isHeld));
     return writer.round(signal);

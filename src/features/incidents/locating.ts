@@ -8,6 +8,7 @@ import type { LinkView } from "../../beacon/quality/links.js";
 
 /** After this wait, the message still comes within 30 s of the finding. */
 const SHORT_WAIT_MS = 17_000;
+const SCAN_WAIT_MS = 60_000;
 const LONG_WAIT_MS = 90_000;
 /** A link that loses this share of its probes may not have been judged yet. */
 const SUSPICIOUS_LOSS_RATIO = 0.002;
@@ -33,6 +34,7 @@ export function waitForNodeMs(finding: Finding, { links, findings, undecided }: 
     return finding.kind === "loss" && lossy.length > 0 && lossy.length * 2 >= rest.length;
   };
   if (finding.nodes.some(isSuspect)) return LONG_WAIT_MS;
-  // A node scans its links in turn, so the others show nothing yet.
+  // A node scans its links in turn, so the others show nothing yet. These two kinds take the longest to confirm.
+  if (finding.kind === "large-packets" || finding.kind === "some-paths") return SCAN_WAIT_MS;
   return undecided > 0 || others.length > 0 || KINDS[finding.kind].test === "scan" ? SHORT_WAIT_MS : 0;
 }

@@ -5,6 +5,7 @@ import type { Incident } from "../../beacon/incidents/incident.js";
 import type { Fault } from "../../beacon/incidents/observed.js";
 import { incidentText } from "../../beacon/incidents/wording.js";
 import type { Clock } from "../../runtime/clock.js";
+import { Semaphore } from "../../runtime/semaphore.js";
 import type { SigningContext } from "../../sidecar/self/self.js";
 import type { Lease } from "./lease.js";
 import { fitIncident } from "./store/incident-codec.js";
@@ -45,11 +46,33 @@ export class Writer {
   /** These incidents have changes that are not stored yet. */
   #drafts = new Map<string, Incident>();
   #figuresAtMs = Number.NEGATIVE_INFINITY;
+  readonly #mutex = new Semaphore(1);
 
   constructor(private readonly deps: WriterDeps) {}
 
   /** Does nothing unless this sidecar is the writer. Rejects with ConsulError. */
-  async round(signal: AbortSignal): Promise<void> {
+  round(signal: AbortSignal): Promise<void> {
+    return this.#mutex.run(() => this.#round(signal));
+  }
+
+  /**
+   * Stores at once that these incidents' messages were sent, even if the lease has just moved on. The next writer would
+   * otherwise repeat them. Rejects with ConsulError.
+   */
+  storeSent(ids: ReadonlySet<string>, signal: AbortSignal): Promise<void> {
+    const { store, clock } = this.deps;
+    return this.#mutex.run(async () => {
+      const signing = this.deps.signing();
+      const sent = store.incidents().filter(({ id }) => ids.has(id));
+      for (const incident of sent.slice(0, MAX_WRITES_PER_ROUND)) {
+        const next = this.#withTold(incident);
+        if (next !== incident && signing !== undefined)
+          await store.put(fitIncident(next), signing, clock.nowMs(), { signal });
+      }
+    });
+  }
+
+  async #round(signal: AbortSignal): Promise<void> {
     const { lease, store, clock, observe, notifier } = this.deps;
     const signing = this.deps.signing();
     if (lease.isHeldByOther) notifier?.standBy();

@@ -1,6 +1,6 @@
 /** Builds the notifier, which tells a webhook about incidents. */
 import type { SidecarContext } from "../../../sidecar/inputs.js";
-import { Notifier } from "./notifier.js";
+import { Notifier, type NotifierDeps } from "./notifier.js";
 import { postMessage } from "./post.js";
 import type { Webhook } from "./settings.js";
 
@@ -8,6 +8,7 @@ import type { Webhook } from "./settings.js";
 export function createNotifier(
   { runtime, agents, self }: Pick<SidecarContext, "runtime" | "agents" | "self">,
   webhook: Webhook | undefined,
+  onSent: NotifierDeps["onSent"],
 ): Notifier | undefined {
   if (webhook === undefined) return undefined;
   const { clock, random, logger } = runtime;
@@ -18,6 +19,7 @@ export function createNotifier(
     sender: () => self.nodeRef,
     outages: () => agents.consulHealth.outages(),
     post: (message, signal) => postMessage(webhook, message, { signal }),
+    onSent,
     onResult: agents.consulHealth.health("webhook").onResult,
   });
 }

@@ -28,6 +28,8 @@ export interface NotifierDeps {
   outages: () => readonly DependencyOutage[];
   /** Rejects if the receiver has not accepted the message. */
   post: (message: Message, signal: AbortSignal) => Promise<void>;
+  /** This callback gets the IDs of the incidents whose messages the receiver has just accepted. */
+  onSent: (ids: ReadonlySet<string>, signal: AbortSignal) => Promise<void>;
   /** This callback gets the error of each failed POST, and undefined for a successful one. */
   onResult: (error: unknown) => void;
 }
@@ -115,7 +117,9 @@ export class Notifier {
     if (!hasBudgetForAll && !this.#budget.tryTake(nowMs)) return;
     const isSummary = due.length > 1 && (due.length > MAX_SINGLE_MESSAGES || !hasBudgetForAll);
     await this.#post(isSummary ? summaryMessage(due, from) : incidentMessage(first, from, clock.nowMs()), signal);
-    for (const { incident, number } of isSummary ? due : [first]) this.#sentById.set(incident.id, number);
+    const sent = isSummary ? due : [first];
+    for (const { incident, number } of sent) this.#sentById.set(incident.id, number);
+    await this.deps.onSent(new Set(sent.map(({ incident }) => incident.id)), signal);
   }
 
   async #post(message: Message, signal: AbortSignal): Promise<void> {

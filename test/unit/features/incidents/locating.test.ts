@@ -25,10 +25,14 @@ describe("waitForNodeMs", () => {
     expect(waitMs([finding("large-packets", "ab"), finding("large-packets", "ca")])).toBe(90_000);
   });
 
+  test("lets a first link that drops large packets wait for the scans of the others", () => {
+    expect(waitMs([finding("large-packets", "ab")])).toBe(60_000);
+  });
+
   test("leaves time for a message within 30 s if the fault is the link's own", () => {
     expect(waitMs([finding("loss", "ab")], "ab", "cd")).toBe(0);
     expect(waitMs([finding("slow", "ab")], "bc", "bd")).toBe(0);
-    expect(waitMs([finding("large-packets", "ab")])).toBe(17_000);
+    expect(waitMs([finding("tcp", "ab")])).toBe(17_000);
     expect(waitMs([finding("loss", "ab"), finding("loss", "cd")], "ab", "cd")).toBe(17_000);
   });
 });

@@ -4,6 +4,7 @@ import type { Incident } from "../../../../src/beacon/incidents/incident.js";
 import type { Fault } from "../../../../src/beacon/incidents/observed.js";
 import { Lease, type Offer } from "../../../../src/features/incidents/lease.js";
 import { listingOf } from "../../../../src/features/incidents/listing.js";
+import { Notifier } from "../../../../src/features/incidents/notify/notifier.js";
 import {
   incidentDocument,
   incidentKey,
@@ -30,6 +31,7 @@ class Cluster {
   readonly kv = new KvStore();
   readonly sidecars: { n: number; lease: Lease; looks: number }[] = [];
   present: Fault[] = [];
+  readonly messages: string[] = [];
   reads = 0;
   #draws = 0;
 
@@ -67,7 +69,24 @@ class Cluster {
       (state.looks += 1),
       { present: this.present, ended: [], actions: [], isMeasured: () => true, isBeingLocated: () => false }
     );
-    const writer = new Writer({ lease, store: new IncidentStore(consul), observe, notifier: undefined, ...common });
+    const notifier = new Notifier({
+      random: () => 0.5,
+      sender: () => signing,
+      outages: () => [],
+      post: async ({ sender, status }) => void this.messages.push(`${sender} ${status}`),
+      onSent: (ids, signal) => writer.storeSent(ids, signal),
+      onResult: () => {},
+      ...common,
+    });
+    const store = new IncidentStore(consul);
+    const writer: Writer = new Writer({
+      lease,
+      store,
+      observe,
+      notifier: offer.canNotify ? notifier : undefined,
+      ...common,
+    });
+    if (offer.canNotify) void notifier.run(stop.signal);
     void lease.run(stop.signal);
     void onTick(clock, 5_000, (signal) => writer.round(signal), { onResult: () => {} })(stop.signal);
     const sidecar = Object.assign(state, { n, lease, stop: () => stop.abort() });
@@ -237,5 +256,21 @@ describe("incidentDocument", () => {
     expect(verifyIncident(key.replace("3f9a", "0000"), Buffer.from(text))).toBeUndefined();
     const odd = { ...incident, finding: { ...incident.finding, scope: "planet" as never } };
     expect(verifyIncident(key, Buffer.from(incidentDocument(odd, signingOf(1), at(9))))).toBeUndefined();
+  });
+});
+
+describe("Writer with a notifier", () => {
+  test("stores a sent message before the next round, so that the next writer does not repeat it", async () => {
+    const cluster = new Cluster();
+    const first = cluster.start(1, { canNotify: true });
+    await cluster.clock.pass(40_000);
+    cluster.start(2, { canNotify: true });
+    cluster.present = [down("node-3", 40)];
+    for (let second = 0; second < 30 && cluster.messages.length === 0; second++) await cluster.clock.pass(1_000);
+    first.stop();
+    await cluster.clock.pass(90_000);
+    cluster.present = [];
+    await cluster.clock.pass(20_000);
+    expect(cluster.messages).toEqual(["node-1 firing", "node-2 resolved"]);
   });
 });

@@ -33,6 +33,7 @@ function cluster() {
         if (!world.isReceiverUp) throw new Error("down");
         received.push(message);
       },
+      onSent: async () => {},
       onResult: () => {},
     });
     void started.run(running.signal);
