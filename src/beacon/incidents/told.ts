@@ -33,6 +33,7 @@ interface IncidentState {
   partOf?: string;
   sinceMs: number;
   untilMs?: number;
+  isCutShort?: true;
 }
 
 const QUIET_TIME_MS = 30 * 60_000;
@@ -47,6 +48,8 @@ export function withDueMessage(incident: IncidentState, nowMs: number): Told | u
   // A node can write its own `known` key, so that key must not hide its fault.
   const isSilenced = silence !== undefined && silence.mode !== "known";
   if (untilMs !== undefined) {
+    // The death of a silenced node ends its fault too, but that is no recovery to announce.
+    if (isSilenced && incident.isCutShort) return told;
     const isQuiet = nowMs - untilMs >= QUIET_TIME_MS;
     if (told !== undefined)
       return told.status === "firing" && (!told.hasReturned || isQuiet) ? append(told, "resolved") : told;

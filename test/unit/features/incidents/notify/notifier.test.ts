@@ -142,6 +142,14 @@ describe("Notifier", () => {
     ]);
   });
 
+  test("sends no resolved if a silenced fault ends because its node has died", async () => {
+    const { change, told, time } = cluster();
+    await change("a");
+    await change("a", { silence: SILENCE });
+    await change("a", { untilMs: time.nowMs(), isCutShort: true });
+    expect(told()).toEqual(["a firing"]);
+  });
+
   test("is not stopped by a known key, and sends nothing for a part of another incident", async () => {
     const { change, told } = cluster();
     await change("a", { silence: { ...SILENCE, mode: "known" } });
