@@ -32,11 +32,11 @@ export function figureUnitOf(kind: string): FigureUnit | undefined {
   return Object.hasOwn(FIGURES, kind) ? FIGURES[kind]?.unit : undefined;
 }
 
-function figureOf({ kind, worst }: Finding): number | undefined {
+function figureOf({ kind, worst }: Pick<Finding, "kind" | "worst">): number | undefined {
   return worst && FIGURES[kind]?.of(worst);
 }
 
-export function isWorseThan(finding: Finding, upTo: number | undefined): boolean {
+export function isWorseThan(finding: Pick<Finding, "kind" | "worst">, upTo: number | undefined): boolean {
   const figure = figureOf(finding);
   if (figure === undefined || upTo === undefined) return false;
   return figureUnitOf(finding.kind) === "bytes" ? figure < upTo : figure > upTo;

@@ -100,8 +100,7 @@ export function applySilences(
     }
     if (silenced.length === silencedBefore) break;
     const [loudAt, silencedAt] = [findingsAtLink(findings), findingsAtLink(silenced)];
-    const isCovered = (issue: LinkIssue): boolean =>
-      silencedAt(issue).some(({ silence, worst }) => silence.kind === undefined || worst?.kind === issue.kind);
+    const isCovered = (issue: LinkIssue): boolean => silencedAt(issue).some((finding) => coversIssue(finding, issue));
     const isTold = (issue: LinkIssue): boolean => loudAt(issue).some((finding) => explains(finding, issue));
     isSilenced = (issue) => isCovered(issue) && !isTold(issue);
     const hidden = [...faults].flatMap(([link, issues]) => {
@@ -111,6 +110,13 @@ export function applySilences(
     next = findingsOf(signed, new Map(hidden));
   }
   return { findings: findings.sort(compareFindings), silenced: silenced.sort(compareFindings), isSilenced };
+}
+
+/** Each link is held against the figure, because a finding's worst link is the one with most loss, not most delay. */
+function coversIssue({ silence, kind, worst }: SilencedFinding, issue: LinkIssue): boolean {
+  return (
+    silence.kind === undefined || (worst?.kind === issue.kind && !isWorseThan({ kind, worst: issue }, silence.upTo))
+  );
 }
 
 /** Returns whether the finding, whose place has the fault's link, stands for that fault. */

@@ -71,6 +71,19 @@ describe("clusterHealthOf with silences", () => {
     expect(sorted(faults, both)).toEqual(["good", [], ["loss node-3", "large-packets node-3"]]);
   });
 
+  test("reports a link above the figure that is not the worst link of its silenced node", () => {
+    const paths = (where: string, shareRatio: number, lossRatio: number): PlacedFault => [
+      where,
+      { what: "dead-paths", shareRatio, lossRatio },
+    ];
+    const faults = [paths("1-3", 0.1, 1), paths("2-3", 0.1, 1), paths("3-4", 0.1, 1), paths("3-5", 0.5, 0.95)];
+    expect(sorted(faults, [silence(NODE_3, "some-paths", { upTo: 0.3 })])).toEqual([
+      "bad",
+      ["some-paths node-3+node-5"],
+      ["some-paths node-3"],
+    ]);
+  });
+
   test("keeps the link between a silenced node and another bad node bad", () => {
     const faults = [loss("3"), ...["1-4", "2-4", "4-5"].map((link) => loss(link))];
     const { suspects, bad, silencedLinks } = clusterHealthOf(inputsOf(silencedCluster(faults, [LOSS_OF_3])));
