@@ -68,7 +68,10 @@ function faultRange({ sinceMs, untilMs }: ListedFault, atMs: number): TimeRange 
 function zoomRange(shown: ListedFault | "day" | "hour" | undefined, atMs: number): TimeRange | undefined {
   if (shown === undefined || shown === "day") return undefined;
   if (shown === "hour") return { sinceMs: atMs - HOUR_MS, untilMs: atMs };
-  const { sinceMs, untilMs } = faultRange(shown, atMs);
+  return rangeAround(faultRange(shown, atMs), atMs);
+}
+
+export function rangeAround({ sinceMs, untilMs }: TimeRange, atMs: number): TimeRange {
   const marginMs = Math.max(FAULT_MARGIN_MS, (untilMs - sinceMs) / 2);
   return { sinceMs: Math.max(atMs - DAY_MS, sinceMs - marginMs), untilMs: Math.min(atMs, untilMs + marginMs) };
 }
@@ -316,15 +319,19 @@ function roundTripLossOf(moment: LinkStepStats | null | undefined): number {
 
 /**
  * Returns the round-trip loss of each column, which is an average over five minutes. A fault that lasts has its present
- * loss in the newest step, because an average would make it look smaller.
+ * loss in the newest step, because an average would make it look smaller. The loss of a step in which a fault began or
+ * ended is drawn only during that fault.
  */
 function lossByColumn({ from, to, moments, zoom }: LinkChartData, atMs: number): number[] {
   const issue = issueBetween(from, to) ?? silencedIssueBetween(from, to);
-  const sinceMs = issue?.kind === "loss" ? (issue.sinceMs ?? Infinity) : Infinity;
+  const faults = linkFaultPeriods(from, to);
+  const edges = new Set(
+    faults.flatMap((fault) => [fault.sinceMs, fault.untilMs].map((ms) => historyStepIndex(ms, atMs))),
+  );
   return columnsOf(zoom, atMs).map((column) => {
     const step = historyStepIndex(column.sinceMs, atMs);
-    if (step === STEPS_PER_DAY - 1 && sinceMs < Infinity) return column.untilMs < sinceMs ? 0 : (issue?.lossRatio ?? 0);
-    return roundTripLossOf(moments[step]);
+    if (edges.has(step) && !faults.some((fault) => overlaps(fault, column))) return 0;
+    return step === STEPS_PER_DAY - 1 && issue?.kind === "loss" ? issue.lossRatio : roundTripLossOf(moments[step]);
   });
 }
 

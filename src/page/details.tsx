@@ -4,7 +4,7 @@ import { STALLED_NODE_NOTE } from "../beacon/diagnosis/wording.js";
 import { INVALID_KNOWN_DATE_WARNING } from "../cli/views/nodes/outages.js";
 import { silencedFindingText } from "../cli/views/nodes/problems.js";
 import type { PageLink, PageNode } from "../sidecar/view/live-state.js";
-import { chartScaleOf, LinkChart, scaleText, useLinkHistories } from "./days.js";
+import { chartScaleOf, LinkChart, rangeAround, scaleText, useLinkHistories } from "./days.js";
 import { DefinitionList } from "./faults.js";
 import { nomadStateOf } from "./nomad.js";
 import {
@@ -77,7 +77,9 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
   const bad = issueBetween(from, to);
   const issue = bad ?? silencedIssueBetween(from, to);
   const moments = useLinkHistories([{ from, to }])({ from, to });
-  const chart = { from, to, moments, showsLoss: issue?.kind === "loss" };
+  const { atMs = 0 } = cluster.value ?? {};
+  const zoom = issue?.sinceMs === undefined ? undefined : rangeAround({ sinceMs: issue.sinceMs, untilMs: atMs }, atMs);
+  const chart = { from, to, moments, zoom, showsLoss: issue?.kind === "loss" };
   const scale = chartScaleOf([chart]);
   const ends = isBack ? [...(link?.ends ?? [])].reverse() : (link?.ends ?? []);
   const end = (i: number): string | undefined => {
@@ -107,7 +109,9 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
         </p>
       )}
       <LinkChart {...chart} scale={scale} />
-      <p class="unit">Last 24 hours, {scaleText(scale)}</p>
+      <p class="unit">
+        Last {zoom === undefined ? "24 hours" : age(atMs - zoom.sinceMs)}, {scaleText(scale)}
+      </p>
       {link === undefined ? (
         <p>These two nodes do not probe each other.</p>
       ) : (

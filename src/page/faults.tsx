@@ -56,7 +56,7 @@ function FaultRow({ fault }: { fault: ListedFault }) {
           </a>
         )}
         <span class="quiet">{[worst, returnsText(fault, atMs), silence?.text].filter(Boolean).join(" · ")}</span>
-        {command !== undefined && <code class="command">{command}</code>}
+        {command !== undefined && <Command text={command} />}
       </div>
     </li>
   );
@@ -82,10 +82,19 @@ export function SelectedFaultFacts() {
         ["Level", fault.level],
         ["Returns", returnsText(fault, atMs)],
         ["Silence", fault.silence?.text],
-        ["To silence it", command && <code class="command">{command}</code>],
+        ["To silence it", command && <Command text={command} />],
         ["In Nomad", fault.actions.length === 0 ? undefined : <ActionList actions={fault.actions} />],
       ]}
     />
+  );
+}
+
+/** The spans keep a line from breaking after the hyphens of a flag. */
+function Command({ text }: { text: string }) {
+  return (
+    <code class="command">
+      {text.split(/(--\w+)/).map((part, i) => (i % 2 === 0 ? part : <span key={i}>{part}</span>))}
+    </code>
   );
 }
 

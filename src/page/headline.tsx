@@ -38,7 +38,10 @@ function headerContent(): Omit<Sentence, "look"> & { mark: StatusIcon; isBand: b
   // A single bad link is less serious than a bad host, so the header gets no coloured background.
   const { state: name, findings } = state.verdict;
   const isBand = sentence.look === "bad" && (name !== "links-bad" || findings[0]?.scope !== "link");
-  return { ...sentence, mark: sentence.look, isBand, title: sentence.suspect };
+  // Green means that nothing is wrong, so a fault that is only silenced gets the grey mark.
+  const isSilenced =
+    sentence.look === "good" && state.verdict.silenced.some(({ silence }) => silence.mode !== "accepted");
+  return { ...sentence, mark: isSilenced ? "over" : sentence.look, isBand, title: sentence.suspect };
 }
 
 /**

@@ -179,10 +179,14 @@ const ABSENT_PATH_INTERVAL_MS = 600_000;
 
 /** Keeps `target` up to date with the JSON at `path`, or with `absent` if the sidecar does not have that path. */
 export function poll<T>(path: string, intervalMs: number, target: Signal<T>, absent: T): void {
+  let lastText: string | undefined;
   const read = async (): Promise<number> => {
     const response = await fetch(path);
     if (!response.ok && response.status !== 404) return RETRY_INTERVAL_MS;
-    target.value = response.ok ? ((await response.json()) as T) : absent;
+    // An unchanged response renders nothing again.
+    const text = await response.text();
+    if (text !== lastText) target.value = response.ok ? (JSON.parse(text) as T) : absent;
+    lastText = text;
     return response.ok ? intervalMs : ABSENT_PATH_INTERVAL_MS;
   };
   const next = (): void =>

@@ -272,19 +272,23 @@ test("web UI: an arrow has a one-way figure, and a round trip has ↔", async ()
 }, 120_000);
 
 test("web UI: the charts open on the fault, and show its loss over time", async () => {
+  const sinceMs = SINCE_MS + 120_000; // This time is in the middle of a step of the history.
   await withPage(
     { hosts: 3 },
     async (page, { show, history }) => {
       await page.getByRole("heading", { name: "Last 24 hours" }).waitFor();
-      for (let atMs = NOW_MS - 2_700_000; atMs < NOW_MS; atMs += 300_000)
+      for (let atMs = sinceMs; atMs < NOW_MS; atMs += 60_000)
         history.add(atMs, [["node-1", "node-3", { p50Us: 400, toLossRatio: 0.04, fromLossRatio: 0 }]]);
-      show({ hosts: 3, faultOf: (a, b) => (a * b === 3 ? LOSSY : undefined) });
-      await page.getByRole("heading", { name: `Around ${new Date(SINCE_MS).toISOString().slice(11, 16)}` }).waitFor();
+      show({ hosts: 3, faultOf: (a, b) => (a * b === 3 ? { ...LOSSY, sinceMs } : undefined) });
+      await page.getByRole("heading", { name: `Around ${new Date(sinceMs).toISOString().slice(11, 16)}` }).waitFor();
       await eventually(async () => {
         expect(await page.locator(".days .unit").innerText()).toBe("UTC, 0 to 12 % loss");
         const path = await page.locator(".charts li:nth-child(2) path.bad").getAttribute("d");
         const heights = new Set(path?.match(/(?<=v-)[\d.]+/g)?.map((height) => Math.round(Number(height))));
         expect([...heights]).toEqual([8, 23]);
+        // The step in which the fault began shows no loss before that time.
+        const greyPath = await page.locator(".charts li:nth-child(2) path.usual").getAttribute("d");
+        expect(greyPath).toBe("");
       });
     },
     { speed: 10 },
@@ -352,7 +356,7 @@ test("web UI: shows a silenced fault in grey, and what the leader does in Nomad"
   await withPage(shown, async (page) => {
     await page.getByRole("cell", { name: /silenced.*, ineligible$/ }).waitFor();
     expect(await page.locator("[role=grid] td.silenced").count()).toBe(8);
-    expect(await page.locator("header.bad, td.bad, path.bad:not([d=''])").count()).toBe(0);
+    expect(await page.locator("header.bad, header.good, td.bad, path.bad:not([d=''])").count()).toBe(0);
     await page.getByRole("tab", { name: "Faults 1" }).click();
     const until = new Date(untilMs).toISOString().slice(0, 10);
     expect(await page.locator(".faults .silenced").innerText()).toMatch(new RegExp(`until ${until}.*: cable ordered$`));
