@@ -52,10 +52,10 @@ const KINDS = {
     text: (ratio) => `loses ${percent(ratio)}`,
     fate: (_, ratio, random) => dropIf(random() < ratio),
     lossRatio: (ratio) => ratio,
-    // The times are inversely proportional to the loss: 10 minutes to call 1 % bad, 6 minutes to find 0.5 %, and half
-    // an hour to rule out 0.1 %.
+    // The times are inversely proportional to the loss: 10 minutes to call 1 % bad, and 6 minutes to find 0.5 %. The
+    // end takes a minute after 10 %, 5 minutes after 2 %, and at most half an hour.
     detectionS: (ratio, isWide) => Math.max(isWide ? 150 : 60, (ratio > 0.0075 ? 6 : 1.8) / ratio),
-    recoveryS: (ratio) => Math.max(60, 1.8 / ratio),
+    recoveryS: (ratio) => Math.min(1_800, Math.max(60, 6 / ratio)),
   },
   delay: {
     weight: 9,

@@ -133,7 +133,7 @@ export class FaultLog {
         faults: all.sort(comparePriority).slice(0, MAX_LINK_FAULTS).sort(compareEnds),
         memory,
         judgedAtMs: nowMs,
-        isUndecided: !all.some(isActive) && (faults.some(isAlarm) || link.scan?.isUndecided === true),
+        isUndecided: link.scan?.isUndecided === true || (!all.some(isActive) && faults.some(isAlarm)),
         newSinceMs: link.probes.length < MIN_PROBES ? (link.probes[0]?.sentAtMs ?? nowMs) : undefined,
       });
     }

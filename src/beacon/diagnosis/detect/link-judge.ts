@@ -52,6 +52,8 @@ export interface Judgement {
   interruptions: Interruption[];
 }
 
+/** Below this loss, MIN_OUTAGE_PROBES probes in a row are lost by chance less than once a month. */
+const HEAVY_LOSS_RATIO = 0.05;
 const SCAN_FAULTS: ReadonlySet<FaultCode> = new Set([
   "loss",
   "slight-loss",
@@ -72,10 +74,14 @@ export function judgeLink(
 ): Judgement {
   const { probes } = link;
   const active = known.filter(isActive);
-  const counted = (before?.series ?? []).filter(({ untilMs }) => isNotInFuture(untilMs, nowMs));
+  const lossyUntilMs = Math.max(0, ...known.filter(isHeavyLoss).map(({ untilMs = Infinity }) => untilMs));
+  const isClear = ({ cause, sinceMs }: Interruption | InterruptionSeries): boolean =>
+    cause === "stall" || sinceMs >= lossyUntilMs;
+  const counted = (before?.series ?? []).filter((series) => isClear(series) && isNotInFuture(series.untilMs, nowMs));
   const others = all.filter((other) => other !== link).map((other) => other.probes);
   const interruptions = detectInterruptions(probes, others).filter(
-    (next) => counted.every(({ lastSinceMs }) => next.sinceMs > lastSinceMs) && !isPartOfLoss(next, known),
+    (next) =>
+      counted.every(({ lastSinceMs }) => next.sinceMs > lastSinceMs) && isClear(next) && !isPartOfLoss(next, known),
   );
   const recent = recentBaseline(probes);
   const hasBecomeUsual = known.some(({ untilMs, becameUsual }) => becameUsual === true && untilMs === nowMs);
@@ -107,10 +113,15 @@ export function isActive({ untilMs }: LinkFault): boolean {
   return untilMs === undefined;
 }
 
+/** In a heavy loss, long runs happen by chance too, so the link's interruptions are counted anew after it. */
+function isHeavyLoss({ what, lossRatio = 0 }: LinkFault): boolean {
+  return SCAN_FAULTS.has(what) && lossRatio >= HEAVY_LOSS_RATIO;
+}
+
 /** A lossy link also loses a few probes in a row, which is no sign of flapping. */
 function isPartOfLoss({ cause, sinceMs: atMs, lost }: Interruption, known: readonly LinkFault[]): boolean {
   const covers = ({ what, sinceMs, untilMs = Infinity }: LinkFault): boolean =>
-    (what === "loss" || what === "lossy-paths") && sinceMs <= atMs && atMs < untilMs;
+    what === "loss" && sinceMs <= atMs && atMs < untilMs;
   return cause !== "stall" && lost < MIN_OUTAGE_PROBES && known.some(covers);
 }
 

@@ -100,16 +100,18 @@ export function smallestVisibleLoss(sent: number): number {
 
 /**
  * Returns whether a fault from before the scan began, as after a restart, may continue although the scan does not show
- * it. It has ended once the scan has no doubt, and the fault would very likely have failed a test that has passed.
+ * it. It has ended once it would very likely have failed a test that has passed, unless the scan has a doubt that fits.
  */
-export function mayContinue({ what, sinceMs, lossRatio = 1, shareRatio = 1 }: LinkFault, scan: ScanResult): boolean {
+export function mayContinue(fault: LinkFault, scan: ScanResult): boolean {
+  const { what, sinceMs, lossRatio = 1, shareRatio = 1 } = fault;
   if (scan.passed === undefined || sinceMs >= scan.passed.sinceMs) return false;
   const { probes, flows, largeProbes, handshakes } = scan.passed;
   const passed = { "large-packets": largeProbes, tcp: handshakes, loss: probes, "slight-loss": probes };
   const count = what in passed ? passed[what as keyof typeof passed] : flows;
   // The signed ratio of a loss is its worst value, so the link might lose less by now.
   const failing = Math.max(0.001, what === "loss" ? lossRatio / 2 : lossRatio * shareRatio);
-  return scan.isInDoubt === true || (1 - failing) ** count >= OUTLIER_P_VALUE;
+  const fits = fault.lossRatio === undefined || scan.counts === undefined || lossRatioOf(scan.counts) > failing / 4;
+  return (scan.isInDoubt === true && fits) || (1 - failing) ** count >= OUTLIER_P_VALUE;
 }
 
 /** Counts regular probes since their loss rate last changed. */

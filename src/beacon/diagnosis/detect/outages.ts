@@ -42,7 +42,7 @@ export function firstProbeAfterOutage(probes: readonly CountedProbe[]): CountedP
 
 /**
  * Returns the interruptions (runs of lost probes) that have ended, oldest first. A run that closely follows another
- * lost probe does not count, because the link is then lossy. `others` has the probes of the node's other links.
+ * run does not count, because the link is then lossy. `others` has the probes of the node's other links.
  */
 export function detectInterruptions(
   probes: readonly CountedProbe[],
@@ -63,7 +63,7 @@ export function detectInterruptions(
         const cause = isStall(run) ? "stall" : areAllInterrupted(others, sinceMs, untilMs) ? "own" : "link";
         found.push({ sinceMs, untilMs, lost: run.length, cause, isOutage: detectOutage(run) !== undefined });
       }
-      replies = 0;
+      if (run.length > 1) replies = 0;
       run = [];
     }
     replies += 1;

@@ -2,7 +2,12 @@
  * Compares the loss of some probes with that of control probes, which are sent in between and differ in one respect.
  * Loss that has another cause, or that comes in bursts, hits both groups alike. Pure.
  */
-import { EVIDENCE_FOR_DOUBT, evidenceOfMoreLoss, LossWindow } from "../../../beacon/diagnosis/detect/loss-window.js";
+import {
+  EVIDENCE_FOR_DOUBT,
+  evidenceOfMoreLoss,
+  lossRatioOf,
+  LossWindow,
+} from "../../../beacon/diagnosis/detect/loss-window.js";
 
 /** This many probes in each group tell a loss of 10 % from none. */
 const WINDOW_PROBES = 200;
@@ -20,8 +25,11 @@ export class Comparison {
 
   /** Returns whether the tested probes lose more. `didBefore` is the previous result. */
   judge(didBefore: boolean): boolean {
+    const controlRatio = lossRatioOf(this.controls);
     this.tested.followChange();
     this.controls.followChange();
+    // If the controls show a repair first, the tested probes from before it would seem to lose more.
+    if (!didBefore && lossRatioOf(this.controls) < controlRatio) this.tested.clear();
     return didBefore ? this.isSuspicious : evidenceOfMoreLoss(this.tested, this.controls) >= EVIDENCE_FOR_FAULT;
   }
 }

@@ -56,7 +56,7 @@ const SUSPICION = { hint: 0.6, sign: 2.7, max: 4 };
 /** Loss is named only after this many scan probes, which can show that only some paths have it. */
 const MIN_PROBES_TO_RULE_OUT_PATHS = 40;
 const MIN_RETRIES_FOR_BAD_PATHS = 20;
-/** Bad paths are suspected for this many scan probes after a lost retry. */
+/** The comparison of paths begins anew this many scan probes after the last lost retry. */
 const PROBES_TO_DISMISS_PATHS = 150;
 /** Paths with at least this loss count as dead, and stay so down to the second ratio. */
 const DEAD_PATH_LOSS_RATIO = { begin: 0.5, end: 0.4 };
@@ -101,6 +101,8 @@ export class LinkEstimator {
   readonly #runs = { regular: new Run(), flows: new Run(), handshakes: new Run() };
   /** The scan's failures wait here for the next reply, and are dropped if the peer has fallen silent instead. */
   #unconfirmed: (() => void)[] = [];
+  /** A probe that was sent during a silence can time out after it. */
+  #silentUntilMs = 0;
   #regularLostSinceReply = MIN_INTERRUPTION_PROBES;
   #flowsPassedSinceRegularReply = 0;
   #repliedAtMs = { any: 0, fast: -Infinity };
@@ -224,10 +226,11 @@ export class LinkEstimator {
   }
 
   #confirm(hasFailed: boolean, isFast: boolean, atMs: number, count: () => void): void {
-    if (hasFailed) return void (this.isSilent || this.#unconfirmed.push(count));
+    if (hasFailed) return void (this.isSilent || atMs < this.#silentUntilMs || this.#unconfirmed.push(count));
     const replied = this.#repliedAtMs;
     if (this.isSilent) {
       this.#unconfirmed = [];
+      this.#silentUntilMs = atMs;
       // A peer that fell silent at the fast pace may have banned this node.
       if (replied.any - replied.fast < 2_000) this.guard.strike(atMs);
       replied.fast = -Infinity;
@@ -279,7 +282,6 @@ export class LinkEstimator {
 
   get #arePathsInDoubt(): boolean {
     const { tested, isSuspicious } = this.#paths;
-    if (this.#scanProbes.sinceLostRetry > PROBES_TO_DISMISS_PATHS) return false;
     // The first retries have too few controls, so they are compared with all probes of the link.
     const isEarly = tested.sent < 3 * MIN_RETRIES_FOR_BAD_PATHS;
     return isSuspicious || (isEarly && evidenceOfMoreLoss(tested, this.counts) >= EVIDENCE_FOR_DOUBT);
@@ -308,7 +310,13 @@ export class LinkEstimator {
 
   #judgePaths(): LinkFault | undefined {
     const { tested, controls } = this.#paths;
-    if (!this.#paths.judge(this.#hasBadPaths)) return undefined;
+    if (this.#scanProbes.sinceLostRetry > PROBES_TO_DISMISS_PATHS)
+      for (const stale of [tested, controls]) stale.clear();
+    if (!this.#paths.judge(this.#hasBadPaths)) {
+      // The losses of repaired paths must not linger as a loss of the whole link.
+      if (this.#hasBadPaths && lossRatioOf(tested) < lossRatioOf(this.counts)) this.counts.clear();
+      return undefined;
+    }
     const isEarly = tested.sent < MIN_RETRIES_FOR_BAD_PATHS || this.guard.isPaused || this.areNewFlowsFailing;
     if (isEarly && !this.#hasBadPaths) return undefined;
     const lossRatio = lossRatioOf(tested);

@@ -28,6 +28,22 @@ describe("flapping", () => {
     expect(node.states(400)).toEqual(["", "loss", ""]);
   });
 
+  test("does not take a long run during a heavy loss and an earlier interruption for flapping", () => {
+    const isLost = (second: number): boolean => second >= 400 && second < 600 && second % 5 === 0;
+    const node = new JudgingNode({
+      b: (second) => (isLost(second) ? undefined : downAt(100, 501)(second)),
+      c: downAt(),
+    });
+    expect(node.states(800)).toEqual(["", "loss", ""]);
+  });
+
+  test("does not hold the fault longer if one lost probe precedes an interruption", () => {
+    const down = downAt(100, 160, 220, 280);
+    const node = new JudgingNode({ b: (second) => (second === 215 ? undefined : down(second)), c: downAt() });
+    expect(node.pass(400).open()).toMatchObject([{ what: "flapping", interruptions: 4 }]);
+    expect(node.pass(45).open()).toEqual([]);
+  });
+
   test("does not hold the fault longer for one interruption that a restart has missed", () => {
     const node = new JudgingNode({ b: downAt(100, 160, 340, 400, 460, 520, 580), c: downAt() });
     node.everyS = 5;

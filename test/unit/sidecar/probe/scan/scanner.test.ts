@@ -300,5 +300,8 @@ describe("Scanner: missing evidence", () => {
     expect(continuing()).toEqual([false, true]);
     await node.pass(360);
     expect(continuing()).toEqual([false, false]);
+    const inDoubt = (lost: number) => ({ ...node.result(), isInDoubt: true, counts: { sent: 100, lost } });
+    const heavy = { what: "loss", sinceMs: 0, lossRatio: 0.3 } as const;
+    expect([0, 20].map((lost) => mayContinue(heavy, inDoubt(lost)))).toEqual([false, true]);
   });
 });
