@@ -5,8 +5,8 @@
 import { MIN_PROBES_TO_JUDGE_LINK } from "../quality/peer-measurements.js";
 import { percentile } from "../quality/statistics.js";
 import type { SignedLinkReport } from "../records/record.js";
-import { FAULT_CLASSIFICATION, type FindingKind, KINDS } from "./kinds.js";
-import type { LinkIssue } from "./link-issue.js";
+import { FAULT_CLASSIFICATION, type FaultFigures, type FindingKind, KINDS } from "./kinds.js";
+import { type LinkIssue, withCurrentValues } from "./link-issue.js";
 
 /** A link has the reports that its ends signed. A LinkView is one. */
 export interface ReportedLink {
@@ -46,6 +46,8 @@ export type LinkState = "faulty" | "good" | "unclear" | "untested" | "later" | "
 export interface Round extends Network {
   /** The map has the links with such a fault that no place explains yet. */
   faulty: ReadonlyMap<ReportedLink, LinkIssue>;
+  /** The faults are at least this large. */
+  minSize: number;
   /** The map has the number of these links at each node that has any. */
   faultyLinksByNode: ReadonlyMap<string, number>;
   linksOf(node: string): readonly WeighedLink[];
@@ -84,8 +86,15 @@ export function commonStartMs(timesMs: readonly number[]): number {
   return sorted.find((ms) => ms >= medianMs - DETECTION_SPREAD_MS) ?? medianMs;
 }
 
-export function sizeOf(fault: LinkIssue): number {
+export function sizeOf(fault: FaultFigures & { kind: FindingKind }): number {
   return KINDS[fault.kind].sizeOf?.(fault) ?? 1;
+}
+
+/** Returns the fault's size by one end's report alone. The link's own size is that of its worse end. */
+export function reportedSizeOf(fault: LinkIssue, report: SignedLinkReport | undefined): number {
+  const { kind, level } = fault;
+  const own = report?.faults?.find(({ what, untilMs }) => !untilMs && FAULT_CLASSIFICATION[what].kind === kind);
+  return sizeOf(own === undefined ? fault : withCurrentValues({ kind, level, ...own }, report?.present ?? {}));
 }
 
 /** Returns the value below which this share of the faults' sizes lie, or 0 if there is no fault. */
@@ -101,7 +110,7 @@ export function sizeQuantile(faults: Iterable<LinkIssue>, share: number): number
 export function roundOf(
   evidence: Evidence,
   kind: FindingKind | undefined,
-  faulty: Round["faulty"],
+  { faulty, minSize }: Pick<Round, "faulty" | "minSize">,
   isExcused: (link: ReportedLink) => boolean,
 ): Round {
   const faultyLinksByNode = new Map<string, number>();
@@ -109,7 +118,8 @@ export function roundOf(
     for (const { name } of [a, b]) faultyLinksByNode.set(name, (faultyLinksByNode.get(name) ?? 0) + 1);
   const startsMs = Float64Array.from(faulty.values(), ({ sinceMs = Infinity }) => sinceMs).sort();
   const [sinceMs = Infinity, medianSinceMs = Infinity] = [startsMs[0], startsMs[Math.floor(startsMs.length / 2)]];
-  const sought = { kind, size: sizeQuantile(faulty.values(), 1 / 2), sinceMs, medianSinceMs };
+  const kinds = new Set(Array.from(faulty.values(), (fault) => fault.kind));
+  const sought = { kind, kinds, size: sizeQuantile(faulty.values(), 1 / 2), sinceMs, medianSinceMs };
   const weighed = new Map<string, WeighedLink[]>();
   const linksOf = (node: string): WeighedLink[] => {
     let links = weighed.get(node);
@@ -122,11 +132,13 @@ export function roundOf(
     weighed.set(node, links);
     return links;
   };
-  return { ...evidence, faulty, faultyLinksByNode, linksOf };
+  return { ...evidence, faulty, minSize, faultyLinksByNode, linksOf };
 }
 
 interface SoughtFault {
   kind: FindingKind | undefined;
+  /** The faulty links have these kinds. */
+  kinds: ReadonlySet<FindingKind>;
   size: number;
   /** The first link got the fault at `sinceMs`, and half of the links had it by `medianSinceMs`. */
   sinceMs: number;
@@ -135,10 +147,10 @@ interface SoughtFault {
 
 /** Returns what a link of this node shows about the sought fault, which it does not have. */
 function weighLink(link: ReportedLink, node: string, sought: SoughtFault, { faults, atMs }: Evidence): LinkState {
-  const { kind, size, sinceMs } = sought;
+  const { kind, kinds, size, sinceMs } = sought;
   for (const fault of faults.get(link) ?? []) {
     if (kind !== undefined && KINDS[kind].explainedBy.includes(fault.kind)) return "excused";
-    if (fault.kind === kind && sizeOf(fault) * FAR_WORSE_FACTOR > size) return "unclear";
+    if (kinds.has(fault.kind) && (kind === undefined || sizeOf(fault) * FAR_WORSE_FACTOR > size)) return "unclear";
   }
   const [own, ofPeer] = link.a.name === node ? [link.fromA, link.fromB] : [link.fromB, link.fromA];
   let state: LinkState = "later";

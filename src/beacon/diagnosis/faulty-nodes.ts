@@ -3,19 +3,22 @@
  * itself, so a node is blamed only on more evidence than those two together can make. Pure.
  */
 import { groupBy } from "../group-by.js";
-import type { LinkState, ReportedLink, Round, WeighedLink } from "./evidence.js";
+import type { SignedLinkReport } from "../records/record.js";
+import { type LinkState, type ReportedLink, reportedSizeOf, type Round, type WeighedLink } from "./evidence.js";
 import type { FaultLevel } from "./kinds.js";
 
 const MIN_WITNESSES = 2;
 /** One lie and one faulty link give a healthy node two faulty links. */
 const MIN_FAULTY_LINKS = 3;
 
-export function findFaultyNodes(round: Round, level: FaultLevel): string[] {
+/** `whole` is the round before any boundary was placed in it. */
+export function findFaultyNodes(round: Round, level: FaultLevel, whole: Round): string[] {
   const suspects = findSuspects(round);
   // If half of the nodes look faulty, they share the fault.
   if (suspects.size * 2 >= round.linksByNode.size) return [];
   /** A link to a suspect says nothing about the node at its other end. */
-  const otherLinksOf = (node: string): WeighedLink[] => round.linksOf(node).filter(({ peer }) => !suspects.has(peer));
+  const otherLinksOf = (node: string, of = round): WeighedLink[] =>
+    of.linksOf(node).filter(({ peer }) => !suspects.has(peer));
   /** A sound node is no suspect, and at least half of its links are good. Only its word counts. */
   const sound = new Set(
     [...round.faultyLinksByNode.keys()].filter((node) => {
@@ -23,17 +26,25 @@ export function findFaultyNodes(round: Round, level: FaultLevel): string[] {
       return count(links, "good", "later") >= Math.max(1, count(links, "faulty", "unclear"));
     }),
   );
-  const hasSigned = (node: string, link: ReportedLink): boolean =>
-    round.faulty.get(link)?.signers.some((one) => one.node === node && (level !== "bad" || one.level === level)) ===
-    true;
+  /**
+   * A witness must sign the fault's level and size itself. When a shared fault changes, the nodes publish it one after
+   * another, and the first or last one must not stand out.
+   */
+  const hasSigned = (node: string, link: ReportedLink): boolean => {
+    const fault = round.faulty.get(link);
+    if (fault === undefined || reportedSizeOf(fault, reportOf(node, link)) < round.minSize) return false;
+    return fault.signers.some((one) => one.node === node && (level !== "bad" || one.level === level));
+  };
 
   const racks = groupBy(suspects.size === 0 ? [] : [...round.linksByNode.keys()], (node) => groupOf(node, round));
   const rackByNode = new Map(racks.flatMap((rack) => rack.map((node) => [node, rack])));
-  /** The nodes behind a faulty uplink notice it one after another. The first one must not be blamed for it. */
+  /** The nodes behind a faulty uplink notice it one after another. The first or last must not be blamed. */
   const sharesFaultWithRack = (node: string): boolean => {
     const faultyPeers = new Set(round.linksOf(node).flatMap(({ peer, state }) => (state === "faulty" ? peer : [])));
     const neighbours = (rackByNode.get(node) ?? []).filter((other) => other !== node);
-    const hit = neighbours.filter((other) => !faultyPeers.has(other) && count(otherLinksOf(other), "faulty") > 1);
+    const hit = neighbours.filter(
+      (other) => !faultyPeers.has(other) && count(otherLinksOf(other, whole), "faulty") > 1,
+    );
     return hit.length * 2 > neighbours.length;
   };
 
@@ -74,8 +85,12 @@ function groupOf(node: string, { labelsOf }: Round): string {
   return zone === undefined && rack === undefined ? node : JSON.stringify([zone, rack]);
 }
 
-function isProbedByPeer({ link: { a, fromA, fromB }, peer }: WeighedLink): boolean {
-  return ((a.name === peer ? fromA : fromB)?.half.sent ?? 0) > 0;
+function reportOf(node: string, { a, fromA, fromB }: ReportedLink): SignedLinkReport | undefined {
+  return (a.name === node ? fromA : fromB)?.half;
+}
+
+function isProbedByPeer({ link, peer }: WeighedLink): boolean {
+  return (reportOf(peer, link)?.sent ?? 0) > 0;
 }
 
 function count(links: readonly WeighedLink[], ...states: LinkState[]): number {

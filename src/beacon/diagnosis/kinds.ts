@@ -238,7 +238,3 @@ export function compareKinds(a: KindAndLevel, b: KindAndLevel): number {
   if (a.level !== b.level) return a.level === "bad" ? -1 : 1;
   return a.kind === b.kind ? 0 : FINDING_KINDS.indexOf(a.kind) - FINDING_KINDS.indexOf(b.kind);
 }
-
-export function toRelease02FindingKind(kind: FindingKind): Release02FindingKind {
-  return KINDS[kind].release02;
-}

@@ -4,7 +4,7 @@
  */
 import { provesFalseReport } from "../quality/join.js";
 import type { LinkEnd, LinkNode, LinkView } from "../quality/links.js";
-import type { LinkFault } from "../records/record.js";
+import type { CurrentLinkValues, LinkFault } from "../records/record.js";
 import {
   compareKinds,
   type FindingKind,
@@ -77,11 +77,14 @@ export function linkIssuesOf(link: LinkView, options: LinkIssueOptions): LinkIss
   const claim = (fault: ReportedFault, ...signers: LinkNode[]): void => {
     // A stall is signed by the node that waited for the replies.
     const [from, to] = (fault.kind === "host-stalled" ? signers[0] === b : isBack) ? [b, a] : [a, b];
+    const isLosing = fault.kind === "loss" && fault.untilMs === undefined && link.lossRatio !== 1;
+    const oneWayLossRatio = isLosing ? oneWayLossOf(link) : undefined;
     claims.push({
       what: KINDS[fault.kind].release02,
       from,
       to,
       ...withCurrentValues(fault, link),
+      ...(oneWayLossRatio !== undefined && { oneWayLossRatio }),
       signers: signers.map(({ name }) => ({ node: name, level: fault.level })),
     });
   };
@@ -143,17 +146,15 @@ function activeFaults(
  * A signed fault has its worst values. An active one gets the link's current values instead, so that sizes of the same
  * moment are compared, and the status line matches the tables.
  */
-function withCurrentValues(
+export function withCurrentValues(
   fault: ReportedFault,
-  link: LinkView,
-): ReportedFault & Pick<LinkIssue, "lossRatio" | "oneWayLossRatio"> {
-  const { rtt, lossRatio = 0 } = link;
+  { rtt, lossRatio = 0 }: Partial<Pick<CurrentLinkValues, "rtt" | "lossRatio">>,
+): ReportedFault & { lossRatio: number } {
   const issue = { lossRatio, ...(rtt && { rttUs: rtt.p50Us }), ...fault };
   if (fault.untilMs !== undefined || lossRatio === 1) return issue;
   if (fault.kind === "slow" && rtt !== undefined && rtt.p50Us > (fault.usualUs ?? 0)) issue.rttUs = rtt.p50Us;
   if (fault.kind === "loss" && lossRatio > 0) issue.lossRatio = lossRatio;
-  const oneWayLossRatio = fault.kind === "loss" ? oneWayLossOf(link) : undefined;
-  return oneWayLossRatio === undefined ? issue : { ...issue, oneWayLossRatio };
+  return issue;
 }
 
 /** Even loss takes this many probes in the same direction in fewer than 1 of 100 cases. */

@@ -82,18 +82,16 @@ class Placing {
     const open = this.#filterOpen(faults, (fault) => level === "degraded" || fault.level === "bad");
     if (![...open.values()].some((fault) => fault.level === level)) return;
     for (const minSize of sizeThresholds(open)) {
-      const nextRound = (): Round =>
-        this.#round(
-          kind,
-          this.#filterOpen(open, (fault) => sizeOf(fault) >= minSize),
-        );
-      let round = nextRound();
+      const isLarge = (fault: LinkIssue): boolean => sizeOf(fault) >= minSize;
+      const nextRound = (): Round => this.#round(kind, this.#filterOpen(open, isLarge), minSize);
+      const whole = nextRound();
+      let round = whole;
       for (let found = findBoundary(round); found !== undefined; found = findBoundary(round)) {
         const nodes = [...new Set([...found.links.values()].flatMap(endsOf))].sort();
         if (!this.#addWidePlace({ scope: "boundary", nodes, sides: found.sides }, level, found.links)) break;
         round = nextRound();
       }
-      if (this.#blameNodes(round, level)) round = nextRound();
+      if (this.#blameNodes(round, level, whole)) round = nextRound();
       if (minSize === -Infinity && isClusterWide(round))
         this.#addWidePlace({ scope: "cluster", nodes: [] }, level, round.faulty);
     }
@@ -113,16 +111,16 @@ class Placing {
     }));
   }
 
-  #round(kind: FindingKind | undefined, faulty: FaultyLinks): Round {
+  #round(kind: FindingKind | undefined, faulty: FaultyLinks, minSize = -Infinity): Round {
     const isExplained = (fault: LinkIssue): boolean => fault.kind === kind && this.#explained.has(fault);
     const isExcused = (link: ReportedLink): boolean =>
       this.#touchesBlamed(link) || this.evidence.faults.get(link)?.some(isExplained) === true;
-    return roundOf(this.evidence, kind, faulty, isExcused);
+    return roundOf(this.evidence, kind, { faulty, minSize }, isExcused);
   }
 
   /** Returns whether it blamed any node. A node explains all faults of its links that are not worse than its level. */
-  #blameNodes(round: Round, level: FaultLevel): boolean {
-    const nodes = findFaultyNodes(round, level);
+  #blameNodes(round: Round, level: FaultLevel, whole = round): boolean {
+    const nodes = findFaultyNodes(round, level, whole);
     const placed = nodes.map((node): PlacedFault => {
       const links = round.linksByNode.get(node) ?? [];
       const explained = links.flatMap((link) => {

@@ -3,7 +3,7 @@
  * that lists nodes. The JSON follows the conventions of documents.ts.
  */
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
-import { toRelease02FindingKind } from "../../../beacon/diagnosis/kinds.js";
+import { KINDS } from "../../../beacon/diagnosis/kinds.js";
 import type { LinkTestSummary } from "../../../beacon/diagnosis/summary/test-coverage.js";
 import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import type { PastFault, ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
@@ -119,7 +119,7 @@ export function ongoingAndEndedFaults(verdict: ClusterHealth, level?: "bad") {
     ...missed.map((host) => fault(host.what, [host.node], host.sinceMs, unresponsiveNodeText(host))),
     ...findings
       .filter((one) => !isMissed(one) && one.level === (level ?? one.level))
-      .map((one) => fault(toRelease02FindingKind(one.kind), one.nodes, one.sinceMs, findingText(one))),
+      .map((one) => fault(KINDS[one.kind].release02, one.nodes, one.sinceMs, findingText(one))),
     ...(level === undefined ? verdict.silenced : []).map((one) =>
       fault(toRelease02FindingKind(one.kind), one.nodes, one.sinceMs, silencedFindingText(one)),
     ),

@@ -8,7 +8,7 @@ import {
   smallestVisibleLoss,
 } from "../../../beacon/diagnosis/detect/loss.js";
 import type { FindingKind } from "../../../beacon/diagnosis/kinds.js";
-import { toRelease02FindingKind } from "../../../beacon/diagnosis/kinds.js";
+import { KINDS } from "../../../beacon/diagnosis/kinds.js";
 import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import { adviceText } from "../../../beacon/diagnosis/wording.js";
 import { bytesText, percentText, timeText } from "../../../beacon/figure-text.js";
@@ -212,7 +212,7 @@ function linkFaultAdvice(kind: FindingKind, { node }: ProbedHost, figures: Parti
   const worst: LinkIssue = {
     kind,
     level: "bad",
-    what: toRelease02FindingKind(kind),
+    what: KINDS[kind].release02,
     lossRatio: 0,
     ...figures,
     signers: [],

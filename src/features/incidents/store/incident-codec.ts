@@ -11,7 +11,7 @@ import {
 } from "../../../agents/json.js";
 import type { BoundarySide } from "../../../beacon/diagnosis/boundaries.js";
 import type { CauseHint, Finding } from "../../../beacon/diagnosis/findings.js";
-import { FAULT_LEVELS, FINDING_KINDS, toRelease02FindingKind } from "../../../beacon/diagnosis/kinds.js";
+import { FAULT_LEVELS, FINDING_KINDS, KINDS } from "../../../beacon/diagnosis/kinds.js";
 import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import { FAULT_SCOPES } from "../../../beacon/diagnosis/places.js";
 import { type Incident, INCIDENT_ID_RULE, NODE_CONDITIONS } from "../../../beacon/incidents/incident.js";
@@ -108,7 +108,7 @@ function decodeWorstLink(from: JsonObject): LinkIssue {
     ...Object.fromEntries(Object.entries(from).filter(isKept)),
     kind,
     level: oneOf(FAULT_LEVELS)(from, "level"),
-    what: toRelease02FindingKind(kind),
+    what: KINDS[kind].release02,
     from: end(from, "from"),
     to: end(from, "to"),
     lossRatio: figureOf(from["lossRatio"]) ?? 0,

@@ -176,6 +176,25 @@ describe("findingsOf: several faults at once", () => {
   const zones = (host: number) => ({ zone: host <= 4 ? "a" : "b" });
   const isAcross = (from: number, to: number): boolean => from <= 4 !== to <= 4;
 
+  test.each([
+    ["delay rises", delay(130), delay(18)],
+    ["delay falls", delay(300), delay(40)],
+    ["loss rises", loss(20), loss(2)],
+  ])("blames no node whose record differs while the cluster's %s", (_name, larger, smaller) => {
+    const present = ({ faults: [{ rttUs = 300, lossRatio = 0 } = {}] = [] }: ReportOverrides = {}) => ({
+      present: { lossRatio, rtt: { p50Us: rttUs, p95Us: rttUs } },
+    });
+    const reportOf = (from: number) => (from <= 2 ? larger : smaller);
+    const nodes = cluster(8, (from) => ({ ...reportOf(from), ...present(reportOf(from)) }));
+    expect(json(nodes).findings.filter(({ scope }) => scope === "host")).toEqual([]);
+  });
+
+  test("blames no node whose links are the first to turn bad in a slow cluster, beside a fault of another kind", () => {
+    const isFirst = (from: number, to: number): boolean => Math.min(from, to) <= 2;
+    const nodes = cluster(6, (from, to) => (from * to === 30 ? signs("tcp") : delay(isFirst(from, to) ? 11 : 9)));
+    expect(json(nodes).findings.filter(({ scope }) => scope === "host")).toEqual([]);
+  });
+
   test("keeps a node degraded although its links to two bad nodes are bad", () => {
     const nodes = cluster(
       8,
