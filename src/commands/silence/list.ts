@@ -9,7 +9,7 @@ export default class SilenceList extends TrustCommand {
   static override summary = "List the silences that have not ended.";
   static override description = "The command reads Consul KV, and needs no sidecar.";
   static override examples = this.examplesWith("", "--json");
-  static override flags = {
+  static override flags: typeof consulFlags = {
     datacenter: { ...consulFlags.datacenter, summary: "Datacenter to read. Default: the Consul agent's datacenter." },
   };
 

@@ -8,7 +8,7 @@ import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import type { IncidentRecord } from "../../../features/incidents/store/documents.js";
 import { printable } from "../../terminal/printable.js";
 
-interface IncidentSigner {
+export interface IncidentSigner {
   node: string;
   beaconId: string;
   /** The field is false unless a trusted node has this key at present, or has rotated away from it. */

@@ -121,7 +121,7 @@ export function ongoingAndEndedFaults(verdict: ClusterHealth, level?: "bad") {
       .filter((one) => !isMissed(one) && one.level === (level ?? one.level))
       .map((one) => fault(KINDS[one.kind].release02, one.nodes, one.sinceMs, findingText(one))),
     ...(level === undefined ? verdict.silenced : []).map((one) =>
-      fault(toRelease02FindingKind(one.kind), one.nodes, one.sinceMs, silencedFindingText(one)),
+      fault(KINDS[one.kind].release02, one.nodes, one.sinceMs, silencedFindingText(one)),
     ),
     ...past.map((one) => fault(one.what, one.nodes, one.sinceMs, `${endedFaultText(one)}.`, one.untilMs)),
   ];
