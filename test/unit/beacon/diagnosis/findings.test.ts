@@ -181,9 +181,10 @@ describe("findingsOf: several faults at once", () => {
     ["delay falls", delay(300), delay(40)],
     ["loss rises", loss(20), loss(2)],
   ])("blames no node whose record differs while the cluster's %s", (_name, larger, smaller) => {
-    const present = ({ faults: [{ rttUs = 300, lossRatio = 0 } = {}] = [] }: ReportOverrides = {}) => ({
-      present: { lossRatio, rtt: { p50Us: rttUs, p95Us: rttUs } },
-    });
+    const present = ({ faults }: ReportOverrides = {}) => {
+      const { rttUs = 300, lossRatio = 0 } = faults?.[0] ?? {};
+      return { present: { lossRatio, rtt: { p50Us: rttUs, p95Us: rttUs } } };
+    };
     const reportOf = (from: number) => (from <= 2 ? larger : smaller);
     const nodes = cluster(8, (from) => ({ ...reportOf(from), ...present(reportOf(from)) }));
     expect(json(nodes).findings.filter(({ scope }) => scope === "host")).toEqual([]);
