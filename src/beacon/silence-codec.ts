@@ -16,7 +16,7 @@ export function silencesPrefix(datacenter: string): string {
 }
 
 export function silenceId(target: SilenceTarget, kind: string): string {
-  const parts = "meta" in target ? { meta: Object.entries(target.meta).sort() } : target;
+  const parts = "meta" in target ? { meta: Object.entries(target.meta).sort(([a], [b]) => (a < b ? -1 : 1)) } : target;
   return createHash("sha256")
     .update(JSON.stringify([parts, kind]))
     .digest("hex")
@@ -58,8 +58,8 @@ function decodeTarget({ node, link, meta, cluster }: Record<string, unknown>): S
   if ([node, link, meta, cluster].filter((one) => one !== undefined).length !== 1) return undefined;
   if (isText(node)) return { node };
   if (Array.isArray(link)) {
-    const [a, b, ...more] = (link as unknown[]).toSorted();
-    return isText(a) && isText(b) && a !== b && more.length === 0 ? { link: [a, b] } : undefined;
+    const [a, b, ...more] = link as unknown[];
+    return isText(a) && isText(b) && a !== b && more.length === 0 ? { link: a < b ? [a, b] : [b, a] } : undefined;
   }
   if (typeof meta === "object" && meta !== null) {
     const pairs = Object.entries(meta);

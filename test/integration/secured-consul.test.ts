@@ -81,7 +81,7 @@ describe("secured Consul with the shipped ACL policy", () => {
   test("exactly one sidecar writes the incidents", async () => {
     await eventually(async () => {
       const writers = cluster.nodes.map((node) => metric(sidecarOf(node), "hypercore_ibrl_incident_writer"));
-      expect((await Promise.all(writers)).sort()).toEqual([0, 0, 0, 0, 1]);
+      expect((await Promise.all(writers)).map(Number).sort((a, b) => a - b)).toEqual([0, 0, 0, 0, 1]);
     }, WITHIN);
   });
 

@@ -5,7 +5,7 @@ const finding = (kind: Finding["kind"], ends: string): Finding => ({
   kind,
   level: "bad",
   scope: "link",
-  nodes: [...ends],
+  nodes: ends.split(""),
   links: 1,
 });
 

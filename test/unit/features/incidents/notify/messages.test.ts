@@ -63,7 +63,7 @@ describe("incidentMessage", () => {
   });
 
   test("lets no name add a line, a mention, or markup outside of inline code", () => {
-    const unit = fc.constantFrom(..."ab1 .:/@<>!&`*_~[]()#|\\\n\u202e");
+    const unit = fc.constantFrom(..."ab1 .:/@<>!&`*_~[]()#|\\\n\u202e".split(""));
     fc.assert(
       fc.property(fc.string({ unit }), (name) => {
         const { text } = messageAbout(name);

@@ -67,10 +67,12 @@ describe("readWebhook", () => {
 describe("postMessage", () => {
   test("posts JSON with the URL's path and credentials, and accepts status 204", async () => {
     let seen: unknown;
-    const address = await listen(async (request, response) => {
+    const address = await listen((request, response) => {
       const { method, url, headers } = request;
-      seen = [method, url, headers["content-type"], headers.authorization, JSON.parse(await text(request))];
-      response.writeHead(204).end();
+      void text(request).then((body) => {
+        seen = [method, url, headers["content-type"], headers.authorization, JSON.parse(body)];
+        response.writeHead(204).end();
+      });
     });
     await post(`http://u:p@${address}/hooks/s3cret?a=1`);
     expect(seen).toEqual(["POST", "/hooks/s3cret?a=1", "application/json", "Basic dTpw", MESSAGE]);
