@@ -1,4 +1,4 @@
-/** Holds the list of faults with the stored incidents, and the fault that the user or the page's address has selected. */
+/** Holds the faults with the stored incidents, and the one that the user or the page's address has selected. */
 import { computed, effect, signal } from "@preact/signals";
 import { isSettled } from "../beacon/incidents/incident.js";
 import { type ListedFault, listFaults } from "../cli/views/nodes/fault-list.js";

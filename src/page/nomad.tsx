@@ -1,4 +1,4 @@
-/** Shows what the placement leader does in Nomad: which nodes it holds ineligible, what it declines, and its actions. */
+/** Shows what the placement leader does in Nomad: the nodes that it holds, its refusals, and its actions. */
 import { signal } from "@preact/signals";
 import type { IncidentAction } from "../beacon/incidents/incident.js";
 import { actionText, nomadStatusLines } from "../cli/views/work/nomad-status.js";

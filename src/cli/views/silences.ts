@@ -43,7 +43,7 @@ function upToText(silence: Silence): string | undefined {
   return upToPercent !== null ? `${upToPercent} %` : upToMs !== null ? `${upToMs} ms` : undefined;
 }
 
-/** Returns a text such as `3f2a9c01: loss at node-3, up to 30 %, silenced until 2026-01-05 17:30 UTC: cable ordered`. */
+/** Returns a text such as `3f2a9c01: loss at node-3, up to 30 %, accepted: Wi-Fi`. */
 export function silenceSummary(silence: Silence): string {
   const { id, kind, target } = silence;
   const upTo = upToText(silence);

@@ -2,7 +2,7 @@
 import type { Silence } from "../../silence.js";
 import type { Finding } from "../findings.js";
 
-/** Returns a text such as `silenced until 2026-01-05 17:30 UTC: cable ordered`, `accepted` or `known until 2026-01-05`. */
+/** Returns a text such as `silenced until 2026-01-05 17:30 UTC: cable ordered` or `accepted`. */
 export function silenceText({ mode, untilMs, reason }: Pick<Silence, "mode" | "untilMs" | "reason">): string {
   return `${mode}${untilMs === undefined ? "" : ` until ${endText(untilMs)}`}${reason === "" ? "" : `: ${reason}`}`;
 }
