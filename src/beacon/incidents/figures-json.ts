@@ -20,10 +20,10 @@ export function faultMeasurementsJson(worst?: Omit<LinkIssue, "from" | "to" | "s
   };
 }
 
-function ratioToPercent(ratio: number | undefined): number | null {
+export function ratioToPercent(ratio: number | undefined): number | null {
   return ratio === undefined ? null : Math.round(ratio * 1e6) / 1e4;
 }
 
-function usToMs(us: number | undefined): number | null {
+export function usToMs(us: number | undefined): number | null {
   return us === undefined ? null : Math.round(us) / 1_000;
 }

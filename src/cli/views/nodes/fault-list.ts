@@ -8,6 +8,7 @@ import { isInterruption } from "../../../beacon/diagnosis/history/past.js";
 import { silenceText } from "../../../beacon/diagnosis/silences/words.js";
 import type { PastFault, ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import { linkIssueText } from "../../../beacon/diagnosis/wording.js";
+import { faultMeasurementsJson, faultSidesJson } from "../../../beacon/incidents/figures-json.js";
 import { type Incident, isSettled } from "../../../beacon/incidents/incident.js";
 import { endedFaultOf, endedFaultsOf, type Fault, presentFaultsOf } from "../../../beacon/incidents/observed.js";
 import { accountsFor, relationOf, signedEndOf } from "../../../beacon/incidents/relation.js";
@@ -15,7 +16,7 @@ import { faultText, incidentText } from "../../../beacon/incidents/wording.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { printable } from "../../terminal/printable.js";
-import { endedFaults, faultMeasurementsJson, faultSidesJson } from "./faults.js";
+import { endedFaults } from "./faults.js";
 import { outageText } from "./problems.js";
 import { endedFaultText } from "./status-line.js";
 

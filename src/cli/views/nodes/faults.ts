@@ -5,9 +5,14 @@
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
 import { KINDS } from "../../../beacon/diagnosis/kinds.js";
 import type { LinkTestSummary } from "../../../beacon/diagnosis/summary/test-coverage.js";
-import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import type { PastFault, ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import { adviceText, findingText } from "../../../beacon/diagnosis/wording.js";
+import {
+  faultMeasurementsJson,
+  faultSidesJson,
+  ratioToPercent,
+  usToMs,
+} from "../../../beacon/incidents/figures-json.js";
 import { formatUtcTime } from "../../../beacon/time-text.js";
 import { printable } from "../../terminal/printable.js";
 import { silenceJson } from "../silences.js";
@@ -56,24 +61,6 @@ function findingJson(finding: Finding) {
   };
 }
 
-export function faultSidesJson(sides: Finding["sides"]) {
-  return (
-    sides?.map(({ label, nodes }) => ({ zone: null, rack: null, ...(label && { [label.type]: label.name }), nodes })) ??
-    null
-  );
-}
-
-export function faultMeasurementsJson(worst?: Omit<LinkIssue, "from" | "to" | "signers">, shareRatio?: number) {
-  return {
-    lossPercent: ratioToPercent(worst?.lossRatio),
-    latencyMs: usToMs(worst?.rttUs),
-    usualLatencyMs: usToMs(worst?.usualUs),
-    largestPacketBytes: worst?.packetBytes ?? null,
-    sharePercent: ratioToPercent(shareRatio),
-    interruptions: worst?.interruptions ?? null,
-  };
-}
-
 function testCoverageJson({ maxLossRatio, unscanned, packetBytes, paths, tcp, slowest }: LinkTestSummary) {
   return {
     maxLossPercent: ratioToPercent(maxLossRatio),
@@ -83,14 +70,6 @@ function testCoverageJson({ maxLossRatio, unscanned, packetBytes, paths, tcp, sl
     unscannedLinks: unscanned,
     slowest: slowest === undefined ? null : { nodes: [slowest.from, slowest.to], latencyMs: usToMs(slowest.rttUs) },
   };
-}
-
-function ratioToPercent(ratio: number | undefined): number | null {
-  return ratio === undefined ? null : Math.round(ratio * 1e6) / 1e4;
-}
-
-function usToMs(us: number | undefined): number | null {
-  return us === undefined ? null : Math.round(us) / 1_000;
 }
 
 /**
