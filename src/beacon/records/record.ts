@@ -14,7 +14,17 @@ export type {
   ScanCoverage,
   SignedLinkReport,
 } from "./link-codec.js";
-export type { BandwidthTest, NodeState, Observation, PolicyContext, WorkOutcome } from "./state-codec.js";
+export type {
+  BandwidthTest,
+  BusyPeriod,
+  Cause,
+  CounterReport,
+  SlowPort,
+  NodeState,
+  Observation,
+  PolicyContext,
+  WorkOutcome,
+} from "./state-codec.js";
 export type { Endpoint, ProofReference, ProofTotals, Traffic, Workload, WorkloadSource } from "./workload-codec.js";
 export type { FaultCode } from "./fault-codes.js";
 export { MAX_BANDWIDTH_TESTS, MAX_LINKS, MAX_WORK_OUTCOMES } from "./limits.js";

@@ -104,6 +104,50 @@ export const bandwidthTestFields = {
 /** In a bandwidth test, one node sends to another as fast as it can for about a second. Both sign the result. */
 export interface BandwidthTest extends RecordOf<typeof bandwidthTestFields> {}
 
+/** A later release can sign counters that this one does not know, so their names are not an enum. */
+const counterField = matching(/^[a-z0-9-]{1,32}$/);
+/** Linux limits the name of an interface to 15 bytes. The rule also keeps the name safe in a command of the advice. */
+export const DEVICE_RULE = /^\w[\w.@-]{0,14}$/;
+/** A state has at most this many entries in each list of counters, causes, ports and busy periods. */
+export const MAX_CAUSES = 32;
+
+export const causeFields = {
+  /** This is the name of an entry in diagnosis/causes/sources.ts. */
+  counter: counterField,
+  /** The network interface is absent for a counter of the whole node. */
+  device: nonEmpty(matching(DEVICE_RULE)),
+  /** The counter rose by this much between the two times. */
+  count: int(),
+  sinceMs: time,
+  untilMs: time,
+};
+/** A cause is one of a node's own counters that rose with a fault, well above its usual rate. */
+export interface Cause extends RecordOf<typeof causeFields> {}
+
+const counterReportFields = { read: list(counterField, MAX_CAUSES), causes: list(message(causeFields), MAX_CAUSES) };
+/** The report names the counters that the node read, and the causes among them. */
+export interface CounterReport extends RecordOf<typeof counterReportFields> {}
+
+const slowPortFields = {
+  device: matching(DEVICE_RULE),
+  mbit: uint32Field,
+  /** The port had this higher speed before. The field is absent if only the duplex mode is wrong. */
+  formerMbit: optional(uint32Field),
+  isHalfDuplex: { ...trueOrAbsent, wire: "half_duplex" },
+};
+export interface SlowPort extends RecordOf<typeof slowPortFields> {}
+
+const busyPeriodFields = {
+  sinceMs: time,
+  /** The field is absent while the traffic lasts. */
+  untilMs: optional(time),
+  /** This is the mean rate in the direction that jumped. */
+  kbit: rounded(MAX_U32),
+  isSending: { ...flag, wire: "sending" },
+};
+/** In a busy period, a jump in the node's own traffic came with a delay on its links. */
+export interface BusyPeriod extends RecordOf<typeof busyPeriodFields> {}
+
 const pricesField = converted(
   message(
     Object.fromEntries(DESTINATIONS.map((destination) => [destination, optional(int(MAX_PRICE_MICRO_USD_PER_GB))])),
@@ -190,6 +234,12 @@ const nodeStateFields = {
   isTooBusy: { ...trueOrAbsent, wire: "too_busy" },
   /** A node without this field sends its scan probes in bursts, and must not be asked to scan. */
   pacesScans: trueOrAbsent,
+  /** The report is present only while one of the node's links has a fault. */
+  counters: optional(message(counterReportFields)),
+  /** These ports have negotiated a lower speed than they had, or half duplex. */
+  slowPorts: nonEmpty(list(message(slowPortFields), MAX_CAUSES)),
+  /** The list covers the last day, and the newest period is last. */
+  busyPeriods: nonEmpty(list(message(busyPeriodFields), MAX_CAUSES)),
 };
 export interface NodeState extends RecordOf<typeof nodeStateFields> {}
 
