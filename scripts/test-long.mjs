@@ -12,6 +12,7 @@ const test = (...paths) => [process.execPath, join(root, "scripts/test.mjs"), "-
 const ELIGIBILITY = "test/long/eligibility.test.ts";
 const POOLS = "test/long/eligibility-pools.test.ts";
 const INCIDENTS = "test/long/incidents.test.ts";
+const CAUSES = "test/long/causes.test.ts";
 const SCANS = ["test/long/paced-scans.test.ts", "test/long/update-to-scans.test.ts"];
 const longTests = readdirSync(join(root, "test/long"))
   .filter((name) => name.endsWith(".test.ts"))
@@ -30,8 +31,10 @@ const SUITES = [
   // docker.io, debootstrap and systemd-container.
   {
     name: "deployed",
-    command: test(...longTests.filter((path) => ![ELIGIBILITY, POOLS, INCIDENTS, ...SCANS].includes(path))),
+    command: test(...longTests.filter((path) => ![CAUSES, ELIGIBILITY, POOLS, INCIDENTS, ...SCANS].includes(path))),
   },
+  // This suite provokes faults that the kernel counts, and a download. It needs root.
+  { name: "causes", command: test(CAUSES) },
   // This suite tests scans behind the kernel's rate limits and beside earlier releases. It needs root and nftables.
   { name: "scans", command: test(...SCANS) },
   // This suite follows incidents to a webhook, with ACLs and default timings. It needs root and nftables.

@@ -125,6 +125,12 @@ export class Namespace {
     await this.exec("iptables", "-A", "INPUT", ...rule);
   }
 
+  /** Limits the incoming rate at the bridge port, which queues packets for at most `queueMs`. */
+  async limitIncoming(bitsPerSecond: number, queueMs: number): Promise<void> {
+    const limit = ["tbf", "rate", `${bitsPerSecond}bit`, "burst", "16kb", "latency", `${queueMs}ms`];
+    await execIn(this.hub, ["tc", "qdisc", "replace", "dev", this.port, "root", ...limit], this.folder);
+  }
+
   /** Limits the outgoing rate with `tc tbf`. Passing null removes the limit. */
   async limitOutgoing(bitsPerSecond: number | null): Promise<void> {
     if (bitsPerSecond === null) await this.exec("tc", "qdisc", "del", "dev", "eth0", "root");

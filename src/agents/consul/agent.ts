@@ -238,6 +238,7 @@ function decodeAgentSelf(raw: unknown): AgentSelf {
   const { rack } = optionalObject(self, "Meta");
   const config = asObject(self["Config"], "Config");
   const { Server } = config;
+  const { Port } = asObject(self["Member"], "Member");
   const lan = asObject(asObject(self["Stats"], "Stats")["serf_lan"], "serf_lan");
   if (typeof Server !== "boolean") throw new ShapeError("Server is not a boolean");
   /** Consul writes the numbers in its statistics as strings. */
@@ -251,6 +252,7 @@ function decodeAgentSelf(raw: unknown): AgentSelf {
     nodeId: readText(config, "NodeID"),
     datacenter: readText(config, "Datacenter"),
     address: readText(asObject(self["Member"], "Member"), "Addr"),
+    ...(typeof Port === "number" && { gossipPort: Port }),
     version: readText(config, "Version"),
     isServer: Server,
     ...(ACLsEnabled === true && { hasAcls: true }),

@@ -47,6 +47,7 @@ export interface AgentSelf {
   datacenter: string;
   /** This is the agent's IP address in the LAN gossip pool, without port or brackets. */
   address: string;
+  gossipPort?: number;
   version: string;
   isServer: boolean;
   hasAcls?: true;

@@ -7,10 +7,14 @@ import type { LinkView } from "../quality/links.js";
 import { median } from "../quality/statistics.js";
 import type { NodeView } from "../trust/node-view.js";
 import { omitUndefined } from "../omit-undefined.js";
+import type { BusyPeriod } from "../records/record.js";
+import { busyPeriodOf, isExcused } from "./causes/busy.js";
+import { withCounters } from "./causes/counters.js";
+import type { NodeCounters } from "./causes/words.js";
 import { stallsExplainDelay } from "./detect/stalls.js";
 import { commonStartMs, type Network, networkOf } from "./evidence.js";
 import { compareKinds, type FindingKind, type FaultLevel } from "./kinds.js";
-import { compareIssues, endsOf, type LinkIssue, linkIssuesOf } from "./link-issue.js";
+import { compareIssues, endsOf, type LinkIssue, type LinkIssueOptions, linkIssuesOf } from "./link-issue.js";
 import { FAULT_SCOPES, type Place, type PlacedFault, placeFaults } from "./places.js";
 
 export interface Finding extends Place {
@@ -28,11 +32,15 @@ export interface Finding extends Place {
   shareRatio?: number;
   /** The hint comes from what the nodes report about themselves. It refines the advice, but never the level. */
   hint?: CauseHint;
+  /** The list has the counters of the finding's nodes. Those of a node without an entry are unknown. */
+  counters?: readonly NodeCounters[];
 }
 
 export type CauseHint =
   /** The node's own stalls explain the delay. */
   | { type: "stalled"; node: string }
+  /** The delay began with a jump in the node's own traffic. */
+  | ({ type: "busy"; node: string } & Pick<BusyPeriod, "kbit" | "isSending">)
   /** The probes arrive, but their replies do not. */
   | { type: "replies-blocked" }
   /** The node receives probes from an address that belongs to no node. */
@@ -65,9 +73,16 @@ const MIN_REPORT_AFTER_OUTAGE_MS = 10_000;
 
 export function faultsByLink({ links, nodes, nowMs, badAfterMs }: SignedLinks): FaultsByLink {
   const hasRunSince = (node: string, sinceMs: number): boolean => hasSidecarRunSince(nodes.get(node), sinceMs, nowMs);
+  const stateOf = (node: string) => nodes.get(node)?.state?.record;
+  const options: LinkIssueOptions = {
+    badAfterMs,
+    hasRunSince,
+    isExcused: (fault, signer, peer) =>
+      isExcused(fault, { signer: stateOf(signer), peer, peerState: stateOf(peer) }, nowMs),
+  };
   const faults = new Map<LinkView, [LinkIssue, ...LinkIssue[]]>();
   for (const link of links) {
-    const [worst, ...others] = hasEnoughProbesToJudge(link) ? linkIssuesOf(link, { badAfterMs, hasRunSince }) : [];
+    const [worst, ...others] = hasEnoughProbesToJudge(link) ? linkIssuesOf(link, options) : [];
     if (worst !== undefined) faults.set(link, [worst, ...others]);
   }
   return faults;
@@ -83,7 +98,7 @@ export function findingsOf({ links, nodes, nowMs, labelsOf }: SignedLinks, allFa
   if (faults.size === 0) return [];
   const network = networkOf(links, labelsOf ?? ((node) => nodes.get(node)?.state?.record ?? {}));
   return placeFaults({ ...network, faults, atMs: nowMs })
-    .map((placed) => buildFinding(placed, nodes))
+    .map((placed) => withCounters(buildFinding(placed, nodes, nowMs), (node) => nodes.get(node)))
     .sort(compareFindings);
 }
 
@@ -120,19 +135,39 @@ function hasSidecarRunSince(view: NodeView | undefined, sinceMs: number, nowMs: 
   return nowMs - Math.max(startedMs, stalledAtMs, hasSignedSince ? 0 : sinceMs) > MIN_UPTIME_MS;
 }
 
-function buildFinding(placed: PlacedFault, nodes: SignedLinks["nodes"]): Finding {
+function buildFinding(placed: PlacedFault, nodes: SignedLinks["nodes"], nowMs: number): Finding {
   const { place, level, issues, explained } = placed;
   const worst = issues.reduce((one, other) => (compareIssues(other, one) < 0 ? other : one));
   const alike = issues.filter(({ kind }) => kind === worst.kind);
   const times = alike.flatMap(({ sinceMs }) => sinceMs ?? []);
   const sinceMs = times.length === 0 ? undefined : commonStartMs(times);
   const shareRatio = median(alike.map((issue) => issue.shareRatio));
-  const hint = worst.kind === "probe-port" ? findFirewallHint(placed, nodes) : findStallHint(place, alike, nodes);
+  const hint =
+    worst.kind === "probe-port"
+      ? findFirewallHint(placed, nodes)
+      : (findBusyHint(place, alike, nodes, nowMs) ?? findStallHint(place, alike, nodes));
   let { kind } = worst;
-  if (kind === "late-tail" && hint !== undefined) kind = "host-stalled";
+  if (kind === "late-tail" && hint?.type === "stalled") kind = "host-stalled";
   if (kind === "tcp" && place.scope === "host" && isFailedInConsul(nodes.get(place.nodes[0] ?? "")))
     kind = "consul-port";
   return omitUndefined({ kind, level, ...place, sinceMs, links: explained.size, worst, shareRatio, hint });
+}
+
+function findBusyHint(
+  place: Place,
+  issues: readonly LinkIssue[],
+  nodes: SignedLinks["nodes"],
+  nowMs: number,
+): CauseHint | undefined {
+  const delays = issues.filter(({ kind }) => kind === "late-tail" || kind === "slow");
+  for (const node of place.scope === "host" || place.scope === "link" ? place.nodes.toSorted() : [])
+    for (const { kind, level, sinceMs = 0, untilMs = nowMs } of delays) {
+      // An excused delay can have paused, and then has a later start than the traffic.
+      const canResume = kind === "slow" && level === "degraded";
+      const period = busyPeriodOf(nodes.get(node)?.state?.record, { sinceMs, untilMs }, canResume);
+      if (period !== undefined) return { type: "busy", node, kbit: period.kbit, isSending: period.isSending };
+    }
+  return undefined;
 }
 
 function findStallHint(place: Place, issues: readonly LinkIssue[], nodes: SignedLinks["nodes"]): CauseHint | undefined {

@@ -45,6 +45,8 @@ export interface LinkIssueOptions {
    * to no probe, its probe port is blocked.
    */
   hasRunSince?: (node: string, sinceMs: number) => boolean;
+  /** Returns whether a fault that `signer` signs is only degraded, because an end of the link is busy. */
+  isExcused?: (fault: LinkFault, signer: string, peer: string) => boolean;
 }
 
 /** At this loss, a TCP transfer takes about twice as long. */
@@ -88,8 +90,8 @@ export function linkIssuesOf(link: LinkView, options: LinkIssueOptions): LinkIss
       signers: signers.map(({ name }) => ({ node: name, level: fault.level })),
     });
   };
-  for (const fault of activeFaults(fromA, b, options)) claim(fault, a);
-  for (const fault of activeFaults(fromB, a, options)) claim(fault, b);
+  for (const fault of activeFaults(fromA, a, b, options)) claim(fault, a);
+  for (const fault of activeFaults(fromB, b, a, options)) claim(fault, b);
   // A fault that is computed from both reports counts as signed by both ends.
   for (const fault of [isJudged ? undefined : inferFaultFromValues(link), faultFromDispute(link)])
     if (fault !== undefined) claim(fault, a, b);
@@ -119,24 +121,33 @@ export function mergeClaims<Claim extends LinkIssue>(claims: Claim[]): Claim[] {
 }
 
 /** Converts a fault that `from` signed for its link with `to` into a link issue. */
-export function issueFromFault({ what, ...fault }: LinkFault, from: LinkNode, to: LinkNode): LinkIssue {
-  const { kind, level } = FAULT_CLASSIFICATION[what];
+export function issueFromFault(
+  { what, ...fault }: LinkFault,
+  from: LinkNode,
+  to: LinkNode,
+  isExcused = false,
+): LinkIssue {
+  const { kind } = FAULT_CLASSIFICATION[what];
+  const level = isExcused ? "degraded" : FAULT_CLASSIFICATION[what].level;
   const signers = [{ node: from.name, level }];
   return { kind, level, what: KINDS[kind].release02, from, to, lossRatio: 0, ...fault, signers };
 }
 
 function activeFaults(
   end: LinkEnd | undefined,
+  signer: LinkNode,
   peer: LinkNode,
-  { badAfterMs = Infinity, hasRunSince }: LinkIssueOptions,
+  { badAfterMs = Infinity, hasRunSince, isExcused }: LinkIssueOptions,
 ): ReportedFault[] {
   return (end?.half.faults ?? [])
     .filter(
       ({ what, untilMs, becameUsual }) =>
         untilMs === undefined || (what !== "no-answer" && becameUsual !== true && untilMs > badAfterMs),
     )
-    .map(({ what, ...fault }): ReportedFault => {
-      const { kind, level } = FAULT_CLASSIFICATION[what];
+    .map((signed): ReportedFault => {
+      const { what, ...fault } = signed;
+      const { kind } = FAULT_CLASSIFICATION[what];
+      const level = isExcused?.(signed, signer.name, peer.name) ? "degraded" : FAULT_CLASSIFICATION[what].level;
       const isBlocked = fault.tcpPasses === true && hasRunSince?.(peer.name, fault.sinceMs) === true;
       return { kind: isBlocked ? "probe-port" : kind, level, ...fault };
     });

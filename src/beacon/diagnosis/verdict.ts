@@ -5,6 +5,8 @@
 import type { DependencyOutage } from "../trust/node-view.js";
 import { hasEnoughProbesToJudge, msUntilEnoughProbes } from "../quality/peer-measurements.js";
 import { type LinkView, measuredLinks } from "../quality/links.js";
+import type { SlowPort } from "../records/record.js";
+import { withCounters } from "./causes/counters.js";
 import { diagnoseCluster, type Diagnosis, type DiagnosisInputs } from "./diagnosis.js";
 import { compareFindings, type Finding } from "./findings.js";
 import { historyOf, type History, type PastFault } from "./history/past.js";
@@ -72,6 +74,8 @@ export interface ClusterHealth extends Omit<Diagnosis, "present" | "links" | "fa
    * already being probed.
    */
   readyInMs?: number;
+  /** These ports are slower than they should be. They affect no level. The field is absent if there is none. */
+  slowPorts?: readonly (SlowPort & { node: string })[];
   /** These nodes have no link yet. */
   unlinked: readonly string[];
   /** The list has at most 100 bad faults that ended in the last day, newest first. */
@@ -136,7 +140,12 @@ function summaryOf(
   const rest = withoutSilenced({ ...whole, missed: lost, findings: [...whole.findings, ...ofNodes] }, silenceOf, nowMs);
   const { present, links: _links, faults: _faults, judged, ...diagnosis } = rest;
   const { missed, suspects, bad, refused } = diagnosis;
-  const own = isConsulSilent ? ownNodeFinding(rest) : undefined;
+  const explained = (finding: Finding) => withCounters(finding, (node) => nodes.find(({ name }) => name === node));
+  const ofOwnNode = isConsulSilent ? ownNodeFinding(rest) : undefined;
+  const own = ofOwnNode && explained(ofOwnNode);
+  const slowPorts = [...present.values()].flatMap(
+    ({ name, state }) => state?.record.slowPorts?.map((port) => ({ node: name, ...port })) ?? [],
+  );
   const isAlone =
     present.size === 1 && missed.length > 1 && (isConsulSilent || missed.some(({ isCutOff }) => isCutOff));
   const [isolated] = isAlone ? present.keys() : (own?.nodes ?? []);
@@ -169,7 +178,10 @@ function summaryOf(
     reached: [...present.values()].filter(({ alive }) => alive === true).length,
     silent: outages,
     ...(isolated !== undefined && { isolated }),
-    flapping: flappingFindings(rest).filter((finding) => silenceOf(finding) === undefined),
+    flapping: flappingFindings(rest)
+      .filter((finding) => silenceOf(finding) === undefined)
+      .map(explained),
+    ...(slowPorts.length > 0 && { slowPorts }),
     ...(tested && { tested }),
     measured: judged.length,
     ...waiting,

@@ -1,4 +1,5 @@
 /** Puts findings into words for all outputs: what is wrong, the figures that show it, and what to do. Pure. */
+import { busyText, causesText, noCauseText } from "./causes/words.js";
 import type { Finding } from "./findings.js";
 import { type FaultFigures, KINDS } from "./kinds.js";
 import type { BoundarySide } from "./boundaries.js";
@@ -30,9 +31,15 @@ export function stalledEndOf({ kind, scope, hint, worst }: Finding): string | un
   return hint?.type === "stalled" ? hint.node : worst?.to.name;
 }
 
+/** Returns the node whose own traffic excuses the delay of this finding. */
+export function busyNodeOf({ level, hint }: Finding): string | undefined {
+  return hint?.type === "busy" && level !== "bad" ? hint.node : undefined;
+}
+
 /** Returns a sentence such as `node-3 drops large packets.` */
 export function findingText(finding: Finding): string {
-  const { kind, scope } = finding;
+  const { kind, scope, level, hint } = finding;
+  if (hint?.type === "busy" && level !== "bad") return busyText(hint.node, hint);
   if (kind === "probe-port" && scope === "cluster") return "No probe gets through.";
   return `${stalledEndOf(finding) ?? locationText(finding)} ${KINDS[kind].words.one}.`;
 }
@@ -43,7 +50,22 @@ export function linkIssueText(issue: FaultFigures & Pick<LinkIssue, "kind" | "on
 }
 
 /** Returns the advice that tells an operator what to do about a finding. */
-export function adviceText({ kind, scope, nodes: [first], worst, hint }: Finding): string {
+export function adviceText(finding: Finding): string {
+  const { kind, scope, hint, counters = [] } = finding;
+  const [causes, advice] = [causesText(counters), adviceWithoutCounters(finding)];
+  // Counters cannot explain the faults of a sidecar or of its probes.
+  if (kind === "host-stalled" || kind === "probe-port") return advice;
+  if (causes === undefined) return hint === undefined ? `${advice} ${noCauseText(counters) ?? ""}`.trimEnd() : advice;
+  // A cause says where to look better than the general advice for a node or link does.
+  const isGeneral = hint === undefined && KINDS[kind].cure === undefined && (scope === "host" || scope === "link");
+  return isGeneral ? causes : `${causes} ${advice}`;
+}
+
+function adviceWithoutCounters({ kind, scope, level, nodes: [first], worst, hint }: Finding): string {
+  if (hint?.type === "busy")
+    return level === "bad"
+      ? `${busyText(hint.node, hint)} That excuses a delay only for ten minutes, once an hour: limit this traffic.`
+      : `Nothing to do if this traffic of ${hint.node} is meant. The delay counts as bad after ten minutes.`;
   if (hint?.type === "unknown-sender")
     return `Probes reach ${hint.node} from ${hint.address}, which is no node of the cluster. Let that gateway keep the source addresses.`;
   if (hint?.type === "replies-blocked")

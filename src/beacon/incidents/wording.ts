@@ -1,7 +1,7 @@
 /** Puts incidents into words for all outputs. Pure. */
 import { KINDS } from "../diagnosis/kinds.js";
 import type { Place } from "../diagnosis/places.js";
-import { findingText, locationText, stalledEndOf } from "../diagnosis/wording.js";
+import { busyNodeOf, findingText, locationText, stalledEndOf } from "../diagnosis/wording.js";
 import { formatDuration, formatTimeSpan } from "../time-text.js";
 import type { Incident, NodeCondition } from "./incident.js";
 import type { Fault } from "./observed.js";
@@ -24,7 +24,8 @@ export function faultText({ finding, condition }: Fault): string {
 export function incidentText(incident: Incident): string {
   const { finding, condition, sinceMs, untilMs, isCutShort, occurrences } = incident;
   if (untilMs === undefined) return faultText(incident);
-  const past = condition && conditionText(condition, "past", finding);
+  const busy = busyNodeOf(finding);
+  const past = condition ? conditionText(condition, "past", finding) : busy && `${busy} was busy`;
   const what = past ?? `${stalledEndOf(finding) ?? locationText(finding)} ${KINDS[finding.kind].words.past}`;
   const time = `${isCutShort ? "at least " : ""}${formatTimeSpan(untilMs - sinceMs)}`;
   return occurrences > 1 ? `${what} ${occurrences} times in ${time}.` : `${what} for ${time}.`;

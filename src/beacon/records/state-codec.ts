@@ -111,7 +111,7 @@ export const DEVICE_RULE = /^\w[\w.@-]{0,14}$/;
 /** A state has at most this many entries in each list of counters, causes, ports and busy periods. */
 export const MAX_CAUSES = 32;
 
-export const causeFields = {
+const causeFields = {
   /** This is the name of an entry in diagnosis/causes/sources.ts. */
   counter: counterField,
   /** The network interface is absent for a counter of the whole node. */

@@ -6,6 +6,7 @@
  *      ▲──────the fault returns───┘
  */
 import { hash } from "node:crypto";
+import { mergeCounters } from "../../beacon/diagnosis/causes/counters.js";
 import type { Finding } from "../../beacon/diagnosis/findings.js";
 import { compareKinds, KINDS } from "../../beacon/diagnosis/kinds.js";
 import {
@@ -253,9 +254,14 @@ function returned(incident: Incident, atMs: number): Incident {
 }
 
 function withWorst(incident: Incident, fault: Fault): Incident {
-  if (!isWorse(fault, incident)) return incident;
-  const { finding, condition } = fault;
-  return { ...incident, finding, ...omitUndefined({ condition }) };
+  const { finding, condition } = isWorse(fault, incident) ? fault : incident;
+  // A counter can rise after the fault has had its worst values.
+  const counters = mergeCounters(incident.finding.counters, fault.finding.counters);
+  return {
+    ...incident,
+    finding: counters.length === 0 ? finding : { ...finding, counters },
+    ...omitUndefined({ condition }),
+  };
 }
 
 /** What Consul knows about a node outranks what its links show. */

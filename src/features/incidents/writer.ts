@@ -1,9 +1,12 @@
 /** While this sidecar holds the lease, it diagnoses the whole cluster and stores each change of an incident. */
 import { isDeepStrictEqual } from "node:util";
 import type { Logger } from "pino";
+import { countersSubject } from "../../beacon/diagnosis/causes/counters.js";
+import { causesText } from "../../beacon/diagnosis/causes/words.js";
 import type { Incident } from "../../beacon/incidents/incident.js";
 import type { Fault } from "../../beacon/incidents/observed.js";
 import { incidentText } from "../../beacon/incidents/wording.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
 import { Semaphore } from "../../runtime/semaphore.js";
 import type { SigningContext } from "../../sidecar/self/self.js";
@@ -113,7 +116,8 @@ export class Writer {
     const areFiguresDue = clock.monoMs() - this.#figuresAtMs >= FIGURES_INTERVAL_MS;
     if (areFiguresDue) this.#figuresAtMs = clock.monoMs();
     const news = changed.filter((one) => isNews(one, stored.get(one.id)));
-    const due = areFiguresDue ? [...new Set([...news, ...changed])] : news;
+    const grown = changed.filter((one) => !isDeepStrictEqual(withoutCounts(one), withoutCounts(stored.get(one.id))));
+    const due = areFiguresDue ? [...new Set([...news, ...grown])] : news;
     for (const incident of due.slice(0, MAX_WRITES_PER_ROUND)) {
       if (!lease.isHeld) return;
       if (await store.put(incident, signing, clock.nowMs(), { signal })) this.#log(incident, stored.get(incident.id));
@@ -131,12 +135,33 @@ export class Writer {
     if (partOf !== undefined) return;
     if (before !== undefined && (before.untilMs === undefined) === (untilMs === undefined)) return;
     const message = untilMs === undefined ? "an incident has begun" : "an incident has ended";
-    this.deps.logger.info({ incident: id, faultLevel: level, text: incidentText(incident) }, message);
+    this.deps.logger.info(
+      {
+        incident: id,
+        faultLevel: level,
+        text: incidentText(incident),
+        ...omitUndefined({ cause: causesText(incident.finding.counters ?? []) }),
+      },
+      message,
+    );
   }
+}
+
+/** A rising count causes no write. It is stored with the next change, such as the incident's end. */
+function withoutCounts(incident: Incident | undefined): unknown {
+  return (
+    incident && { ...incident, finding: { ...incident.finding, counters: countersSubject(incident.finding.counters) } }
+  );
 }
 
 /** Returns whether more has changed than the figures of the finding. */
 function isNews(incident: Incident, before: Incident | undefined): boolean {
-  const withoutFigures = ({ finding: { kind, level, scope }, ...rest }: Incident) => [kind, level, scope, rest];
+  const withoutFigures = ({ finding: { kind, level, scope, counters }, ...rest }: Incident) => [
+    kind,
+    level,
+    scope,
+    countersSubject(counters?.filter(({ causes }) => causes.length > 0)),
+    rest,
+  ];
   return before === undefined || !isDeepStrictEqual(withoutFigures(incident), withoutFigures(before));
 }

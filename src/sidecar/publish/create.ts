@@ -1,5 +1,6 @@
 /** Builds the parts that measure this node, sign its records and write them to Consul and Nomad. */
 import { hostname } from "node:os";
+import type { AgentSelf } from "../../agents/consul/api.js";
 import { consulSettingsFrom } from "../../agents/consul/settings.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { every, type Loops, onTick } from "../../runtime/loops.js";
@@ -8,6 +9,9 @@ import { restoreIdentityFile } from "../disk/identity.js";
 import { readOwnRotations, writeOwnRotations } from "../disk/rotation-files.js";
 import { AddressWatch, isAgentOnThisHost } from "../probe/host-addresses.js";
 import type { SidecarContext } from "../inputs.js";
+import { LINUX } from "../measure/counters/counter-reader.js";
+import { OwnCauses } from "../measure/counters/own-causes.js";
+import { PortSpeeds } from "../measure/counters/port-speeds.js";
 import { defaultHostPaths } from "../measure/host.js";
 import { LocalNodeReader } from "../measure/local-node-reader.js";
 import type { Probe } from "../probe/create.js";
@@ -84,8 +88,21 @@ export function createPublishing(
   const ownAddress = new AddressWatch(self.problems);
   const proofOf = (allocationId: string) => contributions.map((each) => each.proofOf?.(allocationId)).find(Boolean);
   const invalidFaults = new InvalidFaultFilter(logger);
-  const stateFields = async (): Promise<ContributedStateFields> => ({
-    ...invalidFaults.filter(await probe.stateFields()),
+  const speeds = new PortSpeeds(settings.stateDir, logger);
+  const causes = new OwnCauses({ kernel: LINUX, clock, logger, speeds });
+  const networkFields = async (agent: AgentSelf | undefined): Promise<ContributedStateFields> => {
+    const probed = invalidFaults.filter(await probe.stateFields());
+    const own = await causes.fields({
+      node: self.node?.node ?? settings.nodeName,
+      address: self.memberAddress,
+      gossipPort: agent?.gossipPort,
+      links: probed.links ?? [],
+      isReported: watch.peerRecords.faultReporters().length > 0,
+    });
+    return { ...probed, ...own };
+  };
+  const stateFields = async (agent: AgentSelf | undefined): Promise<ContributedStateFields> => ({
+    ...(await networkFields(agent)),
     ...omitUndefined({ version }),
     ...(Object.keys(prices).length > 0 && { prices }),
     ...Object.assign({}, ...contributions.map((each) => each.stateFields?.())),

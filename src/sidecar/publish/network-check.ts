@@ -1,9 +1,12 @@
 /** Computes the status and output of "Network", the Consul check that shows this node's network diagnosis. */
+import { countersSubject, mergeCounters } from "../../beacon/diagnosis/causes/counters.js";
+import { causesText, slowPortText } from "../../beacon/diagnosis/causes/words.js";
 import { isBoundaryOrClusterFinding } from "../../beacon/diagnosis/own-host.js";
 import type { LinkIssue } from "../../beacon/diagnosis/link-issue.js";
 import { silenceText } from "../../beacon/diagnosis/silences/words.js";
 import {
   adviceText,
+  busyNodeOf,
   findingText,
   linkIssueText,
   linkNameText,
@@ -34,8 +37,13 @@ export function networkCheck(
   beacon: Beacon,
   shown?: NetworkCheck,
 ): NetworkCheck {
-  const check = buildCheck(network, beacon);
+  const check = withSlowPorts(buildCheck(network, beacon), network);
   return shown?.subject === check.subject && !hasLatencyOrLossChanged(shown.figures, check.figures) ? shown : check;
+}
+
+function withSlowPorts(check: NetworkCheck, network: OwnNetworkDiagnosis | undefined): NetworkCheck {
+  const note = network?.slowPorts?.map((port) => slowPortText(network.node, port)).join(" ");
+  return note ? { ...check, subject: `${check.subject} ${note}`, output: `${check.output} ${note}` } : check;
 }
 
 function buildCheck(network: OwnNetworkDiagnosis | undefined, { latency, lossRatio }: Beacon): NetworkCheck {
@@ -51,7 +59,7 @@ function buildCheck(network: OwnNetworkDiagnosis | undefined, { latency, lossRat
     return {
       status: state === "bad" && silence?.mode !== "known" ? "warning" : "passing",
       state,
-      subject: [state, scope, kind, note].join(),
+      subject: [state, scope, kind, note, busyNodeOf(finding), countersSubject(finding.counters)].join(),
       output: [findingText(finding), `Worst link at ${at}: ${linkText(worst)}.`, note ?? adviceText(finding)].join(" "),
     };
   }
@@ -60,8 +68,13 @@ function buildCheck(network: OwnNetworkDiagnosis | undefined, { latency, lossRat
     const peers = bad.map(({ from, to, kind }) => `${from.name === node ? to.name : from.name} ${kind}`);
     const more = bad.length > MAX_LINKS_SHOWN ? [`and ${bad.length - MAX_LINKS_SHOWN} more`] : [];
     const list = [...bad.slice(0, MAX_LINKS_SHOWN).map(linkText), ...more].join("; ");
-    const output = `Bad ${bad.length === 1 ? "link" : "links"} at ${at}: ${list}.`;
-    return { status: "passing", state, subject: [state, ...peers.sort()].join(), output };
+    const counters = mergeCounters(
+      [],
+      findings.flatMap((one) => one.counters ?? []),
+    ).filter(({ causes }) => causes.length > 0);
+    const output =
+      `Bad ${bad.length === 1 ? "link" : "links"} at ${at}: ${list}. ${causesText(counters) ?? ""}`.trimEnd();
+    return { status: "passing", state, subject: [state, ...peers.sort()].join() + countersSubject(counters), output };
   }
   // A bad link that is only silenced has been listed above, so any that remains is accepted.
   const accepted = silenced.find(({ silence }) => silence.mode === "accepted");

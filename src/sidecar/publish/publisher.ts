@@ -27,7 +27,7 @@ export interface PublisherDeps {
   pin: Pick<OwnPin, "recover" | "isOwn">;
   reader: NodeReader;
   /** Returns the fields of the state record that do not come from the readings, such as links and prices. */
-  stateFields: () => Promise<ContributedStateFields>;
+  stateFields: (agent: AgentSelf | undefined) => Promise<ContributedStateFields>;
   signer: RecordSigner;
   writes: RecordWrites;
   duplicates: Pick<DuplicateKeyGuard, "checkOwnBeacon">;
@@ -64,7 +64,7 @@ export class Publisher {
     if (self.steppedDown) return;
     const readings = await reader.read(agent, signal);
     if (signal.aborted) return;
-    const records = this.#sign(readings, await stateFields());
+    const records = this.#sign(readings, await stateFields(agent));
     if (records === undefined) return;
     // The check for a duplicate key also runs while the agent is unreachable, because a pending write publishes the
     // newest record.

@@ -6,6 +6,7 @@
 import { hasFaultSeverityChanged } from "../../beacon/diagnosis/detect/present.js";
 import type {
   Beacon,
+  Cause,
   LinkFault,
   NodeState,
   PeerFault,
@@ -105,6 +106,7 @@ const STATE_FIELDS_WITHOUT_DEADBAND: readonly (keyof NodeState)[] = [
   "validityMs",
   "zone",
   "rack",
+  "slowPorts",
   "prices",
   "probe",
   "scanMtu",
@@ -132,10 +134,23 @@ export const hasStateChanged: ChangeDetector<NodeState> = (before, now) =>
     hasNewLink(before, now)) ||
   haveLinkFaultsChanged(before, now) ||
   havePeerFaultsChanged(before, now) ||
+  hasNewCause(before, now) ||
   hasFaultSeverityChanged(before.links, now.links) ||
   before.bandwidthTests?.at(-1)?.id !== now.bandwidthTests?.at(-1)?.id ||
   anyFieldDiffers(before, now, STATE_FIELDS_WITHOUT_DEADBAND) ||
   serializeWorkloads(before) !== serializeWorkloads(now);
+
+/** Returns true if another counter has risen, or a busy period has begun. Counts and rates wait for the next write. */
+function hasNewCause(before: NodeState, now: NodeState): boolean {
+  const written = before.counters?.causes ?? [];
+  const isNew = ({ counter, device }: Cause): boolean =>
+    !written.some((one) => one.counter === counter && one.device === device);
+  const busySinceMs = now.busyPeriods?.at(-1)?.sinceMs;
+  return (
+    now.counters?.causes.some(isNew) === true ||
+    (busySinceMs !== undefined && busySinceMs !== before.busyPeriods?.at(-1)?.sinceMs)
+  );
+}
 
 /** Returns true if the wall clock has stepped, so that peers reject the written record as future or expired. */
 function hasClockStepped(before: RecordHeader, now: RecordHeader): boolean {

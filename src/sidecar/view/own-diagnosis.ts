@@ -14,7 +14,7 @@ import type { Self } from "../self/self.js";
 import type { PeerRecords } from "../watch/peer-records.js";
 import { attachSilences, type SilenceReader } from "./silence-reader.js";
 
-export interface OwnNetworkDiagnosis extends HostDiagnosis {
+export interface OwnNetworkDiagnosis extends HostDiagnosis, Pick<NodeState, "slowPorts"> {
   node: string;
   /** The diagnosis was made at this Unix time. */
   atMs: number;
@@ -112,7 +112,7 @@ export class OwnDiagnosis {
     const hasJustResumed = this.current?.state !== "bad" && Math.abs(nowMs - runsSinceMs) < RESTART_GRACE_MS;
     const labelled = records.length === 0 ? [] : [...peerRecords.records(), ...records, state];
     const labels = new Map(labelled.map(({ record }) => [record.node, record]));
-    const { node, links = [] } = state.record;
+    const { node, links = [], slowPorts } = state.record;
     const silences = [
       ...new Set([node, ...links.map(({ peer }) => peer), ...records.map(({ record }) => record.node)]),
     ].map((name) => ({ name, ...(name === node && { knownUntilMs }) }));
@@ -126,7 +126,7 @@ export class OwnDiagnosis {
       silences,
       nowMs,
     });
-    return { node, atMs: nowMs, ...diagnosis };
+    return { node, atMs: nowMs, ...diagnosis, ...(slowPorts && { slowPorts }) };
   }
 }
 

@@ -5,6 +5,7 @@
 import type { LinkFault, NodeState } from "../../records/record.js";
 import { omitUndefined } from "../../omit-undefined.js";
 import { isTrusted, type NodeView } from "../../trust/node-view.js";
+import { isExcused } from "../causes/busy.js";
 import { DETECTION_SPREAD_MS, type Network, networkOf, type ReportedLink } from "../evidence.js";
 import { FAULT_CLASSIFICATION, KINDS } from "../kinds.js";
 import { linkKeyOf, type LinkIssue, issueFromFault } from "../link-issue.js";
@@ -63,7 +64,12 @@ export function signedFaultsOf(
         .filter(({ untilMs = nowMs }) => untilMs >= nowMs - DAY_MS)
         .map((fault): SignedFault => ({
           link: linkOf(signer, peer),
-          ...issueFromFault(fault, from, to),
+          ...issueFromFault(
+            fault,
+            from,
+            to,
+            isExcused(fault, { signer: state, peer, peerState: states.get(peer) }, nowMs),
+          ),
           sinceMs: fault.sinceMs,
           untilMs: fault.untilMs ?? Math.max(nowMs, fault.sinceMs),
           isLasting: fault.untilMs === undefined,

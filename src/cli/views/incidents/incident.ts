@@ -1,4 +1,5 @@
 /** Formats one incident for `cluster faults --id`. */
+import { causesText } from "../../../beacon/diagnosis/causes/words.js";
 import { silenceText } from "../../../beacon/diagnosis/silences/words.js";
 import { adviceText, linkIssueText, linkNameText } from "../../../beacon/diagnosis/wording.js";
 import type { Incident } from "../../../beacon/incidents/incident.js";
@@ -38,7 +39,7 @@ export function incidentLines(incident: Incident, signer: IncidentSigner, timeTe
     Worst: worst && `${linkNameText(worst)}, ${linkIssueText(worst)}`,
     Silence: silence && silenceText(silence),
     "Part of": partOf,
-    Advice: condition === undefined ? adviceText(finding) : undefined,
+    Advice: condition === undefined ? adviceText(finding) : causesText(finding.counters ?? []),
     "Signed by": `${signer.node} (${signer.beaconId})${signer.isTrusted ? "" : ", which is not the key of a trusted node now"}`,
   };
   return [

@@ -2,13 +2,14 @@
  * Puts all that is wrong with a cluster into one form, a list of problems, from which status-line.ts takes its
  * sentences. Nodes or links that have the same fault and the same cure are one problem.
  */
+import type { NodeCounters } from "../../../beacon/diagnosis/causes/words.js";
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
 import { type FaultLevel, KINDS } from "../../../beacon/diagnosis/kinds.js";
 import type { UnresponsiveHost } from "../../../beacon/diagnosis/members.js";
 import type { SilencedFinding } from "../../../beacon/diagnosis/silences/matching.js";
 import { silenceText } from "../../../beacon/diagnosis/silences/words.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
-import { adviceText, findingText, linkIssueText, linkNameText } from "../../../beacon/diagnosis/wording.js";
+import { adviceText, busyNodeOf, findingText, linkIssueText, linkNameText } from "../../../beacon/diagnosis/wording.js";
 import { groupBy } from "../../../beacon/group-by.js";
 import { formatSinceUtc, formatUtcTime } from "../../../beacon/time-text.js";
 import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
@@ -56,14 +57,22 @@ export function problemsOf(verdict: ClusterHealth, nowMs: number): Problem[] {
 /** Findings with the same result differ only in their node or link. */
 function cureOf(finding: Finding): unknown {
   const { scope, kind, level } = finding;
-  return scope === "boundary" ? finding : [scope, kind, level, adviceText({ ...finding, nodes: [] })].join();
+  return scope === "boundary"
+    ? finding
+    : [scope, kind, level, adviceText({ ...finding, nodes: [], counters: withCauses(finding) })].join();
+}
+
+function withCauses({ counters = [] }: Finding): NodeCounters[] {
+  return counters.filter(({ causes }) => causes.length > 0);
 }
 
 function findingsProblem(group: Group<Finding>, verdict: ClusterHealth, nowMs: number): Problem {
   const [first] = group;
   const { scope, kind, level, worst } = first;
   const { one, several } = KINDS[kind].words;
-  const places = [...new Set(group.map((finding) => findingText(finding).replace(` ${one}.`, "")))];
+  const places = [
+    ...new Set(group.map((finding) => busyNodeOf(finding) ?? findingText(finding).replace(` ${one}.`, ""))),
+  ];
   const suspects = new Map(verdict.suspects.map((host) => [host.node, host]));
   const hosts = places.map((node) => suspects.get(node) ?? { node });
   const subject = scope === "link" && places.length > 2 ? `${group.length} links` : hostsText(hosts);

@@ -2,6 +2,7 @@
  * Turns the cluster's verdict into the status line that every output begins with: the suspected cause, the evidence,
  * and what to do. This file only chooses the words, and the diagnosis is made elsewhere.
  */
+import { slowPortText } from "../../../beacon/diagnosis/causes/words.js";
 import { isInterruption, type PastFault } from "../../../beacon/diagnosis/history/past.js";
 import { type FaultLevel, KINDS } from "../../../beacon/diagnosis/kinds.js";
 import type { LinkTestSummary } from "../../../beacon/diagnosis/summary/test-coverage.js";
@@ -42,7 +43,7 @@ export function statusLineOf(verdict: ClusterHealth, nowMs: number): StatusLine 
   const look = level === "unknown" ? "wait" : level === "good" && state === "over" ? state : level;
   return {
     suspect: printable(text),
-    proof: joinSentences([...proof, silencedText(verdict), excludedNodesText(verdict)]),
+    proof: joinSentences([...proof, slowPortsText(verdict), silencedText(verdict), excludedNodesText(verdict)]),
     advice: joinSentences(advice),
     basis: look === "good" && tested !== undefined ? joinSentences(testedSentences(tested)) : "",
     look,
@@ -68,7 +69,7 @@ function statementOnProblems(problems: readonly Problem[]): Statement | undefine
       ...named.slice(isShared ? 2 : 1).map(({ text }) => `Also: ${text}`),
       problems.length > named.length ? "`hypercore cluster faults` lists more." : undefined,
     ],
-    advice: [...first.advice, ...cures.slice(1).map((cure) => cure?.replace(/ first\.$/, " too."))],
+    advice: [...first.advice, ...cures.slice(1).map((cure) => cure?.replace(/ first\.(?=$| No counter)/, " too."))],
   };
 }
 
@@ -240,6 +241,14 @@ function lastFaultText([last]: readonly PastFault[], nowMs: number): string | un
   const day = (ms: number): string => formatIsoTime(ms).slice(0, 10);
   const when = day(last.untilMs) < day(nowMs) ? "yesterday at" : "at";
   return `The last fault ended ${when} ${formatUtcTime(last.untilMs, nowMs)} UTC: ${endedFaultText(last)}.`;
+}
+
+function slowPortsText({ slowPorts: [first, ...others] = [] }: ClusterHealth): string | undefined {
+  const more =
+    others.length === 0
+      ? ""
+      : ` ${pluralize(others.length, "other port")} ${others.length === 1 ? "is" : "are"} slow too, on ${hostsText([...new Set(others.map(({ node }) => node))].map((node) => ({ node })))}.`;
+  return first && `${slowPortText(first.node, first)}${more}`;
 }
 
 function silencedText({ silenced }: ClusterHealth): string {

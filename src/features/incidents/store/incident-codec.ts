@@ -10,6 +10,7 @@ import {
   ShapeError,
 } from "../../../agents/json.js";
 import type { BoundarySide } from "../../../beacon/diagnosis/boundaries.js";
+import type { NodeCounters } from "../../../beacon/diagnosis/causes/words.js";
 import type { CauseHint, Finding } from "../../../beacon/diagnosis/findings.js";
 import { FAULT_LEVELS, FINDING_KINDS, KINDS } from "../../../beacon/diagnosis/kinds.js";
 import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
@@ -67,9 +68,12 @@ function cutTo(incident: Incident, limit: number): Incident {
   const cutReason = <T extends { reason: string }>(of: T): T =>
     of.reason.length > limit * 8 ? { ...of, reason: `${of.reason.slice(0, limit * 8 - 1)}…` } : of;
   const sides = finding.sides && ([cutNodes(finding.sides[0]), cutNodes(finding.sides[1])] as const);
+  const counters = finding.counters
+    ?.slice(0, limit / 2)
+    .map((one) => ({ ...one, causes: one.causes.slice(0, limit / 2) }));
   return {
     ...incident,
-    finding: { ...cutNodes(finding), ...omitUndefined({ sides }) },
+    finding: { ...cutNodes(finding), ...omitUndefined({ sides, counters }) },
     ...omitUndefined({ silence: silence && cutReason(silence) }),
     actions: actions.slice(-limit).map(cutReason),
   };
@@ -83,11 +87,25 @@ function decodeFinding(from: JsonObject): Finding {
     scope: oneOf(FAULT_SCOPES)(from, "scope"),
     nodes: readStrings(from, "nodes"),
     sides: first && second && ([first, second] as const),
+    counters: optional(from, "counters", readObjects)?.map(decodeCounters),
     links: readCount(from, "links"),
     worst: optional(from, "worst", nested(decodeWorstLink)),
     shareRatio: figureOf(from["shareRatio"]),
     hint: optional(from, "hint", nested(decodeHint)),
   });
+}
+
+function decodeCounters(from: JsonObject): NodeCounters {
+  const causes = readObjects(from, "causes").map((cause) =>
+    omitUndefined({
+      counter: readText(cause, "counter"),
+      device: optional(cause, "device", readText),
+      count: readCount(cause, "count"),
+      sinceMs: readTime(cause, "sinceMs"),
+      untilMs: readTime(cause, "untilMs"),
+    }),
+  );
+  return { node: readText(from, "node"), read: readStrings(from, "read"), causes };
 }
 
 function decodeSide(from: JsonObject): BoundarySide {
@@ -118,6 +136,13 @@ function decodeWorstLink(from: JsonObject): LinkIssue {
 
 function decodeHint(from: JsonObject): CauseHint | undefined {
   const { type } = from;
+  if (type === "busy")
+    return {
+      type,
+      node: readText(from, "node"),
+      kbit: figureOf(from["kbit"]) ?? 0,
+      isSending: from["isSending"] === true,
+    };
   if (type === "stalled") return { type, node: readText(from, "node") };
   if (type === "unknown-sender") return { type, node: readText(from, "node"), address: readText(from, "address") };
   return type === "replies-blocked" ? { type } : undefined;

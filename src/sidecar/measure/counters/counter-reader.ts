@@ -35,7 +35,13 @@ const UNKNOWN_MBIT = 65_535;
 export const LINUX: HostKernel = {
   file: (path) => readFile(path, "latin1").catch(() => ""),
   directory: (path) => readdir(path).catch(() => []),
-  interfaces: networkInterfaces,
+  interfaces: () => {
+    try {
+      return networkInterfaces();
+    } catch {
+      return {}; // A sandbox can forbid netlink.
+    }
+  },
   driverStatistics: (device) =>
     promisify(execFile)("ethtool", ["-S", device], {
       timeout: ETHTOOL_TIMEOUT_MS,
@@ -62,6 +68,14 @@ export async function findDevices(address: string, kernel = LINUX): Promise<Devi
     return { name, ports: ports.length === 0 ? [name] : ports.slice(0, MAX_PORTS) };
   }
   return undefined;
+}
+
+/** Returns the devices of the default route, for a node whose public address is on none of its interfaces. */
+export async function findDevicesBehindNat(address: string, kernel = LINUX): Promise<Devices | undefined> {
+  if (address.startsWith("127.") || address === "::1") return undefined;
+  const [, name = ""] = /^(\S+)\t00000000\t/m.exec(await kernel.file("/proc/net/route")) ?? [];
+  const [own] = kernel.interfaces()[name] ?? [];
+  return own && findDevices(own.address, kernel);
 }
 
 /** Follows VLANs, bridges and bonds downwards. A bridge's ports to containers are left out, as they have no device. */

@@ -1,7 +1,13 @@
 /** Tests the location and level of findings, and what self-reported values can change about them. */
 import fc from "fast-check";
 import { clusterHealthOf } from "../../../../src/beacon/diagnosis/verdict.js";
-import type { LinkFault, NodeState, SignedLinkReport } from "../../../../src/beacon/records/record.js";
+import type {
+  BusyPeriod,
+  Cause,
+  LinkFault,
+  NodeState,
+  SignedLinkReport,
+} from "../../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { verdictJson } from "../../../../src/cli/views/nodes/faults.js";
 import { nodesWithWarnings } from "../../../../src/policy/node-warnings.js";
@@ -338,4 +344,117 @@ describe("verdictJson: compatibility with release 0.2", () => {
       expect([...nodesWithWarnings(nodes, NOW_MS).keys()]).toEqual(["h2"]);
     },
   );
+});
+
+describe("findingsOf: counters", () => {
+  const CRC = { counter: "crc", device: "eth0", count: 4_100, sinceMs: SINCE_MS, untilMs: NOW_MS };
+  const reporting =
+    (host: number, ...causes: Cause[]) =>
+    (signer: number) => ({ counters: { read: ["carrier", "crc"], causes: signer === host ? causes : [] } });
+  const CRC_ADVICE = "eth0 of h3 has counted 4,100 CRC errors since 19:59:00 UTC. Replace its cable or transceiver.";
+  const NONE = "Look at h3 first. No counter of h3 rose with it (read: carrier, CRC).";
+
+  test.each<[string, (host: number) => Partial<NodeState>, string]>([
+    ["a cause", reporting(3, CRC), CRC_ADVICE],
+    ["no cause", reporting(3), NONE],
+    ["only a peer's cause", reporting(1, CRC), NONE],
+    ["the cause of an earlier fault", reporting(3, { ...CRC, sinceMs: 0, untilMs: SINCE_MS - 600_000 }), NONE],
+    ["no report", () => ({}), "Look at h3 first."],
+    [
+      "a report from before the fault",
+      (host) => ({ ...reporting(3)(host), issuedAtMs: SINCE_MS - 1 }),
+      "Look at h3 first.",
+    ],
+    [
+      "a counter of a later release",
+      reporting(3, { ...CRC, counter: "fec" }),
+      "The counter fec of h3 has risen by 4,100 since 19:59:00 UTC.",
+    ],
+  ])("advises on a lossy node with %s", (_, stateOf, advice) => {
+    expect(json(cluster(4, ofHost(3, LOSS), stateOf))).toMatchObject({ suspect: "h3 loses packets.", advice });
+  });
+
+  test("names the cause at one end of a link, and keeps the cure of the fault's kind", () => {
+    const tooLarge = signs("large-packets", { packetBytes: 1_380 });
+    const nodes = cluster(4, (from, to) => (from * to === 3 ? tooLarge : undefined), reporting(3, CRC));
+    expect(json(nodes).advice).toMatch(new RegExp(`^${CRC_ADVICE} Look at the MTU`));
+  });
+
+  test("stays green beside a cause and a slow port, and mentions the port", () => {
+    const slowPorts = [{ device: "eth1", mbit: 100, formerMbit: 1_000, isHalfDuplex: true } as const];
+    const nodes = cluster(
+      4,
+      () => undefined,
+      (host) => (host === 3 ? { ...reporting(3, CRC)(3), slowPorts } : {}),
+    );
+    const { level, findings, proof, advice } = json(nodes);
+    expect([level, findings, proof + advice]).toEqual(["good", [], expect.not.stringContaining("CRC")]);
+    expect(proof).toContain("eth1 of h3 runs at 100 Mbit/s instead of 1 Gbit/s, half duplex: check its cable");
+  });
+});
+
+describe("findingsOf: a busy node", () => {
+  const ago = (minutes: number): number => NOW_MS - minutes * 60_000;
+  const span = (since: number, until?: number) => ({
+    sinceMs: ago(since),
+    ...(until !== undefined && { untilMs: ago(until) }),
+  });
+  const slow = (since: number, until?: number): LinkFault => ({
+    what: "slow",
+    rttUs: 51_000,
+    usualUs: 400,
+    ...span(since, until),
+  });
+  const jump = (since: number, until?: number): BusyPeriod => ({
+    kbit: 95_400,
+    isSending: false,
+    ...span(since, until),
+  });
+  const withJumps = (faults: LinkFault[], busyPeriods: BusyPeriod[]) =>
+    cluster(4, ofHost(3, { faults }), (host) => (host === 3 ? { busyPeriods } : {}));
+  const [BUSY, SLOW] = ["degraded host: h3 is busy: it receives 95 Mbit/s.", "bad host: h3 is slow."];
+
+  test.each<[string, LinkFault[], BusyPeriod[], string]>([
+    ["a delay that began with its traffic", [slow(9)], [jump(9)], BUSY],
+    ["a delay that its links have yet to end", [slow(3)], [jump(3, 0.5)], BUSY],
+    ["a delay that paused", [slow(2), slow(5, 3)], [jump(5)], BUSY],
+    ["a second delay after an hour", [slow(2), slow(63, 60)], [jump(63, 60), jump(2)], BUSY],
+    ["a delay of more than ten minutes", [slow(11)], [jump(11)], SLOW],
+    ["a start that it moves", [slow(11)], [jump(2)], SLOW],
+    ["a second delay within an hour", [slow(2), slow(50, 47)], [jump(50, 47), jump(2)], SLOW],
+    ["a second delay, whose first it conceals", [slow(2), slow(50, 47)], [jump(2)], SLOW],
+    ["traffic that began long before", [slow(2)], [jump(8)], SLOW],
+    ["a delay that outlasts its traffic", [slow(5)], [jump(5, 3)], SLOW],
+    ["loss", [{ what: "loss", lossRatio: 0.1, ...span(2) }, slow(2)], [jump(2)], "bad host: h3 loses packets."],
+  ])("judges a node with %s", (_, faults, busyPeriods, expected) => {
+    const nodes = withJumps(faults, busyPeriods);
+    expect(found(nodes)).toEqual([expected]);
+    expect(json(nodes)).toMatchObject({ bad: expected !== BUSY, suspect: expected.split("host: ")[1] });
+  });
+
+  test("counts the ten minutes from the peers' start, whatever the node signs", () => {
+    const reportOf = (from: number, to: number) =>
+      to === 3 ? { faults: [slow(11)] } : from === 3 ? { faults: [slow(1)] } : undefined;
+    expect(found(cluster(4, reportOf, (host) => (host === 3 ? { busyPeriods: [jump(11), jump(1)] } : {})))).toEqual([
+      SLOW,
+    ]);
+  });
+
+  test("excuses a node whose peer was busy within the hour", () => {
+    const reportOf = (from: number, to: number) => ({
+      faults: [...([from, to].includes(3) ? [slow(2)] : []), ...([from, to].includes(1) ? [slow(20, 17)] : [])],
+    });
+    const nodes = cluster(4, reportOf, (host) =>
+      host % 2 === 1 ? { busyPeriods: [host === 3 ? jump(2) : jump(20, 17)] } : {},
+    );
+    expect(found(nodes)).toEqual([BUSY]);
+  });
+
+  test.each([
+    [4, "pastDegraded"],
+    [14, "past"],
+  ] as const)("lists a delay that began %d minutes ago and has ended in %s", (since, list) => {
+    const health = clusterHealthOf({ nodes: withJumps([slow(since, 1)], [jump(since, 1)]), silent: [], nowMs: NOW_MS });
+    expect(health).toMatchObject({ past: [], pastDegraded: [], [list]: [{ kind: "slow", node: "h3" }] });
+  });
 });

@@ -164,6 +164,33 @@ describe("Lease", () => {
 });
 
 describe("Writer", () => {
+  test("stores a cause that comes late, writes nothing for its rising count, and ends with the last count", async () => {
+    const cluster = new Cluster();
+    const counted = (count: number) => {
+      const causes = [{ counter: "crc", device: "eth0", count, sinceMs: at(0), untilMs: at(count) }];
+      return [{ node: "node-3", read: ["crc"], causes }];
+    };
+    const incidentWrites = () =>
+      [...cluster.kv.entries.values()]
+        .filter(({ key }) => key !== leaseKey("dc1"))
+        .map(({ modifyIndex }) => modifyIndex);
+    cluster.start(1);
+    cluster.present = [fault(["node-3"], 0)];
+    await cluster.pass(40);
+    cluster.present = [fault(["node-3"], 0, { counters: counted(10) })];
+    await cluster.pass(5);
+    expect(cluster.stored[0]?.finding.counters).toEqual(counted(10));
+    const written = incidentWrites();
+    for (const count of [200, 4_100]) {
+      cluster.present = [fault(["node-3"], 0, { counters: counted(count) })];
+      await cluster.pass(70);
+    }
+    expect(incidentWrites()).toEqual(written);
+    cluster.present = [];
+    await cluster.pass(15);
+    expect(cluster.stored).toMatchObject([{ untilMs: expect.any(Number), finding: { counters: counted(4_100) } }]);
+  });
+
   test.each(["dies", "is cut off"])("another sidecar continues the incident if the writer %s", async (how) => {
     const cluster = new Cluster();
     const [first] = [cluster.start(1), cluster.start(2)];

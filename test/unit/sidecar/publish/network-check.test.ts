@@ -32,6 +32,25 @@ function marked(mode: Silence["mode"]): OwnNetworkDiagnosis {
 }
 
 describe("networkCheck", () => {
+  test("names a cause when it appears, and keeps the text while its count rises", () => {
+    const network = named(lossy(0.2));
+    const counted = (count: number): OwnNetworkDiagnosis => {
+      const causes = [{ counter: "carrier", device: "eth0", count, sinceMs: 0, untilMs: 0 }];
+      return { ...network, findings: [{ ...network.findings[0]!, counters: [{ node: "a", read: [], causes }] }] };
+    };
+    const shown = networkCheck(counted(1), beacon(400), networkCheck(network, beacon(400)));
+    expect(shown.output).toContain("20 % loss. eth0 of a has lost its carrier once since 00:00:00 UTC. Reseat");
+    expect(networkCheck(counted(70), beacon(400), shown)).toBe(shown);
+  });
+
+  test("passes and mentions a slow port", () => {
+    const slowPorts = [{ device: "eth0", mbit: 100, formerMbit: 2_500 }];
+    expect(networkCheck({ ...GOOD, slowPorts }, beacon(400), networkCheck(GOOD, beacon(400)))).toMatchObject({
+      status: "passing",
+      output: expect.stringContaining("eth0 of a runs at 100 Mbit/s instead of 2.5 Gbit/s") as string,
+    });
+  });
+
   test("still warns of a silenced fault, and says that it is silenced", () => {
     expect(networkCheck(marked("silenced"), beacon(400), networkCheck(named(lossy(0.2)), beacon(400)))).toMatchObject({
       status: "warning",

@@ -37,6 +37,17 @@ describe("beaconChangeDetector", () => {
 });
 
 describe("hasStateChanged", () => {
+  test("reports a new cause or busy period, but no rising count or rate", () => {
+    const signed = (counter: string, count: number) =>
+      state({
+        counters: { read: [counter], causes: [{ counter, count, sinceMs: 1, untilMs: count }] },
+        busyPeriods: [{ sinceMs: 1, kbit: count, isSending: false }],
+      });
+    expect(hasStateChanged(signed("crc", 10), signed("crc", 9_000), 0)).toBe(false);
+    expect(hasStateChanged(signed("crc", 10), signed("ring", 10), 0)).toBe(true);
+    expect(hasStateChanged({ ...signed("crc", 10), busyPeriods: [] }, signed("crc", 10), 0)).toBe(true);
+  });
+
   test("reports a link's first measurement or a new session, but not its changing values", () => {
     const half = {
       peerKey: "ab".repeat(32),

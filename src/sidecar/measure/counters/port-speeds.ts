@@ -1,0 +1,54 @@
+/** Remembers the highest speed of each port on disk, because a bad cable often shows first after a reboot. */
+import { join } from "node:path";
+import type { Logger } from "pino";
+import { hasFields, int, optional, time } from "../../../beacon/records/fields.js";
+import type { SlowPort } from "../../../beacon/records/record.js";
+import { readDocument, writeDocument } from "../../disk/atomic-file.js";
+import type { PortMode } from "./counter-reader.js";
+
+/** The port has been below `mbit` since `lowerSinceMs`. */
+type BestSpeeds = Record<string, { mbit: number; lowerSinceMs?: number }>;
+
+const FILE = "port-speeds.json";
+const speedFields = { mbit: int(2 ** 31), lowerSinceMs: optional(time) };
+/** A lower speed that has lasted this long was meant. */
+const ACCEPT_AFTER_MS = 7 * 86_400_000;
+
+export class PortSpeeds {
+  #best: BestSpeeds | undefined;
+
+  constructor(
+    private readonly stateDir: string,
+    private readonly logger: Pick<Logger, "warn">,
+  ) {}
+
+  /** Returns the ports that are slower than they were, or have half duplex. */
+  slowPortsOf(modes: readonly PortMode[], nowMs: number): SlowPort[] {
+    if (modes.length === 0) return [];
+    const path = join(this.stateDir, FILE);
+    const before = (this.#best ??= this.#try(() => readDocument(path, decodeSpeeds)) ?? {});
+    const best = { ...before };
+    const slow = modes.flatMap((mode): SlowPort[] => {
+      const { mbit = 0, lowerSinceMs = nowMs } = before[mode.device] ?? {};
+      const isLower = mode.mbit < mbit && nowMs - lowerSinceMs < ACCEPT_AFTER_MS;
+      best[mode.device] = isLower ? { mbit, lowerSinceMs } : { mbit: mode.mbit };
+      return isLower ? [{ ...mode, formerMbit: mbit }] : mode.isHalfDuplex ? [mode] : [];
+    });
+    this.#best = best;
+    if (JSON.stringify(best) !== JSON.stringify(before)) this.#try(() => writeDocument(path, { ports: best }));
+    return slow;
+  }
+
+  #try<T>(access: () => T): T | undefined {
+    try {
+      return access();
+    } catch (error) {
+      this.logger.warn({ err: error }, "could not keep the speeds of the network ports on disk");
+      return undefined;
+    }
+  }
+}
+
+function decodeSpeeds({ ports }: Record<string, unknown>): BestSpeeds {
+  return Object.fromEntries(Object.entries(ports as BestSpeeds).filter(([, speed]) => hasFields(speedFields, speed)));
+}
