@@ -4,6 +4,7 @@
  * With HYPERCORE_TEST_SECURED=1, Consul runs with TLS and the ACL policies of nomad/acl/ (scripts/test-long.mjs).
  */
 import { existsSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
 import { aclPolicy, type AclRole } from "../../src/commands/acl/render.js";
 import type { ConsulRules } from "../../src/dev/agents/consul-security.js";
 import { type LocalCluster, type LocalClusterOptions, startLocalCluster } from "../../src/dev/local-cluster.js";
@@ -75,9 +76,15 @@ export function testRunFolder(): RunFolder {
  */
 export const failureDiagnostics = new Set<() => Promise<string>>();
 
+const PAUSE_PER_ATTEMPT_TIME = 3;
+const MAX_PAUSE_MS = 2_500;
+
 /**
  * Retries `attempt` until it neither throws nor returns false, so `attempt` can contain `expect`. Resolves with its
  * result, or rejects with the last error after `timeoutMs`.
+ *
+ * A slow attempt is followed by a longer pause than `everyMs`. Most slow attempts run a command, and polling a command
+ * five times a second takes most of a core from the clusters that run beside it.
  */
 export function eventually<T>(
   attempt: (signal: AbortSignal) => Promise<T> | T,
@@ -86,9 +93,20 @@ export function eventually<T>(
   return waitFor(
     "what the test waits for",
     async (signal) => {
-      const result = await attempt(signal);
-      if (result === false) throw new Error("still false");
-      return { result };
+      const startedAt = performance.now();
+      try {
+        const result = await attempt(signal);
+        if (result === false) throw new Error("still false");
+        return { result };
+      } catch (error) {
+        const pauseMs = Math.min(
+          PAUSE_PER_ATTEMPT_TIME * (performance.now() - startedAt),
+          MAX_PAUSE_MS,
+          timeoutMs / 20,
+        );
+        if (pauseMs > everyMs) await sleep(pauseMs - everyMs);
+        throw error;
+      }
     },
     { timeoutMs, everyMs },
   ).then(
