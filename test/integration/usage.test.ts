@@ -80,7 +80,16 @@ afterAll(async () => {
 const node = (index: number): LocalNode => cluster.nodes[index] as LocalNode;
 const tables = (index: number): Promise<string> => network.nodes[index]!.exec("nft", "list", "tables");
 const get = (from: number, url: string, bytes: number): Promise<string> =>
-  network.nodes[from]!.exec("curl", "-sf", "-o", "/dev/null", `${url}/${String(bytes)}`);
+  curl(from, "-o", "/dev/null", `${url}/${String(bytes)}`);
+
+/**
+ * Sends a request in the middle of a period. The two ends read their counters some milliseconds apart, so they could
+ * count a burst at the end of a period in different periods.
+ */
+async function curl(from: number, ...args: string[]): Promise<string> {
+  await eventually(() => Math.abs((Date.now() % PERIOD_MS) - PERIOD_MS / 2) < PERIOD_MS / 4);
+  return network.nodes[from]!.exec("curl", "-sf", ...args);
+}
 
 async function usage(...more: string[]): Promise<UsageDocument & { code: number | null }> {
   const { code, stdout, stderr } = await runCli(["cluster", "usage", "--grpc-addr", grpc, "--json", ...more]);
@@ -142,7 +151,7 @@ test(
     writeFileSync(upload, randomBytes(2 * MB));
     for (let i = 0; i < 5; i++) await get(1, url, 4 * MB); // node-2 downloads 20 MB.
     await get(2, url, 3 * MB); // node-3 downloads 3 MB.
-    expect(await network.nodes[2]!.exec("curl", "-sf", "--data-binary", `@${upload}`, url)).toBe(String(2 * MB));
+    expect(await curl(2, "--data-binary", `@${upload}`, url)).toBe(String(2 * MB));
     await get(3, url, 5 * MB); // A client outside the cluster downloads 5 MB.
     const trafficEndedAtMs = Date.now();
 
@@ -303,8 +312,10 @@ test(
       },
       { timeoutMs: 60_000 },
     );
-    const after = await usage("--workload", allocation, "--by", "allocation");
-    expect(proved?.traffic).toMatchObject({ bytesOut: after.total.bytesOut, bytesIn: after.total.bytesIn });
+    await eventually(async () => {
+      const { bytesIn, bytesOut } = (await usage("--workload", allocation, "--by", "allocation")).total;
+      expect(proved?.traffic).toMatchObject({ bytesIn, bytesOut });
+    });
     // The kernel keeps counting while Nomad does not respond.
     expect(proved?.traffic?.meteredMs).toBeLessThanOrEqual((proved?.watchedMs ?? NaN) + (proved?.gapMs ?? NaN));
   },
