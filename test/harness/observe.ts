@@ -1,5 +1,5 @@
 /** Reads a running cluster for integration tests: Consul's catalog, and a sidecar's node list and metrics. */
-import { BEACON, verifyRecord } from "../../src/beacon/records/envelope.js";
+import { BEACON, STATE, verifyRecord } from "../../src/beacon/records/envelope.js";
 import type { LocalNode } from "../../src/dev/local-cluster.js";
 import type { ConsulAgent } from "../../src/dev/agents/consul-agent.js";
 import type { SidecarProcess } from "../../src/dev/agents/sidecar-process.js";
@@ -24,6 +24,13 @@ export async function listedNode(sidecar: SidecarProcess, name: string): Promise
   const state = (await listed(sidecar)).find(({ node }) => node.name === name);
   if (state === undefined) throw new Error(`${name} is not listed`);
   return state;
+}
+
+/** Returns whether the node has signed that it stalls too much to measure. It then publishes no latency or loss. */
+export function isTooBusy({ node, sealed_state: sealed = "" }: ListedState): boolean {
+  const context = { node: node.name, datacenter: node.datacenter, nowMs: Date.now(), skewMs: 60_000 };
+  const opened = verifyRecord(STATE, Buffer.from(sealed, "base64"), context);
+  return opened.ok && opened.verified.record.isTooBusy === true;
 }
 
 export interface Instance {

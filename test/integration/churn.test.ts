@@ -18,7 +18,7 @@ import { killChurnedNode, applyDisruptions, disruptionsOf } from "../harness/chu
 import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
 import { testUnless } from "../harness/needs.js";
 import { NamespaceNetwork, whyNoNamespaces } from "../harness/netns.js";
-import { listed, sidecarOf } from "../harness/observe.js";
+import { isTooBusy, listed, sidecarOf } from "../harness/observe.js";
 
 const MINUTE_MS = 60_000;
 const durationMs = MINUTE_MS * Number(process.env["HYPERCORE_TEST_CHURN_MINUTES"] ?? 1);
@@ -118,19 +118,18 @@ const liveAllocations = ({ id }: Workload): string[] =>
 const MIN_NODES_FOR_REPUTATION = 4;
 
 /** Returns what the two healthy nodes list about each other and about themselves. */
-async function healthyNodeValues(): Promise<
-  { name: string; reputation: number | "too few nodes"; lossPercent: number; latencyMs: number }[]
-> {
+async function healthyNodeValues() {
   const lists = await Promise.all([0, 1].map((by) => listed(sidecarOf(node(by)))));
   return lists.flatMap((states) =>
-    states.slice(0, 2).map(({ node: { name }, beacon = {} }) => ({
-      name,
+    states.slice(0, 2).map((listedState) => ({
+      name: listedState.node.name,
       reputation:
         states.filter(({ sealed_state: state }) => state !== undefined).length < MIN_NODES_FOR_REPUTATION
-          ? "too few nodes"
-          : Number(beacon["reputation_score"] || NaN),
-      lossPercent: Number(beacon["packet_loss"] ?? NaN),
-      latencyMs: Number(beacon["latency_ms"] ?? NaN),
+          ? ("too few nodes" as const)
+          : Number(listedState.beacon?.["reputation_score"] || NaN),
+      lossPercent: Number(listedState.beacon?.["packet_loss"] ?? NaN),
+      latencyMs: Number(listedState.beacon?.["latency_ms"] ?? NaN),
+      isStalled: isTooBusy(listedState),
     })),
   );
 }
@@ -143,14 +142,16 @@ const MAX_BAD_POLLS = 8;
 
 /**
  * A dead, starting or cut-off node must not affect the healthy ones. If it did, they would show 25% loss or half their
- * reputation.
+ * reputation. Their values may be unknown only while they sign that the machine stalls them.
  */
 const looksHealthy = ({
   reputation,
   lossPercent,
   latencyMs,
+  isStalled,
 }: Awaited<ReturnType<typeof healthyNodeValues>>[number]): boolean =>
-  (reputation === "too few nodes" || reputation >= 0.8) && lossPercent < 10 && latencyMs > 0;
+  (reputation === "too few nodes" || reputation >= 0.8) &&
+  (Number.isNaN(lossPercent) ? isStalled : lossPercent < 10 && latencyMs > 0);
 
 /** Asserts that exactly one allocation runs, on a live node, with no other process beside it. Returns its node. */
 async function expectRunsOnce(workload: Workload): Promise<string> {

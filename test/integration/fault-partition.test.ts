@@ -4,7 +4,7 @@ import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "..
 import { testUnless } from "../harness/needs.js";
 import { NamespaceNetwork, whyNoNamespaces } from "../harness/netns.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
-import { listedNode, metric, sidecarOf } from "../harness/observe.js";
+import { isTooBusy, listedNode, metric, sidecarOf } from "../harness/observe.js";
 
 const VALIDITY_MS = 30_000;
 let folder: RunFolder;
@@ -37,9 +37,9 @@ test("partitioned node: its record expires at the end of its validity, and a new
   // The cut-off node is a client, because Consul removes a dead server from the catalog.
   const [observer, , , cutOff] = cluster.nodes as [LocalNode, LocalNode, LocalNode, LocalNode];
   const namespace = network.nodes[3]!;
-  const losses: number[] = [];
+  const losses: (number | undefined)[] = [];
   const poll = async () => {
-    losses.push((await metric(sidecarOf(observer), "hypercore_ibrl_loss_ratio")) ?? 1);
+    losses.push(await metric(sidecarOf(observer), "hypercore_ibrl_loss_ratio"));
     return listedNode(sidecarOf(observer), cutOff.name);
   };
   await eventually(async () => expect(await poll()).toMatchObject({ trust: "pinned", beacon: {} }), {
@@ -61,10 +61,13 @@ test("partitioned node: its record expires at the end of its validity, and a new
   expect(await poll()).toMatchObject({ trust: "pinned" });
   await eventually(async () => expect((await poll()).trust).toBe("expired"), { timeoutMs: VALIDITY_MS + 10_000 });
   // Losing one of three peers must not count as this node's packet loss. A busy machine may lose a probe.
-  expect(Math.max(...losses)).toBeLessThan(0.1);
+  expect(Math.max(...losses.filter((loss) => loss !== undefined))).toBeLessThan(0.1);
   // The last record that arrived was signed at most one tick before the cut.
   expect(Date.now() - cutAtMs).toBeGreaterThan(VALIDITY_MS - 2_000 - 2_000);
   expect(await poll()).not.toHaveProperty("beacon");
+  // The loss may be unknown only if the machine has stalled the observer.
+  if (losses.includes(undefined))
+    await eventually(async () => isTooBusy(await listedNode(sidecarOf(observer), observer.name)));
 
   const superseded = await metric(sidecarOf(observer), "hypercore_ibrl_records_accepted_total", {});
   await namespace.heal();

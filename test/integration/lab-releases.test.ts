@@ -57,11 +57,12 @@ async function expectAllPinned(...hosts: string[]): Promise<void> {
 }
 
 test("mixed releases: the commands of both show all 15 links as agreed, and no node is reported as bad", async () => {
-  const statesSeen = new Set<string>();
+  const alarms: object[] = [];
   const [one, two, three] = lab.hosts as [Host, Host, Host];
   await eventually(async () => {
     const { verdict } = await pageOf(one);
-    statesSeen.add(verdict.state);
+    const { state, bad, findings } = verdict;
+    if (!["nothing-measured", "measuring", "good"].includes(state)) alarms.push({ state, bad, findings });
     expect(verdict).toMatchObject({ measured: 15, waiting: 0 });
     for (const host of [one, two, three]) {
       const { links } = await host.json<{ links: { probedBy: string; reason: string | null }[] }>("cluster", "links");
@@ -72,7 +73,7 @@ test("mixed releases: the commands of both show all 15 links as agreed, and no n
       expect(known).toHaveLength(15);
     }
   }, WITHIN);
-  expect([...statesSeen].filter((state) => !["nothing-measured", "measuring", "good"].includes(state))).toEqual([]);
+  expect(alarms).toEqual([]);
 }, 180_000);
 
 test("mixed releases: both place workloads, on nodes of either release, and both list where they run", async () => {
