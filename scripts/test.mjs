@@ -22,10 +22,10 @@ const JEST = [node, "--experimental-vm-modules", "--disable-warning=Experimental
 /** `npm test` runs only these of the tests on real agents, because all of them together take too long. */
 const MAIN_SCENARIOS = ["integration/listing", "integration/reasons", "e2e/cluster-links", "e2e/page"];
 /**
- * These test files run one at a time, because their assertions about timing and packet loss fail if another cluster
- * competes for the CPU.
+ * These test files run after the others, and fewer at a time. They need little CPU time, but their assertions about
+ * timing and packet loss fail if larger clusters compete for it.
  */
-const SERIAL_TESTS = [
+const TIMING_TESTS = [
   "integration/distribution",
   "integration/limited-link",
   "integration/measured-bandwidth",
@@ -40,7 +40,7 @@ const SERIAL_TESTS = [
   "e2e/probe-in-cluster",
 ];
 const isOneOf = (names) => (file) => names.some((name) => file === join(root, "test", `${name}.test.ts`));
-const isSerial = isOneOf(SERIAL_TESTS);
+const isTiming = isOneOf(TIMING_TESTS);
 /** test/harness/needs.ts wraps skipped tests in a `describe` whose title is this prefix followed by the reason. */
 const SKIP_TITLE_PREFIX = "not run: ";
 const AGAIN = "--again";
@@ -59,11 +59,11 @@ const GROUPS = [
   {
     ...ON_AGENTS,
     name: "tests on agents",
-    includes: (file) => !isSerial(file),
+    includes: (file) => !isTiming(file),
     // These tests mostly wait, so four workers do not overload two cores.
     flags: ["--maxWorkers=4", "--testTimeout=180000"],
   },
-  { ...ON_AGENTS, name: "those that run alone", includes: isSerial, flags: ["--runInBand", "--testTimeout=180000"] },
+  { ...ON_AGENTS, name: "tests of timing", includes: isTiming, flags: ["--maxWorkers=3", "--testTimeout=180000"] },
   // The long tests run only if their paths are given, as `npm run test:long` does.
   {
     ...ON_AGENTS,
