@@ -36,5 +36,7 @@ export function waitForNodeMs(finding: Finding, { links, findings, undecided }: 
   if (finding.nodes.some(isSuspect)) return LONG_WAIT_MS;
   // A node scans its links in turn, so the others show nothing yet. These two kinds take the longest to confirm.
   if (finding.kind === "large-packets" || finding.kind === "some-paths") return SCAN_WAIT_MS;
+  // The other links of a lossy node look clean until one of their ends publishes a new record.
+  if (finding.kind === "loss") return SHORT_WAIT_MS;
   return undecided > 0 || others.length > 0 || KINDS[finding.kind].test === "scan" ? SHORT_WAIT_MS : 0;
 }

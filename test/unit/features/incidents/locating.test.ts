@@ -29,8 +29,12 @@ describe("waitForNodeMs", () => {
     expect(waitMs([finding("large-packets", "ab")])).toBe(60_000);
   });
 
+  test("lets a first lossy link wait although the records of the others show no loss yet", () => {
+    expect(waitMs([finding("loss", "ac")], "ac")).toBe(17_000);
+  });
+
   test("leaves time for a message within 30 s if the fault is the link's own", () => {
-    expect(waitMs([finding("loss", "ab")], "ab", "cd")).toBe(0);
+    expect(waitMs([finding("loss", "ab")], "ab", "cd")).toBe(17_000);
     expect(waitMs([finding("slow", "ab")], "bc", "bd")).toBe(0);
     expect(waitMs([finding("tcp", "ab")])).toBe(17_000);
     expect(waitMs([finding("loss", "ab"), finding("loss", "cd")], "ab", "cd")).toBe(17_000);
