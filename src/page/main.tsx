@@ -9,7 +9,7 @@ import { StatusHeader } from "./headline.js";
 import { faults, followIncidents } from "./incidents.js";
 import { Matrix } from "./map/matrix.js";
 import { Nodes } from "./nodes.js";
-import { followNomad, Nomad, nomad } from "./nomad.js";
+import { followNomad, hasNomadReport, Nomad } from "./nomad.js";
 import { activeTab, cluster, subscribeToState } from "./state.js";
 import { placedWorkloads, PolicyDryRun, Workloads } from "./work.js";
 
@@ -17,7 +17,7 @@ const TABS = { Nodes, Faults, Workloads, Nomad, "Try a policy": PolicyDryRun } a
 
 function Tabs() {
   const names = (Object.keys(TABS) as (keyof typeof TABS)[]).filter(
-    (name) => name !== "Nomad" || nomad.value !== undefined,
+    (name) => name !== "Nomad" || name === activeTab.value || hasNomadReport(),
   );
   const Shown = TABS[activeTab.value];
   const counts: Partial<Record<keyof typeof TABS, number>> = {

@@ -10,11 +10,16 @@ import { clockText } from "./words.js";
 type NomadReport = NomadStatus & { actions: readonly IncidentAction[] };
 
 const POLL_INTERVAL_MS = 10_000;
-/** The report is undefined if this sidecar runs without --enable-placement. */
-export const nomad = signal<NomadReport | undefined>(undefined);
+const nomad = signal<NomadReport | undefined>(undefined);
 
 export function followNomad(): void {
   poll("/page/nomad", POLL_INTERVAL_MS, nomad, undefined);
+}
+
+/** Returns false in a cluster that does not use placement. */
+export function hasNomadReport(): boolean {
+  const { leader = null, ineligible = [], actions = [] } = nomad.value ?? {};
+  return leader !== null || ineligible.length > 0 || actions.length > 0;
 }
 
 export function Nomad() {
