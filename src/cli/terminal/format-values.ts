@@ -1,4 +1,5 @@
 /** Formats numbers, times and sizes in the same way for all views. */
+import { percentText } from "../../beacon/figure-text.js";
 import { formatDuration, formatTimeSpan } from "../../beacon/time-text.js";
 import { isCurrent, type NodeView } from "../../beacon/trust/node-view.js";
 
@@ -16,6 +17,11 @@ export function formatMs(ms: number): string {
 /** Formats a ratio from 0 to 1 as a percentage with two decimals. */
 export function formatPercent(ratio: number): string {
   return `${(ratio * 100).toFixed(2)}%`;
+}
+
+/** Formats a ratio with the digits that a sentence has, for a table that a terminal shows below one: `9.3%`, `19%`. */
+export function formatRoundedPercent(ratio: number): string {
+  return percentText(ratio).replace(" ", "");
 }
 
 export function formatDollars(usd: number): string {

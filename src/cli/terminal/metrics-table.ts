@@ -16,6 +16,7 @@ import {
   formatMbit,
   formatMs,
   formatPercent,
+  formatRoundedPercent,
   formatScore,
   formatOrDash,
 } from "./format-values.js";
@@ -37,8 +38,10 @@ export const NODE_COLUMNS: Columns<Row> = {
   },
   jitter: { cell: (row) => formatMeasurement(row, row.jitterMs, formatMs), dropOrder: 10 },
   loss: {
-    cell: (row) =>
-      formatMeasurement(row, row.lossRatio, (ratio) => `${isLossy(ratio) ? "!" : ""}${formatPercent(ratio)}`),
+    cell: (row) => {
+      const write = row.state === undefined ? formatPercent : formatRoundedPercent;
+      return formatMeasurement(row, row.lossRatio, (ratio) => `${isLossy(ratio) ? "!" : ""}${write(ratio)}`);
+    },
     dropOrder: 11,
     color: (cell, { state }) => warningMarkColor(cell, state?.look === "silenced"),
   },

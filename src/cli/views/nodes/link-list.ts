@@ -24,6 +24,7 @@ import {
   formatMbit,
   formatMs,
   formatPercent,
+  formatRoundedPercent,
   formatOrDash,
 } from "../../terminal/format-values.js";
 
@@ -56,18 +57,7 @@ export const LINK_COLUMNS: Columns<LinkRow> = {
   },
   p95: { cell: ({ rtt }) => microsecondsCell(rtt?.p95Us), dropOrder: 2 },
   jitter: { cell: ({ jitterUs }) => microsecondsCell(jitterUs), dropOrder: 3 },
-  loss: {
-    cell: ({ trouble, lossRatio, isUnanswered }) =>
-      formatOrDash(
-        lossRatio,
-        (ratio) =>
-          `${isUnanswered || trouble === "loss" || trouble === "no-answer" || trouble === "probe-port" ? "!" : ""}${formatPercent(ratio)}`,
-      ),
-    dropOrder: 8,
-    color: markColor,
-  },
-  to: { heading: "LOSS →", cell: ({ aToBLossRatio }) => formatOrDash(aToBLossRatio, formatPercent), dropOrder: 7 },
-  from: { heading: "LOSS ←", cell: ({ bToALossRatio }) => formatOrDash(bToALossRatio, formatPercent), dropOrder: 6 },
+  ...lossColumns("LOSS", formatPercent),
   /** The cell `→ 940 ← 310 Mbit/s` gives the throughput from the first node to the second, then the reverse. */
   bandwidth: {
     cell: ({ aToBTest, bToATest }) => {
@@ -97,11 +87,26 @@ export const LINK_COLUMNS: Columns<LinkRow> = {
   age: { cell: ({ ageMs }) => formatOrDash(ageMs, formatDuration), dropOrder: 1 },
 };
 
-/** A pipe keeps the heading LOSS, by which scripts find the column. */
-const TERMINAL_LINK_COLUMNS: Columns<LinkRow> = {
-  ...LINK_COLUMNS,
-  loss: { ...LINK_COLUMNS["loss"], heading: "LOSS ↔" },
-};
+/** A pipe keeps the heading LOSS, by which scripts find the column, and two decimals. */
+const TERMINAL_LINK_COLUMNS: Columns<LinkRow> = { ...LINK_COLUMNS, ...lossColumns("LOSS ↔", formatRoundedPercent) };
+
+function lossColumns(heading: string, write: (ratio: number) => string): Columns<LinkRow> {
+  return {
+    loss: {
+      heading,
+      cell: ({ trouble, lossRatio, isUnanswered }) =>
+        formatOrDash(
+          lossRatio,
+          (ratio) =>
+            `${isUnanswered || trouble === "loss" || trouble === "no-answer" || trouble === "probe-port" ? "!" : ""}${write(ratio)}`,
+        ),
+      dropOrder: 8,
+      color: markColor,
+    },
+    to: { heading: "LOSS →", cell: ({ aToBLossRatio }) => formatOrDash(aToBLossRatio, write), dropOrder: 7 },
+    from: { heading: "LOSS ←", cell: ({ bToALossRatio }) => formatOrDash(bToALossRatio, write), dropOrder: 6 },
+  };
+}
 
 function directionBandwidthText(arrow: string, test: LinkBandwidthResult | undefined): string[] {
   if (test === undefined) return [];

@@ -86,6 +86,12 @@ describe("metricsTable", () => {
     expect(metricsTable(lossy, { columns: Infinity, color: true })).toContain("\u001b[31m!12.00%\u001b[39m");
   });
 
+  test("gives the loss the digits of a sentence on a terminal, and two decimals in a pipe", () => {
+    const lossy = [fullView({ beacon: { lossRatio: 0.0932 } })];
+    expect(metricsTable(lossy, { columns: 100, color: false })).toContain("!9.3%");
+    expect(metricsTable(lossy, pipe)).toContain("!9.32%");
+  });
+
   const links = [1, 2, 3].map((seed) => [1, 2, 3].filter((peer) => peer !== seed).map((peer) => linkReportAbout(peer)));
   /** These three nodes have measured each other. */
   const measured = withNetworkValues(
@@ -97,10 +103,10 @@ describe("metricsTable", () => {
   test("on a terminal shows name and state first, then as many columns as fit", () => {
     expect(metricsTable(measured, at(80), NOW_MS)).toBe(
       [
-        "NODE    STATE   LATENCY   JITTER   LOSS  QUEUE  REPUTATION  WORKLOADS  AGE",
-        "node-1  good   10.00 ms  0.50 ms  0.00%      3         1.0          0  0 s",
-        "node-2  good   10.00 ms  0.50 ms  0.00%      3         1.0          0  0 s",
-        "node-3  good   10.00 ms  0.50 ms  0.00%      3         1.0          0  0 s",
+        "NODE    STATE   LATENCY   JITTER  LOSS  QUEUE  REPUTATION  WORKLOADS  AGE",
+        "node-1  good   10.00 ms  0.50 ms    0%      3         1.0          0  0 s",
+        "node-2  good   10.00 ms  0.50 ms    0%      3         1.0          0  0 s",
+        "node-3  good   10.00 ms  0.50 ms    0%      3         1.0          0  0 s",
         "too narrow for: capabilities, bandwidth, trust, price (see --format wide)",
       ].join("\n"),
     );
@@ -114,7 +120,7 @@ describe("metricsTable", () => {
   test("marks self-reported values on a terminal until other nodes have measured them", () => {
     const alone = [fullView()];
     const lines = metricsTable(alone, at(100)).split("\n");
-    expect(lines[1]).toMatch(/^node-1 {2}not measured {2}12\.35 ms\* {2}1\.00 ms\* {2}0\.00%\* /);
+    expect(lines[1]).toMatch(/^node-1 {2}not measured {2}12\.35 ms\* {2}1\.00 ms\* {3}0%\* /);
     expect(lines[2]).toBe("* declared, not measured by others");
     expect(metricsTable(alone, pipe)).not.toContain("*");
     expect(metricsTable(measured, at(240), NOW_MS)).not.toContain("*");
