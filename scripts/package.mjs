@@ -109,6 +109,7 @@ Version: ${version}
 Architecture: ${DEBIAN[architecture]}
 Maintainer: ${maintainer}
 Depends: libc6 (>= 2.28), libstdc++6 (>= 8), init-system-helpers (>= 1.52), passwd
+Recommends: traceroute
 Suggests: consul, nftables
 Section: net
 Priority: optional

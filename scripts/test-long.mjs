@@ -13,6 +13,7 @@ const ELIGIBILITY = "test/long/eligibility.test.ts";
 const POOLS = "test/long/eligibility-pools.test.ts";
 const INCIDENTS = "test/long/incidents.test.ts";
 const CAUSES = "test/long/causes.test.ts";
+const REACH = "test/long/reach.test.ts";
 const SCANS = ["test/long/paced-scans.test.ts", "test/long/update-to-scans.test.ts"];
 const longTests = readdirSync(join(root, "test/long"))
   .filter((name) => name.endsWith(".test.ts"))
@@ -31,7 +32,7 @@ const SUITES = [
   // docker.io, debootstrap and systemd-container.
   {
     name: "deployed",
-    command: test(...longTests.filter((path) => ![CAUSES, ELIGIBILITY, POOLS, INCIDENTS, ...SCANS].includes(path))),
+    command: test(...longTests.filter((path) => ![CAUSES, ELIGIBILITY, POOLS, INCIDENTS, REACH, ...SCANS].includes(path))),
   },
   // This suite provokes faults that the kernel counts, and a download. It needs root.
   { name: "causes", command: test(CAUSES) },
@@ -39,6 +40,8 @@ const SUITES = [
   { name: "scans", command: test(...SCANS) },
   // This suite follows incidents to a webhook, with ACLs and default timings. It needs root and nftables.
   { name: "incidents", command: test(INCIDENTS) },
+  // This suite tests blocked server ports, TCP faults, traces and the report. It needs root, nftables and traceroute.
+  { name: "reach", command: test(REACH) },
   // These two suites test --nomad-eligibility with its production delays, so each takes about 20 minutes.
   { name: "eligibility", command: test(ELIGIBILITY) },
   { name: "eligibility-secured", command: test(ELIGIBILITY), env: { HYPERCORE_TEST_SECURED: "1" } },

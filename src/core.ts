@@ -91,6 +91,7 @@ export async function createCore(
       publish.loops,
       probe.loops,
       viewLoops,
+      agents.loops,
       servers.loops,
       reconcileLoops(reconcilers, clock, agents.consulHealth.health),
       ...features.map((feature) => feature.loops),

@@ -17,6 +17,7 @@ import ClusterList from "./cluster/list.js";
 import ClusterLogs from "./cluster/logs.js";
 import ClusterMetrics from "./cluster/metrics.js";
 import ClusterPrune from "./cluster/prune.js";
+import ClusterReport from "./cluster/report.js";
 import ClusterRoute from "./cluster/route.js";
 import ClusterRun from "./cluster/run.js";
 import ClusterSpawn from "./cluster/spawn.js";
@@ -70,6 +71,7 @@ export const COMMANDS: Record<string, Command.Class> = {
   "cluster:logs": ClusterLogs,
   "cluster:metrics": ClusterMetrics,
   "cluster:prune": ClusterPrune,
+  "cluster:report": ClusterReport,
   "cluster:route": ClusterRoute,
   "cluster:run": ClusterRun,
   "cluster:spawn": ClusterSpawn,

@@ -1,6 +1,6 @@
 /** Formats the page's values and host states. */
 import { formatDuration, formatMbit, formatMs } from "../cli/terminal/format-values.js";
-import { NODE_FAULT_TEXTS } from "../cli/views/nodes/outages.js";
+import { nodeFaultWords } from "../cli/views/nodes/outages.js";
 import { type StatusLine, statusLineOf } from "../cli/views/nodes/status-line.js";
 import { KINDS } from "../beacon/diagnosis/kinds.js";
 import { linkIssueText, linkNameText, stalledEndOf } from "../beacon/diagnosis/wording.js";
@@ -84,7 +84,7 @@ export function hostStateText(
   if (fault?.isMaintenance === true) return ["in maintenance", false];
   // If only this sidecar's probes go unanswered, the link is at fault and not the host.
   if (fault !== undefined && (fault.what !== "no-answer" || alive !== true))
-    return [NODE_FAULT_TEXTS[fault.what].text, fault.what !== "removed"];
+    return [nodeFaultWords(fault).text, fault.what !== "removed"];
   if (trust === "no-sidecar") return ["no-sidecar", false];
   if (alive !== true) return [alive === false ? "down" : "unknown", false];
   return [latencyUs === undefined || verdict.measured === 0 ? "up, not measured" : "good", false];

@@ -11,6 +11,7 @@ const PACKAGES = {
   tc: "iproute2",
   iptables: "iptables",
   nft: "nftables",
+  traceroute: "traceroute",
   sysctl: "procps",
   dig: "bind9-dnsutils",
   curl: "curl",

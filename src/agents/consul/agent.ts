@@ -271,7 +271,7 @@ const MEMBER_STATUS_BY_NUMBER: readonly MemberStatus[] = ["none", "alive", "leav
 
 function decodeMember(raw: unknown): Member {
   const entry = asObject(raw, "member");
-  const { role, id } = optionalObject(entry, "Tags");
+  const { role, id, port } = optionalObject(entry, "Tags");
   const status = MEMBER_STATUS_BY_NUMBER[readNumber(entry, "Status")];
   if (status === undefined) throw new ShapeError("Status is not a member's status");
   return {
@@ -280,6 +280,7 @@ function decodeMember(raw: unknown): Member {
     port: readNumber(entry, "Port"),
     status,
     ...(role === "consul" && typeof id === "string" ? { serverId: id } : {}),
+    ...(role === "consul" && Number(port) >= 1 && Number(port) <= 65_535 ? { rpcPort: Math.trunc(Number(port)) } : {}),
   };
 }
 

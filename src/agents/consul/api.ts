@@ -72,6 +72,8 @@ export interface Member {
   status: MemberStatus;
   /** This is the member's node ID. Only Consul servers have the field. */
   serverId?: string;
+  /** Clients call a server on this TCP port. Only Consul servers have the field. */
+  rpcPort?: number;
 }
 
 export interface TtlCheck {

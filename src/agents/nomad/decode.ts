@@ -23,6 +23,7 @@ import {
   readText,
 } from "../json.js";
 import { reservedBandwidthKbit } from "./job-meta.js";
+import { serverContactOf } from "./server-contact.js";
 
 /** A list decoder calls this for each malformed entry that it skips. */
 export type SkipHandler = (skipped: SkippedEntry) => void;
@@ -51,6 +52,7 @@ export function decodeSelf(value: unknown) {
     nodeId: readText(stats, "node_id"),
     /** This counts the client's allocations in all namespaces, including dead ones that await garbage collection. */
     heldAllocations: Number(held),
+    ...serverContactOf(stats, optionalObject(asObject(self["config"], "config"), "Client")),
   };
 }
 

@@ -114,11 +114,17 @@ function decodeStateOrSkip(payload: Uint8Array): NodeState[] {
 }
 
 /** Ignores an unknown kind of fault, which a sidecar of a later release can send. */
-function readNodeFault({ fault, fault_since_ms: since, in_maintenance }: NodeStateMessage): NodeFault | undefined {
+function readNodeFault(message: NodeStateMessage): NodeFault | undefined {
+  const { fault, fault_since_ms: since, in_maintenance, agent_answers } = message;
   const what = NODE_FAULTS.find((name) => name === fault);
   if (what === undefined) return undefined;
   const sinceMs = Number(since ?? 0);
-  return { what, ...(sinceMs > 0 ? { sinceMs } : {}), ...(in_maintenance === true ? { isMaintenance: true } : {}) };
+  return {
+    what,
+    ...(sinceMs > 0 ? { sinceMs } : {}),
+    ...(in_maintenance === true ? { isMaintenance: true } : {}),
+    ...(agent_answers === true ? { agentAnswers: true } : {}),
+  };
 }
 
 /**

@@ -114,6 +114,7 @@ export function buildNodeMessage(view: NodeView): NodeStateMessage {
     fault: fault?.what ?? null,
     fault_since_ms: fault?.sinceMs ?? null,
     in_maintenance: fault?.isMaintenance ?? null,
+    agent_answers: fault?.agentAnswers ?? null,
     known_until_ms: knownUntilMs ?? null,
     ...(view.silences && { silences: view.silences.map(encodeSilence) }),
     values_are_last: (beacon !== undefined && !isCurrent(view)) || null,

@@ -3,6 +3,7 @@
  * validation. The codecs of the probe messages are here too, because both client and server use them.
  */
 import { type Field, type Fields, flag, message, optional } from "../../beacon/records/fields.js";
+import { pathTraceField } from "../../beacon/records/link-codec.js";
 import type { ibrl } from "../../proto/messages.js";
 import type { ProbedNode, OnDemandProbeRequest } from "../../sidecar/probe/on-demand-probes.js";
 import type { ScanFigures } from "../../sidecar/probe/scan/on-demand-scan.js";
@@ -55,6 +56,10 @@ const SCAN_FIELDS_CODEC = messageCodec<ibrl.v1.ScanFigures.$Properties, ScanFigu
   packetBytes: optional(number),
   tcp: { ...text, read: (value) => ["connected", "refused", "blocked"].find((known) => known === value) ?? "unknown" },
   tcpPort: optional(number),
+  tcpFailure: { ...text, read: (value) => ["rejected", "stalled"].find((known) => known === value) },
+  trace: optional(pathTraceField),
+  startedAtMs: optional(number),
+  sourceAddress: optional(text),
 });
 
 export const SCAN_FIGURES_CODEC: typeof SCAN_FIELDS_CODEC = {

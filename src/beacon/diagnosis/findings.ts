@@ -5,6 +5,7 @@
 import { hasEnoughProbesToJudge } from "../quality/peer-measurements.js";
 import type { LinkView } from "../quality/links.js";
 import { median } from "../quality/statistics.js";
+import type { PathTrace, UnreachedServer } from "../records/link-codec.js";
 import type { NodeView } from "../trust/node-view.js";
 import { omitUndefined } from "../omit-undefined.js";
 import type { BusyPeriod } from "../records/record.js";
@@ -30,13 +31,22 @@ export interface Finding extends Place {
   worst?: LinkIssue;
   /** This is the median, over the finding's links, of the share of flows that fail or of replies that are late. */
   shareRatio?: number;
+  /** A dead link, or one with dead paths, can have a trace from each side. */
+  traces?: readonly NodeTrace[];
   /** The hint comes from what the nodes report about themselves. It refines the advice, but never the level. */
   hint?: CauseHint;
   /** The list has the counters of the finding's nodes. Those of a node without an entry are unknown. */
   counters?: readonly NodeCounters[];
 }
 
+/** `node` has signed this trace. */
+export type NodeTrace = PathTrace & { node: string };
+
+/** The node cannot reach this server's RPC port. */
+export type ServerHint = Omit<UnreachedServer, "sinceMs"> & { type: "server"; name?: string };
+
 export type CauseHint =
+  | ServerHint
   /** The node's own stalls explain the delay. */
   | { type: "stalled"; node: string }
   /** The delay began with a jump in the node's own traffic. */

@@ -21,6 +21,7 @@ export const FINDING_KINDS = [
   "late-tail",
   "disputed",
   "not-publishing",
+  "nomad-servers",
   "too-busy",
 ] as const;
 export type FindingKind = (typeof FINDING_KINDS)[number];
@@ -70,6 +71,14 @@ const DEAD_LINK = ["no-answer", "probe-port"] as const;
 const words = (one: string, several: string, past: string, short = one) => ({ one, several, past, short });
 const delayText = ({ rttUs = 0, usualUs = 0 }: FaultFigures): string =>
   `${timeText(rttUs)} (usually ${timeText(usualUs)})`;
+const tcpText = ({ isStalled, isRejected }: FaultFigures): string =>
+  isStalled === true
+    ? "TCP connects, but no later packet passes"
+    : `UDP passes and ${isRejected === true ? "a firewall rejects TCP" : "TCP does not"}`;
+const cutOffWords = (service: string) => {
+  const cutOff = `cut off from ${service}'s servers`;
+  return words(`runs, but is ${cutOff}`, `run, but are ${cutOff}`, `was ${cutOff}`, `cut off from ${service}`);
+};
 
 export const KINDS: Readonly<Record<FindingKind, Kind>> = {
   "some-paths": {
@@ -109,9 +118,11 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     release02: "loss",
     words: words("takes no new flows", "take no new flows", "took no new flows", "no new flows"),
     figuresText: () => "old flows pass and new ones do not",
-    cure: ({ where, scope }) =>
-      `Look at the connection table ${scope === "host" ? where : `of the firewalls ${where}`}: it may be full (nf_conntrack_max). ` +
-      "Then look for a firewall rule that rejects new connections.",
+    cure: ({ where, scope, worst }) =>
+      worst?.isRejected === true
+        ? `A firewall rejects new connections: look at the firewall rules ${where}.`
+        : `Look at the connection table ${scope === "host" ? where : `of the firewalls ${where}`}: it may be full (nf_conntrack_max). ` +
+          "Then look for a firewall rule that rejects new connections.",
   },
   "host-stalled": {
     codes: { degraded: "host-stalled" },
@@ -155,7 +166,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     explainedBy: DEAD_LINK,
     release02: "loss",
     words: words("blocks Consul's gossip", "block Consul's gossip", "blocked Consul's gossip", "gossip blocked"),
-    figuresText: () => "UDP passes and TCP does not",
+    figuresText: tcpText,
     cure: ({ where }) =>
       `Its agent needs no restart: open the gossip port (8301 by default) for TCP and UDP in the firewall ${where}.`,
   },
@@ -165,8 +176,11 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     explainedBy: ["new-flows", ...DEAD_LINK],
     release02: "loss",
     words: words("drops TCP", "drop TCP", "dropped TCP"),
-    figuresText: () => "UDP passes and TCP does not",
-    cure: ({ where }) => `Look at the firewall rules ${where}: Consul needs TCP on its gossip port (8301 by default).`,
+    figuresText: tcpText,
+    cure: ({ where, worst }) =>
+      worst?.isStalled === true
+        ? `Look for a stateful firewall that sees only one direction of the traffic ${where}, as on an asymmetric route.`
+        : `Look at the firewall rules ${where}: Consul needs TCP on its gossip port (8301 by default).`,
   },
   flapping: {
     codes: { bad: "flapping" },
@@ -207,10 +221,18 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     test: "probes",
     explainedBy: [],
     release02: "no-answer",
-    words: words("has stopped publishing", "have stopped publishing", "did not publish", "not publishing"),
+    words: cutOffWords("Consul"),
     figuresText: () => "no new record",
     cure: ({ node }) =>
       `Look at the way from ${node} to Consul's servers (TCP 8300 by default), then at its sidecar's log and its clock.`,
+  },
+  "nomad-servers": {
+    codes: {},
+    test: "probes",
+    explainedBy: [],
+    release02: "no-answer",
+    words: cutOffWords("Nomad"),
+    figuresText: () => "no heartbeat",
   },
   "too-busy": {
     codes: {},

@@ -25,6 +25,9 @@ export interface LinkIssue extends Omit<LinkFault, "what" | "sinceMs"> {
   lossRatio: number;
   /** This is the loss from `from` to `to`. The field is present only if the way back clearly loses next to nothing. */
   oneWayLossRatio?: number;
+  /** A lossy link has these losses from `from` to `to` and back, if they are known. */
+  forwardLossRatio?: number;
+  backwardLossRatio?: number;
   /** The fault began at this time, in Unix milliseconds. The field is absent if neither end signed a start. */
   sinceMs?: number;
   /** The list names the ends that signed this fault or one that it explains, each with the level that it signed. */
@@ -87,6 +90,11 @@ export function linkIssuesOf(link: LinkView, options: LinkIssueOptions): LinkIss
       to,
       ...withCurrentValues(fault, link),
       ...(oneWayLossRatio !== undefined && { oneWayLossRatio }),
+      ...(isLosing &&
+        aToBLossRatio + bToALossRatio > 0 && {
+          forwardLossRatio: Math.max(aToBLossRatio, bToALossRatio),
+          backwardLossRatio: Math.min(aToBLossRatio, bToALossRatio),
+        }),
       signers: signers.map(({ name }) => ({ node: name, level: fault.level })),
     });
   };

@@ -48,6 +48,8 @@ export interface UnresponsiveHost extends HostDetails {
   cause?: Finding;
   /** The field is true if the node vanished together with another one, as nodes do in a partition. */
   isCutOff?: true;
+  /** The field is true if Consul reports the node as failed, but its agent answers on the gossip port. */
+  agentAnswers?: true;
 }
 
 /** Only these trust states raise an alarm. The others are trusted or temporary, as for a new or returning node. */
@@ -118,6 +120,7 @@ function unresponsiveHostOf(view: NodeView, reports: readonly { report: SignedLi
     witnesses: reports.filter(getsNoReply).length,
     observers: reports.length,
     ...hostDetailsOf(view),
+    ...(fault?.agentAnswers && { agentAnswers: true }),
     ...(fault?.sinceMs === undefined ? {} : { sinceMs: fault.sinceMs }),
   };
 }

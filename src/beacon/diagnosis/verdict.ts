@@ -21,6 +21,8 @@ import {
 } from "./summary/node-findings.js";
 import { countsForWork, type SilenceFilter, silenceLookup } from "./silences/matching.js";
 import { type Silenced, withoutSilenced } from "./silences/unsilenced.js";
+import { withTraces } from "./summary/hops.js";
+import { nomadServerFindings } from "./summary/servers.js";
 import { type LinkTestSummary, summarizeLinkTests } from "./summary/test-coverage.js";
 import { endsOf, linkKeyOf, type LinkIssue } from "./link-issue.js";
 
@@ -135,9 +137,17 @@ function summaryOf(
     }),
     whole.present.size,
   );
-  const ofNodes = [...(isConsulSilent ? [] : notPublishingFindings(whole, nowMs)), ...tooBusyFindings(whole)];
+  const ofNodes = [
+    ...(isConsulSilent ? [] : notPublishingFindings(whole, nowMs)),
+    ...nomadServerFindings(nodes, whole.present),
+    ...tooBusyFindings(whole),
+  ];
   const silenceOf = silenceLookup(nodes, nowMs, heeds);
-  const rest = withoutSilenced({ ...whole, missed: lost, findings: [...whole.findings, ...ofNodes] }, silenceOf, nowMs);
+  const rest = withoutSilenced(
+    { ...whole, missed: lost, findings: [...withTraces(whole.findings, whole.present), ...ofNodes] },
+    silenceOf,
+    nowMs,
+  );
   const { present, links: _links, faults: _faults, judged, ...diagnosis } = rest;
   const { missed, suspects, bad, refused } = diagnosis;
   const explained = (finding: Finding) => withCounters(finding, (node) => nodes.find(({ name }) => name === node));

@@ -5,6 +5,8 @@ import { type FaultFigures, KINDS } from "./kinds.js";
 import type { BoundarySide } from "./boundaries.js";
 import type { LinkIssue } from "./link-issue.js";
 import type { Place } from "./places.js";
+import { lastHopText } from "./summary/hops.js";
+import { unreachedServerAdvice } from "./summary/servers.js";
 
 /** The text for one side of a boundary lists at most this many nodes. */
 const MAX_LISTED_NODES = 3;
@@ -41,6 +43,7 @@ export function findingText(finding: Finding): string {
   const { kind, scope, level, hint } = finding;
   if (hint?.type === "busy" && level !== "bad") return busyText(hint.node, hint);
   if (kind === "probe-port" && scope === "cluster") return "No probe gets through.";
+  if (kind === "nomad-servers" && scope === "cluster") return `Several nodes ${KINDS[kind].words.several}.`;
   return `${stalledEndOf(finding) ?? locationText(finding)} ${KINDS[kind].words.one}.`;
 }
 
@@ -51,6 +54,11 @@ export function linkIssueText(issue: FaultFigures & Pick<LinkIssue, "kind" | "on
 
 /** Returns the advice that tells an operator what to do about a finding. */
 export function adviceText(finding: Finding): string {
+  const hops = (finding.traces ?? []).flatMap((trace) => lastHopText(trace.node, trace) ?? []);
+  return [adviceWithoutHops(finding), ...hops].join(" ");
+}
+
+function adviceWithoutHops(finding: Finding): string {
   const { kind, scope, hint, counters = [] } = finding;
   const [causes, advice] = [causesText(counters), adviceWithoutCounters(finding)];
   // Counters cannot explain the faults of a sidecar or of its probes.
@@ -66,6 +74,7 @@ function adviceWithoutCounters({ kind, scope, level, nodes: [first], worst, hint
     return level === "bad"
       ? `${busyText(hint.node, hint)} That excuses a delay only for ten minutes, once an hour: limit this traffic.`
       : `Nothing to do if this traffic of ${hint.node} is meant. The delay counts as bad after ten minutes.`;
+  if (hint?.type === "server") return unreachedServerAdvice("Nomad", hint);
   if (hint?.type === "unknown-sender")
     return `Probes reach ${hint.node} from ${hint.address}, which is no node of the cluster. Let that gateway keep the source addresses.`;
   if (hint?.type === "replies-blocked")

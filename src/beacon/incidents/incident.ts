@@ -15,7 +15,7 @@ export const KEEP_MS = 30 * 86_400_000;
 export const INCIDENT_ID_RULE = /^[0-9a-f]{8}$/;
 
 /** These are the ways in which a whole node can be unresponsive, the worst first. */
-export const NODE_CONDITIONS = ["down", "cut-off", "silent", "agent-down", "sidecar-down"] as const;
+export const NODE_CONDITIONS = ["down", "cut-off", "silent", "agent-down", "gossip-lost", "sidecar-down"] as const;
 export type NodeCondition = (typeof NODE_CONDITIONS)[number];
 
 export interface Incident {

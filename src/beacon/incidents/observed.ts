@@ -15,7 +15,7 @@ export function presentFaultsOf(verdict: Pick<ClusterHealth, "missed" | "finding
   const { missed, findings, silenced } = verdict;
   const lost = new Set(missed.map(({ node }) => node));
   return [
-    ...missed.map(faultOfLostNode),
+    ...missed.map((host) => faultOfLostNode(host, findings)),
     ...findings
       .filter(({ scope, nodes }) => scope !== "host" || !lost.has(nodes[0] ?? ""))
       .map((finding) => ({ finding })),
@@ -41,15 +41,17 @@ export function endedFaultOf(past: PastFault): EndedFault {
   return omitUndefined({ finding, sinceMs, untilMs, isCutShort });
 }
 
-function faultOfLostNode(host: UnresponsiveHost): Fault {
+function faultOfLostNode(host: UnresponsiveHost, findings: readonly Finding[] = []): Fault {
   const { node, cause, witnesses: links, silentSinceMs, sinceMs } = host;
-  if (cause !== undefined) return { finding: cause };
-  const since = omitUndefined({ sinceMs: silentSinceMs ?? sinceMs });
-  const finding: Finding = { kind: "no-answer", scope: "host", level: "bad", nodes: [node], links, ...since };
+  const { traces } = findings.find(({ scope, nodes }) => scope === "host" && nodes[0] === node) ?? {};
+  if (cause !== undefined) return { finding: { ...cause, ...omitUndefined({ traces }) } };
+  const details = omitUndefined({ sinceMs: silentSinceMs ?? sinceMs, traces });
+  const finding: Finding = { kind: "no-answer", scope: "host", level: "bad", nodes: [node], links, ...details };
   return { finding, condition: conditionOf(host) };
 }
 
-function conditionOf({ what, isDown, isCutOff }: UnresponsiveHost): NodeCondition {
+export function conditionOf({ what, isDown, isCutOff, agentAnswers }: UnresponsiveHost): NodeCondition {
+  if (agentAnswers === true) return "gossip-lost";
   if (isCutOff === true) return "cut-off";
   return what === "agent-down" || what === "sidecar-down" ? what : isDown ? "down" : "silent";
 }

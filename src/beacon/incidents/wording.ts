@@ -1,5 +1,5 @@
 /** Puts incidents into words for all outputs. Pure. */
-import { KINDS } from "../diagnosis/kinds.js";
+import { type FindingKind, KINDS } from "../diagnosis/kinds.js";
 import type { Place } from "../diagnosis/places.js";
 import { busyNodeOf, findingText, locationText, stalledEndOf } from "../diagnosis/wording.js";
 import { formatDuration, formatTimeSpan } from "../time-text.js";
@@ -12,12 +12,22 @@ const CONDITION_WORDS: Readonly<Record<NodeCondition, { now: string; past: strin
   "cut-off": { now: "NODE is cut off", past: "NODE was cut off" },
   silent: { now: "NODE does not answer", past: "NODE did not answer" },
   "sidecar-down": { now: "The sidecar on NODE is down", past: "The sidecar on NODE was down" },
+  "gossip-lost": {
+    now: "Consul calls NODE failed, but its agent runs",
+    past: "Consul called the running agent on NODE failed",
+  },
   "agent-down": { now: "The Consul agent on NODE is down", past: "The Consul agent on NODE was down" },
 };
 
 /** Returns a sentence such as `node-3 loses packets.` or `node-3 is down.` */
 export function faultText({ finding, condition }: Fault): string {
   return condition === undefined ? findingText(finding) : `${conditionText(condition, "now", finding)}.`;
+}
+
+/** Returns the `kind` that JSON outputs give a fault. */
+export function listedKindOf({ finding, condition }: Fault): FindingKind | "agent-down" | "sidecar-down" {
+  if (condition === "gossip-lost") return "consul-port";
+  return condition === "agent-down" || condition === "sidecar-down" ? condition : finding.kind;
 }
 
 /** Works like faultText() while the fault lasts, and then returns a sentence like `node-3 was down for 9 min.` */

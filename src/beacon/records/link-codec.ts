@@ -8,6 +8,7 @@ import {
   list,
   trueOrAbsent,
   MAX_U32,
+  matching,
   message,
   name,
   type RecordOf,
@@ -15,6 +16,7 @@ import {
   ratio,
   RecordError,
   rounded,
+  stringEnum,
   text,
   time,
   allOrNone,
@@ -89,6 +91,10 @@ const faultFields = {
   becameUsual: trueOrAbsent,
   /** The field is true if the fault was still active when probing stopped, so its end is not a recovery. */
   isCutShort: { ...trueOrAbsent, wire: "cut_short" },
+  /** The field is true if a firewall answers TCP connections with an error. */
+  isRejected: { ...trueOrAbsent, wire: "rejected" },
+  /** The field is true if a TCP handshake succeeds, and no later packet passes. */
+  isStalled: { ...trueOrAbsent, wire: "stalled" },
 };
 /** One of a link's two nodes signs this fault. Its times are Unix milliseconds on that node's clock. */
 export interface LinkFault extends RecordOf<typeof faultFields> {
@@ -117,12 +123,51 @@ export const otherFaultsField = converted(
   (all) => all,
 );
 
+/**
+ * A TCP test gets no reply (`blocked`), an ICMP error (`rejected`) or a reset (`refused`), or nothing passes after its
+ * handshake (`stalled`).
+ */
+export const TCP_FAILURES = ["blocked", "rejected", "refused", "stalled"] as const;
+export type TcpFailure = (typeof TCP_FAILURES)[number];
+
+const portField = int(65_535, 1);
+const unreachedServerFields = { address: text, port: portField, failure: stringEnum(TCP_FAILURES), sinceMs: time };
+/** A node's agent has lacked its servers since `sinceMs`, and the test of this server's RPC port has failed. */
+export interface UnreachedServer extends RecordOf<typeof unreachedServerFields> {}
+export const unreachedServerField = message(unreachedServerFields);
+
+export const SILENT_HOP = "*";
+export const MAX_HOPS = 16;
+export const MAX_TRACED_PORTS = 8;
+export const MAX_TRACES = 4;
+const flowTraceFields = {
+  sourcePort: portField,
+  /** These are the routers' addresses up to the last one that answered, and SILENT_HOP for those that did not. */
+  hops: list(matching(/^(\*|[0-9a-f.:]{2,45})$/), MAX_HOPS),
+  /** The field is true if the last hop answered "administratively prohibited". */
+  isRejected: { ...trueOrAbsent, wire: "rejected" },
+};
+export interface FlowTrace extends RecordOf<typeof flowTraceFields> {}
+const pathTraceFields = {
+  peer: name,
+  atMs: time,
+  /** The flows go from the UDP source ports `failingPorts` to this port of the peer. */
+  port: portField,
+  failingPorts: list(portField, MAX_TRACED_PORTS),
+  /** The traces are absent if traceroute is not installed. A dead link has no passing flow. */
+  failing: optional(message(flowTraceFields)),
+  passing: optional(message(flowTraceFields)),
+};
+/** One end of a link says where its flows fail. */
+export interface PathTrace extends RecordOf<typeof pathTraceFields> {}
+export const pathTraceField = message(pathTraceFields);
+
 const scanCoverageFields = {
   /** The scan of the link tried this many source ports, each of which can take another network path. */
   paths: uint32Field,
   /** This is the size of the largest IP packet that passed. */
   packetBytes: optional(packetSizeField),
-  /** The field is true if a TCP handshake with the peer's gossip port succeeded. */
+  /** The field is true if the TCP test of the peer's gossip port passed. */
   tcp: trueOrAbsent,
 };
 /** This says what the last scan (a test of many source ports and packet sizes) found to work on a link. */

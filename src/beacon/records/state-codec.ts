@@ -28,9 +28,12 @@ import { KEY_BYTES } from "./keys.js";
 import {
   coordinateField,
   linkReportField,
+  MAX_TRACES,
   otherFaultsField,
   packetSizeField,
+  pathTraceField,
   probeContactField,
+  unreachedServerField,
 } from "./link-codec.js";
 import { DESTINATIONS, type Prices } from "./prices.js";
 import { MAX_BANDWIDTH_TESTS, MAX_LINKS, MAX_WORK_OUTCOMES } from "./limits.js";
@@ -228,6 +231,10 @@ const nodeStateFields = {
    * than empty.
    */
   otherFaults: otherFaultsField,
+  /** The field is present while the Nomad client lacks its servers, and none of their RPC ports is open. */
+  unreachedNomadServer: optional(unreachedServerField),
+  /** These are the traces of links that are dead or have dead paths. The list is absent rather than empty. */
+  traces: nonEmpty(list(pathTraceField, MAX_TRACES)),
   /** In the minute before `stalledAtMs`, this share of the sidecar's timers fired late, with this median delay. */
   stalls: optional(message({ shareRatio: ratio("share_ppm"), delayUs: rounded(MAX_RTT_US) })),
   /** The field is true if the sidecar stalls so much that it begins no fault from its regular probes. */

@@ -71,6 +71,8 @@ export interface NodeFault {
   isMaintenance?: true;
   /** The field is true if the node also does not reply to this reader's probes. */
   isSilent?: true;
+  /** The field is true if the fault is `agent-down`, but the agent answers this reader on its gossip port. */
+  agentAnswers?: true;
 }
 
 /**

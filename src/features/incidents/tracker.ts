@@ -157,7 +157,10 @@ class Round {
       silence: __,
       ...rest
     } = isOngoing(incident) && !isNewOutage ? incident : returned(incident, atMs);
-    this.#put(withWorst({ ...rest, level, ...omitUndefined({ silence: fault.silence }) }, fault), true);
+    this.#put(
+      withTraces(withWorst({ ...rest, level, ...omitUndefined({ silence: fault.silence }) }, fault), [fault, incident]),
+      true,
+    );
   }
 
   #ended(incident: Incident): Incident {
@@ -262,6 +265,13 @@ function withWorst(incident: Incident, fault: Fault): Incident {
     finding: counters.length === 0 ? finding : { ...finding, counters },
     ...omitUndefined({ condition }),
   };
+}
+
+/** Traces arrive later than their fault and end before it, so the incident keeps the most that it has seen. */
+function withTraces(incident: Incident, sources: readonly [now: Fault, before: Fault]): Incident {
+  const [now = [], before = []] = sources.map(({ finding }) => finding.traces);
+  const traces = now.length > before.length ? now : before;
+  return traces.length === 0 ? incident : { ...incident, finding: { ...incident.finding, traces } };
 }
 
 /** What Consul knows about a node outranks what its links show. */

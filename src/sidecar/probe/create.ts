@@ -3,7 +3,7 @@ import { observerSeeds } from "../../beacon/quality/draw.js";
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
-import type { Loops } from "../../runtime/loops.js";
+import { type Loops, onTick } from "../../runtime/loops.js";
 import type { CoreSettings } from "../../runtime/settings.js";
 import type { SidecarContext } from "../inputs.js";
 import type { PeerRecords } from "../watch/peer-records.js";
@@ -21,6 +21,8 @@ import { DEFAULT_PROBE_SETTINGS, slidingWindowLengths } from "./probe-settings.j
 import { Prober } from "./prober.js";
 import { Probing } from "./probing.js";
 import { hostMtu } from "./scan/host-mtu.js";
+import { Tracer } from "./scan/tracer.js";
+import { traceroute } from "./scan/traceroute.js";
 
 export interface Probe extends Pick<SignedLinks, "summary" | "reach" | "linkReports"> {
   /** Runs the probes that `hypercore probe` requests. */
@@ -35,6 +37,7 @@ export interface Probe extends Pick<SignedLinks, "summary" | "reach" | "linkRepo
     Pick<
       NodeState,
       | "probe"
+      | "traces"
       | "links"
       | "observations"
       | "draws"
@@ -93,6 +96,16 @@ export function createProbe(
     },
   );
   const history = new LinkHistory(readHistory(stateDir));
+  const tracer: Tracer = new Tracer({
+    clock,
+    traceroute,
+    linkTo: (peer) => {
+      const { key, contact } = peers.all().find(({ name }) => name === peer) ?? {};
+      const ports = prober.report?.outgoing.find(({ id }) => id === key)?.scan?.ports;
+      return contact && ports && { peer, address: contact.address, port: contact.port, ports };
+    },
+    onTraced: ({ atMs: _, ...trace }) => logger.info(trace, "traced a failing flow"),
+  });
   const probing = new Probing({
     prober,
     clock,
@@ -112,7 +125,11 @@ export function createProbe(
     peers: settings.probePeers,
     baselineOf: (peer) => history.baseline(self.nodeRef?.node ?? "", peer),
     saved: { ...readObservations(stateDir), write: (all) => writeObservations(stateDir, all) },
-    onJudged: (faults, nowMs) => faultTelemetry.logChanges(faults, nowMs),
+    onJudged: (faults, nowMs) => {
+      faultTelemetry.logChanges(faults, nowMs);
+      tracer.onJudged(faults);
+    },
+    hasAgent: () => agents.consulHealth.state === "connected",
     portHealth: health("STAMP reflector"),
     recordsHealth: health("consul records of peers"),
     diskHealth: health("observations on disk"),
@@ -128,6 +145,7 @@ export function createProbe(
     port,
     peers,
     prober,
+    tracer,
     scanTargetOf: (peer) => probing.scanTargetOf(peer),
   });
   return {
@@ -141,6 +159,7 @@ export function createProbe(
       if (isOn) await port.bind();
       const [halves, observations] = [links.linkReports(), links.observations()];
       const otherFaults = links.otherFaults(halves);
+      const { traces } = tracer;
       return {
         ...(port.contact && { probe: port.contact, draws: observerSeeds(secret, clock.nowMs()) }),
         ...omitUndefined({
@@ -150,13 +169,17 @@ export function createProbe(
           unknownSender: asked.unknownSender,
         }),
         ...(halves.length > 0 && { links: halves }),
+        ...(traces.length > 0 && { traces }),
         ...(observations.length > 0 && { observations }),
         ...(otherFaults.length > 0 && { otherFaults }),
       };
     },
     peers: () => peerRecords.records(),
     linked: () => new Set(links.linkReports().map(({ peerKey }) => peerKey)),
-    loops: { probing: isOn ? (until) => probing.run(until) : undefined },
+    loops: {
+      probing: isOn ? (until) => probing.run(until) : undefined,
+      traces: isOn ? onTick(clock, settings.measureIntervalMs, (until) => tracer.traceNext(until)) : undefined,
+    },
   };
 }
 

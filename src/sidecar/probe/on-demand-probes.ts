@@ -20,6 +20,7 @@ import { ON_DEMAND_LIMITS, DEFAULT_PROBE_PORT } from "./probe-settings.js";
 import { type Prober, ProberError } from "./prober.js";
 import type { Probing } from "./probing.js";
 import type { ScanFigures } from "./scan/on-demand-scan.js";
+import type { Tracer } from "./scan/tracer.js";
 import { AUTHENTICATED } from "./stamp/stamp-layout.js";
 import { canonicalAddress } from "./stamp/udp-socket.js";
 
@@ -91,13 +92,14 @@ const UNKNOWN_SENDER_TTL_MS = 60_000;
 
 export interface OnDemandProbesDeps {
   consul: Pick<ConsulApi, "members">;
-  clock: Pick<Clock, "monoMs" | "sleep">;
+  clock: Pick<Clock, "nowMs" | "monoMs" | "sleep">;
   self: Pick<Self, "nodeRef">;
   peerRecords: Pick<PeerRecords, "nodes">;
-  port: Pick<ProbePort, "listening" | "scanMtu">;
+  port: Pick<ProbePort, "listening" | "scanMtu" | "contact">;
   peers: Pick<KnownPeers, "all" | "addGuest" | "isGuest">;
   prober: Pick<Prober, "ping" | "scan" | "reach">;
   scanTargetOf: Probing["scanTargetOf"];
+  tracer: Pick<Tracer, "traceOnDemand">;
 }
 
 export class OnDemandProbes {
@@ -147,13 +149,22 @@ export class OnDemandProbes {
   }
 
   async #scan(peer: ProbePeer & { keys: AgreedKeys }, host: ProbedNode, signal: AbortSignal): Promise<ScanFigures> {
-    const { prober, scanTargetOf } = this.deps;
+    const { prober, scanTargetOf, tracer, clock, port } = this.deps;
     const target = scanTargetOf(peer);
     if (target === undefined) throw new ProberError("NO-SCANS", "one of the two nodes takes no scans");
     // A node that does not know this one drops probes until it has read this node's record. A warm-up probe keeps those
     // drops out of the scan's loss.
     if (host.isGuest) await prober.ping(pingOptions(SCAN_WARM_UP_PING, host, peer.keys), () => {}, signal);
-    return prober.scan(target, signal);
+    const startedAtMs = Math.round(clock.nowMs());
+    const { ports, ...figures } = await prober.scan(target, signal);
+    const link = { peer: peer.name, address: target.address, port: target.port };
+    const trace = ports && (await tracer.traceOnDemand({ ...link, ports }, signal));
+    return {
+      ...figures,
+      startedAtMs,
+      ...(port.contact && { sourceAddress: port.contact.address }),
+      ...(trace && { trace }),
+    };
   }
 
   /**

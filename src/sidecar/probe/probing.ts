@@ -44,6 +44,8 @@ export interface ProbingDeps {
   baselineOf: SignedLinksDeps["baselineOf"];
   saved: SignedLinksDeps["saved"];
   onJudged?: SignedLinksDeps["onJudged"];
+  /** Returns whether the local Consul agent responds, so that its list of members is current. */
+  hasAgent?: () => boolean;
   /** Logs when binding the reflector's port starts or stops failing. */
   portHealth: Pick<HealthLog, "onResult">;
   /** Logs when reading the peers' records from Consul starts or stops failing. */
@@ -184,6 +186,7 @@ export class Probing {
       mtu: Math.min(scanMtu, ownMtu),
       gossip: peerRecords.gossipEndpointOf(name),
       isFailed: !peerRecords.isAlive(name),
+      isGossiping: (peerRecords.isAlive(name) && this.deps.hasAgent?.()) || undefined,
       pacesScans: pacesScans === true,
     });
   }

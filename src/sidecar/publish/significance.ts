@@ -109,6 +109,8 @@ const STATE_FIELDS_WITHOUT_DEADBAND: readonly (keyof NodeState)[] = [
   "slowPorts",
   "prices",
   "probe",
+  "unreachedNomadServer",
+  "traces",
   "scanMtu",
   "pacesScans",
   "stalledAtMs",
@@ -168,7 +170,7 @@ function haveLinkFaultsChanged({ links = [] }: NodeState, now: NodeState): boole
   const openFaultsOf = ({ faults = [], isUndecided }: SignedLinkReport): string =>
     faults
       .filter(({ untilMs }) => untilMs === undefined)
-      .map(({ what, tcpPasses, packetBytes }) => [what, tcpPasses, packetBytes].join())
+      .map(({ what, tcpPasses, packetBytes, isRejected }) => [what, tcpPasses, packetBytes, isRejected].join())
       .concat(isUndecided ? ["undecided"] : [])
       .join();
   const before = new Map(links.map((report) => [report.peerKey, openFaultsOf(report)]));

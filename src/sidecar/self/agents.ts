@@ -3,11 +3,14 @@ import { type ConsulConnection, connectConsul } from "../../agents/consul/connec
 import { consulSettingsFrom } from "../../agents/consul/settings.js";
 import { connectNomad, type NomadConnection } from "../../agents/nomad/connect.js";
 import { nomadSettingsFrom } from "../../agents/nomad/settings.js";
+import type { Loops } from "../../runtime/loops.js";
 import type { Runtime } from "../../runtime/runtime.js";
 import type { CoreSettings } from "../../runtime/settings.js";
 import { OwnProblems } from "./own-problems.js";
 import { LeftOutItems } from "./left-out.js";
 import { ConsulHealth } from "./consul-health.js";
+import { createServerPorts, NomadContact } from "./server-contact.js";
+import type { ServerPorts } from "./server-ports.js";
 
 export interface Agents {
   consul: ConsulConnection;
@@ -15,10 +18,13 @@ export interface Agents {
   consulHealth: ConsulHealth;
   problems: OwnProblems;
   leftOut: LeftOutItems;
+  serverPorts: Record<"consul" | "nomad", ServerPorts>;
+  loops: Loops;
 }
 
 /** Creates the clients without opening a connection. Throws SettingsError. */
-export function connectAgents(settings: CoreSettings, { clock, logger, metrics }: Runtime): Agents {
+export function connectAgents(settings: CoreSettings, runtime: Runtime): Agents {
+  const { clock, logger, metrics } = runtime;
   const leftOut = new LeftOutItems(logger, clock, metrics.leftOut);
   // A sidecar always uses its agent's datacenter. CONSUL_DATACENTER is only for CLI commands that read another
   // datacenter.
@@ -29,7 +35,7 @@ export function connectAgents(settings: CoreSettings, { clock, logger, metrics }
     onSkipped: (operation, { item, reason }) => leftOut.add("nomad", `${operation}: ${item}`, reason),
   });
   const problems = new OwnProblems(logger, clock);
-  const consulHealth = new ConsulHealth({
+  const consulHealth: ConsulHealth = new ConsulHealth({
     problems,
     consul,
     clock,
@@ -40,6 +46,20 @@ export function connectAgents(settings: CoreSettings, { clock, logger, metrics }
       metrics.catalogStaleness.set(staleMs / 1_000);
     },
     onError: metrics.consulError,
+    unreachedServer: () => serverPorts.consul.unreached,
   });
-  return { consul, nomad, consulHealth, problems, leftOut };
+  const contact = new NomadContact(clock);
+  const serverPorts = createServerPorts({ consul, consulHealth, nomad: contact }, runtime);
+  return {
+    consul,
+    nomad: { ...nomad, self: (options) => contact.observe(nomad.self(options)) },
+    consulHealth,
+    problems,
+    leftOut,
+    serverPorts,
+    loops: {
+      "consul server ports": (until) => serverPorts.consul.run(until),
+      "nomad server ports": (until) => serverPorts.nomad.run(until),
+    },
+  };
 }

@@ -4,6 +4,8 @@
  *
  * Each dependency needs the one before it. An outage is reported only for the first that fails, so it is logged once.
  */
+import type { ServerHint } from "../../beacon/diagnosis/findings.js";
+import { unreachedServerAdvice } from "../../beacon/diagnosis/summary/servers.js";
 import type { OutageReason, DependencyOutage, DependencyName } from "../../beacon/trust/node-view.js";
 import type { Clock } from "../../runtime/clock.js";
 import { type ConnectionAdvice, connectionAdvice, withAdvice } from "../../agents/consul/advice.js";
@@ -55,6 +57,8 @@ export interface ConsulHealthDeps {
   onPoll: (isUp: boolean, staleMs: number) => void;
   /** This callback gets the error of each failed request, and undefined for a successful read. */
   onError: (error: unknown) => void;
+  /** Returns a server whose RPC port is closed to this node, if that explains the outage. */
+  unreachedServer?: () => Omit<ServerHint, "type"> | undefined;
 }
 
 export class ConsulHealth {
@@ -115,7 +119,22 @@ export class ConsulHealth {
 
   /** Returns this node's own problems and the current Consul outages, root cause first. It is empty if all is well. */
   outages(): DependencyOutage[] {
-    return [...(this.deps.problems?.list() ?? []), ...this.#consulOutages()];
+    const server = this.deps.unreachedServer?.();
+    const explain = (outage: DependencyOutage): DependencyOutage =>
+      server === undefined || outage.reason === "refused"
+        ? outage
+        : { ...outage, detail: withAdvice(outage.detail ?? "", unreachedServerAdvice("Consul", server)) };
+    return [...(this.deps.problems?.list() ?? []), ...this.#consulOutages().map(explain)];
+  }
+
+  /**
+   * Returns since when the servers have not responded, in Unix milliseconds. It is undefined if the agent is down. An
+   * agent that only hangs counts, because it can do so for lack of its servers.
+   */
+  get serversLostSinceMs(): number | undefined {
+    if (connectionAdviceForError(this.#agent.error) !== undefined) return undefined;
+    const isLost = [this.#agent, this.#servers].some(({ error }) => error !== undefined && !isPermanentError(error));
+    return isLost ? this.#servers.lastSuccess.atMs : undefined;
   }
 
   #consulOutages(): DependencyOutage[] {

@@ -29,6 +29,7 @@ import { forEachConcurrently } from "../../agents/for-each-concurrently.js";
 import type { StateStore, StateResult } from "../watch/state-store.js";
 import type { PeerReach } from "../probe/links/reach-history.js";
 import type { ConsulHealth } from "../self/consul-health.js";
+import type { FailedAgents } from "./failed-agents.js";
 import { FormerStates } from "./former-states.js";
 import { attachSilences, type SilenceReader } from "./silence-reader.js";
 
@@ -73,6 +74,7 @@ export interface ClusterViewDeps {
   pins: PinStore;
   states: StateStore;
   silences?: Pick<SilenceReader, "current" | "refresh">;
+  failedAgents?: Pick<FailedAgents, "mark">;
   clock: Clock;
   self: Pick<Self, "node" | "joined" | "newest" | "steppedDown"> & { cadence: Pick<Cadence, "catalogReadMs"> };
   consulHealth: Pick<ConsulHealth, "isCatalogCurrent" | "poll" | "outages">;
@@ -132,6 +134,7 @@ export class ClusterView {
       states: { get: (node) => this.#stateOf(node) },
       clock,
     });
+    if (isCatalogCurrent) await this.deps.failedAgents?.mark(views);
     attachSilences(views, this.deps.silences?.current ?? [], this.#snapshot.nodes);
     const formerStates = this.#formerStates.update(views, clock.nowMs());
     const own = views.find(({ name }) => name === self.node);

@@ -6,7 +6,9 @@ import { writeHistory } from "../probe/links/history-file.js";
 import type { SidecarContext } from "../inputs.js";
 import type { Probe } from "../probe/create.js";
 import type { WatchParts } from "../watch/create.js";
+import { testTcpPort } from "../self/tcp-test.js";
 import { ClusterView } from "./cluster-view.js";
+import { FailedAgents } from "./failed-agents.js";
 import { type RecordHistoryDeps, recordHistory } from "../probe/links/link-history.js";
 import { HealthMetrics } from "./health-metrics.js";
 import { PageStateCache } from "./live-state.js";
@@ -50,7 +52,13 @@ export function createView(
     logger,
     onRead: consulHealth.health("consul silences").onResult,
   });
+  const failedAgents = new FailedAgents({
+    clock,
+    peerRecords: watch.peerRecords,
+    test: async (endpoint) => (await testTcpPort(endpoint, { signal })).result,
+  });
   const view: ClusterView = new ClusterView({
+    ...(settings.probeScans && { failedAgents }),
     consulHealth,
     registry,
     clock,

@@ -102,6 +102,14 @@ export class PeerRecords {
     return address === undefined || port === undefined ? undefined : { address, port };
   }
 
+  /** Returns true if a live member has the node's gossip address and port, as after a node was replaced. */
+  sharesGossipEndpoint(node: string): boolean {
+    const { address, port } = this.#members?.get(node) ?? {};
+    return [...(this.#members?.values() ?? [])].some(
+      (other) => other.name !== node && other.status === "alive" && other.address === address && other.port === port,
+    );
+  }
+
   /** Refreshes the gossip members and the digests of all nodes. Rejects with ConsulError. */
   async list(signal: AbortSignal): Promise<void> {
     await this.#readMembers(signal);

@@ -15,6 +15,8 @@ import { type CountedProbe, isLost, MIN_PROBES } from "./probes.js";
  * scan shows now.
  */
 export interface ScanResult {
+  /** The field is present while the link or some of its paths are dead. */
+  ports?: FlowPorts;
   faults: readonly LinkFault[];
   /** The field is absent until a scan has succeeded. */
   coverage?: ScanCoverage;
@@ -29,6 +31,9 @@ export interface ScanResult {
   /** The field is true while this link awaits its verdict, and another link of this node has a fault. */
   isUndecided?: true;
 }
+
+/** These are the source ports of recent flows on which all probes or none got a reply, oldest first. */
+export type FlowPorts = readonly { port: number; passes: boolean; atMs: number }[];
 
 /** A link with this loss is bad. TCP's throughput suffers at 1 %, while 0.3 % is common on the internet. */
 export const BAD_LINK_LOSS_RATIO = 0.0075;

@@ -12,7 +12,7 @@ import { faultMeasurementsJson, faultSidesJson } from "../../../beacon/incidents
 import { type Incident, isSettled } from "../../../beacon/incidents/incident.js";
 import { endedFaultOf, endedFaultsOf, type Fault, presentFaultsOf } from "../../../beacon/incidents/observed.js";
 import { accountsFor, relationOf, signedEndOf } from "../../../beacon/incidents/relation.js";
-import { faultText, incidentText } from "../../../beacon/incidents/wording.js";
+import { faultText, incidentText, listedKindOf } from "../../../beacon/incidents/wording.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { printable } from "../../terminal/printable.js";
@@ -115,10 +115,10 @@ function faultFromOutage(one: DependencyOutage): ListedFault {
 }
 
 function ongoingFault(fault: Fault, incident: Incident | undefined): ListedFault {
-  const { finding, condition, silence } = fault;
-  const { kind, scope, level, nodes, sides, sinceMs = null, links, worst, shareRatio } = finding;
+  const { finding, silence } = fault;
+  const { scope, level, nodes, sides, sinceMs = null, links, worst, shareRatio } = finding;
   return {
-    kind: condition === "agent-down" || condition === "sidecar-down" ? condition : kind,
+    kind: listedKindOf(fault),
     scope,
     level,
     nodes,

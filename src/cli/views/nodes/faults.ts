@@ -2,7 +2,7 @@
  * Formats the ongoing faults and those of the last 24 hours, as lines for `cluster top` and as JSON for every document
  * that lists nodes. The JSON follows the conventions of documents.ts.
  */
-import type { Finding } from "../../../beacon/diagnosis/findings.js";
+import type { Finding, NodeTrace } from "../../../beacon/diagnosis/findings.js";
 import { KINDS } from "../../../beacon/diagnosis/kinds.js";
 import type { LinkTestSummary } from "../../../beacon/diagnosis/summary/test-coverage.js";
 import type { PastFault, ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
@@ -56,9 +56,18 @@ function findingJson(finding: Finding) {
     links,
     /** These measurements are those of the finding's worst link. */
     figures: faultMeasurementsJson(worst, shareRatio),
+    traces: (finding.traces ?? []).map(traceJson),
     text: printable(findingText(finding)),
     advice: printable(adviceText(finding)),
   };
+}
+
+/** `lastHop` is the last router that answered on the failing flow. */
+export function traceJson({ node, peer, atMs, port, failingPorts, failing, passing }: NodeTrace) {
+  const flowJson = (flow: typeof failing) =>
+    flow === undefined ? null : { sourcePort: flow.sourcePort, hops: flow.hops };
+  const flows = { failing: flowJson(failing), passing: flowJson(passing) };
+  return { from: node, to: peer, atMs, port, failingPorts, lastHop: failing?.hops.at(-1) ?? null, ...flows };
 }
 
 function testCoverageJson({ maxLossRatio, unscanned, packetBytes, paths, tcp, slowest }: LinkTestSummary) {

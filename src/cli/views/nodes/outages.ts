@@ -113,7 +113,7 @@ function outageSentence({ source, reason, detail = "" }: DependencyOutage, when:
 }
 
 /** Holds the text for each node fault. "since …" can follow `text`, and `short` replaces it in table columns. */
-export const NODE_FAULT_TEXTS: Readonly<Record<NodeFault["what"], { text: string; short?: string }>> = {
+const NODE_FAULT_TEXTS: Readonly<Record<NodeFault["what"], { text: string; short?: string }>> = {
   "node-down": { text: "down" },
   "agent-down": { text: "Consul agent down", short: "agent down" },
   "sidecar-down": { text: "sidecar down" },
@@ -122,10 +122,14 @@ export const NODE_FAULT_TEXTS: Readonly<Record<NodeFault["what"], { text: string
   removed: { text: "no longer in Consul's catalog", short: "removed" },
 };
 
+export function nodeFaultWords({ what, agentAnswers }: NodeFault): { text: string; short?: string } {
+  return agentAnswers ? { text: "failed in Consul with a running agent", short: "no gossip" } : NODE_FAULT_TEXTS[what];
+}
+
 /** Returns a text such as "down since 09:12:40 UTC (2 min ago)", or undefined if no fault is known. */
 function faultText({ fault, alive }: NodeView, nowMs: number): string | undefined {
   if (fault === undefined) return alive === false ? "down" : undefined;
-  const { text } = NODE_FAULT_TEXTS[fault.what];
+  const { text } = nodeFaultWords(fault);
   return fault.sinceMs === undefined ? text : `${text} ${sinceWithAge(fault.sinceMs, nowMs)}`;
 }
 
@@ -133,7 +137,7 @@ function faultText({ fault, alive }: NodeView, nowMs: number): string | undefine
 export function shortFaultText({ fault, alive, beacon }: NodeView, nowMs: number): string | undefined {
   if (fault === undefined)
     return alive === false ? "down" : alive === undefined && beacon !== undefined ? "alive unknown" : undefined;
-  const { text, short = text } = NODE_FAULT_TEXTS[fault.what];
+  const { text, short = text } = nodeFaultWords(fault);
   return fault.sinceMs === undefined ? short : `${short} ${formatDuration(nowMs - fault.sinceMs)}`;
 }
 

@@ -11,6 +11,7 @@ import { silenceText } from "../../../beacon/diagnosis/silences/words.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import { adviceText, busyNodeOf, findingText, linkIssueText, linkNameText } from "../../../beacon/diagnosis/wording.js";
 import { groupBy } from "../../../beacon/group-by.js";
+import { conditionOf } from "../../../beacon/incidents/observed.js";
 import { formatSinceUtc, formatUtcTime } from "../../../beacon/time-text.js";
 import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { formatDuration, pluralize } from "../../terminal/format-values.js";
@@ -59,7 +60,7 @@ function cureOf(finding: Finding): unknown {
   const { scope, kind, level } = finding;
   return scope === "boundary"
     ? finding
-    : [scope, kind, level, adviceText({ ...finding, nodes: [], counters: withCauses(finding) })].join();
+    : [scope, kind, level, adviceText({ ...finding, nodes: [], traces: [], counters: withCauses(finding) })].join();
 }
 
 function withCauses({ counters = [] }: Finding): NodeCounters[] {
@@ -139,6 +140,10 @@ const LOST_HOST_WORDS = {
     "The Consul agent{|s} on NAMES {is|are} down.",
     "Start the agent{|s} on NAMES. The node itself answers.",
   ],
+  "gossip-lost": [
+    "Consul calls NAMES failed, but {its agent runs|their agents run}.",
+    "Gossip does not get through: open the gossip port (8301 by default) of NAMES for UDP and TCP.",
+  ],
   "sidecar-down": [
     "The sidecar{|s} on NAMES {is|are} down.",
     "Start the sidecar{|s} on NAMES: without a sidecar nobody knows the network there.",
@@ -150,11 +155,6 @@ const LOST_HOST_WORDS = {
   down: ["NAMES {is|are} down.", "Start NAMES. If {it runs|they run}, look at the network there."],
   silent: ["NAMES {does|do} not answer.", "Look at NAMES, and at the way there."],
 } as const;
-
-function conditionOf({ what, isDown, isCutOff }: UnresponsiveHost): keyof typeof LOST_HOST_WORDS {
-  if (isCutOff === true) return "cut-off";
-  return what === "agent-down" || what === "sidecar-down" ? what : isDown ? "down" : "silent";
-}
 
 function lostHostsWords(hosts: Group<UnresponsiveHost>): { text: string; advice: string } {
   const [text, advice] = LOST_HOST_WORDS[conditionOf(hosts[0])];

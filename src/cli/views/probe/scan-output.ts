@@ -10,12 +10,14 @@ import {
 import type { FindingKind } from "../../../beacon/diagnosis/kinds.js";
 import { KINDS } from "../../../beacon/diagnosis/kinds.js";
 import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
+import { lastHopText, traceLines } from "../../../beacon/diagnosis/summary/hops.js";
+import { tcpFailureText } from "../../../beacon/diagnosis/summary/servers.js";
 import { adviceText } from "../../../beacon/diagnosis/wording.js";
 import { bytesText, percentText, timeText } from "../../../beacon/figure-text.js";
 import type { ProbedHost } from "../../../api/messages/message-codecs.js";
 import type { ScanFigures } from "../../../sidecar/probe/scan/on-demand-scan.js";
 import { undefinedToNull, joinLines, printable } from "../../terminal/printable.js";
-import { pluralize } from "../../terminal/format-values.js";
+import { formatIsoTime, pluralize } from "../../terminal/format-values.js";
 import {
   whySidecarDidNotProbe,
   clusterNodeRefusalText,
@@ -63,7 +65,7 @@ export function scanHeaderLine({ node, address, port }: ProbedHost, sidecar: str
 export type ScanDocument = ReturnType<typeof scanDocument>;
 
 export function scanDocument(given: string, sidecar: string, host: ProbedHost, figures: ScanFigures) {
-  const { sent, lost, rttUs, badPaths, mtu, packetBytes, largePacketLossRatio } = figures;
+  const { sent, lost, rttUs, badPaths, mtu, packetBytes, largePacketLossRatio, trace } = figures;
   const found = evaluateScan(host, figures);
   const checks = TEST_NAMES.map((test) => ({ test, ...found[test], advice: found[test].advice }));
   const has = (status: CheckResult["status"]): boolean => checks.some((check) => check.status === status);
@@ -81,10 +83,31 @@ export function scanDocument(given: string, sidecar: string, host: ProbedHost, f
     mtu,
     packetBytes,
     largePacketLossRatio,
+    startedAtMs: figures.startedAtMs,
+    sourceAddress: figures.sourceAddress,
+    trace: trace && {
+      atMs: trace.atMs,
+      failingPorts: trace.failingPorts,
+      lastHop: trace.failing?.hops.at(-1),
+      failing: trace.failing && { sourcePort: trace.failing.sourcePort, hops: trace.failing.hops },
+      passing: trace.passing && { sourcePort: trace.passing.sourcePort, hops: trace.passing.hops },
+      text: traceText(trace, figures.sourceAddress ?? "this node", host.address),
+    },
   });
 }
 
-export function scanText({ checks, result, target }: ScanDocument): string {
+function traceText(trace: NonNullable<ScanFigures["trace"]>, from: string, to: string): string {
+  const last =
+    trace.failing === undefined
+      ? "The hops are not traced. That needs traceroute, and a sidecar traces one link in ten minutes."
+      : lastHopText("this node", trace);
+  const lines = [...traceLines(trace), ...(last === undefined ? [] : [last])].map((line) => `  ${line}`);
+  return [`Flows from ${from} to ${to} at ${formatIsoTime(trace.atMs)}:`, ...lines]
+    .map((one) => printable(one))
+    .join("\n");
+}
+
+export function scanText({ checks, result, target, trace }: ScanDocument): string {
   const count = (status: CheckResult["status"]): number => checks.filter((check) => check.status === status).length;
   return joinLines(
     checks.map(
@@ -97,6 +120,7 @@ export function scanText({ checks, result, target }: ScanDocument): string {
       incomplete: `No test failed, but ${count("not-tested")} of ${checks.length} could not run.`,
     }[result],
     checks.flatMap(({ advice }) => advice?.split("\n") ?? []),
+    trace === null ? [] : ["", ...trace.text.split("\n")],
   );
 }
 
@@ -119,7 +143,9 @@ function evaluateScan(host: ProbedHost, figures: ScanFigures): Record<TestName, 
   if (blocksNewFlows || answeredNewFlows === 0) {
     const rest = untested("no new flow passes");
     const message = `the old flow passes, and ${answeredNewFlows || "none"} of ${newFlows} new ones`;
-    const flows = blocksNewFlows ? failed(message, linkFaultAdvice("new-flows", host)) : untested(TOO_FEW_PROBES_TEXT);
+    const flows = blocksNewFlows
+      ? failed(message, linkFaultAdvice("new-flows", host, tcpFlags(figures)))
+      : untested(TOO_FEW_PROBES_TEXT);
     const tcp = { ...tcpCheck(host, figures), ...(flows.status === "failed" && { advice: undefined }) };
     return { reply, loss: rest, "new-flows": flows, paths: rest, "large-packets": size, tcp };
   }
@@ -191,10 +217,21 @@ function packetSizeCheck(host: ProbedHost, { mtu, packetBytes, largePacketLossRa
   return failed(message, linkFaultAdvice("large-packets", host, { packetBytes }));
 }
 
-function tcpCheck(host: ProbedHost, { tcp, tcpPort }: ScanFigures): CheckResult {
+function tcpFlags({ tcpFailure }: ScanFigures): Partial<LinkIssue> {
+  return tcpFailure === undefined ? {} : tcpFailure === "stalled" ? { isStalled: true } : { isRejected: true };
+}
+
+function tcpCheck(host: ProbedHost, figures: ScanFigures): CheckResult {
+  const { tcp, tcpPort, tcpFailure, sent, lost } = figures;
   if (tcpPort === undefined) return untested(`the sidecar does not know the gossip port of ${host.node}`);
   const port = `Consul's gossip port ${tcpPort}`;
   if (tcp === "connected") return passed(`${port} accepts a connection`);
+  // The route to a host that is down also gives an ICMP error.
+  if (tcpFailure !== undefined && lost < sent)
+    return failed(
+      `a connection to ${port} ${tcpFailureText(tcpFailure)}`,
+      linkFaultAdvice("tcp", host, tcpFlags(figures)),
+    );
   if (tcp === "blocked") return failed(`no connection to ${port}`, linkFaultAdvice("tcp", host));
   if (tcp === "unknown") return untested("the handshakes gave no clear result");
   return failed(

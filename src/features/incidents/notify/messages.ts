@@ -2,7 +2,7 @@
 import { adviceText, linkIssueText } from "../../../beacon/diagnosis/wording.js";
 import { faultMeasurementsJson, faultSidesJson } from "../../../beacon/incidents/figures-json.js";
 import type { Incident } from "../../../beacon/incidents/incident.js";
-import { incidentText, returnsText } from "../../../beacon/incidents/wording.js";
+import { incidentText, listedKindOf, returnsText } from "../../../beacon/incidents/wording.js";
 import { formatSinceUtc, formatUtcTime } from "../../../beacon/time-text.js";
 import { escapeCharacter, UNSAFE_CHARACTERS } from "../../../runtime/unsafe-text.js";
 import type { MessageStatus } from "../../../beacon/incidents/told.js";
@@ -111,10 +111,10 @@ function worstText({ finding: { worst } }: Incident): string {
 
 /** The fields have the names and values that they have in `cluster faults --json`. */
 function findingJson(incident: Incident) {
-  const { finding, condition, sinceMs, untilMs = null, isCutShort = false, occurrences } = incident;
-  const { kind, scope, level, nodes, sides, links, worst, shareRatio } = finding;
+  const { finding, sinceMs, untilMs = null, isCutShort = false, occurrences } = incident;
+  const { scope, level, nodes, sides, links, worst, shareRatio } = finding;
   return {
-    kind: condition === "agent-down" || condition === "sidecar-down" ? condition : kind,
+    kind: listedKindOf(incident),
     scope,
     level,
     nodes,

@@ -11,13 +11,14 @@ import {
 } from "../../../agents/json.js";
 import type { BoundarySide } from "../../../beacon/diagnosis/boundaries.js";
 import type { NodeCounters } from "../../../beacon/diagnosis/causes/words.js";
-import type { CauseHint, Finding } from "../../../beacon/diagnosis/findings.js";
+import type { CauseHint, Finding, NodeTrace } from "../../../beacon/diagnosis/findings.js";
 import { FAULT_LEVELS, FINDING_KINDS, KINDS } from "../../../beacon/diagnosis/kinds.js";
 import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import { FAULT_SCOPES } from "../../../beacon/diagnosis/places.js";
 import { type Incident, INCIDENT_ID_RULE, NODE_CONDITIONS } from "../../../beacon/incidents/incident.js";
 import { decodeTold } from "../../../beacon/incidents/told.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { TCP_FAILURES } from "../../../beacon/records/link-codec.js";
 
 /** With its signature, in base64 and beside its readable copy, an incident of this size stays below 4 kB. */
 const MAX_JSON_BYTES = 1_700;
@@ -67,13 +68,19 @@ function cutTo(incident: Incident, limit: number): Incident {
   const cutNodes = <T extends { nodes: readonly string[] }>(of: T): T => ({ ...of, nodes: of.nodes.slice(0, limit) });
   const cutReason = <T extends { reason: string }>(of: T): T =>
     of.reason.length > limit * 8 ? { ...of, reason: `${of.reason.slice(0, limit * 8 - 1)}…` } : of;
+  // The last hops matter most, so a long trace first loses its passing flow, and then all but its last address.
+  const cutTrace = ({ passing: _, failing, ...trace }: NodeTrace): NodeTrace => {
+    const hops = failing?.hops.map((hop, i, all) => (limit > 4 || i === all.length - 1 ? hop : "…")) ?? [];
+    return failing === undefined ? trace : { ...trace, failing: { ...failing, hops } };
+  };
+  const traces = limit > 8 ? finding.traces : finding.traces?.map(cutTrace);
   const sides = finding.sides && ([cutNodes(finding.sides[0]), cutNodes(finding.sides[1])] as const);
   const counters = finding.counters
     ?.slice(0, limit / 2)
     .map((one) => ({ ...one, causes: one.causes.slice(0, limit / 2) }));
   return {
     ...incident,
-    finding: { ...cutNodes(finding), ...omitUndefined({ sides, counters }) },
+    finding: { ...cutNodes(finding), ...omitUndefined({ sides, counters, traces }) },
     ...omitUndefined({ silence: silence && cutReason(silence) }),
     actions: actions.slice(-limit).map(cutReason),
   };
@@ -91,6 +98,7 @@ function decodeFinding(from: JsonObject): Finding {
     links: readCount(from, "links"),
     worst: optional(from, "worst", nested(decodeWorstLink)),
     shareRatio: figureOf(from["shareRatio"]),
+    traces: optional(from, "traces", readObjects)?.map(decodeTrace),
     hint: optional(from, "hint", nested(decodeHint)),
   });
 }
@@ -106,6 +114,25 @@ function decodeCounters(from: JsonObject): NodeCounters {
     }),
   );
   return { node: readText(from, "node"), read: readStrings(from, "read"), causes };
+}
+
+function decodeTrace(from: JsonObject): NodeTrace {
+  const flow = nested((one) =>
+    omitUndefined({
+      sourcePort: readCount(one, "sourcePort"),
+      hops: readStrings(one, "hops"),
+      isRejected: one["isRejected"] === true || undefined,
+    }),
+  );
+  return omitUndefined({
+    node: readText(from, "node"),
+    peer: readText(from, "peer"),
+    atMs: readTime(from, "atMs"),
+    port: readCount(from, "port"),
+    failingPorts: [from["failingPorts"]].flat().flatMap((port) => figureOf(port) ?? []),
+    failing: optional(from, "failing", flow),
+    passing: optional(from, "passing", flow),
+  });
 }
 
 function decodeSide(from: JsonObject): BoundarySide {
@@ -145,6 +172,14 @@ function decodeHint(from: JsonObject): CauseHint | undefined {
     };
   if (type === "stalled") return { type, node: readText(from, "node") };
   if (type === "unknown-sender") return { type, node: readText(from, "node"), address: readText(from, "address") };
+  if (type === "server")
+    return omitUndefined({
+      type: "server" as const,
+      name: optional(from, "name", readText),
+      address: readText(from, "address"),
+      port: readCount(from, "port"),
+      failure: oneOf(TCP_FAILURES)(from, "failure"),
+    });
   return type === "replies-blocked" ? { type } : undefined;
 }
 

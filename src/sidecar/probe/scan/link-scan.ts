@@ -2,9 +2,12 @@
  * Scans one link with a stream of single packets, and passes their fates to the link's estimator. Each `step` sends the
  * one packet that is most useful now, so the caller alone sets the pace (scanner.ts, on-demand-scan.ts).
  */
-import type { ScanCoverage } from "../../../beacon/records/record.js";
+import type { FlowPorts } from "../../../beacon/diagnosis/detect/loss.js";
+import { MAX_TRACED_PORTS } from "../../../beacon/records/link-codec.js";
+import type { LinkFault, ScanCoverage } from "../../../beacon/records/record.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
+import type { TcpResult } from "../../self/tcp-test.js";
 import { LinkEstimator, type SmallProbe } from "./link-estimator.js";
 import type { Handshake, ScanFlow, ScanNetwork, ScanProbe, ScanTarget } from "./scan-network.js";
 
@@ -26,6 +29,9 @@ interface OpenFlow {
   /** These count the retries since the flow became the suspect. */
   retries: number;
   lostRetries: number;
+  /** The set has true if a probe got a reply, and false if one was lost. */
+  fates: Set<boolean>;
+  openedAtMs: number;
 }
 
 /** A TCP handshake counts as a new flow. */
@@ -36,11 +42,25 @@ const MAX_STATED_PATHS = 32;
 /** A thorough check sends this many large probes, which show a loss of 30 % of them in 19 of 20 cases. */
 const THOROUGH_LARGE_PROBES = 8;
 const MAX_REQUEST_PROBES = 5;
+/** Gossip reports a stopped agent within this time. If a port is refused for longer, a firewall rejects it. */
+const MAX_REFUSED_MS = 60_000;
+const HANDSHAKE_BY_RESULT: Readonly<Record<TcpResult, Handshake>> = {
+  connected: "connected",
+  hung: "connected",
+  refused: "refused",
+  blocked: "blocked",
+  rejected: "blocked",
+  stalled: "blocked",
+  unknown: "unknown",
+};
 
 export class LinkScan {
   readonly estimator = new LinkEstimator();
   /** This is the result of the last TCP handshake. */
   tcp: Handshake = "unknown";
+  /** This says how the last handshake failed, unless it only got no reply. */
+  tcpFailure: "rejected" | "stalled" | undefined;
+  ports: FlowPorts = [];
   /** This is true if a handshake has succeeded since the peer fell silent. Its host is then up. */
   tcpPasses = false;
   readonly #flows = new Set<OpenFlow>();
@@ -50,6 +70,7 @@ export class LinkScan {
   #stepsSinceFlow = STEPS_PER_FLOW;
   #isTcpDue = true;
   #isTcpPending = false;
+  #refusedSinceMs: number | undefined;
   #hasStarted = false;
   #isClosed = false;
   #request: { rounds: number; probesLeft: number } | undefined;
@@ -67,6 +88,16 @@ export class LinkScan {
     if (passed.flows === 0 || sizes.passingBytes === undefined) return undefined;
     const paths = Math.min(MAX_STATED_PATHS, passed.flows);
     return omitUndefined({ paths, packetBytes: sizes.passingBytes, tcp: this.tcp === "connected" || undefined });
+  }
+
+  /** Returns the estimator's faults, with the way in which TCP fails. */
+  get faults(): readonly LinkFault[] {
+    const { estimator, tcpFailure } = this;
+    if (tcpFailure === undefined) return estimator.faults;
+    return estimator.faults.map((fault) => {
+      if (tcpFailure === "stalled") return fault.what === "tcp" ? { ...fault, isStalled: true } : fault;
+      return fault.what === "tcp" || fault.what === "new-flows" ? { ...fault, isRejected: true } : fault;
+    });
   }
 
   /** This is true until the peer has got the request to scan back, or it is given up. */
@@ -122,8 +153,14 @@ export class LinkScan {
   async #handshake(to: NonNullable<ScanTarget["gossip"]>): Promise<void> {
     const atMs = this.deps.clock.nowMs();
     [this.#stepsSinceFlow, this.#isTcpDue, this.#isTcpPending] = [0, false, true];
-    const result = await this.deps.network.handshake(to);
+    const tested = await this.deps.network.handshake(to);
     this.#isTcpPending = false;
+    this.#refusedSinceMs = tested === "refused" && this.target.isGossiping ? (this.#refusedSinceMs ?? atMs) : undefined;
+    const outcome = atMs - (this.#refusedSinceMs ?? atMs) >= MAX_REFUSED_MS ? "rejected" : tested;
+    const result = HANDSHAKE_BY_RESULT[outcome];
+    // A firewall limits its ICMP errors, so a handshake without a reply does not contradict the one before it.
+    if (outcome !== "blocked" || this.tcpFailure === "stalled")
+      this.tcpFailure = outcome === "rejected" || outcome === "stalled" ? outcome : undefined;
     this.tcpPasses = result === "connected" && this.estimator.isSilent;
     // One lost handshake proves nothing, so it leaves the coverage as it is.
     if (result !== "blocked" || this.tcp === "unknown" || this.estimator.has("tcp")) this.tcp = result;
@@ -140,7 +177,8 @@ export class LinkScan {
     }
     this.deps.onResult?.();
     if (this.#isClosed) return flow.close();
-    this.#flows.add((this.#current = { flow, pending: 0, retries: 0, lostRetries: 0 }));
+    const openedAtMs = this.deps.clock.nowMs();
+    this.#flows.add((this.#current = { flow, pending: 0, retries: 0, lostRetries: 0, fates: new Set(), openedAtMs }));
     return this.#probe(this.#current, "first", isFast);
   }
 
@@ -152,6 +190,7 @@ export class LinkScan {
     await (this.#counted = this.#counted.then(async () => {
       const hasReply = await reply;
       open.pending -= 1;
+      if (hasReply !== undefined) open.fates.add(hasReply);
       if (hasReply !== undefined) this.estimator.add({ isLost: !hasReply, ...probe });
       if (hasReply === false && kind === "retry") open.lostRetries += 1;
       else if (hasReply === false) this.#considerAsSuspect(open);
@@ -186,6 +225,16 @@ export class LinkScan {
       if (!this.#isClosed && (open.pending > 0 || open === this.#current || open === this.#suspect)) continue;
       open.flow.close();
       this.#flows.delete(open);
+      this.#notePort(open);
     }
+  }
+
+  /** Only closed flows count, because traceroute must bind their port. */
+  #notePort({ flow: { port }, fates, openedAtMs: atMs }: OpenFlow): void {
+    if (port === undefined || fates.size !== 1) return;
+    const passes = fates.has(true);
+    const others = this.ports.filter((one) => one.port !== port);
+    const oldest = others.filter((one) => one.passes === passes).at(-MAX_TRACED_PORTS);
+    this.ports = [...others.filter((one) => one !== oldest), { port, passes, atMs }];
   }
 }

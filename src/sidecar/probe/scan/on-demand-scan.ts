@@ -3,7 +3,8 @@
  * an examination. The link's estimator judges it, but starts empty. The result is not signed, and does not affect the
  * link's routine scans.
  */
-import { judgeLoss } from "../../../beacon/diagnosis/detect/loss.js";
+import { type FlowPorts, judgeLoss } from "../../../beacon/diagnosis/detect/loss.js";
+import type { PathTrace } from "../../../beacon/records/link-codec.js";
 import { median } from "../../../beacon/quality/statistics.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
@@ -39,6 +40,14 @@ export interface ScanFigures {
    */
   tcp: Handshake;
   tcpPort?: number;
+  /** If `tcp` is `blocked`, this can say how. */
+  tcpFailure?: "rejected" | "stalled";
+  /** The field is present if the link or some of its paths are dead. It stays in the sidecar, which makes `trace`. */
+  ports?: FlowPorts;
+  trace?: PathTrace;
+  /** The scan began at this time in Unix milliseconds, from this address. */
+  startedAtMs?: number;
+  sourceAddress?: string;
 }
 
 export interface OnDemandScanDeps {
@@ -88,7 +97,7 @@ export async function scanNow(target: ScanTarget, deps: OnDemandScanDeps): Promi
 }
 
 /** A test that the estimator has not decided yet has no result. */
-function judge({ estimator, tcp }: LinkScan, counts: ReturnType<ProbeTally["figures"]>) {
+function judge({ estimator, tcp, tcpFailure, ports }: LinkScan, counts: ReturnType<ProbeTally["figures"]>) {
   const faults = estimator.judge(false);
   const paths = faults.find(({ what }) => what === "dead-paths" || what === "lossy-paths");
   const blocksNewFlows = estimator.has("new-flows");
@@ -102,6 +111,8 @@ function judge({ estimator, tcp }: LinkScan, counts: ReturnType<ProbeTally["figu
     badPaths: paths && { shareRatio: paths.shareRatio ?? 0, lossRatio: paths.lossRatio ?? 0 },
     ...largePacketFigures(estimator.sizes),
     tcp: tcp === "blocked" && !isTcpBlocked ? "unknown" : tcp,
+    tcpFailure: tcp === "blocked" && isTcpBlocked ? tcpFailure : undefined,
+    ports: (estimator.has("dead-paths") || counts.lost === counts.sent) && ports.length > 0 ? ports : undefined,
   };
 }
 

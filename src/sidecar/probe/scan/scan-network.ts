@@ -2,6 +2,7 @@
  * Defines the network operations that a scan uses. stamp-network.ts implements them with sockets, and the simulation in
  * test/ with a model. Each operation sends at once, so the caller sets the pace.
  */
+import type { TcpResult } from "../../self/tcp-test.js";
 import type { ProbeEndpoint } from "../probe-settings.js";
 
 /** A peer whose signed record says that it accepts scans. */
@@ -15,6 +16,8 @@ export interface ScanTarget extends ProbeEndpoint {
   gossip?: ProbeEndpoint;
   /** Whether Consul's gossip reports the peer as failed. */
   isFailed: boolean;
+  /** The field is true if the local agent responds, and reports the peer's agent as alive. */
+  isGossiping?: true;
   /** Whether the peer has signed that it paces its scans. Release 0.3 does not, so it is never asked to scan back. */
   pacesScans: boolean;
 }
@@ -26,6 +29,7 @@ export const MAX_REQUESTED_SCAN_ROUNDS = 1_023;
 
 /** A flow is a source port from which its target has not been probed lately. Several targets can share its socket. */
 export interface ScanFlow {
+  port?: number;
   /** Gives the port up. Probes that are under way still get their replies. */
   close(): void;
 }
@@ -40,8 +44,8 @@ export interface ScanProbe {
 }
 
 /**
- * The result of a TCP handshake. `refused` means that packets pass but nothing listens. `blocked` means no response, or
- * an ICMP error.
+ * This is what a TCP test says about the link. `refused` means that packets pass but nothing listens. `blocked` stands
+ * for every failure of the network.
  */
 export type Handshake = "connected" | "refused" | "blocked" | "unknown";
 
@@ -53,7 +57,7 @@ export interface ScanNetwork {
    * the network, because one of the two sidecars dropped probes itself or saturated the link.
    */
   probe(target: ScanTarget, probe: ScanProbe): Promise<boolean | undefined>;
-  handshake(to: ProbeEndpoint): Promise<Handshake>;
+  handshake(to: ProbeEndpoint): Promise<TcpResult>;
   /** Moves the regular probes of this target to another source port. */
   replaceRegularPort(target: ScanTarget): Promise<void>;
 }

@@ -179,14 +179,15 @@ export class Scanner {
     // Only a fault makes links undecided, so that a false alarm leaves the cluster's health at good.
     const hasFault = this.#faultyLinks().length > 0;
     const resultOf = (link: ScannedLink): ScanResult => {
-      const { estimator, coverage, tcpPasses, target } = link.scan;
-      const { faults, counts, passed } = estimator;
+      const { estimator, faults, coverage, tcpPasses, target } = link.scan;
+      const { counts, passed } = estimator;
       const isInDoubt = estimator.doubt === "sign" || estimator.guard.isPaused;
       const isSwept = this.deps.clock.monoMs() < link.sweptUntilMs || this.#toAsk.some(({ id }) => id === target.id);
       const isWaiting = (isInDoubt || isSwept) && !this.#isLimited(link);
       return omitUndefined({
         faults,
         coverage,
+        ports: estimator.isRegularFlowDown || estimator.has("dead-paths") ? link.scan.ports : undefined,
         counts: { sent: counts.sent, lost: counts.lost },
         passed: { sinceMs: link.addedAtMs, ...passed },
         tcpPasses: tcpPasses && estimator.isSilent,
@@ -251,6 +252,8 @@ export class Scanner {
     const hadFault = estimator.faults.length > 0;
     if (estimator.judge(!this.#isLimited(link)).length > 0 && !hadFault) {
       const faulty = this.#faultyLinks().length;
+      // A handshake shows whether a firewall rejects the new flows.
+      if (estimator.has("new-flows")) link.scan.check();
       if (faulty === 1) this.#toAsk = [target, ...this.#toAsk.filter(({ id }) => id !== target.id)];
       // The other links would show a loss by themselves, but large packets and TCP only at their next check.
       if (faulty === (estimator.has("large-packets", "tcp") ? 1 : 2)) this.#sweep();

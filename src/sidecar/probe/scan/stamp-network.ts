@@ -2,8 +2,8 @@
  * Sends the probes of scans, and matches their replies. They are authenticated STAMP packets without a session
  * identifier, so the peer reflects them without a session (stamp/scan-packet.ts). Round trips are not timed.
  */
-import { connect } from "node:net";
 import type { Clock } from "../../../runtime/clock.js";
+import { onTimeout, type TcpResult, testTcpPort } from "../../self/tcp-test.js";
 import type { ProbeEndpoint, ProbeSettings } from "../probe-settings.js";
 import { openSourceSocket } from "../stamp/source-socket.js";
 import { ntpFromUnixNs } from "../stamp/ntp-time.js";
@@ -17,7 +17,7 @@ import {
 import { CLOCK_ERROR_ESTIMATE, decodeReflectorPacket, encodeSenderPacket } from "../stamp/stamp-packet.js";
 import { AUTHENTICATED } from "../stamp/stamp-layout.js";
 import { type AddressFamily, familyOf, type UdpSocket } from "../stamp/udp-socket.js";
-import type { Handshake, ScanFlow, ScanNetwork, ScanProbe, ScanTarget } from "./scan-network.js";
+import type { ScanFlow, ScanNetwork, ScanProbe, ScanTarget } from "./scan-network.js";
 
 export interface StampNetworkDeps {
   settings: Pick<ProbeSettings, "source" | "sourcePorts" | "timeoutMs">;
@@ -36,6 +36,8 @@ interface PendingProbe {
 /** Each target gets one flow from a socket, so that all links of a node together need few sockets. */
 interface SharedSocket {
   opening: Promise<UdpSocket>;
+  /** The field is absent until the socket is open. */
+  port?: number;
   targetIds: Set<string>;
   /** The socket is closed when it has no users: open flows, probes under way, and its place as the newest socket. */
   users: number;
@@ -43,17 +45,6 @@ interface SharedSocket {
 
 /** The combined size of the IP and UDP headers. */
 const HEADER_BYTES: Record<AddressFamily, number> = { ipv4: 28, ipv6: 48 };
-/** The timeout allows for one retransmitted SYN, which the kernel sends after a second. */
-const HANDSHAKE_TIMEOUT_MS = 1_500;
-/** This extra wait after a timeout lets the event loop read its sockets, because after a stall it runs timers first. */
-const SOCKET_READ_GRACE_MS = 2;
-/** On IPv6, Linux reports a firewall's "administratively prohibited" as EACCES. */
-const BLOCKED_CONNECT_ERROR_CODES: ReadonlySet<string | undefined> = new Set([
-  "EACCES",
-  "EHOSTUNREACH",
-  "ENETUNREACH",
-  "ETIMEDOUT",
-]);
 
 export class StampNetwork implements ScanNetwork {
   /** The number of scan probes sent so far, and their bytes including IP headers. */
@@ -61,7 +52,7 @@ export class StampNetwork implements ScanNetwork {
   readonly #newestSockets = new Map<AddressFamily, SharedSocket>();
   readonly #flows = new Map<ScanFlow, { shared: SharedSocket; socket: UdpSocket }>();
   readonly #pending = new Map<number, PendingProbe>();
-  readonly #handshakes = new Set<(result: Handshake) => void>();
+  readonly #handshakes = new Set<AbortController>();
   /**
    * The map has, by HMAC key, each peer's last count of the probes that its own rate limit dropped. A probe is not lost if
    * the count changes while it is under way.
@@ -86,7 +77,7 @@ export class StampNetwork implements ScanNetwork {
   close(): void {
     this.#isClosed = true;
     this.pause(Infinity);
-    for (const settle of this.#handshakes) settle("unknown");
+    for (const test of this.#handshakes) test.abort();
     for (const flow of this.#flows.keys()) flow.close();
     for (const shared of this.#newestSockets.values()) release(shared);
     this.#newestSockets.clear();
@@ -100,7 +91,8 @@ export class StampNetwork implements ScanNetwork {
     shared.targetIds.add(target.id);
     shared.users += 1;
     const socket = await shared.opening;
-    const flow: ScanFlow = { close: () => void (this.#flows.delete(flow) && release(shared)) };
+    shared.port ??= socket.endpoint.port;
+    const flow: ScanFlow = { port: shared.port, close: () => void (this.#flows.delete(flow) && release(shared)) };
     this.#flows.set(flow, { shared, socket });
     if (this.#isClosed) flow.close();
     return flow;
@@ -148,22 +140,13 @@ export class StampNetwork implements ScanNetwork {
     return true;
   }
 
-  handshake({ address, port }: ProbeEndpoint): Promise<Handshake> {
-    if (this.#isClosed) return Promise.resolve("unknown");
-    return new Promise((resolve) => {
-      const settle = (result: Handshake): void => {
-        cancelTimeout();
-        this.#handshakes.delete(settle);
-        socket.destroy();
-        resolve(result);
-      };
-      const cancelTimeout = onTimeout(HANDSHAKE_TIMEOUT_MS, () => settle("blocked"));
-      const socket = connect({ host: address, port }, () => settle("connected"));
-      socket.on("error", ({ code }: NodeJS.ErrnoException) =>
-        settle(code === "ECONNREFUSED" ? "refused" : BLOCKED_CONNECT_ERROR_CODES.has(code) ? "blocked" : "unknown"),
-      );
-      this.#handshakes.add(settle);
-    });
+  async handshake(to: ProbeEndpoint): Promise<TcpResult> {
+    if (this.#isClosed) return "unknown";
+    const test = new AbortController();
+    this.#handshakes.add(test);
+    const { result } = await testTcpPort(to, { signal: test.signal });
+    this.#handshakes.delete(test);
+    return result;
   }
 
   replaceRegularPort(target: ScanTarget): Promise<void> {
@@ -190,10 +173,4 @@ function release(shared: SharedSocket): void {
   shared.users -= 1;
   // The caller of `openFlow` has been told if the socket could not be opened.
   if (shared.users === 0) shared.opening.then((socket) => socket.close()).catch(() => {});
-}
-
-/** Returns the function that cancels the timeout. A plain timer costs less than a sleep with an AbortSignal. */
-function onTimeout(timeoutMs: number, run: () => void): () => void {
-  let timer = setTimeout(() => (timer = setTimeout(run, SOCKET_READ_GRACE_MS)), timeoutMs);
-  return () => clearTimeout(timer);
 }

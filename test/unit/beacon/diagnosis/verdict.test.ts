@@ -476,7 +476,7 @@ describe("clusterHealthOf: a node that has stopped publishing", () => {
     for (const of of [cluster({ nodes: { 1: probing(), 3: lastSigned(200_000) } }), withExpired(probing())])
       expect(verdictJson(clusterHealthOf(of), NOW_MS)).toMatchObject({
         state: "good",
-        suspect: "node-3 has stopped publishing.",
+        suspect: "node-3 runs, but is cut off from Consul's servers.",
         proof: expect.stringContaining("All 10 links are good."),
         advice: expect.stringContaining("8300"),
         links: { measured: 10, waiting: 0 },
@@ -487,7 +487,7 @@ describe("clusterHealthOf: a node that has stopped publishing", () => {
   test("still names the fault of its links after its records expire", () => {
     expect(lineFor(withExpired(probing({ ...mtu(1_380), sinceMs: SINCE_MS })))).toMatchObject({
       suspect: "node-3 drops large packets.",
-      proof: expect.stringContaining("Also: node-3 has stopped publishing."),
+      proof: expect.stringContaining("Also: node-3 runs, but is cut off from Consul's servers."),
     });
   });
 

@@ -52,7 +52,8 @@ async function inLargeCluster() {
   const asked = new OnDemandProbes({
     consul: AGENT,
     // The node's clock advances while the run waits for a record.
-    clock: { monoMs: () => performance.now(), sleep: async () => node.pass(1_000) },
+    clock: { nowMs: () => 0, monoMs: () => performance.now(), sleep: async () => node.pass(1_000) },
+    tracer: { traceOnDemand: () => Promise.reject(new Error("no link is dead")) },
     self: { nodeRef: { node: "node-0", datacenter: "dc1" } },
     peerRecords: {
       nodes: new Map(
@@ -261,7 +262,11 @@ function inSmallCluster() {
     keys: { outgoing: new Uint8Array(), incoming: new Uint8Array() },
   };
   const world = { monoMs: 0, consulError: undefined as Error | undefined, lookups: 0, samplesPerPing: 0 };
-  const port: OnDemandProbesDeps["port"] = { listening: { host: addresses.self, port: 8862 }, scanMtu: undefined };
+  const port: OnDemandProbesDeps["port"] = {
+    listening: { host: addresses.self, port: 8862 },
+    scanMtu: undefined,
+    contact: undefined,
+  };
   const reach = new ReachHistory();
   const pings: PingOptions[] = [];
   const probes = new OnDemandProbes({
@@ -272,7 +277,8 @@ function inSmallCluster() {
         return Object.entries(addresses).map(([name, address]) => ({ name, address, status: "alive" as const }));
       },
     },
-    clock: { monoMs: () => world.monoMs, sleep: async (ms) => void (world.monoMs += ms) },
+    clock: { nowMs: () => 0, monoMs: () => world.monoMs, sleep: async (ms) => void (world.monoMs += ms) },
+    tracer: { traceOnDemand: () => Promise.reject(new Error("no link is dead")) },
     self: { nodeRef: { node: "self", datacenter: "dc1" } },
     peerRecords: {
       nodes: new Map(

@@ -1,0 +1,56 @@
+/** Finds the nodes that sign that they cannot reach Nomad's servers, and has the words for a closed RPC port. Pure. */
+import { omitUndefined } from "../../omit-undefined.js";
+import type { TcpFailure } from "../../records/link-codec.js";
+import { isTrusted, type NodeView } from "../../trust/node-view.js";
+import type { Finding, ServerHint } from "../findings.js";
+
+/** If this many nodes have lost the servers, they share one finding, so that an outage of Nomad sends one message. */
+const MIN_NODES_FOR_CLUSTER = 3;
+
+const FAILURE_TEXTS: Readonly<Record<TcpFailure, string>> = {
+  blocked: "gets no reply",
+  rejected: "is rejected by a firewall",
+  refused: "is refused",
+  stalled: "opens, but no later packet passes",
+};
+
+/** Returns a phrase that continues "A connection to this port …". */
+export function tcpFailureText(failure: TcpFailure): string {
+  return FAILURE_TEXTS[failure];
+}
+
+export function endpointText({ address, port }: { address: string; port: number }): string {
+  return `${address.includes(":") ? `[${address}]` : address}:${port}`;
+}
+
+export function unreachedServerAdvice(service: "Consul" | "Nomad", server: Omit<ServerHint, "type">): string {
+  const { name, port, failure } = server;
+  const cure = {
+    blocked: `Open TCP ${port} in the firewalls on the way.`,
+    rejected: `Open TCP ${port} there.`,
+    refused: `Check that the server runs, and that no firewall rejects TCP ${port}.`,
+    stalled: "Look for a stateful firewall that sees only one direction.",
+  }[failure];
+  const where = `${name === undefined ? "" : `${name} `}at ${endpointText(server)}`;
+  return `A connection to ${service}'s server ${where} ${tcpFailureText(failure)}. ${cure}`;
+}
+
+/** A server on a node that does not respond is left out, because that node has its own finding. */
+export function nomadServerFindings(nodes: readonly NodeView[], present: ReadonlyMap<string, NodeView>): Finding[] {
+  const findings = [...present.values()].flatMap(({ name, trust, state }): Finding[] => {
+    const unreached = isTrusted(trust) ? state?.record.unreachedNomadServer : undefined;
+    if (unreached === undefined) return [];
+    const { sinceMs, ...server } = unreached;
+    const hosts = nodes.filter(({ address }) => address === server.address);
+    if (hosts.some(({ alive }) => alive === false)) return [];
+    const hint = omitUndefined({
+      type: "server" as const,
+      name: hosts.length === 1 ? hosts[0]?.name : undefined,
+      ...server,
+    });
+    return [{ kind: "nomad-servers", scope: "host", level: "degraded", nodes: [name], links: 0, sinceMs, hint }];
+  });
+  const [first] = findings.toSorted((a, b) => (a.sinceMs ?? 0) - (b.sinceMs ?? 0));
+  if (first === undefined || findings.length < MIN_NODES_FOR_CLUSTER) return findings;
+  return [{ ...first, scope: "cluster", nodes: [] }];
+}

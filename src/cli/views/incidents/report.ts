@@ -1,0 +1,204 @@
+/**
+ * Writes faults as one page of plain text for a reader who does not know this product, such as a network team. It names
+ * every node with its address, and gives whole times in UTC.
+ */
+import type { Finding } from "../../../beacon/diagnosis/findings.js";
+import type { FindingKind } from "../../../beacon/diagnosis/kinds.js";
+import { lastHopText, traceLines } from "../../../beacon/diagnosis/summary/hops.js";
+import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
+import { adviceText, linkIssueText } from "../../../beacon/diagnosis/wording.js";
+import { bytesText, percentText } from "../../../beacon/figure-text.js";
+import type { Incident } from "../../../beacon/incidents/incident.js";
+import type { Fault } from "../../../beacon/incidents/observed.js";
+import { faultText, incidentText } from "../../../beacon/incidents/wording.js";
+import { formatTimeSpan } from "../../../beacon/time-text.js";
+import type { DependencyOutage, NodeView } from "../../../beacon/trust/node-view.js";
+import { formatIsoTime, pluralize } from "../../terminal/format-values.js";
+import { printable } from "../../terminal/printable.js";
+import { consulAdvice } from "../nodes/outages.js";
+import { outageText } from "../nodes/problems.js";
+import { statusLineOf, wrapWords } from "../nodes/status-line.js";
+
+export interface ReportInputs {
+  nodes: readonly NodeView[];
+  verdict: ClusterHealth;
+  /** These are the present faults, or one incident. */
+  faults: readonly (Fault | Incident)[];
+  nowMs: number;
+}
+
+/** Each row is a heading with its lines. A row without lines is left out. */
+type Rows = Record<string, readonly (string | false | undefined)[]>;
+
+const COLUMNS = 100;
+const HEADING_COLUMNS = 13;
+const MAX_FAULTS = 3;
+const MAX_LISTED_NODES = 6;
+
+/** For each kind whose name does not explain it, this says what was seen, and what that rules out. */
+const EXPLANATIONS: Partial<Record<FindingKind, { seen: string; ruledOut?: string }>> = {
+  "some-paths": {
+    seen: "Whether a flow passes depends on its source port, as if one of several parallel routes or links were broken.",
+    ruledOut: "An outage of the whole connection or of a node: flows from other source ports pass.",
+  },
+  "no-answer": { seen: "No UDP test packet gets a reply." },
+  "probe-port": { seen: "No UDP test packet gets a reply.", ruledOut: "An outage of the node: it accepts TCP." },
+  "new-flows": { seen: "Flows from new source ports fail.", ruledOut: "A broken link: an established flow passes." },
+  loss: {
+    seen: "A part of the small UDP test packets is lost.",
+    ruledOut: "An MTU problem: the lost packets are small.",
+  },
+  "large-packets": { seen: "Large UDP test packets are lost.", ruledOut: "General loss: small packets fare better." },
+  tcp: { seen: "TCP to Consul's gossip port (8301 by default) fails.", ruledOut: "A broken link: UDP passes." },
+  flapping: { seen: "The link loses all packets for some seconds, again and again." },
+  slow: { seen: "The round-trip time is far above its usual value." },
+};
+
+const RULED_OUT_BY_SCOPE: Partial<Record<Finding["scope"], string>> = {
+  host: "A fault of the whole network: the node's peers do not have this fault among themselves.",
+  boundary: "A fault of a single node: it shows on several links between the two groups.",
+};
+
+export function reportText(inputs: ReportInputs): string {
+  const { nodes, verdict, faults, nowMs } = inputs;
+  const outages = faults.some((fault) => "id" in fault) ? [] : verdict.silent.slice(0, 1);
+  const sections = [
+    ...outages.map((outage) => section("FAULT", outageRows(outage, nowMs))),
+    ...faults
+      .slice(0, MAX_FAULTS)
+      .map((fault) => section("id" in fault ? `FAULT (incident ${fault.id})` : "FAULT", faultRows(fault, inputs))),
+  ];
+  const { suspect, proof, basis } = statusLineOf(verdict, nowMs);
+  const more = faults.length - MAX_FAULTS;
+  const cluster = `the Consul cluster ${nodes[0]?.datacenter ?? ""}, which has ${pluralize(nodes.length, "node")} (machines)`;
+  return [
+    ["NETWORK REPORT", ...wrapWords(printable(`Written at ${timeText(nowMs)} about ${cluster}.`), COLUMNS)].join("\n"),
+    ...(sections.length > 0 ? sections : [section("NO FAULT IS KNOWN", { State: [`${suspect} ${proof}`, basis] })]),
+    ...(more > 0 ? [`This page leaves out ${pluralize(more, "further fault")}.`] : []),
+    section("HOW IT WAS MEASURED", methodRows(inputs)),
+  ].join("\n\n");
+}
+
+function outageRows(outage: DependencyOutage, nowMs: number): Rows {
+  return {
+    What: [outageText(outage)],
+    Where: ["This is seen from the node on which the report was written."],
+    When: [whenText({ sinceMs: outage.sinceMs }, nowMs)],
+    "Next step": [outage.source !== "this-host" && consulAdvice(outage)],
+  };
+}
+
+function faultRows(fault: Fault | Incident, { nodes, verdict, nowMs }: ReportInputs): Rows {
+  const { finding, condition } = fault;
+  const { kind, scope, worst, traces = [] } = finding;
+  const incident = "id" in fault ? fault : undefined;
+  const named = (node: string): string => {
+    const view = nodes.find(({ name }) => name === node);
+    return `${node} (${view?.state?.record.probe?.address ?? view?.address ?? "address unknown"})`;
+  };
+  const isOfAgent = condition === "agent-down" || condition === "gossip-lost" || condition === "sidecar-down";
+  const { seen, ruledOut } = (isOfAgent ? undefined : EXPLANATIONS[kind]) ?? {};
+  const link = worst && `between ${named(worst.from.name)} and ${named(worst.to.name)}`;
+  return {
+    What: [`${incident === undefined ? faultText(fault) : incidentText(incident)} ${seen ?? ""}`],
+    Where: [whereText(finding, named)],
+    When: [whenText(incident ?? finding, nowMs)],
+    Measured: [
+      worst && `${incident === undefined ? "Now" : "At worst"}, ${link}: ${linkIssueText(worst)}.`,
+      ...directionLines(finding, named),
+    ],
+    Hops: traces.flatMap((trace) => [
+      lastHopText(named(trace.node), trace) ?? `From ${named(trace.node)}, no hop is known.`,
+      ...[`Tested towards ${named(trace.peer)} at ${timeText(trace.atMs)}`, ...traceLines(trace)].map(
+        (one) => `- ${one}`,
+      ),
+    ]),
+    "Ruled out": [
+      isOfAgent ? "An outage of the machine: it still responds." : ruledOut,
+      worst && RULED_OUT_BY_SCOPE[scope],
+      incident?.untilMs === undefined && otherLinksText(verdict),
+    ],
+    "Next step": [condition === undefined && adviceText({ ...finding, traces: [] })],
+  };
+}
+
+function whereText({ scope, nodes, sides, links }: Finding, named: (node: string) => string): string {
+  const list = (names: readonly string[]): string =>
+    names.slice(0, MAX_LISTED_NODES).map(named).join(", ") +
+    (names.length > MAX_LISTED_NODES ? ` and ${names.length - MAX_LISTED_NODES} more` : "");
+  const count = links === 0 ? "" : ` It shows on ${pluralize(links, "link")}.`;
+  if (sides !== undefined)
+    return `Between two groups of nodes. One has ${list(sides[0].nodes)}. The other has ${list(sides[1].nodes)}.${count}`;
+  if (scope === "link") return `On the way between ${nodes.toSorted().map(named).join(" and ")}.`;
+  return scope === "host"
+    ? `At ${list(nodes)}, or on its way into the network.${count}`
+    : `All over the cluster.${count}`;
+}
+
+function whenText(times: Partial<Pick<Incident, "sinceMs" | "untilMs" | "isCutShort" | "occurrences">>, nowMs: number) {
+  const { sinceMs, untilMs, isCutShort, occurrences = 1 } = times;
+  if (sinceMs === undefined) return "Its beginning is unknown. It still lasts.";
+  const span = `${formatTimeSpan((untilMs ?? nowMs) - sinceMs)}${occurrences > 1 ? `, in which it began ${occurrences} times` : ""}`;
+  if (untilMs === undefined) return `Since ${timeText(sinceMs)} (${span}). It still lasts.`;
+  const end = isCutShort ? "The measurement ended then, and no recovery was seen." : "It is over.";
+  return `From ${timeText(sinceMs)} to ${timeText(untilMs)} (${span}). ${end}`;
+}
+
+function directionLines({ worst }: Finding, named: (node: string) => string): string[] {
+  if (worst === undefined) return [];
+  const { kind, from, to, forwardLossRatio, backwardLossRatio } = worst;
+  if (forwardLossRatio === undefined || backwardLossRatio === undefined)
+    return ["loss", "some-paths", "no-answer"].includes(kind) ? ["This counts round trips, not each direction."] : [];
+  return [
+    `Loss from ${named(from.name)} to ${named(to.name)}: ${percentText(forwardLossRatio)}`,
+    `Loss from ${named(to.name)} to ${named(from.name)}: ${percentText(backwardLossRatio)}`,
+  ];
+}
+
+function otherLinksText({ measured, bad, degraded, silencedLinks }: ClusterHealth): string | false {
+  const good = measured - bad.length - degraded.length - silencedLinks.length;
+  return (
+    good > 0 &&
+    `${good} of the cluster's ${pluralize(measured, "measured link")} ${good === 1 ? "has" : "have"} no fault now.`
+  );
+}
+
+function methodRows({ nodes, faults }: ReportInputs): Rows {
+  const states = nodes.flatMap(({ state }) => state?.record ?? []);
+  const distinct = (values: number[]): number[] => [...new Set(values)].sort((a, b) => a - b);
+  const ports = distinct(states.flatMap(({ probe }) => probe?.port ?? []));
+  const mtu = distinct(states.flatMap(({ scanMtu }) => scanMtu ?? [])).at(-1);
+  const port =
+    ports.length === 0 ? "" : ` to port ${ports.slice(0, 3).join(" or ")}${ports.length > 3 ? " or others" : ""}`;
+  return {
+    Method: [
+      `A monitoring program (IBRL, the "sidecar") on each node sends UDP test packets${port} of other nodes, ` +
+        "which reply (STAMP, RFC 8762). A link is such a pair of nodes. By default it gets a packet a second, with " +
+        "112 bytes of payload. Each node signs its results. Times come from the nodes' clocks, and addresses are today's.",
+      mtu !== undefined &&
+        `Further tests use changing source ports (each is a flow), IP packets of up to ${bytesText(mtu)}, and TCP.`,
+      faults.some(({ finding }) => finding.traces?.some(({ failing }) => failing)) &&
+        "Hops come from traceroute with the ports of one flow. The target does not answer it, so even a passing flow " +
+          "ends at the last router.",
+    ],
+    "Not tested": ["Bandwidth, the ports of applications, and overlay networks."],
+  };
+}
+
+function section(title: string, rows: Rows): string {
+  const lines = Object.entries(rows).flatMap(([heading, texts]) =>
+    texts
+      .flatMap((text) => (text ? wrapWords(plainText(text), COLUMNS - HEADING_COLUMNS) : []))
+      .map((line, i) => `  ${i === 0 ? heading : ""}`.padEnd(HEADING_COLUMNS) + line),
+  );
+  return [title, ...lines].join("\n");
+}
+
+/** Some ticket systems garble arrows. */
+function plainText(text: string): string {
+  return printable(text.trim()).replaceAll("↔", "<->").replaceAll("→", "->");
+}
+
+function timeText(ms: number): string {
+  return `${formatIsoTime(ms).slice(0, 19).replace("T", " ")} UTC`;
+}

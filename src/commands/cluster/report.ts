@@ -1,0 +1,51 @@
+import { Args } from "@oclif/core";
+import { clusterHealthOf } from "../../beacon/diagnosis/verdict.js";
+import { type Incident, INCIDENT_ID_RULE } from "../../beacon/incidents/incident.js";
+import { presentFaultsOf } from "../../beacon/incidents/observed.js";
+import { CommandError } from "../../cli/command/command-error.js";
+import { UsageError } from "../../cli/command/failure.js";
+import { PlainCommand } from "../../cli/command/plain-command.js";
+import { sourceFlags } from "../../cli/flags/flags.js";
+import { readIncidents } from "../../cli/sources/incident-source.js";
+import { type ClusterSource, withSource } from "../../cli/sources/source.js";
+import { reportDocument } from "../../cli/views/incidents/report-document.js";
+
+export default class ClusterReport extends PlainCommand {
+  static override summary = "Write a report on an incident or the present faults, for a ticket.";
+  static override description =
+    "The report is one page of plain text for a reader who does not know this program, such as a network team or a " +
+    "provider. It has times in UTC, addresses, loss, ports and hops, and says how they were measured. " +
+    "It contains no secret.\n\n" +
+    "Without an ID, --json also has the signed record of each node, which names the node's workloads.";
+  static override examples = this.examplesWith("> report.txt", "3f9a1c07", "--json");
+  static override args = {
+    id: Args.string({ description: "ID of an incident, as `hypercore cluster faults` lists it." }),
+  };
+  static override flags = sourceFlags;
+
+  async run() {
+    const { args, flags } = await this.parse(ClusterReport);
+    const id = args.id?.trim().toLowerCase();
+    if (id !== undefined && !INCIDENT_ID_RULE.test(id))
+      throw new UsageError(
+        `${JSON.stringify(args.id)} is not an ID. An ID has eight hexadecimal digits, as in 3f9a1c07.`,
+      );
+    return withSource(flags, async (source) => {
+      const { views: nodes, silent } = await source.read(new AbortController().signal, () => {});
+      const nowMs = Date.now();
+      const verdict = clusterHealthOf({ nodes, links: source.cache.links(nodes, nowMs), silent, nowMs });
+      const faults = id === undefined ? presentFaultsOf(verdict) : [await findIncident(source, id)];
+      return this.show(reportDocument({ nodes, verdict, faults, nowMs }), ({ text }) => text);
+    });
+  }
+}
+
+async function findIncident(source: ClusterSource, id: string): Promise<Incident> {
+  const { incidents, problem } = await readIncidents(source, { sinceMs: 0, id });
+  if (incidents[0] !== undefined) return incidents[0];
+  const advice =
+    problem === undefined
+      ? "`hypercore cluster faults --since 30d` lists all incidents."
+      : `Cannot read the stored incidents: ${problem}`;
+  throw new CommandError("not-found", `No incident has the ID ${id}. ${advice}`);
+}

@@ -1,0 +1,78 @@
+/**
+ * Tests a TCP port of Consul or Nomad: it connects, sends a FIN, and waits for the agent to close its side. That shows
+ * that packets after the handshake pass in both directions. An agent logs nothing for a connection without data.
+ */
+import { readFile } from "node:fs/promises";
+import { connect } from "node:net";
+import type { TcpFailure } from "../../beacon/records/link-codec.js";
+
+/** `hung` means that the network works: the peer's kernel has acknowledged the FIN, but its agent does not respond. */
+export type TcpResult = "connected" | "hung" | "unknown" | TcpFailure;
+
+export interface TcpTestOptions {
+  /** The handshake and the close get this time each. */
+  timeoutMs?: number;
+  signal?: AbortSignal | undefined;
+}
+
+/** The timeout allows for one retransmitted SYN, which the kernel sends after a second. */
+const DEFAULT_TIMEOUT_MS = 1_500;
+/** This extra wait after a timeout lets the event loop read its sockets, because after a stall it runs timers first. */
+const SOCKET_READ_GRACE_MS = 2;
+/** Linux reports a firewall's "administratively prohibited" as EHOSTUNREACH on IPv4, and as EACCES on IPv6. */
+const RESULT_BY_CONNECT_ERROR: Readonly<Record<string, TcpResult>> = {
+  ECONNREFUSED: "refused",
+  EACCES: "rejected",
+  EHOSTUNREACH: "rejected",
+  ENETUNREACH: "rejected",
+  ETIMEDOUT: "blocked",
+};
+/** These are the kernel's numbers for FIN_WAIT1, in which the FIN is unacknowledged, and for FIN_WAIT2. */
+const RESULT_BY_SOCKET_STATE: Readonly<Record<string, TcpResult>> = { "04": "stalled", "05": "hung" };
+
+/** Never rejects. If the signal aborts, the result is `unknown`. */
+export function testTcpPort(
+  { address, port }: { address: string; port: number },
+  { timeoutMs = DEFAULT_TIMEOUT_MS, signal }: TcpTestOptions = {},
+): Promise<{ result: TcpResult; connectMs?: number }> {
+  if (signal?.aborted === true) return Promise.resolve({ result: "unknown" });
+  return new Promise((resolve) => {
+    const startMs = performance.now();
+    let connectMs: number | undefined;
+    const abort = (): void => settle("unknown");
+    const settle = (result: TcpResult): void => {
+      cancelTimeout();
+      signal?.removeEventListener("abort", abort);
+      socket.destroy();
+      resolve(connectMs === undefined ? { result } : { result, connectMs });
+    };
+    let cancelTimeout = onTimeout(timeoutMs, () => settle("blocked"));
+    const socket = connect({ host: address, port }, () => {
+      connectMs = performance.now() - startMs;
+      cancelTimeout();
+      const { localPort = 0, remoteFamily } = socket;
+      cancelTimeout = onTimeout(timeoutMs, () => void whyNotClosed(remoteFamily, localPort, port).then(settle));
+      socket.end().resume();
+    });
+    socket.on("end", () => settle("connected"));
+    // A reset after the handshake is the peer's response to a later packet.
+    socket.on("error", ({ code = "" }: NodeJS.ErrnoException) =>
+      settle(connectMs === undefined ? (RESULT_BY_CONNECT_ERROR[code] ?? "unknown") : "connected"),
+    );
+    signal?.addEventListener("abort", abort);
+  });
+}
+
+/** Node.js cannot tell whether a FIN was acknowledged, so this reads the socket's state from Linux. */
+async function whyNotClosed(family: string | undefined, localPort: number, port: number): Promise<TcpResult> {
+  const table = await readFile(family === "IPv6" ? "/proc/net/tcp6" : "/proc/net/tcp", "latin1").catch(() => "");
+  const [local, remote] = [localPort, port].map((number) => number.toString(16).toUpperCase().padStart(4, "0"));
+  const [, state = ""] = new RegExp(`:${local} [0-9A-F]+:${remote} (\\w\\w) `).exec(table) ?? [];
+  return RESULT_BY_SOCKET_STATE[state] ?? "unknown";
+}
+
+/** Returns the function that cancels the timeout. A plain timer costs less than a sleep with an AbortSignal. */
+export function onTimeout(timeoutMs: number, run: () => void): () => void {
+  let timer = setTimeout(() => (timer = setTimeout(run, SOCKET_READ_GRACE_MS)), timeoutMs);
+  return () => clearTimeout(timer);
+}

@@ -1,0 +1,82 @@
+import { clusterHealthOf } from "../../../../../src/beacon/diagnosis/verdict.js";
+import type { Incident } from "../../../../../src/beacon/incidents/incident.js";
+import { presentFaultsOf } from "../../../../../src/beacon/incidents/observed.js";
+import type { NodeState } from "../../../../../src/beacon/records/record.js";
+import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
+import { reportDocument } from "../../../../../src/cli/views/incidents/report-document.js";
+import { fitIncident } from "../../../../../src/features/incidents/store/incident-codec.js";
+import { linkedView } from "../../../../harness/links.js";
+import { NOW_MS } from "../../../../harness/records.js";
+import { type PlacedFault, silencedCluster } from "../../../../harness/silenced-cluster.js";
+
+function cluster(faults: readonly PlacedFault[], states: Record<number, Partial<NodeState>> = {}): NodeView[] {
+  return silencedCluster(faults).map(({ state }, i) =>
+    linkedView(i + 1, state?.record.links ?? [], states[i + 1], { address: `192.0.2.${i + 1}` }),
+  );
+}
+
+function reportOn(nodes: NodeView[], incident?: Incident) {
+  const verdict = clusterHealthOf({ nodes, silent: [], nowMs: NOW_MS });
+  const faults = presentFaultsOf(verdict);
+  const document = reportDocument({ nodes, verdict, faults: incident ? [incident] : faults, nowMs: NOW_MS });
+  return { present: faults, ...document, words: document.text.replace(/\s+/g, " ") };
+}
+
+const traceTo = (peer: string, ...hops: string[]): Partial<NodeState> => {
+  const passing = { sourcePort: 40_000, hops: ["10.0.0.1", "10.0.1.1", "10.0.9.1"] };
+  const failing = { sourcePort: 40_001, hops };
+  return { traces: [{ peer, atMs: NOW_MS, port: 8862, failingPorts: [40_001, 40_007], failing, passing }] };
+};
+
+describe("reportDocument", () => {
+  const deadPaths = cluster([["2-4", { what: "dead-paths", shareRatio: 0.25, lossRatio: 1 }]], {
+    2: traceTo("node-4", "10.0.0.1", "10.0.2.1"),
+    4: traceTo("node-2", "10.0.9.1", "*", "10.0.0.1"),
+    5: traceTo("node-1", "10.9.9.9"),
+  });
+
+  test("gives the addresses, ports and hops of both sides, for the present and from the stored incident", () => {
+    const now = reportOn(deadPaths);
+    const times = { sinceMs: NOW_MS - 600_000, lastSinceMs: NOW_MS - 600_000, untilMs: NOW_MS - 60_000 };
+    const stored = fitIncident({
+      id: "3f9a1c07",
+      level: "bad",
+      occurrences: 1,
+      actions: [],
+      ...times,
+      ...now.present[0]!,
+    });
+    const later = reportOn(cluster([]), stored);
+    for (const { words, faults } of [now, later]) {
+      expect(words).toContain("between node-2 (192.0.2.2) and node-4 (192.0.2.4)");
+      expect(words).toContain("25 % of the flows fail");
+      expect(words).toContain("to port 8862: 40001, 40007");
+      expect(words).toContain(
+        "From node-2 (192.0.2.2), the last hop that answers on a failing flow is 10.0.2.1 (hop 2).",
+      );
+      expect(words).toContain("From node-4 (192.0.2.4), a failing flow gets as far as a passing one");
+      expect(faults[0]?.traces.map(({ lastHop }) => lastHop)).toEqual(["10.0.2.1", "10.0.0.1"]);
+    }
+    expect(now.words).toMatch(/Since \d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC \(2 min\)\. It still lasts\./);
+    expect(later.words).toContain("UTC (9 min). It is over.");
+    expect(now.nodes[0]?.record).toBe(Buffer.from(deadPaths[0]!.state!.sealed).toString("base64"));
+    expect(later.nodes[0]?.record).toBeNull();
+    expect(now.text.split("\n").length).toBeLessThanOrEqual(60);
+  });
+
+  test("says what was tested if nothing is wrong", () => {
+    expect(reportOn(cluster([])).words).toMatch(/NO FAULT IS KNOWN State All 10 links are good\..* Tested: /);
+  });
+
+  test.each([
+    [[2], "node-2 runs, but is cut off from Nomad's servers."],
+    [[2, 3, 4], "Several nodes run, but are cut off from Nomad's servers."],
+  ])("names Nomad's server and port in one fault, if the nodes %j sign it", (numbers, text) => {
+    const unreachedNomadServer = { address: "192.0.2.1", port: 5647, failure: "blocked" as const, sinceMs: NOW_MS };
+    const { faults, words } = reportOn(
+      cluster([], Object.fromEntries(numbers.map((n) => [n, { unreachedNomadServer }]))),
+    );
+    expect(faults).toMatchObject([{ kind: "nomad-servers", level: "degraded", text }]);
+    expect(words).toContain("A connection to Nomad's server node-1 at 192.0.2.1:5647 gets no reply. Open TCP 5647");
+  });
+});
