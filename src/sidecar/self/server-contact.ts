@@ -51,19 +51,20 @@ export function createServerPorts(
 ): Record<"consul" | "nomad", ServerPorts> {
   const test = async (server: ServerPort, signal: AbortSignal) =>
     (await testTcpPort(server, { timeoutMs: TCP_TIMEOUT_MS, signal })).result;
+  const members = (signal: AbortSignal) => consul.members({ signal, timeoutMs: MEMBERS_TIMEOUT_MS }).catch(() => []);
   const shared = { clock, logger, random, test };
   return {
     consul: new ServerPorts({
       ...shared,
       service: "Consul",
       lostSinceMs: () => consulHealth.serversLostSinceMs,
-      servers: (signal) => consul.members({ signal, timeoutMs: MEMBERS_TIMEOUT_MS }).then(liveServersOf, () => []),
+      servers: (signal) => members(signal).then(liveServersOf),
     }),
     nomad: new ServerPorts({
       ...shared,
       service: "Nomad",
       lostSinceMs: () => nomad.lostSinceMs,
-      servers: () => Promise.resolve(nomad.servers),
+      servers: async (signal) => withoutFailedHosts(nomad.servers, await members(signal)),
     }),
   };
 }
@@ -73,4 +74,15 @@ function liveServersOf(members: readonly Member[]): ServerPort[] {
   return members.flatMap(({ name, address, rpcPort: port, status }) =>
     port !== undefined && status === "alive" ? { name, address, port } : [],
   );
+}
+
+/** Leaves out Nomad's servers on such nodes too, so that a partition does not end with a stale finding on Nomad. */
+export function withoutFailedHosts(
+  servers: readonly ServerPort[],
+  members: readonly Pick<Member, "address" | "status">[],
+): ServerPort[] {
+  return servers.filter(({ address }) => {
+    const statuses = members.filter((member) => member.address === address).map(({ status }) => status);
+    return statuses.includes("alive") || !statuses.includes("failed");
+  });
 }

@@ -99,7 +99,7 @@ export function scanDocument(given: string, sidecar: string, host: ProbedHost, f
 function traceText(trace: NonNullable<ScanFigures["trace"]>, from: string, to: string): string {
   const last =
     trace.failing === undefined
-      ? "The hops are not traced. That needs traceroute, and a sidecar traces one link in ten minutes."
+      ? "No hop is known. A trace needs traceroute, and a sidecar traces one link in ten minutes."
       : lastHopText("this node", trace);
   const lines = [...traceLines(trace), ...(last === undefined ? [] : [last])].map((line) => `  ${line}`);
   return [`Flows from ${from} to ${to} at ${formatIsoTime(trace.atMs)}:`, ...lines]

@@ -100,6 +100,8 @@ export class Tracer {
     };
     const passing = await firstTrace(true, () => true);
     const failing = await firstTrace(false, ({ hops }) => hops.length < (passing?.hops.length || Infinity));
+    // A node whose sidecar has stopped answers the trace itself, so no hop is at fault.
+    if (failing?.hops.at(-1) === link.address && failing.isRejected !== true) return untraced;
     const trace = { ...untraced, ...omitUndefined({ failing, passing }) };
     if (failing !== undefined) this.deps.onTraced(trace);
     return trace;

@@ -1,4 +1,5 @@
 import { serverContactOf } from "../../../../src/agents/nomad/server-contact.js";
+import { withoutFailedHosts } from "../../../../src/sidecar/self/server-contact.js";
 import { ServerPorts } from "../../../../src/sidecar/self/server-ports.js";
 import type { TcpResult } from "../../../../src/sidecar/self/tcp-test.js";
 import { VirtualTime } from "../../../harness/virtual-time.js";
@@ -48,6 +49,18 @@ describe("ServerPorts", () => {
     world.lostSinceMs = clock.nowMs();
     await clock.pass(60_000);
     expect([world.triedAtMs.length, ports.unreached, world.errors]).toEqual([2, undefined, []]);
+  });
+});
+
+describe("withoutFailedHosts", () => {
+  test("leaves out a Nomad server only if gossip reports its address as failed", () => {
+    const servers = [1, 2, 3].map((n) => ({ address: `192.0.2.${n}`, port: 4647 }));
+    const members = [
+      { address: "192.0.2.1", status: "failed" },
+      { address: "192.0.2.2", status: "failed" },
+      { address: "192.0.2.2", status: "alive" },
+    ] as const;
+    expect(withoutFailedHosts(servers, members)).toEqual(servers.slice(1));
   });
 });
 

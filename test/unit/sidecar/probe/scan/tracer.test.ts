@@ -10,7 +10,7 @@ const [GOOD, DEAD] = [
 ];
 
 /** Port 1 passes. Port 2 is in use, port 3 fails on the way back, and ports 4 and 5 fail on the way there. */
-function setUp(isInstalled = true) {
+function setUp(isInstalled = true, deadHops = DEAD) {
   const clock = new VirtualTime(0);
   const traced: string[] = [];
   const linkTo = (peer: string): TracedLink => {
@@ -23,7 +23,7 @@ function setUp(isInstalled = true) {
     onTraced: () => {},
     traceroute: async ({ address }, sourcePort) => {
       traced.push(address);
-      return sourcePort === 2 || !isInstalled ? undefined : { sourcePort, hops: sourcePort < 4 ? GOOD : DEAD };
+      return sourcePort === 2 || !isInstalled ? undefined : { sourcePort, hops: sourcePort < 4 ? GOOD : deadHops };
     },
   });
   const fault = (peer: string): PeerFault => ({ peer, fault: { what: "dead-paths", sinceMs: clock.nowMs() } });
@@ -56,6 +56,17 @@ describe("Tracer", () => {
     expect(await run(595_000)).toEqual([]);
     expect(await run(5_000)).toEqual(["192.0.2.3"]);
     expect(await run(1_500_000)).toEqual([]);
+  });
+
+  test.each([
+    ["a router", ["10.0.0.1"], 1],
+    ["no hop", [], 0],
+    ["the node itself", ["10.0.0.1", "192.0.2.2"], 0],
+  ])("signs the trace of a link without replies only if it blames a hop: %s answers", async (_, hops, signed) => {
+    const { tracer, fault, run } = setUp(true, hops);
+    tracer.onJudged([{ peer: "node-2", fault: { ...fault("node-2").fault, what: "no-answer" } }]);
+    expect(await run(30_000)).toEqual(["192.0.2.2"]);
+    expect(tracer.traces).toHaveLength(signed);
   });
 
   test("signs only the failing ports without traceroute", async () => {
