@@ -32,7 +32,9 @@ const SUITES = [
   // docker.io, debootstrap and systemd-container.
   {
     name: "deployed",
-    command: test(...longTests.filter((path) => ![CAUSES, ELIGIBILITY, POOLS, INCIDENTS, REACH, ...SCANS].includes(path))),
+    command: test(
+      ...longTests.filter((path) => ![CAUSES, ELIGIBILITY, POOLS, INCIDENTS, REACH, ...SCANS].includes(path)),
+    ),
   },
   // This suite provokes faults that the kernel counts, and a download. It needs root.
   { name: "causes", command: test(CAUSES) },

@@ -14,7 +14,7 @@ export default class ClusterReport extends PlainCommand {
   static override summary = "Write a report on an incident or the present faults, for a ticket.";
   static override description =
     "The report is one page of plain text for a reader who does not know this program, such as a network team or a " +
-    "provider. It has times in UTC, addresses, loss, ports and hops, and says how they were measured. " +
+    "provider. It has times in UTC, addresses, loss, ports, counters and hops, and says how they were measured. " +
     "It contains no secret.\n\n" +
     "Without an ID, --json also has the signed record of each node, which names the node's workloads.";
   static override examples = this.examplesWith("> report.txt", "3f9a1c07", "--json");

@@ -55,7 +55,9 @@ export class FailedAgents {
     this.#tests.set(node, entry);
     const testing = peerRecords.sharesGossipEndpoint(node) ? Promise.resolve("unknown") : test(endpoint);
     const counted = testing.then((result) => {
-      entry.missingAnswers = result === "connected" ? Math.max(0, entry.missingAnswers - 1) : ANSWERS_AFTER_FAILED_TEST;
+      // A connection that stalls after its handshake has found a listener too.
+      const answers = result === "connected" || result === "stalled";
+      entry.missingAnswers = answers ? Math.max(0, entry.missingAnswers - 1) : ANSWERS_AFTER_FAILED_TEST;
     });
     return before === undefined ? counted : undefined;
   }

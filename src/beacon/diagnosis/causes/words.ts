@@ -12,13 +12,20 @@ export interface NodeCounters extends CounterReport {
 const MAX_NAMED_CAUSES = 2;
 
 /** Returns sentences such as `eth0 of node-3 has counted 4,100 CRC errors since 03:12:05 UTC. Replace its cable…` */
-export function causeText(node: string, { counter, device = "", count, sinceMs, untilMs }: Cause): string {
+export function causeText(node: string, cause: Cause): string {
+  const { fact, cure } = causeWords(node, cause);
+  return `${fact} ${formatSinceUtc(cause.sinceMs, cause.untilMs)}. ${cure}`.trimEnd();
+}
+
+/** Returns what the counter shows, without a time, and its cure, which is empty for an unknown counter. */
+export function causeWords(node: string, { counter, device = "", count }: Cause): { fact: string; cure: string } {
   const { text = `The counter ${counter} of NODE has risen by COUNT`, cure = "" } = sourceOf(counter) ?? {};
   const values: Record<string, string> = { NODE: node, DEVICE: device, COUNT: count.toLocaleString("en-US") };
-  return `${text} ${formatSinceUtc(sinceMs, untilMs)}. ${cure}`
-    .replace(/\{(.*?)\|(.*?)\}/g, count === 1 ? "$1" : "$2")
-    .replace(/NODE|DEVICE|COUNT/g, (name) => values[name] ?? name)
-    .trimEnd();
+  const fill = (words: string): string =>
+    words
+      .replace(/\{(.*?)\|(.*?)\}/g, count === 1 ? "$1" : "$2")
+      .replace(/NODE|DEVICE|COUNT/g, (name) => values[name] ?? name);
+  return { fact: fill(text), cure: fill(cure) };
 }
 
 /** Returns the first causes with their cures, or undefined if no counter rose. */

@@ -25,7 +25,18 @@ export function reportDocument(inputs: ReportInputs) {
 }
 
 function faultJson(fault: ReportInputs["faults"][number]) {
-  const { scope, level, nodes, sides, sinceMs = null, links, worst, shareRatio, traces = [] } = fault.finding;
+  const {
+    scope,
+    level,
+    nodes,
+    sides,
+    sinceMs = null,
+    links,
+    worst,
+    shareRatio,
+    counters = [],
+    traces = [],
+  } = fault.finding;
   const incident = "id" in fault ? fault : undefined;
   return {
     id: incident?.id ?? null,
@@ -47,6 +58,11 @@ function faultJson(fault: ReportInputs["faults"][number]) {
             forwardLossRatio: worst.forwardLossRatio ?? null,
             backwardLossRatio: worst.backwardLossRatio ?? null,
           },
+    counters: counters.map(({ node, read, causes }) => ({
+      node,
+      read,
+      causes: causes.map(({ device = null, ...cause }) => ({ device, ...cause })),
+    })),
     traces: traces.map(traceJson),
     text: printable(incident === undefined ? faultText(fault) : incidentText(incident)),
   };

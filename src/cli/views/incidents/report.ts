@@ -2,8 +2,9 @@
  * Writes faults as one page of plain text for a reader who does not know this product, such as a network team. It names
  * every node with its address, and gives whole times in UTC.
  */
+import { causeWords, noCauseText } from "../../../beacon/diagnosis/causes/words.js";
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
-import type { FindingKind } from "../../../beacon/diagnosis/kinds.js";
+import { type FindingKind, KINDS } from "../../../beacon/diagnosis/kinds.js";
 import { lastHopText, traceLines } from "../../../beacon/diagnosis/summary/hops.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import { adviceText, linkIssueText } from "../../../beacon/diagnosis/wording.js";
@@ -50,8 +51,14 @@ const EXPLANATIONS: Partial<Record<FindingKind, { seen: string; ruledOut?: strin
   },
   "large-packets": { seen: "Large UDP test packets are lost.", ruledOut: "General loss: small packets fare better." },
   tcp: { seen: "TCP to Consul's gossip port (8301 by default) fails.", ruledOut: "A broken link: UDP passes." },
+  "consul-port": {
+    seen: "Its gossip port (8301 by default) is closed.",
+    ruledOut: "A broken link: test packets pass.",
+  },
+  "not-publishing": { seen: "Its results do not reach Consul.", ruledOut: "An outage of the node: it still responds." },
   flapping: { seen: "The link loses all packets for some seconds, again and again." },
   slow: { seen: "The round-trip time is far above its usual value." },
+  "late-tail": { seen: "A part of the replies takes far longer than usual." },
 };
 
 const RULED_OUT_BY_SCOPE: Partial<Record<Finding["scope"], string>> = {
@@ -107,6 +114,7 @@ function faultRows(fault: Fault | Incident, { nodes, verdict, nowMs }: ReportInp
       worst && `${incident === undefined ? "Now" : "At worst"}, ${link}: ${linkIssueText(worst)}.`,
       ...directionLines(finding, named),
     ],
+    Counters: isOfAgent ? [] : counterLines(finding, named),
     Hops: traces.flatMap((trace) => [
       lastHopText(named(trace.node), trace) ?? `From ${named(trace.node)}, no hop is known.`,
       ...[`Tested towards ${named(trace.peer)} at ${timeText(trace.atMs)}`, ...traceLines(trace)].map(
@@ -118,7 +126,7 @@ function faultRows(fault: Fault | Incident, { nodes, verdict, nowMs }: ReportInp
       worst && RULED_OUT_BY_SCOPE[scope],
       incident?.untilMs === undefined && otherLinksText(verdict),
     ],
-    "Next step": [condition === undefined && adviceText({ ...finding, traces: [] })],
+    "Next step": nextStepLines(fault),
   };
 }
 
@@ -155,6 +163,31 @@ function directionLines({ worst }: Finding, named: (node: string) => string): st
   ];
 }
 
+function counterLines({ counters = [], worst }: Finding, named: (node: string) => string): (string | undefined)[] {
+  if (counters.length === 0) return worst === undefined ? [] : ["The kernel's error counters are unknown."];
+  return counters.flatMap((report) =>
+    report.causes.length === 0
+      ? noCauseText([report])
+      : report.causes.map(
+          (cause) =>
+            `${causeWords(named(report.node), cause).fact} from ${timeText(cause.sinceMs)} to ${timeText(cause.untilMs)}.`,
+        ),
+  );
+}
+
+/** A cause says where to look better than the general advice does. */
+function nextStepLines({ finding, condition }: Fault): string[] {
+  const cures = (finding.counters ?? []).flatMap(({ node, causes }) =>
+    causes.flatMap((cause) => {
+      const { cure } = causeWords(node, cause);
+      return cure === "" ? [] : `${cause.device ? `${cause.device} of ${node}` : node}: ${cure}`;
+    }),
+  );
+  const isGeneral = finding.hint === undefined && KINDS[finding.kind].cure === undefined;
+  if (condition !== undefined || (isGeneral && cures.length > 0)) return cures;
+  return [...cures, adviceText({ ...finding, traces: [], counters: [] })];
+}
+
 function otherLinksText({ measured, bad, degraded, silencedLinks }: ClusterHealth): string | false {
   const good = measured - bad.length - degraded.length - silencedLinks.length;
   return (
@@ -177,6 +210,8 @@ function methodRows({ nodes, faults }: ReportInputs): Rows {
         "112 bytes of payload. Each node signs its results. Times come from the nodes' clocks, and addresses are today's.",
       mtu !== undefined &&
         `Further tests use changing source ports (each is a flow), IP packets of up to ${bytesText(mtu)}, and TCP.`,
+      faults.some(({ finding }) => finding.counters) &&
+        "Counters come from the nodes' Linux kernels. One is listed if it rose with the fault, well above its usual rate.",
       faults.some(({ finding }) => finding.traces?.some(({ failing }) => failing)) &&
         "Hops come from traceroute with the ports of one flow. The target does not answer it, so even a passing flow " +
           "ends at the last router.",

@@ -11,6 +11,7 @@ const [RUNS, IS_DOWN] = ["Consul calls node-3 failed, but its agent runs.", "nod
 describe("FailedAgents", () => {
   test.each<[string, TcpResult[], boolean, string[]]>([
     ["the gossip port answers", ["connected"], false, [RUNS, RUNS]],
+    ["the connection stalls after its handshake", ["stalled"], false, [RUNS, RUNS]],
     ["another member has the address", ["connected"], true, [IS_DOWN, IS_DOWN]],
     ["the agent is frozen", ["hung"], false, [IS_DOWN, IS_DOWN]],
     ["the agent stops", ["connected", "refused"], false, [RUNS, RUNS, RUNS, IS_DOWN]],

@@ -1,11 +1,15 @@
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { Ajv2020 } from "ajv/dist/2020.js";
 import { clusterHealthOf } from "../../../../../src/beacon/diagnosis/verdict.js";
 import type { Incident } from "../../../../../src/beacon/incidents/incident.js";
-import { presentFaultsOf } from "../../../../../src/beacon/incidents/observed.js";
+import { type Fault, presentFaultsOf } from "../../../../../src/beacon/incidents/observed.js";
 import type { NodeState } from "../../../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import { reportDocument } from "../../../../../src/cli/views/incidents/report-document.js";
 import { fitIncident } from "../../../../../src/features/incidents/store/incident-codec.js";
-import { linkedView } from "../../../../harness/links.js";
+import { linkedView, linkReportAbout } from "../../../../harness/links.js";
+import { projectRoot } from "../../../../../src/dev/project-root.js";
 import { NOW_MS } from "../../../../harness/records.js";
 import { type PlacedFault, silencedCluster } from "../../../../harness/silenced-cluster.js";
 
@@ -15,10 +19,20 @@ function cluster(faults: readonly PlacedFault[], states: Record<number, Partial<
   );
 }
 
+const validate = new Ajv2020({ strict: true, allowUnionTypes: true }).compile(
+  JSON.parse(readFileSync(join(projectRoot(), "schemas/cluster-report.schema.json"), "utf8")) as object,
+);
+
+function stored(fault: Fault): Incident {
+  const times = { sinceMs: NOW_MS - 600_000, lastSinceMs: NOW_MS - 600_000, untilMs: NOW_MS - 60_000 };
+  return fitIncident({ id: "3f9a1c07", level: "bad", occurrences: 1, actions: [], ...times, ...fault });
+}
+
 function reportOn(nodes: NodeView[], incident?: Incident) {
   const verdict = clusterHealthOf({ nodes, silent: [], nowMs: NOW_MS });
   const faults = presentFaultsOf(verdict);
   const document = reportDocument({ nodes, verdict, faults: incident ? [incident] : faults, nowMs: NOW_MS });
+  expect(validate(JSON.parse(JSON.stringify(document))) || validate.errors).toBe(true);
   return { present: faults, ...document, words: document.text.replace(/\s+/g, " ") };
 }
 
@@ -37,16 +51,7 @@ describe("reportDocument", () => {
 
   test("gives the addresses, ports and hops of both sides, for the present and from the stored incident", () => {
     const now = reportOn(deadPaths);
-    const times = { sinceMs: NOW_MS - 600_000, lastSinceMs: NOW_MS - 600_000, untilMs: NOW_MS - 60_000 };
-    const stored = fitIncident({
-      id: "3f9a1c07",
-      level: "bad",
-      occurrences: 1,
-      actions: [],
-      ...times,
-      ...now.present[0]!,
-    });
-    const later = reportOn(cluster([]), stored);
+    const later = reportOn(cluster([]), stored(now.present[0]!));
     for (const { words, faults } of [now, later]) {
       expect(words).toContain("between node-2 (192.0.2.2) and node-4 (192.0.2.4)");
       expect(words).toContain("25 % of the flows fail");
@@ -62,6 +67,48 @@ describe("reportDocument", () => {
     expect(now.nodes[0]?.record).toBe(Buffer.from(deadPaths[0]!.state!.sealed).toString("base64"));
     expect(later.nodes[0]?.record).toBeNull();
     expect(now.text.split("\n").length).toBeLessThanOrEqual(60);
+  });
+
+  /** In each direction, the link between node-1 and node-2 loses so many of 1,000 packets. */
+  function lossyLink(toTwo: number, toOne: number, ofTwo: Partial<NodeState> = {}): NodeView[] {
+    const end = (own: number, forwardLost: number, backwardLost: number, state = {}) => {
+      const report = linkReportAbout(3 - own, {
+        sent: 1_000,
+        received: 1_000 - forwardLost - backwardLost,
+        direction: { forwardLost, backwardLost },
+        faults: [{ what: "loss", sinceMs: NOW_MS - 120_000, lossRatio: 0.1 }],
+      });
+      return linkedView(own, [report], state, { address: `192.0.2.${own}` });
+    };
+    return [end(1, toTwo, toOne), end(2, toOne, toTwo, ofTwo)];
+  }
+
+  test.each([
+    [100, 0, "10 %", "0 %"],
+    [0, 40, "0 %", "4.0 %"],
+    [10, 50, "1.0 %", "5.0 %"],
+  ])("gives the loss in each direction, if %d and %d of 1,000 packets are lost", (toTwo, toOne, there, back) => {
+    const now = reportOn(lossyLink(toTwo, toOne));
+    for (const { words } of [now, reportOn(cluster([]), stored(now.present[0]!))]) {
+      expect(words).toContain(`Loss from node-1 (192.0.2.1) to node-2 (192.0.2.2): ${there}`);
+      expect(words).toContain(`Loss from node-2 (192.0.2.2) to node-1 (192.0.2.1): ${back}`);
+    }
+  });
+
+  test("gives a counter that rose with its times and its cure, or those that were read, or says that they are unknown", () => {
+    const crc = { counter: "crc", device: "eth1", count: 4_100, sinceMs: NOW_MS - 120_000, untilMs: NOW_MS };
+    const withCauses = (...causes: (typeof crc)[]) =>
+      reportOn(lossyLink(100, 0, { counters: { read: ["carrier", "crc"], causes } }));
+    const now = withCauses(crc);
+    for (const { words, faults } of [now, reportOn(cluster([]), stored(now.present[0]!))]) {
+      expect(words).toContain(
+        "eth1 of node-2 (192.0.2.2) has counted 4,100 CRC errors from 2026-11-18 11:04:40 UTC to 2026-11-18 11:06:40 UTC.",
+      );
+      expect(words).toContain("Next step eth1 of node-2: Replace its cable or transceiver.");
+      expect(faults[0]?.counters).toMatchObject([{ node: "node-2", causes: [crc] }]);
+    }
+    expect(withCauses().words).toContain("Counters No counter of node-2 rose with it (read: carrier, CRC).");
+    expect(reportOn(lossyLink(100, 0)).words).toContain("Counters The kernel's error counters are unknown.");
   });
 
   test("says what was tested if nothing is wrong", () => {
