@@ -48,6 +48,7 @@ test("autocomplete bash: offers topics, commands and flags", async () => {
     "logs",
     "metrics",
     "prune",
+    "report",
     "route",
     "run",
     "spawn",

@@ -76,7 +76,7 @@ describe("reportDocument", () => {
         sent: 1_000,
         received: 1_000 - forwardLost - backwardLost,
         direction: { forwardLost, backwardLost },
-        faults: [{ what: "loss", sinceMs: NOW_MS - 120_000, lossRatio: 0.1 }],
+        faults: [{ what: "loss", sinceMs: NOW_MS - 120_000, lossRatio: (toTwo + toOne) / 1_000 }],
       });
       return linkedView(own, [report], state, { address: `192.0.2.${own}` });
     };
@@ -85,8 +85,8 @@ describe("reportDocument", () => {
 
   test.each([
     [100, 0, "10 %", "0 %"],
-    [0, 40, "0 %", "4.0 %"],
-    [10, 50, "1.0 %", "5.0 %"],
+    [0, 40, "0 %", "4 %"],
+    [10, 50, "1.1 %", "5 %"],
   ])("gives the loss in each direction, if %d and %d of 1,000 packets are lost", (toTwo, toOne, there, back) => {
     const now = reportOn(lossyLink(toTwo, toOne));
     for (const { words } of [now, reportOn(cluster([]), stored(now.present[0]!))]) {
