@@ -136,13 +136,12 @@ const unreachedServerFields = { address: text, port: portField, failure: stringE
 export interface UnreachedServer extends RecordOf<typeof unreachedServerFields> {}
 export const unreachedServerField = message(unreachedServerFields);
 
-export const SILENT_HOP = "*";
 export const MAX_HOPS = 16;
 export const MAX_TRACED_PORTS = 8;
 export const MAX_TRACES = 4;
 const flowTraceFields = {
   sourcePort: portField,
-  /** These are the routers' addresses up to the last one that answered, and SILENT_HOP for those that did not. */
+  /** These are the routers' addresses up to the last one that answered, and `*` for those that did not. */
   hops: list(matching(/^(\*|[0-9a-f.:]{2,45})$/), MAX_HOPS),
   /** The field is true if the last hop answered "administratively prohibited". */
   isRejected: { ...trueOrAbsent, wire: "rejected" },

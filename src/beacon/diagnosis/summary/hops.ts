@@ -1,8 +1,10 @@
 /** Adds the traces that the nodes have signed to the findings on dead links, and puts them into words. Pure. */
-import { type PathTrace, SILENT_HOP } from "../../records/link-codec.js";
+import type { PathTrace } from "../../records/link-codec.js";
 import { isTrusted, type NodeView } from "../../trust/node-view.js";
 import type { Finding, NodeTrace } from "../findings.js";
 
+/** This stands for a hop that did not answer. */
+export const SILENT_HOP = "*";
 const TRACED_KINDS: ReadonlySet<Finding["kind"]> = new Set(["no-answer", "some-paths", "probe-port"]);
 
 /** Gives each finding at most one trace from each side, if possible of the same link. */
