@@ -83,9 +83,12 @@ sideBySide(
 
       await addInputRule(one, `ip saddr ${three.address} tcp dport 8300 drop`);
       await addInputRule(one, `ip saddr ${two.address} tcp dport 4647 reject with icmpx admin-prohibited`);
+      const blockedAtMs = Date.now();
       const consul = `A connection to Consul's server host-1 at ${one.address}:8300 gets no reply.`;
       await expectStatus(three, consul);
       expect((await three.json<{ verdict: VerdictJson }>("cluster", "list")).verdict.advice).toContain(consul);
+      const { verdict } = await pageOf(three);
+      expect(verdict.silent[0]?.sinceMs).toBeLessThanOrEqual(blockedAtMs + 5_000);
       expect(logOf(three.sidecar)).toMatch(/host-1.*:8300/);
       const nomad = `A connection to Nomad's server host-1 at ${one.address}:4647 is rejected by a firewall.`;
       for (const host of [one, two])
@@ -187,7 +190,7 @@ sideBySide(
       expect(scan).toMatch(
         /Flows from 10.77.0.2 to 10.77.0.3 at \d{4}-.*\n +Failing UDP source ports, to port 8862: \d/,
       );
-      expect(scan).toContain("1: 10.77.0.4, 2: 10.77.0.8\n");
+      expect(scan).toContain(": 10.77.0.4 > 10.77.0.8\n");
       expect(logOf(two.sidecar).match(/traced a failing flow/g)).toHaveLength(1);
 
       const { stdout: present } = await one.run("cluster", "report");

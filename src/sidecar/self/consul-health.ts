@@ -4,8 +4,8 @@
  *
  * Each dependency needs the one before it. An outage is reported only for the first that fails, so it is logged once.
  */
-import type { ServerHint } from "../../beacon/diagnosis/findings.js";
 import { unreachedServerAdvice } from "../../beacon/diagnosis/summary/servers.js";
+import type { UnreachedServer } from "../../beacon/records/link-codec.js";
 import type { OutageReason, DependencyOutage, DependencyName } from "../../beacon/trust/node-view.js";
 import type { Clock } from "../../runtime/clock.js";
 import { type ConnectionAdvice, connectionAdvice, withAdvice } from "../../agents/consul/advice.js";
@@ -58,7 +58,7 @@ export interface ConsulHealthDeps {
   /** This callback gets the error of each failed request, and undefined for a successful read. */
   onError: (error: unknown) => void;
   /** Returns a server whose RPC port is closed to this node, if that explains the outage. */
-  unreachedServer?: () => Omit<ServerHint, "type"> | undefined;
+  unreachedServer?: () => UnreachedServer | undefined;
 }
 
 export class ConsulHealth {
@@ -120,10 +120,13 @@ export class ConsulHealth {
   /** Returns this node's own problems and the current Consul outages, root cause first. It is empty if all is well. */
   outages(): DependencyOutage[] {
     const server = this.deps.unreachedServer?.();
-    const explain = (outage: DependencyOutage): DependencyOutage =>
-      server === undefined || outage.reason === "refused"
-        ? outage
-        : { ...outage, detail: withAdvice(outage.detail ?? "", unreachedServerAdvice("Consul", server)) };
+    const explain = (outage: DependencyOutage): DependencyOutage => {
+      if (server === undefined || outage.reason === "refused") return outage;
+      const detail = withAdvice(outage.detail ?? "", unreachedServerAdvice("Consul", server));
+      // An agent without its servers hangs and responds by turns, which must not restart the outage's time.
+      const sinceMs = Math.min(outage.sinceMs, server.sinceMs);
+      return { ...outage, detail, sinceMs, forMs: outage.forMs + Math.round(outage.sinceMs - sinceMs) };
+    };
     return [...(this.deps.problems?.list() ?? []), ...this.#consulOutages().map(explain)];
   }
 

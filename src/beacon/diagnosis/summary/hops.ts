@@ -3,8 +3,6 @@ import type { PathTrace } from "../../records/link-codec.js";
 import { isTrusted, type NodeView } from "../../trust/node-view.js";
 import type { Finding, NodeTrace } from "../findings.js";
 
-/** This stands for a hop that did not answer. */
-export const SILENT_HOP = "*";
 const TRACED_KINDS: ReadonlySet<Finding["kind"]> = new Set(["no-answer", "some-paths", "probe-port"]);
 
 /** Gives each finding at most one trace from each side, if possible of the same link. */
@@ -29,13 +27,20 @@ function crosses({ node, peer }: NodeTrace, { scope, nodes, sides }: Finding): b
   return scope === "cluster" || ends >= (scope === "link" ? 2 : 1);
 }
 
+/** Returns whether hops answer on the failing flow, but fewer than on the passing one. */
+export function endsEarly({ failing, passing }: PathTrace): boolean {
+  const count = failing?.hops.length ?? 0;
+  return count > 0 && count < (passing?.hops.length ?? Infinity);
+}
+
 /** Returns a sentence on the last hop that answered, or undefined if none did. `from` names the node that traced. */
-export function lastHopText(from: string, { failing, passing }: PathTrace): string | undefined {
+export function lastHopText(from: string, trace: PathTrace): string | undefined {
+  const { failing } = trace;
   const last = failing?.hops.at(-1);
   if (failing === undefined || last === undefined) return undefined;
   const hop = `${last} (hop ${failing.hops.length})`;
   if (failing.isRejected === true) return `From ${from}, a firewall at ${hop} rejects a failing flow.`;
-  return failing.hops.length < (passing?.hops.length ?? Infinity)
+  return endsEarly(trace)
     ? `From ${from}, the last hop that answers on a failing flow is ${hop}.`
     : `From ${from}, a failing flow gets as far as a passing one, to ${hop}: it is lost later or on the way back.`;
 }
@@ -43,8 +48,8 @@ export function lastHopText(from: string, { failing, passing }: PathTrace): stri
 /** Returns the failing ports and the hops of both flows, one line each. */
 export function traceLines({ port, failingPorts, failing, passing }: PathTrace): string[] {
   const flows = Object.entries({ Failing: failing, Passing: passing }).flatMap(([title, flow]) => {
-    const hops = flow?.hops.map((hop, i) => `${i + 1}: ${hop === SILENT_HOP ? "no answer" : hop}`).join(", ");
-    return flow === undefined ? [] : `${title} flow from port ${flow.sourcePort}, hops: ${hops || "none answers"}`;
+    const hops = flow?.hops.join(" > ") || "no hop answers";
+    return flow === undefined ? [] : `${title} flow from port ${flow.sourcePort}: ${hops}`;
   });
   return [`Failing UDP source ports, to port ${port}: ${failingPorts.join(", ")}`, ...flows];
 }

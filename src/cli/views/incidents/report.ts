@@ -5,7 +5,8 @@
 import { causeWords, noCauseText } from "../../../beacon/diagnosis/causes/words.js";
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
 import { type FindingKind, KINDS } from "../../../beacon/diagnosis/kinds.js";
-import { lastHopText, traceLines } from "../../../beacon/diagnosis/summary/hops.js";
+import { endsEarly, lastHopText, traceLines } from "../../../beacon/diagnosis/summary/hops.js";
+import { endpointText, tcpFailureText } from "../../../beacon/diagnosis/summary/servers.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import { adviceText, linkIssueText } from "../../../beacon/diagnosis/wording.js";
 import { bytesText, percentText } from "../../../beacon/figure-text.js";
@@ -35,6 +36,8 @@ const COLUMNS = 100;
 const HEADING_COLUMNS = 13;
 const MAX_FAULTS = 3;
 const MAX_LISTED_NODES = 6;
+/** A node can have signed a record this long after an outage began, as its clock shows it. */
+const CLOCK_SKEW_MS = 15_000;
 
 /** For each kind whose name does not explain it, this says what was seen, and what that rules out. */
 const EXPLANATIONS: Partial<Record<FindingKind, { seen: string; ruledOut?: string }>> = {
@@ -56,6 +59,7 @@ const EXPLANATIONS: Partial<Record<FindingKind, { seen: string; ruledOut?: strin
     ruledOut: "A broken link: test packets pass.",
   },
   "not-publishing": { seen: "Its results do not reach Consul.", ruledOut: "An outage of the node: it still responds." },
+  "nomad-servers": { seen: "Nomad is the scheduler, whose servers must hear from each node over TCP." },
   flapping: { seen: "The link loses all packets for some seconds, again and again." },
   slow: { seen: "The round-trip time is far above its usual value." },
   "late-tail": { seen: "A part of the replies takes far longer than usual." },
@@ -70,14 +74,14 @@ export function reportText(inputs: ReportInputs): string {
   const { nodes, verdict, faults, nowMs } = inputs;
   const outages = faults.some((fault) => "id" in fault) ? [] : verdict.silent.slice(0, 1);
   const sections = [
-    ...outages.map((outage) => section("FAULT", outageRows(outage, nowMs))),
+    ...outages.map((outage) => section("FAULT", outageRows(outage, inputs))),
     ...faults
       .slice(0, MAX_FAULTS)
       .map((fault) => section("id" in fault ? `FAULT (incident ${fault.id})` : "FAULT", faultRows(fault, inputs))),
   ];
   const { suspect, proof, basis } = statusLineOf(verdict, nowMs);
   const more = faults.length - MAX_FAULTS;
-  const cluster = `the Consul cluster ${nodes[0]?.datacenter ?? ""}, which has ${pluralize(nodes.length, "node")} (machines)`;
+  const cluster = `the ${pluralize(nodes.length, "node")} (machines) of the Consul cluster ${nodes[0]?.datacenter ?? ""}`;
   return [
     ["NETWORK REPORT", ...wrapWords(printable(`Written at ${timeText(nowMs)} about ${cluster}.`), COLUMNS)].join("\n"),
     ...(sections.length > 0 ? sections : [section("NO FAULT IS KNOWN", { State: [`${suspect} ${proof}`, basis] })]),
@@ -86,10 +90,18 @@ export function reportText(inputs: ReportInputs): string {
   ].join("\n\n");
 }
 
-function outageRows(outage: DependencyOutage, nowMs: number): Rows {
+function namedNode(nodes: readonly NodeView[], node: string): string {
+  const view = nodes.find(({ name }) => name === node);
+  return `${node} (${view?.state?.record.probe?.address ?? view?.address ?? "address unknown"})`;
+}
+
+function outageRows(outage: DependencyOutage, { nodes, nowMs }: ReportInputs): Rows {
+  // Without Consul, only the record of the reader's own node is still renewed.
+  const [own, other] = nodes.filter(({ state }) => (state?.record.issuedAtMs ?? 0) > outage.sinceMs + CLOCK_SKEW_MS);
+  const where = own && !other ? namedNode(nodes, own.name) : "the node on which the report was written";
   return {
     What: [outageText(outage)],
-    Where: ["This is seen from the node on which the report was written."],
+    Where: [`This is seen from ${where}.`],
     When: [whenText({ sinceMs: outage.sinceMs }, nowMs)],
     "Next step": [outage.source !== "this-host" && consulAdvice(outage)],
   };
@@ -97,22 +109,21 @@ function outageRows(outage: DependencyOutage, nowMs: number): Rows {
 
 function faultRows(fault: Fault | Incident, { nodes, verdict, nowMs }: ReportInputs): Rows {
   const { finding, condition } = fault;
-  const { kind, scope, worst, traces = [] } = finding;
+  const { kind, scope, worst, hint, traces = [] } = finding;
   const incident = "id" in fault ? fault : undefined;
-  const named = (node: string): string => {
-    const view = nodes.find(({ name }) => name === node);
-    return `${node} (${view?.state?.record.probe?.address ?? view?.address ?? "address unknown"})`;
-  };
+  const named = (node: string): string => namedNode(nodes, node);
   const isOfAgent = condition === "agent-down" || condition === "gossip-lost" || condition === "sidecar-down";
   const { seen, ruledOut } = (isOfAgent ? undefined : EXPLANATIONS[kind]) ?? {};
   const link = worst && `between ${named(worst.from.name)} and ${named(worst.to.name)}`;
   return {
     What: [`${incident === undefined ? faultText(fault) : incidentText(incident)} ${seen ?? ""}`],
-    Where: [whereText(finding, named)],
+    Where: [whereText(finding, named), lastRoutersText(finding)],
     When: [whenText(incident ?? finding, nowMs)],
     Measured: [
       worst && `${incident === undefined ? "Now" : "At worst"}, ${link}: ${linkIssueText(worst)}.`,
       ...directionLines(finding, named),
+      incident && worst?.kind === "loss" && "This peak can rest on a few packets, so the mean loss may be far lower.",
+      hint?.type === "server" && `A TCP connection to ${endpointText(hint)} ${tcpFailureText(hint.failure)}.`,
     ],
     Counters: isOfAgent ? [] : counterLines(finding, named),
     Hops: traces.flatMap((trace) => [
@@ -130,13 +141,20 @@ function faultRows(fault: Fault | Incident, { nodes, verdict, nowMs }: ReportInp
   };
 }
 
-function whereText({ scope, nodes, sides, links }: Finding, named: (node: string) => string): string {
+function lastRoutersText({ traces = [] }: Finding): string | false {
+  const ends = traces.filter(endsEarly).map(({ node, failing }) => `${failing?.hops.at(-1)} from ${node}`);
+  return ends.length > 0 && `Failing flows get as far as router ${ends.join(", and ")}.`;
+}
+
+function whereText({ scope, nodes, sides, links, hint }: Finding, named: (node: string) => string): string {
   const list = (names: readonly string[]): string =>
     names.slice(0, MAX_LISTED_NODES).map(named).join(", ") +
     (names.length > MAX_LISTED_NODES ? ` and ${names.length - MAX_LISTED_NODES} more` : "");
   const count = links === 0 ? "" : ` It shows on ${pluralize(links, "link")}.`;
   if (sides !== undefined)
     return `Between two groups of nodes. One has ${list(sides[0].nodes)}. The other has ${list(sides[1].nodes)}.${count}`;
+  if (hint?.type === "server")
+    return `On the way from ${list(nodes) || "several nodes"} to the server ${endpointText(hint)}, or at that server.`;
   if (scope === "link") return `On the way between ${nodes.toSorted().map(named).join(" and ")}.`;
   return scope === "host"
     ? `At ${list(nodes)}, or on its way into the network.${count}`
@@ -165,14 +183,13 @@ function directionLines({ worst }: Finding, named: (node: string) => string): st
 
 function counterLines({ counters = [], worst }: Finding, named: (node: string) => string): (string | undefined)[] {
   if (counters.length === 0) return worst === undefined ? [] : ["The kernel's error counters are unknown."];
-  return counters.flatMap((report) =>
-    report.causes.length === 0
-      ? noCauseText([report])
-      : report.causes.map(
-          (cause) =>
-            `${causeWords(named(report.node), cause).fact} from ${timeText(cause.sinceMs)} to ${timeText(cause.untilMs)}.`,
-        ),
+  const risen = counters.flatMap(({ node, causes }) =>
+    causes.map((cause) => {
+      const { fact } = causeWords(named(node), cause);
+      return `${fact} from ${timeText(cause.sinceMs)} to ${timeText(cause.untilMs)}.`;
+    }),
   );
+  return [...risen, noCauseText(counters.filter(({ causes }) => causes.length === 0))];
 }
 
 /** A cause says where to look better than the general advice does. */
@@ -214,7 +231,7 @@ function methodRows({ nodes, faults }: ReportInputs): Rows {
         "Counters come from the nodes' Linux kernels. One is listed if it rose with the fault, well above its usual rate.",
       faults.some(({ finding }) => finding.traces?.some(({ failing }) => failing)) &&
         "Hops come from traceroute with the ports of one flow. The target does not answer it, so even a passing flow " +
-          "ends at the last router.",
+          "ends at the last router. A hop that does not answer is *.",
     ],
     "Not tested": ["Bandwidth, the ports of applications, and overlay networks."],
   };

@@ -70,7 +70,7 @@ function cutTo(incident: Incident, limit: number): Incident {
     of.reason.length > limit * 8 ? { ...of, reason: `${of.reason.slice(0, limit * 8 - 1)}…` } : of;
   // The last hops matter most, so a long trace first loses its passing flow, and then all but its last address.
   const cutTrace = ({ passing: _, failing, ...trace }: NodeTrace): NodeTrace => {
-    const hops = failing?.hops.map((hop, i, all) => (limit > 4 || i === all.length - 1 ? hop : "…")) ?? [];
+    const hops = failing?.hops.map((hop, i, all) => (limit > 4 || i === all.length - 1 ? hop : "...")) ?? [];
     return failing === undefined ? trace : { ...trace, failing: { ...failing, hops } };
   };
   const traces = limit > 8 ? finding.traces : finding.traces?.map(cutTrace);

@@ -5,7 +5,6 @@
 import { spawn } from "node:child_process";
 import { isIP } from "node:net";
 import { createInterface } from "node:readline";
-import { SILENT_HOP } from "../../../beacon/diagnosis/summary/hops.js";
 import { type FlowTrace, MAX_HOPS } from "../../../beacon/records/link-codec.js";
 import type { ProbeEndpoint } from "../probe-settings.js";
 
@@ -13,6 +12,7 @@ import type { ProbeEndpoint } from "../probe-settings.js";
 const PACE = ["-N", "1", "-q", "2", "-z", "0.5", "-w", "1"];
 /** The peer's reflector ignores these packets, so even a passing flow ends in silence. */
 const SILENT_HOPS_TO_END = 3;
+const SILENT_HOP = "*";
 const TIMEOUT_MS = 45_000;
 
 /** Resolves with undefined if traceroute is missing or fails, as it does if the source port is in use. */

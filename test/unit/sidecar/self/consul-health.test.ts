@@ -7,14 +7,14 @@ import {
   type ServiceInstance,
 } from "../../../../src/agents/consul/api.js";
 import { every } from "../../../../src/runtime/loops.js";
-import { ConsulHealth } from "../../../../src/sidecar/self/consul-health.js";
+import { ConsulHealth, type ConsulHealthDeps } from "../../../../src/sidecar/self/consul-health.js";
 
 const SELF = { nodeName: "n1", nodeId: "id", datacenter: "dc1" } as AgentSelf;
 const STARTED_AT_MS = Date.UTC(2026, 0, 1);
 const never = new AbortController().signal;
 const fault = (code: ConsulErrorCode, message = "why") => new ConsulError(code, "agent.self", message);
 
-function fixture() {
+function fixture(more: Partial<ConsulHealthDeps> = {}) {
   const lines: string[] = [];
   const looks: [boolean, number][] = [];
   const clock = {
@@ -45,6 +45,7 @@ function fixture() {
     logger: { info: log, warn: log, error: log },
     onPoll: (answers, staleMs) => void looks.push([answers, staleMs]),
     onError: () => {},
+    ...more,
   });
   const failing = (error: ConsulError) => Promise.reject(error);
   return { sources, clock, agent, lines, looks, failing };
@@ -62,6 +63,21 @@ describe("ConsulHealth", () => {
       "connected",
       [[true, 0]],
     ]);
+  });
+
+  test("names a closed RPC port, and dates the outage from the loss of the servers although the agent responded later", async () => {
+    const server = { address: "192.0.2.1", port: 8300, failure: "blocked" as const, sinceMs: STARTED_AT_MS };
+    const { sources, clock, agent, failing } = fixture({ unreachedServer: () => server });
+    await sources.poll(never);
+    agent.leader = fault("timeout");
+    clock.ms = 40_000;
+    await sources.poll(never);
+    agent.self = () => failing(fault("timeout"));
+    clock.ms = 60_000;
+    await sources.poll(never);
+    expect(sources.serversLostSinceMs).toBe(STARTED_AT_MS);
+    expect(sources.outages()).toMatchObject([{ source: "consul-agent", sinceMs: STARTED_AT_MS, forMs: 60_000 }]);
+    expect(sources.outages()[0]?.detail).toContain("Consul's server at 192.0.2.1:8300 gets no reply");
   });
 
   test.each([

@@ -59,6 +59,8 @@ describe("reportDocument", () => {
       expect(words).toContain(
         "From node-2 (192.0.2.2), the last hop that answers on a failing flow is 10.0.2.1 (hop 2).",
       );
+      expect(words).toContain("Failing flow from port 40001: 10.0.9.1 > * > 10.0.0.1");
+      expect(words).toContain("Failing flows get as far as router 10.0.2.1 from node-2.");
       expect(words).toContain("From node-4 (192.0.2.4), a failing flow gets as far as a passing one");
       expect(faults[0]?.traces.map(({ lastHop }) => lastHop)).toEqual(["10.0.2.1", "10.0.0.1"]);
     }
@@ -111,6 +113,18 @@ describe("reportDocument", () => {
     expect(reportOn(lossyLink(100, 0)).words).toContain("Counters The kernel's error counters are unknown.");
   });
 
+  test("names the node that has lost Consul, if only its record is newer than the outage", () => {
+    const sinceMs = NOW_MS - 60_000;
+    const silent = [{ source: "consul-servers" as const, reason: "no-leader" as const, sinceMs, forMs: 60_000 }];
+    const textOn = (nodes: NodeView[]): string => {
+      const verdict = clusterHealthOf({ nodes, silent, nowMs: NOW_MS });
+      return reportDocument({ nodes, verdict, faults: [], nowMs: NOW_MS }).text;
+    };
+    const old = { issuedAtMs: sinceMs };
+    expect(textOn(cluster([], { 1: old, 2: old, 4: old, 5: old }))).toContain("seen from node-3 (192.0.2.3).");
+    expect(textOn(cluster([]))).toContain("seen from the node on which the report was written.");
+  });
+
   test("says what was tested if nothing is wrong", () => {
     expect(reportOn(cluster([])).words).toMatch(/NO FAULT IS KNOWN State All 10 links are good\..* Tested: /);
   });
@@ -124,6 +138,7 @@ describe("reportDocument", () => {
       cluster([], Object.fromEntries(numbers.map((n) => [n, { unreachedNomadServer }]))),
     );
     expect(faults).toMatchObject([{ kind: "nomad-servers", level: "degraded", text }]);
+    expect(words).toContain("to the server 192.0.2.1:5647, or at that server.");
     expect(words).toContain("A connection to Nomad's server node-1 at 192.0.2.1:5647 gets no reply. Open TCP 5647");
   });
 });
