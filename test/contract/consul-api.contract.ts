@@ -65,7 +65,7 @@ export function consulApiContract(subject: () => ConsulApi): void {
         address: self.address,
         port: expect.any(Number),
         status: "alive",
-        ...(self.isServer ? { serverId: self.nodeId } : {}),
+        ...(self.isServer ? { serverId: self.nodeId, rpcPort: expect.any(Number) } : {}),
       });
     });
   });
