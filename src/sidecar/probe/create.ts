@@ -104,7 +104,7 @@ export function createProbe(
       const ports = prober.report?.outgoing.find(({ id }) => id === key)?.scan?.ports;
       return contact && ports && { peer, address: contact.address, port: contact.port, ports };
     },
-    onTraced: ({ atMs: _, ...trace }) => logger.info(trace, "traced a failing flow"),
+    onTraced: (trace) => logger.info(trace, "traced a failing flow"),
   });
   const probing = new Probing({
     prober,

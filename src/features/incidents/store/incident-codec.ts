@@ -69,7 +69,8 @@ function cutTo(incident: Incident, limit: number): Incident {
   const cutReason = <T extends { reason: string }>(of: T): T =>
     of.reason.length > limit * 8 ? { ...of, reason: `${of.reason.slice(0, limit * 8 - 1)}…` } : of;
   // The last hops matter most, so a long trace first loses its passing flow, and then all but its last address.
-  const cutTrace = ({ passing: _, failing, ...trace }: NodeTrace): NodeTrace => {
+  const cutTrace = (whole: NodeTrace): NodeTrace => {
+    const { passing: _, failing, ...trace } = whole;
     const hops = failing?.hops.map((hop, i, all) => (limit > 4 || i === all.length - 1 ? hop : "...")) ?? [];
     return failing === undefined ? trace : { ...trace, failing: { ...failing, hops } };
   };
