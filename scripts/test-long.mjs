@@ -14,6 +14,7 @@ const POOLS = "test/long/eligibility-pools.test.ts";
 const INCIDENTS = "test/long/incidents.test.ts";
 const CAUSES = "test/long/causes.test.ts";
 const REACH = "test/long/reach.test.ts";
+const DOCTOR = "test/long/doctor.test.ts";
 const SCANS = ["test/long/paced-scans.test.ts", "test/long/update-to-scans.test.ts"];
 const longTests = readdirSync(join(root, "test/long"))
   .filter((name) => name.endsWith(".test.ts"))
@@ -33,13 +34,15 @@ const SUITES = [
   {
     name: "deployed",
     command: test(
-      ...longTests.filter((path) => ![CAUSES, ELIGIBILITY, POOLS, INCIDENTS, REACH, ...SCANS].includes(path)),
+      ...longTests.filter((path) => ![CAUSES, ELIGIBILITY, POOLS, INCIDENTS, REACH, DOCTOR, ...SCANS].includes(path)),
     ),
   },
   // This suite provokes faults that the kernel counts, and a download. It needs root.
   { name: "causes", command: test(CAUSES) },
   // This suite tests scans behind the kernel's rate limits and beside earlier releases. It needs root and nftables.
   { name: "scans", command: test(...SCANS) },
+  // This suite tests `hypercore doctor` on agents without sidecars. It needs root, nftables and micromamba.
+  { name: "doctor", command: test(DOCTOR) },
   // This suite follows incidents to a webhook, with ACLs and default timings. It needs root and nftables.
   { name: "incidents", command: test(INCIDENTS) },
   // This suite tests blocked server ports, TCP faults, traces and the report. It needs root, nftables and traceroute.

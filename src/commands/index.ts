@@ -26,6 +26,7 @@ import ClusterTop from "./cluster/top.js";
 import ClusterUsage from "./cluster/usage.js";
 import ClusterWhyNot from "./cluster/why-not.js";
 import Dev from "./dev.js";
+import Doctor from "./doctor.js";
 import IdentityAdopt from "./identity/adopt.js";
 import IdentityExport from "./identity/export.js";
 import IdentityRotate from "./identity/rotate.js";
@@ -80,6 +81,7 @@ export const COMMANDS: Record<string, Command.Class> = {
   "cluster:usage": ClusterUsage,
   "cluster:why-not": ClusterWhyNot,
   dev: Dev,
+  doctor: Doctor,
   "identity:adopt": IdentityAdopt,
   "identity:export": IdentityExport,
   "identity:rotate": IdentityRotate,

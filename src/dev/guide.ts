@@ -33,7 +33,7 @@ export function nextSteps(cluster: LocalCluster, program: string): string {
     target && `  ${program} dev --lossy ${target}`,
     "List more commands to try:",
     `  cat ${moreCommandsFile(cluster)}`,
-    "",
+    "On a node of your own Consul cluster, begin with `hypercore doctor`.",
     "Ctrl-C stops the cluster and deletes all its data.",
   ]);
 }
@@ -49,10 +49,18 @@ export function moreCommandsText(cluster: LocalCluster, program: string, withNom
   const port = first.ports.sidecarHttp;
   const target = faultTarget(cluster);
   const victim = target ?? first.name;
+  const agents = [
+    `CONSUL_HTTP_ADDR=${first.consul.httpUrl}`,
+    ...(first.nomad ? [`NOMAD_ADDR=${first.nomad.httpUrl}`] : []),
+  ];
+  const keyring = join(first.consul.dataFolder, "serf/local.keyring");
   return joinLines([
     "Watch the network in the terminal, and list the faults of the last day:",
     `  ${program} cluster top`,
     `  ${program} cluster faults`,
+    "",
+    "Test the network without the sidecars, as you would on your own cluster:",
+    `  ${agents.join(" ")} ${program} doctor --gossip-key-file ${keyring}`,
     "",
     ...(target === undefined ? [] : faultExampleLines(program, target)),
     `Kill ${victim}, and start it again:`,

@@ -78,6 +78,20 @@ test(
     const page = await (await fetch(`http://${nomad}/ui/`)).text();
     expect(devOutput.includes("Nomad's web UI")).toBe(!page.includes("not available in this binary"));
 
+    // The agents encrypt their gossip, and answer the doctor's pings without a complaint.
+    const doctor = await runInShell(`${suggestedCommand("doctor")} --for 8s --json`);
+    const answering = { latencyMs: expect.any(Number) as unknown, tcp: "connected" };
+    expect(JSON.parse(doctor.stdout)).toMatchObject({
+      consul: { gossipKey: "accepted" },
+      members: [answering, answering],
+      servers: expect.arrayContaining([expect.objectContaining({ of: "consul", result: "connected" })]) as unknown,
+      sidecar: { runsOn: expect.arrayContaining(["node-1"]) as unknown },
+    });
+    for (const { name } of nodes)
+      expect(readFileSync(join(directory, name, "consul/log"), "utf8")).not.toMatch(
+        /memberlist: .*(decode|decrypt|unexpected)/i,
+      );
+
     // Consul's leader and the workload move to the node of Nomad's leader, so that one kill hits all three.
     const nomadLeader = await requestJson<string>(nomad, "/v1/status/leader");
     const leader = nodes.find(({ nomadRpc }) => nomadRpc === nomadLeader);

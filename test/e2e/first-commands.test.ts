@@ -20,10 +20,10 @@ const listed = (help: string): string[] =>
 /** Undoes the line wrapping of the output. */
 const oneLine = (text: string): string => text.replace(/\s+›?\s*/g, " ").trim();
 
-test("--help: lists five main commands, then the topics, and points to `help all`", async () => {
+test("--help: lists six main commands, then the topics, and points to `help all`", async () => {
   const help = await runCli(["--help"]);
   expect(help).toMatchObject({ code: 0, stderr: "" });
-  const first = ["sidecar", "cluster metrics", "cluster links", "cluster top", "dev"];
+  const first = ["doctor", "sidecar", "cluster metrics", "cluster links", "cluster top", "dev"];
   expect(listed(help.stdout)).toEqual([...first, "cluster", "policy", "proof", "trust", "beacon"]);
   expect(oneLine(help.stdout)).toContain("To list all commands, run `hypercore help all`.");
   for (const args of [[], ["help"], ["-h"], ["-help"]]) expect(await runCli(args)).toEqual(help);

@@ -44,6 +44,8 @@ export interface LabOptions {
   nomad?: number;
   /** These settings override the configuration of each Consul agent. */
   consul?: Readonly<Record<string, unknown>>;
+  /** These variables choose the agents' programs, as IBRL_AGENTS does. The default is the environment. */
+  agentsEnv?: NodeJS.ProcessEnv;
   /** This hook is called for each host before it starts, for example to set its flags, clock or release. */
   before?: (host: Host) => void;
 }
@@ -61,9 +63,9 @@ export class Lab {
    */
   static async start(
     hosts: number,
-    { servers = 1, spare = 0, nomad = 0, consul = {}, before }: LabOptions = {},
+    { servers = 1, spare = 0, nomad = 0, consul = {}, agentsEnv = process.env, before }: LabOptions = {},
   ): Promise<Lab> {
-    const options = { env: process.env, progress: quiet };
+    const options = { env: agentsEnv, progress: quiet };
     const binary = await findBinary("consul", options);
     const nomadBinary = nomad > 0 ? await findBinary("nomad", options) : undefined;
     await RunFolder.cleanStale(TEST_FOLDER_PREFIX);

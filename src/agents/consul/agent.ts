@@ -255,6 +255,7 @@ function decodeAgentSelf(raw: unknown): AgentSelf {
     ...(typeof Port === "number" && { gossipPort: Port }),
     version: readText(config, "Version"),
     isServer: Server,
+    ...(lan["encrypted"] === "true" && { isGossipEncrypted: true }),
     ...(ACLsEnabled === true && { hasAcls: true }),
     ...(typeof zone === "string" && zone !== "" && { zone: sanitizeText(zone) }),
     ...(typeof rack === "string" && rack !== "" && { rack: sanitizeText(rack) }),

@@ -51,6 +51,7 @@ export interface AgentSelf {
   version: string;
   isServer: boolean;
   hasAcls?: true;
+  isGossipEncrypted?: true;
   /** The agent serves DNS names under this domain, which is `consul` by default. */
   dnsDomain?: string;
   /** The zone comes from the agent's locality, or else from its node metadata. It is absent if neither has one. */

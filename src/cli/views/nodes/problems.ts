@@ -156,7 +156,7 @@ const LOST_HOST_WORDS = {
   silent: ["NAMES {does|do} not answer.", "Look at NAMES, and at the way there."],
 } as const;
 
-function lostHostsWords(hosts: Group<UnresponsiveHost>): { text: string; advice: string } {
+export function lostHostsWords(hosts: Group<UnresponsiveHost>): { text: string; advice: string } {
   const [text, advice] = LOST_HOST_WORDS[conditionOf(hosts[0])];
   const fill = (words: string, names: string): string =>
     words.replace(/\{(.*?)\|(.*?)\}/g, hosts.length === 1 ? "$1" : "$2").replace("NAMES", () => names);

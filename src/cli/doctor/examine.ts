@@ -1,0 +1,193 @@
+/** Runs `hypercore doctor`: asks the local Consul agent for its members, and tests the way from this node to each. */
+import { hostname } from "node:os";
+import type { AgentSelf, ConsulApi, ConsulError, Member } from "../../agents/consul/api.js";
+import type { NomadConnection } from "../../agents/nomad/connect.js";
+import type { CounterReport } from "../../beacon/records/record.js";
+import { systemClock as clock } from "../../runtime/clock.js";
+import type { ProbeEndpoint } from "../../sidecar/probe/probe-settings.js";
+import { hostMtu } from "../../sidecar/probe/scan/host-mtu.js";
+import { testTcpPort } from "../../sidecar/self/tcp-test.js";
+import { CommandError } from "../command/command-error.js";
+import { type Choice, chooseMembers } from "./choose-members.js";
+import type { TestedMember } from "./findings.js";
+import { testKeyring } from "./gossip/keyring.js";
+import type { Keyring } from "./gossip/memberlist.js";
+import { Pinger } from "./gossip/pinger.js";
+import { GOSSIP_PAUSE_MS, MemberTest } from "./member-test.js";
+import { watchCounters } from "./own-counters.js";
+import { defaultDurationMs, runPaced } from "./pace.js";
+import { canBindUdp, lookAround, type Surroundings } from "./surroundings.js";
+
+/** Pings are sent only if the key is `accepted` or `not-needed`. A key is `untested` if the agent gave no answer. */
+export type KeyState = "not-needed" | "accepted" | "missing" | "wrong" | "untested";
+
+export interface Examination extends Surroundings {
+  /** The tests start from this node. It is the agent's node, unless the agent runs on another host. */
+  node: string;
+  agent: AgentSelf;
+  key: KeyState;
+  choice: Omit<Choice, "members">;
+  /** This counts the members that the token may not read. */
+  hiddenMembers: number;
+  /** These failed members were left out, because a live member has their address and would answer for them. */
+  replaced: string[];
+  members: TestedMember[];
+  /** This is true if no peer that was asked could ping this node's agent, and undefined if that was not tested. */
+  isInboundBlocked: boolean | undefined;
+  counters: Pick<CounterReport, "read" | "causes"> | undefined;
+  elapsedMs: number;
+  isInterrupted: boolean;
+}
+
+export interface ExamineOptions {
+  consul: Pick<ConsulApi, "self" | "members" | "serviceInstances"> & { address: string };
+  nomad: Pick<NomadConnection, "self">;
+  keys: Keyring;
+  names: readonly string[];
+  isAll: boolean;
+  /** Without a duration, the tests take about a minute. */
+  durationMs: number | undefined;
+  /** Runs before the first member is tested. */
+  onStart(key: KeyState): void;
+  onProgress(progress: { members: number; suspects: string[]; elapsedMs: number; durationMs: number }): void;
+}
+
+const DEFAULT_GOSSIP_PORT = 8301;
+/** A peer's MTU is unknown, and a jumbo frame to a peer without them is lost on a sound network. */
+const MAX_PACKET_BYTES = 1_500;
+/** Each attempt takes up to 10 s, and an agent gives a silent server up after 40 s. */
+const SELF_ATTEMPTS = 6;
+const OVERTIME_MS = 20_000;
+/** This node's gossip port is blocked if this many pings of it in a row are lost. */
+const INBOUND_PINGS = 6;
+
+/** Rejects if Consul cannot be read. If the signal aborts during the tests, it resolves with what is known. */
+export async function examine(options: ExamineOptions, signal: AbortSignal): Promise<Examination> {
+  const { consul, nomad, names, isAll } = options;
+  const [agent, all] = [await readSelf(consul, signal), await consul.members({ signal })];
+  const own = endpointOf(all.find(({ name }) => name === agent.nodeName) ?? agent);
+  const source = (await canBindUdp(agent.address, 0)) ? agent.address : undefined;
+  // Behind NAT, the agent's address is on no interface of this node.
+  const isLocal = source !== undefined || /^unix:|\/\/(127\.|localhost\b|\[::1\])/.test(consul.address);
+  const live = new Set(all.filter(({ status }) => status === "alive").map(endpointText));
+  const replaced = all.filter((member) => member.status === "failed" && live.has(endpointText(member)));
+  const others = all.filter((member) => !replaced.includes(member) && !(isLocal && member.name === agent.nodeName));
+  const { members: chosen, ...choice } = chooseMembers(others, { names, isAll, random: Math.random });
+
+  const key = await keyStateOf(agent, options.keys, own, isLocal && source === undefined);
+  options.onStart(key);
+  const canPing = key === "accepted" || key === "not-needed";
+  const pinger = new Pinger({ keys: key === "accepted" ? options.keys : [], source });
+  const deps = {
+    ping: canPing ? pinger.ping.bind(pinger) : undefined,
+    handshake: (to: ProbeEndpoint) => testTcpPort(to, { signal }),
+    clock,
+    random: Math.random,
+    mtu: Math.min(MAX_PACKET_BYTES, hostMtu([agent.address])),
+  };
+  const tests = chosen.map((member) => ({ member, test: new MemberTest(endpointOf(member), deps) }));
+  const durationMs = options.durationMs ?? defaultDurationMs(tests.length);
+  const onProgress = (elapsedMs: number): void => {
+    const suspects = tests.filter(({ test }) => test.need === 2 || test.hasFault).map(({ member }) => member.name);
+    options.onProgress({ members: tests.length, suspects, elapsedMs, durationMs });
+  };
+  const overtimeMs = options.durationMs === undefined ? OVERTIME_MS : 0;
+  const startMs = clock.monoMs();
+  try {
+    const readCounters = await watchCounters(own, clock);
+    const [surroundings] = await Promise.all([
+      lookAround({ consul, nomad, clock, members: all, own: { name: agent.nodeName, address: agent.address } }, signal),
+      runPaced(
+        tests.map(({ test }) => test),
+        { clock, durationMs, overtimeMs, isByTcp: !canPing, onProgress },
+        signal,
+      ),
+    ]);
+    for (const { test } of tests) if (test.failure !== undefined) throw test.failure;
+    const members = tests.map(({ member, test }) => ({
+      name: member.name,
+      ...endpointOf(member),
+      isServer: member.serverId !== undefined,
+      isFailed: member.status === "failed",
+      ...test.figures(),
+    }));
+    return {
+      node: isLocal ? agent.nodeName : hostname(),
+      agent,
+      key,
+      choice,
+      hiddenMembers: Math.max(0, agent.lanMembers - all.filter(({ status }) => status !== "left").length),
+      replaced: replaced.map(({ name }) => name),
+      members,
+      isInboundBlocked: canPing && isLocal ? await isInboundBlocked(pinger, own, members, signal) : undefined,
+      counters: await readCounters(),
+      elapsedMs: clock.monoMs() - startMs,
+      isInterrupted: signal.aborted,
+      ...surroundings,
+    };
+  } finally {
+    await pinger.close();
+  }
+}
+
+/**
+ * With ACLs, the agent asks a server about the token. If the way to that server is blocked, the call hangs until the
+ * agent gives the server up, and can then be denied once.
+ */
+async function readSelf(consul: ExamineOptions["consul"], signal: AbortSignal): Promise<AgentSelf> {
+  for (let attempt = 1; attempt <= SELF_ATTEMPTS; attempt += 1) {
+    try {
+      return await consul.self({ signal });
+    } catch (error) {
+      const { code } = error as ConsulError;
+      if (code !== "timeout" && (code !== "permission" || attempt === 1)) throw error;
+    }
+  }
+  throw new CommandError(
+    "timeout",
+    `The Consul agent at ${consul.address} hangs. If Consul has ACLs, the agent probably cannot ask its servers about ` +
+      "the token: look at the way from this node to their RPC port (TCP 8300 by default).",
+  );
+}
+
+async function keyStateOf(
+  agent: AgentSelf,
+  keys: Keyring,
+  own: ProbeEndpoint,
+  isBehindNat: boolean,
+): Promise<KeyState> {
+  if (agent.isGossipEncrypted !== true) return "not-needed";
+  if (keys.length === 0) return "missing";
+  let result = await testKeyring(keys, own);
+  if (result === "no-answer" && isBehindNat) result = await testKeyring(keys, { address: "127.0.0.1", port: own.port });
+  return result === "no-answer" ? "untested" : result;
+}
+
+/**
+ * The acks of the doctor's pings arrive at other ports, so they pass a firewall that blocks this node's gossip port.
+ * Peers with a good link are therefore asked to ping the agent, one at a time, until one of them succeeds.
+ */
+async function isInboundBlocked(
+  pinger: Pinger,
+  own: ProbeEndpoint,
+  members: readonly TestedMember[],
+  signal: AbortSignal,
+): Promise<boolean | undefined> {
+  const good = members.filter(({ sent, lost, faults }) => faults.length === 0 && sent > 0 && lost <= sent / 20);
+  if (good.length === 0) return undefined;
+  for (let flow = 0; flow < INBOUND_PINGS; flow += 1) {
+    // The peer's last ack may have carried gossip. A lost ping takes a second, which keeps the pace afterwards.
+    if (flow === 0) await clock.sleep(GOSSIP_PAUSE_MS, signal);
+    if (signal.aborted) return undefined;
+    if ((await pinger.pingIndirectly(good[flow % good.length] as TestedMember, flow, own)) !== "lost") return false;
+  }
+  return true;
+}
+
+function endpointOf({ address, port = DEFAULT_GOSSIP_PORT }: Pick<Member, "address" | "port">): ProbeEndpoint {
+  return { address, port };
+}
+
+function endpointText({ address, port }: Member): string {
+  return `${address} ${port}`;
+}

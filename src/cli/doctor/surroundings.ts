@@ -1,0 +1,122 @@
+/** Looks at what surrounds the gossip: the servers' RPC ports, Nomad, running sidecars, and the ports that they need. */
+import { once } from "node:events";
+import { createServer } from "node:net";
+import type { AgentError } from "../../agents/agent-error.js";
+import type { ConsulApi, Member } from "../../agents/consul/api.js";
+import type { NomadConnection } from "../../agents/nomad/connect.js";
+import { SERVICE_NAME } from "../../beacon/records/consul-documents.js";
+import type { Clock } from "../../runtime/clock.js";
+import { DEFAULT_PROBE_PORT, type ProbeEndpoint } from "../../sidecar/probe/probe-settings.js";
+import { ANY_ADDRESS, familyOf, UdpSocket } from "../../sidecar/probe/stamp/udp-socket.js";
+import { type TcpResult, testTcpPort } from "../../sidecar/self/tcp-test.js";
+
+export interface ServerPort extends ProbeEndpoint {
+  of: "Consul" | "Nomad";
+  /** This is the name of the member with this address, or else the address. */
+  name: string;
+  result: TcpResult;
+}
+
+export interface Surroundings {
+  servers: ServerPort[];
+  /** Nomad is `unreadable` if something answers at its address, but refuses the token or the connection. */
+  nomad: "found" | "unreadable" | "absent";
+  /** These nodes run a sidecar. The field is undefined if Consul's catalog could not be read. */
+  sidecars: string[] | undefined;
+  /** A sidecar listens on these ports by default. */
+  ports: { protocol: "UDP" | "TCP"; port: number; isFree: boolean }[];
+}
+
+export interface SurroundingsDeps {
+  consul: Pick<ConsulApi, "serviceInstances">;
+  nomad: Pick<NomadConnection, "self">;
+  clock: Clock;
+  /** The list has all members, and `own` is the agent that was asked. */
+  members: readonly Member[];
+  own: { name: string; address: string };
+}
+
+/** A port is blocked if this many handshakes in a row fail, which a lossy link makes unlikely. */
+const ATTEMPTS = 5;
+const ATTEMPT_INTERVAL_MS = 1_000;
+const READ_TIMEOUT_MS = 5_000;
+const API_PORTS = [8000, 8001];
+
+/** It never rejects. If the signal aborts, what is not known yet is `unknown` or undefined. */
+export async function lookAround(deps: SurroundingsDeps, signal: AbortSignal): Promise<Surroundings> {
+  const { consul, members, own } = deps;
+  const options = { signal, timeoutMs: READ_TIMEOUT_MS };
+  const test = async (of: ServerPort["of"], { address, port }: ProbeEndpoint, named?: string): Promise<ServerPort> => {
+    const name = named ?? members.find((member) => member.address === address)?.name ?? address;
+    return { of, name, address, port, result: await testRepeatedly({ address, port }, deps.clock, signal) };
+  };
+  const ports = await sidecarPorts(own.address);
+  const consulServers = await Promise.all(
+    members.flatMap(({ name, address, rpcPort: port, status }) =>
+      port === undefined || status === "left" || name === own.name ? [] : test("Consul", { address, port }, name),
+    ),
+  );
+  // An agent logs an error if a read of the catalog goes to a server that it cannot reach.
+  const isServer = members.some(({ name, serverId }) => name === own.name && serverId !== undefined);
+  const live = consulServers.filter(({ name }) => members.some((one) => one.name === name && one.status === "alive"));
+  const canRead = (isServer || live.length > 0) && live.every(({ result }) => result === "connected");
+  const instances = async (service: string) =>
+    canRead ? consul.serviceInstances(service, { consistency: "stale", ...options }).catch(() => undefined) : undefined;
+  const [sidecars, registered, self] = await Promise.all([
+    instances(SERVICE_NAME),
+    instances("nomad"),
+    deps.nomad.self(options).catch((error: AgentError) => error),
+  ]);
+  // Only a Nomad client knows the servers' addresses. Nomad's servers also register them in Consul by default.
+  const known = self instanceof Error || !self.isClient ? [] : (self.servers ?? []);
+  const inCatalog = (registered?.value ?? [])
+    .filter(({ tags }) => tags.includes("rpc"))
+    .map(({ address, nodeAddress, port }) => ({ address: address || nodeAddress, port }));
+  const nomadServers = await Promise.all((known.length > 0 ? known : inCatalog).map((to) => test("Nomad", to)));
+  const isAbsent = self instanceof Error && ["ECONNREFUSED", "ENOENT"].includes(self.fields.errno ?? "");
+  return {
+    servers: [...consulServers, ...nomadServers],
+    nomad: isAbsent ? "absent" : self instanceof Error ? "unreadable" : "found",
+    sidecars: sidecars?.value
+      .filter(({ checks }) => checks.every(({ status }) => status !== "critical"))
+      .map(({ node }) => node),
+    ports,
+  };
+}
+
+async function testRepeatedly(to: ProbeEndpoint, clock: Clock, signal: AbortSignal): Promise<TcpResult> {
+  for (let attempt = 1; !signal.aborted; attempt += 1) {
+    const { result } = await testTcpPort(to, { signal });
+    if (result === "connected" || attempt === ATTEMPTS) return result;
+    await clock.sleep(ATTEMPT_INTERVAL_MS, signal);
+  }
+  return "unknown";
+}
+
+async function sidecarPorts(address: string): Promise<Surroundings["ports"]> {
+  const isTcpFree = async (port: number): Promise<boolean> => {
+    const server = createServer().listen(port, "127.0.0.1");
+    return once(server, "listening")
+      .then(
+        () => true,
+        () => false,
+      )
+      .finally(() => server.close());
+  };
+  const any = ANY_ADDRESS[familyOf(address) ?? "ipv4"];
+  return [
+    { protocol: "UDP", port: DEFAULT_PROBE_PORT, isFree: await canBindUdp(any, DEFAULT_PROBE_PORT) },
+    ...(await Promise.all(
+      API_PORTS.map(async (port) => ({ protocol: "TCP" as const, port, isFree: await isTcpFree(port) })),
+    )),
+  ];
+}
+
+export async function canBindUdp(address: string, port: number): Promise<boolean> {
+  try {
+    await (await UdpSocket.open({ address, port, onMessage: () => {} })).close();
+    return true;
+  } catch {
+    return false;
+  }
+}

@@ -1,0 +1,222 @@
+/** Puts the doctor's findings into sentences: what is wrong and where, the evidence, and what to do. */
+import { causesText, noCauseText } from "../../../beacon/diagnosis/causes/words.js";
+import { type FaultLevel, type FindingKind, KINDS } from "../../../beacon/diagnosis/kinds.js";
+import { tcpFailureText } from "../../../beacon/diagnosis/summary/servers.js";
+import { bytesText, percentText, timeText } from "../../../beacon/figure-text.js";
+import { groupBy } from "../../../beacon/group-by.js";
+import type { TcpFailure } from "../../../beacon/records/link-codec.js";
+import type { Examination } from "../../doctor/examine.js";
+import { type DoctorFinding, findingsOf, type TestedMember } from "../../doctor/findings.js";
+import type { MemberFault } from "../../doctor/member-test.js";
+import { pluralize } from "../../terminal/format-values.js";
+import { hostsText, lostHostsWords } from "../nodes/problems.js";
+
+export interface Statement {
+  kind: FindingKind;
+  level: FaultLevel;
+  /** `this-node` is the node that runs the command, and a `peer` includes the path to it. */
+  place: "this-node" | "peer";
+  nodes: string[];
+  fault?: MemberFault;
+  text: string;
+  proof: string;
+  advice: string;
+}
+
+export interface DoctorVerdict {
+  level: FaultLevel | "good" | "unknown";
+  /** The worst comes first. */
+  statements: Statement[];
+  /** This sums up the links that no statement is about. It is the whole answer if there is no statement. */
+  summary: string;
+  /** This says what was tested, and what was not. */
+  basis: string;
+}
+
+export function doctorVerdict(examination: Examination): DoctorVerdict {
+  const { members, choice, isInboundBlocked } = examination;
+  const findings = findingsOf(members, choice.by === "name");
+  const statements = [
+    ...(isInboundBlocked === true ? [inboundStatement(examination)] : []),
+    ...findings.map((finding) => findingStatement(finding, examination)),
+    ...serverStatements(examination),
+  ].sort((a, b) => Number(a.level !== "bad") - Number(b.level !== "bad"));
+  const named = new Set([
+    ...statements.flatMap(({ nodes }) => nodes),
+    ...findings.flatMap(({ peers }) => namesOf(peers)),
+  ]);
+  const others = statements.some(({ place }) => place === "this-node")
+    ? []
+    : members.filter(({ name }) => !named.has(name));
+  const doubtful = others.filter(({ isInDoubt }) => isInDoubt);
+  const good = others.filter(({ isInDoubt, visibleLossRatio }) => !isInDoubt && visibleLossRatio !== undefined);
+  const untested = others.length - good.length - doubtful.length;
+  const failed = good.filter(({ isFailed }) => isFailed);
+  return {
+    level: statements[0]?.level ?? (good.length > 0 && good.length === others.length ? "good" : "unknown"),
+    statements,
+    summary: sentences(
+      members.length === 0 && "Consul has no other member to test.",
+      doubtful.length > 0 &&
+        `${subjectOf(doubtful)} ${doubtful.length === 1 ? "shows" : "show"} signs of a fault that is not confirmed yet.`,
+      good.length > 0 && goodLinksText(good.length, examination),
+      untested > 0 && `${pluralize(untested, "link")} had too few replies to be judged.`,
+      failed.length > 0 &&
+        `Consul calls ${subjectOf(failed)} failed, which this node cannot confirm. Run \`hypercore doctor\` there too.`,
+      statements.some(({ place }) => place === "peer") &&
+        "One node cannot tell a fault of a peer from a fault of the path to it. A second run on another node can.",
+    ),
+    basis: good.length === 0 ? "" : basisText(good, examination),
+  };
+}
+
+function goodLinksText(good: number, { members, node }: Examination): string {
+  if (members.length === 1) return `The link from ${node} to ${members[0]?.name} is good.`;
+  if (good === members.length) return `All ${good} links from ${node} are good.`;
+  return `${good} of ${members.length} links from ${node} ${good === 1 ? "is" : "are"} good.`;
+}
+
+function findingStatement({ fault, isOwn, peers }: DoctorFinding, examination: Examination): Statement {
+  const { kind, level } = fault;
+  const { node, members } = examination;
+  const [worst] = peers;
+  const { words, cure, figuresText } = KINDS[kind];
+  const subject = isOwn ? node : subjectOf(peers);
+  const named = !isOwn && peers.length > 2 ? "these nodes" : subject;
+  const context = { where: `of ${named}`, node: named, scope: "host", worst: fault } as const;
+  const advice = cure?.(context) ?? `Look at ${named} first.`;
+  const figures = kind === "consul-port" ? "TCP passes and UDP does not" : figuresText(fault);
+  const base = { kind, level, fault, nodes: isOwn ? [node] : namesOf(peers) };
+  if (isOwn) {
+    const reports = examination.counters === undefined ? [] : [{ node, ...examination.counters }];
+    const counters =
+      kind === "consul-port" || kind === "tcp" ? undefined : (causesText(reports) ?? noCauseText(reports));
+    return {
+      ...base,
+      place: "this-node",
+      text: `This node, ${node}, ${kind === "no-answer" ? "reaches no other node" : words.one}.`,
+      proof: sentences(
+        `${peers.length} of its ${members.length} links show it: ${figures}.`,
+        "The cause is this node or something that all its links share.",
+      ),
+      advice: sentences(
+        advice,
+        counters,
+        kind === "consul-port" &&
+          "A firewall that allows UDP only from the gossip port blocks these pings, but not Consul.",
+      ),
+    };
+  }
+  if (kind === "no-answer") {
+    const what = worst.tcp === "refused" ? "agent-down" : "no-answer";
+    const host = { what, isDown: false, witnesses: 0, observers: 0, workloads: [] } as const;
+    const [, ...others] = peers.map(({ name }) => ({ node: name, ...host }));
+    const consul = `Consul calls ${peers.length === 1 ? "it" : "them"} ${worst.isFailed ? "failed" : "alive"}.`;
+    const hung = peers.filter(({ tcp }) => tcp === "hung");
+    const proof = sentences(
+      consul,
+      hung.length > 0 && `The kernel of ${subjectOf(hung)} answers, but the agent does not.`,
+    );
+    return { ...base, place: "peer", proof, ...lostHostsWords([{ node: worst.name, ...host }, ...others]) };
+  }
+  const counts = kind === "loss" ? ` (${worst.lost} of ${worst.sent} ${unitOf(examination)})` : "";
+  return {
+    ...base,
+    place: "peer",
+    text: `${subject} ${peers.length === 1 ? words.one : words.several}.`,
+    proof: `${peers.length > 1 ? `Worst: ${worst.name}, ${figures}` : capitalize(figures)}${counts}.`,
+    advice,
+  };
+}
+
+function inboundStatement({ node }: Examination): Statement {
+  const { words, cure } = KINDS["consul-port"];
+  return {
+    kind: "consul-port",
+    level: "bad",
+    place: "this-node",
+    nodes: [node],
+    text: `This node, ${node}, ${words.one}.`,
+    proof: "Its peers answer it, but their pings of its gossip port get no reply.",
+    advice: cure?.({ where: `of ${node}`, node, scope: "host", worst: undefined }) ?? "",
+  };
+}
+
+/** A server that does not answer at all has its own statement. */
+function serverStatements({ servers, members, node }: Examination): Statement[] {
+  const silent = namesOf(members.filter(({ faults }) => faults[0]?.kind === "no-answer"));
+  const failing = servers.filter(
+    ({ name, result }) => !["connected", "unknown"].includes(result) && !silent.includes(name),
+  );
+  return groupBy(failing, ({ of, port, result }) => [of, port, result].join()).map((group) => {
+    const [{ of, port, result }] = group;
+    const all = servers.filter((server) => server.of === of).length;
+    const names = group.length > 2 ? `${group.length} servers` : subjectOf(group);
+    const isRunning = result !== "refused" && result !== "hung";
+    return {
+      kind: "tcp",
+      level: "bad",
+      place: "peer",
+      nodes: namesOf(group),
+      text: `${node} cannot reach ${of}'s RPC port ${port} on ${names}.`,
+      proof: sentences(
+        `A connection ${result === "hung" ? "opens, but the server does not respond" : tcpFailureText(result as TcpFailure)}.`,
+        all > 1 && `${all - failing.filter((server) => server.of === of).length} of ${all} servers answer there.`,
+      ),
+      advice: isRunning
+        ? `Open TCP port ${port} in the firewalls between ${node} and ${names}.`
+        : `Look at the ${of} server on ${names}, then for a firewall rule that rejects the port.`,
+    };
+  });
+}
+
+function basisText(good: readonly TestedMember[], examination: Examination): string {
+  const worstOf = (value: (member: TestedMember) => number | undefined): TestedMember =>
+    good.reduce((worst, member) => ((value(member) ?? 0) > (value(worst) ?? 0) ? member : worst));
+  const { visibleLossRatio = 1 } = worstOf((member) => member.visibleLossRatio);
+  const slowest = worstOf(({ rttUs }) => rttUs);
+  const packetBytes = Math.min(...good.map((member) => member.packetBytes ?? 0));
+  const paths = Math.min(...good.map((member) => member.paths));
+  const reached = examination.servers.filter(({ result }) => result === "connected");
+  const tests = {
+    [`loss above ${percentText(visibleLossRatio)}`]: true,
+    [packetBytes > 0 ? `packets of ${bytesText(packetBytes)} to each peer` : "large packets"]: packetBytes > 0,
+    [paths > 0 ? pluralize(paths, "path") : "paths"]: paths > 0,
+    ...(paths === 0 && { UDP: false }),
+    TCP: good.every(({ tcp }) => tcp === "connected"),
+    ...Object.fromEntries(reached.map(({ of }) => [`${of}'s RPC port`, true])),
+    "links between other nodes": false,
+    bandwidth: false,
+  };
+  const listed = (isTested: boolean): string =>
+    Object.keys(tests)
+      .filter((name) => tests[name as "TCP"] === isTested)
+      .join(", ");
+  return sentences(
+    `Tested: ${listed(true)}. Not tested: ${listed(false)}.`,
+    slowest.rttUs !== undefined && `Slowest good link: ${timeText(slowest.rttUs)}, to ${slowest.name}.`,
+    examination.elapsedMs < LONG_TEST_MS && "`--for 5m` sees a smaller loss.",
+  );
+}
+
+const LONG_TEST_MS = 240_000;
+
+function unitOf({ key }: Examination): string {
+  return key === "accepted" || key === "not-needed" ? "pings" : "TCP handshakes";
+}
+
+function namesOf(named: readonly { name: string }[]): string[] {
+  return named.map(({ name }) => name);
+}
+
+function subjectOf(named: readonly { name: string }[]): string {
+  return hostsText(named.map(({ name }) => ({ node: name })));
+}
+
+function capitalize(text: string): string {
+  return text.slice(0, 1).toUpperCase() + text.slice(1);
+}
+
+export function sentences(...parts: readonly (string | false | undefined)[]): string {
+  return parts.filter(Boolean).join(" ");
+}
