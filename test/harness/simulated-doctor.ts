@@ -15,8 +15,8 @@ export interface SimulatedMember {
   tcp?: TcpResult;
   /** This share of the acks carries gossip. */
   gossipShare?: number;
-  /** The member answers no ping from this time on. */
-  frozenAtMs?: number;
+  /** The member's agent is frozen between these times. */
+  frozenMs?: [number, number][];
   hasOtherKey?: true;
   isFailed?: true;
 }
@@ -38,9 +38,9 @@ export async function simulateDoctor(
   const tests = members.map((given, member) => {
     const { lossRatio = 0, mtu = 1_500, deadShare = 0, tcp = "connected", gossipShare = 0 } = given;
     const isDead = Array.from({ length: 64 }, () => random() < deadShare);
+    const isFrozen = () => given.frozenMs?.some(([from, to]) => clock.monoMs() >= from && clock.monoMs() < to);
     const ping = async (_: unknown, flow: number, bytes = 0): Promise<PingResult> => {
-      const isFrozen = clock.monoMs() >= (given.frozenAtMs ?? Infinity);
-      const isLost = isFrozen || random() < lossRatio || bytes > mtu || isDead[flow] === true;
+      const isLost = isFrozen() || random() < lossRatio || bytes > mtu || isDead[flow] === true;
       const hasGossip = !isLost && random() < gossipShare;
       packets.push({ member, atMs: clock.monoMs(), isPing: true, hasGossip });
       if (isLost) await clock.sleep(1_000);
@@ -48,6 +48,7 @@ export async function simulateDoctor(
     };
     const handshake = async () => {
       packets.push({ member, atMs: clock.monoMs(), isPing: false });
+      if (isFrozen()) return clock.sleep(1_500).then(() => ({ result: "hung" as const }));
       if (tcp === "blocked") await clock.sleep(1_500);
       if (tcp !== "connected") return { result: tcp };
       const isRepeated = !hasKey && random() < lossRatio;

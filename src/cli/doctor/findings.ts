@@ -33,14 +33,14 @@ const EVIDENCE_FOR_MORE_LOSS = 10;
 
 /** Returns the findings, the worst first. Peers that a user has named say nothing about this node. */
 export function findingsOf(members: readonly TestedMember[], arePeersNamed: boolean): DoctorFinding[] {
-  const answering = members.filter((member) => !has(member, "no-answer"));
+  const answering = members.filter((member) => !isSilence(member.faults[0]));
   const ownLoss = arePeersNamed ? undefined : ownLossOf(answering.filter((member) => !has(member, "consul-port")));
   const faults = members
     .flatMap((member) => member.faults.map((fault) => ({ member, fault })))
     .filter(({ member, fault }) => !(ownLoss?.peers.includes(member) && ["loss", "some-paths"].includes(fault.kind)))
     .sort((a, b) => compareFaults(a.fault, b.fault));
-  const groups = groupBy(faults, ({ member, fault: { kind, level } }) =>
-    [kind, level, ...(kind === "no-answer" ? [member.tcp === "refused", member.isFailed] : [])].join(),
+  const groups = groupBy(faults, ({ member, fault }) =>
+    [fault.kind, fault.level, ...(isSilence(fault) ? [member.tcp === "refused", member.isFailed] : [])].join(),
   );
   const findings = groups.map(([first, ...others]): DoctorFinding => {
     const peers: DoctorFinding["peers"] = [first.member, ...others.map(({ member }) => member)];
@@ -51,16 +51,21 @@ export function findingsOf(members: readonly TestedMember[], arePeersNamed: bool
   if (isCutOff && !arePeersNamed && worst?.faults[0] !== undefined && others.length > 0)
     return [{ fault: worst.faults[0], isOwn: true, peers: [worst, ...others] }];
   const minPeers = arePeersNamed ? Infinity : Math.max(2, MIN_SHARE_FOR_OWN_FAULT * answering.length);
-  for (const finding of findings)
-    finding.isOwn = finding.fault.kind !== "no-answer" && finding.peers.length >= minPeers;
+  for (const finding of findings) finding.isOwn = !isSilence(finding.fault) && finding.peers.length >= minPeers;
   return [...(ownLoss === undefined ? [] : [ownLoss]), ...findings].sort(
     (a, b) => Number(b.isOwn) - Number(a.isOwn) || compareKinds(a.fault, b.fault),
   );
 }
 
+/** Returns true if the member still does not answer. An interruption is of the same kind, but only `degraded`. */
+export function isSilence(fault: MemberFault | undefined): boolean {
+  return fault?.kind === "no-answer" && fault.level === "bad";
+}
+
 /** Sorts the worst first. A fault whose size is known comes before one that has only a share. */
 export function compareFaults(a: MemberFault, b: MemberFault): number {
-  return compareKinds(a, b) || (a.packetBytes ?? 1e6) - (b.packetBytes ?? 1e6) || b.lossRatio - a.lossRatio;
+  const bySize = (a.packetBytes ?? 1e6) - (b.packetBytes ?? 1e6);
+  return compareKinds(a, b) || bySize || (b.silentMs ?? 0) - (a.silentMs ?? 0) || b.lossRatio - a.lossRatio;
 }
 
 /** Each peer gets too few packets to show a small loss, so the packets to all of them are judged together. */

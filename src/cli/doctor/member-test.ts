@@ -13,6 +13,7 @@ import { LinkScan } from "../../sidecar/probe/scan/link-scan.js";
 import type { ScanFlow, ScanNetwork } from "../../sidecar/probe/scan/scan-network.js";
 import type { TcpResult } from "../../sidecar/self/tcp-test.js";
 import { type PingResult, SOURCE_PORTS } from "./gossip/pinger.js";
+import { FLOWS_FOR_SILENCE, PingCounts } from "./ping-counts.js";
 
 export interface MemberTestDeps {
   /** The function is absent if the command lacks the gossip key. */
@@ -24,7 +25,10 @@ export interface MemberTestDeps {
   mtu: number;
 }
 
-export interface MemberFault extends KindAndLevel, FaultFigures {}
+export interface MemberFault extends KindAndLevel, FaultFigures {
+  /** This is the duration of the longest interruption. */
+  silentMs?: number;
+}
 
 /** The counts are of small pings, or of TCP handshakes. */
 export interface MemberFigures extends LossCounts {
@@ -51,8 +55,7 @@ export const GOSSIP_PAUSE_MS = 2_000;
  * when it continues, and would spend the copies of its refutation on these acks.
  */
 const MAX_UNANSWERED_PINGS = 3;
-/** A member does not answer if it has lost this many flows in a row. It then gets one packet in SILENT_INTERVAL_MS. */
-const LOST_IN_ROW_FOR_SILENCE = 8;
+/** A member that does not answer gets one packet in this time. */
 const SILENT_INTERVAL_MS = 4_000;
 /** The estimator compares new flows with one lasting flow, which gets one of this many steps. */
 const STEPS_PER_REGULAR_PING = 10;
@@ -72,13 +75,12 @@ export class MemberTest {
   /** This error kept a ping from being sent. */
   failure: Error | undefined;
   readonly #scan: LinkScan;
-  readonly #counts = { small: { sent: 0, lost: 0 }, large: { sent: 0, lost: 0 } };
+  readonly #small = new PingCounts();
+  readonly #large = { sent: 0, lost: 0 };
   readonly #rttsUs: number[] = [];
   readonly #answeredFlows = new Set<number>();
   readonly #flowNumbers = new WeakMap<ScanFlow, number>();
   readonly #flows = { opened: 0, regular: 0 };
-  /** Retries repeat a flow on a dead path, so only different flows show that the member is silent. */
-  readonly #flowsLostInRow = new Set<number>();
   readonly #pausedUntilMs = { gossip: 0, unanswered: 0 };
   /** This counts the pings since the last reply, also those that are under way. */
   #unanswered = 0;
@@ -117,11 +119,11 @@ export class MemberTest {
   /** Returns 2 while more packets can name a fault, 1 while they only refine its figures, and 0 if they add nothing. */
   get need(): number {
     const { estimator } = this.#scan;
-    const { lost } = this.#counts.small;
-    if (this.#isSilent || this.#hasOtherKey) return 0;
+    const { lost } = this.#small.counts;
+    if (this.#small.isSilent || this.#hasOtherKey) return 0;
     if (estimator.sizes.fault === undefined && this.#areLargePingsSuspect) return 2;
     if (estimator.has("dead-paths", "lossy-paths")) return 1;
-    if (lost < 2 || !isLossy(lossRatioOf(this.#counts.small))) return Math.min(1, lost + this.#counts.large.lost);
+    if (lost < 2 || !isLossy(lossRatioOf(this.#small.counts))) return Math.min(1, lost + this.#large.lost);
     const isLossNamed = this.#hasLoss && lost >= MIN_LOSSES_TO_RULE_OUT_PATHS && !estimator.arePathsSuspect;
     return isLossNamed ? 1 : 2;
   }
@@ -135,7 +137,7 @@ export class MemberTest {
     const { clock, ping } = this.deps;
     const { estimator } = this.#scan;
     const step = (this.#steps += 1);
-    if (this.#isSilent) this.#pausedUntilMs.unanswered = clock.monoMs() + SILENT_INTERVAL_MS;
+    if (this.#small.isSilent) this.#pausedUntilMs.unanswered = clock.monoMs() + SILENT_INTERVAL_MS;
     if (ping === undefined) return this.#measureByTcp();
     if (this.#unanswered >= MAX_UNANSWERED_PINGS) return this.#awaitReply();
     if (step % STEPS_PER_CHECK === 1) this.#scan.check(step === 1);
@@ -150,40 +152,35 @@ export class MemberTest {
   figures(): MemberFigures {
     const faults = this.#faults();
     const { sizes } = this.#scan.estimator;
-    const { sent, lost } = this.#counts.small;
+    const { sent, lost } = this.#small.counts;
     return {
-      ...this.#counts.small,
+      ...this.#small.counts,
       rttUs: median(this.#rttsUs),
       paths: this.#answeredFlows.size,
       packetBytes: sizes.fault === undefined && this.#areLargePingsSuspect ? undefined : sizes.passingBytes,
       tcp: this.#tcp,
       // A member that loses a packet becomes a suspect, and gets at least twice as many unless gossip pauses them.
       visibleLossRatio:
-        sent < LOST_IN_ROW_FOR_SILENCE ? undefined : smallestVisibleLoss(2 * sent - Math.min(sent, this.#pauses)),
+        sent < FLOWS_FOR_SILENCE ? undefined : smallestVisibleLoss(2 * sent - Math.min(sent, this.#pauses)),
       faults,
       isInDoubt: faults.length === 0 && this.need === 2 && (lost >= MIN_LOSSES_FOR_DOUBT || this.#areLargePingsSuspect),
       hasOtherKey: this.#hasOtherKey,
     };
   }
 
-  get #isSilent(): boolean {
-    return this.#flowsLostInRow.size >= LOST_IN_ROW_FOR_SILENCE;
-  }
-
   /** As in `probe --scan`, loss is judged from all small packets, because the estimator's counts can begin anew. */
   get #hasLoss(): boolean {
-    return judgeLoss(this.#counts.small, NO_USUAL_LOSS) === "loss";
+    return this.#rttsUs.length > 0 && judgeLoss(this.#small.counts, NO_USUAL_LOSS) === "loss";
   }
 
   get #areLargePingsSuspect(): boolean {
-    const { small, large } = this.#counts;
-    return evidenceOfMoreLoss(large, small) >= EVIDENCE_FOR_SIZE / 2;
+    return evidenceOfMoreLoss(this.#large, this.#small.counts) >= EVIDENCE_FOR_SIZE / 2;
   }
 
   #faults(): MemberFault[] {
-    const { small, large } = this.#counts;
+    const [{ counts: small, interruptions }, large] = [this.#small, this.#large];
     const { estimator } = this.#scan;
-    if (this.#isSilent) {
+    if (this.#small.isSilent) {
       const isOnlyUdp = this.deps.ping !== undefined && this.#tcp === "connected";
       return [{ kind: isOnlyUdp ? "consul-port" : "no-answer", level: "bad", lossRatio: 1 }];
     }
@@ -200,13 +197,16 @@ export class MemberTest {
     // Only suspects get enough pings to find the size, so the others have only a share.
     if (!estimator.has("large-packets") && evidenceOfMoreLoss(large, small) >= 2 * EVIDENCE_FOR_SIZE)
       faults.push({ kind: "large-packets", level: "bad", lossRatio, shareRatio: lossRatioOf(large) });
-    return faults;
+    if (interruptions.length === 0) return faults;
+    const silentMs = Math.max(...interruptions.map(({ durationMs }) => durationMs));
+    const classification = FAULT_CLASSIFICATION[interruptions.length === 1 ? "interruption" : "flapping"];
+    return [...faults, { ...classification, lossRatio, interruptions: interruptions.length, silentMs }];
   }
 
   /** Asks the lasting flow first, because the unanswered pings may have been too large, or taken a dead path. */
   async #awaitReply(): Promise<void> {
-    if (!this.#isSilent) this.#pausedUntilMs.unanswered = this.deps.clock.monoMs() + GOSSIP_PAUSE_MS;
-    if (this.#isSilent && this.#steps % 2 === 0) await this.#handshake();
+    if (!this.#small.isSilent) this.#pausedUntilMs.unanswered = this.deps.clock.monoMs() + GOSSIP_PAUSE_MS;
+    if (this.#small.isSilent && this.#steps % 2 === 0) await this.#handshake();
     else await this.#ping(this.#unanswered === MAX_UNANSWERED_PINGS ? undefined : this.#flows.opened++ % SOURCE_PORTS);
   }
 
@@ -232,7 +232,10 @@ export class MemberTest {
     if (result === "unreadable") return void (this.#hasOtherKey = true);
     const rttUs = result === "lost" ? undefined : result.rttUs;
     if (bytes === undefined) this.#countSmall(flow, rttUs);
-    else if (bytes === this.deps.mtu) count(this.#counts.large, rttUs === undefined);
+    else if (bytes === this.deps.mtu) {
+      this.#large.sent += 1;
+      this.#large.lost += Number(rttUs === undefined);
+    }
     if (rttUs === undefined) return false;
     // Large pings use the lasting flow, which therefore must not take a dead path.
     if (this.#answeredFlows.size === 0) this.#flows.regular = flow;
@@ -244,7 +247,7 @@ export class MemberTest {
     const handshake = await this.deps.handshake(this.gossip);
     const { result } = handshake;
     // One failed handshake proves nothing about a member that answers.
-    const isChance = result !== "connected" && this.#tcp === "connected" && !this.#isSilent;
+    const isChance = result !== "connected" && this.#tcp === "connected" && !this.#small.isSilent;
     if (result !== "unknown" && (!isChance || this.#scan.estimator.has("tcp"))) this.#tcp = result;
     return handshake;
   }
@@ -256,14 +259,7 @@ export class MemberTest {
   }
 
   #countSmall(flow: number, rttUs: number | undefined): void {
-    count(this.#counts.small, rttUs === undefined);
-    if (rttUs === undefined) return void this.#flowsLostInRow.add(flow);
-    this.#flowsLostInRow.clear();
-    this.#rttsUs.push(rttUs);
+    this.#small.add(flow, rttUs === undefined, this.deps.clock.monoMs());
+    if (rttUs !== undefined) this.#rttsUs.push(rttUs);
   }
-}
-
-function count(counts: LossCounts, isLost: boolean): void {
-  counts.sent += 1;
-  if (isLost) counts.lost += 1;
 }

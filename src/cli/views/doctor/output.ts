@@ -1,15 +1,14 @@
 /** Formats the result of `hypercore doctor`: the verdict, a table of the members, and what a sidecar would need. */
-import { KINDS } from "../../../beacon/diagnosis/kinds.js";
 import { NAME_RULE } from "../../../beacon/records/record.js";
 import type { Examination, ExamineOptions, KeyState } from "../../doctor/examine.js";
-import { compareFaults, type TestedMember } from "../../doctor/findings.js";
+import { compareFaults, isSilence, type TestedMember } from "../../doctor/findings.js";
 import type { MemberFault } from "../../doctor/member-test.js";
 import { type Columns, layOutTable, renderTableWithNotes, type TableOptions } from "../../terminal/columns.js";
 import { formatMs, formatOrDash, formatPercent, formatTimeSpan, pluralize } from "../../terminal/format-values.js";
 import { printable } from "../../terminal/printable.js";
 import { hostsText } from "../nodes/problems.js";
 import { wrapWords } from "../nodes/status-line.js";
-import { doctorVerdict, sentences } from "./verdict.js";
+import { doctorVerdict, sentences, wordsOf } from "./verdict.js";
 
 const KEY_GAIN = "With the key, the command also tests UDP, large packets and paths.";
 const KEY_WARNINGS: Partial<Record<KeyState, string>> = {
@@ -66,6 +65,8 @@ export function doctorDocument(examination: Examination) {
     lossPercent: percent(fault?.lossRatio),
     largestPacketBytes: fault?.packetBytes ?? null,
     sharePercent: percent(fault?.shareRatio),
+    interruptions: fault?.interruptions ?? null,
+    longestInterruptionMs: fault?.silentMs === undefined ? null : Math.round(fault.silentMs),
   });
   return {
     schemaVersion: 1,
@@ -175,9 +176,9 @@ function columnsOf(examination: Examination): Columns<TestedMember> {
     },
     fault: {
       cell: (member) => {
-        const ports = member.faults[0]?.kind === "no-answer" ? [] : failingPorts(examination, member);
+        const ports = isSilence(member.faults[0]) ? [] : failingPorts(examination, member);
         const texts = [
-          ...member.faults.map(({ kind }) => KINDS[kind].words.short),
+          ...member.faults.map((fault) => wordsOf(fault).short),
           ...ports.map(({ port, result }) => `${port} ${result}`),
         ];
         return texts.length > 0 ? texts.join(", ") : member.isInDoubt ? "not confirmed" : undefined;

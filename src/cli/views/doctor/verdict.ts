@@ -6,9 +6,9 @@ import { bytesText, percentText, timeText } from "../../../beacon/figure-text.js
 import { groupBy } from "../../../beacon/group-by.js";
 import type { TcpFailure } from "../../../beacon/records/link-codec.js";
 import type { Examination } from "../../doctor/examine.js";
-import { type DoctorFinding, findingsOf, type TestedMember } from "../../doctor/findings.js";
+import { type DoctorFinding, findingsOf, isSilence, type TestedMember } from "../../doctor/findings.js";
 import type { MemberFault } from "../../doctor/member-test.js";
-import { pluralize } from "../../terminal/format-values.js";
+import { formatTimeSpan, pluralize } from "../../terminal/format-values.js";
 import { hostsText, lostHostsWords } from "../nodes/problems.js";
 
 export interface Statement {
@@ -80,12 +80,12 @@ function findingStatement({ fault, isOwn, peers }: DoctorFinding, examination: E
   const { kind, level } = fault;
   const { node, members } = examination;
   const [worst] = peers;
-  const { words, cure, figuresText } = KINDS[kind];
+  const [{ cure }, words] = [KINDS[kind], wordsOf(fault)];
   const subject = isOwn ? node : subjectOf(peers);
   const named = !isOwn && peers.length > 2 ? "these nodes" : subject;
   const context = { where: `of ${named}`, node: named, scope: "host", worst: fault } as const;
   const advice = cure?.(context) ?? `Look at ${named} first.`;
-  const figures = kind === "consul-port" ? "TCP passes and UDP does not" : figuresText(fault);
+  const figures = figuresOf(fault);
   const base = { kind, level, fault, nodes: isOwn ? [node] : namesOf(peers) };
   if (isOwn) {
     const reports = examination.counters === undefined ? [] : [{ node, ...examination.counters }];
@@ -94,7 +94,7 @@ function findingStatement({ fault, isOwn, peers }: DoctorFinding, examination: E
     return {
       ...base,
       place: "this-node",
-      text: `This node, ${node}, ${kind === "no-answer" ? "reaches no other node" : words.one}.`,
+      text: `This node, ${node}, ${isSilence(fault) ? "reaches no other node" : words.one}.`,
       proof: sentences(
         `${peers.length} of its ${members.length} links show it: ${figures}.`,
         "The cause is this node or something that all its links share.",
@@ -107,7 +107,7 @@ function findingStatement({ fault, isOwn, peers }: DoctorFinding, examination: E
       ),
     };
   }
-  if (kind === "no-answer") {
+  if (isSilence(fault)) {
     const what = worst.tcp === "refused" ? "agent-down" : "no-answer";
     const host = { what, isDown: false, witnesses: 0, observers: 0, workloads: [] } as const;
     const [, ...others] = peers.map(({ name }) => ({ node: name, ...host }));
@@ -129,6 +129,19 @@ function findingStatement({ fault, isOwn, peers }: DoctorFinding, examination: E
   };
 }
 
+export function wordsOf(fault: MemberFault): (typeof KINDS)[FindingKind]["words"] {
+  const { words } = KINDS[fault.kind];
+  if (fault.kind !== "no-answer" || isSilence(fault)) return words;
+  return { ...words, one: "was interrupted", several: "were interrupted", short: "interrupted" };
+}
+
+function figuresOf(fault: MemberFault): string {
+  if (fault.kind === "consul-port") return "TCP passes and UDP does not";
+  const figures = KINDS[fault.kind].figuresText(fault);
+  if (fault.silentMs === undefined) return figures;
+  return `${figures} ${fault.kind === "flapping" ? "of up to" : "for about"} ${formatTimeSpan(fault.silentMs)}`;
+}
+
 function inboundStatement({ node }: Examination): Statement {
   const { words, cure } = KINDS["consul-port"];
   return {
@@ -144,7 +157,7 @@ function inboundStatement({ node }: Examination): Statement {
 
 /** A server that does not answer at all has its own statement. */
 function serverStatements({ servers, members, node }: Examination): Statement[] {
-  const silent = namesOf(members.filter(({ faults }) => faults[0]?.kind === "no-answer"));
+  const silent = namesOf(members.filter(({ faults }) => isSilence(faults[0])));
   const failing = servers.filter(
     ({ name, result }) => !["connected", "unknown"].includes(result) && !silent.includes(name),
   );

@@ -44,7 +44,10 @@ describe("runPaced", () => {
   });
 
   test("sends a member that has frozen three pings, and then at most one in 2 s", async () => {
-    const { packets } = await simulateDoctor([{ frozenAtMs: 20_000 }], { durationMs: 30_000, overtimeMs: 0 });
+    const { packets } = await simulateDoctor([{ frozenMs: [[20_000, Infinity]] }], {
+      durationMs: 30_000,
+      overtimeMs: 0,
+    });
     const times = packets.filter(({ atMs, isPing }) => isPing && atMs >= 20_000).map(({ atMs }) => atMs);
     expect(times.length).toBeGreaterThan(5);
     expect(Math.min(...times.slice(4).map((atMs, i) => atMs - (times[i + 3] ?? 0)))).toBeGreaterThanOrEqual(2_000);

@@ -34,6 +34,28 @@ describe("doctorDocument", () => {
     ["a dead node", six([{ ...DEAD, isFailed: true }]), /^node-2 does not answer\. Consul calls it failed\./],
     ["a stopped agent", six([{ lossRatio: 1, tcp: "refused" }]), /^The Consul agent on node-2 is down\./],
     ["a frozen agent", six([{ lossRatio: 1, tcp: "hung" }]), /The kernel of node-2 answers, but the agent does not\./],
+    [
+      "an interruption",
+      six([{ frozenMs: [[20_000, 45_000]] }]),
+      /^node-2 was interrupted\. No answer for about 2\d s\./,
+    ],
+    [
+      "two interruptions",
+      six([
+        {
+          frozenMs: [
+            [10_000, 22_000],
+            [40_000, 52_000],
+          ],
+        },
+      ]),
+      /^node-2 fails again and again\. 2 interruptions of up to 1\d s\./,
+    ],
+    [
+      "an interruption of all links",
+      six([], { frozenMs: [[20_000, 32_000]] }),
+      /^This node, node-1, was interrupted\./,
+    ],
     ["loss on all links", six([], { lossRatio: 0.1 }), /^This node, node-1, loses packets\. 6 of its 6 links show it/],
     ["a small MTU on all links", six([], { mtu: 1_400 }), /^This node, node-1, drops large packets\..* 1,400 bytes/],
     ["a dead path on all links", six([], { deadShare: 0.25 }), /^This node, node-1, has a bad path\./],
