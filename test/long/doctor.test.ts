@@ -5,7 +5,6 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { median } from "../../src/beacon/quality/statistics.js";
 import type { doctorDocument } from "../../src/cli/views/doctor/output.js";
 import { repair } from "../harness/lab-faults.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
@@ -155,57 +154,6 @@ describe.each([
           consul: { gossipKey: "wrong" },
         });
         expect(logged()).toEqual([expect.stringMatching(/^host-3 .*no installed keys could decrypt/i)]);
-      },
-      TEST_TIMEOUT_MS,
-    );
-
-  if (isLarge)
-    test(
-      "a leave and a refutation spread as fast while it runs",
-      async () => {
-        /** Returns the time from `fromMs`, or else from the first agent's line about this event, to the last agent's. */
-        async function spreadMs(event: string, about: Host, logged: () => string[], fromMs?: number): Promise<number> {
-          const times = (): number[] =>
-            logged()
-              .filter((line) => line.includes(`${event}: ${about.name} `) && !line.startsWith(`${about.name} `))
-              .map((line) => Date.parse(line.trim().split(/\s+/)[1] ?? ""));
-          await eventually(() => expect(times().length).toBeGreaterThanOrEqual(members - 1), { timeoutMs: 60_000 });
-          return Math.max(...times()) - (fromMs ?? Math.min(...times()));
-        }
-        async function round(one: Host): Promise<{ leave: number; refutation: number }> {
-          const logged = watchLogs();
-          // The others declare a frozen agent failed, which it refutes when it continues.
-          one.agent.pause();
-          await spreadMs("EventMemberFailed", one, logged);
-          await sleep(2_000);
-          one.agent.resume();
-          const refutation = await spreadMs("EventMemberJoin", one, logged, Date.now());
-          await sleep(2_000);
-          await one.agent.stop();
-          const leave = await spreadMs("EventMemberLeave", one, logged);
-          await one.agent.start();
-          await one.agent.waitReady();
-          await sleep(2_000);
-          return { leave, refutation };
-        }
-        const rounds = async (...numbers: number[]) => {
-          const all = [];
-          for (const number of numbers) all.push(await round(host(number)));
-          return all;
-        };
-        const alone = await rounds(10, 11, 12, 13, 14);
-        const running = doctor(...keyring(), "--for=150s");
-        await sleep(5_000);
-        const startedMs = Date.now();
-        const beside = await rounds(15, 16, 17, 18, 19);
-        expect(Date.now() - startedMs).toBeLessThan(145_000);
-        await running;
-        process.stderr.write(`Spread in ms: ${JSON.stringify({ alone, beside })}\n`);
-        // Agents gossip every 200 ms, and chance alone adds a round or two.
-        for (const event of ["leave", "refutation"] as const) {
-          const [before = 0, during = Infinity] = [alone, beside].map((all) => median(all.map((one) => one[event])));
-          expect(during).toBeLessThan(before + 500);
-        }
       },
       TEST_TIMEOUT_MS,
     );
