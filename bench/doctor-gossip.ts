@@ -11,7 +11,7 @@ import { finished } from "../test/harness/built-cli.js";
 import { type Host, Lab, whyNoLab } from "../test/harness/lab.js";
 import { type Report, runBench } from "./report.js";
 
-const DEFAULTS = { hosts: 20, rounds: 16 };
+const DEFAULTS = { hosts: 20, rounds: 8 };
 /** Each round freezes this many agents, and then stops them. */
 const AGENTS_PER_ROUND = 3;
 /** An event has ended before the next begins, because they would share the gossip's packets. */
@@ -23,6 +23,8 @@ interface Sample {
   event: "refutation" | "leave";
   withDoctor: boolean;
   ms: number;
+  /** This is true if an agent has missed the leave, and has listed the node as failed until it learned of it. */
+  isMissed?: boolean;
 }
 
 async function measure({ hosts, rounds }: typeof DEFAULTS, signal: AbortSignal): Promise<Report> {
@@ -36,9 +38,9 @@ async function measure({ hosts, rounds }: typeof DEFAULTS, signal: AbortSignal):
   async function loggedAtMs(event: string, about: Host, witnesses: Host[], sinceMs: number): Promise<number[]> {
     while (Date.now() - sinceMs < SPREAD_TIMEOUT_MS) {
       await sleep(500, undefined, { signal });
-      const pattern = new RegExp(`(\\S+) \\[INFO\\].* EventMember${event}: ${about.name} `, "g");
+      const pattern = new RegExp(`(\\S+) \\[INFO\\].* EventMember${event}(?: \\(forced\\))?: ${about.name} `, "g");
       const times = witnesses.flatMap(({ agent }) => {
-        const lines = [...readFileSync(agent.logFile, "utf8").matchAll(pattern)];
+        const lines = [...logOf(agent).matchAll(pattern)];
         return lines.map(([, time = ""]) => Date.parse(time)).find((ms) => ms >= sinceMs) ?? [];
       });
       if (times.length === witnesses.length) return times;
@@ -61,10 +63,12 @@ async function measure({ hosts, rounds }: typeof DEFAULTS, signal: AbortSignal):
     const stops: Promise<unknown>[] = [];
     for (const host of chosen) {
       await settle();
-      const sinceMs = Date.now();
+      const [logLengths, sinceMs] = [witnesses.map(({ agent }) => logOf(agent).length), Date.now()];
       stops.push(host.agent.stop());
       const ms = Math.max(...(await loggedAtMs("Leave", host, witnesses, sinceMs))) - sinceMs;
-      samples.push({ event: "leave", withDoctor, ms });
+      const forced = `EventMemberLeave (forced): ${host.name} `;
+      const isMissed = witnesses.some(({ agent }, i) => logOf(agent).includes(forced, logLengths[i]));
+      samples.push({ event: "leave", withDoctor, ms, isMissed });
     }
     await Promise.all(stops);
   }
@@ -100,15 +104,22 @@ async function measure({ hosts, rounds }: typeof DEFAULTS, signal: AbortSignal):
       { key: "samples", heading: "Samples" },
       { key: "medianMs", heading: "Median ms" },
       { key: "maxMs", heading: "Maximum ms" },
+      { key: "missed", heading: "Leaves missed by an agent" },
     ],
     rows: ["refutation", "leave"].flatMap((event) =>
       [false, true].map((withDoctor) => {
-        const times = samples.filter((one) => one.event === event && one.withDoctor === withDoctor).map(({ ms }) => ms);
+        const own = samples.filter((one) => one.event === event && one.withDoctor === withDoctor);
+        const times = own.map(({ ms }) => ms);
+        const missed = event === "leave" ? own.filter(({ isMissed }) => isMissed).length : null;
         const figures = { samples: times.length, medianMs: median(times) ?? null, maxMs: Math.max(...times) };
-        return { event, doctor: withDoctor ? "yes" : "no", ...figures };
+        return { event, doctor: withDoctor ? "yes" : "no", ...figures, missed };
       }),
     ),
   };
+}
+
+function logOf({ logFile }: Host["agent"]): string {
+  return readFileSync(logFile, "utf8");
 }
 
 /** Returns the function that stops the command. That rejects unless the command has sent gossip pings. */

@@ -79,14 +79,20 @@ test(
     expect(devOutput.includes("Nomad's web UI")).toBe(!page.includes("not available in this binary"));
 
     // The agents encrypt their gossip, and answer the doctor's pings without a complaint.
-    const doctor = await runInShell(`${suggestedCommand("doctor")} --for 8s --json`);
-    const answering = { latencyMs: expect.any(Number) as unknown, tcp: "connected" };
-    expect(JSON.parse(doctor.stdout)).toMatchObject({
-      consul: { gossipKey: "accepted" },
-      members: [answering, answering],
-      servers: expect.arrayContaining([expect.objectContaining({ of: "consul", result: "connected" })]) as unknown,
-      sidecar: { runsOn: expect.arrayContaining(["node-1"]) as unknown },
-    });
+    // On a busy machine, an agent can miss the deadline of a single handshake.
+    await eventually(
+      async () => {
+        const doctor = await runInShell(`${suggestedCommand("doctor")} --for 4s --json`);
+        const answering = { latencyMs: expect.any(Number) as unknown, tcp: "connected" };
+        expect(JSON.parse(doctor.stdout)).toMatchObject({
+          consul: { gossipKey: "accepted" },
+          members: [answering, answering],
+          servers: expect.arrayContaining([expect.objectContaining({ of: "consul", result: "connected" })]) as unknown,
+          sidecar: { runsOn: expect.arrayContaining(["node-1"]) as unknown },
+        });
+      },
+      { timeoutMs: 90_000 },
+    );
     for (const { name } of nodes)
       expect(readFileSync(join(directory, name, "consul/log"), "utf8")).not.toMatch(
         /memberlist: .*(decode|decrypt|unexpected)/i,

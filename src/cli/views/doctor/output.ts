@@ -56,6 +56,7 @@ export function doctorText(examination: Examination, options: TableOptions): str
     .join("\n\n");
 }
 
+/** schemas/doctor.schema.json describes this document. */
 export function doctorDocument(examination: Examination) {
   const { node, agent, key, choice, servers, nomad, sidecars, ports, counters } = examination;
   const { level, statements, summary, basis } = doctorVerdict(examination);

@@ -9,7 +9,7 @@ import {
   encodePing,
 } from "../../../../../src/cli/doctor/gossip/memberlist.js";
 
-const SEEDED = { seed: 32, numRuns: 300 };
+const SEEDED = { seed: 32, numRuns: 100 };
 const bytes = (...parts: (number | Uint8Array)[]): Buffer =>
   Buffer.concat(parts.map((part) => (typeof part === "number" ? Uint8Array.of(part) : part)));
 

@@ -1,5 +1,9 @@
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { Ajv2020 } from "ajv/dist/2020.js";
 import type { Examination } from "../../../../../src/cli/doctor/examine.js";
 import { doctorDocument, doctorText } from "../../../../../src/cli/views/doctor/output.js";
+import { projectRoot } from "../../../../../src/dev/project-root.js";
 import { type SimulatedMember, simulateDoctor } from "../../../../harness/simulated-doctor.js";
 
 const PIPE = { columns: Infinity, color: false };
@@ -8,8 +12,16 @@ const DEAD = { lossRatio: 1, tcp: "blocked" } as const;
 const six = (faults: SimulatedMember[], rest: SimulatedMember = {}) =>
   Array.from({ length: 6 }, (_, i) => faults[i] ?? rest);
 const examined = async (...given: Parameters<typeof simulateDoctor>) => (await simulateDoctor(...given)).examination;
-const findingsOf = (examination: Examination): string[] =>
-  doctorDocument(examination).verdict.findings.map(({ text, proof, advice }) => `${text} ${proof} ${advice}`);
+const validate = new Ajv2020({ strict: true, allowUnionTypes: true }).compile(
+  JSON.parse(readFileSync(join(projectRoot(), "schemas/doctor.schema.json"), "utf8")) as object,
+);
+
+/** Also checks the document against its schema. */
+function findingsOf(examination: Examination): string[] {
+  const document = doctorDocument(examination);
+  expect(validate(JSON.parse(JSON.stringify(document))) ? [] : validate.errors).toEqual([]);
+  return document.verdict.findings.map(({ text, proof, advice }) => `${text} ${proof} ${advice}`);
+}
 
 describe("doctorDocument", () => {
   test.each<[string, SimulatedMember[], RegExp]>([
