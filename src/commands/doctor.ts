@@ -81,7 +81,7 @@ export default class Doctor extends PlainCommand {
           durationMs,
           onStart: (key) => {
             // A user at a terminal need not wait a minute to learn that the key is missing.
-            const warning = process.stderr.isTTY ? view.keyWarning(key) : undefined;
+            const warning = process.stderr.isTTY ? view.keyWarning(key, process.stderr.columns || Infinity) : undefined;
             line.end();
             if (warning !== undefined) this.logToStderr(`${warning}\n`);
             line = progressLine(process.stderr, "Testing");

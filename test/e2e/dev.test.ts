@@ -98,6 +98,11 @@ test(
         /memberlist: .*(decode|decrypt|unexpected)/i,
       );
 
+    expect(await runInShell(`${suggestedCommand("doctor")} node-1`)).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining("node-1 is this node") as unknown,
+    });
+
     // Consul's leader and the workload move to the node of Nomad's leader, so that one kill hits all three.
     const nomadLeader = await requestJson<string>(nomad, "/v1/status/leader");
     const leader = nodes.find(({ nomadRpc }) => nomadRpc === nomadLeader);

@@ -8,6 +8,7 @@ import type { ProbeEndpoint } from "../../sidecar/probe/probe-settings.js";
 import { hostMtu } from "../../sidecar/probe/scan/host-mtu.js";
 import { testTcpPort } from "../../sidecar/self/tcp-test.js";
 import { CommandError } from "../command/command-error.js";
+import { UsageError } from "../command/failure.js";
 import { type Choice, chooseMembers } from "./choose-members.js";
 import type { TestedMember } from "./findings.js";
 import { testKeyring } from "./gossip/keyring.js";
@@ -64,11 +65,13 @@ const INBOUND_PINGS = 6;
 /** Rejects if Consul cannot be read. If the signal aborts during the tests, it resolves with what is known. */
 export async function examine(options: ExamineOptions, signal: AbortSignal): Promise<Examination> {
   const { consul, nomad, names, isAll } = options;
-  const [agent, all] = [await readSelf(consul, signal), await consul.members({ signal })];
+  const { agent, all } = await readAgent(consul, signal);
   const own = endpointOf(all.find(({ name }) => name === agent.nodeName) ?? agent);
   const source = (await canBindUdp(agent.address, 0)) ? agent.address : undefined;
   // Behind NAT, the agent's address is on no interface of this node.
   const isLocal = source !== undefined || /^unix:|\/\/(127\.|localhost\b|\[::1\])/.test(consul.address);
+  if (isLocal && names.includes(agent.nodeName))
+    throw new UsageError(`${agent.nodeName} is this node. Name other members, or none to test all links of this node.`);
   const live = new Set(all.filter(({ status }) => status === "alive").map(endpointText));
   const replaced = all.filter((member) => member.status === "failed" && live.has(endpointText(member)));
   const others = all.filter((member) => !replaced.includes(member) && !(isLocal && member.name === agent.nodeName));
@@ -127,6 +130,21 @@ export async function examine(options: ExamineOptions, signal: AbortSignal): Pro
     };
   } finally {
     await pinger.close();
+  }
+}
+
+async function readAgent(
+  consul: ExamineOptions["consul"],
+  signal: AbortSignal,
+): Promise<{ agent: AgentSelf; all: Member[] }> {
+  try {
+    return { agent: await readSelf(consul, signal), all: await consul.members({ signal }) };
+  } catch (error) {
+    if (!signal.aborted) throw error;
+    throw new CommandError(
+      "aborted",
+      `Nothing was tested: the Consul agent at ${consul.address} has not answered yet.`,
+    );
   }
 }
 

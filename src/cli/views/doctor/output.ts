@@ -22,8 +22,9 @@ const KEY_WARNINGS: Partial<Record<KeyState, string>> = {
 };
 const COLORS: Partial<Record<string, number>> = { bad: 31, degraded: 33, good: 32 };
 
-export function keyWarning(key: KeyState): string | undefined {
-  return KEY_WARNINGS[key];
+export function keyWarning(key: KeyState, columns: number): string | undefined {
+  const warning = KEY_WARNINGS[key];
+  return warning && wrapWords(warning, columns).join("\n");
 }
 
 export function progressText(progress: Parameters<ExamineOptions["onProgress"]>[0]): string {
@@ -120,7 +121,7 @@ function notesOf({ key, choice, members, hiddenMembers, replaced, node, agent, .
   const otherKey = members.filter(({ hasOtherKey }) => hasOtherKey).map(({ name }) => name);
   return [
     run.isInterrupted && `The test was interrupted after ${formatTimeSpan(run.elapsedMs)}.`,
-    keyWarning(key),
+    KEY_WARNINGS[key],
     otherKey.length > 0 &&
       `The replies of ${named(otherKey)} have another gossip key, as during a rotation. serf/local.keyring has all keys.`,
     choice.by === "sample" &&
