@@ -20,8 +20,9 @@ function start() {
     return;
   }
   repairEnvironment(process.env);
-  // A sidecar starts once, and would keep the cache's 2 MB in memory for as long as it runs.
-  if (process.argv[2] !== "sidecar") useCompileCache(process.env);
+  // A sidecar starts once, and would keep the cache's 2 MB in memory for as long as it runs. The doctor promises
+  // to write nothing to disk.
+  if (!["sidecar", "doctor"].includes(process.argv[2] || "")) useCompileCache(process.env);
   void import("../dist/program/js/program.js").then(({ runProgram }) => runProgram(process.argv.slice(2), root));
 }
 

@@ -54,6 +54,20 @@ test("hypercore: works with a normal home directory, and keeps only the compile 
   expect(readdirSync(home("usual"))).toEqual(hasCompileCache ? [".cache"] : []);
 });
 
+test(
+  "hypercore doctor: writes nothing to the home directory",
+  async () => {
+    mkdirSync(home("doctor"));
+    const { XDG_CACHE_HOME: _, ...plain } = plainEnvironment();
+    const env = { ...plain, HOME: home("doctor"), CONSUL_HTTP_ADDR: "127.0.0.1:1" };
+    const args = [join(builtProject(), "bin/run.js"), "doctor"];
+    const { code, stderr } = await finished(spawn(process.execPath, args, { env, stdio: ["ignore", "pipe", "pipe"] }));
+    expect([code, stderr]).toEqual([1, expect.stringContaining("cannot reach Consul")]);
+    expect(readdirSync(home("doctor"))).toEqual([]);
+  },
+  TIMEOUT_MS,
+);
+
 withCompileCache("hypercore: keeps a separate compile cache for each Node.js version", () => {
   expect(readdirSync(compileCache)).toEqual([expect.stringContaining(`${process.version}-`)]);
 });
