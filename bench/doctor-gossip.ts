@@ -86,7 +86,11 @@ async function measure({ hosts, rounds }: typeof DEFAULTS, signal: AbortSignal):
       const chosen = Array.from({ length: AGENTS_PER_ROUND }, (_, i) => others[(first + i) % others.length] as Host);
       const stopDoctor = number % 2 === 1 ? startDoctor(own) : undefined;
       await sleep(2 * SETTLE_MS, undefined, { signal });
-      await round(chosen, stopDoctor !== undefined).finally(stopDoctor);
+      try {
+        await round(chosen, stopDoctor !== undefined);
+      } finally {
+        await stopDoctor?.();
+      }
       process.stderr.write(`${JSON.stringify(samples.slice(-2 * AGENTS_PER_ROUND))}\n`);
       await start(chosen);
     }

@@ -162,11 +162,13 @@ describe.each([
     "loss on this node and its blocked gossip port are this node's",
     async () => {
       await dropAt(own(), "numgen random mod 100 < 10");
-      const lossy = await doctor(...keyring()).finally(() => repair([own()]));
+      const lossy = await doctor(...keyring());
+      await repair([own()]);
       expect(placesOf(lossy)).toEqual(["loss this-node host-3"]);
       expect(lossy.verdict.advice).toMatch(/No counter of host-3 rose/);
       await dropAt(own(), "udp dport 8301");
-      const blocked = await doctor(...keyring(), "--for=15s").finally(() => repair([own()]));
+      const blocked = await doctor(...keyring(), "--for=15s");
+      await repair([own()]);
       expect(placesOf(blocked)).toEqual(["consul-port this-node host-3"]);
     },
     TEST_TIMEOUT_MS,

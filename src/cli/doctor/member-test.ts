@@ -187,7 +187,7 @@ export class MemberTest {
     const lossRatio = lossRatioOf(small);
     const faults = this.#scan.faults
       .filter(({ what }) => what !== "loss" && what !== "slight-loss")
-      .map(({ what, sinceMs: _, ...figures }): MemberFault => ({
+      .map(({ what, ...figures }): MemberFault => ({
         ...FAULT_CLASSIFICATION[what],
         lossRatio,
         ...figures,
