@@ -57,13 +57,14 @@ test("hypercore: works with a normal home directory, and keeps only the compile 
 test(
   "hypercore doctor: writes nothing to the home directory",
   async () => {
-    mkdirSync(home("doctor"));
+    const HOME = mkdtempSync(join(home("usual"), "doctor-"));
     const { XDG_CACHE_HOME: _, ...plain } = plainEnvironment();
-    const env = { ...plain, HOME: home("doctor"), CONSUL_HTTP_ADDR: "127.0.0.1:1" };
+    const env = { ...plain, HOME, CONSUL_HTTP_ADDR: "127.0.0.1:1" };
     const args = [join(builtProject(), "bin/run.js"), "doctor"];
     const { code, stderr } = await finished(spawn(process.execPath, args, { env, stdio: ["ignore", "pipe", "pipe"] }));
     expect([code, stderr]).toEqual([1, expect.stringContaining("cannot reach Consul")]);
-    expect(readdirSync(home("doctor"))).toEqual([]);
+    expect(readdirSync(HOME)).toEqual([]);
+    rmSync(HOME, { recursive: true });
   },
   TIMEOUT_MS,
 );
