@@ -11,7 +11,7 @@ import { finished } from "../test/harness/built-cli.js";
 import { type Host, Lab, whyNoLab } from "../test/harness/lab.js";
 import { type Report, runBench } from "./report.js";
 
-const DEFAULTS = { hosts: 20, rounds: 8 };
+const DEFAULTS = { hosts: 20, rounds: 6 };
 /** Each round freezes this many agents, and then stops them. */
 const AGENTS_PER_ROUND = 3;
 /** An event has ended before the next begins, because they would share the gossip's packets. */
@@ -34,7 +34,7 @@ async function measure({ hosts, rounds }: typeof DEFAULTS, signal: AbortSignal):
   const [, own, ...others] = lab.hosts as [Host, Host, ...Host[]];
   const samples: Sample[] = [];
   const settle = (): Promise<void> => sleep(SETTLE_MS, undefined, { signal });
-  /** Returns the time at which each witness has first logged the event since `sinceMs`. */
+  /** Returns the time at which each witness has first logged the event since `sinceMs`. A late leave is "forced". */
   async function loggedAtMs(event: string, about: Host, witnesses: Host[], sinceMs: number): Promise<number[]> {
     while (Date.now() - sinceMs < SPREAD_TIMEOUT_MS) {
       await sleep(500, undefined, { signal });
