@@ -31,7 +31,14 @@ await runBench({ nodes: 4, "warm-up": 120, seconds: 180 }, async ({ nodes, "warm
     for (let ms = 0; ms < forSeconds * 1_000; ms += TICK_MS) {
       await sleep(TICK_MS, undefined, { signal });
       const before = process.cpuUsage();
-      await causes.fields({ node: "bench", address, gossipPort: undefined, links: [], isReported: false });
+      await causes.fields({
+        node: "bench",
+        address,
+        gossipPort: undefined,
+        links: [],
+        recentProbes: () => [],
+        isReported: false,
+      });
       const { user, system } = process.cpuUsage(before);
       usedUs += user + system;
     }

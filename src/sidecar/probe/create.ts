@@ -24,7 +24,7 @@ import { hostMtu } from "./scan/host-mtu.js";
 import { Tracer } from "./scan/tracer.js";
 import { traceroute } from "./scan/traceroute.js";
 
-export interface Probe extends Pick<SignedLinks, "summary" | "reach" | "linkReports"> {
+export interface Probe extends Pick<SignedLinks, "summary" | "reach" | "recentProbes" | "linkReports"> {
   /** Runs the probes that `hypercore probe` requests. */
   onDemand: Pick<OnDemandProbes, "run">;
   /** Bandwidth tests use these parts, because they share the probes' peers, addresses and keys. */
@@ -154,6 +154,7 @@ export function createProbe(
     pairs: { port, peers, prober },
     summary: () => links.summary(),
     reach: () => links.reach(),
+    recentProbes: () => links.recentProbes(),
     linkReports: () => links.linkReports(),
     stateFields: async () => {
       if (isOn) await port.bind();

@@ -97,6 +97,7 @@ export function createPublishing(
       address: self.memberAddress,
       gossipPort: agent?.gossipPort,
       links: probed.links ?? [],
+      recentProbes: probe.recentProbes,
       isReported: watch.peerRecords.faultReporters().length > 0,
     });
     return { ...probed, ...own };

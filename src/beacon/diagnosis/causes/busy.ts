@@ -12,7 +12,7 @@ export interface SignedLink {
   peerState: NodeState | undefined;
 }
 
-const MAX_EXCUSE_MS = 600_000;
+export const MAX_EXCUSE_MS = 600_000;
 const EXCUSE_INTERVAL_MS = 3_600_000;
 /** A delay begins with a jump if it starts at most this long before it, as clocks differ, or this long after it. */
 const CLOCK_TOLERANCE_MS = 15_000;

@@ -2,6 +2,7 @@
 import type { Logger } from "pino";
 import { busyText, causeText, noCauseText, slowPortText } from "../../../beacon/diagnosis/causes/words.js";
 import { isDelay } from "../../../beacon/diagnosis/detect/delay.js";
+import type { CountedProbe } from "../../../beacon/diagnosis/detect/probes.js";
 import type { BusyPeriod, LinkFault, NodeState, SignedLinkReport, SlowPort } from "../../../beacon/records/record.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { parseNetDev } from "../interfaces.js";
@@ -15,7 +16,7 @@ import {
   readPortModes,
 } from "./counter-reader.js";
 import type { PortSpeeds } from "./port-speeds.js";
-import { type Delay, TrafficJumps } from "./traffic-jumps.js";
+import { type Delay, delayOf, TrafficJumps } from "./traffic-jumps.js";
 
 export interface OwnCausesDeps {
   kernel: HostKernel;
@@ -30,6 +31,7 @@ export interface OwnSituation {
   address: string | undefined;
   gossipPort: number | undefined;
   links: readonly SignedLinkReport[];
+  recentProbes: () => readonly (readonly CountedProbe[])[];
   /** The field is true if a peer signs a fault on its link to this node. */
   isReported: boolean;
 }
@@ -43,8 +45,6 @@ const FAULT_INTERVAL_MS = 9_000;
 const WARM_UP_MS = 60_000;
 /** A fault without a start of this node's own, such as one that it is still confirming, has lasted about this long. */
 const ASSUMED_FAULT_AGE_MS = 15_000;
-/** Replies that are this late show a queue, some seconds before a peer signs the delay. */
-const QUEUE_US = 10_000;
 /** A line is logged again only if its subject has been absent for this long. */
 const LOG_HOLD_DOWN_MS = 1_800_000;
 const DEFAULT_GOSSIP_PORT = 8_301;
@@ -67,21 +67,22 @@ export class OwnCauses {
   /** Call it at each tick. It never rejects because of a file that it cannot read. */
   async fields(situation: OwnSituation): Promise<CauseFields> {
     const { clock } = this.deps;
-    const { node, links, isReported } = situation;
+    const { node, links, recentProbes, isReported } = situation;
     const faults = links.flatMap((link) => link.faults ?? []).filter(({ untilMs }) => untilMs === undefined);
-    const isSuspected = isReported || links.some(({ isUndecided }) => isUndecided);
-    const hasFault = isSuspected || faults.length > 0;
-    const hasBegun = hasFault && this.#suspectedSinceMs === undefined;
-    this.#suspectedSinceMs = hasFault ? (this.#suspectedSinceMs ?? clock.nowMs() - ASSUMED_FAULT_AGE_MS) : undefined;
+    const hasFault = isReported || faults.length > 0;
+    // A mere suspicion only makes the readings more frequent. It causes no write and no log line.
+    const isSuspected = hasFault || links.some(({ isUndecided }) => isUndecided);
+    const hasBegun = isSuspected && this.#suspectedSinceMs === undefined;
+    this.#suspectedSinceMs = isSuspected ? (this.#suspectedSinceMs ?? clock.nowMs() - ASSUMED_FAULT_AGE_MS) : undefined;
     const startsMs = [...new Set([...faults.map(({ sinceMs }) => sinceMs), this.#suspectedSinceMs ?? []].flat())];
 
     const monoMs = clock.monoMs();
     const isWarm = monoMs - (this.#firstReadMonoMs ??= monoMs) >= WARM_UP_MS;
-    if (hasBegun || monoMs - this.#readMonoMs >= (isWarm && !hasFault ? REST_INTERVAL_MS : FAULT_INTERVAL_MS)) {
+    if (hasBegun || monoMs - this.#readMonoMs >= (isWarm && !isSuspected ? REST_INTERVAL_MS : FAULT_INTERVAL_MS)) {
       this.#readMonoMs = monoMs;
       await this.#readCounters(situation, startsMs);
     }
-    const busyPeriods = await this.#readTraffic(delayOf(links, faults, isSuspected));
+    const busyPeriods = await this.#readTraffic(() => delayOf(links, recentProbes(), clock.nowMs()));
     const fields = {
       ...(hasFault && this.#counters && { counters: this.#counters }),
       ...(this.#slowPorts.length > 0 && { slowPorts: this.#slowPorts }),
@@ -108,7 +109,7 @@ export class OwnCauses {
     this.#slowPorts = speeds.slowPortsOf(modes, clock.nowMs());
   }
 
-  async #readTraffic(delay: Delay): Promise<BusyPeriod[]> {
+  async #readTraffic(delay: () => Delay): Promise<BusyPeriod[]> {
     if (this.#devices === undefined) return [];
     const { kernel, clock } = this.deps;
     const { name, ports } = this.#devices;
@@ -142,10 +143,4 @@ export class OwnCauses {
     this.#loggedMonoMs.set(subject, monoMs);
     return isNews;
   }
-}
-
-function delayOf(links: readonly SignedLinkReport[], faults: readonly LinkFault[], isSuspected: boolean): Delay {
-  if (isSuspected || faults.some(isDelay)) return "fault";
-  const timed = links.flatMap(({ rtt }) => rtt ?? []);
-  return timed.filter(({ p99Us, minUs }) => p99Us - minUs >= QUEUE_US).length * 2 > timed.length ? "signs" : "none";
 }

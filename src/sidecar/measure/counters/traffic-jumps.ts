@@ -1,7 +1,10 @@
 /** Finds the jumps in this node's own traffic, and keeps those that came with a delay. It does no I/O. */
-import { QUEUE_FILL_MS } from "../../../beacon/diagnosis/causes/busy.js";
+import { MAX_EXCUSE_MS, QUEUE_FILL_MS } from "../../../beacon/diagnosis/causes/busy.js";
+import { isDelay } from "../../../beacon/diagnosis/detect/delay.js";
+import { type CountedProbe, hasRtt } from "../../../beacon/diagnosis/detect/probes.js";
+import { median } from "../../../beacon/quality/statistics.js";
 import { MAX_U32 } from "../../../beacon/records/fields.js";
-import type { BusyPeriod } from "../../../beacon/records/record.js";
+import type { BusyPeriod, SignedLinkReport } from "../../../beacon/records/record.js";
 import { MAX_CAUSES } from "../../../beacon/records/state-codec.js";
 
 export interface TrafficTotals {
@@ -9,7 +12,7 @@ export interface TrafficTotals {
   transmitBytes: number;
 }
 
-/** `signs` means that some replies are late, and `fault` that a link has a delay or is confirming a fault. */
+/** `fault` means that a link has a new delay or is confirming one, and `signs` that it has a queue or an old delay. */
 export type Delay = "none" | "signs" | "fault";
 
 interface Rates {
@@ -22,7 +25,7 @@ interface Jump {
   /** The jump lasts while the rate stays above this. */
   limitKbit: number;
   samples: number;
-  /** A link last had a fault at this time, or else the jump began then. */
+  /** A link last had a delay at this time, or else the jump began then. */
   delayedAtMs: number;
 }
 
@@ -30,11 +33,33 @@ interface Jump {
 const USUAL_SAMPLES = 60;
 const JUMP_FACTOR = 2;
 const MIN_JUMP_KBIT = 2_000;
-/** A link that always has late replies must not turn each burst of traffic into a write to Consul. */
+/** A link that often has late replies must not turn each burst of traffic into a write to Consul. */
 const MIN_GAP_WITHOUT_FAULT_MS = 600_000;
 /** A jump that has had no delay for this long is the node's new usual traffic. */
 const MAX_UNDELAYED_MS = QUEUE_FILL_MS + 30_000;
 const DAY_MS = 86_400_000;
+/** This many replies in a row that are this late show a queue, some seconds before a peer signs the delay. */
+const QUEUED_REPLIES = 3;
+const MIN_QUEUE_US = 10_000;
+
+export function delayOf(
+  links: readonly SignedLinkReport[],
+  probesByLink: readonly (readonly CountedProbe[])[],
+  nowMs: number,
+): Delay {
+  const delays = links.flatMap(({ faults = [] }) => faults).filter((one) => isDelay(one) && one.untilMs === undefined);
+  if (delays.some(({ sinceMs }) => nowMs - sinceMs < MAX_EXCUSE_MS)) return "fault";
+  const isQueueing = probesByLink.filter(endsInQueue).length * 2 > probesByLink.length;
+  if (isQueueing && links.some(({ isUndecided }) => isUndecided)) return "fault";
+  return isQueueing || delays.length > 0 ? "signs" : "none";
+}
+
+function endsInQueue(probes: readonly CountedProbe[]): boolean {
+  const rttsUs = probes.filter(hasRtt).map(({ rttUs }) => rttUs);
+  const usualUs = median(rttsUs) ?? Infinity;
+  const limitUs = usualUs + Math.max(MIN_QUEUE_US, usualUs / 4);
+  return rttsUs.slice(-QUEUED_REPLIES).filter((rttUs) => rttUs >= limitUs).length === QUEUED_REPLIES;
+}
 
 export class TrafficJumps {
   #last: (TrafficTotals & { atMs: number }) | undefined;
@@ -43,7 +68,7 @@ export class TrafficJumps {
   #periods: BusyPeriod[] = [];
 
   /** Returns the busy periods of the last day, with the newest last. `totals` is undefined if it is unknown. */
-  add(totals: TrafficTotals | undefined, atMs: number, delay: Delay): BusyPeriod[] {
+  add(totals: TrafficTotals | undefined, atMs: number, delay: () => Delay): BusyPeriod[] {
     const last = this.#last;
     this.#last = totals && { ...totals, atMs };
     if (totals !== undefined && last !== undefined && atMs > last.atMs) {
@@ -59,12 +84,12 @@ export class TrafficJumps {
     return this.#periods.map((period) => ({ ...period }));
   }
 
-  #follow(rates: Rates, atMs: number, delay: Delay): void {
+  #follow(rates: Rates, atMs: number, delay: () => Delay): void {
     const jump = this.#jump;
     if (jump === undefined) return;
     const { period } = jump;
     const kbit = period.isSending ? rates.sending : rates.receiving;
-    if (delay === "fault") jump.delayedAtMs = atMs;
+    if (delay() !== "none") jump.delayedAtMs = atMs;
     if (kbit < jump.limitKbit || atMs - jump.delayedAtMs > MAX_UNDELAYED_MS) {
       period.untilMs = atMs;
       this.#jump = undefined;
@@ -91,10 +116,11 @@ export class TrafficJumps {
     this.#jump = { period, limitKbit, samples: 0, delayedAtMs: sinceMs };
   }
 
-  #keepIfDelayed(delay: Delay): void {
+  #keepIfDelayed(delayNow: () => Delay): void {
     const period = this.#jump?.period;
-    if (period === undefined || delay === "none" || this.#periods.includes(period)) return;
+    if (period === undefined || this.#periods.includes(period)) return;
+    const delay = delayNow();
     const gapMs = period.sinceMs - (this.#periods.at(-1)?.sinceMs ?? -Infinity);
-    if (delay === "fault" || gapMs >= MIN_GAP_WITHOUT_FAULT_MS) this.#periods.push(period);
+    if (delay === "fault" || (delay === "signs" && gapMs >= MIN_GAP_WITHOUT_FAULT_MS)) this.#periods.push(period);
   }
 }

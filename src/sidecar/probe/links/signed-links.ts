@@ -4,6 +4,7 @@ import { FaultLog } from "../../../beacon/diagnosis/detect/fault-log.js";
 import type { StoredBaseline } from "../../../beacon/diagnosis/detect/link-judge.js";
 import { type NodeSummary, summarizeNode, isPeerUnresponsive } from "../../../beacon/quality/node-summary.js";
 import { currentValuesOf } from "../../../beacon/diagnosis/detect/present.js";
+import type { CountedProbe } from "../../../beacon/diagnosis/detect/probes.js";
 import { peerScoreFromReport } from "../../../beacon/quality/reputation.js";
 import {
   type LinkFault,
@@ -139,6 +140,11 @@ export class SignedLinks {
   /** Returns whether the link to the named peer is slower than its baseline, or was just before a restart. */
   isDelayed(peer: string): boolean {
     return this.#faults.isDelayed(peer);
+  }
+
+  /** Returns the recent probes of each continuously probed link, oldest first. */
+  recentProbes(): (readonly CountedProbe[])[] {
+    return this.linked().map(({ peer }) => this.deps.prober.reach.probes(peer.key));
   }
 
   /** Returns what this node signs about the stalls of its own process. */

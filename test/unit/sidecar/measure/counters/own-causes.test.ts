@@ -1,6 +1,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import type { CountedProbe } from "../../../../../src/beacon/diagnosis/detect/probes.js";
 import type { LinkFault, SignedLinkReport } from "../../../../../src/beacon/records/record.js";
 import { type CauseFields, OwnCauses } from "../../../../../src/sidecar/measure/counters/own-causes.js";
 import { PortSpeeds } from "../../../../../src/sidecar/measure/counters/port-speeds.js";
@@ -9,6 +10,7 @@ import { kernelWith, OWN_ADDRESS } from "../../../../harness/kernel-files.js";
 const START_MS = Date.UTC(2026, 0, 5, 3);
 const CRC = "eth0/statistics/rx_crc_errors";
 const CARRIER = "eth0/carrier_down_count";
+const QUEUED = [30_000, 50_000, 50_000];
 
 class Node {
   readonly files: Record<string, string | number> = { [CRC]: 7_000, [CARRIER]: 3 };
@@ -18,7 +20,9 @@ class Node {
   nowMs = START_MS;
   faults: LinkFault[] = [];
   isReported = false;
-  p99Us = 400;
+  isUndecided = false;
+  /** These are the round trips of the newest replies, after many of 400 µs. */
+  newestUs: number[] = [];
   mbit = { receiving: 0.1, sending: 0.1 };
   readonly #bytes = { receiving: 0, sending: 0 };
   readonly #log = (fields: unknown): void => void this.logged.push(JSON.stringify(fields));
@@ -44,9 +48,18 @@ class Node {
         (way) => (this.#bytes[way] += this.mbit[way] * 625_000),
       );
       this.files["/proc/net/dev"] = `  eth0: ${received} 0 0 0 0 0 0 0 ${sent} 0 0 0 0 0 0 0`;
-      const links = [{ faults: this.faults, rtt: { minUs: 300, p99Us: this.p99Us } } as unknown as SignedLinkReport];
+      const links = [{ faults: this.faults, isUndecided: this.isUndecided } as unknown as SignedLinkReport];
+      const rttsUs = [...Array<number>(50).fill(400), ...this.newestUs];
+      const recentProbes = () => [rttsUs.map((rttUs) => ({ outcome: "received", rttUs }) as CountedProbe)];
       const { address, isReported } = this;
-      fields = await this.#causes.fields({ node: "node-3", address, gossipPort: 8301, links, isReported });
+      fields = await this.#causes.fields({
+        node: "node-3",
+        address,
+        gossipPort: 8301,
+        links,
+        recentProbes,
+        isReported,
+      });
     }
     return fields;
   }
@@ -69,9 +82,10 @@ describe("OwnCauses: counters", () => {
     expect(await node.run(5, { [CRC]: 41 })).toEqual({});
   });
 
-  test("signs nothing for a rising counter without a fault", async () => {
+  test.each([false, true])("signs and logs no rising counter without a fault (suspected: %s)", async (isUndecided) => {
     const node = new Node();
     await node.run(120);
+    node.isUndecided = isUndecided;
     expect([await node.run(120, { [CRC]: 1_000 }), node.logged]).toEqual([{}, []]);
   });
 
@@ -161,7 +175,7 @@ describe("OwnCauses: traffic", () => {
     const node = new Node();
     await node.run(120);
     const sinceMs = node.nowMs;
-    Object.assign(node, { mbit, p99Us: 50_000 });
+    Object.assign(node, { mbit, newestUs: QUEUED });
     expect((await node.run(5)).busyPeriods).toEqual([{ sinceMs, ...expected }]);
     node.begin("slow");
     await node.run(145);
@@ -178,8 +192,19 @@ describe("OwnCauses: traffic", () => {
     expect((await node.run(60)).busyPeriods).toBeUndefined();
   });
 
-  test("signs one of many bursts in ten minutes on links that always have late replies", async () => {
-    const node = Object.assign(new Node(), { p99Us: 50_000 });
+  test("signs no jump beside single late replies, a suspicion or a fault that is no delay", async () => {
+    const node = new Node();
+    await node.run(120);
+    node.begin("loss");
+    Object.assign(node, { isUndecided: true, newestUs: [90_000, 400, 90_000, 90_000] }).mbit.receiving = 95;
+    expect((await node.run(30)).busyPeriods).toBeUndefined();
+  });
+
+  test.each([
+    ["a queue", { newestUs: QUEUED }],
+    ["an old delay", { faults: [{ what: "slow", sinceMs: START_MS - 3_600_000 }] }],
+  ])("signs one of many bursts in ten minutes on links that always have %s", async (_, always) => {
+    const node: Node = Object.assign(new Node(), always);
     for (let burst = 0; burst < 9; burst++) {
       node.mbit.receiving = 0.1;
       await node.run(50);
