@@ -51,6 +51,18 @@ describe("beacon and state codecs", () => {
       expect(() => encodeState(state({ version }))).toThrow(RecordError);
   });
 
+  test("round-trip counters, slow ports and busy periods, and reject an unsafe name of an interface", () => {
+    const cause = { counter: "crc", device: "eth0.12", count: 2 ** 40, sinceMs: NOW_MS - 9_000, untilMs: NOW_MS };
+    const withCauses = state({
+      counters: { read: ["crc", "of-a-later-release"], causes: [cause] },
+      slowPorts: [{ device: "eth1", mbit: 100, formerMbit: 1_000, isHalfDuplex: true }],
+      busyPeriods: [{ sinceMs: NOW_MS, kbit: 95_000, isSending: false }],
+    });
+    expect(decodeState(encodeState(withCauses))).toEqual(withCauses);
+    const causes = [{ ...cause, device: "eth0; reboot" }];
+    expect(() => encodeState(state({ counters: { read: [], causes } }))).toThrow(RecordError);
+  });
+
   test("decode a measured 0 as 0", () => {
     expect(
       decode({
