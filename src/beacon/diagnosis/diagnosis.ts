@@ -19,7 +19,7 @@ import {
   membersOf,
   type UnresponsiveHost,
   unresponsiveNodeFindings,
-} from "./members.js";
+} from "./summary/members.js";
 
 export interface DiagnosisInputs {
   nodes: readonly NodeView[];

@@ -11,7 +11,7 @@ import { diagnoseCluster, type Diagnosis, type DiagnosisInputs } from "./diagnos
 import { compareFindings, type Finding } from "./findings.js";
 import { historyOf, type History, type PastFault } from "./history/past.js";
 import type { FaultLevel } from "./kinds.js";
-import { markCutOffHosts } from "./members.js";
+import { markCutOffHosts } from "./summary/members.js";
 import {
   flappingFindings,
   linksToExpiredNodes,

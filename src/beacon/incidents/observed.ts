@@ -1,7 +1,7 @@
 /** Takes from the cluster's verdict the faults that incidents are made of. Pure. */
 import type { Finding } from "../diagnosis/findings.js";
 import { isInterruption, type PastFault } from "../diagnosis/history/past.js";
-import type { UnresponsiveHost } from "../diagnosis/members.js";
+import type { UnresponsiveHost } from "../diagnosis/summary/members.js";
 import type { ClusterHealth } from "../diagnosis/verdict.js";
 import { omitUndefined } from "../omit-undefined.js";
 import type { Silence } from "../silence.js";

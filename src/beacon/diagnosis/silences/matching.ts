@@ -6,7 +6,7 @@ import { isActive, type Silence } from "../../silence.js";
 import type { NodeView } from "../../trust/node-view.js";
 import { compareFindings, type FaultsByLink, type Finding, findingsOf, type SignedLinks } from "../findings.js";
 import { endsOf, type LinkIssue } from "../link-issue.js";
-import type { UnresponsiveHost } from "../members.js";
+import type { UnresponsiveHost } from "../summary/members.js";
 import type { Place } from "../places.js";
 import { isWorseThan } from "./figures.js";
 

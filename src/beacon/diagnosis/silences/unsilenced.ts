@@ -2,7 +2,7 @@
 import { type Diagnosis, suspectsOf } from "../diagnosis.js";
 import { compareFindings, type Finding } from "../findings.js";
 import { compareIssues, type LinkIssue } from "../link-issue.js";
-import { type UnresponsiveHost, unresponsiveNodeFindings } from "../members.js";
+import { type UnresponsiveHost, unresponsiveNodeFindings } from "../summary/members.js";
 import { applySilences, type SilencedFinding, type SilenceLookup } from "./matching.js";
 
 export interface Silenced {

@@ -10,7 +10,7 @@ import type { Diagnosis } from "../diagnosis.js";
 import type { Finding } from "../findings.js";
 import { faultsByPeer } from "../history/signed-faults.js";
 import { endsOf, issueFromFault, type LinkIssue } from "../link-issue.js";
-import { getsNoReply, reportsAbout } from "../members.js";
+import { getsNoReply, reportsAbout } from "./members.js";
 
 /** A node rewrites its records within a third of their validity, plus a tenth of that as jitter. */
 const MAX_PUBLISH_INTERVAL_PER_VALIDITY = 1.1 / 3;

@@ -5,7 +5,7 @@
 import type { NodeCounters } from "../../../beacon/diagnosis/causes/words.js";
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
 import { type FaultLevel, KINDS } from "../../../beacon/diagnosis/kinds.js";
-import type { UnresponsiveHost } from "../../../beacon/diagnosis/members.js";
+import type { UnresponsiveHost } from "../../../beacon/diagnosis/summary/members.js";
 import type { SilencedFinding } from "../../../beacon/diagnosis/silences/matching.js";
 import { silenceText } from "../../../beacon/diagnosis/silences/words.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";

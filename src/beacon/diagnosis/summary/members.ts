@@ -1,9 +1,9 @@
 /** Sorts the nodes by what Consul knows about them, which decides whose links are diagnosed. Pure. */
-import type { SignedLinkReport } from "../records/record.js";
-import { workloadName } from "../records/workload-name.js";
-import { isTrusted, type NodeFault, type NodeView } from "../trust/node-view.js";
-import type { TrustState } from "../trust/trust-state.js";
-import type { Finding } from "./findings.js";
+import type { SignedLinkReport } from "../../records/record.js";
+import { workloadName } from "../../records/workload-name.js";
+import { isTrusted, type NodeFault, type NodeView } from "../../trust/node-view.js";
+import type { TrustState } from "../../trust/trust-state.js";
+import type { Finding } from "../findings.js";
 
 /** A node in one of these categories is counted, but does not affect the cluster's health. */
 export const EXCLUSION_REASONS = ["left", "maintenance", "no-sidecar", "other-cluster", "not-trusted"] as const;
