@@ -123,6 +123,7 @@ function faultRows(fault: Fault | Incident, { nodes, verdict, nowMs }: ReportInp
       worst && `${incident === undefined ? "Now" : "At worst"}, ${link}: ${linkIssueText(worst)}.`,
       ...directionLines(finding, named),
       incident && worst?.kind === "loss" && "This peak can rest on a few packets, so the mean loss may be far lower.",
+      worst?.kind === "some-paths" && "The share is a rough estimate from a sample of flows.",
       hint?.type === "server" && `A TCP connection to ${endpointText(hint)} ${tcpFailureText(hint.failure)}.`,
     ],
     Counters: isOfAgent ? [] : counterLines(finding, named),
