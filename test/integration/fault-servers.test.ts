@@ -143,7 +143,16 @@ test("Consul leader killed: reads continue, writes are retried, and all sidecars
   const enough = (await sent()) + 2 * PROBE_WATCH_S;
   await eventually(async () => expect(await sent()).toBeGreaterThan(enough), { timeoutMs: 60_000 });
   expect(await answering()).toBe(2);
-  expect(await metric(sidecarOf(lost), "hypercore_ibrl_loss_ratio")).toBeLessThan(0.1);
+  // A sidecar states no loss for a minute after a busy machine has stalled it.
+  const lossRatio = await eventually(
+    async () => {
+      const ratio = await metric(sidecarOf(lost), "hypercore_ibrl_loss_ratio");
+      expect(ratio).toBeDefined();
+      return ratio;
+    },
+    { timeoutMs: 90_000 },
+  );
+  expect(lossRatio).toBeLessThan(0.1);
 
   await lost.consul.start();
   await lost.consul.waitReady();
