@@ -4,7 +4,7 @@
  */
 import { MIN_PROBES_TO_JUDGE_LINK } from "../quality/peer-measurements.js";
 import { percentile } from "../quality/statistics.js";
-import type { SignedLinkReport } from "../records/record.js";
+import type { LinkFault, SignedLinkReport } from "../records/record.js";
 import { FAULT_CLASSIFICATION, type FaultFigures, type FindingKind, KINDS } from "./kinds.js";
 import { type LinkIssue, withCurrentValues } from "./link-issue.js";
 
@@ -58,10 +58,16 @@ export interface WeighedLink {
   link: ReportedLink;
   peer: string;
   state: LinkState;
+  /** The link has a fault of about this kind and size, or has just had one, even if another cause explains it. */
+  isAffected: boolean;
+  /** That fault is so recent that other links may have it without having noticed. */
+  isRecent: boolean;
 }
 
 /** The links that share a fault notice its beginning, and its end, within this time of each other. */
 export const DETECTION_SPREAD_MS = 120_000;
+/** By this time after a fault began, all links that have it have signed it. A scan has a turn every two minutes. */
+const ONSET_MS = { probes: 90_000, baseline: 90_000, scan: 180_000 };
 /** A fault is far worse than another if it is this many times as large. Chance does not separate estimates so far. */
 export const FAR_WORSE_FACTOR = 4;
 
@@ -120,15 +126,24 @@ export function roundOf(
   const [sinceMs = Infinity, medianSinceMs = Infinity] = [startsMs[0], startsMs[Math.floor(startsMs.length / 2)]];
   const kinds = new Set(Array.from(faulty.values(), (fault) => fault.kind));
   const sought = { kind, kinds, size: sizeQuantile(faulty.values(), 1 / 2), sinceMs, medianSinceMs };
+  const explainedBy = kind === undefined ? [] : KINDS[kind].explainedBy;
+  const recentMs = evidence.atMs - ONSET_MS[kind === undefined ? "probes" : KINDS[kind].test];
   const weighed = new Map<string, WeighedLink[]>();
   const linksOf = (node: string): WeighedLink[] => {
     let links = weighed.get(node);
     if (links !== undefined) return links;
-    links = (evidence.linksByNode.get(node) ?? []).map((link) => ({
-      link,
-      peer: link.a.name === node ? link.b.name : link.a.name,
-      state: faulty.has(link) ? "faulty" : isExcused(link) ? "excused" : weighLink(link, node, sought, evidence),
-    }));
+    links = (evidence.linksByNode.get(node) ?? []).map((link): WeighedLink => {
+      const peer = link.a.name === node ? link.b.name : link.a.name;
+      const faults = evidence.faults.get(link) ?? [];
+      const similar = faulty.get(link) ?? faults.find((fault) => isSimilar(fault, sought));
+      const isAffected = similar !== undefined || hasJustHadFault(link, sought, evidence.atMs);
+      const isRecent = (similar?.sinceMs ?? -Infinity) > recentMs;
+      let state: LinkState;
+      if (faulty.has(link)) state = "faulty";
+      else if (isExcused(link) || faults.some((one) => explainedBy.includes(one.kind))) state = "excused";
+      else state = isAffected ? "unclear" : weighLink(link, node, sought, evidence.atMs);
+      return { link, peer, state, isAffected, isRecent };
+    });
     weighed.set(node, links);
     return links;
   };
@@ -145,42 +160,53 @@ interface SoughtFault {
   medianSinceMs: number;
 }
 
-/** Returns what a link of this node shows about the sought fault, which it does not have. */
-function weighLink(link: ReportedLink, node: string, sought: SoughtFault, { faults, atMs }: Evidence): LinkState {
-  const { kind, kinds, size, sinceMs } = sought;
-  for (const fault of faults.get(link) ?? []) {
-    if (kind !== undefined && KINDS[kind].explainedBy.includes(fault.kind)) return "excused";
-    if (kinds.has(fault.kind) && (kind === undefined || sizeOf(fault) * FAR_WORSE_FACTOR > size)) return "unclear";
-  }
+function isSimilar(fault: LinkIssue, { kind, kinds, size }: SoughtFault): boolean {
+  return kinds.has(fault.kind) && (kind === undefined || sizeOf(fault) * FAR_WORSE_FACTOR > size);
+}
+
+/**
+ * After a repair, links recover one by one. The first ones must not shift the blame to the nodes of the last ones. A
+ * slight loss takes many minutes to end, so for a loss the lost probes of the report's whole window decide too.
+ */
+function hasJustHadFault({ fromA, fromB }: ReportedLink, { kind, size, sinceMs }: SoughtFault, atMs: number): boolean {
+  const hasJustEnded = ({ what, untilMs = 0 }: LinkFault): boolean =>
+    untilMs > Math.max(sinceMs, atMs - DETECTION_SPREAD_MS) &&
+    untilMs <= atMs &&
+    (kind === undefined || FAULT_CLASSIFICATION[what].kind === kind);
+  return [fromA?.half, fromB?.half].some((report) => {
+    if (report?.faults === undefined) return false;
+    const isInWindow = ({ what, untilMs = Infinity }: LinkFault): boolean =>
+      what === "loss" && untilMs > report.startMs;
+    const isLossy = kind === "loss" && atMs >= report.startMs && hasLostAsMuch(report, size);
+    return report.faults.some((fault) => hasJustEnded(fault) || (isLossy && isInWindow(fault)));
+  });
+}
+
+/** Returns what a link of this node shows about the sought fault, if it has no similar one. */
+function weighLink(link: ReportedLink, node: string, sought: SoughtFault, atMs: number): LinkState {
+  const { kind } = sought;
   const [own, ofPeer] = link.a.name === node ? [link.fromA, link.fromB] : [link.fromB, link.fromA];
   let state: LinkState = "later";
   for (const report of [own?.half, ofPeer?.half]) {
     if (report === undefined || report.sent === 0 || (report.watchedSinceMs ?? 0) > atMs) continue;
-    // After a repair, links recover one by one. The first ones must not shift the blame to the nodes of the last ones.
-    const hasJustRecovered = report.faults?.some(
-      ({ what, untilMs = 0 }) =>
-        untilMs > Math.max(sinceMs, atMs - DETECTION_SPREAD_MS) &&
-        untilMs <= atMs &&
-        FAULT_CLASSIFICATION[what].kind === (kind ?? FAULT_CLASSIFICATION[what].kind),
-    );
     // A peer that scans all its links for a fault of its own casts no doubt on this node's scan.
     const hasPassedScan = state === "good" && kind !== undefined && KINDS[kind].test === "scan";
-    if (hasJustRecovered === true || (!hasPassedScan && mayHideFault(report, sought, atMs))) return "unclear";
+    if (!hasPassedScan && mayHideFault(report, sought, atMs)) return "unclear";
     if (state !== "good") state = couldShow(report, sought) ? "good" : "untested";
   }
   return state;
 }
 
-/**
- * Returns whether the link may have the sought fault without signing it. A slight loss takes many minutes to begin and
- * to end, so for a loss the lost probes of the report's whole window decide.
- */
+/** Returns whether an undecided link may have the sought fault. Its doubt can also be about another one. */
 function mayHideFault(report: SignedLinkReport, { kind, size, medianSinceMs }: SoughtFault, atMs: number): boolean {
-  const { sent, received, startMs, endMs, faults = [], isUndecided = false } = report;
-  if (kind !== "loss" || atMs < startMs) return isUndecided;
-  const hasLostAsMuch = (sent - received + 1) * FAR_WORSE_FACTOR > size * sent;
-  if (isUndecided) return hasLostAsMuch || endMs - medianSinceMs < DETECTION_SPREAD_MS;
-  return hasLostAsMuch && faults.some(({ what, untilMs = Infinity }) => what === "loss" && untilMs > startMs);
+  const { startMs, endMs, present, isUndecided } = report;
+  if (isUndecided !== true || atMs < startMs) return isUndecided === true;
+  if (kind === "slow") return (present?.rtt?.p50Us ?? Infinity) * FAR_WORSE_FACTOR > size;
+  return kind !== "loss" || hasLostAsMuch(report, size) || endMs - medianSinceMs < DETECTION_SPREAD_MS;
+}
+
+function hasLostAsMuch({ sent, received }: SignedLinkReport, lossRatio: number): boolean {
+  return (sent - received + 1) * FAR_WORSE_FACTOR > lossRatio * sent;
 }
 
 function couldShow(report: SignedLinkReport, { kind, size, sinceMs }: SoughtFault): boolean {

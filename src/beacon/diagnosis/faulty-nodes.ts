@@ -10,15 +10,15 @@ import type { FaultLevel } from "./kinds.js";
 const MIN_WITNESSES = 2;
 /** One lie and one faulty link give a healthy node two faulty links. */
 const MIN_FAULTY_LINKS = 3;
+/** Among a node's peers, this many links must be good for each one that is affected too. */
+const GOOD_LINKS_PER_AFFECTED = { recent: 8, lasting: 2 };
 
-/** `whole` is the round before any boundary was placed in it. */
-export function findFaultyNodes(round: Round, level: FaultLevel, whole: Round): string[] {
+export function findFaultyNodes(round: Round, level: FaultLevel): string[] {
   const suspects = findSuspects(round);
   // If half of the nodes look faulty, they share the fault.
   if (suspects.size * 2 >= round.linksByNode.size) return [];
   /** A link to a suspect says nothing about the node at its other end. */
-  const otherLinksOf = (node: string, of = round): WeighedLink[] =>
-    of.linksOf(node).filter(({ peer }) => !suspects.has(peer));
+  const otherLinksOf = (node: string): WeighedLink[] => round.linksOf(node).filter(({ peer }) => !suspects.has(peer));
   /** A sound node is no suspect, and at least half of its links are good. Only its word counts. */
   const sound = new Set(
     [...round.faultyLinksByNode.keys()].filter((node) => {
@@ -38,29 +38,47 @@ export function findFaultyNodes(round: Round, level: FaultLevel, whole: Round): 
 
   const racks = groupBy(suspects.size === 0 ? [] : [...round.linksByNode.keys()], (node) => groupOf(node, round));
   const rackByNode = new Map(racks.flatMap((rack) => rack.map((node) => [node, rack])));
-  /** The nodes behind a faulty uplink notice it one after another. The first or last must not be blamed. */
-  const sharesFaultWithRack = (node: string): boolean => {
-    const faultyPeers = new Set(round.linksOf(node).flatMap(({ peer, state }) => (state === "faulty" ? peer : [])));
-    const neighbours = (rackByNode.get(node) ?? []).filter((other) => other !== node);
-    const hit = neighbours.filter(
-      (other) => !faultyPeers.has(other) && count(otherLinksOf(other, whole), "faulty") > 1,
-    );
-    return hit.length * 2 > neighbours.length;
-  };
 
   return [...suspects].filter((node) => {
     const links = round.linksOf(node);
     // Two faulty nodes have a faulty link between them. Suspects with a good one are on one side of a boundary.
     const toSuspects = links.filter(({ peer }) => suspects.has(peer));
     if (count(toSuspects, "faulty") < count(toSuspects, "good", "unclear")) return false;
-    if (sharesFaultWithRack(node)) return false;
     const shown = links.filter(({ peer, state }) => state === "faulty" && sound.has(peer));
     if (shown.filter(({ peer, link }) => hasSigned(peer, link)).length < MIN_WITNESSES) return false;
+    // The links of a shared fault notice its start and its end one by one. The first or last node must not be blamed.
+    if (isFaultOfSide(links, rackByNode.get(node)?.filter((other) => other !== node) ?? [], otherLinksOf)) return false;
+    if (isFaultAmongPeers(node, otherLinksOf)) return false;
     if (shown.length >= MIN_FAULTY_LINKS) return true;
-    // In a small cluster, two links must do. The node must have no better one, and must agree unless it has only two.
-    const hasAgreed = links.length === shown.length || shown.every(({ link }) => hasSigned(node, link));
+    // In a small cluster, two links must do. The node must have no better one, and among four or more must agree.
+    const hasAgreed = round.linksByNode.size <= 3 || shown.every(({ link }) => hasSigned(node, link));
     return hasAgreed && count(otherLinksOf(node), "good", "unclear", "untested") === 0;
   });
+}
+
+/**
+ * Returns whether a node with these links may be behind a faulty uplink. That shows in the nodes that have no such
+ * fault towards it, but towards several others. They are in its rack, or among its peers.
+ */
+function isFaultOfSide(links: readonly WeighedLink[], rack: readonly string[], linksOf: Round["linksOf"]): boolean {
+  const spared = links.flatMap(({ peer, isAffected }) => (isAffected ? [] : peer));
+  const isHit = (node: string): boolean =>
+    !links.some(({ peer, isAffected }) => peer === node && isAffected) &&
+    linksOf(node).filter(({ isAffected }) => isAffected).length > 1;
+  return [rack, spared].some((side) => side.filter(isHit).length * 2 >= Math.max(1, side.length));
+}
+
+/** Returns whether too many other links of the node's peers have its fault. */
+function isFaultAmongPeers(node: string, linksOf: Round["linksOf"]): boolean {
+  const isHit = ({ isAffected, state }: WeighedLink): boolean => isAffected && state !== "excused";
+  const peers = linksOf(node)
+    .map(({ peer }) => ({ peer, links: linksOf(peer), hits: linksOf(peer).filter(isHit).length }))
+    .sort((x, y) => y.hits - x.hits);
+  // One more node may be faulty or lying, so the peer with the most such links is left out.
+  const skipped = (peers[0]?.hits ?? 0) > 1 ? peers.shift()?.peer : undefined;
+  const links = peers.flatMap((one) => one.links).filter(({ peer }) => peer !== skipped);
+  const needed = links.filter(isHit).map(({ isRecent }) => GOOD_LINKS_PER_AFFECTED[isRecent ? "recent" : "lasting"]);
+  return count(links, "good", "later") < needed.reduce((sum, good) => sum + good, 0);
 }
 
 /** Returns the nodes with more faulty links than good ones. Those with the largest share of them are taken first. */

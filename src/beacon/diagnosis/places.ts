@@ -84,14 +84,13 @@ class Placing {
     for (const minSize of sizeThresholds(open)) {
       const isLarge = (fault: LinkIssue): boolean => sizeOf(fault) >= minSize;
       const nextRound = (): Round => this.#round(kind, this.#filterOpen(open, isLarge), minSize);
-      const whole = nextRound();
-      let round = whole;
+      let round = nextRound();
       for (let found = findBoundary(round); found !== undefined; found = findBoundary(round)) {
         const nodes = [...new Set([...found.links.values()].flatMap(endsOf))].sort();
         if (!this.#addWidePlace({ scope: "boundary", nodes, sides: found.sides }, level, found.links)) break;
         round = nextRound();
       }
-      if (this.#blameNodes(round, level, whole)) round = nextRound();
+      if (this.#blameNodes(round, level)) round = nextRound();
       if (minSize === -Infinity && isClusterWide(round))
         this.#addWidePlace({ scope: "cluster", nodes: [] }, level, round.faulty);
     }
@@ -119,8 +118,8 @@ class Placing {
   }
 
   /** Returns whether it blamed any node. A node explains all faults of its links that are not worse than its level. */
-  #blameNodes(round: Round, level: FaultLevel, whole = round): boolean {
-    const nodes = findFaultyNodes(round, level, whole);
+  #blameNodes(round: Round, level: FaultLevel): boolean {
+    const nodes = findFaultyNodes(round, level);
     const placed = nodes.map((node): PlacedFault => {
       const links = round.linksByNode.get(node) ?? [];
       const explained = links.flatMap((link) => {

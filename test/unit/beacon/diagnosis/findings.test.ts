@@ -279,6 +279,60 @@ describe("findingsOf: several faults at once", () => {
   });
 });
 
+describe("findingsOf: a fault that many links share", () => {
+  const blamed = (nodes: NodeView[]) => found(nodes).filter((text) => text.includes("host:"));
+  const slow = signs("slow", { rttUs: 30_000, usualUs: 300 });
+
+  test.each([
+    [100, []],
+    [200, ["bad host: h1 drops large packets."]],
+  ])("waits for the other links if one of them has the node's fault too: after %i s", (ageS, expected) => {
+    const large = signs("large-packets", { sinceMs: NOW_MS - 1_000 * ageS });
+    const nodes = cluster(5, (from, to) => ofHost(1, large)(from, to) ?? (from * to === 6 ? large : undefined));
+    expect(blamed(nodes)).toEqual(expected);
+  });
+
+  test("blames no node while more than a third of its peers' other links have the fault", () => {
+    const lasting = signs("loss", { sinceMs: NOW_MS - 600_000 });
+    const nodes = cluster(7, (from, to) => (from === 7 || to === 7 || from <= 3 === to <= 3 ? lasting : undefined));
+    expect(blamed(nodes)).toEqual([]);
+  });
+
+  test("blames a node at once although another one has only just recovered from the same fault", () => {
+    const ended = ofHost(2, signs("loss", { untilMs: NOW_MS - 20_000 }));
+    const nodes = cluster(5, (from, to) => ofHost(1, LOSS)(from, to) ?? ended(from, to));
+    expect(blamed(nodes)).toEqual(["bad host: h1 loses packets."]);
+  });
+
+  test.each([20, 200])("blames no node at a lossy line from which its neighbour recovered %i s ago", (ageS) => {
+    const loss = { sinceMs: NOW_MS - 600_000, lossRatio: 0.03 };
+    const ended = { ...signs("loss", { untilMs: NOW_MS - 1_000 * ageS, ...loss }), received: 297 };
+    const nodes = cluster(6, (from, to) =>
+      from <= 2 === to <= 2 ? undefined : (ofHost(1, signs("loss", loss))(from, to) ?? ended),
+    );
+    expect(blamed(nodes)).toEqual([]);
+  });
+
+  test("blames no node at a slow line if its only neighbour is blamed for another fault", () => {
+    const nodes = cluster(7, (from, to) => {
+      const delay = from <= 2 !== to <= 2 ? slow : undefined;
+      return { faults: [delay, ofHost(2, signs("dead-paths"))(from, to)].flatMap((half) => half?.faults ?? []) };
+    });
+    expect(blamed(nodes)).toEqual(["bad host: h2 has a bad path."]);
+  });
+
+  test("does not blame a node that has no links yet for one faulty link and one lie", () => {
+    const notProbed = { sent: 0, received: 0 };
+    const reportOf = (from: number, to: number) => (to === 1 && from <= 3 ? slow : ofHost(1, notProbed)(from, to));
+    expect(blamed(cluster(6, reportOf))).toEqual([]);
+  });
+
+  test("names a slow node while all links are being examined for a loss", () => {
+    const examined = { isUndecided: true, present: { lossRatio: 0.01, rtt: { p50Us: 300, p95Us: 350 } } } as const;
+    expect(blamed(cluster(6, (from, to) => ofHost(1, slow)(from, to) ?? examined))).toEqual(["bad host: h1 is slow."]);
+  });
+});
+
 describe("findingsOf: self-reported hints", () => {
   const stalled = (host: number) =>
     host === 2 ? { stalledAtMs: NOW_MS - 5_000, stalls: { shareRatio: 0.7, delayUs: 40_000 } } : undefined;
