@@ -1,5 +1,6 @@
 /** Feeds a FaultLog with the regular probes of one node, for tests of what one end of a link detects. */
 import { FaultLog } from "../../src/beacon/diagnosis/detect/fault-log.js";
+import type { ScanResult } from "../../src/beacon/diagnosis/detect/loss.js";
 import type { CountedProbe } from "../../src/beacon/diagnosis/detect/probes.js";
 import type { LinkFault } from "../../src/beacon/records/record.js";
 
@@ -23,6 +24,8 @@ export class JudgingNode {
   canJudge = true;
   usualUs: number | undefined;
   everyS = 1;
+  /** If set, the scans of all links have this result. */
+  scan: ScanResult | undefined;
   readonly #probes = new Map<string, CountedProbe[]>();
 
   constructor(
@@ -61,8 +64,8 @@ export class JudgingNode {
               };
         this.#probes.set(peer, [...(this.#probes.get(peer) ?? []), probe].slice(-300));
       }
-      const { usualUs } = this;
-      const links = [...this.#probes].map(([peer, probes]) => ({ peer, probes, usualUs }));
+      const { usualUs, scan } = this;
+      const links = [...this.#probes].map(([peer, probes]) => ({ peer, probes, usualUs, scan }));
       if (this.second % this.everyS === 0) this.log.updateFaults(links, sentAtMs + MS, this.canJudge);
     }
     return this;

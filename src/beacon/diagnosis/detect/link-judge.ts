@@ -113,9 +113,12 @@ export function isActive({ untilMs }: LinkFault): boolean {
   return untilMs === undefined;
 }
 
-/** In a heavy loss, long runs happen by chance too, so the link's interruptions are counted anew after it. */
+/**
+ * In a heavy loss, long runs happen by chance too, so the link's interruptions are counted anew after it. While new
+ * flows fail, a scan cannot measure the loss, which may thus be heavy.
+ */
 function isHeavyLoss({ what, lossRatio = 0 }: LinkFault): boolean {
-  return SCAN_FAULTS.has(what) && lossRatio >= HEAVY_LOSS_RATIO;
+  return what === "new-flows" || (SCAN_FAULTS.has(what) && lossRatio >= HEAVY_LOSS_RATIO);
 }
 
 /** A lossy link also loses a few probes in a row, which is no sign of flapping. */

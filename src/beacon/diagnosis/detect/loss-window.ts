@@ -70,10 +70,17 @@ export class LossWindow implements LossCounts {
     this.trend = undefined;
   }
 
-  /** Finds the likeliest change point (a generalized likelihood ratio test), and cuts the window if it is certain. */
-  followChange(): void {
+  /**
+   * Finds the likeliest change point (a generalized likelihood ratio test), and cuts the window if it is certain. If
+   * `expectsEnd` is true, the replies since the last loss are tested by themselves, which needs less evidence.
+   */
+  followChange(expectsEnd = false): void {
     if (this.#followedEnd === this.#end) return;
     this.#followedEnd = this.#end;
+    const afterLast = (this.#losses.at(-1)?.number ?? this.#start) + 1;
+    const lossy = { sent: afterLast - this.#start, lost: this.lost };
+    if (expectsEnd && evidenceOfMoreLoss(lossy, { sent: this.#end - afterLast, lost: 0 }) > EVIDENCE_FOR_CHANGE)
+      this.#startAt(afterLast);
     for (let start = this.#findChange(); start > this.#start; start = this.#findChange()) this.#startAt(start);
   }
 

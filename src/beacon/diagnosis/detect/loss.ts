@@ -6,7 +6,7 @@
  * itself stays above the limit.
  */
 import { binomialTail } from "../../quality/binomial.js";
-import type { LinkFault, ScanCoverage } from "../../records/record.js";
+import type { FaultCode, LinkFault, ScanCoverage } from "../../records/record.js";
 import { evidenceOfMoreLoss, InterruptionFilter, type LossCounts, lossRatioOf, LossWindow } from "./loss-window.js";
 import { type CountedProbe, isLost, MIN_PROBES } from "./probes.js";
 
@@ -24,6 +24,8 @@ export interface ScanResult {
   counts?: LossCounts;
   /** This counts the tests that have passed since the scan began at `sinceMs`. */
   passed?: { sinceMs: number; probes: number; flows: number; largeProbes: number; handshakes: number };
+  /** The scan has found these faults since it began, including those that have ended. */
+  found?: readonly FaultCode[];
   /** The field is true if a TCP handshake succeeded although no probe got a reply. */
   tcpPasses: boolean;
   /** The field is true while the scan has seen signs of a fault that it can neither name nor dismiss yet. */
@@ -106,10 +108,11 @@ export function smallestVisibleLoss(sent: number): number {
 /**
  * Returns whether a fault from before the scan began, as after a restart, may continue although the scan does not show
  * it. It has ended once it would very likely have failed a test that has passed, unless the scan has a doubt that fits.
+ * Once the scan has found the fault itself, the scan also says when it ends.
  */
 export function mayContinue(fault: LinkFault, scan: ScanResult): boolean {
   const { what, sinceMs, lossRatio = 1, shareRatio = 1 } = fault;
-  if (scan.passed === undefined || sinceMs >= scan.passed.sinceMs) return false;
+  if (scan.passed === undefined || sinceMs >= scan.passed.sinceMs || scan.found?.includes(what)) return false;
   const { probes, flows, largeProbes, handshakes } = scan.passed;
   const passed = { "large-packets": largeProbes, tcp: handshakes, loss: probes, "slight-loss": probes };
   const count = what in passed ? passed[what as keyof typeof passed] : flows;

@@ -64,6 +64,8 @@ const DEAD_PATH_LOSS_RATIO = { begin: 0.5, end: 0.4 };
 const MAX_LOSSY_PATHS_MEAN_LOSS_RATIO = 0.04;
 /** The slow pace shows the end of a heavier loss within a minute. */
 const MAX_EXAMINED_LOSS_RATIO = 0.15;
+/** Without an examination, a loss below this would need many minutes to show its end. */
+const SLOW_TO_END_LOSS_RATIO = 0.03;
 /** The fault `new-flows` needs this many failed flows in a row, and ends after the second number has passed. */
 const NEW_FLOWS = { failedToBegin: 24, passedToEnd: 3, failedForDoubt: 2 };
 const BLOCKED_HANDSHAKES_FOR_FAULT = 8;
@@ -90,6 +92,8 @@ export class LinkEstimator {
   /** These are the small probes since the link's loss rate last changed, without retries and interruptions. */
   readonly counts = new LossWindow(LOSS_WINDOW_PROBES);
   readonly passed = { probes: 0, flows: 0, largeProbes: 0, handshakes: 0 };
+  /** The set has every fault that `judge` has ever returned. */
+  readonly found = new Set<FaultCode>();
   readonly sizes = new PacketSizes();
   readonly guard = new RateLimitGuard();
   /** This is the result of the last `judge`. */
@@ -208,15 +212,16 @@ export class LinkEstimator {
 
   /**
    * Derives the link's faults from the counts. If `canExamine` is true, a loss waits for the scan probes that tell it
-   * from bad paths.
+   * from bad paths. Otherwise a small one ends on less evidence, because no examination can supply more.
    */
   judge(canExamine = true): readonly LinkFault[] {
-    this.counts.followChange();
+    this.counts.followChange(!canExamine && this.has("loss") && lossRatioOf(this.counts) < SLOW_TO_END_LOSS_RATIO);
     this.sizes.judge();
     const found = this.#judgeNewFlows() ?? [this.#judgePaths() ?? this.#judgeLoss(canExamine), this.#judgeTcp()];
     if (this.sizes.fault !== undefined) found.push({ what: "large-packets", ...this.sizes.fault });
     this.faults = found.flatMap((fault) => {
       if (fault === undefined) return [];
+      this.found.add(fault.what);
       const known = this.faults.find(({ what }) => what === fault.what);
       return { ...fault, sinceMs: known?.sinceMs ?? fault.sinceMs };
     });

@@ -190,6 +190,7 @@ export class Scanner {
         ports: estimator.isRegularFlowDown || estimator.has("dead-paths") ? link.scan.ports : undefined,
         counts: { sent: counts.sent, lost: counts.lost },
         passed: { sinceMs: link.addedAtMs, ...passed },
+        found: [...estimator.found],
         tcpPasses: tcpPasses && estimator.isSilent,
         isInDoubt,
         isUndecided: (hasFault && faults.length === 0 && isWaiting) || undefined,

@@ -37,6 +37,12 @@ describe("flapping", () => {
     expect(node.states(800)).toEqual(["", "loss", ""]);
   });
 
+  test("does not take runs of lost probes for flapping while new flows fail, which hides a loss", () => {
+    const node = new JudgingNode({ b: downAt(100, 340), c: downAt() });
+    node.scan = { faults: [{ what: "new-flows", sinceMs: START_MS }], tcpPasses: false };
+    expect(node.states(400)).toEqual(["new-flows"]);
+  });
+
   test("does not hold the fault longer if one lost probe precedes an interruption", () => {
     const down = downAt(100, 160, 220, 280);
     const node = new JudgingNode({ b: (second) => (second === 215 ? undefined : down(second)), c: downAt() });

@@ -304,4 +304,16 @@ describe("Scanner: missing evidence", () => {
     const heavy = { what: "loss", sinceMs: 0, lossRatio: 0.3 } as const;
     expect([0, 20].map((lost) => mayContinue(heavy, inDoubt(lost)))).toEqual([false, true]);
   });
+
+  test("ends a fault from before a restart when the scan has seen it end", async () => {
+    const node = new Node(1);
+    const faded = { what: "dead-paths", sinceMs: 0, lossRatio: 0.5, shareRatio: 0.01 } as const;
+    node.impair(onePath(1));
+    await node.pass(5);
+    expect(mayContinue(faded, node.result())).toBe(true);
+    await node.reaches("dead-paths", 300);
+    node.impair(() => 0);
+    await node.reaches("", 300);
+    expect(mayContinue(faded, node.result())).toBe(false);
+  });
 });
