@@ -35,6 +35,8 @@ try {
   await waitForStatus(page, `All ${LINKS} links are good`);
   startDev("--fault", FAULT, join(directory, FAULTY_NODE));
   await waitForStatus(page, `${NODES - 1} of ${LINKS} links are bad, all with ${FAULTY_NODE} at one end`);
+  // On a busy machine, the header first blames the links, or has a second problem.
+  await waitForStatus(page, new RegExp(`^(?!.*Also:).*${FAULTY_NODE} drops large packets`, "s"));
   await page.screenshot({ path: PICTURE, clip: CLIP });
   console.log(`Wrote ${relative(process.cwd(), PICTURE)}`);
 } finally {

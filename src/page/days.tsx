@@ -273,11 +273,11 @@ function LinkCaption({ from, to, hasValues }: HostPair & { hasValues: boolean })
 
 function clusterChartCaption(verdict: ClusterHealth | undefined): string {
   if (verdict === undefined) return "";
-  const { hosts, measured, bad, degraded, state, waiting } = verdict;
+  const { hosts, allLinks, bad, degraded, state, waiting } = verdict;
   if (unresponsiveHosts.value.size > 0)
     return `${unresponsiveHosts.value.size} of ${hosts.toLocaleString("en")} nodes missing`;
-  if (bad.length > 0) return `${bad.length} of ${measured.toLocaleString("en")} links bad`;
-  if (degraded.length > 0) return `${degraded.length} of ${measured.toLocaleString("en")} links degraded`;
+  if (bad.length > 0) return `${bad.length} of ${allLinks.toLocaleString("en")} links bad`;
+  if (degraded.length > 0) return `${degraded.length} of ${allLinks.toLocaleString("en")} links degraded`;
   const silenced = verdict.silenced.length;
   if (silenced > 0) return `${silenced} ${silenced === 1 ? "fault" : "faults"} silenced`;
   return state === "consul-silent" ? "old values" : waiting > 0 ? "measuring" : "all good";

@@ -94,7 +94,7 @@ export function StatusHeader() {
             </span>{" "}
             <span class={`proof${isLong ? " long" : ""}`}>{withUnbreakableSpans(proof)}</span>
           </h1>
-          <p>{withUnbreakableSpans(advice)}</p>
+          <p>{withUnbreakableSpans(advice.replaceAll("`", ""))}</p>
           {basis !== "" && <p class="basis">{withUnbreakableSpans(basis)}</p>}
         </div>
         {cluster.value !== undefined && (
