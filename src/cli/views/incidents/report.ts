@@ -42,7 +42,7 @@ const CLOCK_SKEW_MS = 15_000;
 /** For each kind whose name does not explain it, this says what was seen, and what that rules out. */
 const EXPLANATIONS: Partial<Record<FindingKind, { seen: string; ruledOut?: string }>> = {
   "some-paths": {
-    seen: "Whether a flow passes depends on its source port, as if one of several parallel routes or links were broken.",
+    seen: "Whether a flow passes depends on its source port, as if one of several parallel routes or cables were broken.",
     ruledOut: "An outage of the whole connection or of a node: flows from other source ports pass.",
   },
   "no-answer": { seen: "No UDP test packet gets a reply." },
@@ -224,8 +224,8 @@ function methodRows({ nodes, faults }: ReportInputs): Rows {
   return {
     Method: [
       `A monitoring program (IBRL, the "sidecar") on each node sends UDP test packets${port} of other nodes, ` +
-        "which reply (STAMP, RFC 8762). A link is such a pair of nodes. By default it gets a packet a second, with " +
-        "112 bytes of payload. Each node signs its results. Times come from the nodes' clocks, and addresses are today's.",
+        "which reply (STAMP, RFC 8762). This report calls such a pair of nodes a link. By default it gets a packet a " +
+        "second, with 112 bytes of payload. Times come from the nodes' clocks. Their addresses are the present ones.",
       mtu !== undefined &&
         `Further tests use changing source ports (each is a flow), IP packets of up to ${bytesText(mtu)}, and TCP.`,
       faults.some(({ finding }) => finding.counters) &&

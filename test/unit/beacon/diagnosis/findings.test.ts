@@ -406,7 +406,7 @@ describe("findingsOf: counters", () => {
     (host: number, ...causes: Cause[]) =>
     (signer: number) => ({ counters: { read: ["carrier", "crc"], causes: signer === host ? causes : [] } });
   const CRC_ADVICE = "eth0 of h3 has counted 4,100 CRC errors since 19:59:00 UTC. Replace its cable or transceiver.";
-  const NONE = "Look at h3 first. No counter of h3 rose with it (read: carrier, CRC).";
+  const NONE = "Look at h3 first. No counter of h3 rose with it (checked: carrier, CRC).";
 
   test.each<[string, (host: number) => Partial<NodeState>, string]>([
     ["a cause", reporting(3, CRC), CRC_ADVICE],

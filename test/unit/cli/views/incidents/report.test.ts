@@ -109,7 +109,7 @@ describe("reportDocument", () => {
       expect(words).toContain("Next step eth1 of node-2: Replace its cable or transceiver.");
       expect(faults[0]?.counters).toMatchObject([{ node: "node-2", causes: [crc] }]);
     }
-    expect(withCauses().words).toContain("Counters No counter of node-2 rose with it (read: carrier, CRC).");
+    expect(withCauses().words).toContain("Counters No counter of node-2 rose with it (checked: carrier, CRC).");
     expect(reportOn(lossyLink(100, 0)).words).toContain("Counters The kernel's error counters are unknown.");
   });
 
