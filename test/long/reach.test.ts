@@ -194,8 +194,13 @@ sideBySide(
       expect(logOf(two.sidecar).match(/traced a failing flow/g)).toHaveLength(1);
 
       const { stdout: present } = await one.run("cluster", "report");
-      const { faults: listed } = await one.json<{ faults: ListedFault[] }>("cluster", "faults");
-      const id = listed.find(({ kind }) => kind === "some-paths")?.id ?? "";
+      // The fault has no ID until the writer has stored its incident.
+      const id = await eventually(async () => {
+        const { faults: listed } = await one.json<{ faults: ListedFault[] }>("cluster", "faults");
+        const stored = listed.find(({ kind }) => kind === "some-paths")?.id ?? "";
+        expect(stored).not.toBe("");
+        return stored;
+      }, WITHIN);
       for (const router of hosts.slice(7)) await router.space.exec("nft", "delete table ip cut");
       const ended = await eventually(async () => {
         const { stdout } = await one.run("cluster", "report", id);
