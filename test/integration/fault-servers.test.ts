@@ -258,6 +258,14 @@ test("Consul without quorum: every output reports it, the log has one line per c
   const dueSince = Math.floor((performance.now() - unwrittenMs) / HEARTBEAT_MS);
   expect(after).toBeLessThanOrEqual(before + 2 + dueSince);
   expect(sidecarOf(survivor).tail(10_000)).not.toContain("another process uses this node's key");
+  // Consul can need a reconnect of its gossip and a reconciliation of its catalog, which run every 30 and 60 s.
+  await eventually(
+    async () =>
+      expect(await survivor.consul.getJson(`/v1/health/node/${dead.name}`)).toContainEqual(
+        expect.objectContaining({ CheckID: "serfHealth", Status: "passing" }),
+      ),
+    { timeoutMs: 100_000, everyMs: 1_000 },
+  );
   // The sidecar that was killed during the outage is now known to be down, and its node to be alive.
   await eventually(async () => expect((await outputs(survivor)).nodes[dead.name]).toBe("true sidecar-down"), {
     timeoutMs: 30_000,
