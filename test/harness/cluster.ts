@@ -104,7 +104,8 @@ export function eventually<T>(
           MAX_PAUSE_MS,
           timeoutMs / 20,
         );
-        if (pauseMs > everyMs) await sleep(pauseMs - everyMs);
+        // A constant pause could keep the attempts in phase with a sidecar's ticks.
+        if (pauseMs > everyMs) await sleep((pauseMs - everyMs) * (0.5 + Math.random() / 2));
         throw error;
       }
     },

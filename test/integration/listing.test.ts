@@ -264,24 +264,26 @@ test("cluster metrics: shows a latency with its source for every sidecar, in all
     },
     { timeoutMs: COORDINATES_WITHIN_MS, everyMs: 2_000 },
   );
-  const { views, read } = await readConsistently(async () => {
-    const [listing, table, json] = await Promise.all([cli("metrics"), cli("metrics", "--format=table"), metricsJson()]);
-    return { listing, table, json };
-  });
-  expect([...blocks(read.listing.stdout)]).toEqual(views.map((view) => [view.id, expectedLines(view)]));
-  const rows = read.table.stdout.split("\n");
+  const listing = await readConsistently(() => cli("metrics"));
+  expect([...blocks(listing.read.stdout)]).toEqual(listing.views.map((view) => [view.id, expectedLines(view)]));
+  const json = await readConsistently(() => metricsJson());
+  for (const [i, view] of json.views.slice(0, 3).entries()) {
+    const { latency } = valuesOf(view);
+    expect(json.read[i]?.latency).toEqual({ ms: (latency?.us ?? 0) / 1_000, source: latency?.source });
+    expect(latency?.us).toBeGreaterThan(0);
+  }
+  const { views, read: table } = await readConsistently(() => cli("metrics", "--format=table"));
+  const rows = table.stdout.split("\n");
   for (const [i, view] of views.slice(0, 3).entries()) {
     const { latency } = valuesOf(view);
     const tilde = latency?.source === "estimated" ? "~" : "";
-    expect(read.json[i]?.latency).toEqual({ ms: (latency?.us ?? 0) / 1_000, source: latency?.source });
-    expect(latency?.us).toBeGreaterThan(0);
     expect(rows[i + 1]?.split(/\s{2,}/).slice(0, 2)).toEqual([
       view.name,
       `${tilde}${((latency?.us ?? 0) / 1_000).toFixed(2)} ms`,
     ]);
   }
   expect(rows[4]).toMatch(/^node-4 +- +- +- +- /);
-  expect(read.table.stdout.includes("~ estimated from Consul's coordinates")).toBe(
+  expect(table.stdout.includes("~ estimated from Consul's coordinates")).toBe(
     views.some((view) => valuesOf(view).latency?.source === "estimated"),
   );
 }, 240_000);
