@@ -22,7 +22,7 @@ const JEST = [node, "--experimental-vm-modules", "--disable-warning=Experimental
 /** `npm test` runs only these of the tests on real agents, because all of them together take too long. */
 const MAIN_SCENARIOS = ["integration/listing", "integration/reasons", "e2e/cluster-links", "e2e/page"];
 /**
- * These test files run after the others, and fewer at a time. They need little CPU time, but their assertions about
+ * These test files run after the others. They need little CPU time, but their assertions about
  * timing and packet loss fail if larger clusters compete for it.
  */
 const TIMING_TESTS = [
@@ -60,8 +60,8 @@ const GROUPS = [
     ...ON_AGENTS,
     name: "tests on agents",
     includes: (file) => !isTiming(file),
-    // These tests mostly wait, so four workers do not overload two cores.
-    flags: ["--maxWorkers=4", "--testTimeout=180000"],
+    // Three clusters nearly fill two cores. A fourth saves no time, and stalls the others until their tests fail.
+    flags: ["--maxWorkers=3", "--testTimeout=180000"],
   },
   { ...ON_AGENTS, name: "tests of timing", includes: isTiming, flags: ["--maxWorkers=3", "--testTimeout=180000"] },
   // The long tests run only if their paths are given, as `npm run test:long` does.
