@@ -20,7 +20,7 @@ import { findingKey, PROPERTIES, type Violation } from "../test/harness/stories/
 import { type Story, storyText } from "../test/harness/stories/story.js";
 import { type Report, runBench } from "./report.js";
 
-const DEFAULTS = { first: 101_000, stories: 500, workers: 1, replay: "", dump: "" };
+const DEFAULTS = { first: 102_000, stories: 500, workers: 1, replay: "", dump: "" };
 
 interface Outcome {
   seed: number;
