@@ -66,7 +66,7 @@ export interface WeighedLink {
 
 /** The links that share a fault notice its beginning, and its end, within this time of each other. */
 export const DETECTION_SPREAD_MS = 120_000;
-/** By this time after a fault began, all links that have it have signed it. A scan has a turn every two minutes. */
+/** All links with a fault have signed it this long after its start. A scan repeats its tests every two minutes. */
 const ONSET_MS = { probes: 90_000, baseline: 90_000, scan: 180_000 };
 /** A fault is far worse than another if it is this many times as large. Chance does not separate estimates so far. */
 export const FAR_WORSE_FACTOR = 4;

@@ -2,6 +2,7 @@
 import { hostname } from "node:os";
 import type { AgentSelf, ConsulApi, ConsulError, Member } from "../../agents/consul/api.js";
 import type { NomadConnection } from "../../agents/nomad/connect.js";
+import { DEFAULT_GOSSIP_PORT } from "../../beacon/diagnosis/causes/sources.js";
 import type { CounterReport } from "../../beacon/records/record.js";
 import { systemClock as clock } from "../../runtime/clock.js";
 import type { ProbeEndpoint } from "../../sidecar/probe/probe-settings.js";
@@ -53,7 +54,6 @@ export interface ExamineOptions {
   onProgress(progress: { members: number; suspects: string[]; elapsedMs: number; durationMs: number }): void;
 }
 
-const DEFAULT_GOSSIP_PORT = 8301;
 /** A peer's MTU is unknown, and a jumbo frame to a peer without them is lost on a sound network. */
 const MAX_PACKET_BYTES = 1_500;
 /** Each attempt takes up to 10 s, and an agent gives a silent server up after 40 s. */
@@ -72,8 +72,8 @@ export async function examine(options: ExamineOptions, signal: AbortSignal): Pro
   const isLocal = source !== undefined || /^unix:|\/\/(127\.|localhost\b|\[::1\])/.test(consul.address);
   if (isLocal && names.includes(agent.nodeName))
     throw new UsageError(`${agent.nodeName} is this node. Name other members, or none to test all links of this node.`);
-  const live = new Set(all.filter(({ status }) => status === "alive").map(endpointText));
-  const replaced = all.filter((member) => member.status === "failed" && live.has(endpointText(member)));
+  const live = new Set(all.filter(({ status }) => status === "alive").map(endpointKey));
+  const replaced = all.filter((member) => member.status === "failed" && live.has(endpointKey(member)));
   const others = all.filter((member) => !replaced.includes(member) && !(isLocal && member.name === agent.nodeName));
   const { members: chosen, ...choice } = chooseMembers(others, { names, isAll, random: Math.random });
 
@@ -206,6 +206,6 @@ function endpointOf({ address, port = DEFAULT_GOSSIP_PORT }: Pick<Member, "addre
   return { address, port };
 }
 
-function endpointText({ address, port }: Member): string {
+function endpointKey({ address, port }: Member): string {
   return `${address} ${port}`;
 }

@@ -1,5 +1,5 @@
 /** Finds the counters of this node that rise while the doctor runs. They explain a finding, and never raise one. */
-import { COUNTER_SOURCES } from "../../beacon/diagnosis/causes/sources.js";
+import { COUNTER_SOURCES, DEFAULT_MIN_COUNT } from "../../beacon/diagnosis/causes/sources.js";
 import type { CounterReport } from "../../beacon/records/record.js";
 import type { Clock } from "../../runtime/clock.js";
 import {
@@ -10,9 +10,6 @@ import {
   risesBetween,
 } from "../../sidecar/measure/counters/counter-reader.js";
 import type { ProbeEndpoint } from "../../sidecar/probe/probe-settings.js";
-
-/** The usual rate of a counter is unknown here, so a few packets do not count. */
-const MIN_PACKETS = 5;
 
 /** Reads the counters now, and returns the function that compares them. That has no report on a loopback address. */
 export async function watchCounters(
@@ -25,7 +22,7 @@ export async function watchCounters(
   const [before, sinceMs] = [await readCounters(devices, agent.port, kernel), clock.nowMs()];
   return async () => {
     const after = await readCounters(devices, agent.port, kernel);
-    const causes = COUNTER_SOURCES.flatMap(({ name, minCount = MIN_PACKETS, isCondition }) =>
+    const causes = COUNTER_SOURCES.flatMap(({ name, minCount = DEFAULT_MIN_COUNT, isCondition }) =>
       (isCondition ? after : risesBetween(before, after))
         .filter(({ counter, value }) => counter === name && value >= minCount)
         .map(({ value: count, ...place }) => ({ ...place, count, sinceMs, untilMs: clock.nowMs() })),

@@ -29,6 +29,9 @@ export interface CounterSource {
   cure: string;
 }
 
+export const DEFAULT_MIN_COUNT = 5;
+export const DEFAULT_GOSSIP_PORT = 8_301;
+
 export const COUNTER_SOURCES: readonly CounterSource[] = [
   {
     name: "bond-member",

@@ -214,13 +214,15 @@ function nextSteps({ sidecars = [], agent, nomad, ports }: Examination): { needs
       .join(", ");
   const [free, busy] = [portsText(true), portsText(false)];
   const name = NAME_RULE.test(nodeName) ? nodeName : "NAME";
+  const policy = `ibrl-sidecar-${name.replaceAll(".", "-")}`;
   return {
     needs: sentences(
       sidecars.length > 0
         ? `${running}: \`hypercore cluster links --consul\` shows their verdict.`
         : "A sidecar on each node would watch the network all the time, and tell a node from a path.",
       hasAcls === true
-        ? "Here it needs a token that reads nodes and this agent, and writes the service ibrl-beacon, the event ibrl and its keys under ibrl/."
+        ? "Here it needs a token that reads nodes and this agent, and writes the service ibrl-beacon, the event ibrl " +
+            "and its keys under ibrl/."
         : "Here it needs no token, because Consul has no ACLs.",
       busy === ""
         ? `Its ports are free: ${free}.`
@@ -231,8 +233,8 @@ function nextSteps({ sidecars = [], agent, nomad, ports }: Examination): { needs
     commands: [
       ...(hasAcls === true
         ? [
-            `hypercore acl render --node ${name} --datacenter ${datacenter} | consul acl policy create -name ibrl-sidecar-${name.replaceAll(".", "-")} -rules -`,
-            `consul acl token create -policy-name ibrl-sidecar-${name.replaceAll(".", "-")}`,
+            `hypercore acl render --node ${name} --datacenter ${datacenter} | consul acl policy create -name ${policy} -rules -`,
+            `consul acl token create -policy-name ${policy}`,
           ]
         : []),
       `${hasAcls === true ? "CONSUL_HTTP_TOKEN=SECRET-ID " : ""}hypercore sidecar --beacon-events off`,

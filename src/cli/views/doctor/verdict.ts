@@ -9,7 +9,7 @@ import type { Examination } from "../../doctor/examine.js";
 import { type DoctorFinding, findingsOf, isSilence, type TestedMember } from "../../doctor/findings.js";
 import type { MemberFault } from "../../doctor/member-test.js";
 import { formatTimeSpan, pluralize } from "../../terminal/format-values.js";
-import { hostsText, lostHostsWords } from "../nodes/problems.js";
+import { capitalize, hostsText, lostHostsWords } from "../nodes/problems.js";
 
 export interface Statement {
   kind: FindingKind;
@@ -224,10 +224,6 @@ function namesOf(named: readonly { name: string }[]): string[] {
 
 function subjectOf(named: readonly { name: string }[]): string {
   return hostsText(named.map(({ name }) => ({ node: name })));
-}
-
-function capitalize(text: string): string {
-  return text.slice(0, 1).toUpperCase() + text.slice(1);
 }
 
 export function sentences(...parts: readonly (string | false | undefined)[]): string {

@@ -326,6 +326,6 @@ export function countedNames(names: readonly string[]): string[] {
   );
 }
 
-function capitalize(text: string): string {
+export function capitalize(text: string): string {
   return text.slice(0, 1).toUpperCase() + text.slice(1);
 }

@@ -244,10 +244,9 @@ function lastFaultText([last]: readonly PastFault[], nowMs: number): string | un
 }
 
 function slowPortsText({ slowPorts: [first, ...others] = [] }: ClusterHealth): string | undefined {
-  const more =
-    others.length === 0
-      ? ""
-      : ` ${pluralize(others.length, "other port")} ${others.length === 1 ? "is" : "are"} slow too, on ${hostsText([...new Set(others.map(({ node }) => node))].map((node) => ({ node })))}.`;
+  const nodes = [...new Set(others.map(({ node }) => node))].map((node) => ({ node }));
+  const ports = `${pluralize(others.length, "other port")} ${others.length === 1 ? "is" : "are"}`;
+  const more = others.length === 0 ? "" : ` ${ports} slow too, on ${hostsText(nodes)}.`;
   return first && `${slowPortText(first.node, first)}${more}`;
 }
 

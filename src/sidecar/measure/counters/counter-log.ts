@@ -1,6 +1,6 @@
 /** Keeps the recent rises of this node's counters, and tells which of them rose with a fault. It does no I/O. */
 import { RISE_WINDOW_MS } from "../../../beacon/diagnosis/causes/counters.js";
-import { COUNTER_SOURCES } from "../../../beacon/diagnosis/causes/sources.js";
+import { COUNTER_SOURCES, DEFAULT_MIN_COUNT } from "../../../beacon/diagnosis/causes/sources.js";
 import type { Cause, CounterReport } from "../../../beacon/records/record.js";
 import { MAX_CAUSES } from "../../../beacon/records/state-codec.js";
 import { type CounterValue, isSameCounter, risesBetween } from "./counter-reader.js";
@@ -19,7 +19,6 @@ const MIN_BASELINE_MS = 10_000;
 /** The links tell a fault's start only by its first lost or late probe, which can come this much later. */
 const START_MARGIN_MS = 10_000;
 const ABOVE_USUAL_FACTOR = 5;
-const DEFAULT_MIN_COUNT = 5;
 /** A fault that lasts longer than this loses its report. Its incident keeps the cause. */
 const MAX_FAULT_AGE_MS = 86_400_000;
 

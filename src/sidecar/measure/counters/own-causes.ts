@@ -1,5 +1,6 @@
 /** Reads this node's counters, ports and traffic, and returns what the node signs about them. It logs each cause once. */
 import type { Logger } from "pino";
+import { DEFAULT_GOSSIP_PORT } from "../../../beacon/diagnosis/causes/sources.js";
 import { busyText, causeText, noCauseText, slowPortText } from "../../../beacon/diagnosis/causes/words.js";
 import { isDelay } from "../../../beacon/diagnosis/detect/delay.js";
 import type { CountedProbe } from "../../../beacon/diagnosis/detect/probes.js";
@@ -47,7 +48,6 @@ const WARM_UP_MS = 60_000;
 const ASSUMED_FAULT_AGE_MS = 15_000;
 /** A line is logged again only if its subject has been absent for this long. */
 const LOG_HOLD_DOWN_MS = 1_800_000;
-const DEFAULT_GOSSIP_PORT = 8_301;
 
 export class OwnCauses {
   readonly #log = new CounterLog();
