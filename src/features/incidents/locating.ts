@@ -2,6 +2,7 @@
  * A bad node shows on its links one by one. This decides how long a link's fault waits for a finding on the node, so
  * that the one message names the node. Pure.
  */
+import { BAD_LINK_LOSS_RATIO } from "../../beacon/diagnosis/detect/loss.js";
 import type { Finding } from "../../beacon/diagnosis/findings.js";
 import { KINDS } from "../../beacon/diagnosis/kinds.js";
 import type { LinkView } from "../../beacon/quality/links.js";
@@ -10,6 +11,9 @@ import type { LinkView } from "../../beacon/quality/links.js";
 const SHORT_WAIT_MS = 17_000;
 const SCAN_WAIT_MS = 60_000;
 const LONG_WAIT_MS = 90_000;
+const MAX_WAIT_MS = 300_000;
+/** The time that all links of a node need to confirm a loss is inversely proportional to it: 4 minutes at 2.5 %. */
+const CONFIRMING_MS_AT_TOTAL_LOSS = 6_000;
 /** A link that loses this share of its probes may not have been judged yet. */
 const SUSPICIOUS_LOSS_RATIO = 0.002;
 
@@ -23,17 +27,25 @@ export interface LinkEvidence {
 
 export function waitForNodeMs(finding: Finding, { links, findings, undecided }: LinkEvidence): number {
   const others = findings.filter((other) => other !== finding);
-  const isSuspect = (node: string): boolean => {
-    if (others.some(({ kind, nodes }) => kind === finding.kind && nodes.includes(node))) return true;
-    const rest = links.filter(
-      ({ a, b }) => (a.name === node || b.name === node) && ![a, b].every(({ name }) => finding.nodes.includes(name)),
-    );
-    const lossy = rest.filter(
-      ({ lossRatio = 0, fiveMinutes }) => Math.max(lossRatio, fiveMinutes?.lossRatio ?? 0) > SUSPICIOUS_LOSS_RATIO,
-    );
-    return finding.kind === "loss" && lossy.length > 0 && lossy.length * 2 >= rest.length;
-  };
-  if (finding.nodes.some(isSuspect)) return LONG_WAIT_MS;
+  const losesElsewhere = (minRatio: number): boolean =>
+    finding.kind === "loss" &&
+    finding.nodes.some((node) => {
+      const rest = links.filter(
+        ({ a, b }) => (a.name === node || b.name === node) && ![a, b].every(({ name }) => finding.nodes.includes(name)),
+      );
+      const lossy = rest.filter(
+        ({ lossRatio = 0, fiveMinutes }) => Math.max(lossRatio, fiveMinutes?.lossRatio ?? 0) > minRatio,
+      );
+      return lossy.length > 0 && lossy.length * 2 >= rest.length;
+    });
+  if (losesElsewhere(BAD_LINK_LOSS_RATIO)) {
+    const confirmingMs = CONFIRMING_MS_AT_TOTAL_LOSS / (finding.worst?.lossRatio ?? 1);
+    return Math.min(MAX_WAIT_MS, Math.max(LONG_WAIT_MS, confirmingMs));
+  }
+  const isShared = others.some(
+    ({ kind, nodes }) => kind === finding.kind && nodes.some((node) => finding.nodes.includes(node)),
+  );
+  if (isShared || losesElsewhere(SUSPICIOUS_LOSS_RATIO)) return LONG_WAIT_MS;
   // A node scans its links in turn, so the others show nothing yet. These two kinds take the longest to confirm.
   if (finding.kind === "large-packets" || finding.kind === "some-paths") return SCAN_WAIT_MS;
   // The other links of a lossy node look clean until one of their ends publishes a new record.

@@ -1,5 +1,6 @@
 import type { Finding } from "../../../../src/beacon/diagnosis/findings.js";
 import { waitForNodeMs } from "../../../../src/features/incidents/locating.js";
+import { fault } from "./some-faults.js";
 
 const finding = (kind: Finding["kind"], ends: string): Finding => ({
   kind,
@@ -23,6 +24,16 @@ describe("waitForNodeMs", () => {
   test("lets a link wait long only if other links of one end show the same fault", () => {
     expect(waitMs([finding("loss", "ab")], "ab", "bc", "bd")).toBe(90_000);
     expect(waitMs([finding("large-packets", "ab"), finding("large-packets", "ca")])).toBe(90_000);
+  });
+
+  test.each([
+    [0.3, 90_000],
+    [0.04, 150_000],
+    [0.01, 300_000],
+  ])("lets a link that loses %d wait until the other links of its end can confirm that", (lossRatio, ms) => {
+    const lossy = fault(["a", "b"], 0, { lossRatio }).finding;
+    expect(waitMs([lossy], "ab", "bc", "bd")).toBe(ms);
+    expect(waitMs([lossy], "ab")).toBe(17_000);
   });
 
   test("lets a first link that drops large packets wait for the scans of the others", () => {
