@@ -4,6 +4,7 @@
  */
 import type { Finding } from "../diagnosis/findings.js";
 import type { FaultLevel } from "../diagnosis/kinds.js";
+import type { LinkIssue } from "../diagnosis/link-issue.js";
 import type { Silence } from "../silence.js";
 import type { Told } from "./told.js";
 
@@ -22,7 +23,7 @@ export interface Incident {
   /** The ID has eight hexadecimal digits. */
   id: string;
   /** The finding has the worst level and values that the fault has had. Long lists of nodes are cut short. */
-  finding: Finding;
+  finding: Finding & { worst?: WorstLink };
   /** The field is present if the finding is about an unresponsive node. */
   condition?: NodeCondition;
   /** This is the fault's present level, or its last one. */
@@ -45,6 +46,14 @@ export interface Incident {
   actions: readonly IncidentAction[];
   /** The field is absent until a notification is due. */
   told?: Told;
+}
+
+interface WorstLink extends LinkIssue {
+  /**
+   * The field is true while the loss has been watched too briefly, so that its next figure replaces it. It is absent if
+   * the figure is the highest single estimate, as in the nodes' signed history and in incidents of release 0.4.0.
+   */
+  isEarly?: boolean;
 }
 
 /** This is an entry of the ledger of --nomad-eligibility (features/placement/eligibility/ledger.ts). */

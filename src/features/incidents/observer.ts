@@ -5,6 +5,7 @@ import { isTrusted } from "../../beacon/trust/node-view.js";
 import { actionsOf, type LedgerAction, readLedger } from "../placement/eligibility/ledger.js";
 import type { Core } from "../../feature.js";
 import { waitForNodeMs } from "./locating.js";
+import { SustainedLoss } from "./sustained-loss.js";
 import type { WriterDeps } from "./writer.js";
 
 /** The ledger of --nomad-eligibility is read at this interval, and only after a node has had a bad fault that day. */
@@ -14,6 +15,7 @@ export function clusterObserver({ view, watch, self, runtime: { clock }, agents 
   let actions: readonly LedgerAction[] = [];
   let ledgerAtMs = Number.NEGATIVE_INFINITY;
   let firstSeenMs = new Map<string, number>();
+  const loss = new SustainedLoss();
   return async (signal) => {
     watch.demand.keepAlive();
     // Until the first read of the catalog has ended, list() has only this node's peers, and peek() has nothing.
@@ -23,7 +25,7 @@ export function clusterObserver({ view, watch, self, runtime: { clock }, agents 
     const links = view.cache.links(nodes, nowMs);
     const verdict = clusterHealthOf({ nodes, silent: view.outages(), nowMs, links });
     if (verdict.silent.some(({ source }) => source !== "this-host")) return undefined;
-    const [present, ended] = [presentFaultsOf(verdict), endedFaultsOf(verdict)];
+    const [present, ended] = [loss.update(presentFaultsOf(verdict), links, nowMs), endedFaultsOf(verdict)];
     const isAnyNodeBad = [...present, ...ended].some(
       ({ finding }) => finding.scope === "host" && finding.level === "bad",
     );

@@ -157,10 +157,8 @@ class Round {
       silence: __,
       ...rest
     } = isOngoing(incident) && !isNewOutage ? incident : returned(incident, atMs);
-    this.#put(
-      withTraces(withWorst({ ...rest, level, ...omitUndefined({ silence: fault.silence }) }, fault), [fault, incident]),
-      true,
-    );
+    const continued = withWorst({ ...rest, level, ...omitUndefined({ silence: fault.silence }) }, fault);
+    this.#put(withInterruptions(withTraces(continued, [fault, incident]), fault), true);
   }
 
   #ended(incident: Incident): Incident {
@@ -169,7 +167,8 @@ class Round {
     const signed = signedEndOf(incident, this.observation.ended);
     const isUnmeasured = (scope === "host" || scope === "link") && !nodes.every(this.observation.isMeasured);
     const untilMs = Math.max(incident.lastSinceMs, Math.min(signed?.untilMs ?? Infinity, narrowedAtMs));
-    return { ...rest, untilMs, ...omitUndefined({ isCutShort: isUnmeasured ? (true as const) : signed?.isCutShort }) };
+    const isCutShort = isUnmeasured ? true : signed?.isCutShort;
+    return withInterruptions({ ...rest, untilMs, ...omitUndefined({ isCutShort }) }, signed);
   }
 
   #create({ finding, condition, silence }: Fault, sinceMs: number): Incident {
@@ -258,13 +257,24 @@ function returned(incident: Incident, atMs: number): Incident {
 
 function withWorst(incident: Incident, fault: Fault): Incident {
   const { finding, condition } = isWorse(fault, incident) ? fault : incident;
+  // The last links of a short loss must not pass for all that had it.
+  const links = incident.finding.worst?.isEarly ? Math.max(incident.finding.links, finding.links) : finding.links;
   // A counter can rise after the fault has had its worst values.
   const counters = mergeCounters(incident.finding.counters, fault.finding.counters);
   return {
     ...incident,
-    finding: counters.length === 0 ? finding : { ...finding, counters },
+    finding: { ...finding, links, ...(counters.length > 0 && { counters }) },
     ...omitUndefined({ condition }),
   };
+}
+
+/** The ends of a flapping link count each interruption, also one that was too short or too late for two looks. */
+function withInterruptions(incident: Incident, fault: Fault | undefined): Incident {
+  const count = fault?.finding.worst?.interruptions;
+  if (fault === undefined || count === undefined) return incident;
+  return incident.finding.kind === "no-answer"
+    ? { ...incident, occurrences: Math.max(incident.occurrences, count) }
+    : withWorst(incident, fault);
 }
 
 /** Traces arrive later than their fault and end before it, so the incident keeps the most that it has seen. */
@@ -274,7 +284,7 @@ function withTraces(incident: Incident, sources: readonly [now: Fault, before: F
   return traces.length === 0 ? incident : { ...incident, finding: { ...incident.finding, traces } };
 }
 
-/** What Consul knows about a node outranks what its links show. */
+/** What Consul knows about a node outranks what its links show. An early figure of loss gives way to any other. */
 function isWorse(a: Fault, b: Fault): boolean {
   const rank = ({ condition }: Fault): number =>
     condition === undefined ? NODE_CONDITIONS.length : NODE_CONDITIONS.indexOf(condition);
@@ -282,6 +292,7 @@ function isWorse(a: Fault, b: Fault): boolean {
   const order =
     rank(a) - rank(b) ||
     compareKinds(a.finding, b.finding) ||
+    (other?.isEarly ? -1 : one?.isEarly ? 1 : 0) ||
     (one?.packetBytes ?? 0) - (other?.packetBytes ?? 0) ||
     sizeOf(other) - sizeOf(one) ||
     b.finding.links - a.finding.links;

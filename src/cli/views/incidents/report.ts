@@ -122,7 +122,7 @@ function faultRows(fault: Fault | Incident, { nodes, verdict, nowMs }: ReportInp
     Measured: [
       worst && `${incident === undefined ? "Now" : "At worst"}, ${link}: ${linkIssueText(worst)}.`,
       ...directionLines(finding, named),
-      incident && worst?.kind === "loss" && "This peak can rest on a few packets, so the mean loss may be far lower.",
+      incident && worst?.kind === "loss" && lossBasisText(incident),
       worst?.kind === "some-paths" && "The share is a rough estimate from a sample of flows.",
       hint?.type === "server" && `A TCP connection to ${endpointText(hint)} ${tcpFailureText(hint.failure)}.`,
     ],
@@ -140,6 +140,11 @@ function faultRows(fault: Fault | Incident, { nodes, verdict, nowMs }: ReportInp
     ],
     "Next step": nextStepLines(fault),
   };
+}
+
+function lossBasisText({ finding: { worst, links } }: Incident): string {
+  if (worst?.isEarly !== false) return "This figure can rest on a few packets, so the real loss may be far lower.";
+  return `${links > 1 ? "This is the mean of the faulty links. " : ""}The loss was this high for a minute or more.`;
 }
 
 function lastRoutersText({ traces = [] }: Finding): string | false {

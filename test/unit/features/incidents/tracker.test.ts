@@ -46,6 +46,31 @@ describe("trackIncidents", () => {
     expect(night.incidents[0]?.finding).toMatchObject({ level: "bad", worst: { lossRatio: 0.3 } });
   });
 
+  test("replaces an early loss with the next figure, and a sustained one only with a higher sustained one", () => {
+    const night = new Night();
+    const worstAfter = (lossRatio: number, isEarly: boolean, links: number) => {
+      const { finding } = fault(["a"], 0, { lossRatio, links });
+      return night.pass(10, { finding: { ...finding, worst: { ...finding.worst!, isEarly } } }).incidents[0]?.finding;
+    };
+    expect(worstAfter(0.5, true, 7)).toMatchObject({ worst: { lossRatio: 0.5 } });
+    expect(worstAfter(0.2, true, 3)).toMatchObject({ worst: { lossRatio: 0.2 }, links: 7 });
+    expect(worstAfter(0.12, false, 7)).toMatchObject({ worst: { lossRatio: 0.12 } });
+    // A new writer begins with early figures again.
+    expect(worstAfter(0.4, true, 7)).toMatchObject({ worst: { lossRatio: 0.12 } });
+    expect(worstAfter(0.3, false, 7)).toMatchObject({ worst: { lossRatio: 0.3 } });
+    expect(worstAfter(0.1, false, 7)).toMatchObject({ worst: { lossRatio: 0.3 } });
+  });
+
+  test("takes the final count of a flapping link's interruptions from the signed history", () => {
+    const flapping = (interruptions: number): Fault => {
+      const { finding } = fault(["a", "b"], 0, { kind: "flapping" });
+      return { finding: { ...finding, worst: { ...finding.worst!, interruptions } } };
+    };
+    const night = new Night().pass(300, flapping(6));
+    night.rest.ended = [ended(flapping(7), 200)];
+    expect(night.pass(15).incidents).toMatchObject([{ untilMs: at(200), finding: { worst: { interruptions: 7 } } }]);
+  });
+
   test("ignores what only one look shows, in both directions", () => {
     expect(new Night().pass(5, fault(["a"], 0)).pass(60).incidents).toEqual([]);
     const night = new Night()

@@ -97,6 +97,16 @@ describe("reportDocument", () => {
     }
   });
 
+  test.each([
+    [{ isEarly: false }, "The loss was this high for a minute or more."],
+    [{ isEarly: true }, "can rest on a few packets"],
+    [{}, "can rest on a few packets"],
+  ])("says what an incident's loss rests on, if it is stored with %j", (flag, text) => {
+    const { finding } = reportOn(lossyLink(100, 0)).present[0]!;
+    const { words } = reportOn(cluster([]), stored({ finding: { ...finding, worst: { ...finding.worst!, ...flag } } }));
+    expect(words).toContain(text);
+  });
+
   test("gives a counter that rose with its times and its cure, or those that were read, or says that they are unknown", () => {
     const crc = { counter: "crc", device: "eth1", count: 4_100, sinceMs: NOW_MS - 120_000, untilMs: NOW_MS };
     const withCauses = (...causes: (typeof crc)[]) =>

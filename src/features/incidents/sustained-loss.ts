@@ -1,0 +1,96 @@
+/**
+ * Gives each finding of loss a figure whose peak is worth keeping. The finding's own figure is the highest estimate of
+ * any end of any of its links, and an estimate rests on a few probes after each change. The peak of that over a night
+ * is several times the real loss. The figure here is the mean over the ends, and the median of that over time.
+ */
+import type { Finding } from "../../beacon/diagnosis/findings.js";
+import { FAULT_CLASSIFICATION } from "../../beacon/diagnosis/kinds.js";
+import type { LinkIssue } from "../../beacon/diagnosis/link-issue.js";
+import { RETURN_WINDOW_MS } from "../../beacon/incidents/incident.js";
+import type { Fault } from "../../beacon/incidents/observed.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
+import type { LinkView } from "../../beacon/quality/links.js";
+import { median } from "../../beacon/quality/statistics.js";
+import type { SignedLinkReport } from "../../beacon/records/record.js";
+
+/** These looks take two minutes, so a loss sets the figure once it has lasted for one. */
+const WINDOW_LOOKS = 24;
+/** A node publishes its first estimate for up to 110 s, so a figure is early until later ones fill most of the window. */
+const EARLY_LOOKS = 40;
+/** An estimate that is off by this factor is published again at once. If it has lasted, the loss really was as high. */
+const REAL_FALL_FACTOR = 2;
+
+/**
+ * The first ends to name a loss overestimate it, so all ends count in the long run. At first the others are left out,
+ * because their estimates still include the time before the fault.
+ */
+interface Look {
+  atMs: number;
+  ofNamingEnds: number | undefined;
+  ofAllEnds: number | undefined;
+}
+
+export class SustainedLoss {
+  /** The window of a place outlasts its fault, so that a return does not begin with an early figure again. */
+  readonly #looksByPlace = new Map<string, readonly Look[]>();
+
+  /** Takes one look, and returns the faults with their sustained loss. */
+  update(faults: readonly Fault[], links: readonly LinkView[], nowMs: number): Fault[] {
+    for (const [place, looks] of this.#looksByPlace)
+      if (looks.every(({ atMs }) => nowMs - atMs > RETURN_WINDOW_MS)) this.#looksByPlace.delete(place);
+    const lossy = links.filter((link) => reportsOf(link).some(namesLoss));
+    return faults.map((fault) => {
+      const { finding } = fault;
+      const { scope, level, nodes, sides, worst } = finding;
+      if (worst?.kind !== "loss") return fault;
+      const reports = lossy.filter((link) => isAt(finding, link)).flatMap(reportsOf);
+      const place = JSON.stringify([scope, level, sides === undefined ? nodes.toSorted() : sides[0].label]);
+      const look = { atMs: nowMs, ofNamingEnds: lossOf(reports.filter(namesLoss)), ofAllEnds: lossOf(reports) };
+      const looks = [...(this.#looksByPlace.get(place) ?? []), look].slice(-EARLY_LOOKS);
+      this.#looksByPlace.set(place, looks);
+      const { lossRatio, isEarly } = figureOf(looks);
+      if (lossRatio === 0) return fault;
+      return { ...fault, finding: { ...finding, worst: { ...withLoss(worst, lossRatio), isEarly } } };
+    });
+  }
+}
+
+function figureOf(looks: readonly Look[]): { lossRatio: number; isEarly: boolean } {
+  const ends = looks.length < WINDOW_LOOKS ? "ofNamingEnds" : "ofAllEnds";
+  const lossIn = (window: readonly Look[]): number => median(window.map((look) => look[ends])) ?? 0;
+  const [first, last] = [lossIn(looks.slice(0, WINDOW_LOOKS)), lossIn(looks.slice(-WINDOW_LOOKS))];
+  return first > REAL_FALL_FACTOR * last
+    ? { lossRatio: first, isEarly: false }
+    : { lossRatio: last, isEarly: looks.length < EARLY_LOOKS };
+}
+
+function reportsOf({ fromA, fromB }: LinkView): SignedLinkReport[] {
+  return [fromA, fromB].flatMap((end) => end?.half ?? []);
+}
+
+function namesLoss({ faults = [] }: SignedLinkReport): boolean {
+  return faults.some(({ what, untilMs }) => untilMs === undefined && FAULT_CLASSIFICATION[what].kind === "loss");
+}
+
+function lossOf(reports: readonly SignedLinkReport[]): number | undefined {
+  const ratios = reports.flatMap(({ present }) => present?.lossRatio ?? []);
+  return ratios.length === 0 ? undefined : ratios.reduce((sum, ratio) => sum + ratio) / ratios.length;
+}
+
+function isAt({ scope, nodes, sides }: Finding, { a, b }: LinkView): boolean {
+  const inside = sides?.[0].nodes ?? nodes;
+  if (scope === "link") return inside.includes(a.name) && inside.includes(b.name);
+  return scope === "cluster" || inside.includes(a.name) !== inside.includes(b.name);
+}
+
+/** The two directions keep their shares of the loss. */
+function withLoss(issue: LinkIssue, lossRatio: number): LinkIssue {
+  const scaled = (ratio?: number) => ratio && Math.min(lossRatio, (ratio * lossRatio) / issue.lossRatio);
+  return omitUndefined({
+    ...issue,
+    lossRatio,
+    oneWayLossRatio: scaled(issue.oneWayLossRatio),
+    forwardLossRatio: scaled(issue.forwardLossRatio),
+    backwardLossRatio: scaled(issue.backwardLossRatio),
+  });
+}

@@ -1,0 +1,89 @@
+import type { Incident } from "../../../../src/beacon/incidents/incident.js";
+import type { Fault } from "../../../../src/beacon/incidents/observed.js";
+import { withDueMessage, withSentCount } from "../../../../src/beacon/incidents/told.js";
+import { incidentText } from "../../../../src/beacon/incidents/wording.js";
+import { omitUndefined } from "../../../../src/beacon/omit-undefined.js";
+import { measuredLinks } from "../../../../src/beacon/quality/links.js";
+import type { Core } from "../../../../src/feature.js";
+import { clusterObserver } from "../../../../src/features/incidents/observer.js";
+import { fitIncident } from "../../../../src/features/incidents/store/incident-codec.js";
+import { trackIncidents } from "../../../../src/features/incidents/tracker.js";
+import { SimulatedNetwork } from "../../../harness/simulated-network.js";
+
+type Phase = readonly [lossRatio: number, seconds: number];
+
+/** Plays a fault of one node, or of the link between two, among four nodes, and looks at it as the writer does. */
+async function play(place: readonly number[], phases: readonly Phase[]) {
+  const network = new SimulatedNetwork(4, 1);
+  const { time, random } = network;
+  const observe = clusterObserver({
+    view: { peek: async () => network.views(), cache: { links: measuredLinks }, outages: () => [] },
+    watch: { demand: { keepAlive: () => {} } },
+    runtime: { clock: time },
+    self: {},
+    agents: {},
+  } as unknown as Core);
+  let [incidents, previous]: [Incident[], readonly Fault[]] = [[], []];
+  const firing: string[] = [];
+  const tell = (incident: Incident): Incident => {
+    const told = withDueMessage(incident, time.nowMs());
+    if (told?.due.includes("firing")) firing.push(incidentText(incident));
+    return fitIncident({ ...incident, ...omitUndefined({ told: told && withSentCount(told, Infinity) }) });
+  };
+  await time.pass(60_000);
+  for (const [lossRatio, seconds] of phases) {
+    network.impairment = ({ from, to }) =>
+      place.every((host) => host === from || host === to) && random() < lossRatio ? undefined : 0;
+    for (let atS = 0; atS < seconds; atS += 5) {
+      await time.pass(5_000);
+      const observation = (await observe(new AbortController().signal))!;
+      incidents = trackIncidents(incidents, { ...observation, previous }, time.nowMs()).map(tell);
+      previous = observation.present;
+    }
+  }
+  return { incidents, firing };
+}
+
+describe("clusterObserver with trackIncidents, on a simulated network", () => {
+  test.each<[string, number[], Phase[], number]>([
+    ["a node that loses 12 %", [3], [[0.12, 300]], 0.12],
+    ["a node that loses 5 %", [3], [[0.05, 400]], 0.05],
+    ["a link that loses 20 %", [1, 3], [[0.2, 300]], 0.2],
+    [
+      "a node that loses 40 % for two minutes, and then 10 %",
+      [3],
+      [
+        [0.4, 120],
+        [0.1, 200],
+      ],
+      0.4,
+    ],
+    [
+      "a node that loses 30 % for three minutes, and else 6 %",
+      [3],
+      [
+        [0.06, 200],
+        [0.3, 180],
+        [0.06, 200],
+      ],
+      0.3,
+    ],
+  ])("keeps the real worst loss of %s", async (_, place, phases, lossRatio) => {
+    const { incidents } = await play(place, [...phases, [0, 120]]);
+    expect(incidents).toMatchObject([{ finding: { worst: { isEarly: false } } }]);
+    expect(Math.abs(incidents[0]!.finding.worst!.lossRatio / lossRatio - 1)).toBeLessThan(0.3);
+  });
+
+  test("sends one message for a node whose links confirm a small loss minutes apart", async () => {
+    expect((await play([3], [[0.025, 480]])).firing).toEqual(["host-3 loses packets."]);
+  });
+
+  test("counts each outage of a flapping link, also those that only one look shows", async () => {
+    const minute: Phase[] = [
+      [1, 15],
+      [0, 45],
+    ];
+    const { incidents } = await play([1, 3], [...Array.from({ length: 5 }, () => minute).flat(), [0, 180]]);
+    expect(incidents.map((one) => incidentText(one))).toEqual([expect.stringContaining("did not answer 5 times")]);
+  });
+});
