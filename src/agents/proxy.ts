@@ -6,6 +6,7 @@ import { Agent, type AgentOptions } from "node:https";
 import { BlockList, isIP } from "node:net";
 import { unescape } from "node:querystring";
 import { connect, type ConnectionOptions } from "node:tls";
+import { hostPortText } from "../beacon/figure-text.js";
 import { request } from "./node-http.js";
 
 export interface Proxy {
@@ -80,7 +81,7 @@ export class TunnelAgent extends Agent {
     done: (error: Error | null, socket?: unknown) => void,
   ): undefined {
     const { host = "", port = 443 } = options;
-    const path = `${isIP(host) === 6 ? `[${host}]` : host}:${port}`;
+    const path = hostPortText(host, port);
     const proxyName = `the proxy ${this.proxy.host}:${this.proxy.port}`;
     const tunnel = request({ ...this.proxy, method: "CONNECT", path, headers: { host: path, ...this.proxy.headers } });
     const timer = setTimeout(() => tunnel.destroy(new Error(`${proxyName} did not answer`)), TUNNEL_TIMEOUT_MS).unref();

@@ -7,6 +7,7 @@
  */
 import { existsSync } from "node:fs";
 import { isIP } from "node:net";
+import { hostPortText } from "../beacon/figure-text.js";
 import { type Proxy, proxyFromEnv } from "./proxy.js";
 import {
   parseGoBoolean,
@@ -166,5 +167,5 @@ export function addressFromEnv(env: Environment, variable: string, fallback: str
 /** Formats an address for messages and logs. The result contains no secret. */
 export function displayAddress({ secure, host, port, pathPrefix, socketPath }: AgentAddress): string {
   if (socketPath !== null) return `unix://${socketPath}`;
-  return `${secure ? "https" : "http"}://${host.includes(":") ? `[${host}]` : host}:${port}${pathPrefix}`;
+  return `${secure ? "https" : "http"}://${hostPortText(host, port)}${pathPrefix}`;
 }

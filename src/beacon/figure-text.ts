@@ -1,7 +1,12 @@
-/** Formats shares, round-trip times and packet sizes for sentences. Pure. */
+/** Formats shares, round-trip times, packet sizes and addresses for sentences. Pure. */
 
 export function percentText(ratio: number): string {
   return `${roundForDisplay(ratio * 100)} %`;
+}
+
+/** An IPv6 address gets brackets. */
+export function hostPortText(host: string, port: number | string): string {
+  return `${host.includes(":") ? `[${host}]` : host}:${port}`;
 }
 
 export function timeText(us: number): string {

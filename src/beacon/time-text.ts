@@ -1,5 +1,8 @@
 /** Formats times for people. They are in UTC, so that they can be compared with logs. */
 
+export const HOUR_MS = 3_600_000;
+export const DAY_MS = 24 * HOUR_MS;
+
 export function formatSinceUtc(atMs: number, nowMs: number): string {
   return `since ${formatUtcTime(atMs, nowMs)} UTC`;
 }
@@ -7,12 +10,12 @@ export function formatSinceUtc(atMs: number, nowMs: number): string {
 /** Includes the date if the time is more than a day ago. */
 export function formatUtcTime(atMs: number, nowMs: number): string {
   const time = new Date(atMs).toISOString();
-  return `${nowMs - atMs >= 86_400_000 ? `${time.slice(0, 10)} ` : ""}${time.slice(11, 19)}`;
+  return `${nowMs - atMs >= DAY_MS ? `${time.slice(0, 10)} ` : ""}${time.slice(11, 19)}`;
 }
 
 const DURATION_UNITS: readonly (readonly [unit: string, ms: number])[] = [
-  ["d", 86_400_000],
-  ["h", 3_600_000],
+  ["d", DAY_MS],
+  ["h", HOUR_MS],
   ["min", 60_000],
   ["s", 1_000],
 ];

@@ -8,6 +8,7 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { isInterruption } from "../beacon/diagnosis/history/past.js";
 import { isLossy, isSlow } from "../beacon/diagnosis/link-issue.js";
 import { LINKS_PER_NODE, type ClusterHealth } from "../beacon/diagnosis/verdict.js";
+import { DAY_MS, HOUR_MS } from "../beacon/time-text.js";
 import type { ListedFault } from "../cli/views/nodes/fault-list.js";
 import type { LinkStepStats } from "../sidecar/probe/links/link-history.js";
 import { SelectedFaultFacts } from "./faults.js";
@@ -34,7 +35,6 @@ import { clockText, milliseconds, percent, compactLatencyText, troubleText } fro
 
 const HISTORY_STEP_MS = 300_000;
 const STEPS_PER_DAY = 288;
-const DAY_MS = STEPS_PER_DAY * HISTORY_STEP_MS;
 /**
  * The history is polled more often than it gains a 5-minute step, because the values of the current step still change.
  */
@@ -55,7 +55,6 @@ interface TimeRange {
   untilMs: number;
 }
 
-const HOUR_MS = 3_600_000;
 /** The charts show at least this much time before and after a fault. */
 const FAULT_MARGIN_MS = 300_000;
 const PERIOD_LABELS = { fault: "fault", day: "24 h", hour: "1 h" } as const;

@@ -13,6 +13,7 @@ import {
   SettingsError,
   trimAndUnquote,
 } from "../agents/setting-text.js";
+import { hostPortText } from "../beacon/figure-text.js";
 
 export { SettingsError };
 
@@ -298,7 +299,6 @@ function suggestBindAddressFix(value: string, spec: SettingSpec): string {
     return `Write 0.0.0.0:${port} for all IPv4 addresses, [::]:${port} for IPv6, or 127.0.0.1:${port} for this host only.`;
   const host = parseHostAndPort(value)?.host;
   const defaultPort = /:(\d+)/.exec(spec.default ?? spec.help)?.[1];
-  if (host !== undefined && defaultPort !== undefined)
-    return `Add a port, such as ${isIP(host) === 6 ? `[${host}]` : host}:${defaultPort}.`;
+  if (host !== undefined && defaultPort !== undefined) return `Add a port, such as ${hostPortText(host, defaultPort)}.`;
   return "Write an IPv6 address in brackets and a port from 0 to 65535.";
 }

@@ -3,8 +3,9 @@
  * --insecure-bind.
  */
 import { once } from "node:events";
-import { isIP, type Server } from "node:net";
+import type { Server } from "node:net";
 import type { Logger } from "pino";
+import { hostPortText } from "../../beacon/figure-text.js";
 import { isLoopback } from "../../runtime/loopback.js";
 import type { HostPort } from "../../runtime/settings.js";
 
@@ -23,7 +24,7 @@ export class BindError extends Error {
 }
 
 export function formatHostPort({ host, port }: HostPort): string {
-  return `${isIP(host) === 6 ? `[${host}]` : host}:${port}`;
+  return hostPortText(host, port);
 }
 
 /**

@@ -5,10 +5,10 @@
  * Pure, and uses integers only.
  */
 import { createHmac, hash } from "node:crypto";
+import { DAY_MS } from "../time-text.js";
 
 export const OBSERVERS_PER_NODE = 100;
 
-const DAY_MS = 86_400_000;
 /** The next seed is published this long before it takes effect, so that the new observers can start probing. */
 const SEED_LEAD_TIME_MS = 7_200_000;
 

@@ -17,7 +17,7 @@ import { incidentLines, signerOf } from "../../cli/views/incidents/incident.js";
 import { faultFromIncident, involvesNode, listFaults, type ListedFault } from "../../cli/views/nodes/fault-list.js";
 import { documentHeader } from "../../cli/views/nodes/outages.js";
 import { EligibilityActions, actionTable } from "../../cli/views/work/eligibility-actions.js";
-import { formatSinceUtc, formatUtcTime } from "../../beacon/time-text.js";
+import { DAY_MS, formatSinceUtc, formatUtcTime } from "../../beacon/time-text.js";
 import { parseSinceFlag } from "../../cli/flags/time-flag.js";
 
 export default class ClusterFaults extends ReadingCommand {
@@ -144,8 +144,6 @@ export default class ClusterFaults extends ReadingCommand {
     );
   }
 }
-
-const DAY_MS = 86_400_000;
 
 /** In the cluster's first hour, an empty list must not pass for a good day. */
 function justStartedText(nodes: readonly NodeView[]): string {

@@ -3,6 +3,7 @@ import { Args, Flags } from "@oclif/core";
 import type { ConsulApi } from "../../agents/consul/api.js";
 import { allowListKey, SIGNED_BEACON_META_KEY } from "../../beacon/records/consul-documents.js";
 import { BEACON, readUnverifiedKey } from "../../beacon/records/envelope.js";
+import { DAY_MS } from "../../beacon/time-text.js";
 import { readInstances, readPins } from "../../sidecar/watch/catalog.js";
 import { readOperatorKeys } from "../../runtime/key-files.js";
 import { repeatable } from "../../cli/flags/flags.js";
@@ -19,8 +20,6 @@ import {
 } from "../../cli/local/operator-file.js";
 import { catchStateError } from "../../cli/local/local-pins.js";
 import { allowListChangeDocument, allowListChangeText } from "../../cli/views/trust/allow-list-change.js";
-
-const DAY_MS = 86_400_000;
 
 export default class TrustAllow extends TrustCommand {
   static override summary = "Approve a node's key cluster-wide, for example after a reinstall.";

@@ -1,8 +1,8 @@
 /** Learns which hours of the day have the least traffic on this node. Nothing is stored, so a restart starts over. */
+import { HOUR_MS } from "../../beacon/time-text.js";
 
 const HOURS_PER_DAY = 24;
 const QUIET_HOURS_PER_DAY = 8;
-const HOUR_MS = 3_600_000;
 /** An hour's typical traffic is an exponentially weighted moving average, in which the newest day has this weight. */
 const EWMA_WEIGHT = 1 / 4;
 

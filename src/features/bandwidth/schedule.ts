@@ -4,9 +4,9 @@
  */
 
 import { isNotInFuture } from "../../beacon/records/record.js";
+import { DAY_MS } from "../../beacon/time-text.js";
 
 const TESTS_PER_DAY = 3;
-export const DAY_MS = 86_400_000;
 const MIN_DAYS_BETWEEN_TESTS = 0.5;
 /** A new peer's first test is due within this time. With more than three peers, the time grows in proportion. */
 const FIRST_TEST_WINDOW_MS = 120_000;

@@ -6,6 +6,7 @@
 import type { Logger } from "pino";
 import { TEST_RETENTION_MS } from "../../beacon/quality/capacity.js";
 import { type BandwidthTest, isNotInFuture, MAX_BANDWIDTH_TESTS } from "../../beacon/records/record.js";
+import { DAY_MS } from "../../beacon/time-text.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { HealthLog } from "../../runtime/health-log.js";
 import { isLoopback } from "../../runtime/loopback.js";
@@ -17,7 +18,7 @@ import type { Self } from "../../sidecar/self/self.js";
 import type { BandwidthMetrics } from "./metrics.js";
 import { QuietHours } from "./quiet-hours.js";
 import type { receiveTestTraffic } from "./receive.js";
-import { DAY_MS, TestSchedule } from "./schedule.js";
+import { TestSchedule } from "./schedule.js";
 import type { BandwidthSender, BandwidthSenderDeps, SenderTestResult } from "./sender.js";
 import { TEST_TIMEOUT_MS } from "./wire.js";
 

@@ -6,6 +6,7 @@ import type { FeatureCalls } from "../../api/server/feature-calls.js";
 import { errorResponse, type HttpResponse, jsonResponse } from "../../api/server/http-response.js";
 import { READ_METHODS } from "../../api/server/http-route.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { DAY_MS } from "../../beacon/time-text.js";
 import type { Clock } from "../../runtime/clock.js";
 import { type IncidentQuery, isSelected, listingOf } from "./listing.js";
 import { leaseKey, verifyLease } from "./store/documents.js";
@@ -18,7 +19,6 @@ export interface IncidentCallsDeps {
   datacenter: () => string | undefined;
 }
 
-const DAY_MS = 86_400_000;
 /** All callers within this time share one read of Consul. */
 const CACHE_TTL_MS = 1_000;
 const READ_TIMEOUT_MS = 2_000;

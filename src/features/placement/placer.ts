@@ -5,6 +5,7 @@
 import type { Logger } from "pino";
 import { parsePassedOver, type PassedOverNode, decodeJobMeta } from "../../agents/nomad/job-meta.js";
 import type { JobAllocation, JobDocument, NomadJob, NomadJobs } from "../../agents/nomad/api.js";
+import { hostPortText } from "../../beacon/figure-text.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { JobPlacement } from "./job-placement.js";
 import type { JobLocks } from "./job/job-locks.js";
@@ -253,8 +254,7 @@ export class Placer {
       ({ label }) => label === portLabel(first),
     );
     if (found === undefined) return { ...started, url: "" };
-    const host = found.address.includes(":") ? `[${found.address}]` : found.address;
-    return { ...started, url: `${first === 443 ? "https" : "http"}://${host}:${found.port}` };
+    return { ...started, url: `${first === 443 ? "https" : "http"}://${hostPortText(found.address, found.port)}` };
   }
 }
 

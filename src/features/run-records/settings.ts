@@ -1,4 +1,5 @@
 /** Declares the settings of run records and traffic reports. */
+import { DAY_MS } from "../../beacon/time-text.js";
 import { settingGroup, type SettingValues } from "../../runtime/setting-table.js";
 import { SettingsError } from "../../runtime/setting-values.js";
 
@@ -43,8 +44,6 @@ export interface RunRecordSettings {
   /** One traffic report covers this time. */
   usagePeriodMs: number;
 }
-
-const DAY_MS = 86_400_000;
 
 /** Throws SettingsError. */
 export function runRecordSettings(

@@ -4,10 +4,10 @@
  */
 import { faultsByPeer } from "../../beacon/diagnosis/history/signed-faults.js";
 import type { NodeState, SignedLinkReport } from "../../beacon/records/record.js";
+import { DAY_MS } from "../../beacon/time-text.js";
 import { isRejected, isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 
-const DAY_MS = 86_400_000;
 /**
  * At most this many states of vanished nodes are kept, the newest ones, because each adds a few kB to the list of
  * nodes.

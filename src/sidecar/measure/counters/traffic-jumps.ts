@@ -6,6 +6,7 @@ import { median } from "../../../beacon/quality/statistics.js";
 import { MAX_U32 } from "../../../beacon/records/fields.js";
 import type { BusyPeriod, SignedLinkReport } from "../../../beacon/records/record.js";
 import { MAX_CAUSES } from "../../../beacon/records/state-codec.js";
+import { DAY_MS } from "../../../beacon/time-text.js";
 
 export interface TrafficTotals {
   receiveBytes: number;
@@ -37,7 +38,6 @@ const MIN_JUMP_KBIT = 2_000;
 const MIN_GAP_WITHOUT_FAULT_MS = 600_000;
 /** A jump that has had no delay for this long is the node's new usual traffic. */
 const MAX_UNDELAYED_MS = QUEUE_FILL_MS + 30_000;
-const DAY_MS = 86_400_000;
 /** This many replies in a row that are this late show a queue, some seconds before a peer signs the delay. */
 const QUEUED_REPLIES = 3;
 const MIN_QUEUE_US = 10_000;
