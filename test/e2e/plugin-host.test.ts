@@ -8,7 +8,14 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
-import { builtProject, type Finished, finished, plainEnvironment, runCli } from "../harness/built-cli.js";
+import {
+  builtProject,
+  type Finished,
+  finished,
+  npmEnvironment,
+  plainEnvironment,
+  runCli,
+} from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 
 const INSTALL_WITHIN_MS = 240_000;
@@ -43,10 +50,7 @@ function verifiedIn(json: string): number {
 }
 
 async function npm(cwd: string, ...args: string[]): Promise<void> {
-  await promisify(execFile)("npm", args, {
-    cwd,
-    env: plainEnvironment({ npm_config_loglevel: "error", npm_config_update_notifier: "false" }),
-  });
+  await promisify(execFile)("npm", args, { cwd, env: npmEnvironment() });
 }
 
 /** Creates the host CLI, which has its own name and one command, and loads this package as a plugin. */

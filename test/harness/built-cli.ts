@@ -22,12 +22,28 @@ export function builtProject(): string {
 }
 
 /**
- * Returns the caller's environment without the variables that would change a command's input or output. The variables
+ * Returns the caller's environment for a process that connects only to this machine. NODE_EXTRA_CA_CERTS makes Node.js
+ * parse all its certificates at each start, which can be a fifth of a command's CPU time.
+ */
+export function localEnvironment(): NodeJS.ProcessEnv {
+  const { NODE_EXTRA_CA_CERTS: _, ...env } = process.env;
+  return env;
+}
+
+/** Returns the environment for npm, which can need the caller's certificates to reach its registry. */
+export function npmEnvironment(): NodeJS.ProcessEnv {
+  const { NODE_EXTRA_CA_CERTS } = process.env;
+  const quiet = { npm_config_loglevel: "error", npm_config_update_notifier: "false" };
+  return plainEnvironment({ ...quiet, ...(NODE_EXTRA_CA_CERTS !== undefined && { NODE_EXTRA_CA_CERTS }) });
+}
+
+/**
+ * Returns the local environment without the variables that would change a command's input or output. The variables
  * that select the Consul and Nomad binaries are kept.
  */
 export function plainEnvironment(more: Readonly<Record<string, string>> = {}): NodeJS.ProcessEnv {
   const left = /^((CONSUL|NOMAD)_(?!BIN$)|IBRL_(?!AGENTS)|NODE_ENV$|NODE_OPTIONS$|FORCE_COLOR$|NO_COLOR$|JEST_)/;
-  const kept = Object.entries(process.env).filter(([name]) => !left.test(name));
+  const kept = Object.entries(localEnvironment()).filter(([name]) => !left.test(name));
   return { ...Object.fromEntries(kept), ...more };
 }
 

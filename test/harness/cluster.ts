@@ -11,6 +11,7 @@ import { type LocalCluster, type LocalClusterOptions, startLocalCluster } from "
 import type { Progress } from "../../src/dev/progress.js";
 import { RunFolder } from "../../src/dev/run-folder.js";
 import { waitFor } from "../../src/dev/agents/readiness.js";
+import { localEnvironment } from "./built-cli.js";
 
 /** Tests search for free ports from this offset, which keeps them clear of `hypercore dev` at offset 0. */
 export const TEST_FIRST_SHIFT = 5;
@@ -46,7 +47,7 @@ export function startTestCluster(options: Partial<LocalClusterOptions> = {}): Pr
     nodes: 3,
     firstShift: TEST_FIRST_SHIFT,
     folderPrefix: TEST_FOLDER_PREFIX,
-    env: process.env,
+    env: localEnvironment(),
     progress: quiet,
     ...(runsSecured && { secured: options.nomad === true ? PLACER_RULES : SHIPPED_RULES }),
     ...options,

@@ -9,6 +9,7 @@ import { join } from "node:path";
 import { ManagedProcess } from "../../src/dev/agents/managed-process.js";
 import { waitFor } from "../../src/dev/agents/readiness.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
+import { localEnvironment } from "./built-cli.js";
 
 export class NamespaceRelay {
   readonly #servers: Server[] = [];
@@ -69,7 +70,7 @@ export class NamespaceRelay {
       name: "relay",
       command,
       args,
-      env: process.env,
+      env: localEnvironment(),
       cwd: this.folder,
       logFile: join(this.folder, "log"),
       run: this.run,

@@ -3,6 +3,7 @@ import { join } from "node:path";
 import { type LocalCluster, withoutClusterVariables } from "../../src/dev/local-cluster.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { SidecarProcess } from "../../src/dev/agents/sidecar-process.js";
+import { localEnvironment } from "./built-cli.js";
 
 /**
  * Starts the sidecars and resolves when all are ready. Stopping the cluster stops them too, so do that before removing
@@ -28,7 +29,7 @@ export async function startSidecars(
         args,
         env: sidecarEnv,
         folder: join(folder.path, nodeName),
-        host: { run: folder, env: withoutClusterVariables(process.env) },
+        host: { run: folder, env: withoutClusterVariables(localEnvironment()) },
       });
       await node.sidecar.start();
       await node.sidecar.waitReady();

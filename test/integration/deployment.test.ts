@@ -30,7 +30,7 @@ import { findBinary } from "../../src/dev/binaries/binaries.js";
 import type { ConsulAgent } from "../../src/dev/agents/consul-agent.js";
 import { execChroot } from "../../src/dev/agents/exec-chroot.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
-import { builtProject, finished, plainEnvironment, runCli, startCli } from "../harness/built-cli.js";
+import { builtProject, finished, npmEnvironment, runCli, startCli } from "../harness/built-cli.js";
 import {
   eventually,
   quiet,
@@ -63,7 +63,7 @@ type Output = { stdout: string; stderr: string };
 const run = (program: string, args: string[], cwd: string, env: Record<string, string> = {}): Promise<Output> =>
   promisify(execFile)(program, args, {
     cwd,
-    env: plainEnvironment({ npm_config_loglevel: "error", npm_config_update_notifier: "false", ...env }),
+    env: { ...npmEnvironment(), ...env },
     maxBuffer: 1 << 24,
   });
 const nomad = (...args: string[]): Promise<Output> =>
