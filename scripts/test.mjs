@@ -6,10 +6,13 @@
 //
 // In a full run, or with --again, a failed test file that uses real agents is retried once. A machine that stalls for a
 // few seconds looks like a fault in the cluster, and only a second failure points to a bug.
+//
+// --after-npm-test leaves out the main scenarios if `npm test` runs them on the same Consul and Nomad binaries.
 import "./node-version.mjs";
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, relative, resolve } from "node:path";
+import { isDeepStrictEqual } from "node:util";
 import { createProgress, formatElapsed } from "../src/dev/progress.js";
 import { check } from "./check.mjs";
 import { capture, passThrough, root, tool } from "./children.mjs";
@@ -39,14 +42,36 @@ const TIMING_TESTS = [
   "e2e/probe-command",
   "e2e/probe-in-cluster",
 ];
+/**
+ * These test files wait for the sidecars' default intervals in a small cluster without Nomad, and need about half the
+ * CPU time per second that the others do. They run one after another, beside the other tests on agents.
+ */
+const WAITING_TESTS = [
+  "integration/lab-addresses",
+  "integration/lab-changes",
+  "integration/lab-ipv6",
+  "integration/lab-names",
+  "integration/lab-suspended",
+  "integration/mended",
+  "integration/verdict",
+];
 const isOneOf = (names) => (file) => names.some((name) => file === join(root, "test", `${name}.test.ts`));
+const isMainScenario = isOneOf(MAIN_SCENARIOS);
 const isTiming = isOneOf(TIMING_TESTS);
+const isWaiting = isOneOf(WAITING_TESTS);
 /** test/harness/needs.ts wraps skipped tests in a `describe` whose title is this prefix followed by the reason. */
 const SKIP_TITLE_PREFIX = "not run: ";
+const AFTER_NPM_TEST = "--after-npm-test";
 const AGAIN = "--again";
 const ALL = "--all";
 const COVERAGE = "--coverage";
-const ON_AGENTS = { directories: ["contract", "integration", "e2e"], onAgents: true };
+/** Three busy clusters nearly fill two cores. A fourth stalls the others until their tests fail. */
+const CLUSTER_WORKERS = 3;
+const ON_AGENTS = {
+  directories: ["contract", "integration", "e2e"],
+  onAgents: true,
+  flags: [`--maxWorkers=${CLUSTER_WORKERS}`, "--testTimeout=180000"],
+};
 const GROUPS = [
   {
     name: "unit tests",
@@ -56,14 +81,8 @@ const GROUPS = [
     // so long to exit that jest kills it and warns about a leak.
     flags: ["--maxWorkers=2", "--testTimeout=180000", "--workerIdleMemoryLimit=300MB"],
   },
-  {
-    ...ON_AGENTS,
-    name: "tests on agents",
-    includes: (file) => !isTiming(file),
-    // Three clusters nearly fill two cores. A fourth saves no time, and stalls the others until their tests fail.
-    flags: ["--maxWorkers=3", "--testTimeout=180000"],
-  },
-  { ...ON_AGENTS, name: "tests of timing", includes: isTiming, flags: ["--maxWorkers=3", "--testTimeout=180000"] },
+  { ...ON_AGENTS, name: "tests on agents", includes: (file) => !isTiming(file) },
+  { ...ON_AGENTS, name: "tests of timing", includes: isTiming },
   // The long tests run only if their paths are given, as `npm run test:long` does.
   {
     ...ON_AGENTS,
@@ -100,11 +119,11 @@ process.exitCode = interrupted ? 130 : counts.failed > 0 ? 1 : 0;
 async function main(args) {
   // An argument that looks like a path counts as one even if it does not exist, so that a typo is reported.
   const named = args.filter((arg) => !arg.startsWith("-") && (/\/|\.ts$/.test(arg) || existsSync(resolve(arg))));
-  const flags = args.filter((arg) => !named.includes(arg) && ![AGAIN, ALL, COVERAGE].includes(arg));
+  const flags = args.filter((arg) => !named.includes(arg) && ![AFTER_NPM_TEST, AGAIN, ALL, COVERAGE].includes(arg));
   const coverage = args.includes(COVERAGE);
   const retry = named.length === 0 || args.includes(AGAIN);
   const wanted = named.length > 0 ? named.map((name) => resolve(name)) : [join(root, "test")];
-  const isMain = named.length > 0 || args.includes(ALL) ? () => true : isOneOf(MAIN_SCENARIOS);
+  const isMain = named.length > 0 || args.includes(ALL) ? () => true : isMainScenario;
   const isWanted = (file) => wanted.some((path) => file === path || file.startsWith(`${path}/`));
   const groups = GROUPS.filter(({ onlyNamed }) => !onlyNamed || named.length > 0)
     .filter(({ onAgents }) => !onAgents || !coverage)
@@ -121,16 +140,25 @@ async function main(args) {
   if (!(await timed("packages and compiling", () => setup({ tests: true })))) return fail("set-up");
   if (groups.some(({ onAgents }) => onAgents)) {
     await timed("Debian packages", () => installNeeds(createProgress()));
-    if (!(await timed("Consul and Nomad", () => findAgents(args.includes(ALL)))))
-      return fail("set-up of Consul and Nomad");
+    // This comes first, because `npm test` prefers the pinned versions once they are built.
+    const tested = args.includes(AFTER_NPM_TEST) ? await findAgents(false) : undefined;
+    if (interrupted) return;
+    const agents = await timed("Consul and Nomad", () => findAgents(args.includes(ALL)));
+    if (agents === undefined) return fail("set-up of Consul and Nomad");
+    if (isDeepStrictEqual(agents, tested)) {
+      remarks.push("The main scenarios were not repeated, because `npm test` runs them on the same binaries.");
+      for (const group of groups) group.files = group.files.filter((file) => !isMainScenario(file));
+    }
   }
   if (coverage) flags.push(...prepareCoverage(wanted));
   else if (named.length === 0) await timed("guards", runGuards);
-  for (const { name, files, flags: own, onAgents } of groups) {
+  for (const { name, files, flags: own, onAgents } of groups.filter((group) => group.files.length > 0)) {
     if (interrupted) return;
     console.error(`\n${name}: ${files.length} ${files.length === 1 ? "file" : "files"}`);
     if (onAgents) await stopStaleClusters();
-    await timed(name, () => runJest(files, [...own, ...flags], onAgents && retry));
+    // The user's flags can limit the number of workers, so they go to a single jest.
+    const lanes = flags.length === 0 ? splitIntoLanes(files, own) : [{ files, flags: [...own, ...flags] }];
+    await timed(name, () => runLanes(lanes, onAgents && retry));
     if (onAgents) for (const directory of await stopStaleClusters()) fail(`a test left a cluster behind: ${directory}`);
   }
   if (coverage) printCoverage();
@@ -150,7 +178,8 @@ function noteTime(name, from) {
 
 /**
  * Finds or builds Consul and Nomad in advance, so that a build does not count against a test's timeout. HashiCorp's
- * archives are downloaded only if IBRL_AGENTS includes `release`.
+ * archives are downloaded only if IBRL_AGENTS includes `release`. Resolves with their paths, or with undefined if one
+ * is missing.
  */
 async function findAgents(pinned) {
   process.env.IBRL_AGENTS ??= "path,cache,conda,go";
@@ -161,17 +190,19 @@ async function findAgents(pinned) {
   const end = () => ending.abort();
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) process.once(signal, end);
   try {
+    const paths = [];
     for (const name of ["consul", "nomad"]) {
       const from = performance.now();
       const { version, path, source } = await findBinary(name, { env: process.env, progress, signal: ending.signal });
       progress.note(`✓ ${name} ${version} (${path})`);
       if (source === "go") noteTime(`building ${name} ${version} with Go`, from);
+      paths.push(path);
     }
-    return true;
+    return paths;
   } catch (error) {
     interrupted = ending.signal.aborted;
     console.error(error.message);
-    return false;
+    return undefined;
   } finally {
     for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) process.removeListener(signal, end);
   }
@@ -202,16 +233,45 @@ function testsIn(directory) {
     .sort();
 }
 
-/** Runs the files, adds their results to the totals, and resolves with the names of the failed tests. */
-async function runJest(files, flags, retry) {
+/** Moves the waiting tests to a jest of their own, if the other files keep all workers busy. */
+function splitIntoLanes(files, flags) {
+  const [waiting, others] = [files.filter(isWaiting), files.filter((file) => !isWaiting(file))];
+  if (waiting.length === 0 || others.length < CLUSTER_WORKERS) return [{ files, flags }];
+  return [
+    { files: others, flags },
+    { files: waiting, flags: withoutWorkers(flags) },
+  ];
+}
+
+function withoutWorkers(flags) {
+  return flags.map((flag) => (flag.startsWith("--maxWorkers") ? "--runInBand" : flag));
+}
+
+/** Runs one jest for each lane, all at the same time, and adds their results to the totals. */
+async function runLanes(lanes, retry) {
+  const results = (await Promise.all(lanes.map(({ files, flags }) => runJest(files, flags, lanes.length > 1)))).flat();
+  const failed = results.filter(({ status }) => status === "failed");
+  if (!retry || interrupted || failed.length === 0) return count(results);
+  count(results.filter((result) => !failed.includes(result)));
+  await stopStaleClusters();
+  const files = failed.map(({ name }) => join(root, sourceOf(name)));
+  const retried = await runJest(files, withoutWorkers(lanes[0].flags), false);
+  count(retried);
+  const failedAgain = retried.filter(({ status }) => status === "failed").flatMap(failures);
+  passedOnRetry.push(...failed.flatMap(failures).filter((test) => !failedAgain.includes(test)));
+}
+
+/** Resolves with jest's result for each file. `sharesOutput` is true if another jest runs at the same time. */
+async function runJest(files, flags, sharesOutput) {
   const directory = mkdtempSync(join(tmpdir(), "hypercore-jest-"));
   const resultFile = join(directory, "result.json");
-  const built = files.map((file) => join(root, "build", relative(root, file).replace(/\.ts$/, ".js")));
   // With --runTestsByPath, jest would repeat every path in its summary.
-  const patterns = built.map((file) => `--testMatch=<rootDir>/${relative(join(root, "build"), file)}`);
+  const patterns = files.map((file) => `--testMatch=<rootDir>/${relative(root, file).replace(/\.ts$/, ".js")}`);
   let hung = false;
   let watch;
   const code = await passThrough([...JEST, `--outputFile=${resultFile}`, ...patterns, ...flags], {
+    // On a terminal, jest redraws its status over the other jest's lines. It prints no status to a pipe.
+    onLine: sharesOutput ? () => {} : undefined,
     onSpawn(child) {
       let writtenAt;
       watch = setInterval(() => {
@@ -227,30 +287,8 @@ async function runJest(files, flags, retry) {
   rmSync(directory, { recursive: true, force: true });
   if (hung) fail("jest did not end: a test left something open (--detectOpenHandles names it)");
   interrupted ||= code === 130 || code === 143;
-  if (result === undefined) {
-    fail(`jest ended with code ${code} and no result`);
-    return [];
-  }
-  const failed = result.testResults.filter(({ status }) => status === "failed");
-  const failedTests = failed.flatMap(failures);
-  if (!retry || interrupted || failed.length === 0) {
-    count(result);
-    return failedTests;
-  }
-  for (const file of failed) {
-    result.numPassedTests -= file.assertionResults.filter(({ status }) => status === "passed").length;
-    result.numFailedTests -= file.assertionResults.filter(({ status }) => status === "failed").length;
-  }
-  count({ ...result, testResults: result.testResults.filter(({ status }) => status !== "failed") });
-  await stopStaleClusters();
-  const filesAgain = files.filter((_, at) => failed.some(({ name }) => name === built[at]));
-  const failedAgain = await runJest(
-    filesAgain,
-    flags.map((flag) => (flag.startsWith("--maxWorkers") ? "--runInBand" : flag)),
-    false,
-  );
-  passedOnRetry.push(...failedTests.filter((test) => !failedAgain.includes(test)));
-  return failedAgain;
+  if (result === undefined) fail(`jest ended with code ${code} and no result`);
+  return result?.testResults ?? [];
 }
 
 function sourceOf(built) {
@@ -264,11 +302,10 @@ function failures({ name, assertionResults }) {
     : [`${sourceOf(name)}: the suite could not run`];
 }
 
-function count(result) {
-  counts.passed += result.numPassedTests;
-  counts.failed += result.numFailedTests;
-  for (const file of result.testResults) {
+function count(results) {
+  for (const file of results) {
     for (const test of file.assertionResults) {
+      if (test.status === "passed" || test.status === "failed") counts[test.status] += 1;
       if (test.status !== "pending" && test.status !== "todo") continue;
       counts.skipped += 1;
       const why = test.ancestorTitles.find((title) => title.startsWith(SKIP_TITLE_PREFIX));
