@@ -145,7 +145,7 @@ test("policy rank --record: needs credentials, and stores a decision that `clust
   expect((await runWithoutToken("cluster", "why-not", second, id)).stdout).toBe(
     `${second} is number 2. ${String(chosen)} is first.\n  equally good\n  price is $0.01/GB; at $0.0096/GB or less it would be first.\n`,
   );
-}, 60_000);
+});
 
 test("policy rank: also applies the sidecar's cluster policy, and warns with --consul that it is not applied", async () => {
   const cheap = file("cheap.json", CHEAP);
@@ -177,7 +177,7 @@ test("policy rank: also applies the sidecar's cluster policy, and warns with --c
   expect(
     await runWithoutToken("policy", "rank", cheap, "--consul", "--cluster-policy", file("base.json", BASE)),
   ).toMatchObject({ code: 0, stderr: "", stdout: ranked.stdout });
-}, 60_000);
+});
 
 test("policy rank --record: sanitizes and truncates a version 1 policy name that a record cannot hold", async () => {
   const { document } = await json<StoredDecision>(
@@ -190,7 +190,7 @@ test("policy rank --record: sanitizes and truncates a version 1 policy name that
     ),
   );
   expect(JSON.stringify(document.decision)).toContain(`"a\ufffd[31m${"b".repeat(122)}"`);
-}, 60_000);
+});
 
 test("cluster explain: rejects a decision that was modified in KV or stored under another ID", async () => {
   const { id, document } = await json<StoredDecision>(
@@ -207,7 +207,7 @@ test("cluster explain: rejects a decision that was modified in KV or stored unde
     `it is decision ${id}, stored under the ID ${other}`,
   );
   expect(await errorMessageOf("cluster", "explain", "f".repeat(32))).toContain("there is no decision");
-}, 60_000);
+});
 
 test("policy put: needs credentials, and stores policies that `policy list`, `get` and `rank` read and verify", async () => {
   const module = join(builtProject(), "nomad/policies/wasm/high-trust.wasm");
@@ -260,7 +260,7 @@ test("policy put: needs credentials, and stores policies that `policy list`, `ge
   });
   await kv("ibrl/v1/policies/names/trusted", await kv("ibrl/v1/policies/names/cheap"));
   expect((await runWithoutToken("policy", "list")).stdout).toMatch(/^trusted +.*FAILS VERIFICATION: wrong-node$/m);
-}, 90_000);
+});
 
 test("policy rank: applies a link rule to a Consul service, through a sidecar and with --consul", async () => {
   await node(1).consul.request("/v1/agent/service/register", {
@@ -286,7 +286,7 @@ test("policy rank: applies a link rule to a Consul service, through a sidecar an
   expect(await json<StoredDecision>(runWithToken("policy", "rank", near, "--record", "--json"))).toMatchObject({
     chosen: "node-2",
   });
-}, 60_000);
+});
 
 test("--cluster-policy: is published by every node, and applies in addition to a workload's policy", async () => {
   const id = `base@${policyHash(Buffer.from(JSON.stringify(BASE))).slice(0, 16)}`;
@@ -341,7 +341,7 @@ test("--cluster-policy: is published by every node, and applies in addition to a
       { role: "spawn" },
     ],
   });
-}, 60_000);
+});
 
 test("policy rank --record: the sidecar kills a module that loops forever, keeps deciding, and counts it in the metrics", async () => {
   const counted = async (name: string, labels: Record<string, string> = {}): Promise<number> =>
@@ -380,4 +380,4 @@ test("policy rank --record: the sidecar kills a module that loops forever, keeps
     // All three nodes violate this policy, and node-3 also violates the cluster policy.
     tooExpensive: before.tooExpensive + 4,
   });
-}, 60_000);
+});

@@ -1033,27 +1033,25 @@ test(
       JSON.parse(readFileSync(join(projectRoot(), "schemas/trust-attest.schema.json"), "utf8")) as object,
     );
     const nonce = "5a".repeat(32);
-    await eventually(
-      async () => {
-        for (const [type, asked] of [
-          ["NODE_IDENTITY", []],
-          ["STATE_HASH", [`--nonce=${nonce}`]],
-          ["WORKLOAD", [`--workload=${id ?? ""}`]],
-        ] as const) {
-          const { code, stdout } = await cli("trust", "attest", `--type=${type}`, ...asked, "--json");
-          const document = JSON.parse(stdout) as object;
-          expect({ code, valid: validate(document), errors: validate.errors, document }).toMatchObject({
-            code: 0,
-            valid: true,
-            document: { node: at, type, trust: "pinned" },
-          });
-          if (type === "STATE_HASH") expect(document).toMatchObject({ nonce });
-          if (type === "WORKLOAD")
-            expect(document).toMatchObject({ workload: { job: id, allocation, status: "running" } });
-        }
-      },
-      { timeoutMs: 30_000 },
-    );
+    for (const [type, asked] of [
+      ["NODE_IDENTITY", []],
+      ["STATE_HASH", [`--nonce=${nonce}`]],
+      ["WORKLOAD", [`--workload=${id ?? ""}`]],
+    ] as const) {
+      // The node signs a new state twice a second, which can supersede an attestation before a slow command reads it.
+      await eventually(async () => {
+        const { code, stdout } = await cli("trust", "attest", `--type=${type}`, ...asked, "--json");
+        const document = JSON.parse(stdout) as object;
+        expect({ code, valid: validate(document), errors: validate.errors, document }).toMatchObject({
+          code: 0,
+          valid: true,
+          document: { node: at, type, trust: "pinned" },
+        });
+        if (type === "STATE_HASH") expect(document).toMatchObject({ nonce });
+        if (type === "WORKLOAD")
+          expect(document).toMatchObject({ workload: { job: id, allocation, status: "running" } });
+      });
+    }
     expect(at).toBe("node-1");
     const elsewhere = await runCli(["trust", "attest", `--workload=${id ?? ""}`, "--json"], environment(2));
     expect(elsewhere).toMatchObject({
