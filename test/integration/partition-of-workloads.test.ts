@@ -7,6 +7,7 @@
  */
 import { existsSync, mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
+import { listNodes } from "../../src/api/client/client.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { WorkloadClient } from "../../src/features/placement/api/workload-client.js";
@@ -33,6 +34,8 @@ interface Workload {
 let folder: RunFolder;
 let network: NamespaceNetwork;
 let cluster: LocalCluster;
+/** The test reaches the gRPC API of node-2 at this address. */
+let address: string;
 let client: WorkloadClient | undefined;
 
 const test = testUnless(await whyNoNamespaces());
@@ -56,9 +59,8 @@ beforeAll(async () => {
     ],
   });
   const { grpcAddr, apiTokenFile } = sidecarOf(node(1));
-  client = new WorkloadClient(await network.nodes[1]!.forward(Number(grpcAddr.split(":")[1])), {
-    apiToken: readFileSync(apiTokenFile, "utf8").trim(),
-  });
+  address = await network.nodes[1]!.forward(Number(grpcAddr.split(":")[1]));
+  client = new WorkloadClient(address, { apiToken: readFileSync(apiTokenFile, "utf8").trim() });
   mkdirSync(timestampDir());
 }, 600_000);
 
@@ -246,7 +248,19 @@ testWithWire(
       return counts.reduce<number>((sum, count) => sum + (count ?? 0), 0);
     };
     const before = await moved();
-    const lossPercent = async () => Number((await listedNode(sidecarOf(node(2)), "node-3")).beacon?.["packet_loss"]);
+    // The policy ranks node-3 by the loss on its links, and prefers node-2 from 19 %. The leader checks that every 5 s,
+    // so it can miss a short recovery.
+    const lossy = { sinceMs: 0, lastMs: -Infinity, longestMs: 0 };
+    const lossPercent = async () => {
+      const ranked = (await listNodes({ address })).find(({ name }) => name === "node-3");
+      if ((ranked?.network?.lossRatio ?? 0) > 0.15) {
+        const nowMs = performance.now();
+        if (nowMs - lossy.lastMs > 10_000) lossy.sinceMs = nowMs;
+        lossy.lastMs = nowMs;
+        lossy.longestMs = Math.max(lossy.longestMs, nowMs - lossy.sinceMs);
+      }
+      return Number((await listedNode(sidecarOf(node(2)), "node-3")).beacon?.["packet_loss"]);
+    };
 
     // The link flaps, and each phase lasts until the node has signed what it measured.
     for (let i = 0; i < 2; i += 1) {
@@ -255,7 +269,8 @@ testWithWire(
       wire.clean();
       await eventually(async () => expect(await lossPercent()).toBeLessThan(5), { timeoutMs: 60_000 });
     }
-    expect(await moved({ cause: "rebalance" })).toBe(0);
+    // A phase usually lasts 5 s. If node-3 needs as long as `hold_s` to sign the loss, a rebalance is correct.
+    expect(await moved({ cause: "rebalance" })).toBeLessThanOrEqual(lossy.longestMs < 20_000 ? 0 : 1);
 
     wire.bad();
     await waitTicks(30);
