@@ -20,6 +20,7 @@ const observation = {
 export interface SavedObservation extends RecordOf<typeof observation> {}
 
 const baselineFields = { usualUs: int(MAX_RTT_US), spreadUs: int(MAX_RTT_US) };
+const countsFields = { sent: int(2 ** 31), lost: int(2 ** 31), atMs: time };
 const seriesFields = {
   cause: name,
   count: int(2 ** 31),
@@ -80,9 +81,10 @@ function parseFault(row: unknown): PeerFault | undefined {
 
 function isSavedLink(row: unknown): row is SavedLink {
   if (!hasFields({ peer: name, watchedSinceMs: time }, row)) return false;
-  const { fastest, series } = row as { fastest?: unknown; series?: unknown };
+  const { fastest, counts, series } = row as { fastest?: unknown; counts?: unknown; series?: unknown };
   return (
     (fastest === undefined || hasFields(baselineFields, fastest)) &&
+    (counts === undefined || hasFields(countsFields, counts)) &&
     Array.isArray(series) &&
     series.every((one) => hasFields(seriesFields, one))
   );

@@ -7,6 +7,7 @@
  * rotation, only for their reputation (links/observations.ts).
  */
 import type { Logger } from "pino";
+import type { EarlierLoss } from "../../beacon/diagnosis/detect/loss.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { HealthLog } from "../../runtime/health-log.js";
@@ -106,7 +107,7 @@ export class Probing {
   }
 
   #choosePeers(): void {
-    const { prober, peerRecords, self, logger } = this.deps;
+    const { prober, peerRecords, self, clock, logger } = this.deps;
     const { peers, links } = this;
     const slot = links.advanceSlot();
     // A peer without valid keys, such as a copy of this node, must not take another peer's place.
@@ -127,12 +128,13 @@ export class Probing {
     const members = alive.length > 0 ? alive : expected;
     const keysOf = (some: readonly ProbePeer[]) => new Set(some.map(({ key }) => key));
     const before = peers.linked;
-    peers.dead = keysOf(
-      expected.filter((peer) => !members.includes(peer) && (before.has(peer.key) || peers.dead.has(peer.key))),
-    );
+    // A peer that Consul reported as failed before this sidecar started is known by the faults that were saved.
+    const wasProbed = ({ key, name }: ProbePeer): boolean =>
+      before.has(key) || peers.dead.has(key) || links.log.hasActiveFault(name);
+    peers.dead = keysOf(expected.filter((peer) => !members.includes(peer) && wasProbed(peer)));
     const chosen = choosePeers(peers.samplingInput, new Map(members.map(({ name, estimateUs }) => [name, estimateUs])));
     // A delayed link is kept, because a new link to a slow node would take the delay as its baseline.
-    const delayed = members.filter(({ name }) => links.isDelayed(name)).slice(0, this.deps.peers);
+    const delayed = members.filter(({ name }) => links.log.isDelayed(name)).slice(0, this.deps.peers);
     const linked = members.filter(
       (peer) => chosen.includes(peer.name) || delayed.includes(peer) || peers.isFellowServer(peer.name),
     );
@@ -155,7 +157,7 @@ export class Probing {
         .filter(({ key }) => peers.linked.has(key) || peers.dead.has(key))
         // A new peer that has not discovered this node yet would look as if it were behind a firewall.
         .filter(({ key }) => !peers.isDiscoverySlow || prober.reach.of(key).answeredAtMs !== undefined)
-        .flatMap((peer) => this.scanTargetOf(peer) ?? []),
+        .flatMap((peer) => this.scanTargetOf(peer, links.log.earlierLoss(peer.name, clock.nowMs())) ?? []),
       callers: known
         .filter(({ key }) => !peers.linked.has(key) && prober.report?.receiving?.includes(key) === true)
         .flatMap((peer) => this.scanTargetOf(peer) ?? []),
@@ -167,14 +169,10 @@ export class Probing {
   /**
    * Returns undefined unless both ends accept scans. The reflector of an earlier release would drop most scan probes.
    */
-  scanTargetOf({
-    key: id,
-    name,
-    contact,
-    keys,
-    scanMtu,
-    pacesScans,
-  }: ProbePeer & { keys: AgreedKeys }): ScanTarget | undefined {
+  scanTargetOf(
+    { key: id, name, contact, keys, scanMtu, pacesScans }: ProbePeer & { keys: AgreedKeys },
+    earlierLoss?: EarlierLoss,
+  ): ScanTarget | undefined {
     const { peerRecords } = this.deps;
     const { scanMtu: ownMtu } = this.port;
     if (scanMtu === undefined || ownMtu === undefined) return undefined;
@@ -188,6 +186,7 @@ export class Probing {
       isFailed: !peerRecords.isAlive(name),
       isGossiping: (peerRecords.isAlive(name) && this.deps.hasAgent?.()) || undefined,
       pacesScans: pacesScans === true,
+      earlierLoss,
     });
   }
 }

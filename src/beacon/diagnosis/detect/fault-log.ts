@@ -8,11 +8,13 @@
  */
 import { MAX_FAULTS, MAX_FAULTS_OUTSIDE_LINK_REPORTS } from "../../records/link-codec.js";
 import { isNotInFuture, type LinkFault, type PeerFault } from "../../records/record.js";
+import { DAY_MS } from "../../time-text.js";
 import { endFaultAsUnobserved } from "../history/signed-faults.js";
 import { FAULT_CLASSIFICATION } from "../kinds.js";
 import { isDelay, lastBadProbeMs } from "./delay.js";
 import { seriesOfSavedFault } from "./flapping.js";
 import { isActive, judgeLink, type LinkMemory, type ProbedLink } from "./link-judge.js";
+import { BAD_LINK_LOSS_RATIO, type EarlierLoss } from "./loss.js";
 import type { Interruption } from "./outages.js";
 import { MIN_PROBES } from "./probes.js";
 
@@ -37,7 +39,6 @@ export const FAULT_MERGE_WINDOW_MS = 120_000;
 const MIN_RECOVERY_MS = 30_000;
 /** A link's active faults survive a gap of this length in its probes, such as a restart of either node. */
 const MAX_GAP_MS = 600_000;
-const DAY_MS = 86_400_000;
 /** One link keeps at most this many faults, so that the record has space for those of other links. */
 const MAX_LINK_FAULTS = 32;
 
@@ -93,6 +94,22 @@ export class FaultLog {
   watchedSinceMs(peer: string): number | undefined {
     const { newSinceMs, memory } = this.#links.get(peer) ?? {};
     return newSinceMs ?? memory?.watchedSinceMs;
+  }
+
+  /** Returns what a new scan of the link can continue from, if the last one ended only a short while ago. */
+  earlierLoss(peer: string, nowMs: number): EarlierLoss | undefined {
+    const { sent = 0, lost = 0, atMs = -Infinity } = this.#links.get(peer)?.memory?.counts ?? {};
+    if (Math.abs(nowMs - atMs) >= MAX_GAP_MS) return undefined;
+    const fault = this.faultsForLinkReport(peer).find(
+      (one) => isActive(one) && FAULT_CLASSIFICATION[one.what].kind === "loss",
+    );
+    if (fault !== undefined) return { sent, lost, sinceMs: fault.sinceMs, fault };
+    // More loss than this has another cause, such as a bad path, or one that is not known yet.
+    return lost < sent * BAD_LINK_LOSS_RATIO ? { sent, lost, sinceMs: atMs } : undefined;
+  }
+
+  hasActiveFault(peer: string): boolean {
+    return this.faultsForLinkReport(peer).some(isActive);
   }
 
   /** Returns whether the link is delayed. It must then be kept, as a new one would take the delay as its baseline. */

@@ -5,7 +5,8 @@
 import { type FaultCode, isNotInFuture, type LinkFault } from "../../records/record.js";
 import { type Baseline, isDelay, judgeDelay, recentBaseline } from "./delay.js";
 import { addInterruption, faultsOfSeries, type InterruptionSeries } from "./flapping.js";
-import { detectLoss, firstProbeAfterLoss, mayContinue, type ScanResult } from "./loss.js";
+import { detectLoss, firstProbeAfterLoss, HEAVY_LOSS_RATIO, mayContinue, type ScanResult } from "./loss.js";
+import type { LossCounts } from "./loss-window.js";
 import {
   detectInterruptions,
   detectOutage,
@@ -41,6 +42,8 @@ export interface LinkMemory {
   /** The fastest recent replies so far serve as the baseline until the history has one. */
   fastest?: Baseline | undefined;
   series: readonly InterruptionSeries[];
+  /** The link's scan had these counts at `atMs`. A small loss, and the usual one, take thousands of probes to measure. */
+  counts?: (LossCounts & { atMs: number }) | undefined;
 }
 
 export interface Judgement {
@@ -52,8 +55,6 @@ export interface Judgement {
   interruptions: Interruption[];
 }
 
-/** Below this loss, MIN_OUTAGE_PROBES probes in a row are lost by chance less than once a month. */
-const HEAVY_LOSS_RATIO = 0.05;
 const SCAN_FAULTS: ReadonlySet<FaultCode> = new Set([
   "loss",
   "slight-loss",
@@ -94,6 +95,7 @@ export function judgeLink(
     ),
     fastest: isFastest ? recent : before?.fastest,
     series: interruptions.reduce(addInterruption, counted),
+    counts: link.scan?.counts === undefined ? before?.counts : { atMs: nowMs, ...link.scan.counts },
   };
   // While a link is delayed, it keeps the usual round-trip time from before the delay.
   const delay = active.find(isDelay);

@@ -34,6 +34,13 @@ export interface ScanResult {
   isUndecided?: true;
 }
 
+/** A new scan of a link continues from these counts of an earlier one, and from the loss fault that they showed. */
+export interface EarlierLoss extends LossCounts {
+  /** The lost probes count as sent at this time. */
+  sinceMs: number;
+  fault?: LinkFault;
+}
+
 /** These are the source ports of recent flows on which all probes or none got a reply, oldest first. */
 export type FlowPorts = readonly { port: number; passes: boolean; atMs: number }[];
 
@@ -43,6 +50,8 @@ export const BAD_LINK_LOSS_RATIO = 0.0075;
 const MAX_HEALTHY_LOSS_RATIO = 0.004;
 /** A bad link stays bad down to this loss. */
 export const RECOVERED_LOSS_RATIO = 0.006;
+/** Below this loss, enough probes in a row for an outage are lost by chance less than once a month. */
+export const HEAVY_LOSS_RATIO = 0.05;
 /** Links are judged every second, so chance must be very unlikely. */
 const MAX_P_VALUE = 1e-6;
 /** Without scans there are few probes, and a stricter test would miss a loss of 2 %. */

@@ -137,9 +137,9 @@ export class SignedLinks {
     return { ...this.#lastMeasuredSummary.summary, peersProbed, peersAnswering };
   }
 
-  /** Returns whether the link to the named peer is slower than its baseline, or was just before a restart. */
-  isDelayed(peer: string): boolean {
-    return this.#faults.isDelayed(peer);
+  /** The log also knows what the links showed before a restart. Its peers are identified by name. */
+  get log(): Pick<FaultLog, "isDelayed" | "hasActiveFault" | "earlierLoss"> {
+    return this.#faults;
   }
 
   /** Returns the recent probes of each continuously probed link, oldest first. */

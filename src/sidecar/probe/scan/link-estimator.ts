@@ -10,6 +10,7 @@
  */
 import {
   BAD_LINK_LOSS_RATIO,
+  type EarlierLoss,
   exceedsLoss,
   judgeLoss,
   MIN_LOSSES_FOR_FAULT,
@@ -43,7 +44,7 @@ export interface SmallProbe {
 }
 
 /** A loss of 0.1 % loses eight of these. At rest they take less than two hours. */
-const LOSS_WINDOW_PROBES = 8_000;
+export const LOSS_WINDOW_PROBES = 8_000;
 /**
  * The suspicion of loss is a CUSUM: each lost probe adds 1, and each probe subtracts twice the usual loss, but at least
  * this drift. On a clean network, one lost probe is thus followed by 1,000 fast ones, or by four minutes of waiting.
@@ -173,6 +174,13 @@ export class LinkEstimator {
     return this.faults.some(({ what }) => codes.includes(what));
   }
 
+  /** Begins with an earlier scan's counts. Their losses are spread evenly, so that they show no change of the rate. */
+  resume({ sent, lost, sinceMs, fault }: EarlierLoss): void {
+    for (let probe = Math.max(0, sent - LOSS_WINDOW_PROBES); probe < sent; probe += 1)
+      this.counts.add((probe * lost + (sent >> 1)) % sent < lost, sinceMs);
+    if (fault !== undefined) this.faults = [fault];
+  }
+
   /** Counts a small probe. The probes of the scan must be added in the order in which they were sent. */
   add(probe: SmallProbe): void {
     const { kind, isLost, isFast, atMs } = probe;
@@ -215,7 +223,9 @@ export class LinkEstimator {
    * from bad paths. Otherwise a small one ends on less evidence, because no examination can supply more.
    */
   judge(canExamine = true): readonly LinkFault[] {
-    this.counts.followChange(!canExamine && this.has("loss") && lossRatioOf(this.counts) < SLOW_TO_END_LOSS_RATIO);
+    this.counts.followChange(
+      !canExamine && this.has("loss", "slight-loss") && lossRatioOf(this.counts) < SLOW_TO_END_LOSS_RATIO,
+    );
     this.sizes.judge();
     const found = this.#judgeNewFlows() ?? [this.#judgePaths() ?? this.#judgeLoss(canExamine), this.#judgeTcp()];
     if (this.sizes.fault !== undefined) found.push({ what: "large-packets", ...this.sizes.fault });

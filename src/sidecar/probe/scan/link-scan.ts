@@ -80,7 +80,9 @@ export class LinkScan {
   constructor(
     public target: ScanTarget,
     private readonly deps: LinkScanDeps,
-  ) {}
+  ) {
+    if (target.earlierLoss !== undefined) this.estimator.resume(target.earlierLoss);
+  }
 
   /** Says what has been found to work. It is undefined until a new flow and a large probe have been tested. */
   get coverage(): ScanCoverage | undefined {
@@ -129,7 +131,10 @@ export class LinkScan {
     const isUnanswered = estimator.isSilent || estimator.areNewFlowsFailing || this.#current === undefined;
     if (mayOpen && (pace !== "slow" || isUnanswered)) return this.#openFlow(isFast);
     if (isUnanswered) return;
-    const bytes = estimator.isRegularFlowDown ? undefined : estimator.sizes.next(random());
+    // At the slow pace, a test of sizes would take all steps for minutes, and no retry could show a repaired path.
+    const isStarving = pace === "slow" && estimator.sizes.isInDoubt && estimator.has("dead-paths", "lossy-paths");
+    const yields = isStarving && random() < 0.75;
+    const bytes = estimator.isRegularFlowDown || yields ? undefined : estimator.sizes.next(random());
     if (bytes !== undefined) return this.#probeSize(bytes);
     if (this.#suspect !== undefined && this.#isRetrying && random() < (estimator.guard.isPaused ? 0.9 : 0.5))
       return this.#probe(this.#suspect, "retry", isFast);

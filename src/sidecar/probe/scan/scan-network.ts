@@ -2,6 +2,7 @@
  * Defines the network operations that a scan uses. stamp-network.ts implements them with sockets, and the simulation in
  * test/ with a model. Each operation sends at once, so the caller sets the pace.
  */
+import type { EarlierLoss } from "../../../beacon/diagnosis/detect/loss.js";
 import type { TcpResult } from "../../self/tcp-test.js";
 import type { ProbeEndpoint } from "../probe-settings.js";
 
@@ -20,6 +21,8 @@ export interface ScanTarget extends ProbeEndpoint {
   isGossiping?: true;
   /** Whether the peer has signed that it paces its scans. Release 0.3 does not, so it is never asked to scan back. */
   pacesScans: boolean;
+  /** A scan that begins with this target continues from here. */
+  earlierLoss?: EarlierLoss;
 }
 
 /** A request to scan back counts in rounds of this many probes. One round asks only for a check of the link. */

@@ -90,6 +90,10 @@ const BUDGET_PER_REGULAR_PROBE = 2;
 const MAX_BUDGET_PROBES = 90_000;
 const RESERVED_BUDGET_PROBES = 9_000;
 
+function hasFailedCheck({ scan }: ScannedLink): boolean {
+  return scan.estimator.has("large-packets", "tcp");
+}
+
 export class Scanner {
   readonly #links = new Map<string, ScannedLink>();
   readonly #budget = new TokenBucket(0, MAX_BUDGET_PROBES);
@@ -250,15 +254,17 @@ export class Scanner {
   #judge(link: ScannedLink): void {
     const { estimator, target } = link.scan;
     const { clock, network } = this.deps;
-    const hadFault = estimator.faults.length > 0;
+    const [hadFault, hadFailedCheck] = [estimator.faults.length > 0, hasFailedCheck(link)];
     if (estimator.judge(!this.#isLimited(link)).length > 0 && !hadFault) {
       const faulty = this.#faultyLinks().length;
       // A handshake shows whether a firewall rejects the new flows.
       if (estimator.has("new-flows")) link.scan.check();
       if (faulty === 1) this.#toAsk = [target, ...this.#toAsk.filter(({ id }) => id !== target.id)];
-      // The other links would show a loss by themselves, but large packets and TCP only at their next check.
-      if (faulty === (estimator.has("large-packets", "tcp") ? 1 : 2)) this.#sweep();
+      if (faulty === 2) this.#sweep();
     }
+    // The other links would show a loss by themselves, but large packets and TCP only at their next check.
+    if (!hadFailedCheck && hasFailedCheck(link) && [...this.#links.values()].filter(hasFailedCheck).length === 1)
+      this.#sweep();
     if (estimator.guard.limitedUntilMs > link.limitedUntilMs) {
       link.limitedUntilMs = estimator.guard.limitedUntilMs;
       this.deps.onRateLimit?.(target.id);

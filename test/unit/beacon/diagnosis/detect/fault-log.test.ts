@@ -322,3 +322,22 @@ describe("FaultLog", () => {
     expect(ranked.map(({ fault }) => fault.what)).toEqual(["loss", "slight-loss", "interruption"]);
   });
 });
+
+describe("FaultLog: counts of an earlier scan", () => {
+  const loss = { what: "loss", sinceMs: START_MS, lossRatio: 0.1 } as const;
+  const paths = { what: "dead-paths", sinceMs: START_MS, lossRatio: 1, shareRatio: 0.1 } as const;
+
+  test.each([
+    ["the usual loss", 3, [], 5, { sent: 1_000, lost: 3 }],
+    ["a loss with its fault", 100, [loss], 5, { sent: 1_000, lost: 100, fault: loss }],
+    ["nothing of a bad path", 100, [paths], 5, undefined],
+    ["nothing after a long gap", 3, [], 700, undefined],
+  ])("gives a new scan %s", (_, lostProbes, faults, downS, expected) => {
+    const node = new JudgingNode({ b: good });
+    node.scan = { faults, counts: { sent: 1_000, lost: lostProbes }, tcpPasses: false };
+    const { log, second } = node.pass(30).restarted(downS);
+    expect(log.earlierLoss("b", START_MS + second * MS)).toEqual(
+      expected && { sinceMs: expect.any(Number), ...expected },
+    );
+  });
+});

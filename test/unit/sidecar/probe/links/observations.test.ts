@@ -94,14 +94,16 @@ describe("readObservations", () => {
     const times = { sinceMs: NOW_MS, lastSinceMs: NOW_MS, untilMs: NOW_MS + 5_000, lastPeriodMs: 0, downMs: 5_000 };
     const series = { cause: "own", count: 1, ...times } as const;
     const link = { peer: "node-a", watchedSinceMs: NOW_MS, fastest: { usualUs: 300, spreadUs: 40 }, series: [series] };
+    const counted = { ...link, counts: { sent: 8_000, lost: 24, atMs: NOW_MS } };
     const invalid = [
       { ...link, watchedSinceMs: -1 },
       { ...link, fastest: { usualUs: 1e12, spreadUs: 0 } },
       { ...link, series: [{ ...series, sinceMs: 0.5 }] },
+      { ...link, counts: { sent: -1, lost: 0, atMs: NOW_MS } },
     ];
     try {
-      writeObservations(folder, { observations: [], faults: [], links: [...invalid, link] });
-      expect(readObservations(folder).links).toEqual([link]);
+      writeObservations(folder, { observations: [], faults: [], links: [...invalid, link, counted] });
+      expect(readObservations(folder).links).toEqual([link, counted]);
     } finally {
       rmSync(folder, { recursive: true });
     }

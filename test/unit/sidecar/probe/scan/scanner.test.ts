@@ -1,5 +1,5 @@
 /** Tests one node's scanner against modelled peers in virtual time: its pace, and what it finds as links change. */
-import { mayContinue, type ScanResult } from "../../../../../src/beacon/diagnosis/detect/loss.js";
+import { type EarlierLoss, mayContinue, type ScanResult } from "../../../../../src/beacon/diagnosis/detect/loss.js";
 import type { ScanNetwork, ScanTarget } from "../../../../../src/sidecar/probe/scan/scan-network.js";
 import { Scanner } from "../../../../../src/sidecar/probe/scan/scanner.js";
 import { seededRandom } from "../../../../harness/seeded-random.js";
@@ -30,7 +30,7 @@ class Node {
   openFlows = 0;
   #seconds = 0;
 
-  constructor(peers: number, pacesScans = true) {
+  constructor(peers: number, pacesScans = true, earlierLossOf?: (peer: number) => EarlierLoss) {
     const { clock, random } = this;
     const newPort = (): number => 2 + Math.floor(random() * 60_000);
     this.regularPorts = Array.from({ length: peers }, () => 1);
@@ -61,7 +61,8 @@ class Node {
     this.scanner.setTargets(
       this.regularPorts.map((_, port): ScanTarget => {
         const at = { address: "192.0.2.9", port };
-        return { id: String(port), key: new Uint8Array(), mtu: 1_500, gossip: at, isFailed: false, pacesScans, ...at };
+        const target = { id: String(port), key: new Uint8Array(), mtu: 1_500, gossip: at, isFailed: false, pacesScans };
+        return { ...target, ...at, ...(earlierLossOf && { earlierLoss: earlierLossOf(port) }) };
       }),
     );
   }
@@ -303,6 +304,35 @@ describe("Scanner: missing evidence", () => {
     const inDoubt = (lost: number) => ({ ...node.result(), isInDoubt: true, counts: { sent: 100, lost } });
     const heavy = { what: "loss", sinceMs: 0, lossRatio: 0.3 } as const;
     expect([0, 20].map((lost) => mayContinue(heavy, inDoubt(lost)))).toEqual([false, true]);
+  });
+
+  test.each([
+    ["slight-loss", 0.004],
+    ["loss", 0.1],
+  ] as const)(
+    "continues a %s from the counts of an earlier scan, and ends it after the repair",
+    async (what, lossRatio) => {
+      const sent = Math.min(8_000, 100 / lossRatio);
+      const lossy = { sent, lost: sent * lossRatio, sinceMs: 5, fault: { what, sinceMs: 5, lossRatio } };
+      const node = new Node(3, true, (peer) => (peer === 0 ? lossy : { sent: 8_000, lost: 0, sinceMs: 5 }));
+      expect(node.result().counts).toEqual({ sent, lost: lossy.lost });
+      node.impair(() => lossRatio);
+      await node.pass(120, () => node.kinds() !== what);
+      expect(node.result().faults).toMatchObject([{ what, sinceMs: 5 }]);
+      node.impair(() => 0);
+      await node.reaches("", 1_800);
+    },
+  );
+
+  test("tests the large packets of all links at once, although one of them has another fault", async () => {
+    const node = await warmedUp(6);
+    node.impair(() => 0.1);
+    await node.reaches("loss", 120);
+    await node.pass(60);
+    node.loss = ({ peer, bytes }) => (bytes > 1_280 && peer > 0 ? 1 : peer === 0 ? 0.1 : 0);
+    const results = () => [1, 2, 3, 4, 5].map((peer) => node.result(peer));
+    await node.pass(180, () => results().some(({ faults }) => faults.length > 0));
+    expect(results().map(({ faults, isUndecided }) => faults.length > 0 || isUndecided)).toEqual(Array(5).fill(true));
   });
 
   test("ends a fault from before a restart when the scan has seen it end", async () => {
