@@ -2,7 +2,8 @@
  * Finds a fault between two groups of nodes, such as a rack's uplink. It tries each zone and rack against all other
  * nodes, and the two groups into which the faulty links themselves split the nodes. Pure.
  */
-import type { HostLabels, ReportedLink, Round } from "./evidence.js";
+import type { HostLabels, ReportedLink } from "./evidence/network.js";
+import type { Round } from "./evidence/round.js";
 import type { LinkIssue } from "./link-issue.js";
 
 export interface BoundarySide {

@@ -1,7 +1,7 @@
 /** Diagnoses the present state of the cluster from its members and the faults that they signed. Pure. */
 import { hasEnoughProbesToJudge } from "../quality/peer-measurements.js";
-import { type LinkView, measuredLinks } from "../quality/links.js";
-import type { NodeView } from "../trust/node-view.js";
+import { type LinkView, measuredLinks, oneSidedLinks } from "../quality/links.js";
+import { isTrusted, type NodeView } from "../trust/node-view.js";
 import {
   compareFindings,
   type FaultsByLink,
@@ -51,21 +51,24 @@ export interface SuspectHost extends HostDetails, Omit<Finding, "scope" | "level
   node: string;
   worst: LinkIssue;
 }
+
 export function diagnoseCluster(inputs: DiagnosisInputs): Diagnosis {
-  const { nodes, nowMs, links = measuredLinks(nodes, nowMs), badAfterMs } = inputs;
+  const { nodes, nowMs, links: measured = measuredLinks(nodes, nowMs), badAfterMs } = inputs;
   const byName = new Map(nodes.map((view) => [view.name, view]));
   const members = membersOf(nodes);
   const { present } = members;
   const signed = { nodes: byName, nowMs, badAfterMs };
   // Consul can report a node as failed because of its network, so the links of such a node are judged too.
   const failed = new Set(members.missed.map(({ node }) => node).filter((node) => isFailedInConsul(byName.get(node))));
-  const counted = linksBetween(links, (node) => present.has(node) || failed.has(node));
-  const faults = faultsByLink({ links: counted, ...signed });
-  const ofPresent = linksBetween(counted, (node) => present.has(node));
+  const all = [...measured, ...linksToExpiredNodes(nodes, nowMs)];
+  const counted = linksBetween(all, (node) => present.has(node) || failed.has(node));
+  const allFaults = faultsByLink({ links: counted, ...signed });
+  const links = linksBetween(counted, (node) => present.has(node));
+  const faults = new Map([...allFaults].filter(([{ a, b }]) => present.has(a.name) && present.has(b.name)));
 
-  const findings = findingsOf({ links: ofPresent, ...signed }, faults);
-  const missed = withNetworkCauses(members.missed, failed, { links: counted, ...signed }, faults);
-  const issues = ofPresent.flatMap((link) => faults.get(link)?.[0] ?? []).sort(compareIssues);
+  const findings = findingsOf({ links, ...signed }, faults);
+  const missed = withNetworkCauses(members.missed, failed, { links: counted, ...signed }, allFaults);
+  const issues = [...faults.values()].map(([worst]) => worst).sort(compareIssues);
   return {
     ...members,
     missed,
@@ -73,9 +76,9 @@ export function diagnoseCluster(inputs: DiagnosisInputs): Diagnosis {
     suspects: suspectsOf(findings, present),
     bad: issues.filter(({ level }) => level === "bad"),
     degraded: issues.filter(({ level }) => level === "degraded"),
-    faults: new Map([...faults].filter(([{ a, b }]) => present.has(a.name) && present.has(b.name))),
-    links: ofPresent,
-    judged: ofPresent.filter((link) => faults.has(link) || isDecided(link)),
+    faults,
+    links,
+    judged: links.filter((link) => faults.has(link) || isDecided(link)),
   };
 }
 
@@ -95,6 +98,16 @@ function linksBetween(links: readonly LinkView[], isIncluded: (node: string) => 
 /** Returns whether the link has enough probes and neither end is still confirming a suspected fault. */
 function isDecided(link: LinkView): boolean {
   return hasEnoughProbesToJudge(link) && link.fromA?.half.isUndecided !== true && link.fromB?.half.isUndecided !== true;
+}
+
+/**
+ * Returns the links to the nodes whose records have expired, each with only the peer's report. Without them, a fault
+ * that keeps a node from publishing would vanish with the node's last record.
+ */
+function linksToExpiredNodes(nodes: readonly NodeView[], nowMs: number): LinkView[] {
+  const expired = new Set(nodes.filter(({ trust }) => trust === "expired").map(({ name }) => name));
+  const signers = expired.size === 0 ? [] : nodes.filter(({ trust }) => isTrusted(trust));
+  return signers.flatMap((view) => oneSidedLinks(view, (peer) => expired.has(peer), nowMs));
 }
 
 /** Adds `cause` to each running node that Consul reports as failed because of its network or a blocked port. */

@@ -1,83 +1,142 @@
 /**
- * Finds the nodes that are to blame for their faulty links. Any one node can lie, and any one link can be faulty by
- * itself, so a node is blamed only on more evidence than those two together can make. Pure.
+ * Finds the nodes that are to blame for their faulty links. Pure. A suspect is blamed if two conditions hold.
+ *
+ * It has witnesses. Any one node can lie, and any one link can be faulty by itself, so it takes more evidence than those
+ * two together can make.
+ *
+ * The fault is its own. The links of a shared fault notice its start, its changes and its end one by one, and the node
+ * whose links happen to be first or last must not be blamed.
  */
 import { groupBy } from "../group-by.js";
 import type { SignedLinkReport } from "../records/record.js";
-import { type LinkState, type ReportedLink, reportedSizeOf, type Round, type WeighedLink } from "./evidence.js";
+import type { LinkState } from "./evidence/link-state.js";
+import type { ReportedLink } from "./evidence/network.js";
+import { oncePerNode, type Round, type WeighedLink } from "./evidence/round.js";
+import { reportedSizeOf } from "./evidence/sizes.js";
 import type { FaultLevel } from "./kinds.js";
+
+interface Suspect {
+  node: string;
+  links: readonly WeighedLink[];
+  /** These are the faulty links to sound nodes, which are no suspects and have mostly good links. */
+  shown: readonly WeighedLink[];
+  /** All of them have got the fault so recently that other links may be about to sign it. */
+  isEarly: boolean;
+}
+
+/** This is a round with its suspects. */
+interface Inquiry extends Round {
+  /** The field is true if so many nodes look faulty that a shared fault is likelier. */
+  isCrowded: boolean;
+  /** Leaves out the links to suspects, which say nothing about the node at their other end. */
+  otherLinksOf(node: string): WeighedLink[];
+  rackByNode: ReadonlyMap<string, readonly string[]>;
+}
 
 const MIN_WITNESSES = 2;
 /** One lie and one faulty link give a healthy node two faulty links. */
 const MIN_FAULTY_LINKS = 3;
+const MIN_PEERS_TO_COMPARE = 3;
 /** Among a node's peers, this many links must be good for each one that is affected too. */
-const GOOD_LINKS_PER_AFFECTED = { recent: 8, lasting: 2 };
+const GOOD_LINKS_PER_AFFECTED = { doubtful: 8, settled: 2 };
+const PLAUSIBLE_SHARE_OF_FAULTY_NODES = 1 / 4;
 
 export function findFaultyNodes(round: Round, level: FaultLevel): string[] {
+  const { linksByNode, blamedNodes, linksOf } = round;
   const suspects = findSuspects(round);
-  // If half of the nodes look faulty, they share the fault.
-  if (suspects.size * 2 >= round.linksByNode.size) return [];
-  /** A link to a suspect says nothing about the node at its other end. */
-  const otherLinksOf = (node: string): WeighedLink[] => round.linksOf(node).filter(({ peer }) => !suspects.has(peer));
-  /** A sound node is no suspect, and at least half of its links are good. Only its word counts. */
-  const sound = new Set(
-    [...round.faultyLinksByNode.keys()].filter((node) => {
-      const links = suspects.size === 0 || suspects.has(node) ? [] : otherLinksOf(node);
-      return count(links, "good", "later") >= Math.max(1, count(links, "faulty", "unclear"));
-    }),
-  );
-  /**
-   * A witness must sign the fault's level and size itself. When a shared fault changes, the nodes publish it one after
-   * another, and the first or last one must not stand out.
-   */
-  const hasSigned = (node: string, link: ReportedLink): boolean => {
-    const fault = round.faulty.get(link);
-    if (fault === undefined || reportedSizeOf(fault, reportOf(node, link)) < round.minSize) return false;
-    return fault.signers.some((one) => one.node === node && (level !== "bad" || one.level === level));
+  // If half of the remaining nodes look faulty, they share the fault.
+  if (suspects.size === 0 || suspects.size * 2 >= linksByNode.size - blamedNodes) return [];
+  const racks = groupBy([...linksByNode.keys()], (node) => groupOf(node, round));
+  const inquiry: Inquiry = {
+    ...round,
+    isCrowded: blamedNodes + suspects.size > Math.max(1, linksByNode.size * PLAUSIBLE_SHARE_OF_FAULTY_NODES),
+    otherLinksOf: oncePerNode((node) => linksOf(node).filter(({ peer }) => !suspects.has(peer))),
+    rackByNode: new Map(racks.flatMap((rack) => rack.map((node) => [node, rack]))),
   };
-
-  const racks = groupBy(suspects.size === 0 ? [] : [...round.linksByNode.keys()], (node) => groupOf(node, round));
-  const rackByNode = new Map(racks.flatMap((rack) => rack.map((node) => [node, rack])));
-
+  const isSound = oncePerNode((node) => {
+    const links = suspects.has(node) ? [] : inquiry.otherLinksOf(node);
+    return count(links, "good", "later") >= Math.max(1, count(links, "faulty", "unclear"));
+  });
   return [...suspects].filter((node) => {
-    const links = round.linksOf(node);
+    const links = linksOf(node);
     // Two faulty nodes have a faulty link between them. Suspects with a good one are on one side of a boundary.
     const toSuspects = links.filter(({ peer }) => suspects.has(peer));
     if (count(toSuspects, "faulty") < count(toSuspects, "good", "unclear")) return false;
-    const shown = links.filter(({ peer, state }) => state === "faulty" && sound.has(peer));
-    if (shown.filter(({ peer, link }) => hasSigned(peer, link)).length < MIN_WITNESSES) return false;
-    // The links of a shared fault notice its start and its end one by one. The first or last node must not be blamed.
-    if (isFaultOfSide(links, rackByNode.get(node)?.filter((other) => other !== node) ?? [], otherLinksOf)) return false;
-    if (isFaultAmongPeers(node, otherLinksOf)) return false;
-    if (shown.length >= MIN_FAULTY_LINKS) return true;
-    // In a small cluster, two links must do. The node must have no better one, and among four or more must agree.
-    const hasAgreed = round.linksByNode.size <= 3 || shown.every(({ link }) => hasSigned(node, link));
-    return hasAgreed && count(otherLinksOf(node), "good", "unclear", "untested") === 0;
+    const shown = links.filter(({ peer, state }) => state === "faulty" && isSound(peer));
+    const suspect = { node, links, shown, isEarly: shown.every(({ isRecent }) => isRecent) };
+    return (
+      hasWitnesses(suspect, inquiry, level) &&
+      isFaultOfMostLinks(suspect, inquiry) &&
+      !isFaultOfSide(suspect, inquiry) &&
+      !isFaultAmongPeers(suspect, inquiry)
+    );
   });
 }
 
+function hasWitnesses({ node, shown }: Suspect, inquiry: Inquiry, level: FaultLevel): boolean {
+  const { kind, faulty, minSize, linksByNode, isCrowded, otherLinksOf } = inquiry;
+  // A witness must sign the fault's level and size itself.
+  const hasSigned = (signer: string, link: ReportedLink): boolean => {
+    const fault = faulty.get(link);
+    if (fault === undefined || reportedSizeOf(fault, reportOf(signer, link)) < minSize) return false;
+    return fault.signers.some((one) => one.node === signer && (level !== "bad" || one.level === level));
+  };
+  if (shown.filter(({ peer, link }) => hasSigned(peer, link)).length < MIN_WITNESSES) return false;
+  // Faults that are all of one kind have been weighed in their own round.
+  if (kind === undefined && new Set(shown.map(({ link }) => faulty.get(link)?.kind)).size < 2) return false;
+  if (shown.length >= MIN_FAULTY_LINKS) return true;
+  // In a small cluster, two links must do. The node must have no better one, and among four or more must agree.
+  const hasAgreed = linksByNode.size <= 3 || (!isCrowded && shown.every(({ link }) => hasSigned(node, link)));
+  return hasAgreed && count(otherLinksOf(node), "good", "unclear", "untested") === 0;
+}
+
+/** A node that is one suspect of many, or is only worse than others, must have the fault on all its links. */
+function isFaultOfMostLinks({ links, isEarly }: Suspect, { isCrowded, minSize }: Inquiry): boolean {
+  if (isCrowded) return count(links, "good", "unclear") === 0;
+  // A liar can hide the fault of a link that only it probes.
+  if (minSize > -Infinity && count(links, "good") > 1) return false;
+  return !isEarly || count(links, "faulty") > count(links, "good", "unclear");
+}
+
 /**
- * Returns whether a node with these links may be behind a faulty uplink. That shows in the nodes that have no such
- * fault towards it, but towards several others. They are in its rack, or among its peers.
+ * Returns whether the node may be behind a faulty uplink. That shows in the nodes that have no such fault towards it,
+ * but towards several others. They are in its rack, among its peers, or have just gone out of sight.
  */
-function isFaultOfSide(links: readonly WeighedLink[], rack: readonly string[], linksOf: Round["linksOf"]): boolean {
-  const spared = links.flatMap(({ peer, isAffected }) => (isAffected ? [] : peer));
-  const isHit = (node: string): boolean =>
-    !links.some(({ peer, isAffected }) => peer === node && isAffected) &&
-    linksOf(node).filter(({ isAffected }) => isAffected).length > 1;
+function isFaultOfSide({ node, links, shown, isEarly }: Suspect, inquiry: Inquiry): boolean {
+  const { rackByNode, otherLinksOf, hiddenPeersOf } = inquiry;
+  const rack = rackByNode.get(node)?.filter((other) => other !== node) ?? [];
+  // The rest of the rack may not have noticed yet, so a new fault must show within the rack too.
+  const inRack = links.filter(({ peer, state }) => state !== "excused" && rack.includes(peer));
+  if (isEarly && inRack.length > 0 && count(inRack, "faulty") === 0) return true;
+
+  const affected = new Set([
+    node,
+    ...hiddenPeersOf(node),
+    ...links.filter(({ isAffected }) => isAffected).map(({ peer }) => peer),
+  ]);
+  const hidden = shown.flatMap(({ peer }) => hiddenPeersOf(peer)).filter((other) => !affected.has(other));
+  if (new Set(hidden).size < hidden.length) return true;
+
+  const spared = links.map(({ peer }) => peer).filter((peer) => !affected.has(peer));
+  const isHit = (other: string): boolean =>
+    !affected.has(other) && otherLinksOf(other).filter(({ isAffected }) => isAffected).length > 1;
   return [rack, spared].some((side) => side.filter(isHit).length * 2 >= Math.max(1, side.length));
 }
 
 /** Returns whether too many other links of the node's peers have its fault. */
-function isFaultAmongPeers(node: string, linksOf: Round["linksOf"]): boolean {
+function isFaultAmongPeers({ node }: Suspect, { kind, isCrowded, otherLinksOf }: Inquiry): boolean {
   const isHit = ({ isAffected, state }: WeighedLink): boolean => isAffected && state !== "excused";
-  const peers = linksOf(node)
-    .map(({ peer }) => ({ peer, links: linksOf(peer), hits: linksOf(peer).filter(isHit).length }))
+  const peers = otherLinksOf(node)
+    .map(({ peer }) => ({ peer, links: otherLinksOf(peer) }))
+    .map(({ peer, links }) => ({ peer, links, hits: links.filter(isHit).length }))
     .sort((x, y) => y.hits - x.hits);
-  // One more node may be faulty or lying, so the peer with the most such links is left out.
-  const skipped = (peers[0]?.hits ?? 0) > 1 ? peers.shift()?.peer : undefined;
+  // One more node may be faulty or lying, so the peer with the most such links is left out, if enough others remain.
+  const skipped = peers.length > MIN_PEERS_TO_COMPARE && (peers[0]?.hits ?? 0) > 1 ? peers.shift()?.peer : undefined;
   const links = peers.flatMap((one) => one.links).filter(({ peer }) => peer !== skipped);
-  const needed = links.filter(isHit).map(({ isRecent }) => GOOD_LINKS_PER_AFFECTED[isRecent ? "recent" : "lasting"]);
+  const isDoubtful = isCrowded || kind === undefined;
+  const needed = links
+    .filter(isHit)
+    .map(({ isRecent }) => GOOD_LINKS_PER_AFFECTED[isRecent || isDoubtful ? "doubtful" : "settled"]);
   return count(links, "good", "later") < needed.reduce((sum, good) => sum + good, 0);
 }
 

@@ -13,7 +13,7 @@ import { busyPeriodOf, isExcused } from "./causes/busy.js";
 import { withCounters } from "./causes/counters.js";
 import type { NodeCounters } from "./causes/words.js";
 import { stallsExplainDelay } from "./detect/stalls.js";
-import { commonStartMs, type Network, networkOf } from "./evidence.js";
+import { commonStartMs, type Network, networkOf } from "./evidence/network.js";
 import { compareKinds, type FindingKind, type FaultLevel } from "./kinds.js";
 import { compareIssues, endsOf, type LinkIssue, type LinkIssueOptions, linkIssuesOf } from "./link-issue.js";
 import { FAULT_SCOPES, type Place, type PlacedFault, placeFaults } from "./places.js";
@@ -106,8 +106,9 @@ export function findingsOf({ links, nodes, nowMs, labelsOf }: SignedLinks, allFa
     if (ofLink !== undefined) faults.set(link, ofLink);
   }
   if (faults.size === 0) return [];
-  const network = networkOf(links, labelsOf ?? ((node) => nodes.get(node)?.state?.record ?? {}));
-  return placeFaults({ ...network, faults, atMs: nowMs })
+  const stateOf = (node: string) => nodes.get(node)?.state?.record;
+  const network = networkOf(links, labelsOf ?? ((node) => stateOf(node) ?? {}));
+  return placeFaults({ ...network, faults, atMs: nowMs, stateOf })
     .map((placed) => withCounters(buildFinding(placed, nodes, nowMs), (node) => nodes.get(node)))
     .sort(compareFindings);
 }

@@ -52,6 +52,8 @@ interface Kind {
    * `baseline` from before the fault, or a `scan`.
    */
   test: "probes" | "baseline" | "scan";
+  /** The test takes this long on a link at rest, so a link is no evidence against a fault that is younger. */
+  testMs?: number;
   /** A fault of one of these kinds explains this one away on the same link. */
   explainedBy: readonly FindingKind[];
   /** Returns a number that grows in proportion to the fault. Without it, all faults of the kind are equally large. */
@@ -84,6 +86,8 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
   "some-paths": {
     codes: { bad: "dead-paths", degraded: "lossy-paths" },
     test: "scan",
+    // Each end tries 15 paths in this time.
+    testMs: 60_000,
     explainedBy: [],
     sizeOf: ({ lossRatio }) => lossRatio,
     release02: "loss",

@@ -6,7 +6,7 @@ import { hasEnoughProbesToJudge } from "../quality/peer-measurements.js";
 import { measuredLinks, oneSidedLinks } from "../quality/links.js";
 import type { NetworkState } from "../records/consul-documents.js";
 import type { NodeView } from "../trust/node-view.js";
-import type { Network } from "./evidence.js";
+import type { Network } from "./evidence/network.js";
 import { faultsByLink, type Finding, findingsOf } from "./findings.js";
 import { compareIssues, endsOf, type LinkIssue } from "./link-issue.js";
 import {

@@ -2,7 +2,7 @@
  * Places the faults of links: it finds the few parts of the network that explain them. Pure.
  *
  * The worst faults are placed first: bad before degraded, and the largest of a kind before the rest. What a place
- * explains is no evidence for the next one. Each round tries the scopes in this order:
+ * explains is no evidence for the next one. Each level tries the scopes in this order:
  *
  *   boundary   Most links between two groups of nodes are faulty, and those within each group are good (boundaries.ts).
  *   host       Most links of a node are faulty, say peers whose other links are good (faulty-nodes.ts).
@@ -10,15 +10,9 @@
  *   link       Each fault that remains is its link's own.
  */
 import { type BoundarySide, findBoundary } from "./boundaries.js";
-import {
-  type Evidence,
-  FAR_WORSE_FACTOR,
-  type ReportedLink,
-  type Round,
-  sizeOf,
-  roundOf,
-  sizeQuantile,
-} from "./evidence.js";
+import type { Evidence, ReportedLink } from "./evidence/network.js";
+import { type Round, roundOf } from "./evidence/round.js";
+import { FAR_WORSE_FACTOR, sizeOf, sizeQuantile } from "./evidence/sizes.js";
 import { findFaultyNodes } from "./faulty-nodes.js";
 import { FAULT_LEVELS, type FaultLevel, FINDING_KINDS, type FindingKind } from "./kinds.js";
 import { endsOf, type LinkIssue } from "./link-issue.js";
@@ -56,11 +50,11 @@ export function placeFaults(evidence: Evidence, excused: Iterable<string> = []):
   const byKind = new Map<FindingKind, Map<ReportedLink, LinkIssue>>();
   for (const [link, faults] of evidence.faults)
     for (const fault of faults) byKind.set(fault.kind, (byKind.get(fault.kind) ?? new Map()).set(link, fault));
+  const kinds = [...byKind].sort(([a], [b]) => FINDING_KINDS.indexOf(a) - FINDING_KINDS.indexOf(b));
   for (const level of FAULT_LEVELS) {
-    for (const kind of FINDING_KINDS) {
-      const faults = byKind.get(kind);
-      if (faults !== undefined) placing.placeKind(kind, level, faults);
-    }
+    for (const [kind, faults] of kinds) placing.placeKind(kind, level, faults);
+    // The links of a node that has another fault must not count against the cluster.
+    for (const [kind, faults] of kinds) placing.placeCluster(kind, level, faults);
     // One node's links can also be bad in different ways, such as some dead and some lossy.
     if (level === "bad" && byKind.size > 1) placing.placeMixedKinds();
   }
@@ -78,9 +72,8 @@ class Placing {
   ) {}
 
   placeKind(kind: FindingKind, level: FaultLevel, faults: FaultyLinks): void {
-    // A bad link also bears witness to a degraded place, but only together with a degraded one.
-    const open = this.#filterOpen(faults, (fault) => level === "degraded" || fault.level === "bad");
-    if (![...open.values()].some((fault) => fault.level === level)) return;
+    const open = this.#openAt(level, faults);
+    if (open.size === 0) return;
     for (const minSize of sizeThresholds(open)) {
       const isLarge = (fault: LinkIssue): boolean => sizeOf(fault) >= minSize;
       const nextRound = (): Round => this.#round(kind, this.#filterOpen(open, isLarge), minSize);
@@ -90,10 +83,14 @@ class Placing {
         if (!this.#addWidePlace({ scope: "boundary", nodes, sides: found.sides }, level, found.links)) break;
         round = nextRound();
       }
-      if (this.#blameNodes(round, level)) round = nextRound();
-      if (minSize === -Infinity && isClusterWide(round))
-        this.#addWidePlace({ scope: "cluster", nodes: [] }, level, round.faulty);
+      this.#blameNodes(round, level);
     }
+  }
+
+  placeCluster(kind: FindingKind, level: FaultLevel, faults: FaultyLinks): void {
+    const open = this.#openAt(level, faults);
+    if (open.size >= MIN_LINKS_FOR_CLUSTER_FAULT && isClusterWide(this.#round(kind, open)))
+      this.#addWidePlace({ scope: "cluster", nodes: [] }, level, open);
   }
 
   placeMixedKinds(): void {
@@ -114,11 +111,11 @@ class Placing {
     const isExplained = (fault: LinkIssue): boolean => fault.kind === kind && this.#explained.has(fault);
     const isExcused = (link: ReportedLink): boolean =>
       this.#touchesBlamed(link) || this.evidence.faults.get(link)?.some(isExplained) === true;
-    return roundOf(this.evidence, kind, { faulty, minSize }, isExcused);
+    return roundOf(this.evidence, { kind, faulty, minSize, blamedNodes: this.blamed.size }, isExcused);
   }
 
-  /** Returns whether it blamed any node. A node explains all faults of its links that are not worse than its level. */
-  #blameNodes(round: Round, level: FaultLevel): boolean {
+  /** A node explains all faults of its links that are not worse than its level. */
+  #blameNodes(round: Round, level: FaultLevel): void {
     const nodes = findFaultyNodes(round, level);
     const placed = nodes.map((node): PlacedFault => {
       const links = round.linksByNode.get(node) ?? [];
@@ -131,7 +128,6 @@ class Placing {
     });
     for (const one of placed) this.#add(one);
     for (const node of nodes) this.blamed.add(node);
-    return nodes.length > 0;
   }
 
   /** Adds a boundary or the cluster, which do not explain a fault that is far worse than most of theirs. */
@@ -150,6 +146,12 @@ class Placing {
 
   #touchesBlamed({ a, b }: ReportedLink): boolean {
     return this.blamed.has(a.name) || this.blamed.has(b.name);
+  }
+
+  /** A bad link also bears witness to a degraded place, but only together with a degraded one. */
+  #openAt(level: FaultLevel, faults: FaultyLinks): FaultyLinks {
+    const open = this.#filterOpen(faults, (fault) => level === "degraded" || fault.level === "bad");
+    return [...open.values()].some((fault) => fault.level === level) ? open : new Map();
   }
 
   #filterOpen(faults: FaultyLinks, test: (fault: LinkIssue) => boolean): FaultyLinks {
@@ -191,7 +193,7 @@ function sizeThresholds(faults: FaultyLinks): number[] {
 /** Links that are not known yet count against the cluster, so that it is blamed only when most links are known. */
 function isClusterWide({ faulty, faultyLinksByNode, linksByNode, linksOf }: Round): boolean {
   // If the links that are known so far all have one node in common, they show nothing about the other nodes.
-  if (faulty.size < MIN_LINKS_FOR_CLUSTER_FAULT || [...faultyLinksByNode.values()].includes(faulty.size)) return false;
+  if ([...faultyLinksByNode.values()].includes(faulty.size)) return false;
   // Each other link is counted at both its ends, so the faulty links must outnumber them two to one.
   let otherEnds = 0;
   for (const node of linksByNode.keys()) {

@@ -4,7 +4,7 @@
  */
 import type { DependencyOutage } from "../trust/node-view.js";
 import { hasEnoughProbesToJudge, msUntilEnoughProbes } from "../quality/peer-measurements.js";
-import { type LinkView, measuredLinks } from "../quality/links.js";
+import type { LinkView } from "../quality/links.js";
 import type { SlowPort } from "../records/record.js";
 import { withCounters } from "./causes/counters.js";
 import { diagnoseCluster, type Diagnosis, type DiagnosisInputs } from "./diagnosis.js";
@@ -12,13 +12,7 @@ import { compareFindings, type Finding } from "./findings.js";
 import { historyOf, type History, type PastFault } from "./history/past.js";
 import type { FaultLevel } from "./kinds.js";
 import { markCutOffHosts } from "./summary/members.js";
-import {
-  flappingFindings,
-  linksToExpiredNodes,
-  notPublishingFindings,
-  ownNodeFinding,
-  tooBusyFindings,
-} from "./summary/node-findings.js";
+import { flappingFindings, notPublishingFindings, ownNodeFinding, tooBusyFindings } from "./summary/node-findings.js";
 import { countsForWork, type SilenceFilter, silenceLookup } from "./silences/matching.js";
 import { type Silenced, withoutSilenced } from "./silences/unsilenced.js";
 import { withTraces } from "./summary/hops.js";
@@ -104,23 +98,18 @@ export type CurrentHealth = Omit<ClusterHealth, "state" | "past" | "pastDegraded
 
 /** Returns the diagnosis, the history and their summary. A caller that shows no history calls currentHealthOf(). */
 export function clusterHealthOf(inputs: ClusterHealthInputs): ClusterHealth {
-  const diagnosis = diagnosisOf(inputs);
+  const diagnosis = diagnoseCluster(inputs);
   return summaryOf(diagnosis, historyOf(inputs.nodes, diagnosis, inputs.nowMs), inputs);
 }
 
 /** Returns the same findings as clusterHealthOf(), without the cost of the history. */
 export function currentHealthOf(inputs: ClusterHealthInputs): CurrentHealth {
-  return summaryOf(diagnosisOf(inputs), { ended: [], outageStartsMs: new Map() }, inputs);
+  return summaryOf(diagnoseCluster(inputs), { ended: [], outageStartsMs: new Map() }, inputs);
 }
 
 /** Returns the health by which work is placed. Only accepted faults and `known` keys are left out of it. */
 export function healthForWorkOf(inputs: ClusterHealthInputs): CurrentHealth {
   return currentHealthOf({ heeds: countsForWork, ...inputs });
-}
-
-function diagnosisOf(inputs: DiagnosisInputs): Diagnosis {
-  const { nodes, nowMs, links = measuredLinks(nodes, nowMs) } = inputs;
-  return diagnoseCluster({ ...inputs, links: [...links, ...linksToExpiredNodes(nodes, nowMs)] });
 }
 
 function summaryOf(

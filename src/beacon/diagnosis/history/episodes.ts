@@ -6,7 +6,7 @@
  * are (moment.ts). Each fault that remains in the end is an episode of its link.
  */
 import { groupBy } from "../../group-by.js";
-import { commonStartMs, DETECTION_SPREAD_MS, type ReportedLink } from "../evidence.js";
+import { commonStartMs, DETECTION_SPREAD_MS, type ReportedLink } from "../evidence/network.js";
 import { compareKinds, type KindAndLevel } from "../kinds.js";
 import { endsOf } from "../link-issue.js";
 import type { Place } from "../places.js";

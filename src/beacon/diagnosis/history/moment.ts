@@ -1,6 +1,6 @@
 /** Places the faults of one past moment, by the same rules as present faults (places.ts). Pure. */
 import { groupBy } from "../../group-by.js";
-import type { Network, ReportedLink } from "../evidence.js";
+import type { Network, ReportedLink } from "../evidence/network.js";
 import type { FaultLevel } from "../kinds.js";
 import { mergeClaims } from "../link-issue.js";
 import { type Place, placeFaults } from "../places.js";

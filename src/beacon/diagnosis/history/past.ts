@@ -3,7 +3,7 @@ import { groupBy } from "../../group-by.js";
 import { omitUndefined } from "../../omit-undefined.js";
 import type { NodeView } from "../../trust/node-view.js";
 import type { Diagnosis } from "../diagnosis.js";
-import { commonStartMs } from "../evidence.js";
+import { commonStartMs } from "../evidence/network.js";
 import { compareIssues, endsOf, type LinkIssue } from "../link-issue.js";
 import type { Place } from "../places.js";
 import { type Episode, episodesOf } from "./episodes.js";

@@ -3,10 +3,11 @@
  * times. past.ts builds the list of past faults from them. Pure.
  */
 import type { LinkFault, NodeState } from "../../records/record.js";
+import { DAY_MS } from "../../time-text.js";
 import { omitUndefined } from "../../omit-undefined.js";
 import { isTrusted, type NodeView } from "../../trust/node-view.js";
 import { isExcused } from "../causes/busy.js";
-import { DETECTION_SPREAD_MS, type Network, networkOf, type ReportedLink } from "../evidence.js";
+import { DETECTION_SPREAD_MS, type Network, networkOf, type ReportedLink } from "../evidence/network.js";
 import { FAULT_CLASSIFICATION, KINDS } from "../kinds.js";
 import { linkKeyOf, type LinkIssue, issueFromFault } from "../link-issue.js";
 
@@ -23,8 +24,6 @@ export interface SignedFaults {
   faults: readonly SignedFault[];
   network: Network;
 }
-
-const DAY_MS = 86_400_000;
 
 /** Collects the last day's signed faults. Outages towards a node for which `isDown` returns true stay active. */
 export function signedFaultsOf(

@@ -2,10 +2,9 @@
  * Finds what only a reader of the whole cluster can tell about single nodes: that one has stopped publishing, is too
  * busy to judge its links, or flaps, and that the reader's own node is the one in trouble. Pure.
  */
-import { type LinkView, oneSidedLinks } from "../../quality/links.js";
 import { omitUndefined } from "../../omit-undefined.js";
 import type { SignedLinkReport } from "../../records/record.js";
-import { isTrusted, type NodeView } from "../../trust/node-view.js";
+import type { NodeView } from "../../trust/node-view.js";
 import type { Diagnosis } from "../diagnosis.js";
 import type { Finding } from "../findings.js";
 import { faultsByPeer } from "../history/signed-faults.js";
@@ -18,18 +17,6 @@ const MAX_PUBLISH_INTERVAL_PER_VALIDITY = 1.1 / 3;
 const PUBLISH_GRACE_MS = 40_000;
 /** One witness could be lying, or be the faulty end itself. */
 const MIN_WITNESSES = 2;
-
-/**
- * Returns the links to the nodes whose records have expired, each with only the peer's report. Without them, a fault
- * that keeps a node from publishing would vanish with the node's last record.
- */
-export function linksToExpiredNodes(nodes: readonly NodeView[], nowMs: number): LinkView[] {
-  const expired = new Set(nodes.filter(({ trust, alive }) => trust === "expired" && alive).map(({ name }) => name));
-  if (expired.size === 0) return [];
-  return nodes
-    .filter(({ trust }) => isTrusted(trust))
-    .flatMap((view) => oneSidedLinks(view, (peer) => expired.has(peer), nowMs));
-}
 
 /**
  * Returns a finding for each node that is alive in Consul and whose records are overdue. Call it only while Consul is

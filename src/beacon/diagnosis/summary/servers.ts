@@ -1,4 +1,5 @@
 /** Finds the nodes that sign that they cannot reach Nomad's servers, and has the words for a closed RPC port. Pure. */
+import { hostPortText } from "../../figure-text.js";
 import { omitUndefined } from "../../omit-undefined.js";
 import type { TcpFailure } from "../../records/link-codec.js";
 import { isTrusted, type NodeView } from "../../trust/node-view.js";
@@ -20,7 +21,7 @@ export function tcpFailureText(failure: TcpFailure): string {
 }
 
 export function endpointText({ address, port }: { address: string; port: number }): string {
-  return `${address.includes(":") ? `[${address}]` : address}:${port}`;
+  return hostPortText(address, port);
 }
 
 export function unreachedServerAdvice(service: "Consul" | "Nomad", server: Omit<ServerHint, "type">): string {

@@ -148,11 +148,19 @@ describe("findingsOf: faulty nodes", () => {
     expect(json(nodes).findings).toMatchObject([{ scope: "boundary", links: 16 }]);
   });
 
-  test("blames a node even if it signs its own links as undecided", () => {
-    const reportOf = (from: number, to: number): ReportOverrides =>
-      from === 1 ? { isUndecided: true } : to === 1 && from <= 4 ? LOSS : undefined;
-    expect(found(cluster(8, reportOf))).toEqual(["bad host: h1 loses packets."]);
-  });
+  test.each([
+    [60, 4, []],
+    [60, 5, ["bad host: h1 loses packets."]],
+    [100, 4, ["bad host: h1 loses packets."]],
+  ])(
+    "waits at most 90 s for a node that signs its links as undecided: %i s, peers up to h%i",
+    (ageS, last, expected) => {
+      const loss = signs("loss", { sinceMs: NOW_MS - 1_000 * ageS });
+      const reportOf = (from: number, to: number): ReportOverrides =>
+        from === 1 ? { isUndecided: true } : to === 1 && from <= last ? loss : undefined;
+      expect(found(cluster(8, reportOf)).filter((text) => text.includes("host:"))).toEqual(expected);
+    },
+  );
 
   test("does not blame the node whose links recover last from a cluster-wide fault", () => {
     const ended = signs("loss", { untilMs: NOW_MS - 20_000 });
@@ -178,7 +186,10 @@ describe("findingsOf: faulty nodes", () => {
 
 describe("findingsOf: several faults at once", () => {
   const delay = (ms: number) => signs(ms < 10 ? "slight-delay" : "slow", { rttUs: 300 + ms * 1_000, usualUs: 300 });
-  const loss = (percent: number) => signs(percent < 0.75 ? "slight-loss" : "loss", { lossRatio: percent / 100 });
+  const loss = (percent: number) => ({
+    ...signs(percent < 0.75 ? "slight-loss" : "loss", { lossRatio: percent / 100 }),
+    received: Math.round(300 - 3 * percent),
+  });
   const zones = (host: number) => ({ zone: host <= 4 ? "a" : "b" });
   const isAcross = (from: number, to: number): boolean => from <= 4 !== to <= 4;
 
@@ -325,6 +336,77 @@ describe("findingsOf: a fault that many links share", () => {
     const notProbed = { sent: 0, received: 0 };
     const reportOf = (from: number, to: number) => (to === 1 && from <= 3 ? slow : ofHost(1, notProbed)(from, to));
     expect(blamed(cluster(6, reportOf))).toEqual([]);
+  });
+
+  test.each<[string, ReportOverrides, string[]]>([
+    ["lose as many probes", { received: 294 }, []],
+    ["sign as much loss now", { present: { lossRatio: 0.02 } }, []],
+    ["lose a tenth as many", { received: 299 }, ["bad host: h1 loses packets."]],
+    ["were only interrupted", { received: 290, longestBurst: 10 }, ["bad host: h1 loses packets."]],
+  ])("compares a lossy node with links that sign no fault, but %s", (_, others, expected) => {
+    const lossy = { ...signs("loss", { sinceMs: NOW_MS - 600_000, lossRatio: 0.03 }), received: 291 };
+    expect(blamed(cluster(6, (from, to) => ofHost(1, lossy)(from, to) ?? others))).toEqual(expected);
+  });
+
+  test.each([
+    [0.012, []],
+    [0.15, ["bad host: h1 loses packets."]],
+  ])("waits longer for the last links to recover if the loss is small: %f", (lossRatio, expected) => {
+    const loss = { sinceMs: NOW_MS - 3_600_000, lossRatio };
+    const ended = signs("loss", { untilMs: NOW_MS - 400_000, ...loss });
+    expect(blamed(cluster(6, (from, to) => ofHost(1, signs("loss", loss))(from, to) ?? ended))).toEqual(expected);
+  });
+
+  test.each([
+    [30, []],
+    [70, ["bad host: h1 has a bad path."]],
+  ])("gives the other links a minute to try their paths: after %i s", (ageS, expected) => {
+    const dead = signs("dead-paths", { sinceMs: NOW_MS - 1_000 * ageS, lossRatio: 1 });
+    expect(blamed(cluster(4, ofHost(1, dead)))).toEqual(expected);
+  });
+
+  test.each([
+    [60, []],
+    [100, ["bad host: h1 is slow."]],
+  ])("waits for the rest of the rack if the node's link within it is good: after %i s", (ageS, expected) => {
+    const delay = signs("slow", { sinceMs: NOW_MS - 1_000 * ageS, rttUs: 30_000, usualUs: 300 });
+    const reportOf = (from: number, to: number) => (from * to === 2 ? undefined : ofHost(1, delay)(from, to));
+    expect(blamed(cluster(6, reportOf, (host) => ({ rack: host <= 2 ? "a" : "b" })))).toEqual(expected);
+  });
+
+  test.each<[string, Partial<LinkFault>, number, string[]]>([
+    ["has not linked again", {}, 2, []],
+    ["was dropped a moment ago", { untilMs: NOW_MS - 5_000, isCutShort: true }, 2, []],
+    ["was dropped long ago", { untilMs: NOW_MS - 200_000, isCutShort: true }, 2, ["bad host: h1 is slow."]],
+    ["was slow towards the node too", {}, 1, ["bad host: h1 is slow."]],
+  ])("judges a node at a slow line whose restarting neighbour %s", (_, end, firstSigner, expected) => {
+    const fault = { what: "slow", sinceMs: NOW_MS - 600_000, rttUs: 30_000, usualUs: 300 } as const;
+    const stateOf = (host: number) =>
+      host >= firstSigner ? { otherFaults: [{ peer: "h9", fault: { ...fault, ...end } }] } : undefined;
+    expect(blamed(cluster(5, ofHost(1, { faults: [fault] }), stateOf))).toEqual(expected);
+  });
+
+  test.each([
+    [0.2, []],
+    [0.01, ["bad host: h1 fails again and again."]],
+  ])("tells a flapping node from a loss of %f that the other links have not confirmed yet", (lossRatio, expected) => {
+    const flapping = ofHost(1, signs("flapping"));
+    expect(blamed(cluster(6, (from, to) => flapping(from, to) ?? { present: { lossRatio } }))).toEqual(expected);
+  });
+
+  test("names the cluster although a node with another fault cannot show the shared one", () => {
+    const [dead, sinceMs] = [signs("dead-paths", { lossRatio: 1 }), NOW_MS - 600_000];
+    const verySlow = signs("slow", { sinceMs, rttUs: 130_000, usualUs: 300 });
+    expect(found(cluster(5, (from, to) => ofHost(4, verySlow)(from, to) ?? dead))).toEqual([
+      "bad host: h4 is slow.",
+      expect.stringMatching(/^bad cluster: .* path/),
+    ]);
+  });
+
+  test("does not take a few lossy links among links with a degraded path for a loss of the whole cluster", () => {
+    const paths = signs("lossy-paths", { shareRatio: 0.125 });
+    const nodes = cluster(8, (from, to) => (from + to === 9 ? LOSS : paths));
+    expect(found(nodes).filter((text) => text.startsWith("bad cluster"))).toEqual([]);
   });
 
   test("names a slow node while all links are being examined for a loss", () => {

@@ -1,0 +1,53 @@
+/** Describes the links and their faults, as the verdict, the check "Network" and the history hand them over. Pure. */
+import type { NodeState, SignedLinkReport } from "../../records/record.js";
+import type { LinkIssue } from "../link-issue.js";
+
+/** A link has the reports that its ends signed. A LinkView is one. */
+export interface ReportedLink {
+  a: { name: string };
+  b: { name: string };
+  fromA?: { half: SignedLinkReport } | undefined;
+  fromB?: { half: SignedLinkReport } | undefined;
+}
+
+export interface HostLabels {
+  zone?: string | undefined;
+  rack?: string | undefined;
+}
+
+export interface Network {
+  linksByNode: ReadonlyMap<string, readonly ReportedLink[]>;
+  labelsOf(node: string): HostLabels;
+}
+
+export interface Evidence extends Network {
+  /** The map has the faults of each faulty link at `atMs`, one for each kind. */
+  faults: ReadonlyMap<ReportedLink, readonly LinkIssue[]>;
+  atMs: number;
+  /** A node's state also has the faults of links that are out of sight. The history has all links anyway. */
+  stateOf?(node: string): NodeState | undefined;
+}
+
+/** The links that share a fault notice its beginning, and its end, within this time of each other. */
+export const DETECTION_SPREAD_MS = 120_000;
+
+export function networkOf(links: Iterable<ReportedLink>, labelsOf: Network["labelsOf"]): Network {
+  const linksByNode = new Map<string, ReportedLink[]>();
+  const add = (node: string, link: ReportedLink): void =>
+    void (linksByNode.get(node)?.push(link) ?? linksByNode.set(node, [link]));
+  for (const link of links) {
+    add(link.a.name, link);
+    add(link.b.name, link);
+  }
+  return { linksByNode, labelsOf };
+}
+
+/**
+ * Returns when a fault of several links began, given each link's start. Starts long before the median are ignored,
+ * because such a link had another fault then, for example one of the node at its other end.
+ */
+export function commonStartMs(timesMs: readonly number[]): number {
+  const sorted = Float64Array.from(timesMs).sort();
+  const medianMs = sorted[Math.floor(sorted.length / 2)] ?? 0;
+  return sorted.find((ms) => ms >= medianMs - DETECTION_SPREAD_MS) ?? medianMs;
+}

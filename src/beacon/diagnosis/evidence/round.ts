@@ -1,0 +1,68 @@
+/** Weighs the links of each node for one group of faults. Pure. */
+import type { LinkFault } from "../../records/record.js";
+import type { FindingKind } from "../kinds.js";
+import type { LinkIssue } from "../link-issue.js";
+import { SoughtFault, type Weight } from "./link-state.js";
+import type { Evidence, Network, ReportedLink } from "./network.js";
+
+/** One round tries to place faults of about the same kind and size. */
+export interface Round extends Network {
+  /** The map has the links with such a fault that no place explains yet. */
+  faulty: ReadonlyMap<ReportedLink, LinkIssue>;
+  /** The faults are at least this large. */
+  minSize: number;
+  /** The map has the number of these links at each node that has any. */
+  faultyLinksByNode: ReadonlyMap<string, number>;
+  /** The round looks for faults of this kind, or else for bad faults of any kinds. */
+  kind: FindingKind | undefined;
+  /** Earlier rounds have blamed this many nodes. */
+  blamedNodes: number;
+  linksOf(node: string): readonly WeighedLink[];
+  /** Returns the peers with which the node had such a fault when their link went out of sight, as in a restart. */
+  hiddenPeersOf(node: string): readonly string[];
+}
+
+/** This is a link as seen from one of its nodes. */
+export interface WeighedLink extends Weight {
+  link: ReportedLink;
+  peer: string;
+}
+
+/** A node's links are weighed only when they are asked for, so a small fault costs little in a large cluster. */
+export function roundOf(
+  evidence: Evidence,
+  round: Pick<Round, "kind" | "faulty" | "minSize" | "blamedNodes">,
+  isExplained: (link: ReportedLink) => boolean,
+): Round {
+  const sought = new SoughtFault(round.kind, round.faulty, evidence.atMs);
+  const faultyLinksByNode = new Map<string, number>();
+  for (const { a, b } of round.faulty.keys())
+    for (const { name } of [a, b]) faultyLinksByNode.set(name, (faultyLinksByNode.get(name) ?? 0) + 1);
+  const linksOf = oncePerNode((node) =>
+    (evidence.linksByNode.get(node) ?? []).map((link): WeighedLink => {
+      const { state, isAffected, isRecent } = sought.weigh(
+        link,
+        node,
+        evidence.faults.get(link) ?? [],
+        isExplained(link),
+      );
+      return { link, peer: link.a.name === node ? link.b.name : link.a.name, state, isAffected, isRecent };
+    }),
+  );
+  const hiddenPeersOf = oncePerNode((node) => {
+    const { links = [], otherFaults = [] } = evidence.stateOf?.(node) ?? {};
+    const isHidden = (peer: string): boolean => linksOf(node).every((link) => link.peer !== peer);
+    const isOpen = (fault: LinkFault): boolean => sought.isLeftOpenBy(fault);
+    const open = [
+      ...links.filter(({ faults }) => faults?.some(isOpen)),
+      ...otherFaults.filter(({ fault }) => isOpen(fault)),
+    ];
+    return [...new Set(open.map(({ peer }) => peer).filter(isHidden))];
+  });
+  return { ...evidence, ...round, faultyLinksByNode, linksOf, hiddenPeersOf };
+}
+
+export function oncePerNode<T>(compute: (node: string) => T): (node: string) => T {
+  const known = new Map<string, T>();
+  return (node) => known.get(node) ?? (known.set(node, compute(node)).get(node) as T);
+}
