@@ -1,6 +1,6 @@
 /**
  * Plays generated stories on the simulated network, and gives the share of them in which each property of the diagnosis
- * holds (test/harness/stories). Seeds below 1,000 are for tuning. The default seeds are kept for measuring.
+ * holds (test/harness/stories). Seeds below 100,000 are for tuning. The default seeds are kept for measuring.
  * Each story's result is printed as it comes, and an interrupted run reports the stories that it has finished.
  *
  *   --first SEED --stories N   the range of seeds
@@ -20,7 +20,7 @@ import { findingKey, PROPERTIES, type Violation } from "../test/harness/stories/
 import { type Story, storyText } from "../test/harness/stories/story.js";
 import { type Report, runBench } from "./report.js";
 
-const DEFAULTS = { first: 102_000, stories: 500, workers: 1, replay: "", dump: "" };
+const DEFAULTS = { first: 103_000, stories: 500, workers: 1, replay: "", dump: "" };
 
 interface Outcome {
   seed: number;

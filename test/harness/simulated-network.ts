@@ -9,6 +9,7 @@ import type { NodeState, SignedLinkReport } from "../../src/beacon/records/recor
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
 import { choosePeers } from "../../src/sidecar/probe/choose-peers.js";
 import { HISTORY_STEP_MS, LinkHistory } from "../../src/sidecar/probe/links/link-history.js";
+import { LOSS_WINDOW_PROBES } from "../../src/sidecar/probe/scan/link-estimator.js";
 import { hasStateChanged } from "../../src/sidecar/publish/significance.js";
 import type { OwnNetworkDiagnosis } from "../../src/sidecar/view/own-diagnosis.js";
 import { type Random, seededRandom } from "./seeded-random.js";
@@ -87,17 +88,18 @@ export class SimulatedNetwork {
   }
 
   /**
-   * Gives each host the link history of earlier hours on today's network, with the peers that it had then. Call it
-   * before any time passes.
+   * Gives each host the link history of earlier hours on today's network, with the peers that it had then, and the
+   * counts of lost probes of its present links. Call it before any time passes.
    */
   addPastHours(hours: number): void {
     const nowMs = this.time.nowMs();
     for (const host of this.hosts) {
       const history = new LinkHistory();
+      const probe = (to: number): number | undefined =>
+        this.roundTrip({ protocol: "probe", from: host.number, to, sourcePort: 0, isNewFlow: false, bytes: 0 });
       for (let epochMs = nowMs - hours * 3_600_000; epochMs < nowMs; epochMs += EPOCH_MS) {
         const steps = host.peersAt(epochMs).map((to) => {
-          const packet = { from: host.number, to, sourcePort: 0, isNewFlow: false, bytes: 0 };
-          const timesMs = Array.from({ length: 9 }, () => this.roundTrip({ protocol: "probe", ...packet }) ?? []);
+          const timesMs = Array.from({ length: 9 }, () => probe(to) ?? []);
           const us = timesMs.flatMap((ms) => ms).map((ms) => ms * 1_000);
           us.sort((a, b) => a - b);
           const rtt = { p50Us: us[us.length >> 1] as number, p95Us: us.at(-1) as number };
@@ -105,7 +107,13 @@ export class SimulatedNetwork {
         });
         for (let ms = 0; ms < EPOCH_MS; ms += HISTORY_STEP_MS) history.add(epochMs + ms, steps);
       }
+      const links = host.peers.map((to) => {
+        const counts = { sent: 0, lost: 0, atMs: nowMs };
+        for (; counts.sent < LOSS_WINDOW_PROBES; counts.sent += 1) if (probe(to) === undefined) counts.lost += 1;
+        return { peer: hostName(to), watchedSinceMs: nowMs, series: [], counts };
+      });
       host.disk.history = history.all();
+      host.disk.observed = { ...host.disk.observed, links };
       host.restart();
     }
   }

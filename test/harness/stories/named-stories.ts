@@ -21,6 +21,14 @@ export const NAMED_STORIES: readonly NamedStory[] = [
     bad: ["bad slow host host-3"],
   },
   {
+    name: "a blocked gossip port stays the cause after the peers have restarted",
+    ...EIGHT_NODES,
+    size: 4,
+    faults: [fault(host(3), "gossip-port", 1)],
+    restart: { downS: 5, isCrash: false },
+    bad: ["bad consul-port host host-3"],
+  },
+  {
     name: "two bad nodes do not make a degraded one bad",
     ...EIGHT_NODES,
     faults: [fault(host(3), "delay", 3.7), fault(host(5), "delay", 30, 130), fault(host(6), "delay", 30, 130)],

@@ -2,7 +2,7 @@
  * Plays a story on the simulated network, and looks at the verdict and at every node's check every five seconds.
  *
  * A phase has settled once the documented time for its slowest fault has passed since the last change. As in
- * docs/explain/faults.md, that time is doubled unless the cluster has 8 nodes.
+ * docs/explain/faults.md, that time is doubled unless the cluster has 8 nodes. A restart has settled after 90 s.
  */
 import { diagnoseCluster, type Diagnosis } from "../../../src/beacon/diagnosis/diagnosis.js";
 import type { NodeView } from "../../../src/beacon/trust/node-view.js";
@@ -77,7 +77,8 @@ class Player {
     if (restart !== undefined) {
       this.#phase = "restart";
       this.#restartAll(restart);
-      await this.#settle(this.#nowS + ROLLING_RESTART_S + restart.downS + this.#settlingS("detectionS", faults));
+      // The sidecars continue from what they have saved, so they get no time to find the faults again.
+      await this.#settle(this.#nowS + ROLLING_RESTART_S + restart.downS + MIN_SETTLING_S);
     }
     if (this.story.isUnrepaired) return this.#looks;
     [this.#phase, this.#repairedAtS] = ["repair", this.#nowS];
@@ -130,8 +131,8 @@ class Player {
     const [network, { seed, faults, events = [], liar, pastHours }] = [this.#network, this.story];
     const at = (atS: number, run: () => void): void => network.time.after(1_000 * atS, run);
     for (const host of network.hosts) this.#label(host);
-    if (pastHours !== undefined) network.addPastHours(pastHours);
     network.impairment = (packet) => this.#fateOf(packet);
+    if (pastHours !== undefined) network.addPastHours(pastHours);
     for (const { what, host, atS } of events) {
       if (what === "join") at(atS, () => this.#label(network.join()));
       if (what === "leave") at(atS, () => network.host(host).leave());
