@@ -4,7 +4,7 @@
 
 variable "image" {
   type    = string
-  default = "hypercore-ibrl:0.4.0"
+  default = "hypercore-ibrl:0.4.1"
 }
 
 variable "datacenters" {
