@@ -114,8 +114,8 @@ function isFaultOfSide({ node, links, shown, isEarly }: Suspect, inquiry: Inquir
     ...hiddenPeersOf(node),
     ...links.filter(({ isAffected }) => isAffected).map(({ peer }) => peer),
   ]);
-  const hidden = shown.flatMap(({ peer }) => hiddenPeersOf(peer)).filter((other) => !affected.has(other));
-  if (new Set(hidden).size < hidden.length) return true;
+  const hidden = shown.flatMap(({ peer }) => hiddenPeersOf(peer));
+  if (hidden.some((other, i) => !affected.has(other) && hidden.indexOf(other) < i)) return true;
 
   const spared = links.map(({ peer }) => peer).filter((peer) => !affected.has(peer));
   const isHit = (other: string): boolean =>

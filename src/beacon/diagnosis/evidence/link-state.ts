@@ -63,12 +63,18 @@ export class SoughtFault {
     this.#onsetMs = ONSET_MS[kind === undefined ? "probes" : KINDS[kind].test];
   }
 
-  /** Weighs a link of `node` with its active `faults`. `isExplained` is true if an earlier round has found the link's cause. */
+  isRecent({ sinceMs = -Infinity }: LinkIssue): boolean {
+    return sinceMs > this.atMs - this.#onsetMs;
+  }
+
+  /**
+   * Weighs a link of `node` that is not among the faulty ones, and has these active faults. `isExplained` is true if an
+   * earlier round has found the link's cause.
+   */
   weigh(link: ReportedLink, node: string, faults: readonly LinkIssue[], isExplained: boolean): Weight {
     const { kind, atMs } = this;
-    const similar = this.faulty.get(link) ?? faults.find((fault) => this.#isSimilar(fault));
-    const isRecent = (similar?.sinceMs ?? -Infinity) > atMs - this.#onsetMs;
-    if (this.faulty.has(link)) return { state: "faulty", isAffected: true, isRecent };
+    const similar = faults.find((fault) => this.#isSimilar(fault));
+    const isRecent = similar !== undefined && this.isRecent(similar);
     // After a repair, links recover one by one. The first ones must not shift the blame to the nodes of the last ones.
     const spreadMs = Math.max(DETECTION_SPREAD_MS, kind === "loss" ? LOSS_RECOVERY_MS / this.#size : 0);
     const ended = [...(link.fromA?.half.faults ?? []), ...(link.fromB?.half.faults ?? [])]

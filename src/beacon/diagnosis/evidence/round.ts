@@ -40,24 +40,28 @@ export function roundOf(
     for (const { name } of [a, b]) faultyLinksByNode.set(name, (faultyLinksByNode.get(name) ?? 0) + 1);
   const linksOf = oncePerNode((node) =>
     (evidence.linksByNode.get(node) ?? []).map((link): WeighedLink => {
+      const peer = link.a.name === node ? link.b.name : link.a.name;
+      const fault = round.faulty.get(link);
+      if (fault !== undefined)
+        return { link, peer, state: "faulty", isAffected: true, isRecent: sought.isRecent(fault) };
       const { state, isAffected, isRecent } = sought.weigh(
         link,
         node,
         evidence.faults.get(link) ?? [],
         isExplained(link),
       );
-      return { link, peer: link.a.name === node ? link.b.name : link.a.name, state, isAffected, isRecent };
+      return { link, peer, state, isAffected, isRecent };
     }),
   );
   const hiddenPeersOf = oncePerNode((node) => {
     const { links = [], otherFaults = [] } = evidence.stateOf?.(node) ?? {};
-    const isHidden = (peer: string): boolean => linksOf(node).every((link) => link.peer !== peer);
-    const isOpen = (fault: LinkFault): boolean => sought.isLeftOpenBy(fault);
-    const open = [
-      ...links.filter(({ faults }) => faults?.some(isOpen)),
-      ...otherFaults.filter(({ fault }) => isOpen(fault)),
+    const hides = (peer: string, fault: LinkFault): boolean =>
+      linksOf(node).every((link) => link.peer !== peer) && sought.isLeftOpenBy(fault);
+    const hidden = [
+      ...links.filter(({ peer, faults }) => faults?.some((fault) => hides(peer, fault))),
+      ...otherFaults.filter(({ peer, fault }) => hides(peer, fault)),
     ];
-    return [...new Set(open.map(({ peer }) => peer).filter(isHidden))];
+    return hidden.length === 0 ? [] : [...new Set(hidden.map(({ peer }) => peer))];
   });
   return { ...evidence, ...round, faultyLinksByNode, linksOf, hiddenPeersOf };
 }
