@@ -34,7 +34,6 @@ const TIMING_TESTS = [
   "integration/measured-bandwidth",
   "integration/measuring",
   "integration/partition-of-workloads",
-  "integration/placement-spread",
   "integration/probe-relay",
   "integration/prober",
   "integration/stamp-peer",
@@ -42,6 +41,8 @@ const TIMING_TESTS = [
   "e2e/probe-command",
   "e2e/probe-in-cluster",
 ];
+/** This test starts 200 workloads. That stalls the sidecars of any other cluster, which then sign no measurements. */
+const LONE_TESTS = ["integration/placement-spread"];
 /**
  * These test files wait for the sidecars' default intervals in a small cluster without Nomad, and need about half the
  * CPU time per second that the others do. They run one after another, beside the other tests on agents.
@@ -58,6 +59,7 @@ const WAITING_TESTS = [
 const isOneOf = (names) => (file) => names.some((name) => file === join(root, "test", `${name}.test.ts`));
 const isMainScenario = isOneOf(MAIN_SCENARIOS);
 const isTiming = isOneOf(TIMING_TESTS);
+const isLone = isOneOf(LONE_TESTS);
 const isWaiting = isOneOf(WAITING_TESTS);
 /** test/harness/needs.ts wraps skipped tests in a `describe` whose title is this prefix followed by the reason. */
 const SKIP_TITLE_PREFIX = "not run: ";
@@ -81,8 +83,9 @@ const GROUPS = [
     // so long to exit that jest kills it and warns about a leak.
     flags: ["--maxWorkers=2", "--testTimeout=180000", "--workerIdleMemoryLimit=300MB"],
   },
-  { ...ON_AGENTS, name: "tests on agents", includes: (file) => !isTiming(file) },
+  { ...ON_AGENTS, name: "tests on agents", includes: (file) => !isTiming(file) && !isLone(file) },
   { ...ON_AGENTS, name: "tests of timing", includes: isTiming },
+  { ...ON_AGENTS, name: "tests that run alone", includes: isLone },
   // The long tests run only if their paths are given, as `npm run test:long` does.
   {
     ...ON_AGENTS,
