@@ -29,7 +29,6 @@ const MAIN_SCENARIOS = ["integration/listing", "integration/reasons", "e2e/clust
  * timing and packet loss fail if larger clusters compete for it.
  */
 const TIMING_TESTS = [
-  "integration/distribution",
   "integration/limited-link",
   "integration/measured-bandwidth",
   "integration/measuring",
@@ -41,8 +40,11 @@ const TIMING_TESTS = [
   "e2e/probe-command",
   "e2e/probe-in-cluster",
 ];
-/** This test starts 200 workloads. That stalls the sidecars of any other cluster, which then sign no measurements. */
-const LONE_TESTS = ["integration/placement-spread"];
+/**
+ * These tests start dozens of workloads at once. That stalls the sidecars of any other cluster, and another cluster's
+ * load makes the placements uneven.
+ */
+const LONE_TESTS = ["integration/distribution", "integration/placement-spread"];
 /**
  * These test files wait for the sidecars' default intervals in a small cluster without Nomad, and need about half the
  * CPU time per second that the others do. They run one after another, beside the other tests on agents.
@@ -85,7 +87,7 @@ const GROUPS = [
   },
   { ...ON_AGENTS, name: "tests on agents", includes: (file) => !isTiming(file) && !isLone(file) },
   { ...ON_AGENTS, name: "tests of timing", includes: isTiming },
-  { ...ON_AGENTS, name: "tests that run alone", includes: isLone },
+  { ...ON_AGENTS, name: "tests that run alone", includes: isLone, flags: withoutWorkers(ON_AGENTS.flags) },
   // The long tests run only if their paths are given, as `npm run test:long` does.
   {
     ...ON_AGENTS,
