@@ -11,6 +11,8 @@ const FIRST_RELEASE = "bab812383d03e9df1f17e569261726a07360758a";
 export const RELEASE_0_2 = "33d0764bc9a3781d0092f2a8a7bd33485d934691";
 /** Release 0.3 is the last release whose sidecars send their scans in bursts. */
 export const RELEASE_0_3 = "b53daffbc817594e6c5ef21f702fb6494eaabc28";
+/** Release 0.4 is the first release that stores incidents and silences. */
+export const RELEASE_0_4 = "e10e4d226cdf554e203873f78cbb75ef7c665a9e";
 const run = promisify(execFile);
 
 /** Returns a skip reason for `testUnless` if the commit is missing, as in a shallow clone or an unpacked archive. */
