@@ -6,15 +6,9 @@ import { spawnSync } from "node:child_process";
 import { join } from "node:path";
 
 const PROGRAMS = [
-  "record-sizes",
-  "seal-open",
-  "proofs",
   "fuzz",
-  "policy-selection",
-  "policy-wasm",
   "prober-error",
   "prober-cpu",
-  "prober-stall",
   "reflector-flood",
   "time-to-listing --runs 5",
   "start",
@@ -22,7 +16,6 @@ const PROGRAMS = [
   "memory-under-load",
   "cold-listing",
   "idle-sidecar --nodes 9",
-  "network-heartbeats --seconds 5",
   "cluster-size --to 60",
   "simulate-cluster",
 ];
