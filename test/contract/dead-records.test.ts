@@ -2,7 +2,7 @@
 import { randomUUID } from "node:crypto";
 import { pinKey, stateDocument, stateKey } from "../../src/beacon/records/consul-documents.js";
 import type { OwnProblems } from "../../src/sidecar/self/own-problems.js";
-import { removeDeadRecordsIfLeader } from "../../src/sidecar/watch/dead-records.js";
+import { removeDeadRecordsIfLeader } from "../../src/sidecar/watch/records/dead-records.js";
 import { runCli } from "../harness/built-cli.js";
 import { identity, verifiedState } from "../harness/records.js";
 import { type OneAgent, AGENT_START_TIMEOUT_MS, startOneAgent } from "./one-agent.js";

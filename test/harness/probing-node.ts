@@ -20,7 +20,7 @@ import { Probing, type ProbingDeps } from "../../src/sidecar/probe/probing.js";
 import { OwnProblems } from "../../src/sidecar/self/own-problems.js";
 import type { SavedObservations } from "../../src/sidecar/disk/observation-file.js";
 import { PeerRecords } from "../../src/sidecar/watch/peer-records.js";
-import { StateStore } from "../../src/sidecar/watch/state-store.js";
+import { StateStore } from "../../src/sidecar/watch/records/state-store.js";
 import { KvStore } from "./kv-store.js";
 import { ManualProbeClock } from "./probe-clock.js";
 import { firstUsePins, identity, verifiedState } from "./records.js";

@@ -30,7 +30,7 @@ import { NEXT_KEY_FILE, ROTATIONS_FILE } from "../../sidecar/disk/rotation-files
 import { RUN_LOGS, TRAFFIC_REPORTS } from "../../features/run-records/signed-series.js";
 import { LAST_POLICY_HASH_FILE } from "../../features/placement/earlier-releases.js";
 import { PROBE_KEY_FILE } from "../../sidecar/probe/probe-keys.js";
-import { ALLOW_LIST_FILE } from "../../sidecar/watch/allow-list-watch.js";
+import { ALLOW_LIST_FILE } from "../../sidecar/watch/trust/allow-list-watch.js";
 import { CommandError } from "../command/command-error.js";
 import { runAsDirectoryOwner, asUser, type HostUser } from "./host-users.js";
 

@@ -13,9 +13,9 @@ import { type TrustMode, TrustPolicy } from "../../beacon/trust/trust-policy.js"
 import { syncPins, readInstances, ingestInstances } from "../../sidecar/watch/catalog.js";
 import { systemClock } from "../../runtime/clock.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
-import { RecordIntake } from "../../sidecar/watch/record-intake.js";
-import { RotationReader } from "../../sidecar/watch/rotation-reader.js";
-import { StateStore } from "../../sidecar/watch/state-store.js";
+import { RecordIntake } from "../../sidecar/watch/records/record-intake.js";
+import { RotationReader } from "../../sidecar/watch/trust/rotation-reader.js";
+import { StateStore } from "../../sidecar/watch/records/state-store.js";
 import { readAllowListDocument } from "./trust-records.js";
 import { buildNodeViews } from "../../sidecar/view/cluster-view.js";
 import { attachSilences, readSilences } from "../../sidecar/view/silence-reader.js";

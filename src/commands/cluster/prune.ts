@@ -2,7 +2,7 @@ import { Flags } from "@oclif/core";
 import { consulFlags, TrustCommand } from "../../cli/command/trust-command.js";
 import { printable } from "../../cli/terminal/printable.js";
 import { pluralize } from "../../cli/terminal/format-values.js";
-import { DEAD_AFTER_DAYS, MAX_NODES_PER_CLEANUP, removeDeadRecords } from "../../sidecar/watch/dead-records.js";
+import { DEAD_AFTER_DAYS, MAX_NODES_PER_CLEANUP, removeDeadRecords } from "../../sidecar/watch/records/dead-records.js";
 
 export default class ClusterPrune extends TrustCommand {
   static override summary = "Delete the records of nodes that have left the cluster.";

@@ -13,7 +13,7 @@ import type { VerifiedMember } from "./record.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
 import { rejectIfFilteredByAcl } from "../../agents/consul/complete-read.js";
-import { VerificationCache } from "../../sidecar/watch/verification-cache.js";
+import { VerificationCache } from "../../sidecar/watch/records/verification-cache.js";
 import type { MemberStore } from "./member-store.js";
 
 const READ_INTERVAL_MS = 5_000;

@@ -10,7 +10,7 @@ import type { Core, Feature } from "../../feature.js";
 import type { WasmHostOptions } from "../../policy/wasm/wasm-host.js";
 import { every, type Loops } from "../../runtime/loops.js";
 import { SettingsError } from "../../runtime/settings.js";
-import { removeDeadRecordsIfLeader } from "../../sidecar/watch/dead-records.js";
+import { removeDeadRecordsIfLeader } from "../../sidecar/watch/records/dead-records.js";
 import { policyApi, workloadApi } from "./api/calls.js";
 import { createPeerCheck } from "./api/peer-call.js";
 import { createPolicyComponents } from "./choose/create.js";

@@ -2,7 +2,7 @@
 import { stateKey } from "../../beacon/records/consul-documents.js";
 import { type AgentSelf, type ConsulApi, ConsulError } from "../../agents/consul/api.js";
 import type { Self } from "../self/self.js";
-import { verifyStoredState } from "../watch/verification-cache.js";
+import { verifyStoredState } from "../watch/records/verification-cache.js";
 import type { OwnPin } from "./own-key/own-pin.js";
 
 export interface JoiningDeps {

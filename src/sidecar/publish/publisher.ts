@@ -13,7 +13,7 @@ import type { PublishTelemetry } from "./publish-telemetry.js";
 import type { PeerRecords } from "../watch/peer-records.js";
 import type { ConsulHealth } from "../self/consul-health.js";
 import { computeCadence, type CadenceLimits } from "../self/cadence.js";
-import type { DuplicateKeyGuard } from "../watch/duplicate-key-guard.js";
+import type { DuplicateKeyGuard } from "../watch/duplicates/duplicate-key-guard.js";
 import { join, type JoiningDeps } from "./joining.js";
 import type { OwnPin } from "./own-key/own-pin.js";
 import type { ContributedStateFields, RecordSigner } from "./record-signer.js";

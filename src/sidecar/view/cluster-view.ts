@@ -1,6 +1,6 @@
 /**
  * Builds the list of nodes that this sidecar serves. The first request starts the cluster watch
- * (watch/on-demand-watch.ts) and waits for it. Beacons come from the registry. States are read here: all at first, and
+ * (watch/cluster/on-demand-watch.ts) and waits for it. Beacons come from the registry. States are read here: all at first, and
  * then only those of nodes that have published something.
  *
  * If Consul does not respond, the last snapshot is served, or else this node and its probe peers.
@@ -16,9 +16,9 @@ import {
 } from "../../beacon/trust/node-view.js";
 import type { PinStore } from "../../beacon/trust/pins.js";
 import type { Registry, SidecarNodes } from "../../beacon/trust/registry.js";
-import type { OnDemandWatch } from "../watch/on-demand-watch.js";
+import type { OnDemandWatch } from "../watch/cluster/on-demand-watch.js";
 import type { PeerRecords } from "../watch/peer-records.js";
-import type { Watcher } from "../watch/watcher.js";
+import type { Watcher } from "../watch/cluster/watcher.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
 import { isLoopback } from "../../runtime/loopback.js";
@@ -26,7 +26,7 @@ import type { Cadence } from "../self/cadence.js";
 import type { Self } from "../self/self.js";
 import type { CatalogNode } from "../../agents/consul/api.js";
 import { forEachConcurrently } from "../../agents/for-each-concurrently.js";
-import type { StateStore, StateResult } from "../watch/state-store.js";
+import type { StateStore, StateResult } from "../watch/records/state-store.js";
 import type { PeerReach } from "../probe/links/reach-history.js";
 import type { ConsulHealth } from "../self/consul-health.js";
 import type { FailedAgents } from "./failed-agents.js";

@@ -22,9 +22,9 @@ import {
   type ReadOptions,
   type ServiceInstance,
 } from "../../agents/consul/api.js";
-import type { RecordIntake } from "./record-intake.js";
+import type { RecordIntake } from "./records/record-intake.js";
 import { readServiceInstances } from "../../agents/consul/complete-read.js";
-import type { RotationReader } from "./rotation-reader.js";
+import type { RotationReader } from "./trust/rotation-reader.js";
 
 /** A pin has about 200 bytes; a larger value is not one. */
 const MAX_PIN_BYTES = 4_096;

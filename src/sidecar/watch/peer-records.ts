@@ -15,7 +15,7 @@ import { type ConsulApi, ConsulError, type Member } from "../../agents/consul/ap
 import { forEachConcurrently } from "../../agents/for-each-concurrently.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { NodeRef, Self } from "../self/self.js";
-import type { StateStore } from "./state-store.js";
+import type { StateStore } from "./records/state-store.js";
 
 interface PeerEntry {
   /** The node had this digest when its record was read. */

@@ -6,10 +6,10 @@ import type { Clock } from "../../runtime/clock.js";
 import type { Metrics } from "../../runtime/metrics.js";
 import type { ClockTelemetry } from "./clocks/clock-telemetry.js";
 import type { PeerRecords } from "./peer-records.js";
-import type { SavedPins } from "./saved-pins.js";
-import type { StateStore } from "./state-store.js";
+import type { SavedPins } from "./trust/saved-pins.js";
+import type { StateStore } from "./records/state-store.js";
 import type { WatchTelemetry } from "./watch-telemetry.js";
-import type { WatcherLoop } from "./watcher-loop.js";
+import type { WatcherLoop } from "./cluster/watcher-loop.js";
 
 const SWEEP_INTERVAL_WHILE_WATCHING_MS = 1_000;
 const SWEEP_INTERVAL_WHILE_IDLE_MS = 5_000;

@@ -3,7 +3,7 @@ import type { RotationResult } from "../../beacon/trust/pins.js";
 import type { Carrier, Registry } from "../../beacon/trust/registry.js";
 import type { Rejection, RejectReason } from "../../beacon/records/rejection.js";
 import type { Runtime } from "../../runtime/runtime.js";
-import type { RecordIntakeObserver } from "./record-intake.js";
+import type { RecordIntakeObserver } from "./records/record-intake.js";
 import type { ConsulHealth } from "../self/consul-health.js";
 import { RateLimitedWarnings } from "./rate-limited-warnings.js";
 

@@ -14,7 +14,7 @@ import { batchHash, encodeBatches } from "../../../../src/beacon/records/workloa
 import { ibrl } from "../../../../src/proto/messages.js";
 import { systemClock } from "../../../../src/runtime/clock.js";
 import { RecordSigner } from "../../../../src/sidecar/publish/record-signer.js";
-import { StateStore } from "../../../../src/sidecar/watch/state-store.js";
+import { StateStore } from "../../../../src/sidecar/watch/records/state-store.js";
 import { listing } from "../../../harness/kv-store.js";
 import { context, identity, NOW_MS, placedWorkloads, state, verifiedState } from "../../../harness/records.js";
 

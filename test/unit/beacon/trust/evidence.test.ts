@@ -13,7 +13,7 @@ import {
 } from "../../../../src/beacon/trust/evidence.js";
 import { createMetrics } from "../../../../src/runtime/metrics.js";
 import { Registry } from "../../../../src/beacon/trust/registry.js";
-import { EvidenceStore } from "../../../../src/sidecar/watch/evidence-store.js";
+import { EvidenceStore } from "../../../../src/sidecar/watch/trust/evidence-store.js";
 import { readEvidence, writeEvidence } from "../../../../src/sidecar/disk/evidence-file.js";
 import { firstUsePins, identity, NOW_MS, verifiedBeacon, verifiedState } from "../../../harness/records.js";
 import { keyHex } from "../../../harness/rotations.js";

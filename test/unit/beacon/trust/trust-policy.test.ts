@@ -9,7 +9,7 @@ import { verifyStatement, signRecord } from "../../../../src/beacon/records/enve
 import { type Pin, PinStore } from "../../../../src/beacon/trust/pins.js";
 import { Registry } from "../../../../src/beacon/trust/registry.js";
 import { type TrustMode, TrustPolicy } from "../../../../src/beacon/trust/trust-policy.js";
-import { RecordIntake } from "../../../../src/sidecar/watch/record-intake.js";
+import { RecordIntake } from "../../../../src/sidecar/watch/records/record-intake.js";
 import { buildNodeViews } from "../../../../src/sidecar/view/cluster-view.js";
 import { BEACON } from "../../../../src/beacon/records/envelope.js";
 import { beacon, firstUsePins, identity, NOW_MS, trustedNodes, verifiedBeacon } from "../../../harness/records.js";

@@ -3,7 +3,7 @@ import { workloadBatchesPrefix, workloadBatchKey, stateKey } from "../../../../s
 import { type Beacon, type Workload } from "../../../../src/beacon/records/record.js";
 import { systemClock } from "../../../../src/runtime/clock.js";
 import { ConsulError } from "../../../../src/agents/consul/api.js";
-import { StateStore } from "../../../../src/sidecar/watch/state-store.js";
+import { StateStore } from "../../../../src/sidecar/watch/records/state-store.js";
 import { StateWriter } from "../../../../src/sidecar/publish/state-writer.js";
 import { KvStore } from "../../../harness/kv-store.js";
 import { beacon, NOW_MS, placedWorkloads, verifiedState } from "../../../harness/records.js";

@@ -5,7 +5,7 @@ import { sidecarFaultsByNode } from "../../../../src/sidecar/watch/catalog.js";
 import { ClusterView } from "../../../../src/sidecar/view/cluster-view.js";
 import type { CatalogNode, Member, ServiceInstance } from "../../../../src/agents/consul/api.js";
 import type { PeerReach } from "../../../../src/sidecar/probe/links/reach-history.js";
-import { StateStore } from "../../../../src/sidecar/watch/state-store.js";
+import { StateStore } from "../../../../src/sidecar/watch/records/state-store.js";
 import { KvStore } from "../../../harness/kv-store.js";
 import { firstUsePins, identity, NOW_MS, verifiedBeacon, verifiedState } from "../../../harness/records.js";
 import { keyHex, rotation } from "../../../harness/rotations.js";

@@ -2,7 +2,7 @@ import { ConsulError, type ServiceInstance } from "../../../../src/agents/consul
 import { CHECK_ID, SERVICE_NAME } from "../../../../src/beacon/records/consul-documents.js";
 import { PinStore } from "../../../../src/beacon/trust/pins.js";
 import { sidecarFaultsByNode, syncNodePin, syncPins } from "../../../../src/sidecar/watch/catalog.js";
-import { RotationReader } from "../../../../src/sidecar/watch/rotation-reader.js";
+import { RotationReader } from "../../../../src/sidecar/watch/trust/rotation-reader.js";
 import { keyHex } from "../../../harness/rotations.js";
 
 const instance = (id: string, status: string) =>

@@ -12,8 +12,8 @@ import { ConsulError, type Member } from "../../../../src/agents/consul/api.js";
 import { DigestWriter } from "../../../../src/sidecar/publish/digest-writer.js";
 import { syncNodePin } from "../../../../src/sidecar/watch/catalog.js";
 import { PeerRecords } from "../../../../src/sidecar/watch/peer-records.js";
-import { RotationReader } from "../../../../src/sidecar/watch/rotation-reader.js";
-import { StateStore } from "../../../../src/sidecar/watch/state-store.js";
+import { RotationReader } from "../../../../src/sidecar/watch/trust/rotation-reader.js";
+import { StateStore } from "../../../../src/sidecar/watch/records/state-store.js";
 import { KvStore } from "../../../harness/kv-store.js";
 import { identity, NOW_MS, placedWorkloads, verifiedState } from "../../../harness/records.js";
 

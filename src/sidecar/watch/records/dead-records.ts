@@ -1,0 +1,85 @@
+/**
+ * Deletes the KV records of nodes that left the cluster long ago. Their pins and key rotations stay, so that nobody can
+ * take over their names. Traffic reports, decisions and policies also stay.
+ */
+import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
+import { listSubPrefixes, rejectIfFilteredByAcl } from "../../../agents/consul/complete-read.js";
+import { applyInOrder } from "../../../agents/consul/kv-transactions.js";
+import { NODES_PREFIX, stateKey } from "../../../beacon/records/consul-documents.js";
+import type { Clock } from "../../../runtime/clock.js";
+import type { Self } from "../../self/self.js";
+import { verifyStoredState } from "./verification-cache.js";
+
+export const DEAD_AFTER_DAYS = 7;
+/** One call deletes the records of at most this many nodes. */
+export const MAX_NODES_PER_CLEANUP = 100;
+
+type ConsulKv = Pick<ConsulApi, "nodes" | "kvGet" | "kvKeys" | "kvPut" | "kvDelete" | "kvTxn">;
+
+export interface DeadRecordsOptions extends ReadOptions {
+  datacenter: string;
+  nowMs: number;
+  /** If this is true, the nodes are only listed and nothing is deleted. */
+  dryRun?: boolean;
+}
+
+/**
+ * Deletes the records of nodes that are not in Consul's catalog and whose state expired over a week ago. Returns their
+ * names. Rejects with ConsulError.
+ */
+export async function removeDeadRecords(
+  consul: ConsulKv,
+  { nowMs, dryRun = false, ...options }: DeadRecordsOptions,
+): Promise<string[]> {
+  const consistent = { ...options, consistency: "consistent" } as const;
+  const storedNodes = await listSubPrefixes(consul, NODES_PREFIX, consistent);
+  const { value: nodes } = await rejectIfFilteredByAcl(consul.nodes(consistent), "catalog.nodes", "node:read");
+  const inCatalog = new Set(nodes.map(({ node }) => node));
+  const removed: string[] = [];
+  for (const node of storedNodes.filter((name) => !inCatalog.has(name))) {
+    if (removed.length === MAX_NODES_PER_CLEANUP) break;
+    const { value } = await consul.kvGet(stateKey(node), options);
+    const opened = verifyStoredState(value, { node, datacenter: options.datacenter });
+    if (!opened.ok) continue;
+    const { issuedAtMs, validityMs } = opened.verified.record;
+    if (nowMs - issuedAtMs - validityMs <= DEAD_AFTER_DAYS * 86_400_000) continue;
+    if (!dryRun) {
+      const { value: stored } = await consul.kvKeys(`${NODES_PREFIX}${node}/`, options);
+      // The state is deleted last, so that the next call finishes the job after a failure.
+      const others = stored.filter((key) => key !== stateKey(node));
+      await applyInOrder(
+        consul,
+        [...others, stateKey(node)].map((key) => ({ delete: key })),
+        options,
+      );
+    }
+    removed.push(node);
+  }
+  return removed;
+}
+
+export interface DeadRecordsCleanupDeps {
+  consul: ConsulKv & Pick<ConsulApi, "self">;
+  clock: Pick<Clock, "nowMs">;
+  self: Pick<Self, "nodeRef" | "problems">;
+  leader: { readonly isLeading: boolean };
+  logger: { info(fields: object, message: string): void; debug(fields: object, message: string): void };
+}
+
+/**
+ * Deletes dead records if this sidecar is the placement leader. It does nothing if Consul has ACLs, because only an
+ * operator's token may delete them, or if the local clock is wrong, because all records could seem old. Never rejects.
+ */
+export async function removeDeadRecordsIfLeader(deps: DeadRecordsCleanupDeps, signal: AbortSignal): Promise<void> {
+  const { consul, clock, self, leader, logger } = deps;
+  const { nodeRef, problems } = self;
+  if (nodeRef === undefined || !leader.isLeading || problems.has("clock")) return;
+  try {
+    if ((await consul.self({ signal })).hasAcls) return;
+    const { datacenter } = nodeRef;
+    const nodes = await removeDeadRecords(consul, { datacenter, nowMs: clock.nowMs(), signal });
+    if (nodes.length > 0) logger.info({ nodes }, "deleted the records of hosts that left Consul long ago");
+  } catch (error) {
+    logger.debug({ err: error }, "could not delete the records of hosts that left: trying again in an hour");
+  }
+}
