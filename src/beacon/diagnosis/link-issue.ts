@@ -5,6 +5,7 @@
 import { provesFalseReport } from "../quality/join.js";
 import type { LinkEnd, LinkNode, LinkView } from "../quality/links.js";
 import type { CurrentLinkValues, LinkFault } from "../records/record.js";
+import { MIN_UNSCANNED_LOSS_RATIO } from "./detect/loss.js";
 import {
   compareKinds,
   type FindingKind,
@@ -52,8 +53,6 @@ export interface LinkIssueOptions {
   isExcused?: (fault: LinkFault, signer: string, peer: string) => boolean;
 }
 
-/** At this loss, a TCP transfer takes about twice as long. */
-const BAD_LOSS_RATIO = 0.02;
 /**
  * A round trip is slow if it takes this many times as long as usual, and also MIN_SLOW_EXTRA_US longer, so that users
  * notice it.
@@ -61,8 +60,9 @@ const BAD_LOSS_RATIO = 0.02;
 const SLOW_RTT_FACTOR = 2;
 const MIN_SLOW_EXTRA_US = 10_000;
 
+/** Returns whether a loss is bad even if it was measured with few probes, which cannot prove a smaller one. */
 export function isLossy(lossRatio: number): boolean {
-  return lossRatio >= BAD_LOSS_RATIO;
+  return lossRatio >= MIN_UNSCANNED_LOSS_RATIO;
 }
 
 export function isSlow(rttUs: number, usualUs: number): boolean {

@@ -44,8 +44,6 @@ export interface Column<R> {
   shrinkOrder?: number;
   /** Hides the column if all rows have the same value, unless the wide format is requested. */
   hideIfUniform?: true;
-  /** If every cell equals this text, the column is uninformative and is dropped first. */
-  uninformativeValue?: string;
   /** Returns the ANSI colour code for a cell, or undefined for the default colour. */
   color?: (cell: string, of: R) => number | undefined;
 }
@@ -77,8 +75,7 @@ export function layOutTable<R>(
       const cells = rows.map((row) => printable(cellOf(row) ?? "-"));
       // Math.max(...cells) would exceed the argument limit for the links of a few hundred nodes.
       const width = cells.reduce((most, cell) => Math.max(most, displayWidth(cell)), displayWidth(heading));
-      const isUninformative = cells.length > 0 && cells.every((cell) => cell === column.uninformativeValue);
-      return { ...column, isUninformative, name, heading, cells, width, isDropped: false };
+      return { ...column, name, heading, cells, width, isDropped: false };
     })
     .filter(
       ({ hideIfUniform, cells }) =>
@@ -91,9 +88,8 @@ export function layOutTable<R>(
   const inDropOrder = all
     .filter(({ dropOrder }) => dropOrder !== undefined)
     .sort((a, b) => (a.dropOrder ?? 0) - (b.dropOrder ?? 0));
-  const dropCandidates = [...inDropOrder].sort((a, b) => Number(b.isUninformative) - Number(a.isUninformative));
-  for (const column of dropCandidates) column.isDropped = excessWidth() > 0;
-  for (const column of dropCandidates.filter(({ isDropped }) => isDropped).reverse()) {
+  for (const column of inDropOrder) column.isDropped = excessWidth() > 0;
+  for (const column of inDropOrder.filter(({ isDropped }) => isDropped).reverse()) {
     column.isDropped = false;
     column.isDropped = excessWidth() > 0;
   }

@@ -4,7 +4,7 @@
  * Parentheses mark the last known values of an unresponsive node. In a pipe, `--format table` omits the STATE and
  * VERSION columns, because scripts read the columns by position.
  */
-import { isLossy } from "../../beacon/diagnosis/link-issue.js";
+import { BAD_LINK_LOSS_RATIO } from "../../beacon/diagnosis/detect/loss.js";
 import { isCurrent, type NodeView } from "../../beacon/trust/node-view.js";
 import { type NodeTableOptions, nodeStates, STATE_COLUMN, type StateText } from "../views/nodes/node-state.js";
 import { trustText } from "../views/nodes/outages.js";
@@ -36,39 +36,48 @@ export const NODE_COLUMNS: Columns<Row> = {
       formatMeasurement(row, row.latencyMs, (ms) => `${row.latencySource === "estimated" ? "~" : ""}${formatMs(ms)}`),
     dropOrder: 12,
   },
-  jitter: { cell: (row) => formatMeasurement(row, row.jitterMs, formatMs), dropOrder: 10 },
+  jitter: { cell: (row) => formatMeasurement(row, row.jitterMs, formatMs), dropOrder: 7 },
   loss: {
     cell: (row) => {
       const write = row.state === undefined ? formatPercent : formatRoundedPercent;
-      return formatMeasurement(row, row.lossRatio, (ratio) => `${isLossy(ratio) ? "!" : ""}${write(ratio)}`);
+      return formatMeasurement(
+        row,
+        row.lossRatio,
+        (ratio) => `${ratio >= BAD_LINK_LOSS_RATIO ? "!" : ""}${write(ratio)}`,
+      );
     },
     dropOrder: 11,
     color: (cell, { state }) => warningMarkColor(cell, state?.look === "silenced"),
   },
-  queue: { cell: (row) => formatCurrentOrLastKnown(row, row.queueDepth, String), dropOrder: 5 },
-  bandwidth: { cell: bandwidthText, dropOrder: 2 },
+  queue: { cell: (row) => formatCurrentOrLastKnown(row, row.queueDepth, String), dropOrder: 6 },
+  bandwidth: { cell: bandwidthText, dropOrder: 1 },
   price: {
     heading: "PRICE/GB",
     cell: ({ setPricePerGb }) => formatOrDash(setPricePerGb, formatDollars),
-    dropOrder: 4,
-    uninformativeValue: "-",
+    dropOrder: 10,
   },
-  reputation: { cell: ({ reputation }) => formatOrDash(reputation, formatScore), dropOrder: 7 },
+  reputation: { cell: ({ reputation }) => formatOrDash(reputation, formatScore), dropOrder: 8 },
   capabilities: {
     cell: ({ capabilities }) => capabilities?.join(" "),
     isLeftAligned: true,
-    dropOrder: 1,
+    dropOrder: 3,
   },
-  workloads: { cell: (row) => formatCurrentOrLastKnown(row, row.workloads?.length, String), dropOrder: 9 },
+  workloads: { cell: (row) => formatCurrentOrLastKnown(row, row.workloads?.length, String), dropOrder: 4 },
   trust: {
     cell: ({ view, state, nowMs }) => (state === undefined ? trustText(view, nowMs) : view.trust),
     isLeftAligned: true,
-    dropOrder: 3,
-    uninformativeValue: "pinned",
+    dropOrder: 9,
   },
-  age: { cell: ({ ageMs }) => formatOrDash(ageMs, formatDuration), dropOrder: 6 },
-  version: { isLeftAligned: true, dropOrder: 8, hideIfUniform: true },
+  age: { cell: ({ ageMs }) => formatOrDash(ageMs, formatDuration), dropOrder: 2 },
+  version: { isLeftAligned: true, dropOrder: 5, hideIfUniform: true },
 };
+
+/** With long names or states, a short heading makes room before a value of the beacon is dropped. */
+const NARROW_COLUMNS: Columns<Row> = {
+  ...NODE_COLUMNS,
+  reputation: { ...NODE_COLUMNS["reputation"], heading: "REP." },
+};
+const BEACON_COLUMNS = ["latency", "jitter", "loss", "queue", "price", "reputation", "trust"];
 
 /** Renders the table without a trailing newline. */
 export function metricsTable(
@@ -79,7 +88,9 @@ export function metricsTable(
   const isTerminal = options.columns !== Infinity;
   const states = isTerminal ? nodeStates(nodes, nowMs, options.verdict) : [];
   const rows = nodes.map((view, i) => ({ view, nowMs, state: states[i], ...nodeDisplayValues(view) }));
-  const laidOut = layOutTable(NODE_COLUMNS, rows, options, isTerminal ? [] : ["state", "version"]);
+  let laidOut = layOutTable(NODE_COLUMNS, rows, options, isTerminal ? [] : ["state", "version"]);
+  if (laidOut.dropped.some((name) => BEACON_COLUMNS.includes(name)))
+    laidOut = layOutTable(NARROW_COLUMNS, rows, options);
   const has = (sign: string, ...columns: string[]): boolean =>
     columns.some(
       (column) => !laidOut.dropped.includes(column) && laidOut.cells[column]?.some((cell) => cell.includes(sign)),

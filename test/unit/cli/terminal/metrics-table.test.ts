@@ -80,10 +80,14 @@ describe("metricsTable", () => {
   test('marks high loss with "!" and colours it on a terminal', () => {
     const lossy = [
       fullView({ beacon: { lossRatio: 0.12 } }),
-      fullView({ name: "node-2", key: 2, beacon: { lossRatio: 0.01 } }),
+      fullView({ name: "node-2", key: 2, beacon: { lossRatio: 0.007 } }),
     ];
-    expect(metricsTable(lossy, pipe)).toMatch(/ !12\.00% .*\n.* 1\.00% .*\n! too much loss/);
+    expect(metricsTable(lossy, pipe)).toMatch(/ !12\.00% .*\n.* 0\.70% .*\n! too much loss/);
     expect(metricsTable(lossy, { columns: Infinity, color: true })).toContain("\u001b[31m!12.00%\u001b[39m");
+  });
+
+  test.each([0.0075, 0.01, 0.019])("marks a loss of %d, at which a link is bad", (lossRatio) => {
+    expect(metricsTable([fullView({ beacon: { lossRatio } })], pipe)).toContain(`!${(lossRatio * 100).toFixed(2)}%`);
   });
 
   test("gives the loss the digits of a sentence on a terminal, and two decimals in a pipe", () => {
@@ -103,19 +107,24 @@ describe("metricsTable", () => {
   test("on a terminal shows name and state first, then as many columns as fit", () => {
     expect(metricsTable(measured, at(80), NOW_MS)).toBe(
       [
-        "NODE    STATE   LATENCY   JITTER  LOSS  QUEUE  REPUTATION  WORKLOADS  AGE",
-        "node-1  good   10.00 ms  0.50 ms    0%      3         1.0          0  0 s",
-        "node-2  good   10.00 ms  0.50 ms    0%      3         1.0          0  0 s",
-        "node-3  good   10.00 ms  0.50 ms    0%      3         1.0          0  0 s",
-        "too narrow for: capabilities, bandwidth, trust, price (see --format wide)",
+        "NODE    STATE   LATENCY   JITTER  LOSS  QUEUE  PRICE/GB  REPUTATION  TRUST   AGE",
+        "node-1  good   10.00 ms  0.50 ms    0%      3   $0.0100         1.0  pinned  0 s",
+        "node-2  good   10.00 ms  0.50 ms    0%      3   $0.0100         1.0  pinned  0 s",
+        "node-3  good   10.00 ms  0.50 ms    0%      3   $0.0100         1.0  pinned  0 s",
+        "too narrow for: bandwidth, capabilities, workloads (see --format wide)",
       ].join("\n"),
     );
   });
 
-  test("drops the trust column first if all nodes are pinned", () => {
-    const width = (metricsTable(measured, at(240), NOW_MS).split("\n")[1] ?? "").length;
-    expect(metricsTable(measured, at(width - 1), NOW_MS)).toMatch(/ CAPABILITIES .*\ntoo narrow for: trust \(/s);
-  });
+  test.each(["db-1", "worker-01", "ip-10-20-130-140"])(
+    "keeps the beacon and its trust at 80 columns for %s",
+    (name) => {
+      const renamed = measured.map((view) => ({ ...view, name }));
+      expect(metricsTable(renamed, at(80), NOW_MS)).toMatch(
+        /^NODE +STATE +LATENCY +JITTER +LOSS +QUEUE +PRICE\/GB +REP\S+ +TRUST/,
+      );
+    },
+  );
 
   test("marks self-reported values on a terminal until other nodes have measured them", () => {
     const alone = [fullView()];
