@@ -4,7 +4,7 @@
  */
 import { useEffect } from "preact/hooks";
 import { stateAgeMs, cluster, isStale, nowMs, shortName } from "./state.js";
-import { age, clockText, type Sentence, statusLineOf } from "./words.js";
+import { age, clockText, displayedStatusLineOf, type Sentence } from "./words.js";
 
 type StatusIcon = "good" | "wait" | "over" | "degraded" | "bad" | "lost";
 
@@ -34,7 +34,7 @@ function headerContent(): Omit<Sentence, "look"> & { mark: StatusIcon; isBand: b
       isBand: false,
       title: "No news",
     };
-  const sentence = statusLineOf(state.verdict, state.atMs);
+  const sentence = displayedStatusLineOf(state.verdict, state.atMs);
   // A single bad link is less serious than a bad host, so the header gets no coloured background.
   const { state: name, findings } = state.verdict;
   const isBand = sentence.look === "bad" && (name !== "links-bad" || findings[0]?.scope !== "link");
@@ -94,7 +94,7 @@ export function StatusHeader() {
             </span>{" "}
             <span class={`proof${isLong ? " long" : ""}`}>{withUnbreakableSpans(proof)}</span>
           </h1>
-          <p>{withUnbreakableSpans(advice.replaceAll("`", ""))}</p>
+          {advice !== "" && <p>{withUnbreakableSpans(advice.replaceAll("`", ""))}</p>}
           {basis !== "" && <p class="basis">{withUnbreakableSpans(basis)}</p>}
         </div>
         {cluster.value !== undefined && (

@@ -16,8 +16,6 @@ interface Column {
   /** The width fits most values, so that an update moves no column. The last column has none and takes the rest. */
   widthRem?: number;
   isNumber?: true;
-  /** The column is hidden if no host has a value for it. */
-  isOptional?: true;
 }
 
 const textOrDash = <T,>(value: T | undefined, write: (value: T) => string): string =>
@@ -27,7 +25,7 @@ const textOrDash = <T,>(value: T | undefined, write: (value: T) => string): stri
 function numberColumn({
   write,
   ...column
-}: Pick<Column, "name" | "widthRem" | "isOptional"> & {
+}: Pick<Column, "name" | "widthRem"> & {
   value: (node: PageNode) => number | undefined;
   write: (value: number, node: PageNode) => string;
 }): Column {
@@ -45,7 +43,7 @@ const COLUMNS: readonly Column[] = [
       [stateText(node)[0], nomadStateOf(node.name)?.word, node.hasUndatedKey && `"known" has no date`]
         .filter(Boolean)
         .join(", "),
-    widthRem: 17,
+    widthRem: 12,
   },
   numberColumn({
     name: "latency",
@@ -60,27 +58,20 @@ const COLUMNS: readonly Column[] = [
     write: percent,
     widthRem: 5,
   }),
-  {
-    name: "free bandwidth",
-    value: ({ bandwidth: { freeKbit } }) => freeKbit,
-    text: bandwidthText,
-    widthRem: 17,
-    isNumber: true,
-  },
   numberColumn({
     name: "price",
     value: ({ priceMicroUsdPerGb }) => priceMicroUsdPerGb,
     write: (micro) => `${formatDollars(micro / 1e6)}/GB`,
     widthRem: 7,
-    isOptional: true,
   }),
   numberColumn({
     name: "reputation",
     value: ({ reputation }) => reputation?.score,
     write: (score) => score.toFixed(2),
     widthRem: 6,
-    isOptional: true,
   }),
+  { name: "trust", value: ({ trust }) => trust, text: ({ trust }) => trust, widthRem: 6 },
+  { name: "bandwidth", value: ({ bandwidth }) => bandwidth.freeKbit, text: bandwidthText, widthRem: 17 },
   { name: "workloads", value: ({ workloads }) => workloads?.length, text: workloadsText },
 ];
 
@@ -95,15 +86,12 @@ export function Nodes() {
   const words = filter.value.toLowerCase().split(/\s+/);
   const found = all.filter((node) => {
     const texts = COLUMNS.map((each) => each.text(node));
-    const more = [node.trust, node.datacenter, node.zone, ...(node.capabilities ?? [])];
+    const more = [node.datacenter, node.zone, ...(node.capabilities ?? [])];
     const text = [...texts, ...more].join(" ").toLowerCase();
     return words.every((word) => text.includes(word));
   });
   const table = useRef<HTMLTableElement>(null);
   const nodes = useStableOrder(found, table.current);
-  const columns = COLUMNS.filter(
-    ({ isOptional, value }) => isOptional !== true || all.some((node) => value(node) !== undefined),
-  );
   return (
     <>
       <input
@@ -116,13 +104,13 @@ export function Nodes() {
       <div class="wide">
         <table ref={table}>
           <colgroup>
-            {columns.map(({ name, widthRem }) => (
+            {COLUMNS.map(({ name, widthRem }) => (
               <col key={name} style={widthRem === undefined ? {} : { width: `${widthRem}rem` }} />
             ))}
           </colgroup>
           <thead>
             <tr>
-              {columns.map(({ name, isNumber }) => (
+              {COLUMNS.map(({ name, isNumber }) => (
                 <th
                   key={name}
                   scope="col"
@@ -140,7 +128,7 @@ export function Nodes() {
           <tbody>
             {nodes.slice(0, maxRows.value).map((node) => (
               <tr key={node.name} class={node.isCurrent ? "" : "last"}>
-                {columns.map(({ name, text, isNumber }) => (
+                {COLUMNS.map(({ name, text, isNumber }) => (
                   <td
                     key={name}
                     class={isNumber === true ? "number" : name === "state" && stateText(node)[1] ? "bad" : ""}
@@ -202,7 +190,7 @@ function useStableOrder(nodes: readonly PageNode[], at: Element | null): PageNod
 function bandwidthText({ bandwidth: { limitKbit, freeKbit, usedKbit, isMeasured, isAtLeast } }: PageNode): string {
   if (limitKbit === undefined) return textOrDash(usedKbit, (kbit) => `uses ${megabits(kbit / 1_000)}`);
   const limit = `${isAtLeast ? "at least " : ""}${megabits(limitKbit / 1_000)}${isMeasured ? "" : " (declared)"}`;
-  return freeKbit === undefined ? limit : `${megabits(freeKbit / 1_000).replace(" Mbit/s", "")} of ${limit}`;
+  return freeKbit === undefined ? limit : `free ${megabits(freeKbit / 1_000).replace(" Mbit/s", "")} of ${limit}`;
 }
 
 /** Names the first two workloads and counts the rest. Those of a host that is down are marked with "ran". */

@@ -1,7 +1,7 @@
 /** Formats the page's values and host states. */
 import { formatDuration, formatMbit, formatMs } from "../cli/terminal/format-values.js";
 import { nodeFaultWords } from "../cli/views/nodes/outages.js";
-import { type StatusLine, statusLineOf } from "../cli/views/nodes/status-line.js";
+import { displayedStatusLineOf, type StatusLine } from "../cli/views/nodes/status-line.js";
 import { KINDS } from "../beacon/diagnosis/kinds.js";
 import { linkIssueText, linkNameText, stalledEndOf } from "../beacon/diagnosis/wording.js";
 import { percentText } from "../beacon/figure-text.js";
@@ -16,7 +16,7 @@ export {
   formatMbit as megabits,
   formatMs as milliseconds,
   percentText as percent,
-  statusLineOf,
+  displayedStatusLineOf,
   formatSinceUtc as sinceText,
   linkIssueText as troubleText,
   linkNameText,

@@ -161,10 +161,15 @@ function atSameMoment(hosts: readonly UnresponsiveHost[], time: "silentSinceMs" 
   return dated.filter(({ atMs }, i) => isNear(i - 1, atMs) || isNear(i + 1, atMs)).map(({ host }) => host);
 }
 
+/** The sidecar itself runs as this Nomad job, so the job is not among the work that a fault affects. */
+const SIDECAR_JOB = "hypercore-ibrl";
+
 export function hostDetailsOf(view: NodeView | undefined): HostDetails {
   const { zone, workloads = [] } = view?.state?.record ?? {};
   return {
     ...(zone === undefined ? {} : { zone }),
-    workloads: workloads.filter(({ status }) => status === "running" || status === "pending").map(workloadName),
+    workloads: workloads
+      .filter(({ job, status }) => job !== SIDECAR_JOB && (status === "running" || status === "pending"))
+      .map(workloadName),
   };
 }

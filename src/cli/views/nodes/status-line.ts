@@ -43,11 +43,23 @@ export function statusLineOf(verdict: ClusterHealth, nowMs: number): StatusLine 
   const look = level === "unknown" ? "wait" : level === "good" && state === "over" ? state : level;
   return {
     suspect: printable(text),
-    proof: joinSentences([...proof, slowPortsText(verdict), silencedText(verdict), excludedNodesText(verdict)]),
+    proof: joinSentences([...proof, ...remarksOf(verdict)]),
     advice: joinSentences(advice),
-    basis: look === "good" && tested !== undefined ? joinSentences(testedSentences(tested)) : "",
+    basis: look === "good" && tested !== undefined ? basisText(tested) : "",
     look,
   };
+}
+
+/** Returns the status line for a terminal or the web UI, where a good cluster gets one fact as proof and no advice. */
+export function displayedStatusLineOf(verdict: ClusterHealth, nowMs: number): StatusLine {
+  const line = statusLineOf(verdict, nowMs);
+  if (line.look !== "good" || verdict.tested === undefined) return line;
+  const fact = lastFaultText(verdict.past, nowMs) ?? distanceText(verdict.tested);
+  return { ...line, proof: fact === undefined ? line.proof : joinSentences([fact, ...remarksOf(verdict)]), advice: "" };
+}
+
+function remarksOf(verdict: ClusterHealth): Sentences {
+  return [slowPortsText(verdict), silencedText(verdict), excludedNodesText(verdict)];
 }
 
 /** Two problems share the headline if they fit on one line of a terminal. */
@@ -143,39 +155,46 @@ function statementOnEndedFault(last: PastFault, nowMs: number): Statement {
 /** A round-trip time of 20 ms or more slows most programs down, even if it is normal for the link. */
 const HIGH_RTT_US = 20_000;
 
-function adviceWhenGood({ slowest, farNode }: LinkTestSummary): string {
-  const usual = "Something is slow? Loss and delay between these nodes are as usual";
-  if (farNode !== undefined) return `${usual}, but ${farNode.node} is ${timeText(farNode.rttUs)} from the others.`;
-  if (slowest === undefined || slowest.rttUs < HIGH_RTT_US) return `${usual}.`;
-  return `${usual}, but ${slowest.from} and ${slowest.to} are ${timeText(slowest.rttUs)} apart.`;
+function distanceText({ slowest, farNode }: LinkTestSummary): string | undefined {
+  if (farNode !== undefined) return `${farNode.node} is ${timeText(farNode.rttUs)} from the others.`;
+  if (slowest === undefined || slowest.rttUs < HIGH_RTT_US) return undefined;
+  return `${slowest.from} and ${slowest.to} are ${timeText(slowest.rttUs)} apart.`;
 }
 
-function testedSentences({
-  maxLossRatio,
-  unscanned,
-  packetBytes,
-  paths,
-  tcp,
-  slowest,
-  farNode,
-}: LinkTestSummary): Sentences {
+/** Only JSON has this advice. */
+function adviceWhenGood(tested: LinkTestSummary): string {
+  const usual = "Something is slow? Loss and delay between these nodes are as usual";
+  const distance = distanceText(tested);
+  return distance === undefined ? `${usual}.` : `${usual}, but ${distance}`;
+}
+
+/** Says which tests ran and which did not. `beyondScope` names what the sidecars never test. */
+function testedText(tested: LinkTestSummary, beyondScope: readonly string[] = []): string {
+  const { maxLossRatio, unscanned, packetBytes, paths, tcp } = tested;
   const scans = packetBytes === undefined ? [] : [`packets of ${bytesText(packetBytes)}`, `${paths} paths`];
-  const gaps = packetBytes === undefined ? ["large packets", "paths", "TCP"] : tcp ? [] : ["TCP"];
-  return [
+  const gaps = [...(scans.length > 0 ? [] : ["large packets", "paths"]), ...(tcp ? [] : ["TCP"]), ...beyondScope];
+  return joinSentences([
     `Tested: ${[`loss above ${percentText(maxLossRatio)}`, ...scans, ...(tcp ? ["TCP"] : [])].join(", ")}.`,
-    `Not tested: ${[...gaps, "bandwidth", "other ports", "overlays"].join(", ")}.`,
+    gaps.length > 0 ? `Not tested: ${gaps.join(", ")}.` : undefined,
     scans.length > 0 && unscanned > 0
       ? `Not tested on ${pluralize(unscanned, "link")}: large packets, paths, TCP.`
       : undefined,
+  ]);
+}
+
+function basisText(tested: LinkTestSummary): string {
+  const { slowest, farNode } = tested;
+  return joinSentences([
+    testedText(tested, ["bandwidth", "other ports", "overlays"]),
     slowest && !farNode ? `Slowest link: ${timeText(slowest.rttUs)}, ${slowest.from} to ${slowest.to}.` : undefined,
-  ];
+  ]);
 }
 
 const COLORS: Partial<Record<StatusLine["look"], number>> = { bad: 31, degraded: 33, good: 32 };
 
 /** Returns the suspected cause and the evidence as one line. */
 export function verdictText(verdict: ClusterHealth, nowMs: number): string {
-  const { suspect, proof } = statusLineOf(verdict, nowMs);
+  const { suspect, proof } = displayedStatusLineOf(verdict, nowMs);
   return `${suspect} ${proof}`.trimEnd();
 }
 
@@ -189,7 +208,7 @@ export function statusHeaderLines(
   }: { nodes: readonly NodeView[]; silent: readonly DependencyOutage[]; verdict: ClusterHealth; nowMs: number },
   { columns, color }: TableOptions,
 ): string[] {
-  const { look, advice, basis } = statusLineOf(verdict, nowMs);
+  const { look, advice } = displayedStatusLineOf(verdict, nowMs);
   const code = COLORS[look];
   const lost = [
     ...(verdict.missed.length > 2 ? [] : verdict.missed),
@@ -198,7 +217,7 @@ export function statusHeaderLines(
   const named = new Set(lost.map(({ node }) => node));
   const more = [
     advice,
-    basis,
+    look === "good" && verdict.tested !== undefined ? testedText(verdict.tested) : "",
     ...outageLines(
       silent.filter((one) => !verdict.silent.includes(one)),
       nowMs,

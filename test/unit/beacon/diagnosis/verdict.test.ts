@@ -4,7 +4,7 @@ import { type ClusterHealthInputs, clusterHealthOf } from "../../../../src/beaco
 import type { LinkFault } from "../../../../src/beacon/records/record.js";
 import type { NodeView, DependencyOutage } from "../../../../src/beacon/trust/node-view.js";
 import { verdictJson } from "../../../../src/cli/views/nodes/faults.js";
-import { statusLineOf } from "../../../../src/cli/views/nodes/status-line.js";
+import { statusHeaderLines, statusLineOf } from "../../../../src/cli/views/nodes/status-line.js";
 
 const NOW_MS = Date.UTC(2026, 0, 2, 3, 12, 40);
 const at = (time: string, day = 2): number => Date.parse(`2026-01-0${String(day)}T${time}Z`);
@@ -599,6 +599,29 @@ describe("statusLineOf: what was tested", () => {
     for (const link of inputs.links ?? [])
       if (pairs.includes(`${link.a.name.at(-1)}-${link.b.name.at(-1)}`)) link.rtt = { p50Us: 104_000, p95Us: 105_000 };
     expect(lineFor(inputs).advice).toContain(ending);
+  });
+});
+
+describe("statusHeaderLines", () => {
+  const headerFor = (inputs: ClusterHealthInputs) =>
+    statusHeaderLines({ ...inputs, verdict: clusterHealthOf(inputs) }, { columns: 80, color: false });
+
+  test("gives a good cluster one line, and one for what was tested", () => {
+    expect(headerFor(cluster())).toEqual([
+      "All 10 links are good. 5 nodes reach each other as usual.",
+      "Tested: loss above 0.5 %, packets of 1,500 bytes, 32 paths, TCP.",
+    ]);
+  });
+
+  test("names a far node in that line", () => {
+    const inputs = cluster();
+    for (const link of inputs.links ?? []) if (link.b.name === "node-5") link.rtt = { p50Us: 31_000, p95Us: 32_000 };
+    expect(headerFor(inputs)[0]).toBe("All 10 links are good. node-5 is 31 ms from the others.");
+  });
+
+  test("does not count the sidecar's own job as affected work", () => {
+    const inputs = cluster({ nodes: { 2: down("03:04:20", "hypercore-ibrl", "web") } });
+    expect(headerFor(inputs).join(" ")).toContain("1 workload ran there: web.");
   });
 });
 
