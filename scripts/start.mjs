@@ -1,4 +1,5 @@
 // `npm start` installs and builds what is missing, and then runs `hypercore dev` with the given arguments.
+// Without arguments, it starts the small market of README.md.
 import "./node-version.mjs";
 import { join } from "node:path";
 import { passThrough, root } from "./children.mjs";
@@ -8,7 +9,8 @@ const PARENT_POLL_INTERVAL_MS = 500;
 
 exitWithNpm();
 if (!(await setup())) process.exit(1);
-process.exitCode = await passThrough([process.execPath, join(root, "bin", "run.js"), "dev", ...process.argv.slice(2)]);
+const args = process.argv.length > 2 ? process.argv.slice(2) : ["--market"];
+process.exitCode = await passThrough([process.execPath, join(root, "bin", "run.js"), "dev", ...args]);
 
 /** Stops the cluster when npm exits. A SIGTERM for npm ends only npm and its shell, and never reaches this process. */
 function exitWithNpm() {

@@ -33,6 +33,7 @@ import { createProgress, inBackground, type Progress } from "../dev/progress.js"
 import { projectRoot } from "../dev/project-root.js";
 import { requestStart, serveStartRequests } from "../dev/start-node.js";
 import { checkJobNode, writeJobEnvironment } from "../dev/agents/job-node.js";
+import { MARKET_NODES, MARKET_NOTICE, marketEnvironment } from "../dev/agents/market.js";
 import { waitFor } from "../dev/agents/readiness.js";
 import { SETTINGS } from "../settings.js";
 
@@ -60,6 +61,7 @@ export default class Dev extends BaseCommand {
     "To see what happens, disturb a node from another terminal: --kill, --slow, --lossy or --fault.";
   static override examples = [
     "<%= config.bin %> dev",
+    "<%= config.bin %> dev --market",
     "<%= config.bin %> dev --nodes 5",
     "<%= config.bin %> dev --once",
     "<%= config.bin %> dev --kill node-2",
@@ -70,6 +72,10 @@ export default class Dev extends BaseCommand {
   static override args = { node: Args.string({ description: "Node for --fault." }) };
   static override flags = {
     nodes: Flags.integer({ summary: "Number of nodes.", default: 3, min: 1, max: 50 }),
+    market: Flags.boolean({
+      summary: "Start four nodes with different prices. A simulated delay puts the cheapest one farther away.",
+      exclusive: ["nodes", "try-job"],
+    }),
     once: Flags.boolean({ summary: "Print the node list, stop the cluster and exit." }),
     nomad: Flags.boolean({ summary: "Also start Nomad.", default: true, allowNo: true }),
     "try-job": Flags.boolean({
@@ -143,7 +149,7 @@ export default class Dev extends BaseCommand {
     const startedAt = performance.now();
     try {
       cluster = await startLocalCluster({
-        nodes: flags.nodes,
+        nodes: flags.market ? MARKET_NODES : flags.nodes,
         servers: flags.nodes < 3 ? 1 : 3, // Three servers keep their quorum if one is killed.
         // By default, Consul removes a dead server within seconds, and the table could not show it as down.
         consulConfig: () => ({ autopilot: { cleanup_dead_servers: false } }),
@@ -151,7 +157,11 @@ export default class Dev extends BaseCommand {
         nomad: canRunWorkloads && "later",
         addressing: flags.addressing ?? defaultAddressing(),
         // A reporting period of one minute lets the user see a traffic report soon after the start.
-        sidecarEnv: () => ({ IBRL_USAGE_PERIOD: "1m", ...settings }),
+        sidecarEnv: (index) => ({
+          IBRL_USAGE_PERIOD: "1m",
+          ...(flags.market && marketEnvironment(index)),
+          ...settings,
+        }),
         packetFaults: true,
         env: process.env,
         progress,
@@ -166,9 +176,10 @@ export default class Dev extends BaseCommand {
       this.logToStderr(clusterStartedLine(cluster, performance.now() - startedAt));
       // Scripts read the output of --once, so it keeps the default format, which in a pipe is the long listing.
       await printNodes(cluster, flags.once ? [] : ["--format=table"], shutdown.signal);
+      if (flags.market) this.logToStderr(MARKET_NOTICE);
       if (!flags.once) {
         writeFileSync(moreCommandsFile(cluster), moreCommandsText(cluster, this.#programName(), canRunWorkloads));
-        this.log(nextSteps(cluster, this.#programName()));
+        this.log(nextSteps(cluster, this.#programName(), flags.market));
         await serveStartRequests(cluster, ({ name }) => this.logToStderr(`\n${name} runs again.`), shutdown.signal);
       }
     } catch (error) {

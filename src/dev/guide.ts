@@ -11,11 +11,12 @@ import type { ProcessExit } from "./agents/managed-process.js";
  * Returns the lines below the node table. With three nodes and the default ports, the table and these lines fit on a
  * screen of 24 lines and 80 columns. `program` is the command that starts this program.
  */
-export function nextSteps(cluster: LocalCluster, program: string): string {
-  const target = faultTarget(cluster);
+export function nextSteps(cluster: LocalCluster, program: string, isMarket: boolean): string {
+  const target = isMarket ? undefined : faultTarget(cluster);
   return joinLines([
     "",
     `Web UI:          http://${webUiAddress(cluster)}`,
+    isMarket && `Consul's UI:     ${consulPageUrl(cluster)}`,
     `Logs and state:  ${cluster.folder}`,
     "",
     ...(cluster.shift === 0
@@ -27,13 +28,15 @@ export function nextSteps(cluster: LocalCluster, program: string): string {
         ]),
     "In a second terminal, print the table again:",
     `  ${program} cluster metrics`,
+    isMarket && "Ask a policy for the best node:",
+    isMarket && `  ${program} policy rank cost-optimized`,
     // The suggested fault is packet loss, because its detection needs no baseline. A delay added this early would be
     // learned as the link's usual latency.
     target && `Make ${target} lose packets. The web UI names it within a minute:`,
     target && `  ${program} dev --lossy ${target}`,
     "List more commands to try:",
     `  cat ${moreCommandsFile(cluster)}`,
-    "On a node of your own Consul cluster, begin with `hypercore doctor`.",
+    !isMarket && "On a node of your own Consul cluster, begin with `hypercore doctor`.",
     "Ctrl-C stops the cluster and deletes all its data.",
   ]);
 }

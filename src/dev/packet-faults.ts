@@ -14,6 +14,8 @@ export type PacketFault = (typeof PACKET_FAULTS)[number];
 
 /** This environment variable tells packet-hook.ts where the fault directory is. */
 export const FAULT_DIRECTORY_VARIABLE = "HYPERCORE_FAULT_DIRECTORY";
+/** This environment variable makes each round trip of a sidecar longer, in milliseconds, from its first packet on. */
+export const DISTANCE_VARIABLE = "HYPERCORE_DISTANCE_MS";
 
 const ONE_WAY_DELAY_MS = 50;
 const ONE_WAY_LOSS_RATIO = 0.1;

@@ -6,18 +6,25 @@
  * of all STAMP timestamps, like time on the wire.
  */
 import { type RemoteInfo, Socket } from "node:dgram";
-import { activeFaults, FAULT_DIRECTORY_VARIABLE, delayOrLoss, type PacketFault } from "./packet-faults.js";
+import {
+  activeFaults,
+  DISTANCE_VARIABLE,
+  FAULT_DIRECTORY_VARIABLE,
+  delayOrLoss,
+  type PacketFault,
+} from "./packet-faults.js";
 
 const FAULT_POLL_INTERVAL_MS = 250;
 
 type SocketMethod = (this: Socket, ...args: unknown[]) => unknown;
 type RemoteEndpoint = Pick<RemoteInfo, "address" | "port">;
 
-function installPacketHook(directory: string): void {
+function installPacketHook(directory: string, extraRttMs: number): void {
   const prototype = Socket.prototype as unknown as Record<"send" | "emit", SocketMethod>;
   const { send, emit } = prototype;
   let faults: ReadonlySet<PacketFault> = new Set();
   let polling: NodeJS.Timeout | undefined;
+  const isUndisturbed = (): boolean => faults.size === 0 && extraRttMs === 0;
 
   /**
    * Starts polling the fault directory once this thread has a socket. A timer does it, so that no measured time
@@ -33,14 +40,16 @@ function installPacketHook(directory: string): void {
     const localPort = socket.address().port;
     const datagram = { payloadBytes, localPort, remotePort: remote.port, remoteAddress: remote.address };
     const fate = delayOrLoss(datagram, faults, Math.random);
-    if (fate === 0) deliver();
-    else if (fate !== "lost") setTimeout(() => isOpen(socket) && deliver(), fate).unref();
+    if (fate === "lost") return;
+    const delayMs = fate + extraRttMs / 2;
+    if (delayMs === 0) deliver();
+    else setTimeout(() => isOpen(socket) && deliver(), delayMs).unref();
   }
 
   prototype.send = function (...args) {
     const [bytes, port, address] = args;
     // UdpSocket calls send() in this form only.
-    if (faults.size === 0 || !(bytes instanceof Uint8Array) || typeof port !== "number" || typeof address !== "string")
+    if (isUndisturbed() || !(bytes instanceof Uint8Array) || typeof port !== "number" || typeof address !== "string")
       return send.apply(this, args);
     const copy = Buffer.from(bytes); // The caller can reuse its buffer.
     return transmit(this, copy.length, { address, port }, () => {
@@ -54,7 +63,7 @@ function installPacketHook(directory: string): void {
 
   prototype.emit = function (...args) {
     if (args[0] === "listening") startPolling();
-    if (faults.size === 0 || args[0] !== "message") return emit.apply(this, args);
+    if (isUndisturbed() || args[0] !== "message") return emit.apply(this, args);
     const from = args[2] as RemoteInfo;
     transmit(this, from.size, from, () => emit.apply(this, args));
     return true;
@@ -71,4 +80,4 @@ function isOpen(socket: Socket): boolean {
 }
 
 const directory = process.env[FAULT_DIRECTORY_VARIABLE];
-if (directory !== undefined) installPacketHook(directory);
+if (directory !== undefined) installPacketHook(directory, Number(process.env[DISTANCE_VARIABLE] ?? 0));

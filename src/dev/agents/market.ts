@@ -1,0 +1,21 @@
+/** Gives the sidecars of `hypercore dev --market` different prices and distances, so that policies have a choice. */
+import { DISTANCE_VARIABLE } from "../packet-faults.js";
+
+/** Each node has one of these prices, in US dollars per GB. The last node is the cheapest, and is far away. */
+const PRICES = [0.09, 0.05, 0.08, 0.01];
+const FAR_NODE_RTT_MS = 30;
+
+/** Reputation needs at least four nodes. */
+export const MARKET_NODES = PRICES.length;
+
+export const MARKET_NOTICE =
+  `The prices are examples, and a simulated delay puts node-${MARKET_NODES} ${FAR_NODE_RTT_MS} ms away.\n` +
+  "Reputation appears in about a minute, when the nodes have rated each other.";
+
+/** Returns the environment variables for the sidecar of the node with this zero-based index. */
+export function marketEnvironment(index: number): Record<string, string> {
+  return {
+    IBRL_BEACON_PRICE: String(PRICES[index]),
+    ...(index === MARKET_NODES - 1 && { [DISTANCE_VARIABLE]: String(FAR_NODE_RTT_MS) }),
+  };
+}
