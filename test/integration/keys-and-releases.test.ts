@@ -104,6 +104,7 @@ test(
   "trust pin --replace: each release accepts the new key of a rebuilt node",
   async () => {
     const host = changing as Host;
+    const formerKey = await ownKey();
     await host.sidecar.stop();
     for (const path of [host.sidecar.stateFolder, String(host.env["HOME"])])
       rmSync(path, { recursive: true, force: true });
@@ -113,6 +114,8 @@ test(
       WITHIN,
     );
     const publicKey = await ownKey();
+    const mistake = ["trust", "pin", "host-3", formerKey, "--replace", `--state-dir=${newOne?.sidecar.stateFolder}`];
+    expect((await newOne?.run(...mistake))?.stderr).toContain(`has the key ${publicKey}, and not this one`);
     for (const one of [oldOne, newOne] as Host[])
       expect(
         await one.run("trust", "pin", "host-3", publicKey, "--replace", `--state-dir=${one.sidecar.stateFolder}`),

@@ -247,6 +247,9 @@ export class Registry {
     this.#keyDecisionCache.of.set(verified, standing);
     // A sidecar trusts its own key even before its pin is written.
     if (standing.refused === "unpinned" && carrier === "self") return { trust: "first-use" };
+    // Events outlive a reinstallation, so only the key in the node's current service gets the advice to accept it.
+    if (standing.refused === "pin-conflict" && carrier === "event")
+      return { ...standing, detail: `an event of ${verified.record.node} is ignored: its key is not the pinned one` };
     if (standing.refused !== "pin-conflict" || verified.record.node !== this.#ownNode) return standing;
     return { ...standing, detail: `it has key ${verified.key.hex}, and this node expects ${standing.expected ?? ""}` };
   }

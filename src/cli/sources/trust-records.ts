@@ -1,7 +1,9 @@
 /** Reads and writes pins (expected keys) and the allow-list in Consul KV for the trust commands. */
-import { allowListKey, pinKey } from "../../beacon/records/consul-documents.js";
+import { allowListKey, pinKey, SIGNED_BEACON_META_KEY } from "../../beacon/records/consul-documents.js";
+import { BEACON, readUnverifiedKey } from "../../beacon/records/envelope.js";
 import { formatPin, parsePin, type Pin } from "../../beacon/trust/pins.js";
 import type { ConsulApi, ReadOptions } from "../../agents/consul/api.js";
+import { readInstances } from "../../sidecar/watch/catalog.js";
 import { CommandError } from "../command/command-error.js";
 
 export interface StoredPin {
@@ -18,6 +20,23 @@ export async function readPin(consul: Kv, datacenter: string, node: string): Pro
   if (value === null) return null;
   const pin = parsePin(Buffer.from(value.value).toString("utf8"), { node, datacenter });
   return { pin: pin === null ? null : { ...pin, origin: "cluster" }, modifyIndex: value.modifyIndex };
+}
+
+/** Maps each of these nodes that has a beacon in the catalog to the key of that beacon. Rejects with ConsulError. */
+export async function readCurrentKeys(
+  consul: ConsulApi,
+  datacenter: string,
+  nodes: readonly string[],
+): Promise<ReadonlyMap<string, string>> {
+  const found = await Promise.all(nodes.map((node) => readInstances(consul, { node, datacenter })));
+  return new Map(
+    found.flatMap(({ value }) =>
+      value.flatMap(({ node, meta }): [string, string][] => {
+        const key = readUnverifiedKey(BEACON, Buffer.from(meta[SIGNED_BEACON_META_KEY] ?? "", "base64"));
+        return key === null ? [] : [[node, Buffer.from(key).toString("hex")]];
+      }),
+    ),
+  );
 }
 
 export type PinChange = { change: "unchanged" | "added" } | { change: "replaced"; before: string | null };

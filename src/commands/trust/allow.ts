@@ -1,13 +1,11 @@
 import { existsSync } from "node:fs";
 import { Args, Flags } from "@oclif/core";
-import type { ConsulApi } from "../../agents/consul/api.js";
-import { allowListKey, SIGNED_BEACON_META_KEY } from "../../beacon/records/consul-documents.js";
-import { BEACON, readUnverifiedKey } from "../../beacon/records/envelope.js";
+import { allowListKey } from "../../beacon/records/consul-documents.js";
 import { DAY_MS } from "../../beacon/time-text.js";
-import { readInstances, readPins } from "../../sidecar/watch/catalog.js";
+import { readPins } from "../../sidecar/watch/catalog.js";
 import { readOperatorKeys } from "../../runtime/key-files.js";
 import { repeatable } from "../../cli/flags/flags.js";
-import { putAllowListDocument, readAllowListDocument } from "../../cli/sources/trust-records.js";
+import { putAllowListDocument, readAllowListDocument, readCurrentKeys } from "../../cli/sources/trust-records.js";
 import { nodesToAllow, signAllowList } from "../../cli/local/allow-list-signing.js";
 import { consulFlags, parseNodeName, TrustCommand } from "../../cli/command/trust-command.js";
 import { UsageError } from "../../cli/command/failure.js";
@@ -86,7 +84,7 @@ export default class TrustAllow extends TrustCommand {
       const [stored, { pins }, present] = await Promise.all([
         readAllowListDocument(consul, datacenter, { consistency: "consistent" }),
         readPins(consul, datacenter, { consistency: "consistent" }),
-        readCurrentKeys(consul, datacenter, given),
+        readCurrentKeys(consul, datacenter, given.filter((text) => !text.includes("=")).map(parseNodeName)),
       ]);
       const add = nodesToAllow(given, flags.pinned, pins, present);
       // A key is created only if KV has no list, because an existing list belongs to an operator who already has one.
@@ -137,24 +135,4 @@ export default class TrustAllow extends TrustCommand {
     );
     return { schemaVersion: 1, operatorKey };
   }
-}
-
-/** Maps each node that was named without `=KEY` to the key that currently signs its beacon in the catalog. */
-async function readCurrentKeys(
-  consul: ConsulApi,
-  datacenter: string,
-  given: readonly string[],
-): Promise<ReadonlyMap<string, string>> {
-  const nodes = given.filter((text) => !text.includes("="));
-  const found = await Promise.all(
-    nodes.map((node) => readInstances(consul, { node: parseNodeName(node), datacenter })),
-  );
-  return new Map(
-    found.flatMap(({ value }) =>
-      value.flatMap(({ node, meta }): [string, string][] => {
-        const key = readUnverifiedKey(BEACON, Buffer.from(meta[SIGNED_BEACON_META_KEY] ?? "", "base64"));
-        return key === null ? [] : [[node, Buffer.from(key).toString("hex")]];
-      }),
-    ),
-  );
 }

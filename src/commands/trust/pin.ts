@@ -1,6 +1,7 @@
 import { Args, Flags } from "@oclif/core";
+import { type ConsulApi, ConsulError } from "../../agents/consul/api.js";
 import type { Pin } from "../../beacon/trust/pins.js";
-import { putPin } from "../../cli/sources/trust-records.js";
+import { putPin, readCurrentKeys } from "../../cli/sources/trust-records.js";
 import { parseNodeName, pinFlags, TrustCommand, parsePublicKeyArgument } from "../../cli/command/trust-command.js";
 import { changeLocalPin } from "../../cli/local/local-pins.js";
 
@@ -29,8 +30,24 @@ export default class TrustPin extends TrustCommand {
     const [node, publicKey] = [parseNodeName(args.node), parsePublicKeyArgument(args.key)];
     return this.changePin(flags, async (consul, datacenter, folder) => {
       const pin: Pin = { node, datacenter, publicKey, origin: "cluster" };
+      if (flags.replace) await this.#warnOfUnusedKey(consul, pin);
       const kv = flags["only-here"] ? null : { before: null, ...(await putPin(consul, pin, flags.replace)) };
       return { schemaVersion: 1, node, datacenter, publicKey, kv, host: changeLocalPin(folder, pin, pin, kv !== null) };
     });
+  }
+
+  /** This is only a warning, because an operator can pin a key before the node begins to use it. */
+  async #warnOfUnusedKey(consul: ConsulApi, { node, datacenter, publicKey }: Pin): Promise<void> {
+    try {
+      const current = (await readCurrentKeys(consul, datacenter, [node])).get(node);
+      if (current === undefined || current === publicKey) return;
+      this.logToStderr(
+        `warning: the service of ${node} in Consul has the key ${current}, and not this one. ` +
+          `${node} is not trusted while it uses that key. To see its key, run \`hypercore identity show\` there.`,
+      );
+    } catch (error) {
+      if (!(error instanceof ConsulError)) throw error;
+      this.logToStderr(`warning: the key was not compared with the service of ${node}: ${error.message}`);
+    }
   }
 }

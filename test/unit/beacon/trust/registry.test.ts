@@ -43,6 +43,27 @@ describe("Registry: events for nodes that are not in the catalog", () => {
   });
 });
 
+describe("Registry: advice on a key that is not the pinned one", () => {
+  test("offers to pin the key of the service, but never that of an event", () => {
+    const registry = new Registry(new PinStore([pinOf(a)]));
+    const other = n1(1, b);
+    const advice = `trust pin n1 ${hex(b.publicKey)}`;
+    expect(registry.admit(other, "event", 0)).toMatchObject({
+      reason: "pin-conflict",
+      detail: "an event of n1 is ignored: its key is not the pinned one",
+    });
+    expect(registry.admit(other, "meta", 0)).toMatchObject({ detail: expect.stringContaining(advice) });
+  });
+
+  test("does not offer the key of an event that was accepted before the pin was replaced", () => {
+    const pins = new PinStore([pinOf(a)]);
+    const registry = new Registry(pins);
+    registry.admit(n1(1), "event", 0);
+    pins.replace([pinOf(b)]);
+    expect(registry.trustOf("n1", 0)).toEqual({ trust: "pin-conflict", detail: expect.stringContaining("is ignored") });
+  });
+});
+
 describe("Registry: order of records", () => {
   test("accepts a newer record, rejects an older one, and ignores a duplicate", () => {
     const registry = new Registry(firstUsePins());
