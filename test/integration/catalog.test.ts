@@ -214,5 +214,9 @@ test("pinned keys in KV: each is the key that signs the node's beacon", async ()
 test("service check: passes with an empty output, so that Consul has nothing to rewrite", async () => {
   const { Checks } = await instanceOf("node-1");
   const check = Checks.find(({ CheckID }) => CheckID === "service:ibrl-beacon");
-  expect(check).toMatchObject({ Status: "passing", Output: "", Notes: "The sidecar passes this check while it runs." });
+  expect(check).toMatchObject({
+    Status: "passing",
+    Output: "",
+    Notes: expect.stringMatching(/^Latency .*, jitter .*, loss .*, queue .*, price .*, capabilities /),
+  });
 });

@@ -4,6 +4,7 @@
  *
  * A critical check stays critical when it is registered again, so each registration is followed by a TTL pass.
  */
+import { percentText, timeText } from "../../beacon/figure-text.js";
 import {
   CHECK_ID,
   SIGNED_BEACON_META_KEY,
@@ -19,6 +20,7 @@ import { undefinedOnError } from "../../agents/agent-error.js";
 import { type ConsulApi, ConsulError, type ServiceRegistration, type TtlCheck } from "../../agents/consul/api.js";
 import type { OwnNetworkDiagnosis } from "../view/own-diagnosis.js";
 import { type NetworkCheck, networkCheck } from "./network-check.js";
+import { differsNoticeably } from "./significance.js";
 
 /** Consul removes the service after its check has been critical for a day. */
 const DEREGISTER_AFTER_MS = 86_400_000;
@@ -35,6 +37,8 @@ export class Registration {
   /** The last registration had this signed beacon in its metadata. */
   #registeredBeacon: string | undefined;
   #registeredCheck: NetworkCheck | undefined;
+  /** The check's notes show this beacon. Noise must not renew them, because that wakes every watch of health checks. */
+  #notedBeacon: Beacon | undefined;
 
   constructor(
     private readonly consul: Pick<
@@ -66,6 +70,10 @@ export class Registration {
   ): Promise<boolean> {
     const shown = networkCheck(network, beacon.record, this.#registeredCheck);
     const isChanged = this.#registeredCheck !== undefined && shown !== this.#registeredCheck;
+    const noted = this.#notedBeacon ?? beacon.record;
+    const hasNews =
+      isChanged || noted.queueDepth !== beacon.record.queueDepth || differsNoticeably(noted, beacon.record);
+    this.#notedBeacon = hasNews ? beacon.record : noted;
     const labels = networkLabels(beacon.record, shown.state);
     const service: ServiceRegistration = {
       id: SERVICE_NAME,
@@ -77,7 +85,7 @@ export class Registration {
       check: {
         id: CHECK_ID,
         name: "IBRL sidecar",
-        notes: "The sidecar passes this check while it runs.",
+        notes: beaconNotes(this.#notedBeacon),
         ttlMs: 3 * this.measureIntervalMs, // One missed pass and one slow pass must not make the check flap.
         deregisterAfterMs: DEREGISTER_AFTER_MS,
       },
@@ -117,4 +125,27 @@ export class Registration {
   async deregister(signal: AbortSignal): Promise<void> {
     await this.consul.deregisterService(SERVICE_NAME, { signal });
   }
+}
+
+/**
+ * Puts the beacon into words for Consul's UI. The text goes into the notes of the sidecar's check, because the agent
+ * syncs those in the same Raft write as the service, while a new output costs a write of its own.
+ */
+function beaconNotes(beacon: Beacon): string {
+  const { latency, jitterUs, lossRatio, queueDepth, priceMicroUsdPerGb, isDefaultPrice, capabilities } = beacon;
+  const price =
+    isDefaultPrice === true ? "not set" : textOrUnknown(priceMicroUsdPerGb, (micro) => `$${micro / 1e6}/GB`);
+  const values = [
+    `Latency ${textOrUnknown(latency?.us, timeText)}${latency?.source === "estimated" ? " (estimated)" : ""}`,
+    `jitter ${textOrUnknown(jitterUs, timeText)}`,
+    `loss ${textOrUnknown(lossRatio, percentText)}`,
+    `queue ${textOrUnknown(queueDepth, String)}`,
+    `price ${price}`,
+    `capabilities [${capabilities.join(" ")}]`,
+  ];
+  return `${values.join(", ")}. The sidecar passes this check while it runs.`;
+}
+
+function textOrUnknown(value: number | undefined, write: (value: number) => string): string {
+  return value === undefined ? "unknown" : write(value);
 }

@@ -56,6 +56,14 @@ export function beaconChangeDetector(): ChangeDetector<Beacon> {
   };
 }
 
+/** Returns whether a number is outside its deadband or another field has changed, without a hold-down. */
+export function differsNoticeably(before: Beacon, now: Beacon): boolean {
+  return (
+    BEACON_DEADBANDS.some((band) => sideOutsideDeadband(band.of(before), band.of(now), band) !== undefined) ||
+    anyFieldDiffers(before, now, BEACON_FIELDS_WITHOUT_DEADBAND)
+  );
+}
+
 /**
  * Creates a deadband with hold-down for one number. A change is significant once the number has stayed outside
  * `written ± max(absolute, relative × written)`, on the same side, for 10 s, and it remains so until it is written. A

@@ -22,6 +22,40 @@ const BAD: OwnNetworkDiagnosis = {
 };
 
 describe("Registration", () => {
+  test("shows the beacon in the notes of its check, and renews them for news but not for noise", async () => {
+    const notes: string[] = [];
+    const ignore = async () => {};
+    const consul = { passTtl: ignore, updateTtl: ignore, deregisterService: ignore, localService: async () => null };
+    const registration = new Registration(
+      { ...consul, registerService: async ({ check }) => void notes.push(check.notes) },
+      5_000,
+      () => 0,
+    );
+    const latency = { us: 31_200, source: "measured" } as const;
+    const values = {
+      latency,
+      jitterUs: 1_400,
+      lossRatio: 0.012,
+      queueDepth: 2,
+      priceMicroUsdPerGb: 85_000,
+      capabilities: ["vm"],
+    };
+    const changes = [
+      {},
+      { jitterUs: 1_700 },
+      { priceMicroUsdPerGb: 20 },
+      { priceMicroUsdPerGb: 10_000, isDefaultPrice: true },
+    ] as const;
+    for (const change of changes)
+      await registration.register(verifiedBeacon({ ...values, ...change }), GOOD, "192.0.2.1", signal);
+    expect(notes).toEqual([
+      expect.stringContaining("Latency 31 ms, jitter 1.4 ms, loss 1.2 %, queue 2, price $0.085/GB, capabilities [vm]."),
+      notes[0],
+      expect.stringContaining("price $0.00002/GB"),
+      expect.stringContaining("price not set"),
+    ]);
+  });
+
   test.each([false, true])("sets a changed Network check before it registers (check lost: %s)", async (isLost) => {
     const calls: string[] = [];
     let service: ServiceRegistration | undefined;
