@@ -37,7 +37,7 @@ async function createManifest() {
 /** Lists only arguments and required flags. oclif's own line has every flag, and is wrong if one excludes several. */
 function usageOf({ args, flags, strict }) {
   const named = Object.values(args).map(({ name, required, multiple }) => {
-    const shown = `${name.toUpperCase()}${multiple || !strict ? "..." : ""}`;
+    const shown = `${name.toUpperCase()}${multiple || strict === false ? "..." : ""}`;
     return required ? shown : `[${shown}]`;
   });
   const required = Object.values(flags).flatMap((flag) =>

@@ -23,8 +23,8 @@ const oneLine = (text: string): string => text.replace(/\s+›?\s*/g, " ").trim(
 test("--help: lists six main commands, then the topics, and points to `help all`", async () => {
   const help = await runCli(["--help"]);
   expect(help).toMatchObject({ code: 0, stderr: "" });
-  const first = ["doctor", "sidecar", "cluster metrics", "cluster links", "cluster top", "dev"];
-  expect(listed(help.stdout)).toEqual([...first, "cluster", "policy", "proof", "trust", "beacon"]);
+  const first = ["cluster metrics", "sidecar", "cluster links", "cluster top", "doctor", "dev"];
+  expect(listed(help.stdout)).toEqual([...first, "cluster", "policy", "trust", "silence", "proof"]);
   expect(oneLine(help.stdout)).toContain("To list all commands, run `hypercore help all`.");
   for (const args of [[], ["help"], ["-h"], ["-help"]]) expect(await runCli(args)).toEqual(help);
 });

@@ -53,8 +53,8 @@ async function npm(cwd: string, ...args: string[]): Promise<void> {
   await promisify(execFile)("npm", args, { cwd, env: npmEnvironment() });
 }
 
-/** Creates the host CLI, which has its own name and one command, and loads this package as a plugin. */
-function makeHost(project: string, topicSeparator: string): void {
+/** Creates the host CLI, which has its own name and one command, and loads one plugin. */
+function makeHost(project: string, topicSeparator: string, plugin = "hypercore-ibrl"): void {
   interface Manifest {
     version: string;
     devDependencies: Record<string, string>;
@@ -68,6 +68,7 @@ function makeHost(project: string, topicSeparator: string): void {
     bin: { "small-host": "bin/run.js" },
     dependencies: {
       "@oclif/core": devDependencies["@oclif/core"],
+      "@oclif/plugin-plugins": "^5.4.0",
       "hypercore-ibrl": `file:hypercore-ibrl-${version}.tgz`,
     },
     oclif: {
@@ -75,7 +76,7 @@ function makeHost(project: string, topicSeparator: string): void {
       dirname: "small-host",
       commands: "./commands",
       topicSeparator,
-      plugins: ["hypercore-ibrl"],
+      plugins: [plugin],
     },
   };
   mkdirSync(join(host, "bin"), { recursive: true });
@@ -95,6 +96,7 @@ function makeHost(project: string, topicSeparator: string): void {
 /** Runs the host CLI with the cluster's addresses in its environment, and with its caches in its own directory. */
 async function runHost(...args: string[]): Promise<Finished> {
   const env = plainEnvironment({
+    npm_config_offline: "true", // The package has no dependencies, so `plugins install` needs no registry.
     XDG_CACHE_HOME: join(host, "cache"),
     XDG_DATA_HOME: join(host, "data"),
     ...cluster?.environment(),
@@ -144,6 +146,26 @@ describe("plugin against a real cluster", () => {
     expect({ code: result.code, listed: listed(result) }).toEqual({ code: 0, listed: NODES });
     makeHost(builtProject(), " ");
   });
+
+  test(
+    "`plugins install` adds the commands without a warning, and `plugins uninstall` removes them",
+    async () => {
+      makeHost(builtProject(), " ", "@oclif/plugin-plugins");
+      try {
+        expect((await runHost("cluster", "metrics")).stderr).toContain("not found");
+        const tarball = readdirSync(host).find((name) => name.endsWith(".tgz")) ?? "";
+        const { code, stdout, stderr } = await runHost("plugins", "install", `file:${join(host, tarball)}`);
+        expect([code, stdout + stderr]).toEqual([0, expect.not.stringMatching(/warn|may not work/i)]);
+        const result = await runHost("cluster", "metrics", "--strict");
+        expect([result.code, listed(result), result.stderr]).toEqual([0, NODES, expect.not.stringMatching(/warning/i)]);
+        expect(await runHost("plugins", "uninstall", "hypercore-ibrl")).toMatchObject({ code: 0 });
+        expect((await runHost("cluster", "metrics")).stderr).toContain("not found");
+      } finally {
+        makeHost(builtProject(), " ");
+      }
+    },
+    INSTALL_WITHIN_MS,
+  );
 
   test("`cluster list --json` prints only its JSON through the host", async () => {
     const { stdout, stderr, code } = await runHost("cluster", "list", "--json");
