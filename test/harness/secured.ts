@@ -58,8 +58,16 @@ export function makeToken(cluster: LocalCluster, node: LocalNode, ttl?: string):
 /** Returns the variables for a command that an operator runs, whose token has the shipped policies. */
 export async function operatorEnvironment(cluster: LocalCluster): Promise<Record<string, string>> {
   if (cluster.security === null) return cluster.environment();
-  const Name = "ibrl-test-operator";
-  await aclRequest(cluster, "PUT", "/v1/acl/policy", { Name, Rules: policyOf("reader") + policyOf("operator") });
+  return environmentWithRules(cluster, "ibrl-test-operator", policyOf("reader") + policyOf("operator"));
+}
+
+/** Returns the variables for a command whose token has a new policy with only these rules. */
+export async function environmentWithRules(
+  cluster: LocalCluster,
+  Name: string,
+  Rules: string,
+): Promise<Record<string, string>> {
+  await aclRequest(cluster, "PUT", "/v1/acl/policy", { Name, Rules });
   const { SecretID } = await aclRequest<AclToken>(cluster, "PUT", "/v1/acl/token", { Policies: [{ Name }] });
   const { CONSUL_HTTP_TOKEN_FILE: _, ...env } = cluster.environment();
   return { ...env, CONSUL_HTTP_TOKEN: SecretID };

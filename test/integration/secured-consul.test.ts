@@ -9,7 +9,15 @@ import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { builtProject, type Finished, runCli } from "../harness/built-cli.js";
 import { eventually, SHIPPED_RULES, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 import { listed, metric, sidecarOf } from "../harness/observe.js";
-import { makeToken, refusals, replaceTokenFile, revoke, rulesOf, setRules } from "../harness/secured.js";
+import {
+  environmentWithRules,
+  makeToken,
+  refusals,
+  replaceTokenFile,
+  revoke,
+  rulesOf,
+  setRules,
+} from "../harness/secured.js";
 
 const WITHIN = { timeoutMs: 60_000 };
 /**
@@ -94,6 +102,21 @@ describe("secured Consul with the shipped ACL policy", () => {
         verified: NAMES,
       });
     }
+  });
+
+  test("cluster metrics --consul verifies the beacons with a token for the catalog alone, and names the rest", async () => {
+    const rules = 'node_prefix "" { policy = "read" }\nservice "ibrl-beacon" { policy = "read" }';
+    const env = await environmentWithRules(cluster, "catalog-only", rules);
+    const { code, stdout, stderr } = await runCli(["cluster", "metrics", "--consul", "--json"], env);
+    expect([code, stderr]).toEqual([
+      0,
+      expect.stringMatching(/not whose keys.*\n.*reputation and workloads are unknown/),
+    ]);
+    expect(JSON.parse(stdout)).toMatchObject({
+      nodes: NAMES.map((node) => ({ node, trust: "first-use" })),
+      verdict: { level: "unknown", suspect: "The links were not checked." },
+    });
+    expect((await cli(env, "--consul")).code).not.toBe(0);
   });
 
   test.each([

@@ -72,6 +72,8 @@ export interface ClusterHealth extends Omit<Diagnosis, "present" | "links" | "fa
   readyInMs?: number;
   /** These ports are slower than they should be. They affect no level. The field is absent if there is none. */
   slowPorts?: readonly (SlowPort & { node: string })[];
+  /** The reader's Consul token may not read the records that contain the links. */
+  areLinksDenied?: true;
   /** These nodes have no link yet. */
   unlinked: readonly string[];
   /** The list has at most 100 bad faults that ended in the last day, newest first. */
@@ -86,6 +88,7 @@ export interface ClusterHealthInputs extends DiagnosisInputs {
   silent: readonly DependencyOutage[];
   /** By default all silences and `known` keys apply. */
   heeds?: SilenceFilter;
+  areLinksDenied?: boolean;
 }
 
 /** The cluster's state still mentions a fault for this long after the fault has ended. */
@@ -115,7 +118,7 @@ export function healthForWorkOf(inputs: ClusterHealthInputs): CurrentHealth {
 function summaryOf(
   whole: Diagnosis,
   { ended, outageStartsMs }: History,
-  { nodes, silent, nowMs, heeds }: ClusterHealthInputs,
+  { nodes, silent, nowMs, heeds, areLinksDenied = false }: ClusterHealthInputs,
 ): ClusterHealth {
   const outages = silent.filter((one) => one.source === "this-host" || outageHidesNodeStates(one, silent));
   const isConsulSilent = outages.some(({ source }) => source !== "this-host");
@@ -161,7 +164,7 @@ function summaryOf(
     "hosts-bad": suspects.length > 0,
     "links-bad": bad.length > 0,
     "hosts-refused": refused.length > 0,
-    "nothing-measured": present.size < 2,
+    "nothing-measured": present.size < 2 || areLinksDenied,
     measuring: waiting.waiting > 0,
     over: past[0] !== undefined && past[0].isCutShort !== true && past[0].untilMs > nowMs - SHOW_ENDED_FAULT_FOR_MS,
   });
@@ -181,6 +184,7 @@ function summaryOf(
       .filter((finding) => silenceOf(finding) === undefined)
       .map(explained),
     ...(slowPorts.length > 0 && { slowPorts }),
+    ...(areLinksDenied && { areLinksDenied }),
     ...(tested && { tested }),
     measured: judged.length,
     ...waiting,

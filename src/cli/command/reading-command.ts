@@ -27,6 +27,7 @@ import { EXIT, describeFailure } from "./failure.js";
 import { parseFilters, selectNodes, sortNodes } from "../flags/choose-nodes.js";
 import { parseIntervalMs, type ReadingFlags, readingFlags } from "../flags/flags.js";
 import { PlainCommand } from "./plain-command.js";
+import type { DeniedPart } from "../sources/consul-reader.js";
 import { type ClusterSource, withSource } from "../sources/source.js";
 
 interface OutputRenderers<D> {
@@ -35,6 +36,8 @@ interface OutputRenderers<D> {
    * the nodes.
    */
   readAlongside?: (source: ClusterSource, signal: AbortSignal) => Promise<void>;
+  /** The beacons alone make a useful output, so a Consul token need not read KV. */
+  needsOnlyCatalog?: true;
   /** Throws if these nodes cannot be shown as requested. That counts as a failed read. */
   check?: (nodes: readonly NodeView[]) => void;
   /** Returns the text output, without a final newline. */
@@ -51,7 +54,14 @@ interface ClusterReadResult {
   /** These dependencies do not respond to the sidecar. */
   silent: readonly DependencyOutage[];
   verdict: ClusterHealth;
+  /** These lines say what the Consul token did not allow to check. */
+  unchecked: readonly string[];
 }
+
+const DENIED_WARNINGS: Record<DeniedPart, string> = {
+  pins: "warning: signatures were verified, but not whose keys made them: the Consul token may not read the pinned keys in KV",
+  states: "warning: links, reputation and workloads are unknown: the Consul token may not read the node records in KV",
+};
 
 export abstract class ReadingCommand extends PlainCommand {
   static override baseFlags = readingFlags;
@@ -60,18 +70,24 @@ export abstract class ReadingCommand extends PlainCommand {
    * Reads and prints the nodes. Returns the document that oclif prints under --json, or undefined under --watch, which
    * prints its own.
    */
-  protected readAndPrint<D>(flags: ReadingFlags, { text, document, check, readAlongside: also }: OutputRenderers<D>) {
+  protected readAndPrint<D>(flags: ReadingFlags, renderers: OutputRenderers<D>) {
+    const { text, document, check, readAlongside: also, needsOnlyCatalog } = renderers;
+    // An exit code of 0 under these flags must not rest on checks that were skipped.
+    const mayLackKv = needsOnlyCatalog && !flags.strict && flags["fail-on"] === undefined;
     const passes = parseFilters(flags.filter ?? []);
     const everyMs = parseIntervalMs(flags.interval);
     return withSource(flags, async (source) => {
       const read = async (signal: AbortSignal): Promise<ClusterReadResult> => {
-        const [{ views: all, silent }] = await Promise.all([readWithProgress(source, signal), also?.(source, signal)]);
+        const denied = new Set<DeniedPart>();
+        const reading = readWithProgress(source, signal, mayLackKv ? (part) => denied.add(part) : undefined);
+        const [{ views: all, silent }] = await Promise.all([reading, also?.(source, signal)]);
         const nodes = sortNodes(selectNodes(all, flags.node ?? []).filter(passes), flags.sort);
         if (nodes.length === 0 && !flags.watch) for (const hint of passes.hints?.(all) ?? []) this.logToStderr(hint);
         check?.(nodes);
         const nowMs = Date.now();
         const links = source.cache.links(all, nowMs);
-        return { all, nodes, silent, verdict: clusterHealthOf({ nodes: all, links, silent, nowMs }) };
+        const verdict = clusterHealthOf({ nodes: all, links, silent, nowMs, areLinksDenied: denied.has("states") });
+        return { all, nodes, silent, verdict, unchecked: [...denied].sort().map((part) => DENIED_WARNINGS[part]) };
       };
       const documentOf = ({ nodes, silent, verdict }: ClusterReadResult) => ({
         ...document(nodes, silent, verdict),
@@ -92,7 +108,7 @@ export abstract class ReadingCommand extends PlainCommand {
         if (!process.stdout.isTTY && (process.stderr.isTTY || failsOn("degraded", verdict)))
           this.logToStderr(verdictText(verdict, Date.now()));
         this.log(textOf(snapshot));
-        for (const line of nodeWarnings(nodes)) this.logToStderr(line);
+        for (const line of [...nodeWarnings(nodes), ...snapshot.unchecked]) this.logToStderr(line);
         if (nodes.length === 0) this.logToStderr("No nodes to show.");
       };
       const faultsOf = (snapshot: ClusterReadResult): string[] => [
@@ -104,12 +120,15 @@ export abstract class ReadingCommand extends PlainCommand {
       if (!flags.watch) {
         last = await read(new AbortController().signal);
         if (!this.jsonEnabled()) print(last);
+        else for (const line of last.unchecked) process.stderr.write(`${line}\n`);
       } else {
         const screen = process.stdout.isTTY && !this.jsonEnabled() ? new Screen(process.stdout) : undefined;
         const leave = (): void => screen?.leave();
         const draw = (...notes: string[]): void =>
           screen?.draw(() =>
-            last === undefined ? "" : [textOf(last), ...nodeWarnings(last.nodes), ...notes].join("\n"),
+            last === undefined
+              ? ""
+              : [textOf(last), ...nodeWarnings(last.nodes), ...last.unchecked, ...notes].join("\n"),
           );
         const show = (next: ClusterReadResult): boolean => {
           last = next;
@@ -146,10 +165,14 @@ export function failsOn(level: FaultLevel | undefined, verdict: Pick<ClusterHeal
   return level !== undefined && (verdict.level === "bad" || verdict.level === level);
 }
 
-async function readWithProgress(source: ClusterSource, signal: AbortSignal): ReturnType<ClusterSource["read"]> {
+async function readWithProgress(
+  source: ClusterSource,
+  signal: AbortSignal,
+  onDenied?: (part: DeniedPart) => void,
+): ReturnType<ClusterSource["read"]> {
   const line = progressLine(process.stderr, `Reading from ${source.name}`);
   try {
-    return await source.read(signal, (step) => line.update(`${source.name}: ${step}`));
+    return await source.read(signal, (step) => line.update(`${source.name}: ${step}`), onDenied);
   } finally {
     line.end();
   }

@@ -12,7 +12,8 @@ import { withPeerMeasurements } from "../../beacon/quality/peer-measurements.js"
 import { type TrustMode, TrustPolicy } from "../../beacon/trust/trust-policy.js";
 import { syncPins, readInstances, ingestInstances } from "../../sidecar/watch/catalog.js";
 import { systemClock } from "../../runtime/clock.js";
-import type { ConsulApi } from "../../agents/consul/api.js";
+import { pinKey, stateKey } from "../../beacon/records/consul-documents.js";
+import { type ConsulApi, ConsulError, type ReadOptions } from "../../agents/consul/api.js";
 import { RecordIntake } from "../../sidecar/watch/records/record-intake.js";
 import { RotationReader } from "../../sidecar/watch/trust/rotation-reader.js";
 import { StateStore } from "../../sidecar/watch/records/state-store.js";
@@ -31,6 +32,8 @@ export interface ReaderTrust {
   file?: Uint8Array;
 }
 
+export type DeniedPart = "pins" | "states";
+
 /** Returns a verified view of every node in the datacenter. Rejects with ConsulError. */
 export async function readCluster(
   consul: ConsulApi,
@@ -40,6 +43,8 @@ export async function readCluster(
     cache?: ClusterCache;
     signal?: AbortSignal | undefined;
     onProgress?: ((step: string) => void) | undefined;
+    /** With this callback, a token that reads only the catalog is enough. It gets each part of KV that is denied. */
+    onDenied?: ((part: DeniedPart) => void) | undefined;
   } = {},
 ): Promise<NodeView[]> {
   const {
@@ -47,10 +52,11 @@ export async function readCluster(
     trust = { mode: "first-use", operators: new Set() },
     signal,
     onProgress = () => {},
+    onDenied,
   } = options;
   const call = omitUndefined({ signal, datacenter: wanted });
   onProgress("asking the Consul agent");
-  const datacenter = wanted ?? (await consul.self(call)).datacenter;
+  const datacenter = wanted ?? (await readDatacenter(consul, call));
   onProgress(`reading ${datacenter}`);
   const pins = new PinStore([]);
   const lists = new AllowListStore(trust.operators);
@@ -59,7 +65,12 @@ export async function readCluster(
   const readRecords = async () => {
     const read = await readInstances(consul, call);
     // The pins are read after the records, because a node writes its pin or rotation before it first uses the key.
-    await syncPins(consul, datacenter, { pins, rotations: new RotationReader() }, call);
+    const { lacks } = await syncPins(consul, datacenter, { pins, rotations: new RotationReader() }, call);
+    const unpinned = read.value.find(({ node }) => pins.isAwaitingPin(node, datacenter));
+    if (onDenied && (lacks || (unpinned && (await isDenied(consul, pinKey(datacenter, unpinned.node), call))))) {
+      pins.reconcileVisible(datacenter, []);
+      onDenied("pins");
+    }
     return read;
   };
   const nodes = await rejectIfFilteredByAcl(consul.nodes(call), "catalog.nodes", "node:read");
@@ -70,8 +81,13 @@ export async function readCluster(
     lists.hasOperator ? readAllowListDocument(consul, datacenter, call) : null,
     // A token that may not read the silences still shows the cluster, with all its alarms.
     undefinedOnError("permission", readSilences(consul, datacenter, call)),
-    states.read(datacenter, { ...call, only }),
+    states.read(datacenter, { ...call, only }).catch((error: unknown) => {
+      if (onDenied === undefined || !isPermissionError(error)) throw error;
+      onDenied("states");
+    }),
   ]);
+  const stateless = instances.value.find(({ node }) => states.get(node) === undefined);
+  if (onDenied && stateless && (await isDenied(consul, stateKey(stateless.node), call))) onDenied("states");
   for (const document of [trust.file, list?.document]) if (document !== undefined) lists.offer(document, datacenter);
   onProgress(`verifying ${instances.value.length} beacons`);
   await ingestInstances(instances.value, datacenter, registry, intake, systemClock.nowMs());
@@ -85,4 +101,24 @@ export async function readCluster(
   });
   attachSilences(views, stored?.silences ?? [], nodes.value);
   return withPeerMeasurements(views, systemClock.nowMs(), options.cache);
+}
+
+/** A token that may not read the agent finds its datacenter in the catalog. */
+async function readDatacenter(consul: ConsulApi, options: ReadOptions): Promise<string> {
+  try {
+    return (await consul.self(options)).datacenter;
+  } catch (error) {
+    const nodes = isPermissionError(error) ? await undefinedOnError("permission", consul.nodes(options)) : undefined;
+    if (nodes?.value[0] === undefined) throw error;
+    return nodes.value[0].datacenter;
+  }
+}
+
+/** Before version 1.11, and for anonymous requests, Consul filters a list silently. It does refuse a single key. */
+async function isDenied(consul: ConsulApi, key: string, options: ReadOptions): Promise<boolean> {
+  return (await undefinedOnError("permission", consul.kvGet(key, options))) === undefined;
+}
+
+function isPermissionError(error: unknown): boolean {
+  return error instanceof ConsulError && error.code === "permission";
 }

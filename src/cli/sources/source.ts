@@ -6,7 +6,7 @@ import { ClusterCache } from "../../beacon/quality/cluster-cache.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import type { Listing } from "../../api/client/client.js";
 import type { CallOptions } from "../../api/client/grpc-call.js";
-import type { ReaderTrust } from "./consul-reader.js";
+import type { DeniedPart, ReaderTrust } from "./consul-reader.js";
 import type { ConsulConnection } from "../../agents/consul/connect.js";
 import { outageLines } from "../views/nodes/outages.js";
 import { UsageError } from "../command/failure.js";
@@ -18,9 +18,14 @@ export interface ClusterSource {
   readonly name: string;
   /**
    * Reads all nodes. A sidecar that cannot reach Consul returns stale nodes and lists the outages in `silent`, while a
-   * direct read from Consul fails instead. Rejects with ApiError or ConsulError.
+   * direct read from Consul fails instead. Rejects with ApiError or ConsulError. With `onDenied`, a read from Consul
+   * continues without the parts of KV that the token may not read.
    */
-  read(signal: AbortSignal, onProgress: (step: string) => void): Promise<Listing>;
+  read(
+    signal: AbortSignal,
+    onProgress: (step: string) => void,
+    onDenied?: (part: DeniedPart) => void,
+  ): Promise<Listing>;
   /**
    * Caches the links of the last read. Building them again from both nodes' link reports would take about 150 ms with
    * 1,000 nodes.
@@ -88,8 +93,8 @@ async function consulSource(flags: SourceFlags): Promise<ClusterSource> {
   const cache = new ClusterCache();
   return {
     name: `Consul at ${consul.address}`,
-    read: async (signal, onProgress) => ({
-      views: await readCluster(consul, { datacenter, trust, cache, signal, onProgress }),
+    read: async (signal, onProgress, onDenied) => ({
+      views: await readCluster(consul, { datacenter, trust, cache, signal, onProgress, onDenied }),
       silent: [],
     }),
     cache,

@@ -6,7 +6,7 @@ import { metricsListing } from "../../cli/views/nodes/metrics-listing.js";
 import { metricsTable } from "../../cli/terminal/metrics-table.js";
 
 export default class ClusterMetrics extends ReadingCommand {
-  static override summary = "Show latency, jitter, packet loss and price of each node.";
+  static override summary = "Compare nodes by signed latency, loss, price and reputation.";
   static override description =
     "A node's latency, jitter and loss are the medians over its links. Latency and jitter cover the last 24 s. " +
     "Loss covers all probes since the loss rate last changed.\n\n" +
@@ -27,6 +27,7 @@ export default class ClusterMetrics extends ReadingCommand {
     return this.readAndPrint(flags, {
       text: rendererForFormat(flags.format, { table: metricsTable, listing: metricsListing }),
       document: metricsDocument,
+      needsOnlyCatalog: true,
     });
   }
 }

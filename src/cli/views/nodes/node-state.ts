@@ -32,7 +32,7 @@ export const STATE_COLUMN: Column<{ state: StateText | undefined }> = {
 export function nodeStates(
   nodes: readonly NodeView[],
   nowMs: number,
-  { findings, bad, degraded, silenced, silencedLinks, waiting }: CurrentHealth = currentHealthOf({
+  { findings, bad, degraded, silenced, silencedLinks, waiting, areLinksDenied }: CurrentHealth = currentHealthOf({
     nodes,
     silent: [],
     nowMs,
@@ -75,6 +75,7 @@ export function nodeStates(
     );
     if (quiet.length > 0) return { text: pluralize(quiet.length, "silenced link"), look: "silenced" };
     if (nodeDisplayValues(view).measuredBy === "others") return { text: "good", look: "good" };
+    if (areLinksDenied) return { text: "up", look: "wait" };
     return { text: waiting > 0 ? "measuring" : "not measured", look: "wait" };
   });
 }

@@ -87,6 +87,8 @@ function statementOnProblems(problems: readonly Problem[]): Statement | undefine
 
 function statementAtRest(verdict: ClusterHealth, nowMs: number): Statement {
   const { state, measured, hosts, silenced, silencedLinks, past, tested, aside } = verdict;
+  if (verdict.areLinksDenied)
+    return { text: "The links were not checked.", proof: ["The Consul token may not read them."], advice: [] };
   if (state === "measuring") return statementOnWaitingLinks(verdict);
   if (state === "over" && past[0] !== undefined) return statementOnEndedFault(past[0], nowMs);
   if (state === "nothing-measured")
