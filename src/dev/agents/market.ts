@@ -3,7 +3,7 @@ import { DISTANCE_VARIABLE } from "../packet-faults.js";
 
 /** Each node has one of these prices, in US dollars per GB. The last node is the cheapest, and is far away. */
 const PRICES = [0.09, 0.05, 0.08, 0.01];
-const FAR_NODE_RTT_MS = 30;
+const FAR_NODE_RTT_MS = 40;
 
 /** Reputation needs at least four nodes. */
 export const MARKET_NODES = PRICES.length;
