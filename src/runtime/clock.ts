@@ -29,6 +29,12 @@ export const systemClock: Clock = {
     }),
 };
 
+/** Resolves with undefined if `work` has not settled after `ms`. The work itself continues. */
+export async function waitAtMost<T>(clock: Pick<Clock, "sleep">, ms: number, work: Promise<T>): Promise<T | undefined> {
+  const timer = new AbortController();
+  return Promise.race([work, clock.sleep(ms, timer.signal).then(() => undefined)]).finally(() => timer.abort());
+}
+
 /** A timer can fire slightly early. Without this tolerance, its loop would run twice for the same tick. */
 const EARLY_TIMER_TOLERANCE_MS = 5;
 

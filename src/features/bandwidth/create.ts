@@ -5,7 +5,7 @@ import { MAX_U32 } from "../../beacon/records/fields.js";
 import type { Core, Feature } from "../../feature.js";
 import { readInterfaces } from "../../sidecar/measure/interfaces.js";
 import type { FeatureReader } from "../../sidecar/measure/local-node-reader.js";
-import { unmeasured } from "../../sidecar/measure/reading.js";
+import { HostRead, unmeasured } from "../../sidecar/measure/reading.js";
 import { reservationsOf } from "../../sidecar/measure/workloads.js";
 import { readBandwidthTests, writeBandwidthTests } from "./bandwidth-file.js";
 import { createBandwidthMetrics } from "./metrics.js";
@@ -55,12 +55,13 @@ export function createBandwidth(core: Core, settings: BandwidthSettings, traffic
     port: health("port for bandwidth tests"),
     disk: health("bandwidth tests on disk"),
   });
+  const uplinkRead = new HostRead(clock);
   const read: FeatureReader = async (agent, allocations, signal) => {
     const reserved = reservationsOf(allocations).value;
     const used =
       agent === undefined
         ? unmeasured("consul-absent")
-        : await uplink.used(agent.address, reserved ?? new Map(), signal);
+        : ((await uplinkRead.run(() => uplink.used(agent.address, reserved ?? new Map(), signal))) ?? unmeasured("uplink-not-counted", "the read of the counters is stuck"));
     logger.debug({ reading: "bandwidth in use", ...used }, "reading");
     const readings = omitUndefined({
       bandwidthLimitKbit: Math.round(settings.bandwidthLimitMbit * 1_000) || undefined,

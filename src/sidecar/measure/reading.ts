@@ -2,6 +2,7 @@
  * A reading is a value, or the reason why there is none. A value that could not be read is never reported as 0 or
  * thrown as an error: its field is left out of the record.
  */
+import { type Clock, waitAtMost } from "../../runtime/clock.js";
 import { type AgentSelf, ConsulError } from "../../agents/consul/api.js";
 import { NomadError } from "../../agents/nomad/api.js";
 import type { Beacon, NodeState, RecordHeader } from "../../beacon/records/record.js";
@@ -55,4 +56,24 @@ export interface Readings
 export interface NodeReader {
   /** Takes all readings. `self` is undefined while no Consul agent responds. A failed reading does not reject. */
   read(self: AgentSelf | undefined, signal: AbortSignal): Promise<Readings>;
+}
+
+const HOST_READ_TIMEOUT_MS = 2_000;
+
+/**
+ * Keeps a stuck read of this host from stopping the node's records. A program or a file in /sys can block inside a
+ * driver, where no signal ends it, so no further read starts until the stuck one has returned.
+ */
+export class HostRead {
+  #isRunning = false;
+
+  constructor(private readonly clock: Pick<Clock, "sleep">) {}
+
+  /** Resolves with undefined if `read` times out, and at once if an earlier read is still running. */
+  async run<T>(read: () => Promise<T>): Promise<T | undefined> {
+    if (this.#isRunning) return undefined;
+    this.#isRunning = true;
+    const running = read().finally(() => (this.#isRunning = false));
+    return waitAtMost(this.clock, HOST_READ_TIMEOUT_MS, running);
+  }
 }

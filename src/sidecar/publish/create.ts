@@ -9,7 +9,7 @@ import { restoreIdentityFile } from "../disk/identity.js";
 import { readOwnRotations, writeOwnRotations } from "../disk/rotation-files.js";
 import { AddressWatch, isAgentOnThisHost } from "../probe/host-addresses.js";
 import type { SidecarContext } from "../inputs.js";
-import { LINUX } from "../measure/counters/counter-reader.js";
+import { LINUX, withSerialReads } from "../measure/counters/counter-reader.js";
 import { OwnCauses } from "../measure/counters/own-causes.js";
 import { PortSpeeds } from "../measure/counters/port-speeds.js";
 import { defaultHostPaths } from "../measure/host.js";
@@ -89,7 +89,7 @@ export function createPublishing(
   const proofOf = (allocationId: string) => contributions.map((each) => each.proofOf?.(allocationId)).find(Boolean);
   const invalidFaults = new InvalidFaultFilter(logger);
   const speeds = new PortSpeeds(settings.stateDir, logger);
-  const causes = new OwnCauses({ kernel: LINUX, clock, logger, speeds });
+  const causes = new OwnCauses({ kernel: withSerialReads(LINUX), clock, logger, speeds });
   const networkFields = async (agent: AgentSelf | undefined): Promise<ContributedStateFields> => {
     const probed = invalidFaults.filter(await probe.stateFields());
     const own = await causes.fields({

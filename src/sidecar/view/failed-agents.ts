@@ -3,7 +3,7 @@
  * gossip does not get through. Only a sidecar that lists the cluster does this.
  */
 import type { NodeView } from "../../beacon/trust/node-view.js";
-import type { Clock } from "../../runtime/clock.js";
+import { type Clock, waitAtMost } from "../../runtime/clock.js";
 import type { TcpResult } from "../self/tcp-test.js";
 import type { PeerRecords } from "../watch/peer-records.js";
 
@@ -34,11 +34,7 @@ export class FailedAgents {
       .slice(0, MAX_TESTED_NODES);
     for (const node of this.#tests.keys()) if (failed.every(({ name }) => name !== node)) this.#tests.delete(node);
     const firstTests = failed.flatMap(({ name }) => this.#testIfDue(name) ?? []);
-    if (firstTests.length > 0) {
-      const timer = new AbortController();
-      await Promise.race([Promise.all(firstTests), this.deps.clock.sleep(FIRST_TEST_WAIT_MS, timer.signal)]);
-      timer.abort();
-    }
+    if (firstTests.length > 0) await waitAtMost(this.deps.clock, FIRST_TEST_WAIT_MS, Promise.all(firstTests));
     for (const view of failed)
       if (this.#tests.get(view.name)?.missingAnswers === 0)
         Object.assign(view, { alive: true, fault: { ...view.fault, what: "agent-down", agentAnswers: true } });

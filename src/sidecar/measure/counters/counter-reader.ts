@@ -6,6 +6,7 @@ import { promisify } from "node:util";
 import { COUNTER_SOURCES, type Kernel } from "../../../beacon/diagnosis/causes/sources.js";
 import type { SlowPort } from "../../../beacon/records/record.js";
 import { DEVICE_RULE } from "../../../beacon/records/state-codec.js";
+import { Semaphore } from "../../../runtime/semaphore.js";
 
 export interface HostKernel extends Kernel {
   /** Returns no names if the directory is absent or unreadable. */
@@ -45,12 +46,22 @@ export const LINUX: HostKernel = {
   driverStatistics: (device) =>
     promisify(execFile)("ethtool", ["-S", device], {
       timeout: ETHTOOL_TIMEOUT_MS,
+      killSignal: "SIGKILL",
       env: { PATH: "/usr/sbin:/sbin:/usr/bin:/bin" },
     }).then(
       ({ stdout }) => stdout,
       () => "",
     ),
 };
+
+/**
+ * Returns a kernel that reads one file at a time. Node.js has four threads for files, and a stuck driver must not block
+ * them all, because each request to Consul checks the token file.
+ */
+export function withSerialReads(kernel: HostKernel): HostKernel {
+  const reads = new Semaphore(1);
+  return { ...kernel, file: (path) => reads.run(() => kernel.file(path)) };
+}
 
 /**
  * Returns undefined unless a running interface has the address. Loopback does not count, because the nodes on it share

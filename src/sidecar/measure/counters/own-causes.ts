@@ -7,6 +7,7 @@ import type { CountedProbe } from "../../../beacon/diagnosis/detect/probes.js";
 import type { BusyPeriod, LinkFault, NodeState, SignedLinkReport, SlowPort } from "../../../beacon/records/record.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { parseNetDev } from "../interfaces.js";
+import { HostRead } from "../reading.js";
 import { CounterLog } from "./counter-log.js";
 import {
   type Devices,
@@ -21,7 +22,7 @@ import { type Delay, delayOf, TrafficJumps } from "./traffic-jumps.js";
 
 export interface OwnCausesDeps {
   kernel: HostKernel;
-  clock: Pick<Clock, "nowMs" | "monoMs">;
+  clock: Clock;
   logger: Pick<Logger, "info" | "warn">;
   speeds: Pick<PortSpeeds, "slowPortsOf">;
 }
@@ -61,10 +62,15 @@ export class OwnCauses {
   #counters: CauseFields["counters"];
   #slowPorts: readonly SlowPort[] = [];
   readonly #loggedMonoMs = new Map<string, number>();
+  readonly #counterRead: HostRead;
+  readonly #trafficRead: HostRead;
 
-  constructor(private readonly deps: OwnCausesDeps) {}
+  constructor(private readonly deps: OwnCausesDeps) {
+    this.#counterRead = new HostRead(deps.clock);
+    this.#trafficRead = new HostRead(deps.clock);
+  }
 
-  /** Call it at each tick. It never rejects because of a file that it cannot read. */
+  /** Call it at each tick. It never rejects or hangs because of a file that it cannot read. */
   async fields(situation: OwnSituation): Promise<CauseFields> {
     const { clock } = this.deps;
     const { node, links, recentProbes, isReported } = situation;
@@ -76,13 +82,17 @@ export class OwnCauses {
     this.#suspectedSinceMs = isSuspected ? (this.#suspectedSinceMs ?? clock.nowMs() - ASSUMED_FAULT_AGE_MS) : undefined;
     const startsMs = [...new Set([...faults.map(({ sinceMs }) => sinceMs), this.#suspectedSinceMs ?? []].flat())];
 
+    // If the next read is stuck, the counters of an earlier fault must not be signed for this one.
+    if (hasBegun) this.#counters = undefined;
+
     const monoMs = clock.monoMs();
     const isWarm = monoMs - (this.#firstReadMonoMs ??= monoMs) >= WARM_UP_MS;
     if (hasBegun || monoMs - this.#readMonoMs >= (isWarm && !isSuspected ? REST_INTERVAL_MS : FAULT_INTERVAL_MS)) {
       this.#readMonoMs = monoMs;
-      await this.#readCounters(situation, startsMs);
+      await this.#counterRead.run(() => this.#readCounters(situation, startsMs));
     }
-    const busyPeriods = await this.#readTraffic(() => delayOf(links, recentProbes(), clock.nowMs()));
+    const delay = (): Delay => delayOf(links, recentProbes(), clock.nowMs());
+    const busyPeriods = (await this.#trafficRead.run(() => this.#readTraffic(delay))) ?? [];
     const fields = {
       ...(hasFault && this.#counters && { counters: this.#counters }),
       ...(this.#slowPorts.length > 0 && { slowPorts: this.#slowPorts }),

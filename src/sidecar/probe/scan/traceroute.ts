@@ -26,6 +26,8 @@ export async function traceroute(
   try {
     const child = spawn("traceroute", ["-n", ...PACE, "-m", String(MAX_HOPS), ...flow], {
       stdio: ["ignore", "pipe", "ignore"],
+      // The sidecar's environment can hold tokens and the URL of the webhook.
+      env: { PATH: "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin" },
       signal,
       timeout: TIMEOUT_MS,
     });

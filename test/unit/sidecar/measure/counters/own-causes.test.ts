@@ -1,6 +1,8 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { setImmediate } from "node:timers/promises";
+import { withSerialReads } from "../../../../../src/sidecar/measure/counters/counter-reader.js";
 import type { CountedProbe } from "../../../../../src/beacon/diagnosis/detect/probes.js";
 import type { LinkFault, SignedLinkReport } from "../../../../../src/beacon/records/record.js";
 import { type CauseFields, OwnCauses } from "../../../../../src/sidecar/measure/counters/own-causes.js";
@@ -27,8 +29,8 @@ class Node {
   readonly #bytes = { receiving: 0, sending: 0 };
   readonly #log = (fields: unknown): void => void this.logged.push(JSON.stringify(fields));
   readonly #causes = new OwnCauses({
-    kernel: this.kernel,
-    clock: { nowMs: () => this.nowMs, monoMs: () => this.nowMs },
+    kernel: withSerialReads(this.kernel),
+    clock: { nowMs: () => this.nowMs, monoMs: () => this.nowMs, sleep: () => setImmediate() },
     logger: { info: this.#log, warn: this.#log },
     speeds: { slowPortsOf: () => [] },
   });
@@ -66,6 +68,26 @@ class Node {
 }
 
 describe("OwnCauses: counters", () => {
+  test.each(["/statistics/", "/speed", "/proc/net/dev"])("returns while a read of %s is stuck, and recovers", async (part) => {
+    const node = new Node();
+    await node.run(295);
+    const { file } = { ...node.kernel };
+    const stuck: (() => void)[] = [];
+    node.kernel.file = async (path) => {
+      if (path.includes(part)) await new Promise<void>((resolve) => stuck.push(resolve));
+      return file(path);
+    };
+    expect(await node.run(120)).toEqual({});
+    expect(stuck).toHaveLength(1);
+
+    node.kernel.file = file;
+    stuck[0]!();
+    await setImmediate();
+    await node.run(120);
+    node.begin("loss");
+    expect((await node.run(60, { [CRC]: 41 })).counters?.causes).toMatchObject([{ counter: "crc" }]);
+  });
+
   test("signs a counter that rose with a fault, only while the fault lasts, and logs it once", async () => {
     const node = new Node();
     await node.run(295);
