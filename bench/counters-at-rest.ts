@@ -4,6 +4,7 @@
  */
 import { networkInterfaces } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
+import { systemClock } from "../src/runtime/clock.js";
 import { startLocalCluster } from "../src/dev/local-cluster.js";
 import { createProgress } from "../src/dev/progress.js";
 import { LINUX } from "../src/sidecar/measure/counters/counter-reader.js";
@@ -21,7 +22,7 @@ await runBench({ nodes: 4, "warm-up": 120, seconds: 180 }, async ({ nodes, "warm
   if (address === undefined) throw new Error("This machine has no network interface besides loopback.");
   const causes = new OwnCauses({
     kernel: LINUX,
-    clock: { nowMs: Date.now, monoMs: () => performance.now() },
+    clock: systemClock,
     logger: { info: () => {}, warn: () => {} },
     speeds: { slowPortsOf: () => [] },
   });

@@ -1,10 +1,17 @@
 /** Tests on real agents that the KV records of departed nodes are removed, both hourly and by `cluster prune`. */
 import { randomUUID } from "node:crypto";
+import { mkdirSync } from "node:fs";
+import { join } from "node:path";
+import { applyInOrder } from "../../src/agents/consul/kv-transactions.js";
+import { formatPin, type Pin } from "../../src/beacon/trust/pins.js";
+import { readPins, writePins } from "../../src/sidecar/disk/pin-file.js";
+import { readPins as readKvPins } from "../../src/sidecar/watch/catalog.js";
 import { pinKey, stateDocument, stateKey } from "../../src/beacon/records/consul-documents.js";
 import type { OwnProblems } from "../../src/sidecar/self/own-problems.js";
 import { removeDeadRecordsIfLeader } from "../../src/sidecar/watch/records/dead-records.js";
 import { runCli } from "../harness/built-cli.js";
 import { identity, verifiedState } from "../harness/records.js";
+import { keyHex } from "../harness/rotations.js";
 import { type OneAgent, AGENT_START_TIMEOUT_MS, startOneAgent } from "./one-agent.js";
 
 const DAY_MS = 86_400_000;
@@ -57,5 +64,33 @@ describe.each([
 
     await runCli(["cluster", "prune"], { ...env, CONSUL_HTTP_ADDR: one.agent.httpAddr });
     expect(await keys()).toEqual(left.filter((key) => key !== stateKey("dead")));
+  });
+
+  test("readers skip a day's departed pins, and --pins deletes them here and in KV", async () => {
+    const consul = one.connect(env);
+    const pinOf = (node: string): Pin => ({ node, datacenter: "dc1", publicKey: keyHex(1), origin: "cluster" });
+    const kept = ["away", "contract-1"].map(pinOf);
+    const pins = [...kept, ...Array.from({ length: 500 }, (_, i) => pinOf(`spot-${i}`))];
+    await applyInOrder(
+      consul,
+      pins.map((pin) => ({ set: pinKey("dc1", pin.node), value: formatPin(pin) })),
+    );
+    const needed = { nodes: ["contract-1", "unpinned"] };
+    expect(await readKvPins(consul, "dc1", {}, needed)).toEqual({ pins: [pinOf("contract-1")] });
+
+    const stateDir = join(one.folder, "state");
+    mkdirSync(stateDir, { mode: 0o700 });
+    writePins(stateDir, pins);
+    const prune = async (...flags: string[]) => {
+      await runCli(["cluster", "prune", "--pins", "--state-dir", stateDir, ...flags], {
+        ...env,
+        CONSUL_HTTP_ADDR: one.agent.httpAddr,
+      });
+      return { here: readPins(stateDir).length, inKv: (await readKvPins(consul, "dc1")).pins.length };
+    };
+    expect(await prune("--dry-run")).toEqual({ here: 502, inKv: 502 });
+    expect(await prune("--only-here")).toEqual({ here: 2, inKv: 502 });
+    expect(await prune()).toEqual({ here: 2, inKv: 2 });
+    expect([readPins(stateDir), (await readKvPins(consul, "dc1")).pins]).toEqual([kept, kept]);
   });
 });

@@ -2,6 +2,7 @@
  * Reads lists that cover all nodes, and never omits data silently. If one node has written so much that the response is
  * too large, the list is read node by node. Then only that node's part is missing, and the result names the node.
  */
+import { BoundedList } from "./bounded-list.js";
 import { undefinedOnError } from "../agent-error.js";
 import {
   type BlockingOptions,
@@ -20,7 +21,7 @@ const MAX_CATALOG_BYTES_PER_NODE = 1024 * 1024;
  * MB.
  */
 const MAX_KV_BYTES_PER_NODE = 16 * 1024 * 1024;
-const MAX_CONCURRENT_READS = 4;
+export const MAX_CONCURRENT_READS = 4;
 /**
  * A list that was read with several requests gets this placeholder, because it has no single Consul index for a
  * blocking query.
@@ -120,18 +121,24 @@ export async function* readNodePrefixes(
     only,
     ...options
   }: Omit<BlockingOptions, "index" | "waitMs"> & { maxValueBytes?: number; only?: ReadonlySet<string> },
+  nameList = new BoundedList(),
 ): AsyncGenerator<NodeKvEntries, void> {
   const isWanted = (key: string): boolean => only?.has(key.slice(prefix.length).split("/", 1)[0] ?? "") !== false;
-  const folders = only === undefined ? [] : await listSubPrefixes(consul, prefix, options);
-  const others = folders.filter((node) => only?.has(node) === false).length;
-  if (others <= folders.length * MAX_UNWANTED_PREFIX_RATIO) {
+  const folders =
+    only === undefined
+      ? []
+      : await nameList.read(only.size, (maxAnswerBytes) =>
+          listSubPrefixes(consul, prefix, { ...options, maxAnswerBytes }),
+        );
+  const wanted = (folders ?? [...(only ?? [])]).filter((node) => only?.has(node));
+  if (folders !== undefined && folders.length - wanted.length <= folders.length * MAX_UNWANTED_PREFIX_RATIO) {
     const all = await undefinedOnError("too-large", consul.kvList(prefix, { ...options, only: isWanted }));
     if (all !== undefined) {
       yield all;
       return;
     }
   }
-  const nodes = (await listSubPrefixes(consul, prefix, options)).filter((node) => only?.has(node) !== false);
+  const nodes = only === undefined ? await listSubPrefixes(consul, prefix, options) : wanted;
   for (let i = 0; i < nodes.length; i += MAX_CONCURRENT_READS) {
     yield* await Promise.all(
       nodes.slice(i, i + MAX_CONCURRENT_READS).map((node) => readNodePrefix(consul, prefix, node, options)),
@@ -143,7 +150,7 @@ export async function* readNodePrefixes(
 export async function listSubPrefixes(
   consul: Pick<ConsulApi, "kvKeys">,
   prefix: string,
-  options: ReadOptions,
+  options: ReadOptions & { maxAnswerBytes?: number },
 ): Promise<string[]> {
   const { value: keys } = await consul.kvKeys(prefix, { ...options, separator: "/" });
   return keys.filter((key) => key.endsWith("/")).map((key) => key.slice(prefix.length, -1));

@@ -264,12 +264,12 @@ export class PinStore {
 
   /**
    * Reconciles the store with the complete list of pins in KV. A deleted pin is a conflict too, so that deleting one
-   * does not bring back trust on first use.
+   * does not bring back trust on first use. If `nodes` is given, the list is complete only for them.
    */
-  reconcileAll(datacenter: string, inCluster: readonly Pin[]): void {
+  reconcileAll(datacenter: string, inCluster: readonly Pin[], nodes?: readonly string[]): void {
     this.#recordPinsRead(datacenter, true);
     this.addMissingPins(inCluster);
-    for (const { node } of this.deletedPins(datacenter, inCluster)) this.reconcileOne(node, datacenter, null);
+    for (const { node } of this.deletedPins(datacenter, inCluster, nodes)) this.reconcileOne(node, datacenter, null);
   }
 
   /** Reconciles one node's pin with KV. `inCluster` is null if KV has no pin for the node. */
@@ -291,11 +291,10 @@ export class PinStore {
   }
 
   /** Returns the pins that were read from KV earlier and are missing from `inCluster`. */
-  deletedPins(datacenter: string, inCluster: readonly Pin[]): Pin[] {
+  deletedPins(datacenter: string, inCluster: readonly Pin[], nodes?: readonly string[]): Pin[] {
     const present = new Set(inCluster.map(({ node }) => node));
-    return this.all().filter(
-      (pin) => pin.datacenter === datacenter && pin.origin === "cluster" && !present.has(pin.node),
-    );
+    const stored = nodes?.flatMap((node) => this.#entryOf({ node, datacenter })?.pin ?? []) ?? this.all();
+    return stored.filter((pin) => pin.datacenter === datacenter && pin.origin === "cluster" && !present.has(pin.node));
   }
 
   /** Describes how the node's pin in KV was changed or deleted. Returns undefined if KV matches the stored pin. */

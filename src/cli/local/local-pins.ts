@@ -46,6 +46,21 @@ export function changeLocalPin(
   return { folder: stateDir.path, before, error };
 }
 
+/** Removes this host's pins for which `isDead` returns true, and returns their number. Throws StateError. */
+export function pruneLocalPins(
+  { path, hasState }: HostStateDir,
+  isDead: (pin: Pin) => boolean,
+  dryRun: boolean,
+): number {
+  if (!hasState) return 0;
+  return runAsDirectoryOwner(path, () => {
+    const pins = readPins(path);
+    const kept = pins.filter((pin) => !isDead(pin));
+    if (!dryRun && kept.length < pins.length) writePins(path, kept);
+    return pins.length - kept.length;
+  });
+}
+
 /** Runs `write` and returns the message of its StateError, or null on success. Other errors are thrown. */
 export function catchStateError(write: () => void): string | null {
   try {

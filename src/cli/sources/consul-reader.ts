@@ -65,7 +65,12 @@ export async function readCluster(
   const readRecords = async () => {
     const read = await readInstances(consul, call);
     // The pins are read after the records, because a node writes its pin or rotation before it first uses the key.
-    const { lacks } = await syncPins(consul, datacenter, { pins, rotations: new RotationReader() }, call);
+    const { lacks } = await syncPins(
+      consul,
+      datacenter,
+      { pins, rotations: new RotationReader(), nodes: read.value.map(({ node }) => node) },
+      call,
+    );
     const unpinned = read.value.find(({ node }) => pins.isAwaitingPin(node, datacenter));
     if (onDenied && (lacks || (unpinned && (await isDenied(consul, pinKey(datacenter, unpinned.node), call))))) {
       pins.reconcileVisible(datacenter, []);

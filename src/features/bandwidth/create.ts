@@ -61,7 +61,8 @@ export function createBandwidth(core: Core, settings: BandwidthSettings, traffic
     const used =
       agent === undefined
         ? unmeasured("consul-absent")
-        : ((await uplinkRead.run(() => uplink.used(agent.address, reserved ?? new Map(), signal))) ?? unmeasured("uplink-not-counted", "the read of the counters is stuck"));
+        : ((await uplinkRead.run(() => uplink.used(agent.address, reserved ?? new Map(), signal))) ??
+          unmeasured("uplink-not-counted", "the read of the counters is stuck"));
     logger.debug({ reading: "bandwidth in use", ...used }, "reading");
     const readings = omitUndefined({
       bandwidthLimitKbit: Math.round(settings.bandwidthLimitMbit * 1_000) || undefined,

@@ -2,6 +2,8 @@
  * Reads the sidecars from Consul's catalog and their pins from KV. Both the sidecar and the CLI use these functions.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
+import { forEachConcurrently } from "../../agents/for-each-concurrently.js";
+import { BoundedList } from "../../agents/consul/bounded-list.js";
 import {
   CHECK_ID,
   SIGNED_BEACON_META_KEY,
@@ -18,12 +20,13 @@ import {
   type Consistency,
   type ConsulApi,
   ConsulError,
+  type KvEntry,
   type ReadResult,
   type ReadOptions,
   type ServiceInstance,
 } from "../../agents/consul/api.js";
 import type { RecordIntake } from "./records/record-intake.js";
-import { readServiceInstances } from "../../agents/consul/complete-read.js";
+import { MAX_CONCURRENT_READS, readServiceInstances } from "../../agents/consul/complete-read.js";
 import type { RotationReader } from "./trust/rotation-reader.js";
 
 /** A pin has about 200 bytes; a larger value is not one. */
@@ -112,25 +115,34 @@ export async function ingestInstances(
   }
 }
 
+/** The pins of `nodes` are needed. If `list` finds KV too large for so few nodes, no other pins are read. */
+interface PinScope {
+  nodes?: readonly string[] | undefined;
+  list?: BoundedList;
+}
+
 /**
  * Updates the local pins from KV and applies key rotations. The result's `lacks` is the permission error if the token
  * may not read all pins. Only in that case is a node's key trusted on first use. Rejects with ConsulError.
  */
 export async function syncPins(
-  consul: Pick<ConsulApi, "kvList" | "kvKeys">,
+  consul: Pick<ConsulApi, "kvGet" | "kvList" | "kvKeys">,
   datacenter: string,
-  { pins, rotations }: { pins: PinStore; rotations: RotationReader },
+  { pins, rotations, ...scope }: { pins: PinStore; rotations: RotationReader } & PinScope,
   options: ReadOptions = {},
 ): Promise<{ followed: RotationResult; lacks?: ConsulError }> {
-  let read = await catchMissingPermission(readPins(consul, datacenter, options), (lacks) => ({ pins: [], lacks }));
-  if (read.lacks === undefined && pins.deletedPins(datacenter, read.pins).length > 0) {
+  let read = await catchMissingPermission(readPins(consul, datacenter, options, scope), (lacks) => ({
+    pins: [],
+    lacks,
+  }));
+  if (read.lacks === undefined && pins.deletedPins(datacenter, read.pins, scope.nodes).length > 0) {
     // A stale server may lack a new pin, so only the leader can confirm that a pin is gone.
-    read = await readPins(consul, datacenter, { ...options, consistency: "consistent" });
+    read = await readPins(consul, datacenter, { ...options, consistency: "consistent" }, scope);
   }
   // Rotations are read after the pins, because a node writes its rotation before its new pin.
   const steps = await catchMissingPermission(rotations.read(consul, datacenter, options), () => []);
   // A pin that the token may not read must not count as deleted.
-  if (read.lacks === undefined) pins.reconcileAll(datacenter, read.pins);
+  if (read.lacks === undefined) pins.reconcileAll(datacenter, read.pins, scope.nodes);
   else pins.reconcileVisible(datacenter, read.pins);
   return { followed: pins.applyRotations(steps), ...(read.lacks === undefined ? {} : { lacks: read.lacks }) };
 }
@@ -177,12 +189,18 @@ async function catchMissingPermission<T>(reading: Promise<T>, otherwise: (lacks:
  * with ConsulError.
  */
 export async function readPins(
-  consul: Pick<ConsulApi, "kvList">,
+  consul: Pick<ConsulApi, "kvGet" | "kvList">,
   datacenter: string,
   options: ReadOptions = {},
+  { nodes, list = new BoundedList() }: PinScope = {},
 ): Promise<{ pins: Pin[]; lacks?: ConsulError }> {
   const prefix = pinsPrefix(datacenter);
-  const { value: entries, filteredByAcl } = await consul.kvList(prefix, { ...options, maxValueBytes: MAX_PIN_BYTES });
+  const limited = { ...options, maxValueBytes: MAX_PIN_BYTES };
+  const { value: entries, filteredByAcl } =
+    nodes === undefined
+      ? await consul.kvList(prefix, limited)
+      : ((await list.read(nodes.length, (maxAnswerBytes) => consul.kvList(prefix, { ...limited, maxAnswerBytes }))) ??
+        (await readPinsNodeByNode(consul, datacenter, nodes, options)));
   const pins: Pin[] = [];
   for (const { key, value } of entries) {
     const pin = parsePin(Buffer.from(value).toString("utf8"), { node: key.slice(prefix.length), datacenter });
@@ -199,4 +217,19 @@ export async function readPins(
       { permission },
     ),
   };
+}
+
+async function readPinsNodeByNode(
+  consul: Pick<ConsulApi, "kvGet">,
+  datacenter: string,
+  nodes: readonly string[],
+  options: ReadOptions,
+): Promise<{ value: KvEntry[]; filteredByAcl: boolean }> {
+  const found = { value: [] as KvEntry[], filteredByAcl: false };
+  await forEachConcurrently(nodes, MAX_CONCURRENT_READS, async (node) => {
+    const read = await catchMissingPermission(consul.kvGet(pinKey(datacenter, node), options), () => undefined);
+    if (read === undefined) found.filteredByAcl = true;
+    else if (read.value !== null && read.value.value.length <= MAX_PIN_BYTES) found.value.push(read.value);
+  });
+  return found;
 }

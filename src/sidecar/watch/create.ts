@@ -105,7 +105,12 @@ export function createWatch(
     const followed = await syncNodePin(consul, node, { pins, rotations }, { consistency: "stale", signal: until });
     telemetry.watcher.followed(followed);
   };
-  const peerRecords = new PeerRecords({ consul, clock, self, states, trust, syncPin });
+  const onCrowded = () =>
+    logger.warn(
+      { advice: "Run `hypercore cluster prune` once an hour." },
+      "KV has many records of nodes that are gone",
+    );
+  const peerRecords = new PeerRecords({ consul, clock, self, states, trust, syncPin, onCrowded });
   const duplicates = new DuplicateKeyGuard({
     consul,
     clock,

@@ -4,10 +4,18 @@
  *
  *   list digest keys and gossip members ─▶ find the changed peers ─▶ read their states and pins ─▶ check trust
  */
+import { undefinedOnError } from "../../agents/agent-error.js";
+import { BoundedList } from "../../agents/consul/bounded-list.js";
 import { NODES_PREFIX } from "../../beacon/records/consul-documents.js";
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
-import { DIGEST_SUBPREFIX, parseDigests, hashPeerName, type RecordDigest } from "../../beacon/records/record-digest.js";
+import {
+  DIGEST_SUBPREFIX,
+  digestPrefix,
+  parseDigests,
+  hashPeerName,
+  type RecordDigest,
+} from "../../beacon/records/record-digest.js";
 import { hasVisibleValues } from "../../beacon/trust/node-view.js";
 import { trustStateForRejection, type TrustState } from "../../beacon/trust/trust-state.js";
 import type { TrustPolicy } from "../../beacon/trust/trust-policy.js";
@@ -39,15 +47,14 @@ export interface PeerRecordsDeps {
   trust: Pick<TrustPolicy, "trustOf" | "pinOnFirstUse">;
   /** Updates the node's local pin from KV. Rejects with ConsulError. */
   syncPin: (node: NodeRef, signal: AbortSignal) => Promise<void>;
+  /** This callback runs if KV has too many records of departed nodes to list them. */
+  onCrowded?: () => void;
 }
 
 const READ_CONCURRENCY = 4;
-/**
- * Consul's response with the nodes' KV keys is limited to this many bytes per node. A node's keys normally take about
- * 200 bytes.
- */
-const MAX_KEY_LIST_BYTES_PER_NODE = 1_024;
-const MIN_RESPONSE_LIMIT_BYTES = 64 * 1_024;
+const MAX_DIGEST_LIST_BYTES = 64 * 1_024;
+/** If digests are read node by node, a sidecar rereads at most one known digest in this time, on average. */
+const DIGEST_READ_INTERVAL_MS = 1_000;
 const MAX_CLUSTER_SIZE = 10_000;
 const MIN_MEMBERS_READ_INTERVAL_MS = 5_000;
 /** The member list is read less often in a large cluster, because it has 2 MB with 5,000 members. */
@@ -63,8 +70,14 @@ export class PeerRecords {
   #members: ReadonlyMap<string, Member> | undefined;
   #membersReadAtMs = Number.NEGATIVE_INFINITY;
   readonly #entries = new Map<string, PeerEntry>();
+  readonly #keyList: BoundedList;
+  #allDigestsReadAtMs = Number.NEGATIVE_INFINITY;
+  /** These members have been asked for their digests since then. */
+  readonly #askedMembers = new Set<string>();
 
-  constructor(private readonly deps: PeerRecordsDeps) {}
+  constructor(private readonly deps: PeerRecordsDeps) {
+    this.#keyList = new BoundedList(deps.clock);
+  }
 
   /**
    * Returns the digest (the summary of its state) of every node that runs a sidecar, by node name. It is undefined
@@ -113,24 +126,39 @@ export class PeerRecords {
   /** Refreshes the gossip members and the digests of all nodes. Rejects with ConsulError. */
   async list(signal: AbortSignal): Promise<void> {
     await this.#readMembers(signal);
-    const options = {
-      consistency: "stale",
-      signal,
-      maxAnswerBytes: Math.max(
-        MIN_RESPONSE_LIMIT_BYTES,
-        (this.#members?.size ?? MAX_CLUSTER_SIZE) * MAX_KEY_LIST_BYTES_PER_NODE,
-      ),
-    } as const;
-    const { value: keys } = await this.deps.consul
-      .kvKeys(NODES_PREFIX, { ...options, separator: "/workloads/" })
-      .catch((error: unknown) => {
-        // A node has flooded its KV prefix with keys, so the request is repeated without the digest keys.
-        if (error instanceof ConsulError && error.code === "too-large")
-          return this.deps.consul.kvKeys(NODES_PREFIX, { ...options, separator: DIGEST_SUBPREFIX });
-        throw error;
-      });
+    const size = this.#members?.size ?? MAX_CLUSTER_SIZE;
+    const wasCrowded = this.#keyList.isTooLargeFor(size);
+    const keys = await this.#keyList.read(size, async (maxAnswerBytes) => {
+      const list = (separator: string) =>
+        this.deps.consul.kvKeys(NODES_PREFIX, { consistency: "stale", signal, maxAnswerBytes, separator });
+      // If a node has flooded its KV prefix with keys, the request is repeated without the digest keys.
+      return (await undefinedOnError("too-large", list("/workloads/"))) ?? list(DIGEST_SUBPREFIX);
+    });
+    if (keys === undefined && !wasCrowded) this.deps.onCrowded?.();
+    const digests = keys === undefined ? await this.#readDigestsNodeByNode(signal) : parseDigests(keys.value);
     // A node that was removed for good may have left its record in KV.
-    this.#digests = new Map([...parseDigests(keys)].filter(([node]) => this.#members?.has(node) !== false));
+    this.#digests = new Map([...digests].filter(([node]) => this.#members?.has(node) !== false));
+  }
+
+  /** Reads the digests of new members at once, and those of the other live members if they are due. */
+  async #readDigestsNodeByNode(signal: AbortSignal): Promise<Map<string, RecordDigest>> {
+    const { clock, consul } = this.deps;
+    const live = [...(this.#members?.keys() ?? [])].filter((node) => this.isAlive(node));
+    if (clock.monoMs() - this.#allDigestsReadAtMs >= live.length * DIGEST_READ_INTERVAL_MS) {
+      this.#allDigestsReadAtMs = clock.monoMs();
+      this.#askedMembers.clear();
+    }
+    const due = live.filter((node) => !this.#askedMembers.has(node));
+    const digests = new Map(this.#digests);
+    const options = { consistency: "stale", signal, maxAnswerBytes: MAX_DIGEST_LIST_BYTES } as const;
+    await forEachConcurrently(due, READ_CONCURRENCY, async (node) => {
+      const keys = await undefinedOnError("too-large", consul.kvKeys(digestPrefix(node), options));
+      const digest = parseDigests(keys?.value ?? [digestPrefix(node)]).get(node);
+      if (digest === undefined) digests.delete(node);
+      else digests.set(node, digest);
+    });
+    for (const node of due) this.#askedMembers.add(node);
+    return digests;
   }
 
   /**

@@ -369,7 +369,8 @@ export class Scanner {
     const forMs = askRounds * ROUND_MS;
     // A request rides on the link's next probes, so the peer's time begins only when one of them has arrived.
     for (const ask of this.#asked)
-      if (ask.scan?.isAsking === true && this.#links.get(ask.scan.target.id)?.scan === ask.scan) ask.untilMs = clock.monoMs() + ask.forMs;
+      if (ask.scan?.isAsking === true && this.#links.get(ask.scan.target.id)?.scan === ask.scan)
+        ask.untilMs = clock.monoMs() + ask.forMs;
     this.#asked = this.#asked.filter(({ untilMs }) => untilMs + MIN_SLOW_STEP_MS > clock.monoMs());
     while (this.#asked.length < MAX_ASKED_PEERS && this.#toAsk.length > 0) {
       const target = this.#toAsk.shift() as ScanTarget;

@@ -187,10 +187,9 @@ export class Watcher {
     const { self, registry, intake, clock } = this.deps;
     const datacenter = self.nodeRef?.datacenter;
     if (datacenter === undefined) return;
-    // `#noteBeacon` must see every instance, so this loop does not stop at the first new key.
-    let hasNewKey = false;
-    for (const instance of instances) if (this.#noteBeacon(instance, datacenter)) hasNewKey = true;
-    await this.#pinRefresher.refresh(datacenter, instances, hasNewKey, signal);
+    const nodesWithNewKey = new Set<string>();
+    for (const instance of instances) if (this.#noteBeacon(instance, datacenter)) nodesWithNewKey.add(instance.node);
+    await this.#pinRefresher.refresh(datacenter, instances, nodesWithNewKey, signal);
     await ingestInstances(instances, datacenter, registry, intake, clock.nowMs());
   }
 

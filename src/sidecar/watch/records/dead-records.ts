@@ -1,11 +1,11 @@
 /**
  * Deletes the KV records of nodes that left the cluster long ago. Their pins and key rotations stay, so that nobody can
- * take over their names. Traffic reports, decisions and policies also stay.
+ * take over their names, unless an operator deletes the pins. Traffic reports, decisions and policies also stay.
  */
 import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
 import { listSubPrefixes, rejectIfFilteredByAcl } from "../../../agents/consul/complete-read.js";
 import { applyInOrder } from "../../../agents/consul/kv-transactions.js";
-import { NODES_PREFIX, stateKey } from "../../../beacon/records/consul-documents.js";
+import { NODES_PREFIX, pinKey, pinsPrefix, stateKey } from "../../../beacon/records/consul-documents.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { Self } from "../../self/self.js";
 import { verifyStoredState } from "./verification-cache.js";
@@ -56,6 +56,29 @@ export async function removeDeadRecords(
     removed.push(node);
   }
   return removed;
+}
+
+/**
+ * Deletes from KV the pins of the nodes that are neither in Consul's catalog nor have a record. The result also has the
+ * nodes that remain. Rejects with ConsulError.
+ */
+export async function removeDeadPins(
+  consul: ConsulKv,
+  { datacenter, dryRun = false }: Omit<DeadRecordsOptions, "nowMs">,
+): Promise<{ removed: string[]; remaining: ReadonlySet<string> }> {
+  const consistent = { datacenter, consistency: "consistent" } as const;
+  const prefix = pinsPrefix(datacenter);
+  // The pins are listed first, because a node is in the catalog before it writes its pin.
+  const { value: keys } = await consul.kvKeys(prefix, consistent);
+  const { value: nodes } = await rejectIfFilteredByAcl(consul.nodes(consistent), "catalog.nodes", "node:read");
+  // Consul before 1.11 does not say that ACLs have hidden nodes, but a catalog always has the servers.
+  if (nodes.length === 0) await rejectIfFilteredByAcl({ filteredByAcl: true }, "catalog.nodes", "node:read");
+  const withRecord = await listSubPrefixes(consul, NODES_PREFIX, consistent);
+  const remaining = new Set([...nodes.map(({ node }) => node), ...withRecord]);
+  const removed = keys.map((key) => key.slice(prefix.length)).filter((node) => !remaining.has(node));
+  const deletions = removed.map((node) => ({ delete: pinKey(datacenter, node) }));
+  if (!dryRun) await applyInOrder(consul, deletions);
+  return { removed, remaining };
 }
 
 export interface DeadRecordsCleanupDeps {

@@ -9,6 +9,7 @@
  * A state and its batches of workloads are read in one request, so that they are consistent.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
+import { BoundedList } from "../../../agents/consul/bounded-list.js";
 import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
 import {
   type NodeKvEntries,
@@ -76,12 +77,15 @@ export class StateStore {
    * state with its workloads, or undefined if KV lacked some of the entries that hold them.
    */
   readonly #newest = new Map<string, { signed: Verified<NodeState>; whole: Verified<NodeState> | undefined }>();
+  readonly #nameList: BoundedList;
 
   constructor(
     private readonly consul: Pick<ConsulApi, "kvList" | "kvKeys">,
     private readonly clock: Clock,
     private readonly observer: StateStoreObserver = {},
-  ) {}
+  ) {
+    this.#nameList = new BoundedList(clock);
+  }
 
   /**
    * Returns the result of the last read, or a rejection if the state has expired since. Returns undefined if KV had no
@@ -104,7 +108,8 @@ export class StateStore {
   /** Reads the states of all nodes, or of those in `only`. Rejects with ConsulError. */
   async read(datacenter: string, options: ReadOptions & { only?: ReadonlySet<string> } = {}): Promise<void> {
     const found = new Set<string>();
-    for await (const response of readNodePrefixes(this.consul, NODES_PREFIX, { ...options, ...VALUE_LIMIT }))
+    const responses = readNodePrefixes(this.consul, NODES_PREFIX, { ...options, ...VALUE_LIMIT }, this.#nameList);
+    for await (const response of responses)
       for (const node of await this.#ingest(response, datacenter)) found.add(node);
     for (const [node, { good }] of this.#entries) {
       if (found.has(node)) continue;

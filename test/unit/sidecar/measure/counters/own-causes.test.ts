@@ -68,25 +68,28 @@ class Node {
 }
 
 describe("OwnCauses: counters", () => {
-  test.each(["/statistics/", "/speed", "/proc/net/dev"])("returns while a read of %s is stuck, and recovers", async (part) => {
-    const node = new Node();
-    await node.run(295);
-    const { file } = { ...node.kernel };
-    const stuck: (() => void)[] = [];
-    node.kernel.file = async (path) => {
-      if (path.includes(part)) await new Promise<void>((resolve) => stuck.push(resolve));
-      return file(path);
-    };
-    expect(await node.run(120)).toEqual({});
-    expect(stuck).toHaveLength(1);
+  test.each(["/statistics/", "/speed", "/proc/net/dev"])(
+    "returns while a read of %s is stuck, and recovers",
+    async (part) => {
+      const node = new Node();
+      await node.run(295);
+      const { file } = { ...node.kernel };
+      const stuck: (() => void)[] = [];
+      node.kernel.file = async (path) => {
+        if (path.includes(part)) await new Promise<void>((resolve) => stuck.push(resolve));
+        return file(path);
+      };
+      expect(await node.run(120)).toEqual({});
+      expect(stuck).toHaveLength(1);
 
-    node.kernel.file = file;
-    stuck[0]!();
-    await setImmediate();
-    await node.run(120);
-    node.begin("loss");
-    expect((await node.run(60, { [CRC]: 41 })).counters?.causes).toMatchObject([{ counter: "crc" }]);
-  });
+      node.kernel.file = file;
+      stuck[0]!();
+      await setImmediate();
+      await node.run(120);
+      node.begin("loss");
+      expect((await node.run(60, { [CRC]: 41 })).counters?.causes).toMatchObject([{ counter: "crc" }]);
+    },
+  );
 
   test("signs a counter that rose with a fault, only while the fault lasts, and logs it once", async () => {
     const node = new Node();

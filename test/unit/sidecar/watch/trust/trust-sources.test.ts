@@ -64,7 +64,7 @@ describe("syncPins", () => {
         ...(filteredByAcl === undefined ? {} : { filteredByAcl }),
       };
     };
-    return { asked, api: { ...listing(() => []), kvList } };
+    return { asked, api: { ...listing(() => []), kvList, kvGet: () => Promise.reject(new Error("not expected")) } };
   }
   const book = () => new PinStore([pin("n1", 1)]);
   const read = async (pins: PinStore, { api }: ReturnType<typeof consul>) => {
