@@ -3,8 +3,9 @@
  * Consul's ACLs protect it. Pure.
  */
 import { createHash } from "node:crypto";
+import * as json from "./json-fields.js";
 import { omitUndefined } from "./omit-undefined.js";
-import { sanitizeText } from "./records/fields.js";
+import { sanitizeText, stringEnum, matching } from "./records/fields.js";
 import type { Silence, SilenceTarget } from "./silence.js";
 
 export const MAX_REASON_LENGTH = 200;
@@ -28,30 +29,28 @@ export function encodeSilence({ mode, target, kind, upTo, untilMs, reason }: Sil
   return JSON.stringify({ v: 1, mode, ...target, kind, upTo, until, reason }, null, 1);
 }
 
+const storedSilence = json.object({
+  v: json.checked("version 1", (version) => version === 1),
+  mode: stringEnum(["silenced", "accepted"]),
+  kind: json.checked<string>("a kind", isText),
+  upTo: json.optional(json.number),
+  until: json.optional(matching(/^\d{4}-/)),
+  reason: json.optional(json.string),
+});
+
 /** Returns undefined if the text is not a valid silence, so that a damaged one hides nothing. */
 export function decodeSilence(text: string): Silence | undefined {
-  let fields: Record<string, unknown>;
   try {
-    fields = { ...(JSON.parse(text) as object) };
+    const fields = JSON.parse(text) as Record<string, unknown>;
+    const { mode, kind, upTo, until, reason = "" } = storedSilence.read(fields);
+    const target = decodeTarget(fields);
+    const untilMs = until === undefined ? undefined : Date.parse(until);
+    if (target === undefined || Number.isNaN(untilMs) || (until === undefined && mode !== "accepted")) return undefined;
+    const id = silenceId(target, kind);
+    return omitUndefined({ id, mode, target, kind, upTo, untilMs, reason: sanitizeText(reason, MAX_REASON_LENGTH) });
   } catch {
     return undefined;
   }
-  const { v, mode, kind, upTo, until, reason = "" } = fields;
-  const target = decodeTarget(fields);
-  if (v !== 1 || target === undefined || (mode !== "silenced" && mode !== "accepted")) return undefined;
-  if (!isText(kind) || typeof reason !== "string") return undefined;
-  if (upTo !== undefined && !(typeof upTo === "number" && upTo >= 0)) return undefined;
-  const untilMs = isText(until) && /^\d{4}-/.test(until) ? Date.parse(until) : Number.NaN;
-  if (Number.isNaN(untilMs) && (until !== undefined || mode !== "accepted")) return undefined;
-  return omitUndefined({
-    id: silenceId(target, kind),
-    mode: mode as Silence["mode"],
-    target,
-    kind,
-    upTo,
-    untilMs: until === undefined ? undefined : untilMs,
-    reason: sanitizeText(reason, MAX_REASON_LENGTH),
-  });
 }
 
 function decodeTarget({ node, link, meta, cluster }: Record<string, unknown>): SilenceTarget | undefined {

@@ -2,26 +2,30 @@
  * Decides which messages are due for an incident. The result is stored with the incident before a message is sent, and
  * again after it, so that the next sender continues if this one dies (a transactional outbox). Pure.
  */
+import * as json from "../json-fields.js";
+import { type RecordOf, stringEnum, trueOrAbsent } from "../records/fields.js";
 
 export type MessageStatus = "firing" | "resolved";
+const messageStatus = stringEnum<MessageStatus>(["firing", "resolved"]);
 
 /** This is what has been told about one incident, and what remains to be told. */
-export interface Told {
+export type Told = RecordOf<typeof toldFields>;
+const toldFields = {
   /** The newest message has this status, whether it has been sent or is due. */
-  status: MessageStatus;
+  status: messageStatus,
   /** The receiver has accepted this many messages. */
-  sent: number;
+  sent: json.count,
   /** These messages follow, the oldest first. */
-  due: readonly MessageStatus[];
+  due: json.field((due): readonly MessageStatus[] => json.array(messageStatus).read(due).slice(0, MAX_DUE_MESSAGES)),
   /** The last `firing` is about a single link. */
-  isAboutLink?: true;
+  isAboutLink: trueOrAbsent,
   /** The incident has returned after a `resolved`. */
-  hasReturned?: true;
+  hasReturned: trueOrAbsent,
   /** The incident has been silenced since the last `firing`. */
-  wasSilenced?: true;
+  wasSilenced: trueOrAbsent,
   /** The end of a silence last caused a `firing` at this time, in Unix milliseconds. */
-  unsilencedAtMs?: number;
-}
+  unsilencedAtMs: json.lenient(json.count),
+};
 
 /** These are the fields of an incident that the rules need. */
 interface IncidentState {
@@ -83,30 +87,9 @@ export function withSentCount(told: Told, sent: number): Told {
 
 /** Reads a stored value. Returns undefined if it is absent or invalid, so an ongoing incident is then told again. */
 export function decodeTold(value: unknown): Told | undefined {
-  const { status, sent, due, isAboutLink, hasReturned, wasSilenced, unsilencedAtMs } = (value ?? {}) as Record<
-    string,
-    unknown
-  >;
-  if (!isStatus(status) || !isCount(sent) || !Array.isArray(due) || !due.every(isStatus)) return undefined;
-  return {
-    status,
-    sent,
-    due: due.slice(0, MAX_DUE_MESSAGES),
-    ...(isAboutLink === true && { isAboutLink }),
-    ...(hasReturned === true && { hasReturned }),
-    ...(wasSilenced === true && { wasSilenced }),
-    ...(isCount(unsilencedAtMs) && { unsilencedAtMs }),
-  };
+  return json.lenient(json.object(toldFields)).read(value);
 }
 
 function append(told: Told, status: MessageStatus): Told {
   return { ...told, status, due: [...told.due.slice(0, MAX_DUE_MESSAGES - 1), status] };
-}
-
-function isStatus(value: unknown): value is MessageStatus {
-  return value === "firing" || value === "resolved";
-}
-
-function isCount(value: unknown): value is number {
-  return Number.isSafeInteger(value) && (value as number) >= 0;
 }

@@ -2,15 +2,16 @@
  * Defines how incidents and the writer's lease are stored in Consul KV. Each value has the signed bytes for programs
  * and a readable copy for people. The signed payload is JSON, so a later release can add fields.
  */
-import { asObject, type JsonObject, readString, readText, ShapeError } from "../../../agents/json.js";
 import { linkIssueText } from "../../../beacon/diagnosis/wording.js";
 import type { Incident } from "../../../beacon/incidents/incident.js";
 import { incidentText } from "../../../beacon/incidents/wording.js";
+import * as json from "../../../beacon/json-fields.js";
 import { signedDocument, verifyDocument } from "../../../beacon/records/consul-documents.js";
 import { type Purpose, type Signed, signRecord } from "../../../beacon/records/envelope.js";
+import { type Field, flag, matching } from "../../../beacon/records/fields.js";
 import { ibrl } from "../../../proto/messages.js";
 import type { SigningContext } from "../../../sidecar/self/self.js";
-import { decodeIncident, readTime } from "./incident-codec.js";
+import { storedIncident, time } from "./incident-codec.js";
 
 export const INCIDENTS_PREFIX = "ibrl/v1/incidents/";
 export const MAX_DOCUMENT_BYTES = 4_096;
@@ -45,15 +46,11 @@ export interface LeaseRecord extends Written {
   hasFinding: boolean;
 }
 
-const INCIDENT = jsonPurpose("ibrl/v1/incident", ibrl.v1.PayloadType.INCIDENT, (fields) => ({
-  text: readString(fields, "text"),
-  incident: decodeIncident(fields["incident"]),
-}));
-
-const LEASE = jsonPurpose("ibrl/v1/incident-writer", ibrl.v1.PayloadType.INCIDENT_WRITER, (fields) => ({
-  canNotify: fields["canNotify"] === true,
-  hasFinding: fields["hasFinding"] === true,
-}));
+const written = { node: json.text, datacenter: matching(/^[^/]+$/), writtenAtMs: time };
+const incidentRecord = json.object({ ...written, text: json.string, incident: storedIncident });
+const leaseRecord = json.object({ ...written, canNotify: flag, hasFinding: flag });
+const INCIDENT = jsonPurpose<IncidentRecord>("ibrl/v1/incident", ibrl.v1.PayloadType.INCIDENT, incidentRecord);
+const LEASE = jsonPurpose<LeaseRecord>("ibrl/v1/incident-writer", ibrl.v1.PayloadType.INCIDENT_WRITER, leaseRecord);
 
 export function incidentDocument(incident: Incident, { node, datacenter, identity }: SigningContext, nowMs: number) {
   const { worst } = incident.finding;
@@ -110,18 +107,13 @@ function isoTime(ms: number): string {
   return `${new Date(ms).toISOString().slice(0, 19)}Z`;
 }
 
-function jsonPurpose<R>(domain: string, type: number, read: (fields: JsonObject) => R): Purpose<Written & R> {
+function jsonPurpose<R extends Written>(domain: string, type: number, table: Field<R>): Purpose<R> {
   return {
     domain,
     type,
     // The writer measures the whole document. This limit only keeps a reader from verifying something absurd.
     maxBytes: 1024 * 1024,
     encode: (record) => Buffer.from(JSON.stringify(record)),
-    decode: (payload) => {
-      const fields = asObject(JSON.parse(Buffer.from(payload).toString("utf8")), "the payload");
-      const [node, datacenter] = [readText(fields, "node"), readText(fields, "datacenter")];
-      if (datacenter.includes("/")) throw new ShapeError("datacenter is not a name");
-      return { node, datacenter, writtenAtMs: readTime(fields, "writtenAtMs"), ...read(fields) };
-    },
+    decode: (payload) => table.read(JSON.parse(Buffer.from(payload).toString("utf8"))),
   };
 }

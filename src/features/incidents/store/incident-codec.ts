@@ -1,23 +1,13 @@
 /** Checks the JSON of an incident, which any node can have written, and cuts an incident down to its size limit. */
-import {
-  asObject,
-  type JsonObject,
-  readCount,
-  readObjects,
-  readString,
-  readStrings,
-  readText,
-  ShapeError,
-} from "../../../agents/json.js";
-import type { BoundarySide } from "../../../beacon/diagnosis/boundaries.js";
-import type { NodeCounters } from "../../../beacon/diagnosis/causes/words.js";
 import type { CauseHint, Finding, NodeTrace } from "../../../beacon/diagnosis/findings.js";
 import { FAULT_LEVELS, FINDING_KINDS, KINDS } from "../../../beacon/diagnosis/kinds.js";
 import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import { FAULT_SCOPES } from "../../../beacon/diagnosis/places.js";
 import { type Incident, INCIDENT_ID_RULE, NODE_CONDITIONS } from "../../../beacon/incidents/incident.js";
 import { decodeTold } from "../../../beacon/incidents/told.js";
+import { array, checked, count, field, lenient, object, optional, string, text } from "../../../beacon/json-fields.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { type Field, flag, matching, stringEnum, trueOrAbsent } from "../../../beacon/records/fields.js";
 import { TCP_FAILURES } from "../../../beacon/records/link-codec.js";
 
 /** With its signature, in base64 and beside its readable copy, an incident of this size stays below 4 kB. */
@@ -25,38 +15,81 @@ const MAX_JSON_BYTES = 1_700;
 /** A later time has no date with four digits for the year. */
 const MAX_TIME_MS = Date.UTC(9_999, 0);
 
-/** Throws ShapeError. */
-export function decodeIncident(value: unknown): Incident {
-  const from = asObject(value, "incident");
-  const id = readText(from, "id");
-  if (!INCIDENT_ID_RULE.test(id)) throw new ShapeError("id is not an ID");
-  return omitUndefined({
-    id,
-    finding: decodeFinding(asObject(from["finding"], "finding")),
-    condition: optional(from, "condition", oneOf(NODE_CONDITIONS)),
-    level: oneOf(FAULT_LEVELS)(from, "level"),
-    sinceMs: readTime(from, "sinceMs"),
-    untilMs: optional(from, "untilMs", readTime),
-    isCutShort: from["isCutShort"] === true || undefined,
-    occurrences: readCount(from, "occurrences"),
-    lastSinceMs: readTime(from, "lastSinceMs"),
-    narrowedAtMs: optional(from, "narrowedAtMs", readTime),
-    partOf: optional(from, "partOf", readText),
-    silence: optional(from, "silence", nested(decodeSilence)),
-    actions: readObjects(from, "actions").map((action) => ({
-      atMs: readTime(action, "atMs"),
-      node: readText(action, "node"),
-      what: readText(action, "what"),
-      reason: readString(action, "reason"),
-      isDryRun: action["isDryRun"] === true,
-    })),
-    told: decodeTold(from["told"]),
-  });
-}
+const figure = lenient(checked<number>("a figure", isFigure));
+const figureOrZero = field((value) => figure.read(value) ?? 0);
+const exactTime = checked<number>("a time", (ms) => isFigure(ms) && ms <= MAX_TIME_MS);
+/** A stored time is in Unix milliseconds, and can have a fraction. */
+export const time = field((ms) => Math.round(exactTime.read(ms)));
+const kind = stringEnum(FINDING_KINDS);
+const level = stringEnum(FAULT_LEVELS);
+/** An absent list is empty. */
+const listOf = <T>(item: Field<T>) => field((items) => array(item).read(items ?? []));
+const strings = array(string);
+
+const label = object({ type: stringEnum(["zone", "rack"]), name: text });
+const side = object({ label: optional(label), nodes: strings });
+const cause = object({ counter: text, device: optional(text), count, sinceMs: time, untilMs: time });
+const flow = optional(object({ sourcePort: count, hops: strings, isRejected: trueOrAbsent }));
+const failingPorts = field((ports) => [ports].flat().filter(isFigure));
+const storedTrace = object({
+  node: text,
+  peer: text,
+  atMs: time,
+  port: count,
+  failingPorts,
+  failing: flow,
+  passing: flow,
+});
+const linkEnd = object({ name: text, publicKey: field(() => "") });
+const link = object({ kind, level, from: linkEnd, to: linkEnd, lossRatio: figureOrZero });
+
+const HINTS: { [T in CauseHint["type"]]: Field<Omit<Extract<CauseHint, { type: T }>, "type">> } = {
+  busy: object({ node: text, kbit: figureOrZero, isSending: flag }),
+  stalled: object({ node: text }),
+  "unknown-sender": object({ node: text, address: text }),
+  server: object({ name: optional(text), address: text, port: count, failure: stringEnum(TCP_FAILURES) }),
+  "replies-blocked": object({}),
+};
+
+export const storedIncident: Field<Incident> = object({
+  id: matching(INCIDENT_ID_RULE),
+  finding: object({
+    kind,
+    level,
+    scope: stringEnum(FAULT_SCOPES),
+    nodes: strings,
+    sides: field(readSides),
+    counters: optional(listOf(object({ node: text, read: strings, causes: listOf(cause) }))),
+    links: count,
+    worst: optional(field(readWorstLink)),
+    shareRatio: figure,
+    traces: optional(listOf(storedTrace)),
+    hint: optional(field(readHint)),
+  }),
+  condition: optional(stringEnum(NODE_CONDITIONS)),
+  level,
+  sinceMs: time,
+  untilMs: optional(time),
+  isCutShort: trueOrAbsent,
+  occurrences: count,
+  lastSinceMs: time,
+  narrowedAtMs: optional(time),
+  partOf: optional(text),
+  silence: optional(
+    object({
+      id: string,
+      mode: stringEnum(["silenced", "accepted", "known"]),
+      reason: string,
+      untilMs: optional(field((ms) => Math.min(count.read(ms), MAX_TIME_MS))),
+    }),
+  ),
+  actions: listOf(object({ atMs: time, node: text, what: text, reason: string, isDryRun: flag })),
+  told: field(decodeTold),
+});
 
 /** Returns the incident as a reader will decode it. Long lists of nodes and long reasons are cut until it fits. */
 export function fitIncident(incident: Incident): Incident {
-  const whole = decodeIncident(JSON.parse(JSON.stringify(incident)));
+  const whole = storedIncident.read(JSON.parse(JSON.stringify(incident)));
   let fitted = whole;
   for (let limit = 128; limit >= 2 && Buffer.byteLength(JSON.stringify(fitted)) > MAX_JSON_BYTES; limit /= 2)
     fitted = cutTo(whole, limit);
@@ -87,137 +120,28 @@ function cutTo(incident: Incident, limit: number): Incident {
   };
 }
 
-function decodeFinding(from: JsonObject): Finding {
-  const [first, second] = readObjects(from, "sides").map(decodeSide);
-  return omitUndefined({
-    kind: oneOf(FINDING_KINDS)(from, "kind"),
-    level: oneOf(FAULT_LEVELS)(from, "level"),
-    scope: oneOf(FAULT_SCOPES)(from, "scope"),
-    nodes: readStrings(from, "nodes"),
-    sides: first && second && ([first, second] as const),
-    counters: optional(from, "counters", readObjects)?.map(decodeCounters),
-    links: readCount(from, "links"),
-    worst: optional(from, "worst", nested(decodeWorstLink)),
-    shareRatio: figureOf(from["shareRatio"]),
-    traces: optional(from, "traces", readObjects)?.map(decodeTrace),
-    hint: optional(from, "hint", nested(decodeHint)),
-  });
-}
-
-function decodeCounters(from: JsonObject): NodeCounters {
-  const causes = readObjects(from, "causes").map((cause) =>
-    omitUndefined({
-      counter: readText(cause, "counter"),
-      device: optional(cause, "device", readText),
-      count: readCount(cause, "count"),
-      sinceMs: readTime(cause, "sinceMs"),
-      untilMs: readTime(cause, "untilMs"),
-    }),
-  );
-  return { node: readText(from, "node"), read: readStrings(from, "read"), causes };
-}
-
-function decodeTrace(from: JsonObject): NodeTrace {
-  const flow = nested((one) =>
-    omitUndefined({
-      sourcePort: readCount(one, "sourcePort"),
-      hops: readStrings(one, "hops"),
-      isRejected: one["isRejected"] === true || undefined,
-    }),
-  );
-  return omitUndefined({
-    node: readText(from, "node"),
-    peer: readText(from, "peer"),
-    atMs: readTime(from, "atMs"),
-    port: readCount(from, "port"),
-    failingPorts: [from["failingPorts"]].flat().flatMap((port) => figureOf(port) ?? []),
-    failing: optional(from, "failing", flow),
-    passing: optional(from, "passing", flow),
-  });
-}
-
-function decodeSide(from: JsonObject): BoundarySide {
-  const decodeLabel = (label: JsonObject) => ({
-    type: oneOf(["zone", "rack"] as const)(label, "type"),
-    name: readText(label, "name"),
-  });
-  return omitUndefined({ label: optional(from, "label", nested(decodeLabel)), nodes: readStrings(from, "nodes") });
+function readSides(value: unknown): Finding["sides"] {
+  const [first, second] = listOf(side).read(value);
+  return first && second && [first, second];
 }
 
 /** The keys and signers of the link are left out. Every figure and flag is kept, also an unknown one. */
-function decodeWorstLink(from: JsonObject): LinkIssue {
-  const kind = oneOf(FINDING_KINDS)(from, "kind");
-  const end = nested((node) => ({ name: readText(node, "name"), publicKey: "" }));
-  const isKept = ([name, value]: [string, unknown]): boolean =>
-    !name.endsWith("Ms") && (typeof value === "boolean" || figureOf(value) !== undefined);
-  return {
-    ...Object.fromEntries(Object.entries(from).filter(isKept)),
-    kind,
-    level: oneOf(FAULT_LEVELS)(from, "level"),
-    what: KINDS[kind].release02,
-    from: end(from, "from"),
-    to: end(from, "to"),
-    lossRatio: figureOf(from["lossRatio"]) ?? 0,
-    signers: [],
-  };
+function readWorstLink(value: unknown): LinkIssue {
+  const known = link.read(value);
+  const figures = Object.entries(value as object).filter(
+    ([name, one]) => !name.endsWith("Ms") && (typeof one === "boolean" || isFigure(one)),
+  );
+  return { ...Object.fromEntries(figures), ...known, what: KINDS[known.kind].release02, signers: [] };
 }
 
-function decodeHint(from: JsonObject): CauseHint | undefined {
-  const { type } = from;
-  if (type === "busy")
-    return {
-      type,
-      node: readText(from, "node"),
-      kbit: figureOf(from["kbit"]) ?? 0,
-      isSending: from["isSending"] === true,
-    };
-  if (type === "stalled") return { type, node: readText(from, "node") };
-  if (type === "unknown-sender") return { type, node: readText(from, "node"), address: readText(from, "address") };
-  if (type === "server")
-    return omitUndefined({
-      type: "server" as const,
-      name: optional(from, "name", readText),
-      address: readText(from, "address"),
-      port: readCount(from, "port"),
-      failure: oneOf(TCP_FAILURES)(from, "failure"),
-    });
-  return type === "replies-blocked" ? { type } : undefined;
+/** A hint of a later release is left out. */
+function readHint(value: unknown): CauseHint | undefined {
+  const { type } = value as CauseHint;
+  return typeof type === "string" && Object.hasOwn(HINTS, type)
+    ? ({ type, ...HINTS[type].read(value) } as CauseHint)
+    : undefined;
 }
 
-function decodeSilence(from: JsonObject): NonNullable<Incident["silence"]> {
-  return omitUndefined({
-    id: readString(from, "id"),
-    mode: oneOf(["silenced", "accepted", "known"] as const)(from, "mode"),
-    reason: readString(from, "reason"),
-    untilMs: optional(from, "untilMs", (fields, name) => Math.min(readCount(fields, name), MAX_TIME_MS)),
-  });
-}
-
-/** Reads a time in Unix milliseconds, which can have a fraction. Throws ShapeError. */
-export function readTime(from: JsonObject, name: string): number {
-  const ms = figureOf(from[name]);
-  if (ms === undefined || ms > MAX_TIME_MS) throw new ShapeError(`${name} is not a time`);
-  return Math.round(ms);
-}
-
-function figureOf(value: unknown): number | undefined {
-  return typeof value === "number" && value >= 0 && value <= Number.MAX_SAFE_INTEGER ? value : undefined;
-}
-
-type Reader<T> = (from: JsonObject, name: string) => T;
-
-function optional<T>(from: JsonObject, name: string, read: Reader<T>): T | undefined {
-  return from[name] === undefined ? undefined : read(from, name);
-}
-
-function nested<T>(decode: (from: JsonObject) => T): Reader<T> {
-  return (from, name) => decode(asObject(from[name], name));
-}
-
-function oneOf<T extends string>(values: readonly T[]): Reader<T> {
-  return (from, name) => {
-    const value = values.find((known) => known === from[name]);
-    if (value === undefined) throw new ShapeError(`${name} is not one of ${values.join(", ")}`);
-    return value;
-  };
+function isFigure(value: unknown): value is number {
+  return typeof value === "number" && value >= 0 && value <= Number.MAX_SAFE_INTEGER;
 }
