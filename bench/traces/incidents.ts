@@ -1,7 +1,7 @@
 /** Feeds the signed faults of one link to the tracker of incidents, as the writer does at each tick. */
 import { compareIssues, issueFromFault } from "../../src/beacon/diagnosis/link-issue.js";
+import type { Fault } from "../../src/beacon/diagnosis/summary/faults.js";
 import type { Incident } from "../../src/beacon/incidents/incident.js";
-import type { Fault } from "../../src/beacon/incidents/observed.js";
 import type { LinkFault } from "../../src/beacon/records/record.js";
 import { trackIncidents } from "../../src/features/incidents/tracker.js";
 

@@ -5,10 +5,13 @@
  */
 import { signal } from "@preact/signals";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { isInterruption } from "../beacon/diagnosis/history/past.js";
 import { isLossy, isSlow } from "../beacon/diagnosis/link-issue.js";
+import { isInterruption } from "../beacon/diagnosis/summary/faults.js";
 import { LINKS_PER_NODE, type ClusterHealth } from "../beacon/diagnosis/verdict.js";
-import { DAY_MS, HOUR_MS } from "../beacon/time-text.js";
+import { linkIssueText } from "../beacon/diagnosis/wording.js";
+import { percentText } from "../beacon/figure-text.js";
+import { DAY_MS, HOUR_MS, formatUtcTime } from "../beacon/time-text.js";
+import { formatMs } from "../cli/terminal/format-values.js";
 import type { ListedFault } from "../cli/views/nodes/fault-list.js";
 import type { LinkStepStats } from "../sidecar/probe/links/link-history.js";
 import { SelectedFaultFacts } from "./faults.js";
@@ -31,7 +34,7 @@ import {
   issueBetween,
   verdictKey,
 } from "./state.js";
-import { clockText, milliseconds, percent, compactLatencyText, troubleText } from "./words.js";
+import { compactLatencyText } from "./words.js";
 
 const HISTORY_STEP_MS = 300_000;
 const STEPS_PER_DAY = 288;
@@ -145,12 +148,12 @@ function useWorstLinks(): { pairs: HostPair[]; isBad: boolean } {
 
 /** Returns the kind of the link's fault if that is silenced or has just ended. */
 function quietFaultKind({ from, to }: HostPair): string | undefined {
-  return (silencedIssueBetween(from, to) ?? recentlyEndedFaults.value.find((past) => faultAffectsLink(past, from, to)))
-    ?.kind;
+  const ended = recentlyEndedFaults.value.find((past) => faultAffectsLink(past, from, to));
+  return (silencedIssueBetween(from, to) ?? ended?.finding)?.kind;
 }
 
 const showsAllCharts = signal(false);
-const timeText = (ms: number): string => clockText(ms, ms).slice(0, 5);
+const timeText = (ms: number): string => formatUtcTime(ms, ms).slice(0, 5);
 
 function chartsTitle(period: ListedFault | "day" | "hour" | undefined, atMs: number): string {
   const id = typeof selection.value === "string" ? selection.value : selectedFault.value?.id;
@@ -264,7 +267,7 @@ function LinkCaption({ from, to, hasValues }: HostPair & { hasValues: boolean })
           : `${shortName(issue.from.name)} → ${shortName(issue.to.name)}`}
       </button>
       <span class={bad?.level ?? ""}>
-        {issue !== undefined ? troubleText(issue) : rtt === undefined ? "" : compactLatencyText(rtt.p50Us)}
+        {issue !== undefined ? linkIssueText(issue) : rtt === undefined ? "" : compactLatencyText(rtt.p50Us)}
       </span>
     </>
   );
@@ -309,7 +312,7 @@ export function chartScaleOf(charts: readonly LinkChartData[]): ChartScale {
 }
 
 export function scaleText({ us, lossRatio }: ChartScale): string {
-  return `0 to ${[us && compactLatencyText(us), lossRatio && `${percent(lossRatio)} loss`].filter(Boolean).join(" or ")}`;
+  return `0 to ${[us && compactLatencyText(us), lossRatio && `${percentText(lossRatio)} loss`].filter(Boolean).join(" or ")}`;
 }
 
 function roundTripLossOf(moment: LinkStepStats | null | undefined): number {
@@ -337,11 +340,10 @@ function lossByColumn({ from, to, moments, zoom }: LinkChartData, atMs: number):
 /** Charts how many links were faulty at each time, according to the fault records that the links' hosts signed. */
 function ClusterChart({ zoom }: { zoom: TimeRange | undefined }) {
   const { atMs = 0, verdict } = cluster.value ?? {};
-  const { hosts = 0, past = [], pastDegraded = [] } = verdict ?? {};
+  const { hosts = 0, ended = [] } = verdict ?? {};
   const faults = [
-    ...past,
     // The whole-day view omits brief interruptions, because a few seconds would look like five minutes.
-    ...pastDegraded.filter((fault) => zoom !== undefined || !isInterruption(fault)),
+    ...ended.filter((one) => zoom !== undefined || !isInterruption(one)).map((one) => ({ ...one.finding, ...one })),
     ...badLinks.value.map(({ to, level, sinceMs = atMs }) => ({
       level,
       links: unresponsiveHosts.value.has(to.name) ? Math.min(hosts - 1, LINKS_PER_NODE) : 1,
@@ -402,7 +404,7 @@ export function LinkChart({ scale, ...chart }: LinkChartData & { scale: ChartSca
   const usual =
     usualUs === undefined
       ? "Not measured yet"
-      : `Usually ${milliseconds(usualUs / 1_000)}, at most ${percent(Math.max(...losses))} loss`;
+      : `Usually ${formatMs(usualUs / 1_000)}, at most ${percentText(Math.max(...losses))} loss`;
   const isBad = levels.map((level) => level === "bad");
   return (
     <Chart

@@ -1,8 +1,11 @@
 /** Shows the details of a link or a host. The panel covers the charts but never the matrix, and Escape closes it. */
 import { useLayoutEffect, useRef } from "preact/hooks";
-import { STALLED_NODE_NOTE } from "../beacon/diagnosis/wording.js";
+import { STALLED_NODE_NOTE, linkIssueText, linkNameText } from "../beacon/diagnosis/wording.js";
+import { percentText } from "../beacon/figure-text.js";
+import { formatUtcTime, formatSinceUtc } from "../beacon/time-text.js";
+import { formatDuration, formatMs } from "../cli/terminal/format-values.js";
 import { INVALID_KNOWN_DATE_WARNING } from "../cli/views/nodes/outages.js";
-import { silencedFindingText } from "../cli/views/nodes/problems.js";
+import { presentFaultText } from "../cli/views/nodes/problems.js";
 import type { PageLink, PageNode } from "../sidecar/view/live-state.js";
 import { chartScaleOf, LinkChart, rangeAround, scaleText, useLinkHistories } from "./days.js";
 import { DefinitionList } from "./faults.js";
@@ -18,19 +21,7 @@ import {
   issueBetween,
   silencedIssueBetween,
 } from "./state.js";
-import {
-  age,
-  clockText,
-  milliseconds,
-  percent,
-  sinceText,
-  hostStateText,
-  troubleText,
-  isOneWay,
-  linkNameText,
-  linkValue,
-  valueText,
-} from "./words.js";
+import { hostStateText, isOneWay, linkValue, valueText } from "./words.js";
 
 const LINK_STATE_TEXTS: Readonly<Record<PageLink["state"], string>> = {
   agreed: "Both nodes saw the same packets.",
@@ -86,7 +77,7 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
     const { sent = 0, received = 0, p50Us } = ends[i] ?? {};
     return sent === 0
       ? "no measurement known"
-      : `${received} of ${sent} probes answered in 5 minutes${p50Us === undefined ? "" : `, ${milliseconds(p50Us / 1_000)}`}`;
+      : `${received} of ${sent} probes answered in 5 minutes${p50Us === undefined ? "" : `, ${formatMs(p50Us / 1_000)}`}`;
   };
   const text = (measure: "latency" | "jitter" | "bandwidth", back: boolean): string =>
     link?.lossRatio === 1 && (measure === "latency" || measure === "jitter")
@@ -94,7 +85,7 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
       : valueText(linkValue(link, measure, back), measure);
   const oneWayLoss = (back: boolean): string => {
     const isKnown = link !== undefined && (isOneWay(link, "loss") || issue?.oneWayLossRatio !== undefined);
-    return isKnown ? percent((back ? link.bToALossRatio : link.aToBLossRatio) ?? 0) : "not known yet";
+    return isKnown ? percentText((back ? link.bToALossRatio : link.aToBLossRatio) ?? 0) : "not known yet";
   };
   return (
     <>
@@ -104,13 +95,13 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
       {issue !== undefined && (
         <p class={bad === undefined ? "quiet" : "bad"}>
           {issue.oneWayLossRatio !== undefined && `${linkNameText(issue)}: `}
-          {troubleText(issue)} {issue.sinceMs === undefined ? "" : sinceText(issue.sinceMs, nowMs.value)}
+          {linkIssueText(issue)} {issue.sinceMs === undefined ? "" : formatSinceUtc(issue.sinceMs, nowMs.value)}
           {bad === undefined && ", silenced"}
         </p>
       )}
       <LinkChart {...chart} scale={scale} />
       <p class="unit">
-        Last {zoom === undefined ? "24 hours" : age(atMs - zoom.sinceMs)}, {scaleText(scale)}
+        Last {zoom === undefined ? "24 hours" : formatDuration(atMs - zoom.sinceMs)}, {scaleText(scale)}
       </p>
       {link === undefined ? (
         <p>These two nodes do not probe each other.</p>
@@ -119,7 +110,7 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
           all={[
             [
               "Round trip",
-              `${text("latency", isBack)}${link.rtt === undefined ? "" : `, 95 % below ${milliseconds(link.rtt.p95Us / 1_000)}`}`,
+              `${text("latency", isBack)}${link.rtt === undefined ? "" : `, 95 % below ${formatMs(link.rtt.p95Us / 1_000)}`}`,
             ],
             ["Jitter", text("jitter", isBack)],
             ["Loss, round trip", valueText(link.lossRatio, "loss")],
@@ -147,7 +138,7 @@ function HostDetails({ name }: { name: string }) {
         {name} is gone
       </h2>
     );
-  const silences = verdict.silenced.filter((finding) => finding.nodes.includes(name));
+  const silences = verdict.faults.filter(({ silence, finding }) => silence && finding.nodes.includes(name));
   const peers = links.filter(({ a, b }) => a === index || b === index);
   return (
     <>
@@ -158,7 +149,7 @@ function HostDetails({ name }: { name: string }) {
         all={[
           ["State", hostStateText(node, verdict)[0]],
           ["Warning", node.hasUndatedKey && INVALID_KNOWN_DATE_WARNING],
-          ["Silence", silences.length === 0 ? undefined : silences.map(silencedFindingText).join(" ")],
+          ["Silence", silences.length === 0 ? undefined : silences.map(presentFaultText).join(" ")],
           ["Load", node.isTooBusy && STALLED_NODE_NOTE],
           ["Nomad", nomadStateOf(name)?.lines.join(" ")],
           ["Trust", `${node.trust}${node.detail === undefined ? "" : `: ${node.detail}`}`],
@@ -166,14 +157,14 @@ function HostDetails({ name }: { name: string }) {
             "Evidence",
             node.evidence?.map(({ kind, seenAtMs }) => (
               <p key={kind}>
-                {EVIDENCE_TEXTS[kind]}, kept since {clockText(seenAtMs, nowMs.value)} UTC.{" "}
+                {EVIDENCE_TEXTS[kind]}, kept since {formatUtcTime(seenAtMs, nowMs.value)} UTC.{" "}
                 <code>hypercore trust evidence</code> has the records.
               </p>
             )),
           ],
           ["Address", `${node.address}, ${node.datacenter}${node.zone === undefined ? "" : `, zone ${node.zone}`}`],
           ["Public key", node.publicKey === undefined ? undefined : <code>{node.publicKey}</code>],
-          ["Signed", node.ageMs === undefined ? undefined : `${age(node.ageMs)} ago`],
+          ["Signed", node.ageMs === undefined ? undefined : `${formatDuration(node.ageMs)} ago`],
           [
             "Reputation",
             node.reputation === undefined
@@ -195,8 +186,8 @@ function HostDetails({ name }: { name: string }) {
                 {bad === undefined
                   ? link.isUnanswered
                     ? "no answer"
-                    : `${valueText(linkValue(link, "latency", false), "latency")}, ${percent(link.lossRatio ?? 0)} loss`
-                  : `${bad.oneWayLossRatio === undefined ? "" : `${linkNameText(bad)}: `}${troubleText(bad)}`}
+                    : `${valueText(linkValue(link, "latency", false), "latency")}, ${percentText(link.lossRatio ?? 0)} loss`
+                  : `${bad.oneWayLossRatio === undefined ? "" : `${linkNameText(bad)}: `}${linkIssueText(bad)}`}
               </span>
             </li>
           );

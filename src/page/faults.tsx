@@ -2,13 +2,12 @@
 import { signal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { silenceCommandOf } from "../beacon/diagnosis/silences/words.js";
-import { presentFaultsOf } from "../beacon/incidents/observed.js";
 import { returnsText } from "../beacon/incidents/wording.js";
+import { formatUtcTime } from "../beacon/time-text.js";
 import type { ListedFault } from "../cli/views/nodes/fault-list.js";
 import { addressOf, faults, lastDay, lastMonth, select, selectedFault, selection } from "./incidents.js";
 import { ActionList } from "./nomad.js";
 import { cluster } from "./state.js";
-import { clockText } from "./words.js";
 
 const ROWS_PER_PAGE = 50;
 const maxRows = signal(ROWS_PER_PAGE);
@@ -100,17 +99,17 @@ function Command({ text }: { text: string }) {
 
 /** The end has its date only if that differs from the date of the beginning. */
 function periodText({ sinceMs, untilMs }: ListedFault, atMs: number): string {
-  const since = sinceMs === null ? "unknown" : clockText(sinceMs, atMs);
+  const since = sinceMs === null ? "unknown" : formatUtcTime(sinceMs, atMs);
   if (untilMs === null) return `${since} to now`;
   const [day, endDay] = [sinceMs ?? untilMs, untilMs].map((ms) => new Date(ms).toISOString().slice(0, 10));
   const hasOtherDate = day !== endDay && since.startsWith(day ?? "");
-  return `${since} to ${hasOtherDate ? `${endDay} ` : ""}${clockText(untilMs, untilMs)} UTC`;
+  return `${since} to ${hasOtherDate ? `${endDay} ` : ""}${formatUtcTime(untilMs, untilMs)} UTC`;
 }
 
 /** Returns undefined if the fault is over or silenced, or is an outage of Consul. */
 function silenceCommand({ kind, scope, nodes, untilMs, silence }: ListedFault): string | undefined {
   if (cluster.value === undefined || untilMs !== null || silence !== null) return undefined;
-  const present = presentFaultsOf(cluster.value.verdict).find(
+  const present = cluster.value.verdict.faults.find(
     ({ finding, condition }) =>
       (finding.kind === kind || condition === kind) && finding.scope === scope && finding.nodes.join() === nodes.join(),
   );

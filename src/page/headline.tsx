@@ -3,8 +3,10 @@
  * height in every state, so that nothing below it moves.
  */
 import { useEffect } from "preact/hooks";
+import { formatUtcTime } from "../beacon/time-text.js";
+import { formatDuration } from "../cli/terminal/format-values.js";
+import { displayedStatusLineOf, type StatusLine } from "../cli/views/nodes/status-line.js";
 import { stateAgeMs, cluster, isStale, nowMs, shortName } from "./state.js";
-import { age, clockText, displayedStatusLineOf, type Sentence } from "./words.js";
 
 type StatusIcon = "good" | "wait" | "over" | "degraded" | "bad" | "lost";
 
@@ -17,7 +19,7 @@ const ICON_PATHS: Readonly<Record<StatusIcon, string>> = {
   lost: "M20 21a8 8 0 1 1 11 7q-3 2-3 5M28 42v1",
 };
 
-function headerContent(): Omit<Sentence, "look"> & { mark: StatusIcon; isBand: boolean; title: string } {
+function headerContent(): Omit<StatusLine, "look"> & { mark: StatusIcon; isBand: boolean; title: string } {
   const state = cluster.value;
   const isLost = isStale.value;
   if (state === undefined) {
@@ -26,8 +28,8 @@ function headerContent(): Omit<Sentence, "look"> & { mark: StatusIcon; isBand: b
   }
   if (isLost)
     return {
-      suspect: `This page has had no news for ${age(stateAgeMs.value)}.`,
-      proof: `All below is as it was at ${clockText(state.atMs, state.atMs)} UTC.`,
+      suspect: `This page has had no news for ${formatDuration(stateAgeMs.value)}.`,
+      proof: `All below is as it was at ${formatUtcTime(state.atMs, state.atMs)} UTC.`,
       advice: `Is the sidecar on ${state.self} running?`,
       basis: "",
       mark: "lost",
@@ -99,9 +101,9 @@ export function StatusHeader() {
         </div>
         {cluster.value !== undefined && (
           <div class="clock">
-            <time>{clockText(nowMs.value, nowMs.value)} UTC</time>
+            <time>{formatUtcTime(nowMs.value, nowMs.value)} UTC</time>
             <span>
-              seen by {shortName(cluster.value.self)}, {age(stateAgeMs.value)} ago
+              seen by {shortName(cluster.value.self)}, {formatDuration(stateAgeMs.value)} ago
             </span>
           </div>
         )}

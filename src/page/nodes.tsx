@@ -1,12 +1,13 @@
 /** Shows the table of all hosts, with a text filter. Bad hosts come first unless the user sorts by another column. */
 import { signal } from "@preact/signals";
 import { useRef } from "preact/hooks";
+import { percentText } from "../beacon/figure-text.js";
 import type { PageNode } from "../sidecar/view/live-state.js";
-import { formatDollars } from "../cli/terminal/format-values.js";
+import { formatDollars, formatMbit } from "../cli/terminal/format-values.js";
 import { countedNames } from "../cli/views/nodes/problems.js";
 import { nomadStateOf } from "./nomad.js";
 import { openDetails, cluster, verdictKey } from "./state.js";
-import { megabits, compactLatencyText, hostStateText, percent } from "./words.js";
+import { compactLatencyText, hostStateText } from "./words.js";
 
 interface Column {
   name: string;
@@ -55,7 +56,7 @@ const COLUMNS: readonly Column[] = [
   numberColumn({
     name: "loss",
     value: ({ lossRatio }) => lossRatio,
-    write: percent,
+    write: percentText,
     widthRem: 5,
   }),
   numberColumn({
@@ -188,9 +189,9 @@ function useStableOrder(nodes: readonly PageNode[], at: Element | null): PageNod
 }
 
 function bandwidthText({ bandwidth: { limitKbit, freeKbit, usedKbit, isMeasured, isAtLeast } }: PageNode): string {
-  if (limitKbit === undefined) return textOrDash(usedKbit, (kbit) => `uses ${megabits(kbit / 1_000)}`);
-  const limit = `${isAtLeast ? "at least " : ""}${megabits(limitKbit / 1_000)}${isMeasured ? "" : " (declared)"}`;
-  return freeKbit === undefined ? limit : `free ${megabits(freeKbit / 1_000).replace(" Mbit/s", "")} of ${limit}`;
+  if (limitKbit === undefined) return textOrDash(usedKbit, (kbit) => `uses ${formatMbit(kbit / 1_000)}`);
+  const limit = `${isAtLeast ? "at least " : ""}${formatMbit(limitKbit / 1_000)}${isMeasured ? "" : " (declared)"}`;
+  return freeKbit === undefined ? limit : `free ${formatMbit(freeKbit / 1_000).replace(" Mbit/s", "")} of ${limit}`;
 }
 
 /** Names the first two workloads and counts the rest. Those of a host that is down are marked with "ran". */

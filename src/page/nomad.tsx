@@ -1,10 +1,10 @@
 /** Shows what the placement leader does in Nomad: the nodes that it holds, its refusals, and its actions. */
 import { signal } from "@preact/signals";
 import type { IncidentAction } from "../beacon/incidents/incident.js";
+import { formatUtcTime } from "../beacon/time-text.js";
 import { actionText, nomadStatusLines } from "../cli/views/work/nomad-status.js";
 import type { NomadStatus } from "../features/placement/eligibility/nomad-status-fields.js";
 import { cluster, poll } from "./state.js";
-import { clockText } from "./words.js";
 
 /** The newest action comes first. */
 type NomadReport = NomadStatus & { actions: readonly IncidentAction[] };
@@ -47,7 +47,7 @@ export function ActionList({ actions }: { actions: readonly IncidentAction[] }) 
     <ul class="actions">
       {actions.map((action) => (
         <li key={`${action.atMs} ${action.node} ${action.what} ${action.reason}`}>
-          {clockText(action.atMs, nowMs)} UTC, {action.node}: {actionText(action)}.{" "}
+          {formatUtcTime(action.atMs, nowMs)} UTC, {action.node}: {actionText(action)}.{" "}
           <span class="quiet">{action.reason}</span>
         </li>
       ))}

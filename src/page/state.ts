@@ -1,8 +1,7 @@
 /** Holds the page's state as signals: the cluster as the sidecar streams it, and what the user has selected. */
 import { computed, type Signal, signal } from "@preact/signals";
-import { isInterruption } from "../beacon/diagnosis/history/past.js";
 import type { LinkIssue } from "../beacon/diagnosis/link-issue.js";
-import type { PastFault } from "../beacon/diagnosis/verdict.js";
+import { type EndedFault, isBadFault, isInterruption } from "../beacon/diagnosis/summary/faults.js";
 import { sharedNamePrefix } from "../cli/views/nodes/matrix-bands.js";
 import type { PageLink, PageNode, PageState } from "../sidecar/view/live-state.js";
 
@@ -47,9 +46,11 @@ export const activeTab = signal<"Nodes" | "Faults" | "Workloads" | "Nomad" | "Tr
 
 /** The matrix still marks a fault for this long after it has ended. */
 export const RECENT_FAULT_MS = 300_000;
-export const recentlyEndedFaults = computed((): readonly PastFault[] => {
+export const recentlyEndedFaults = computed((): readonly EndedFault[] => {
   const { verdict, atMs = 0 } = cluster.value ?? {};
-  return verdict?.past.filter(({ untilMs, isCutShort }) => untilMs > atMs - RECENT_FAULT_MS && !isCutShort) ?? [];
+  return (
+    verdict?.ended.filter((one) => isBadFault(one) && one.untilMs > atMs - RECENT_FAULT_MS && !one.isCutShort) ?? []
+  );
 });
 
 const linksByPair = computed(() => {
@@ -114,8 +115,8 @@ export function pairKey(a: string, b: string): string {
 export const commonNamePrefix = computed(() => sharedNamePrefix(cluster.value?.nodes ?? []));
 export const shortName = (name: string): string => name.slice(commonNamePrefix.value.length);
 
-export interface FaultPeriod extends Pick<PastFault, "sinceMs" | "untilMs"> {
-  level: PastFault["level"] | "silenced";
+export interface FaultPeriod extends Pick<EndedFault, "sinceMs" | "untilMs"> {
+  level: LinkIssue["level"] | "silenced";
   /** The field is false if the link only lies within the fault's scope, and might not have existed at that time. */
   isCertain: boolean;
 }
@@ -127,20 +128,22 @@ export function linkFaultPeriods(from: string, to: string): FaultPeriod[] {
   const { sinceMs } = issue ?? silencedIssueBetween(from, to) ?? {};
   const level: FaultPeriod["level"] = issue?.level ?? "silenced";
   return [
-    ...[...(verdict?.past ?? []), ...(verdict?.pastDegraded ?? [])]
+    ...(verdict?.ended ?? [])
       .filter((past) => faultAffectsLink(past, from, to) && !isInterruption(past))
-      .map((past) => ({ ...past, isCertain: pairKey(past.from, past.to) === pairKey(from, to) })),
+      .map((past) => ({ ...past, level: past.finding.level, isCertain: isOnLink(past.finding.worst, from, to) })),
     ...(sinceMs === undefined ? [] : [{ level, sinceMs, untilMs: atMs, isCertain: true }]),
   ];
 }
 
 /** Returns true if the link was within the fault's scope. */
-export function faultAffectsLink(past: PastFault, from: string, to: string): boolean {
-  if (past.sides !== undefined) return past.sides.every(({ nodes }) => nodes.includes(from) || nodes.includes(to));
-  if (past.scope === "cluster") return true;
-  return past.node === undefined
-    ? pairKey(past.from, past.to) === pairKey(from, to)
-    : past.node === from || past.node === to;
+export function faultAffectsLink({ finding }: EndedFault, from: string, to: string): boolean {
+  if (finding.scope === "link") return isOnLink(finding.worst, from, to);
+  const groups = finding.sides ?? [finding];
+  return finding.scope === "cluster" || groups.every(({ nodes }) => nodes.includes(from) || nodes.includes(to));
+}
+
+function isOnLink({ from, to }: LinkIssue, a: string, b: string): boolean {
+  return pairKey(from.name, to.name) === pairKey(a, b);
 }
 
 export function nodeByIndex(index: number): PageNode | undefined {

@@ -1,27 +1,11 @@
 /** Formats the page's values and host states. */
-import { formatDuration, formatMbit, formatMs } from "../cli/terminal/format-values.js";
+import { formatMbit, formatMs } from "../cli/terminal/format-values.js";
 import { nodeFaultWords } from "../cli/views/nodes/outages.js";
-import { displayedStatusLineOf, type StatusLine } from "../cli/views/nodes/status-line.js";
 import { KINDS } from "../beacon/diagnosis/kinds.js";
-import { linkIssueText, linkNameText, stalledEndOf } from "../beacon/diagnosis/wording.js";
 import { percentText } from "../beacon/figure-text.js";
 import type { ClusterHealth } from "../beacon/diagnosis/verdict.js";
-import { formatUtcTime, formatSinceUtc } from "../beacon/time-text.js";
 import type { PageLink, PageNode } from "../sidecar/view/live-state.js";
 import type { LinkMetric } from "./state.js";
-
-export {
-  formatDuration as age,
-  formatUtcTime as clockText,
-  formatMbit as megabits,
-  formatMs as milliseconds,
-  percentText as percent,
-  displayedStatusLineOf,
-  formatSinceUtc as sinceText,
-  linkIssueText as troubleText,
-  linkNameText,
-};
-export type { StatusLine as Sentence };
 
 /**
  * Returns the link's value from `a` to `b`, or the reverse if `isBack`: in ms, in Mbit/s, or as a loss ratio. Returns
@@ -70,15 +54,13 @@ export function hostStateText(
   { name, alive, fault, trust, latencyUs }: PageNode,
   verdict: ClusterHealth,
 ): [text: string, isBad: boolean] {
-  const missed = verdict.missed.find(({ node }) => node === name);
-  if (missed?.cause !== undefined) return [KINDS[missed.cause.kind].words.short, true];
-  if (missed !== undefined) return [missed.isDown ? "down" : "no answer", true];
-  const suspect = verdict.suspects.find(({ node }) => node === name);
-  if (suspect !== undefined) return [KINDS[suspect.kind].words.short, true];
-  const degraded = verdict.findings.find((one) => (one.scope === "host" ? one.nodes[0] : stalledEndOf(one)) === name);
-  if (degraded !== undefined) return [`degraded: ${KINDS[degraded.kind].words.short}`, false];
-  const silenced = verdict.silenced.find(({ scope, nodes }) => scope === "host" && nodes[0] === name);
-  if (silenced !== undefined) return [`${KINDS[silenced.kind].words.short}, ${silenced.silence.mode}`, false];
+  const { finding, condition, lost, silence } = verdict.faults.find(({ node }) => node === name) ?? {};
+  if (finding !== undefined) {
+    const { short } = KINDS[finding.kind].words;
+    if (silence !== undefined) return [`${short}, ${silence.mode}`, false];
+    if (condition !== undefined && lost?.isDown) return ["down", true];
+    return lost !== undefined || finding.level === "bad" ? [short, true] : [`degraded: ${short}`, false];
+  }
   const refused = verdict.refused.find(({ node }) => node === name);
   if (refused !== undefined) return [`not trusted: ${refused.trust}`, true];
   if (fault?.isMaintenance === true) return ["in maintenance", false];

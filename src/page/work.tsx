@@ -1,8 +1,8 @@
 /** Shows two tabs: the workloads with the reason for their placement, and a dry run of a policy on the cluster. */
 import { signal } from "@preact/signals";
 import { useState } from "preact/hooks";
+import { formatUtcTime } from "../beacon/time-text.js";
 import { fetchJson, cluster, nowMs } from "./state.js";
-import { clockText } from "./words.js";
 
 interface PlacementReason {
   why: string;
@@ -86,7 +86,7 @@ function Workload({ name, node, status, isCurrent, decisionId }: PlacedWorkload)
                 ))}
               </ul>
               <p class="quiet">
-                Decided by {reason.decidedBy} at {clockText(reason.decidedAtMs, nowMs.value)} UTC.
+                Decided by {reason.decidedBy} at {formatUtcTime(reason.decidedAtMs, nowMs.value)} UTC.
               </p>
             </>
           )

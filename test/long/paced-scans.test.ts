@@ -5,6 +5,7 @@
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Finding } from "../../src/beacon/diagnosis/findings.js";
+import { isBadFault } from "../../src/beacon/diagnosis/summary/faults.js";
 import type { ScanDocument } from "../../src/cli/views/probe/scan-output.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { builtProject } from "../harness/built-cli.js";
@@ -108,7 +109,8 @@ test.each([
     await eventually(async () => expect(await ports()).toHaveLength(2), WITHIN);
     if (flags.length > 0) expect((await ports()).join(" ")).toMatch(/^400[0-3]\d 400[0-3]\d$/);
     await sleep(30_000);
-    const { findings, past } = (await pageOf(one)).verdict;
+    const { findings, ended } = (await pageOf(one)).verdict;
+    const past = ended.filter(isBadFault).map(({ finding }) => finding);
     expect([findings, past].flat().filter(({ kind }) => kind !== "host-stalled")).toEqual([]);
     expect(await ports()).toHaveLength(2);
   },
@@ -123,7 +125,9 @@ test(
     await sleep(7_000);
     await three.cut();
     await sleep(60_000);
-    expect((await pageOf(one)).verdict.past.filter(({ kind }) => kind !== "host-stalled")).toEqual([]);
+    expect(
+      (await pageOf(one)).verdict.ended.filter(isBadFault).filter(({ finding }) => finding.kind !== "host-stalled"),
+    ).toEqual([]);
     expect(await badFindings(one)).toEqual([]);
   },
   TEST_TIMEOUT_MS,

@@ -31,6 +31,11 @@ export interface LinkIssue extends Omit<LinkFault, "what" | "sinceMs"> {
   backwardLossRatio?: number;
   /** The fault began at this time, in Unix milliseconds. The field is absent if neither end signed a start. */
   sinceMs?: number;
+  /**
+   * The field is true while an incident's loss has been watched too briefly, so that its next figure replaces it. It is
+   * absent if the figure is the highest single estimate, as in signed faults and in incidents of release 0.4.0.
+   */
+  isEarly?: boolean;
   /** The list names the ends that signed this fault or one that it explains, each with the level that it signed. */
   signers: readonly { node: string; level: FaultLevel }[];
 }

@@ -9,8 +9,9 @@ import type { SlowPort } from "../records/record.js";
 import { withCounters } from "./causes/counters.js";
 import { diagnoseCluster, type Diagnosis, type DiagnosisInputs } from "./diagnosis.js";
 import { compareFindings, type Finding } from "./findings.js";
-import { historyOf, type History, type PastFault } from "./history/past.js";
+import { historyOf, type History } from "./history/past.js";
 import type { FaultLevel } from "./kinds.js";
+import { type EndedFault, isBadFault, joinFaults, type PresentFault } from "./summary/faults.js";
 import { markCutOffHosts } from "./summary/members.js";
 import { flappingFindings, notPublishingFindings, ownNodeFinding, tooBusyFindings } from "./summary/node-findings.js";
 import { countsForWork, type SilenceFilter, silenceLookup } from "./silences/matching.js";
@@ -19,8 +20,6 @@ import { withTraces } from "./summary/hops.js";
 import { nomadServerFindings } from "./summary/servers.js";
 import { type LinkTestSummary, summarizeLinkTests } from "./summary/test-coverage.js";
 import { endsOf, linkKeyOf, type LinkIssue } from "./link-issue.js";
-
-export type { PastFault };
 
 /** The cluster's state is the first one in this list that applies. */
 export const CLUSTER_STATES = [
@@ -48,8 +47,8 @@ export interface ClusterHealth extends Omit<Diagnosis, "present" | "links" | "fa
   silent: readonly DependencyOutage[];
   /** The cluster is seen from this node, which has no good link to any other, so the fault is probably its own. */
   isolated?: string;
-  /** These findings are about nodes that are known to flap, while `findings` says that they do not answer. */
-  flapping: readonly Finding[];
+  /** The list has each ongoing fault once. Outputs read it, and do not join `missed`, `findings` and `silenced`. */
+  faults: readonly PresentFault[];
   /**
    * This summarizes which tests (loss, packet size, paths, TCP) the measured links had. It is absent if no link is
    * measured.
@@ -76,12 +75,8 @@ export interface ClusterHealth extends Omit<Diagnosis, "present" | "links" | "fa
   areLinksDenied?: true;
   /** These nodes have no link yet. */
   unlinked: readonly string[];
-  /** The list has at most 100 bad faults that ended in the last day, newest first. */
-  past: readonly PastFault[];
-  /**
-   * The list has the degraded faults and single interruptions that ended in the last day. They do not affect the state.
-   */
-  pastDegraded: readonly PastFault[];
+  /** These faults ended in the last day, newest first. Only the bad ones affect the state. */
+  ended: readonly EndedFault[];
 }
 
 export interface ClusterHealthInputs extends DiagnosisInputs {
@@ -97,7 +92,7 @@ const SHOW_ENDED_FAULT_FOR_MS = 300_000;
 export const LINKS_PER_NODE = 8;
 
 /** This is the part of the cluster's health that does not depend on the faults that have ended. */
-export type CurrentHealth = Omit<ClusterHealth, "state" | "past" | "pastDegraded">;
+export type CurrentHealth = Omit<ClusterHealth, "state" | "ended">;
 
 /** Returns the diagnosis, the history and their summary. A caller that shows no history calls currentHealthOf(). */
 export function clusterHealthOf(inputs: ClusterHealthInputs): ClusterHealth {
@@ -153,7 +148,8 @@ function summaryOf(
   const [isolated] = isAlone ? present.keys() : (own?.nodes ?? []);
   const findings = withOwnFinding(diagnosis.findings, own);
   const waiting = countUnmeasuredLinks(whole);
-  const past = ended.filter(({ level }) => level === "bad");
+  const flapping = flappingFindings(rest).filter((finding) => silenceOf(finding) === undefined);
+  const last = ended.find(isBadFault);
   const silencedLinks = new Set(diagnosis.silencedLinks.map(linkKeyOf));
   const tested = summarizeLinkTests(
     silencedLinks.size === 0 ? judged : judged.filter(({ a, b }) => !silencedLinks.has(linkKeyOf({ from: a, to: b }))),
@@ -166,7 +162,7 @@ function summaryOf(
     "hosts-refused": refused.length > 0,
     "nothing-measured": present.size < 2 || areLinksDenied,
     measuring: waiting.waiting > 0,
-    over: past[0] !== undefined && past[0].isCutShort !== true && past[0].untilMs > nowMs - SHOW_ENDED_FAULT_FOR_MS,
+    over: last !== undefined && last.isCutShort !== true && last.untilMs > nowMs - SHOW_ENDED_FAULT_FOR_MS,
   });
   const isBad = CLUSTER_STATES.indexOf(state) < CLUSTER_STATES.indexOf("measuring");
   const isKnown = state === "good" || state === "over";
@@ -180,16 +176,13 @@ function summaryOf(
     reached: [...present.values()].filter(({ alive }) => alive === true).length,
     silent: outages,
     ...(isolated !== undefined && { isolated }),
-    flapping: flappingFindings(rest)
-      .filter((finding) => silenceOf(finding) === undefined)
-      .map(explained),
+    faults: joinFaults(rest, findings, flapping.map(explained)),
     ...(slowPorts.length > 0 && { slowPorts }),
     ...(areLinksDenied && { areLinksDenied }),
     ...(tested && { tested }),
     measured: judged.length,
     ...waiting,
-    past,
-    pastDegraded: ended.filter(({ level }) => level !== "bad"),
+    ended,
   };
 }
 

@@ -44,7 +44,12 @@ export function findingText(finding: Finding): string {
   if (hint?.type === "busy" && level !== "bad") return busyText(hint.node, hint);
   if (kind === "probe-port" && scope === "cluster") return "No probe gets through.";
   if (kind === "nomad-servers" && scope === "cluster") return `Several nodes ${KINDS[kind].words.several}.`;
-  return `${stalledEndOf(finding) ?? locationText(finding)} ${KINDS[kind].words.one}.`;
+  return `${subjectText(finding)} ${KINDS[kind].words.one}.`;
+}
+
+/** Returns the subject of a sentence about the finding. */
+export function subjectText(finding: Finding): string {
+  return busyNodeOf(finding) ?? stalledEndOf(finding) ?? locationText(finding);
 }
 
 /** Returns the figures of a link issue, such as `12 % loss` or `41 ms (usually 0.5 ms)`. */
@@ -52,15 +57,24 @@ export function linkIssueText(issue: FaultFigures & Pick<LinkIssue, "kind" | "on
   return KINDS[issue.kind].figuresText({ ...issue, lossRatio: issue.oneWayLossRatio ?? issue.lossRatio });
 }
 
-/** Returns the advice that tells an operator what to do about a finding. */
-export function adviceText(finding: Finding): string {
-  const hops = (finding.traces ?? []).flatMap((trace) => lastHopText(trace.node, trace) ?? []);
-  return [adviceWithoutHops(finding), ...hops].join(" ");
+/** The advice on a second fault says "too" in place of "first". */
+export type AdviceOrder = "first" | "too";
+
+interface AdviceOptions {
+  /** This phrase names the node or link, or several with the same fault. Without it, a link's ends are "them". */
+  subject?: string | undefined;
+  order?: AdviceOrder;
 }
 
-function adviceWithoutHops(finding: Finding): string {
+/** Returns the advice that tells an operator what to do about a finding. */
+export function adviceText(finding: Finding, options: AdviceOptions = {}): string {
+  const hops = (finding.traces ?? []).flatMap((trace) => lastHopText(trace.node, trace) ?? []);
+  return [adviceWithoutHops(finding, options), ...hops].join(" ");
+}
+
+function adviceWithoutHops(finding: Finding, options: AdviceOptions): string {
   const { kind, scope, hint, counters = [] } = finding;
-  const [causes, advice] = [causesText(counters), adviceWithoutCounters(finding)];
+  const [causes, advice] = [causesText(counters), adviceWithoutCounters(finding, options)];
   // Counters cannot explain the faults of a sidecar or of its probes.
   if (kind === "host-stalled" || kind === "probe-port") return advice;
   if (causes === undefined) return hint === undefined ? `${advice} ${noCauseText(counters) ?? ""}`.trimEnd() : advice;
@@ -69,7 +83,8 @@ function adviceWithoutHops(finding: Finding): string {
   return isGeneral ? causes : `${causes} ${advice}`;
 }
 
-function adviceWithoutCounters({ kind, scope, level, nodes: [first], worst, hint }: Finding): string {
+function adviceWithoutCounters(finding: Finding, { subject, order = "first" }: AdviceOptions): string {
+  const { kind, scope, level, nodes, worst, hint } = finding;
   if (hint?.type === "busy")
     return level === "bad"
       ? `${busyText(hint.node, hint)} That excuses a delay only for ten minutes, once an hour: limit this traffic.`
@@ -79,15 +94,17 @@ function adviceWithoutCounters({ kind, scope, level, nodes: [first], worst, hint
     return `Probes reach ${hint.node} from ${hint.address}, which is no node of the cluster. Let that gateway keep the source addresses.`;
   if (hint?.type === "replies-blocked")
     return "Probes arrive and replies do not. Allow UDP from the probe port (8862 by default) too: see --probe-source-ports.";
+  const host = subject ?? nodes[0];
+  const ofLink = subject === undefined ? "between them" : `of ${subject}`;
   const [where, whereToLook] = (
     {
-      host: [`of ${first}`, `Look at ${first} first.`],
-      link: ["between them", "Look at the path between them: cables, switches, routes."],
+      host: [`of ${host}`, `Look at ${host} ${order}.`],
+      link: [ofLink, `Look at the path ${ofLink}: cables, switches, routes.`],
       boundary: ["on that line", "Look at the uplinks and routes between these groups. Their nodes are not at fault."],
       cluster: ["of the network", "Look at what all links have in common: switches, routes, uplinks."],
     } as const
   )[scope];
-  const node = hint?.node ?? (scope === "host" ? first : scope === "link" ? worst?.to.name : undefined);
+  const node = hint?.node ?? (scope === "host" ? host : scope === "link" ? worst?.to.name : undefined);
   const cure = KINDS[kind].cure?.({ where, node, scope, worst });
   return cure ?? (hint === undefined ? whereToLook : `Look at the processor of ${node} first: its sidecar stalls.`);
 }

@@ -1,7 +1,7 @@
 /** Decides whether two faults can be the same one, although their diagnosis differs. Pure. */
 import type { FindingKind } from "../diagnosis/kinds.js";
 import type { Place } from "../diagnosis/places.js";
-import type { EndedFault, Fault } from "./observed.js";
+import { isBadFault, isInterruption, type EndedFault, type Fault } from "../diagnosis/summary/faults.js";
 import type { Incident } from "./incident.js";
 
 /** One cause shows as different kinds of one family, from minute to minute or as the tests tell more about it. */
@@ -43,6 +43,13 @@ export function accountsFor(incident: Incident, ended: EndedFault): boolean {
   // An outage or a bad fault has side effects of other kinds, but a milder fault does not explain a worse one.
   const isSideEffect = finding.level === "bad" && (ended.finding.level !== "bad" || ended.finding.kind !== "no-answer");
   return isSideEffect && (contains(finding, ended.finding) || contains(ended.finding, finding));
+}
+
+/** Returns the ended faults that incidents are made of, oldest first. A single short interruption is no incident. */
+export function endedFaultsOf({ ended }: { ended: readonly EndedFault[] }): EndedFault[] {
+  return ended
+    .filter((fault) => !isInterruption(fault))
+    .sort((a, b) => a.sinceMs - b.sinceMs || Number(isBadFault(b)) - Number(isBadFault(a)));
 }
 
 /** Returns the ended fault that shows when the incident's newest occurrence ended, if the nodes have signed that. */

@@ -1,27 +1,50 @@
-/** Puts incidents into words for all outputs. Pure. */
+/** Puts faults and incidents into words for all outputs. Pure. */
 import { type FindingKind, KINDS } from "../diagnosis/kinds.js";
-import type { Place } from "../diagnosis/places.js";
-import { busyNodeOf, findingText, locationText, stalledEndOf } from "../diagnosis/wording.js";
+import { isInterruption, type NodeCondition, type Fault } from "../diagnosis/summary/faults.js";
+import { busyNodeOf, findingText, locationText, subjectText } from "../diagnosis/wording.js";
 import { formatDuration, formatTimeSpan } from "../time-text.js";
-import type { Incident, NodeCondition } from "./incident.js";
-import type { Fault } from "./observed.js";
+import type { Incident } from "./incident.js";
 
-/** `NODE` stands for the node's name. */
-const CONDITION_WORDS: Readonly<Record<NodeCondition, { now: string; past: string }>> = {
-  down: { now: "NODE is down", past: "NODE was down" },
-  "cut-off": { now: "NODE is cut off", past: "NODE was cut off" },
-  silent: { now: "NODE does not answer", past: "NODE did not answer" },
-  "sidecar-down": { now: "The sidecar on NODE is down", past: "The sidecar on NODE was down" },
-  "gossip-lost": {
-    now: "Consul calls NODE failed, but its agent runs",
-    past: "Consul called the running agent on NODE failed",
-  },
-  "agent-down": { now: "The Consul agent on NODE is down", past: "The Consul agent on NODE was down" },
-};
+/** Returns what is wrong with `count` unresponsive nodes, as `now` and `past` clauses, and the sentence that cures it. */
+export function conditionWords(condition: NodeCondition, names: string, count = 1) {
+  const [s, is, does] = count === 1 ? ["", "is", "does"] : ["s", "are", "do"];
+  return {
+    down: {
+      now: `${names} ${is} down`,
+      past: `${names} was down`,
+      cure: `Start ${names}. If ${count === 1 ? "it runs" : "they run"}, look at the network there.`,
+    },
+    "cut-off": {
+      now: `${names} ${is} cut off`,
+      past: `${names} was cut off`,
+      cure: `Look at the network between this side and ${names}, then at what they share, such as power.`,
+    },
+    silent: {
+      now: `${names} ${does} not answer`,
+      past: `${names} did not answer`,
+      cure: `Look at ${names}, and at the way there.`,
+    },
+    "sidecar-down": {
+      now: `The sidecar${s} on ${names} ${is} down`,
+      past: `The sidecar on ${names} was down`,
+      cure: `Start the sidecar${s} on ${names}: without a sidecar nobody knows the network there.`,
+    },
+    "gossip-lost": {
+      now: `Consul calls ${names} failed, but ${count === 1 ? "its agent runs" : "their agents run"}`,
+      past: `Consul called the running agent on ${names} failed`,
+      cure: `Gossip does not get through: open the gossip port (8301 by default) of ${names} for UDP and TCP.`,
+    },
+    "agent-down": {
+      now: `The Consul agent${s} on ${names} ${is} down`,
+      past: `The Consul agent on ${names} was down`,
+      cure: `Start the agent${s} on ${names}. The node itself answers.`,
+    },
+  }[condition];
+}
 
 /** Returns a sentence such as `node-3 loses packets.` or `node-3 is down.` */
 export function faultText({ finding, condition }: Fault): string {
-  return condition === undefined ? findingText(finding) : `${conditionText(condition, "now", finding)}.`;
+  return condition === undefined ? findingText(finding) : `${conditionWords(condition, locationText(finding)).now}.`;
 }
 
 /** Returns the `kind` that JSON outputs give a fault. */
@@ -31,14 +54,12 @@ export function listedKindOf({ finding, condition }: Fault): FindingKind | "agen
 }
 
 /** Works like faultText() while the fault lasts, and then returns a sentence like `node-3 was down for 9 min.` */
-export function incidentText(incident: Incident): string {
-  const { finding, condition, sinceMs, untilMs, isCutShort, occurrences } = incident;
-  if (untilMs === undefined) return faultText(incident);
-  const busy = busyNodeOf(finding);
-  const past = condition ? conditionText(condition, "past", finding) : busy && `${busy} was busy`;
-  const what = past ?? `${stalledEndOf(finding) ?? locationText(finding)} ${KINDS[finding.kind].words.past}`;
+export function incidentText(fault: Fault & Partial<Incident>): string {
+  const { finding, sinceMs, untilMs, isCutShort, occurrences = 1 } = fault;
+  if (sinceMs === undefined || untilMs === undefined) return faultText(fault);
   const time = `${isCutShort ? "at least " : ""}${formatTimeSpan(untilMs - sinceMs)}`;
-  return occurrences > 1 ? `${what} ${occurrences} times in ${time}.` : `${what} for ${time}.`;
+  const usual = finding.worst?.becameUsual ? ", which is usual now" : "";
+  return `${pastClause(fault)} ${occurrences > 1 ? `${occurrences} times in` : "for"} ${time}${usual}.`;
 }
 
 /** Returns a text such as `14 outages, the last 9 min ago`, or undefined if the fault has not returned. */
@@ -51,6 +72,9 @@ export function returnsText(
   return `${occurrences} ${what}, the last ${formatDuration(nowMs - lastSinceMs)} ago`;
 }
 
-function conditionText(condition: NodeCondition, tense: "now" | "past", place: Place): string {
-  return CONDITION_WORDS[condition][tense].replace("NODE", () => locationText(place));
+function pastClause({ finding, condition }: Fault): string {
+  const subject = subjectText(finding);
+  if (condition !== undefined) return conditionWords(condition, subject).past;
+  if (isInterruption({ finding })) return `${subject} was interrupted`;
+  return `${subject} ${busyNodeOf(finding) === undefined ? KINDS[finding.kind].words.past : "was busy"}`;
 }

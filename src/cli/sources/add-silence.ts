@@ -101,7 +101,8 @@ export function planSilence(
 ): Omit<AddedSilence, "replaced"> {
   const isHere = (finding: Finding): boolean => coversPlace({ target }, names, finding);
   const before = currentHealthOf({ nodes: views, silent: [], nowMs });
-  const present = [...before.findings, ...before.flapping, ...before.silenced].filter(isHere);
+  const flapping = before.faults.flatMap((fault) => fault.flapping ?? []);
+  const present = [...before.findings, ...flapping, ...before.silenced].filter(isHere);
   const place = targetText(target);
   // The fault of a link can belong to one of its ends.
   const isNear = ({ nodes, scope }: Finding) => scope === "cluster" || nodes.some((node) => names.has(node));

@@ -28,8 +28,12 @@ interface Documents {
 const READ_TIMEOUT_MS = 5_000;
 
 /** Never rejects, and reports a failure in `problem` instead. */
-export async function readIncidents({ endpoint }: ClusterSource, query: IncidentQuery): Promise<ReadIncidents> {
-  const { documents, problem } = await readDocuments(endpoint, query).catch((error: unknown): Documents => ({
+export async function readIncidents(
+  { endpoint }: ClusterSource,
+  query: IncidentQuery,
+  signal = new AbortController().signal,
+): Promise<ReadIncidents> {
+  const { documents, problem } = await readDocuments(endpoint, query, signal).catch((error: unknown): Documents => ({
     documents: [],
     problem: error instanceof Error ? error.message : String(error),
   }));
@@ -55,10 +59,11 @@ function isLease(key: string): boolean {
 async function readDocuments(
   endpoint: ClusterSource["endpoint"],
   { sinceMs, id = "" }: IncidentQuery,
+  signal: AbortSignal,
 ): Promise<Documents> {
   if (endpoint.kind === "consul") {
     const options = { consistency: "stale", timeoutMs: READ_TIMEOUT_MS, maxValueBytes: MAX_DOCUMENT_BYTES } as const;
-    return { documents: (await endpoint.consul.kvList(INCIDENTS_PREFIX, options)).value };
+    return { documents: (await endpoint.consul.kvList(INCIDENTS_PREFIX, { ...options, signal })).value };
   }
   const [{ callSidecar }, { ApiError }, { IncidentsDefinition }] = await Promise.all([
     import("../../api/client/client.js"),
@@ -67,7 +72,7 @@ async function readDocuments(
   ]);
   try {
     const request = { since_ms: Math.max(0, Math.floor(sinceMs)), id };
-    const options = { ...endpoint.options, timeoutMs: READ_TIMEOUT_MS };
+    const options = { ...endpoint.options, timeoutMs: READ_TIMEOUT_MS, signal };
     const { documents, problem } = await callSidecar(IncidentsDefinition.List, request, options);
     return {
       documents: (documents ?? []).map(({ name, value }) => ({ key: name ?? "", value: value ?? new Uint8Array() })),

@@ -2,6 +2,7 @@
  * Opens the source that commands read the cluster from: a sidecar, or Consul with --consul. The command verifies every
  * record itself. Modules are imported only when a source is opened, which keeps `--help` fast.
  */
+import { clusterHealthOf } from "../../beacon/diagnosis/verdict.js";
 import { ClusterCache } from "../../beacon/quality/cluster-cache.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import type { Listing } from "../../api/client/client.js";
@@ -51,6 +52,13 @@ export async function readNodesAndOutages(
   for (const line of outageLines(listing.silent, Date.now()))
     if (line !== "") process.stderr.write(`warning: ${line}\n`);
   return listing;
+}
+
+/** Reads and diagnoses the cluster. Rejects like ClusterSource.read. */
+export async function readWithVerdict(source: ClusterSource, signal = new AbortController().signal) {
+  const { views: nodes, silent } = await source.read(signal, () => {});
+  const cluster = { nodes, silent, nowMs: Date.now() };
+  return { ...cluster, verdict: clusterHealthOf({ ...cluster, links: source.cache.links(nodes, cluster.nowMs) }) };
 }
 
 /** Works like readNodesAndOutages, but returns only the nodes. */

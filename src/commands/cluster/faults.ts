@@ -14,7 +14,7 @@ import { type Columns, layOutTable, type TableOptions, renderTableWithNotes } fr
 import { printable } from "../../cli/terminal/printable.js";
 import { formatIsoTime } from "../../cli/terminal/format-values.js";
 import { incidentLines, signerOf } from "../../cli/views/incidents/incident.js";
-import { faultFromIncident, involvesNode, listFaults, type ListedFault } from "../../cli/views/nodes/fault-list.js";
+import { listedFault, involvesNode, listFaults, type ListedFault } from "../../cli/views/nodes/fault-list.js";
 import { documentHeader } from "../../cli/views/nodes/outages.js";
 import { EligibilityActions, actionTable } from "../../cli/views/work/eligibility-actions.js";
 import { DAY_MS, formatSinceUtc, formatUtcTime } from "../../beacon/time-text.js";
@@ -138,7 +138,7 @@ export default class ClusterFaults extends ReadingCommand {
         document: (nodes, silent) => {
           const { incident, signer } = find(nodes);
           const actions = incident.actions.toReversed();
-          return { ...documentHeader(silent), faults: [faultFromIncident(incident)], actions, signer };
+          return { ...documentHeader(silent), faults: [listedFault(incident)], actions, signer };
         },
       },
     );

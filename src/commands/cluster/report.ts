@@ -1,13 +1,11 @@
 import { Args } from "@oclif/core";
-import { clusterHealthOf } from "../../beacon/diagnosis/verdict.js";
 import { type Incident, INCIDENT_ID_RULE } from "../../beacon/incidents/incident.js";
-import { presentFaultsOf } from "../../beacon/incidents/observed.js";
 import { CommandError } from "../../cli/command/command-error.js";
 import { UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { sourceFlags } from "../../cli/flags/flags.js";
 import { readIncidents } from "../../cli/sources/incident-source.js";
-import { type ClusterSource, withSource } from "../../cli/sources/source.js";
+import { type ClusterSource, withSource, readWithVerdict } from "../../cli/sources/source.js";
 import { reportDocument } from "../../cli/views/incidents/report-document.js";
 
 export default class ClusterReport extends PlainCommand {
@@ -31,10 +29,8 @@ export default class ClusterReport extends PlainCommand {
         `${JSON.stringify(args.id)} is not an ID. An ID has eight hexadecimal digits, as in 3f9a1c07.`,
       );
     return withSource(flags, async (source) => {
-      const { views: nodes, silent } = await source.read(new AbortController().signal, () => {});
-      const nowMs = Date.now();
-      const verdict = clusterHealthOf({ nodes, links: source.cache.links(nodes, nowMs), silent, nowMs });
-      const faults = id === undefined ? presentFaultsOf(verdict) : [await findIncident(source, id)];
+      const { nodes, verdict, nowMs } = await readWithVerdict(source);
+      const faults = id === undefined ? verdict.faults : [await findIncident(source, id)];
       return this.show(reportDocument({ nodes, verdict, faults, nowMs }), ({ text }) => text);
     });
   }

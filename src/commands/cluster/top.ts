@@ -1,14 +1,16 @@
 import { Flags } from "@oclif/core";
 import { emitKeypressEvents } from "node:readline";
-import { clusterHealthOf } from "../../beacon/diagnosis/verdict.js";
+import type { Incident } from "../../beacon/incidents/incident.js";
+import { DAY_MS } from "../../beacon/time-text.js";
 import { runUntilInterrupted, watch } from "../../cli/command/daemon.js";
 import { EXIT, describeFailure } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { failsOn } from "../../cli/command/reading-command.js";
 import { failOnFlag, parseIntervalMs, sourceFlags } from "../../cli/flags/flags.js";
+import { readIncidents } from "../../cli/sources/incident-source.js";
 import { findAndReplayDecision } from "../../cli/sources/stored-decision.js";
 import { toPlacementSource } from "../../cli/sources/placement-source.js";
-import { type ClusterSource, withSource } from "../../cli/sources/source.js";
+import { type ClusterSource, withSource, readWithVerdict } from "../../cli/sources/source.js";
 import { Screen } from "../../cli/terminal/screen.js";
 import { invalidKnownDateWarnings } from "../../cli/views/nodes/outages.js";
 import {
@@ -21,11 +23,14 @@ import {
 } from "../../cli/views/nodes/top.js";
 import { explanationText } from "../../cli/views/work/stored-decision.js";
 
+/** Incidents are read less often than nodes, because with --consul each read fetches those of 30 days. */
+const INCIDENTS_INTERVAL_MS = 30_000;
+
 export default class ClusterTop extends PlainCommand {
   static override summary = "Show a live, full-screen view of the cluster's network.";
   static override description =
     "The status line at the top shows what is wrong, which node or link is affected, and since when. " +
-    "Below it are the nodes, the links, the workloads, or the faults of the last 24 hours.\n\n" +
+    "Below it are the nodes, the links, the workloads, or the faults and incidents of the last 24 hours.\n\n" +
     "Select a row with the arrow keys. Press Enter to see a node's links, or why a workload runs on its node. " +
     "With --fail-on, or if the output is not a terminal, the command prints everything once and exits.";
   static override examples = this.examplesWith("", "--interval 2s", "| head -1", "--strict --json");
@@ -53,7 +58,8 @@ export default class ClusterTop extends PlainCommand {
         await runUntilInterrupted((signal) => this.#runInteractive(refreshIntervalMs, source, signal));
         return undefined;
       }
-      const cluster = await readWithVerdict(source, new AbortController().signal);
+      const stored = this.jsonEnabled() ? [] : readLastDay(source);
+      const cluster = { ...(await readWithVerdict(source)), incidents: await stored };
       if (failsOn(failOn, cluster.verdict)) process.exitCode = EXIT.verification;
       this.log(topText(cluster));
       for (const line of invalidKnownDateWarnings(cluster.nodes)) this.logToStderr(line);
@@ -68,6 +74,7 @@ export default class ClusterTop extends PlainCommand {
     signal.addEventListener("abort", () => ending.abort(), { once: true });
     let top = INITIAL_TOP_STATE;
     let cluster: ClusterSnapshot | undefined;
+    let incidents: readonly Incident[] = [];
     let notes: string[] = [];
     const draw = (): void => {
       const shown = cluster;
@@ -96,7 +103,13 @@ export default class ClusterTop extends PlainCommand {
       draw();
     };
     const show = (next: ClusterSnapshot): boolean => {
-      [cluster, notes] = [next, []];
+      [cluster, notes] = [{ ...next, incidents }, []];
+      draw();
+      return false;
+    };
+    const showIncidents = (next: readonly Incident[]): boolean => {
+      incidents = next;
+      cluster &&= { ...cluster, incidents };
       draw();
       return false;
     };
@@ -109,8 +122,13 @@ export default class ClusterTop extends PlainCommand {
     stdin.on("keypress", onKey);
     try {
       const read = (reading: AbortSignal): Promise<ClusterSnapshot> => readWithVerdict(source, reading);
-      await watch({ intervalMs: refreshIntervalMs, read, show, failed }, ending.signal);
+      const readStored = (reading: AbortSignal) => readLastDay(source, reading);
+      await Promise.all([
+        watch({ intervalMs: refreshIntervalMs, read, show, failed }, ending.signal),
+        watch({ intervalMs: INCIDENTS_INTERVAL_MS, read: readStored, show: showIncidents, failed }, ending.signal),
+      ]);
     } finally {
+      ending.abort();
       stdin.off("keypress", onKey);
       stdin.setRawMode(false);
       stdin.pause();
@@ -119,13 +137,7 @@ export default class ClusterTop extends PlainCommand {
   }
 }
 
-async function readWithVerdict(source: ClusterSource, signal: AbortSignal): Promise<ClusterSnapshot> {
-  const { views: nodes, silent } = await source.read(signal, () => {});
-  const nowMs = Date.now();
-  return {
-    nodes,
-    silent,
-    nowMs,
-    verdict: clusterHealthOf({ nodes, links: source.cache.links(nodes, nowMs), silent, nowMs }),
-  };
+/** If the incidents cannot be read, the faults come from the nodes' records alone. */
+async function readLastDay(source: ClusterSource, signal?: AbortSignal): Promise<readonly Incident[]> {
+  return (await readIncidents(source, { sinceMs: Date.now() - DAY_MS }, signal)).incidents;
 }

@@ -1,6 +1,7 @@
 /** Reads and diagnoses the whole cluster for the writer. This keeps the sidecar's cluster watch running. */
+import type { Fault } from "../../beacon/diagnosis/summary/faults.js";
 import { clusterHealthOf } from "../../beacon/diagnosis/verdict.js";
-import { endedFaultsOf, type Fault, presentFaultsOf } from "../../beacon/incidents/observed.js";
+import { endedFaultsOf } from "../../beacon/incidents/relation.js";
 import { isTrusted } from "../../beacon/trust/node-view.js";
 import { actionsOf, type LedgerAction, readLedger } from "../placement/eligibility/ledger.js";
 import type { Core } from "../../feature.js";
@@ -25,7 +26,7 @@ export function clusterObserver({ view, watch, self, runtime: { clock }, agents 
     const links = view.cache.links(nodes, nowMs);
     const verdict = clusterHealthOf({ nodes, silent: view.outages(), nowMs, links });
     if (verdict.silent.some(({ source }) => source !== "this-host")) return undefined;
-    const [present, ended] = [loss.update(presentFaultsOf(verdict), links, nowMs), endedFaultsOf(verdict)];
+    const [present, ended] = [loss.update(verdict.faults, links, nowMs), endedFaultsOf(verdict)];
     const isAnyNodeBad = [...present, ...ended].some(
       ({ finding }) => finding.scope === "host" && finding.level === "bad",
     );

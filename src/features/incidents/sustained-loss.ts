@@ -6,8 +6,8 @@
 import type { Finding } from "../../beacon/diagnosis/findings.js";
 import { FAULT_CLASSIFICATION } from "../../beacon/diagnosis/kinds.js";
 import type { LinkIssue } from "../../beacon/diagnosis/link-issue.js";
+import type { Fault } from "../../beacon/diagnosis/summary/faults.js";
 import { RETURN_WINDOW_MS } from "../../beacon/incidents/incident.js";
-import type { Fault } from "../../beacon/incidents/observed.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { LinkView } from "../../beacon/quality/links.js";
 import { median } from "../../beacon/quality/statistics.js";

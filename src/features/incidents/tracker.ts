@@ -9,15 +9,14 @@ import { hash } from "node:crypto";
 import { mergeCounters } from "../../beacon/diagnosis/causes/counters.js";
 import type { Finding } from "../../beacon/diagnosis/findings.js";
 import { compareKinds, KINDS } from "../../beacon/diagnosis/kinds.js";
+import { NODE_CONDITIONS, type EndedFault, type Fault } from "../../beacon/diagnosis/summary/faults.js";
 import {
   type Incident,
   type IncidentAction,
   isSettled,
   KEEP_MS,
-  NODE_CONDITIONS,
   RETURN_WINDOW_MS,
 } from "../../beacon/incidents/incident.js";
-import type { EndedFault, Fault } from "../../beacon/incidents/observed.js";
 import { accountsFor, relationOf, signedEndOf } from "../../beacon/incidents/relation.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 

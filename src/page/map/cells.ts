@@ -1,8 +1,11 @@
 /** Computes the cells of the link matrix. Each cell summarizes the links from its row's hosts to its column's hosts. */
+import { linkIssueText } from "../../beacon/diagnosis/wording.js";
 import { coordinateDistanceUs } from "../../beacon/quality/coordinate.js";
 import { MIN_PROBES_TO_JUDGE_LINK } from "../../beacon/quality/peer-measurements.js";
 import type { FaultLevel } from "../../beacon/diagnosis/kinds.js";
 import type { LinkIssue } from "../../beacon/diagnosis/link-issue.js";
+import { formatSinceUtc } from "../../beacon/time-text.js";
+import { formatMs } from "../../cli/terminal/format-values.js";
 import type { MatrixBand } from "../../cli/views/nodes/matrix-bands.js";
 import type { PageLink, PageState } from "../../sidecar/view/live-state.js";
 import {
@@ -17,7 +20,7 @@ import {
   silencedIssueBetween,
   cluster,
 } from "../state.js";
-import { isOneWay, milliseconds, compactValueText, sinceText, troubleText, linkValue, valueText } from "../words.js";
+import { isOneWay, compactValueText, linkValue, valueText } from "../words.js";
 
 export interface Cell {
   /**
@@ -94,11 +97,11 @@ export function computeMatrixCells(
     // If a link loses packets in one direction only, the cell of the other direction is not marked.
     if (faulty !== undefined && (faulty.oneWayLossRatio === undefined || faulty.from.name === a)) {
       const shown = withLossOfCell(faulty, link, isBack);
-      const since = shown.sinceMs === undefined ? "" : ` ${sinceText(shown.sinceMs, atMs)}`;
+      const since = shown.sinceMs === undefined ? "" : ` ${formatSinceUtc(shown.sinceMs, atMs)}`;
       cell.bad.push({
         level: issue?.level ?? "silenced",
         text: faultCellText(shown),
-        description: `${troubleText(shown)}${since}${issue === undefined ? ", silenced" : ""}`,
+        description: `${linkIssueText(shown)}${since}${issue === undefined ? ", silenced" : ""}`,
         isOneWay: shown.oneWayLossRatio !== undefined,
       });
     } else if (value !== undefined && !link.isUnanswered) {
@@ -184,7 +187,7 @@ function isSilencedOutage(index: number): boolean {
 
 function unresponsiveText({ label, members: [index = -1] }: MatrixBand): string {
   const issue = unresponsiveHosts.value.get(nodeNameByIndex(index));
-  return issue === undefined || issue.kind === "no-answer" ? `${label} does not answer` : troubleText(issue);
+  return issue === undefined || issue.kind === "no-answer" ? `${label} does not answer` : linkIssueText(issue);
 }
 
 /** Describes a cell without links. Two single hosts get a latency estimate if both have signed coordinates. */
@@ -192,5 +195,5 @@ function unmeasuredText(row: MatrixBand, column: MatrixBand): string {
   if (row.isGroup || column.isGroup) return "no link is measured";
   const [a, b] = [row, column].map(({ members }) => nodeByIndex(members[0] ?? -1)?.coordinate);
   const us = a === undefined || b === undefined ? undefined : coordinateDistanceUs(a, b);
-  return `these two do not probe each other${us === undefined ? "" : `, about ${milliseconds(us / 1_000)} by Consul's coordinates`}`;
+  return `these two do not probe each other${us === undefined ? "" : `, about ${formatMs(us / 1_000)} by Consul's coordinates`}`;
 }

@@ -5,6 +5,8 @@
  */
 import { computed, signal } from "@preact/signals";
 import { useLayoutEffect, useRef } from "preact/hooks";
+import { endsOf } from "../../beacon/diagnosis/link-issue.js";
+import { formatMbit } from "../../cli/terminal/format-values.js";
 import { type MatrixBand, buildMatrixBands } from "../../cli/views/nodes/matrix-bands.js";
 import { type Cell, computeMatrixCells, SHADE_THRESHOLDS } from "./cells.js";
 import {
@@ -18,7 +20,6 @@ import {
   nodeNameByIndex,
   commonNamePrefix,
 } from "../state.js";
-import { megabits } from "../words.js";
 
 /** This stack has one entry for each group cell that the user has opened: the host names of its row and its column. */
 const drillDownStack = signal<readonly (readonly [rows: readonly string[], columns: readonly string[]])[]>([]);
@@ -35,7 +36,9 @@ const highlightedHosts = computed(() => {
   const left = verdict.bad.filter(({ from, to }) => !suspects.includes(from.name) && !suspects.includes(to.name));
   const ends = [
     ...left.map(({ from, to }) => [from.name, to.name]),
-    ...recentlyEndedFaults.value.map(({ node, from, to }) => (node === undefined ? [from, to] : [node])),
+    ...recentlyEndedFaults.value.map(({ finding: { scope, nodes, worst } }) =>
+      scope === "host" ? nodes : endsOf(worst),
+    ),
   ];
   // A host that is an end of several bad links comes first.
   const counts = new Map<string, number>();
@@ -310,7 +313,7 @@ function Legend() {
     latency: `up to ${first}, ${second}, more ms`,
     jitter: `up to ${first}, ${second}, more ms`,
     loss: "none, up to 1 %, more",
-    bandwidth: `up to ${first}, ${megabits(second)}, more`,
+    bandwidth: `up to ${first}, ${formatMbit(second)}, more`,
   };
   return (
     <p class="legend">

@@ -1,8 +1,8 @@
 /** Takes what the silences cover out of the diagnosis of the cluster. Pure. */
 import { type Diagnosis, suspectsOf } from "../diagnosis.js";
-import { compareFindings, type Finding } from "../findings.js";
+import { compareFindings } from "../findings.js";
 import { compareIssues, type LinkIssue } from "../link-issue.js";
-import { type UnresponsiveHost, unresponsiveNodeFindings } from "../summary/members.js";
+import { type UnresponsiveHost, unresponsiveNodeFindings, outageFinding } from "../summary/members.js";
 import { applySilences, type SilencedFinding, type SilenceLookup } from "./matching.js";
 
 export interface Silenced {
@@ -25,7 +25,8 @@ export function withoutSilenced(whole: Diagnosis, silenceOf: SilenceLookup, nowM
   );
   const missed: UnresponsiveHost[] = [];
   for (const lost of whole.missed) {
-    const outage = outageOf(lost);
+    // To a silence, a node that is down and one whose agent or sidecar is down all have the kind `no-answer`.
+    const outage = outageFinding(lost, lost.sinceMs ?? lost.silentSinceMs);
     // A silence of loss must not hide that Consul has lost the node. Only a blocked gossip port says that itself.
     const silence = (lost.cause?.kind === "consul-port" ? silenceOf(lost.cause) : undefined) ?? silenceOf(outage);
     if (silence === undefined) missed.push(lost);
@@ -43,10 +44,4 @@ export function withoutSilenced(whole: Diagnosis, silenceOf: SilenceLookup, nowM
     silenced: silenced.sort(compareFindings),
     silencedLinks: [...faults.values()].flatMap((all) => (all.every(isSilenced) ? all[0] : [])).sort(compareIssues),
   };
-}
-
-/** To a silence, a node that is down and one whose agent or sidecar is down all have the kind `no-answer`. */
-function outageOf({ node, witnesses, silentSinceMs, sinceMs = silentSinceMs }: UnresponsiveHost): Finding {
-  const since = sinceMs === undefined ? {} : { sinceMs };
-  return { kind: "no-answer", scope: "host", level: "bad", nodes: [node], links: witnesses, ...since };
 }

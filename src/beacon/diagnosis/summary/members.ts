@@ -129,11 +129,14 @@ function unresponsiveHostOf(view: NodeView, reports: readonly { report: SignedLi
  * Returns the finding for an unresponsive node. There is none if only its Consul agent is down, which is not a network
  * fault.
  */
-export function unresponsiveNodeFindings({ node, what, sinceMs, witnesses, cause }: UnresponsiveHost): Finding[] {
-  if (cause !== undefined) return [cause];
-  if (what === "agent-down") return [];
+export function unresponsiveNodeFindings(host: UnresponsiveHost): Finding[] {
+  if (host.cause !== undefined) return [host.cause];
+  return host.what === "agent-down" ? [] : [outageFinding(host, host.sinceMs)];
+}
+
+export function outageFinding({ node, witnesses }: UnresponsiveHost, sinceMs: number | undefined): Finding {
   const since = sinceMs === undefined ? {} : { sinceMs };
-  return [{ kind: "no-answer", scope: "host", level: "bad", nodes: [node], links: witnesses, ...since }];
+  return { kind: "no-answer", scope: "host", level: "bad", nodes: [node], links: witnesses, ...since };
 }
 
 /** The outages of nodes that one event cut off begin at most this far apart. */

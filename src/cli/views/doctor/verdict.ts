@@ -108,16 +108,15 @@ function findingStatement({ fault, isOwn, peers }: DoctorFinding, examination: E
     };
   }
   if (isSilence(fault)) {
-    const what = worst.tcp === "refused" ? "agent-down" : "no-answer";
-    const host = { what, isDown: false, witnesses: 0, observers: 0, workloads: [] } as const;
-    const [, ...others] = peers.map(({ name }) => ({ node: name, ...host }));
+    const condition = worst.tcp === "refused" ? "agent-down" : "silent";
+    const hosts = peers.map(({ name }) => ({ node: name }));
     const consul = `Consul calls ${peers.length === 1 ? "it" : "them"} ${worst.isFailed ? "failed" : "alive"}.`;
     const hung = peers.filter(({ tcp }) => tcp === "hung");
     const proof = sentences(
       consul,
       hung.length > 0 && `The kernel of ${subjectOf(hung)} answers, but the agent does not.`,
     );
-    return { ...base, place: "peer", proof, ...lostHostsWords([{ node: worst.name, ...host }, ...others]) };
+    return { ...base, place: "peer", proof, ...lostHostsWords(condition, hosts) };
   }
   const counts = kind === "loss" ? ` (${worst.lost} of ${worst.sent} ${unitOf(examination)})` : "";
   return {

@@ -5,13 +5,13 @@
 import { causeWords, noCauseText } from "../../../beacon/diagnosis/causes/words.js";
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
 import { type FindingKind, KINDS } from "../../../beacon/diagnosis/kinds.js";
+import type { Fault } from "../../../beacon/diagnosis/summary/faults.js";
 import { endsEarly, lastHopText, traceLines } from "../../../beacon/diagnosis/summary/hops.js";
 import { endpointText, tcpFailureText } from "../../../beacon/diagnosis/summary/servers.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import { adviceText, linkIssueText } from "../../../beacon/diagnosis/wording.js";
 import { bytesText, percentText } from "../../../beacon/figure-text.js";
 import type { Incident } from "../../../beacon/incidents/incident.js";
-import type { Fault } from "../../../beacon/incidents/observed.js";
 import { faultText, incidentText } from "../../../beacon/incidents/wording.js";
 import { formatTimeSpan } from "../../../beacon/time-text.js";
 import type { DependencyOutage, NodeView } from "../../../beacon/trust/node-view.js";

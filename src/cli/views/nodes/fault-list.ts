@@ -1,24 +1,21 @@
 /**
- * Builds the list of faults for `cluster faults` and the web UI
- * (schemas/cluster-faults.schema.json).
+ * Builds the one list of ongoing and ended faults, and its two forms: the full one of `cluster faults` and the web UI
+ * (schemas/cluster-faults.schema.json), and the short one of `cluster top` and of `verdict.faults` in every listing.
  */
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
-import type { FaultLevel } from "../../../beacon/diagnosis/kinds.js";
-import { isInterruption } from "../../../beacon/diagnosis/history/past.js";
+import { type FaultLevel, KINDS } from "../../../beacon/diagnosis/kinds.js";
 import { silenceText } from "../../../beacon/diagnosis/silences/words.js";
-import type { PastFault, ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
+import { isInterruption, type PresentFault } from "../../../beacon/diagnosis/summary/faults.js";
+import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import { linkIssueText } from "../../../beacon/diagnosis/wording.js";
 import { faultMeasurementsJson, faultSidesJson } from "../../../beacon/incidents/figures-json.js";
 import { type Incident, isSettled } from "../../../beacon/incidents/incident.js";
-import { endedFaultOf, endedFaultsOf, type Fault, presentFaultsOf } from "../../../beacon/incidents/observed.js";
-import { accountsFor, relationOf, signedEndOf } from "../../../beacon/incidents/relation.js";
-import { faultText, incidentText, listedKindOf } from "../../../beacon/incidents/wording.js";
+import { accountsFor, relationOf, signedEndOf, endedFaultsOf } from "../../../beacon/incidents/relation.js";
+import { incidentText, listedKindOf } from "../../../beacon/incidents/wording.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { printable } from "../../terminal/printable.js";
-import { endedFaults } from "./faults.js";
-import { outageText } from "./problems.js";
-import { endedFaultText } from "./status-line.js";
+import { outageText, presentFaultText } from "./problems.js";
 
 /** Describes one fault in the JSON output. Unknown values are null. */
 export interface ListedFault extends Pick<Finding, "scope" | "nodes" | "links"> {
@@ -44,120 +41,95 @@ export interface ListedFault extends Pick<Finding, "scope" | "nodes" | "links"> 
   actions: Incident["actions"];
 }
 
+/** An entry has the fields of its incident, if one is stored. */
+type Entry = PresentFault & Partial<Incident>;
+
 /**
  * Returns the ongoing faults, worst first, followed by the ended faults, newest first. The verdict decides what is
  * ongoing. Of the past, it supplies only what no stored incident accounts for.
  */
-export function listFaults(verdict: ClusterHealth, stored: readonly Incident[] = []): ListedFault[] {
+function entriesOf(verdict: ClusterHealth, stored: readonly Incident[]): Entry[] {
   const unlisted = new Set(stored.filter(({ partOf }) => partOf === undefined));
-  const ongoing = presentFaultsOf(verdict).map((fault) => {
+  const ongoing = verdict.faults.map((fault) => {
     const incident = [...unlisted].find(
       (one) => !isSettled(one, fault.finding.sinceMs ?? Date.now()) && relationOf(fault, one) === "same",
     );
-    if (incident !== undefined) unlisted.delete(incident);
-    return ongoingFault(fault, incident);
+    if (incident === undefined) return fault;
+    unlisted.delete(incident);
+    const { id, sinceMs, occurrences, lastSinceMs, actions } = incident;
+    return { id, sinceMs, occurrences, lastSinceMs, actions, ...fault };
   });
   const signed = endedFaultsOf(verdict);
   const recorded = [...unlisted].map((incident) => {
     // The writer stores the end of an incident some seconds after the verdict shows it.
     const end = incident.untilMs === undefined ? signedEndOf(incident, signed) : undefined;
-    return faultFromIncident({
-      ...incident,
-      ...(end && omitUndefined({ untilMs: end.untilMs, isCutShort: end.isCutShort })),
-    });
+    return { ...incident, ...omitUndefined({ untilMs: end?.untilMs, isCutShort: end?.isCutShort }) };
   });
-  const unrecorded = endedFaults(verdict).filter((past) => {
-    const fault = endedFaultOf(past);
-    return !stored.some((incident) => accountsFor(incident, fault));
-  });
-  const endMs = ({ untilMs }: ListedFault): number => untilMs ?? Number.MAX_VALUE;
-  return [
-    ...verdict.silent.map(faultFromOutage),
-    ...ongoing,
-    ...[...recorded, ...unrecorded.map(faultFromHistory)].sort((a, b) => endMs(b) - endMs(a)),
-  ];
+  const unrecorded = verdict.ended.filter((fault) => !stored.some((incident) => accountsFor(incident, fault)));
+  const endMs = ({ untilMs }: Entry): number => untilMs ?? Number.MAX_VALUE;
+  return [...ongoing, ...[...recorded, ...unrecorded].sort((a, b) => endMs(b) - endMs(a))];
 }
 
-/** Returns the row of a stored incident, with the worst figures that it has had. */
-export function faultFromIncident(incident: Incident): ListedFault {
-  const { sinceMs, untilMs = null, isCutShort = false } = incident;
-  const text = printable(incidentText(incident));
-  return { ...ongoingFault(incident, incident), sinceMs, untilMs, cutShort: isCutShort, text };
+/** The outages of Consul come first. */
+export function listFaults(verdict: ClusterHealth, stored: readonly Incident[] = []): ListedFault[] {
+  return [...verdict.silent.map(listedOutage), ...entriesOf(verdict, stored).map(listedFault)];
+}
+
+export function listedFault(entry: Entry): ListedFault {
+  const { finding, silence } = entry;
+  const { scope, nodes, links, worst } = finding;
+  const isBrief = isInterruption(entry);
+  return {
+    kind: isBrief ? "interruption" : listedKindOf(entry),
+    scope,
+    level: isBrief ? "info" : finding.level,
+    nodes,
+    sinceMs: entry.sinceMs ?? finding.sinceMs ?? null,
+    links,
+    text: printable(incidentText(entry)),
+    sides: faultSidesJson(finding.sides),
+    untilMs: entry.untilMs ?? null,
+    cutShort: entry.isCutShort ?? false,
+    figures: faultMeasurementsJson(isBrief ? undefined : worst, finding.shareRatio),
+    worst: worst === undefined || worst.kind === "no-answer" ? "" : linkIssueText(worst),
+    id: entry.id ?? null,
+    occurrences: entry.occurrences ?? 1,
+    lastSinceMs: entry.lastSinceMs ?? null,
+    silence: silence === undefined ? null : { untilMs: null, ...silence, text: printable(silenceText(silence)) },
+    actions: entry.actions ?? [],
+  };
+}
+
+function listedOutage(outage: DependencyOutage): ListedFault {
+  const { source, reason, sinceMs } = outage;
+  return {
+    ...listedFault({ finding: { kind: "no-answer", scope: "cluster", level: "bad", nodes: [], links: 0 }, sinceMs }),
+    kind: source === "this-host" ? source : `consul-${reason}`,
+    text: printable(outageText(outage)),
+  };
+}
+
+/**
+ * Returns the list in its short form, with the kinds that release 0.2 knows. `hosts` is empty if the fault is in Consul
+ * or the whole network.
+ */
+export function briefFaults(verdict: ClusterHealth, stored: readonly Incident[], isShown = (_: Entry) => true) {
+  const outages = verdict.silent.map(listedOutage);
+  const entries = entriesOf(verdict, stored).filter(isShown);
+  return [
+    ...outages.map(({ kind, sinceMs, untilMs, text, id }) => ({ what: kind, hosts: [], sinceMs, untilMs, text, id })),
+    ...entries.map((entry) => ({
+      what: entry.lost?.what ?? KINDS[entry.finding.kind].release02,
+      hosts: entry.finding.nodes,
+      sinceMs: entry.sinceMs ?? (entry.lost ?? entry.finding).sinceMs ?? null,
+      untilMs: entry.untilMs ?? null,
+      text: printable(entry.untilMs === undefined ? presentFaultText(entry) : incidentText(entry)),
+      id: entry.id ?? null,
+    })),
+  ];
 }
 
 /** Returns true if the fault involves this node or one of its links. A cluster-wide fault involves every node. */
 export function involvesNode({ scope, nodes }: ListedFault, node: string): boolean {
   return scope === "cluster" || nodes.includes(node);
-}
-
-const UNRECORDED = { id: null, occurrences: 1, lastSinceMs: null, silence: null, actions: [] } as const;
-
-const ONGOING_FAULT_DEFAULTS = {
-  sides: null,
-  untilMs: null,
-  cutShort: false,
-  figures: faultMeasurementsJson(),
-  worst: "",
-  ...UNRECORDED,
-} as const;
-
-function faultFromOutage(one: DependencyOutage): ListedFault {
-  return {
-    kind: one.source === "this-host" ? one.source : `consul-${one.reason}`,
-    scope: "cluster",
-    level: "bad",
-    nodes: [],
-    sinceMs: one.sinceMs,
-    links: 0,
-    text: printable(outageText(one)),
-    ...ONGOING_FAULT_DEFAULTS,
-  };
-}
-
-function ongoingFault(fault: Fault, incident: Incident | undefined): ListedFault {
-  const { finding, silence } = fault;
-  const { scope, level, nodes, sides, sinceMs = null, links, worst, shareRatio } = finding;
-  return {
-    kind: listedKindOf(fault),
-    scope,
-    level,
-    nodes,
-    sinceMs: incident?.sinceMs ?? sinceMs,
-    links,
-    text: printable(faultText(fault)),
-    ...ONGOING_FAULT_DEFAULTS,
-    sides: faultSidesJson(sides),
-    figures: faultMeasurementsJson(worst, shareRatio),
-    worst: worst === undefined ? "" : worstLinkText(worst),
-    silence: silence === undefined ? null : { untilMs: null, ...silence, text: printable(silenceText(silence)) },
-    ...(incident && {
-      id: incident.id,
-      occurrences: incident.occurrences,
-      lastSinceMs: incident.lastSinceMs,
-      actions: incident.actions,
-    }),
-  };
-}
-
-function faultFromHistory(past: PastFault): ListedFault {
-  const { kind, scope, level, nodes, sides, sinceMs, untilMs, links, shareRatio } = past;
-  return {
-    kind: isInterruption(past) ? "interruption" : kind,
-    scope,
-    level: isInterruption(past) ? "info" : level,
-    nodes,
-    sinceMs,
-    links,
-    text: printable(`${endedFaultText(past)}.`),
-    sides: faultSidesJson(sides),
-    untilMs,
-    cutShort: past.isCutShort === true,
-    figures: faultMeasurementsJson(isInterruption(past) ? undefined : past, shareRatio),
-    worst: worstLinkText(past),
-    ...UNRECORDED,
-  };
-}
-
-function worstLinkText(worst: Parameters<typeof linkIssueText>[0]): string {
-  return worst.kind === "no-answer" ? "" : linkIssueText(worst);
 }

@@ -1,9 +1,9 @@
 /** Computes the STATE column of node tables: "good", or what is wrong. It agrees with the verdict above the table. */
 import { endsOf } from "../../../beacon/diagnosis/link-issue.js";
+import type { PresentFault } from "../../../beacon/diagnosis/summary/faults.js";
 import { type ClusterHealth, type CurrentHealth, currentHealthOf } from "../../../beacon/diagnosis/verdict.js";
 import { isCurrent, isRejected, isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import { KINDS } from "../../../beacon/diagnosis/kinds.js";
-import { stalledEndOf } from "../../../beacon/diagnosis/wording.js";
 import { type Column, GREY, type TableOptions } from "../../terminal/columns.js";
 import { nodeDisplayValues } from "../../terminal/figures.js";
 import { formatDuration, pluralize } from "../../terminal/format-values.js";
@@ -32,34 +32,27 @@ export const STATE_COLUMN: Column<{ state: StateText | undefined }> = {
 export function nodeStates(
   nodes: readonly NodeView[],
   nowMs: number,
-  { findings, bad, degraded, silenced, silencedLinks, waiting, areLinksDenied }: CurrentHealth = currentHealthOf({
-    nodes,
-    silent: [],
-    nowMs,
-  }),
+  verdict: CurrentHealth = currentHealthOf({ nodes, silent: [], nowMs }),
 ): StateText[] {
-  const byNode = new Map(findings.flatMap((one) => (one.scope === "host" && one.worst ? [[one.nodes[0], one]] : [])));
-  for (const finding of findings) {
-    const stalled = stalledEndOf(finding);
-    if (stalled !== undefined && !byNode.has(stalled)) byNode.set(stalled, finding);
-  }
-  const others = [...bad, ...degraded].filter((trouble) => !endsOf(trouble).some((end) => byNode.has(end)));
+  const { faults, bad, degraded, silencedLinks, waiting, areLinksDenied } = verdict;
+  const worstByNode = (applies: (fault: PresentFault) => unknown) =>
+    new Map(faults.toReversed().flatMap((fault) => (applies(fault) ? [[fault.node, fault]] : [])));
+  const blamed = worstByNode(({ silence, finding }) => !silence && finding.worst);
   // These findings are about a node itself, and explain none of its links.
-  const notes = new Map(
-    findings.flatMap((one) => (one.level === "degraded" && !one.worst ? [[one.nodes[0], one]] : [])),
-  );
-  const quietNodes = new Set(silenced.flatMap(({ scope, nodes: names }) => (scope === "host" ? names : [])));
+  const notes = worstByNode(({ silence, finding, condition }) => !silence && !condition && !finding.worst);
+  const quietNodes = worstByNode(({ silence }) => silence);
+  const others = [...bad, ...degraded].filter((trouble) => !endsOf(trouble).some((end) => blamed.has(end)));
   return nodes.map((view) => {
     const fault = shortFaultText(view, nowMs);
-    const finding = byNode.get(view.name) ?? notes.get(view.name);
+    const { finding } = blamed.get(view.name) ?? notes.get(view.name) ?? {};
     if (!isTrusted(view.trust) && (view.trust !== "expired" || (finding === undefined && !quietNodes.has(view.name))))
       return { text: trustText(view, nowMs), look: isRejected(view.trust) ? "bad" : "wait" };
     if (view.fault?.isMaintenance === true) return { text: "maintenance", look: "wait" };
-    const covered = silenced.find(({ scope, nodes: [node] }) => scope === "host" && node === view.name);
+    const covered = quietNodes.get(view.name);
     const links = others.filter((trouble) => endsOf(trouble).includes(view.name));
-    if (covered !== undefined && finding === undefined && (covered.lost !== undefined || links.length === 0))
+    if (covered?.silence && finding === undefined && (covered.lost !== undefined || links.length === 0))
       return {
-        text: `${(covered.lost && fault) ?? KINDS[covered.kind].words.short}, ${covered.silence.mode}`,
+        text: `${(covered.lost && fault) ?? KINDS[covered.finding.kind].words.short}, ${covered.silence.mode}`,
         look: "silenced",
       };
     if (fault !== undefined && (finding === undefined || finding.kind === "no-answer"))

@@ -3,15 +3,22 @@
  * sentences. Nodes or links that have the same fault and the same cure are one problem.
  */
 import type { NodeCounters } from "../../../beacon/diagnosis/causes/words.js";
-import type { Finding } from "../../../beacon/diagnosis/findings.js";
+import { type Finding, compareFindings } from "../../../beacon/diagnosis/findings.js";
 import { type FaultLevel, KINDS } from "../../../beacon/diagnosis/kinds.js";
+import { type NodeCondition, conditionOf, type Fault } from "../../../beacon/diagnosis/summary/faults.js";
 import type { UnresponsiveHost } from "../../../beacon/diagnosis/summary/members.js";
-import type { SilencedFinding } from "../../../beacon/diagnosis/silences/matching.js";
 import { silenceText } from "../../../beacon/diagnosis/silences/words.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
-import { adviceText, busyNodeOf, findingText, linkIssueText, linkNameText } from "../../../beacon/diagnosis/wording.js";
+import {
+  adviceText,
+  findingText,
+  linkIssueText,
+  linkNameText,
+  type AdviceOrder,
+  subjectText,
+} from "../../../beacon/diagnosis/wording.js";
 import { groupBy } from "../../../beacon/group-by.js";
-import { conditionOf } from "../../../beacon/incidents/observed.js";
+import { conditionWords } from "../../../beacon/incidents/wording.js";
 import { formatSinceUtc, formatUtcTime } from "../../../beacon/time-text.js";
 import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { formatDuration, pluralize } from "../../terminal/format-values.js";
@@ -26,8 +33,9 @@ export interface Problem {
   proof: Sentences;
   /** This shorter proof names its subject, so that it can stand beside that of another problem. */
   brief?: string | undefined;
-  /** The first sentence is the cure. */
-  advice: Sentences;
+  cure: (order: AdviceOrder) => string | undefined;
+  /** This sentence names the workloads that the problem affects. */
+  workloads?: string | undefined;
 }
 
 type Group<T> = readonly [T, ...T[]];
@@ -36,15 +44,15 @@ export const TRUST_LIST_ADVICE = "`hypercore trust list` says why.";
 
 /** Returns the problems, worst first. */
 export function problemsOf(verdict: ClusterHealth, nowMs: number): Problem[] {
-  const { silent, missed, findings, refused, flapping } = verdict;
+  const { silent, refused } = verdict;
   const isConsulSilent = silent[0] !== undefined && silent[0].source !== "this-host";
+  const loud = verdict.faults.filter(({ silence }) => silence === undefined);
   // A node that flaps is down, silent and well by turns, and the line must not change with each turn.
-  const flaps = new Set(flapping.flatMap(({ nodes }) => nodes));
-  const unexplained = missed.filter(({ node, cause }) => cause === undefined && !flaps.has(node));
-  const told = new Set([...flaps, ...unexplained.map(({ node }) => node)]);
+  const steady = loud.filter(({ flapping }) => flapping === undefined);
+  const unexplained = steady.flatMap(({ condition, lost }) => (condition && lost) ?? []);
   const found = [
-    ...flapping,
-    ...findings.filter(({ scope, nodes: [node = ""] }) => scope !== "host" || !told.has(node)),
+    ...groupBy(loud, ({ node }) => node).flatMap(([{ flapping }]) => flapping ?? []),
+    ...steady.flatMap(({ condition, finding }) => (condition === undefined ? finding : [])).sort(compareFindings),
   ];
   const problems = [
     ...silent.slice(0, 1).map((outage) => outageProblem(outage, isConsulSilent ? unexplained : [], verdict, nowMs)),
@@ -70,15 +78,13 @@ function withCauses({ counters = [] }: Finding): NodeCounters[] {
 function findingsProblem(group: Group<Finding>, verdict: ClusterHealth, nowMs: number): Problem {
   const [first] = group;
   const { scope, kind, level, worst } = first;
-  const { one, several } = KINDS[kind].words;
-  const places = [
-    ...new Set(group.map((finding) => busyNodeOf(finding) ?? findingText(finding).replace(` ${one}.`, ""))),
-  ];
+  const places = [...new Set(group.map(subjectText))];
   const suspects = new Map(verdict.suspects.map((host) => [host.node, host]));
   const hosts = places.map((node) => suspects.get(node) ?? { node });
   const subject = scope === "link" && places.length > 2 ? `${group.length} links` : hostsText(hosts);
   const named = places.length > 2 ? `these ${scope}s` : subject;
-  const advice = adviceText(scope === "host" ? { ...first, nodes: [named] } : first);
+  // The advice on a link says "them", which is unclear beside another finding.
+  const isNamed = scope === "host" || verdict.findings.length > 1;
   const { sinceMs } = worst ?? first;
   const since = sinceMs === undefined ? "" : ` ${formatSinceUtc(sinceMs, nowMs)}`;
   const figures = `${linkIssueText(worst ?? { kind, lossRatio: 1 })}${since}.`;
@@ -94,14 +100,11 @@ function findingsProblem(group: Group<Finding>, verdict: ClusterHealth, nowMs: n
   else proof = [faultyLinksText(group, verdict), `Worst: ${link}, ${figures}`];
   return {
     level,
-    text: places.length === 1 ? findingText(first) : `${subject} ${several}.`,
+    text: places.length === 1 ? findingText(first) : `${subject} ${KINDS[kind].words.several}.`,
     proof,
     brief: `${link ?? subject}: ${figures}`,
-    // The advice on a link says "them", which is unclear beside another finding.
-    advice: [
-      verdict.findings.length > 1 ? advice.replace("between them", `of ${named}`) : advice,
-      workloadsText(hosts, "run"),
-    ],
+    cure: (order) => adviceText(first, { subject: isNamed ? named : undefined, order }),
+    workloads: workloadsText(hosts, "run"),
   };
 }
 
@@ -134,45 +137,20 @@ function otherLinksText(verdict: ClusterHealth, named = 0): string | undefined {
   return `${isAll ? "All" : "The other"} ${good} links are good${named > 0 ? ", also those of these two nodes" : ""}.`;
 }
 
-/** `NAMES` stands for the hosts. Where a text has `{one|several}`, their number selects the word. */
-const LOST_HOST_WORDS = {
-  "agent-down": [
-    "The Consul agent{|s} on NAMES {is|are} down.",
-    "Start the agent{|s} on NAMES. The node itself answers.",
-  ],
-  "gossip-lost": [
-    "Consul calls NAMES failed, but {its agent runs|their agents run}.",
-    "Gossip does not get through: open the gossip port (8301 by default) of NAMES for UDP and TCP.",
-  ],
-  "sidecar-down": [
-    "The sidecar{|s} on NAMES {is|are} down.",
-    "Start the sidecar{|s} on NAMES: without a sidecar nobody knows the network there.",
-  ],
-  "cut-off": [
-    "NAMES {is|are} cut off from here.",
-    "Look at the network between this side and NAMES, then at what they share, such as power.",
-  ],
-  down: ["NAMES {is|are} down.", "Start NAMES. If {it runs|they run}, look at the network there."],
-  silent: ["NAMES {does|do} not answer.", "Look at NAMES, and at the way there."],
-} as const;
-
-export function lostHostsWords(hosts: Group<UnresponsiveHost>): { text: string; advice: string } {
-  const [text, advice] = LOST_HOST_WORDS[conditionOf(hosts[0])];
-  const fill = (words: string, names: string): string =>
-    words.replace(/\{(.*?)\|(.*?)\}/g, hosts.length === 1 ? "$1" : "$2").replace("NAMES", () => names);
+export function lostHostsWords(condition: NodeCondition, hosts: readonly { node: string }[]) {
   const names = hostsText(hosts);
-  return { text: fill(text, names), advice: fill(advice, hosts.length > 2 ? `the ${names}` : names) };
+  return {
+    // Unlike an incident, which every node shows, this text is one node's view.
+    text: `${conditionWords(condition, names, hosts.length).now}${condition === "cut-off" ? " from here" : ""}.`,
+    advice: conditionWords(condition, hosts.length > 2 ? `the ${names}` : names, hosts.length).cure,
+  };
 }
 
-/** Returns a sentence such as `node-2 is down.` */
-export function unresponsiveNodeText(host: UnresponsiveHost): string {
-  return host.cause === undefined ? lostHostsWords([host]).text : findingText(host.cause);
-}
-
-/** Returns a sentence such as `node-3 loses packets (silenced until 2026-01-05 17:30 UTC: cable ordered).` */
-export function silencedFindingText(finding: SilencedFinding): string {
-  const text = finding.lost === undefined ? findingText(finding) : unresponsiveNodeText(finding.lost);
-  return `${text.slice(0, -1)} (${silenceText(finding.silence)}).`;
+/** Returns a sentence such as `node-2 is down.` or `node-3 loses packets (silenced until 17:30 UTC: cable ordered).` */
+export function presentFaultText({ finding, condition, silence }: Fault): string {
+  const [node = ""] = finding.nodes;
+  const text = condition === undefined ? findingText(finding) : lostHostsWords(condition, [{ node }]).text;
+  return silence === undefined ? text : `${text.slice(0, -1)} (${silenceText(silence)}).`;
 }
 
 function partitionText(hosts: readonly UnresponsiveHost[], nowMs: number): string {
@@ -182,21 +160,22 @@ function partitionText(hosts: readonly UnresponsiveHost[], nowMs: number): strin
 }
 
 function lostHostsProblem(hosts: Group<UnresponsiveHost>, verdict: ClusterHealth, nowMs: number): Problem {
-  const { text, advice } = lostHostsWords(hosts);
+  const { text, advice } = lostHostsWords(conditionOf(hosts[0]), hosts);
   return {
     level: "bad",
     text,
     proof: [(hosts[0].isCutOff ? partitionText : witnessesText)(hosts, nowMs), otherLinksText(verdict)],
     brief: lostSinceText(hosts, nowMs),
-    advice: [ownNetworkAdvice(verdict) ?? advice, workloadsText(hosts, "ran")],
+    cure: ownNetworkOr(advice, verdict),
+    workloads: workloadsText(hosts, "ran"),
   };
 }
 
-function ownNetworkAdvice({ isolated, reached }: ClusterHealth): string | undefined {
-  if (isolated === undefined) return undefined;
+function ownNetworkOr(advice: string | undefined, { isolated, reached }: ClusterHealth): Problem["cure"] {
+  if (isolated === undefined) return () => advice;
   return reached > 1
-    ? `Look at ${isolated}'s own network first: all its links are bad, and it cannot read its peers.`
-    : `No other node answers: look at ${isolated}'s own network first.`;
+    ? () => `Look at ${isolated}'s own network first: all its links are bad, and it cannot read its peers.`
+    : (order) => `No other node answers: look at ${isolated}'s own network ${order}.`;
 }
 
 /** Returns a sentence such as `Consul and 3 of 3 hosts say so, since 03:04:20 UTC.` */
@@ -245,13 +224,10 @@ function outageProblem(
 ): Problem {
   const [level, text] = ["bad" as const, outageText(outage)];
   if (outage.source === "this-host") {
-    const [what = "", ...cure] = text.split(/(?<=:) /);
-    return {
-      level,
-      text: what.replace(/:$/, "."),
-      proof: [otherLinksText(verdict)],
-      advice: [capitalize(cure.join(" "))],
-    };
+    // The sidecar sends one text, which has the cure after a colon.
+    const [what, ...cure] = text.split(": ");
+    const proof = [otherLinksText(verdict)];
+    return { level, text: cure.length === 0 ? text : `${what}.`, proof, cure: () => capitalize(cure.join(": ")) };
   }
   const since = formatSinceUtc(outage.sinceMs, nowMs);
   const consul = `Consul ${OUTAGE_WORDS[outage.reason].since} ${since}`;
@@ -260,12 +236,12 @@ function outageProblem(
     const oldest = formatDuration(Math.max(...verdict.silent.map(({ forMs }) => forMs)));
     const age = verdict.reached > 0 ? `Other values are up to ${oldest} old.` : undefined;
     const proof = [`${capitalize(since)}.`, reachedText(verdict), age, otherLinksText(verdict)];
-    return { level, text, proof, brief: `${consul}.`, advice: [ownNetworkAdvice(verdict) ?? consulAdvice(outage)] };
+    return { level, text, proof, brief: `${consul}.`, cure: ownNetworkOr(consulAdvice(outage), verdict) };
   }
   const isOne = others.length === 0;
   const isPartition = lost.every(({ isCutOff }) => isCutOff);
   const advice = isPartition
-    ? lostHostsWords([first, ...others]).advice
+    ? lostHostsWords(conditionOf(first), lost).advice
     : `Look at ${isOne ? first.node : "these nodes"} first, then at Consul's servers.`;
   return {
     level,
@@ -277,7 +253,8 @@ function outageProblem(
       otherLinksText(verdict),
     ],
     brief: lostSinceText(lost, nowMs),
-    advice: [ownNetworkAdvice(verdict) ?? advice, workloadsText(lost, "ran")],
+    cure: ownNetworkOr(advice, verdict),
+    workloads: workloadsText(lost, "ran"),
   };
 }
 
@@ -297,7 +274,7 @@ function refusedHostsProblem(verdict: ClusterHealth): Problem {
     level: "bad",
     text: `${hostsText(refused)} ${is} not trusted.`,
     proof: [`What Consul has of ${them} is refused: ${reasons}.`, otherLinksText(verdict)],
-    advice: [TRUST_LIST_ADVICE],
+    cure: () => TRUST_LIST_ADVICE,
   };
 }
 

@@ -3,12 +3,14 @@
  * and what to do. This file only chooses the words, and the diagnosis is made elsewhere.
  */
 import { slowPortText } from "../../../beacon/diagnosis/causes/words.js";
-import { isInterruption, type PastFault } from "../../../beacon/diagnosis/history/past.js";
 import { type FaultLevel, KINDS } from "../../../beacon/diagnosis/kinds.js";
+import { type EndedFault, isBadFault } from "../../../beacon/diagnosis/summary/faults.js";
 import type { LinkTestSummary } from "../../../beacon/diagnosis/summary/test-coverage.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import { locationText } from "../../../beacon/diagnosis/wording.js";
 import { bytesText, percentText, timeText } from "../../../beacon/figure-text.js";
+import { groupBy } from "../../../beacon/group-by.js";
+import { incidentText } from "../../../beacon/incidents/wording.js";
 import { formatUtcTime } from "../../../beacon/time-text.js";
 import type { NodeView, DependencyOutage } from "../../../beacon/trust/node-view.js";
 import type { TableOptions } from "../../terminal/columns.js";
@@ -21,7 +23,7 @@ import {
   type Problem,
   problemsOf,
   type Sentences,
-  silencedFindingText,
+  presentFaultText,
   TRUST_LIST_ADVICE,
 } from "./problems.js";
 
@@ -35,7 +37,7 @@ export interface StatusLine {
   look: "good" | "wait" | "over" | FaultLevel;
 }
 
-type Statement = Pick<Problem, "text" | "proof" | "advice">;
+type Statement = Pick<Problem, "text" | "proof"> & { advice: Sentences };
 
 export function statusLineOf(verdict: ClusterHealth, nowMs: number): StatusLine {
   const { state, level, tested } = verdict;
@@ -54,7 +56,7 @@ export function statusLineOf(verdict: ClusterHealth, nowMs: number): StatusLine 
 export function displayedStatusLineOf(verdict: ClusterHealth, nowMs: number): StatusLine {
   const line = statusLineOf(verdict, nowMs);
   if (line.look !== "good" || verdict.tested === undefined) return line;
-  const fact = lastFaultText(verdict.past, nowMs) ?? distanceText(verdict.tested);
+  const fact = lastFaultText(verdict.ended.find(isBadFault), nowMs) ?? distanceText(verdict.tested);
   return { ...line, proof: fact === undefined ? line.proof : joinSentences([fact, ...remarksOf(verdict)]), advice: "" };
 }
 
@@ -70,9 +72,11 @@ const MAX_NAMED_PROBLEMS = 3;
 function statementOnProblems(problems: readonly Problem[]): Statement | undefined {
   const named = problems.slice(0, MAX_NAMED_PROBLEMS);
   const [first, second] = named;
-  if (first === undefined || second === undefined) return first;
+  if (first === undefined) return undefined;
+  const [, ...others] = groupBy(named, ({ cure }) => cure("first"));
+  const advice = [first.cure("first"), first.workloads, ...others.map(([{ cure }]) => cure("too"))];
+  if (second === undefined) return { ...first, advice };
   const both = `${first.text} ${second.text}`;
-  const cures = [...new Set(named.map(({ advice: [cure] }) => cure))];
   const isShared = first.level === second.level && both.length <= MAX_SHARED_HEADLINE_CHARS;
   return {
     text: isShared ? both : first.text,
@@ -81,16 +85,17 @@ function statementOnProblems(problems: readonly Problem[]): Statement | undefine
       ...named.slice(isShared ? 2 : 1).map(({ text }) => `Also: ${text}`),
       problems.length > named.length ? "`hypercore cluster faults` lists more." : undefined,
     ],
-    advice: [...first.advice, ...cures.slice(1).map((cure) => cure?.replace(/ first\.(?=$| No counter)/, " too."))],
+    advice,
   };
 }
 
 function statementAtRest(verdict: ClusterHealth, nowMs: number): Statement {
-  const { state, measured, hosts, silenced, silencedLinks, past, tested, aside } = verdict;
+  const { state, measured, hosts, silenced, silencedLinks, ended, tested, aside } = verdict;
+  const last = ended.find(isBadFault);
   if (verdict.areLinksDenied)
     return { text: "The links were not checked.", proof: ["The Consul token may not read them."], advice: [] };
   if (state === "measuring") return statementOnWaitingLinks(verdict);
-  if (state === "over" && past[0] !== undefined) return statementOnEndedFault(past[0], nowMs);
+  if (state === "over" && last !== undefined) return statementOnEndedFault(last, nowMs);
   if (state === "nothing-measured")
     return hosts === 0 && aside["not-trusted"] > 0
       ? { text: "No node is trusted.", proof: [], advice: [TRUST_LIST_ADVICE] }
@@ -103,12 +108,12 @@ function statementAtRest(verdict: ClusterHealth, nowMs: number): Statement {
     const good = measured - silencedLinks.length;
     const text =
       good === 0 ? "No link has a new fault." : `${good} of ${measured} links ${good === 1 ? "is" : "are"} good.`;
-    return { text, proof: [lastFaultText(past, nowMs)], advice: [] };
+    return { text, proof: [lastFaultText(last, nowMs)], advice: [] };
   }
   const usual = hosts - new Set(silenced.flatMap(({ nodes }) => nodes)).size;
   return {
     text: measured === 1 ? "The only link is good." : `All ${measured} links are good.`,
-    proof: [usual < 2 ? undefined : `${usual} nodes reach each other as usual.`, lastFaultText(past, nowMs)],
+    proof: [usual < 2 ? undefined : `${usual} nodes reach each other as usual.`, lastFaultText(last, nowMs)],
     advice: [tested && adviceWhenGood(tested)],
   };
 }
@@ -138,17 +143,17 @@ function statementOnWaitingLinks(verdict: ClusterHealth): Statement {
   };
 }
 
-function statementOnEndedFault(last: PastFault, nowMs: number): Statement {
-  const { kind, sinceMs, untilMs, becameUsual, rttUs = 0 } = last;
+function statementOnEndedFault({ finding, sinceMs, untilMs }: EndedFault, nowMs: number): Statement {
+  const { kind, becameUsual, rttUs = 0 } = finding.worst;
   if (becameUsual === true)
     return {
-      text: `${locationText(last)} has been slow for a day.`,
+      text: `${locationText(finding)} has been slow for a day.`,
       proof: [`From now on, ${timeText(rttUs)} counts as its usual round trip.`],
       advice: ["Nothing to do if that change was meant."],
     };
   const [since, until] = [sinceMs, untilMs].map((ms) => formatUtcTime(ms, nowMs));
   return {
-    text: `${locationText(last)} is good again.`,
+    text: `${locationText(finding)} is good again.`,
     proof: [`It ${KINDS[kind].words.past} for ${formatTimeSpan(untilMs - sinceMs)}, ${since} to ${until} UTC.`],
     advice: ["Nothing to do now."],
   };
@@ -212,10 +217,7 @@ export function statusHeaderLines(
 ): string[] {
   const { look, advice } = displayedStatusLineOf(verdict, nowMs);
   const code = COLORS[look];
-  const lost = [
-    ...(verdict.missed.length > 2 ? [] : verdict.missed),
-    ...verdict.silenced.flatMap((one) => one.lost ?? []),
-  ];
+  const lost = verdict.faults.filter((fault) => fault.lost && (fault.silence || verdict.missed.length <= 2));
   const named = new Set(lost.map(({ node }) => node));
   const more = [
     advice,
@@ -247,21 +249,11 @@ export function wrapWords(text: string, columns: number): string[] {
   return lines;
 }
 
-/** Describes an ended fault, for example `node-3 was slow for 14 min`. */
-export function endedFaultText(past: PastFault): string {
-  const { kind, scope, to, sinceMs, untilMs, isCutShort, becameUsual } = past;
-  // A stalled host is a fault of one node, so the text names that node instead of the link.
-  const place = kind === "host-stalled" && scope === "link" ? to : locationText(past);
-  const verb = isInterruption(past) ? "was interrupted" : KINDS[kind].words.past;
-  const time = `${isCutShort ? "at least " : ""}${formatTimeSpan(untilMs - sinceMs)}`;
-  return `${place} ${verb} for ${time}${becameUsual ? ", which is usual now" : ""}`;
-}
-
-function lastFaultText([last]: readonly PastFault[], nowMs: number): string | undefined {
+function lastFaultText(last: EndedFault | undefined, nowMs: number): string | undefined {
   if (last === undefined) return undefined;
   const day = (ms: number): string => formatIsoTime(ms).slice(0, 10);
   const when = day(last.untilMs) < day(nowMs) ? "yesterday at" : "at";
-  return `The last fault ended ${when} ${formatUtcTime(last.untilMs, nowMs)} UTC: ${endedFaultText(last)}.`;
+  return `The last fault ended ${when} ${formatUtcTime(last.untilMs, nowMs)} UTC: ${incidentText(last)}`;
 }
 
 function slowPortsText({ slowPorts: [first, ...others] = [] }: ClusterHealth): string | undefined {
@@ -271,10 +263,11 @@ function slowPortsText({ slowPorts: [first, ...others] = [] }: ClusterHealth): s
   return first && `${slowPortText(first.node, first)}${more}`;
 }
 
-function silencedText({ silenced }: ClusterHealth): string {
+function silencedText({ faults }: ClusterHealth): string {
+  const silenced = faults.filter(({ silence }) => silence !== undefined);
   return silenced.length > 2
     ? `${silenced.length} faults are silenced or known: \`hypercore cluster faults\` lists them.`
-    : joinSentences(silenced.map(silencedFindingText));
+    : joinSentences(silenced.map(presentFaultText));
 }
 
 const EXCLUSION_PHRASES: Record<keyof ClusterHealth["aside"], string> = {

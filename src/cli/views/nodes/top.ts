@@ -2,15 +2,18 @@
 import { stripVTControlCharacters } from "node:util";
 import { linksIncludingDownNodes, markUnresponsiveNodeLinks } from "../../../beacon/diagnosis/summary/unanswered.js";
 import { STALLED_NODE_NOTE } from "../../../beacon/diagnosis/wording.js";
+import type { Incident } from "../../../beacon/incidents/incident.js";
 import { type LinkView, linksOfNode } from "../../../beacon/quality/links.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
+import { formatUtcTime } from "../../../beacon/time-text.js";
 import type { NodeView, DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { SORT_KEYS, type SortKey, sortNodes } from "../../flags/choose-nodes.js";
 import { UNLIMITED_WIDTH } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
 import { metricsTable } from "../../terminal/metrics-table.js";
 import { displayWidth, padTo, truncate } from "../../terminal/width.js";
-import { faultLines, ongoingAndEndedFaults, FAULTS_HEADING, verdictJson } from "./faults.js";
+import { briefFaults } from "./fault-list.js";
+import { verdictJson } from "./faults.js";
 import { linkTable, sortLinksWorstFirst } from "./link-list.js";
 import { nodeMetricsLines } from "./metrics-listing.js";
 import type { NodeTableOptions } from "./node-state.js";
@@ -44,6 +47,7 @@ export interface ClusterSnapshot {
   nodes: readonly NodeView[];
   silent: readonly DependencyOutage[];
   verdict: ClusterHealth;
+  incidents?: readonly Incident[];
   nowMs: number;
 }
 
@@ -70,9 +74,8 @@ const TABS = {
     ids: ({ nodes }) => listedWorkloads(nodes).map(({ job }) => job),
   },
   faults: {
-    text: ({ verdict, nowMs }, { columns }) =>
-      [FAULTS_HEADING, ...faultLines(verdict, nowMs).map((line) => truncate(line, columns))].join("\n"),
-    ids: ({ verdict }) => ongoingAndEndedFaults(verdict).map(({ hosts: [host = ""] }) => host),
+    text: faultTable,
+    ids: ({ verdict, incidents = [] }) => briefFaults(verdict, incidents).map(({ hosts: [host = ""] }) => host),
   },
 } satisfies Record<string, Tab>;
 const TAB_NAMES = Object.keys(TABS) as TopState["tab"][];
@@ -196,6 +199,17 @@ function tabContent({ tab, sort, filter }: TopState, cluster: ClusterSnapshot, c
       .filter(({ whole }) => words.every((word) => whole.includes(word))),
     notes: lines.slice(all.length),
   };
+}
+
+/** The table has the column ID only if an incident is stored. */
+function faultTable({ verdict, incidents = [], nowMs }: ClusterSnapshot, { columns }: NodeTableOptions): string {
+  const timeText = (ms: number | null, absent: string): string => (ms === null ? absent : formatUtcTime(ms, nowMs));
+  const line = (since: string, until: string, id: string, text: string): string =>
+    [since.padEnd(8), until.padEnd(8), ...(incidents.length > 0 ? [id.padEnd(8)] : []), text].join("  ");
+  const rows = briefFaults(verdict, incidents).map(({ sinceMs, untilMs, id, text }) =>
+    truncate(line(timeText(sinceMs, "unknown"), timeText(untilMs, "now"), id ?? "-", text), columns),
+  );
+  return [line("SINCE", "UNTIL", "ID", "FAULT (UTC)"), ...rows].join("\n");
 }
 
 function linksWorstFirst({ nodes, verdict, nowMs }: ClusterSnapshot): LinkView[] {

@@ -3,7 +3,8 @@ import type { CauseHint, Finding, NodeTrace } from "../../../beacon/diagnosis/fi
 import { FAULT_LEVELS, FINDING_KINDS, KINDS } from "../../../beacon/diagnosis/kinds.js";
 import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import { FAULT_SCOPES } from "../../../beacon/diagnosis/places.js";
-import { type Incident, INCIDENT_ID_RULE, NODE_CONDITIONS } from "../../../beacon/incidents/incident.js";
+import { NODE_CONDITIONS } from "../../../beacon/diagnosis/summary/faults.js";
+import { type Incident, INCIDENT_ID_RULE } from "../../../beacon/incidents/incident.js";
 import { decodeTold } from "../../../beacon/incidents/told.js";
 import { array, checked, count, field, lenient, object, optional, string, text } from "../../../beacon/json-fields.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";

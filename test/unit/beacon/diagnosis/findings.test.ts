@@ -587,10 +587,10 @@ describe("findingsOf: a busy node", () => {
   });
 
   test.each([
-    [4, "pastDegraded"],
-    [14, "past"],
-  ] as const)("lists a delay that began %d minutes ago and has ended in %s", (since, list) => {
+    [4, "degraded"],
+    [14, "bad"],
+  ] as const)("lists a delay that began %d minutes ago and has ended as %s", (since, level) => {
     const health = clusterHealthOf({ nodes: withJumps([slow(since, 1)], [jump(since, 1)]), silent: [], nowMs: NOW_MS });
-    expect(health).toMatchObject({ past: [], pastDegraded: [], [list]: [{ kind: "slow", node: "h3" }] });
+    expect(health.ended).toMatchObject([{ finding: { kind: "slow", level, nodes: ["h3"] } }]);
   });
 });

@@ -1,5 +1,5 @@
+import type { Fault } from "../../../../src/beacon/diagnosis/summary/faults.js";
 import type { Incident } from "../../../../src/beacon/incidents/incident.js";
-import type { Fault } from "../../../../src/beacon/incidents/observed.js";
 import { withDueMessage, withSentCount } from "../../../../src/beacon/incidents/told.js";
 import { incidentText } from "../../../../src/beacon/incidents/wording.js";
 import { omitUndefined } from "../../../../src/beacon/omit-undefined.js";

@@ -1,6 +1,6 @@
 /** Builds the faults that the tests of incidents feed to the tracker and the writer. */
 import type { Finding } from "../../../../src/beacon/diagnosis/findings.js";
-import type { EndedFault, Fault } from "../../../../src/beacon/incidents/observed.js";
+import type { EndedFault, Fault } from "../../../../src/beacon/diagnosis/summary/faults.js";
 import { NOW_MS } from "../../../harness/records.js";
 
 export const at = (seconds: number): number => NOW_MS + seconds * 1_000;
@@ -20,5 +20,5 @@ export function down(node: string, sinceS: number, condition: Fault["condition"]
 }
 
 export function ended(of: Fault, untilS: number): EndedFault {
-  return { ...of, sinceMs: of.finding.sinceMs ?? 0, untilMs: at(untilS) };
+  return { ...of, sinceMs: of.finding.sinceMs ?? 0, untilMs: at(untilS) } as EndedFault;
 }

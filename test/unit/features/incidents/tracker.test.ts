@@ -1,6 +1,6 @@
 import fc from "fast-check";
+import type { Fault } from "../../../../src/beacon/diagnosis/summary/faults.js";
 import { type Incident, isSettled } from "../../../../src/beacon/incidents/incident.js";
-import type { Fault } from "../../../../src/beacon/incidents/observed.js";
 import { incidentText, returnsText } from "../../../../src/beacon/incidents/wording.js";
 import { MAX_INCIDENTS, type Observation, trackIncidents } from "../../../../src/features/incidents/tracker.js";
 import { at, down, ended, fault } from "./some-faults.js";

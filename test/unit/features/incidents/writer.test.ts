@@ -1,7 +1,7 @@
 /** Runs the lease, the writer and the store of several sidecars on one KV store, in virtual time. */
 import { ConsulError } from "../../../../src/agents/consul/api.js";
+import type { Fault } from "../../../../src/beacon/diagnosis/summary/faults.js";
 import type { Incident } from "../../../../src/beacon/incidents/incident.js";
-import type { Fault } from "../../../../src/beacon/incidents/observed.js";
 import { Lease, type Offer } from "../../../../src/features/incidents/lease.js";
 import { listingOf } from "../../../../src/features/incidents/listing.js";
 import { Notifier } from "../../../../src/features/incidents/notify/notifier.js";

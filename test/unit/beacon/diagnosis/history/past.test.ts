@@ -123,8 +123,10 @@ describe("pastFaults", () => {
       buildNodeMessage({ ...own, formerStates: former.update([own, other], NOW_MS) }),
       NOW_MS,
     );
-    expect(verdictFor(before).past).toMatchObject([{ node: "node-3", ...during(1, 499), rttUs: 49_000 }]);
-    expect(verdictFor([sent, other]).past).toEqual(verdictFor(before).past);
+    expect(verdictFor(before).ended).toMatchObject([
+      { finding: { level: "bad", nodes: ["node-3"], worst: { rttUs: 49_000 } }, ...during(1, 499) },
+    ]);
+    expect(verdictFor([sent, other]).ended).toEqual(verdictFor(before).ended);
     expect(former.update([own, other], NOW_MS + 86_400_001)).toEqual([]);
   });
 
@@ -219,8 +221,11 @@ describe("pastFaults", () => {
     const faults = (host: number, peer: number): LinkFault[] =>
       host <= 4 && peer > 4 ? [{ what: "no-answer", ...during(0, 300) }] : [];
     const rackOf = (host: number): string => (host > 4 ? "r2" : "r1");
-    expect(verdictFor(viewsOf({ hosts: [1, 2, 3, 4, 5, 6], faults, rackOf })).past).toMatchObject([
-      { scope: "boundary", sides: [{ label: { type: "rack", name: "r2" } }, {}], links: 8, ...during(0, 300) },
+    expect(verdictFor(viewsOf({ hosts: [1, 2, 3, 4, 5, 6], faults, rackOf })).ended).toMatchObject([
+      {
+        finding: { level: "bad", scope: "boundary", sides: [{ label: { type: "rack", name: "r2" } }, {}], links: 8 },
+        ...during(0, 300),
+      },
     ]);
   });
 });

@@ -1,9 +1,9 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { Ajv2020 } from "ajv/dist/2020.js";
+import type { Fault } from "../../../../../src/beacon/diagnosis/summary/faults.js";
 import { clusterHealthOf } from "../../../../../src/beacon/diagnosis/verdict.js";
 import type { Incident } from "../../../../../src/beacon/incidents/incident.js";
-import { type Fault, presentFaultsOf } from "../../../../../src/beacon/incidents/observed.js";
 import type { NodeState } from "../../../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import { reportDocument } from "../../../../../src/cli/views/incidents/report-document.js";
@@ -30,7 +30,7 @@ function stored(fault: Fault): Incident {
 
 function reportOn(nodes: NodeView[], incident?: Incident) {
   const verdict = clusterHealthOf({ nodes, silent: [], nowMs: NOW_MS });
-  const faults = presentFaultsOf(verdict);
+  const faults = verdict.faults;
   const document = reportDocument({ nodes, verdict, faults: incident ? [incident] : faults, nowMs: NOW_MS });
   expect(validate(JSON.parse(JSON.stringify(document))) || validate.errors).toBe(true);
   return { present: faults, ...document, words: document.text.replace(/\s+/g, " ") };
