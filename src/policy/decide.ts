@@ -7,6 +7,7 @@
  *   const [first] = requireMatch(decision).best(1);
  */
 import type { NodeView } from "../beacon/trust/node-view.js";
+import { defaultPolicy } from "./default-policy.js";
 import { worseStatuses } from "./evaluate/apply-rules.js";
 import type { Candidate } from "./evaluate/candidate.js";
 import { CandidateTable } from "./evaluate/candidate-table.js";
@@ -40,7 +41,7 @@ export interface RecordedScoreRanges {
    */
   bestValues: readonly number[];
 }
-/** A decision needs the cluster's policy, the spawn request's, or both. If both are present, both apply. */
+/** If the cluster and the spawn request each have a policy, both apply. If neither has, decide() uses the default. */
 export type Policies = Partial<Record<PolicyRole, Evaluator | undefined>>;
 
 export interface PlacementRequest {
@@ -219,9 +220,11 @@ async function decideFromViews(input: DecideInput): Promise<Decision> {
   const declared = policyInputsOf(filePolicies, request.job);
   const needed = request.traffic === undefined ? declared : { ...declared, traffic: request.traffic };
   const all = buildCandidates(nodes, needed, input);
-  const inputs = { ...needed, unrated: areReputationsPending(nodes) || undefined };
   const candidates = among === undefined ? all : all.filter(({ node }) => among.has(node));
-  return decideAmong(new CandidateTable(candidates, inputs), policies, request, nowMs);
+  const hasPrices = candidates.some((one) => one.priceMicroUsdPerGb !== undefined && one.isDefaultPrice !== true);
+  const inputs = { ...needed, unrated: areReputationsPending(nodes) || undefined, linearPrices: !hasPrices };
+  const applied = (policies.cluster ?? policies.spawn) ? policies : { spawn: defaultPolicy({ hasPrices }) };
+  return decideAmong(new CandidateTable(candidates, inputs), applied, request, nowMs);
 }
 
 /** Decides among candidates that are already built, as in a replay or a what-if evaluation. */

@@ -42,12 +42,3 @@ export function openPolicy(bytes: Uint8Array, name: string, wasm: WasmHostOption
     };
   }
 }
-
-/**
- * This policy applies if neither the cluster nor the request has one. It accepts any node whose key is not rejected,
- * and uses the default weights.
- */
-export const FALLBACK_POLICY = openPolicy(
-  Buffer.from(JSON.stringify({ version: 2, name: "default", mode: "permissive" })),
-  "default",
-);

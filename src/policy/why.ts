@@ -4,6 +4,7 @@ import type { Candidate } from "./evaluate/candidate.js";
 import type { RuleResult, ScoreTermResult } from "./evaluate/evaluator.js";
 import { ruleKindOf, NEW_WORKLOAD_RULES, DEFAULT_PRICE_NOTE } from "./evaluate/rules.js";
 import { targetName } from "./evaluate/policy-inputs.js";
+import { SCORE_TERMS, TERM_NAMES } from "./file/values.js";
 import { failuresOf } from "./no-match.js";
 import { candidateValueText, valueText } from "./wording.js";
 
@@ -140,14 +141,26 @@ function lessCapacityText(mine: Candidate, others: Candidate): string {
     : `${percent(least.ppm)} of its ${least.name} is free instead of ${percent(others[least.key])}`;
 }
 
-/** Returns the terms of the score in which `mine` is lower, with the largest weighted difference first. */
+/**
+ * Returns the terms of the score in which `mine` is lower, with the largest weighted difference first. Differences
+ * within the measurement noise are left out, unless they are the largest.
+ */
 function worseScoreTerms(mine: readonly ScoreTermResult[], others: readonly ScoreTermResult[]) {
   const lost = mine.flatMap((own, i) => {
     const other = others[i];
     const loss = other === undefined ? 0 : own.term.weight * (other.score - own.score);
     return other === undefined || loss <= 0 ? [] : [{ mine: own, others: other, loss }];
   });
-  return lost.sort((a, b) => b.loss - a.loss).slice(0, MAX_EXPLAINED_TERMS);
+  return lost
+    .sort((a, b) => b.loss - a.loss)
+    .filter((each, i) => i === 0 || !isNoise(each.mine, each.others))
+    .slice(0, MAX_EXPLAINED_TERMS);
+}
+
+function isNoise({ term, value }: ScoreTermResult, { value: other }: ScoreTermResult): boolean {
+  const name = TERM_NAMES.find((known) => known === term.name);
+  if (name === undefined || value === undefined || other === undefined) return false;
+  return Math.abs(value - other) < SCORE_TERMS[name].minDifference;
 }
 
 /** Describes a broken rule, as in `packet loss is 2.5%, at most 0.5% is allowed`. */

@@ -244,6 +244,8 @@ test(
       const work = ["--image-ref=raw_exec:///bin/sleep?arg=1000", "--cpu=1", "--mem=32"];
       const spawned = await runCli(["cluster", "spawn", ...work, `--policy=${policy}`, "--json"], env, installed);
       expect([spawned.code, spawned.stdout]).toEqual([0, expect.stringContaining("short-queue-module")]);
+      const ranked = await runCli(["policy", "rank", "cost-optimized"], env, installed);
+      expect([ranked.code, ranked.stdout]).toEqual([0, expect.stringContaining("Policy cost-optimized")]);
 
       const consul = /http:\/\/([\w.:]+)\/v1\/catalog/.exec(said)?.[1] ?? "";
       writeFileSync(join(folder, "user/reader.js"), READER.trimStart());

@@ -68,7 +68,10 @@ test("policy check: describes a valid file, only warns about unknown fields in v
   const old = await run("policy", "check", file({ name: "old", mode: "enforce", rules: { max_latency: 1 } }));
   expect(old).toMatchObject({
     code: 0,
-    stderr: "warning: rules.max_latency: unknown field. Did you mean max_latency_ms?\n",
+    stderr:
+      "warning: rules.max_latency: unknown field. Did you mean max_latency_ms?\n" +
+      "warning: scoring.price_weight: hardly counts. On a scale from $0/GB to $1/GB, a difference of $0.01/GB is a tie. " +
+      'Add "tags": ["ibrl:price-by-ratio"], which needs version 2\n',
   });
   const wrong = await run(
     "policy",

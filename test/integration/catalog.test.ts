@@ -76,6 +76,7 @@ describe("catalog filter on ServiceMeta", () => {
   test("selects nodes by price", async () => {
     expect(await filtered('ServiceMeta["ibrl-price-microusd"] == "250000"')).toEqual(["node-2"]);
     expect(await filtered('ServiceMeta["ibrl-price-microusd"] == "10000"')).toEqual(["node-1", "node-3"]);
+    expect(await filtered('ServiceMeta["ibrl-price-set"] == "true"')).toEqual(["node-2"]);
     expect(await filtered('ServiceMeta["ibrl-price-microusd"] == "1"')).toEqual([]);
   });
 

@@ -7,7 +7,6 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { VerdictJson } from "../../src/cli/views/nodes/faults.js";
 import type { SpawnDocument } from "../../src/cli/views/work/spawn-view.js";
-import { projectRoot } from "../../src/dev/project-root.js";
 import { jobIdOf } from "../../src/features/placement/job/job.js";
 import { eventually } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
@@ -16,7 +15,7 @@ import { testUnless } from "../harness/needs.js";
 
 const test = testUnless(whyNoLab);
 const WITHIN = { timeoutMs: 120_000, everyMs: 2_000 };
-const LOW_LATENCY = join(projectRoot(), "nomad/policies/low-latency.json");
+const LOW_LATENCY = "low-latency";
 let lab: Lab;
 let one: Host;
 

@@ -150,6 +150,7 @@ export function networkLabels(
 ): { tags: string[]; meta: Record<string, string> } {
   const classes = latencyLimitTags(beacon);
   const meta = Object.fromEntries(classes.map((name) => [`ibrl-${name}`, "true"]));
+  if (beacon.priceMicroUsdPerGb !== undefined && beacon.isDefaultPrice !== true) meta["ibrl-price-set"] = "true";
   if (state === undefined) return { tags: classes, meta };
   return { tags: [`network-${state}`, ...classes], meta: { "ibrl-network": state, ...meta } };
 }

@@ -246,11 +246,19 @@ export function sortNodes(nodes: readonly NodeView[], by: SortKey): NodeView[] {
     compareNames(a.name, b.name) || compareCodeUnits(a.name, b.name) || compareCodeUnits(a.id, b.id);
   const sign = HIGHER_IS_BETTER.has(by) ? -1 : 1;
   return nodes
-    .map((view) => ({ view, rank: by === "name" ? undefined : NUMBER_FIELDS[by].read(nodeDisplayValues(view)) }))
+    .map((view) => ({ view, rank: sortValue(view, by) }))
     .sort(
       (a, b) => compareUnknownLast(a.rank, b.rank) || sign * ((a.rank ?? 0) - (b.rank ?? 0)) || byName(a.view, b.view),
     )
     .map(({ view }) => view);
+}
+
+function sortValue(view: NodeView, by: SortKey): number | undefined {
+  if (by === "name") return undefined;
+  const values = nodeDisplayValues(view);
+  const value = NUMBER_FIELDS[by].read(values);
+  // A default price sorts after every price that was set, but before the nodes without any values.
+  return by === "price" && value !== undefined ? (values.setPricePerGb ?? Number.MAX_VALUE) : value;
 }
 
 function compareUnknownLast(a: unknown, b: unknown): number {

@@ -6,7 +6,7 @@ import { Flags } from "@oclif/core";
 import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
 import { decide, type Decision, type Policies } from "../../policy/decide.js";
 import type { Evaluator } from "../../policy/evaluate/evaluator.js";
-import { FALLBACK_POLICY, openPolicy } from "../../policy/open-policy.js";
+import { openPolicy } from "../../policy/open-policy.js";
 import { referencedServiceNames } from "../../features/placement/choose/service-nodes.js";
 import { type SourceFlags, sourceFlags } from "../flags/flags.js";
 import { printable } from "../terminal/printable.js";
@@ -17,7 +17,7 @@ import { readNodes } from "./source.js";
 import { resolveJobFlag } from "./workload-id.js";
 
 export const policyFlag = {
-  summary: "Policy file, or the name or SHA-256 of a stored policy.",
+  summary: "Policy file, name or SHA-256 of a stored policy, or name of a shipped policy such as cost-optimized.",
   helpValue: "FILE|NAME",
 };
 export const clusterPolicyFlag = Flags.string({
@@ -61,7 +61,6 @@ export function withLiveDecisionSource<T>(
     try {
       if (policy !== undefined) policies.spawn = (await loadPolicy(policy, source.stored)).evaluator;
       policies.cluster = await openClusterPolicy(options["cluster-policy"], source);
-      if (policies.cluster === undefined && FALLBACK_POLICY.ok) policies.spawn ??= FALLBACK_POLICY.evaluator;
       const names = referencedServiceNames(policies);
       return await use({
         policies,

@@ -1,4 +1,4 @@
-/** Loads and validates a policy from a file, standard input or Consul KV. An error lists all of its problems. */
+/** Loads and validates a policy from a file, standard input, Consul KV or the package. An error lists all problems. */
 import { existsSync, statSync } from "node:fs";
 import { basename } from "node:path";
 import type { Signed } from "../../beacon/records/envelope.js";
@@ -20,6 +20,7 @@ import { problemText } from "../../policy/wording.js";
 import { readFileUpTo } from "../../agents/read-file.js";
 import { parsePathSetting } from "../../agents/setting-text.js";
 import type { StoredRecords } from "../../features/placement/choose/stored-records.js";
+import { shippedPolicies } from "../../features/placement/job/packaged-files.js";
 import { UsageError } from "../command/failure.js";
 import { printable } from "../terminal/printable.js";
 
@@ -39,7 +40,7 @@ export interface RawPolicy {
 export type LoadedPolicy = Extract<OpenedPolicy, { ok: true }> & RawPolicy;
 
 /**
- * Loads the policy file `given`, or if there is no such file, the stored policy with that name or SHA-256. Prints the
+ * Loads the policy file `given`, or if there is no such file, the stored or shipped policy that it names. Prints the
  * policy's warnings to stderr. Rejects with SettingsError, UsageError or the errors of `stored`.
  */
 export async function loadPolicy(given: string, stored: StoredRecords): Promise<LoadedPolicy> {
@@ -59,17 +60,29 @@ function openPolicyOrThrow(what: string, found: RawPolicy): LoadedPolicy {
   return { ...result, ...found };
 }
 
-/** Fetches a stored policy by name or SHA-256. Rejects with UsageError if it is missing or fails verification. */
+/**
+ * Fetches a stored policy by name or SHA-256, or else reads the shipped policy with that name. Rejects with UsageError
+ * if there is none, or if the stored one fails verification.
+ */
 export async function fetchStoredPolicy(what: string, stored: StoredRecords): Promise<RawPolicy> {
   if (POLICY_HASH_RULE.test(what))
     return { bytes: await fetchPolicyBytes(what, what, stored), name: what.slice(0, 16) };
   const document = POLICY_NAME_RULE.test(what) ? await stored.policy(what) : undefined;
-  if (document === undefined)
-    throw singleProblemError(what, "there is no such file, and no stored policy with this name or SHA-256");
+  if (document === undefined) return readShippedPolicy(what);
   const opened = verifyStoredPolicy(what, document);
   if (!opened.ok)
     throw singleProblemError(what, `the stored policy fails verification: ${opened.reason}: ${opened.detail}`);
   return { bytes: await fetchPolicyBytes(what, opened.signed.record.hash, stored), name: what, signed: opened.signed };
+}
+
+function readShippedPolicy(name: string): RawPolicy {
+  const shipped = shippedPolicies();
+  const path = shipped.get(name);
+  if (path !== undefined) return readPolicyFile(path);
+  throw singleProblemError(
+    name,
+    `there is no such file, and no stored policy with this name or SHA-256. Shipped policies: ${[...shipped.keys()].join(", ")}`,
+  );
 }
 
 async function fetchPolicyBytes(what: string, hash: string, stored: StoredRecords): Promise<Uint8Array> {

@@ -23,7 +23,7 @@ export default class ClusterRoute extends PlainCommand {
     "The Consul token needs service:read for SERVICE.";
   static override examples = this.examplesWith(
     "web",
-    "web --policy nomad/policies/low-latency.json",
+    "web --policy low-latency",
     "web --policy policy.json --watch --interval 2s --json",
   );
   static override args = {

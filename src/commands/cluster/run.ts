@@ -26,7 +26,7 @@ export default class ClusterRun extends WorkloadCommand {
     "To run a service, use `cluster spawn`. docs/how-to/place-jobs.md lists the formats of --image-ref.";
   static override examples = this.examplesWith(
     "--image-ref 'exec:///usr/bin/env?arg=date' --mem 64",
-    "--image-ref backup:2 --policy nomad/policies/cost-optimized.json --request-id backup-monday",
+    "--image-ref backup:2 --policy cost-optimized --request-id backup-monday",
   );
   static override flags = workloadFlags;
 

@@ -1,5 +1,7 @@
 import { Args } from "@oclif/core";
+import { findWideScales } from "../../policy/file/wide-scales.js";
 import { problemText } from "../../policy/wording.js";
+import { resolvePolicyPath } from "../../features/placement/job/packaged-files.js";
 import { describeFailure } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { checkPolicy, readPolicyFromStdin } from "../../cli/sources/policy-source.js";
@@ -9,17 +11,14 @@ export default class PolicyCheck extends PlainCommand {
   static override summary = "Check a policy file or WebAssembly module.";
   static override description =
     "The command prints each invalid field and what it expects there. " +
+    "It warns of a scale that is too wide for its weight to count. " +
     "docs/reference/policy-fields.md lists the fields. " +
     "A file without `version` is read in Vistara Hypercore's format, in which unknown fields only cause warnings. " +
     "The command also starts a WebAssembly module once, to test it (docs/reference/wasm-policies.md).";
-  static override examples = this.examplesWith(
-    "policy.json",
-    "policies/*.json",
-    "nomad/policies/low-latency.json --json",
-  );
+  static override examples = this.examplesWith("policy.json", "policies/*.json", "low-latency --json");
   static override args = {
     file: Args.string({
-      description: "Policy files or WebAssembly modules. Use - for standard input.",
+      description: "Policy files, WebAssembly modules or names of shipped policies. Use - for standard input.",
       required: true,
       multiple: true,
     }),
@@ -45,9 +44,10 @@ export default class PolicyCheck extends PlainCommand {
 
   /** Checks one file and prints the result, with `prefix` at the start of each line. */
   async #checkFile(file: string, prefix: string) {
-    const { evaluator, warnings } = await (file === "-"
+    const { evaluator, warnings: fieldWarnings } = await (file === "-"
       ? checkPolicy("standard input", await readPolicyFromStdin())
-      : checkPolicy(file));
+      : checkPolicy(resolvePolicyPath(file)));
+    const warnings = [...fieldWarnings, ...(evaluator.policy ? findWideScales(evaluator.policy) : [])];
     const { name, mode, hash } = evaluator.identity;
     const [kind, text] =
       "profile" in evaluator

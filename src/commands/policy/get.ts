@@ -10,13 +10,13 @@ import { LogWriter } from "../../cli/terminal/printable.js";
 import { storedPolicyDocument } from "../../cli/views/work/stored-policies.js";
 
 export default class PolicyGet extends PlainCommand {
-  static override summary = "Print or save a stored policy.";
+  static override summary = "Print or save a stored or shipped policy.";
   static override description =
-    "The command verifies the policy's hash and signature. " +
+    "The command verifies a stored policy's hash and signature. " +
     "If the policy is a WebAssembly module, you must save it with --output.";
   static override examples = this.examplesWith("low-latency", "short-queue --output module.wasm");
   static override args = {
-    policy: Args.string({ description: "Name or SHA-256 of the stored policy.", required: true }),
+    policy: Args.string({ description: "Name of the policy, or SHA-256 of a stored one.", required: true }),
   };
   static override flags = {
     ...sourceFlags,

@@ -10,14 +10,11 @@ import { rankingDocument, rankingTable } from "../../cli/views/work/ranking.js";
 export default class PolicyRank extends PlainCommand {
   static override summary = "Rank the nodes by a policy, without starting a workload.";
   static override description =
-    "The command shows each node's score and values, or the rules that exclude the node.\n\n" +
+    "The command shows each node's score and values, or the rules that exclude the node. " +
+    "Nearly equal scores are tied, and the policy's preferences and free capacity then decide.\n\n" +
     "With --record, the sidecar makes the decision, signs it and stores it for `cluster explain`. " +
     "For that, you need the sidecar's API token or a Nomad token (docs/reference/api.md).";
-  static override examples = this.examplesWith(
-    "nomad/policies/balanced.json",
-    "policy.json --consul --json",
-    "policy.json --record",
-  );
+  static override examples = this.examplesWith("balanced", "policy.json --consul --json", "policy.json --record");
   static override args = { policy: Args.string({ description: policyFlag.summary, required: true }) };
   static override flags = {
     ...policyEvaluationFlags,

@@ -1,6 +1,4 @@
 /** Builds the placement feature from its parts. README.md describes how they work together. */
-import { existsSync } from "node:fs";
-import { dirname, join } from "node:path";
 import type { Logger } from "pino";
 import type { NomadJobs } from "../../agents/nomad/api.js";
 import { healthForWorkOf } from "../../beacon/diagnosis/verdict.js";
@@ -23,6 +21,7 @@ import type { PlacementConfig } from "./config.js";
 import { JobPlacement } from "./job-placement.js";
 import { JobLocks } from "./job/job-locks.js";
 import { loadTemplates } from "./job/job-template.js";
+import { packagedDirectory } from "./job/packaged-files.js";
 import { withLargePolicies } from "./job/large-policies.js";
 import { DRIVERS } from "./job/reference.js";
 import { LeaderLock } from "./move/leader-lock.js";
@@ -191,17 +190,7 @@ function checkJobSettings({ jobDrivers, stopOnClientAfterMs, nomadDownAfterMs }:
 
 function loadJobTemplates({ jobTemplates }: PlacementSettings, logger: Pick<Logger, "warn">) {
   const overrides = jobTemplates === "" ? undefined : jobTemplates;
-  return loadTemplates(findPackagedTemplates(import.meta.dirname), overrides, (file) =>
+  return loadTemplates(packagedDirectory("templates"), overrides, (file) =>
     logger.warn({ file }, "a file of --job-templates is not used: its name must be DRIVER.json"),
   );
-}
-
-/** Searches upwards from this file, because dist/ and the build/ of the tests have different depths. */
-function findPackagedTemplates(from: string): string {
-  for (let directory = from; ; directory = dirname(directory)) {
-    const candidate = join(directory, "nomad", "templates");
-    if (existsSync(join(candidate, "docker.json"))) return candidate;
-    if (dirname(directory) === directory)
-      throw new SettingsError("--job-templates", "the directory nomad/templates is missing in the installed package");
-  }
 }

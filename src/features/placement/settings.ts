@@ -8,8 +8,8 @@ export const PLACEMENT_SETTINGS = [
   policySetting(
     "cluster-policy",
     "path",
-    "Policy (JSON file or WebAssembly module) that applies to every placement decision of this sidecar, in " +
-      "addition to the workload's own policy. The sidecar reads the file only at startup.",
+    "Policy (JSON file, WebAssembly module or name of a shipped policy) that applies to every placement decision of " +
+      "this sidecar, in addition to the workload's own policy. The sidecar reads the file only at startup.",
   ),
   placementSetting(
     "enable-placement",

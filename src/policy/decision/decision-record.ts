@@ -49,14 +49,16 @@ export interface BriefCandidate {
 }
 
 /**
- * Each decision records this version of the algorithm that made it.
+ * This is the newest version of the decision algorithm. A decision records the oldest version, from 2 on, that computes
+ * it, so that earlier releases can replay it if possible. Version 3 can compare prices by ratio.
  *
  * In version 2, a node's latency, jitter and loss come from its links, nodes with warnings are avoided, and free
  * bandwidth counts only if it is requested. Version 1 (earlier-releases.ts) differs only in the values that it records,
  * so the same code replays both. A change that computes differently from the same values must raise this number and
  * keep the old computation.
  */
-export const DECISION_RULES_VERSION = 2;
+export const DECISION_RULES_VERSION = 3;
+export const LINEAR_PRICES_RULES_VERSION = 2;
 
 /** At most this many ruled-out nodes are recorded, to keep the record small. */
 const MAX_LEFT_OUT_NODES = 100;
@@ -183,8 +185,9 @@ export function buildDecisionRecord(decision: Decision, decider: Decider): Decis
   const { table, applied, ranking, request } = decision;
   const order = [...ranking.order()];
   const shown = order[0] === undefined ? undefined : decision.reasonsByIndex(order[0]);
+  const usesRatio = shown?.some(({ reasons }) => reasons.terms.some(({ term }) => term.scale === "ratio"));
   return omitUndefined({
-    rules: DECISION_RULES_VERSION,
+    rules: usesRatio === true ? DECISION_RULES_VERSION : LINEAR_PRICES_RULES_VERSION,
     ...decider,
     decidedAtMs: decision.nowMs,
     job: request.job,
@@ -197,7 +200,7 @@ export function buildDecisionRecord(decision: Decision, decider: Decider): Decis
       ...(file && { file: file.bytes }),
       // The descriptions of rules and score terms are the same for every candidate, so the first candidate's are used.
       rules: shown?.[i]?.reasons.rules.map(({ rule }) => rule) ?? [],
-      terms: shown?.[i]?.reasons.terms.map(({ term }) => term) ?? [],
+      terms: shown?.[i]?.reasons.terms.map(({ term: { scale: _, ...term } }) => term) ?? [],
     })),
     inputs: table.inputs,
     candidates: order.map((index) => {

@@ -10,6 +10,7 @@ import {
   type RecordedPolicy,
   buildDecisionRecord,
   DECISION_RULES_VERSION,
+  LINEAR_PRICES_RULES_VERSION,
 } from "./decision-record.js";
 import { readEarlierPolicy } from "../earlier-releases.js";
 import type { Evaluator } from "../evaluate/evaluator.js";
@@ -61,7 +62,8 @@ async function replayWithParser(
     policies[policy.role] = evaluator;
   }
   const candidates = record.candidates.map(({ facts }) => facts);
-  const table = new CandidateTable(candidates, record.inputs);
+  const linearPrices = record.rules <= LINEAR_PRICES_RULES_VERSION;
+  const table = new CandidateTable(candidates, { ...record.inputs, linearPrices });
   const decision = await decideAmong(
     table,
     policies,

@@ -86,7 +86,8 @@ const candidateFields = {
    */
   disputedLinks: optionalInt,
   /**
-   * This is set if the operator configured no price. Policies use the default price, but explanations do not quote it.
+   * This is set if the operator configured no price. Rules and linear scores use the default price, but explanations do
+   * not quote it.
    */
   isDefaultPrice: { ...trueOrAbsent, wire: "default_price" },
   capabilities: {
@@ -115,6 +116,11 @@ const candidateFields = {
 type DecodedFields<F extends Record<string, Field<unknown>>> = { [K in keyof F]: ReturnType<F[K]["read"]> };
 export interface Candidate extends DecodedFields<typeof candidateFields> {}
 export const CANDIDATE_CODEC = message(candidateFields) as unknown as Field<Candidate>;
+
+/** Returns the price unless it comes from the default. Traffic that stays on the node is free at any price. */
+export function configuredPrice({ priceMicroUsdPerGb: price, isDefaultPrice }: Candidate): number | undefined {
+  return isDefaultPrice === true && price !== 0 ? undefined : price;
+}
 
 export function isVerified({ trust, publicKey }: Candidate): boolean {
   return isTrusted(trust) && publicKey !== undefined;

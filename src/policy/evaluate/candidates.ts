@@ -78,6 +78,7 @@ export function buildCandidates(
       copies: copies.map((of) => of(view)),
       ...policyIndependentValues(view),
       ...(priceOf && { priceMicroUsdPerGb: priceOf(view) }),
+      ...(priceOf && view.state?.record.prices && { isDefaultPrice: undefined }),
       ...(loads && { freeBandwidthKbit: load?.freeBandwidthKbit, freeBandwidthPpm: load?.freeBandwidthPpm }),
     };
   });
@@ -138,7 +139,7 @@ function policyIndependentValues(view: NodeView) {
     lossPpm: ppm(network.lossRatio),
     queueDepth: record?.queueDepth,
     priceMicroUsdPerGb: record?.priceMicroUsdPerGb,
-    isDefaultPrice: state?.record.prices === undefined ? record?.isDefaultPrice : undefined,
+    isDefaultPrice: record?.isDefaultPrice,
     reputationPpm: beacon === undefined ? undefined : ppm(view.reputation?.score),
     declaredReputationPpm: ppm(record?.declaredReputation),
     ...freeBandwidthValues(beacon === undefined ? {} : beaconWithMeasuredBandwidth(view)),

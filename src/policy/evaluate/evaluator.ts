@@ -41,6 +41,8 @@ export interface ScoreTermDescription {
   /** This term of the score is 1 at `best` and 0 at `worst`. Both are absent if no candidate has a known value. */
   best?: number;
   worst?: number;
+  /** With `ratio`, the scale between `best` and `worst` is logarithmic. Otherwise it is linear. */
+  scale?: "ratio";
   unknown: MissingValueHandling;
 }
 

@@ -16,6 +16,8 @@ export interface PolicyInputs {
    * unknown reputation then breaks no rule, and a known one does not improve the rank.
    */
   unrated?: true | undefined;
+  /** If this is true, no policy compares prices by ratio: no candidate has a price, or an older decision is replayed. */
+  linearPrices?: boolean;
 }
 
 /**

@@ -4,6 +4,7 @@
  * and the result is rounded once, so that every machine gets the same score.
  */
 import { indicesWithBestStatus, boundsOf } from "./apply-rules.js";
+import { configuredPrice } from "./candidate.js";
 import { type CandidateTable, type Column, UNKNOWN } from "./candidate-table.js";
 import type { EvaluationInput, SortCriterion, ScoreTermDescription } from "./evaluator.js";
 import type { Policy, ScoreRange } from "../file/policy.js";
@@ -19,6 +20,11 @@ const NEUTRAL_SCORE = 0.5;
  * A difference below `minDifference` then changes the score by less than 1/50, which counts as a tie by default.
  */
 const MIN_RANGE_WIDTH_FACTOR = 50;
+
+/** If a policy compares prices by ratio and gives no range, the scale runs from $0.0001/GB to $1/GB. */
+const DEFAULT_RATIO_RANGE: ScoreRange = { best: 100, worst: 1_000_000 };
+/** If a policy compares prices by ratio, its preference `low_price` ignores a smaller ratio than this. */
+const MIN_PREFERRED_PRICE_RATIO = 1.1;
 
 export interface ScoreTerm {
   statement: ScoreTermDescription;
@@ -38,11 +44,17 @@ function scoreTermColumn(term: TermName, policy: Policy): Rule["column"] | undef
  */
 export function buildScoreTerms(policy: Policy, { table, job, prior: statuses, scales }: EvaluationInput): ScoreTerm[] {
   const counted = indicesWithBestStatus(statuses);
-  return TERM_NAMES.flatMap((name) => {
+  return TERM_NAMES.flatMap((name): ScoreTerm[] => {
     const weight = policy.scoring.weights[name];
     const { unit, subject } = CANDIDATE_VALUES[SCORE_TERMS[name].of];
     const values = scoreTermColumn(name, policy)?.(table, job);
     if (weight === 0 || values === undefined) return [];
+    if (isComparedByRatio(name, policy, table)) {
+      const ends = policy.scoring.ranges[name] ?? DEFAULT_RATIO_RANGE;
+      // A neutral score would put a node without a price ahead of the dearer nodes.
+      const statement = { name, unit, weight, unknown: "reject", scale: "ratio", ...ends } as const;
+      return [{ values: configuredPrices(table), statement }];
+    }
     const range = policy.scoring.ranges[name] ?? scales?.get(name) ?? computeScoreRange(values, counted, name);
     return [{ values, statement: { name, unit, weight, unknown: policy.unknown[subject], ...range } }];
   });
@@ -65,10 +77,30 @@ export function computeScores(policy: Policy, terms: readonly ScoreTerm[], table
 }
 
 /** Maps a column value to a score from 0 (at `worst`) to 1 (at `best`). */
-export function termScore(value: number, { best, worst, unknown }: ScoreTermDescription): number {
+export function termScore(value: number, { best, worst, unknown, scale }: ScoreTermDescription): number {
   if (value === UNKNOWN || best === undefined || worst === undefined) return unknown === "neutral" ? NEUTRAL_SCORE : 0;
   if (best === worst) return 1; // All candidates have the same value.
-  return Math.min(1, Math.max(0, (worst - value) / (worst - best)));
+  const score =
+    scale === "ratio"
+      ? (logPrice(worst) - logPrice(value)) / (logPrice(worst) - logPrice(best) || 1)
+      : (worst - value) / (worst - best);
+  return Math.min(1, Math.max(0, score));
+}
+
+function isComparedByRatio(term: TermName, { scoring }: Policy, { inputs }: CandidateTable): boolean {
+  return term === "price" && scoring.priceByRatio && scoring.weights.price > 0 && inputs.linearPrices !== true;
+}
+
+function configuredPrices(table: CandidateTable): Column {
+  return table.column("configured price", configuredPrice);
+}
+
+/**
+ * Returns the logarithm of a price in millionths. Free traffic counts as half of the smallest possible price, and gives
+ * 0. The result is rounded, because the last bit of Math.log() is not specified.
+ */
+function logPrice(microUsdPerGb: number): number {
+  return Math.round(PPM * Math.log(Math.max(1, 2 * microUsdPerGb)));
 }
 
 export function buildPreferenceCriteria(
@@ -76,8 +108,13 @@ export function buildPreferenceCriteria(
   table: CandidateTable,
   job: string | undefined,
 ): SortCriterion[] {
-  return policy.scoring.prefer.flatMap((preference) => {
+  return policy.scoring.prefer.flatMap((preference): SortCriterion[] => {
     const term = TERM_NAMES.find((name) => SCORE_TERMS[name].prefer === preference) as TermName;
+    if (isComparedByRatio(term, policy, table)) {
+      const logs = configuredPrices(table).map((price) => (price === UNKNOWN ? UNKNOWN : logPrice(price)));
+      const equalWithin = logPrice(MIN_PREFERRED_PRICE_RATIO) - logPrice(1);
+      return [{ name: preference, values: logs, sense: "min", equalWithin }];
+    }
     const values = scoreTermColumn(term, policy)?.(table, job);
     const sense: SortCriterion["sense"] = isHigherBetter(SCORE_TERMS[term].of) ? "max" : "min";
     return values === undefined

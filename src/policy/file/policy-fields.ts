@@ -7,6 +7,12 @@ import { NAME_RULE } from "../../beacon/records/fields.js";
 import { choice, type ParsedFields, flag, list, number, object, required, text } from "./field-spec.js";
 import { LIMIT_NAMES } from "./values.js";
 
+/**
+ * This tag switches the price to a logarithmic scale. It is a tag because release 0.4 refuses a policy with an unknown
+ * field, and its placement leader could then not move the workload off a failed node.
+ */
+export const PRICE_BY_RATIO_TAG = "ibrl:price-by-ratio";
+
 const millisecondsField = (help: string) => number("milliseconds", help);
 const percentField = (help: string) => number("percent", help, { max: 100 });
 const ratioField = (help: string) => number("a score", help, { max: 1 });
@@ -46,7 +52,7 @@ const jobs = list(
 const max_latency_ms = millisecondsField("Maximum latency of the node.");
 const max_packet_loss = percentField("Maximum packet loss of the node.");
 const max_queue_depth = countField("Maximum queue depth of the node.");
-const max_price_per_gb = number("US dollars for 10^9 bytes", "Maximum price of the node's outgoing traffic.");
+const max_price_per_gb = number("US dollars for 10^9 bytes", "Maximum price of the node's traffic, sent or received.");
 const min_reputation_score = ratioField("Minimum reputation of the node.");
 
 /** In a version 1 file, a limit of zero means no limit. If all weights are zero, each counts as 0.25. */
@@ -105,7 +111,11 @@ export const VERSION_2_FIELDS = {
     means: "a name of 1 to 64 letters, digits, . _ -",
   }),
   description: description(1_024),
-  tags: list("Labels that are shown with the cluster policy.", 16, text("A tag.", { max: 64 })),
+  tags: list(
+    `Labels that are shown with the cluster policy. With "${PRICE_BY_RATIO_TAG}", the score compares prices by ratio.`,
+    16,
+    text("A tag.", { max: 64 }),
+  ),
   mode,
   verified_only: flag(
     "If true, a node must have a verified signed record. Default: true in enforce mode, false in permissive mode.",
@@ -177,7 +187,7 @@ export const VERSION_2_FIELDS = {
     max_disputed_links: countField("Maximum number of the node's links that are disputed."),
     budget: object("Limits the cost of the workload's expected traffic at the node's price.", {
       expected_gb: required(
-        number("10^9 bytes", "Amount of traffic that the workload will send.", { above: true, max: 1e9 }),
+        number("10^9 bytes", "Amount of traffic that the workload will send and receive.", { above: true, max: 1e9 }),
       ),
       max_usd: required(number("US dollars", "Maximum cost of this traffic.", { max: 1e9 })),
     }),
@@ -270,7 +280,9 @@ export const VERSION_2_FIELDS = {
     {
       min_gain: required(ratioField("Minimum amount by which the other node must score higher.")),
       hold_s: secondsField("How long the other node must score higher without interruption. Default: 300."),
-      cooldown_s: secondsField("Minimum time between two moves of one workload. Default: 3600."),
+      cooldown_s: secondsField(
+        "Minimum time from a workload's start or last move until it is rebalanced. Default: 3600.",
+      ),
       max_parallel: countField("Maximum number of workloads that move at the same time. Default: 1.", {
         min: 1,
         max: 1_000,

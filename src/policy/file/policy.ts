@@ -6,6 +6,7 @@ import {
   type FileV1,
   type FileV2,
   type MissingValueKind,
+  PRICE_BY_RATIO_TAG,
   VERSION_1_FIELDS,
   VERSION_2_FIELDS,
 } from "./policy-fields.js";
@@ -150,7 +151,10 @@ export function policyOfV2(file: FileV2) {
     spread: spread && { ...toCopyGroup(spread.by, spread.jobs, spread.nearer_than_ms), max: spread.max },
     /** These fields of `rules` still exclude nodes when a workload moves after a failure. */
     move: (file.move ?? []) as readonly string[],
-    scoring: toScoringSettings(file.scoring ?? {}),
+    scoring: {
+      priceByRatio: file.tags?.includes(PRICE_BY_RATIO_TAG) === true,
+      ...toScoringSettings(file.scoring ?? {}),
+    },
     /** A running workload may stay for this time on a node that breaks a rule. */
     graceMs: file.grace_s === undefined ? DEFAULT_GRACE_MS : Math.round(file.grace_s * 1_000),
     rebalance: file.rebalance && toRebalanceSettings(file.rebalance, budget?.expected_gb),

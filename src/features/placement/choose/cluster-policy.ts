@@ -14,6 +14,7 @@ import { policyHash } from "../../../policy/stored-policy.js";
 import { problemText } from "../../../policy/wording.js";
 import { readFileUpTo } from "../../../agents/read-file.js";
 import { SettingsError } from "../../../runtime/settings.js";
+import { resolvePolicyPath } from "../job/packaged-files.js";
 import type { StoredDocument } from "./stored-records.js";
 
 export interface ClusterPolicy {
@@ -40,7 +41,7 @@ export function readClusterPolicy(
   if (path === "") return undefined;
   const document = {
     name: basename(path, ".wasm"),
-    value: readFileUpTo(path, WASM_LIMITS.moduleBytes, "--cluster-policy"),
+    value: readFileUpTo(resolvePolicyPath(path), WASM_LIMITS.moduleBytes, "--cluster-policy"),
   };
   const now = openPolicy(document.value, document.name, { observer });
   const wrong = now.ok ? now.ineffectiveRules : now.problems;

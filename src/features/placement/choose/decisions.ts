@@ -11,7 +11,6 @@ import type { NomadJobs } from "../../../agents/nomad/api.js";
 import { decide, type DecideInput, type Decision } from "../../../policy/decide.js";
 import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
 import { ruleKindOf } from "../../../policy/evaluate/rules.js";
-import { FALLBACK_POLICY } from "../../../policy/open-policy.js";
 import { decisionKey, signDecision, type SealedDecision } from "../../../policy/decision/decision-document.js";
 import type { CallOptions, ConsulApi } from "../../../agents/consul/api.js";
 import type { Clock } from "../../../runtime/clock.js";
@@ -70,11 +69,7 @@ export class Decisions {
         "unavailable",
         "this sidecar has not joined a cluster yet, so it cannot place workloads",
       );
-    const cluster = clusterPolicy?.evaluator;
-    const policies = {
-      cluster,
-      spawn: spawn ?? (cluster === undefined && FALLBACK_POLICY.ok ? FALLBACK_POLICY.evaluator : undefined),
-    };
+    const policies = { cluster: clusterPolicy?.evaluator, spawn };
     const services = await findServiceNodes(consul, referencedServiceNames(policies), options);
     const startedMs = clock.monoMs();
     let decision: Decision;

@@ -88,6 +88,16 @@ describe("sortNodes", () => {
     const names = ["node-10", "node-2", "Node-2", "a"].map((name) => bareView(name));
     expect(sortNodes(names, "name").map(({ name }) => name)).toEqual(["a", "node-2", "Node-2", "node-10"]);
   });
+
+  test("puts a default price after every price that was set", () => {
+    const nodes = [
+      fullView({ name: "a", without: ["priceMicroUsdPerGb"] }),
+      fullView({ name: "b", beacon: { isDefaultPrice: true } }),
+      fullView({ name: "c", beacon: { priceMicroUsdPerGb: 120_000 } }),
+      fullView({ name: "d", beacon: { priceMicroUsdPerGb: 0 } }),
+    ];
+    expect(sortNodes(nodes, "price").map(({ name }) => name)).toEqual(["d", "c", "b", "a"]);
+  });
 });
 
 describe("parseFilters", () => {

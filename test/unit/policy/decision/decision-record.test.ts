@@ -320,9 +320,9 @@ describe("replay by version of the decision algorithm", () => {
       expect(Buffer.from(signRecord(DECISION, again, identity(1)))).toEqual(Buffer.from(sealed));
     },
   );
-  test("a new record has the current version, and a later version asks for a newer program", async () => {
+  test("a new record with linear prices has version 2, and a later version asks for a newer program", async () => {
     const made = DECISION.decode(DECISION.encode(await record([])));
-    expect(made.rules).toBe(DECISION_RULES_VERSION);
+    expect(made.rules).toBe(2);
     expect(await replay({ ...made, rules: DECISION_RULES_VERSION + 1 })).toMatchObject({
       ok: false,
       reason: expect.stringContaining("Use a newer one") as string,

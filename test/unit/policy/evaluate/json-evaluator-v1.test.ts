@@ -186,8 +186,8 @@ describe("JsonEvaluator with a version 1 policy", () => {
     },
   ];
 
-  test.each(VERSION_1_POLICIES)("decides like the packaged version 2 policy $name", async (old) => {
-    const text = readFileSync(join(projectRoot(), "nomad/policies", `${old.name}.json`), "utf8");
+  test.each(VERSION_1_POLICIES)("decides like the version 2 policy $name of release 0.4", async (old) => {
+    const text = readFileSync(join(projectRoot(), "test/vectors/policies", `${old.name}.json`), "utf8");
     const packaged = new JsonEvaluator(policyFile(JSON.parse(text) as object));
     const former = new JsonEvaluator(policyFile(old));
     const known = (max: number) => fc.option(fc.integer({ min: 0, max }), { nil: undefined, freq: 9 });

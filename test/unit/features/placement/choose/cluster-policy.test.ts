@@ -40,6 +40,10 @@ function file(name: string, content: object): string {
 const read = (content: object) => readClusterPolicy(file("policy.json", content), noObserver);
 
 describe("readClusterPolicy", () => {
+  test("reads a shipped policy by its name", () => {
+    expect(readClusterPolicy("high-trust", noObserver)?.evaluator.policy?.limits.reputationPpm).toBe(900_000);
+  });
+
   test("returns the policy's name, hash, tags and mode for the node record", () => {
     const content = { version: 2, name: "base", mode: "permissive", tags: ["eu", "gdpr"] };
     const hash = policyHash(Buffer.from(JSON.stringify(content)));
