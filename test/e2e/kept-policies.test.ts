@@ -142,9 +142,13 @@ test("policy rank --record: needs credentials, and stores a decision that `clust
     });
 
   const second = chosen === "node-1" ? "node-2" : "node-1";
-  expect((await runWithoutToken("cluster", "why-not", second, id)).stdout).toBe(
-    `${second} is number 2. ${String(chosen)} is first.\n  equally good\n  price is $0.01/GB; at $0.0096/GB or less it would be first.\n`,
-  );
+  expect((await runWithoutToken("cluster", "why-not", second, id)).stdout.split("\n")).toEqual([
+    `${second} is number 2. ${String(chosen)} is first.`,
+    "  equally good",
+    "  price is $0.01/GB; at $0.0096/GB or less it would be first.",
+    expect.stringMatching(/^These values were stored \d+ (s|min) ago, at \S+Z\. /),
+    "",
+  ]);
 });
 
 test("policy rank: also applies the sidecar's cluster policy, and warns with --consul that it is not applied", async () => {

@@ -93,8 +93,8 @@ test(
     expect(explained).toContain(
       "\n  node-3: price $0.003/GB instead of $0.002/GB\n  node-1: its Nomad client is not ready, not eligible, or draining\n",
     );
-    expect((await cli("cluster", "why-not", "node-1", idIn(stdout))).stdout).toBe(
-      "node-1 was left out: its Nomad client is not ready, not eligible, or draining\n",
+    expect((await cli("cluster", "why-not", "node-1", idIn(stdout))).stdout).toMatch(
+      /^node-1 was left out: its Nomad client is not ready, not eligible, or draining\nThese values were stored .+\n$/,
     );
     expect((await cli("cluster", "stop", "--id", idIn(stdout))).code).toBe(0);
     expect((await cli("cluster", "explain", idIn(stdout))).stdout).toMatch(/^ibrl-\w+ \(.+\) was stopped on node-2/);

@@ -13,7 +13,7 @@ import { findNodeName } from "../../cli/flags/choose-nodes.js";
 import { UsageError } from "../../cli/command/failure.js";
 import type { SourceFlags } from "../../cli/flags/flags.js";
 import { printable } from "../../cli/terminal/printable.js";
-import { whyNotDocument, whyNotText } from "../../cli/views/work/ranking.js";
+import { storedValuesText, whyNotDocument, whyNotText } from "../../cli/views/work/ranking.js";
 
 export default class ClusterWhyNot extends PlainCommand {
   static override summary = "Explain why a node is not the first choice, and what would change that.";
@@ -23,7 +23,7 @@ export default class ClusterWhyNot extends PlainCommand {
     "It shows the values that would make the node the first choice. " +
     "Each of these values is exact, provided that all other values stay the same.";
   static override examples = this.examplesWith(
-    "node-3 --policy nomad/policies/low-latency.json",
+    "node-3 --policy low-latency",
     "node-3 3f2a6c0e91d84b7795e0c1a2b3d4e5f6",
   );
   static override args = {
@@ -53,7 +53,12 @@ export default class ClusterWhyNot extends PlainCommand {
       if (answer !== undefined) this.log(whyNotText(answer, decision));
       if (refusal !== null)
         this.log(printable(`${name} ${failure === undefined ? "was left out" : "could not run it"}: ${refusal}`));
-      return { ...(answer === undefined ? { schemaVersion: 1, node: name } : whyNotDocument(answer)), refusal };
+      if (policy === undefined) this.log(storedValuesText(decision, Date.now()));
+      return {
+        ...(answer === undefined ? { schemaVersion: 1, node: name } : whyNotDocument(answer)),
+        refusal,
+        decidedAtMs: decision.nowMs,
+      };
     };
     return policy === undefined
       ? showStoredDecision(args.decision ?? "", flags, show)

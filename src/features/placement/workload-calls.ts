@@ -86,15 +86,15 @@ export class WorkloadCalls implements Workloads {
   status(id: string | undefined, call: WorkloadCallOptions): Promise<WorkloadStatus[]> {
     const { consul, nomad, self, leftOut } = this.deps;
     const withReasons = async (all: WorkloadStatus[]): Promise<WorkloadStatus[]> => {
-      if (all.every(({ status }) => status === "running")) return all;
+      if (all.length === 0) return all;
       const reasons = await readBlockedMoves(consul, self.nodeRef?.datacenter ?? "", {
         signal: AbortSignal.timeout(LIST_TIMEOUT_MS),
       });
       return all.map((one) => {
-        const blockedReason = needsAttention(one) ? reasons.get(one.id) : undefined;
-        return blockedReason === undefined
-          ? one
-          : { ...one, reason: `${one.reason}. It does not move: ${blockedReason}` };
+        const moveWaits = reasons.get(one.id);
+        if (moveWaits === undefined) return one;
+        if (needsAttention(one)) return { ...one, reason: `${one.reason}. It does not move: ${moveWaits}` };
+        return one.status === "running" ? { ...one, moveWaits } : one;
       });
     };
     return this.#withCallDeadline(call, async (deadline) => {

@@ -29,6 +29,8 @@ export interface WorkloadStatus {
   status: (typeof WORKLOAD_STATES)[number];
   /** The text says why the workload does not run, or why it last exited. It is empty if nothing is wrong. */
   reason: string;
+  /** The text says why a running workload that should move has not moved yet. */
+  moveWaits?: string;
   sinceMs: number;
   /**
    * The code is undefined until the program exits. After a signal it is 128 plus the signal's number, as in a shell.

@@ -11,7 +11,7 @@ import type { Route } from "../../../policy/route.js";
 import type { WinningChange, WhyNotResult } from "../../../policy/why-not.js";
 import { failureText, candidateValueText, valueText } from "../../../policy/wording.js";
 import { areEquallyGood, reasonsRankedLower } from "../../../policy/why.js";
-import { pluralize } from "../../terminal/format-values.js";
+import { formatDuration, formatIsoTime, pluralize } from "../../terminal/format-values.js";
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
 import { undefinedToNull, joinLines, pick, printable } from "../../terminal/printable.js";
 
@@ -28,11 +28,11 @@ export function rankingTable(decision: Decision, options: TableOptions): string 
   const all = decision.all();
   const shared = new Set(all.flatMap(({ place, sharedPlace }) => (place === sharedPlace ? [] : [sharedPlace])));
   const rows = [
-    ...all.map(({ place, sharedPlace, candidate, status, comparedPpm }) => ({
+    ...all.map(({ place, sharedPlace, candidate, status, scorePpm }) => ({
       place: place === undefined ? undefined : `${shared.has(sharedPlace) ? "=" : ""}${sharedPlace}`,
       node: candidate.node,
       status,
-      score: status === "excluded" ? undefined : (comparedPpm / 1_000_000).toFixed(3),
+      score: status === "excluded" ? undefined : (scorePpm / 1_000_000).toFixed(3),
       why: reasonsText(decision, candidate),
     })),
     ...(decision.request.leftOut ?? []).map(({ node, reason }) => ({ node, status: "left out", why: reason })),
@@ -157,6 +157,11 @@ export function whyNotText(
       placeIfMet > 1 &&
       "No change of a single measured value would make it first.",
   );
+}
+
+/** Says how old the values of a stored decision are. */
+export function storedValuesText({ nowMs: decidedAtMs }: Decision, nowMs: number): string {
+  return `These values were stored ${formatDuration(nowMs - decidedAtMs)} ago, at ${formatIsoTime(decidedAtMs)}. For current values, use --policy instead.`;
 }
 
 function winningChangeText({ fact, unit, from, to, higherIsBetter, orBetter }: WinningChange): string {

@@ -53,12 +53,9 @@ export function spawnLines(document: SpawnDocument): string {
 
 function candidateOrderLines(decision: unknown): string[] {
   const { order: candidates = [] } = (decision ?? {}) as {
-    order?: { node: string; place: number | null; scorePpm: number; comparedPpm?: number }[];
+    order?: { node: string; place: number | null; scorePpm: number }[];
   };
-  return candidates.map(
-    ({ node, place, scorePpm, comparedPpm = scorePpm }) =>
-      `  ${place ?? "-"}  ${node}  ${(comparedPpm / 1e6).toFixed(3)}`,
-  );
+  return candidates.map(({ node, place, scorePpm }) => `  ${place ?? "-"}  ${node}  ${(scorePpm / 1e6).toFixed(3)}`);
 }
 
 /** Returns null if the bytes are missing or are not valid JSON. */

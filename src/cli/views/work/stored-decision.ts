@@ -13,7 +13,7 @@ import type { MoveCause } from "../../../features/placement/metrics.js";
 import type { WorkloadStatus } from "../../../features/placement/workload-status.js";
 import type { DecisionWithWorkload, VerifiedDecision } from "../../sources/stored-decision.js";
 import { labelledLines, undefinedToNull, joinLines, pick } from "../../terminal/printable.js";
-import { formatIsoTime } from "../../terminal/format-values.js";
+import { formatDuration, formatIsoTime } from "../../terminal/format-values.js";
 import { rankedNodes } from "./ranking.js";
 import { reasonsRankedLower, whyChosen } from "../../../policy/why.js";
 
@@ -34,6 +34,7 @@ export function explanationText(
   { kept, workload }: DecisionWithWorkload,
   replayed: ReplayResult,
   signer: NodeView | undefined,
+  nowMs = Date.now(),
 ): string {
   const { record } = kept.signed;
   const { passedOver = [] } = workload ?? {};
@@ -56,6 +57,7 @@ export function explanationText(
     workload === undefined
       ? `${record.job ?? "The workload"}: ${chosenNode === undefined ? "no node can run it" : `${chosenNode} ranked first`}.`
       : `${workload.id}${workload.name === undefined ? "" : ` (${workload.name})`} ${workloadStatusText(workload)}.`,
+    workload?.moveWaits !== undefined && `Its move waits: ${workload.moveWaits}.`,
     chosenNode !== undefined &&
       replayed.ok &&
       `Why ${chosenNode}: ${whyChosen(replayed.decision, chosenNode, record.counts.eligible + record.counts.violating)}.`,
@@ -63,7 +65,7 @@ export function explanationText(
     passedOver.map(({ node, reason }) => `Could not run on ${node}: ${reason}`),
     others.length > 0 && ["Other nodes:", ...others.slice(0, MAX_OTHER_NODES_NAMED)],
     more > 0 && `  and ${more} more`,
-    `Decision ${kept.id}, made by ${record.node} at ${formatIsoTime(record.decidedAtMs)}. --verbose shows all of it.`,
+    `Decision ${kept.id}, made by ${record.node} at ${formatIsoTime(record.decidedAtMs)}. Its values are ${formatDuration(nowMs - record.decidedAtMs)} old. --verbose shows all of it.`,
     !isVerified && [
       `It is signed with ${signerText(kept, signer)}.`,
       ...replayLines(replayed).map((line) => `Computed again: ${line}`),
@@ -229,7 +231,7 @@ function scoringTermText({ term, value, score }: ScoreTermResult, of: Candidate)
   const scale =
     best === undefined || worst === undefined
       ? ""
-      : `, 1 at ${valueText(best, unit)} and 0 at ${valueText(worst, unit)}`;
+      : `, 1 at ${valueText(best, unit)} and 0 at ${valueText(worst, unit)}${term.scale === "ratio" ? ", by ratio" : ""}`;
   return `${name}: ${candidateValueText(term, value, of)} scores ${score.toFixed(6)}, weight ${weight}${scale}`;
 }
 

@@ -16,6 +16,7 @@ const workloadStatusCodec = message({
   // A status that this release does not know is read as `waiting`.
   status: { ...text, read: (value) => WORKLOAD_STATES.find((known) => known === value) ?? "waiting" },
   reason: text,
+  moveWaits: nonEmpty(text),
   sinceMs: number,
   exitCode: optional(number),
   decisionId: text,

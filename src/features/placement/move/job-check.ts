@@ -10,7 +10,7 @@ import type { NodeSelection } from "../choose/node-selection.js";
 import type { Deadline } from "../deadline.js";
 import { lastTaskExit } from "../workload-status.js";
 import type { ClientDisconnects } from "./client-disconnects.js";
-import { type NodeLiveness, type MoveDecision, decideMove } from "./move-rules.js";
+import { type NodeLiveness, type MoveDecision, decideMove, describeWait } from "./move-rules.js";
 import type { PolicyWatch } from "./policy-watch.js";
 
 /** Describes a job that IBRL has placed and that has not been stopped. */
@@ -26,6 +26,8 @@ export interface JobToMove extends PlacedJob {
   moveDecision: Exclude<MoveDecision, { state: "fine" }>;
   /** The flag is true if the node has a new Nomad client, so the job may be placed on the same node again. */
   isReplaced: boolean;
+  /** The text says why and until when the move waits, if that is known. */
+  wait: string | undefined;
 }
 
 /**
@@ -86,7 +88,7 @@ export class JobChecks {
         "dry run: a rebalance would move this workload",
       );
     }
-    const moveDecision = decideMove({
+    const input = {
       placed,
       allowOverlap: source.allowOverlap,
       batch,
@@ -97,8 +99,13 @@ export class JobChecks {
       rebalanceCooldownMs: better?.rebalance.dryRun === false ? better.rebalance.cooldownMs : undefined,
       disconnect,
       nowMs: clock.nowMs(),
-    });
-    return moveDecision.state === "fine" ? undefined : { ...job, moveDecision, isReplaced };
+    };
+    const moveDecision = decideMove(input);
+    if (moveDecision.state === "fine") return undefined;
+    const wait = describeWait(moveDecision, input);
+    if (wait !== undefined && this.shouldLog(id, "wait", `${placed.atMs} ${moveDecision.cause}`))
+      logger.info({ job: id, node: placed.node, cause: moveDecision.cause, reason: wait }, "a move waits");
+    return { ...job, moveDecision, isReplaced, wait };
   }
 
   /** Returns true unless `text` is what was last logged for this job and kind of message, and remembers it. */

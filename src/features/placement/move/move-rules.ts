@@ -15,6 +15,7 @@
  * workload stopped. Neither moves anything.
  */
 import { isNotInFuture } from "../../../beacon/records/record.js";
+import { formatTimeSpan, formatUtcTime } from "../../../beacon/time-text.js";
 import type { PlacementMeta } from "../../../agents/nomad/job-meta.js";
 import type { JobAllocation } from "../../../agents/nomad/api.js";
 import type { MoveCause } from "../metrics.js";
@@ -45,7 +46,7 @@ export interface MoveInput {
   violatesPolicy: boolean;
   /**
    * If another node has been better for long enough to rebalance (rebalance-targets.ts), this is the policy's minimum
-   * time between two moves. Otherwise it is undefined.
+   * time since the placement. Otherwise it is undefined.
    */
   rebalanceCooldownMs: number | undefined;
   /** The field is undefined if the node's Nomad client is connected to the servers. */
@@ -75,6 +76,25 @@ export function needsNewStopTimeout(decision: MoveDecision): boolean {
 /** Returns true if the workload cannot move because its Nomad client might never stop the old allocation. */
 export function mayStillRun(decision: MoveDecision): boolean {
   return decision.state === "wait" && decision.forMs === Infinity;
+}
+
+/**
+ * Says why and until when a move waits, or returns undefined if the end is unknown. The text has no measured values,
+ * because each change of it is a write to KV.
+ */
+export function describeWait(
+  decision: MoveDecision,
+  { placed, rebalanceCooldownMs, nowMs }: MoveInput,
+): string | undefined {
+  if (decision.state !== "wait" || decision.forMs === undefined || mayStillRun(decision)) return undefined;
+  const untilMs = nowMs + decision.forMs;
+  const until = `until ${formatUtcTime(untilMs, nowMs)} UTC`;
+  const stayMs = untilMs - placed.atMs;
+  const stay = `it stays ${until}, ${formatTimeSpan(stayMs)} after it was placed`;
+  if (decision.cause === "policy") return `${placed.node} breaks the policy, but ${stay}`;
+  if (decision.cause === "rebalance")
+    return `another node is better, but ${stay}${stayMs === rebalanceCooldownMs ? " (rebalance.cooldown_s)" : ""}`;
+  return `the old copy may run on ${placed.node} ${until}`;
 }
 
 /**
@@ -108,8 +128,9 @@ export function decideMove(input: MoveInput): MoveDecision {
       placed.moves > 0 ? STABLE_RUN_MS : SETTLE_DELAY_MS,
       cause === "rebalance" ? (input.rebalanceCooldownMs ?? 0) : 0,
     );
-    return timeSincePlacedMs(placed, nowMs) < minStayMs
-      ? { state: "wait", cause }
+    const forMs = minStayMs - timeSincePlacedMs(placed, nowMs);
+    return forMs > 0
+      ? { state: "wait", cause, forMs }
       : { state: "move", cause, atOnce: allowOverlap, moves: 1, tried: [] };
   }
   const before = allocationLifetimeMs(input) >= STABLE_RUN_MS ? { moves: 0, tried: [] } : placed;

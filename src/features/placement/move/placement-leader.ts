@@ -247,6 +247,10 @@ export class PlacementLeader {
               `the Nomad client of ${meta.placed.node} may never stop the old copy. If the node is dead, purge it from Nomad`,
             ] as const,
         ),
+        ...leaving.flatMap(({ id, wait }) => {
+          const reason = wait ?? this.#moveStates.get(id)?.search?.reason;
+          return reason === undefined ? [] : [[id, reason] as const];
+        }),
       ]),
       signal,
     );

@@ -10,7 +10,7 @@ const rowsOf = (text: string) =>
     .map((line) => line.trim().split(/ {2,}/).slice(0, 4));
 
 describe("rankingTable", () => {
-  test("shows equal scores for negligible differences and ranks those nodes by free capacity", async () => {
+  test("shows the true scores, and ranks nodes with negligible differences by free capacity", async () => {
     const decision = await decideOver(
       [
         candidate(1, { latencyUs: 300, freeCpuPpm: 400_000, freeMemoryPpm: 900_000, workloadCount: 3 }),
@@ -25,8 +25,8 @@ describe("rankingTable", () => {
     const [first, second, ...others] = rowsOf(text);
     expect([first, second]).toEqual(
       expect.arrayContaining([
-        ["=1", "node-2", "eligible", "0.997"],
-        ["=1", "node-3", "eligible", "0.997"],
+        ["=1", "node-2", "eligible", "0.995"],
+        ["=1", "node-3", "eligible", "0.996"],
       ]),
     );
     expect(others).toEqual([

@@ -7,6 +7,7 @@ import {
   MAX_CONSECUTIVE_MOVES,
   type MoveInput,
   decideMove,
+  describeWait,
 } from "../../../../../src/features/placement/move/move-rules.js";
 
 const NOW_MS = 1_000_000_000;
@@ -32,20 +33,20 @@ const allocation = (clientStatus: string): JobAllocation => ({
   modifiedAtMs: NOW_MS - 1_000,
   tasks: new Map(),
 });
-const decideWith = (more: Partial<MoveInput> = {}) =>
-  decideMove({
-    placed,
-    allowOverlap: false,
-    batch: undefined,
-    allocations: [allocation("running")],
-    consul: "alive",
-    isReplaced: false,
-    violatesPolicy: false,
-    rebalanceCooldownMs: undefined,
-    disconnect: undefined,
-    nowMs: NOW_MS,
-    ...more,
-  });
+const inputWith = (more: Partial<MoveInput>): MoveInput => ({
+  placed,
+  allowOverlap: false,
+  batch: undefined,
+  allocations: [allocation("running")],
+  consul: "alive",
+  isReplaced: false,
+  violatesPolicy: false,
+  rebalanceCooldownMs: undefined,
+  disconnect: undefined,
+  nowMs: NOW_MS,
+  ...more,
+});
+const decideWith = (more: Partial<MoveInput> = {}) => decideMove(inputWith(more));
 const disconnectedFor = (forMs: number, ...stopTimeoutsMs: number[]) => ({
   disconnect: { forMs, version: "1.10.5", stopTimeoutsMs },
 });
@@ -221,7 +222,7 @@ describe("decideMove", () => {
         allocations: [{ ...allocation("running"), createdAtMs: NOW_MS - msAgo }],
         placed: { ...placed, moves: 1, atMs: NOW_MS - msAgo },
       });
-    expect(moved(STABLE_RUN_MS - 1)).toEqual({ state: "wait", cause: "policy" });
+    expect(moved(STABLE_RUN_MS - 1)).toEqual({ state: "wait", cause: "policy", forMs: 1 });
     expect(moved(STABLE_RUN_MS)).toEqual({ state: "move", cause: "policy", atOnce: false, moves: 1, tried: [] });
   });
 
@@ -230,10 +231,11 @@ describe("decideMove", () => {
       decideWith({ rebalanceCooldownMs: 600_000, placed: { ...placed, moves, atMs: NOW_MS - msAgo }, ...more });
     expect(at(600_000)).toEqual({ state: "move", cause: "rebalance", atOnce: false, moves: 1, tried: [] });
     expect(at(600_000, { allowOverlap: true })).toMatchObject({ atOnce: true });
-    expect(at(599_999)).toEqual({ state: "wait", cause: "rebalance" });
+    expect(at(599_999)).toEqual({ state: "wait", cause: "rebalance", forMs: 1 });
     expect(at(STABLE_RUN_MS - 1, { rebalanceCooldownMs: 0 }, MAX_CONSECUTIVE_MOVES)).toEqual({
       state: "wait",
       cause: "rebalance",
+      forMs: 1,
     });
     expect(at(STABLE_RUN_MS, { rebalanceCooldownMs: 0 }, MAX_CONSECUTIVE_MOVES)).toMatchObject({
       state: "move",
@@ -255,5 +257,27 @@ describe("isMoveInProgress", () => {
       underWay({ placed: { ...moved, atMs: NOW_MS - 60_000 } }),
       underWay({ placed: { ...moved, moves: 0 } }),
     ]).toEqual([false, false, false]);
+  });
+});
+
+describe("describeWait", () => {
+  const justMoved = { ...placed, atMs: NOW_MS - 60_000, moves: 1 };
+  test.each<[string | undefined, Partial<MoveInput>]>([
+    [
+      "another node is better, but it stays until 14:46:40 UTC, 2 h after it was placed (rebalance.cooldown_s)",
+      { rebalanceCooldownMs: 7_200_000 },
+    ],
+    [
+      "another node is better, but it stays until 13:50:40 UTC, 5 min after it was placed",
+      { rebalanceCooldownMs: 0, placed: justMoved },
+    ],
+    [
+      "node-1 breaks the policy, but it stays until 13:50:40 UTC, 5 min after it was placed",
+      { violatesPolicy: true, placed: justMoved },
+    ],
+    ["the old copy may run on node-1 until 13:46:57 UTC", { consul: "failed", ...disconnectedFor(20_000) }],
+    [undefined, { violatesPolicy: true }],
+  ])("at 13:46:40 UTC, returns %s", (text, more) => {
+    expect(describeWait(decideWith(more), inputWith(more))).toBe(text);
   });
 });
