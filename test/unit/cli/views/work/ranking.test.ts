@@ -31,7 +31,7 @@ describe("rankingTable", () => {
     );
     expect(others).toEqual([
       ["3", "node-1", "eligible", "0.997"],
-      ["4", "node-4", "eligible", "0.517"],
+      ["4", "node-4", "eligible", "0.500"],
       ["-", "node-5", "left out", "-"],
     ]);
     expect(text).toContain("free: 40% CPU, 90% memory; 3 workloads");
