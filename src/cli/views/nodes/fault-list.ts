@@ -121,7 +121,7 @@ export function briefFaults(verdict: ClusterHealth, stored: readonly Incident[],
     ...entries.map((entry) => ({
       what: entry.lost?.what ?? KINDS[entry.finding.kind].release02,
       hosts: entry.finding.nodes,
-      sinceMs: entry.sinceMs ?? (entry.lost ?? entry.finding).sinceMs ?? null,
+      sinceMs: entry.sinceMs ?? (entry.lost && !entry.silence ? entry.lost : entry.finding).sinceMs ?? null,
       untilMs: entry.untilMs ?? null,
       text: printable(entry.untilMs === undefined ? presentFaultText(entry) : incidentText(entry)),
       id: entry.id ?? null,

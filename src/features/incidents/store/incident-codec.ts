@@ -128,11 +128,12 @@ function readSides(value: unknown): Finding["sides"] {
 
 /** The keys and signers of the link are left out. Every figure and flag is kept, also an unknown one. */
 function readWorstLink(value: unknown): LinkIssue {
-  const known = link.read(value);
+  const { from, to, lossRatio, ...known } = link.read(value);
   const figures = Object.entries(value as object).filter(
     ([name, one]) => !name.endsWith("Ms") && (typeof one === "boolean" || isFigure(one)),
   );
-  return { ...Object.fromEntries(figures), ...known, what: KINDS[known.kind].release02, signers: [] };
+  const what = KINDS[known.kind].release02;
+  return { ...Object.fromEntries(figures), ...known, what, from, to, lossRatio, signers: [] };
 }
 
 /** A hint of a later release is left out. */
