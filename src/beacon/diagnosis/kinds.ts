@@ -99,7 +99,8 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
   "probe-port": {
     codes: {},
     test: "probes",
-    explainedBy: ["some-paths"],
+    // Dead paths let other flows pass, and this fault is signed only while no flow does.
+    explainedBy: [],
     release02: "no-answer",
     words: words("cannot be probed", "cannot be probed", "could not be probed", "probes blocked"),
     figuresText: () => "no reply to probes, while TCP passes",

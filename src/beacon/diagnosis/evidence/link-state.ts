@@ -85,6 +85,9 @@ export class SoughtFault {
     const hides = (fault: KindAndLevel): boolean =>
       kind !== undefined && fault.level === "bad" && KINDS[kind].explainedBy.includes(fault.kind);
     if (isExplained || faults.some(hides) || ended.some(hides)) return { state: "excused", isAffected, isRecent };
+    // A scan that passed before the link fell silent says nothing about its paths now.
+    if (kind === "some-paths" && !isAffected && faults.some(({ what }) => what === "no-answer"))
+      return { state: "excused", isAffected, isRecent };
     return { state: isAffected ? "unclear" : this.#stateWithoutFault(link, node), isAffected, isRecent };
   }
 

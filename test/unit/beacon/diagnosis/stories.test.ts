@@ -5,8 +5,11 @@ import { type Look, playStory } from "../../../harness/stories/play.js";
 import { findingKey, PROPERTIES } from "../../../harness/stories/properties.js";
 import { faultyHostOf, type Story, storyText } from "../../../harness/stories/story.js";
 
-/** These stories are short. The second has a ramp, a fault that gets worse, and a restart. */
-const SEEDS = [1, 25];
+/**
+ * These stories are short. The second has a ramp, a fault that gets worse, and a restart. The third has dead paths
+ * everywhere, and a node that blocks its probe port.
+ */
+const SEEDS = [1, 25, 770_028];
 
 function violationsOf(story: Story, looks: readonly Look[]): string[] {
   return Object.entries(PROPERTIES).flatMap(([property, check]) => {
