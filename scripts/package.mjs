@@ -1,5 +1,6 @@
 // `npm run package` writes to packages/: a .deb with the systemd unit and a tarball, each for x64 and arm64 and with
 // Node.js inside, the npm package, and SHA256SUMS. It needs dpkg-deb, tar, and the npm registry, which has Node.js.
+// With --tarball, it writes only the tarball for this machine's architecture and SHA256SUMS, and needs no dpkg-deb.
 import { createHash } from "node:crypto";
 import {
   chmodSync,
@@ -16,6 +17,7 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { parseArgs } from "node:util";
 import { createProgress } from "../src/dev/progress.js";
 import { build } from "./build.mjs";
 import { capture, root } from "./children.mjs";
@@ -122,9 +124,26 @@ Description: ${description}
   }
 }
 
-async function make(progress) {
+async function makeDebian(home, version, architecture, maintainer) {
+  const tree = `${home}-debian`;
+  mkdirSync(join(tree, "usr/lib"), { recursive: true });
+  cpSync(home, join(tree, HOME), { recursive: true });
+  addDebian(tree, version, architecture, maintainer);
+  await run(
+    "dpkg-deb",
+    "--root-owner-group",
+    "-Zxz",
+    "--build",
+    tree,
+    join(output, `${NAME}_${version}_${DEBIAN[architecture]}.deb`),
+  );
+}
+
+async function make(progress, tarballOnly) {
+  if (tarballOnly && !(process.arch in DEBIAN)) throw new Error(`There is no tarball for ${process.arch}.`);
   const maintainer = maintainerOf(process.env);
-  if (maintainer === undefined) progress.note("The .deb has no maintainer's address. To add yours, set DEBEMAIL");
+  if (maintainer === undefined && !tarballOnly)
+    progress.note("The .deb has no maintainer's address. To add yours, set DEBEMAIL");
   // Other users than the one who unpacks the files must be able to run them.
   process.umask(0o022);
   await build(progress);
@@ -134,24 +153,14 @@ async function make(progress) {
     const version = await versionOf(manifest);
     rmSync(output, { recursive: true, force: true });
     mkdirSync(output);
-    await run("npm", "pack", "--ignore-scripts", "--silent", "--pack-destination", output);
-    for (const architecture of Object.keys(DEBIAN)) {
+    const packDirectory = tarballOnly ? work : output;
+    await run("npm", "pack", "--ignore-scripts", "--silent", "--pack-destination", packDirectory);
+    for (const architecture of tarballOnly ? [process.arch] : Object.keys(DEBIAN)) {
       const step = progress.step(`Packing ${version} for ${architecture}`);
       const name = `${NAME}-${version}-linux-${architecture}`;
-      await makeTree(join(work, name), join(output, `${NAME}-${manifest.version}.tgz`), architecture, work);
+      await makeTree(join(work, name), join(packDirectory, `${NAME}-${manifest.version}.tgz`), architecture, work);
       await run("tar", "--owner=0", "--group=0", "-czf", join(output, `${name}.tar.gz`), "-C", work, name);
-      const tree = join(work, architecture);
-      mkdirSync(join(tree, "usr/lib"), { recursive: true });
-      cpSync(join(work, name), join(tree, HOME), { recursive: true });
-      addDebian(tree, version, architecture, maintainer ?? NAME);
-      await run(
-        "dpkg-deb",
-        "--root-owner-group",
-        "-Zxz",
-        "--build",
-        tree,
-        join(output, `${NAME}_${version}_${DEBIAN[architecture]}.deb`),
-      );
+      if (!tarballOnly) await makeDebian(join(work, name), version, architecture, maintainer ?? NAME);
       step.done();
     }
     const sumOf = (file) =>
@@ -166,7 +175,8 @@ async function make(progress) {
 }
 
 try {
-  await make(createProgress());
+  const { values } = parseArgs({ options: { tarball: { type: "boolean", default: false } } });
+  await make(createProgress(), values.tarball);
   for (const file of readdirSync(output)) console.log(join("packages", file));
 } catch (error) {
   console.error(error.message);
