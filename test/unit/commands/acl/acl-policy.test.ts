@@ -90,12 +90,21 @@ describe("aclPolicy", () => {
                 ? OPERATOR_PREFIXES
                 : role === "network"
                   ? /^ibrl\/v1\/network\/$/
-                  : /\/node-1\b|^ibrl\/v1\/incidents\/dc7\/$/,
+                  : role === "shared"
+                    ? /^ibrl\/v1\/(?:nodes|(?:usage|pins|rotations|incidents)\/dc7)\/$/
+                    : /\/node-1\b|^ibrl\/v1\/incidents\/dc7\/$/,
           );
       }
       expect(hcl.split("\n").filter((line) => line !== "" && !line.startsWith("#"))).toHaveLength(rulesIn(hcl).length);
     },
   );
+
+  test("for the role shared has a sidecar's rules for any node, and no other rule", () => {
+    const widened = policyOf("sidecar", "node-1", "dc7")
+      .replace(/^(agent|key) /gm, "$1_prefix ")
+      .replace(/node-1\/?"/g, '"');
+    expect(rulesIn(policyOf("shared", undefined, "dc7"))).toEqual(rulesIn(widened));
+  });
 
   test("rejects a missing node name and one that could inject HCL", () => {
     for (const node of ['x" { policy = "write" } key_prefix "', "a/b", "", "{{node}}", "a\nb"]) {
