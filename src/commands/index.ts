@@ -57,6 +57,8 @@ import TrustPin from "./trust/pin.js";
 import TrustRecompute from "./trust/recompute.js";
 import TrustShow from "./trust/show.js";
 import TrustUnpin from "./trust/unpin.js";
+import VolumeCreate from "./volume/create.js";
+import VolumeDelete from "./volume/delete.js";
 
 export const COMMANDS: Record<string, Command.Class> = {
   ...helpCommands,
@@ -112,4 +114,6 @@ export const COMMANDS: Record<string, Command.Class> = {
   "trust:recompute": TrustRecompute,
   "trust:show": TrustShow,
   "trust:unpin": TrustUnpin,
+  "volume:create": VolumeCreate,
+  "volume:delete": VolumeDelete,
 };

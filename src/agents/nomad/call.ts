@@ -30,6 +30,12 @@ export interface NomadCallOptions {
   token?: string | undefined;
 }
 
+export type SendNomadCall = <T>(
+  call: NomadCall,
+  decode: (value: unknown) => T,
+  options?: NomadCallOptions,
+) => Promise<T>;
+
 /** If `index` is set, the read is a blocking query: it waits for a newer index, for at most `waitMs`. */
 export type BlockingCallOptions = NomadCallOptions & { index?: string | undefined; waitMs?: number };
 

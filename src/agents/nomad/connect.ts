@@ -43,6 +43,7 @@ import {
 import { eligibilityCalls } from "./eligibility.js";
 import { BANDWIDTH_META_KEY } from "./job-meta.js";
 import type { NomadSettings } from "./settings.js";
+import { volumeCalls } from "./volumes.js";
 
 /** Every call rejects only with NomadError. Code that uses the client declares the subset of calls that it needs. */
 export type NomadConnection = ReturnType<typeof connectNomad>;
@@ -330,6 +331,7 @@ export function connectNomad(
     },
 
     eligibility: eligibilityCalls(get),
+    volumes: volumeCalls(get),
 
     document,
     /** Returns null if Nomad does not know the job. */

@@ -13,7 +13,7 @@ import {
   readString,
   readText,
 } from "../json.js";
-import type { NomadCall, NomadCallOptions } from "./call.js";
+import type { NomadCallOptions, SendNomadCall } from "./call.js";
 import { decodePlan } from "./decode.js";
 
 /** A job sets this key in its `meta` to "true" to have its allocations moved off nodes with a bad network. */
@@ -30,8 +30,6 @@ export interface JobName {
   namespace: string;
   jobId: string;
 }
-
-type SendNomadCall = <T>(call: NomadCall, decode: (value: unknown) => T, options?: NomadCallOptions) => Promise<T>;
 
 const READ_JOB_PERMISSION = "namespace:read-job";
 
@@ -101,7 +99,7 @@ export function eligibilityCalls(send: SendNomadCall) {
   };
 }
 
-function decodeListedClient(node: JsonObject) {
+export function decodeListedClient(node: JsonObject) {
   return {
     id: readText(node, "ID"),
     isReady: readText(node, "Status") === "ready",

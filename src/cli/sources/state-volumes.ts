@@ -1,0 +1,88 @@
+/** Creates and deletes the dynamic host volumes in which the sidecars of nomad/sidecar.nomad.hcl store their keys. */
+import { forEachConcurrently } from "../../agents/for-each-concurrently.js";
+import { NomadError } from "../../agents/nomad/api.js";
+import type { NomadVolumes, VolumeClient } from "../../agents/nomad/volumes.js";
+import { isVersionAtLeast } from "../../dev/binaries/program.js";
+import type { Clock } from "../../runtime/clock.js";
+
+const VOLUME_NAME = "hypercore-ibrl-state";
+const MAX_CONCURRENT_CHANGES = 4;
+/** `nomad job stop` returns before the sidecars have exited, and they use their volumes until then. */
+const RELEASE_TIMEOUT_MS = 60_000;
+const RELEASE_POLL_INTERVAL_MS = 2_000;
+
+/** The fields have the meaning of the job's variables. A datacenter can contain `*`, and the pool can be `all`. */
+export interface VolumeRequest {
+  datacenters: readonly string[];
+  pool: string;
+  userId: number;
+}
+
+/** Names the clients whose volume was changed, and those for which that failed. */
+export interface VolumeChanges {
+  done: string[];
+  failed: { client: string; reason: string }[];
+}
+
+/** Gives each ready client that can run the job a volume, unless it has one. Rejects with NomadError. */
+export async function createStateVolumes(volumes: NomadVolumes, request: VolumeRequest): Promise<VolumeChanges> {
+  const changes: VolumeChanges = { done: [], failed: [] };
+  const clients = (await volumes.clientsWithout(VOLUME_NAME)).filter((client) => canRunJob(client, request));
+  const supported = clients.filter(hasDynamicVolumes);
+  for (const { name, version } of clients.filter((client) => !hasDynamicVolumes(client)))
+    changes.failed.push({ client: name, reason: `it runs Nomad ${version}, and dynamic host volumes need 1.10` });
+  if (supported.length === 0) return changes;
+  // A client reports a new volume only some seconds after the servers know it.
+  const pending = new Set((await volumes.named(VOLUME_NAME)).map(({ clientId }) => clientId));
+  const missing = supported.filter(({ id }) => !pending.has(id));
+  await forEachConcurrently(missing, MAX_CONCURRENT_CHANGES, ({ id, name }) =>
+    recordOutcome(changes, name, volumes.create(VOLUME_NAME, id, request.userId)),
+  );
+  return changes;
+}
+
+/** Deletes all volumes, and names their clients by ID. Rejects with NomadError. */
+export async function deleteStateVolumes(volumes: NomadVolumes, force: boolean, clock: Clock): Promise<VolumeChanges> {
+  const changes: VolumeChanges = { done: [], failed: [] };
+  const deadlineMs = clock.monoMs() + RELEASE_TIMEOUT_MS;
+  const deleteWhenReleased = async (id: string): Promise<void> => {
+    try {
+      await volumes.delete(id, force);
+    } catch (error) {
+      const isInUse = error instanceof NomadError && error.code === "conflict";
+      if (!isInUse || clock.monoMs() >= deadlineMs) throw error;
+      await clock.sleep(RELEASE_POLL_INTERVAL_MS);
+      await deleteWhenReleased(id);
+    }
+  };
+  await forEachConcurrently(await volumes.named(VOLUME_NAME), MAX_CONCURRENT_CHANGES, ({ id, clientId }) =>
+    recordOutcome(changes, clientId, deleteWhenReleased(id)),
+  );
+  return changes;
+}
+
+/** One client's failure does not stop the others. An error that all of them would get is thrown. */
+async function recordOutcome(changes: VolumeChanges, client: string, change: Promise<void>): Promise<void> {
+  try {
+    await change;
+    changes.done.push(client);
+  } catch (error) {
+    if (!(error instanceof NomadError) || ["permission", "unreachable", "no-leader"].includes(error.code)) throw error;
+    changes.failed.push({ client, reason: error.message });
+  }
+}
+
+function hasDynamicVolumes({ version }: VolumeClient): boolean {
+  return isVersionAtLeast(version, "1.10");
+}
+
+function canRunJob(client: VolumeClient, { datacenters, pool }: VolumeRequest): boolean {
+  const isInPool = pool === "all" || pool === client.pool;
+  const isInDatacenter = datacenters.some((pattern) => matchesGlob(client.datacenter, pattern));
+  return client.isReady && client.hasExecDriver && isInPool && isInDatacenter;
+}
+
+function matchesGlob(text: string, pattern: string): boolean {
+  const literals = pattern.split("*").map((literal) => literal.replace(/\W/g, "\\$&"));
+  return new RegExp(`^${literals.join(".*")}$`).test(text);
+}

@@ -1,0 +1,50 @@
+import { Flags } from "@oclif/core";
+import { runUntilInterrupted, watch } from "../../cli/command/daemon.js";
+import { describeFailure } from "../../cli/command/failure.js";
+import { VolumeCommand } from "../../cli/command/volume-command.js";
+import { repeatable } from "../../cli/flags/flags.js";
+import { createStateVolumes, type VolumeChanges } from "../../cli/sources/state-volumes.js";
+
+const WATCH_INTERVAL_MS = 10_000;
+
+export default class VolumeCreate extends VolumeCommand {
+  static override summary = "Create the sidecar's volume on each Nomad client that has none.";
+  static override description =
+    "The sidecar's Nomad job needs these dynamic host volumes with state=dynamic. Existing volumes are not changed. " +
+    "The command reads NOMAD_ADDR, NOMAD_TOKEN and NOMAD_NAMESPACE, and needs the permissions of nomad/acl/nomad-volumes.hcl.";
+  static override examples = this.examplesWith("", "--node-pool edge");
+  static override flags = {
+    "nomad-datacenter": Flags.string({
+      summary: "Nomad datacenter of the clients, with * as a wildcard. Repeatable.",
+      ...repeatable,
+      default: ["*"],
+      helpValue: "NAME",
+    }),
+    "node-pool": Flags.string({ summary: "Node pool of the clients.", default: "all", helpValue: "NAME" }),
+    "user-id": Flags.integer({ summary: "ID of the user that the sidecar runs as.", default: 65_534, min: 1 }),
+    watch: Flags.boolean({ summary: "Keep running, and look for new clients every 10 s.", exclusive: ["json"] }),
+  };
+
+  async run() {
+    const { flags } = await this.parse(VolumeCreate);
+    const request = { datacenters: flags["nomad-datacenter"], pool: flags["node-pool"], userId: flags["user-id"] };
+    const { volumes } = await this.connect();
+    const create = () => createStateVolumes(volumes, request);
+    return flags.watch ? this.#repeat(create) : this.report("Created", await create());
+  }
+
+  /** A client that keeps failing is reported once. */
+  #repeat(create: () => Promise<VolumeChanges>): Promise<void> {
+    let failing = new Set<string>();
+    const show = ({ done, failed }: VolumeChanges): boolean => {
+      const newFailures = failed.filter(({ client }) => !failing.has(client));
+      failing = new Set(failed.map(({ client }) => client));
+      if (done.length + newFailures.length > 0) this.report("Created", { done, failed: newFailures });
+      return false;
+    };
+    const failed = (error: unknown) => this.logToStderr(describeFailure(error, this.ctor).message);
+    return runUntilInterrupted((signal) =>
+      watch({ intervalMs: WATCH_INTERVAL_MS, read: create, show, failed }, signal),
+    );
+  }
+}
