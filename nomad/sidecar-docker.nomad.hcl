@@ -137,6 +137,13 @@ job "hypercore-ibrl" {
         env = true
       }
 
+      # The sidecar's advice names this script for `nomad alloc exec`.
+      template {
+        destination = "local/hypercore"
+        perms       = "0755"
+        data        = "#!/bin/sh\nexec /usr/bin/hypercore \"$@\"\n"
+      }
+
       # The Nomad variable can also have notify_url, the webhook for notifications (docs/how-to/get-notified.md).
       template {
         destination = "${NOMAD_SECRETS_DIR}/nomad.env"

@@ -2,19 +2,45 @@
 #
 #   nomad job run -var-file=sidecar.vars.hcl sidecar.nomad.hcl
 #
-# sidecar.vars.hcl has all variables: keep your own copy of it, since Nomad does not keep them. docs/how-to/install-as-nomad-job.md has the steps.
-# If you give it a tarball, each host needs only one volume. It holds the host's key and configuration files, such as its Consul token:
+# sidecar.vars.hcl has all variables: keep your own copy of it, since Nomad does not keep them.
+# docs/how-to/install-as-nomad-job.md has the steps.
 #
-#   host_volume "hypercore-ibrl-state" { path = "/var/lib/hypercore-ibrl" }
-#
-# Without a tarball, each host also needs Node.js, the package, the user hypercore-ibrl, and a second volume for the host's files:
-#
-#   host_volume "hypercore-ibrl-config" {
-#     path      = "/etc/hypercore-ibrl"
-#     read_only = true
-#   }
-#
-# The Consul token is a file on each host, not a variable: everybody who can read the job would see a variable.
+# Everybody who can read the job sees these variables. Secrets are therefore files on each host, or items of the Nomad
+# variable nomad/jobs/hypercore-ibrl.
+
+variable "state" {
+  description = "Where each host's key is stored: host (a static host volume), dynamic (a dynamic host volume) or sticky (the allocation's disk)."
+  type        = string
+  default     = "host"
+  validation {
+    condition     = contains(["host", "dynamic", "sticky"], var.state)
+    error_message = "The variable state must be host, dynamic or sticky."
+  }
+}
+
+variable "create_volumes" {
+  description = "With dynamic volumes: one task in the cluster creates the missing ones. If Nomad has ACLs, see nomad/acl/nomad-volumes.hcl."
+  type        = bool
+  default     = true
+}
+
+variable "settings" {
+  description = "Settings of all sidecars, by their environment variables (docs/reference/settings.md)."
+  type        = map(string)
+  default     = {}
+  validation {
+    condition     = length([for name in keys(var.settings) : name if regex_replace(name, "(?i).*(token|http.auth|notify.url)$", "") == ""]) == 0
+    error_message = "Readers of the job see its settings, so they must not contain a token, a password or the webhook's URL. Put tokens and the URL into the Nomad variable nomad/jobs/hypercore-ibrl."
+  }
+  validation {
+    condition     = length([for name in keys(var.settings) : name if regex_replace(name, "^[A-Z][A-Z0-9_]*$", "") != ""]) == 0
+    error_message = "Name each setting by its environment variable, such as IBRL_BEACON_PRICE."
+  }
+  validation {
+    condition     = length(setintersection(keys(var.settings), ["IBRL_STATE_DIR", "IBRL_GRPC_BIND_ADDR", "IBRL_HTTP_BIND_ADDR"])) == 0
+    error_message = "The job sets the state directory and the API's addresses. Use the variables state, bind_address, grpc_port and http_port."
+  }
+}
 
 variable "tarball_url" {
   description = "Address of the tarball for x64 hosts. Without any tarball, the job runs the installed package."
@@ -80,8 +106,14 @@ variable "user" {
   default     = ""
 }
 
+variable "user_id" {
+  description = "The ID of that user. It owns the dynamic volumes, and the files from the Nomad variable."
+  type        = number
+  default     = 65534
+}
+
 variable "consul_http_addr" {
-  description = "Address of the local Consul agent. With https://, add the CA to the host's files as ca.pem."
+  description = "Address of the local Consul agent. With https://, the CA is the host's file ca.pem, or consul_ca in the Nomad variable."
   type        = string
   default     = "http://127.0.0.1:8500"
 }
@@ -105,7 +137,7 @@ variable "nomad_addr" {
 }
 
 variable "bind_address" {
-  description = "Address for gRPC and HTTP. Other addresses than loopback need TLS (docs/how-to/secure-consul.md): set it in the settings file."
+  description = "Address for gRPC and HTTP. Other addresses than loopback need TLS (docs/how-to/secure-consul.md)."
   type        = string
   default     = "127.0.0.1"
 }
@@ -121,7 +153,7 @@ variable "http_port" {
 }
 
 variable "probe_port" {
-  description = "UDP port for probes. If you change it, also set probe-bind-addr in the settings file."
+  description = "UDP port for probes. If you change it, also set IBRL_PROBE_BIND_ADDR."
   type        = number
   default     = 8862
 }
@@ -166,10 +198,38 @@ locals {
   installed = length(local.tarballs) == 0
   # Each tarball has a group for the hosts of its architecture. The installed package has one group for all hosts.
   groups = local.installed ? [{ group = "sidecar", arch = "", url = "", sha256 = "" }] : local.tarballs
-  # The shell finds the tarball's directory, whose name contains the version.
-  program = local.installed ? [var.node_program, var.hypercore] : ["/bin/sh", "-c", "exec local/ibrl/*/bin/node local/ibrl/*/bin/run.js \"$@\"", "hypercore"]
-  config  = local.installed ? "/etc/hypercore-ibrl" : "/var/lib/hypercore-ibrl"
-  tls     = substr(var.consul_http_addr, 0, 8) == "https://"
+  user   = var.user != "" ? var.user : local.installed ? "hypercore-ibrl" : "nobody"
+
+  state_dir = var.state == "sticky" ? "/alloc/data/ibrl" : "/var/lib/hypercore-ibrl"
+  config    = local.installed ? "/etc/hypercore-ibrl" : local.state_dir
+  tls       = substr(var.consul_http_addr, 0, 8) == "https://"
+  volumes = concat(
+    var.state == "sticky" ? [] : [{ name = "state", path = local.state_dir, read_only = false }],
+    local.installed ? [{ name = "config", path = local.config, read_only = true }] : [],
+  )
+
+  # This script is /local/hypercore in each task, also for `nomad alloc exec`.
+  script = join("\n", compact([
+    "#!/bin/sh",
+    # Only a host that was prepared by hand is sure to have a token file.
+    var.state == "host" ? "" : "[ -e \"$CONSUL_HTTP_TOKEN_FILE\" ] || unset CONSUL_HTTP_TOKEN_FILE",
+    "[ \"$1\" = sidecar ] || export IBRL_GRPC_ADDR=\"$IBRL_GRPC_BIND_ADDR\"",
+    # The shell finds the tarball's directory, whose name contains the version.
+    local.installed ? "exec '${var.node_program}' '${var.hypercore}' \"$@\"" : "cd / && exec local/ibrl/*/bin/node local/ibrl/*/bin/run.js \"$@\"",
+  ]))
+  program = local.installed ? [var.node_program, var.hypercore] : ["/bin/sh", "/local/hypercore"]
+
+  task_env = {
+    NODE_ENV         = "production"
+    NODE_OPTIONS     = "--max-semi-space-size=2 --v8-pool-size=1" # Node keeps less unused memory, and has fewer threads
+    MALLOC_ARENA_MAX = "1"
+    # The task's own socket to Nomad needs no address and no certificate.
+    NOMAD_ADDR = var.nomad_addr != "" ? var.nomad_addr : "unix://$${NOMAD_SECRETS_DIR}/api.sock"
+  }
+
+  # A template repeats the text between these two for each item of the Nomad variable, whose name is .K and value is .V.
+  each_item = "{{ if nomadVarExists \"nomad/jobs/hypercore-ibrl\" }}{{ with nomadVar \"nomad/jobs/hypercore-ibrl\" }}{{ range .Tuples }}"
+  end_items = "{{ end }}{{ end }}{{ end }}"
 }
 
 job "hypercore-ibrl" {
@@ -233,18 +293,17 @@ job "hypercore-ibrl" {
         }
       }
 
-      volume "state" {
-        type   = "host"
-        source = "hypercore-ibrl-state"
+      ephemeral_disk {
+        sticky = var.state == "sticky"
       }
 
       dynamic "volume" {
-        for_each = local.installed ? ["config"] : []
-        labels   = [volume.value]
+        for_each = local.volumes
+        labels   = [volume.value.name]
         content {
           type      = "host"
-          source    = "hypercore-ibrl-config"
-          read_only = true
+          source    = "hypercore-ibrl-${volume.value.name}"
+          read_only = volume.value.read_only
         }
       }
 
@@ -273,7 +332,7 @@ job "hypercore-ibrl" {
 
       task "sidecar" {
         driver       = "exec"
-        user         = var.user != "" ? var.user : local.installed ? "hypercore-ibrl" : "nobody"
+        user         = local.user
         kill_timeout = "15s"
 
         dynamic "artifact" {
@@ -300,11 +359,8 @@ job "hypercore-ibrl" {
           )
         }
 
-        env {
-          NODE_ENV               = "production"
-          NODE_OPTIONS           = "--max-semi-space-size=2 --v8-pool-size=1" # Node keeps less unused memory, and has fewer threads
-          MALLOC_ARENA_MAX       = "1"
-          IBRL_STATE_DIR         = "/var/lib/hypercore-ibrl"
+        env = merge(local.task_env, {
+          IBRL_STATE_DIR         = local.state_dir
           IBRL_GRPC_BIND_ADDR    = "${var.bind_address}:${var.grpc_port}"
           IBRL_HTTP_BIND_ADDR    = "${var.bind_address}:${var.http_port}"
           IBRL_LOG_FORMAT        = "json"
@@ -315,9 +371,7 @@ job "hypercore-ibrl" {
           CONSUL_CACERT          = local.tls ? "${local.config}/ca.pem" : ""
           CONSUL_CLIENT_CERT     = var.consul_client_certificate ? "${local.config}/client.pem" : ""
           CONSUL_CLIENT_KEY      = var.consul_client_certificate ? "${local.config}/client-key.pem" : ""
-          # The task's own socket to Nomad needs no address and no certificate.
-          NOMAD_ADDR = var.nomad_addr != "" ? var.nomad_addr : "unix://${NOMAD_SECRETS_DIR}/api.sock"
-        }
+        }, var.settings)
 
         # The socket always needs a NOMAD_TOKEN. Without ACLs the task's identity is enough. With ACLs, Nomad before
         # 1.11.1 does not accept an identity for /v1/agent/self, so the template replaces it with a token (docs/how-to/install-as-nomad-job.md).
@@ -325,35 +379,128 @@ job "hypercore-ibrl" {
           env = true
         }
 
-        # The Nomad variable can also have notify_url, the webhook for notifications (docs/how-to/get-notified.md).
         template {
-          destination = "${NOMAD_SECRETS_DIR}/nomad.env"
+          destination = "local/hypercore"
+          perms       = "0755"
+          data        = local.script
+        }
+
+        # These values override `env`.
+        template {
+          destination = "secrets/nomad.env"
+          perms       = "0600"
           env         = true
           data        = <<-EOT
-            {{ if nomadVarExists "nomad/jobs/hypercore-ibrl" }}{{ with nomadVar "nomad/jobs/hypercore-ibrl" }}{{ range .Tuples }}
+            {{ with env "meta.ibrl_price" }}IBRL_BEACON_PRICE={{ . | toJSON }}{{ end }}
+            ${local.each_item}
             {{ if eq .K "nomad_token" }}NOMAD_TOKEN={{ .V }}{{ end }}
             {{ if eq .K "notify_url" }}IBRL_NOTIFY_URL={{ .V | toJSON }}{{ end }}
-            {{ end }}{{ end }}{{ end }}
+            {{ if eq .K "consul_token" }}CONSUL_HTTP_TOKEN_FILE=/secrets/consul_token{{ end }}
+            {{ if eq .K "consul_ca" }}CONSUL_CACERT=/secrets/consul_ca{{ end }}
+            {{ if eq .K "consul_cert" }}CONSUL_CLIENT_CERT=/secrets/consul_cert{{ end }}
+            {{ if eq .K "consul_key" }}CONSUL_CLIENT_KEY=/secrets/consul_key{{ end }}
+            ${local.end_items}
           EOT
         }
 
-        volume_mount {
-          volume      = "state"
-          destination = "/var/lib/hypercore-ibrl"
+        dynamic "template" {
+          for_each = ["consul_token", "consul_ca", "consul_cert", "consul_key"]
+          content {
+            destination = "secrets/${template.value}"
+            perms       = "0400"
+            uid         = var.user_id
+            data        = "${local.each_item}{{ if eq .K \"${template.value}\" }}{{ .V }}{{ end }}${local.end_items}"
+            # The sidecar reloads its token. New certificates restart the sidecars, at random times within `splay`.
+            change_mode = template.value == "consul_token" ? "noop" : "restart"
+            splay       = var.stagger
+          }
         }
 
         dynamic "volume_mount" {
-          for_each = local.installed ? ["config"] : []
+          for_each = local.volumes
           content {
-            volume      = volume_mount.value
-            destination = local.config
-            read_only   = true
+            volume      = volume_mount.value.name
+            destination = volume_mount.value.path
+            read_only   = volume_mount.value.read_only
           }
         }
 
         resources {
           cpu    = 100
           memory = 192
+        }
+      }
+    }
+  }
+
+  # Nomad places a sidecar as soon as its client has the volume. The task that creates the volumes has its own group, so
+  # that a sidecar never has its permissions (SECURITY.md).
+  dynamic "group" {
+    for_each = [for group in local.groups : group if var.state == "dynamic" && var.create_volumes]
+    labels   = [replace(group.value.group, "sidecar", "volumes")]
+    content {
+      dynamic "constraint" {
+        for_each = local.installed ? [] : [group.value.arch]
+        content {
+          attribute = "${attr.cpu.arch}"
+          value     = constraint.value
+        }
+      }
+
+      # All clients with the exec driver run Linux, so only one of them runs this group. If it fails, another takes over.
+      constraint {
+        operator  = "distinct_property"
+        attribute = "${attr.kernel.name}"
+        value     = "1"
+      }
+
+      restart {
+        attempts = 5
+        interval = "5m"
+        delay    = "5s"
+        mode     = "delay"
+      }
+
+      task "create" {
+        driver = "exec"
+        user   = local.user
+        env    = local.task_env
+
+        dynamic "artifact" {
+          for_each = local.installed ? [] : [group.value]
+          content {
+            source      = artifact.value.url
+            destination = "local/ibrl"
+            options {
+              checksum = "sha256:${artifact.value.sha256}"
+              archive  = "tar.gz"
+            }
+          }
+        }
+
+        template {
+          destination = "local/hypercore"
+          perms       = "0755"
+          data        = local.script
+        }
+
+        config {
+          command  = local.program[0]
+          cap_drop = ["all"]
+          args = concat(
+            slice(local.program, 1, length(local.program)),
+            ["volume", "create", "--watch", "--user-id=${var.user_id}", "--node-pool=${var.node_pool}"],
+            [for name in var.datacenters : "--nomad-datacenter=${name}"],
+          )
+        }
+
+        identity {
+          env = true
+        }
+
+        resources {
+          cpu    = 20
+          memory = 128
         }
       }
     }

@@ -10,6 +10,18 @@ tarball_sha256       = ""
 arm64_tarball_url    = ""
 arm64_tarball_sha256 = ""
 
+# Each host's key is in a static host volume ("host"), in a dynamic host volume ("dynamic", from Nomad 1.10), or for a trial
+# on the allocation's disk ("sticky"). A change to or from "sticky" loses the keys.
+state = "host"
+
+# With "dynamic", one task in the cluster creates the missing volumes. Set this to false if Nomad has ACLs and is older than
+# 2.0.1, and run `hypercore volume create` yourself.
+create_volumes = true
+
+# Give settings by their environment variables (docs/reference/settings.md), such as { IBRL_BEACON_PRICE = "0.02" }.
+# Tokens and the webhook's URL belong in the Nomad variable nomad/jobs/hypercore-ibrl.
+settings = {}
+
 # Set the Nomad datacenters and namespace to run in.
 datacenters = ["*"]
 namespace   = "default"
@@ -27,7 +39,11 @@ hypercore    = "/usr/lib/node_modules/hypercore-ibrl/bin/run.js"
 # This user owns the state directory, and must not be root. "" means the user nobody with a tarball, otherwise hypercore-ibrl.
 user = ""
 
+# Set the ID of that user. It owns the dynamic volumes, and the files from the Nomad variable.
+user_id = 65534
+
 # The host's files, which the next variables name, are in /var/lib/hypercore-ibrl with a tarball, otherwise in /etc/hypercore-ibrl.
+# A Consul token and certificates in the Nomad variable override them.
 
 # Set the address of the local Consul agent. With https://, add the CA to the host's files as ca.pem.
 consul_http_addr = "http://127.0.0.1:8500"
@@ -46,7 +62,7 @@ bind_address = "127.0.0.1"
 grpc_port    = 8000
 http_port    = 8001
 
-# Probes use this UDP port. If you change it, also set probe-bind-addr in the settings file.
+# Probes use this UDP port. If you change it, also set IBRL_PROBE_BIND_ADDR.
 probe_port = 8862
 
 # This optional file has more settings (docs/reference/settings.md).

@@ -7,6 +7,7 @@ import { prepareHandover, runWithHandover } from "../cli/local/key-handover.js";
 import type { RawSettings } from "../runtime/settings.js";
 import { resolveSettings, type SettingName, SETTINGS } from "../settings.js";
 import { readConfigFile } from "../runtime/setting-values.js";
+import { RUN_AS_OWNER_ADVICE, StateError } from "../sidecar/disk/atomic-file.js";
 
 export default class Sidecar extends BaseCommand {
   static override summary = "Run the sidecar next to this node's Consul agent.";
@@ -59,11 +60,18 @@ export default class Sidecar extends BaseCommand {
       const { runSidecar } = await import("../main.js");
       const run = (until: AbortSignal, more = {}) =>
         runSidecar(settings, logger, until, Sidecar.plugin?.version, { copy: copyFormerKey, ...more });
-      if (process.env["NOMAD_ALLOC_ID"] === undefined) return run(signal);
+      if (!settings.isNomadTask) return run(signal);
       const { stateDir } = settings;
       await runWithHandover(stateDir, signal, (until) =>
         run(until, { awaitKey: prepareHandover.bind(null, stateDir) }),
-      );
+      ).catch(throwWithJobAdvice);
     });
   }
+}
+
+/** The usual advice for a state directory of another user names a command that a job does not install. */
+function throwWithJobAdvice(error: unknown): never {
+  if (error instanceof StateError && error.fix.startsWith(RUN_AS_OWNER_ADVICE))
+    error.message = error.message.replace(error.fix, "The job's user must own the volume hypercore-ibrl-state.");
+  throw error;
 }

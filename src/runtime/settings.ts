@@ -426,6 +426,7 @@ export function coreSettings(values: SettingValues<CoreSettingName>, sources: Se
     // These two variables are passed on only so that agents/consul/settings.ts can reject them.
     consulEnv: agentEnv("Consul", ["CONSUL_NAMESPACE", "CONSUL_PARTITION"]),
     nomadEnv: agentEnv("Nomad"),
+    isNomadTask: sources.env["NOMAD_ALLOC_ID"] !== undefined,
     nomadMetadata: isOn("nomad-metadata"),
     logLevel: text("log-level") as "debug" | "info" | "warn" | "error",
     logFormat: text("log-format") as "auto" | "json" | "text",

@@ -30,6 +30,7 @@ import { findBinary } from "../../src/dev/binaries/binaries.js";
 import type { ConsulAgent } from "../../src/dev/agents/consul-agent.js";
 import { execChroot } from "../../src/dev/agents/exec-chroot.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
+import { SETTINGS } from "../../src/settings.js";
 import { builtProject, finished, npmEnvironment, runCli, startCli } from "../harness/built-cli.js";
 import {
   eventually,
@@ -377,6 +378,16 @@ describe("Nomad system job", () => {
     await nomad("job", "stop", "-purge", "-detach", "tenant");
   }, 200_000);
 
+  test.each([
+    ["state=dynamik", "must be host, dynamic or sticky"],
+    ...SETTINGS.filter(({ secret }) => secret).map(({ env }) => [`settings={${env}="x"}`, "must not contain a token"]),
+    ['settings={"beacon-price"="1"}', "by its environment variable"],
+    ['settings={IBRL_STATE_DIR="/tmp"}', "Use the variables state"],
+  ])("refuses the variable %s", async (variable, reason) => {
+    const output = nomad("job", "run", "-output", `-var=${variable}`, "nomad/sidecar.nomad.hcl");
+    await expect(output).rejects.toThrow(new RegExp(reason.replaceAll(" ", "\\s+")));
+  });
+
   test("runs one sidecar on each client of both node pools, with Nomad's health checks and Nomad read over the task's socket", async () => {
     await deploy("1");
     await expectRunsEverywhere(0);
@@ -396,6 +407,9 @@ describe("Nomad system job", () => {
       // A sidecar learns the drivers only from Nomad, so this shows that it can read Nomad.
       for (const { capabilities } of Object.values(await beacons())) expect(capabilities).toContain("exec");
     }, LONG_WAIT);
+    const [{ ID, NodeName }] = (await running(0)) as [Allocation];
+    const shown = await nomad("alloc", "exec", "-i=false", ID, "/local/hypercore", "identity", "show");
+    expect(shown.stdout).toContain((await beacons())[NodeName]?.key);
   }, 200_000);
 
   test("updates one node at a time: the service stays available, and each sidecar keeps its key and raises its epoch", async () => {
@@ -502,7 +516,7 @@ describe("Nomad system job", () => {
       emptyVolumes();
       await deploy("3");
       try {
-        const advice = "run `sudo hypercore identity adopt` on this host";
+        const advice = "run that program's `identity adopt` as root";
         for (const node of cluster.nodes) {
           await eventually(
             async () => expect(await readiness(node)).toMatch(new RegExp(`^503 .*${advice}`)),
@@ -558,10 +572,7 @@ describe("Nomad system job", () => {
       await two.consul.restart({ wipe: true });
       await deploy("5");
       try {
-        await eventually(
-          async () => expect(await readiness(two)).toContain("`sudo hypercore identity adopt`"),
-          LONG_WAIT,
-        );
+        await eventually(async () => expect(await readiness(two)).toContain("`identity adopt`"), LONG_WAIT);
         await eventually(async () => expect(await trustStates()).toContain("node-2 pin-conflict"), LONG_WAIT);
         expect(await runCli(["identity", "adopt", trial, `--state-dir=${volume("state", 1)}`])).toMatchObject({
           code: 0,

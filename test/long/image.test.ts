@@ -304,7 +304,7 @@ describeIfPossible(`Docker image${skipReason === null ? "" : ` (not run here: ${
     for (const namespace of network.nodes)
       await eventually(async () => {
         const readiness = await namespace.exec("curl", "-s", "http://127.0.0.1:8001/readyz");
-        expect(readiness).toContain("run `sudo hypercore identity adopt` on this host");
+        expect(readiness).toContain("run that program's `identity adopt` as root");
       }, WITHIN);
     expect(await instances()).toEqual([]);
     const containers = () => Promise.all(engines.map((engine) => engine.docker("ps", "--quiet")));

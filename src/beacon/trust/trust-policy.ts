@@ -20,6 +20,8 @@ export class TrustPolicy {
     readonly lists: AllowListStore,
     /** Returns the wall-clock time in Unix milliseconds. */
     private readonly nowMs: () => number,
+    /** A Nomad job installs no `hypercore` on the nodes, so its advice names the script in its tasks. */
+    private readonly isNomadTask = false,
   ) {}
 
   /** Decides whether the key is trusted for the node. All trust in keys goes through this method. */
@@ -58,9 +60,10 @@ export class TrustPolicy {
   }
 
   howToAccept(node: string, publicKeyHex: string): string {
-    return this.lists.hasOperator
-      ? `\`hypercore trust allow ${node}=${publicKeyHex}\``
-      : this.pins.howToAccept(node, publicKeyHex);
+    if (this.lists.hasOperator) return `\`hypercore trust allow ${node}=${publicKeyHex}\``;
+    if (!this.isNomadTask) return this.pins.howToAccept(node, publicKeyHex);
+    const command = `nomad alloc exec ALLOC /local/hypercore trust pin ${node} ${publicKeyHex} --replace`;
+    return `\`${command}\` for each sidecar, first ${node}'s`;
   }
 
   get version(): string {

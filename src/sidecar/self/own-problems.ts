@@ -18,8 +18,8 @@ const PROBLEM_MESSAGES = {
     `service. If a sidecar of another user has it, run \`sudo hypercore identity adopt --replace\`. ` +
     `If the host was reinstalled, run ${howToAccept}.`,
   "job-key": (howToAccept: string) =>
-    `${NOT_IN_CLUSTER_PREFIX} the others expect its former key. If a sidecar ran here before, run \`sudo hypercore identity adopt\` ` +
-    `on this host: the job then continues with that key. If the key is gone, run ${howToAccept}.`,
+    `${NOT_IN_CLUSTER_PREFIX} the others expect its former key. If that key is gone, run ${howToAccept}. ` +
+    "If a manual run has it and the job has a static host volume, run that program's `identity adopt` as root.",
   copied: (node: string) =>
     `${NOT_IN_CLUSTER_PREFIX} its state directory is a copy of ${node}'s. Stop the sidecar, delete the directory, then start it.`,
   "other-host": (node: string) =>

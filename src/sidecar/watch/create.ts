@@ -77,7 +77,7 @@ export function createWatch(
   const lists = new AllowListStore(inputs.operatorKeys);
   if (settings.allowListFile !== "" && !lists.hasOperator)
     logger.warn({ file: settings.allowListFile }, "--allow-list has no effect without --operator-key");
-  const trust = new TrustPolicy(settings.trustMode, pins, lists, () => clock.nowMs());
+  const trust = new TrustPolicy(settings.trustMode, pins, lists, () => clock.nowMs(), settings.isNomadTask);
   metrics.setTrustMode(trust.mode);
   if (trust.mode === "open") logger.warn({}, 'trust mode is "open": all nodes are shown as unverified');
 

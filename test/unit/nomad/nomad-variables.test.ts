@@ -12,7 +12,7 @@ test.each(["sidecar", "sidecar-docker"])(
   "nomad/%s.vars.hcl: lists every variable of its job with the default value",
   (job) => {
     const declared = byName(
-      read(`${job}.nomad.hcl`).matchAll(/^variable "(\w+)" \{\n(?:.+\n)*? +default +=  *(.+)\n\}$/gm),
+      read(`${job}.nomad.hcl`).matchAll(/^variable "(\w+)" \{\n(?:.+\n)*? +default +=  *(.+)$/gm),
     );
     expect(Object.keys(declared)).toHaveLength(read(`${job}.nomad.hcl`).match(/^variable /gm)?.length ?? 0);
     expect(byName(read(`${job}.vars.hcl`).matchAll(/^(\w+) *= (.+)$/gm))).toEqual(declared);

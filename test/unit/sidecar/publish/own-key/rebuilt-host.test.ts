@@ -71,6 +71,18 @@ describe("TrustPolicy with a reinstalled node", () => {
       detail: expect.stringMatching(new RegExp(`${command.replaceAll(/[$`]/g, ".")}$`)) as string,
     });
   });
+
+  test.each([
+    [[keyHex(OPERATOR)], `\`hypercore trust allow n1=${keyHex(2)}\``],
+    [
+      [],
+      `\`nomad alloc exec ALLOC /local/hypercore trust pin n1 ${keyHex(2)} --replace\` for each sidecar, first n1's`,
+    ],
+  ])("in a Nomad job, names a command that needs no login to a node", (operators, advice) => {
+    const { pins, trust } = reader(operators);
+    const inJob = new TrustPolicy("first-use", pins, trust.lists, () => NOW_MS, true);
+    expect(inJob.howToAccept("n1", keyHex(2))).toBe(advice);
+  });
 });
 
 describe("OwnPin", () => {
