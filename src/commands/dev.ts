@@ -9,10 +9,11 @@ import { join, relative } from "node:path";
 import { Args, Flags } from "@oclif/core";
 import { BaseCommand } from "../cli/command/base-command.js";
 import { SHUTDOWN_SIGNALS, runUntilInterrupted } from "../cli/command/daemon.js";
-import { DevError } from "../dev/dev-error.js";
+import { DevError, reasonOf } from "../dev/dev-error.js";
 import {
   unexpectedExitNotice,
   jobNotice,
+  runningJobNotice,
   moreCommandsText,
   moreCommandsFile,
   nextSteps,
@@ -32,7 +33,7 @@ import { type Addressing, defaultAddressing } from "../dev/ports.js";
 import { createProgress, inBackground, type Progress } from "../dev/progress.js";
 import { projectRoot } from "../dev/project-root.js";
 import { requestStart, serveStartRequests } from "../dev/start-node.js";
-import { checkJobNode, writeJobEnvironment } from "../dev/agents/job-node.js";
+import { checkJobNode, runSidecarJob, writeJobEnvironment } from "../dev/agents/job-node.js";
 import { MARKET_NODES, MARKET_NOTICE, marketEnvironment } from "../dev/agents/market.js";
 import { waitFor } from "../dev/agents/readiness.js";
 import { SETTINGS } from "../settings.js";
@@ -74,10 +75,14 @@ export default class Dev extends BaseCommand {
     nodes: Flags.integer({ summary: "Number of nodes.", default: 3, min: 1, max: 50 }),
     market: Flags.boolean({
       summary: "Start four nodes with different prices. A simulated delay puts the cheapest one farther away.",
-      exclusive: ["nodes", "try-job"],
+      exclusive: ["nodes", "job", "try-job"],
     }),
     once: Flags.boolean({ summary: "Print the node list, stop the cluster and exit." }),
     nomad: Flags.boolean({ summary: "Also start Nomad.", default: true, allowNo: true }),
+    job: Flags.boolean({
+      summary: "Run the last node's sidecar as a Nomad job. Needs root.",
+      exclusive: ["once", "try-job"],
+    }),
     "try-job": Flags.boolean({
       summary: "Start no sidecar on the last node, so that you can run it there as a Nomad job. Needs root.",
       exclusive: ["once"],
@@ -128,8 +133,8 @@ export default class Dev extends BaseCommand {
       return this.log(`${flags.kill}: killed ${killNode(flags.kill, DEV_FOLDER_PREFIX).length} processes`);
     if (flags.slow !== undefined) return this.#injectFault(flags.slow, "slow");
     if (flags.lossy !== undefined) return this.#injectFault(flags.lossy, "lossy");
-    const jobNode = flags["try-job"];
-    if (jobNode) checkJobNode(flags);
+    const jobNode = flags.job || flags["try-job"];
+    if (jobNode) checkJobNode(flags.job ? "--job" : "--try-job", flags);
     const progress = createProgress();
     const shutdown = new AbortController();
     let cluster: LocalCluster | undefined;
@@ -171,7 +176,10 @@ export default class Dev extends BaseCommand {
       running.onUnexpectedExit((death) => this.logToStderr(`\n${unexpectedExitNotice(running, death)}`));
       // Nomad starts in the background, because building it can take minutes and the table does not need it.
       if (canRunWorkloads)
-        void this.#addNomad(running, progress, jobNode).then((hasNomad) => (canRunWorkloads = hasNomad));
+        void this.#addNomad(running, progress).then(async (hasNomad) => {
+          canRunWorkloads = hasNomad;
+          if (jobNode) await setUpJob(running, progress, flags.job, shutdown.signal);
+        });
       await waitForMeasurements(cluster, progress, shutdown.signal);
       this.logToStderr(clusterStartedLine(cluster, performance.now() - startedAt));
       // Scripts read the output of --once, so it keeps the default format, which in a pipe is the long listing.
@@ -193,12 +201,10 @@ export default class Dev extends BaseCommand {
   }
 
   /** Starts Nomad and tells the user the outcome. Resolves with false if the cluster has to run without Nomad. */
-  async #addNomad(cluster: LocalCluster, progress: Progress, jobNode: boolean): Promise<boolean> {
+  async #addNomad(cluster: LocalCluster, progress: Progress): Promise<boolean> {
     try {
-      const { path } = await cluster.addNomad(inBackground(progress));
+      await cluster.addNomad(inBackground(progress));
       progress.note(await nomadNotice(cluster));
-      const last = cluster.nodes.at(-1) as LocalNode;
-      if (jobNode) progress.note(jobNotice(last, writeJobEnvironment(cluster.folder, last, path)));
       return true;
     } catch (error) {
       // An AbortError only means that the user is stopping the cluster.
@@ -229,6 +235,24 @@ export default class Dev extends BaseCommand {
   override async catch(error: Error): Promise<void> {
     if (error instanceof DevError) this.error(error.message, { exit: error.code === "bad-option" ? 2 : 1 });
     await super.catch(error);
+  }
+}
+
+/** Runs the last node's sidecar as a job, or without `submit` tells the user how to. A failure is only printed. */
+async function setUpJob(
+  cluster: LocalCluster,
+  progress: Progress,
+  submit: boolean,
+  signal: AbortSignal,
+): Promise<void> {
+  const { folder, nomadBinary } = cluster;
+  const last = cluster.nodes.at(-1) as LocalNode;
+  if (nomadBinary === null) return;
+  try {
+    if (submit) progress.note(runningJobNotice(last, await runSidecarJob(folder, last, nomadBinary.path, signal)));
+    else progress.note(jobNotice(last, writeJobEnvironment(folder, last, nomadBinary.path)));
+  } catch (error) {
+    if (!signal.aborted) progress.note(`✗ The sidecar's job does not run: ${reasonOf(error)}`);
   }
 }
 

@@ -113,6 +113,14 @@ export function jobNotice({ name }: LocalNode, file: string): string {
   ].join("\n");
 }
 
+export function runningJobNotice({ name }: LocalNode, file: string): string {
+  return joinLines([
+    `✓ ${name}'s sidecar runs as a Nomad job. To see it, run in another terminal:`,
+    `  . ${file}`,
+    "  nomad job status hypercore-ibrl",
+  ]);
+}
+
 export function noNomadNotice(error: unknown): string {
   const why =
     error instanceof DevError && error.code === "binary-missing"

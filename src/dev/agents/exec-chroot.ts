@@ -29,12 +29,13 @@ export function execChroot(more: readonly string[] = []): Record<string, string>
 
 /**
  * Returns the shared libraries that the Node.js in this project's release tarball needs. They are in the directory of
- * the C library.
+ * the C library. The list also has those of the running Node.js, which job-tarball.ts packs.
  */
 export function nodeJsLibraries(): string[] {
   const libc = librariesOf("/bin/sh").find((path) => path.endsWith("/libc.so.6"));
   const names = ["libdl.so.2", "libstdc++.so.6", "libm.so.6", "libgcc_s.so.1", "libpthread.so.0"];
-  return libc === undefined ? [] : names.map((name) => join(dirname(libc), name));
+  const released = libc === undefined ? [] : names.map((name) => join(dirname(libc), name));
+  return [...released, ...librariesOf(process.execPath)];
 }
 
 /** Parses the output of ldd: "libc.so.6 => /lib/…/libc.so.6 (0x…)" and "/lib64/ld-linux-x86-64.so.2 (0x…)". */

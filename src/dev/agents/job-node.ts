@@ -1,14 +1,18 @@
 /**
- * Prepares the last node for `hypercore dev --try-job`. That node has no sidecar, and its Nomad client is set up as the
- * manual describes, so that nomad/sidecar.nomad.hcl can run there from the tarball. This needs root on Linux, because
- * of Nomad's exec driver.
+ * Prepares the last node for `hypercore dev --job` and `--try-job`. That node has no sidecar process, and its Nomad
+ * client is set up so that nomad/sidecar.nomad.hcl can run there from a tarball. This needs root on Linux, because of
+ * Nomad's exec driver.
  */
 import { execFileSync } from "node:child_process";
 import { chownSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { execute } from "../binaries/program.js";
 import { DevError } from "../dev-error.js";
 import type { NodeEndpoints } from "../ports.js";
+import { projectRoot } from "../project-root.js";
 import { execChroot, nodeJsLibraries } from "./exec-chroot.js";
+import { packTarball, serveTarball } from "./job-tarball.js";
+import { waitFor } from "./readiness.js";
 
 /** The node on which the sidecar's Nomad job is to run. */
 interface JobNode extends NodeEndpoints {
@@ -16,13 +20,14 @@ interface JobNode extends NodeEndpoints {
 }
 
 const SETTINGS_FILE = "settings.json";
+const JOB_READY_TIMEOUT_MS = 180_000;
 
-/** Throws DevError if --try-job cannot work with these options or on this machine. */
-export function checkJobNode({ nodes, nomad }: { nodes: number; nomad: boolean }): void {
-  if (!nomad) throw new DevError("bad-option", "--try-job needs Nomad. Leave out --no-nomad.");
+/** Throws DevError if the flag cannot work with these options or on this machine. */
+export function checkJobNode(flag: string, { nodes, nomad }: { nodes: number; nomad: boolean }): void {
+  if (!nomad) throw new DevError("bad-option", `${flag} needs Nomad. Leave out --no-nomad.`);
   if (process.platform !== "linux" || process.geteuid?.() !== 0)
-    throw new DevError("bad-option", "--try-job needs root on Linux, because the job uses Nomad's exec driver.");
-  if (nodes < 2) throw new DevError("bad-option", "--try-job needs at least 2 nodes: the last one has no sidecar.");
+    throw new DevError("bad-option", `${flag} needs root on Linux, because the job uses Nomad's exec driver.`);
+  if (nodes < 2) throw new DevError("bad-option", `${flag} needs at least 2 nodes: the last one has no sidecar.`);
 }
 
 /** Creates the host volume in the node's directory. Returns the additions to Nomad's `client` block. */
@@ -40,7 +45,12 @@ export function prepareJobClient(nodeFolder: string, address: string, probePort:
 }
 
 /** Writes a file for the user's shell, with the `nomad` command and the job's variables for this node. Returns its path. */
-export function writeJobEnvironment(runFolder: string, node: JobNode, nomadBinary: string): string {
+export function writeJobEnvironment(
+  runFolder: string,
+  node: JobNode,
+  nomadBinary: string,
+  more: Record<string, string> = {},
+): string {
   const { address, ports, consul } = node;
   const nomadUrl = `http://${address}:${ports.nomadHttp}`;
   const variables = {
@@ -53,6 +63,7 @@ export function writeJobEnvironment(runFolder: string, node: JobNode, nomadBinar
     http_port: ports.sidecarHttp,
     probe_port: ports.sidecarProbe,
     settings_file: SETTINGS_FILE,
+    ...more,
   };
   const bin = join(runFolder, "bin");
   mkdirSync(bin);
@@ -64,6 +75,26 @@ export function writeJobEnvironment(runFolder: string, node: JobNode, nomadBinar
   ];
   const file = join(runFolder, "job.env");
   writeFileSync(file, lines.map((line) => `export ${line}\n`).join(""));
+  return file;
+}
+
+/**
+ * Submits the job with a tarball of this program, and waits until its sidecar is ready. The tarball is served until the
+ * signal aborts. Returns the file of writeJobEnvironment().
+ */
+export async function runSidecarJob(
+  runFolder: string,
+  node: JobNode,
+  nomadBinary: string,
+  signal: AbortSignal,
+): Promise<string> {
+  const tarball = await serveTarball(await packTarball(projectRoot(), runFolder), signal);
+  const file = writeJobEnvironment(runFolder, node, nomadBinary, tarball);
+  const script = `. ${shellQuote(file)} && exec nomad job run -detach nomad/sidecar.nomad.hcl`;
+  await execute("/bin/sh", ["-c", script], { cwd: projectRoot(), env: {}, signal });
+  const url = `http://${node.address}:${node.ports.sidecarHttp}/readyz`;
+  const isReady = async (attempt: AbortSignal) => (await fetch(url, { signal: attempt })).ok || undefined;
+  await waitFor("the job's sidecar ready", isReady, { timeoutMs: JOB_READY_TIMEOUT_MS, signal });
   return file;
 }
 
