@@ -45,7 +45,7 @@ export function instances(consul: ConsulAgent): Promise<Instance[]> {
 }
 
 /** Verifies the beacon of a service instance for its node in dc1. Throws if verification fails. */
-export function beaconIn({ Node, Service }: Instance): { key: string; epoch: number; capabilities: readonly string[] } {
+export function beaconIn({ Node, Service }: Instance) {
   const opened = verifyRecord(BEACON, Buffer.from(Service.Meta["ibrl-beacon"] ?? "", "base64"), {
     node: Node.Node,
     datacenter: "dc1",
@@ -54,7 +54,12 @@ export function beaconIn({ Node, Service }: Instance): { key: string; epoch: num
   });
   if (!opened.ok) throw new Error(`${Node.Node}: ${opened.detail}`);
   const { key, record } = opened.verified;
-  return { key: key.hex, epoch: record.epoch, capabilities: record.capabilities };
+  return {
+    key: key.hex,
+    epoch: record.epoch,
+    capabilities: record.capabilities,
+    priceMicroUsdPerGb: record.priceMicroUsdPerGb,
+  };
 }
 
 /** Returns the status of the health check of the node's sidecar, or undefined if the catalog has no such check. */

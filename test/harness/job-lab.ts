@@ -1,0 +1,169 @@
+/**
+ * Runs three nodes with Consul and Nomad in network namespaces, without sidecars, and a shell for the commands of
+ * docs/how-to/install-as-nomad-job.md. The first node has the servers, the shell and a web server. The last node's
+ * Nomad client starts late.
+ */
+import { spawn } from "node:child_process";
+import { createHash } from "node:crypto";
+import { copyFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { execChroot, nodeJsLibraries } from "../../src/dev/agents/exec-chroot.js";
+import { ManagedProcess } from "../../src/dev/agents/managed-process.js";
+import type { Program } from "../../src/dev/binaries/program.js";
+import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
+import { builtProject, type Finished, finished, plainEnvironment } from "./built-cli.js";
+import { failureDiagnostics, SHIPPED_RULES, startTestCluster, stopTestCluster, testRunFolder } from "./cluster.js";
+import { type Namespace, NamespaceNetwork } from "./netns.js";
+import { beaconIn, instances, type ListedState } from "./observe.js";
+
+const WEB_PORT = "8099";
+
+export interface Allocation {
+  ID: string;
+  NodeID: string;
+  NodeName: string;
+  TaskGroup: string;
+  ClientStatus: string;
+}
+
+/** Returns the commands of each `console` block of a how-to page. */
+export function commandBlocks(page: string): string[][] {
+  const text = readFileSync(join(builtProject(), "docs/how-to", page), "utf8");
+  return [...text.matchAll(/```console\n([^]*?)```/g)].map(([, block = ""]) => block.split(/^ *\$ /m).slice(1));
+}
+
+export class JobLab {
+  readonly folder = testRunFolder();
+  readonly env = plainEnvironment({
+    ...this.folder.environment,
+    PATH: `${join(this.folder.path, "bin")}:${process.env["PATH"]}`,
+    HOME: this.folder.path,
+    XDG_CONFIG_HOME: this.folder.path,
+  });
+  /** These settings are added to a node's `client` block from the start of its Nomad agent. */
+  readonly clients: Record<string, unknown>[] = [{}, {}, {}];
+  #network: NamespaceNetwork | undefined;
+  #cluster: LocalCluster | undefined;
+
+  /** If `secured`, both Consul and Nomad have ACLs, and Consul has mTLS. Gossip is always encrypted. */
+  constructor(
+    private readonly nomad: Program,
+    private readonly secured: boolean,
+  ) {}
+
+  node(index: number): LocalNode {
+    return this.#cluster?.nodes[index] as LocalNode;
+  }
+
+  async start(): Promise<void> {
+    this.#network = await NamespaceNetwork.create(3, this.folder);
+    this.#cluster = await startTestCluster({
+      nomad: "later",
+      sidecars: false,
+      folderPrefix: "ibrl", // The path of a task's socket has at most 107 bytes.
+      placement: (index) => this.#space(index).placement,
+      ...(this.secured && { secured: SHIPPED_RULES }),
+      consulConfig: () => ({ client_addr: "0.0.0.0" }),
+      nomadConfig: (index) => ({ client: this.clients[index], ...(this.secured && { acl: { enabled: true } }) }),
+    });
+    await Promise.all([this.startNomad(0), this.startNomad(1), this.#startWebServer()]);
+    await this.#prepareShell(this.#cluster);
+    failureDiagnostics.add(this.#diagnostics);
+  }
+
+  async end(): Promise<void> {
+    failureDiagnostics.delete(this.#diagnostics);
+    await stopTestCluster(this.#cluster);
+    await this.#network?.remove();
+  }
+
+  async startNomad(index: number): Promise<void> {
+    const node = this.node(index);
+    const files = Object.entries(execChroot(nodeJsLibraries())).filter(([path]) => !path.includes("python"));
+    node.nomad = node.createNomad({ binary: this.nomad, servers: 1, chroot: Object.fromEntries(files) });
+    await node.nomad.start();
+    await node.nomad.waitReady();
+  }
+
+  /** Puts the tarball on the web server, and sets $URL and $SHA256. */
+  publish(tarball: Buffer): void {
+    const SHA256 = createHash("sha256").update(tarball).digest("hex");
+    writeFileSync(join(this.folder.path, "www", `${SHA256}.tar.gz`), tarball);
+    Object.assign(this.env, { SHA256, URL: `http://${this.node(0).address}:${WEB_PORT}/${SHA256}.tar.gz` });
+  }
+
+  attempt(...commands: string[]): Promise<Finished> {
+    // The local cluster serves HTTPS on Consul's usual HTTP port.
+    const script = commands.join("\n").replace("127.0.0.1:8501", "127.0.0.1:8500");
+    const [program = "", ...args] = [...this.#space(0).prefix, "bash", "-eo", "pipefail", "-c", script];
+    return finished(spawn(program, args, { cwd: this.folder.path, env: this.env, stdio: ["ignore", "pipe", "pipe"] }));
+  }
+
+  /** Returns the output of the commands. Throws if one fails. */
+  async run(...commands: string[]): Promise<string> {
+    const { code, stdout, stderr } = await this.attempt(...commands);
+    if (code !== 0) throw new Error(`${commands.join("\n")}\nended with code ${code}:\n${stdout}${stderr}`);
+    return stdout;
+  }
+
+  /** Returns the running allocations of a group, in the order of the nodes. */
+  async running(group = "sidecar"): Promise<Allocation[]> {
+    const all = await this.run('curl -sf -H "X-Nomad-Token: $NOMAD_TOKEN" $NOMAD_ADDR/v1/allocations');
+    return (JSON.parse(all) as Allocation[])
+      .filter(({ TaskGroup, ClientStatus }) => TaskGroup === group && ClientStatus === "running")
+      .sort((a, b) => a.NodeName.localeCompare(b.NodeName));
+  }
+
+  /** Returns the verified beacons in Consul's catalog, in the order of the nodes. */
+  async beacons() {
+    return (await instances(this.node(0).consul)).map((instance) => beaconIn(instance));
+  }
+
+  /** Returns the nodes as the first node's sidecar lists them. */
+  async listed(): Promise<ListedState[]> {
+    return (JSON.parse(await this.get(0, "/list")) as { response: { states: ListedState[] } }).response.states;
+  }
+
+  get(index: number, path: string): Promise<string> {
+    return this.#space(index).exec("curl", "-s", `http://127.0.0.1:8001${path}`);
+  }
+
+  #space(index: number): Namespace {
+    return this.#network?.nodes[index] as Namespace;
+  }
+
+  #startWebServer(): Promise<void> {
+    const { folder, env } = this;
+    const cwd = join(folder.path, "www");
+    mkdirSync(cwd);
+    const [command = "", ...args] = [...this.#space(0).prefix, "python3", "-m", "http.server", WEB_PORT];
+    return new ManagedProcess({ name: "web", command, args, env, cwd, logFile: `${cwd}.log`, run: folder }).start();
+  }
+
+  async #prepareShell(cluster: LocalCluster): Promise<void> {
+    const inHome = (name: string) => join(this.folder.path, name);
+    mkdirSync(inHome("bin"));
+    symlinkSync(this.nomad.path, inHome("bin/nomad"));
+    symlinkSync(cluster.consulBinary.path, inHome("bin/consul"));
+    symlinkSync(join(builtProject(), "bin/run.js"), inHome("bin/hypercore"));
+    symlinkSync(join(builtProject(), "nomad"), inHome("nomad"));
+    const { CONSUL_HTTP_TOKEN_FILE: _, IBRL_GRPC_ADDR: __, ...env } = cluster.environment();
+    Object.assign(this.env, env);
+    if (!this.secured) return;
+    copyFileSync(env["CONSUL_CACERT"] ?? "", inHome("ca.pem"));
+    copyFileSync(env["CONSUL_CLIENT_CERT"] ?? "", inHome("client.pem"));
+    copyFileSync(env["CONSUL_CLIENT_KEY"] ?? "", inHome("client-key.pem"));
+    const { SecretID } = await this.node(0).consul.getJson<{ SecretID: string }>("/v1/acl/token/self");
+    this.env["CONSUL_HTTP_TOKEN"] = SecretID;
+    this.env["NOMAD_TOKEN"] = await this.run("nomad acl bootstrap -json | jq -j .SecretID");
+  }
+
+  readonly #diagnostics = async (): Promise<string> => {
+    const { stdout } = await this.attempt(
+      "nomad job status hypercore-ibrl",
+      "nomad job allocs -json hypercore-ibrl | jq -c '.[] | [.ID, .TaskStates[]?.Events[-4:][].DisplayMessage]'",
+      `tail -n 4 ${this.#cluster?.folder}/*/nomad/data/alloc/*/alloc/logs/*.stderr.0`,
+    );
+    return stdout;
+  };
+}
