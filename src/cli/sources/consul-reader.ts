@@ -72,27 +72,30 @@ export async function readCluster(
       call,
     );
     const unpinned = read.value.find(({ node }) => pins.isAwaitingPin(node, datacenter));
-    if (onDenied && (lacks || (unpinned && (await isDenied(consul, pinKey(datacenter, unpinned.node), call))))) {
+    // Older Consul versions filter a list without saying so, but they do refuse a single key.
+    const pin = unpinned && consul.kvGet(pinKey(datacenter, unpinned.node), call);
+    if (lacks !== undefined || (pin !== undefined && (await undefinedOnError("permission", pin)) === undefined)) {
       pins.reconcileVisible(datacenter, []);
-      onDenied("pins");
+      onDenied?.("pins");
     }
     return read;
   };
   const nodes = await rejectIfFilteredByAcl(consul.nodes(call), "catalog.nodes", "node:read");
   const only = new Set(nodes.value.map(({ node }) => node));
   const states = new StateStore(consul, systemClock);
+  const onStatesError = (error: unknown): void => {
+    if (onDenied === undefined || !isPermissionError(error)) throw error;
+    onDenied("states");
+  };
   const [instances, list, stored] = await Promise.all([
     readRecords(),
     lists.hasOperator ? readAllowListDocument(consul, datacenter, call) : null,
     // A token that may not read the silences still shows the cluster, with all its alarms.
     undefinedOnError("permission", readSilences(consul, datacenter, call)),
-    states.read(datacenter, { ...call, only }).catch((error: unknown) => {
-      if (onDenied === undefined || !isPermissionError(error)) throw error;
-      onDenied("states");
-    }),
+    states.read(datacenter, { ...call, only }).catch(onStatesError),
   ]);
   const stateless = instances.value.find(({ node }) => states.get(node) === undefined);
-  if (onDenied && stateless && (await isDenied(consul, stateKey(stateless.node), call))) onDenied("states");
+  if (stateless !== undefined) await consul.kvGet(stateKey(stateless.node), call).catch(onStatesError);
   for (const document of [trust.file, list?.document]) if (document !== undefined) lists.offer(document, datacenter);
   onProgress(`verifying ${instances.value.length} beacons`);
   await ingestInstances(instances.value, datacenter, registry, intake, systemClock.nowMs());
@@ -117,11 +120,6 @@ async function readDatacenter(consul: ConsulApi, options: ReadOptions): Promise<
     if (nodes?.value[0] === undefined) throw error;
     return nodes.value[0].datacenter;
   }
-}
-
-/** Before version 1.11, and for anonymous requests, Consul filters a list silently. It does refuse a single key. */
-async function isDenied(consul: ConsulApi, key: string, options: ReadOptions): Promise<boolean> {
-  return (await undefinedOnError("permission", consul.kvGet(key, options))) === undefined;
 }
 
 function isPermissionError(error: unknown): boolean {
