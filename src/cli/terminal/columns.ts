@@ -58,14 +58,13 @@ export interface TableLayout {
   cells: Readonly<Record<string, readonly string[]>>;
 }
 
-const COLUMN_GAP = "  ";
 const MIN_TRUNCATED_WIDTH = 8;
 
 /** Lays out the rows as a table. Columns named in `hidden` are omitted and are not reported as dropped. */
 export function layOutTable<R>(
   columns: Columns<R>,
   rows: readonly R[],
-  { columns: maxWidth, color }: TableOptions,
+  { columns: maxWidth, color, gap = "  " }: TableOptions & { gap?: string },
   hidden: readonly string[] = [],
 ): TableLayout {
   const all = Object.entries(columns)
@@ -83,7 +82,7 @@ export function layOutTable<R>(
     );
   const shown = (): typeof all => all.filter(({ isDropped }) => !isDropped);
   const excessWidth = (): number =>
-    shown().reduce((sum, { width }) => sum + COLUMN_GAP.length + width, -COLUMN_GAP.length) - maxWidth;
+    shown().reduce((sum, { width }) => sum + gap.length + width, -gap.length) - maxWidth;
 
   const inDropOrder = all
     .filter(({ dropOrder }) => dropOrder !== undefined)
@@ -111,7 +110,7 @@ export function layOutTable<R>(
         const [on, off] = row < 0 ? [1, 22] : [codeOf?.(cell, rows[row] as R), 39];
         return color && on !== undefined ? `\u001b[${on}m${cell}\u001b[${off}m` : cell;
       })
-      .join(COLUMN_GAP);
+      .join(gap);
   return {
     lines: [-1, ...rows.keys()].map(line),
     dropped: inDropOrder.filter(({ isDropped }) => isDropped).map(({ name }) => name),

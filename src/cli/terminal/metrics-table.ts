@@ -72,7 +72,7 @@ export const NODE_COLUMNS: Columns<Row> = {
   version: { isLeftAligned: true, dropOrder: 5, hideIfUniform: true },
 };
 
-/** With long names or states, a short heading makes room before a value of the beacon is dropped. */
+/** With long names or states, a short heading and then narrow gaps make room before a value of the beacon is dropped. */
 const NARROW_COLUMNS: Columns<Row> = {
   ...NODE_COLUMNS,
   reputation: { ...NODE_COLUMNS["reputation"], heading: "REP." },
@@ -89,8 +89,9 @@ export function metricsTable(
   const states = isTerminal ? nodeStates(nodes, nowMs, options.verdict) : [];
   const rows = nodes.map((view, i) => ({ view, nowMs, state: states[i], ...nodeDisplayValues(view) }));
   let laidOut = layOutTable(NODE_COLUMNS, rows, options, isTerminal ? [] : ["state", "version"]);
-  if (laidOut.dropped.some((name) => BEACON_COLUMNS.includes(name)))
-    laidOut = layOutTable(NARROW_COLUMNS, rows, options);
+  for (const gap of ["  ", " "])
+    if (laidOut.dropped.some((name) => BEACON_COLUMNS.includes(name)))
+      laidOut = layOutTable(NARROW_COLUMNS, rows, { ...options, gap });
   const has = (sign: string, ...columns: string[]): boolean =>
     columns.some(
       (column) => !laidOut.dropped.includes(column) && laidOut.cells[column]?.some((cell) => cell.includes(sign)),

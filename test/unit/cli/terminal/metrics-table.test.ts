@@ -116,7 +116,7 @@ describe("metricsTable", () => {
     );
   });
 
-  test.each(["db-1", "worker-01", "ip-10-20-130-140"])(
+  test.each(["db-1", "worker-01", "ip-10-20-130-140", "web-eu-central-1-0042"])(
     "keeps the beacon and its trust at 80 columns for %s",
     (name) => {
       const renamed = measured.map((view) => ({ ...view, name }));
@@ -155,7 +155,7 @@ describe("metricsTable", () => {
       const rows = lines.slice(0, all.length + 1);
       for (const row of rows) expect(stringWidth(row)).toBeLessThanOrEqual(columns);
       expect(rows[0]).toMatch(/^NODE +STATE /);
-      expect(rows.at(-1)).toContain("  sidecar down 12 min");
+      expect(rows.at(-1)).toContain(" sidecar down 12 min");
       expect(rows.at(-1)?.startsWith(`${name} `)).toBe(true);
 
       const gone = /^too narrow for: (.*) \(see --format wide\)$/.exec(lines.at(-1) ?? "")?.[1]?.split(", ") ?? [];
