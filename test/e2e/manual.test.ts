@@ -8,12 +8,13 @@ import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { stripVTControlCharacters } from "node:util";
 import { builtProject, finished, type Finished, plainEnvironment, startCli } from "../harness/built-cli.js";
 import { eventually } from "../harness/cluster.js";
 
 /** README.md and the tour cause faults, which the status line mentions for a while, so each gets a new cluster. */
 const PAGES_BY_CLUSTER = {
-  README: ["README.md"],
+  README: ["docs/reference/consul-data.md", "README.md"],
   manual: [
     "docs/how-to/install.md",
     "docs/how-to/uninstall.md",
@@ -24,12 +25,14 @@ const PAGES_BY_CLUSTER = {
   ],
   tour: ["docs/start/try-it.md"],
 };
-/** These commands are skipped, because e2e/package and integration/deployment test installed packages and services. */
+/** These commands are skipped, because e2e/package, e2e/plugin-host and integration/deployment test them. */
 const SKIPPED_COMMAND =
-  /^(#|npm|sudo|tar|cd|\.\/hypercore|docker|nomad|consul|token=|export IBRL_API_TOKEN_FILE)|\$\(ssh /;
+  /^(#|npm|mycli|sudo|tar|cd|\.\/hypercore|docker|nomad|consul|token=|export IBRL_API_TOKEN_FILE)|\$\(ssh /;
 const START_TIMEOUT_MS = 600_000; // Consul and Nomad may have to be built first.
 /** This command runs until Ctrl-C, so the test runs it in the background. */
 const LOSSY_COMMAND = /dev --lossy (\S+)/;
+/** The market's prices and distances decide which nodes these commands print, so the names must match too. */
+const CHOOSING_COMMAND = /rank cost-optimized|v1\/catalog\/service/;
 
 const root = builtProject();
 let dev: ChildProcess;
@@ -37,14 +40,14 @@ let devOutput = "";
 let directory: string;
 let fault: ChildProcess | undefined;
 
-async function startCluster(): Promise<void> {
+async function startCluster(isMarket: boolean): Promise<void> {
   devOutput = "";
   directory = mkdtempSync(join(tmpdir(), "ibrl-manual-"));
   symlinkSync(join(root, "bin"), join(directory, "bin"));
   writeFileSync(join(directory, "hypercore"), `#!/bin/sh\nexec '${process.execPath}' '${root}/bin/run.js' "$@"\n`, {
     mode: 0o755,
   });
-  dev = startCli(["dev"]);
+  dev = startCli(isMarket ? ["dev", "--market"] : ["dev"]);
   for (const stream of [dev.stdout, dev.stderr]) stream?.on("data", (data: Buffer) => (devOutput += data.toString()));
   await eventually(
     () => {
@@ -123,6 +126,7 @@ function runInTerminal(command: string): Promise<Finished> {
 /** Reduces a line to what is the same in every run: the label of `Label: value`, or the first six words without numbers. */
 function shapeOf(line: string): string {
   return line
+    .replace(/^ *=(?=\d)| …$/g, "") // In a ranking, "=" marks a shared place.
     .replace(/^( *[\w -]+: ).*/, "$1")
     .replace(/ibrl-[\da-f]{20}/g, "ID")
     .replace(/\d[\w.:,]*( (s|min)\b)?/g, "N")
@@ -130,6 +134,11 @@ function shapeOf(line: string): string {
     .split(/\s+/)
     .slice(0, 6)
     .join(" ");
+}
+
+/** Returns the first node that the text names, or the first JSON list of nodes. */
+function chosenNodes(text: string): string | undefined {
+  return /node-\d(","node-\d)*/.exec(text)?.[0];
 }
 
 /** Ends the packet loss that a page has started, and waits until the cluster has recovered from it. */
@@ -155,11 +164,13 @@ async function runCommandsOf(page: string): Promise<void> {
       continue;
     }
     // The tour tells the reader to end the fault before this step.
-    if (command.includes("cluster spawn")) await endFault();
+    if (command.includes("dev --kill")) await endFault();
     // A command is retried, because the effect of the previous command takes some seconds to appear in listings.
     await eventually(
       async () => {
-        const { code, stdout } = await runInTerminal(adaptToCluster(command));
+        const { code, stdout: raw } = await runInTerminal(adaptToCluster(command));
+        // On a busy machine a progress line comes first, which a carriage return erases. jq 1.6 ignores NO_COLOR.
+        const stdout = stripVTControlCharacters(raw).replace(/[^\n]*\r(?!\n)/g, "");
         const printed = stdout.split("\r\n").map(shapeOf);
         const wanted = shown.filter((line) => line.trim() !== "…").map(shapeOf);
         const missing = wanted.filter((line) => !printed.some((each) => each.startsWith(line)));
@@ -169,6 +180,7 @@ async function runCommandsOf(page: string): Promise<void> {
           missing: [],
           printed: [],
         });
+        if (CHOOSING_COMMAND.test(command)) expect(chosenNodes(stdout)).toBe(chosenNodes(shown.join("\n")));
         const [made, named] = [stdout, shown.join()].map((text) => /ibrl-[\da-f]{20}/.exec(text)?.[0]);
         if (made !== undefined && named !== undefined) ids.set(named, made);
       },
@@ -177,8 +189,8 @@ async function runCommandsOf(page: string): Promise<void> {
   }
 }
 
-describe.each(Object.entries(PAGES_BY_CLUSTER))("commands of the %s", (_, pages) => {
-  beforeAll(startCluster, START_TIMEOUT_MS);
+describe.each(Object.entries(PAGES_BY_CLUSTER))("commands of the %s", (name, pages) => {
+  beforeAll(() => startCluster(name !== "manual"), START_TIMEOUT_MS);
   afterAll(stopCluster, 60_000);
 
   test.each(pages)("%s: each command succeeds and prints what the page shows", runCommandsOf, 600_000);
