@@ -9,7 +9,7 @@ import type { Runtime } from "./runtime/runtime.js";
 import type { CoreSettings } from "./runtime/settings.js";
 import { StateDirLock } from "./sidecar/disk/state-dir-lock.js";
 import { readKeysAndPrices } from "./sidecar/inputs.js";
-import { createProbe } from "./sidecar/probe/create.js";
+import { createProbe, loadProbeHost } from "./sidecar/probe/create.js";
 import { createPublishing } from "./sidecar/publish/create.js";
 import type { FormerKeySource } from "./sidecar/publish/own-key/key-recovery.js";
 import { PublishTelemetry } from "./sidecar/publish/publish-telemetry.js";
@@ -50,7 +50,7 @@ export async function createCore(
   const telemetry = new PublishTelemetry(runtime, agents.consulHealth.health);
   const attestor = new Attestor({ self, clock, onSigned: metrics.attested });
   const watch = createWatch(context, { onDuplicateKey: telemetry.onDuplicateKey, signal });
-  const probe = createProbe(context, watch.peerRecords);
+  const probe = createProbe(context, watch.peerRecords, loadProbeHost(settings.stateDir));
   const {
     view,
     live,

@@ -16,7 +16,8 @@ import type { ProbeReport } from "../../src/sidecar/probe/probe-report.js";
 import { Reflector } from "../../src/sidecar/probe/stamp/reflector.js";
 import { SessionSender } from "../../src/sidecar/probe/stamp/session-sender.js";
 import { seededRandom } from "./seeded-random.js";
-import { Probing, type ProbingDeps } from "../../src/sidecar/probe/probing.js";
+import { probeKeysFromPrivate } from "../../src/sidecar/probe/probe-keys.js";
+import type { ProbingDeps } from "../../src/sidecar/probe/probing.js";
 import { OwnProblems } from "../../src/sidecar/self/own-problems.js";
 import type { SavedObservations } from "../../src/sidecar/disk/observation-file.js";
 import { PeerRecords } from "../../src/sidecar/watch/peer-records.js";
@@ -24,10 +25,12 @@ import { StateStore } from "../../src/sidecar/watch/records/state-store.js";
 import { KvStore } from "./kv-store.js";
 import { ManualProbeClock } from "./probe-clock.js";
 import { firstUsePins, identity, verifiedState } from "./records.js";
+import { wiredProbe } from "./wired-probe.js";
 
 const OWN_ADDRESS = "192.0.2.100";
 const KEY = Buffer.alloc(32, 7);
-const HEALTH = { onResult: () => {} };
+const OWN_PROBE_KEYS = probeKeysFromPrivate(Buffer.alloc(32, 2));
+const OWN_PROBE_KEY = Buffer.from(OWN_PROBE_KEYS.publicKey).toString("hex");
 const RTT_MS = 4;
 const OWN_KEY_SEED = 0;
 const CLONE_NUMBER = 999;
@@ -74,7 +77,7 @@ export class ProbingNode {
   ) {
     for (let n = 1; n <= count; n += 1) this.publish(n);
     this.setAliveMembers(() => true);
-    const published = { address: OWN_ADDRESS, port: 8862, publicKey: "22".repeat(32) };
+    const published = { address: OWN_ADDRESS, port: 8862, publicKey: OWN_PROBE_KEY };
     const self = {
       key: "00".repeat(32),
       identity: verifiedState({}, identity(OWN_KEY_SEED)),
@@ -91,11 +94,9 @@ export class ProbingNode {
       sleep: (ms: number): Promise<void> =>
         new Promise((wake) => (this.#sleeping = { untilMs: this.#monoMs() + ms, wake })),
     };
-    const probing = new Probing({
+    const { probing } = wiredProbe({
       prober: this.#prober(),
-      // A clone has this node's own probing key, from which no HMAC keys can be derived.
-      deriveKeys: (peer) => (peer === `node-${CLONE_NUMBER}` ? undefined : { outgoing: KEY, incoming: KEY }),
-      publicKey: published.publicKey,
+      keys: OWN_PROBE_KEYS,
       peerRecords: new PeerRecords({
         consul: {
           kvKeys: async (...args) => ((this.lists += 1), this.#callConsul(() => this.#store.kvKeys(...args))),
@@ -114,16 +115,8 @@ export class ProbingNode {
         syncPin: async () => {},
       }),
       clock,
-      portHealth: HEALTH,
-      recordsHealth: HEALTH,
-      diskHealth: HEALTH,
-      logger: { debug: () => {} },
       self,
-      bind: undefined,
-      advertiseAddr: undefined,
-      intervalMs: DEFAULT_PROBE_SETTINGS.intervalMs,
-      peers: linked,
-      baselineOf: () => undefined,
+      settings: { probePeers: linked, probeScans: false },
       saved: { ...kept, write: (all) => (this.kept = all) },
     });
     this.probing = probing.links;
@@ -142,7 +135,7 @@ export class ProbingNode {
       node: `node-${String(n)}`,
       sequence: this.#monoMs(),
       issuedAtMs: this.#nowMs(),
-      probe: { address: peerAddress(n), port, publicKey: "11".repeat(32) },
+      probe: { address: peerAddress(n), port, publicKey: by === OWN_KEY_SEED ? OWN_PROBE_KEY : "11".repeat(32) },
       ...(version !== undefined && { version }),
     };
     const state = verifiedState(record, identity(by));
@@ -304,7 +297,7 @@ export class ProbingNode {
           if (!windows.has(id)) windows.set(id, { window: of(windowMs), link: of(linkWindowMs) });
         }
         reach.retainTargets(ids);
-        sender.setTargets(targets);
+        sender.setTargets(targets.map((target) => ({ ...target, key: KEY })));
       },
       stop: async () => sender.stop(),
     };

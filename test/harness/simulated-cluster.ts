@@ -3,7 +3,6 @@
  * clock against ModelConsul, with synthetic host data and probes. The same options always give the same results.
  */
 import { createPrivateKey, createPublicKey } from "node:crypto";
-import { observerSeeds } from "../../src/beacon/quality/draw.js";
 import { CHUNK_BYTES } from "../../src/beacon/quality/exchange.js";
 import type { LinkSummary } from "../../src/beacon/quality/statistics.js";
 import { ProbeWindow } from "../../src/beacon/quality/window.js";
@@ -26,7 +25,8 @@ import { choosePeers, DEFAULT_PEER_COUNT } from "../../src/sidecar/probe/choose-
 import { DEFAULT_PROBE_SETTINGS } from "../../src/sidecar/probe/probe-settings.js";
 import type { PeerReach, ReachHistory } from "../../src/sidecar/probe/links/reach-history.js";
 import type { ProbeReport } from "../../src/sidecar/probe/probe-report.js";
-import { Probing, type ProbingDeps } from "../../src/sidecar/probe/probing.js";
+import { probeKeysFromPrivate } from "../../src/sidecar/probe/probe-keys.js";
+import type { Probing, ProbingDeps } from "../../src/sidecar/probe/probing.js";
 import { seededRandom } from "./seeded-random.js";
 import { DEFAULT_LIMITS } from "../../src/sidecar/self/cadence.js";
 import { CopiedStateDirCheck } from "../../src/sidecar/watch/duplicates/copied-state-dir.js";
@@ -49,6 +49,7 @@ import { StateStore } from "../../src/sidecar/watch/records/state-store.js";
 import { Watcher } from "../../src/sidecar/watch/cluster/watcher.js";
 import { ModelConsul } from "./model-consul.js";
 import { VirtualTime } from "./virtual-time.js";
+import { wiredProbe } from "./wired-probe.js";
 
 const STARTED_MS = 1_795_464_000_000;
 /**
@@ -294,7 +295,6 @@ export class SimulatedCluster {
     // The signal never aborts. Each sidecar has its own, because a shared one would collect a listener for every sleep.
     const { signal } = new AbortController();
     const identity = identityOf(at);
-    const draws = observerSeeds(identity.publicKey, clock.nowMs());
     const self = new Self(identity, new EpochCounter("", nothing, noDisk), [], limits);
     const pins = new PinStore([]);
     const registry = new Registry(pins);
@@ -316,29 +316,20 @@ export class SimulatedCluster {
     const runSelfCheck = every(clock, limits.measureIntervalMs, (until) => selfCheck.check(until), {
       onResult: nothing,
     });
-    const probing: Probing = new Probing({
+    const probe = wiredProbe({
       prober: fakeProber(clock, (key, reachedMs) => {
         const slowLink = this.#slowLinks.get(agent.name);
         if (slowLink === undefined) return this.#fateOf(agent.name, this.#names.get(key), reachedMs);
         return (atMs) =>
           key === slowLink.peerKey && slowLink.sinceMs <= atMs && atMs < slowLink.untilMs ? "late" : undefined;
       }),
-      publicKey: Buffer.from(identity.publicKey).toString("hex"),
-      deriveKeys: () => ({ outgoing: identity.publicKey, incoming: identity.publicKey }),
+      keys: probeKeysFromPrivate(identity.publicKey),
+      settings: { probeScans: false },
       peerRecords,
       clock,
       self,
-      portHealth: { onResult: nothing },
-      recordsHealth: { onResult: nothing },
-      diskHealth: { onResult: nothing },
-      logger: { debug: nothing },
-      saved: { observations: [], faults: [], write: nothing },
-      bind: undefined,
-      advertiseAddr: undefined,
-      intervalMs,
-      peers: DEFAULT_PEER_COUNT,
-      baselineOf: () => undefined,
     });
+    const { probing } = probe;
     this.#names.set(self.key, agent.name);
     if (weight > 0) this.#probing.set(agent.name, probing);
     const copied = new CopiedStateDirCheck({ consul, clock, self, peerRecords });
@@ -401,15 +392,11 @@ export class SimulatedCluster {
       },
       signer: deferredSigner(self, clock),
       stateFields: async () => {
-        await probing.port.bind();
-        const links =
-          weight > 0 ? (this.#links = probing.links.linkReports()) : clock.monoMs() < linksFromMs ? [] : this.#links;
-        return {
-          ...(probing.port.contact && { probe: probing.port.contact }),
-          draws,
-          version: "0.2.0",
-          ...(links.length > 0 && { links }),
-        };
+        await probe.bind();
+        // The model leaves reputation out.
+        const { links: own = [], observations: _, ...fields } = probe.stateFields();
+        const links = weight > 0 ? (this.#links = own) : clock.monoMs() < linksFromMs ? [] : this.#links;
+        return { version: "0.2.0", ...fields, ...(links.length > 0 && { links }) };
       },
       limits,
       observer: { measured: nothing, joined: nothing, notJoined: nothing },

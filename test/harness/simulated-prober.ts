@@ -6,6 +6,7 @@ import { omitUndefined } from "../../src/beacon/omit-undefined.js";
 import { ReachHistory } from "../../src/sidecar/probe/links/reach-history.js";
 import type { ProbePeers } from "../../src/sidecar/probe/probe-engine.js";
 import type { OutgoingLink, ProbeReport } from "../../src/sidecar/probe/probe-report.js";
+import type { ProbeEndpoint } from "../../src/sidecar/probe/probe-settings.js";
 import type { SimulatedHost, SimulatedNetwork } from "./simulated-network.js";
 import { PROBE_BYTES, SimulatedScans } from "./simulated-scans.js";
 
@@ -53,7 +54,15 @@ export class SimulatedProber {
     this.scans = new SimulatedScans(network, host);
   }
 
-  /** The model uses a host's name as its key, and its number as its port. */
+  /** The model uses a host's name as its address and key, and its number as its port. */
+  async start(): Promise<ProbeEndpoint[]> {
+    return [{ address: this.host.name, port: this.host.number }];
+  }
+
+  async stop(): Promise<void> {
+    this.scans.scanner.setTargets([]);
+  }
+
   setPeers({ targets, senders, scans = [], callers }: ProbePeers): void {
     const ids = new Set(targets.map(({ id }) => id).filter(this.isLinked));
     this.reach.retainTargets(ids);

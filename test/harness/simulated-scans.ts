@@ -78,6 +78,6 @@ export class SimulatedScans implements ScanNetwork {
   }
 }
 
-function rethrow(error?: Error): void {
+export function rethrow(error?: unknown): void {
   if (error !== undefined) throw error;
 }

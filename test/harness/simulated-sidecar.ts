@@ -1,18 +1,21 @@
 /**
- * Runs one sidecar of a simulated host, from its start to its exit. It joins the production classes as
- * sidecar/probe/create.ts does, and models what they read from Consul.
+ * Runs one sidecar of a simulated host, from its start to its exit. Its probing and its check are the production code,
+ * and this file models what they read from Consul.
  */
 import type { Verified } from "../../src/beacon/records/envelope.js";
 import type { NodeState } from "../../src/beacon/records/record.js";
-import { faultyPeers } from "../../src/beacon/records/record-digest.js";
-import { omitUndefined } from "../../src/beacon/omit-undefined.js";
+import { faultyPeers, type RecordDigest } from "../../src/beacon/records/record-digest.js";
 import type { SavedObservations } from "../../src/sidecar/disk/observation-file.js";
 import { LinkHistory, recordHistory, type SavedHistory } from "../../src/sidecar/probe/links/link-history.js";
-import { Probing, type ProbingDeps } from "../../src/sidecar/probe/probing.js";
-import { DEFAULT_PEER_COUNT } from "../../src/sidecar/probe/choose-peers.js";
-import { OwnDiagnosis, type OwnDiagnosisDeps } from "../../src/sidecar/view/own-diagnosis.js";
+import type { Probe } from "../../src/sidecar/probe/create.js";
+import { probeKeysFromPrivate } from "../../src/sidecar/probe/probe-keys.js";
+import type { Probing } from "../../src/sidecar/probe/probing.js";
+import { OwnProblems } from "../../src/sidecar/self/own-problems.js";
+import { OwnDiagnosis } from "../../src/sidecar/view/own-diagnosis.js";
 import type { SimulatedHost, SimulatedNetwork } from "./simulated-network.js";
 import { SimulatedProber } from "./simulated-prober.js";
+import { rethrow } from "./simulated-scans.js";
+import { wiredProbe } from "./wired-probe.js";
 
 export const PUBLISH_INTERVAL_MS = 100_000;
 const VALIDITY_MS = 300_000;
@@ -22,12 +25,7 @@ const VALIDITY_MS = 300_000;
  */
 const MAX_SIGNING_PAUSE_MS = 20_000;
 const SETTLED_PROBES = 30;
-const KEYS = { outgoing: new Uint8Array(), incoming: new Uint8Array() };
-const RETHROW = {
-  onResult: (error: unknown): void => {
-    if (error !== undefined) throw error;
-  },
-};
+const EMPTY_DIGEST: RecordDigest = { keyId: "", contact: "", ports: "", draws: [] };
 
 /** The contents of the state directory survive a restart. */
 export interface StateDirectory {
@@ -40,14 +38,11 @@ export class SimulatedSidecar {
   readonly probing: Probing;
   /** The check "Network" shows this diagnosis. */
   readonly diagnosis: OwnDiagnosis;
-  readonly #history: LinkHistory;
-  /** The baselines change only when the history is saved. */
-  readonly #baselines = new Map<string, ReturnType<LinkHistory["baseline"]>>();
+  readonly #probe: Probe;
   readonly #exit = new AbortController();
   #signed: Verified<NodeState> | undefined;
   /** The map has the other nodes' records as they were when this sidecar last listed the nodes. */
   #listed = new Map<string, Verified<NodeState>>();
-  #faultsFingerprint = "";
   #signedFingerprint = "";
   #failed = new Set<string>();
 
@@ -61,6 +56,10 @@ export class SimulatedSidecar {
     const records = () => this.#signed && { state: this.#signed };
     const self = {
       nodeRef: { node: name, datacenter: network.datacenter },
+      memberAddress: name,
+      newest: undefined,
+      published: undefined,
+      problems: new OwnProblems(),
       cadence: { publishIntervalMs: PUBLISH_INTERVAL_MS },
       get records() {
         return records();
@@ -68,52 +67,33 @@ export class SimulatedSidecar {
     };
     const peerRecords = this.#peerRecords();
     this.prober = new SimulatedProber(network, host, isLinked);
-    this.#history = new LinkHistory(structuredClone(disk.history));
-    this.probing = new Probing({
-      // The model has only those members of these three that the production classes use here.
-      ...({ prober: this.prober, peerRecords, self } as unknown as Pick<
-        ProbingDeps,
-        "prober" | "peerRecords" | "self"
-      >),
+    this.#probe = wiredProbe({
+      prober: this.prober,
+      peerRecords,
+      self,
       clock,
-      logger: { debug: () => {} },
-      intervalMs: 1_000,
-      peers: DEFAULT_PEER_COUNT,
-      bind: undefined,
-      advertiseAddr: undefined,
-      publicKey: name,
-      deriveKeys: () => KEYS,
-      baselineOf: (peer) => {
-        if (!this.#baselines.has(peer)) this.#baselines.set(peer, this.#history.baseline(name, peer));
-        return this.#baselines.get(peer);
-      },
+      keys: probeKeysFromPrivate(Buffer.from(name.padEnd(32))),
+      history: new CachedHistory(structuredClone(disk.history)),
       saved: { ...structuredClone(disk.observed), write: (observed) => (disk.observed = observed) },
-      onJudged: (faults) => {
-        this.#faultsFingerprint = faults
-          .map(({ peer, fault: f }) => `${peer} ${f.what} ${f.untilMs} ${f.tcpPasses} ${f.packetBytes}`)
-          .join();
-      },
-      portHealth: RETHROW,
-      recordsHealth: RETHROW,
-      diskHealth: RETHROW,
+      onResult: rethrow,
     });
-    this.diagnosis = new OwnDiagnosis({ clock, self, peerRecords } as unknown as OwnDiagnosisDeps);
+    this.probing = this.#probe.probing;
+    this.diagnosis = new OwnDiagnosis({ clock, self, peerRecords });
   }
 
   start(): void {
     const { host } = this;
-    const own = () => ({ node: host.name, halves: host.sidecar === "running" ? this.probing.links.linkReports() : [] });
-    const keep = (history: SavedHistory): void => {
-      host.disk.history = history;
-      this.#baselines.clear();
-    };
-    const deps = { history: this.#history, clock: this.network.time, own, nodes: undefined, keep };
-    void recordHistory({ onKept: RETHROW.onResult, ...deps }, this.#exit.signal);
+    const { history, linkReports, bind } = this.#probe;
+    const own = () => ({ node: host.name, halves: host.sidecar === "running" ? linkReports() : [] });
+    const keep = (saved: SavedHistory): void => void (host.disk.history = saved);
+    const deps = { history, clock: this.network.time, own, nodes: undefined, keep, onKept: rethrow };
+    void recordHistory(deps, this.#exit.signal);
+    void bind();
   }
 
   exit(): void {
     this.#exit.abort();
-    this.prober.scans.scanner.setTargets([]);
+    void this.prober.stop();
   }
 
   /** Takes the prober's report, reads the peers' records, chooses the peers and evaluates the links. */
@@ -125,27 +105,23 @@ export class SimulatedSidecar {
 
   /** Returns a new state, or undefined if nothing in it can call for an early write and `isNeeded` is false. */
   sign(isNeeded: boolean): NodeState | undefined {
-    const { name, number, stateFields } = this.host;
+    const { name, stateFields } = this.host;
     const { links } = this.probing;
     const own = { ...links.stallFields(), ...stateFields };
     const { issuedAtMs = 0, links: before = [] } = this.#signed?.record ?? {};
     const scans = this.prober.report?.outgoing.map(({ id, scan }) => `${id} ${scan?.isUndecided}`);
-    const fingerprint = `${this.#faultsFingerprint} ${scans?.join()} ${JSON.stringify(own)}`;
+    const faults = links
+      .faults()
+      .map(({ peer, fault: f }) => `${peer} ${f.what} ${f.untilMs} ${f.tcpPasses} ${f.packetBytes}`);
+    const fingerprint = `${faults.join()} ${scans?.join()} ${JSON.stringify(own)}`;
     const isSettled = before.every(({ sent, isUndecided }) => !isUndecided && (sent === 0 || sent > SETTLED_PROBES));
     const isRecent = this.network.time.nowMs() - issuedAtMs < MAX_SIGNING_PAUSE_MS && before.length > 0;
     if (!isNeeded && isSettled && isRecent && fingerprint === this.#signedFingerprint) return undefined;
     this.#signedFingerprint = fingerprint;
-    const reports = links.linkReports();
-    const otherFaults = links.otherFaults(reports);
-    const record = omitUndefined({
-      node: name,
-      issuedAtMs: this.network.time.nowMs(),
-      validityMs: VALIDITY_MS,
-      probe: { address: name, port: number, publicKey: name },
-      links: reports,
-      otherFaults: otherFaults.length === 0 ? undefined : otherFaults,
-      ...own,
-    }) as NodeState;
+    // The model leaves reputation out, and a test sets the MTU in the host's own fields.
+    const { draws: _draws, observations: _observations, scanMtu: _mtu, ...probed } = this.#probe.stateFields();
+    const header = { issuedAtMs: this.network.time.nowMs(), validityMs: VALIDITY_MS };
+    const record = { node: name, ...header, ...probed, ...stateFields } as NodeState;
     this.#signed = asVerified(record);
     return record;
   }
@@ -156,7 +132,7 @@ export class SimulatedSidecar {
 
   #peerRecords() {
     const { network, host } = this;
-    const listed = () => this.#listed;
+    const nodes = new Map<string, RecordDigest>();
     const others = () => [...this.#listed.values()].filter(({ record }) => record.node !== host.name);
     const isAlive = (node: string) => !this.#failed.has(node);
     const faultReporters = () =>
@@ -164,9 +140,7 @@ export class SimulatedSidecar {
         isAlive(record.node) && faultyPeers(record).includes(host.name) ? [record.node] : [],
       );
     return {
-      get nodes() {
-        return listed();
-      },
+      nodes,
       servers: [],
       isAlive,
       hasLeft: (node: string) => network.hosts.some(({ name, hasLeft }) => hasLeft && name === node),
@@ -177,6 +151,8 @@ export class SimulatedSidecar {
       list: async () => {
         if (host.isFailed) return;
         this.#listed = new Map(network.hosts.flatMap(({ name, published }) => (published ? [[name, published]] : [])));
+        nodes.clear();
+        for (const name of this.#listed.keys()) nodes.set(name, EMPTY_DIGEST);
       },
       // While a node is failed, the choice of peers also depends on its replies, so there is always news.
       read: async () => {
@@ -194,6 +170,21 @@ export class SimulatedSidecar {
         return { records: known.flatMap(({ published }) => published ?? []), knownUntilMs: undefined };
       },
     };
+  }
+}
+
+/** Keeps each link's baseline until the history changes, because computing it is slow. */
+class CachedHistory extends LinkHistory {
+  readonly #baselines = new Map<string, ReturnType<LinkHistory["baseline"]>>();
+
+  override add(...step: Parameters<LinkHistory["add"]>): void {
+    this.#baselines.clear();
+    super.add(...step);
+  }
+
+  override baseline(own: string, peer: string) {
+    if (!this.#baselines.has(peer)) this.#baselines.set(peer, super.baseline(own, peer));
+    return this.#baselines.get(peer);
   }
 }
 

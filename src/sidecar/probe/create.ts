@@ -4,9 +4,10 @@ import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { type Loops, onTick } from "../../runtime/loops.js";
+import type { Runtime } from "../../runtime/runtime.js";
 import type { CoreSettings } from "../../runtime/settings.js";
-import type { SidecarContext } from "../inputs.js";
-import type { PeerRecords } from "../watch/peer-records.js";
+import type { KeysAndPrices } from "../inputs.js";
+import type { Agents } from "../self/agents.js";
 import { readHistory } from "./links/history-file.js";
 import { readObservations, writeObservations } from "../disk/observation-file.js";
 import { FaultTelemetry } from "./links/fault-telemetry.js";
@@ -15,11 +16,10 @@ import { SkippedPeers } from "./skipped-peers.js";
 import { LinkHistory } from "./links/link-history.js";
 import { OnDemandProbes } from "./on-demand-probes.js";
 import type { SignedLinks } from "./links/signed-links.js";
-import type { StallFields } from "./links/stall-monitor.js";
-import { agreeProbeKeys, loadOrCreateProbeKeys } from "./probe-keys.js";
+import { agreeProbeKeys, loadOrCreateProbeKeys, type ProbeKeyPair } from "./probe-keys.js";
 import { DEFAULT_PROBE_SETTINGS, slidingWindowLengths } from "./probe-settings.js";
 import { Prober } from "./prober.js";
-import { Probing } from "./probing.js";
+import { Probing, type ProbingDeps } from "./probing.js";
 import { hostMtu } from "./scan/host-mtu.js";
 import { Tracer } from "./scan/tracer.js";
 import { traceroute } from "./scan/traceroute.js";
@@ -29,25 +29,11 @@ export interface Probe extends Pick<SignedLinks, "summary" | "reach" | "recentPr
   onDemand: Pick<OnDemandProbes, "run">;
   /** Bandwidth tests use these parts, because they share the probes' peers, addresses and keys. */
   pairs: Pick<Probing, "port" | "peers"> & { prober: Pick<Prober, "pause"> };
-  /**
-   * Returns the probing fields of the state record. The first call starts the reflector, so that the state has its
-   * port.
-   */
-  stateFields: () => Promise<
-    Pick<
-      NodeState,
-      | "probe"
-      | "traces"
-      | "links"
-      | "observations"
-      | "draws"
-      | "scanMtu"
-      | "pacesScans"
-      | keyof StallFields
-      | "unknownSender"
-      | "otherFaults"
-    >
-  >;
+  /** Starts the reflector if probing is on. Call it before `stateFields`, so that the state has the reflector's port. */
+  bind: () => Promise<void> | undefined;
+  /** Returns the probing fields of the state record. */
+  stateFields: () => Partial<NodeState>;
+  probing: Probing;
   /** The history covers the last day of each link, and gives the link's usual round-trip time. */
   history: LinkHistory;
   /** Returns the states of the trusted nodes that this node probes or is probed by. */
@@ -57,22 +43,56 @@ export interface Probe extends Pick<SignedLinks, "summary" | "reach" | "recentPr
   loops: Loops;
 }
 
+type ProbeSettingName = Exclude<Extract<keyof CoreSettings, `probe${string}`>, "probeKeyFile">;
+
+/** Probing uses this part of the SidecarContext. */
+export interface ProbeContext {
+  settings: Pick<CoreSettings, ProbeSettingName | "advertiseAddr" | "measureIntervalMs">;
+  inputs: Pick<KeysAndPrices, "probeKey">;
+  runtime: Pick<Runtime, "logger" | "clock" | "metrics">;
+  agents: {
+    consul: Pick<Agents["consul"], "members">;
+    consulHealth: Pick<Agents["consulHealth"], "state"> & { health: (dependency: string) => ProbingDeps["portHealth"] };
+    leftOut: Pick<Agents["leftOut"], "add" | "remove">;
+  };
+  self: ProbingDeps["self"];
+}
+
+/** Probing reaches the network and the state directory through these members, which a simulation replaces. */
+export interface ProbeHost extends Pick<ProbingDeps, "saved" | "readMtu"> {
+  createProber: (...args: ConstructorParameters<typeof Prober>) => Omit<Prober, "endpoints">;
+  traceroute: typeof traceroute;
+  keys: ProbeKeyPair;
+  history: LinkHistory;
+}
+
 const WARM_UP_PROBES = 17;
 
 /** Throws StateError if the probing key or the saved measurements in the state directory cannot be used. */
+export function loadProbeHost(stateDir: string): ProbeHost {
+  return {
+    createProber: (settings, events) => new Prober(settings, events),
+    readMtu: hostMtu,
+    traceroute,
+    keys: loadOrCreateProbeKeys(stateDir),
+    history: new LinkHistory(readHistory(stateDir)),
+    saved: { ...readObservations(stateDir), write: (all) => writeObservations(stateDir, all) },
+  };
+}
+
 export function createProbe(
-  { settings, inputs, runtime, agents, self }: SidecarContext,
-  peerRecords: PeerRecords,
+  { settings, inputs, runtime, agents, self }: ProbeContext,
+  peerRecords: ProbingDeps["peerRecords"],
+  { keys, history, ...host }: ProbeHost,
 ): Probe {
   const { logger, clock, metrics } = runtime;
   const { health } = agents.consulHealth;
-  const { stateDir, probeIntervalMs: intervalMs, probeSourcePorts: sourcePorts } = settings;
+  const { probeIntervalMs: intervalMs, probeSourcePorts: sourcePorts } = settings;
   const isOn = settings.probeBind !== null;
   const telemetry = new ProbeTelemetry({ metrics, logger, sharesKey: inputs.probeKey !== undefined });
   const faultTelemetry = new FaultTelemetry(logger, clock.nowMs());
-  const keys = loadOrCreateProbeKeys(stateDir);
   const secret = Buffer.from(keys.privateKey.export({ format: "jwk" }).d ?? "", "base64url");
-  const prober = new Prober(
+  const prober = host.createProber(
     {
       ...DEFAULT_PROBE_SETTINGS,
       intervalMs,
@@ -95,10 +115,9 @@ export function createProbe(
       onCrash: (error, respawnMs) => telemetry.onCrash(error, respawnMs),
     },
   );
-  const history = new LinkHistory(readHistory(stateDir));
   const tracer: Tracer = new Tracer({
     clock,
-    traceroute,
+    traceroute: host.traceroute,
     linkTo: (peer) => {
       const { key, contact } = peers.all().find(({ name }) => name === peer) ?? {};
       const ports = prober.report?.outgoing.find(({ id }) => id === key)?.scan?.ports;
@@ -121,10 +140,10 @@ export function createProbe(
     peerRecords,
     bind: settings.probeBind ?? undefined,
     advertiseAddr: settings.advertiseAddr,
-    readMtu: settings.probeScans ? hostMtu : undefined,
+    readMtu: settings.probeScans ? host.readMtu : undefined,
     peers: settings.probePeers,
     baselineOf: (peer) => history.baseline(self.nodeRef?.node ?? "", peer),
-    saved: { ...readObservations(stateDir), write: (all) => writeObservations(stateDir, all) },
+    saved: host.saved,
     onJudged: (faults, nowMs) => {
       faultTelemetry.logChanges(faults, nowMs);
       tracer.onJudged(faults);
@@ -151,13 +170,14 @@ export function createProbe(
   return {
     onDemand: asked,
     history,
+    probing,
     pairs: { port, peers, prober },
     summary: () => links.summary(),
     reach: () => links.reach(),
     recentProbes: () => links.recentProbes(),
     linkReports: () => links.linkReports(),
-    stateFields: async () => {
-      if (isOn) await port.bind();
+    bind: () => (isOn ? port.bind() : undefined),
+    stateFields: () => {
       const [halves, observations] = [links.linkReports(), links.observations()];
       const otherFaults = links.otherFaults(halves);
       const { traces } = tracer;
@@ -185,7 +205,7 @@ export function createProbe(
 }
 
 /** Limits replies to twice a peer's probe rate, which leaves a margin for jitter and restarts. */
-function reflectorSettings({ probeIntervalMs, probeOpenRate: openAnswersPerSecond }: CoreSettings) {
+function reflectorSettings({ probeIntervalMs, probeOpenRate: openAnswersPerSecond }: ProbeContext["settings"]) {
   const { reflector } = DEFAULT_PROBE_SETTINGS;
   const answersPerSecond = Math.max(reflector.answersPerSecond, 2_000 / probeIntervalMs);
   return { ...reflector, answersPerSecond, burst: 2 * answersPerSecond, openAnswersPerSecond };

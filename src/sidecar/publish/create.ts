@@ -91,7 +91,8 @@ export function createPublishing(
   const speeds = new PortSpeeds(settings.stateDir, logger);
   const causes = new OwnCauses({ kernel: withSerialReads(LINUX), clock, logger, speeds });
   const networkFields = async (agent: AgentSelf | undefined): Promise<ContributedStateFields> => {
-    const probed = invalidFaults.filter(await probe.stateFields());
+    await probe.bind();
+    const probed = invalidFaults.filter(probe.stateFields());
     const own = await causes.fields({
       node: self.node?.node ?? settings.nodeName,
       address: self.memberAddress,

@@ -10,7 +10,7 @@ import { faultyPeers } from "../../beacon/records/record-digest.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Cadence } from "../self/cadence.js";
-import type { Self } from "../self/self.js";
+import type { SignedRecords } from "../self/self.js";
 import type { PeerRecords } from "../watch/peer-records.js";
 import { attachSilences, type SilenceReader } from "./silence-reader.js";
 
@@ -22,7 +22,7 @@ export interface OwnNetworkDiagnosis extends HostDiagnosis, Pick<NodeState, "slo
 
 export interface OwnDiagnosisDeps {
   clock: Pick<Clock, "nowMs" | "monoMs">;
-  self: Pick<Self, "records"> & { cadence: Pick<Cadence, "publishIntervalMs"> };
+  self: { records: Pick<SignedRecords, "state"> | undefined; cadence: Pick<Cadence, "publishIntervalMs"> };
   peerRecords: Pick<PeerRecords, "nodes" | "records" | "isAlive" | "faultReporters" | "reread">;
   silences?: Pick<SilenceReader, "current" | "refresh" | "catalogOf">;
 }

@@ -202,6 +202,11 @@ export class SignedLinks {
     return reports.slice(0, MAX_LINKS);
   }
 
+  /** Returns the last day's faults of all links. */
+  faults(): PeerFault[] {
+    return this.#faults.all(this.#evaluatedPeers(), this.deps.clock.nowMs());
+  }
+
   /** Returns the last day's faults that the given link reports do not contain. */
   otherFaults(reports: readonly SignedLinkReport[]): PeerFault[] {
     const linked = reports.filter(({ faults }) => faults !== undefined).map(({ peer }) => peer);
@@ -228,7 +233,7 @@ export class SignedLinks {
       return [{ peer, probes, scan: scans.get(key), isDead: dead.has(key), ...baselineOf(peer) }];
     });
     this.#faults.updateFaults(links, clock.nowMs(), canJudge);
-    const faults = this.#faults.all(this.#evaluatedPeers(), clock.nowMs());
+    const faults = this.faults();
     this.deps.onJudged?.(faults, clock.nowMs());
     const kept = faults.map(({ peer, fault }) => `${peer} ${fault.what} ${fault.untilMs}`).join();
     if (kept !== (this.#savedFaultsFingerprint ?? kept)) this.#saveScoresAndFaults();
