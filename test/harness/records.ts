@@ -25,11 +25,18 @@ export interface TestIdentity {
   privateKey: KeyObject;
 }
 
-/**
- * Derives a key pair from a number. The PKCS #8 form of an Ed25519 key is a fixed prefix and the 32-byte seed (RFC
- * 8410).
- */
+/** OpenSSL takes about a millisecond to parse a key, and the tests ask for the same few keys all the time. */
+const identities = new Map<number, TestIdentity>();
+
+/** Returns the key pair for a number. */
 export function identity(number: number): TestIdentity {
+  const known = identities.get(number) ?? deriveIdentity(number);
+  identities.set(number, known);
+  return { privateKey: known.privateKey, publicKey: known.publicKey.slice() };
+}
+
+/** The PKCS #8 form of an Ed25519 key is a fixed prefix and the 32-byte seed (RFC 8410). */
+function deriveIdentity(number: number): TestIdentity {
   const seed = number < 256 ? number : Buffer.from(new Uint32Array([number]).buffer);
   const der = Buffer.concat([Buffer.from("302e020100300506032b657004220420", "hex"), Buffer.alloc(32, seed)]);
   const privateKey = createPrivateKey({ key: der, format: "der", type: "pkcs8" });

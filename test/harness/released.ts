@@ -1,6 +1,6 @@
 /** Builds earlier releases from the Git history, for tests of clusters that run mixed versions. */
 import { execFile, execFileSync } from "node:child_process";
-import { mkdirSync, readdirSync, symlinkSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { projectRoot } from "../../src/dev/project-root.js";
@@ -25,7 +25,7 @@ export function whyNoRelease(commit = FIRST_RELEASE): string | null {
   }
 }
 
-/** Builds the release and returns its directory, for `Host.project`. This takes about 30 s on a busy machine. */
+/** Builds the release and returns its directory, for `Host.project`. */
 export async function builtRelease(folder: RunFolder, commit = FIRST_RELEASE): Promise<string> {
   const root = projectRoot();
   const project = join(folder.path, "released");
@@ -37,6 +37,9 @@ export async function builtRelease(folder: RunFolder, commit = FIRST_RELEASE): P
   // Packages are linked one by one to leave out `.cache`, which holds the build state of the current checkout.
   for (const name of readdirSync(join(root, "node_modules")))
     if (name !== ".cache") symlinkSync(join(root, "node_modules", name), join(packages, name));
+  // The types of a release were checked when it was made, and checking them takes most of the build's time.
+  const config = join(project, "tsconfig.json");
+  writeFileSync(config, readFileSync(config, "utf8").replace('"compilerOptions": {', '$& "noCheck": true,'));
   await run(process.execPath, [join(project, "scripts/build.mjs")], { cwd: project });
   return project;
 }

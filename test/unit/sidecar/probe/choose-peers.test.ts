@@ -59,7 +59,8 @@ describe("choosePeers", () => {
 
   test("replaces unusable peers with others that also expect the node", () => {
     for (const self of members.slice(0, 50)) {
-      const usable = withoutEstimates(members.filter((id) => !choose(self, 5).slice(0, 4).includes(id)));
+      const unusable = choose(self, 5).slice(0, 4);
+      const usable = withoutEstimates(members.filter((id) => !unusable.includes(id)));
       const peers = choose(self, 5, usable);
       expect(peers).toHaveLength(DEFAULT_PEER_COUNT);
       for (const peer of peers)
