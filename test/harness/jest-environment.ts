@@ -1,20 +1,20 @@
 /**
  * Gives jest its Node environment with fast access to the built-in objects. In a VM context, each use of a global such
- * as `Math` calls an interceptor, which takes most of the time of a simulation. A constant of the same name does not.
+ * as `Math` calls an interceptor, which takes most of the time of a simulation. A context with an ordinary
+ * global object has no interceptors.
  */
-import { runInContext } from "node:vm";
+import vm from "node:vm";
 import { TestEnvironment } from "jest-environment-node";
-
-/** The list must not have a global that a test replaces, such as `Date`. */
-const BUILT_INS =
-  "Array, BigInt, DataView, Float64Array, JSON, Map, Math, Number, Object, Promise, Set, String, Symbol, Uint8Array";
 
 export default class FastEnvironment extends TestEnvironment {
   readonly #stdoutListeners = process.stdout.listeners("error");
 
-  override async setup(): Promise<void> {
-    await super.setup();
-    if (this.context !== null) runInContext(`const { ${BUILT_INS} } = globalThis;`, this.context);
+  /** Jest has no option for the kind of context, so `createContext` is replaced while its constructor runs. */
+  constructor(...args: ConstructorParameters<typeof TestEnvironment>) {
+    const { createContext } = vm;
+    vm.createContext = () => createContext(vm.constants.DONT_CONTEXTIFY);
+    super(...args);
+    vm.createContext = createContext;
   }
 
   /** oclif adds a listener to the worker's stdout whenever a test file loads it, and never removes the listener. */
