@@ -8,11 +8,6 @@ import { capture, NOT_RUN, root, tool } from "./children.mjs";
 const script = (name, ...args) => [process.execPath, join(root, "scripts", name), ...args];
 
 const GUARDS = [
-  {
-    name: "types",
-    needs: "tsconfig.test.json",
-    command: tool("typescript/bin/tsc", "-p", "tsconfig.test.json", "--noEmit"),
-  },
   { name: "types of the page", needs: "src/page/tsconfig.json", command: tool("typescript/bin/tsc", "-p", "src/page") },
   { name: "lint", needs: ".oxlintrc.json", command: tool("oxlint/bin/oxlint", "--type-aware", "--deny-warnings") },
   { name: "format", needs: ".oxfmtrc.json", command: tool("oxfmt/bin/oxfmt", "--check") },
@@ -37,17 +32,20 @@ const GUARDS = [
 
 /**
  * Runs all checks in turn, and returns their names as { passed, failed }. The output of failed checks goes to stderr.
+ * The build checks the types, and throws if they are wrong. The checks have a low priority, so that they can use the
+ * idle time of a test run without stalling its sidecars. No further check starts once `isStopped` returns true.
  */
-export async function check(progress) {
+export async function check(progress, isStopped = () => false) {
   const result = { passed: [], failed: [] };
-  await build(progress);
+  await build(progress, { tests: true });
   for (const { name, needs, command } of GUARDS) {
+    if (isStopped()) break;
     if (!existsSync(join(root, needs))) {
       progress.note(`- Guard not run, there is no ${needs}: ${name}`);
       continue;
     }
     const step = progress.step(`Guard: ${name}`);
-    const { code, output } = await capture(command);
+    const { code, output } = await capture(["nice", "-n", "15", ...command]);
     if (code === NOT_RUN) {
       step.done(`Guard not run, ${output}: ${name}`);
       continue;

@@ -19,11 +19,14 @@ export async function installNeeds(progress) {
   const why = await aptGet("update");
   if (why !== null)
     return step.fail(`Not installed: ${packages.join(", ")} (${why}). Tests that need them are skipped`);
+  const install = async (...names) => (await aptGet("install", "--yes", "--no-install-recommends", ...names)) === null;
   const failed = [];
-  // The packages are installed one by one, because some systems lack some of them.
-  for (const name of packages) {
-    step.update(name);
-    if ((await aptGet("install", "--yes", "--no-install-recommends", name)) !== null) failed.push(name);
+  // One call is much faster, but it installs nothing on a system that lacks one of the packages.
+  if (!(await install(...packages))) {
+    for (const name of packages) {
+      step.update(name);
+      if (!(await install(name))) failed.push(name);
+    }
   }
   if (failed.length > 0) step.fail(`apt-get could not install ${failed.join(", ")}. Tests that need them are skipped`);
   else step.done(`Installed ${packages.join(", ")}`);

@@ -13,7 +13,7 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } 
 import { tmpdir } from "node:os";
 import { join, relative, resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
-import { createProgress, formatElapsed } from "../src/dev/progress.js";
+import { createProgress, formatElapsed, inBackground } from "../src/dev/progress.js";
 import { check } from "./check.mjs";
 import { capture, passThrough, root, tool } from "./children.mjs";
 import { prepareCoverage, printCoverage } from "./coverage.mjs";
@@ -53,8 +53,10 @@ const WAITING_TESTS = [
   "integration/lab-addresses",
   "integration/lab-changes",
   "integration/lab-ipv6",
+  "integration/lab-left-out",
   "integration/lab-names",
   "integration/lab-suspended",
+  "integration/lab-without-events",
   "integration/mended",
   "integration/verdict",
 ];
@@ -156,9 +158,11 @@ async function main(args) {
     }
   }
   if (coverage) flags.push(...prepareCoverage(wanted));
-  else if (named.length === 0) await timed("guards", runGuards);
+  const isWholeRun = !coverage && named.length === 0;
+  if (isWholeRun && !args.includes(ALL)) process.env.HYPERCORE_TEST_CASES ??= "sample";
+  const guards = isWholeRun ? runGuards() : undefined;
   for (const { name, files, flags: own, onAgents } of groups.filter((group) => group.files.length > 0)) {
-    if (interrupted) return;
+    if (interrupted) break;
     console.error(`\n${name}: ${files.length} ${files.length === 1 ? "file" : "files"}`);
     if (onAgents) await stopStaleClusters();
     // The user's flags can limit the number of workers, so they go to a single jest.
@@ -166,6 +170,7 @@ async function main(args) {
     await timed(name, () => runLanes(lanes, onAgents && retry));
     if (onAgents) for (const directory of await stopStaleClusters()) fail(`a test left a cluster behind: ${directory}`);
   }
+  await timed("waiting for the guards", () => guards);
   if (coverage) printCoverage();
 }
 
@@ -215,7 +220,7 @@ async function findAgents(pinned) {
 
 async function runGuards() {
   try {
-    const { passed, failed } = await check(createProgress());
+    const { passed, failed } = await check(inBackground(createProgress()), () => interrupted);
     counts.passed += passed.length;
     for (const name of failed) fail(`guard: ${String(name)}`);
   } catch (error) {

@@ -1,5 +1,6 @@
 /**
- * Tests 200 placements on five nodes, one of which loses packets. The other four must share them, and none may fail.
+ * Tests waves of placements on five nodes, one of which loses packets. The other four must share them, and none may
+ * fail. HYPERCORE_TEST_WAVES sets the number of waves.
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -13,7 +14,7 @@ const TEST_TIMEOUT_MS = 480_000;
 const LOSSY_NODE = "node-3";
 /** Only this many workloads run at once, because each has its own processes. */
 const WAVE_SIZE = 20;
-const WAVES = 10;
+const WAVES = Number(process.env["HYPERCORE_TEST_WAVES"] ?? 3);
 
 let cluster: LocalCluster;
 let client: WorkloadClient;

@@ -8,6 +8,7 @@ import {
   backgroundNoise,
 } from "../../../harness/gray-faults.js";
 import { SimulatedNetwork } from "../../../harness/simulated-network.js";
+import { sampled } from "../../../harness/sampling.js";
 
 const SEED = 2;
 const MINUTE_MS = 60_000;
@@ -43,7 +44,7 @@ const SENTENCES: Record<string, [string, RegExp, RegExp]> = {
 };
 
 describe("clusterHealthOf: simulated faults", () => {
-  test.each(GRAY_FAULTS)(
+  test.each(sampled(GRAY_FAULTS, 7))(
     "with 8 nodes, finds $name as $kind of scope $scope in time and blames no other node",
     async (fault) => {
       const { seconds, isSteady, blamed, network } = await runGrayFault(fault, 8, SEED);
@@ -61,7 +62,7 @@ describe("clusterHealthOf: simulated faults", () => {
     },
   );
 
-  test.each(OTHER_FAULTS)(
+  test.each(sampled(OTHER_FAULTS, 4))(
     "with 4 nodes, finds $name as $kind of scope $scope and ends it after the repair",
     async (fault) => {
       const { seconds, isSteady, blamed, network } = await runGrayFault(fault, 4, SEED);

@@ -4,6 +4,7 @@ import { NAMED_STORIES } from "../../../harness/stories/named-stories.js";
 import { type Look, playStory } from "../../../harness/stories/play.js";
 import { findingKey, PROPERTIES } from "../../../harness/stories/properties.js";
 import { faultyHostOf, type Story, storyText } from "../../../harness/stories/story.js";
+import { sampled } from "../../../harness/sampling.js";
 
 /**
  * These stories are short. The second has a ramp, a fault that gets worse, and a restart. The third has dead paths
@@ -19,7 +20,7 @@ function violationsOf(story: Story, looks: readonly Look[]): string[] {
 }
 
 describe("diagnoseCluster and OwnDiagnosis: stories", () => {
-  test.each(NAMED_STORIES)("$name", async (story) => {
+  test.each(sampled(NAMED_STORIES, 4))("$name", async (story) => {
     const looks = await playStory(story);
     expect(violationsOf(story, looks)).toEqual([]);
     for (const { verdict } of looks.filter(({ isSettled }) => isSettled))
@@ -31,7 +32,7 @@ describe("diagnoseCluster and OwnDiagnosis: stories", () => {
       ).toEqual(story.bad);
   });
 
-  test.each(SEEDS)("all properties hold in the generated story %i", async (seed) => {
+  test.each(sampled(SEEDS, 2))("all properties hold in the generated story %i", async (seed) => {
     const story = generateStory(seed);
     expect(violationsOf(story, await playStory(story))).toEqual([]);
   });

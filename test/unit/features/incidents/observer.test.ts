@@ -9,6 +9,7 @@ import { clusterObserver } from "../../../../src/features/incidents/observer.js"
 import { fitIncident } from "../../../../src/features/incidents/store/incident-codec.js";
 import { trackIncidents } from "../../../../src/features/incidents/tracker.js";
 import { SimulatedNetwork } from "../../../harness/simulated-network.js";
+import { sampled } from "../../../harness/sampling.js";
 
 type Phase = readonly [lossRatio: number, seconds: number];
 
@@ -45,7 +46,7 @@ async function play(place: readonly number[], phases: readonly Phase[]) {
 }
 
 describe("clusterObserver with trackIncidents, on a simulated network", () => {
-  test.each<[string, number[], Phase[], number]>([
+  const losses: [string, number[], Phase[], number][] = [
     ["a node that loses 12 %", [3], [[0.12, 300]], 0.12],
     ["a node that loses 5 %", [3], [[0.05, 400]], 0.05],
     ["a link that loses 20 %", [1, 3], [[0.2, 300]], 0.2],
@@ -68,7 +69,8 @@ describe("clusterObserver with trackIncidents, on a simulated network", () => {
       ],
       0.3,
     ],
-  ])("keeps the real worst loss of %s", async (_, place, phases, lossRatio) => {
+  ];
+  test.each(sampled(losses, 3))("keeps the real worst loss of %s", async (_, place, phases, lossRatio) => {
     const { incidents } = await play(place, [...phases, [0, 120]]);
     expect(incidents).toMatchObject([{ finding: { worst: { isEarly: false } } }]);
     expect(Math.abs(incidents[0]!.finding.worst!.lossRatio / lossRatio - 1)).toBeLessThan(0.3);

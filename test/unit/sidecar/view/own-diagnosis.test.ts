@@ -8,6 +8,7 @@ import type { SignedRecords } from "../../../../src/sidecar/self/self.js";
 import { OwnDiagnosis, type OwnDiagnosisDeps } from "../../../../src/sidecar/view/own-diagnosis.js";
 import { GRAY_FAULTS, runGrayFault } from "../../../harness/gray-faults.js";
 import { type Packet, SimulatedNetwork } from "../../../harness/simulated-network.js";
+import { sampled } from "../../../harness/sampling.js";
 
 type SimulatedHost = ReturnType<SimulatedNetwork["host"]>;
 
@@ -92,11 +93,11 @@ const lose =
 const touches = (host: number) => (packet: Packet) => packet.from === host || packet.to === host;
 const all = (size: number, state: string): string[] => Array.from({ length: size }, () => state);
 const seeded = (sizes: readonly number[]) =>
-  sizes.flatMap((size) => Array.from({ length: SEEDS }, (_, seed) => [size, seed + 1] as const));
+  sampled(sizes, 2).flatMap((size) => Array.from({ length: SEEDS }, (_, seed) => [size, seed + 1] as const));
 
 describe("OwnDiagnosis", () => {
   const faults = GRAY_FAULTS.filter(({ name }) => /a (host|link) loses 10 %|no new flows|two halves/.test(name));
-  describe.each(faults)("$name", (fault) => {
+  describe.each(sampled(faults, 4))("$name", (fault) => {
     test.each(seeded([8]))(
       "a node diagnoses itself as bad only if the cluster's diagnosis names it: %i nodes, seed %i",
       async (size, seed) => {

@@ -2,6 +2,7 @@
 import { backgroundNoise } from "../../../../harness/gray-faults.js";
 import { COMMON_RULES, type FirewallRules, SimulatedFirewall } from "../../../../harness/simulated-firewall.js";
 import { type Packet, SimulatedNetwork } from "../../../../harness/simulated-network.js";
+import { sampled } from "../../../../harness/sampling.js";
 
 const SEED = 1;
 const NOTHING = { udp: 0, newFlows: 0, ban: 0 };
@@ -28,7 +29,7 @@ async function hiccup(network: SimulatedNetwork, host: number): Promise<void> {
   network.impairment = before;
 }
 
-describe.each([4, 13])("common flood rules on the healthy nodes of a cluster of %i", (size) => {
+describe.each(sampled([4, 13], 2))("common flood rules on the healthy nodes of a cluster of %i", (size) => {
   const guarded = () => {
     const network = new SimulatedNetwork(size, SEED, { phaseStepMs: 1 });
     const firewalls = [1, 2, size].map((host) => new SimulatedFirewall(network, host, COMMON_RULES));

@@ -1,0 +1,15 @@
+/**
+ * Shortens the longest tables of simulations and the longest property tests in a plain `npm test`. Named test files,
+ * `npm run test:all` and CI run all cases.
+ */
+const isSample = process.env["HYPERCORE_TEST_CASES"] === "sample";
+
+/** Returns all cases, or the first and then every `step`th. */
+export function sampled<T>(cases: readonly T[], step: number): T[] {
+  return cases.filter((_, index) => !isSample || index % step === 0);
+}
+
+/** Returns the full number of runs, or a tenth of it. */
+export function sampledRuns(runs: number): number {
+  return isSample ? Math.ceil(runs / 10) : runs;
+}
