@@ -159,15 +159,26 @@ async function main(args) {
   }
   if (coverage) flags.push(...prepareCoverage(wanted));
   const isWholeRun = !coverage && named.length === 0;
-  if (isWholeRun && !args.includes(ALL)) process.env.HYPERCORE_TEST_CASES ??= "sample";
+  const isPlainRun = isWholeRun && !args.includes(ALL);
+  if (isPlainRun) process.env.HYPERCORE_TEST_CASES ??= "sample";
   const guards = isWholeRun ? runGuards() : undefined;
+  let background;
   for (const { name, files, flags: own, onAgents } of groups.filter((group) => group.files.length > 0)) {
     if (interrupted) break;
     console.error(`\n${name}: ${files.length} ${files.length === 1 ? "file" : "files"}`);
+    // The main scenarios mostly wait, so the unit tests run beside them with a lower priority.
+    if (isPlainRun && !onAgents && flags.length === 0) {
+      background = timed(name, () => runJest(files, own, true, ["nice", "-n", "5"])).then(count);
+      continue;
+    }
     if (onAgents) await stopStaleClusters();
     // The user's flags can limit the number of workers, so they go to a single jest.
     const lanes = flags.length === 0 ? splitIntoLanes(files, own) : [{ files, flags: [...own, ...flags] }];
-    await timed(name, () => runLanes(lanes, onAgents && retry));
+    const sharesOutput = lanes.length > 1 || background !== undefined;
+    const run = () => Promise.all(lanes.map((lane) => runJest(lane.files, lane.flags, sharesOutput)));
+    const results = (await timed(name, run)).flat();
+    await background;
+    count(onAgents && retry ? await timed("retries", () => retryFailed(results, lanes[0].flags)) : results);
     if (onAgents) for (const directory of await stopStaleClusters()) fail(`a test left a cluster behind: ${directory}`);
   }
   await timed("waiting for the guards", () => guards);
@@ -257,29 +268,27 @@ function withoutWorkers(flags) {
   return flags.map((flag) => (flag.startsWith("--maxWorkers") ? "--runInBand" : flag));
 }
 
-/** Runs one jest for each lane, all at the same time, and adds their results to the totals. */
-async function runLanes(lanes, retry) {
-  const results = (await Promise.all(lanes.map(({ files, flags }) => runJest(files, flags, lanes.length > 1)))).flat();
+/** Runs the failed files again, one at a time, and returns the last result of each file. */
+async function retryFailed(results, flags) {
   const failed = results.filter(({ status }) => status === "failed");
-  if (!retry || interrupted || failed.length === 0) return count(results);
-  count(results.filter((result) => !failed.includes(result)));
+  if (interrupted || failed.length === 0) return results;
   await stopStaleClusters();
   const files = failed.map(({ name }) => join(root, sourceOf(name)));
-  const retried = await runJest(files, withoutWorkers(lanes[0].flags), false);
-  count(retried);
+  const retried = await runJest(files, withoutWorkers(flags), false);
   const failedAgain = retried.filter(({ status }) => status === "failed").flatMap(failures);
   passedOnRetry.push(...failed.flatMap(failures).filter((test) => !failedAgain.includes(test)));
+  return [...results.filter((result) => !failed.includes(result)), ...retried];
 }
 
 /** Resolves with jest's result for each file. `sharesOutput` is true if another jest runs at the same time. */
-async function runJest(files, flags, sharesOutput) {
+async function runJest(files, flags, sharesOutput, launcher = []) {
   const directory = mkdtempSync(join(tmpdir(), "hypercore-jest-"));
   const resultFile = join(directory, "result.json");
   // With --runTestsByPath, jest would repeat every path in its summary.
   const patterns = files.map((file) => `--testMatch=<rootDir>/${relative(root, file).replace(/\.ts$/, ".js")}`);
   let hung = false;
   let watch;
-  const code = await passThrough([...JEST, `--outputFile=${resultFile}`, ...patterns, ...flags], {
+  const code = await passThrough([...launcher, ...JEST, `--outputFile=${resultFile}`, ...patterns, ...flags], {
     // On a terminal, jest redraws its status over the other jest's lines. It prints no status to a pipe.
     onLine: sharesOutput ? () => {} : undefined,
     onSpawn(child) {

@@ -9,7 +9,7 @@ export function sampled<T>(cases: readonly T[], step: number): T[] {
   return cases.filter((_, index) => !isSample || index % step === 0);
 }
 
-/** Returns the full number of runs, or a tenth of it. */
-export function sampledRuns(runs: number): number {
-  return isSample ? Math.ceil(runs / 10) : runs;
+/** Returns the full number of runs or items, or a tenth of it. */
+export function sampledCount(count: number): number {
+  return isSample ? Math.ceil(count / 10) : count;
 }

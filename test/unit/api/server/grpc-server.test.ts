@@ -22,6 +22,7 @@ import { bareView } from "../../../harness/node-views.js";
 import { BEARER, NOMAD_ACCESSOR, NOMAD_TOKEN, someGuard } from "../../../harness/some-guard.js";
 import { someWorkloads } from "../../../harness/some-workloads.js";
 import { NOW_MS, verifiedBeacon, verifiedState, workload } from "../../../harness/records.js";
+import { sampledCount } from "../../../harness/sampling.js";
 
 /** A Vistara Hypercore client knows only these messages of ClusterService, without the fields that IBRL adds. */
 const VISTARA_PROTO = `syntax = "proto3"; package cluster.services.api;
@@ -301,17 +302,21 @@ describe("listNodes", () => {
     ]);
   });
 
-  test("lists 10,000 nodes with ten workloads each", async () => {
-    const crowd = {
-      ...measured,
-      state: verifiedState({ node: "node-a", workloads: Array.from({ length: 10 }, (_, i) => workload(i)) }),
-    };
-    const { address } = await serve({ reader: { list: async () => Array.from({ length: 10_000 }, () => crowd) } });
-    const views = await listNodes({ address, ...at, timeoutMs: 170_000 });
-    expect(views.filter((view) => view.trust === "pinned" && view.state?.record.workloads?.length === 10)).toHaveLength(
-      10_000,
-    );
-  }, 180_000);
+  test.each([sampledCount(10_000)])(
+    "lists %i nodes with ten workloads each",
+    async (length) => {
+      const crowd = {
+        ...measured,
+        state: verifiedState({ node: "node-a", workloads: Array.from({ length: 10 }, (_, i) => workload(i)) }),
+      };
+      const { address } = await serve({ reader: { list: async () => Array.from({ length }, () => crowd) } });
+      const views = await listNodes({ address, ...at, timeoutMs: 170_000 });
+      expect(
+        views.filter((view) => view.trust === "pinned" && view.state?.record.workloads?.length === 10),
+      ).toHaveLength(length);
+    },
+    180_000,
+  );
 
   test("rejects with `unreachable` and the address if no server listens", async () => {
     const { api, address } = await serve();

@@ -20,7 +20,7 @@ import { base64, chainOf, fileOf, rootOver, segmentAfter } from "../../../harnes
 import { evaluator } from "../../../harness/candidates.js";
 import { fullView } from "../../../harness/node-views.js";
 import { beacon, identity, NOW_MS } from "../../../harness/records.js";
-import { sampledRuns } from "../../../harness/sampling.js";
+import { sampledCount } from "../../../harness/sampling.js";
 
 const hex = (which: number): string => Buffer.from(identity(which).publicKey).toString("hex");
 const verify = (file: ProofFile, ...trusted: number[]): ProofFileResult =>
@@ -80,7 +80,7 @@ function expectAllCovered(file: ProofFile): void {
       const { ok } = verifyProofFile(content, new Set([hex(1)]), verifyAndSummarizeDecision);
       expect(ok).toBe(isDeepStrictEqual(content, file));
     }),
-    { numRuns: sampledRuns(1_000) },
+    { numRuns: sampledCount(1_000) },
   );
 }
 

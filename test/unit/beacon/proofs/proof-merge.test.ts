@@ -19,7 +19,7 @@ import { proofVerifyDocument, proofVerifyText } from "../../../../src/cli/views/
 import { verifyAndSummarizeDecision } from "../../../../src/policy/decision/decision-document.js";
 import { base64, fileOf, rootOver, segmentAfter } from "../../../harness/proofs.js";
 import { identity, NOW_MS } from "../../../harness/records.js";
-import { sampledRuns } from "../../../harness/sampling.js";
+import { sampledCount } from "../../../harness/sampling.js";
 
 const hex = (which: number): string => Buffer.from(identity(which).publicKey).toString("hex");
 const TRUSTED = new Set([1, 2, 3].map(hex));
@@ -116,7 +116,7 @@ describe("mergeProofs and verifyMergedProofs", () => {
         }
         expect(verify(content).ok).toBe(isDeepStrictEqual(content, file)); // A change of whitespace is accepted.
       }),
-      { numRuns: sampledRuns(1_000) },
+      { numRuns: sampledCount(1_000) },
     );
   });
 

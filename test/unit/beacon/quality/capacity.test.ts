@@ -11,6 +11,7 @@ import { TestSchedule } from "../../../../src/features/bandwidth/schedule.js";
 import { seededRandom } from "../../../harness/seeded-random.js";
 import { linkedView } from "../../../harness/links.js";
 import { NOW_MS } from "../../../harness/records.js";
+import { sampled, sampledCount } from "../../../harness/sampling.js";
 
 type Tested = Pick<NodeState, "node" | "issuedAtMs" | "bandwidthTests">;
 const HOUR_MS = 3_600_000;
@@ -177,7 +178,7 @@ function inflatedShare(nodes: number, colluders: number, seed: number): number {
 
 describe("capacityOf: collusion", () => {
   test("resists a quarter of colluders in a small cluster, and five in a large one", () => {
-    for (let seed = 1; seed <= 5; seed += 1) {
+    for (let seed = 1; seed <= sampledCount(5); seed += 1) {
       expect(inflatedShare(5, 1, seed)).toBe(0);
       expect(inflatedShare(9, 2, seed)).toBe(0);
       expect(inflatedShare(20, 5, seed)).toBe(0);
@@ -189,7 +190,7 @@ describe("capacityOf: collusion", () => {
 
 describe("TestSchedule", () => {
   test("tests each node about three times a day, and a new node three times within minutes, in any cluster size", () => {
-    for (const nodes of [4, 30, 100]) {
+    for (const nodes of sampled([30, 4, 100], 3)) {
       const others = Array.from({ length: nodes - 1 }, (_, i) => `n${String(i)}`);
       const schedules = others.map((_, i) => new TestSchedule(seededRandom(i + 1)));
       let first = 0;

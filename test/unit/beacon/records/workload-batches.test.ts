@@ -131,7 +131,7 @@ describe("attachWorkloadBatches", () => {
   const bytes = whole.record.batches?.bytes ?? [];
   const alone = stateWithBatches(bytes, 23);
   const [first, second, third] = bytes as [Uint8Array, Uint8Array, Uint8Array];
-  const flipped = (at: number) => Uint8Array.from(first, (byte, i) => (i === at ? byte ^ 1 : byte));
+  const flipped = (at: number) => first.with(at, (first[at] ?? 0) ^ 1);
 
   test("adds the workloads of the signed batches to the state", () => {
     expect(attachWorkloadBatches(alone, bytes)).toMatchObject({

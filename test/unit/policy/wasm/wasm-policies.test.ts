@@ -55,7 +55,7 @@ describe("WasmHost with the example policies", () => {
   testUnless(missing("clang", "wasm-ld"))(
     "high-trust.c, compiled with clang and lld, gives the verdicts of the committed module",
     async () => {
-      const scratch = mkdtempSync(join(tmpdir(), "hypercore-test-wasm-"));
+      const scratch = mkdtempSync(join(tmpdir(), "hypercore-wasm-"));
       const module = join(scratch, "high-trust.wasm");
       const source = join(projectRoot(), "nomad/policies/wasm/high-trust.c");
       // The source file documents these flags.
