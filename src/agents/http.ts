@@ -4,11 +4,10 @@
  * followed, because they could send the token to another host.
  */
 import type { ClientRequest, IncomingHttpHeaders, IncomingMessage } from "node:http";
-import { Agent as TlsAgent } from "node:https";
-import { Agent, request } from "./node-http.js";
+import { type Agent, request } from "./node-http.js";
 import { AgentError, type AgentErrorCode } from "./agent-error.js";
 import { excerpt, ShapeError } from "./json.js";
-import { TunnelAgent } from "./proxy.js";
+import { connectionPool, routeThrough } from "./proxy.js";
 import { type AgentAddress, type AgentTls, displayAddress } from "./settings.js";
 import { tlsOptions } from "./tls.js";
 
@@ -56,6 +55,46 @@ const MAX_ERROR_BODY_BYTES = 4_096;
 /** The client keeps this many idle connections open for later calls. */
 const MAX_FREE_SOCKETS = 8;
 
+export class Interruption extends Error {
+  constructor(readonly code: "aborted" | "timeout") {
+    super(code);
+  }
+}
+
+/** Sends a request. Rejects with Interruption if the time is up or the signal aborts before `use` has finished. */
+export async function sendRequest<T>(
+  create: () => ClientRequest,
+  { body, timeoutMs, signal }: Pick<HttpCall, "body" | "timeoutMs" | "signal">,
+  use: (response: IncomingMessage) => T | Promise<T>,
+): Promise<T> {
+  if (signal?.aborted === true) throw new Interruption("aborted");
+  const sent = create();
+  let interruption: Interruption | undefined;
+  let stopWaiting: ((error: Error) => void) | undefined;
+  // The request is destroyed directly, because an AbortSignal for each request would cost 10% more CPU time.
+  const end = (code: Interruption["code"]) => {
+    interruption = new Interruption(code);
+    sent.destroy(interruption);
+    // A request that still waits for a proxy's tunnel has no socket, and so emits no error when it is destroyed.
+    stopWaiting?.(interruption);
+  };
+  const onAbort = () => end("aborted");
+  const timer = setTimeout(() => end("timeout"), timeoutMs);
+  signal?.addEventListener("abort", onAbort, { once: true });
+  try {
+    const response = await new Promise<IncomingMessage>((resolve, reject) => {
+      stopWaiting = reject;
+      sent.on("response", resolve).on("error", reject).end(body);
+    });
+    return await use(response);
+  } catch (error) {
+    throw interruption ?? error;
+  } finally {
+    clearTimeout(timer);
+    signal?.removeEventListener("abort", onAbort);
+  }
+}
+
 export class AgentHttp {
   /** The address contains no secret, so it can be logged. */
   readonly address: string;
@@ -66,12 +105,10 @@ export class AgentHttp {
     const { agent, address, tls } = options;
     const keep = { keepAlive: true, maxFreeSockets: MAX_FREE_SOCKETS };
     this.address = displayAddress(address);
-    const secure = () => ({ ...keep, ...tlsOptions(tls, agent.toUpperCase()) });
-    this.#connectionPool = !address.secure
-      ? new Agent(keep)
-      : address.proxy === undefined
-        ? new TlsAgent(secure())
-        : new TunnelAgent(address.proxy, secure());
+    this.#connectionPool = connectionPool(address, {
+      ...keep,
+      ...(address.secure && tlsOptions(tls, agent.toUpperCase())),
+    });
   }
 
   close(): void {
@@ -100,56 +137,30 @@ export class AgentHttp {
     });
   }
 
-  async #sendWithTimeout<T>(call: HttpCall, use: (response: IncomingMessage) => Promise<T>): Promise<T> {
-    let sent: ClientRequest | undefined;
-    let interruption: AgentError | undefined;
-    let stopWaiting: ((error: AgentError) => void) | undefined;
-    // The request is destroyed directly, because an AbortSignal for each request would cost 10% more CPU time.
-    const end = (code: AgentErrorCode, problem: string) => {
-      interruption = this.#createError(call, code, problem);
-      sent?.destroy(interruption);
-      // A request that still waits for a proxy's tunnel has no socket, and so emits no error when it is destroyed.
-      stopWaiting?.(interruption);
-    };
-    const onAbort = () => end("aborted", "aborted");
-    const timer = setTimeout(
-      () => end("timeout", `no complete answer from ${this.address} within ${Math.round(call.timeoutMs)} ms`),
-      call.timeoutMs,
-    );
-    call.signal?.addEventListener("abort", onAbort, { once: true });
-    try {
-      if (call.signal?.aborted === true) throw this.#createError(call, "aborted", "aborted");
-      const response = await new Promise<IncomingMessage>((resolve, reject) => {
-        stopWaiting = reject;
-        sent = this.#createRequest(call).on("response", resolve).on("error", reject).end(call.body);
-      });
-      return await use(response);
-    } catch (error) {
-      throw interruption ?? this.#connectionError(call, error);
-    } finally {
-      clearTimeout(timer);
-      call.signal?.removeEventListener("abort", onAbort);
-    }
+  #sendWithTimeout<T>(call: HttpCall, use: (response: IncomingMessage) => Promise<T>): Promise<T> {
+    return sendRequest(() => this.#createRequest(call), call, use).catch((error: unknown) => {
+      if (!(error instanceof Interruption)) throw this.#connectionError(call, error);
+      const late = `no complete answer from ${this.address} within ${Math.round(call.timeoutMs)} ms`;
+      throw this.#createError(call, error.code, error.code === "timeout" ? late : "aborted");
+    });
   }
 
   #createRequest({ method = "GET", path, query = {}, token }: HttpCall): ClientRequest {
     const { agent, address, basicAuth } = this.options;
     const { secure, host, port, socketPath, pathPrefix } = address;
     const search = new URLSearchParams(query).toString();
-    const proxy = secure ? undefined : address.proxy;
-    const target = proxy === undefined ? "" : displayAddress({ ...address, pathPrefix: "" });
-    return request({
+    const options = {
       protocol: secure ? "https:" : "http:",
-      ...(proxy ?? (socketPath === null ? { host, port } : { socketPath })),
+      ...(socketPath === null ? { host, port } : { socketPath }),
       agent: this.#connectionPool,
       method,
-      path: `${target}${pathPrefix}${path}${search === "" ? "" : `?${search}`}`,
+      path: `${pathPrefix}${path}${search === "" ? "" : `?${search}`}`,
       headers: {
         ...(basicAuth !== null && { authorization: `Basic ${Buffer.from(basicAuth).toString("base64")}` }),
-        ...(proxy && { host: target.slice("http://".length), ...proxy.headers }),
         ...(token && { [`x-${agent.toLowerCase()}-token`]: token }),
       },
-    });
+    };
+    return request(routeThrough(address.proxy, displayAddress({ ...address, pathPrefix: "" }), options));
   }
 
   async #readBody(call: HttpCall, response: IncomingMessage): Promise<HttpResponse> {

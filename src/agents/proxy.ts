@@ -2,12 +2,12 @@
  * Selects the HTTP proxy for an agent. It follows the variables and rules of Go's HTTP clients
  * (golang.org/x/net/http/httpproxy), as `consul` and `nomad` do. A loopback address is never proxied.
  */
-import { Agent, type AgentOptions } from "node:https";
+import { Agent as TlsAgent, type AgentOptions, type RequestOptions } from "node:https";
 import { BlockList, isIP } from "node:net";
 import { unescape } from "node:querystring";
 import { connect, type ConnectionOptions } from "node:tls";
 import { hostPortText } from "../beacon/figure-text.js";
-import { request } from "./node-http.js";
+import { Agent, request } from "./node-http.js";
 
 export interface Proxy {
   host: string;
@@ -67,8 +67,27 @@ function matchesNoProxyRule(rule: string, host: string, port: number): boolean {
   return wanted === domain || wanted.endsWith(domain.startsWith(".") ? domain : `.${domain}`);
 }
 
+export function connectionPool(
+  { secure, proxy }: { secure: boolean; proxy?: Proxy | undefined },
+  options: AgentOptions = {},
+): Agent {
+  if (!secure) return new Agent(options);
+  return proxy === undefined ? new TlsAgent(options) : new TunnelAgent(proxy, options);
+}
+
+/** Addresses a plain HTTP request for `origin` to the proxy. HTTPS takes the tunnel of its connection pool instead. */
+export function routeThrough(
+  proxy: Proxy | undefined,
+  origin: string,
+  options: RequestOptions & { headers: Proxy["headers"] },
+): RequestOptions {
+  if (proxy === undefined || options.protocol === "https:") return options;
+  const headers = { host: origin.slice("http://".length), ...proxy.headers, ...options.headers };
+  return { ...options, hostname: proxy.host, port: proxy.port, path: `${origin}${options.path}`, headers };
+}
+
 /** Tunnels HTTPS through a proxy with CONNECT. The proxy only forwards bytes, so TLS ends at the agent. */
-export class TunnelAgent extends Agent {
+class TunnelAgent extends TlsAgent {
   constructor(
     private readonly proxy: Proxy,
     options: AgentOptions,

@@ -2,10 +2,10 @@
  * Posts a message to the webhook. Errors have only a status or an error code, because the messages of Node.js and the
  * receiver's response can quote the secret URL. Redirects are not followed, because they would drop the body.
  */
-import { Agent as TlsAgent } from "node:https";
 import { urlToHttpOptions } from "node:url";
-import { Agent, request } from "../../../agents/node-http.js";
-import { TunnelAgent } from "../../../agents/proxy.js";
+import { Interruption, sendRequest } from "../../../agents/http.js";
+import { request } from "../../../agents/node-http.js";
+import { connectionPool, routeThrough } from "../../../agents/proxy.js";
 import type { Message } from "./messages.js";
 import type { Webhook } from "./settings.js";
 
@@ -44,44 +44,18 @@ export async function postMessage(
 }
 
 async function send({ url, proxy }: Webhook, body: string, timeoutMs: number, signal?: AbortSignal): Promise<number> {
-  const { protocol, host, origin } = url();
-  const target = urlToHttpOptions(url());
-  const isSecure = protocol === "https:";
-  const agent = !isSecure ? new Agent() : proxy === undefined ? new TlsAgent() : new TunnelAgent(proxy, {});
+  const agent = connectionPool({ secure: url().protocol === "https:", proxy });
   const headers = { "content-type": "application/json", "user-agent": "hypercore-ibrl" };
-  const viaProxy = proxy !== undefined &&
-    !isSecure && {
-      hostname: proxy.host,
-      port: proxy.port,
-      path: `${origin}${target.path}`,
-      headers: { ...headers, ...proxy.headers, host },
-    };
-  const { promise, resolve, reject } = deferred();
-  const onAbort = () => reject(new WebhookError("aborted", "aborted"));
-  const timer = setTimeout(
-    () => reject(new WebhookError("timeout", `The webhook did not respond within ${timeoutMs / 1_000} s.`)),
-    timeoutMs,
-  );
-  signal?.addEventListener("abort", onAbort);
-  const sent = request({ ...target, method: "POST", agent, headers, ...viaProxy })
-    .on("response", (response) => resolve(response.on("error", () => {}).statusCode ?? 0))
-    .on("error", ({ code }: NodeJS.ErrnoException) => reject(unreachable(code, proxy !== undefined)))
-    .end(body);
+  const create = () =>
+    request(routeThrough(proxy, url().origin, { ...urlToHttpOptions(url()), method: "POST", agent, headers }));
   try {
-    return await promise;
+    return await sendRequest(create, { body, timeoutMs, signal }, (response) => response.destroy().statusCode ?? 0);
+  } catch (error) {
+    if (!(error instanceof Interruption)) throw unreachable((error as NodeJS.ErrnoException).code, proxy !== undefined);
+    throw new WebhookError(error.code, `The webhook did not respond within ${timeoutMs / 1_000} s.`);
   } finally {
-    clearTimeout(timer);
-    signal?.removeEventListener("abort", onAbort);
-    sent.destroy();
     agent.destroy();
   }
-}
-
-function deferred() {
-  let resolve!: (status: number) => void;
-  let reject!: (error: WebhookError) => void;
-  const promise = new Promise<number>((...settle) => ([resolve, reject] = settle));
-  return { promise, resolve, reject };
 }
 
 function unreachable(errno = "no connection", hasProxy: boolean): WebhookError {
