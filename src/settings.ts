@@ -5,8 +5,7 @@
 import { nearestName } from "./beacon/nearest-name.js";
 import { BANDWIDTH_SETTINGS, bandwidthSettings } from "./features/bandwidth/settings.js";
 import { FEDERATION_SETTINGS, federationSettings } from "./features/federation/settings.js";
-import { NOTIFY_SETTINGS, readWebhook } from "./features/incidents/notify/settings.js";
-import { INCIDENT_SETTINGS, incidentSettings } from "./features/incidents/settings.js";
+import { INCIDENT_SETTINGS, readWebhook } from "./features/incidents/settings.js";
 import { PLACEMENT_SETTINGS, placementSettings } from "./features/placement/settings.js";
 import { RUN_RECORD_SETTINGS, runRecordSettings } from "./features/run-records/settings.js";
 import { readSettingValues } from "./runtime/setting-table.js";
@@ -16,7 +15,6 @@ import { CORE_SETTINGS, coreSettings } from "./runtime/settings.js";
 export const SETTINGS = [
   ...CORE_SETTINGS,
   ...INCIDENT_SETTINGS,
-  ...NOTIFY_SETTINGS,
   ...PLACEMENT_SETTINGS,
   ...RUN_RECORD_SETTINGS,
   ...BANDWIDTH_SETTINGS,
@@ -31,7 +29,7 @@ export function resolveSettings(sources: SettingSources) {
   const values = readSettingValues<SettingName>(SETTINGS, sources);
   return {
     ...coreSettings(values, sources),
-    ...incidentSettings(values),
+    incidents: values.isOn("incidents"),
     webhook: readWebhook(values, sources.env),
     placement: placementSettings(values),
     ...runRecordSettings(values),

@@ -4,7 +4,7 @@ import { CommandError } from "../../cli/command/command-error.js";
 import { UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { testMessage } from "../../features/incidents/notify/messages.js";
-import { NOTIFY_SETTINGS, readWebhook } from "../../features/incidents/notify/settings.js";
+import { NOTIFY_SETTINGS, readWebhook } from "../../features/incidents/settings.js";
 import { readSettingValues } from "../../runtime/setting-table.js";
 import { readConfigFile } from "../../runtime/setting-values.js";
 

@@ -5,10 +5,10 @@ import { onTick } from "../../runtime/loops.js";
 import { incidentCalls } from "./calls.js";
 import { Lease } from "./lease.js";
 import { createIncidentMetrics } from "./metrics.js";
-import { createNotifier } from "./notify/create.js";
-import type { Webhook } from "./notify/settings.js";
+import { Notifier } from "./notify/notifier.js";
+import { postMessage } from "./notify/post.js";
 import { clusterObserver } from "./observer.js";
-import type { IncidentSettings } from "./settings.js";
+import type { Webhook } from "./settings.js";
 import { IncidentStore } from "./store/incident-store.js";
 import { Writer, type WriterDeps } from "./writer.js";
 
@@ -20,7 +20,7 @@ const FINDING_MEMORY_MS = 300_000;
 /** A writer that has been unable to read the cluster for this long lets another sidecar take over. */
 const BLIND_AFTER_MS = 30_000;
 
-export function createIncidents(core: Core, settings: IncidentSettings & { webhook: Webhook | undefined }): Feature {
+export function createIncidents(core: Core, settings: { incidents: boolean; webhook: Webhook | undefined }): Feature {
   const { self, watch } = core;
   const { clock, random, logger, metrics } = core.runtime;
   const { consul, consulHealth } = core.agents;
@@ -47,10 +47,20 @@ export function createIncidents(core: Core, settings: IncidentSettings & { webho
     const { onResult } = consulHealth.health(dependency);
     return (error: unknown) => void ((error instanceof ConsulError && error.code === "permission") || onResult(error));
   };
-  // If this write fails, the next round repeats it.
-  const notifier = createNotifier(core, settings.webhook, (ids, signal) =>
-    writer.storeSent(ids, signal).catch(() => {}),
-  );
+  const { webhook } = settings;
+  const notifier =
+    webhook &&
+    new Notifier({
+      clock,
+      random,
+      logger,
+      sender: () => self.nodeRef,
+      outages: () => consulHealth.outages(),
+      post: (message, signal) => postMessage(webhook, message, { signal }),
+      // If this write fails, the next round repeats it.
+      onSent: (ids, signal) => writer.storeSent(ids, signal).catch(() => {}),
+      onResult: consulHealth.health("webhook").onResult,
+    });
   const lease: Lease = new Lease({
     consul,
     clock,

@@ -1,20 +1,73 @@
-/** Declares the setting that turns the incidents off. */
+/** Declares and reads the settings of incidents and notifications. The URL is a secret, so no error quotes it. */
+import { readTextFile } from "../../agents/read-file.js";
+import { trimAndUnquote } from "../../agents/setting-text.js";
+import { type Proxy, proxyFromEnv } from "../../agents/proxy.js";
 import { settingGroup, type SettingValues } from "../../runtime/setting-table.js";
+import { type SettingSources, SettingsError } from "../../runtime/setting-values.js";
+
+const incidentSetting = settingGroup("Incidents");
+
+export const NOTIFY_SETTINGS = [
+  incidentSetting(
+    "notify-url",
+    "text",
+    "Webhook that gets a POST when an incident becomes bad and when it ends, such as one of Slack or Mattermost.",
+    { secret: true },
+  ),
+  incidentSetting(
+    "notify-url-file",
+    // The check of a `path` would quote a URL that is given by mistake.
+    "text",
+    "File with the webhook URL for notifications. If it is not empty, it overrides IBRL_NOTIFY_URL.",
+  ),
+] as const;
 
 export const INCIDENT_SETTINGS = [
-  settingGroup("Incidents")(
+  incidentSetting(
     "incidents",
     "boolean",
     "Take part in recording incidents. One sidecar at a time reads the whole cluster, stores its incidents in " +
       "Consul KV for 30 days, and sends the notifications.",
     { default: "true" },
   ),
+  ...NOTIFY_SETTINGS,
 ] as const;
 
-export interface IncidentSettings {
-  incidents: boolean;
+export interface Webhook {
+  /** Unlike a field, a function keeps the URL out of a log line that prints the settings. */
+  url: () => URL;
+  proxy: Proxy | undefined;
 }
 
-export function incidentSettings(values: SettingValues<(typeof INCIDENT_SETTINGS)[number]["name"]>): IncidentSettings {
-  return { incidents: values.isOn("incidents") };
+/** Returns undefined if no URL is set. Throws SettingsError. */
+export function readWebhook(
+  values: SettingValues<(typeof NOTIFY_SETTINGS)[number]["name"]>,
+  env: SettingSources["env"],
+): Webhook | undefined {
+  const path = values.text("notify-url-file");
+  const fileSource = values.get("notify-url-file").where;
+  if (/https?:\//i.test(path))
+    throw new SettingsError(fileSource, "is a URL, not a file. Write the URL to a file, or set IBRL_NOTIFY_URL");
+  const inFile = path === "" ? "" : readTextFile(path, fileSource).trim();
+  const text = trimAndUnquote(inFile || values.text("notify-url"));
+  if (text === "") return undefined;
+  if (!/^https?:\/\/\S+$/i.test(text) || !URL.canParse(text) || !isDecodable(new URL(text)))
+    throw new SettingsError(
+      inFile === "" ? values.get("notify-url").where : fileSource,
+      `${inFile === "" ? "is not" : `${path} does not contain`} one valid URL that begins with https:// or http://`,
+    );
+  const url = new URL(text);
+  const secure = url.protocol === "https:";
+  const host = url.hostname.replace(/^\[(.*)\]$/, "$1");
+  return { url: () => url, proxy: proxyFromEnv(env, { secure, host, port: Number(url.port || (secure ? 443 : 80)) }) };
+}
+
+/** Node.js throws at each request if the user or password has a bare `%`. */
+function isDecodable({ username, password }: URL): boolean {
+  try {
+    decodeURIComponent(`${username}:${password}`);
+    return true;
+  } catch {
+    return false;
+  }
 }

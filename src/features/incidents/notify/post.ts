@@ -7,7 +7,7 @@ import { Interruption, sendRequest } from "../../../agents/http.js";
 import { request } from "../../../agents/node-http.js";
 import { connectionPool, routeThrough } from "../../../agents/proxy.js";
 import type { Message } from "./messages.js";
-import type { Webhook } from "./settings.js";
+import type { Webhook } from "../settings.js";
 
 const POST_TIMEOUT_MS = 10_000;
 

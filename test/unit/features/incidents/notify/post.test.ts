@@ -8,7 +8,7 @@ import { text } from "node:stream/consumers";
 import { inspect } from "node:util";
 import { testMessage } from "../../../../../src/features/incidents/notify/messages.js";
 import { postMessage } from "../../../../../src/features/incidents/notify/post.js";
-import { NOTIFY_SETTINGS, readWebhook, type Webhook } from "../../../../../src/features/incidents/notify/settings.js";
+import { NOTIFY_SETTINGS, readWebhook, type Webhook } from "../../../../../src/features/incidents/settings.js";
 import { readSettingValues } from "../../../../../src/runtime/setting-table.js";
 
 const MESSAGE = testMessage({ node: "node-1" });
