@@ -4,6 +4,7 @@
  */
 import * as json from "../json-fields.js";
 import { type RecordOf, stringEnum, trueOrAbsent } from "../records/fields.js";
+import { QUIET_TIME_MS } from "./waits.js";
 
 export type MessageStatus = "firing" | "resolved";
 const messageStatus = stringEnum<MessageStatus>(["firing", "resolved"]);
@@ -40,7 +41,6 @@ interface IncidentState {
   isCutShort?: true;
 }
 
-const QUIET_TIME_MS = 30 * 60_000;
 /** A shorter fault that was over before a sender saw it is listed, but wakes nobody. */
 const MIN_MISSED_FAULT_MS = 60_000;
 /** Stored incidents come from other nodes. An honest sender has this many only if its receiver is down for hours. */

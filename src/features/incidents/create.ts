@@ -1,5 +1,6 @@
 /** Builds the incidents feature: the election of the writer, the writer's rounds, and the calls that list incidents. */
 import { ConsulError } from "../../agents/consul/api.js";
+import { ROUND_INTERVAL_MS } from "../../beacon/incidents/waits.js";
 import type { Core, Feature } from "../../feature.js";
 import { onTick } from "../../runtime/loops.js";
 import { incidentCalls } from "./calls.js";
@@ -12,7 +13,6 @@ import type { Webhook } from "./settings.js";
 import { IncidentStore } from "./store/incident-store.js";
 import { Writer, type WriterDeps } from "./writer.js";
 
-const ROUND_INTERVAL_MS = 5_000;
 /** In a larger cluster, a round takes place at every second tick, because the diagnosis costs more. */
 const LARGE_CLUSTER_NODES = 300;
 /** A node counts as having a finding for this long afterwards, so that the lease does not go back and forth. */

@@ -5,6 +5,7 @@
  */
 import type { Logger } from "pino";
 import { ConsulError, type KvEntry } from "../../agents/consul/api.js";
+import { LEASE_TTL_MS } from "../../beacon/incidents/waits.js";
 import { type Clock, msUntilTick } from "../../runtime/clock.js";
 import type { SigningContext } from "../../sidecar/self/self.js";
 import { INCIDENTS_PREFIX, leaseDocument, leaseKey, type LeaseRecord, verifyLease } from "./store/documents.js";
@@ -26,8 +27,6 @@ export interface LeaseDeps {
 }
 
 const RENEW_INTERVAL_MS = 5_000;
-/** A lease that has not changed for this long is free. The time is just under three ticks, at which it is read. */
-const LEASE_TTL_MS = 14_000;
 /** Each waiting sidecar looks twice in this time multiplied by their number, which is ten reads a second in all. */
 const LOOK_INTERVAL_PER_NODE_MS = 200;
 const RETRY_AFTER_REFUSAL_MS = 300_000;

@@ -5,13 +5,9 @@
 import { BAD_LINK_LOSS_RATIO } from "../../beacon/diagnosis/detect/loss.js";
 import type { Finding } from "../../beacon/diagnosis/findings.js";
 import { KINDS } from "../../beacon/diagnosis/kinds.js";
+import { LINK_WAIT_MS } from "../../beacon/incidents/waits.js";
 import type { LinkView } from "../../beacon/quality/links.js";
 
-/** After this wait, the message still comes within 30 s of the finding. */
-const SHORT_WAIT_MS = 17_000;
-const SCAN_WAIT_MS = 60_000;
-const LONG_WAIT_MS = 90_000;
-const MAX_WAIT_MS = 300_000;
 /** The time that all links of a node need to confirm a loss is inversely proportional to it: 4 minutes at 2.5 %. */
 const CONFIRMING_MS_AT_TOTAL_LOSS = 6_000;
 /** A link that loses this share of its probes may not have been judged yet. */
@@ -40,15 +36,15 @@ export function waitForNodeMs(finding: Finding, { links, findings, undecided }: 
     });
   if (losesElsewhere(BAD_LINK_LOSS_RATIO)) {
     const confirmingMs = CONFIRMING_MS_AT_TOTAL_LOSS / (finding.worst?.lossRatio ?? 1);
-    return Math.min(MAX_WAIT_MS, Math.max(LONG_WAIT_MS, confirmingMs));
+    return Math.min(LINK_WAIT_MS.max, Math.max(LINK_WAIT_MS.long, confirmingMs));
   }
   const isShared = others.some(
     ({ kind, nodes }) => kind === finding.kind && nodes.some((node) => finding.nodes.includes(node)),
   );
-  if (isShared || losesElsewhere(SUSPICIOUS_LOSS_RATIO)) return LONG_WAIT_MS;
+  if (isShared || losesElsewhere(SUSPICIOUS_LOSS_RATIO)) return LINK_WAIT_MS.long;
   // A node scans its links in turn, so the others show nothing yet. These two kinds take the longest to confirm.
-  if (finding.kind === "large-packets" || finding.kind === "some-paths") return SCAN_WAIT_MS;
+  if (finding.kind === "large-packets" || finding.kind === "some-paths") return LINK_WAIT_MS.scan;
   // The other links of a lossy node look clean until one of their ends publishes a new record.
-  if (finding.kind === "loss") return SHORT_WAIT_MS;
-  return undecided > 0 || others.length > 0 || KINDS[finding.kind].test === "scan" ? SHORT_WAIT_MS : 0;
+  if (finding.kind === "loss") return LINK_WAIT_MS.short;
+  return undecided > 0 || others.length > 0 || KINDS[finding.kind].test === "scan" ? LINK_WAIT_MS.short : 0;
 }

@@ -18,6 +18,7 @@ import {
   RETURN_WINDOW_MS,
 } from "../../beacon/incidents/incident.js";
 import { accountsFor, relationOf, signedEndOf } from "../../beacon/incidents/relation.js";
+import { HISTORY_FINAL_AFTER_MS, LOCATING_MS } from "../../beacon/incidents/waits.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 
 export interface Observation {
@@ -36,10 +37,6 @@ export interface Observation {
 export const MAX_INCIDENTS = 1_000;
 /** A storm opens no more than this many incidents of each level, so that it does not displace the whole history. */
 const MAX_UNSETTLED_PER_LEVEL = 100;
-/** The diagnosis needs up to this long to move a fault from its first links to their node, or back. */
-const LOCATING_MS = 120_000;
-/** The signed history of a fault is final after this time, when all its links have recovered. */
-const HISTORY_FINAL_AFTER_MS = 60_000;
 const MAX_ACTIONS = 6;
 
 /** Returns the incidents to keep. A settled incident is returned as the same object. */

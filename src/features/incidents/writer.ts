@@ -5,6 +5,7 @@ import { countersSubject } from "../../beacon/diagnosis/causes/counters.js";
 import { causesText } from "../../beacon/diagnosis/causes/words.js";
 import type { Fault } from "../../beacon/diagnosis/summary/faults.js";
 import type { Incident } from "../../beacon/incidents/incident.js";
+import { MAX_WRITES_PER_ROUND } from "../../beacon/incidents/waits.js";
 import { incidentText } from "../../beacon/incidents/wording.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
@@ -39,8 +40,6 @@ export interface WriterDeps {
 const REFRESH_INTERVAL_MS = 60_000;
 /** If only its figures have grown, an incident is written no more often than this. */
 const FIGURES_INTERVAL_MS = 60_000;
-/** In a storm, the remaining writes wait for the next round. */
-const MAX_WRITES_PER_ROUND = 25;
 
 export class Writer {
   #term = 0;

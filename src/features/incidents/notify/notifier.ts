@@ -4,6 +4,7 @@
  */
 import type { Logger } from "pino";
 import type { Incident } from "../../../beacon/incidents/incident.js";
+import { MESSAGE_BURST, RETRY_BACKOFF, SEND_INTERVAL_MS, STORM_INTERVAL_MS } from "../../../beacon/incidents/waits.js";
 import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { Backoff } from "../../../runtime/backoff.js";
 import { type Clock, msUntilTick } from "../../../runtime/clock.js";
@@ -34,16 +35,10 @@ export interface NotifierDeps {
   onResult: (error: unknown) => void;
 }
 
-/** Slack accepts one message a second. */
-const SEND_INTERVAL_MS = 1_000;
 /** The loop shares the tick of the other loops while it has nothing to send. */
 const IDLE_TICK_MS = 5_000;
-const RETRY_BACKOFF = { initialMs: 2_000, maxMs: 30_000 };
 /** If more messages than this are due at once, they become one summary. */
 const MAX_SINGLE_MESSAGES = 5;
-/** After a burst of this many messages, one message or summary is sent in each interval. */
-const MESSAGE_BURST = 10;
-const STORM_INTERVAL_MS = 30_000;
 const CONSUL_OUTAGE_BEFORE_MESSAGE_MS = 60_000;
 /** An outage of Consul ends only after this time, because a broken connection often works for a moment. */
 const CONSUL_RECOVERY_MS = 20_000;
