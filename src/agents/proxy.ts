@@ -19,10 +19,20 @@ const LOOPBACK_NO_PROXY = "localhost,127.0.0.0/8,::1";
 /** A CONNECT request outlives a call that has timed out, so it needs its own timeout to release its socket. */
 const TUNNEL_TIMEOUT_MS = 10_000;
 
-/** Returns undefined if the connection is direct. Only `http:` proxy URLs are supported. */
+export class ProxyRefusal extends Error {
+  constructor(
+    proxyName: string,
+    readonly status: number,
+  ) {
+    super(`${proxyName} answered ${status}`);
+  }
+}
+
+/** Returns undefined if the connection is direct. It is direct too with an unusable value, which `onUnusable` is told. */
 export function proxyFromEnv(
   env: Readonly<Record<string, string | undefined>>,
   { secure, host, port }: { secure: boolean; host: string; port: number },
+  onUnusable?: (problem: string) => void,
 ): Proxy | undefined {
   const name = secure ? "HTTPS_PROXY" : "HTTP_PROXY";
   const value = env[name] || env[name.toLowerCase()] || "";
@@ -30,10 +40,13 @@ export function proxyFromEnv(
   const rules = `${LOOPBACK_NO_PROXY},${env["NO_PROXY"] || env["no_proxy"] || ""}`
     .split(",")
     .map((rule) => rule.trim());
-  if (!URL.canParse(text) || rules.some((rule) => rule !== "" && matchesNoProxyRule(rule.toLowerCase(), host, port)))
+  if (value === "" || rules.some((rule) => rule !== "" && matchesNoProxyRule(rule.toLowerCase(), host, port)))
     return undefined;
-  const url = new URL(text);
-  if (url.protocol !== "http:") return undefined;
+  const url = URL.canParse(text) ? new URL(text) : undefined;
+  if (url?.protocol !== "http:" || url.hash.includes("@") || /["']/.test(url.host)) {
+    onUnusable?.(`${name} must have the form http://USER:PASSWORD@HOST:PORT, without quotes, and with %23 for a #.`);
+    return undefined;
+  }
   // Unlike decodeURIComponent(), unescape() accepts a password with a bare `%`.
   const user = unescape(`${url.username}:${url.password}`);
   return {
@@ -109,7 +122,7 @@ class TunnelAgent extends TlsAgent {
         clearTimeout(timer);
         if (statusCode === 200) return done(null, connect({ ...options, socket }));
         socket.destroy();
-        done(new Error(`${proxyName} answered ${statusCode}`));
+        done(new ProxyRefusal(proxyName, statusCode));
       })
       .once("error", done)
       .end();

@@ -71,6 +71,8 @@ export interface ClusterHealth extends Omit<Diagnosis, "present" | "links" | "fa
   readyInMs?: number;
   /** These ports are slower than they should be. They affect no level. The field is absent if there is none. */
   slowPorts?: readonly (SlowPort & { node: string })[];
+  /** This node cannot deliver the notifications. That affects no level. */
+  stuckSender?: string;
   /** The reader's Consul token may not read the records that contain the links. */
   areLinksDenied?: true;
   /** These nodes have no link yet. */
@@ -143,6 +145,7 @@ function summaryOf(
   const slowPorts = [...present.values()].flatMap(
     ({ name, state }) => state?.record.slowPorts?.map((port) => ({ node: name, ...port })) ?? [],
   );
+  const stuckSender = [...present.values()].find(({ state }) => state?.record.hasOverdueMessage)?.name;
   const isAlone =
     present.size === 1 && missed.length > 1 && (isConsulSilent || missed.some(({ isCutOff }) => isCutOff));
   const [isolated] = isAlone ? present.keys() : (own?.nodes ?? []);
@@ -178,6 +181,7 @@ function summaryOf(
     ...(isolated !== undefined && { isolated }),
     faults: joinFaults(rest, findings, flapping.map(explained)),
     ...(slowPorts.length > 0 && { slowPorts }),
+    ...(stuckSender !== undefined && { stuckSender }),
     ...(areLinksDenied && { areLinksDenied }),
     ...(tested && { tested }),
     measured: judged.length,

@@ -31,7 +31,7 @@ export interface Incident extends Fault {
   lastSinceMs: number;
   /** Since this time, only a part of the place has had the fault, such as one link of a node. */
   narrowedAtMs?: number;
-  /** The fault turned out to be a part of the incident with this ID. It ends with that one, and lists leave it out. */
+  /** The fault turned out to be a part of the incident with this ID. Lists leave it out. */
   partOf?: string;
   /** The list has the newest actions in Nomad, oldest first. */
   actions: readonly IncidentAction[];

@@ -22,6 +22,8 @@ export function relationOf(
   { finding: fault }: Fault,
   { finding: to }: Fault,
 ): "same" | "wider" | "narrower" | undefined {
+  // Hundreds of nodes can be dead at once, and each is compared with all others.
+  if (fault.scope === "host" && to.scope === "host" && fault.nodes[0] !== to.nodes[0]) return undefined;
   const families = fault.scope === "link" || to.scope === "link" ? [...FAMILIES, LINK_FAMILY] : FAMILIES;
   if (fault.kind !== to.kind && !families.some((kinds) => kinds.includes(fault.kind) && kinds.includes(to.kind)))
     return undefined;

@@ -18,6 +18,10 @@ const toldFields = {
   sent: json.count,
   /** These messages follow, the oldest first. */
   due: json.field((due): readonly MessageStatus[] => json.array(messageStatus).read(due).slice(0, MAX_DUE_MESSAGES)),
+  /** Messages have been due since this time. The field is absent if none is. Release 0.4 does not keep it. */
+  dueSinceMs: json.lenient(json.count),
+  /** Since this time, the fault of the last `firing` has been only degraded. */
+  degradedAtMs: json.lenient(json.count),
   /** The last `firing` is about a single link. */
   isAboutLink: trueOrAbsent,
   /** The incident has returned after a `resolved`. */
@@ -48,9 +52,20 @@ const MAX_DUE_MESSAGES = 16;
 
 /** Adds the message that the incident's state calls for. Returns the same object if nothing changes. */
 export function withDueMessage(incident: IncidentState, nowMs: number): Told | undefined {
-  const { told, level, finding, silence, partOf, sinceMs, untilMs } = incident;
-  // A node can write its own `known` key, so that key must not hide its fault.
-  const isSilenced = silence !== undefined && silence.mode !== "known";
+  const told = nextTold(incident, nowMs);
+  return told !== undefined && told.due.length > 0 && told.dueSinceMs === undefined
+    ? { ...told, dueSinceMs: nowMs }
+    : told;
+}
+
+/** A node can write its own `known` key, so that key must not hide its fault. */
+export function isMuted({ silence }: Pick<IncidentState, "silence">): boolean {
+  return silence !== undefined && silence.mode !== "known";
+}
+
+function nextTold(incident: IncidentState, nowMs: number): Told | undefined {
+  const { told, level, finding, partOf, sinceMs, untilMs } = incident;
+  const isSilenced = isMuted(incident);
   if (untilMs !== undefined) {
     // The death of a silenced node ends its fault too, but that is no recovery to announce.
     if (isSilenced && incident.isCutShort) return told;
@@ -63,6 +78,13 @@ export function withDueMessage(incident: IncidentState, nowMs: number): Told | u
       ? { status: "resolved", sent: 0, due: ["firing", "resolved"] }
       : undefined;
   }
+  if (told?.degradedAtMs !== undefined) {
+    // A mild rest of the fault can last for months, and must not keep its next bad phase from being told.
+    const { degradedAtMs, ...rest } = told;
+    if (level === "bad" || told.status === "resolved") return rest;
+    return nowMs - degradedAtMs >= QUIET_TIME_MS ? append(rest, "resolved") : told;
+  }
+  if (level !== "bad" && told?.status === "firing") return { ...told, degradedAtMs: nowMs };
   if (isSilenced) return told?.status === "firing" && !told.wasSilenced ? { ...told, wasSilenced: true } : told;
   if (level !== "bad" || partOf !== undefined) return told;
   const isAboutLink = finding.scope === "link";
@@ -82,7 +104,9 @@ export function withDueMessage(incident: IncidentState, nowMs: number): Told | u
 /** Removes the due messages among the first `sent`. Returns the same object if there are none. */
 export function withSentCount(told: Told, sent: number): Told {
   const count = Math.min(sent - told.sent, told.due.length);
-  return count > 0 ? { ...told, sent: told.sent + count, due: told.due.slice(count) } : told;
+  if (count <= 0) return told;
+  const { dueSinceMs: _, ...undated } = told;
+  return { ...(count < told.due.length ? told : undated), sent: told.sent + count, due: told.due.slice(count) };
 }
 
 /** Reads a stored value. Returns undefined if it is absent or invalid, so an ongoing incident is then told again. */

@@ -33,7 +33,12 @@ export const QUIET_TIME_MS = 30 * 60_000;
 /** In a storm, the remaining writes wait for the next round. */
 export const MAX_WRITES_PER_ROUND = 25;
 
-// 7. Messages are paced, and the receiver must accept them (notify/).
+// 7. Unresponsive nodes wait for each other, because Consul notices them one by one (notify/notifier.ts).
+
+/** One node waits for one more round, and several wait until no other has followed for `several`. */
+export const GROUP_WAIT_MS = { one: 6_000, several: 20_000, max: 90_000 };
+
+// 8. Messages are paced, and the receiver must accept them (notify/).
 
 /** Slack accepts one message a second. */
 export const SEND_INTERVAL_MS = 1_000;
@@ -41,3 +46,7 @@ export const SEND_INTERVAL_MS = 1_000;
 export const MESSAGE_BURST = 10;
 export const STORM_INTERVAL_MS = 30_000;
 export const RETRY_BACKOFF = { initialMs: 2_000, maxMs: 30_000 };
+/** A receiver's Retry-After is obeyed up to this time. */
+export const MAX_RETRY_AFTER_MS = 600_000;
+/** A sender whose attempts have failed for this long lets another sidecar take over. */
+export const HAND_OVER_AFTER_MS = 45_000;

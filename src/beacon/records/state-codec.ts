@@ -247,6 +247,8 @@ const nodeStateFields = {
   slowPorts: nonEmpty(list(message(slowPortFields), MAX_CAUSES)),
   /** The list covers the last day, and the newest period is last. */
   busyPeriods: nonEmpty(list(message(busyPeriodFields), MAX_CAUSES)),
+  /** This node sends the notifications, and one of them has waited for minutes. */
+  hasOverdueMessage: trueOrAbsent,
 };
 export interface NodeState extends RecordOf<typeof nodeStateFields> {}
 

@@ -4,7 +4,7 @@ import { CommandError } from "../../cli/command/command-error.js";
 import { UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { testMessage } from "../../features/incidents/notify/messages.js";
-import { NOTIFY_SETTINGS, readWebhook } from "../../features/incidents/settings.js";
+import { NOTIFY_FORMATS, NOTIFY_SETTINGS, readWebhook } from "../../features/incidents/settings.js";
 import { readSettingValues } from "../../runtime/setting-table.js";
 import { readConfigFile } from "../../runtime/setting-values.js";
 
@@ -20,6 +20,10 @@ export default class NotifyTest extends PlainCommand {
   static override flags = {
     // The flag has no `helpValue` of FILE, because the check of such a flag would quote a URL that is given by mistake.
     "notify-url-file": Flags.string({ summary: "File with the URL. [env: IBRL_NOTIFY_URL_FILE]", helpValue: "PATH" }),
+    "notify-format": Flags.string({
+      summary: "Body of the message. [env: IBRL_NOTIFY_FORMAT]",
+      options: NOTIFY_FORMATS,
+    }),
     config: Flags.string({ summary: "The sidecar's JSON file with settings.", env: "IBRL_CONFIG", helpValue: "FILE" }),
   };
 
@@ -30,7 +34,7 @@ export default class NotifyTest extends PlainCommand {
     const all = path === undefined ? {} : readConfigFile(path, "--config");
     const content = Object.fromEntries(NOTIFY_SETTINGS.flatMap(({ name }) => (name in all ? [[name, all[name]]] : [])));
     const values = readSettingValues(NOTIFY_SETTINGS, {
-      flags: { "notify-url-file": flags["notify-url-file"] },
+      flags: { "notify-url-file": flags["notify-url-file"], "notify-format": flags["notify-format"] },
       env,
       file: { path: path ?? "", content },
       hostname: hostname(),
@@ -39,6 +43,7 @@ export default class NotifyTest extends PlainCommand {
     const webhook = readWebhook(values, env);
     if (webhook === undefined)
       throw new UsageError("No webhook is set. Set IBRL_NOTIFY_URL, or name a file with the URL in --notify-url-file.");
+    if (webhook.proxyProblem !== undefined) throw new UsageError(webhook.proxyProblem);
     const { postMessage, WebhookError } = await import("../../features/incidents/notify/post.js");
     const message = testMessage({ node: hostname() });
     await postMessage(webhook, message).catch((error: unknown) => {

@@ -4,28 +4,36 @@ import { ROUND_INTERVAL_MS } from "../../beacon/incidents/waits.js";
 import type { Core, Feature } from "../../feature.js";
 import { onTick } from "../../runtime/loops.js";
 import { incidentCalls } from "./calls.js";
-import { Lease } from "./lease.js";
+import { Lease, type Offer } from "./lease.js";
 import { createIncidentMetrics } from "./metrics.js";
 import { Notifier } from "./notify/notifier.js";
 import { postMessage } from "./notify/post.js";
 import { clusterObserver } from "./observer.js";
 import type { Webhook } from "./settings.js";
 import { IncidentStore } from "./store/incident-store.js";
-import { Writer, type WriterDeps } from "./writer.js";
+import { Writer } from "./writer.js";
 
 /** In a larger cluster, a round takes place at every second tick, because the diagnosis costs more. */
 const LARGE_CLUSTER_NODES = 300;
 /** A node counts as having a finding for this long afterwards, so that the lease does not go back and forth. */
 const FINDING_MEMORY_MS = 300_000;
-/** A writer that has been unable to read the cluster for this long lets another sidecar take over. */
-const BLIND_AFTER_MS = 30_000;
+/** A writer that has completed no round for this long lets another sidecar take over. */
+const BLIND_AFTER_MS = 45_000;
+/** A writer that has failed asks for another turn after this time, in which a few others have had theirs. */
+const FAILURE_MEMORY_MS = 200_000;
+/** No message waits this long for a receiver that works. */
+const OVERDUE_AFTER_MS = 120_000;
 
-export function createIncidents(core: Core, settings: { incidents: boolean; webhook: Webhook | undefined }): Feature {
+export function createIncidents(
+  core: Core,
+  settings: { incidents: boolean; webhook: Webhook | undefined },
+  { post, observe } = { post: postMessage, observe: clusterObserver(core) },
+): Feature {
   const { self, watch } = core;
   const { clock, random, logger, metrics } = core.runtime;
   const { consul, consulHealth } = core.agents;
   const calls = [incidentCalls({ consul, clock, datacenter: () => self.nodeRef?.datacenter })];
-  const { isIncidentWriter } = createIncidentMetrics(metrics.registry);
+  const { isIncidentWriter, unsentAge } = createIncidentMetrics(metrics.registry);
   if (!settings.incidents && settings.webhook !== undefined)
     logger.warn({}, "this sidecar sends no notifications, because it runs with --no-incidents");
   if (!settings.incidents) return { loops: {}, calls };
@@ -35,12 +43,19 @@ export function createIncidents(core: Core, settings: { incidents: boolean; webh
     return state !== undefined && watch.trust.trustOf(state).by !== undefined ? self.signing : undefined;
   };
   const sidecars = (): number => watch.peerRecords.nodes?.size ?? 0;
-  let [findingAtMs, observedAtMs] = [Number.NEGATIVE_INFINITY, 0];
-  const hasFinding = (): boolean => {
+  let [findingAtMs, failedAtMs, waitedAtMs] = [Number.NEGATIVE_INFINITY, Number.NEGATIVE_INFINITY, 0];
+  const isBlind = (): boolean => {
+    if (!lease.isHeld) waitedAtMs = clock.monoMs();
+    return clock.monoMs() - Math.max(waitedAtMs, writer.recordedAtMs) > BLIND_AFTER_MS;
+  };
+  const offer = (): Offer => {
     const nowMs = clock.monoMs();
-    if (!lease.isHeld) observedAtMs = nowMs;
-    if (core.diagnosis.current?.state === "bad" || nowMs - observedAtMs > BLIND_AFTER_MS) findingAtMs = nowMs;
-    return nowMs - findingAtMs < FINDING_MEMORY_MS;
+    if (core.diagnosis.current?.state === "bad") findingAtMs = nowMs;
+    if (isBlind() || self.problems.has("clock") || notifier?.isFailing) failedAtMs = nowMs;
+    const hasFailed = nowMs - failedAtMs < FAILURE_MEMORY_MS;
+    // A failure counts as a finding too, so that a sidecar of release 0.4 takes over.
+    const hasFinding = hasFailed || nowMs - findingAtMs < FINDING_MEMORY_MS;
+    return { canNotify: notifier !== undefined, hasFailed, hasFinding };
   };
   // The lease reports a missing right to write, and the core reports every other problem with the token.
   const logResult = (dependency: string) => {
@@ -48,6 +63,8 @@ export function createIncidents(core: Core, settings: { incidents: boolean; webh
     return (error: unknown) => void ((error instanceof ConsulError && error.code === "permission") || onResult(error));
   };
   const { webhook } = settings;
+  if (webhook?.proxyProblem !== undefined)
+    logger.warn({ reason: webhook.proxyProblem }, "sending notifications without a proxy");
   const notifier =
     webhook &&
     new Notifier({
@@ -56,7 +73,7 @@ export function createIncidents(core: Core, settings: { incidents: boolean; webh
       logger,
       sender: () => self.nodeRef,
       outages: () => consulHealth.outages(),
-      post: (message, signal) => postMessage(webhook, message, { signal }),
+      post: (message, signal) => post(webhook, message, { signal }),
       // If this write fails, the next round repeats it.
       onSent: (ids, signal) => writer.storeSent(ids, signal).catch(() => {}),
       onResult: consulHealth.health("webhook").onResult,
@@ -68,15 +85,9 @@ export function createIncidents(core: Core, settings: { incidents: boolean; webh
     logger,
     signing,
     sidecars,
-    offer: () => ({ canNotify: notifier !== undefined, hasFinding: hasFinding() }),
+    offer,
     onResult: logResult("consul incident writer"),
   });
-  const observeCluster = clusterObserver(core);
-  const observe: WriterDeps["observe"] = async (signal) => {
-    const observation = await observeCluster(signal);
-    if (observation !== undefined) observedAtMs = clock.monoMs();
-    return observation;
-  };
   const writer: Writer = new Writer({
     lease,
     store: new IncidentStore(consul),
@@ -86,13 +97,16 @@ export function createIncidents(core: Core, settings: { incidents: boolean; webh
     observe,
     notifier,
   });
+  const unsentAgeMs = (): number => Math.max(0, clock.nowMs() - (notifier?.unsentSinceMs ?? Infinity));
   const round = (signal: AbortSignal): Promise<void> => {
-    isIncidentWriter.set(Number(lease.isHeld));
+    isIncidentWriter.set(lease.isHeld && clock.monoMs() - writer.recordedAtMs < BLIND_AFTER_MS);
+    unsentAge.set(notifier && unsentAgeMs() / 1_000);
     return writer.round(signal);
   };
   const intervalMs = (): number => ROUND_INTERVAL_MS * (sidecars() > LARGE_CLUSTER_NODES ? 2 : 1);
   return {
     calls,
+    publishes: { stateFields: () => (unsentAgeMs() > OVERDUE_AFTER_MS ? { hasOverdueMessage: true } : {}) },
     loops: {
       "incident writer": (signal) => lease.run(signal),
       incidents: onTick(clock, intervalMs, round, { onResult: logResult("consul incidents") }),

@@ -11,7 +11,7 @@ import type { SigningContext } from "../../sidecar/self/self.js";
 import { INCIDENTS_PREFIX, leaseDocument, leaseKey, type LeaseRecord, verifyLease } from "./store/documents.js";
 import type { IncidentKv } from "./store/incident-store.js";
 
-export type Offer = Pick<LeaseRecord, "canNotify" | "hasFinding">;
+export type Offer = Pick<LeaseRecord, "canNotify" | "hasFinding" | "hasFailed">;
 
 export interface LeaseDeps {
   consul: Pick<IncidentKv, "kvGet" | "kvPut">;
@@ -39,6 +39,8 @@ export class Lease {
   #heldUntilMs = Number.NEGATIVE_INFINITY;
   /** The other writer's lease was first seen with this index at this monotonic time. */
   #seen: { index: string; atMs: number } | undefined;
+  /** This sidecar last read its own lease with this index. */
+  #ownIndex = 0;
   #isWriter = false;
   #isRefused = false;
 
@@ -75,7 +77,9 @@ export class Lease {
     const { value: entry } = await consul.kvGet(key, { ...options, consistency: this.#isWriter ? "default" : "stale" });
     const holder = entry === null ? undefined : verifyLease(key, entry.value)?.record;
     const offer = this.deps.offer();
-    const isOwn = holder?.node === signing.node;
+    // The writer keeps its role if a restored snapshot brings an older lease back, because it knows what has been told.
+    const isOwn = holder?.node === signing.node || (this.#isWriter && Number(entry?.modifyIndex) < this.#ownIndex);
+    if (isOwn) this.#ownIndex = Number(entry?.modifyIndex);
     if (entry !== null && !isOwn) this.#setWriter(false, holder);
     if (entry === null || isOwn || this.#hasExpired(entry) || (holder && rankOf(offer) > rankOf(holder))) {
       const startedMs = clock.monoMs();
@@ -133,7 +137,7 @@ export class Lease {
   }
 }
 
-/** A writer that cannot notify would lose messages, so that weighs more than a finding. */
-function rankOf({ canNotify, hasFinding }: Offer): number {
-  return (canNotify ? 2 : 0) + (hasFinding ? 0 : 1);
+/** A writer without a webhook would lose messages, whereas one that fails to deliver them still stores them. */
+function rankOf({ canNotify, hasFailed, hasFinding }: Offer): number {
+  return (canNotify ? 4 : 0) + (hasFailed ? 0 : 2) + (hasFinding ? 0 : 1);
 }

@@ -1,10 +1,14 @@
 /**
- * A bad node shows on its links one by one. This decides how long a link's fault waits for a finding on the node, so
- * that the one message names the node. Pure.
+ * Asks the links what the findings do not say. A bad node shows on its links one by one, so a link's fault waits for a
+ * finding on the node. And a fault can last although another finding has taken its place. Pure.
  */
 import { BAD_LINK_LOSS_RATIO } from "../../beacon/diagnosis/detect/loss.js";
+import { FAR_WORSE_FACTOR, sizeOf } from "../../beacon/diagnosis/evidence/sizes.js";
 import type { Finding } from "../../beacon/diagnosis/findings.js";
 import { KINDS } from "../../beacon/diagnosis/kinds.js";
+import { type LinkIssue, linkIssuesOf } from "../../beacon/diagnosis/link-issue.js";
+import type { Incident } from "../../beacon/incidents/incident.js";
+import { relationOf } from "../../beacon/incidents/relation.js";
 import { LINK_WAIT_MS } from "../../beacon/incidents/waits.js";
 import type { LinkView } from "../../beacon/quality/links.js";
 
@@ -12,6 +16,8 @@ import type { LinkView } from "../../beacon/quality/links.js";
 const CONFIRMING_MS_AT_TOTAL_LOSS = 6_000;
 /** A link that loses this share of its probes may not have been judged yet. */
 const SUSPICIOUS_LOSS_RATIO = 0.002;
+/** A place has recovered once this share of its links are free of its fault. The others can have another cause. */
+const RECOVERED_LINKS_RATIO = 0.25;
 
 export interface LinkEvidence {
   links: readonly Pick<LinkView, "a" | "b" | "lossRatio" | "fiveMinutes">[];
@@ -47,4 +53,22 @@ export function waitForNodeMs(finding: Finding, { links, findings, undecided }: 
   // The other links of a lossy node look clean until one of their ends publishes a new record.
   if (finding.kind === "loss") return LINK_WAIT_MS.short;
   return undecided > 0 || others.length > 0 || KINDS[finding.kind].test === "scan" ? LINK_WAIT_MS.short : 0;
+}
+
+/** Returns whether the links at the incident's place have a fault of its family, level and size, if it has links. */
+export function lastsOnLinks(incident: Incident, links: readonly LinkView[]): boolean | undefined {
+  const { finding, level } = incident;
+  const isAlike = (issue: LinkIssue): boolean =>
+    (issue.level === "bad" || level !== "bad") &&
+    relationOf({ finding: { ...finding, kind: issue.kind } }, incident) === "same" &&
+    (issue.kind !== finding.worst?.kind || sizeOf(issue) * FAR_WORSE_FACTOR > sizeOf(finding.worst));
+  const own = links.filter((link) => isAt(finding, link));
+  const recovered = own.filter((link) => !linkIssuesOf(link, {}).some(isAlike));
+  return own.length === 0 ? undefined : recovered.length < own.length * RECOVERED_LINKS_RATIO;
+}
+
+export function isAt({ scope, nodes, sides }: Finding, { a, b }: LinkView): boolean {
+  const inside = sides?.[0].nodes ?? nodes;
+  if (scope === "link") return inside.includes(a.name) && inside.includes(b.name);
+  return scope === "cluster" || inside.includes(a.name) !== inside.includes(b.name);
 }

@@ -1,18 +1,25 @@
 /** Reads and diagnoses the whole cluster for the writer. This keeps the sidecar's cluster watch running. */
-import type { Fault } from "../../beacon/diagnosis/summary/faults.js";
+import { silenceLookup } from "../../beacon/diagnosis/silences/matching.js";
+import type { EndedFault, Fault } from "../../beacon/diagnosis/summary/faults.js";
 import { clusterHealthOf } from "../../beacon/diagnosis/verdict.js";
+import type { Incident } from "../../beacon/incidents/incident.js";
 import { endedFaultsOf } from "../../beacon/incidents/relation.js";
-import { isTrusted } from "../../beacon/trust/node-view.js";
+import type { LinkView } from "../../beacon/quality/links.js";
+import { isNotInFuture } from "../../beacon/records/record.js";
+import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
 import { actionsOf, type LedgerAction, readLedger } from "../placement/eligibility/ledger.js";
 import type { Core } from "../../feature.js";
-import { waitForNodeMs } from "./locating.js";
+import { lastsOnLinks, waitForNodeMs } from "./locating.js";
 import { SustainedLoss } from "./sustained-loss.js";
 import type { WriterDeps } from "./writer.js";
 
 /** The ledger of --nomad-eligibility is read at this interval, and only after a node has had a bad fault that day. */
 const LEDGER_INTERVAL_MS = 15_000;
 
-export function clusterObserver({ view, watch, self, runtime: { clock }, agents }: Core): WriterDeps["observe"] {
+export function clusterObserver(
+  { view, watch, self, runtime: { clock }, agents }: Core,
+  diagnose = clusterHealthOf,
+): WriterDeps["observe"] {
   let actions: readonly LedgerAction[] = [];
   let ledgerAtMs = Number.NEGATIVE_INFINITY;
   let firstSeenMs = new Map<string, number>();
@@ -23,10 +30,16 @@ export function clusterObserver({ view, watch, self, runtime: { clock }, agents 
     const nodes = (await view.peek()) ?? (await view.list().then(() => view.peek()));
     if (nodes === undefined) return undefined;
     const nowMs = clock.nowMs();
+    // If all others seem out of date, this node's clock is wrong, or they have not yet written after Consul's outage.
+    const others = nodes.filter(
+      ({ name, alive, fault }) => name !== self.nodeRef?.node && alive && fault?.what !== "sidecar-down",
+    );
+    if (others.length > 1 && !others.some((node) => hasFreshState(node, nowMs))) return undefined;
     const links = view.cache.links(nodes, nowMs);
-    const verdict = clusterHealthOf({ nodes, silent: view.outages(), nowMs, links });
+    const verdict = diagnose({ nodes, silent: view.outages(), nowMs, links });
     if (verdict.silent.some(({ source }) => source !== "this-host")) return undefined;
-    const [present, ended] = [loss.update(verdict.faults, links, nowMs), endedFaultsOf(verdict)];
+    const present = loss.update(verdict.faults, links, nowMs);
+    const ended = checkedAgainst(nodes, endedFaultsOf(verdict));
     const isAnyNodeBad = [...present, ...ended].some(
       ({ finding }) => finding.scope === "host" && finding.level === "bad",
     );
@@ -46,7 +59,45 @@ export function clusterObserver({ view, watch, self, runtime: { clock }, agents 
     const evidence = { links, findings: ofLinks.map(({ finding }) => finding), undecided: verdict.undecided };
     const isBeingLocated = (fault: Fault): boolean =>
       clock.monoMs() - (firstSeenMs.get(linkOf(fault)) ?? 0) < waitForNodeMs(fault.finding, evidence);
-    return { present, ended, actions, isBeingLocated, isMeasured: (node) => measured.has(node) };
+    const lasts = lastingTest(nodes, links, nowMs);
+    return { present, ended, actions, lasts, isBeingLocated, isMeasured: (node) => measured.has(node) };
+  };
+}
+
+function hasFreshState({ state }: NodeView, nowMs: number): boolean {
+  const { issuedAtMs = 0, validityMs = 0 } = state?.record ?? {};
+  return isNotInFuture(issuedAtMs, nowMs) && nowMs - issuedAtMs <= validityMs;
+}
+
+/** Drops the links to names that the cluster does not have, and adds the silence under which a fault has ended. */
+function checkedAgainst(nodes: readonly NodeView[], ended: readonly EndedFault[]): EndedFault[] {
+  const byName = new Map(nodes.map((node) => [node.name, node]));
+  return ended.flatMap((fault) => {
+    const { finding, sinceMs, untilMs } = fault;
+    const named = finding.nodes.flatMap((name) => byName.get(name) ?? []);
+    if (finding.scope === "link" && named.length < 2) return [];
+    const silence = silenceLookup(named.length > 0 ? named : nodes, untilMs)({ ...finding, sinceMs });
+    return silence === undefined ? fault : { ...fault, silence };
+  });
+}
+
+/** A fault does not end because the sidecars that would report it are restarting, or late with their records. */
+function lastingTest(nodes: readonly NodeView[], links: readonly LinkView[], nowMs: number) {
+  const alive = nodes.filter((node) => node.alive && node.fault?.isMaintenance !== true);
+  const isPaused = ({ trust, fault }: NodeView): boolean => trust === "expired" || fault?.what === "sidecar-down";
+  const paused = new Set(alive.filter(isPaused).map(({ name }) => name));
+  const reporting = new Set(
+    alive.filter((node) => !isPaused(node) && hasFreshState(node, nowMs)).map(({ name }) => name),
+  );
+  const down = new Set(nodes.filter(({ fault }) => fault?.what === "node-down").map(({ name }) => name));
+  const reported = links.filter(({ a, b }) => reporting.has(a.name) && reporting.has(b.name));
+  return (incident: Incident): boolean | undefined => {
+    const { scope, nodes: place, worst } = incident.finding;
+    const onLinks = lastsOnLinks(incident, reported);
+    if (incident.condition !== undefined) return onLinks ?? false;
+    if (worst === undefined || (scope === "link" && place.some((node) => down.has(node)))) return undefined;
+    const isOwnPause = (scope === "host" || scope === "link") && place.some((node) => paused.has(node));
+    return onLinks ?? (isOwnPause || paused.size > reporting.size);
   };
 }
 

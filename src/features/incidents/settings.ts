@@ -7,6 +7,8 @@ import { type SettingSources, SettingsError } from "../../runtime/setting-values
 
 const incidentSetting = settingGroup("Incidents");
 
+export const NOTIFY_FORMATS = ["full", "text", "discord"] as const;
+
 export const NOTIFY_SETTINGS = [
   incidentSetting(
     "notify-url",
@@ -19,6 +21,12 @@ export const NOTIFY_SETTINGS = [
     // The check of a `path` would quote a URL that is given by mistake.
     "text",
     "File with the webhook URL for notifications. If it is not empty, it overrides IBRL_NOTIFY_URL.",
+  ),
+  incidentSetting(
+    "notify-format",
+    "choice",
+    "Body of a notification: `full` for Slack, Mattermost and programs, `text` for Google Chat and Teams, or `discord`.",
+    { default: "full", choices: NOTIFY_FORMATS },
   ),
 ] as const;
 
@@ -36,8 +44,14 @@ export const INCIDENT_SETTINGS = [
 export interface Webhook {
   /** Unlike a field, a function keeps the URL out of a log line that prints the settings. */
   url: () => URL;
+  format: (typeof NOTIFY_FORMATS)[number];
   proxy: Proxy | undefined;
+  /** The field says why the proxy of the environment is not used. */
+  proxyProblem?: string | undefined;
 }
+
+/** This matches what is pasted along with a URL. Quotes and backslashes within a query can be a template of ntfy. */
+const PASTED_CHARACTERS = /\p{C}|^[^?]*["\\]|(["'],|\\n)$/u;
 
 /** Returns undefined if no URL is set. Throws SettingsError. */
 export function readWebhook(
@@ -48,10 +62,20 @@ export function readWebhook(
   const fileSource = values.get("notify-url-file").where;
   if (/https?:\//i.test(path))
     throw new SettingsError(fileSource, "is a URL, not a file. Write the URL to a file, or set IBRL_NOTIFY_URL");
-  const inFile = path === "" ? "" : readTextFile(path, fileSource).trim();
+  const inFile =
+    path === ""
+      ? ""
+      : readTextFile(path, fileSource)
+          .replace(/^\s*#.*/gm, "")
+          .trim();
   const text = trimAndUnquote(inFile || values.text("notify-url"));
   if (text === "") return undefined;
-  if (!/^https?:\/\/\S+$/i.test(text) || !URL.canParse(text) || !isDecodable(new URL(text)))
+  if (
+    !/^https?:\/\/\S+$/i.test(text) ||
+    PASTED_CHARACTERS.test(text) ||
+    !URL.canParse(text) ||
+    !isDecodable(new URL(text))
+  )
     throw new SettingsError(
       inFile === "" ? values.get("notify-url").where : fileSource,
       `${inFile === "" ? "is not" : `${path} does not contain`} one valid URL that begins with https:// or http://`,
@@ -59,7 +83,10 @@ export function readWebhook(
   const url = new URL(text);
   const secure = url.protocol === "https:";
   const host = url.hostname.replace(/^\[(.*)\]$/, "$1");
-  return { url: () => url, proxy: proxyFromEnv(env, { secure, host, port: Number(url.port || (secure ? 443 : 80)) }) };
+  let proxyProblem: string | undefined;
+  const port = Number(url.port || (secure ? 443 : 80));
+  const proxy = proxyFromEnv(env, { secure, host, port }, (problem) => (proxyProblem = problem));
+  return { url: () => url, format: values.text("notify-format") as Webhook["format"], proxy, proxyProblem };
 }
 
 /** Node.js throws at each request if the user or password has a bare `%`. */

@@ -3,7 +3,6 @@
  * any end of any of its links, and an estimate rests on a few probes after each change. The peak of that over a night
  * is several times the real loss. The figure here is the mean over the ends, and the median of that over time.
  */
-import type { Finding } from "../../beacon/diagnosis/findings.js";
 import { FAULT_CLASSIFICATION } from "../../beacon/diagnosis/kinds.js";
 import type { LinkIssue } from "../../beacon/diagnosis/link-issue.js";
 import type { Fault } from "../../beacon/diagnosis/summary/faults.js";
@@ -12,6 +11,7 @@ import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { LinkView } from "../../beacon/quality/links.js";
 import { median } from "../../beacon/quality/statistics.js";
 import type { SignedLinkReport } from "../../beacon/records/record.js";
+import { isAt } from "./locating.js";
 
 /** These looks take two minutes, so a loss sets the figure once it has lasted for one. */
 const WINDOW_LOOKS = 24;
@@ -75,12 +75,6 @@ function namesLoss({ faults = [] }: SignedLinkReport): boolean {
 function lossOf(reports: readonly SignedLinkReport[]): number | undefined {
   const ratios = reports.flatMap(({ present }) => present?.lossRatio ?? []);
   return ratios.length === 0 ? undefined : ratios.reduce((sum, ratio) => sum + ratio) / ratios.length;
-}
-
-function isAt({ scope, nodes, sides }: Finding, { a, b }: LinkView): boolean {
-  const inside = sides?.[0].nodes ?? nodes;
-  if (scope === "link") return inside.includes(a.name) && inside.includes(b.name);
-  return scope === "cluster" || inside.includes(a.name) !== inside.includes(b.name);
 }
 
 /** The two directions keep their shares of the loss. */

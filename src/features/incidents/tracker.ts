@@ -10,16 +10,12 @@ import { mergeCounters } from "../../beacon/diagnosis/causes/counters.js";
 import type { Finding } from "../../beacon/diagnosis/findings.js";
 import { compareKinds, KINDS } from "../../beacon/diagnosis/kinds.js";
 import { NODE_CONDITIONS, type EndedFault, type Fault } from "../../beacon/diagnosis/summary/faults.js";
-import {
-  type Incident,
-  type IncidentAction,
-  isSettled,
-  KEEP_MS,
-  RETURN_WINDOW_MS,
-} from "../../beacon/incidents/incident.js";
+import { type Incident, type IncidentAction, isSettled, RETURN_WINDOW_MS } from "../../beacon/incidents/incident.js";
 import { accountsFor, relationOf, signedEndOf } from "../../beacon/incidents/relation.js";
 import { HISTORY_FINAL_AFTER_MS, LOCATING_MS } from "../../beacon/incidents/waits.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { DAY_MS } from "../../beacon/time-text.js";
+import { hasRoomFor, hasRoomForEnded, keptOf } from "./limits.js";
 
 export interface Observation {
   /** An incident begins or ends only if this look and the one before it agree. The worst fault comes first. */
@@ -31,12 +27,13 @@ export interface Observation {
   isMeasured: (node: string) => boolean;
   /** Returns true for the new fault of a link while other links suggest that the diagnosis will soon name a node. */
   isBeingLocated: (fault: Fault) => boolean;
+  /** Returns whether the links at the incident's place still have its fault, or undefined if they cannot tell. */
+  lasts?: (incident: Incident) => boolean | undefined;
+  /** This callback gets each fault for which the limits leave no room. */
+  onLeftOut?: (fault: Fault | EndedFault) => void;
   actions: readonly IncidentAction[];
 }
 
-export const MAX_INCIDENTS = 1_000;
-/** A storm opens no more than this many incidents of each level, so that it does not displace the whole history. */
-const MAX_UNSETTLED_PER_LEVEL = 100;
 const MAX_ACTIONS = 6;
 
 /** Returns the incidents to keep. A settled incident is returned as the same object. */
@@ -101,24 +98,26 @@ class Round {
 
   open(fault: Fault): void {
     const sinceMs = Math.min(fault.finding.sinceMs ?? this.nowMs, this.nowMs);
-    if (!this.#isSteady(fault) || !this.#hasRoomFor(fault) || this.#awaitsNodeFinding(fault)) return;
-    this.#put(this.#create(fault, sinceMs), true);
+    if (!this.#isSteady(fault) || this.#awaitsNodeFinding(fault)) return;
+    if (hasRoomFor(fault, [...this.#open.values()])) this.#put(this.#create(fault, sinceMs), true);
+    else this.observation.onLeftOut?.(fault);
   }
 
-  /** Ends the incidents that no fault has continued, unless a wider fault hides theirs. */
+  /**
+   * Ends the incidents that no fault has continued. Another finding can take a fault's place in the diagnosis, so the
+   * incident's own links decide. If they cannot, it lasts as long as a wider fault does.
+   */
   endTheRest(): void {
-    const { present, previous } = this.observation;
+    const { present, previous, lasts } = this.observation;
+    const looks = [...present, ...previous];
     const rest = [...this.#open.values()].filter((one) => isOngoing(one) && !this.#continued.has(one.id));
-    for (const incident of rest.filter(({ partOf }) => partOf === undefined)) {
+    for (const incident of rest) {
+      const isShown = (relation: "same" | "wider") => looks.some((one) => relationOf(one, incident) === relation);
       const whole = this.#related(incident, "narrower").find(({ id }) => this.#continued.has(id));
-      const isShown = (fault: Fault): boolean => ["same", "wider"].includes(relationOf(fault, incident) ?? "");
-      if (whole !== undefined && Math.abs(whole.lastSinceMs - incident.sinceMs) < LOCATING_MS)
+      if (!(lasts?.(incident) ?? isShown("wider"))) {
+        if (!isShown("same")) this.#put(this.#ended(incident));
+      } else if (whole !== undefined && Math.abs(whole.lastSinceMs - incident.sinceMs) < LOCATING_MS)
         this.#put({ ...incident, partOf: whole.id });
-      else if (!present.some(isShown) && !previous.some(isShown)) this.#put(this.#ended(incident));
-    }
-    for (const part of rest.filter(({ partOf }) => partOf !== undefined)) {
-      const { untilMs } = this.#open.get(part.partOf ?? "") ?? { untilMs: this.nowMs };
-      if (untilMs !== undefined) this.#put({ ...part, untilMs: Math.max(untilMs, part.sinceMs) });
     }
   }
 
@@ -133,9 +132,12 @@ class Round {
       (one) =>
         one.partOf === undefined && one.untilMs !== undefined && isWithin(sinceMs - one.untilMs, RETURN_WINDOW_MS),
     );
+    const lastDay = [...this.#settled, ...this.#open.values()].filter(
+      (one) => this.nowMs - (one.untilMs ?? this.nowMs) <= DAY_MS,
+    );
     if (earlier !== undefined) this.#put({ ...withWorst(returned(earlier, sinceMs), fault), ...end });
-    else if (isSettled(fault, this.nowMs) || this.#hasRoomFor(fault))
-      this.#put({ ...this.#create(fault, sinceMs), ...end });
+    else if (hasRoomForEnded(fault, lastDay)) this.#put({ ...this.#create(fault, sinceMs), ...end });
+    else this.observation.onLeftOut?.(fault);
   }
 
   #continue(incident: Incident, fault: Fault): void {
@@ -211,13 +213,6 @@ class Round {
 
   #isFree({ id, partOf }: Incident): boolean {
     return partOf === undefined && !this.#continued.has(id);
-  }
-
-  /** Unresponsive nodes and silenced faults have limits of their own, because many of them can last for days. */
-  #hasRoomFor(fault: Fault): boolean {
-    const classOf = ({ finding, condition, silence }: Fault): string =>
-      silence !== undefined ? "silenced" : condition !== undefined ? "node" : finding.level;
-    return [...this.#open.values()].filter((one) => classOf(one) === classOf(fault)).length < MAX_UNSETTLED_PER_LEVEL;
   }
 
   #put(incident: Incident, isContinued = false): void {
@@ -312,13 +307,4 @@ function withActions(incident: Incident, actions: readonly IncidentAction[]): In
   // The first action is kept, because it says when the node was taken out.
   const all = [...incident.actions, ...added];
   return { ...incident, actions: [...all.slice(0, 1), ...all.slice(1).slice(1 - MAX_ACTIONS)] };
-}
-
-/** Drops the incidents that are too old. If there are still too many, settled degraded ones go first, oldest first. */
-function keptOf(incidents: readonly Incident[], nowMs: number): Incident[] {
-  const rank = (one: Incident): number => (!isSettled(one, nowMs) ? 0 : one.finding.level === "bad" ? 1 : 2);
-  return incidents
-    .filter(({ untilMs = nowMs }) => nowMs - untilMs <= KEEP_MS)
-    .sort((a, b) => rank(a) - rank(b) || (b.untilMs ?? nowMs) - (a.untilMs ?? nowMs) || a.id.localeCompare(b.id))
-    .slice(0, MAX_INCIDENTS);
 }

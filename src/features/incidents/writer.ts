@@ -3,16 +3,17 @@ import { isDeepStrictEqual } from "node:util";
 import type { Logger } from "pino";
 import { countersSubject } from "../../beacon/diagnosis/causes/counters.js";
 import { causesText } from "../../beacon/diagnosis/causes/words.js";
-import type { Fault } from "../../beacon/diagnosis/summary/faults.js";
-import type { Incident } from "../../beacon/incidents/incident.js";
+import { type Incident, isSettled } from "../../beacon/incidents/incident.js";
+import type { EndedFault, Fault } from "../../beacon/diagnosis/summary/faults.js";
 import { MAX_WRITES_PER_ROUND } from "../../beacon/incidents/waits.js";
-import { incidentText } from "../../beacon/incidents/wording.js";
+import { faultText, incidentText } from "../../beacon/incidents/wording.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
 import { Semaphore } from "../../runtime/semaphore.js";
 import type { SigningContext } from "../../sidecar/self/self.js";
 import type { Lease } from "./lease.js";
-import { fitIncident } from "./store/incident-codec.js";
+import { needsMessage } from "./limits.js";
+import { fitIncident } from "./store/fit.js";
 import type { IncidentStore } from "./store/incident-store.js";
 import { type Observation, trackIncidents } from "./tracker.js";
 
@@ -20,8 +21,8 @@ import { type Observation, trackIncidents } from "./tracker.js";
 export interface WriterNotifier {
   /** Returns what to store as the incident's `told`. It is the same object if nothing has changed. */
   toldOf(incident: Incident): Incident["told"];
-  /** Takes the incidents as they are stored. */
-  offer(stored: readonly Incident[]): void;
+  /** Takes the incidents as they are stored, and the bad faults that have none. */
+  offer(stored: readonly Incident[], leftOut: readonly Fault[]): void;
   standBy(): void;
 }
 
@@ -29,7 +30,7 @@ export interface WriterDeps {
   lease: Pick<Lease, "isHeld" | "isHeldByOther" | "term">;
   store: IncidentStore;
   clock: Pick<Clock, "nowMs" | "monoMs">;
-  logger: Pick<Logger, "info">;
+  logger: Pick<Logger, "info" | "warn">;
   signing: () => SigningContext | undefined;
   /** Resolves with undefined if the cluster's records are not current. Rejects with ConsulError. */
   observe: (signal: AbortSignal) => Promise<Omit<Observation, "previous"> | undefined>;
@@ -40,12 +41,17 @@ export interface WriterDeps {
 const REFRESH_INTERVAL_MS = 60_000;
 /** If only its figures have grown, an incident is written no more often than this. */
 const FIGURES_INTERVAL_MS = 60_000;
+const LEFT_OUT_LOG_INTERVAL_MS = 300_000;
 
 export class Writer {
+  /** A round was last completed at this monotonic time. */
+  recordedAtMs = Number.NEGATIVE_INFINITY;
   #term = 0;
   #refreshedAtMs = Number.NEGATIVE_INFINITY;
   #previous: readonly Fault[] | undefined;
-  /** These incidents have changes that are not stored yet. */
+  #leftOut: (Fault | EndedFault)[] = [];
+  #leftOutLoggedAtMs = Number.NEGATIVE_INFINITY;
+  /** These incidents can still change, or are not stored yet. They outrank KV, which a restored snapshot turns back. */
   #drafts = new Map<string, Incident>();
   #figuresAtMs = Number.NEGATIVE_INFINITY;
   readonly #mutex = new Semaphore(1);
@@ -67,9 +73,11 @@ export class Writer {
       const signing = this.deps.signing();
       const sent = store.incidents().filter(({ id }) => ids.has(id));
       for (const incident of sent.slice(0, MAX_WRITES_PER_ROUND)) {
-        const next = this.#withTold(incident);
-        if (next !== incident && signing !== undefined)
-          await store.put(fitIncident(next), signing, clock.nowMs(), { signal });
+        const next =
+          signing && fitIncident(this.#withTold(this.#drafts.get(incident.id) ?? incident), signing, clock.nowMs());
+        if (next === undefined || signing === undefined || isDeepStrictEqual(next.told, incident.told)) continue;
+        this.#drafts.set(next.id, next);
+        await store.put(next, signing, clock.nowMs(), { signal });
       }
     });
   }
@@ -77,7 +85,7 @@ export class Writer {
   async #round(signal: AbortSignal): Promise<void> {
     const { lease, store, clock, observe, notifier } = this.deps;
     const signing = this.deps.signing();
-    if (lease.isHeldByOther) notifier?.standBy();
+    if (lease.isHeldByOther || signing === undefined) notifier?.standBy();
     if (!lease.isHeld || signing === undefined) return void (this.#previous = undefined);
     if (this.#term !== lease.term || clock.monoMs() - this.#refreshedAtMs >= REFRESH_INTERVAL_MS) {
       const { term } = lease;
@@ -91,7 +99,8 @@ export class Writer {
       if (observation !== undefined && previous !== undefined)
         await this.#update({ previous, ...observation }, signing, signal);
     } finally {
-      if (!lease.isHeldByOther) notifier?.offer(store.incidents());
+      const isRecent = (fault: Fault | EndedFault) => !("untilMs" in fault && isSettled(fault, clock.nowMs()));
+      if (!lease.isHeldByOther) notifier?.offer(store.incidents(), this.#leftOut.filter(needsMessage).filter(isRecent));
     }
   }
 
@@ -99,12 +108,20 @@ export class Writer {
     const { lease, store, clock } = this.deps;
     const stored = new Map(store.incidents().map((one) => [one.id, one]));
     const current = [...new Map([...stored, ...this.#drafts]).values()];
-    const next = trackIncidents(current, observation, clock.nowMs()).map((one) => this.#withTold(one));
-    const changed = next
-      .filter((one) => one !== stored.get(one.id))
-      .map(fitIncident)
-      .filter((one) => !isDeepStrictEqual(one, stored.get(one.id)));
-    this.#drafts = new Map(changed.map((one) => [one.id, one]));
+    const nowMs = clock.nowMs();
+    this.#leftOut = [];
+    const onLeftOut = (fault: Fault) => void this.#leftOut.push(fault);
+    const isChanged = (one: Incident): boolean => !isDeepStrictEqual(one, stored.get(one.id));
+    const next = trackIncidents(current, { onLeftOut, ...observation }, nowMs).flatMap((tracked) => {
+      const one = this.#withTold(tracked);
+      const fitted = isChanged(one) ? fitIncident(one, signing, nowMs) : stored.get(one.id);
+      if (fitted === undefined) onLeftOut(one);
+      return fitted ?? stored.get(one.id) ?? [];
+    });
+    this.#logLeftOut();
+    // In a storm, the incidents with a message are written first.
+    const changed = next.filter(isChanged).sort((a, b) => (b.told?.due.length ?? 0) - (a.told?.due.length ?? 0));
+    this.#drafts = new Map([...next.filter((one) => !isSettled(one, nowMs)), ...changed].map((one) => [one.id, one]));
 
     // The deletions come first, so that the store never exceeds its limit.
     const kept = new Set(next.map(({ id }) => id));
@@ -120,8 +137,16 @@ export class Writer {
     for (const incident of due.slice(0, MAX_WRITES_PER_ROUND)) {
       if (!lease.isHeld) return;
       if (await store.put(incident, signing, clock.nowMs(), { signal })) this.#log(incident, stored.get(incident.id));
-      this.#drafts.delete(incident.id);
     }
+    this.recordedAtMs = clock.monoMs();
+  }
+
+  #logLeftOut(): void {
+    const { clock, logger } = this.deps;
+    if (this.#leftOut.length === 0 || clock.monoMs() - this.#leftOutLoggedAtMs < LEFT_OUT_LOG_INTERVAL_MS) return;
+    this.#leftOutLoggedAtMs = clock.monoMs();
+    const fields = { faults: this.#leftOut.length, first: this.#leftOut.slice(0, 5).map(faultText) };
+    logger.warn(fields, "some faults have no incident, because they exceed a limit");
   }
 
   #withTold(incident: Incident): Incident {

@@ -6,7 +6,7 @@ export interface RecordContribution {
   capabilities?: readonly string[];
   /** Measures the values that the feature adds to this node's beacon. */
   read?: FeatureReader;
-  stateFields?: () => Pick<NodeState, "policy" | "workOutcomes" | "bandwidthTests">;
+  stateFields?: () => Pick<NodeState, "policy" | "workOutcomes" | "bandwidthTests" | "hasOverdueMessage">;
   /** Returns a reference to the newest signed record of a Nomad allocation's run, or undefined if there is none. */
   proofOf?: (allocationId: string) => ProofReference | undefined;
 }

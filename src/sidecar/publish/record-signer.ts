@@ -34,6 +34,7 @@ export type ContributedStateFields = Pick<
   | "isTooBusy"
   | "unknownSender"
   | "otherFaults"
+  | "hasOverdueMessage"
 >;
 
 export class RecordSigner {

@@ -124,6 +124,7 @@ const STATE_FIELDS_WITHOUT_DEADBAND: readonly (keyof NodeState)[] = [
   "stalledAtMs",
   "isTooBusy",
   "unknownSender",
+  "hasOverdueMessage",
 ];
 
 function anyFieldDiffers<R>(before: R, now: R, fields: readonly (keyof R)[]): boolean {

@@ -61,7 +61,9 @@ export function displayedStatusLineOf(verdict: ClusterHealth, nowMs: number): St
 }
 
 function remarksOf(verdict: ClusterHealth): Sentences {
-  return [slowPortsText(verdict), silencedText(verdict), excludedNodesText(verdict)];
+  const { stuckSender } = verdict;
+  const unsent = stuckSender && `Messages are not getting out: run \`hypercore notify test\` on ${stuckSender}.`;
+  return [unsent, slowPortsText(verdict), silencedText(verdict), excludedNodesText(verdict)];
 }
 
 /** Two problems share the headline if they fit on one line of a terminal. */

@@ -2,10 +2,18 @@
 import { adviceText, linkIssueText } from "../../../beacon/diagnosis/wording.js";
 import { faultMeasurementsJson, faultSidesJson } from "../../../beacon/incidents/figures-json.js";
 import type { Incident } from "../../../beacon/incidents/incident.js";
-import { incidentText, listedKindOf, returnsText } from "../../../beacon/incidents/wording.js";
+import type { Fault } from "../../../beacon/diagnosis/summary/faults.js";
+import {
+  faultText as presentText,
+  incidentText,
+  listedKindOf,
+  returnsText,
+} from "../../../beacon/incidents/wording.js";
 import { formatSinceUtc, formatUtcTime } from "../../../beacon/time-text.js";
 import { escapeCharacter, UNSAFE_CHARACTERS } from "../../../runtime/unsafe-text.js";
 import type { MessageStatus } from "../../../beacon/incidents/told.js";
+import type { Webhook } from "../settings.js";
+import type { NoticeChange } from "./notice.js";
 
 export interface DueMessage {
   incident: Incident;
@@ -33,6 +41,37 @@ export interface Message {
 }
 
 const MAX_SUMMARY_LINES = 10;
+/** Discord refuses a longer text. */
+const MAX_SHORT_TEXT_CHARS = 2_000;
+const DETAILS = "Details: hypercore cluster faults";
+
+/** Returns the JSON in the receiver's format. Google Chat refuses every field that it does not know. */
+export function bodyOf(whole: Message, format: Webhook["format"]): object {
+  if (format === "discord") return { content: shortText(whole), allowed_mentions: { parse: [] } };
+  return format === "text" ? { text: whole.text } : whole;
+}
+
+/** Returns the message with only its text, and then a form that has nothing of it which a receiver could refuse. */
+export function shorterForms({ incidents: _, ...whole }: Message): Message[] {
+  const { status, sender: node, datacenter } = whole;
+  const from = { node, datacenter: datacenter ?? undefined };
+  const text = `${heading(status, from)} The webhook has refused a message. ${DETAILS}`;
+  return [
+    { ...whole, finding: null, text: shortText(whole) },
+    message({ id: "summary", status, finding: null }, from, [text]),
+  ];
+}
+
+/** Keeps whole lines, because a cut within inline code would turn a name into markup. */
+function shortText({ text }: Message): string {
+  if (text.length <= MAX_SHORT_TEXT_CHARS) return text;
+  const end = `And more. ${DETAILS}`;
+  return text.slice(0, text.lastIndexOf("\n", MAX_SHORT_TEXT_CHARS - end.length - 1) + 1) + end;
+}
+
+export function isAboutLostNode({ incident: { finding } }: DueMessage): boolean {
+  return finding.scope === "host" && finding.kind === "no-answer";
+}
 
 export function incidentMessage({ incident, status }: DueMessage, from: Sender, nowMs: number): Message {
   const { id, finding, sinceMs, untilMs, isCutShort } = incident;
@@ -42,6 +81,7 @@ export function incidentMessage({ incident, status }: DueMessage, from: Sender, 
     // The advice marks commands with backticks, which would be escaped.
     status === "firing" ? adviceText(finding).replaceAll("`", "") : "",
     status === "resolved" && isCutShort ? "No recovery was seen: its links are not probed any more." : "",
+    status === "resolved" && untilMs === undefined && incident.level !== "bad" ? "It is only degraded now." : "",
     `It began at ${formatUtcTime(sinceMs, nowMs)} UTC${returns ? ` (${returns})` : ""}. Details: hypercore cluster faults --id ${id}`,
   ];
   return message({ id, status, finding: findingJson(incident) }, from, lines);
@@ -53,24 +93,42 @@ export function summaryMessage(due: readonly DueMessage[], from: Sender): Messag
   const firing = latest.filter(({ status }) => status === "firing");
   const resolved = latest.filter(({ status }) => status === "resolved");
   const status = firing.length > 0 ? "firing" : "resolved";
-  const more = latest.length - MAX_SUMMARY_LINES;
+  const entries = [...summaryLines(firing, "firing"), ...summaryLines(resolved, "resolved")];
   const lines = [
     `${heading(status, from)} Summary of incidents: ${firing.length} firing, ${resolved.length} resolved.`,
-    ...[...firing, ...resolved]
-      .slice(0, MAX_SUMMARY_LINES)
-      .map((one) => `${one.status.toUpperCase()} ${one.incident.id}: ${faultText(one.incident)}`),
-    `${more > 0 ? `And ${more} more. ` : ""}Details: hypercore cluster faults`,
+    ...firstLines(entries),
   ];
   const incidents = due.map(({ incident, status }) => ({ id: incident.id, status, finding: findingJson(incident) }));
   return message({ id: "summary", status, finding: null, incidents }, from, lines);
 }
 
+/** Many unresponsive nodes share a line, so that they leave room for the other faults. */
+function summaryLines(due: readonly DueMessage[], status: MessageStatus): string[] {
+  const lineOf = ({ incident }: DueMessage) => `${status.toUpperCase()} ${incident.id}: ${faultText(incident)}`;
+  const lost = due.filter(isAboutLostNode).flatMap(({ incident }) => incident.finding.nodes);
+  if (lost.length <= MAX_SUMMARY_LINES / 2) return due.map(lineOf);
+  const names = `${lost.slice(0, MAX_SUMMARY_LINES).join(", ")}${lost.length > MAX_SUMMARY_LINES ? " and others" : ""}`;
+  return [
+    `${status.toUpperCase()}: ${lost.length} nodes ${status === "firing" ? "are" : "were"} unresponsive: ${names}.`,
+    ...due.filter((one) => !isAboutLostNode(one)).map(lineOf),
+  ];
+}
+
+function firstLines(lines: readonly string[]): string[] {
+  const more = lines.length - MAX_SUMMARY_LINES;
+  return [...lines.slice(0, MAX_SUMMARY_LINES), `${more > 0 ? `And ${more} more. ` : ""}${DETAILS}`];
+}
+
+/** Says that some bad faults have no incident (limits.ts), or that all have one again. */
+export function leftOutMessage({ status, sinceMs }: NoticeChange, faults: readonly Fault[], from: Sender): Message {
+  const text = status === "firing" ? "Too many links are faulty to tell of each one." : "Each fault is told again.";
+  const finding = { kind: "too-many-faults", scope: "cluster", level: "bad", nodes: [], sinceMs, text };
+  const lines = [`${heading(status, from)} ${text}`, ...firstLines(faults.map(presentText))];
+  return message({ id: finding.kind, status, finding }, from, lines);
+}
+
 /** Says that the sender cannot reach Consul, and so cannot see faults, or that it can again. */
-export function consulMessage(
-  { status, sinceMs, detail }: { status: MessageStatus; sinceMs: number; detail: string },
-  from: Sender,
-  nowMs: number,
-): Message {
+export function consulMessage({ status, sinceMs, detail }: NoticeChange, from: Sender, nowMs: number): Message {
   const { node } = from;
   const text =
     status === "firing"
@@ -82,9 +140,15 @@ export function consulMessage(
   return message({ id: `consul-${node}-${Math.floor(sinceMs / 1_000)}`, status, finding }, from, lines);
 }
 
+/** The message is as long as a summary's text, so that a receiver with a low limit fails the test. */
 export function testMessage(from: Sender): Message {
   const text = `${heading("test", from)} This is a test message from IBRL on ${from.node}. No action is needed.`;
-  return message({ id: "test", status: "test", finding: null }, from, [text]);
+  const filler =
+    "This line stands for a fault with its nodes and its worst values, to give the test the size of a real message.";
+  return message({ id: "test", status: "test", finding: null }, from, [
+    text,
+    ...Array<string>(MAX_SUMMARY_LINES).fill(filler),
+  ]);
 }
 
 function message(

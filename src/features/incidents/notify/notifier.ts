@@ -1,10 +1,20 @@
 /**
- * Sends the due messages of stored incidents, and a message about a Consul outage. Only the sidecar that writes the
+ * Sends the due messages of stored incidents, and notices of its own troubles. Only the sidecar that writes the
  * incidents offers any, so the cluster sends each message once. A slow receiver never delays that writer.
  */
 import type { Logger } from "pino";
 import type { Incident } from "../../../beacon/incidents/incident.js";
-import { MESSAGE_BURST, RETRY_BACKOFF, SEND_INTERVAL_MS, STORM_INTERVAL_MS } from "../../../beacon/incidents/waits.js";
+import type { Fault } from "../../../beacon/diagnosis/summary/faults.js";
+import { type Told, withDueMessage, withSentCount } from "../../../beacon/incidents/told.js";
+import {
+  GROUP_WAIT_MS,
+  HAND_OVER_AFTER_MS,
+  MAX_RETRY_AFTER_MS,
+  MESSAGE_BURST,
+  RETRY_BACKOFF,
+  SEND_INTERVAL_MS,
+  STORM_INTERVAL_MS,
+} from "../../../beacon/incidents/waits.js";
 import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { Backoff } from "../../../runtime/backoff.js";
 import { type Clock, msUntilTick } from "../../../runtime/clock.js";
@@ -14,16 +24,20 @@ import {
   consulMessage,
   type DueMessage,
   incidentMessage,
+  isAboutLostNode,
+  leftOutMessage,
   type Message,
   type Sender,
+  shorterForms,
   summaryMessage,
 } from "./messages.js";
-import { type MessageStatus, type Told, withDueMessage, withSentCount } from "../../../beacon/incidents/told.js";
+import { Notice } from "./notice.js";
+import { WebhookError } from "./post.js";
 
 export interface NotifierDeps {
   clock: Clock;
   random: () => number;
-  logger: Pick<Logger, "info">;
+  logger: Pick<Logger, "info" | "warn">;
   /** Returns undefined until the sidecar knows its node. */
   sender: () => Sender | undefined;
   outages: () => readonly DependencyOutage[];
@@ -39,31 +53,48 @@ export interface NotifierDeps {
 const IDLE_TICK_MS = 5_000;
 /** If more messages than this are due at once, they become one summary. */
 const MAX_SINGLE_MESSAGES = 5;
-const CONSUL_OUTAGE_BEFORE_MESSAGE_MS = 60_000;
-/** An outage of Consul ends only after this time, because a broken connection often works for a moment. */
-const CONSUL_RECOVERY_MS = 20_000;
-
-interface ConsulOutage {
-  sinceMs: number;
-  /** The outage was first and last seen at these monotonic times. */
-  firstSeenMs: number;
-  lastSeenMs: number;
-  detail: string;
-  isTold: boolean;
-}
+/** A notice is resolved only after a while, because a broken connection often works for a moment. */
+const CONSUL_NOTICE = { firingMs: 60_000, resolvedMs: 20_000 };
+const LEFT_OUT_NOTICE = { firingMs: 0, resolvedMs: 300_000 };
+/** A refused message is shortened at this attempt. Status 500 is more often a passing failure than a refusal. */
+const SHORTEN_AT_ATTEMPT = { refused: 3, failed: 5 };
 
 export class Notifier {
   /** The list is undefined unless this sidecar was the writer when it last read Consul. */
   #stored: readonly Incident[] | undefined;
   /** The map counts, by incident ID, the accepted messages that the stored incident may not count yet. */
   readonly #sentById = new Map<string, number>();
-  #consulOutage: ConsulOutage | undefined;
-  readonly #consulMessages: Message[] = [];
+  /** The map has the monotonic time at which each due message about an unresponsive node was offered, by ID. */
+  #groupedAtMs = new Map<string, number>();
+  #leftOut: readonly Fault[] = [];
+  readonly #consulNotice: Notice;
+  readonly #leftOutNotice: Notice;
+  readonly #notices: { message: Message; dueSinceMs: number }[] = [];
   readonly #budget = new TokenBucket(1_000 / STORM_INTERVAL_MS, MESSAGE_BURST);
-  /** The last POST failed. Its retry takes nothing from the budget. */
-  #isRetry = false;
+  /** Every attempt has failed since this monotonic time. A retry takes nothing from the budget. */
+  #failure: { sinceMs: number; attempts: number } | undefined;
+  /** The receiver has asked not to be called before this monotonic time. */
+  #retryAtMs = Number.NEGATIVE_INFINITY;
 
-  constructor(private readonly deps: NotifierDeps) {}
+  constructor(private readonly deps: NotifierDeps) {
+    this.#consulNotice = new Notice(deps.clock, CONSUL_NOTICE);
+    this.#leftOutNotice = new Notice(deps.clock, LEFT_OUT_NOTICE);
+  }
+
+  /** Returns whether another sidecar should try. A receiver that asks to wait would ask that one too. */
+  get isFailing(): boolean {
+    const sinceMs = Math.max(this.#failure?.sinceMs ?? Infinity, this.#retryAtMs);
+    return this.deps.clock.monoMs() - sinceMs >= HAND_OVER_AFTER_MS;
+  }
+
+  /** Returns the Unix time at which the oldest unsent message became due, if this sidecar is the sender. */
+  get unsentSinceMs(): number | undefined {
+    if (this.#stored === undefined) return undefined;
+    const times = [...this.#notices, ...this.#stored.map((one) => this.#withSent(one))].flatMap(
+      (one) => one?.dueSinceMs ?? [],
+    );
+    return times.length === 0 ? undefined : Math.min(...times);
+  }
 
   /** Returns what the writer must store with the incident. It is the same object if nothing has changed. */
   toldOf(incident: Incident): Told | undefined {
@@ -72,15 +103,19 @@ export class Notifier {
   }
 
   /** Takes the incidents as they are stored, so that a message has an ID that the next sender knows too. */
-  offer(stored: readonly Incident[]): void {
+  offer(stored: readonly Incident[], leftOut: readonly Fault[] = []): void {
     this.#stored = stored.filter(({ told }) => told !== undefined && told.due.length > 0);
-    const ids = new Set(stored.map(({ id }) => id));
-    for (const id of this.#sentById.keys()) if (!ids.has(id)) this.#sentById.delete(id);
+    this.#leftOut = leftOut;
+    // A count that outlived its purpose would swallow the messages of an incident from a restored snapshot.
+    const counts = new Map(stored.map(({ id, told }) => [id, told?.sent]));
+    for (const [id, sent] of this.#sentById) if ((counts.get(id) ?? sent) >= sent) this.#sentById.delete(id);
   }
 
   /** Stops sending, because another sidecar is the writer. */
   standBy(): void {
     this.#stored = undefined;
+    this.#leftOut = [];
+    this.#leftOutNotice.forget();
   }
 
   /** Runs until the signal aborts. Never rejects. */
@@ -97,33 +132,60 @@ export class Notifier {
     const { clock, sender } = this.deps;
     const from = sender();
     if (from === undefined) return;
-    this.#watchConsul(from);
-    const [aboutConsul] = this.#consulMessages;
-    if (aboutConsul !== undefined) {
-      await this.#post(aboutConsul, signal);
-      this.#consulMessages.shift();
+    this.#queueNotices(from);
+    const nowMs = clock.monoMs();
+    const due = this.#withoutGathering(this.#dueMessages(), nowMs);
+    if (nowMs < this.#retryAtMs) return;
+    const [notice] = this.#notices;
+    if (notice !== undefined) {
+      await this.#post(notice.message, signal);
+      this.#notices.shift();
       return;
     }
-    const due = this.#dueMessages();
     const [first] = due;
-    if (first === undefined) return;
-    const nowMs = clock.monoMs();
-    const hasBudgetForAll = this.#isRetry || this.#budget.tryTake(nowMs, due.length - 1);
+    if (first === undefined) return void (this.#failure = undefined);
+    const hasBudgetForAll = this.#failure !== undefined || this.#budget.tryTake(nowMs, due.length - 1);
     if (!hasBudgetForAll && !this.#budget.tryTake(nowMs)) return;
-    const isSummary = due.length > 1 && (due.length > MAX_SINGLE_MESSAGES || !hasBudgetForAll);
+    const isGroup = this.#groupedAtMs.size > 1 && due.some(isAboutLostNode);
+    const isSummary = due.length > 1 && (isGroup || due.length > MAX_SINGLE_MESSAGES || !hasBudgetForAll);
     await this.#post(isSummary ? summaryMessage(due, from) : incidentMessage(first, from, clock.nowMs()), signal);
     const sent = isSummary ? due : [first];
     for (const { incident, number } of sent) this.#sentById.set(incident.id, number);
     await this.deps.onSent(new Set(sent.map(({ incident }) => incident.id)), signal);
   }
 
+  /** A message that the receiver keeps refusing gives way to a shorter form, so that it blocks no later one. */
   async #post(message: Message, signal: AbortSignal): Promise<void> {
-    const { post, logger, onResult } = this.deps;
-    this.#isRetry = true;
-    await post(message, signal);
-    this.#isRetry = false;
+    const { clock, post, logger, onResult } = this.deps;
+    const failure = (this.#failure ??= { sinceMs: clock.monoMs(), attempts: 0 });
+    failure.attempts += 1;
+    const forms = [message, ...shorterForms(message)];
+    for (const form of forms) {
+      try {
+        await post(form, signal);
+      } catch (error) {
+        const { retryAfterMs, body } = error instanceof WebhookError ? error.response : {};
+        if (retryAfterMs !== undefined) this.#retryAtMs = clock.monoMs() + Math.min(retryAfterMs, MAX_RETRY_AFTER_MS);
+        if (body !== undefined && failure.attempts >= SHORTEN_AT_ATTEMPT[body] && form !== forms.at(-1)) continue;
+        throw error;
+      }
+      if (form !== message)
+        logger.warn({ id: message.id, text: message.text }, "the webhook took only a shortened notification");
+      break;
+    }
+    this.#failure = undefined;
     onResult(undefined);
     logger.info({ id: message.id, status: message.status }, "sent a notification");
+  }
+
+  /** Holds back the messages about unresponsive nodes while more of them keep coming. */
+  #withoutGathering<M extends DueMessage>(due: M[], nowMs: number): M[] {
+    const ids = due.filter(isAboutLostNode).map(({ incident }) => incident.id);
+    this.#groupedAtMs = new Map(ids.map((id) => [id, this.#groupedAtMs.get(id) ?? nowMs]));
+    const ages = [...this.#groupedAtMs.values()].map((atMs) => nowMs - atMs);
+    const { one, several, max } = GROUP_WAIT_MS;
+    const isGathering = Math.min(...ages) < (ages.length > 1 ? several : one) && Math.max(...ages) < max;
+    return isGathering ? due.filter((message) => !isAboutLostNode(message)) : due;
   }
 
   /** Returns the messages of the oldest incident first. `number` counts an incident's messages from 1. */
@@ -140,33 +202,16 @@ export class Notifier {
     return told && withSentCount(told, this.#sentById.get(id) ?? 0);
   }
 
-  /** Queues a message if this sidecar was the last sender and has lost Consul, and another one when Consul is back. */
-  #watchConsul(from: Sender): void {
-    const { clock, outages } = this.deps;
-    const nowMs = clock.monoMs();
-    const present = outages().find(blocksReading);
-    if (present !== undefined && this.#stored !== undefined)
-      this.#consulOutage ??= {
-        sinceMs: clock.nowMs(),
-        firstSeenMs: nowMs,
-        lastSeenMs: nowMs,
-        detail: "",
-        isTold: false,
-      };
-    const outage = this.#consulOutage;
-    if (outage === undefined) return;
-    const queue = (status: MessageStatus) =>
-      this.#consulMessages.push(consulMessage({ status, ...outage }, from, clock.nowMs()));
-    if (present !== undefined) {
-      outage.lastSeenMs = nowMs;
-      outage.detail = present.detail ?? outage.detail;
-      if (outage.isTold || nowMs - outage.firstSeenMs < CONSUL_OUTAGE_BEFORE_MESSAGE_MS) return;
-      outage.isTold = true;
-      queue("firing");
-    } else if (nowMs - outage.lastSeenMs >= CONSUL_RECOVERY_MS) {
-      if (outage.isTold) queue("resolved");
-      this.#consulOutage = undefined;
-    }
+  #queueNotices(from: Sender): void {
+    const nowMs = this.deps.clock.nowMs();
+    const queue = (message: Message) => this.#notices.push({ message, dueSinceMs: nowMs });
+    // Only the last sender says that it has lost Consul.
+    const isConcerned = this.#stored !== undefined || this.#consulNotice.isOpen;
+    const outage = isConcerned ? this.deps.outages().find(blocksReading) : undefined;
+    const ofConsul = this.#consulNotice.update(outage && (outage.detail ?? ""));
+    if (ofConsul !== undefined) queue(consulMessage(ofConsul, from, nowMs));
+    const ofLimits = this.#leftOutNotice.update(this.#leftOut.length > 0 ? "" : undefined);
+    if (ofLimits !== undefined) queue(leftOutMessage(ofLimits, this.#leftOut, from));
   }
 }
 

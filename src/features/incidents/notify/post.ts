@@ -2,11 +2,12 @@
  * Posts a message to the webhook. Errors have only a status or an error code, because the messages of Node.js and the
  * receiver's response can quote the secret URL. Redirects are not followed, because they would drop the body.
  */
+import type { IncomingMessage } from "node:http";
 import { urlToHttpOptions } from "node:url";
 import { Interruption, sendRequest } from "../../../agents/http.js";
 import { request } from "../../../agents/node-http.js";
-import { connectionPool, routeThrough } from "../../../agents/proxy.js";
-import type { Message } from "./messages.js";
+import { connectionPool, ProxyRefusal, routeThrough } from "../../../agents/proxy.js";
+import { bodyOf, type Message } from "./messages.js";
 import type { Webhook } from "../settings.js";
 
 const POST_TIMEOUT_MS = 10_000;
@@ -16,7 +17,12 @@ const REASONS_BY_ERRNO: Partial<Record<string, string>> = {
   ECONNRESET: "connection closed",
   ENOTFOUND: "its name is not in DNS",
   EAI_AGAIN: "DNS does not respond",
+  EPROTO: "its port does not speak TLS, or no version of it that this node accepts",
+  ERR_TLS_CERT_ALTNAME_INVALID: "its certificate is for another name",
+  CERT_HAS_EXPIRED: "its certificate has expired",
 };
+/** These statuses can be about the body. A web application firewall refuses one with 403 or 406. */
+const BODY_STATUSES = [400, 403, 406, 413, 415, 422];
 
 export class WebhookError extends Error {
   override readonly name = "WebhookError";
@@ -25,6 +31,8 @@ export class WebhookError extends Error {
     message: string,
     /** The error is not transient if an operator must act. */
     readonly transient = true,
+    /** `body` is present if another body might pass. */
+    readonly response: { body?: "refused" | "failed" | undefined; retryAfterMs?: number | undefined } = {},
   ) {
     super(message);
   }
@@ -36,21 +44,54 @@ export async function postMessage(
   message: Message,
   { signal, timeoutMs = POST_TIMEOUT_MS }: { signal?: AbortSignal; timeoutMs?: number } = {},
 ): Promise<void> {
-  const status = await send(webhook, JSON.stringify(message), timeoutMs, signal);
-  if (status >= 200 && status < 300) return;
-  const isTransient = status >= 500 || status === 408 || status === 429;
-  const advice = isTransient ? "" : status < 400 ? " Use the URL that it redirects to." : " Check the URL.";
-  throw new WebhookError("rejected", `The webhook responded with status ${status}.${advice}`, isTransient);
+  const { statusCode = 0, headers } = await send(
+    webhook,
+    JSON.stringify(bodyOf(message, webhook.format)),
+    timeoutMs,
+    signal,
+  );
+  if (statusCode >= 200 && statusCode < 300) return;
+  // A proxy responds to plain HTTP in the webhook's place.
+  const isProxied = webhook.proxy !== undefined && webhook.url().protocol === "http:";
+  if (isProxied && statusCode === 407) throw proxyError(statusCode);
+  throw statusError(statusCode, headers["retry-after"], isProxied ? "The webhook or the proxy" : "The webhook");
 }
 
-async function send({ url, proxy }: Webhook, body: string, timeoutMs: number, signal?: AbortSignal): Promise<number> {
+/** `retryAfter` has seconds or a date (RFC 9110, 10.2.3). */
+export function statusError(status: number, retryAfter = "", who = "The webhook"): WebhookError {
+  const isTransient = status >= 500 || status === 408 || status === 429;
+  const waitMs = Number(retryAfter) * 1_000 || Date.parse(retryAfter) - Date.now();
+  const message = `${who} responded with status ${status}.${isTransient ? "" : ` ${adviceOn(status)}`}`;
+  const body = BODY_STATUSES.includes(status) ? "refused" : status === 500 ? "failed" : undefined;
+  return new WebhookError("rejected", message, isTransient, waitMs > 0 ? { retryAfterMs: waitMs } : { body });
+}
+
+function adviceOn(status: number): string {
+  if (status < 400) return "Use the URL that it redirects to.";
+  if (status === 413) return "It has refused the size of the message.";
+  const isAboutBody = status !== 403 && BODY_STATUSES.includes(status);
+  return isAboutBody ? "It has refused the body: check --notify-format." : "Check the URL.";
+}
+
+function proxyError(status: number): WebhookError {
+  const advice = status === 407 ? "Check the user and password in its URL." : "Check that it may reach the webhook.";
+  return new WebhookError("unreachable", `The proxy responded with status ${status}. ${advice}`, status >= 500);
+}
+
+async function send(
+  { url, proxy }: Webhook,
+  body: string,
+  timeoutMs: number,
+  signal?: AbortSignal,
+): Promise<IncomingMessage> {
   const agent = connectionPool({ secure: url().protocol === "https:", proxy });
   const headers = { "content-type": "application/json", "user-agent": "hypercore-ibrl" };
   const create = () =>
     request(routeThrough(proxy, url().origin, { ...urlToHttpOptions(url()), method: "POST", agent, headers }));
   try {
-    return await sendRequest(create, { body, timeoutMs, signal }, (response) => response.destroy().statusCode ?? 0);
+    return await sendRequest(create, { body, timeoutMs, signal }, (response) => response.destroy());
   } catch (error) {
+    if (error instanceof ProxyRefusal) throw proxyError(error.status);
     if (!(error instanceof Interruption)) throw unreachable((error as NodeJS.ErrnoException).code, proxy !== undefined);
     throw new WebhookError(error.code, `The webhook did not respond within ${timeoutMs / 1_000} s.`);
   } finally {
@@ -59,8 +100,8 @@ async function send({ url, proxy }: Webhook, body: string, timeoutMs: number, si
 }
 
 function unreachable(errno = "no connection", hasProxy: boolean): WebhookError {
-  const advice = /CERT|SELF_SIGNED|LEAF/.test(errno) ? " If it has a private CA, set NODE_EXTRA_CA_CERTS." : "";
   const reason = REASONS_BY_ERRNO[errno] ?? errno;
+  const advice = /CERT|SELF_SIGNED|LEAF/.test(reason) ? " If it has a private CA, set NODE_EXTRA_CA_CERTS." : "";
   return new WebhookError(
     "unreachable",
     `Cannot reach the webhook${hasProxy ? " through the proxy" : ""} (${reason}).${advice}`,

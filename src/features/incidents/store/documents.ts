@@ -44,11 +44,13 @@ export interface IncidentRecord extends Written {
 export interface LeaseRecord extends Written {
   canNotify: boolean;
   hasFinding: boolean;
+  /** The writer has lately failed to record incidents or to deliver a message. Release 0.4 lacks the field. */
+  hasFailed: boolean;
 }
 
 const written = { node: json.text, datacenter: matching(/^[^/]+$/), writtenAtMs: time };
 const incidentRecord = json.object({ ...written, text: json.string, incident: storedIncident });
-const leaseRecord = json.object({ ...written, canNotify: flag, hasFinding: flag });
+const leaseRecord = json.object({ ...written, canNotify: flag, hasFinding: flag, hasFailed: flag });
 const INCIDENT = jsonPurpose<IncidentRecord>("ibrl/v1/incident", ibrl.v1.PayloadType.INCIDENT, incidentRecord);
 const LEASE = jsonPurpose<LeaseRecord>("ibrl/v1/incident-writer", ibrl.v1.PayloadType.INCIDENT_WRITER, leaseRecord);
 

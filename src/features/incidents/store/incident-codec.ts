@@ -1,5 +1,5 @@
-/** Checks the JSON of an incident, which any node can have written, and cuts an incident down to its size limit. */
-import type { CauseHint, Finding, NodeTrace } from "../../../beacon/diagnosis/findings.js";
+/** Checks the JSON of an incident, which any node can have written. */
+import type { CauseHint, Finding } from "../../../beacon/diagnosis/findings.js";
 import { FAULT_LEVELS, FINDING_KINDS, KINDS } from "../../../beacon/diagnosis/kinds.js";
 import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import { FAULT_SCOPES } from "../../../beacon/diagnosis/places.js";
@@ -7,12 +7,9 @@ import { NODE_CONDITIONS } from "../../../beacon/diagnosis/summary/faults.js";
 import { type Incident, INCIDENT_ID_RULE } from "../../../beacon/incidents/incident.js";
 import { decodeTold } from "../../../beacon/incidents/told.js";
 import { array, checked, count, field, lenient, object, optional, string, text } from "../../../beacon/json-fields.js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import { type Field, flag, matching, stringEnum, trueOrAbsent } from "../../../beacon/records/fields.js";
 import { TCP_FAILURES } from "../../../beacon/records/link-codec.js";
 
-/** With its signature, in base64 and beside its readable copy, an incident of this size stays below 4 kB. */
-const MAX_JSON_BYTES = 1_700;
 /** A later time has no date with four digits for the year. */
 const MAX_TIME_MS = Date.UTC(9_999, 0);
 
@@ -87,39 +84,6 @@ export const storedIncident: Field<Incident> = object({
   actions: listOf(object({ atMs: time, node: text, what: text, reason: string, isDryRun: flag })),
   told: field(decodeTold),
 });
-
-/** Returns the incident as a reader will decode it. Long lists of nodes and long reasons are cut until it fits. */
-export function fitIncident(incident: Incident): Incident {
-  const whole = storedIncident.read(JSON.parse(JSON.stringify(incident)));
-  let fitted = whole;
-  for (let limit = 128; limit >= 2 && Buffer.byteLength(JSON.stringify(fitted)) > MAX_JSON_BYTES; limit /= 2)
-    fitted = cutTo(whole, limit);
-  return fitted;
-}
-
-function cutTo(incident: Incident, limit: number): Incident {
-  const { finding, silence, actions } = incident;
-  const cutNodes = <T extends { nodes: readonly string[] }>(of: T): T => ({ ...of, nodes: of.nodes.slice(0, limit) });
-  const cutReason = <T extends { reason: string }>(of: T): T =>
-    of.reason.length > limit * 8 ? { ...of, reason: `${of.reason.slice(0, limit * 8 - 1)}…` } : of;
-  // The last hops matter most, so a long trace first loses its passing flow, and then all but its last address.
-  const cutTrace = (whole: NodeTrace): NodeTrace => {
-    const { passing: _, failing, ...trace } = whole;
-    const hops = failing?.hops.map((hop, i, all) => (limit > 4 || i === all.length - 1 ? hop : "...")) ?? [];
-    return failing === undefined ? trace : { ...trace, failing: { ...failing, hops } };
-  };
-  const traces = limit > 8 ? finding.traces : finding.traces?.map(cutTrace);
-  const sides = finding.sides && ([cutNodes(finding.sides[0]), cutNodes(finding.sides[1])] as const);
-  const counters = finding.counters
-    ?.slice(0, limit / 2)
-    .map((one) => ({ ...one, causes: one.causes.slice(0, limit / 2) }));
-  return {
-    ...incident,
-    finding: { ...cutNodes(finding), ...omitUndefined({ sides, counters, traces }) },
-    ...omitUndefined({ silence: silence && cutReason(silence) }),
-    actions: actions.slice(-limit).map(cutReason),
-  };
-}
 
 function readSides(value: unknown): Finding["sides"] {
   const [first, second] = listOf(side).read(value);

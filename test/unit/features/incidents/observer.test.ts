@@ -6,7 +6,7 @@ import { omitUndefined } from "../../../../src/beacon/omit-undefined.js";
 import { measuredLinks } from "../../../../src/beacon/quality/links.js";
 import type { Core } from "../../../../src/feature.js";
 import { clusterObserver } from "../../../../src/features/incidents/observer.js";
-import { fitIncident } from "../../../../src/features/incidents/store/incident-codec.js";
+import { asStored } from "./some-faults.js";
 import { trackIncidents } from "../../../../src/features/incidents/tracker.js";
 import { SimulatedNetwork } from "../../../harness/simulated-network.js";
 import { sampled } from "../../../harness/sampling.js";
@@ -29,7 +29,7 @@ async function play(place: readonly number[], phases: readonly Phase[]) {
   const tell = (incident: Incident): Incident => {
     const told = withDueMessage(incident, time.nowMs());
     if (told?.due.includes("firing")) firing.push(incidentText(incident));
-    return fitIncident({ ...incident, ...omitUndefined({ told: told && withSentCount(told, Infinity) }) });
+    return asStored({ ...incident, ...omitUndefined({ told: told && withSentCount(told, Infinity) }) });
   };
   await time.pass(60_000);
   for (const [lossRatio, seconds] of phases) {

@@ -1,7 +1,10 @@
 /** Builds the faults that the tests of incidents feed to the tracker and the writer. */
 import type { Finding } from "../../../../src/beacon/diagnosis/findings.js";
 import type { EndedFault, Fault } from "../../../../src/beacon/diagnosis/summary/faults.js";
-import { NOW_MS } from "../../../harness/records.js";
+import type { Incident } from "../../../../src/beacon/incidents/incident.js";
+import { fitIncident } from "../../../../src/features/incidents/store/fit.js";
+import type { SigningContext } from "../../../../src/sidecar/self/self.js";
+import { identity, NOW_MS } from "../../../harness/records.js";
 
 export const at = (seconds: number): number => NOW_MS + seconds * 1_000;
 
@@ -21,4 +24,13 @@ export function down(node: string, sinceS: number, condition: Fault["condition"]
 
 export function ended(of: Fault, untilS: number): EndedFault {
   return { ...of, sinceMs: of.finding.sinceMs ?? 0, untilMs: at(untilS) } as EndedFault;
+}
+
+export const signingOf = (n: number, node = `node-${n}`) =>
+  ({ node, datacenter: "dc1", epoch: 1, identity: identity(n) }) as unknown as SigningContext;
+
+export const WRITER = signingOf(1, "w".repeat(64));
+
+export function asStored(incident: Incident): Incident {
+  return fitIncident(incident, WRITER, NOW_MS)!;
 }

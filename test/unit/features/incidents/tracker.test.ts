@@ -2,7 +2,8 @@ import fc from "fast-check";
 import type { Fault } from "../../../../src/beacon/diagnosis/summary/faults.js";
 import { type Incident, isSettled } from "../../../../src/beacon/incidents/incident.js";
 import { incidentText, returnsText } from "../../../../src/beacon/incidents/wording.js";
-import { MAX_INCIDENTS, type Observation, trackIncidents } from "../../../../src/features/incidents/tracker.js";
+import { keptOf, MAX_SETTLED_INCIDENTS } from "../../../../src/features/incidents/limits.js";
+import { type Observation, trackIncidents } from "../../../../src/features/incidents/tracker.js";
 import { at, down, ended, fault } from "./some-faults.js";
 
 /** Runs the tracker every five seconds. */
@@ -194,12 +195,29 @@ describe("trackIncidents", () => {
     expect([keptAfter(29.9), keptAfter(30.1)]).toEqual([[old], []]);
     const night = new Night(86_400);
     const degraded = { ...old, finding: { ...old.finding, level: "degraded" as const }, untilMs: at(5_000) };
-    night.incidents = [old, ...Array.from({ length: MAX_INCIDENTS - 1 }, (_, i) => ({ ...degraded, id: `${i}` }))];
+    night.incidents = [
+      old,
+      ...Array.from({ length: MAX_SETTLED_INCIDENTS + 5 }, (_, i) => ({ ...degraded, id: `${i}` })),
+    ];
     const storm = Array.from({ length: 300 }, (_, i) => fault([`x${i}`, `y${i}`], 86_400));
     night.pass(10, down("z", 86_400), ...storm);
-    expect(night.incidents).toHaveLength(MAX_INCIDENTS);
+    expect(night.incidents).toHaveLength(MAX_SETTLED_INCIDENTS + 101);
     expect(night.incidents).toContain(old);
     expect(night.incidents.filter(({ untilMs }) => untilMs === undefined)).toHaveLength(101);
+  });
+
+  test("opens an incident for each of 1,100 dead nodes", () => {
+    const dead = Array.from({ length: 1_100 }, (_, i) => down(`n${i}`, 0));
+    expect(new Night().pass(10, ...dead).incidents).toHaveLength(1_100);
+  });
+
+  test.each<[string, (i: number) => Partial<Incident>]>([
+    ["one node's links", (i) => fault(["liar", `n${i}`], 0)],
+    ["nodes that never returned", (i) => ({ ...down(`n${i}`, 0), isCutShort: true })],
+  ])("keeps the older history if %s fill it", (_, more) => {
+    const [old] = new Night().pass(60, fault(["a"], 0, { level: "degraded" })).pass(10).incidents as [Incident];
+    const flood = Array.from({ length: 2_000 }, (_, i) => ({ ...old, id: `${i}`, untilMs: at(900), ...more(i) }));
+    expect(keptOf([old, ...flood], at(86_400))).toContain(old);
   });
 
   test("whatever the diagnosis shows, a settled incident never changes and every incident ends", () => {

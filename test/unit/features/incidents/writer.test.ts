@@ -13,18 +13,13 @@ import {
   verifyIncident,
   verifyLease,
 } from "../../../../src/features/incidents/store/documents.js";
-import { fitIncident } from "../../../../src/features/incidents/store/incident-codec.js";
 import { type IncidentKv, IncidentStore } from "../../../../src/features/incidents/store/incident-store.js";
 import { Writer } from "../../../../src/features/incidents/writer.js";
 import { onTick } from "../../../../src/runtime/loops.js";
-import type { SigningContext } from "../../../../src/sidecar/self/self.js";
 import { KvStore } from "../../../harness/kv-store.js";
-import { identity, NOW_MS } from "../../../harness/records.js";
+import { NOW_MS } from "../../../harness/records.js";
 import { VirtualTime } from "../../../harness/virtual-time.js";
-import { at, down, fault } from "./some-faults.js";
-
-const signingOf = (n: number, node = `node-${n}`) =>
-  ({ node, datacenter: "dc1", epoch: 1, identity: identity(n) }) as unknown as SigningContext;
+import { asStored, at, down, fault, signingOf, WRITER } from "./some-faults.js";
 
 class Cluster {
   readonly clock = new VirtualTime(NOW_MS);
@@ -60,7 +55,7 @@ class Cluster {
     const lease = new Lease({
       consul,
       random: () => ((this.#draws += 1) * 0.618) % 1,
-      offer: () => ({ canNotify: false, hasFinding: false, ...state.offer }),
+      offer: () => ({ canNotify: false, hasFinding: false, hasFailed: false, ...state.offer }),
       sidecars: () => this.size,
       onResult: () => {},
       ...common,
@@ -249,14 +244,34 @@ describe("incidentDocument", () => {
     lastSinceMs: at(0),
     actions: [],
   } as const;
-  const documentOf = (incident: Incident) =>
-    incidentDocument(fitIncident(incident), signingOf(1, names("w")[0]), at(9));
+  const documentOf = (incident: Incident) => incidentDocument(asStored(incident), WRITER, at(9));
 
   test.each<[string, Partial<Incident>]>([
     [
       "a boundary of 1,000 nodes",
       fault(names("a"), 0, { scope: "boundary", sides: [{ nodes: names("a") }, { nodes: names("b") }] }),
     ],
+    [
+      "traces and counters",
+      fault(names("a"), 0, {
+        scope: "boundary",
+        sides: [{ nodes: names("a") }, { nodes: names("b") }],
+        counters: names("a")
+          .slice(0, 4)
+          .map((node) => ({ node, read: names("crc").slice(0, 16), causes: [] })),
+        traces: names("a")
+          .slice(0, 2)
+          .map((node) => ({
+            node,
+            peer: node,
+            atMs: at(0),
+            port: 1,
+            failingPorts: [1],
+            failing: { sourcePort: 1, hops: names("f").slice(0, 16) },
+          })),
+      }),
+    ],
+    ["an invalid hint", fault(["a"], 0, { hint: { type: "server", address: "", port: 1, failure: "blocked" } })],
     [
       "long reasons",
       {
@@ -271,7 +286,12 @@ describe("incidentDocument", () => {
     const incident = { ...some, ...fault(["a"], 0), silence, ...more };
     const value = Buffer.from(documentOf(incident));
     expect(value.length).toBeLessThanOrEqual(MAX_DOCUMENT_BYTES);
-    expect(verifyIncident(incidentKey("dc1", incident), value)?.record.incident).toEqual(fitIncident(incident));
+    expect(verifyIncident(incidentKey("dc1", incident), value)?.record.incident).toEqual(asStored(incident));
+    const { kind, scope, nodes } = incident.finding;
+    expect(asStored(incident)).toMatchObject({
+      id: some.id,
+      finding: { kind, scope, nodes: expect.arrayContaining(nodes.slice(0, 2)) },
+    });
   });
 
   test("is readable, and is refused after an edit, under another key, or with an unknown kind", () => {
@@ -287,6 +307,29 @@ describe("incidentDocument", () => {
 });
 
 describe("Writer with a notifier", () => {
+  test("tells the end of a fault after a snapshot from before its beginning was restored", async () => {
+    const cluster = new Cluster();
+    cluster.start(1, { canNotify: true });
+    cluster.present = [down("node-3", 0)];
+    await cluster.clock.pass(60_000);
+    cluster.kv.entries.clear();
+    cluster.present = [];
+    await cluster.clock.pass(120_000);
+    expect(cluster.messages).toEqual(["node-1 firing", "node-1 resolved"]);
+  });
+
+  test("logs and tells that a limit has left a bad link without an incident", async () => {
+    const cluster = new Cluster();
+    const sidecar = cluster.start(1, { canNotify: true });
+    const links = Array.from({ length: 9 }, (_, i) => fault(["a", `b${i}`], -600));
+    cluster.present = links.slice(0, 8);
+    await cluster.clock.pass(60_000);
+    expect([cluster.messages.length, sidecar.warnings]).toEqual([1, 0]);
+    cluster.present = links;
+    await cluster.clock.pass(60_000);
+    expect([cluster.messages.length, sidecar.warnings, cluster.stored.length]).toEqual([2, 1, 8]);
+  });
+
   test("stores a sent message before the next round, so that the next writer does not repeat it", async () => {
     const cluster = new Cluster();
     const first = cluster.start(1, { canNotify: true });

@@ -7,7 +7,7 @@ import type { Incident } from "../../../../../src/beacon/incidents/incident.js";
 import type { NodeState } from "../../../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import { reportDocument } from "../../../../../src/cli/views/incidents/report-document.js";
-import { fitIncident } from "../../../../../src/features/incidents/store/incident-codec.js";
+import { asStored } from "../../../features/incidents/some-faults.js";
 import { linkedView, linkReportAbout } from "../../../../harness/links.js";
 import { projectRoot } from "../../../../../src/dev/project-root.js";
 import { NOW_MS } from "../../../../harness/records.js";
@@ -25,7 +25,7 @@ const validate = new Ajv2020({ strict: true, allowUnionTypes: true }).compile(
 
 function stored(fault: Fault): Incident {
   const times = { sinceMs: NOW_MS - 600_000, lastSinceMs: NOW_MS - 600_000, untilMs: NOW_MS - 60_000 };
-  return fitIncident({ id: "3f9a1c07", level: "bad", occurrences: 1, actions: [], ...times, ...fault });
+  return asStored({ id: "3f9a1c07", level: "bad", occurrences: 1, actions: [], ...times, ...fault });
 }
 
 function reportOn(nodes: NodeView[], incident?: Incident) {

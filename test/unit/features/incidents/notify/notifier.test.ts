@@ -4,6 +4,7 @@ import type { DependencyOutage } from "../../../../../src/beacon/trust/node-view
 import type { Message } from "../../../../../src/features/incidents/notify/messages.js";
 import { Notifier } from "../../../../../src/features/incidents/notify/notifier.js";
 import { decodeTold } from "../../../../../src/beacon/incidents/told.js";
+import { statusError } from "../../../../../src/features/incidents/notify/post.js";
 import { VirtualTime } from "../../../../harness/virtual-time.js";
 
 const MINUTE_MS = 60_000;
@@ -13,7 +14,7 @@ const SILENCE = { id: "s", mode: "silenced", reason: "" } as const;
 type Change = { [Field in keyof Incident]?: Incident[Field] | undefined };
 
 /** Plays the writer: every 5 s it stores what the notifier says with each incident, through JSON as KV does. */
-function cluster() {
+function cluster(refusal: (message: Message) => Error | false = () => false) {
   const time = new VirtualTime(Date.UTC(2026, 0, 2, 3));
   const incidents = new Map<string, Incident>();
   const received: Message[] = [];
@@ -25,12 +26,14 @@ function cluster() {
     const started = new Notifier({
       clock: time,
       random: () => 0.5,
-      logger: { info: () => {} },
+      logger: { info: () => {}, warn: () => {} },
       sender: () => ({ node: "node-1", datacenter: "dc1" }),
       outages: () => world.outages,
       post: async (message) => {
         world.attempts += 1;
         if (!world.isReceiverUp) throw new Error("down");
+        const error = refusal(message);
+        if (error) throw error;
         received.push(message);
       },
       onSent: async () => {},
@@ -73,6 +76,7 @@ function cluster() {
     change,
     end: (id: string) => change(id, { untilMs: time.nowMs() }),
     told: () => received.map(({ id, status }) => `${id} ${status}`),
+    sender: () => notifier,
     replaceSender: () => void (notifier = start()),
   };
 }
@@ -202,6 +206,56 @@ describe("Notifier", () => {
     expect(received).toMatchObject([{ id: "summary", status: "firing", incidents: { length: 200 } }]);
     expect(received[0]?.text.split("\n")).toHaveLength(12);
     expect(received[0]?.text).toContain("And 190 more.");
+  });
+
+  test.each([400, 413, 500])("shortens a message that gets status %i, and sends the next one whole", async (status) => {
+    const { change, pass, received } = cluster(
+      ({ finding, id, text }) => ((id === "large" && finding !== null) || text.includes("odd")) && statusError(status),
+    );
+    for (const id of ["large", "odd", "next"]) await change(id).then(() => pass(30_000));
+    expect(received).toMatchObject([
+      { id: "large", finding: null, text: expect.stringContaining("large loses packets") },
+      { id: "summary", status: "firing", text: expect.stringContaining("has refused a message") },
+      { id: "next", finding: { kind: "loss" } },
+    ]);
+  });
+
+  test("drops nothing if every form is refused, and the next sender knows the message's age", async () => {
+    const { change, pass, time, sender, replaceSender } = cluster(() => statusError(400));
+    const dueAtMs = time.nowMs();
+    await change("a").then(() => pass(MINUTE_MS));
+    expect(sender().isFailing).toBe(true);
+    replaceSender();
+    await pass(5_000);
+    expect([sender().isFailing, sender().unsentSinceMs]).toEqual([false, dueAtMs]);
+  });
+
+  test("obeys Retry-After, and does not hand over for it", async () => {
+    const { change, pass, world, sender } = cluster(() => statusError(429, "120"));
+    await change("a").then(() => pass(110_000));
+    expect([world.attempts, sender().isFailing]).toEqual([1, false]);
+    await pass(10_000);
+    expect(world.attempts).toBe(2);
+  });
+
+  test("joins the nodes that Consul loses one by one, and does not hold up another fault", async () => {
+    const { set, pass, received } = cluster();
+    set("lossy");
+    for (let n = 0; n < 12; n++) {
+      set(`n${n}`, { finding: { kind: "no-answer", scope: "host", level: "bad", nodes: [`n${n}`], links: 3 } });
+      await pass(5_000);
+    }
+    await pass(20_000);
+    expect(received).toMatchObject([{ id: "lossy" }, { text: expect.stringContaining("12 nodes are unresponsive") }]);
+  });
+
+  test("resolves a fault that has been only degraded for 30 minutes, and tells its next bad phase", async () => {
+    const { change, pass, told } = cluster();
+    await change("a");
+    await change("a", { level: "degraded" }).then(() => pass(29 * MINUTE_MS));
+    expect(told()).toEqual(["a firing"]);
+    await pass(2 * MINUTE_MS).then(() => change("a", { level: "bad" }));
+    expect(told()).toEqual(["a firing", "a resolved", "a firing"]);
   });
 
   test("sends two messages a minute in a lasting storm, and names each incident once", async () => {

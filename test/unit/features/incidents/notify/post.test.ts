@@ -41,22 +41,42 @@ const post = (url: string, timeoutMs = 5_000) =>
   postMessage(webhookOf({ IBRL_NOTIFY_URL: url }) as Webhook, MESSAGE, { timeoutMs });
 
 describe("readWebhook", () => {
+  test.each([
+    "socks5://p.test",
+    "https://p.test",
+    '"http://p.test"',
+    "http://u:s3cret#@p.test",
+    "http://u:1#s3cret@p.test",
+  ])("says that the proxy %s cannot be used", (HTTPS_PROXY) => {
+    const env = { IBRL_NOTIFY_URL: "https://a.test", HTTPS_PROXY };
+    expect(webhookOf(env)).toMatchObject({
+      proxy: undefined,
+      proxyProblem: expect.stringMatching(/^HTTPS_PROXY(?!.*s3cret)/),
+    });
+    expect(webhookOf({ ...env, NO_PROXY: "a.test" })?.proxyProblem).toBeUndefined();
+  });
+
   test("prefers the file to the variable unless it is empty, and does not show the URL", () => {
     const read = (content: string) =>
       webhookOf({ IBRL_NOTIFY_URL: "https://a.test/s3cret", IBRL_NOTIFY_URL_FILE: fileWith(content) });
-    expect(read("https://b.test/s3cret\r\n")?.url().href).toBe("https://b.test/s3cret");
+    expect(read("# The team\'s channel\nhttps://b.test/s3cret\r\n")?.url().href).toBe("https://b.test/s3cret");
     expect(read("\n")?.url().href).toBe("https://a.test/s3cret");
     expect(inspect(read(""), { depth: 9 })).not.toContain("s3cret");
     expect(webhookOf({ IBRL_NOTIFY_URL_FILE: fileWith("") })).toBeUndefined();
   });
 
-  test.each(["a.test/s3cret", "ftp://a.test/s3cret", "https://a.test/s3cret\nhttps://b", "https://u:s3cret%@a.test"])(
-    "refuses %j without quoting it",
-    (url) => {
-      for (const env of [{ IBRL_NOTIFY_URL: url }, { IBRL_NOTIFY_URL_FILE: fileWith(url) }])
-        expect(() => webhookOf(env)).toThrow(/^IBRL_NOTIFY_URL(?!.*s3cret).*one valid URL/s);
-    },
-  );
+  test.each([
+    "a.test/s3cret",
+    "ftp://a.test/s3cret",
+    "https://a.test/s3cret\nhttps://b",
+    "https://u:s3cret%@a.test",
+    "https://a.test/s3cret\u200b",
+    'https://a.test/s3cret",',
+    "https://a.test/?s3cret\\n",
+  ])("refuses %j without quoting it", (url) => {
+    for (const env of [{ IBRL_NOTIFY_URL: url }, { IBRL_NOTIFY_URL_FILE: fileWith(url) }])
+      expect(() => webhookOf(env)).toThrow(/^IBRL_NOTIFY_URL(?!.*s3cret).*one valid URL/s);
+  });
 
   test.each(["https://a.test/s3cret", "https://a.test/s3cret?KEY=1;", ' "https://a.test/s3cret"'])(
     "refuses the URL %j in place of the file without quoting it",
@@ -97,6 +117,45 @@ describe("postMessage", () => {
     expect(inspect(error)).not.toContain("s3cret");
   });
 
+  test.each([
+    ["text", { text: "line\n".repeat(500) }],
+    [
+      "discord",
+      { content: expect.stringMatching(/^(?=.{1990,2000}$)(line\n)+And more/s), allowed_mentions: { parse: [] } },
+    ],
+  ])("posts only the fields of the format %s", async (IBRL_NOTIFY_FORMAT, expected) => {
+    let seen = "";
+    const address = await listen((request, response) => void text(request).then((body) => response.end((seen = body))));
+    await postMessage(webhookOf({ IBRL_NOTIFY_URL: `http://${address}`, IBRL_NOTIFY_FORMAT })!, {
+      ...MESSAGE,
+      text: "line\n".repeat(500),
+    });
+    expect(JSON.parse(seen)).toEqual(expected);
+  });
+
+  test.each([
+    [400, "refused the body"],
+    [413, "refused the size"],
+    [404, "Check the URL"],
+  ])("explains status %i", async (status, advice) => {
+    await expect(
+      post(`http://${await listen((_, response) => void response.writeHead(status).end())}`),
+    ).rejects.toThrow(advice);
+  });
+
+  test("reads Retry-After", async () => {
+    const address = await listen((_, response) => void response.writeHead(429, { "retry-after": "7" }).end());
+    await expect(post(`http://${address}`)).rejects.toMatchObject({ response: { retryAfterMs: 7_000 } });
+  });
+
+  test.each([403, 407])("names a proxy's status %i", async (status) => {
+    const HTTPS_PROXY = await listen(() => {});
+    servers.at(-1)?.on("connect", (_, socket) => socket.end(`HTTP/1.1 ${status} No\r\n\r\n`));
+    await expect(
+      postMessage(webhookOf({ IBRL_NOTIFY_URL: "https://chat.test", HTTPS_PROXY })!, MESSAGE),
+    ).rejects.toThrow(`The proxy responded with status ${status}.`);
+  });
+
   test("times out if the receiver never responds", async () => {
     await expect(post(`http://${await listen(() => {})}/`, 50)).rejects.toMatchObject({ code: "timeout" });
   });
@@ -104,7 +163,7 @@ describe("postMessage", () => {
   test("reports a failed connection without the address", async () => {
     const address = await listen(() => {});
     const error = await post(`https://${address}/s3cret`).catch((thrown: unknown) => thrown);
-    expect(error).toMatchObject({ code: "unreachable" });
+    expect(error).toMatchObject({ code: "unreachable", message: expect.stringContaining("does not speak TLS") });
     expect(inspect(error)).not.toMatch(/s3cret|127\.0/);
   });
 });

@@ -1,0 +1,42 @@
+import type { MessageStatus } from "../../../beacon/incidents/told.js";
+import type { Clock } from "../../../runtime/clock.js";
+
+export interface NoticeChange {
+  status: MessageStatus;
+  sinceMs: number;
+  detail: string;
+}
+
+/** A notice tells about a trouble of the sender itself. That has no incident, so its state is only in memory. */
+export class Notice {
+  /** The trouble was first and last seen at these monotonic times. */
+  #trouble: { sinceMs: number; firstSeenMs: number; lastSeenMs: number; detail: string; isTold: boolean } | undefined;
+
+  constructor(
+    private readonly clock: Clock,
+    private readonly waits: { firingMs: number; resolvedMs: number },
+  ) {}
+
+  get isOpen(): boolean {
+    return this.#trouble !== undefined;
+  }
+
+  forget(): void {
+    this.#trouble = undefined;
+  }
+
+  /** Takes a description of the trouble, or undefined while there is none. Returns what must be told now. */
+  update(detail: string | undefined): NoticeChange | undefined {
+    const nowMs = this.clock.monoMs();
+    if (detail !== undefined) {
+      const before = this.#trouble ?? { sinceMs: this.clock.nowMs(), firstSeenMs: nowMs, detail, isTold: false };
+      const isTold = nowMs - before.firstSeenMs >= this.waits.firingMs;
+      this.#trouble = { ...before, lastSeenMs: nowMs, detail: detail || before.detail, isTold };
+      return isTold && !before.isTold ? { status: "firing", ...this.#trouble } : undefined;
+    }
+    const ended = this.#trouble;
+    if (ended === undefined || nowMs - ended.lastSeenMs < this.waits.resolvedMs) return undefined;
+    this.forget();
+    return ended.isTold ? { status: "resolved", ...ended } : undefined;
+  }
+}
