@@ -1,0 +1,16 @@
+import { generateStory } from "../../../harness/pager-stories/generate.js";
+import { playStory } from "../../../harness/pager-stories/play.js";
+import { PROPERTIES } from "../../../harness/pager-stories/properties.js";
+
+test.each([1, 2, 10])(
+  "createIncidents: all properties of the messages hold in story %i",
+  async (seed) => {
+    const night = await playStory(generateStory(seed));
+    expect(night.heard.length).toBeGreaterThan(4);
+    const violations = Object.entries(PROPERTIES).flatMap(([name, check]) =>
+      check(night).map((one) => `${name}: ${one}`),
+    );
+    expect(violations).toEqual([]);
+  },
+  120_000,
+);
