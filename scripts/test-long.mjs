@@ -47,6 +47,8 @@ const SUITES = [
   { name: "doctor", command: test(DOCTOR) },
   // This suite follows incidents to a webhook, with ACLs and default timings. It needs root and nftables.
   { name: "incidents", command: test(INCIDENTS) },
+  // This suite tests refused messages, a dead receiver and writers of two releases. It needs root and nftables.
+  { name: "pager", command: test("test/long/pager.test.ts") },
   // This suite tests blocked server ports, TCP faults, traces and the report. It needs root, nftables and traceroute.
   { name: "reach", command: test(REACH) },
   // These two suites test --nomad-eligibility with its production delays, so each takes about 20 minutes.

@@ -16,15 +16,19 @@ import { sidecarOf } from "./observe.js";
 const NODES = 4;
 export const URL_SECRET = "s3cret-of-the-hook";
 
-/** The webhook appends each message to a file, and responds with 503 while a second file exists. */
+/**
+ * The webhook appends each message to a file, and responds with 503 while a second file exists.
+ * It refuses each body that has the text of a third file.
+ */
 const WEBHOOK = `
-const { appendFileSync, existsSync } = require("node:fs");
-const [, messages, broken] = process.argv;
+const { appendFileSync, existsSync, readFileSync } = require("node:fs");
+const [, messages, broken, refused] = process.argv;
 require("node:http").createServer(async (request, response) => {
   const message = await require("node:stream/consumers").json(request);
-  const isAccepted = !existsSync(broken);
+  const isRefused = existsSync(refused) && JSON.stringify(message).includes(readFileSync(refused, "utf8"));
+  const isAccepted = !existsSync(broken) && !isRefused;
   appendFileSync(messages, JSON.stringify({ ...message, isAccepted, atMs: Date.now() }) + "\\n");
-  response.writeHead(isAccepted ? 200 : 503).end(request.url);
+  response.writeHead(isAccepted ? 200 : isRefused ? 400 : 503).end(request.url);
 }).listen(8080);`;
 
 export type Received = Message & {
@@ -42,7 +46,15 @@ export class NotifiedCluster {
     const network = (this.#network = await NamespaceNetwork.create(NODES + 1, this.folder));
     writeFileSync(this.path("messages"), "");
     const space = this.space(NODES + 1);
-    await space.start("webhook", process.execPath, "-e", WEBHOOK, this.path("messages"), this.path("broken"));
+    await space.start(
+      "webhook",
+      process.execPath,
+      "-e",
+      WEBHOOK,
+      this.path("messages"),
+      this.path("broken"),
+      this.path("refused"),
+    );
     writeFileSync(this.path("url"), `http://${space.address}:8080/hooks/${URL_SECRET}\n`);
     const role = options.nomad === true ? "placer" : "sidecar";
     this.#cluster = await startTestCluster({

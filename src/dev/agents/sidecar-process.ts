@@ -27,6 +27,8 @@ const INSTALLED_MEMORY_ENV = { NODE_OPTIONS: "--max-semi-space-size=2 --v8-pool-
 export class SidecarProcess extends ManagedService {
   readonly httpAddr: string;
   readonly grpcAddr: string;
+  /** A test can point this to another release before a restart. */
+  project = projectRoot();
 
   constructor(spec: SidecarSpec) {
     const { address, ports, args = [], execArgv = [] } = spec;
@@ -43,7 +45,7 @@ export class SidecarProcess extends ManagedService {
       command: () => [
         process.execPath,
         ...execArgv,
-        join(projectRoot(), "bin", "run.js"),
+        join(this.project, "bin", "run.js"),
         "sidecar",
         `--state-dir=${this.dataFolder}`,
         `--grpc-bind-addr=${grpcAddr}`,

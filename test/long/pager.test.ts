@@ -1,0 +1,122 @@
+/** Tests on real agents that messages survive a refusal, a change of sender and an update, and that their failure shows. */
+import { execFile } from "node:child_process";
+import { rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import { projectRoot } from "../../src/dev/project-root.js";
+import type { IncidentListing } from "../../src/features/incidents/listing.js";
+import { eventually } from "../harness/cluster.js";
+import { drop, PROBE_PORT, repair } from "../harness/lab-faults.js";
+import { missing, testUnless } from "../harness/needs.js";
+import { whyNoNamespaces } from "../harness/netns.js";
+import { NotifiedCluster, type Received } from "../harness/notified-cluster.js";
+import { sidecarOf } from "../harness/observe.js";
+import { builtRelease, RELEASE_0_4, whyNoRelease } from "../harness/released.js";
+
+const TIMEOUT_MS = 1_200_000;
+const run = promisify(execFile);
+const test = testUnless(missing("nft", "curl") ?? whyNoRelease(RELEASE_0_4) ?? (await whyNoNamespaces()));
+let lab: NotifiedCluster;
+
+const soon = <T>(attempt: () => T | Promise<T>) => eventually(attempt, { timeoutMs: 300_000, everyMs: 3_000 });
+const sidecar = (number: number) => sidecarOf(lab.node(number));
+const cutLink = (a: number, b: number) => drop([lab.hosts(a), lab.hosts(b)], `udp dport ${PROBE_PORT}`);
+const statusLine = async (...source: string[]) =>
+  (await lab.run(1, ["cluster", "top", ...source])).stdout.replaceAll("\n", " ");
+
+function heard(text: RegExp): Promise<Received> {
+  return soon(() => {
+    const found = lab.messages().find((one) => text.test(one.text));
+    if (found === undefined) throw new Error(`no message matches ${text}`);
+    return found;
+  });
+}
+
+beforeEach(async () => {
+  await (lab = new NotifiedCluster()).start();
+  await lab.writer();
+  await soon(async () => expect(await statusLine()).toContain("All 6 links"));
+}, TIMEOUT_MS);
+
+afterEach(async () => {
+  for (const { atMs, sender, isAccepted, text } of lab.posts())
+    process.stderr.write(
+      `${new Date(atMs).toISOString()} ${sender} ${isAccepted ? "sent" : "failed"}: ${text.split("\n")[0]}\n`,
+    );
+  await lab.end();
+}, TIMEOUT_MS);
+
+test(
+  "pager: a refused message blocks neither the repair, nor a second fault, nor the sender's death",
+  async () => {
+    writeFileSync(lab.path("refused"), "node-1");
+    await cutLink(1, 2);
+    await heard(/^FIRING.*has refused a message/);
+    rmSync(lab.path("refused"));
+    await repair(lab.hosts(1, 2));
+    expect((await heard(/^RESOLVED/)).id).toBe(lab.posts()[0]?.id);
+    await cutLink(3, 4);
+    await heard(/^FIRING.*node-[34].*node-[34]/);
+    const writer = await lab.writer();
+    sidecar(writer).kill("SIGKILL");
+    await heard(new RegExp(`FIRING.*The sidecar on node-${writer} is down`));
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "pager: while the receiver is down, the senders take turns, and Prometheus and the status line say so",
+  async () => {
+    await run("sh", ["-c", "apt-get download prometheus && dpkg-deb -x prometheus_*.deb ."], { cwd: lab.folder.path });
+    const config = {
+      global: { scrape_interval: "10s", evaluation_interval: "5s" },
+      rule_files: [join(projectRoot(), "nomad/monitoring/alerts.yml")],
+      scrape_configs: [
+        { job_name: "ibrl", static_configs: [{ targets: [1, 2, 3, 4].map((n) => sidecar(n).httpAddr) }] },
+      ],
+    };
+    writeFileSync(lab.path("prometheus.yml"), JSON.stringify(config));
+    const flags = [`--config.file=${lab.path("prometheus.yml")}`, `--storage.tsdb.path=${lab.path("tsdb")}`];
+    await lab.space(5).start("prometheus", lab.path("usr/bin/prometheus"), ...flags);
+    const query = ['query=ALERTS{alertstate="firing"}', "http://127.0.0.1:9090/api/v1/query"];
+    const alerts = async () =>
+      (await run("env", [...lab.space(5).prefix, "curl", "-s", "--noproxy", "*", "-d", ...query])).stdout;
+
+    lab.setWebhookBroken(true);
+    await cutLink(1, 2);
+    await soon(async () => expect(await alerts()).toContain("IbrlMessagesNotSent"));
+    expect(await alerts()).not.toContain("IbrlNoIncidentWriter");
+    expect(new Set(lab.posts().map(({ sender }) => sender)).size).toBe(3);
+    for (const source of [[], ["--consul"]])
+      await soon(async () => expect(await statusLine(...source)).toContain("not getting out"));
+    lab.setWebhookBroken(false);
+    await heard(/FIRING/);
+    await soon(async () => expect(await statusLine()).not.toContain("not getting out"));
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "pager: writers of this release and of 0.4 read and continue each other's incidents",
+  async () => {
+    const current = await lab.writer();
+    const old = current === 2 ? 3 : 2;
+    sidecar(old).project = await builtRelease(lab.folder, RELEASE_0_4);
+    await sidecar(old).restart();
+    await drop([lab.hostsExcept(old), lab.hosts(5)]);
+    await cutLink(1, 4);
+    const firing = await heard(/^FIRING.*node-[14].*node-[14]/);
+    expect(firing.sender).toBe(`node-${old}`);
+    const listed = async (number: number) =>
+      (await sidecar(number).getJson<IncidentListing>(`/incidents?id=${firing.id}`)).incidents;
+    await soon(async () => expect(await listed(current)).toMatchObject([{ told: { sent: 1 } }]));
+    await soon(async () => expect(await listed(current)).toEqual(await listed(old)));
+
+    sidecar(old).kill("SIGKILL");
+    await repair(lab.hosts(1, 2, 3, 4, 5));
+    await heard(new RegExp(`RESOLVED[^]*${firing.id}`));
+    await lab.cluster.startNode(lab.node(old));
+    await soon(async () => expect(await listed(old)).toMatchObject([{ told: { status: "resolved", sent: 2 } }]));
+  },
+  TIMEOUT_MS,
+);
