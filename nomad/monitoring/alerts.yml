@@ -122,6 +122,21 @@ groups:
         annotations:
           summary: "The sidecar on {{ $labels.instance }} hears nothing new from Consul: `hypercore cluster list` says why"
 
+      # The range bridges the moments in which one sender hands over to the next.
+      - alert: IbrlMessagesNotSent
+        expr: max(max_over_time(hypercore_ibrl_notification_unsent_age_seconds[1m])) > 180
+        labels: { severity: critical }
+        annotations:
+          summary: "Messages about faults are not getting out: `hypercore notify test` says why"
+
+      # A single sidecar has no links, and so records nothing.
+      - alert: IbrlNoIncidentWriter
+        expr: sum(hypercore_ibrl_incident_writer) == 0 and count(up{job="ibrl"}) > 1
+        for: 3m
+        labels: { severity: critical }
+        annotations:
+          summary: "No sidecar records incidents or sends messages: check Consul, the tokens and the clocks"
+
       # This alert and the next can fire only if sidecars place jobs.
       - alert: IbrlNoPlacementLeader
         expr: sum(hypercore_ibrl_placement_leader) == 0

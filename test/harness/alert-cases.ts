@@ -280,6 +280,32 @@ export const ALERT_CASES: AlertCase[] = [
       ["IbrlWorkloadStuck", CRITICAL, "3 workloads should move and cannot: the log of the placement leader says why"],
     ],
   },
+  {
+    title: "a message that is overdue while its sender changes",
+    input: [
+      up("a"),
+      metric("latency_seconds", "a", { source: "measured" }),
+      metric("notification_unsent_age_seconds", "a", {}, "0+30x19 0"),
+    ],
+    fires: [
+      ["IbrlMessagesNotSent", CRITICAL, "Messages about faults are not getting out: `hypercore notify test` says why"],
+    ],
+  },
+  {
+    title: "no writer of incidents",
+    input: HOSTS.flatMap((host) => [
+      up(host),
+      metric("latency_seconds", host, { source: "measured" }),
+      metric("incident_writer", host, {}, "0x200"),
+    ]),
+    fires: [
+      [
+        "IbrlNoIncidentWriter",
+        CRITICAL,
+        "No sidecar records incidents or sends messages: check Consul, the tokens and the clocks",
+      ],
+    ],
+  },
 ];
 
 /** Returns the content of a test file for `promtool test rules`. */
