@@ -23,7 +23,11 @@ function start() {
   // A sidecar starts once, and would keep the cache's 2 MB in memory for as long as it runs. The doctor promises
   // to write nothing to disk.
   if (!["sidecar", "doctor"].includes(process.argv[2] || "")) useCompileCache(process.env);
-  void import("../dist/program/js/program.js").then(({ runProgram }) => runProgram(process.argv.slice(2), root));
+  const argv = process.argv.slice(2);
+  // The commands of src/commands/listings.ts start sooner from their own bundle.
+  const isListing = argv[0] === "cluster" && ["links", "list", "metrics"].includes(argv[1] || "");
+  const program = isListing ? import("../dist/program/js/listings.js") : import("../dist/program/js/program.js");
+  void program.then(({ runProgram }) => runProgram(argv, root));
 }
 
 /**

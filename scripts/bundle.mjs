@@ -1,5 +1,5 @@
 // Bundles the compiled code in dist/ with its packages into dist/program/, so that the published package has no
-// dependencies and a command reads few files. bin/run.js, other oclif CLIs and importers all load this one bundle.
+// dependencies and a command reads few files. bin/run.js, other oclif CLIs and importers all load it from there.
 import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { build } from "esbuild";
@@ -16,18 +16,27 @@ const PROTO_DIRECTORIES = ["grpc-health-check/proto", "@grpc/reflection/build/pr
 /** Returns esbuild's metafile. */
 export async function bundle() {
   rmSync(join(root, "dist/program"), { recursive: true, force: true });
-  const { metafile } = await build({
+  const { metafile } = await bundleTogether([
+    "dist/cli/program.js",
+    "dist/index.js",
+    // package.json names these two for oclif.
+    { in: "dist/commands/index.js", out: "commands" },
+    "dist/cli/command/not-found.js",
+    // These are started by `new URL("./NAME.js", import.meta.url)`, so all output is in one directory.
+    "dist/**/*worker.js",
+    "dist/dev/packet-hook.js",
+  ]);
+  // In one build with the others, this entry would be cut into dozens of shared chunks. It has no other packages.
+  await bundleTogether(["dist/commands/listings.js"]);
+  for (const directory of PROTO_DIRECTORIES)
+    cpSync(join(root, "node_modules", directory), join(root, "dist/proto"), { recursive: true });
+  return metafile;
+}
+
+function bundleTogether(entryPoints) {
+  return build({
     absWorkingDir: root,
-    entryPoints: [
-      "dist/cli/program.js",
-      "dist/index.js",
-      // package.json names these two for oclif.
-      { in: "dist/commands/index.js", out: "commands" },
-      "dist/cli/command/not-found.js",
-      // These are started by `new URL("./NAME.js", import.meta.url)`, so all output is in one directory.
-      "dist/**/*worker.js",
-      "dist/dev/packet-hook.js",
-    ],
+    entryPoints,
     outdir: OUTPUT,
     entryNames: "[name]",
     bundle: true,
@@ -51,7 +60,4 @@ export async function bundle() {
     metafile: true,
     logLevel: "warning",
   });
-  for (const directory of PROTO_DIRECTORIES)
-    cpSync(join(root, "node_modules", directory), join(root, "dist/proto"), { recursive: true });
-  return metafile;
 }

@@ -2,21 +2,24 @@
  * Runs `hypercore` as a program of its own. Whatever changes the whole process belongs here, because another oclif CLI
  * that has us as a plug-in loads only the commands.
  */
-import { flush, handle, run, settings } from "@oclif/core";
+import { readFileSync } from "node:fs";
+import { flush, handle, type Interfaces, run, settings } from "@oclif/core";
 import { keepHeapSmall } from "../runtime/heap.js";
 import { extendCompletion } from "./command/completion.js";
 import { showHelp } from "./command/help.js";
 import { hasHelpFlag } from "./flags/go-style.js";
 import { withLocaleSafeOutput } from "./terminal/ascii.js";
 
-/** `root` is the package's directory. */
-export async function runProgram(argv: string[], root: string): Promise<void> {
+/** `root` is the package's directory. oclif finds the commands in the module `target`, or else as package.json says. */
+export async function runProgram(argv: string[], root: string, target?: string): Promise<void> {
   tolerateClosedPipes();
   keepHeapSmall();
   // With NODE_ENV=development, oclif would look for TypeScript sources.
   settings.enableAutoTranspile = false;
+  const pjson = JSON.parse(readFileSync(`${root}/package.json`, "utf8")) as Interfaces.PJSON;
+  if (target !== undefined) pjson.oclif.commands = { strategy: "explicit", target, identifier: "COMMANDS" };
   // There is no command that installs plug-ins, so oclif need not search the home directory for any.
-  const options = { root, userPlugins: false };
+  const options = { root, pjson, userPlugins: false };
   const [first = ""] = argv;
   try {
     if (argv.length === 0 || first === "help" || hasHelpFlag(argv))

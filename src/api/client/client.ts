@@ -11,7 +11,7 @@ import type { cluster } from "../../proto/messages.js";
 import { ApiError } from "../messages/api-error.js";
 import { ClusterServiceDefinition } from "../messages/service-definition.js";
 import { type CallOptions, GrpcConnection } from "./grpc-call.js";
-import { readDependencyOutages, verifyNodeMessage } from "./view-of.js";
+import { readDependencyOutages, verifyNodeMessageInPool } from "./view-of.js";
 
 export interface ListOptions extends CallOptions {
   /** Returns Unix milliseconds. The default is the system clock. */
@@ -51,14 +51,14 @@ export async function listCluster(options: ListOptions): Promise<Listing> {
   const { address, signal, nowMs = Date.now } = options;
   const response: ListResponse = await callSidecar(ClusterServiceDefinition.List, {}, options);
   const { states, reputation_sha256: served } = response;
-  const views: NodeView[] = [];
+  const views: Promise<NodeView>[] = [];
   for (const message of states ?? []) {
     if (views.length % VERIFY_BATCH_SIZE === VERIFY_BATCH_SIZE - 1) await setImmediate();
     if (signal?.aborted === true) throw new ApiError("cancelled", address, `the listing from ${address} was cancelled`);
-    views.push(verifyNodeMessage(message, nowMs()));
+    views.push(verifyNodeMessageInPool(message, nowMs()));
   }
   const listing = {
-    views: withPeerMeasurements(views, nowMs(), options.cache),
+    views: withPeerMeasurements(await Promise.all(views), nowMs(), options.cache),
     silent: readDependencyOutages(response),
   };
   return served === undefined || served === null || served === ""

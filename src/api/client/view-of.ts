@@ -9,10 +9,10 @@
 import {
   BEACON,
   verifyRecord,
-  type VerifyContext,
-  type VerifyResult,
   STATE,
   type Verified,
+  type VerifiedStatement,
+  verifyStatementInPool,
 } from "../../beacon/records/envelope.js";
 import {
   federatedName,
@@ -71,14 +71,25 @@ const TRUST_SEVERITY: Readonly<Record<TrustState, number>> = {
   "pin-conflict": 9,
 };
 
+type Statements = readonly [beacon?: VerifiedStatement<Beacon>, state?: VerifiedStatement<NodeState>];
+
+/** Works like verifyNodeMessage(). The signatures of many nodes can then be checked on several cores. */
+export async function verifyNodeMessageInPool(message: NodeStateMessage, nowMs: number): Promise<NodeView> {
+  const statements = await Promise.all([
+    verifyStatementInPool(BEACON, message.sealed_beacon ?? new Uint8Array()),
+    verifyStatementInPool(STATE, message.sealed_state ?? new Uint8Array()),
+  ]);
+  return verifyNodeMessage(message, nowMs, statements);
+}
+
 /**
  * Verifies a node's records at `nowMs`, the client's Unix time. Never throws: an invalid response gives an `unverified`
  * node with the reason in `detail`.
  */
-export function verifyNodeMessage(message: NodeStateMessage, nowMs: number): NodeView {
+export function verifyNodeMessage(message: NodeStateMessage, nowMs: number, statements: Statements = []): NodeView {
   const node = readNodeIdentity(message);
   const claim = readClaimedTrust(message);
-  const records = verifyRecords(message, node, claim.trust, nowMs);
+  const records = verifyRecords(message, node, claim.trust, nowMs, statements);
   const verifiedTrust: TrustState = records.ok ? "pinned" : records.reason === "expired" ? "expired" : "unverified";
   const trust = TRUST_SEVERITY[claim.trust] >= TRUST_SEVERITY[verifiedTrust] ? claim.trust : verifiedTrust;
 
@@ -178,6 +189,7 @@ function verifyRecords(
   node: NodeIdentity,
   claimed: TrustState,
   nowMs: number,
+  [signedBeacon, signedState]: Statements,
 ): VerifiedRecords {
   const context = { nowMs, datacenter: node.datacenter, ...(claimed === "federated" ? {} : { node: node.name }) };
   const sealedBeacon = message.sealed_beacon ?? new Uint8Array();
@@ -188,7 +200,7 @@ function verifyRecords(
       return reject("readable-mismatch", `the sidecar reports the node as ${claimed} without a signed beacon`);
     return rejectUnsignedValues(message) ?? { ok: true };
   }
-  const beacon = verifyRecord(BEACON, sealedBeacon, context);
+  const beacon = verifyRecord(BEACON, signedBeacon ?? sealedBeacon, context);
   if (!beacon.ok) return beacon;
   if (claimed === "federated" && node.name !== federatedName(beacon.verified.record))
     return reject("wrong-node", `the beacon is from ${federatedName(beacon.verified.record)}, not from ${node.name}`);
@@ -200,7 +212,8 @@ function verifyRecords(
   if (!chain.ok) return chain;
   if (sealedState.length === 0) return rejectUnsignedState(message) ?? { beacon: beacon.verified, ...chain };
 
-  const state = verifyState(sealedState, message.workload_batches ?? [], context);
+  const bare = verifyRecord(STATE, signedState ?? sealedState, context);
+  const state = bare.ok ? attachWorkloadBatches(bare.verified, message.workload_batches ?? []) : bare;
   if (!state.ok) return reject(state.reason, `node record: ${state.detail}`);
   if (state.verified.key.hex !== beacon.verified.key.hex) {
     return reject(
@@ -234,15 +247,6 @@ function verifyRecords(
     }
   }
   return { beacon: beacon.verified, state: state.verified, ...chain };
-}
-
-function verifyState(
-  sealed: Uint8Array,
-  batches: readonly Uint8Array[],
-  context: VerifyContext,
-): VerifyResult<NodeState> {
-  const state = verifyRecord(STATE, sealed, context);
-  return state.ok ? attachWorkloadBatches(state.verified, batches) : state;
 }
 
 /**

@@ -10,7 +10,7 @@ import { hash, type KeyObject, sign } from "node:crypto";
 import { ibrl } from "../../proto/messages.js";
 import { decodeBeacon, encodeBeacon } from "./beacon-codec.js";
 import { decodeState, encodeState } from "./state-codec.js";
-import { beaconId, verifySignature, invalidKeyReason } from "./keys.js";
+import { beaconId, verifySignature, invalidKeyReason, verifySignatureInPool } from "./keys.js";
 import { type Beacon, compareRecordOrder, DEFAULT_SKEW_MS, type NodeState, type RecordHeader } from "./record.js";
 import { reject, type Rejection } from "./rejection.js";
 
@@ -123,6 +123,22 @@ export function signRecord<R>(
  * allow-lists and decisions, and `verifyRecord` for a node's beacon or state. Never throws.
  */
 export function verifyStatement<S>(purpose: Purpose<S>, bytes: Uint8Array): VerifiedStatement<S> {
+  const opened = openEnvelope(purpose, bytes);
+  if (!opened.ok) return opened;
+  return decodeIfSigned(purpose, opened, verifySignature(opened.message, opened.key, opened.signature));
+}
+
+/** Works like verifyStatement(), but checks the signature on another thread, while this one decodes other records. */
+export async function verifyStatementInPool<S>(purpose: Purpose<S>, bytes: Uint8Array): Promise<VerifiedStatement<S>> {
+  const opened = openEnvelope(purpose, bytes);
+  if (!opened.ok) return opened;
+  return decodeIfSigned(purpose, opened, await verifySignatureInPool(opened.message, opened.key, opened.signature));
+}
+
+/** The signature, which should cover `message`, is not checked yet. */
+type OpenEnvelope = { ok: true } & Record<"sealed" | "key" | "payload" | "signature" | "message", Uint8Array>;
+
+function openEnvelope(purpose: PurposeWithoutCodec, bytes: Uint8Array): OpenEnvelope | Rejection {
   if (bytes.length > purpose.maxBytes) {
     return reject("oversized", `${bytes.length} bytes; at most ${purpose.maxBytes}`);
   }
@@ -136,9 +152,12 @@ export function verifyStatement<S>(purpose: Purpose<S>, bytes: Uint8Array): Veri
   const { public_key: key, payload, signature } = envelope;
   const fault = invalidKeyReason(key);
   if (fault !== null) return reject("bad-key", fault);
-  if (!verifySignature(buildBytesToSign(purpose, key, payload), key, signature)) {
-    return reject("bad-signature", `for ${purpose.domain} by key ${beaconId(key)}`);
-  }
+  return { ok: true, sealed, key, payload, signature, message: buildBytesToSign(purpose, key, payload) };
+}
+
+function decodeIfSigned<S>(purpose: Purpose<S>, opened: OpenEnvelope, isSigned: boolean): VerifiedStatement<S> {
+  const { sealed, key, payload, signature } = opened;
+  if (!isSigned) return reject("bad-signature", `for ${purpose.domain} by key ${beaconId(key)}`);
   let record: S;
   try {
     record = purpose.decode(payload);
@@ -158,14 +177,15 @@ export function verifyStatement<S>(purpose: Purpose<S>, bytes: Uint8Array): Veri
 
 /**
  * Verifies a node's record: its signature, its age, and that it names the expected node and datacenter. Never throws.
+ * `given` is the envelope, or the result of verifyStatementInPool() for it.
  */
 export function verifyRecord<R extends RecordHeader>(
   purpose: Purpose<R>,
-  bytes: Uint8Array,
+  given: Uint8Array | VerifiedStatement<R>,
   context: VerifyContext,
 ): VerifyResult<R> {
   const { nowMs, skewMs = DEFAULT_SKEW_MS } = context;
-  const statement = verifyStatement(purpose, bytes);
+  const statement = "ok" in given ? given : verifyStatement(purpose, given);
   if (!statement.ok) return statement;
   const { record } = statement.signed;
   if (context.datacenter !== undefined && record.datacenter !== context.datacenter) {

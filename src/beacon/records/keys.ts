@@ -70,9 +70,26 @@ const MAX_PARSED_KEYS = 10_000;
  */
 export function verifySignature(message: Uint8Array, publicKey: Uint8Array, signature: Uint8Array): boolean {
   if (SMALL_ORDER_Y_COORDINATES.has(yCoordinateOf(signature))) return false;
+  return verify(null, message, parsedKey(publicKey), signature);
+}
+
+/** Works like verifySignature(), in the thread pool of Node.js. */
+export async function verifySignatureInPool(
+  message: Uint8Array,
+  publicKey: Uint8Array,
+  signature: Uint8Array,
+): Promise<boolean> {
+  if (SMALL_ORDER_Y_COORDINATES.has(yCoordinateOf(signature))) return false;
+  const key = parsedKey(publicKey);
+  return new Promise((resolve) =>
+    verify(null, message, key, signature, (error, isValid) => resolve(!error && isValid)),
+  );
+}
+
+function parsedKey(publicKey: Uint8Array): KeyObject {
   const x = Buffer.from(publicKey).toString("base64url");
   const verifier = parsedKeys.get(x) ?? createPublicKey({ key: { kty: "OKP", crv: "Ed25519", x }, format: "jwk" });
   if (parsedKeys.size >= MAX_PARSED_KEYS) parsedKeys.clear();
   parsedKeys.set(x, verifier);
-  return verify(null, message, verifier, signature);
+  return verifier;
 }
