@@ -13,10 +13,33 @@ const OUTPUT = "dist/program/js";
 /** The health and reflection services read these .proto files when they are loaded. */
 const PROTO_DIRECTORIES = ["grpc-health-check/proto", "@grpc/reflection/build/proto"];
 
-/** Returns esbuild's metafile. */
+const MESSAGES = "./dist/proto/messages.js";
+/** Both bundles need these large modules. Each group becomes one CommonJS file, so that the package has it once. */
+const SHARED = {
+  "oclif.cjs": ["@oclif/core", "@oclif/core/config", "@oclif/core/help"],
+  "grpc.cjs": ["@grpc/grpc-js"],
+  "messages.cjs": [MESSAGES],
+};
+
+const COMMON_OPTIONS = {
+  absWorkingDir: root,
+  bundle: true,
+  platform: "node",
+  target: "node20.19",
+  external: ["typescript"], // oclif loads it only to run TypeScript sources.
+  // V8 keeps the source text in memory. Identifiers are not shortened, because stack traces show them.
+  minifyWhitespace: true,
+  minifySyntax: true,
+  lineLimit: 500, // Node.js prints the whole line at which an uncaught error was thrown.
+  legalComments: "none", // LICENCES.txt has the full texts.
+  metafile: true,
+  logLevel: "warning",
+};
+
+/** Returns the outputs of esbuild's metafiles. */
 export async function bundle() {
   rmSync(join(root, "dist/program"), { recursive: true, force: true });
-  const { metafile } = await bundleTogether([
+  const program = bundleTogether([
     "dist/cli/program.js",
     "dist/index.js",
     // package.json names these two for oclif.
@@ -26,38 +49,53 @@ export async function bundle() {
     "dist/**/*worker.js",
     "dist/dev/packet-hook.js",
   ]);
-  // In one build with the others, this entry would be cut into dozens of shared chunks. It has no other packages.
-  await bundleTogether(["dist/commands/listings.js"]);
+  // In one build with the others, this entry would be cut into dozens of shared chunks.
+  const listings = bundleTogether(["dist/commands/listings.js"]);
+  const results = await Promise.all([program, listings, ...Object.entries(SHARED).map(bundleShared)]);
   for (const directory of PROTO_DIRECTORIES)
     cpSync(join(root, "node_modules", directory), join(root, "dist/proto"), { recursive: true });
-  return metafile;
+  return { outputs: Object.assign({}, ...results.map(({ metafile }) => metafile.outputs)) };
 }
 
 function bundleTogether(entryPoints) {
   return build({
-    absWorkingDir: root,
     entryPoints,
     outdir: OUTPUT,
     entryNames: "[name]",
-    bundle: true,
     splitting: true,
     format: "esm",
-    platform: "node",
-    target: "node20.19",
-    external: ["typescript"], // oclif loads it only to run TypeScript sources.
-    // V8 keeps the source text in memory. Identifiers are not shortened, because stack traces show them.
-    minifyWhitespace: true,
-    minifySyntax: true,
-    lineLimit: 500, // Node.js prints the whole line at which an uncaught error was thrown.
-    legalComments: "none", // LICENCES.txt has the full texts.
+    ...COMMON_OPTIONS,
     // CommonJS packages expect `require` and `__dirname`, which ES modules lack.
     banner: { js: 'const require = process.getBuiltinModule("node:module").createRequire(import.meta.url);' },
     define: {
       __dirname: "import.meta.dirname",
+    },
+    plugins: [{ name: "shared", setup: redirectToShared }],
+  });
+}
+
+function bundleShared([file, modules]) {
+  const contents = modules.map((name) => `exports["${name}"] = require("${name}");`).join("\n");
+  return build({
+    ...COMMON_OPTIONS,
+    stdin: { contents, resolveDir: root },
+    outfile: `${OUTPUT}/${file}`,
+    format: "cjs",
+    define: {
       // bin/run.js checks the version of Node.js, and oclif's check would look for its own package.json.
       "process.env.OCLIF_DISABLE_ENGINE_WARNING": '"1"',
     },
-    metafile: true,
-    logLevel: "warning",
+  });
+}
+
+function redirectToShared({ onResolve, onLoad }) {
+  const namespace = "shared";
+  onResolve({ filter: /\.cjs$/, namespace }, ({ path }) => ({ path, external: true }));
+  onResolve({ filter: /^@(oclif\/core|grpc\/grpc-js)/ }, ({ path }) => ({ path, namespace }));
+  onResolve({ filter: /\/proto\/messages\.js$/ }, () => ({ path: MESSAGES, namespace }));
+  onLoad({ filter: /./, namespace }, ({ path }) => {
+    const file = Object.keys(SHARED).find((name) => SHARED[name].includes(path));
+    if (file === undefined) throw new Error(`add ${path} to SHARED in scripts/bundle.mjs`);
+    return { contents: `module.exports = require("./${file}")["${path}"];` };
   });
 }

@@ -224,4 +224,5 @@ test("cluster faults: a restarted node and --consul list the same incidents, and
   expect(loss?.id).toMatch(/^[0-9a-f]{8}$/);
   expect(await read(hosts[3], "--since", "30d")).toEqual(expect.arrayContaining(repairedFaults));
   expect(await read(hosts[1], "--consul", "--id", loss?.id ?? "")).toEqual([loss]);
+  expect((await hosts[1].run("cluster", "top")).stdout).toContain(`${loss?.id}  ${loss?.text}`);
 }, 60_000);

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { hashes, Point, verify as nobleVerify } from "@noble/ed25519";
 import { projectRoot } from "../../../../src/dev/project-root.js";
 import { BEACON, verifyRecord } from "../../../../src/beacon/records/envelope.js";
-import { verifySignature, type InvalidKeyReason, invalidKeyReason } from "../../../../src/beacon/records/keys.js";
+import { verifySignature, type InvalidKeyReason, invalidKeyReason, verifySignatureInPool } from "../../../../src/beacon/records/keys.js";
 import { strictKeyCheckFailure } from "../../../../src/beacon/trust/named-key.js";
 import { ibrl } from "../../../../src/proto/messages.js";
 import { context } from "../../../harness/records.js";
@@ -85,7 +85,7 @@ describe("invalidKeyReason and strictKeyCheckFailure", () => {
 });
 
 describe("verifySignature", () => {
-  test.each(signatures)("for vector $source $id ($what) returns $accepted", (vector) => {
+  test.each(signatures)("for vector $source $id ($what) returns $accepted", async (vector) => {
     const [key, message, signature] = [vector.publicKey, vector.message, vector.signature].map(bytes) as [
       Buffer,
       Buffer,
@@ -97,12 +97,13 @@ describe("verifySignature", () => {
 
     const accepted = invalidKeyReason(key) === null && verifySignature(message, key, signature);
     expect(accepted).toBe(vector.accepted);
+    expect(invalidKeyReason(key) === null && (await verifySignatureInPool(message, key, signature))).toBe(accepted);
     expect(accepted).toBe(vector.libsodium);
     if (vector.published === "valid" || vector.published === "invalid")
       expect(accepted).toBe(vector.published === "valid");
   });
 
-  test("rejects each of the eight small-order points as R, even if the equation holds", () => {
+  test("rejects each of the eight small-order points as R, even if the equation holds", async () => {
     // The key 5B + T has a component of order 8. With S = 5h its R is -hT, which is always of small order.
     const torsion = Point.fromBytes(bytes(keys[6]?.key ?? ""), false);
     const key = Point.BASE.multiply(5n).add(torsion).toBytes();
@@ -121,6 +122,7 @@ describe("verifySignature", () => {
       for (const { message, signature } of fitting.slice(0, 3)) {
         expect(nobleVerify(signature, message, key, { zip215: false })).toBe(true);
         expect(verifySignature(message, key, signature)).toBe(false);
+        expect(await verifySignatureInPool(message, key, signature)).toBe(false);
       }
     }
   });

@@ -9,6 +9,7 @@ import {
   verifyRecord,
   readUnverifiedKey,
   verifyStatement,
+  verifyStatementInPool,
 } from "../../../../src/beacon/records/envelope.js";
 import { encodeBeacon } from "../../../../src/beacon/records/beacon-codec.js";
 import type { Beacon } from "../../../../src/beacon/records/record.js";
@@ -251,6 +252,17 @@ describe("verifyStatement", () => {
       reason: "malformed-payload",
       detail: expect.stringMatching(/^node: "a b" does not match/) as string,
     });
+  });
+});
+
+describe("verifyStatementInPool", () => {
+  test("gives the result of verifyStatement, and rejects a record in which any one byte is changed", async () => {
+    const sealed = signRecord(BEACON, beacon(), me);
+    const changed = [...sealed.keys()].map((at) => sealed.map((byte, i) => (i === at ? byte ^ 1 : byte)));
+    const all = [sealed, ...changed];
+    const results = await Promise.all(all.map((bytes) => verifyStatementInPool(BEACON, bytes)));
+    expect(results).toEqual(all.map((bytes) => verifyStatement(BEACON, bytes)));
+    expect(results.map(({ ok }) => ok)).toEqual([true, ...changed.map(() => false)]);
   });
 });
 
