@@ -113,9 +113,9 @@ function listedOutage(outage: DependencyOutage): ListedFault {
  * Returns the list in its short form, with the kinds that release 0.2 knows. `hosts` is empty if the fault is in Consul
  * or the whole network.
  */
-export function briefFaults(verdict: ClusterHealth, stored: readonly Incident[], isShown = (_: Entry) => true) {
+export function briefFaults(verdict: ClusterHealth, stored: readonly Incident[], isShown?: (entry: Entry) => boolean) {
   const outages = verdict.silent.map(listedOutage);
-  const entries = entriesOf(verdict, stored).filter(isShown);
+  const entries = entriesOf(verdict, stored).filter((entry) => isShown?.(entry) ?? true);
   return [
     ...outages.map(({ kind, sinceMs, untilMs, text, id }) => ({ what: kind, hosts: [], sinceMs, untilMs, text, id })),
     ...entries.map((entry) => ({

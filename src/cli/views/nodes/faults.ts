@@ -37,7 +37,7 @@ export function verdictJson(verdict: ClusterHealth, nowMs: number) {
     /** These findings do not affect `state`, `bad` and `level`. */
     silenced: silenced.map((finding) => ({ ...findingJson(finding), silence: silenceJson(finding.silence) })),
     tested: tested === undefined ? null : testCoverageJson(tested),
-    faults: alarms.map(({ id: _, ...fault }) => fault),
+    faults: alarms.map(({ what, hosts, sinceMs, untilMs, text }) => ({ what, hosts, sinceMs, untilMs, text })),
   };
 }
 

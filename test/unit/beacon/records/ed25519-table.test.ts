@@ -7,7 +7,12 @@ import { join } from "node:path";
 import { hashes, Point, verify as nobleVerify } from "@noble/ed25519";
 import { projectRoot } from "../../../../src/dev/project-root.js";
 import { BEACON, verifyRecord } from "../../../../src/beacon/records/envelope.js";
-import { verifySignature, type InvalidKeyReason, invalidKeyReason, verifySignatureInPool } from "../../../../src/beacon/records/keys.js";
+import {
+  verifySignature,
+  type InvalidKeyReason,
+  invalidKeyReason,
+  verifySignatureInPool,
+} from "../../../../src/beacon/records/keys.js";
 import { strictKeyCheckFailure } from "../../../../src/beacon/trust/named-key.js";
 import { ibrl } from "../../../../src/proto/messages.js";
 import { context } from "../../../harness/records.js";
