@@ -25,6 +25,8 @@ import { readBlockedMoves } from "./move/leader-lock.js";
 export const PLACER_CAPABILITY = "placer";
 /** This timeout applies to reading a list of all workloads or nodes. Several callers can share one such read. */
 const LIST_TIMEOUT_MS = 10_000;
+/** The status of a running workload comes from Nomad, so an outage of Consul must not hold it up for long. */
+const WAITING_MOVE_TIMEOUT_MS = 1_000;
 const DEFAULT_CALL_TIMEOUT_MS = 60_000;
 /** A handler gives up this long before the caller's deadline, so that its response still arrives in time. */
 const RESPONSE_MARGIN_MS = 300;
@@ -88,7 +90,7 @@ export class WorkloadCalls implements Workloads {
     const withReasons = async (all: WorkloadStatus[]): Promise<WorkloadStatus[]> => {
       if (all.length === 0) return all;
       const reasons = await readBlockedMoves(consul, self.nodeRef?.datacenter ?? "", {
-        signal: AbortSignal.timeout(LIST_TIMEOUT_MS),
+        signal: AbortSignal.timeout(all.some(needsAttention) ? LIST_TIMEOUT_MS : WAITING_MOVE_TIMEOUT_MS),
       });
       return all.map((one) => {
         const moveWaits = reasons.get(one.id);
