@@ -166,9 +166,9 @@ async function main(args) {
   for (const { name, files, flags: own, onAgents } of groups.filter((group) => group.files.length > 0)) {
     if (interrupted) break;
     console.error(`\n${name}: ${files.length} ${files.length === 1 ? "file" : "files"}`);
-    // The main scenarios mostly wait, so the unit tests run beside them with a lower priority.
+    // The main scenarios mostly wait, so the unit tests run beside them.
     if (isPlainRun && !onAgents && flags.length === 0) {
-      background = timed(name, () => runJest(files, own, true, ["nice", "-n", "5"])).then(count);
+      background = timed(name, () => runJest(files, own, true)).then(count);
       continue;
     }
     if (onAgents) await stopStaleClusters();
@@ -281,14 +281,14 @@ async function retryFailed(results, flags) {
 }
 
 /** Resolves with jest's result for each file. `sharesOutput` is true if another jest runs at the same time. */
-async function runJest(files, flags, sharesOutput, launcher = []) {
+async function runJest(files, flags, sharesOutput) {
   const directory = mkdtempSync(join(tmpdir(), "hypercore-jest-"));
   const resultFile = join(directory, "result.json");
   // With --runTestsByPath, jest would repeat every path in its summary.
   const patterns = files.map((file) => `--testMatch=<rootDir>/${relative(root, file).replace(/\.ts$/, ".js")}`);
   let hung = false;
   let watch;
-  const code = await passThrough([...launcher, ...JEST, `--outputFile=${resultFile}`, ...patterns, ...flags], {
+  const code = await passThrough([...JEST, `--outputFile=${resultFile}`, ...patterns, ...flags], {
     // On a terminal, jest redraws its status over the other jest's lines. It prints no status to a pipe.
     onLine: sharesOutput ? () => {} : undefined,
     onSpawn(child) {

@@ -32,14 +32,12 @@ afterEach(async () => {
   lag.disable();
   await Promise.all(evaluators.splice(0).map((policy) => policy.close()));
 });
-function policyOf(parts: ModuleParts, deadlineMs: number): { policy: WasmEvaluator; kills: () => number } {
+function policyOf(parts: ModuleParts, deadlineMs: number) {
   let killed = 0;
-  const policy = new WasmEvaluator(wasmModule(parts), "faulty", {
-    deadlineMs,
-    observer: { evaluated: () => {}, killed: () => (killed += 1) },
-  });
+  const options = { deadlineMs, observer: { evaluated: () => {}, killed: () => (killed += 1) } };
+  const policy = new WasmEvaluator(wasmModule(parts), "faulty", options);
   evaluators.push(policy);
-  return { policy, kills: () => killed };
+  return { policy, options, kills: () => killed };
 }
 
 /**
@@ -66,7 +64,7 @@ describe.each<[string, number[], string, number]>([
   ["returns a pointer outside of its memory", [...packed(0xffff_fff0, 64), 0x0f], "bad-answer", 60_000],
 ])("WasmEvaluator with a module that %s for two candidates", (_, body, fault, deadlineMs) => {
   test(`fails with the fault ${fault} without blocking the main thread, and the next call works`, async () => {
-    const { policy, kills } = policyOf(singleCandidateModule(body), deadlineMs);
+    const { policy, options, kills } = policyOf(singleCandidateModule(body), deadlineMs);
     const decided = () => decideOver(TWO_CANDIDATES, { spawn: policy });
     expect(
       await minLagMs(() => expect(decided()).rejects.toMatchObject({ name: "WasmPolicyError", fault })),
@@ -74,15 +72,11 @@ describe.each<[string, number[], string, number]>([
     expect(kills() > 0).toBe(fault === "deadline");
     // It also fails as the cluster policy.
     await expect(decideOver(TWO_CANDIDATES, { cluster: policy, spawn: evaluator() })).rejects.toMatchObject({ fault });
-    // The call is retried because each fault needs a new worker, and a slow machine can miss the short deadline while
-    // it starts.
-    let next;
-    for (let i = 0; i < MAX_TRIES && next === undefined; i++)
-      next = await decideOver(ONE_CANDIDATE, { spawn: policy }).catch((error: unknown) =>
-        String(error).includes("deadline") ? undefined : Promise.reject(error),
-      );
-    expect(next?.best(1)).toMatchObject([{ candidate: { node: "node-1" }, scorePpm: 500_000 }]);
-    expect(next?.reasonsFor("node-1")?.[0]?.reasons.said).toEqual(["fine"]);
+    // The next call starts a new worker, which can take longer than the short deadline on a busy machine.
+    options.deadlineMs = 60_000;
+    const next = await decideOver(ONE_CANDIDATE, { spawn: policy });
+    expect(next.best(1)).toMatchObject([{ candidate: { node: "node-1" }, scorePpm: 500_000 }]);
+    expect(next.reasonsFor("node-1")?.[0]?.reasons.said).toEqual(["fine"]);
   }, 60_000);
 });
 

@@ -50,11 +50,12 @@ describe("Reflector", () => {
         {
           ...FAST_PROBING,
           listen: [{ address: "127.0.0.1", port: 0 }],
-          reflector: { ...FAST_PROBING.reflector, answersPerSecond: 100, burst: 100 },
+          // The limit is so low that the flood exceeds the HMAC budget even on a busy machine.
+          reflector: { ...FAST_PROBING.reflector, answersPerSecond: 25, burst: 10 },
         },
         { onSample: () => {}, onReport: () => {} },
       );
-      const peer = new ProberBench({ source: { ipv4: KNOWN } });
+      const peer = new ProberBench({ source: { ipv4: KNOWN }, intervalMs: 50 });
       const [endpoint] = await reflector.start({
         targets: [],
         senders: [{ id: "peer", address: KNOWN, key }],
