@@ -48,7 +48,6 @@ async function findNomad(isNewer: boolean): Promise<Program> {
 function useLab(isNewer: boolean, secured: boolean, configure: () => void): void {
   beforeAll(async () => {
     lab = new JobLab(await findNomad(isNewer), secured);
-    lab.env["NOMAD_VAR_stagger"] = "2s";
     configure();
     await lab.start();
     lab.publish(tarball);
@@ -114,6 +113,7 @@ describe.each([
   });
 
   step("keeps the keys in an update, and takes prices from the var file and the client's meta", async () => {
+    lab.env["NOMAD_VAR_stagger"] = "2s";
     await expectKeysSurvive(...(secured ? [] : withState(SETTINGS)), `NOMAD_VAR_release=2 ${runJob}`);
     expect((await lab.beacons()).map(({ priceMicroUsdPerGb }) => priceMicroUsdPerGb)).toEqual([20_000, 70_000, 20_000]);
   });
@@ -225,7 +225,7 @@ describe("the job of release 0.4", () => {
       });
     else
       step("without an operator key, advises commands in the allocations that accept a new key", async () => {
-        await lab.run("rm state-1/*.*", `nomad alloc stop ${(await sidecarOn(1)).ID}`);
+        await lab.run("rm state-1/*.*", `nomad alloc stop ${(await sidecarOn(1)).ID}`, "nomad job eval hypercore-ibrl");
         await eventually(async () => (await lab.get(1, "/readyz")).includes("former key"), WAIT);
         const [, command = "false"] = /`(nomad alloc exec ALLOC .*?)`/.exec(await lab.get(1, "/readyz")) ?? [];
         await eventually(async () => expect(await lab.running()).toHaveLength(2), WAIT);
