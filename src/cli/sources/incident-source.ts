@@ -31,7 +31,7 @@ const READ_TIMEOUT_MS = 5_000;
 export async function readIncidents(
   { endpoint }: ClusterSource,
   query: IncidentQuery,
-  signal = new AbortController().signal,
+  signal: AbortSignal = new AbortController().signal,
 ): Promise<ReadIncidents> {
   const { documents, problem } = await readDocuments(endpoint, query, signal).catch((error: unknown): Documents => ({
     documents: [],

@@ -55,7 +55,7 @@ export async function readNodesAndOutages(
 }
 
 /** Reads and diagnoses the cluster. Rejects like ClusterSource.read. */
-export async function readWithVerdict(source: ClusterSource, signal = new AbortController().signal) {
+export async function readWithVerdict(source: ClusterSource, signal: AbortSignal = new AbortController().signal) {
   const { views: nodes, silent } = await source.read(signal, () => {});
   const cluster = { nodes, silent, nowMs: Date.now() };
   return { ...cluster, verdict: clusterHealthOf({ ...cluster, links: source.cache.links(nodes, cluster.nowMs) }) };
