@@ -27,7 +27,7 @@ const PAGES_BY_CLUSTER = {
 };
 /** These commands are skipped, because e2e/package, e2e/plugin-host and integration/deployment test them. */
 const SKIPPED_COMMAND =
-  /^(#|npm|mycli|sudo|tar|cd|\.\/hypercore|docker|nomad|consul|token=|export IBRL_API_TOKEN_FILE)|\$\(ssh /;
+  /^(#|npm|mycli|sudo|tar|cd|\.\/hypercore|docker|nomad|hypercore volume|consul|token=|export IBRL_API_TOKEN_FILE)|\$\(ssh /;
 const START_TIMEOUT_MS = 600_000; // Consul and Nomad may have to be built first.
 /** This command runs until Ctrl-C, so the test runs it in the background. */
 const LOSSY_COMMAND = /dev --lossy (\S+)/;
