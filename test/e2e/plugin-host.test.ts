@@ -155,7 +155,9 @@ describe("plugin against a real cluster", () => {
         expect((await runHost("cluster", "metrics")).stderr).toContain("not found");
         const tarball = readdirSync(host).find((name) => name.endsWith(".tgz")) ?? "";
         const { code, stdout, stderr } = await runHost("plugins", "install", `file:${join(host, tarball)}`);
-        expect([code, stdout + stderr]).toEqual([0, expect.not.stringMatching(/warn|may not work/i)]);
+        // These lines are about the npm settings of the machine, and not about the package.
+        const output = (stdout + stderr).replace(/^npm warn Unknown \w+ config .*/gm, "");
+        expect([code, output]).toEqual([0, expect.not.stringMatching(/warn|may not work/i)]);
         const result = await runHost("cluster", "metrics", "--strict");
         expect([result.code, listed(result), result.stderr]).toEqual([0, NODES, expect.not.stringMatching(/warning/i)]);
         expect(await runHost("plugins", "uninstall", "hypercore-ibrl")).toMatchObject({ code: 0 });
