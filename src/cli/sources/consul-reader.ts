@@ -56,7 +56,7 @@ export async function readCluster(
   } = options;
   const call = omitUndefined({ signal, datacenter: wanted });
   onProgress("asking the Consul agent");
-  const datacenter = wanted ?? (await readDatacenter(consul, call));
+  const datacenter = wanted ?? (await (onDenied ? readAgentOrInstance(consul, call) : consul.self(call))).datacenter;
   onProgress(`reading ${datacenter}`);
   const pins = new PinStore([]);
   const lists = new AllowListStore(trust.operators);
@@ -111,14 +111,15 @@ export async function readCluster(
   return withPeerMeasurements(views, systemClock.nowMs(), options.cache);
 }
 
-/** A token that may not read the agent finds its datacenter in the catalog. */
-async function readDatacenter(consul: ConsulApi, options: ReadOptions): Promise<string> {
+/** A token that may not read the agent learns its datacenter from a sidecar's service, if it can see one. */
+async function readAgentOrInstance(consul: ConsulApi, options: ReadOptions): Promise<{ datacenter: string }> {
   try {
-    return (await consul.self(options)).datacenter;
+    return await consul.self(options);
   } catch (error) {
-    const nodes = isPermissionError(error) ? await undefinedOnError("permission", consul.nodes(options)) : undefined;
-    if (nodes?.value[0] === undefined) throw error;
-    return nodes.value[0].datacenter;
+    if (!isPermissionError(error)) throw error;
+    const instance = (await undefinedOnError("permission", readInstances(consul, options)))?.value[0];
+    if (instance === undefined) throw error;
+    return instance;
   }
 }
 
