@@ -27,6 +27,8 @@ const SUITES = [
   { name: "secured", command: test("--again", "test/integration", "test/e2e"), env: { HYPERCORE_TEST_SECURED: "1" } },
   // `npm run test:all` runs the churn test for only one minute. HYPERCORE_TEST_SEED repeats a run.
   { name: "churn", command: test("test/integration/churn.test.ts"), env: { HYPERCORE_TEST_CHURN_MINUTES: "10" } },
+  // This suite tests placement by price beside a placer of release 0.4. It needs root.
+  { name: "prices", command: test("test/long/prices.test.ts") },
   // `npm run test:all` runs the soak test for only two minutes.
   { name: "soak", command: test("test/integration/soak.test.ts"), env: { HYPERCORE_TEST_SOAK_MINUTES: "60" } },
   // `npm run test:all` places only three waves of workloads.

@@ -9,6 +9,7 @@ import {
   type LimitMode,
   POLICY_ROLES,
   type CandidateStatus,
+  type ScoreTermResult,
   STATUS_NAMES,
   RULE_OUTCOMES,
 } from "../evaluate/evaluator.js";
@@ -200,7 +201,7 @@ export function buildDecisionRecord(decision: Decision, decider: Decider): Decis
       ...(file && { file: file.bytes }),
       // The descriptions of rules and score terms are the same for every candidate, so the first candidate's are used.
       rules: shown?.[i]?.reasons.rules.map(({ rule }) => rule) ?? [],
-      terms: shown?.[i]?.reasons.terms.map(({ term: { scale: _, ...term } }) => term) ?? [],
+      terms: shown?.[i]?.reasons.terms.map(recordedTerm) ?? [],
     })),
     inputs: table.inputs,
     candidates: order.map((index) => {
@@ -221,6 +222,12 @@ export function buildDecisionRecord(decision: Decision, decider: Decider): Decis
       excluded: decision.count("excluded"),
     },
   });
+}
+
+/** The kind of scale is not recorded, because it follows from the policy and the record's version. */
+function recordedTerm({ term }: ScoreTermResult): RecordedPolicy["terms"][number] {
+  const { scale: _, ...recorded } = term;
+  return recorded;
 }
 
 /** Returns the best candidate, or undefined if all were excluded. */
