@@ -7,10 +7,12 @@ import { playStory } from "../test/harness/pager-stories/play.js";
 import { heardText, PROPERTIES } from "../test/harness/pager-stories/properties.js";
 import { runBench } from "./report.js";
 
-await runBench({ first: 200_000, stories: 200 }, async ({ first, stories }) => {
+await runBench({ first: 200_000, stories: 200 }, async ({ first, stories }, signal) => {
   const failures: string[] = [];
-  for (let seed = first; seed < first + stories; seed += 1) {
+  let seed = first;
+  for (; seed < first + stories && !signal.aborted; seed += 1) {
     const night = await playStory(generateStory(seed));
+    if (seed % 10 === 0) console.error(`At seed ${seed}`);
     if (stories === 1) console.error([JSON.stringify(night.story), ...night.heard.map(heardText)].join("\n"));
     for (const [property, check] of Object.entries(PROPERTIES)) {
       const violations = check(night);
@@ -21,7 +23,7 @@ await runBench({ first: 200_000, stories: 200 }, async ({ first, stories }) => {
   }
   return {
     title: "Stories of incidents and messages",
-    method: `${stories} stories from seed ${first}, in virtual time.`,
+    method: `${seed - first} stories from seed ${first}, in virtual time.`,
     columns: [
       { key: "property", heading: "property" },
       { key: "fails", heading: "fails in", digits: 0 },
