@@ -34,7 +34,8 @@ export function clusterObserver(
     const others = nodes.filter(
       ({ name, alive, fault }) => name !== self.nodeRef?.node && alive && fault?.what !== "sidecar-down",
     );
-    if (others.length > 1 && !others.some((node) => hasFreshState(node, nowMs))) return undefined;
+    const isOutvoted = others.length > 1 || self.problems.has("clock");
+    if (isOutvoted && !others.some((node) => hasFreshState(node, nowMs))) return undefined;
     const links = view.cache.links(nodes, nowMs);
     const verdict = diagnose({ nodes, silent: view.outages(), nowMs, links });
     if (verdict.silent.some(({ source }) => source !== "this-host")) return undefined;
@@ -95,6 +96,7 @@ function lastingTest(nodes: readonly NodeView[], links: readonly LinkView[], now
     const { scope, nodes: place, worst } = incident.finding;
     const onLinks = lastsOnLinks(incident, reported);
     if (incident.condition !== undefined) return onLinks ?? false;
+    // No link can show these faults, so they last as long as a wider one, such as the outage of that node.
     if (worst === undefined || (scope === "link" && place.some((node) => down.has(node)))) return undefined;
     const isOwnPause = (scope === "host" || scope === "link") && place.some((node) => paused.has(node));
     return onLinks ?? (isOwnPause || paused.size > reporting.size);
