@@ -92,7 +92,7 @@ export function connectionPool(
 export function routeThrough(
   proxy: Proxy | undefined,
   origin: string,
-  options: RequestOptions & { headers: Proxy["headers"] },
+  options: Omit<RequestOptions, "headers"> & { headers: Proxy["headers"] },
 ): RequestOptions {
   if (proxy === undefined || options.protocol === "https:") return options;
   const headers = { host: origin.slice("http://".length), ...proxy.headers, ...options.headers };

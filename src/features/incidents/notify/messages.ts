@@ -52,7 +52,8 @@ export function bodyOf(whole: Message, format: Webhook["format"]): object {
 }
 
 /** Returns the message with only its text, and then a form that has nothing of it which a receiver could refuse. */
-export function shorterForms({ incidents: _, ...whole }: Message): Message[] {
+export function shorterForms(original: Message): Message[] {
+  const { incidents: _, ...whole } = original;
   const { status, sender: node, datacenter } = whole;
   const from = { node, datacenter: datacenter ?? undefined };
   const text = `${heading(status, from)} The webhook has refused a message. ${DETAILS}`;

@@ -59,7 +59,7 @@ describe("readWebhook", () => {
   test("prefers the file to the variable unless it is empty, and does not show the URL", () => {
     const read = (content: string) =>
       webhookOf({ IBRL_NOTIFY_URL: "https://a.test/s3cret", IBRL_NOTIFY_URL_FILE: fileWith(content) });
-    expect(read("# The team\'s channel\nhttps://b.test/s3cret\r\n")?.url().href).toBe("https://b.test/s3cret");
+    expect(read("# The team's channel\nhttps://b.test/s3cret\r\n")?.url().href).toBe("https://b.test/s3cret");
     expect(read("\n")?.url().href).toBe("https://a.test/s3cret");
     expect(inspect(read(""), { depth: 9 })).not.toContain("s3cret");
     expect(webhookOf({ IBRL_NOTIFY_URL_FILE: fileWith("") })).toBeUndefined();
