@@ -5,7 +5,14 @@ import { createStateVolumes, deleteStateVolumes } from "../../../../src/cli/sour
 
 const EVERYWHERE = { datacenters: ["*"], pool: "all", userId: 65_534 };
 const READY = { version: "1.10.0", hasExecDriver: true, isReady: true, isEligible: true };
-const client = (id: string, more: Partial<VolumeClient> = {}): VolumeClient => ({ id, name: id, datacenter: "eu.1", pool: "default", ...READY, ...more });
+const client = (id: string, more: Partial<VolumeClient> = {}): VolumeClient => ({
+  id,
+  name: id,
+  datacenter: "eu.1",
+  pool: "default",
+  ...READY,
+  ...more,
+});
 
 function nomadWith(clients: VolumeClient[], withVolume: string[], change = (_id: string): void => {}): NomadVolumes {
   return {
@@ -22,11 +29,17 @@ describe("createStateVolumes", () => {
     [{ pool: "edge" }, ["b"]],
     [{ datacenters: ["eu.*"] }, ["a", "b"]],
     [{ datacenters: ["eu", "*-2"] }, ["c"]],
-  ])("with %j creates volumes on %j, but not on clients that cannot run the job or just got one", async (scope, done) => {
-    const skipped = [client("down", { isReady: false }), client("windows", { hasExecDriver: false }), client("new")];
-    const clients = [client("a"), client("b", { pool: "edge" }), client("c", { datacenter: "eu-2" }), ...skipped];
-    expect(await createStateVolumes(nomadWith(clients, ["new"]), { ...EVERYWHERE, ...scope })).toEqual({ done, failed: [] });
-  });
+  ])(
+    "with %j creates volumes on %j, but not on clients that cannot run the job or just got one",
+    async (scope, done) => {
+      const skipped = [client("down", { isReady: false }), client("windows", { hasExecDriver: false }), client("new")];
+      const clients = [client("a"), client("b", { pool: "edge" }), client("c", { datacenter: "eu-2" }), ...skipped];
+      expect(await createStateVolumes(nomadWith(clients, ["new"]), { ...EVERYWHERE, ...scope })).toEqual({
+        done,
+        failed: [],
+      });
+    },
+  );
 
   test("continues after an old or failing client, but rejects if the permission is missing", async () => {
     const failingWith = (code: NomadError["code"]) =>
@@ -50,5 +63,8 @@ test("deleteStateVolumes: waits for a volume that is in use, but not forever", a
   const nomad = nomadWith([], ["stopping", "stuck"], (id) => {
     if (id === "stuck" || nowMs < 15_000) throw new NomadError("conflict", "delete volume", "in use");
   });
-  expect(await deleteStateVolumes(nomad, false, clock)).toEqual({ done: ["stopping"], failed: [{ client: "stuck", reason: "in use" }] });
+  expect(await deleteStateVolumes(nomad, false, clock)).toEqual({
+    done: ["stopping"],
+    failed: [{ client: "stuck", reason: "in use" }],
+  });
 });
