@@ -14,13 +14,13 @@ import { createRunRecordMetrics, type RunRecordMetrics } from "./metrics.js";
 import { RunRecordChecker } from "./run-record-checker.js";
 import type { RunRecordSettings } from "./settings.js";
 import { verifyOwnRecord, RUN_LOGS, SeriesDirectory, TRAFFIC_REPORTS } from "./signed-series.js";
-import { peerAddresses, type PeerNode } from "./counters.js";
+import { peerAddresses, type PeerNode } from "./traffic/counters.js";
 import { RunRecorder } from "./recorder.js";
 import { RootPublisher } from "./root-publisher.js";
-import { TrafficMeter } from "./traffic-meter.js";
-import { trafficHealth } from "./traffic-telemetry.js";
-import { TrafficLedger } from "./traffic-ledger.js";
-import { TrafficReportPublisher } from "./traffic-report-publisher.js";
+import { TrafficMeter } from "./traffic/traffic-meter.js";
+import { trafficHealth } from "./traffic/traffic-telemetry.js";
+import { TrafficLedger } from "./traffic/traffic-ledger.js";
+import { TrafficReportPublisher } from "./traffic/traffic-report-publisher.js";
 
 export interface RunRecords extends Feature {
   /** Returns each allocation's traffic since this process started. The map is empty if traffic is not counted. */

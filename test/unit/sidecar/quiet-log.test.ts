@@ -1,9 +1,9 @@
 /** The sidecar must log each event that matters to an operator once, and nothing else. */
 import type { Logger } from "pino";
-import { NftError } from "../../../src/features/run-records/nft-table.js";
+import { NftError } from "../../../src/features/run-records/traffic/nft-table.js";
 import { createMetrics } from "../../../src/runtime/metrics.js";
 import { ProbeTelemetry } from "../../../src/sidecar/probe/probe-telemetry.js";
-import { trafficHealth } from "../../../src/features/run-records/traffic-telemetry.js";
+import { trafficHealth } from "../../../src/features/run-records/traffic/traffic-telemetry.js";
 
 function log() {
   const lines: [string, object, string][] = [];

@@ -3,7 +3,7 @@
  * instead of an error.
  */
 import type { Logger } from "pino";
-import type { HealthLog } from "../../runtime/health-log.js";
+import type { HealthLog } from "../../../runtime/health-log.js";
 import { NftError } from "./nft-table.js";
 
 export function trafficHealth(

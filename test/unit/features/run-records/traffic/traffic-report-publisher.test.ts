@@ -1,9 +1,9 @@
 /** Checks that a node's traffic reports in KV form a valid chain at every moment. */
-import { usagePrefix } from "../../../../src/beacon/records/consul-documents.js";
-import { statementName, usageDocument } from "../../../../src/beacon/proofs/usage-record.js";
-import { TrafficReportPublisher } from "../../../../src/features/run-records/traffic-report-publisher.js";
-import { KvStore } from "../../../harness/kv-store.js";
-import { PERIOD_MS, START_MS, statement } from "../../../harness/usage.js";
+import { usagePrefix } from "../../../../../src/beacon/records/consul-documents.js";
+import { statementName, usageDocument } from "../../../../../src/beacon/proofs/usage-record.js";
+import { TrafficReportPublisher } from "../../../../../src/features/run-records/traffic/traffic-report-publisher.js";
+import { KvStore } from "../../../../harness/kv-store.js";
+import { PERIOD_MS, START_MS, statement } from "../../../../harness/usage.js";
 
 describe("TrafficReportPublisher", () => {
   test("writes the report that a killed sidecar left open before the report that follows it", async () => {

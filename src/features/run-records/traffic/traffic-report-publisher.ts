@@ -2,18 +2,18 @@
  * Writes this node's newest traffic reports to KV and deletes old ones. The report of the current period is written at
  * most once per publish interval, and a finished one as soon as the rate limit for KV writes allows.
  */
-import { usagePrefix } from "../../beacon/records/consul-documents.js";
+import { usagePrefix } from "../../../beacon/records/consul-documents.js";
 import {
   coversWholePeriod,
   parsePeriodStart,
   statementName,
   usageDocument,
   type UsageStatement,
-} from "../../beacon/proofs/usage-record.js";
-import type { Signed } from "../../beacon/records/envelope.js";
-import type { Clock } from "../../runtime/clock.js";
-import type { ConsulApi } from "../../agents/consul/api.js";
-import type { HealthLog } from "../../runtime/health-log.js";
+} from "../../../beacon/proofs/usage-record.js";
+import type { Signed } from "../../../beacon/records/envelope.js";
+import type { Clock } from "../../../runtime/clock.js";
+import type { ConsulApi } from "../../../agents/consul/api.js";
+import type { HealthLog } from "../../../runtime/health-log.js";
 
 export interface TrafficReportPublisherDeps {
   consul: Pick<ConsulApi, "kvList" | "kvPut" | "kvDelete">;

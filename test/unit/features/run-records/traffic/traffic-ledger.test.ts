@@ -2,12 +2,12 @@
  * Checks that a traffic report is signed as it grows, closed at its period's end, continued after a restart, and not
  * lost to a full disk.
  */
-import type { Signed } from "../../../../src/beacon/records/envelope.js";
-import type { UsageStatement } from "../../../../src/beacon/proofs/usage-record.js";
-import type { TrafficDelta } from "../../../../src/features/run-records/accounts.js";
-import { TrafficLedger } from "../../../../src/features/run-records/traffic-ledger.js";
-import { identity } from "../../../harness/records.js";
-import { keyOf, PERIOD_MS, START_MS } from "../../../harness/usage.js";
+import type { Signed } from "../../../../../src/beacon/records/envelope.js";
+import type { UsageStatement } from "../../../../../src/beacon/proofs/usage-record.js";
+import type { TrafficDelta } from "../../../../../src/features/run-records/traffic/accounts.js";
+import { TrafficLedger } from "../../../../../src/features/run-records/traffic/traffic-ledger.js";
+import { identity } from "../../../../harness/records.js";
+import { keyOf, PERIOD_MS, START_MS } from "../../../../harness/usage.js";
 
 let written: Signed<UsageStatement>[];
 let price: number | undefined;

@@ -2,9 +2,9 @@
  * Turns the kernel's byte counters, which can restart at 0, into traffic deltas and into a total per local allocation
  * that only grows.
  */
-import { addTraffic } from "../../beacon/proofs/proof-record.js";
-import type { Traffic } from "../../beacon/records/record.js";
-import type { ByteCounts } from "../../beacon/proofs/usage-record.js";
+import { addTraffic } from "../../../beacon/proofs/proof-record.js";
+import type { Traffic } from "../../../beacon/records/record.js";
+import type { ByteCounts } from "../../../beacon/proofs/usage-record.js";
 import { type CounterGroup, type Counter, counterId } from "./counters.js";
 
 /** The traffic totals of this many ended allocations stay in memory. */

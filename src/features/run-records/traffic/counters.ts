@@ -8,9 +8,9 @@
  *   far      traffic between this node's address and a host port of a peer's allocation
  */
 import { isIP, isIPv6, SocketAddress } from "node:net";
-import type { Endpoint, NodeState } from "../../beacon/records/record.js";
-import type { UsagePeer } from "../../beacon/proofs/usage-record.js";
-import type { PeerReach } from "../../sidecar/probe/links/reach-history.js";
+import type { Endpoint, NodeState } from "../../../beacon/records/record.js";
+import type { UsagePeer } from "../../../beacon/proofs/usage-record.js";
+import type { PeerReach } from "../../../sidecar/probe/links/reach-history.js";
 
 export type CounterKind = "served" | "own" | "peer" | "far";
 

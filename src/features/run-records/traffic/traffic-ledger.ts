@@ -2,9 +2,9 @@
  * Maintains the traffic report of the current period: adds traffic to it, signs it, and starts a new one when the
  * period ends. After a restart within the period, the stored report is continued.
  */
-import type { Signed } from "../../beacon/records/envelope.js";
-import { RecordError } from "../../beacon/records/fields.js";
-import { isNotInFuture } from "../../beacon/records/record.js";
+import type { Signed } from "../../../beacon/records/envelope.js";
+import { RecordError } from "../../../beacon/records/fields.js";
+import { isNotInFuture } from "../../../beacon/records/record.js";
 import {
   type ByteCounts,
   validateUsageEntry,
@@ -18,8 +18,8 @@ import {
   type UsageRow,
   type PeerWorkloadTraffic,
   type UsageStatement,
-} from "../../beacon/proofs/usage-record.js";
-import { signAndVerify, type Signer, TRAFFIC_REPORTS } from "./signed-series.js";
+} from "../../../beacon/proofs/usage-record.js";
+import { signAndVerify, type Signer, TRAFFIC_REPORTS } from "../signed-series.js";
 import type { TrafficDelta } from "./accounts.js";
 
 export interface TrafficLedgerDeps {

@@ -3,16 +3,16 @@
  * read at every sample interval, at the end of each report period, and when an allocation starts or ends. If counting
  * is impossible, traffic is unknown, not 0.
  */
-import type { Traffic } from "../../beacon/records/record.js";
-import { childController } from "../../runtime/child-signal.js";
-import { every, watchBlocking, type BlockingQueryOptions } from "../../runtime/loops.js";
-import type { NodeAllocation, NomadApi } from "../../agents/nomad/api.js";
+import type { Traffic } from "../../../beacon/records/record.js";
+import { childController } from "../../../runtime/child-signal.js";
+import { every, watchBlocking, type BlockingQueryOptions } from "../../../runtime/loops.js";
+import type { NodeAllocation, NomadApi } from "../../../agents/nomad/api.js";
 import { type TrafficDelta, TrafficAccounts } from "./accounts.js";
-import type { Clock } from "../../runtime/clock.js";
-import type { HealthLog } from "../../runtime/health-log.js";
-import type { Self } from "../../sidecar/self/self.js";
-import type { LeftOutItems } from "../../sidecar/self/left-out.js";
-import type { RunRecordMetrics } from "./metrics.js";
+import type { Clock } from "../../../runtime/clock.js";
+import type { HealthLog } from "../../../runtime/health-log.js";
+import type { Self } from "../../../sidecar/self/self.js";
+import type { LeftOutItems } from "../../../sidecar/self/left-out.js";
+import type { RunRecordMetrics } from "../metrics.js";
 import { type Counter, counterId, planCounterGroups, type LocalAllocation, type PeerNode } from "./counters.js";
 import { NftTable } from "./nft-table.js";
 import type { TrafficLedger } from "./traffic-ledger.js";

@@ -1,13 +1,13 @@
 /** Checks which counters go into the kernel, how nft's listing is parsed, and that the totals only grow. */
 import fc from "fast-check";
-import { TrafficAccounts } from "../../../../src/features/run-records/accounts.js";
+import { TrafficAccounts } from "../../../../../src/features/run-records/traffic/accounts.js";
 import {
   peerAddresses,
   type Counter,
   counterId,
   planCounterGroups,
-} from "../../../../src/features/run-records/counters.js";
-import { parseCounters } from "../../../../src/features/run-records/nft-table.js";
+} from "../../../../../src/features/run-records/traffic/counters.js";
+import { parseCounters } from "../../../../../src/features/run-records/traffic/nft-table.js";
 
 const allocation = (id: string, port: number, ownAddress?: string) => ({
   id,
