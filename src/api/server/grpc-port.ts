@@ -40,6 +40,8 @@ import { addLazyService, HEALTH_METHODS } from "./late-service.js";
 import packages from "./lazy-packages.cjs";
 
 export interface GrpcPortOptions {
+  /** Clients are told this name at shutdown. The default is `sidecar`. */
+  program?: string;
   bind: HostPort;
   insecureBind: boolean;
   guard: CallerGuard;
@@ -213,7 +215,11 @@ export class GrpcPort {
     const clock = this.options.clock ?? systemClock;
     const grace = new AbortController();
     const end = (which: "streams" | "all") =>
-      this.#callGuard.endOpenCalls(which, status.UNAVAILABLE, "the sidecar is shutting down");
+      this.#callGuard.endOpenCalls(
+        which,
+        status.UNAVAILABLE,
+        `the ${this.options.program ?? "sidecar"} is shutting down`,
+      );
     this.setServing(false);
     // The listener closes after the last call has ended. On Node.js 24, `tryShutdown` itself does not wait for calls.
     if (this.#listener?.listening === true) this.#listener.close(() => grace.abort());

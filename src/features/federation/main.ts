@@ -113,6 +113,7 @@ export async function runFederationServer(
   const grpc = new GrpcPort(
     {
       ...ports,
+      program: "federation server",
       streams: SERVER_STREAM_LIMITS,
       bind: settings.grpcBind,
       tls: settings.tls?.grpc === true ? tls : undefined,

@@ -48,7 +48,7 @@ export class FederationMember {
 
   /**
    * Sends signed beacons until the connection fails or the signal aborts. Calls `connected` after the server has
-   * accepted each one.
+   * accepted each one, and its list of nodes has passed verification.
    */
   async runSession(url: URL, signal: AbortSignal, connected: () => void): Promise<void> {
     const { self, attestor, clock, metrics, tlsFiles, intervalMs } = this.deps;
@@ -63,10 +63,10 @@ export class FederationMember {
         nonce = await client.send({ sealed_beacon: own.beacon.sealed, sealed_attestation: attestation });
         lastSentHash = own.beacon.hash;
         metrics.statementsAccepted.inc();
-        connected();
         const listing =
           sent++ % STATEMENTS_PER_LIST_FETCH === 0 ? await client.list().catch(ignoreOverload) : undefined;
         if (listing !== undefined) await this.applyListing(listing, own.beacon.record.datacenter);
+        connected();
       }
     } finally {
       client.close();

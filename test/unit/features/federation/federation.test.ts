@@ -319,6 +319,21 @@ describe("federationCalls", () => {
     );
   });
 
+  test("a member that expects another key never reports that it is connected", async () => {
+    const { address, clock } = await serve();
+    const member = new FederationMember({
+      self: { records: { beacon: { sealed: statement(new Uint8Array(16), 1).sealedBeacon, record: beacon() } } },
+      attestor: { attest: ({ nonce }: { nonce: Uint8Array }) => ({ sealed: statement(nonce, 1).sealedAttestation }) },
+      tlsFiles: { caFile: "", certFile: "", keyFile: "" },
+      serverKeys: new Set(["ab".repeat(32)]),
+      metrics: allMetrics({ defaults: false }),
+      clock,
+    } as never);
+    const connected = jest.fn();
+    await expect(member.runSession(new URL(`grpc://${address}`), signal, connected)).rejects.toThrow("not the key");
+    expect(connected).not.toHaveBeenCalled();
+  });
+
   test("limits streams and unary calls separately, so that neither displaces the other", async () => {
     const { connect, address } = await serve();
     const streams = Array.from({ length: 5 }, connect);
