@@ -25,12 +25,13 @@ export function workloadListing(
     typeof notRunning === "string" && nodes.some((view) => nodeDisplayValues(view).workloads !== undefined)
       ? [`Workloads that do not run: unknown. ${notRunning}`, ""]
       : [];
-  const rows = (typeof notRunning === "string" ? [] : notRunning).map(({ id, status, node, sinceMs, reason }) => [
+  const rows = (typeof notRunning === "string" ? [] : notRunning).map(({ id, status, node, sinceMs, reason, name }) => [
     id,
     status,
     node,
     formatDuration(nowMs - sinceMs),
     reason,
+    name ?? "",
   ]);
   return joinLines(
     "IBRL Cluster Nodes:",
@@ -50,6 +51,7 @@ function nodeWorkloadLines(view: NodeView, nowMs: number): string[] {
     taskGroupName(workload),
     isNow ? workload.status : `was ${workload.status}`,
     formatDuration(nowMs - workload.createdAtMs),
+    workload.source?.name ?? "",
   ]);
   return [
     `Node: ${view.id || view.name}`,
