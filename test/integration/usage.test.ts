@@ -28,8 +28,9 @@ const PERIOD_MS = 10_000;
 const MB = 1_000_000;
 /** Prices are in millionths of a dollar per 10^9 bytes. node-1 is the cheapest. */
 const PRICES = [10_000, 20_000, 30_000];
+const PUBLIC_ADDRESS = "203.0.113.4";
 const ZONES = ["a", "a", "b"];
-/** These are node-1's prices by destination. A client outside the cluster counts as the internet. */
+/** These are node-1's prices by destination. A client with a public address counts as the internet. */
 const PRICES_TO = { "node-2": 1_000, "node-3": 20_000, others: 90_000 };
 const policy = Buffer.from(
   JSON.stringify({ version: 2, name: "cheapest", mode: "enforce", scoring: { price_weight: 1 } }),
@@ -48,6 +49,8 @@ const test = testUnless(missing("nft", "curl") ?? (await whyNoNamespaces()));
 beforeAll(async () => {
   folder = testRunFolder();
   network = await NamespaceNetwork.create(4, folder); // The fourth namespace holds a client outside the cluster.
+  await network.nodes[3]!.exec("ip", "address", "add", PUBLIC_ADDRESS, "dev", "eth0");
+  await network.nodes[0]!.exec("ip", "route", "add", PUBLIC_ADDRESS, "dev", "eth0");
   cluster = await startTestCluster({
     nomad: true,
     // Workload ports must be on the node's address, not on loopback.
@@ -152,7 +155,7 @@ test(
     for (let i = 0; i < 5; i++) await get(1, url, 4 * MB); // node-2 downloads 20 MB.
     await get(2, url, 3 * MB); // node-3 downloads 3 MB.
     expect(await curl(2, "--data-binary", `@${upload}`, url)).toBe(String(2 * MB));
-    await get(3, url, 5 * MB); // A client outside the cluster downloads 5 MB.
+    await curl(3, "--interface", PUBLIC_ADDRESS, "-o", "/dev/null", `${url}/${String(5 * MB)}`);
     const trafficEndedAtMs = Date.now();
 
     // Wait until every node has ended all periods with traffic, and stored their reports in KV.
@@ -226,7 +229,7 @@ test(
     expect(Number(cell("bytes_out"))).toBeGreaterThan(28 * MB);
     const text = await runCli(["cluster", "usage", "--by", "node", "--grpc-addr", grpc]);
     expect(text.stdout).toMatch(
-      /NODE +IN +OUT +PRICE\/GB +AMOUNT +CONFIRMED +PEERS\nnode-1 +2\.\d\d MB +\d\d\.\d MB +- +\$0\.000\d+/,
+      /NODE +IN +OUT +PRICE\/GB +AMOUNT +CONFIRMED +PEERS +NOTE\nnode-1 +2\.\d\d MB +\d\d\.\d MB +- +\$0\.000\d+\+ .+ ports only\n/,
     );
 
     // The node's state directory has the same totals, but not the peers' confirmations.
@@ -395,6 +398,8 @@ h.HTTPServer(("0.0.0.0", 8080), H).serve_forever()`;
     expect(document.total.bytesIn).toBeGreaterThan(4 * MB);
     expect(document.total.bytesIn).toBeLessThan(4 * MB * 1.1 + 500_000);
     expect(document.total.confirmed.bytesIn).toBeLessThan(MB); // No peer saw that download.
+    expect(document.total.bytesByDestination?.["unknown"]).toBeGreaterThan(4 * MB); // It came from a private address.
+    expect(document.total).toMatchObject({ portsOnly: false, bytesByDestination: { internet: 0 } });
     await network.nodes[0]!.exec("curl", "-sf", "-X", "DELETE", `http://${httpAddr}/v1/job/bridged`);
     await eventually(() => expect(readdirSync("/var/run/netns")).not.toContain(document.pairs[0]?.allocation), {
       timeoutMs: 60_000,
@@ -478,6 +483,7 @@ test(
       { timeoutMs: 60_000 },
     );
     expect(after.total.bytesOut).toBeLessThan(8 * MB);
+    expect(after.total.unmeteredMs).toBeGreaterThan(0);
     expect(after).toMatchObject({ code: 0, rejected: [], broken: [] });
     await (client as WorkloadClient).stop(id, 60_000);
     await sidecarOf(node(0)).stop();

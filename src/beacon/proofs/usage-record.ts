@@ -9,6 +9,7 @@ import { ibrl } from "../../proto/messages.js";
 import { parseSignedDocument, usagePrefix } from "../records/consul-documents.js";
 import type { Purpose, Signed } from "../records/envelope.js";
 import {
+  converted,
   nonEmpty,
   hex,
   int,
@@ -48,10 +49,21 @@ const peerTrafficFields = {
 };
 const pricedPeerTrafficFields = {
   ...peerTrafficFields,
-  /** The price is present only if traffic with this peer costs more or less than the allocation's other traffic. */
+  /** Releases up to 0.4 sign a price here if it differs from the row's. Later ones sign a row for each price. */
   priceMicroUsdPerGb: priceField,
 };
 export interface UsagePeer extends RecordOf<typeof pricedPeerTrafficFields> {}
+
+/** `other-node` is a node whose zone is unknown and would not change the price. */
+export const TRAFFIC_ENDS = ["same-node", "same-zone", "other-zone", "other-node", "internet", "unknown"] as const;
+const trafficEndFields = {
+  to: converted(text, (to) => TRAFFIC_ENDS.find((known) => known === to) ?? "unknown", String),
+  node: nonEmpty(text),
+  zone: nonEmpty(text),
+};
+/** This is the other end of some traffic, whichever end opened the connection. */
+export interface TrafficEnd extends RecordOf<typeof trafficEndFields> {}
+export interface UsageDestination extends TrafficEnd, ByteCounts {}
 
 const allocationRowFields = {
   allocation: text,
@@ -60,12 +72,16 @@ const allocationRowFields = {
   /** The allocation's packets were counted for this long within the report's period. */
   meteredMs: int(),
   ...byteCountFields,
-  /** This price applied to traffic with addresses outside the cluster. It is absent if the node had no price. */
+  /** The price is absent if the node had no price. */
   priceMicroUsdPerGb: priceField,
-  /**
-   * The list says how many of the allocation's bytes were exchanged with each peer node. It is sorted by public key.
-   */
+  /** The list has the bytes that each peer exchanged with the allocation's ports, sorted by public key. */
   peers: list(message(pricedPeerTrafficFields), MAX_ENTRIES, (a, b) => comparePeers(a, b) < 0),
+  destinations: nonEmpty(list(message({ ...trafficEndFields, ...byteCountFields }), MAX_ENTRIES)),
+  name: nonEmpty(text),
+  /** The allocation existed for this long within the period while nothing was counted. */
+  unmeteredMs: optional(int()),
+  /** The allocation uses the host's network, so the connections that it opened were not counted. */
+  portsOnly: trueOrAbsent,
 };
 export interface UsageRow extends RecordOf<typeof allocationRowFields> {}
 

@@ -20,11 +20,13 @@ import {
  */
 const TOLERANCE_RATIO = 0.05;
 const TOLERANCE_BYTES = 64 * 1024;
+/** A node that is counting has published its report this long after the period's end. */
+const REPORT_DUE_MS = 60_000;
 
 /**
  * This is the result of comparing a node's byte counts with its peer's. `agreed` means that both counted the same.
- * `differs` means that packets were lost or one of them reports false counts. `unconfirmed` means that the peer counted
- * for a shorter time or not at all. `open` means that one of them has not finished the period yet.
+ * `differs` means that packets were lost or one of them reports false counts. `unconfirmed` means that one of them
+ * counted for a shorter time or not at all. `open` means that one of them has not finished the period yet.
  */
 export type PeerCrossCheckResult = "agreed" | "differs" | "unconfirmed" | "open";
 
@@ -36,9 +38,9 @@ export type AllocationUsage = ReturnType<typeof summarizeUsage>[number];
 
 /**
  * Sums signed traffic reports into each allocation's usage, sorted by period, node and allocation. A report that the
- * node later replaced with a more complete one is ignored.
+ * node later replaced with a more complete one is ignored. With `nowMs`, the missing end of an overdue report is a gap.
  */
-export function summarizeUsage(statements: readonly Signed<UsageStatement>[]) {
+export function summarizeUsage(statements: readonly Signed<UsageStatement>[], nowMs = 0) {
   const newest = dropSupersededReports(statements);
   const latest = new Map<string, number>();
   for (const { record, key } of newest) latest.set(key.hex, Math.max(latest.get(key.hex) ?? 0, record.periodStartMs));
@@ -56,8 +58,18 @@ export function summarizeUsage(statements: readonly Signed<UsageStatement>[]) {
       found.set(id, parts);
     }
   }
+  const reportedUntilMs = new Map<string, number>();
   const usages = [...found.values()].map((parts) => {
     const usage = sumAllocationRows(parts);
+    const { allocation, periodStartMs, periodMs } = usage;
+    // A later part of the report may cover more of the period than the parts that have this allocation.
+    const { untilMs } = witnesses.get(peerCountsKey(usage.key, usage)) ?? usage;
+    const endMs = periodStartMs + periodMs;
+    // A node signs only the part of a gap that is in the period in which it resumes counting.
+    const skippedMs = Math.max(0, periodStartMs - (reportedUntilMs.get(allocation) ?? periodStartMs));
+    if (usage.unmeteredMs > 0) usage.unmeteredMs += skippedMs;
+    if (isFinal(usage.key, usage, untilMs) || nowMs > endMs + REPORT_DUE_MS) usage.unmeteredMs += endMs - untilMs;
+    reportedUntilMs.set(allocation, endMs);
     const sums = new Map<string, ByteCounts & Pick<UsagePeer, "key" | "node">>();
     for (const { key, node, ...more } of parts.flatMap(({ row }) => row.peers))
       sums.set(key, { key, node, ...addBytes(sums.get(key), more) });
@@ -67,7 +79,7 @@ export function summarizeUsage(statements: readonly Signed<UsageStatement>[]) {
       const areFinal =
         isFinal(usage.key, usage, usage.untilMs) &&
         (seen === undefined || isFinal(peer.key, usage, witness?.untilMs ?? 0));
-      const verdict = areFinal ? compareCounts(peer, seen, usage.meteredMs) : "open";
+      const verdict = areFinal ? compareCounts(peer, seen, usage) : "open";
       /**
        * `seen` has the peer's own counts and metering time. It is absent if the peer reports nothing about the
        * workload.
@@ -108,8 +120,8 @@ function sumAllocationRows(parts: readonly ReportRow[]) {
   const { periodStartMs, periodMs, node, datacenter } = record;
   const { job, namespace, allocation } = row;
   const rows = parts.map((part) => part.row);
-  const amounts = rows.flatMap((one) => costFemtoUsd(one) ?? []);
-  const prices = rows.flatMap((one) => [one, ...one.peers]).flatMap(({ priceMicroUsdPerGb: price }) => price ?? []);
+  const priced = rows.flatMap(bytesByPrice);
+  const amounts = priced.flatMap(({ price, bytes }) => (price === undefined ? [] : BigInt(price) * bytes));
   return {
     periodStartMs,
     periodMs,
@@ -121,16 +133,20 @@ function sumAllocationRows(parts: readonly ReportRow[]) {
     job,
     namespace,
     allocation,
+    name: rows.find(({ name }) => name !== undefined)?.name,
+    portsOnly: rows.some(({ portsOnly }) => portsOnly),
+    destinations: rows.flatMap(({ destinations = [] }) => destinations),
+    unmeteredMs: rows.reduce((ms, { unmeteredMs = 0 }) => ms + unmeteredMs, 0),
     meteredMs: rows.reduce((ms, { meteredMs }) => ms + meteredMs, 0),
     ...rows.reduce<ByteCounts>(addBytes, NO_BYTES),
-    /** The list has each price that applied during the period, without duplicates. */
-    pricesMicroUsdPerGb: [...new Set(prices)],
+    /** The list has each price that applied to some traffic, without duplicates. */
+    pricesMicroUsdPerGb: [...new Set(priced.flatMap(({ price }) => price ?? []))],
     /** The list has the hashes of the reports that were summed. */
     statements: [...new Set(parts.map(({ hash }) => hash))],
     /** The field is true if the operator set no price. */
     ...(parts.some((part) => part.record.isDefaultPrice) && { isDefaultPrice: true as const }),
     /** The amount is in 1e-15 US dollars. It is absent if some of the traffic had no price. */
-    ...(amounts.length === rows.length && { amountFemtoUsd: amounts.reduce((sum, amount) => sum + amount) }),
+    ...(amounts.length === priced.length && { amountFemtoUsd: amounts.reduce((sum, amount) => sum + amount, 0n) }),
   };
 }
 
@@ -176,9 +192,15 @@ function collectPeerTrafficCounts(statements: readonly Signed<UsageStatement>[])
  * Compares the node's count of its traffic with a peer (`peer`) with that peer's own count (`seen`) for a finished
  * period.
  */
-function compareCounts(peer: ByteCounts, seen: MeteredByteCounts | undefined, meteredMs: number): PeerCrossCheckResult {
+function compareCounts(
+  peer: ByteCounts,
+  seen: MeteredByteCounts | undefined,
+  { meteredMs, unmeteredMs }: { meteredMs: number; unmeteredMs: number },
+): PeerCrossCheckResult {
   if (seen === undefined) return "unconfirmed";
   if (isWithinTolerance(peer.bytesIn, seen.bytesIn) && isWithinTolerance(peer.bytesOut, seen.bytesOut)) return "agreed";
+  // The peer kept counting during the node's gap.
+  if (unmeteredMs > 0 && seen.bytesIn >= peer.bytesIn && seen.bytesOut >= peer.bytesOut) return "unconfirmed";
   // The peer misses traffic from before it learned of the workload, but it cannot have counted more than the node did.
   const startedLater =
     seen.meteredMs < (1 - TOLERANCE_RATIO) * meteredMs &&
@@ -195,16 +217,13 @@ function isWithinTolerance(a: number, b: number): boolean {
   return Math.abs(a - b) <= Math.max(TOLERANCE_BYTES, TOLERANCE_RATIO * Math.max(a, b));
 }
 
-/**
- * Returns the row's cost in 1e-15 US dollars. Traffic with a peer has that peer's price, and the rest has the row's
- * price. Returns undefined if the row has traffic but no price.
- */
-function costFemtoUsd({ priceMicroUsdPerGb: price, peers, ...carried }: UsageRow): bigint | undefined {
-  if (price === undefined) return totalBytes(carried) === 0n ? 0n : undefined;
-  return peers.reduce(
-    (sum, peer) => sum + BigInt((peer.priceMicroUsdPerGb ?? price) - price) * totalBytes(peer),
-    BigInt(price) * totalBytes(carried),
-  );
+/** Splits the row's traffic into that with peers that have their own price, and the rest. Empty parts are left out. */
+function bytesByPrice(row: UsageRow): { price: number | undefined; bytes: bigint }[] {
+  const apart = row.peers
+    .map((peer) => ({ price: peer.priceMicroUsdPerGb, bytes: totalBytes(peer) }))
+    .filter(({ price }) => price !== undefined);
+  const rest = apart.reduce((left, { bytes }) => left - bytes, totalBytes(row));
+  return [{ price: row.priceMicroUsdPerGb, bytes: rest }, ...apart].filter(({ bytes }) => bytes !== 0n);
 }
 
 function totalBytes({ bytesIn, bytesOut }: ByteCounts): bigint {

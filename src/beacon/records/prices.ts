@@ -24,11 +24,15 @@ export function classifyDestination(from: Location, to: Location): Destination |
   return from.zone === to.zone ? "same-zone" : "other-zone";
 }
 
-/** Returns the destination's price, or else the price in the beacon. Returns undefined if the node has neither. */
+/**
+ * Returns the destination's price, or else the price in the beacon. Returns undefined if the node has neither. Traffic
+ * that stays on the node is free. Placement and traffic reports both take their prices from here.
+ */
 export function priceForDestination(
-  destination: Destination | undefined,
+  to: Destination | "same-node" | "other-node" | "unknown" | undefined,
   prices: Prices = {},
   beaconPrice: number | undefined,
 ): number | undefined {
-  return (destination === undefined ? undefined : prices[destination]) ?? beaconPrice;
+  if (to === "same-node") return 0;
+  return to === undefined || to === "other-node" || to === "unknown" ? beaconPrice : (prices[to] ?? beaconPrice);
 }

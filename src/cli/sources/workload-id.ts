@@ -1,4 +1,4 @@
-/** Resolves a workload's name to its ID, because signed traffic reports and run records contain only IDs. */
+/** Resolves a workload's name to its ID, because traffic reports and run records are selected by ID. */
 import { WORKLOAD_NAME } from "../../agents/nomad/job-meta.js";
 import { isTrusted } from "../../beacon/trust/node-view.js";
 import { UsageError } from "../command/failure.js";

@@ -27,7 +27,9 @@ export default class ClusterUsage extends PlainCommand {
   static override summary = "Show network traffic and its cost for each workload.";
   static override description =
     "IN and OUT are the bytes of the IP packets to and from the workload, as counted by its node's kernel. " +
-    "AMOUNT is the cost of this traffic at the price that the node had at the time. " +
+    "AMOUNT is the cost of both directions, at the node's price for the other end at the time. " +
+    "A + marks an incomplete amount, and NOTE says why. A job on the host's network is counted only at its ports, " +
+    "and is not listed if it has none. " +
     "CONFIRMED is the part of the traffic that another node also counted. IBRL does not make any payments.\n\n" +
     "The cluster stores the traffic reports of the latest periods (24 periods in a small cluster). " +
     "Each node also keeps one month of its own reports, which you can read with --state-dir.\n\n" +
@@ -105,13 +107,15 @@ export default class ClusterUsage extends PlainCommand {
           ? await readStatementsFromFile(flags.from, readPublicKeys("--trust", flags.trust ?? []), query)
           : await withPlacementSource(flags, (source) => readStatementsFromCluster(source, query));
     const hasTraffic = (workload: string): boolean => usageDocument(read, by, [workload]).rows.length > 0;
+    const rows = read.statements.flatMap(({ record }) => record.rows);
     const workloads: string[] = [];
     for (const given of flags.workload ?? []) {
       const id = hasTraffic(given) ? given : await resolveWorkloadName(given, flags);
-      if (id === undefined) this.logToStderr(printable(`No report has ${given}. ${UNKNOWN_NAME_HINT}`));
-      workloads.push(id ?? given);
+      const ids = id === undefined ? rows.filter(({ name }) => name === given).map(({ job }) => job) : [id];
+      if (ids.length === 0) this.logToStderr(printable(`No report has ${given}. ${UNKNOWN_NAME_HINT}`));
+      workloads.push(given, ...new Set(ids));
     }
-    const document = usageDocument(read, by, workloads);
+    const document = usageDocument(read, by, workloads, nowMs);
     if (document.rejected.length > 0) process.exitCode = EXIT.verification;
     const text = this.jsonEnabled()
       ? `${safeJson(document, 2)}\n`

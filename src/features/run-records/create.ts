@@ -4,7 +4,7 @@
 import { join } from "node:path";
 import { statementName, type UsageStatement } from "../../beacon/proofs/usage-record.js";
 import type { Signed } from "../../beacon/records/envelope.js";
-import { classifyDestination, priceForDestination } from "../../beacon/records/prices.js";
+import { priceForDestination } from "../../beacon/records/prices.js";
 import type { Traffic } from "../../beacon/records/record.js";
 import type { Core, Feature } from "../../feature.js";
 import { reconcileLoops } from "../../runtime/reconcilers.js";
@@ -14,6 +14,7 @@ import { createRunRecordMetrics, type RunRecordMetrics } from "./metrics.js";
 import { RunRecordChecker } from "./run-record-checker.js";
 import type { RunRecordSettings } from "./settings.js";
 import { verifyOwnRecord, RUN_LOGS, SeriesDirectory, TRAFFIC_REPORTS } from "./signed-series.js";
+import { AddressBook } from "./traffic/address-book.js";
 import { peerAddresses, type PeerNode } from "./traffic/counters.js";
 import { RunRecorder } from "./recorder.js";
 import { RootPublisher } from "./root-publisher.js";
@@ -107,14 +108,8 @@ function createTrafficMeter(core: Core, settings: RunRecordSettings, metrics: Ru
   }
   const ledger = new TrafficLedger({
     signing: () => self.signing,
-    price: (peer) => {
-      const own = self.newest;
-      if (own === undefined) return undefined;
-      const other = peer === undefined ? undefined : probe.peers().find(({ key }) => key.hex === peer);
-      const known = other === undefined ? undefined : classifyDestination(own.state.record, other.record);
-      const destination = peer === undefined ? "internet" : known;
-      return priceForDestination(destination, own.state.record.prices, own.beacon.record.priceMicroUsdPerGb);
-    },
+    price: (to) =>
+      priceForDestination(to, self.newest?.state.record.prices, self.newest?.beacon.record.priceMicroUsdPerGb),
     isDefaultPrice: () =>
       self.newest?.beacon.record.isDefaultPrice === true && self.newest.state.record.prices === undefined,
     periodMs: settings.usagePeriodMs,
@@ -133,6 +128,7 @@ function createTrafficMeter(core: Core, settings: RunRecordSettings, metrics: Ru
     return probe.peers().map(({ key, record }): PeerNode => ({
       key: key.hex,
       node: record.node,
+      zone: record.zone,
       ...peerAddresses(record, watch.peerRecords.addressOf(record.node), reach.get(key.hex)),
       ...(linked.has(key.hex) && record.workloads !== undefined ? { workloads: record.workloads } : {}),
     }));
@@ -141,6 +137,7 @@ function createTrafficMeter(core: Core, settings: RunRecordSettings, metrics: Ru
     sampleIntervalMs: settings.proofIntervalMs,
     reportPeriodMs: settings.usagePeriodMs,
     peers,
+    addressBook: new AddressBook({ consul: agents.consul, clock, own: () => self.newest?.state.record }),
     ledger,
     publisher,
     self,

@@ -1,10 +1,10 @@
 /** Formats traffic and its cost for `cluster usage` as a table, CSV or JSON. Unknown values are null in JSON. */
 import { type AllocationUsage, type PeerCrossCheckResult, summarizeUsage } from "../../../beacon/proofs/usage.js";
-import { coversWholePeriod } from "../../../beacon/proofs/usage-record.js";
+import { coversWholePeriod, TRAFFIC_ENDS } from "../../../beacon/proofs/usage-record.js";
 import { hashChainBreaks, type CheckedStatements } from "../../local/usage-statements.js";
 import { type Columns, layOutTable, type TableOptions, renderTableWithNotes } from "../../terminal/columns.js";
 import { pick, printable } from "../../terminal/printable.js";
-import { bytesText, formatIsoTime } from "../../terminal/format-values.js";
+import { bytesText, formatDuration, formatIsoTime } from "../../terminal/format-values.js";
 
 /** The --by flag can group the rows by these columns. */
 export const DIMENSIONS = ["period", "node", "workload", "allocation"] as const;
@@ -13,8 +13,13 @@ export type Dimension = (typeof DIMENSIONS)[number];
 export type UsageDocument = ReturnType<typeof usageDocument>;
 type Row = UsageDocument["rows"][number];
 
-export function usageDocument(read: CheckedStatements, by: readonly Dimension[], workloads: readonly string[]) {
-  const used = summarizeUsage(read.statements).filter(
+export function usageDocument(
+  read: CheckedStatements,
+  by: readonly Dimension[],
+  workloads: readonly string[],
+  nowMs = 0,
+) {
+  const used = summarizeUsage(read.statements, nowMs).filter(
     ({ job, allocation }) =>
       workloads.length === 0 || workloads.some((one) => one === job || (one.length >= 8 && allocation.startsWith(one))),
   );
@@ -25,11 +30,13 @@ export function usageDocument(read: CheckedStatements, by: readonly Dimension[],
     if (group === undefined) groups.set(place, [usage]);
     else group.push(usage);
   }
+  const hasWorkload = by.includes("workload") || by.includes("allocation");
   return {
     schemaVersion: 1,
     by,
     rows: [...groups.values()].map((group) => ({
       ...groupKeyOf(group[0], by),
+      name: (hasWorkload && group.findLast(({ name }) => name !== undefined)?.name) || null,
       ...sumUsage(group),
       statements: [...new Set(group.flatMap(({ statements }) => statements))],
     })),
@@ -91,11 +98,19 @@ function sumUsage(group: readonly AllocationUsage[]) {
   const peers: Record<PeerCrossCheckResult, number> = { agreed: 0, differs: 0, unconfirmed: 0, open: 0 };
   for (const { verdict } of group.flatMap((usage) => usage.peers)) peers[verdict] += 1;
   const plus = (of: (usage: AllocationUsage) => number): number => group.reduce((total, usage) => total + of(usage), 0);
+  const ends = group.flatMap(({ destinations }) => destinations);
+  const bytesTo = (to: string) => ends.reduce((sum, end) => sum + (end.to === to ? end.bytesIn + end.bytesOut : 0), 0);
   return {
     bytesIn: plus(({ bytesIn }) => bytesIn),
     bytesOut: plus(({ bytesOut }) => bytesOut),
     meteredMs: plus(({ meteredMs }) => meteredMs),
-    /** The price is null unless it was the same throughout the group. */
+    unmeteredMs: plus(({ unmeteredMs }) => unmeteredMs),
+    portsOnly: group.some(({ portsOnly }) => portsOnly),
+    /** The field is true if there may have been more traffic than was counted. */
+    incomplete: group.some(({ unmeteredMs, portsOnly }) => unmeteredMs > 0 || portsOnly),
+    /** The field is null if no report says where its traffic went. */
+    bytesByDestination: ends.length === 0 ? null : Object.fromEntries(TRAFFIC_ENDS.map((to) => [to, bytesTo(to)])),
+    /** The price is null unless there was traffic, and all of it had the same price. */
     pricePerGb: prices.size === 1 && price !== undefined ? price / 1e6 : null,
     /** The amount is an exact decimal string in US dollars. */
     amountUsd: amounts.every((amount) => amount !== undefined)
@@ -121,6 +136,7 @@ const COLUMNS: Columns<UsageDocument["total"] & Partial<Row>> = {
   period: { cell: ({ period }) => period?.replace("T", " ").replace(".000Z", "") ?? "", isLeftAligned: true },
   node: { cell: ({ node }) => node ?? "", isLeftAligned: true, shrinkOrder: 3 },
   workload: { cell: ({ workload }) => workload ?? "", isLeftAligned: true, shrinkOrder: 1 },
+  name: { cell: ({ name }) => name ?? "", isLeftAligned: true, shrinkOrder: 4 },
   allocation: { cell: ({ allocation }) => allocation?.slice(0, 8) ?? "", isLeftAligned: true, shrinkOrder: 2 },
   in: { cell: ({ bytesIn }) => bytesText(bytesIn) },
   out: { cell: ({ bytesOut }) => bytesText(bytesOut) },
@@ -130,7 +146,8 @@ const COLUMNS: Columns<UsageDocument["total"] & Partial<Row>> = {
     dropOrder: 1,
   },
   amount: {
-    cell: ({ amountUsd, isDefaultPrice }) => (amountUsd === null || isDefaultPrice ? undefined : `$${amountUsd}`),
+    cell: ({ amountUsd, isDefaultPrice, incomplete }) =>
+      amountUsd === null || isDefaultPrice ? undefined : `$${amountUsd}${incomplete ? "+" : ""}`,
   },
   confirmed: { cell: ({ confirmed }) => bytesText(confirmed.bytesIn + confirmed.bytesOut), dropOrder: 3 },
   peers: {
@@ -141,16 +158,36 @@ const COLUMNS: Columns<UsageDocument["total"] & Partial<Row>> = {
     isLeftAligned: true,
     dropOrder: 2,
   },
+  note: { cell: (row) => Object.keys(notesOf(row)).join(", ") || undefined, isLeftAligned: true, dropOrder: 4 },
 };
+
+/** Returns the marks for what was not counted or not located, each with its explanation. */
+function notesOf({ unmeteredMs, portsOnly, bytesByDestination }: UsageDocument["total"]): Record<string, string> {
+  const gap = formatDuration(Math.max(1_000, unmeteredMs));
+  const unknown = bytesByDestination?.["unknown"] ?? 0;
+  return {
+    ...(unmeteredMs > 0 && { [`${gap} gap`]: "incomplete (+). The sidecar did not count for this long." }),
+    ...(portsOnly && {
+      "ports only": "incomplete (+). Connections that a job on the host's network opens are not counted.",
+    }),
+    ...(unknown > 0 && {
+      [`${bytesText(unknown)} unknown`]: "the other end or its zone is unknown, so the base price applies.",
+    }),
+  };
+}
 
 /** Renders the table without a trailing newline. */
 export function usageTable({ rows, total, by, rejected, broken }: UsageDocument, options: TableOptions): string {
   const all = rows.length > 1 ? [...rows, { ...total, [by[0] ?? "node"]: "total" }] : rows;
-  const hidden = DIMENSIONS.filter((dimension) => !by.includes(dimension));
+  const notes = Object.entries(notesOf(total)).map(([mark, meaning]) => `${mark}: ${meaning}`);
+  const hidden: string[] = DIMENSIONS.filter((dimension) => !by.includes(dimension));
+  if (rows.every(({ name }) => name === null)) hidden.push("name");
+  if (notes.length === 0) hidden.push("note");
   return [
     rows.length === 0
       ? "No traffic was reported in this time. docs/how-to/report-traffic.md explains how to count it."
       : renderTableWithNotes(layOutTable(COLUMNS, all, options, hidden)),
+    ...notes,
     ...rejected.map(rejectedReportLine),
     ...broken.map(({ node, period }) =>
       printable(`${node}: the report of ${period} does not follow the one before it. A report was replaced.`),
@@ -163,7 +200,7 @@ export function rejectedReportLine({ name, reason }: CheckedStatements["rejected
 }
 
 /** Returns the CSV fields that follow the grouping columns. */
-function csvValues({ confirmed, peers, ...row }: UsageDocument["total"], statements: readonly string[]) {
+function csvValues({ confirmed, peers, ...row }: UsageDocument["total"] & Partial<Row>) {
   return {
     bytes_in: row.bytesIn,
     bytes_out: row.bytesOut,
@@ -176,7 +213,12 @@ function csvValues({ confirmed, peers, ...row }: UsageDocument["total"], stateme
     peers_differ: peers.differs,
     peers_unconfirmed: peers.unconfirmed,
     peers_open: peers.open,
-    statement_sha256: statements.join(" "),
+    statement_sha256: row.statements?.join(" "),
+    name: row.name,
+    incomplete: row.incomplete,
+    unmetered_s: row.unmeteredMs / 1_000,
+    ports_only: row.portsOnly,
+    unknown_destination_bytes: row.bytesByDestination?.["unknown"],
   };
 }
 
@@ -184,8 +226,8 @@ function csvValues({ confirmed, peers, ...row }: UsageDocument["total"], stateme
 export function usageCsv({ rows, by, total }: UsageDocument): string {
   const headings = by.map((dimension) => (dimension === "period" ? "period_start" : dimension));
   return [
-    [...headings, ...Object.keys(csvValues(total, []))],
-    ...rows.map((row) => [...by.map((dimension) => row[dimension]), ...Object.values(csvValues(row, row.statements))]),
+    [...headings, ...Object.keys(csvValues(total))],
+    ...rows.map((row) => [...by.map((dimension) => row[dimension]), ...Object.values(csvValues(row))]),
   ]
     .map((line) => line.map((value) => csvField(`${value ?? ""}`)).join(","))
     .join("\r\n");

@@ -10,10 +10,7 @@ import { type CounterGroup, type Counter, counterId } from "./counters.js";
 /** The traffic totals of this many ended allocations stay in memory. */
 const MAX_ENDED_TOTALS = 1_000;
 
-/**
- * A delta is the traffic of one allocation, or of one allocation with one peer, between two reads of the kernel's
- * counters.
- */
+/** A delta is the traffic of one group of counters between two reads. */
 export interface TrafficDelta extends ByteCounts {
   of: CounterGroup["of"];
   /** The counters ran for this long. The time is 0 at their first read, because their start is unknown. */
@@ -72,8 +69,7 @@ export class TrafficAccounts {
       const now = counts.get(id);
       if (now !== undefined) this.#lastCounts.set(id, now);
     }
-    for (const { of, ...traffic } of deltas)
-      if ("allocation" in of && of.peer === undefined) this.#addToTotal(of.allocation.id, traffic);
+    for (const { of, ...traffic } of deltas) if ("allocation" in of) this.#addToTotal(of.allocation.id, traffic);
     return deltas;
   }
 

@@ -1,18 +1,16 @@
 /**
  * Derives the addresses and ports that the kernel must count from this node's allocations and its peers' workloads.
- * nft-table.ts does the counting. There are four kinds of counter:
+ * nft-table.ts does the counting. There are three kinds of counter:
  *
  *   served   all traffic at a host port of a local allocation
  *   own      all traffic at the address of a local allocation in bridge mode
- *   peer     traffic between a host port of a local allocation and one peer
  *   far      traffic between this node's address and a host port of a peer's allocation
  */
 import { isIP, isIPv6, SocketAddress } from "node:net";
 import type { Endpoint, NodeState } from "../../../beacon/records/record.js";
-import type { UsagePeer } from "../../../beacon/proofs/usage-record.js";
 import type { PeerReach } from "../../../sidecar/probe/links/reach-history.js";
 
-export type CounterKind = "served" | "own" | "peer" | "far";
+export type CounterKind = "served" | "own" | "far";
 
 /** A counter is one element of an nftables set. Its direction is as seen from the workload. */
 export interface Counter {
@@ -21,7 +19,7 @@ export interface Counter {
   /** This is the workload's address. */
   address: string;
   port?: number;
-  /** This is the address of the other end of the connection. */
+  /** This is the other end of the connection: an address, `internet` or `unknown`. */
   other?: string;
 }
 
@@ -32,12 +30,17 @@ export interface LocalAllocation {
   endpoints: readonly Endpoint[];
   /** An allocation in bridge mode has its own address, through which all its traffic passes. */
   ownAddress?: string;
+  name?: string;
+  createdAtMs?: number;
+  /** The field is set if the allocation runs without an address of its own. */
+  portsOnly?: true;
 }
 
 /** A peer is a trusted node, described by its signed state. */
 export interface PeerNode {
   key: string;
   node: string;
+  zone?: string | undefined;
   address: string;
   /** The peer's workloads can also be reached at this second address. */
   otherAddress?: string;
@@ -50,21 +53,15 @@ export interface PeerNode {
 
 /** A group holds the kernel counters that add up to one traffic figure. */
 export interface CounterGroup {
-  /**
-   * The group counts a local allocation's traffic, its traffic with one peer, or traffic with a peer's allocation
-   * (`far`).
-   */
-  of:
-    | { allocation: LocalAllocation; peer?: Pick<UsagePeer, "key" | "node"> }
-    | { far: { key: string; node: string; allocation: string } };
+  /** The group counts a local allocation's traffic, or traffic with a peer's allocation (`far`). */
+  of: { allocation: LocalAllocation } | { far: { key: string; node: string; allocation: string } };
   counters: readonly Counter[];
+  /** These count a local allocation's traffic at its host ports, which is the part that peers can confirm. */
+  atPorts?: readonly Counter[];
 }
 
-/**
- * This limits the number of nftables counters. If counting each workload per peer would need more, the node counts only
- * each workload's total. A second limit of the same size applies to the counters for peers' workloads.
- */
-const MAX_COUNTERS = 16_384;
+/** This limits the counters for peers' workloads, and those in each set that the kernel fills. */
+export const MAX_COUNTERS = 16_384;
 
 /**
  * Returns a peer's addresses: the one in Consul's catalog, and the one at which it replies to this node's probes. Its
@@ -103,20 +100,13 @@ export function planCounterGroups(all: {
     return at === undefined ? [] : [{ ...peer, address: at }];
   });
   const own = allocations.flatMap((allocation): CounterGroup[] => {
-    const counters =
-      allocation.ownAddress === undefined
-        ? allocation.endpoints.flatMap((at) => inAndOutCounters("served", at))
-        : inAndOutCounters("own", { address: allocation.ownAddress });
-    return counters.length === 0 ? [] : [{ of: { allocation }, counters }];
+    const atPorts = allocation.endpoints.flatMap((at) => inAndOutCounters("served", at));
+    const { ownAddress } = allocation;
+    const counters = ownAddress === undefined ? atPorts : inAndOutCounters("own", { address: ownAddress });
+    return counters.length === 0 ? [] : [{ of: { allocation }, counters, atPorts }];
   });
   const others = peers.filter((peer) => peer.address !== address);
   if (address === undefined) return own;
-  const pairs = allocations.flatMap((allocation) =>
-    others.flatMap(({ key, node, address: other }): CounterGroup[] => {
-      const counters = allocation.endpoints.flatMap((at) => inAndOutCounters("peer", { ...at, other }));
-      return counters.length === 0 ? [] : [{ of: { allocation, peer: { key, node } }, counters }];
-    }),
-  );
   // An address that two nodes claim is counted for neither.
   const ownerOf = new Map<string, string | undefined>([[address, undefined]]);
   for (const { key, address: first, otherAddress = first } of others)
@@ -130,15 +120,20 @@ export function planCounterGroups(all: {
       return counters.length === 0 ? [] : [{ of: { far: { key, node, allocation: id } }, counters }];
     }),
   );
-  return [...own, ...(counterCount(pairs) > MAX_COUNTERS ? [] : pairs), ...takeFairShares(far)];
+  return [...own, ...takeFairShares(far)];
 }
 
 export function counterId({ kind, direction, address, port, other }: { [K in keyof Counter]?: unknown }): string {
   return [kind, direction, address, port, other].join(" ");
 }
 
+export function parseCounterId(id: string): Counter {
+  const [kind, direction, address, port, other] = id.split(" ");
+  return { kind, direction, address, ...(port && { port: Number(port) }), ...(other && { other }) } as Counter;
+}
+
 /** Returns the address as nft prints it, or undefined if it is not an IP address or has an IPv6 zone. */
-function canonicalAddress(address: string): string | undefined {
+export function canonicalAddress(address: string): string | undefined {
   const family = isIP(address);
   if (family === 0 || address.includes("%")) return undefined;
   return new SocketAddress({ address, family: family === 6 ? "ipv6" : "ipv4" }).address;

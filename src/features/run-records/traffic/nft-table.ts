@@ -2,10 +2,16 @@
  * Manages an nftables table that accepts every packet and counts those whose addresses and ports are in its sets. An
  * `nft` child process owns the table, so other programs cannot change it. If the sidecar ends for any reason, that
  * process ends too and the kernel deletes the table. This needs CAP_NET_ADMIN. See nft(8); tested with 1.0.6.
+ *
+ * A packet of a local allocation is also counted in exactly one of three sets that the kernel fills as traffic flows:
+ *
+ *   _internet   the other end has a public address that is not a node's
+ *   _pairs      any other address, which gets a counter of its own
+ *   _unknown    _pairs is full
  */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
-import { isIPv6 } from "node:net";
-import { type Counter, counterId, type CounterKind } from "./counters.js";
+import { isIP, isIPv6 } from "node:net";
+import { type Counter, counterId, type CounterKind, MAX_COUNTERS } from "./counters.js";
 
 /** Each set names the chain that uses it and the packet fields to match. ADDR stands for `ip` or `ip6`. */
 const COUNTER_SETS: Readonly<
@@ -17,8 +23,6 @@ const COUNTER_SETS: Readonly<
   // response is translated back.
   own_in: { hook: "after", match: ["ADDR daddr"] },
   own_out: { hook: "before", match: ["ADDR saddr"] },
-  peer_in: { hook: "before", match: ["ADDR daddr", "th dport", "ADDR saddr"] },
-  peer_out: { hook: "after", match: ["ADDR saddr", "th sport", "ADDR daddr"] },
   far_in: { hook: "after", match: ["ADDR daddr", "th dport", "ADDR saddr"] },
   far_out: { hook: "before", match: ["ADDR saddr", "th sport", "ADDR daddr"] },
 };
@@ -30,12 +34,19 @@ const CHAIN_HOOKS = {
   before: "type filter hook prerouting priority -350",
   after: "type filter hook postrouting priority 350",
 } as const;
+/** The internet does not route these ranges: private, shared, loopback, link-local and multicast (RFC 6890). */
+const PRIVATE_RANGES = {
+  ip: "0.0.0.0/8, 10.0.0.0/8, 100.64.0.0/10, 127.0.0.0/8, 169.254.0.0/16, 172.16.0.0/12, 192.168.0.0/16, 224.0.0.0/3",
+  ip6: "::/127, fc00::/7, fe80::/10, ff00::/8",
+};
 const ADDRESS_FAMILIES = [
   { suffix: "", addr: "ip", type: "ipv4_addr" },
   { suffix: "6", addr: "ip6", type: "ipv6_addr" },
 ] as const;
 
 const NFT_TIMEOUT_MS = 5_000;
+/** Full sets are cleaned up only after a read, so a busy host must get enough time to list them. */
+const LIST_TIMEOUT_MS = 30_000;
 const TABLE_POLL_INTERVAL_MS = 20;
 /** The output of `nft list table` has about 4 MB for 16,384 counters, which is well below this limit. */
 const MAX_NFT_OUTPUT_BYTES = 64 * 1024 * 1024;
@@ -56,6 +67,7 @@ export class NftError extends Error {
 export class NftTable {
   #ownerProcess: ChildProcess | undefined;
   #stderr = "";
+  #nodeAddresses: ReadonlySet<string> = new Set();
 
   constructor(
     /** The table's name may contain letters, digits and underscores. */
@@ -73,6 +85,7 @@ export class NftTable {
   async open(signal: AbortSignal): Promise<void> {
     await this.close();
     this.#stderr = "";
+    this.#nodeAddresses = new Set();
     const owner = spawn("nft", ["-i"], { env: this.#environment(), stdio: ["pipe", "ignore", "pipe"] });
     this.#ownerProcess = owner;
     const failed = new Promise<never>((_, reject) => {
@@ -86,7 +99,8 @@ export class NftTable {
     owner.stderr?.setEncoding("utf8").on("data", (text: string) => {
       this.#stderr = (this.#stderr + text).slice(-STDERR_TAIL_CHARS);
     });
-    this.#sendNftCommands(createTableCommands(this.name));
+    // One line is one transaction, so the table cannot exist with some of its rules missing.
+    this.#send(createTableCommands(this.name).join("; "));
     try {
       await Promise.race([failed, this.#waitForTable(signal)]);
     } catch (error) {
@@ -103,18 +117,17 @@ export class NftTable {
   }
 
   updateSets(added: readonly Counter[], removed: readonly Counter[]): void {
-    for (const [verb, counters] of [
-      ["delete", removed],
-      ["add", added],
-    ] as const) {
-      for (const set of new Set(counters.map(setNameOf))) {
-        const elements = counters.filter((counter) => setNameOf(counter) === set).map(elementText);
-        for (let at = 0; at < elements.length; at += MAX_ELEMENTS_PER_COMMAND)
-          this.#sendNftCommands([
-            `${verb} element inet ${this.name} ${set} { ${elements.slice(at, at + MAX_ELEMENTS_PER_COMMAND).join(", ")} }`,
-          ]);
-      }
-    }
+    this.#changeElements("delete", removed.map(elementOf));
+    this.#changeElements("add", added.map(elementOf));
+  }
+
+  /** Traffic with these addresses is never counted as the internet's. They must come from canonicalAddress(). */
+  setNodeAddresses(addresses: ReadonlySet<string>): void {
+    const onlyIn = (these: ReadonlySet<string>, others: ReadonlySet<string>) =>
+      [...these].filter((text) => !others.has(text)).map((text) => ({ set: isIPv6(text) ? "nodes6" : "nodes", text }));
+    this.#changeElements("delete", onlyIn(this.#nodeAddresses, addresses));
+    this.#changeElements("add", onlyIn(addresses, this.#nodeAddresses));
+    this.#nodeAddresses = addresses;
   }
 
   async close(): Promise<void> {
@@ -128,8 +141,16 @@ export class NftTable {
     clearTimeout(timer);
   }
 
-  #sendNftCommands(lines: readonly string[]): void {
-    this.#ownerProcess?.stdin?.write(`${lines.join("\n")}\n`);
+  #changeElements(verb: "add" | "delete", elements: readonly ReturnType<typeof elementOf>[]): void {
+    for (const set of new Set(elements.map((element) => element.set))) {
+      const texts = elements.filter((element) => element.set === set).map(({ text }) => text);
+      while (texts.length > 0)
+        this.#send(`${verb} element inet ${this.name} ${set} { ${texts.splice(0, MAX_ELEMENTS_PER_COMMAND).join()} }`);
+    }
+  }
+
+  #send(line: string): void {
+    this.#ownerProcess?.stdin?.write(`${line}\n`);
   }
 
   async #waitForTable(signal: AbortSignal): Promise<void> {
@@ -152,7 +173,7 @@ export class NftTable {
       execFile(
         "nft",
         ["-n", "list", "table", "inet", this.name],
-        { env: this.#environment(), timeout: NFT_TIMEOUT_MS, maxBuffer: MAX_NFT_OUTPUT_BYTES, signal },
+        { env: this.#environment(), timeout: LIST_TIMEOUT_MS, maxBuffer: MAX_NFT_OUTPUT_BYTES, signal },
         (error, stdout) => {
           if (error !== null && error.code === "ENOENT") return reject(nftMissingError());
           resolve(error === null ? stdout : undefined);
@@ -182,25 +203,43 @@ function createTableCommands(table: string): string[] {
   const lines = [`add table inet ${table} { flags owner; }`];
   for (const [hook, spec] of Object.entries(CHAIN_HOOKS))
     lines.push(`add chain inet ${table} ${hook} { ${spec}; policy accept; }`);
-  for (const [name, { hook, match }] of Object.entries(COUNTER_SETS)) {
-    for (const { suffix, addr, type } of ADDRESS_FAMILIES) {
+  for (const { suffix, addr, type } of ADDRESS_FAMILIES) {
+    lines.push(`add set inet ${table} nodes${suffix} { type ${type}; }`);
+    for (const [name, { hook, match }] of Object.entries(COUNTER_SETS)) {
+      const set = name + suffix;
       const types = match.map((field) => (field.startsWith("ADDR") ? type : "inet_service")).join(" . ");
+      const key = match.map((field) => field.replace("ADDR", addr)).join(" . ");
       const ports = match.some((field) => field.startsWith("th")) ? "meta l4proto { tcp, udp } " : "";
-      lines.push(`add set inet ${table} ${name}${suffix} { type ${types}; counter; }`);
+      const rule = `add rule inet ${table} ${hook} ${ports}${key} @${set}`;
+      lines.push(`add set inet ${table} ${set} { type ${types}; counter; }`);
+      if (name.startsWith("far")) {
+        lines.push(rule);
+        continue;
+      }
+      const other = `${addr} ${name.endsWith("in") ? "saddr" : "daddr"}`;
+      const isPublic = `${other} != { ${PRIVATE_RANGES[addr]} } ${other} != @nodes${suffix}`;
+      const countIn = (part: string, keyTypes: string, fields: string, condition = "") => [
+        `add set inet ${table} ${set}_${part} { type ${keyTypes}; flags dynamic; size ${MAX_COUNTERS}; }`,
+        `add rule inet ${table} ${set} ${condition} update @${set}_${part} { ${fields} counter } return`,
+      ];
       lines.push(
-        `add rule inet ${table} ${hook} ${ports}${match.map((field) => field.replace("ADDR", addr)).join(" . ")} @${name}${suffix}`,
+        `add chain inet ${table} ${set}`,
+        ...countIn("internet", types, key, isPublic),
+        ...countIn("pairs", `${types} . ${type}`, `${key} . ${other}`),
+        ...countIn("unknown", types, key),
+        `${rule} jump ${set}`,
       );
     }
   }
   return lines;
 }
 
-function setNameOf(counter: Counter): string {
-  return `${counter.kind}_${counter.direction}${isIPv6(counter.address) ? "6" : ""}`;
-}
-
-function elementText({ address, port, other }: Counter): string {
-  return [address, port, other].filter((part) => part !== undefined).join(" . ");
+function elementOf({ kind, direction, address, port, other }: Counter): { set: string; text: string } {
+  const set = `${kind}_${direction}${isIPv6(address) ? "6" : ""}`;
+  const text = port === undefined ? address : `${address} . ${port}`;
+  if (other === undefined) return { set, text };
+  if (isIP(other) === 0) return { set: `${set}_${other}`, text };
+  return { set: kind === "far" ? set : `${set}_pairs`, text: `${text} . ${other}` };
 }
 
 /**
@@ -210,12 +249,13 @@ function elementText({ address, port, other }: Counter): string {
 export function parseCounters(listed: string): Map<string, number> {
   const counts = new Map<string, number>();
   for (const section of listed.split(/^\s*set /m).slice(1)) {
-    const [, kind, direction] = /^(served|own|peer|far)_(in|out)6? \{/.exec(section) ?? [];
+    const [, kind, direction, part] = /^(served|own|far)_(in|out)6?(?:_(\w+))? \{/.exec(section) ?? [];
     if (kind === undefined || direction === undefined) continue;
     for (const [, element, bytes] of section.matchAll(
       /([0-9a-f.:]+(?: \. [0-9a-f.:]+)*) counter packets \d+ bytes (\d+)/g,
     )) {
-      const [address, port, other] = element?.split(" . ") ?? [];
+      const [address, ...rest] = element?.split(" . ") ?? [];
+      const [port, other = part] = kind === "own" ? [undefined, ...rest] : rest;
       counts.set(counterId({ kind, direction, address, port, other }), Number(bytes));
     }
   }

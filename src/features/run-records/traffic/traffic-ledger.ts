@@ -14,6 +14,8 @@ import {
   coversWholePeriod,
   floorToPeriodStart,
   statementName,
+  type TrafficEnd,
+  type UsageDestination,
   type UsagePeer,
   type UsageRow,
   type PeerWorkloadTraffic,
@@ -22,17 +24,22 @@ import {
 import { signAndVerify, type Signer, TRAFFIC_REPORTS } from "../signed-series.js";
 import type { TrafficDelta } from "./accounts.js";
 
+export interface LedgerEntry extends TrafficDelta {
+  /** With `peer`, the bytes are not additional traffic, but the part that this peer can confirm. */
+  of: TrafficDelta["of"] & { peer?: Pick<UsagePeer, "key" | "node"> };
+  end?: TrafficEnd;
+  /** After a gap in counting, this is the Unix time since which the allocation should have been counted. */
+  existsSinceMs?: number;
+}
+
 export interface TrafficLedgerDeps {
   /**
    * Returns the identity that signs the reports, or undefined while this node is in no cluster or another process uses
    * its key.
    */
   signing: () => Signer | undefined;
-  /**
-   * Returns the current price in micro-USD per GB for traffic with the peer that has this key, or without a key for
-   * traffic that leaves the cluster. Returns undefined if the price is unknown.
-   */
-  price: (peer?: string) => number | undefined;
+  /** Returns the current price in micro-USD per GB, or undefined if it is unknown. */
+  price: (to: TrafficEnd["to"]) => number | undefined;
   /** Returns true if the operator has set no price. */
   isDefaultPrice?: () => boolean;
   periodMs: number;
@@ -58,6 +65,9 @@ const MAX_REPORT_PART_BYTES = 240 * 1024;
 /** An entry of a traffic report takes about this many bytes, including a UUID as its allocation ID but no names. */
 const ENTRY_BYTES = 112;
 const UUID_BYTES = 36;
+const DESTINATION_BYTES = 40;
+/** A row names this many nodes and sums the others by zone, so that a report does not grow with the cluster. */
+const MAX_NAMED_NODES = 8;
 
 /** An open report is the part of the current period's report that still receives traffic. */
 interface OpenReport extends Pick<UsageStatement, "periodStartMs" | "part" | "untilMs" | "previousHash"> {
@@ -85,7 +95,7 @@ export class TrafficLedger {
    * Adds the traffic counted from `fromMs` to `toMs` (Unix milliseconds). Throws what `write` throws, but the traffic
    * is added even then.
    */
-  add(deltas: readonly TrafficDelta[], fromMs: number, toMs: number): void {
+  add(deltas: readonly LedgerEntry[], fromMs: number, toMs: number): void {
     // The counters can be read just after a period's end, so the traffic goes to the period that contains the middle of
     // the counted interval.
     const start = floorToPeriodStart((Math.min(fromMs, toMs) + toMs) / 2, this.deps.periodMs);
@@ -120,7 +130,7 @@ export class TrafficLedger {
   }
 
   /** Throws RecordError, before it adds anything, if a report cannot contain this delta. */
-  #addDelta({ of, ...traffic }: TrafficDelta): void {
+  #addDelta({ of, end, existsSinceMs, ...traffic }: LedgerEntry): void {
     const { bytesIn, bytesOut } = traffic;
     const count = (entry: UsageRow | PeerWorkloadTraffic) => {
       entry.meteredMs = Math.min(this.deps.periodMs, entry.meteredMs + traffic.meteredMs);
@@ -131,12 +141,13 @@ export class TrafficLedger {
       const none = { ...of.far, meteredMs: 0, bytesIn: 0, bytesOut: 0 };
       return count(this.#getOrAddEntry("seen", peerAllocationEntryId(of.far), none));
     }
-    const { id: allocation, job, namespace } = of.allocation;
-    const price = this.deps.price();
+    const { id: allocation, job, namespace, name, portsOnly } = of.allocation;
+    const price = this.deps.price(end?.to ?? "unknown");
     const empty: UsageRow & { peers: UsagePeer[] } = {
       allocation,
       job,
       namespace,
+      ...(name !== undefined && { name }),
       ...(price === undefined ? {} : { priceMicroUsdPerGb: price }),
       meteredMs: 0,
       bytesIn: 0,
@@ -150,14 +161,18 @@ export class TrafficLedger {
       peers: of.peer === undefined ? [] : [{ ...of.peer, bytesIn, bytesOut }],
     });
     const row = this.#getOrAddEntry("rows", localAllocationEntryId(empty), empty);
-    if (of.peer === undefined) return count(row);
+    const report = this.#openReport as OpenReport;
+    if (of.peer === undefined) {
+      if (portsOnly) row.portsOnly = true;
+      if (end !== undefined) addDestination(report, row, { bytesIn, bytesOut, ...end });
+      if (existsSinceMs !== undefined) addGap(report, row, existsSinceMs);
+      return count(row);
+    }
     const { key, node } = of.peer;
-    const own = this.deps.price(key);
-    const priced = own === undefined || own === price ? {} : { priceMicroUsdPerGb: own };
-    const peer = row.peers.find((known) => known.key === key && known.priceMicroUsdPerGb === priced.priceMicroUsdPerGb);
+    const peer = row.peers.find((known) => known.key === key && known.priceMicroUsdPerGb === undefined);
     if (peer === undefined) {
-      row.peers.push({ key, node, ...priced, bytesIn, bytesOut });
-      (this.#openReport as OpenReport).sizeBytes += ENTRY_BYTES + node.length;
+      row.peers.push({ key, node, bytesIn, bytesOut });
+      report.sizeBytes += ENTRY_BYTES + node.length;
     } else addBytes(peer, traffic);
   }
 
@@ -224,15 +239,43 @@ export class TrafficLedger {
   }
 }
 
+/** Marks the part of the allocation's time in the period for which none of its rows accounts. */
+function addGap({ rows, periodStartMs, untilMs }: OpenReport, row: UsageRow, existsSinceMs: number): void {
+  let gapMs = Math.round(untilMs - Math.max(periodStartMs, existsSinceMs));
+  for (const { allocation, meteredMs, unmeteredMs = 0 } of rows.values())
+    if (allocation === row.allocation) gapMs -= meteredMs + unmeteredMs;
+  if (gapMs > 0) row.unmeteredMs = (row.unmeteredMs ?? 0) + gapMs;
+}
+
+function addDestination(report: OpenReport, row: UsageRow, added: UsageDestination): void {
+  const { destinations = [] } = row;
+  const same = destinations.find(({ to, node, zone }) => to === added.to && node === added.node && zone === added.zone);
+  if (same !== undefined) addBytes(added, same);
+  const all = [...destinations.filter((known) => known !== same), added].sort(
+    (a, b) => b.bytesIn + b.bytesOut - (a.bytesIn + a.bytesOut),
+  );
+  const surplus = all.filter(({ node }) => node !== undefined)[MAX_NAMED_NODES];
+  row.destinations = all.filter((known) => known !== surplus);
+  report.sizeBytes += destinationsBytes(row.destinations) - destinationsBytes(destinations);
+  if (surplus === undefined) return;
+  const { node: _, ...unnamed } = surplus;
+  addDestination(report, row, unnamed);
+}
+
+function destinationsBytes(all: readonly UsageDestination[] = []): number {
+  return all.reduce((sum, { node = "", zone = "" }) => sum + DESTINATION_BYTES + Buffer.byteLength(node + zone), 0);
+}
+
 /** Estimates the entry's encoded size in bytes. One character of a name can take three bytes. */
 function estimatedBytes(entry: UsageRow | PeerWorkloadTraffic): number {
   const base = ENTRY_BYTES + Math.max(0, Buffer.byteLength(entry.allocation) - UUID_BYTES);
   if ("key" in entry) return base + entry.node.length;
   const peers = entry.peers.reduce((sum, { node }) => sum + ENTRY_BYTES + node.length, 0);
-  return base + Buffer.byteLength(entry.job + entry.namespace) + peers;
+  const { job, namespace, name = "", destinations } = entry;
+  return base + Buffer.byteLength(job + namespace + name) + peers + destinationsBytes(destinations);
 }
 
-function describeDelta({ of }: TrafficDelta): string {
+function describeDelta({ of }: LedgerEntry): string {
   if ("far" in of) return `allocation ${of.far.allocation} on ${of.far.node}`;
   const peer = of.peer === undefined ? "" : `, traffic with ${of.peer.node}`;
   return `allocation ${of.allocation.id} of job ${of.allocation.job}${peer}`;

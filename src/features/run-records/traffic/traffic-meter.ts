@@ -3,6 +3,9 @@
  * read at every sample interval, at the end of each report period, and when an allocation starts or ends. If counting
  * is impossible, traffic is unknown, not 0.
  */
+import { networkInterfaces } from "node:os";
+import { decodeJobMeta } from "../../../agents/nomad/job-meta.js";
+import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { Traffic } from "../../../beacon/records/record.js";
 import { childController } from "../../../runtime/child-signal.js";
 import { every, watchBlocking, type BlockingQueryOptions } from "../../../runtime/loops.js";
@@ -13,9 +16,18 @@ import type { HealthLog } from "../../../runtime/health-log.js";
 import type { Self } from "../../../sidecar/self/self.js";
 import type { LeftOutItems } from "../../../sidecar/self/left-out.js";
 import type { RunRecordMetrics } from "../metrics.js";
-import { type Counter, counterId, planCounterGroups, type LocalAllocation, type PeerNode } from "./counters.js";
+import {
+  type Counter,
+  type CounterGroup,
+  counterId,
+  planCounterGroups,
+  type LocalAllocation,
+  type PeerNode,
+} from "./counters.js";
+import type { AddressBook } from "./address-book.js";
+import { EndCounters } from "./end-counters.js";
 import { NftTable } from "./nft-table.js";
-import type { TrafficLedger } from "./traffic-ledger.js";
+import type { LedgerEntry, TrafficLedger } from "./traffic-ledger.js";
 import type { TrafficReportPublisher } from "./traffic-report-publisher.js";
 
 /** Two attempts to create the nftables table are at least this far apart. */
@@ -29,9 +41,10 @@ export interface TrafficMeterDeps {
   sampleIntervalMs: number;
   reportPeriodMs: number;
   peers: () => readonly PeerNode[];
+  addressBook: AddressBook;
   ledger: TrafficLedger;
   publisher: TrafficReportPublisher;
-  self: Pick<Self, "identity" | "node" | "nomadNode" | "signing">;
+  self: Pick<Self, "identity" | "newest" | "node" | "nomadNode" | "signing">;
   nomad: Pick<NomadApi, "allocations">;
   leftOut: Pick<LeftOutItems, "add" | "remove">;
   health: Pick<HealthLog, "up" | "down">;
@@ -42,14 +55,18 @@ export interface TrafficMeterDeps {
 export class TrafficMeter {
   readonly #table: NftTable;
   readonly #accounts = new TrafficAccounts();
-  #allocations: readonly LocalAllocation[] = [];
+  readonly #ends = new EndCounters();
+  /** The list is undefined until Nomad has responded. */
+  #allocations: readonly LocalAllocation[] | undefined;
+  #groups: readonly CounterGroup[] = [];
+  #tableOpenedAtMs = 0;
   /** These counters have been added to the kernel's sets. The map is keyed by counterId(). */
   #installedCounters = new Map<string, Counter>();
   #tableRetryAtMs = Number.NEGATIVE_INFINITY;
   #readAtMs: number | undefined;
   #readQueue: Promise<void> = Promise.resolve();
   #wake: () => void = () => {};
-  #allocationsChanged = false;
+  #isReadDue = false;
 
   constructor(private readonly deps: TrafficMeterDeps) {
     this.#table = new NftTable(`ibrl_${deps.self.identity.beaconId}_${process.pid}`, process.env);
@@ -75,8 +92,8 @@ export class TrafficMeter {
       Math.max(MIN_SLEEP_MS, Math.min(sampleIntervalMs, reportPeriodMs - (clock.nowMs() % reportPeriodMs)));
     return every(pause, pauseMs, async () => {
       await this.#queueCounterRead(signal);
-      if (this.#allocationsChanged) {
-        this.#allocationsChanged = false;
+      if (this.#isReadDue) {
+        this.#isReadDue = false;
         await clock.sleep(FIRST_READ_DELAY_MS, signal);
         await this.#queueCounterRead(signal); // metered time starts at a counter's first read
       }
@@ -100,12 +117,11 @@ export class TrafficMeter {
         .map(toLocalAllocation);
       if (JSON.stringify(allocations) === JSON.stringify(this.#allocations)) return;
       this.#allocations = allocations;
-      this.#allocationsChanged = true;
-      this.#wake();
+      this.#readSoon();
     };
     // An outage of Nomad is not logged here, because the sidecar's other Nomad reads log it. Counting continues with
     // the last known allocations.
-    const onResult = (error: unknown) => void (isNomadDown = error !== undefined);
+    const onResult = (error: unknown) => void (isNomadDown = error !== undefined && self.newest !== undefined);
     const queryIntervalMs = () => (isNomadDown ? Math.min(sampleIntervalMs, 5_000) : 200);
     return watchBlocking(clock, queryIntervalMs, query, onAllocations, { onResult })(signal);
   }
@@ -117,9 +133,10 @@ export class TrafficMeter {
   }
 
   async #readCounters(signal: AbortSignal): Promise<void> {
-    const { clock } = this.deps;
+    const { clock, addressBook } = this.deps;
     const own = this.deps.self.node;
     if (own === undefined) return; // the node is not known before the first measurement
+    const peers = this.deps.peers();
     try {
       if (!this.#table.isOpen) {
         if (clock.monoMs() < this.#tableRetryAtMs) return;
@@ -128,21 +145,63 @@ export class TrafficMeter {
         this.#installedCounters.clear();
         this.#readAtMs = undefined;
         await this.#table.open(signal);
+        this.#tableOpenedAtMs = clock.nowMs();
       }
       // Each read starts an nft process, so it is skipped if there are no counters.
-      const counts = this.#installedCounters.size === 0 ? new Map<string, number>() : await this.#table.read(signal);
+      const isEmpty = this.#installedCounters.size === 0 && this.#ends.isEmpty;
+      const counts = isEmpty ? new Map<string, number>() : await this.#table.read(signal);
       this.deps.health.up();
       // Counters that the kernel lacks are forgotten here, so that they are added again below.
       for (const id of this.#installedCounters.keys()) if (!counts.has(id)) this.#installedCounters.delete(id);
-      this.#addToTrafficReport(this.#accounts.update(counts, clock.monoMs()), clock.nowMs());
+      const nowMs = clock.nowMs();
+      const totals = this.#accounts.update(counts, clock.monoMs());
+      this.#ends.update(counts);
+      if (this.#allocations?.length) await addressBook.refresh(peers, this.#localAddresses());
+      await addressBook.readZones(this.#groups.flatMap(({ counters }) => [...this.#ends.split(counters).keys()]));
+      // The report must not claim to cover a time in which the allocations were unknown.
+      if (this.#allocations !== undefined || totals.length > 0)
+        this.#addToTrafficReport([...totals.map((total) => this.#entryOf(total)), ...this.#entriesByEnd(peers)], nowMs);
     } catch (error) {
       if (!signal.aborted) this.deps.health.down(error);
       return;
     }
-    this.#reconcileCounters(own.address);
+    this.#reconcileCounters(own.address, peers);
   }
 
-  #addToTrafficReport(deltas: readonly TrafficDelta[], nowMs: number): void {
+  /** The list includes allocations that have ended since the last read. */
+  #localAddresses(): string[] {
+    return [
+      ...Object.values(networkInterfaces()).flatMap((found = []) => found.map(({ address }) => address)),
+      ...this.#groups.flatMap(({ of }) => ("allocation" in of ? (of.allocation.ownAddress ?? []) : [])),
+    ];
+  }
+
+  /**
+   * A local allocation's total gives only the metered time. Its bytes come from the counters by end, because nft reads
+   * one set after the other, so that the parts need not add up to the total.
+   */
+  #entryOf(total: TrafficDelta): LedgerEntry {
+    if ("far" in total.of) return total;
+    const { createdAtMs = Infinity } = total.of.allocation;
+    const endsGap = total.meteredMs === 0 && createdAtMs < this.#tableOpenedAtMs;
+    return { ...total, bytesIn: 0, bytesOut: 0, ...(endsGap && { existsSinceMs: createdAtMs }) };
+  }
+
+  *#entriesByEnd(peers: readonly PeerNode[]): Iterable<LedgerEntry> {
+    const { addressBook } = this.deps;
+    const peerAt = new Map(peers.map(({ key, node, address }) => [address, { key, node }]));
+    for (const { of, counters, atPorts } of this.#groups) {
+      if (atPorts === undefined) continue;
+      for (const [other, bytes] of this.#ends.split(counters))
+        yield { of, end: addressBook.locate(other), meteredMs: 0, ...bytes };
+      for (const [other, bytes] of this.#ends.split(atPorts)) {
+        const [end, peer] = [addressBook.locate(other), peerAt.get(other)];
+        if (peer !== undefined && end.to !== "same-node") yield { of: { peer, ...of }, end, meteredMs: 0, ...bytes };
+      }
+    }
+  }
+
+  #addToTrafficReport(deltas: readonly LedgerEntry[], nowMs: number): void {
     const { ledger, leftOut, metrics } = this.deps;
     for (const { of, bytesIn, bytesOut } of deltas) {
       if (!("allocation" in of) || of.peer !== undefined) continue;
@@ -159,27 +218,39 @@ export class TrafficMeter {
     this.#readAtMs = nowMs;
   }
 
-  #reconcileCounters(address: string): void {
-    const counted = planCounterGroups({ address, allocations: this.#allocations, peers: this.deps.peers() });
-    const wanted = new Map(
-      counted.flatMap(({ counters }) => counters.map((counter) => [counterId(counter), counter] as const)),
-    );
+  #reconcileCounters(address: string, peers: readonly PeerNode[]): void {
+    this.#groups = planCounterGroups({ address, allocations: this.#allocations ?? [], peers });
+    const all = this.#groups.flatMap(({ counters, atPorts = [] }) => [...counters, ...atPorts]);
+    const wanted = new Map(all.map((counter) => [counterId(counter), counter]));
     const added = [...wanted].filter(([id]) => !this.#installedCounters.has(id)).map(([, counter]) => counter);
     const removed = [...this.#installedCounters].filter(([id]) => !wanted.has(id)).map(([, counter]) => counter);
-    this.#table.updateSets(added, removed);
+    const obsolete = this.#ends.takeObsolete(wanted, this.deps.clock.monoMs());
+    this.#table.setNodeAddresses(this.deps.addressBook.addresses);
+    this.#table.updateSets(added, [...removed, ...obsolete]);
+    // A read must see that a counter is gone before the kernel has counted a new one up to the same value.
+    if (obsolete.length > 0) this.#readSoon();
     this.#installedCounters = wanted;
-    this.#accounts.track(counted);
+    this.#accounts.track(this.#groups);
+  }
+
+  #readSoon(): void {
+    this.#isReadDue = true;
+    this.#wake();
   }
 
   async #sleepUnlessWoken(ms: number, signal: AbortSignal): Promise<void> {
     const woken = childController(signal);
     this.#wake = () => woken.abort();
-    if (this.#allocationsChanged) woken.abort();
+    if (this.#isReadDue) woken.abort();
     await this.deps.clock.sleep(ms, woken.signal);
     woken.abort();
   }
 }
 
-function toLocalAllocation({ id, jobId, namespace, endpoints, ownAddress }: NodeAllocation): LocalAllocation {
-  return { id, job: jobId, namespace, endpoints, ...(ownAddress !== undefined && { ownAddress }) };
+function toLocalAllocation(allocation: NodeAllocation): LocalAllocation {
+  const { id, jobId: job, namespace, endpoints, ownAddress, createdAtMs, clientStatus, meta } = allocation;
+  const name = decodeJobMeta(meta)?.source.name;
+  // A pending allocation may still get an address.
+  const portsOnly = (ownAddress === undefined && clientStatus === "running") || undefined;
+  return omitUndefined({ id, job, namespace, endpoints, ownAddress, createdAtMs, name, portsOnly });
 }

@@ -18,10 +18,9 @@ import { systemClock } from "../../../../src/runtime/clock.js";
 import { verifyOwnRecord, RUN_LOGS, SeriesDirectory } from "../../../../src/features/run-records/signed-series.js";
 import { measured } from "../../../../src/sidecar/measure/reading.js";
 import { workloadsOf } from "../../../../src/sidecar/measure/workloads.js";
-import type { TrafficDelta } from "../../../../src/features/run-records/traffic/accounts.js";
 import { RootPublisher } from "../../../../src/features/run-records/root-publisher.js";
 import { RunRecorder, type RunRecorderDeps } from "../../../../src/features/run-records/recorder.js";
-import { TrafficLedger } from "../../../../src/features/run-records/traffic/traffic-ledger.js";
+import { type LedgerEntry, TrafficLedger } from "../../../../src/features/run-records/traffic/traffic-ledger.js";
 import { RecordSigner } from "../../../../src/sidecar/publish/record-signer.js";
 import type { Self } from "../../../../src/sidecar/self/self.js";
 import { LeftOutItems } from "../../../../src/sidecar/self/left-out.js";
@@ -145,7 +144,7 @@ function chainOf(id: string) {
 }
 
 /** Runs a ledger for one period, and returns the entries of its reports and the deltas that it skipped. */
-function runLedger(counted: readonly TrafficDelta["of"][]) {
+function runLedger(counted: readonly LedgerEntry["of"][]) {
   const reports = new Map<number, UsageStatement>();
   const leftOut: string[] = [];
   const ledger = new TrafficLedger({

@@ -225,6 +225,44 @@ describe("usageDocument, usageTable and usageCsv", () => {
   });
 });
 
+describe("usageDocument with traffic that was not counted", () => {
+  const total = (statements: Signed<UsageStatement>[], nowMs?: number) =>
+    usageDocument(read(statements), [], [], nowMs).total;
+
+  test("marks the row in the table, in JSON and in CSV", () => {
+    const rows = [row({ name: "shop", bytesIn: 0, bytesOut: 0, portsOnly: true, unmeteredMs: 18_000 })];
+    const document = usageDocument(read([statement({ rows })]), ["workload"], []);
+    expect(document.rows).toMatchObject([{ name: "shop", incomplete: true, pricePerGb: null }]);
+    expect(usageTable(document, { columns: Infinity, color: false }).split("\n")).toEqual([
+      "WORKLOAD  NAME   IN  OUT  PRICE/GB  AMOUNT  CONFIRMED  PEERS  NOTE",
+      "web       shop  0 B  0 B         -     $0+        0 B  -      18 s gap, ports only",
+      expect.stringMatching(/^18 s gap: incomplete/),
+      expect.stringMatching(/^ports only: incomplete/),
+    ]);
+    expect(usageCsv(document)).toMatch(/,name,incomplete,unmetered_s,ports_only,\w+\r\n.*,shop,true,18,true,$/);
+  });
+
+  test("counts the end of a report that broke off, and the periods without a report", () => {
+    const cut = statement({ untilMs: START_MS + 20_000 });
+    const periodStartMs = START_MS + 3 * PERIOD_MS;
+    const resumed = statement({ periodStartMs, untilMs: periodStartMs + 9_000, rows: [row({ unmeteredMs: 5_000 })] });
+    expect(total([cut], START_MS + PERIOD_MS).unmeteredMs).toBe(0);
+    expect(total([cut], periodStartMs).unmeteredMs).toBe(40_000);
+    expect(total([cut, statement({ part: 1, rows: [] })], periodStartMs).unmeteredMs).toBe(0);
+    expect(total([cut, resumed]).unmeteredMs).toBe(165_000);
+  });
+
+  test("does not say that a peer differs if it counted more during a gap", () => {
+    const report = statement({ rows: [withPeer(0, 40 * MB, { unmeteredMs: 9_000 })] });
+    expect([50, 30].map((mb) => verdict([report, peerReport(0, mb * MB)]))).toEqual(["unconfirmed", "differs"]);
+  });
+
+  test("gives the one price that had traffic", () => {
+    const rows = [row({ priceMicroUsdPerGb: 2_000 }), row({ bytesIn: 0, bytesOut: 0 })];
+    expect(total([statement({ rows })]).pricePerGb).toBe(0.002);
+  });
+});
+
 describe("bytesText", () => {
   test.each([
     [0, "0 B"],

@@ -7,6 +7,7 @@ import {
   counterId,
   planCounterGroups,
 } from "../../../../../src/features/run-records/traffic/counters.js";
+import { EndCounters } from "../../../../../src/features/run-records/traffic/end-counters.js";
 import { parseCounters } from "../../../../../src/features/run-records/traffic/nft-table.js";
 
 const allocation = (id: string, port: number, ownAddress?: string) => ({
@@ -26,7 +27,7 @@ const ids = (counted: ReturnType<typeof planCounterGroups>) =>
   counted.flatMap(({ counters }) => counters.map(counterId));
 
 describe("planCounterGroups", () => {
-  test("counts a host port, its traffic with each peer, and the workloads of linked peers", () => {
+  test("counts a host port and the workloads of linked peers", () => {
     const counted = planCounterGroups({
       address: "10.0.0.1",
       allocations: [allocation("a", 8080)],
@@ -35,16 +36,12 @@ describe("planCounterGroups", () => {
     expect(ids(counted)).toEqual([
       "served in 10.0.0.1 8080 ",
       "served out 10.0.0.1 8080 ",
-      "peer in 10.0.0.1 8080 10.0.0.2",
-      "peer out 10.0.0.1 8080 10.0.0.2",
-      "peer in 10.0.0.1 8080 10.0.0.3",
-      "peer out 10.0.0.1 8080 10.0.0.3",
       "far in 10.0.0.2 9090 10.0.0.1",
       "far out 10.0.0.2 9090 10.0.0.1",
     ]);
   });
 
-  test("counts a bridge-mode allocation by its own address, and its traffic with peers by its host port", () => {
+  test("counts a bridge-mode allocation by its own address", () => {
     expect(
       ids(
         planCounterGroups({
@@ -53,12 +50,7 @@ describe("planCounterGroups", () => {
           peers: [peer(2)],
         }),
       ),
-    ).toEqual([
-      "own in 172.26.64.5  ",
-      "own out 172.26.64.5  ",
-      "peer in 10.0.0.1 8080 10.0.0.2",
-      "peer out 10.0.0.1 8080 10.0.0.2",
-    ]);
+    ).toEqual(["own in 172.26.64.5  ", "own out 172.26.64.5  "]);
   });
 
   test("writes IPv6 addresses in canonical form and never pairs them with IPv4", () => {
@@ -67,12 +59,7 @@ describe("planCounterGroups", () => {
       allocations: [{ ...allocation("a", 1), endpoints: [{ address: "2001:db8:0::1", port: 80 }] }],
       peers: [{ ...peer(2), address: "2001:db8::2" }, peer(3)],
     });
-    expect(ids(counted)).toEqual([
-      "served in 2001:db8::1 80 ",
-      "served out 2001:db8::1 80 ",
-      "peer in 2001:db8::1 80 2001:db8::2",
-      "peer out 2001:db8::1 80 2001:db8::2",
-    ]);
+    expect(ids(counted)).toEqual(["served in 2001:db8::1 80 ", "served out 2001:db8::1 80 "]);
   });
 
   const endpoint = (address: string, port = 5432) => [{ id: "b", endpoints: [{ address, port }] }];
@@ -170,7 +157,7 @@ describe("planCounterGroups with invalid or excessive input", () => {
     );
   });
 
-  test("counts workloads but not their traffic per peer if there are too many pairs", () => {
+  test("installs no counter for a pair of workload and node", () => {
     const peers = Array.from({ length: 200 }, (_, i) => ({
       ...peer(2),
       key: String(i),
@@ -207,7 +194,7 @@ describe("planCounterGroups with invalid or excessive input", () => {
     expect(counted.flatMap(({ counters }) => counters).filter(({ kind }) => kind === "far").length).toBeLessThanOrEqual(
       16_384,
     );
-    expect(counted.filter(({ of: what }) => "allocation" in what)).toHaveLength(4);
+    expect(counted.filter(({ of: what }) => "allocation" in what)).toHaveLength(1);
   });
 });
 
@@ -229,10 +216,18 @@ describe("parseCounters", () => {
 \t\telements = { 2001:db8::1 counter packets 1 bytes 72 }
 \t}
 
-\tset peer_out {
+\tset served_out_pairs {
 \t\ttype ipv4_addr . inet_service . ipv4_addr
 \t\tcounter
 \t\telements = { 10.0.0.1 . 8080 . 10.0.0.2 counter packets 9007 bytes 9007199254740991 }
+\t}
+
+\tset own_in6_pairs {
+\t\telements = { fd00::1 . fd00::2 counter packets 1 bytes 5 }
+\t}
+
+\tset served_in_internet {
+\t\telements = { 10.0.0.1 . 8080 counter packets 1 bytes 6 }
 \t}
 
 \tchain before {
@@ -243,7 +238,9 @@ describe("parseCounters", () => {
       ["served in 10.0.0.1 8080 ", 180],
       ["served in 10.0.0.1 8081 ", 0],
       ["own out 2001:db8::1  ", 72],
-      ["peer out 10.0.0.1 8080 10.0.0.2", Number.MAX_SAFE_INTEGER],
+      ["served out 10.0.0.1 8080 10.0.0.2", Number.MAX_SAFE_INTEGER],
+      ["own in fd00::1  fd00::2", 5],
+      ["served in 10.0.0.1 8080 internet", 6],
     ]);
   });
 });
@@ -293,5 +290,31 @@ describe("TrafficAccounts", () => {
         }
       }),
     );
+  });
+});
+
+describe("EndCounters", () => {
+  const read = (bytes: readonly number[]) =>
+    new Map(bytes.map((n, i) => [counterId({ ...outward, other: `fd00::${i}` }), n]));
+  const wanted = new Map([[counterId(outward), outward]]);
+
+  test("gives each end's bytes since the last read, also after its counter has restarted", () => {
+    const ends = new EndCounters();
+    ends.update(read([10, 10, 10]));
+    ends.update(read([15, 10, 3]));
+    expect([...ends.split([inward, outward])]).toEqual([
+      ["fd00::0", { bytesIn: 0, bytesOut: 5 }],
+      ["fd00::2", { bytesIn: 0, bytesOut: 3 }],
+    ]);
+  });
+
+  test.each([
+    ["keeps a few idle counters", 10, wanted, 0],
+    ["gives up the idle counters of crowded sets", 9_000, wanted, 9_000],
+    ["gives up all counters of an ended allocation", 10, new Map<string, Counter>(), 11],
+  ])("%s", (_, idle, installed, obsolete) => {
+    const ends = new EndCounters();
+    for (const busy of [1, 2]) ends.update(read([busy, ...Array<number>(idle).fill(1)]));
+    expect(ends.takeObsolete(installed, 0)).toHaveLength(obsolete);
   });
 });

@@ -4,18 +4,15 @@
  */
 import type { Signed } from "../../../../../src/beacon/records/envelope.js";
 import type { UsageStatement } from "../../../../../src/beacon/proofs/usage-record.js";
-import type { TrafficDelta } from "../../../../../src/features/run-records/traffic/accounts.js";
-import { TrafficLedger } from "../../../../../src/features/run-records/traffic/traffic-ledger.js";
+import { type LedgerEntry, TrafficLedger } from "../../../../../src/features/run-records/traffic/traffic-ledger.js";
 import { identity } from "../../../../harness/records.js";
 import { keyOf, PERIOD_MS, START_MS } from "../../../../harness/usage.js";
 
 let written: Signed<UsageStatement>[];
 let price: number | undefined;
-/** These prices override `price`, and are keyed by the peer's public key. */
-let peerPrices: Map<string, number>;
 let disk: "works" | "full";
 beforeEach(() => {
-  [written, price, disk, peerPrices] = [[], 10_000, "works", new Map()];
+  [written, price, disk] = [[], 10_000, "works"];
 });
 
 function ledger(last: Signed<UsageStatement> | null = null): TrafficLedger {
@@ -23,7 +20,7 @@ function ledger(last: Signed<UsageStatement> | null = null): TrafficLedger {
     periodMs: PERIOD_MS,
     last,
     signing: () => ({ node: "node-1", datacenter: "dc1", epoch: 1, identity: identity(1) }),
-    price: (peer = "") => peerPrices.get(peer) ?? price,
+    price: (to) => (to === "same-zone" ? 500 : price),
     onLeftOut: (_, error) => {
       throw error;
     },
@@ -35,7 +32,7 @@ function ledger(last: Signed<UsageStatement> | null = null): TrafficLedger {
 }
 
 const allocation = (id = "a-1") => ({ id, job: "web", namespace: "default", endpoints: [] });
-const delta = (bytesIn: number, bytesOut: number, id = "a-1"): TrafficDelta => ({
+const delta = (bytesIn: number, bytesOut: number, id = "a-1"): LedgerEntry => ({
   of: { allocation: allocation(id) },
   bytesIn,
   bytesOut,
@@ -92,35 +89,25 @@ describe("TrafficLedger", () => {
     });
   });
 
-  test("gives a peer's traffic its own price if that differs from the row's", () => {
-    const account = ledger();
-    const [near, far] = [keyOf(identity(2)), keyOf(identity(3))];
-    const peerDelta = (key: string, node: string): TrafficDelta => ({
-      of: { allocation: allocation(), peer: { key, node } },
-      bytesIn: 0,
-      bytesOut: 10,
-      meteredMs: 1_000,
-    });
-    peerPrices.set(near, 0);
-    account.add([delta(0, 100), peerDelta(near, "node-2"), peerDelta(far, "node-3")], START_MS, START_MS + 1_000);
-    peerPrices.set(near, 500);
-    account.add([peerDelta(near, "node-2")], START_MS + 1_000, START_MS + 2_000);
-    const [row] = newest()?.rows ?? [];
-    expect(row?.priceMicroUsdPerGb).toBe(10_000);
-    expect(
-      new Map(
-        row?.peers.map(({ node, priceMicroUsdPerGb = -1, bytesOut }) => [
-          `${node} ${String(priceMicroUsdPerGb)}`,
-          bytesOut,
-        ]),
-      ),
-    ).toEqual(
-      new Map([
-        ["node-2 0", 10],
-        ["node-2 500", 10],
-        ["node-3 -1", 10],
-      ]),
-    );
+  test("prices traffic by its end, names the eight busiest of 1,000 nodes, and sums the rest by zone", () => {
+    const near = { to: "same-zone", zone: "a" } as const;
+    const entries = Array.from({ length: 1_000 }, (_, n) => ({ ...delta(0, n), end: { ...near, node: `n${n}` } }));
+    ledger().add([...entries, { ...delta(3, 4), end: { to: "internet" } }], START_MS, START_MS + 1_000);
+    const named = [999, 998, 997, 996, 995, 994, 993, 992].map((n) => ({ node: `n${n}`, bytesOut: n }));
+    expect(newest()?.rows).toMatchObject([
+      { priceMicroUsdPerGb: 500, bytesOut: 499_500, destinations: [{ ...near, bytesOut: 491_536 }, ...named] },
+      { priceMicroUsdPerGb: 10_000, destinations: [{ to: "internet", bytesIn: 3, bytesOut: 4 }] },
+    ]);
+  });
+
+  test("signs each gap once, from the start of the allocation or of the period", () => {
+    const restartAt = (ms: number) => {
+      const first = { ...delta(0, 0), meteredMs: 0, existsSinceMs: START_MS + 5_000 };
+      ledger(written.at(-1)).add([first], START_MS + ms, START_MS + ms);
+      return newest()?.rows[0]?.unmeteredMs;
+    };
+    ledger().add([delta(1, 1)], START_MS + 5_000, START_MS + 6_000);
+    expect([24_000, 30_000, PERIOD_MS + 7_000].map(restartAt)).toEqual([18_000, 24_000, 7_000]);
   });
 
   test("assigns a read just after a period's end to that period, and chains the next report to it", () => {

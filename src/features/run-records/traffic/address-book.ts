@@ -1,0 +1,116 @@
+/**
+ * Tells where the other end of a workload's traffic is. Nodes are known from the local Consul agent's member list, so
+ * they need no running sidecar. Consul's servers are asked only for the zones of nodes that had traffic.
+ */
+import type { ConsulApi } from "../../../agents/consul/api.js";
+import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
+import type { TrafficEnd } from "../../../beacon/proofs/usage-record.js";
+import { parseSignedDocument, stateKey } from "../../../beacon/records/consul-documents.js";
+import { STATE, verifyStatement } from "../../../beacon/records/envelope.js";
+import { sanitizeText } from "../../../beacon/records/fields.js";
+import type { NodeState } from "../../../beacon/records/record.js";
+import type { Clock } from "../../../runtime/clock.js";
+import { isLoopback } from "../../../runtime/loopback.js";
+import { canonicalAddress, type PeerNode } from "./counters.js";
+
+const MIN_MEMBERS_READ_INTERVAL_MS = 5_000;
+const ZONE_TTL_MS = 6 * 3_600_000;
+const MISSING_ZONE_TTL_MS = 900_000;
+/** The traffic report waits this long for Consul. */
+const READ_TIMEOUT_MS = 2_000;
+const READ_CONCURRENCY = 8;
+
+export interface AddressBookDeps {
+  consul: Pick<ConsulApi, "members" | "nodeEntry" | "kvGet">;
+  clock: Pick<Clock, "monoMs">;
+  own: () => Pick<NodeState, "node" | "zone" | "prices"> | undefined;
+}
+
+export class AddressBook {
+  /** The entries are addresses and node names. The list is undefined until Consul has responded. */
+  #members: (readonly [string, string])[] | undefined;
+  #membersReadAtMs = Number.NEGATIVE_INFINITY;
+  #nodeByAddress = new Map<string, string>();
+  readonly #zones = new Map<string, { zone: string | undefined; expiresAtMs: number }>();
+
+  constructor(private readonly deps: AddressBookDeps) {}
+
+  get addresses(): ReadonlySet<string> {
+    return new Set(this.#nodeByAddress.keys());
+  }
+
+  /** Learns the addresses of all nodes. `local` has those of this host and its allocations. Never rejects. */
+  async refresh(peers: readonly PeerNode[], local: readonly string[]): Promise<void> {
+    await this.#readMembers();
+    // A later entry wins, so a peer cannot claim the address of another member.
+    const claims = [
+      ...peers.flatMap(({ node, address, otherAddress = address }) => [address, otherAddress].map((at) => [at, node])),
+      ...(this.#members ?? []),
+      ...local.map((address) => [address, this.deps.own()?.node]),
+    ];
+    this.#nodeByAddress = new Map();
+    for (const [claimed = "", node] of claims) {
+      const address = canonicalAddress(claimed);
+      if (address !== undefined && node !== undefined) this.#nodeByAddress.set(address, node);
+    }
+    const nodes = new Set(this.#nodeByAddress.values());
+    for (const node of this.#zones.keys()) if (!nodes.has(node)) this.#zones.delete(node);
+    for (const { node, zone } of peers) this.#rememberZone(node, zone);
+  }
+
+  /** Looks up the zones of the nodes at these addresses. If Consul fails, the known zones stay. Never rejects. */
+  async readZones(addresses: readonly string[]): Promise<void> {
+    const own = this.deps.own();
+    if (own?.zone === undefined) return;
+    const due = [...new Set(addresses.flatMap((address) => this.#nodeByAddress.get(address) ?? []))].filter(
+      (node) => node !== own.node && (this.#zones.get(node)?.expiresAtMs ?? 0) <= this.deps.clock.monoMs(),
+    );
+    const signal = AbortSignal.timeout(READ_TIMEOUT_MS);
+    await forEachConcurrently(due, READ_CONCURRENCY, (node) => this.#readZone(node, signal).catch(() => {}));
+  }
+
+  /** `other` is the other end of a kernel counter: an address, `internet` or `unknown`. */
+  locate(other: string): TrafficEnd {
+    // Without the member list, a public address could be a node's.
+    if (other === "internet" && this.#members !== undefined) return { to: "internet" };
+    const own = this.deps.own();
+    const node = isLoopback(other) ? own?.node : this.#nodeByAddress.get(other);
+    if (node === undefined || own === undefined) return { to: "unknown" };
+    const zone = node === own.node ? own.zone : this.#zones.get(node)?.zone;
+    const place = { node, ...(zone !== undefined && { zone }) };
+    if (node === own.node) return { to: "same-node", ...place };
+    if (zone !== undefined && own.zone !== undefined)
+      return { to: zone === own.zone ? "same-zone" : "other-zone", ...place };
+    const hasZonePrices = (own.prices?.["same-zone"] ?? own.prices?.["other-zone"]) !== undefined;
+    return { to: hasZonePrices ? "unknown" : "other-node", ...place };
+  }
+
+  async #readMembers(): Promise<void> {
+    const { consul, clock } = this.deps;
+    if (clock.monoMs() - this.#membersReadAtMs < MIN_MEMBERS_READ_INTERVAL_MS) return;
+    this.#membersReadAtMs = clock.monoMs();
+    // The sidecar's other reads log an outage of Consul.
+    const members = await consul.members({ timeoutMs: READ_TIMEOUT_MS }).catch(() => []);
+    if (members.length === 0) return;
+    // A live member may have taken over the address of a departed one.
+    this.#members = members
+      .toSorted((a, b) => Number(a.status === "alive") - Number(b.status === "alive"))
+      .map(({ address, name }) => [address, sanitizeText(name)]);
+  }
+
+  /** Reads the node's metadata, or else its last signed state, whose zone holds even after the state has expired. */
+  async #readZone(node: string, signal: AbortSignal): Promise<void> {
+    const options = { consistency: "stale", signal } as const;
+    const inCatalog = (await this.deps.consul.nodeEntry(node, options))?.nodeMeta?.["zone"];
+    if (inCatalog) return this.#rememberZone(node, sanitizeText(inCatalog));
+    const { value: entry } = await this.deps.consul.kvGet(stateKey(node), options);
+    const document = entry && parseSignedDocument(entry.value);
+    const state = document && verifyStatement(STATE, document.sealed);
+    this.#rememberZone(node, state?.ok && state.signed.record.node === node ? state.signed.record.zone : undefined);
+  }
+
+  #rememberZone(node: string, zone: string | undefined): void {
+    const ttlMs = zone === undefined ? MISSING_ZONE_TTL_MS : ZONE_TTL_MS;
+    this.#zones.set(node, { zone, expiresAtMs: this.deps.clock.monoMs() + ttlMs });
+  }
+}
