@@ -11,12 +11,7 @@ import {
   effectiveNetworkValues,
   type NodeView,
 } from "../../beacon/trust/node-view.js";
-import {
-  type Destination,
-  classifyDestination,
-  type Location,
-  priceForDestination,
-} from "../../beacon/records/prices.js";
+import { classifyDestination, type Location, priceForDestination } from "../../beacon/records/prices.js";
 import { bandwidthKbit, type Beacon, freeBandwidthKbit } from "../../beacon/records/record.js";
 import type { Candidate, CandidateLink } from "./candidate.js";
 import type { PolicyInputs } from "./policy-inputs.js";
@@ -168,10 +163,11 @@ function priceForTraffic(
   nodes: readonly NodeView[],
   services: ServiceNodes,
 ): (view: NodeView) => number | undefined {
-  const parts = traffic.map(({ to, share }) => {
+  const parts = traffic.map(({ to, share, zone }) => {
     const names = typeof to === "string" ? [] : "node" in to ? [to.node] : (services.get(to.service) ?? []);
     return {
       share,
+      zone,
       destination: typeof to === "string" ? to : undefined,
       ends: nodes.filter(({ name }) => names.includes(name)),
     };
@@ -181,20 +177,18 @@ function priceForTraffic(
     const price = view.beacon?.record.priceMicroUsdPerGb;
     if (price === undefined || !isTrusted(view.trust)) return undefined;
     const prices = view.state?.record.prices;
-    const to = (destination: Destination | undefined): number =>
-      priceForDestination(destination, prices, price) ?? price;
-    const sum = parts.reduce((total, { share, destination, ends }) => {
-      const each = ends.map((end) =>
-        end.name === view.name ? 0 : to(classifyDestination(locationOf(view), locationOf(end))),
-      );
-      return total + share * (each.length === 0 ? to(destination) : Math.min(...each));
+    const sum = parts.reduce((total, { share, zone, destination, ends }) => {
+      const classify = (end: Pick<NodeView, "datacenter" | "state">) =>
+        end === view ? ("same-node" as const) : classifyDestination(locationOf(view), locationOf(end, zone));
+      const each = ends.length > 0 ? ends.map(classify) : [classify({ datacenter: view.datacenter }) ?? destination];
+      return total + share * Math.min(...each.map((to) => priceForDestination(to, prices, price) ?? price));
     }, 0);
     return Math.round(sum / whole);
   };
 }
 
-function locationOf({ datacenter, state }: NodeView): Location {
-  const zone = state?.record.zone;
+function locationOf({ datacenter, state }: Pick<NodeView, "datacenter" | "state">, measuredZone?: string): Location {
+  const zone = state?.record.zone ?? measuredZone;
   return zone === undefined ? { datacenter } : { datacenter, zone };
 }
 

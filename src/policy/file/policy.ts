@@ -44,7 +44,9 @@ export type LinkTarget = { node: string } | { service: string };
  * assumed to go to its cheapest node.
  */
 export interface TrafficPart {
-  to: LinkTarget | "internet" | "other-datacenter";
+  to: LinkTarget | "internet" | "other-datacenter" | "unknown";
+  /** Measured traffic went to this zone, which counts if no signed state gives the zone of `to`. */
+  zone?: string;
   share: number;
 }
 

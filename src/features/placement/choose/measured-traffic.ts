@@ -3,7 +3,12 @@
  * the same traffic costs more.
  */
 import { verifyStatement } from "../../../beacon/records/envelope.js";
-import { extractSignedUsageBytes, USAGE } from "../../../beacon/proofs/usage-record.js";
+import {
+  extractSignedUsageBytes,
+  USAGE,
+  type UsageDestination,
+  type UsageRow,
+} from "../../../beacon/proofs/usage-record.js";
 import type { TrafficPart } from "../../../policy/file/policy.js";
 import type { StoredRecords } from "./stored-records.js";
 
@@ -15,8 +20,6 @@ const MIN_SAMPLE_BYTES = 1_000_000;
  * The timeout is short because a workload might be down during the read, and traffic reports only refine the choice.
  */
 const READ_TIMEOUT_MS = 1_000;
-/** Only the largest destinations are kept, because the rest hardly affects the cost. */
-const MAX_DESTINATIONS = 8;
 
 /**
  * Returns the job's bytes per destination from the reports of `node` that are signed with `publicKey`. Returns
@@ -37,18 +40,22 @@ export async function readMeasuredTraffic(
       ? opened.signed.record.rows.filter((row) => row.job === job)
       : [];
   });
-  const bytes = new Map<string, number>();
-  const add = (to: string, more: number): unknown => bytes.set(to, (bytes.get(to) ?? 0) + more);
-  for (const row of rows) {
-    add("", row.bytesIn + row.bytesOut);
-    for (const peer of row.peers) {
-      add("", -(peer.bytesIn + peer.bytesOut));
-      add(peer.node, peer.bytesIn + peer.bytesOut);
-    }
+  const byEnd = new Map<string, TrafficPart>();
+  for (const end of rows.flatMap((row) => row.destinations ?? inferDestinations(row))) {
+    const to = end.node !== undefined ? { node: end.node } : end.to === "internet" ? end.to : "unknown";
+    const id = JSON.stringify([to, end.zone]);
+    const share = (byEnd.get(id)?.share ?? 0) + end.bytesIn + end.bytesOut;
+    byEnd.set(id, { to, share, ...(end.zone !== undefined && { zone: end.zone }) });
   }
-  if ([...bytes.values()].reduce((sum, part) => sum + part, 0) < MIN_SAMPLE_BYTES) return undefined;
-  const parts = [...bytes].flatMap(([to, share]): TrafficPart[] =>
-    share <= 0 ? [] : [{ to: to === "" ? "internet" : { node: to }, share }],
-  );
-  return parts.sort((a, b) => b.share - a.share).slice(0, MAX_DESTINATIONS);
+  const parts = [...byEnd.values()].filter(({ share }) => share > 0).sort((a, b) => b.share - a.share);
+  return parts.reduce((sum, { share }) => sum + share, 0) < MIN_SAMPLE_BYTES ? undefined : parts;
+}
+
+/** Releases up to 0.4 name only peers, and bill the rest as the internet. */
+function inferDestinations({ peers, ...row }: UsageRow): UsageDestination[] {
+  const rest = (way: "bytesIn" | "bytesOut") => peers.reduce((left, peer) => left - peer[way], row[way]);
+  return [
+    { to: "internet", bytesIn: rest("bytesIn"), bytesOut: rest("bytesOut") },
+    ...peers.map((peer) => ({ to: "other-node" as const, ...peer })),
+  ];
 }

@@ -230,6 +230,9 @@ describe("buildCandidates", () => {
       ).map(({ priceMicroUsdPerGb }) => priceMicroUsdPerGb);
     expect(priced(undefined)).toEqual([10_000, 10_000, 10_000, 10_000, 10_000]);
     expect(priced([{ to: "internet", share: 3 }])).toEqual([90_000, 90_000, 90_000, 90_000, 10_000]);
+    // The measured zone counts for a node that signs none, and for nodes that a report does not name.
+    expect(priced([{ to: { node: "node-4" }, zone: "a", share: 1 }])).toEqual([0, 0, 10_000, 0, 10_000]);
+    expect(priced([{ to: "unknown", zone: "b", share: 1 }])).toEqual([10_000, 10_000, 0, 10_000, 10_000]);
     // Traffic to the same node is free.
     expect(priced([{ to: { service: "db" }, share: 1 }])).toEqual([0, 0, 10_000, 10_000, 10_000]);
     expect(priced([{ to: { service: "dbs" }, share: 1 }])).toEqual([0, 0, 0, 10_000, 10_000]);

@@ -15,7 +15,20 @@ const counted = (documents: string[], job = "web") =>
   );
 
 describe("readMeasuredTraffic", () => {
-  test("sums all reports of the node by peer, and attributes the rest to the internet", async () => {
+  test("takes the destinations of the bill, with their zones", async () => {
+    const destinations = [
+      { to: "same-node", node: "node-1", zone: "a", bytesIn: 1e6, bytesOut: 3e6 },
+      { to: "other-zone", zone: "b", bytesIn: 0, bytesOut: 2e6 },
+      { to: "unknown", bytesIn: 0, bytesOut: 1e6 },
+    ] as const;
+    expect(await counted([usageDocument(statement({ rows: [row({ destinations })] }))])).toEqual([
+      { to: { node: "node-1" }, zone: "a", share: 4e6 },
+      { to: "unknown", zone: "b", share: 2e6 },
+      { to: "unknown", share: 1e6 },
+    ]);
+  });
+
+  test("sums reports without destinations by peer, and attributes the rest to the internet", async () => {
     const rows = [row({ bytesIn: 0, bytesOut: 40_000_000, peers: [peer] })];
     expect(await counted([usageDocument(statement({ rows })), usageDocument(statement({ rows, part: 1 }))])).toEqual([
       { to: "internet", share: 60_000_000 },
