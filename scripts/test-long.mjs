@@ -12,6 +12,7 @@ const test = (...paths) => [process.execPath, join(root, "scripts/test.mjs"), "-
 const ELIGIBILITY = "test/long/eligibility.test.ts";
 const POOLS = "test/long/eligibility-pools.test.ts";
 const INCIDENTS = "test/long/incidents.test.ts";
+const BILLS = "test/long/bills.test.ts";
 const CAUSES = "test/long/causes.test.ts";
 const REACH = "test/long/reach.test.ts";
 const DOCTOR = "test/long/doctor.test.ts";
@@ -38,9 +39,13 @@ const SUITES = [
   {
     name: "deployed",
     command: test(
-      ...longTests.filter((path) => ![CAUSES, ELIGIBILITY, POOLS, INCIDENTS, REACH, DOCTOR, ...SCANS].includes(path)),
+      ...longTests.filter(
+        (path) => ![BILLS, CAUSES, ELIGIBILITY, POOLS, INCIDENTS, REACH, DOCTOR, ...SCANS].includes(path),
+      ),
     ),
   },
+  // This suite checks the cost of known traffic. It needs root, nftables and the CNI plug-ins.
+  { name: "bills", command: test(BILLS) },
   // This suite provokes faults that the kernel counts, and a download. It needs root.
   { name: "causes", command: test(CAUSES) },
   // This suite tests scans behind the kernel's rate limits and beside earlier releases. It needs root and nftables.

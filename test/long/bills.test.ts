@@ -1,0 +1,229 @@
+/** Sends known numbers of bytes from workloads in bridge and host mode, and checks what they cost. */
+import { execFile } from "node:child_process";
+import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
+import { readStatementsFromStateDir } from "../../src/cli/local/usage-statements.js";
+import { usageDocument } from "../../src/cli/views/work/usage.js";
+import type { LocalCluster } from "../../src/dev/local-cluster.js";
+import type { RunFolder } from "../../src/dev/run-folder.js";
+import { WorkloadClient } from "../../src/features/placement/api/workload-client.js";
+import { decisionKey, verifyDecision } from "../../src/policy/decision/decision-document.js";
+import { runCli } from "../harness/built-cli.js";
+import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
+import { missing, notRoot, testUnless } from "../harness/needs.js";
+import { NamespaceNetwork } from "../harness/netns.js";
+import { sidecarOf } from "../harness/observe.js";
+import { builtRelease, RELEASE_0_4, whyNoRelease } from "../harness/released.js";
+
+const WAIT = { timeoutMs: 60_000, everyMs: 1_000 };
+const TIMEOUT_MS = 240_000;
+const BYTES = 30_000_000;
+const PUBLIC_ADDRESS = "203.0.113.4";
+const PORTS = { bridged: 28_090, hosted: 28_091 };
+/** These are node-1's prices in dollars per GB. */
+const PRICES = { "same-node": 0, "same-zone": 0.002, "other-zone": 0.017, internet: 0.12, unknown: 0.03 };
+/** `GET /` responds with BYTES, and `GET /HOST` posts them to that host. */
+const SERVER = `import http.server as h, urllib.request as u, sys
+class H(h.BaseHTTPRequestHandler):
+  def do_HEAD(s): s.send_response(200); s.end_headers()
+  def do_POST(s): s.rfile.read(${BYTES}); s.do_HEAD()
+  def do_GET(s):
+    if s.path != "/": u.build_opener(u.ProxyHandler({})).open("http:/" + s.path + ":28000", bytes(${BYTES}))
+    s.do_HEAD()
+    if s.path == "/": s.wfile.write(bytes(${BYTES}))
+import socketserver
+socketserver.TCPServer(("0.0.0.0", int(sys.argv[1])), H).serve_forever()`;
+
+const test = testUnless(notRoot ?? missing("nft", "curl", "cc", "/usr/lib/cni/bridge", "/usr/bin/python3"));
+let folder: RunFolder;
+let network: NamespaceNetwork;
+let cluster: LocalCluster;
+let grpc = "";
+const jobs = { bridged: "bridged", hosted: "" };
+type Job = keyof typeof jobs;
+
+const host = (index: number) => network.nodes[index]!;
+const sidecar = (index: number) => sidecarOf(cluster.nodes[index]);
+const nomad = (path: string, ...args: string[]) =>
+  host(0).exec("curl", "-sf", ...args, `http://${cluster.nodes[0]!.nomad!.httpAddr}/v1/${path}`);
+const request = (from: number, job: Job, path = "", ...args: string[]) =>
+  host(from).exec("curl", "-sfm", "50", "-o", "/dev/null", ...args, `http://${host(0).address}:${PORTS[job]}/${path}`);
+const reports = (job: Job) =>
+  usageDocument(readStatementsFromStateDir(sidecar(0).stateFolder, { fromMs: 0, toMs: 0 }), ["workload"], [jobs[job]]);
+const untilCounting = () =>
+  eventually(async () => {
+    const ruleset = await host(0).exec("nft", "list", "ruleset");
+    expect(ruleset).toMatch(/\{ 172\.26\.\d+\.\d+ counter/);
+    expect(ruleset).toContain(`${PORTS.hosted} counter`);
+  }, WAIT);
+
+async function expectBill(job: Job, to: keyof typeof PRICES, send: () => Promise<unknown>): Promise<void> {
+  const before = reports(job).total;
+  await send();
+  const after = await eventually(() => {
+    const { total } = reports(job);
+    expect(total.bytesOut - before.bytesOut).toBeGreaterThan(BYTES);
+    return total;
+  }, WAIT);
+  const bytes = (after.bytesByDestination?.[to] ?? 0) - (before.bytesByDestination?.[to] ?? 0);
+  expect(Math.abs(bytes / BYTES - 1)).toBeLessThan(0.01);
+  // The floor of a thousandth of a cent per GB allows for the last packets of the previous request.
+  const paidPerGb = ((Number(after.amountUsd) - Number(before.amountUsd)) * 1e9) / BYTES;
+  expect(Math.abs(paidPerGb - PRICES[to])).toBeLessThan(Math.max(0.000_01, 0.01 * PRICES[to]));
+}
+
+beforeAll(async () => {
+  folder = testRunFolder();
+  network = await NamespaceNetwork.create(4, folder); // The fourth namespace is outside the cluster.
+  await host(3).exec("ip", "address", "add", PUBLIC_ADDRESS, "dev", "eth0");
+  await host(0).exec("ip", "route", "add", PUBLIC_ADDRESS, "dev", "eth0");
+  await host(2).delay(host(0), 20);
+  const script = join(folder.path, "server.py");
+  writeFileSync(script, SERVER);
+  for (const [i, each] of network.nodes.entries()) await each.start(`sink-${i}`, "/usr/bin/python3", script, "28000");
+  cluster = await startTestCluster({
+    nomad: true,
+    // Only Nomad knows zone a, and only Consul knows zone b.
+    nomadConfig: (index) => ({
+      client: { network_interface: "eth0", cni_path: "/usr/lib/cni", ...(index < 2 && { meta: { zone: "a" } }) },
+    }),
+    consulConfig: (index) => (index === 2 ? { node_meta: { zone: "b" } } : {}),
+    placement: (index) => host(index).placement,
+    sidecarArgs: (index) => [
+      "--insecure-bind",
+      "--traffic-meter=nft",
+      "--proof-interval=2s",
+      "--usage-period=20s",
+      `--beacon-price=${index === 0 ? PRICES.unknown : 0.08}`,
+      "--beacon-price-to=same-zone=0.002,other-zone=0.017,internet=0.12",
+    ],
+  });
+  grpc = await host(0).forward(Number(sidecar(0).grpcAddr.split(":")[1]));
+  const client = new WorkloadClient(grpc, { apiToken: readFileSync(sidecar(0).apiTokenFile, "utf8").trim() });
+  const order = {
+    name: "hosted",
+    image_ref: `raw_exec:///usr/bin/python3?arg=${script}&arg=${PORTS.hosted}`,
+    cores: 1,
+    memory: 128,
+    ports: { [PORTS.hosted]: PORTS.hosted },
+    policy: Buffer.from(JSON.stringify({ version: 2, name: "cheap", mode: "enforce", scoring: { price_weight: 1 } })),
+  };
+  jobs.hosted = (await eventually(() => client.spawn(order, 60_000), WAIT).finally(() => client.close())).id ?? "";
+  const group = {
+    Name: "g",
+    Networks: [{ Mode: "bridge", ReservedPorts: [{ Label: "http", Value: PORTS.bridged, To: 80 }] }],
+    Tasks: [{ Name: "t", Driver: "raw_exec", Config: { command: "/usr/bin/python3", args: [script, "80"] } }],
+  };
+  const Constraints = [{ LTarget: "${node.unique.name}", RTarget: "node-1", Operand: "=" }];
+  await nomad(
+    "jobs",
+    "-d",
+    JSON.stringify({ Job: { ID: "bridged", Datacenters: ["*"], Constraints, TaskGroups: [group] } }),
+  );
+  for (const job of ["bridged", "hosted"] as const) await eventually(() => request(0, job, "", "--head"), WAIT);
+  await untilCounting();
+}, 600_000);
+
+afterAll(async () => {
+  try {
+    const [{ ID }] = JSON.parse(await nomad("job/bridged/allocations")) as [{ ID: string }];
+    await nomad("job/bridged", "-X", "DELETE");
+    await eventually(() => expect(readdirSync("/var/run/netns")).not.toContain(ID), WAIT);
+  } finally {
+    await stopTestCluster(cluster);
+    await network?.remove();
+  }
+}, TIMEOUT_MS);
+
+for (const [index, to] of (["same-node", "same-zone", "other-zone", "unknown", "internet"] as const).entries())
+  test(
+    `cluster usage: prices traffic with ${to}, whichever end connects`,
+    async () => {
+      const from = Math.min(index, 3);
+      const address = to === "internet" ? PUBLIC_ADDRESS : host(from).address;
+      await expectBill("hosted", to, () => request(from, "hosted", "", "--interface", address));
+      await expectBill("bridged", to, () => request(from, "bridged", "", "--interface", address));
+      await expectBill("bridged", to, () => request(0, "bridged", address));
+    },
+    TIMEOUT_MS,
+  );
+
+test(
+  "cluster usage: marks a job on the host's network, and no gap while the sidecar runs",
+  async () => {
+    expect(reports("bridged").total).toMatchObject({ incomplete: false });
+    expect(reports("hosted").total).toMatchObject({ incomplete: true, portsOnly: true, unmeteredMs: 0 });
+    expect((await runCli(["cluster", "list", "--grpc-addr", grpc])).stdout).toMatch(/running .+ hosted\n/);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "cluster usage: marks the gap of a restart, and at once locates nodes whose sidecars are stopped",
+  async () => {
+    await Promise.all([sidecar(1).stop(), sidecar(2).stop()]);
+    const killedAtMs = Date.now();
+    sidecar(0).kill("SIGKILL");
+    await sleep(25_000);
+    await sidecar(0).restart();
+    await untilCounting();
+    const downMs = Date.now() - killedAtMs;
+    await expectBill("hosted", "same-zone", () => request(1, "hosted"));
+    await expectBill("bridged", "other-zone", () => request(0, "bridged", host(2).address));
+    expect(Math.abs(reports("bridged").total.unmeteredMs - downMs)).toBeLessThan(6_000);
+    const { stdout } = await runCli(["cluster", "usage", "hosted", "--by=workload", "--grpc-addr", grpc]);
+    expect(stdout).toMatch(/ hosted .+ \$0\.\d+\+ .+ gap, ports only, 30\.\d MB unknown\n/);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "placement: a move values the traffic as the bill does, although a peer's sidecar is stopped",
+  async () => {
+    await sidecar(2).start();
+    await sleep(20_000); // The last period's report reaches KV.
+    const [{ NodeID }] = JSON.parse(await nomad(`job/${jobs.hosted}/allocations`)) as [{ NodeID: string }];
+    await nomad(`node/${NodeID}/drain`, "-d", JSON.stringify({ DrainSpec: { Deadline: -1 } }));
+    const id = await eventually(async () => {
+      const { Meta } = JSON.parse(await nomad(`job/${jobs.hosted}`)) as { Meta: Record<string, string> };
+      expect(Meta["ibrl_generation"]).toBe("2");
+      return Meta["ibrl_decision_id"] ?? "";
+    }, WAIT);
+    const stored = await eventually(() => cluster.nodes[0]!.consul.getText(`/v1/kv/${decisionKey(id)}?raw`), WAIT);
+    const decision = verifyDecision(id, Buffer.from(stored));
+    const candidates = decision.ok ? decision.signed.record.candidates : [];
+    const price = candidates.find(({ facts }) => facts.node === "node-3")?.facts.priceMicroUsdPerGb;
+    // On node-3, three of the six transfers would cross zones, and one would stay on the node.
+    expect(Number(price) / ((3 * 17_000 + 80_000 + 120_000) / 6)).toBeCloseTo(1, 2);
+  },
+  TIMEOUT_MS,
+);
+
+testUnless(notRoot ?? whyNoRelease(RELEASE_0_4))(
+  "cluster usage of release 0.4: verifies the reports, and gets the same amount",
+  async () => {
+    const document = reports("bridged");
+    const file = join(folder.path, "usage.json");
+    writeFileSync(file, JSON.stringify(document));
+    const program = join(await builtRelease(folder, RELEASE_0_4), "bin/run.js");
+    const args = [
+      "cluster",
+      "usage",
+      "bridged",
+      "--json",
+      "--from",
+      file,
+      "--trust",
+      document.statements[0]!.publicKey,
+    ];
+    const { stdout } = await promisify(execFile)(process.execPath, [program, ...args]);
+    expect(JSON.parse(stdout)).toMatchObject({
+      rejected: [],
+      broken: [],
+      total: { amountUsd: document.total.amountUsd },
+    });
+  },
+  TIMEOUT_MS,
+);
