@@ -93,12 +93,14 @@ function createTrafficMeter(core: Core, settings: RunRecordSettings, metrics: Ru
     health: agents.consulHealth.health("usage statements"),
   });
   const directory = new SeriesDirectory(core.settings.stateDir, TRAFFIC_REPORTS);
+  const addressBook = new AddressBook({ consul: agents.consul, clock, own: () => self.newest?.state.record });
   let last: Signed<UsageStatement> | null = null;
   try {
     for (const name of directory.list().slice(-periodsInKv())) {
       try {
         last = verifyOwnRecord(TRAFFIC_REPORTS, directory.read(name) ?? new Uint8Array(), self);
         publisher.enqueue(last);
+        addressBook.restoreZones(last.record);
       } catch (error) {
         agents.leftOut.add("traffic-reports", `report ${name} on disk`, error);
       }
@@ -137,7 +139,7 @@ function createTrafficMeter(core: Core, settings: RunRecordSettings, metrics: Ru
     sampleIntervalMs: settings.proofIntervalMs,
     reportPeriodMs: settings.usagePeriodMs,
     peers,
-    addressBook: new AddressBook({ consul: agents.consul, clock, own: () => self.newest?.state.record }),
+    addressBook,
     ledger,
     publisher,
     self,

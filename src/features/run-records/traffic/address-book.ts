@@ -4,7 +4,7 @@
  */
 import type { ConsulApi } from "../../../agents/consul/api.js";
 import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
-import type { TrafficEnd } from "../../../beacon/proofs/usage-record.js";
+import type { TrafficEnd, UsageStatement } from "../../../beacon/proofs/usage-record.js";
 import { parseSignedDocument, stateKey } from "../../../beacon/records/consul-documents.js";
 import { STATE, verifyStatement } from "../../../beacon/records/envelope.js";
 import { sanitizeText } from "../../../beacon/records/fields.js";
@@ -39,6 +39,12 @@ export class AddressBook {
     return new Set(this.#nodeByAddress.keys());
   }
 
+  /** Takes the zones from a report of an earlier process. They count until Consul or a peer gives another one. */
+  restoreZones({ rows }: Pick<UsageStatement, "rows">): void {
+    for (const { node, zone } of rows.flatMap(({ destinations = [] }) => destinations))
+      if (node !== undefined && zone !== undefined) this.#zones.set(node, { zone, expiresAtMs: 0 });
+  }
+
   /** Learns the addresses of all nodes. `local` has those of this host and its allocations. Never rejects. */
   async refresh(peers: readonly PeerNode[], local: readonly string[]): Promise<void> {
     await this.#readMembers();
@@ -54,7 +60,7 @@ export class AddressBook {
       if (address !== undefined && node !== undefined) this.#nodeByAddress.set(address, node);
     }
     const nodes = new Set(this.#nodeByAddress.values());
-    for (const node of this.#zones.keys()) if (!nodes.has(node)) this.#zones.delete(node);
+    for (const node of this.#zones.keys()) if (this.#members && !nodes.has(node)) this.#zones.delete(node);
     for (const { node, zone } of peers) this.#rememberZone(node, zone);
   }
 
@@ -109,8 +115,9 @@ export class AddressBook {
     this.#rememberZone(node, state?.ok && state.signed.record.node === node ? state.signed.record.zone : undefined);
   }
 
+  /** A sidecar that stops deletes its state, so the last known zone stays if there is no new one. */
   #rememberZone(node: string, zone: string | undefined): void {
     const ttlMs = zone === undefined ? MISSING_ZONE_TTL_MS : ZONE_TTL_MS;
-    this.#zones.set(node, { zone, expiresAtMs: this.deps.clock.monoMs() + ttlMs });
+    this.#zones.set(node, { zone: zone ?? this.#zones.get(node)?.zone, expiresAtMs: this.deps.clock.monoMs() + ttlMs });
   }
 }

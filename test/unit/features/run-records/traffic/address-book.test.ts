@@ -2,6 +2,7 @@ import { jest } from "@jest/globals";
 import type { Member } from "../../../../../src/agents/consul/api.js";
 import type { Prices } from "../../../../../src/beacon/records/prices.js";
 import { AddressBook } from "../../../../../src/features/run-records/traffic/address-book.js";
+import { row } from "../../../../harness/usage.js";
 
 const addressOf = (n: number) => `10.0.${n >> 8}.${n % 256}`;
 const MEMBERS = Array.from({ length: 1_000 }, (_, n): Member => ({
@@ -54,6 +55,19 @@ describe("AddressBook", () => {
     consul.members.mockRejectedValue(new Error("down"));
     consul.nodeEntry.mockRejectedValue(new Error("down"));
     expect(await locate(addressOf(999), addressOf(998))).toEqual(["other-zone", "unknown"]);
+  });
+
+  test("uses the zones of an earlier report, unless Consul has newer ones", async () => {
+    const { book, locate } = setUp();
+    const destinations = ["n5", "n999"].map((node) => ({
+      to: "same-zone" as const,
+      node,
+      zone: "a",
+      bytesIn: 1,
+      bytesOut: 1,
+    }));
+    book.restoreZones({ rows: [row({ destinations })] });
+    expect(await locate(addressOf(5), addressOf(999))).toEqual(["same-zone", "other-zone"]);
   });
 
   test("calls nothing the internet before it has read the members", async () => {
