@@ -173,8 +173,11 @@ test(
     await expectBill("hosted", "same-zone", () => request(1, "hosted"));
     await expectBill("bridged", "other-zone", () => request(0, "bridged", host(2).address));
     expect(Math.abs(reports("bridged").total.unmeteredMs - downMs)).toBeLessThan(6_000);
-    const { stdout } = await runCli(["cluster", "usage", "hosted", "--by=workload", "--grpc-addr", grpc]);
-    expect(stdout).toMatch(/ hosted .+ \$0\.\d+\+ .+ gap, ports only, 30\.\d MB unknown\n/);
+    // KV gets the report later than the disk.
+    await eventually(async () => {
+      const { stdout } = await runCli(["cluster", "usage", "hosted", "--by=workload", "--grpc-addr", grpc]);
+      expect(stdout).toMatch(/ hosted .+ \$0\.\d+\+ .+ gap, ports only, 30\.\d MB unknown\n/);
+    }, WAIT);
   },
   TIMEOUT_MS,
 );
