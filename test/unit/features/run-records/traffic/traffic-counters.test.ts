@@ -302,7 +302,7 @@ describe("EndCounters", () => {
     const ends = new EndCounters();
     ends.update(read([10, 10, 10]));
     ends.update(read([15, 10, 3]));
-    expect([...ends.split([inward, outward])]).toEqual([
+    expect([...ends.split([inward, outward]).entries()]).toEqual([
       ["fd00::0", { bytesIn: 0, bytesOut: 5 }],
       ["fd00::2", { bytesIn: 0, bytesOut: 3 }],
     ]);
