@@ -71,6 +71,11 @@ function readAndParse<T>(parse: (bytes: Buffer) => T, path: string, maxBytes: nu
   }
 }
 
+/** A URL that was path in place of a file, with or without its scheme, can have a webhook's secret after the host. */
+const URL_PATTERN = /^(?:\w+:\/\/|[\w-]+(?:\.[\w-]+)*(?:\.[a-z]{2,}|\.\d+\.\d+\.\d+|:\d+)[/?])/i;
+
 function fileError(path: string, flag: string | undefined, problem: string): SettingsError {
+  const isUrl = problem === MESSAGES_BY_ERRNO["ENOENT"] && URL_PATTERN.test(path);
+  if (isUrl) return new SettingsError(flag ?? "FILE", "no such file. Give the path of a file, not a URL");
   return flag === undefined ? new SettingsError(path, problem) : new SettingsError(flag, `${path}: ${problem}`);
 }

@@ -5,6 +5,7 @@
 import type { Hook } from "@oclif/core";
 import { didYouMean, similarNames } from "../flags/guess.js";
 import { printable } from "../terminal/printable.js";
+import { withoutSecrets } from "../flags/secrets.js";
 
 /** Maps the command names of Consul, Nomad and other tools to our equivalents. */
 const SYNONYMS: readonly [RegExp, ...string[]][] = [
@@ -13,6 +14,8 @@ const SYNONYMS: readonly [RegExp, ...string[]][] = [
   [/^monitor$/, "cluster:top"],
   [/^(ps|jobs?|allocs?|workloads)$/, "cluster:list"],
   [/^(rtt|ping)$/, "probe", "cluster:links"],
+  [/^(rm|delete)$/, "silence:remove"],
+  [/^ls$/, "cluster:list", "silence:list", "trust:list"],
   [/^agent$/, "sidecar"],
   [/^validate$/, "policy:check"],
 ];
@@ -26,7 +29,7 @@ const notFound: Hook<"command_not_found"> = async function ({ id, config }) {
   const fail = (message: string): void => this.error(printable(message), { exit: 2 });
   // The value of a flag or a variable is left out: it could be a secret.
   if (id.startsWith("-")) return fail(`Write the command first, then flags such as ${/^[\w-]+/.exec(id)?.[0] ?? ""}.`);
-  const shown = id.replace(/=.*/s, "=");
+  const shown = withoutSecrets(id, id.split(":")).replace(/=.*/s, "=");
 
   const topics = config.topics.map(({ name }) => name).filter((name) => !config.commandIDs.includes(name));
   const meant = suggestCommands(shown, config.commandIDs, topics);
@@ -54,6 +57,8 @@ export function suggestCommands(id: string, commands: readonly string[], topics:
     );
     // In `job stop` and `alloc logs`, the second word is the one that identifies our command.
     const others = (at === 0 ? [words[1] ?? "", word] : [word]).map((one) => commandsNamed(one, commands));
+    const inTopic = at === 0 ? [] : commandsNamed(word, commands).filter((name) => name.startsWith(prefix));
+    if (inTopic.length > 0 && !names.includes(word)) return inTopic;
     const near = names.includes(word) ? [word] : similarNames(word, names);
     const [only = ""] = near;
     const exact = others.at(-1) ?? [];

@@ -10,6 +10,7 @@ import { safeJson } from "../terminal/printable.js";
 import { BaseCommand, type FlagValues } from "./base-command.js";
 import { describeFailure, UsageError } from "./failure.js";
 import { withProgramName } from "./program-name.js";
+import { withoutSecrets } from "../flags/secrets.js";
 
 export abstract class PlainCommand extends BaseCommand {
   static override enableJsonFlag = true;
@@ -53,7 +54,7 @@ export abstract class PlainCommand extends BaseCommand {
   override async catch(error: Error): Promise<void> {
     if (error instanceof SettingsError) error.message = messageWithSource(error, this.#variableByFlag);
     const failure = describeFailure(error, this.ctor);
-    failure.message = withProgramName(failure.message, this.config);
+    failure.message = withProgramName(withoutSecrets(failure.message, this.argv), this.config);
     process.exitCode = failure.exitCode;
     if (this.jsonEnabled()) this.logJson({ schemaVersion: 1, error: failure });
     else if (failure.code === "error" && !("oclif" in error)) throw error; // An unexpected error keeps its stack.

@@ -23,7 +23,7 @@ export function chooseMembers(
   const present = others.filter(({ status }) => status === "alive" || status === "failed");
   const total = present.length;
   if (names.length > 0) {
-    const members = [...new Set(names)].map((name) => memberNamed(name, present));
+    const members = [...new Set(names.map((name) => memberNamed(name, present)))];
     return { members, total, by: members.length === total ? "all" : "name" };
   }
   if (isAll || total <= MAX_MEMBERS) return { members: present, total, by: "all" };
@@ -39,7 +39,7 @@ export function chooseMembers(
 }
 
 function memberNamed(name: string, members: readonly Member[]): Member {
-  const found = members.find((member) => member.name === name);
+  const found = members.find((member) => member.name === name) ?? members.find((member) => member.name.toLowerCase() === name.toLowerCase());
   if (found !== undefined) return found;
   const meant = nearestName(
     name,

@@ -1,4 +1,4 @@
-import { Args } from "@oclif/core";
+import { Args, Flags } from "@oclif/core";
 import { type Incident, INCIDENT_ID_RULE } from "../../beacon/incidents/incident.js";
 import { CommandError } from "../../cli/command/command-error.js";
 import { UsageError } from "../../cli/command/failure.js";
@@ -19,7 +19,7 @@ export default class ClusterReport extends PlainCommand {
   static override args = {
     id: Args.string({ description: "ID of an incident, as `hypercore cluster faults` lists it." }),
   };
-  static override flags = sourceFlags;
+  static override flags = { ...sourceFlags, id: Flags.string({ summary: "Same as the argument ID.", helpValue: "ID" }) };
 
   async run() {
     const { args, flags } = await this.parse(ClusterReport);

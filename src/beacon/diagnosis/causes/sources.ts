@@ -31,6 +31,9 @@ export interface CounterSource {
 
 export const DEFAULT_MIN_COUNT = 5;
 export const DEFAULT_GOSSIP_PORT = 8_301;
+const CONNTRACK_STATISTICS = "/proc/net/stat/nf_conntrack";
+/** Entries expire all the time, so a full table is rarely read at its limit. */
+const FULL_TABLE_RATIO = 0.98;
 
 export const COUNTER_SOURCES: readonly CounterSource[] = [
   {
@@ -118,14 +121,35 @@ export const COUNTER_SOURCES: readonly CounterSource[] = [
       return sumOf(tables.join("\n"), new RegExp(`^ *\\d+: \\w+:${port} .* (\\d+) *$`, "gm"));
     },
     text: "Consul's gossip socket on NODE has dropped COUNT packets",
-    cure: "Give the Consul agent more processor time, or raise net.core.rmem_max.",
+    cure: "Give the Consul agent more processor time, or raise net.core.rmem_max and restart the agent.",
   },
   {
     name: "conntrack",
     label: "connection table",
     of: "node",
-    read: async (kernel) => sum(columns(await kernel.file("/proc/net/stat/nf_conntrack"), ["drop", "early_drop"], 16)),
+    read: async (kernel) => {
+      const table = await kernel.file(CONNTRACK_STATISTICS);
+      const dropped = sum(columns(table, ["drop", "early_drop"], 16));
+      // A clash of two flows, as in a NAT without free ports, counts as both `drop` and `insert_failed`.
+      return dropped && Math.max(0, dropped - (sum(columns(table, ["insert_failed"], 16)) ?? 0));
+    },
     text: "NODE has dropped COUNT flows from its full connection table",
+    cure: "Raise net.netfilter.nf_conntrack_max.",
+  },
+  {
+    name: "conntrack-full",
+    label: "connection table",
+    of: "node",
+    // A kernel without CONFIG_NF_CONNTRACK_PROCFS, such as Ubuntu's, shows only the size of the table.
+    read: async (kernel) => {
+      if ((await kernel.file(CONNTRACK_STATISTICS)) !== "") return undefined;
+      const max = Number(await kernel.file("/proc/sys/net/netfilter/nf_conntrack_max"));
+      const count = Number(await kernel.file("/proc/sys/net/netfilter/nf_conntrack_count"));
+      return max > 0 ? Number(count >= FULL_TABLE_RATIO * max) : undefined;
+    },
+    minCount: 1,
+    isCondition: true,
+    text: "The connection table of NODE has been full",
     cure: "Raise net.netfilter.nf_conntrack_max.",
   },
   {

@@ -6,6 +6,7 @@ import type { ProbeEndpoint } from "../../../sidecar/probe/probe-settings.js";
 import { decodeStreamAck, encodeStreamPing, type Keyring } from "./memberlist.js";
 
 const KEY_BYTES = [16, 24, 32];
+const MAX_TEXT_LENGTH = 256_000;
 const KEY_TEST_TIMEOUT_MS = 5_000;
 /** An ack on a stream has fewer than 100 bytes. */
 const MAX_REPLY_BYTES = 4_096;
@@ -23,19 +24,38 @@ export function readKeyring(
   return parseKeyring(env[variable], "--gossip-key-env");
 }
 
-/** The text is a key in base64, Consul's keyring (a JSON array), or its configuration in HCL or JSON. */
+/** The text is a key in base64, a line `NAME=KEY`, Consul's keyring, or its configuration in HCL or JSON. */
 function parseKeyring(text: string, flag: string): Keyring {
-  // The pattern matches strings too, so that a string with "//" or "/*" in it does not begin a comment.
-  const code = text.replace(/("(?:[^"\\\n]|\\.)*")|#.*|\/\/.*|\/\*[^]*?\*\//g, "$1").trim();
-  const quoted = code.startsWith("[") ? /"([^"]*)"/g : /(?<![\w.-])"?encrypt"?\s*[=:]\s*"([^"]*)"/g;
-  const texts = /^[\w+/=]+$/.test(text.trim()) ? [text.trim()] : [...code.matchAll(quoted)].map(([, key = ""]) => key);
-  const keys = texts.map((key) => Buffer.from(key.replaceAll("\\/", "/"), "base64"));
-  if (keys.length > 0 && keys.every(({ length }) => KEY_BYTES.includes(length))) return keys;
+  if (text.length > MAX_TEXT_LENGTH) throw new SettingsError(flag, "is too large for a key or a configuration");
+  const keys = (candidatesInJson(text) ?? candidatesInText(text))
+    .flatMap((key) => (typeof key === "string" && /^[\w+/]+=*$/.test(key) ? [Buffer.from(key, "base64")] : []))
+    .filter(({ length }) => KEY_BYTES.includes(length));
+  if (keys.length > 0) return keys;
   throw new SettingsError(
     flag,
     "found no gossip key. Expected the output of `consul keygen`, a Consul configuration with `encrypt`, " +
       "or the agent's file serf/local.keyring",
   );
+}
+
+/** Returns undefined unless the text is a JSON array or object. Consul ignores the case of a setting's name. */
+function candidatesInJson(text: string): unknown[] | undefined {
+  try {
+    const json: unknown = JSON.parse(text);
+    if (typeof json !== "object" || json === null) return undefined;
+    return Object.entries(json).flatMap(([name, value]) => (/^(encrypt|\d+)$/i.test(name) ? [value] : []));
+  } catch {
+    return undefined;
+  }
+}
+
+/** Of several settings `encrypt`, Consul uses the last, so that one comes first. */
+function candidatesInText(text: string): unknown[] {
+  // The pattern matches strings and bare keys too, so that a "//" in them does not begin a comment.
+  const code = text.replace(/("(?:[^"\\\n]|\\.)*"?|[\w+/]{22,})|#.*|\/\/.*|\/\*[^]*?(?:\*\/|$)/g, "$1");
+  const settings = [...code.matchAll(/(?<![\w.-])"?encrypt"?\s*[=:]\s*(?:"|<<-?\w+\s+)([\w+/=]+)/gi)];
+  const lines = [...code.matchAll(/^[ \t]*(?:export )?(?:[A-Z_]+=)?["']?([\w+/]{22,}=*)["']?[ \t]*$/gm)];
+  return (settings.length > 0 ? settings.reverse() : lines).map(([, key]) => key);
 }
 
 /**

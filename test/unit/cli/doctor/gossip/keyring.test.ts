@@ -7,6 +7,12 @@ const read = (text: string): string[] =>
 describe("readKeyring", () => {
   test.each([
     ["a key alone", `${KEY}\n`, [KEY]],
+    ["a quoted key below a comment", `# gossip\n"${KEY}"\n`, [KEY]],
+    ["an environment file", `export GOSSIP_SECRET=${KEY}\nOTHER=1\n`, [KEY]],
+    ["JSON with a capital and escapes", `{"Encrypt": "${KEY.replaceAll("/", "\\u002F")}"}`, [KEY]],
+    ["a heredoc", `encrypt = <<-END\n  ${KEY}\n  END\n`, [KEY]],
+    ["a file whose metadata has the same name", `encrypt = "${KEY}"\nnode_meta { encrypt = "yes" }`, [KEY]],
+    ["the last of two settings first", `encrypt = "${OLD}"\nencrypt = "${KEY}"`, [KEY, OLD]],
     ["a keyring", JSON.stringify([KEY, OLD], null, 2), [KEY, OLD]],
     ["JSON", JSON.stringify({ auto_encrypt: { tls: true }, encrypt: KEY, encrypt_verify_incoming: true }), [KEY]],
     [

@@ -14,6 +14,10 @@ const NEIGHBOURS =
   "entries  allocs   destroys hash_grows lookups  hits     res_failed rcv_probes_mcast rcv_probes_ucast periodic_gc_runs forced_gc_runs unresolved_discards table_fulls\n0000007b 000005a4 00000467 00000001   00005613 00002cc8 00000393   00000000         00000000         000003fe         00000000       00000000            0000001a";
 const conntrackRow = (drop: string): string =>
   `00010000  00000001 00000000 00000000 00000009 00000000 00000000 00000000 00000000 00000005 ${drop} 00000002 00000000  00000000 00000000 00000000 00000007`;
+const conntrackSize = (count: number, max: number) => ({
+  "/proc/sys/net/netfilter/nf_conntrack_count": count,
+  "/proc/sys/net/netfilter/nf_conntrack_max": max,
+});
 
 describe("readCounters", () => {
   test.each<[string, Record<string, string | number>, number, string?]>([
@@ -67,8 +71,11 @@ describe("readCounters", () => {
           conntrackRow("00000020"),
         ].join("\n"),
       },
-      52,
+      42,
     ],
+    ["conntrack", { "/proc/net/stat/nf_conntrack": "insert_failed drop early_drop\n00000017 00000017 00000000" }, 0],
+    ["conntrack-full", conntrackSize(4_090, 4_096), 1],
+    ["conntrack-full", conntrackSize(3_000, 4_096), 0],
     ["neighbours", { "/proc/net/stat/arp_cache": NEIGHBOURS, "/proc/net/stat/ndisc_cache": NEIGHBOURS }, 52],
   ])("reads %s, and leaves out the absent counters", async (counter, files, value, device = undefined) => {
     expect(await readCounters(ETH0, 8301, kernelWith(files))).toEqual([{ counter, device, value }]);
