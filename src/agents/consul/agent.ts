@@ -2,6 +2,7 @@
  * Implements the calls that the local Consul agent serves: its identity, gossip members, service registration, user
  * events and sessions.
  */
+import { isIP } from "node:net";
 import { sanitizeText } from "../../beacon/records/fields.js";
 import { undefinedOnError } from "../agent-error.js";
 import {
@@ -17,6 +18,7 @@ import {
 import {
   type AgentSelf,
   type ConsulApi,
+  type ConsulDiagnostics,
   ConsulError,
   type ConsulSessions,
   type Member,
@@ -37,9 +39,11 @@ type AgentCalls = Pick<
   | "fireEvent"
   | "events"
 > &
+  ConsulDiagnostics &
   Omit<ConsulSessions, "acquireLock">;
 
 const SESSION_PERMISSION = "session:write on this node";
+const MAX_WARNING_BYTES = 512 * 1_024;
 
 export function agentCalls(transport: Transport): AgentCalls {
   const requests = transport.requestBuilder;
@@ -68,6 +72,35 @@ export function agentCalls(transport: Transport): AgentCalls {
         },
         options,
       ),
+    wanMembers: (options) =>
+      transport.call(
+        {
+          operation: "agent.members",
+          needs: "node:read",
+          request: requests.agent.members({ wan: true }),
+          decode: (response) => response.decodeList(decodeMember),
+        },
+        options,
+      ),
+    hasLeader: (options) =>
+      transport.call(
+        {
+          operation: "status.leader",
+          needs: "no rule",
+          request: requests.status.leader(),
+          decode: (response) => response.json() !== "",
+        },
+        options,
+      ),
+    warnings: (signal) =>
+      transport.lines({
+        operation: "agent.monitor",
+        needs: "agent:read",
+        path: "/v1/agent/monitor",
+        query: { loglevel: "warn" },
+        maxBytes: MAX_WARNING_BYTES,
+        signal,
+      }),
     registerService: ({ check: first, otherChecks = [], ...service }, options) => {
       // Checks are registered as passing. Starting as critical would cost a second write, and the service would briefly
       // look down.
@@ -233,7 +266,7 @@ function decodeId(raw: unknown): string {
 function decodeAgentSelf(raw: unknown): AgentSelf {
   const self = asObject(raw, "the answer");
   const debug = optionalObject(self, "DebugConfig");
-  const { DNSDomain, ACLsEnabled } = debug;
+  const { DNSDomain, ACLsEnabled, BindAddr } = debug;
   const zone = optionalObject(debug, "Locality")["Zone"] || optionalObject(self, "Meta")["zone"];
   const { rack } = optionalObject(self, "Meta");
   const config = asObject(self["Config"], "Config");
@@ -255,6 +288,8 @@ function decodeAgentSelf(raw: unknown): AgentSelf {
     ...(typeof Port === "number" && { gossipPort: Port }),
     version: readText(config, "Version"),
     isServer: Server,
+    ...(optionalObject(optionalObject(self, "Stats"), "consul")["leader"] === "true" && { isLeader: true }),
+    ...(typeof BindAddr === "string" && isIP(BindAddr) !== 0 && /[^0.:]/.test(BindAddr) && { bindAddress: BindAddr }),
     ...(lan["encrypted"] === "true" && { isGossipEncrypted: true }),
     ...(ACLsEnabled === true && { hasAcls: true }),
     ...(typeof zone === "string" && zone !== "" && { zone: sanitizeText(zone) }),

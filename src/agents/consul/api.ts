@@ -48,6 +48,9 @@ export interface AgentSelf {
   /** This is the agent's IP address in the LAN gossip pool, without port or brackets. */
   address: string;
   gossipPort?: number;
+  /** The agent calls its servers from this address. It is absent if the agent binds all addresses. */
+  bindAddress?: string;
+  isLeader?: true;
   version: string;
   isServer: boolean;
   hasAcls?: true;
@@ -75,6 +78,16 @@ export interface Member {
   serverId?: string;
   /** Clients call a server on this TCP port. Only Consul servers have the field. */
   rpcPort?: number;
+}
+
+/** Only the diagnosis of the agent itself makes these calls. */
+export interface ConsulDiagnostics {
+  /** Yields the agent's warnings and errors from now on, up to a limit in bytes. The lines can hold secrets. */
+  warnings(signal: AbortSignal): AsyncIterable<string>;
+  /** Only a server has WAN members. */
+  wanMembers(options?: CallOptions): Promise<Member[]>;
+  /** Returns whether a server knows a leader. The call needs no token. */
+  hasLeader(options?: CallOptions): Promise<boolean>;
 }
 
 export interface TtlCheck {

@@ -2,7 +2,7 @@
  * Creates the Consul client, which implements ConsulApi and ConsulSessions. It opens no socket before the first call.
  */
 import { agentCalls } from "./agent.js";
-import type { ConsulApi, ConsulSessions } from "./api.js";
+import type { ConsulApi, ConsulDiagnostics, ConsulSessions } from "./api.js";
 import { catalogCalls } from "./catalog.js";
 import { kvCalls } from "./kv.js";
 import type { ConsulSettings } from "./settings.js";
@@ -10,7 +10,7 @@ import { type ConnectOptions, Transport } from "./transport.js";
 
 export type { ConnectOptions };
 
-export interface ConsulConnection extends ConsulApi, ConsulSessions {
+export interface ConsulConnection extends ConsulApi, ConsulDiagnostics, ConsulSessions {
   /** The address contains no secret, so it can be logged. */
   readonly address: string;
   close(): void;

@@ -5,7 +5,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import Consul from "consul";
-import { AgentHttp, type HttpResponse } from "../http.js";
+import { AgentHttp, type HttpCall, type HttpResponse } from "../http.js";
 import { decodeEntries, type OnSkipped, parseJsonBody, ShapeError, type SkippedEntry } from "../json.js";
 import { type BlockingOptions, ConsulError, type ReadResult } from "./api.js";
 import type { ConsulSettings } from "./settings.js";
@@ -119,6 +119,20 @@ export class Transport {
       await sleep(FIRST_RETRY_DELAY_MS * 2 ** retry * (1 - Math.random() / 2), null, { signal: options.signal }).catch(
         () => {},
       );
+    }
+  }
+
+  /** Yields the lines of a streamed response, and closes it after `maxBytes`. Throws ConsulError. */
+  async *lines(call: Omit<HttpCall, "token" | "timeoutMs">): AsyncGenerator<string> {
+    const token = await this.#currentToken(call.operation);
+    let rest = "";
+    let sizeBytes = 0;
+    for await (const chunk of await this.#http.stream({ ...call, token, timeoutMs: DEFAULT_TIMEOUT_MS })) {
+      sizeBytes += chunk.length;
+      if (sizeBytes > call.maxBytes) return;
+      const lines = (rest + Buffer.from(chunk).toString()).split("\n");
+      rest = lines.pop() ?? "";
+      yield* lines;
     }
   }
 

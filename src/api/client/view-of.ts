@@ -126,7 +126,7 @@ function decodeStateOrSkip(payload: Uint8Array): NodeState[] {
 
 /** Ignores an unknown kind of fault, which a sidecar of a later release can send. */
 function readNodeFault(message: NodeStateMessage): NodeFault | undefined {
-  const { fault, fault_since_ms: since, in_maintenance, agent_answers } = message;
+  const { fault, fault_since_ms: since, in_maintenance, agent_answers, agent_cause } = message;
   const what = NODE_FAULTS.find((name) => name === fault);
   if (what === undefined) return undefined;
   const sinceMs = Number(since ?? 0);
@@ -135,6 +135,7 @@ function readNodeFault(message: NodeStateMessage): NodeFault | undefined {
     ...(sinceMs > 0 ? { sinceMs } : {}),
     ...(in_maintenance === true ? { isMaintenance: true } : {}),
     ...(agent_answers === true ? { agentAnswers: true } : {}),
+    ...(agent_cause === "frozen" || agent_cause === "local-address" ? { agentCause: agent_cause } : {}),
   };
 }
 

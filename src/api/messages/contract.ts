@@ -115,6 +115,7 @@ export function buildNodeMessage(view: NodeView): NodeStateMessage {
     fault_since_ms: fault?.sinceMs ?? null,
     in_maintenance: fault?.isMaintenance ?? null,
     agent_answers: fault?.agentAnswers ?? null,
+    agent_cause: fault?.agentCause ?? null,
     known_until_ms: knownUntilMs ?? null,
     ...(view.silences && { silences: view.silences.map(encodeSilence) }),
     values_are_last: (beacon !== undefined && !isCurrent(view)) || null,

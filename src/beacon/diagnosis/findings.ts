@@ -9,6 +9,7 @@ import type { PathTrace, UnreachedServer } from "../records/link-codec.js";
 import type { NodeView } from "../trust/node-view.js";
 import { omitUndefined } from "../omit-undefined.js";
 import type { BusyPeriod } from "../records/record.js";
+import type { AgentHint } from "./causes/agent-causes.js";
 import { busyPeriodOf, isExcused } from "./causes/busy.js";
 import { withCounters } from "./causes/counters.js";
 import type { NodeCounters } from "./causes/words.js";
@@ -47,6 +48,7 @@ export type ServerHint = Omit<UnreachedServer, "sinceMs"> & { type: "server"; na
 
 export type CauseHint =
   | ServerHint
+  | AgentHint
   /** The node's own stalls explain the delay. */
   | { type: "stalled"; node: string }
   /** The delay began with a jump in the node's own traffic. */

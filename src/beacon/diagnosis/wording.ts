@@ -1,4 +1,5 @@
 /** Puts findings into words for all outputs: what is wrong, the figures that show it, and what to do. Pure. */
+import { agentWords } from "./causes/agent-causes.js";
 import { busyText, causesText, noCauseText } from "./causes/words.js";
 import type { Finding } from "./findings.js";
 import { type FaultFigures, KINDS } from "./kinds.js";
@@ -38,13 +39,18 @@ export function busyNodeOf({ level, hint }: Finding): string | undefined {
   return hint?.type === "busy" && level !== "bad" ? hint.node : undefined;
 }
 
+/** Returns the words of a finding whose cause is a Consul agent. They replace those of its kind. */
+export function agentWordsOf({ hint, scope }: Finding): ReturnType<typeof agentWords> | undefined {
+  return hint?.type === "agent" ? agentWords(hint, scope === "cluster" ? "several nodes" : hint.node) : undefined;
+}
+
 /** Returns a sentence such as `node-3 drops large packets.` */
 export function findingText(finding: Finding): string {
   const { kind, scope, level, hint } = finding;
   if (hint?.type === "busy" && level !== "bad") return busyText(hint.node, hint);
   if (kind === "probe-port" && scope === "cluster") return "No probe gets through.";
   if (kind === "nomad-servers" && scope === "cluster") return `Several nodes ${KINDS[kind].words.several}.`;
-  return `${subjectText(finding)} ${KINDS[kind].words.one}.`;
+  return agentWordsOf(finding)?.text ?? `${subjectText(finding)} ${KINDS[kind].words.one}.`;
 }
 
 /** Returns the subject of a sentence about the finding. */
@@ -69,7 +75,7 @@ interface AdviceOptions {
 /** Returns the advice that tells an operator what to do about a finding. */
 export function adviceText(finding: Finding, options: AdviceOptions = {}): string {
   const hops = (finding.traces ?? []).flatMap((trace) => lastHopText(trace.node, trace) ?? []);
-  return [adviceWithoutHops(finding, options), ...hops].join(" ");
+  return agentWordsOf(finding)?.cure ?? [adviceWithoutHops(finding, options), ...hops].join(" ");
 }
 
 function adviceWithoutHops(finding: Finding, options: AdviceOptions): string {

@@ -1,7 +1,7 @@
 /** Puts faults and incidents into words for all outputs. Pure. */
 import { type FindingKind, KINDS } from "../diagnosis/kinds.js";
 import { isInterruption, type NodeCondition, type Fault } from "../diagnosis/summary/faults.js";
-import { busyNodeOf, findingText, locationText, subjectText } from "../diagnosis/wording.js";
+import { agentWordsOf, busyNodeOf, findingText, locationText, subjectText } from "../diagnosis/wording.js";
 import { formatDuration, formatTimeSpan } from "../time-text.js";
 import type { Incident } from "./incident.js";
 
@@ -32,7 +32,7 @@ export function conditionWords(condition: NodeCondition, names: string, count = 
     "gossip-lost": {
       now: `Consul calls ${names} failed, but ${count === 1 ? "its agent runs" : "their agents run"}`,
       past: `Consul called the running agent on ${names} failed`,
-      cure: `Gossip does not get through: open the gossip port (8301 by default) of ${names} for UDP and TCP.`,
+      cure: `Either a firewall blocks the gossip port (8301 by default) of ${names}, or the gossip key differs. \`hypercore doctor\` with the key tells which.`,
     },
     "agent-down": {
       now: `The Consul agent${s} on ${names} ${is} down`,
@@ -44,7 +44,9 @@ export function conditionWords(condition: NodeCondition, names: string, count = 
 
 /** Returns a sentence such as `node-3 loses packets.` or `node-3 is down.` */
 export function faultText({ finding, condition }: Fault): string {
-  return condition === undefined ? findingText(finding) : `${conditionWords(condition, locationText(finding)).now}.`;
+  return condition === undefined || finding.hint?.type === "agent"
+    ? findingText(finding)
+    : `${conditionWords(condition, locationText(finding)).now}.`;
 }
 
 /** Returns the `kind` that JSON outputs give a fault. */
@@ -74,6 +76,8 @@ export function returnsText(
 
 function pastClause({ finding, condition }: Fault): string {
   const subject = subjectText(finding);
+  const ofAgent = agentWordsOf(finding);
+  if (ofAgent !== undefined) return ofAgent.past;
   if (condition !== undefined) return conditionWords(condition, subject).past;
   if (isInterruption({ finding })) return `${subject} was interrupted`;
   return `${subject} ${busyNodeOf(finding) === undefined ? KINDS[finding.kind].words.past : "was busy"}`;

@@ -131,6 +131,11 @@ const counterReportFields = { read: list(counterField, MAX_CAUSES), causes: list
 /** The report names the counters that the node read, and the causes among them. */
 export interface CounterReport extends RecordOf<typeof counterReportFields> {}
 
+export const MAX_AGENT_FAULTS = 8;
+const agentFaultFields = { cause: text, node: name, address: text, sinceMs: time };
+/** The Consul agent on `node`, which advertises `address`, has a fault. A reader ignores a cause that it does not know. */
+export interface AgentFault extends RecordOf<typeof agentFaultFields> {}
+
 const slowPortFields = {
   device: matching(DEVICE_RULE),
   mbit: uint32Field,
@@ -233,6 +238,10 @@ const nodeStateFields = {
   otherFaults: otherFaultsField,
   /** The field is present while the Nomad client lacks its servers, and none of their RPC ports is open. */
   unreachedNomadServer: optional(unreachedServerField),
+  /** The warnings of the node's Consul agent show these faults. The list is absent rather than empty. */
+  agentFaults: nonEmpty(list(message(agentFaultFields), MAX_AGENT_FAULTS)),
+  /** The field is true if the node's agent is Consul's leader, and the sidecar reads its warnings. */
+  watchesRaft: trueOrAbsent,
   /** These are the traces of links that are dead or have dead paths. The list is absent rather than empty. */
   traces: nonEmpty(list(pathTraceField, MAX_TRACES)),
   /** In the minute before `stalledAtMs`, this share of the sidecar's timers fired late, with this median delay. */

@@ -73,6 +73,8 @@ export interface NodeFault {
   isSilent?: true;
   /** The field is true if the fault is `agent-down`, but the agent answers this reader on its gossip port. */
   agentAnswers?: true;
+  /** The test of the gossip port has found this cause. */
+  agentCause?: "frozen" | "local-address";
 }
 
 /**

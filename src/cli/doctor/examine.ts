@@ -1,20 +1,26 @@
 /** Runs `hypercore doctor`: asks the local Consul agent for its members, and tests the way from this node to each. */
 import { hostname } from "node:os";
-import type { AgentSelf, ConsulApi, ConsulError, Member } from "../../agents/consul/api.js";
+import type { AgentSelf, Member } from "../../agents/consul/api.js";
 import type { NomadConnection } from "../../agents/nomad/connect.js";
+import type { AgentCauseName } from "../../beacon/diagnosis/causes/agent-causes.js";
 import { DEFAULT_GOSSIP_PORT } from "../../beacon/diagnosis/causes/sources.js";
 import type { CounterReport } from "../../beacon/records/record.js";
+import { childController } from "../../runtime/child-signal.js";
 import { systemClock as clock } from "../../runtime/clock.js";
 import type { ProbeEndpoint } from "../../sidecar/probe/probe-settings.js";
 import { hostMtu } from "../../sidecar/probe/scan/host-mtu.js";
+import { sendsFromOtherAddress, staysOnThisHost } from "../../sidecar/self/agent-faults/addresses.js";
+import { AgentWitness } from "../../sidecar/self/agent-faults/witness.js";
 import { testTcpPort } from "../../sidecar/self/tcp-test.js";
-import { CommandError } from "../command/command-error.js";
 import { UsageError } from "../command/failure.js";
+import { type Bridge, readBridges } from "./bridges.js";
 import { type Choice, chooseMembers } from "./choose-members.js";
 import type { TestedMember } from "./findings.js";
+import { withKeyCheck } from "./gossip/key-check.js";
 import { testKeyring } from "./gossip/keyring.js";
-import type { Keyring } from "./gossip/memberlist.js";
+import type { Keyring, NamedEndpoint } from "./gossip/memberlist.js";
 import { Pinger } from "./gossip/pinger.js";
+import { type LocalAgent, readAgent } from "./local-agent.js";
 import { GOSSIP_PAUSE_MS, MemberTest } from "./member-test.js";
 import { watchCounters } from "./own-counters.js";
 import { defaultDurationMs, runPaced } from "./pace.js";
@@ -36,13 +42,18 @@ export interface Examination extends Surroundings {
   members: TestedMember[];
   /** This is true if no peer that was asked could ping this node's agent, and undefined if that was not tested. */
   isInboundBlocked: boolean | undefined;
+  /** This is true if the agent advertises another address than the one that its packets leave from. */
+  sendsFromOtherAddress: boolean;
+  /** The agent's warnings show these faults. The field is undefined if they were not read for long enough. */
+  warned: readonly { cause: AgentCauseName; node: string; address: string }[] | undefined;
+  bridges: Bridge[];
   counters: Pick<CounterReport, "read" | "causes"> | undefined;
   elapsedMs: number;
   isInterrupted: boolean;
 }
 
 export interface ExamineOptions {
-  consul: Pick<ConsulApi, "self" | "members" | "serviceInstances"> & { address: string };
+  consul: LocalAgent;
   nomad: Pick<NomadConnection, "self">;
   keys: Keyring;
   names: readonly string[];
@@ -56,8 +67,8 @@ export interface ExamineOptions {
 
 /** A peer's MTU is unknown, and a jumbo frame to a peer without them is lost on a sound network. */
 const MAX_PACKET_BYTES = 1_500;
-/** Each attempt takes up to 10 s, and an agent gives a silent server up after 40 s. */
-const SELF_ATTEMPTS = 6;
+/** A shorter window of the agent's warnings would take a restart for a fault. Two windows end before the tests do. */
+const WINDOW_MS = 28_000;
 const OVERTIME_MS = 20_000;
 /** This node's gossip port is blocked if this many pings of it in a row are lost. */
 const INBOUND_PINGS = 6;
@@ -80,15 +91,21 @@ export async function examine(options: ExamineOptions, signal: AbortSignal): Pro
   const key = await keyStateOf(agent, options.keys, own, isLocal && source === undefined);
   options.onStart(key);
   const canPing = key === "accepted" || key === "not-needed";
-  const pinger = new Pinger({ keys: key === "accepted" ? options.keys : [], source });
+  const keys = key === "accepted" ? options.keys : [];
+  // As for an agent that binds all addresses, the kernel chooses the source.
+  const pinger = new Pinger({ keys, source: agent.bindAddress === undefined ? undefined : source });
+  const pingOf = (to: ProbeEndpoint) =>
+    canPing ? withKeyCheck(pinger.ping.bind(pinger), async () => (await testKeyring(keys, to)) === "wrong") : undefined;
   const deps = {
-    ping: canPing ? pinger.ping.bind(pinger) : undefined,
     handshake: (to: ProbeEndpoint) => testTcpPort(to, { signal }),
     clock,
     random: Math.random,
     mtu: Math.min(MAX_PACKET_BYTES, hostMtu([agent.address])),
   };
-  const tests = chosen.map((member) => ({ member, test: new MemberTest(endpointOf(member), deps) }));
+  const tests = chosen.map((member) => ({
+    member,
+    test: new MemberTest(endpointOf(member), { ping: pingOf(endpointOf(member)), ...deps }),
+  }));
   const durationMs = options.durationMs ?? defaultDurationMs(tests.length);
   const onProgress = (elapsedMs: number): void => {
     const suspects = tests.filter(({ test }) => test.need === 2 || test.hasFault).map(({ member }) => member.name);
@@ -96,10 +113,13 @@ export async function examine(options: ExamineOptions, signal: AbortSignal): Pro
   };
   const overtimeMs = options.durationMs === undefined ? OVERTIME_MS : 0;
   const startMs = clock.monoMs();
+  const witness = new AgentWitness({ consul, clock, agent: () => agent });
+  const testing = childController(signal);
+  const witnessing = witness.run(testing.signal, WINDOW_MS);
   try {
     const readCounters = await watchCounters(own, clock);
     const [surroundings] = await Promise.all([
-      lookAround({ consul, nomad, clock, members: all, own: { name: agent.nodeName, address: agent.address } }, signal),
+      lookAround({ consul, nomad, clock, members: all, agent }, signal),
       runPaced(
         tests.map(({ test }) => test),
         { clock, durationMs, overtimeMs, isByTcp: !canPing, onProgress },
@@ -107,13 +127,16 @@ export async function examine(options: ExamineOptions, signal: AbortSignal): Pro
       ),
     ]);
     for (const { test } of tests) if (test.failure !== undefined) throw test.failure;
-    const members = tests.map(({ member, test }) => ({
-      name: member.name,
-      ...endpointOf(member),
-      isServer: member.serverId !== undefined,
-      isFailed: member.status === "failed",
-      ...test.figures(),
-    }));
+    const members = await Promise.all(
+      tests.map(async ({ member, test }) => ({
+        name: member.name,
+        ...endpointOf(member),
+        isServer: member.serverId !== undefined,
+        isFailed: member.status === "failed",
+        isOnThisHost: await staysOnThisHost(member.address),
+        ...test.figures(),
+      })),
+    );
     return {
       node: isLocal ? agent.nodeName : hostname(),
       agent,
@@ -122,50 +145,25 @@ export async function examine(options: ExamineOptions, signal: AbortSignal): Pro
       hiddenMembers: Math.max(0, agent.lanMembers - all.filter(({ status }) => status !== "left").length),
       replaced: replaced.map(({ name }) => name),
       members,
-      isInboundBlocked: canPing && isLocal ? await isInboundBlocked(pinger, own, members, signal) : undefined,
+      isInboundBlocked:
+        canPing && isLocal
+          ? await isInboundBlocked(pinger, { name: agent.nodeName, ...own }, members, signal)
+          : undefined,
+      sendsFromOtherAddress: isLocal && (await sendsFromOtherAddress(agent, all)),
+      warned: isLocal && witness.hasJudged ? witness.faults : undefined,
+      bridges: await readBridges(
+        agent.address,
+        chosen.map(({ address }) => address),
+      ),
       counters: await readCounters(),
       elapsedMs: clock.monoMs() - startMs,
       isInterrupted: signal.aborted,
       ...surroundings,
     };
   } finally {
-    await pinger.close();
+    testing.abort();
+    await Promise.all([witnessing, pinger.close()]);
   }
-}
-
-async function readAgent(
-  consul: ExamineOptions["consul"],
-  signal: AbortSignal,
-): Promise<{ agent: AgentSelf; all: Member[] }> {
-  try {
-    return { agent: await readSelf(consul, signal), all: await consul.members({ signal }) };
-  } catch (error) {
-    if (!signal.aborted) throw error;
-    throw new CommandError(
-      "aborted",
-      `Nothing was tested: the Consul agent at ${consul.address} has not answered yet.`,
-    );
-  }
-}
-
-/**
- * With ACLs, the agent asks a server about the token. If the way to that server is blocked, the call hangs until the
- * agent gives the server up, and can then be denied once.
- */
-async function readSelf(consul: ExamineOptions["consul"], signal: AbortSignal): Promise<AgentSelf> {
-  for (let attempt = 1; attempt <= SELF_ATTEMPTS; attempt += 1) {
-    try {
-      return await consul.self({ signal });
-    } catch (error) {
-      const { code } = error as ConsulError;
-      if (code !== "timeout" && (code !== "permission" || attempt === 1)) throw error;
-    }
-  }
-  throw new CommandError(
-    "timeout",
-    `The Consul agent at ${consul.address} hangs. If Consul has ACLs, the agent probably cannot ask its servers about ` +
-      "the token: look at the way from this node to their RPC port (TCP 8300 by default).",
-  );
 }
 
 async function keyStateOf(
@@ -187,11 +185,13 @@ async function keyStateOf(
  */
 async function isInboundBlocked(
   pinger: Pinger,
-  own: ProbeEndpoint,
+  own: NamedEndpoint,
   members: readonly TestedMember[],
   signal: AbortSignal,
 ): Promise<boolean | undefined> {
-  const good = members.filter(({ sent, lost, faults }) => faults.length === 0 && sent > 0 && lost <= sent / 20);
+  const good = members
+    .filter(({ isOnThisHost, hasOtherKey }) => !isOnThisHost && !hasOtherKey)
+    .filter(({ sent, lost, faults }) => faults.length === 0 && sent > 0 && lost <= sent / 20);
   if (good.length === 0) return undefined;
   for (let flow = 0; flow < INBOUND_PINGS; flow += 1) {
     // The peer's last ack may have carried gossip. A lost ping takes a second, which keeps the pace afterwards.

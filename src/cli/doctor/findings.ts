@@ -15,6 +15,8 @@ export interface TestedMember extends MemberFigures {
   isServer: boolean;
   /** This is true if Consul's gossip reports the member as failed. */
   isFailed: boolean;
+  /** This is true if packets to the member's address do not leave this host. */
+  isOnThisHost: boolean;
 }
 
 export interface DoctorFinding {

@@ -180,6 +180,7 @@ export class MemberTest {
   #faults(): MemberFault[] {
     const [{ counts: small, interruptions }, large] = [this.#small, this.#large];
     const { estimator } = this.#scan;
+    if (this.#hasOtherKey && this.#rttsUs.length === 0) return [];
     if (this.#small.isSilent) {
       const isOnlyUdp = this.deps.ping !== undefined && this.#tcp === "connected";
       return [{ kind: isOnlyUdp ? "consul-port" : "no-answer", level: "bad", lossRatio: 1 }];

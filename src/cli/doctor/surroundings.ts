@@ -2,13 +2,15 @@
 import { once } from "node:events";
 import { createServer } from "node:net";
 import type { AgentError } from "../../agents/agent-error.js";
-import type { ConsulApi, Member } from "../../agents/consul/api.js";
+import type { AgentSelf, Member } from "../../agents/consul/api.js";
 import type { NomadConnection } from "../../agents/nomad/connect.js";
+import type { OwnAgentState } from "../../beacon/diagnosis/causes/agent-causes.js";
 import { SERVICE_NAME } from "../../beacon/records/consul-documents.js";
 import type { Clock } from "../../runtime/clock.js";
 import { DEFAULT_PROBE_PORT, type ProbeEndpoint } from "../../sidecar/probe/probe-settings.js";
 import { ANY_ADDRESS, familyOf, UdpSocket } from "../../sidecar/probe/stamp/udp-socket.js";
 import { type TcpResult, testTcpPort } from "../../sidecar/self/tcp-test.js";
+import { type LocalAgent, readAgentState } from "./local-agent.js";
 
 export interface ServerPort extends ProbeEndpoint {
   of: "Consul" | "Nomad";
@@ -19,6 +21,9 @@ export interface ServerPort extends ProbeEndpoint {
 
 export interface Surroundings {
   servers: ServerPort[];
+  agentState: OwnAgentState | undefined;
+  /** These servers are failed in the WAN gossip. Only a server knows them. */
+  failedWanMembers: string[];
   /** Nomad is `unreadable` if something answers at its address, but refuses the token or the connection. */
   nomad: "found" | "unreadable" | "absent";
   /** These nodes run a sidecar. The field is undefined if Consul's catalog could not be read. */
@@ -28,12 +33,12 @@ export interface Surroundings {
 }
 
 export interface SurroundingsDeps {
-  consul: Pick<ConsulApi, "serviceInstances">;
+  consul: LocalAgent;
   nomad: Pick<NomadConnection, "self">;
   clock: Clock;
-  /** The list has all members, and `own` is the agent that was asked. */
+  /** The list has all members, and `agent` is the one that was asked. */
   members: readonly Member[];
-  own: { name: string; address: string };
+  agent: AgentSelf;
 }
 
 /** A port is blocked if this many handshakes in a row fail, which a lossy link makes unlikely. */
@@ -44,28 +49,32 @@ const API_PORTS = [8000, 8001];
 
 /** It never rejects. If the signal aborts, what is not known yet is `unknown` or undefined. */
 export async function lookAround(deps: SurroundingsDeps, signal: AbortSignal): Promise<Surroundings> {
-  const { consul, members, own } = deps;
+  const { consul, members, agent } = deps;
   const options = { signal, timeoutMs: READ_TIMEOUT_MS };
   const test = async (of: ServerPort["of"], { address, port }: ProbeEndpoint, named?: string): Promise<ServerPort> => {
     const name = named ?? members.find((member) => member.address === address)?.name ?? address;
-    return { of, name, address, port, result: await testRepeatedly({ address, port }, deps.clock, signal) };
+    // Consul calls its servers from its bind address, which firewalls can depend on.
+    const source = of === "Consul" ? agent.bindAddress : undefined;
+    return { of, name, address, port, result: await testRepeatedly({ address, port }, source, deps.clock, signal) };
   };
-  const ports = await sidecarPorts(own.address);
+  const ports = await sidecarPorts(agent.address);
   const consulServers = await Promise.all(
     members.flatMap(({ name, address, rpcPort: port, status }) =>
-      port === undefined || status === "left" || name === own.name ? [] : test("Consul", { address, port }, name),
+      port === undefined || status === "left" || name === agent.nodeName ? [] : test("Consul", { address, port }, name),
     ),
   );
   // An agent logs an error if a read of the catalog goes to a server that it cannot reach.
-  const isServer = members.some(({ name, serverId }) => name === own.name && serverId !== undefined);
+  const isServer = members.some(({ name, serverId }) => name === agent.nodeName && serverId !== undefined);
   const live = consulServers.filter(({ name }) => members.some((one) => one.name === name && one.status === "alive"));
   const canRead = (isServer || live.length > 0) && live.every(({ result }) => result === "connected");
   const instances = async (service: string) =>
     canRead ? consul.serviceInstances(service, { consistency: "stale", ...options }).catch(() => undefined) : undefined;
-  const [sidecars, registered, self] = await Promise.all([
+  const [sidecars, registered, self, agentState, wan] = await Promise.all([
     instances(SERVICE_NAME),
     instances("nomad"),
     deps.nomad.self(options).catch((error: AgentError) => error),
+    canRead || isServer || agent.lanMembers === 1 ? readAgentState(consul, agent, signal) : undefined,
+    isServer ? consul.wanMembers(options).catch(() => []) : [],
   ]);
   // Only a Nomad client knows the servers' addresses. Nomad's servers also register them in Consul by default.
   const known = self instanceof Error || !self.isClient ? [] : (self.servers ?? []);
@@ -76,6 +85,8 @@ export async function lookAround(deps: SurroundingsDeps, signal: AbortSignal): P
   const isAbsent = self instanceof Error && ["ECONNREFUSED", "ENOENT"].includes(self.fields.errno ?? "");
   return {
     servers: [...consulServers, ...nomadServers],
+    agentState,
+    failedWanMembers: wan.flatMap(({ name, status }) => (status === "failed" ? name : [])),
     nomad: isAbsent ? "absent" : self instanceof Error ? "unreadable" : "found",
     sidecars: sidecars?.value
       .filter(({ checks }) => checks.every(({ status }) => status !== "critical"))
@@ -84,9 +95,14 @@ export async function lookAround(deps: SurroundingsDeps, signal: AbortSignal): P
   };
 }
 
-async function testRepeatedly(to: ProbeEndpoint, clock: Clock, signal: AbortSignal): Promise<TcpResult> {
+async function testRepeatedly(
+  to: ProbeEndpoint,
+  source: string | undefined,
+  clock: Clock,
+  signal: AbortSignal,
+): Promise<TcpResult> {
   for (let attempt = 1; !signal.aborted; attempt += 1) {
-    const { result } = await testTcpPort(to, { signal });
+    const { result } = await testTcpPort(to, { signal, source });
     if (result === "connected" || attempt === ATTEMPTS) return result;
     await clock.sleep(ATTEMPT_INTERVAL_MS, signal);
   }

@@ -106,6 +106,7 @@ export function createPublishing(
   const stateFields = async (agent: AgentSelf | undefined): Promise<ContributedStateFields> => ({
     ...(await networkFields(agent)),
     ...omitUndefined({ version, unreachedNomadServer: agents.serverPorts.nomad.unreached }),
+    ...agents.witness.stateFields(),
     ...(Object.keys(prices).length > 0 && { prices }),
     ...Object.assign({}, ...contributions.map((each) => each.stateFields?.())),
   });

@@ -6,6 +6,7 @@ import type { LinkIssue } from "../../beacon/diagnosis/link-issue.js";
 import { silenceText } from "../../beacon/diagnosis/silences/words.js";
 import {
   adviceText,
+  agentWordsOf,
   busyNodeOf,
   findingText,
   linkIssueText,
@@ -59,7 +60,14 @@ function buildCheck(network: OwnNetworkDiagnosis | undefined, { latency, lossRat
     return {
       status: state === "bad" && silence?.mode !== "known" ? "warning" : "passing",
       state,
-      subject: [state, scope, kind, note, busyNodeOf(finding), countersSubject(finding.counters)].join(),
+      subject: [
+        state,
+        scope,
+        kind,
+        note,
+        busyNodeOf(finding) ?? agentWordsOf(finding)?.text,
+        countersSubject(finding.counters),
+      ].join(),
       output: [findingText(finding), `Worst link at ${at}: ${linkText(worst)}.`, note ?? adviceText(finding)].join(" "),
     };
   }

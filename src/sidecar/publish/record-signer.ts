@@ -25,6 +25,8 @@ export type ContributedStateFields = Pick<
   | "prices"
   | "version"
   | "counters"
+  | "agentFaults"
+  | "watchesRaft"
   | "slowPorts"
   | "busyPeriods"
   | "scanMtu"

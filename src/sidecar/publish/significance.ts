@@ -118,6 +118,7 @@ const STATE_FIELDS_WITHOUT_DEADBAND: readonly (keyof NodeState)[] = [
   "prices",
   "probe",
   "unreachedNomadServer",
+  "agentFaults",
   "traces",
   "scanMtu",
   "pacesScans",

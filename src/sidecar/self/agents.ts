@@ -11,6 +11,9 @@ import { LeftOutItems } from "./left-out.js";
 import { ConsulHealth } from "./consul-health.js";
 import { createServerPorts, NomadContact } from "./server-contact.js";
 import type { ServerPorts } from "./server-ports.js";
+import { OwnAgent } from "./agent-faults/own-agent.js";
+import { AgentWitness } from "./agent-faults/witness.js";
+import { testTcpPort } from "./tcp-test.js";
 
 export interface Agents {
   consul: ConsulConnection;
@@ -19,6 +22,7 @@ export interface Agents {
   problems: OwnProblems;
   leftOut: LeftOutItems;
   serverPorts: Record<"consul" | "nomad", ServerPorts>;
+  witness: AgentWitness;
   loops: Loops;
 }
 
@@ -47,7 +51,9 @@ export function connectAgents(settings: CoreSettings, runtime: Runtime): Agents 
     },
     onError: metrics.consulError,
     unreachedServer: () => serverPorts.consul.unreached,
+    ownAgent: new OwnAgent({ clock, test: async (endpoint) => (await testTcpPort(endpoint)).result }),
   });
+  const witness = new AgentWitness({ consul, clock, agent: () => consulHealth.agent });
   const contact = new NomadContact(clock);
   const serverPorts = createServerPorts({ consul, consulHealth, nomad: contact }, runtime);
   return {
@@ -57,7 +63,9 @@ export function connectAgents(settings: CoreSettings, runtime: Runtime): Agents 
     problems,
     leftOut,
     serverPorts,
+    witness,
     loops: {
+      "consul warnings": (until) => witness.run(until),
       "consul server ports": (until) => serverPorts.consul.run(until),
       "nomad server ports": (until) => serverPorts.nomad.run(until),
     },

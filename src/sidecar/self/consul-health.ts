@@ -4,12 +4,14 @@
  *
  * Each dependency needs the one before it. An outage is reported only for the first that fails, so it is logged once.
  */
+import { OWN_AGENT_STATES } from "../../beacon/diagnosis/causes/agent-causes.js";
 import { unreachedServerAdvice } from "../../beacon/diagnosis/summary/servers.js";
 import type { UnreachedServer } from "../../beacon/records/link-codec.js";
 import type { OutageReason, DependencyOutage, DependencyName } from "../../beacon/trust/node-view.js";
 import type { Clock } from "../../runtime/clock.js";
 import { type ConnectionAdvice, connectionAdvice, withAdvice } from "../../agents/consul/advice.js";
 import { type AgentSelf, type CallOptions, type ConsulApi, ConsulError } from "../../agents/consul/api.js";
+import type { OwnAgent } from "./agent-faults/own-agent.js";
 import type { OwnProblems } from "./own-problems.js";
 import { HealthLog, type HealthLogger } from "../../runtime/health-log.js";
 
@@ -59,9 +61,12 @@ export interface ConsulHealthDeps {
   onError: (error: unknown) => void;
   /** Returns a server whose RPC port is closed to this node, if that explains the outage. */
   unreachedServer?: () => UnreachedServer | undefined;
+  ownAgent?: Pick<OwnAgent, "state" | "observe">;
 }
 
 export class ConsulHealth {
+  /** The agent had this bind address when it last described itself. */
+  bindAddress: string | undefined;
   readonly #agent: DependencyHealth;
   readonly #servers: DependencyHealth;
   readonly #healthByRead: Record<ReportedConsulRead, DependencyHealth>;
@@ -107,6 +112,11 @@ export class ConsulHealth {
     return this.#currentOutage("consul-agent", this.#agent)?.reason === "no-answer" ? "unreachable" : "connected";
   }
 
+  /** Returns the agent's description of itself, or undefined if the last poll got none. */
+  get agent(): AgentSelf | undefined {
+    return this.#agentSelf;
+  }
+
   /** Returns the domain under which Consul serves DNS names. */
   get dnsDomain(): string {
     return this.#agentSelf?.dnsDomain ?? "consul";
@@ -127,7 +137,16 @@ export class ConsulHealth {
       const sinceMs = Math.min(outage.sinceMs, server.sinceMs);
       return { ...outage, detail, sinceMs, forMs: outage.forMs + Math.round(outage.sinceMs - sinceMs) };
     };
-    return [...(this.deps.problems?.list() ?? []), ...this.#consulOutages().map(explain)];
+    return [...(this.deps.problems?.list() ?? []), ...this.#withAgentState(this.#consulOutages()).map(explain)];
+  }
+
+  /** The agent's state explains all outages, also a refusal of the token, which it cannot check without a server. */
+  #withAgentState(outages: DependencyOutage[]): DependencyOutage[] {
+    const [first] = outages;
+    const state = this.deps.ownAgent?.state;
+    if (first === undefined || state === undefined) return outages;
+    const { text, cure } = OWN_AGENT_STATES[state];
+    return [{ ...first, detail: withAdvice(text, cure) }];
   }
 
   /**
@@ -211,6 +230,8 @@ export class ConsulHealth {
     if (signal.aborted) return;
     this.#polledAtMs = clock.monoMs();
     this.#agentSelf = "value" in self ? self.value : undefined;
+    if ("value" in self) this.bindAddress = self.value.bindAddress;
+    this.deps.ownAgent?.observe(this.#agentSelf, "error" in leader ? leader.error : undefined);
     if ("error" in self) onError(self.error);
     const agentResponded = "value" in leader || isErrorResponse(leader.error);
     if ("value" in self || (agentResponded && !isPermanentError(self.error))) this.#markUp(this.#agent);

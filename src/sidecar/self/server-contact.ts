@@ -37,7 +37,7 @@ export class NomadContact {
 
 export interface ServerContactDeps {
   consul: Pick<ConsulApi, "members">;
-  consulHealth: Pick<ConsulHealth, "serversLostSinceMs">;
+  consulHealth: Pick<ConsulHealth, "serversLostSinceMs" | "bindAddress">;
   nomad: NomadContact;
 }
 
@@ -49,14 +49,15 @@ export function createServerPorts(
   { consul, consulHealth, nomad }: ServerContactDeps,
   { clock, logger, random }: Pick<Runtime, "clock" | "logger" | "random">,
 ): Record<"consul" | "nomad", ServerPorts> {
-  const test = async (server: ServerPort, signal: AbortSignal) =>
-    (await testTcpPort(server, { timeoutMs: TCP_TIMEOUT_MS, signal })).result;
+  const test = async (server: ServerPort, signal: AbortSignal, source?: string) =>
+    (await testTcpPort(server, { timeoutMs: TCP_TIMEOUT_MS, signal, source })).result;
   const members = (signal: AbortSignal) => consul.members({ signal, timeoutMs: MEMBERS_TIMEOUT_MS }).catch(() => []);
   const shared = { clock, logger, random, test };
   return {
     consul: new ServerPorts({
       ...shared,
       service: "Consul",
+      test: (server, signal) => test(server, signal, consulHealth.bindAddress),
       lostSinceMs: () => consulHealth.serversLostSinceMs,
       servers: (signal) => members(signal).then(liveServersOf),
     }),

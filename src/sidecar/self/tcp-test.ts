@@ -13,6 +13,8 @@ export interface TcpTestOptions {
   /** The handshake and the close get this time each. */
   timeoutMs?: number;
   signal?: AbortSignal | undefined;
+  /** The connection leaves from this address if this host has it. */
+  source?: string | undefined;
 }
 
 /** The timeout allows for one retransmitted SYN, which the kernel sends after a second. */
@@ -33,7 +35,7 @@ const RESULT_BY_SOCKET_STATE: Readonly<Record<string, TcpResult>> = { "04": "sta
 /** Never rejects. If the signal aborts, the result is `unknown`. */
 export function testTcpPort(
   { address, port }: { address: string; port: number },
-  { timeoutMs = DEFAULT_TIMEOUT_MS, signal }: TcpTestOptions = {},
+  { timeoutMs = DEFAULT_TIMEOUT_MS, signal, source }: TcpTestOptions = {},
 ): Promise<{ result: TcpResult; connectMs?: number }> {
   if (signal?.aborted === true) return Promise.resolve({ result: "unknown" });
   return new Promise((resolve) => {
@@ -47,7 +49,7 @@ export function testTcpPort(
       resolve(connectMs === undefined ? { result } : { result, connectMs });
     };
     let cancelTimeout = onTimeout(timeoutMs, () => settle("blocked"));
-    const socket = connect({ host: address, port }, () => {
+    const socket = connect({ host: address, port, ...(source !== undefined && { localAddress: source }) }, () => {
       connectMs = performance.now() - startMs;
       cancelTimeout();
       const { localPort = 0, remoteFamily } = socket;
@@ -56,9 +58,11 @@ export function testTcpPort(
     });
     socket.on("end", () => settle("connected"));
     // A reset after the handshake is the peer's response to a later packet.
-    socket.on("error", ({ code = "" }: NodeJS.ErrnoException) =>
-      settle(connectMs === undefined ? (RESULT_BY_CONNECT_ERROR[code] ?? "unknown") : "connected"),
-    );
+    socket.on("error", ({ code = "", syscall }: NodeJS.ErrnoException) => {
+      // An agent in a container binds an address that this host lacks.
+      if (syscall === "bind") resolve(testTcpPort({ address, port }, { timeoutMs, signal }));
+      settle(connectMs === undefined ? (RESULT_BY_CONNECT_ERROR[code] ?? "unknown") : "connected");
+    });
     signal?.addEventListener("abort", abort);
   });
 }

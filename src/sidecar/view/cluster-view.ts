@@ -5,6 +5,7 @@
  *
  * If Consul does not respond, the last snapshot is served, or else this node and its probe peers.
  */
+import { ownAgentText } from "../../beacon/diagnosis/causes/agent-causes.js";
 import { ClusterCache } from "../../beacon/quality/cluster-cache.js";
 import { type LinkView, measuredLinks } from "../../beacon/quality/links.js";
 import { isNotInFuture } from "../../beacon/records/record.js";
@@ -48,6 +49,7 @@ interface Snapshot {
  */
 const REFRESH_TIMEOUT_MS = 2_000;
 const FIRST_READ_TIMEOUT_MS = 8_000;
+const FAULTY_AGENT_TIMEOUT_MS = 500;
 /** A node that has left stays listed for this long, so that it can still be looked up by name. */
 const REMOVED_NODE_TTL_MS = 600_000;
 
@@ -162,9 +164,11 @@ export class ClusterView {
       .finally(() => (this.#pendingRead = undefined));
     const timer = new AbortController();
     const { consulHealth, signal } = this.deps;
+    const isAgentFaulty = consulHealth.outages().some(ownAgentText);
+    const firstWaitMs = isAgentFaulty ? FAULTY_AGENT_TIMEOUT_MS : FIRST_READ_TIMEOUT_MS;
     const waitMs =
       this.#snapshot.atMs === Number.NEGATIVE_INFINITY
-        ? FIRST_READ_TIMEOUT_MS
+        ? firstWaitMs
         : consulHealth.isCatalogCurrent
           ? REFRESH_TIMEOUT_MS
           : 0;

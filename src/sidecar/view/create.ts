@@ -6,6 +6,7 @@ import { writeHistory } from "../probe/links/history-file.js";
 import type { SidecarContext } from "../inputs.js";
 import type { Probe } from "../probe/create.js";
 import type { WatchParts } from "../watch/create.js";
+import { staysOnThisHost } from "../self/agent-faults/addresses.js";
 import { testTcpPort } from "../self/tcp-test.js";
 import { ClusterView } from "./cluster-view.js";
 import { FailedAgents } from "./failed-agents.js";
@@ -55,7 +56,10 @@ export function createView(
   const failedAgents = new FailedAgents({
     clock,
     peerRecords: watch.peerRecords,
-    test: async (endpoint) => (await testTcpPort(endpoint, { signal })).result,
+    test: async (endpoint) =>
+      endpoint.address !== consulHealth.agent?.address && (await staysOnThisHost(endpoint.address))
+        ? "local-address"
+        : (await testTcpPort(endpoint, { signal })).result,
   });
   const view: ClusterView = new ClusterView({
     ...(settings.probeScans && { failedAgents }),

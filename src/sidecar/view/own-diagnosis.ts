@@ -13,6 +13,7 @@ import type { Cadence } from "../self/cadence.js";
 import type { SignedRecords } from "../self/self.js";
 import type { PeerRecords } from "../watch/peer-records.js";
 import { attachSilences, type SilenceReader } from "./silence-reader.js";
+import { agentHintsOf, withAgentHint } from "../../beacon/diagnosis/summary/agent-findings.js";
 
 export interface OwnNetworkDiagnosis extends HostDiagnosis, Pick<NodeState, "slowPorts"> {
   node: string;
@@ -126,7 +127,9 @@ export class OwnDiagnosis {
       silences,
       nowMs,
     });
-    return { node, atMs: nowMs, ...diagnosis, ...(slowPorts && { slowPorts }) };
+    const hints = agentHintsOf([toTrustedView(state)]);
+    const findings = diagnosis.findings.map((finding) => withAgentHint(finding, hints));
+    return { node, atMs: nowMs, ...diagnosis, findings, ...(slowPorts && { slowPorts }) };
   }
 }
 

@@ -17,7 +17,9 @@ export interface Silenced {
 
 export function withoutSilenced(whole: Diagnosis, silenceOf: SilenceLookup, nowMs: number): Diagnosis & Silenced {
   const { present, links, faults } = whole;
-  const ofLinks = whole.findings.filter(({ scope, nodes: [node = ""] }) => scope !== "host" || present.has(node));
+  const ofLinks = whole.findings.filter(
+    ({ scope, hint, nodes: [node = ""] }) => scope !== "host" || present.has(node) || hint?.type === "agent",
+  );
   const { findings, silenced, isSilenced } = applySilences(
     ofLinks,
     { links, nodes: present, nowMs, faults },

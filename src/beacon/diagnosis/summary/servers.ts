@@ -33,7 +33,13 @@ export function unreachedServerAdvice(service: "Consul" | "Nomad", server: Omit<
     stalled: "Look for a stateful firewall that sees only one direction.",
   }[failure];
   const where = `${name === undefined ? "" : `${name} `}at ${endpointText(server)}`;
-  return `A connection to ${service}'s server ${where} ${tcpFailureText(failure)}. ${cure}`;
+  const doubt = service === "Nomad" && name === undefined ? ` ${nomadAddressAdvice(server.address)}` : "";
+  return `A connection to ${service}'s server ${where} ${tcpFailureText(failure)}. ${cure}${doubt}`;
+}
+
+/** This advice is for a server whose address belongs to no node of the cluster. */
+export function nomadAddressAdvice(address: string): string {
+  return `If ${address} is not the server's address on this network, correct \`advertise\` in its Nomad configuration: see \`nomad server members\`.`;
 }
 
 /** A server on a node that does not respond is left out, because that node has its own finding. */

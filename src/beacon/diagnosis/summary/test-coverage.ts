@@ -2,6 +2,8 @@
 import type { LinkView } from "../../quality/links.js";
 import { omitUndefined } from "../../omit-undefined.js";
 
+export const NEVER_TESTED = ["bandwidth", "other ports", "containers' bridges", "overlays", "other datacenters"];
+
 export interface LinkTestSummary {
   /** No link loses more than this, with 95 % confidence. */
   maxLossRatio: number;

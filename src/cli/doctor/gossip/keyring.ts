@@ -1,4 +1,4 @@
-/** Reads Consul's gossip keys from a file or a variable, and tests them on the local agent. No error quotes a key. */
+/** Reads Consul's gossip keys from a file or a variable, and tests them on an agent. No error quotes a key. */
 import { connect } from "node:net";
 import { readTextFile } from "../../../agents/read-file.js";
 import { SettingsError } from "../../../agents/setting-text.js";
@@ -66,7 +66,7 @@ export function testKeyring(keys: Keyring, agent: ProbeEndpoint): Promise<"accep
   return new Promise((resolve) => {
     let reply = Buffer.alloc(0);
     const socket = connect({ host: agent.address, port: agent.port, signal: AbortSignal.timeout(KEY_TEST_TIMEOUT_MS) });
-    socket.write(encodeStreamPing(1, keys[0] as Uint8Array));
+    socket.write(encodeStreamPing(1, keys[0]));
     socket.on("data", (bytes: Buffer) => {
       reply = Buffer.concat([reply, bytes]);
       if (reply.length > MAX_REPLY_BYTES) socket.destroy();

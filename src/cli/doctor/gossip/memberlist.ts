@@ -14,6 +14,9 @@ import { decompressLzw } from "./lzw.js";
 /** The first key encrypts, and any key decrypts. The list is empty if gossip is not encrypted. */
 export type Keyring = readonly Uint8Array[];
 
+/** With a name, no other agent answers, even if it has the same address. */
+export type NamedEndpoint = ProbeEndpoint & { name?: string };
+
 export interface Ack {
   sequence: number;
   /** This is true if the agent has added queued gossip, which the other members then get once less. */
@@ -44,9 +47,15 @@ export function encodePing(sequence: number, keys: Keyring, payloadBytes = 0): U
 }
 
 /** Returns a request to ping `target`, and to pass its ack on. Agents send it to each other after a lost ping. */
-export function encodeIndirectPing(sequence: number, keys: Keyring, target: ProbeEndpoint): Uint8Array {
+export function encodeIndirectPing(sequence: number, keys: Keyring, target: NamedEndpoint): Uint8Array {
   const [key] = keys;
-  const fields = { SeqNo: sequence, Target: addressBytes(target.address), Port: target.port, SourceNode: SOURCE_NODE };
+  const fields = {
+    SeqNo: sequence,
+    Target: addressBytes(target.address),
+    Port: target.port,
+    ...(target.name !== undefined && { Node: target.name }),
+    SourceNode: SOURCE_NODE,
+  };
   const message = Buffer.concat([Uint8Array.of(TYPE.indirectPing), encode(fields)]);
   return key === undefined ? message : encrypt(message, key, new Uint8Array());
 }
@@ -59,9 +68,10 @@ export function decodeAck(datagram: Uint8Array, keys: Keyring): Ack | undefined 
   return ackIn(decrypt(payload, keys, label) ?? payload);
 }
 
-/** Returns an encrypted ping for the TCP gossip port. */
-export function encodeStreamPing(sequence: number, key: Uint8Array): Uint8Array {
+/** Returns a ping for the TCP gossip port. */
+export function encodeStreamPing(sequence: number, key: Uint8Array | undefined): Uint8Array {
   const message = pingMessage(sequence);
+  if (key === undefined) return message;
   const header = Buffer.alloc(STREAM_HEADER_BYTES, TYPE.encrypted);
   header.writeUInt32BE(message.length + ENCRYPTION_OVERHEAD_BYTES, 1);
   return Buffer.concat([header, encrypt(message, key, header)]);

@@ -2,7 +2,7 @@
 import { randomInt } from "node:crypto";
 import type { ProbeEndpoint } from "../../../sidecar/probe/probe-settings.js";
 import { ANY_ADDRESS, familyOf, UdpSocket } from "../../../sidecar/probe/stamp/udp-socket.js";
-import { decodeAck, encodeIndirectPing, encodePing, type Keyring } from "./memberlist.js";
+import { decodeAck, encodeIndirectPing, encodePing, type Keyring, type NamedEndpoint } from "./memberlist.js";
 
 export interface PingReply {
   rttUs: number;
@@ -42,7 +42,7 @@ export class Pinger {
   }
 
   /** Asks the agent `through` to ping `target`, and returns what became of that ping. */
-  pingIndirectly(through: ProbeEndpoint, flow: number, target: ProbeEndpoint): Promise<PingResult> {
+  pingIndirectly(through: ProbeEndpoint, flow: number, target: NamedEndpoint): Promise<PingResult> {
     return this.#send(through, flow, (sequence) => encodeIndirectPing(sequence, this.deps.keys, target));
   }
 

@@ -8,6 +8,7 @@ import { formatMs, formatOrDash, formatPercent, formatTimeSpan, pluralize } from
 import { printable } from "../../terminal/printable.js";
 import { hostsText } from "../nodes/problems.js";
 import { wrapWords } from "../nodes/status-line.js";
+import { causeOf } from "./causes.js";
 import { doctorVerdict, sentences, wordsOf } from "./verdict.js";
 
 const KEY_GAIN = "With the key, the command also tests UDP, large packets and paths.";
@@ -45,7 +46,7 @@ export function doctorText(examination: Examination, options: TableOptions): str
   const table = layOutTable(columnsOf(examination), rows, options, emptyColumns(examination));
   const { needs, commands } = nextSteps(examination);
   const paragraphs = [
-    ...statements.map((one) => [...wrapped(`${one.text} ${one.proof}`, one.level), ...wrapped(one.advice)]),
+    ...statements.map((one) => [...wrapped(sentences(one.text, one.proof), one.level), ...wrapped(one.advice)]),
     [...wrapped(summary, statements.length === 0 ? level : ""), ...wrapped(basis)],
     notesOf(examination).flatMap((note) => wrapped(note)),
     rows.length === 0 ? [] : [renderTableWithNotes(table)],
@@ -118,17 +119,26 @@ export function doctorDocument(examination: Examination) {
 
 function notesOf({ key, choice, members, hiddenMembers, replaced, node, agent, ...run }: Examination): string[] {
   const named = (names: readonly string[]): string => hostsText(names.map((name) => ({ node: name })));
-  const otherKey = members.filter(({ hasOtherKey }) => hasOtherKey).map(({ name }) => name);
+  const otherKey = members.filter(({ hasOtherKey, isFailed }) => hasOtherKey && !isFailed).map(({ name }) => name);
   return [
     run.isInterrupted && `The test was interrupted after ${formatTimeSpan(run.elapsedMs)}.`,
     KEY_WARNINGS[key],
     otherKey.length > 0 &&
-      `The replies of ${named(otherKey)} have another gossip key, as during a rotation. serf/local.keyring has all keys.`,
+      `The replies of ${named(otherKey)} have another gossip key, as during a rotation or while encryption is turned on. serf/local.keyring has all keys.`,
     choice.by === "sample" &&
       `${members.length} of ${choice.total} members were tested: the servers, the failed and a sample. --all tests all.`,
     hiddenMembers > 0 &&
       `The token may not read ${pluralize(hiddenMembers, "member")}. It needs node:read on all nodes.`,
     replaced.length > 0 && `Not tested: ${named(replaced)}, failed. A live member has the same address.`,
+    run.failedWanMembers.length > 0 &&
+      `Consul's WAN gossip calls ${named(run.failedWanMembers)} failed: see \`consul members -wan\`. ` +
+        "If such a server runs, look at its advertise_addr_wan and at port 8302 for UDP and TCP.",
+    ...run.bridges.map(
+      ({ name, mtu, uplink }) =>
+        uplink.mtu > 0 &&
+        mtu > uplink.mtu &&
+        `The bridge ${name} has an MTU of ${mtu}, and ${uplink.name} only ${uplink.mtu}. If containers' downloads hang, lower the bridge's.`,
+    ),
     node !== agent.nodeName && `The agent ${agent.nodeName} runs on another host. The tests start from ${node}.`,
   ].filter((note) => typeof note === "string");
 }
@@ -143,7 +153,11 @@ function failingPorts({ servers }: Examination, member: TestedMember) {
 
 function worstFirst(examination: Examination): TestedMember[] {
   const rank = (member: TestedMember): number =>
-    member.faults.length > 0 ? 0 : failingPorts(examination, member).length > 0 ? 1 : 2;
+    member.faults.length > 0 || causeOf(member, examination) !== undefined
+      ? 0
+      : failingPorts(examination, member).length > 0
+        ? 1
+        : 2;
   return examination.members.toSorted(
     (a, b) =>
       rank(a) - rank(b) ||
@@ -178,6 +192,8 @@ function columnsOf(examination: Examination): Columns<TestedMember> {
     },
     fault: {
       cell: (member) => {
+        const cause = causeOf(member, examination);
+        if (cause !== undefined) return cause.replace("-", " ");
         const ports = isSilence(member.faults[0]) ? [] : failingPorts(examination, member);
         const texts = [
           ...member.faults.map((fault) => wordsOf(fault).short),

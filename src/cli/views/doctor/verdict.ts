@@ -1,27 +1,18 @@
 /** Puts the doctor's findings into sentences: what is wrong and where, the evidence, and what to do. */
 import { causesText, noCauseText } from "../../../beacon/diagnosis/causes/words.js";
 import { type FaultLevel, type FindingKind, KINDS } from "../../../beacon/diagnosis/kinds.js";
-import { tcpFailureText } from "../../../beacon/diagnosis/summary/servers.js";
+import { nomadAddressAdvice, tcpFailureText } from "../../../beacon/diagnosis/summary/servers.js";
+import { NEVER_TESTED } from "../../../beacon/diagnosis/summary/test-coverage.js";
 import { bytesText, percentText, timeText } from "../../../beacon/figure-text.js";
 import { groupBy } from "../../../beacon/group-by.js";
 import type { TcpFailure } from "../../../beacon/records/link-codec.js";
+import { MAX_PEERS_FOR_UDP_WARNINGS } from "../../../sidecar/self/agent-faults/warnings.js";
 import type { Examination } from "../../doctor/examine.js";
 import { type DoctorFinding, findingsOf, isSilence, type TestedMember } from "../../doctor/findings.js";
 import type { MemberFault } from "../../doctor/member-test.js";
 import { formatTimeSpan, pluralize } from "../../terminal/format-values.js";
 import { capitalize, hostsText, lostHostsWords } from "../nodes/problems.js";
-
-export interface Statement {
-  kind: FindingKind;
-  level: FaultLevel;
-  /** `this-node` is the node that runs the command, and a `peer` includes the path to it. */
-  place: "this-node" | "peer";
-  nodes: string[];
-  fault?: MemberFault;
-  text: string;
-  proof: string;
-  advice: string;
-}
+import { causeOf, causeStatements, isMisaddressed, type Statement } from "./causes.js";
 
 export interface DoctorVerdict {
   level: FaultLevel | "good" | "unknown";
@@ -35,12 +26,19 @@ export interface DoctorVerdict {
 
 export function doctorVerdict(examination: Examination): DoctorVerdict {
   const { members, choice, isInboundBlocked } = examination;
-  const findings = findingsOf(members, choice.by === "name");
-  const statements = [
-    ...(isInboundBlocked === true ? [inboundStatement(examination)] : []),
+  const findings = findingsOf(
+    members.filter((member) => causeOf(member, examination) === undefined),
+    choice.by === "name",
+  );
+  const isWarned = examination.warned?.some(({ node }) => node === examination.node) === true;
+  const measured = [
+    ...(isInboundBlocked === true && !isMisaddressed(examination) && !isWarned ? [inboundStatement(examination)] : []),
     ...findings.map((finding) => findingStatement(finding, examination)),
     ...serverStatements(examination),
-  ].sort((a, b) => Number(a.level !== "bad") - Number(b.level !== "bad"));
+  ];
+  const statements = [...causeStatements(examination, measured), ...measured].sort(
+    (a, b) => Number(a.level !== "bad") - Number(b.level !== "bad"),
+  );
   const named = new Set([
     ...statements.flatMap(({ nodes }) => nodes),
     ...findings.flatMap(({ peers }) => namesOf(peers)),
@@ -63,7 +61,7 @@ export function doctorVerdict(examination: Examination): DoctorVerdict {
       untested > 0 && `${pluralize(untested, "link")} had too few replies to be judged.`,
       failed.length > 0 &&
         `Consul calls ${subjectOf(failed)} failed, which this node cannot confirm. Run \`hypercore doctor\` there too.`,
-      statements.some(({ place }) => place === "peer") &&
+      measured.some(({ place }) => place === "peer") &&
         "One node cannot tell a fault of a peer from a fault of the path to it. A second run on another node can.",
     ),
     basis: good.length === 0 ? "" : basisText(good, examination),
@@ -111,12 +109,11 @@ function findingStatement({ fault, isOwn, peers }: DoctorFinding, examination: E
     const condition = worst.tcp === "refused" ? "agent-down" : "silent";
     const hosts = peers.map(({ name }) => ({ node: name }));
     const consul = `Consul calls ${peers.length === 1 ? "it" : "them"} ${worst.isFailed ? "failed" : "alive"}.`;
-    const hung = peers.filter(({ tcp }) => tcp === "hung");
-    const proof = sentences(
-      consul,
-      hung.length > 0 && `The kernel of ${subjectOf(hung)} answers, but the agent does not.`,
-    );
-    return { ...base, place: "peer", proof, ...lostHostsWords(condition, hosts) };
+    const { text, advice: first } = lostHostsWords(condition, hosts);
+    const second =
+      condition === "silent" &&
+      `If ${worst.name} runs, its advertise_addr ${worst.address} can be wrong: \`hypercore doctor\` there tells.`;
+    return { ...base, place: "peer", text, proof: consul, advice: sentences(first, second) };
   }
   const counts = kind === "loss" ? ` (${worst.lost} of ${worst.sent} ${unitOf(examination)})` : "";
   return {
@@ -161,7 +158,7 @@ function serverStatements({ servers, members, node }: Examination): Statement[] 
     ({ name, result }) => !["connected", "unknown"].includes(result) && !silent.includes(name),
   );
   return groupBy(failing, ({ of, port, result }) => [of, port, result].join()).map((group) => {
-    const [{ of, port, result }] = group;
+    const [{ of, name, address, port, result }] = group;
     const all = servers.filter((server) => server.of === of).length;
     const names = group.length > 2 ? `${group.length} servers` : subjectOf(group);
     const isRunning = result !== "refused" && result !== "hung";
@@ -175,14 +172,18 @@ function serverStatements({ servers, members, node }: Examination): Statement[] 
         `A connection ${result === "hung" ? "opens, but the server does not respond" : tcpFailureText(result as TcpFailure)}.`,
         all > 1 && `${all - failing.filter((server) => server.of === of).length} of ${all} servers answer there.`,
       ),
-      advice: isRunning
-        ? `Open TCP port ${port} in the firewalls between ${node} and ${names}.`
-        : `Look at the ${of} server on ${names}, then for a firewall rule that rejects the port.`,
+      advice: sentences(
+        of === "Nomad" && name === address && nomadAddressAdvice(address),
+        isRunning
+          ? `Open TCP port ${port} in the firewalls between ${node} and ${names}.`
+          : `Look at the ${of} server on ${names}, then for a firewall rule that rejects the port.`,
+      ),
     };
   });
 }
 
 function basisText(good: readonly TestedMember[], examination: Examination): string {
+  const { agent, choice, warned } = examination;
   const worstOf = (value: (member: TestedMember) => number | undefined): TestedMember =>
     good.reduce((worst, member) => ((value(member) ?? 0) > (value(worst) ?? 0) ? member : worst));
   const { visibleLossRatio = 1 } = worstOf((member) => member.visibleLossRatio);
@@ -197,8 +198,10 @@ function basisText(good: readonly TestedMember[], examination: Examination): str
     ...(paths === 0 && { UDP: false }),
     TCP: good.every(({ tcp }) => tcp === "connected"),
     ...Object.fromEntries(reached.map(({ of }) => [`${of}'s RPC port`, true])),
+    "the agents' own UDP gossip": warned !== undefined && choice.total <= MAX_PEERS_FOR_UDP_WARNINGS,
+    [agent.isLeader ? "Raft" : "Raft (run this on the leader)"]: warned !== undefined && agent.isLeader === true,
     "links between other nodes": false,
-    bandwidth: false,
+    ...Object.fromEntries(NEVER_TESTED.map((name) => [name, false])),
   };
   const listed = (isTested: boolean): string =>
     Object.keys(tests)

@@ -39,7 +39,10 @@ export function incidentLines(incident: Incident, signer: IncidentSigner, timeTe
     Worst: worst && `${linkNameText(worst)}, ${linkIssueText(worst)}`,
     Silence: silence && silenceText(silence),
     "Part of": partOf,
-    Advice: condition === undefined ? adviceText(finding) : causesText(finding.counters ?? []),
+    Advice:
+      condition === undefined || finding.hint?.type === "agent"
+        ? adviceText(finding)
+        : causesText(finding.counters ?? []),
     "Signed by": `${signer.node} (${signer.beaconId})${signer.isTrusted ? "" : ", which is not the key of a trusted node now"}`,
   };
   return [

@@ -9,7 +9,7 @@ import type { Fault } from "../../../beacon/diagnosis/summary/faults.js";
 import { endsEarly, lastHopText, traceLines } from "../../../beacon/diagnosis/summary/hops.js";
 import { endpointText, tcpFailureText } from "../../../beacon/diagnosis/summary/servers.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
-import { adviceText, linkIssueText } from "../../../beacon/diagnosis/wording.js";
+import { adviceText, agentWordsOf, linkIssueText } from "../../../beacon/diagnosis/wording.js";
 import { bytesText, percentText } from "../../../beacon/figure-text.js";
 import type { Incident } from "../../../beacon/incidents/incident.js";
 import { faultText, incidentText } from "../../../beacon/incidents/wording.js";
@@ -112,7 +112,11 @@ function faultRows(fault: Fault | Incident, { nodes, verdict, nowMs }: ReportInp
   const { kind, scope, worst, hint, traces = [] } = finding;
   const incident = "id" in fault ? fault : undefined;
   const named = (node: string): string => namedNode(nodes, node);
-  const isOfAgent = condition === "agent-down" || condition === "gossip-lost" || condition === "sidecar-down";
+  const isOfAgent =
+    (hint?.type === "agent" && hint.cause !== "replaced") ||
+    condition === "agent-down" ||
+    condition === "gossip-lost" ||
+    condition === "sidecar-down";
   const { seen, ruledOut } = (isOfAgent ? undefined : EXPLANATIONS[kind]) ?? {};
   const link = worst && `between ${named(worst.from.name)} and ${named(worst.to.name)}`;
   return {
@@ -124,6 +128,7 @@ function faultRows(fault: Fault | Incident, { nodes, verdict, nowMs }: ReportInp
       ...directionLines(finding, named),
       incident && worst?.kind === "loss" && lossBasisText(incident),
       worst?.kind === "some-paths" && "The share is a rough estimate from a sample of flows.",
+      agentWordsOf(finding)?.proof,
       hint?.type === "server" && `A TCP connection to ${endpointText(hint)} ${tcpFailureText(hint.failure)}.`,
     ],
     Counters: isOfAgent ? [] : counterLines(finding, named),
@@ -200,6 +205,7 @@ function counterLines({ counters = [], worst }: Finding, named: (node: string) =
 
 /** A cause says where to look better than the general advice does. */
 function nextStepLines({ finding, condition }: Fault): string[] {
+  if (finding.hint?.type === "agent") return [adviceText(finding)];
   const cures = (finding.counters ?? []).flatMap(({ node, causes }) =>
     causes.flatMap((cause) => {
       const { cure } = causeWords(node, cause);
@@ -239,7 +245,9 @@ function methodRows({ nodes, faults }: ReportInputs): Rows {
         "Hops come from traceroute with the ports of one flow. The target does not answer it, so even a passing flow " +
           "ends at the last router. A hop that does not answer is *.",
     ],
-    "Not tested": ["Bandwidth, the ports of applications, and overlay networks."],
+    "Not tested": [
+      "Bandwidth, the ports of applications, containers' bridges, overlay networks and other datacenters.",
+    ],
   };
 }
 

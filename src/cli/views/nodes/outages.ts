@@ -8,6 +8,7 @@ import {
   type NodeView,
   type DependencyOutage,
 } from "../../../beacon/trust/node-view.js";
+import { ownAgentText } from "../../../beacon/diagnosis/causes/agent-causes.js";
 import { outageHidesNodeStates } from "../../../beacon/diagnosis/verdict.js";
 import { formatSinceUtc } from "../../../beacon/time-text.js";
 import { undefinedToNull, pick, printable } from "../../terminal/printable.js";
@@ -106,6 +107,8 @@ function outageSentence({ source, reason, detail = "" }: DependencyOutage, when:
   // The name of the failed API call is removed from the start of the message.
   const why = detail === "" ? "" : `: ${splitAdvice(detail).failure.replace(/^[a-z.]+: /, "")}`;
   if (source === "this-host") return printable(detail || "This host is not in the cluster.");
+  const ofAgent = ownAgentText({ detail });
+  if (ofAgent !== undefined) return ofAgent;
   if (reason === "no-leader") return `No Consul leader has been reachable ${when}.`;
   if (reason === "refused") return printable(`Consul has refused the sidecar ${when}${why}.`);
   if (source === "consul-catalog") return printable(`Consul's catalog could not be read ${when}${why}.`);
@@ -122,7 +125,8 @@ const NODE_FAULT_TEXTS: Readonly<Record<NodeFault["what"], { text: string; short
   removed: { text: "no longer in Consul's catalog", short: "removed" },
 };
 
-export function nodeFaultWords({ what, agentAnswers }: NodeFault): { text: string; short?: string } {
+export function nodeFaultWords({ what, agentAnswers, agentCause }: NodeFault): { text: string; short?: string } {
+  if (agentCause === "frozen") return { text: "Consul agent not responding", short: "agent hangs" };
   return agentAnswers ? { text: "failed in Consul with a running agent", short: "no gossip" } : NODE_FAULT_TEXTS[what];
 }
 

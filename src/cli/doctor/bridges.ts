@@ -1,0 +1,35 @@
+/** Looks at the bridges of this host's containers, in Linux's /sys and /proc. Routes are read for IPv4 only. */
+import { isIPv4 } from "node:net";
+import { findDevices, findDevicesBehindNat, LINUX } from "../../sidecar/measure/counters/counter-reader.js";
+
+export interface Bridge {
+  name: string;
+  mtu: number;
+  uplink: { name: string; mtu: number };
+  /** This host routes these of the peers' addresses to the bridge. */
+  covers: string[];
+}
+
+/** `own` is the agent's address. A bridge that has it is the uplink, and is left out. */
+export async function readBridges(own: string, peers: readonly string[], kernel = LINUX): Promise<Bridge[]> {
+  const device = (await findDevices(own, kernel)) ?? (await findDevicesBehindNat(own, kernel));
+  if (device === undefined) return [];
+  const withMtu = async (name: string) => ({ name, mtu: Number(await kernel.file(`/sys/class/net/${name}/mtu`)) });
+  const uplink = await withMtu(device.name);
+  const table = await kernel.file("/proc/net/route");
+  const routes = [...table.matchAll(/^(\S+)\t([\dA-F]{8})\t(?:\S+\t){5}([\dA-F]{8})/gm)]
+    .map(([, name = "", net = "", mask = ""]) => ({ name, net: parseInt(net, 16), mask: parseInt(mask, 16) }))
+    .sort((a, b) => b.mask - a.mask);
+  const routeOf = (address: string) => {
+    // The kernel prints addresses in the processor's byte order.
+    const [bits = 0] = new Uint32Array(Uint8Array.from(address.split("."), Number).buffer);
+    return routes.find(({ net, mask }) => mask !== 0 && (bits & mask) >>> 0 === net);
+  };
+  const bridges: Bridge[] = [];
+  for (const name of new Set(routes.map((route) => route.name))) {
+    if (name === uplink.name || !(await kernel.directory(`/sys/class/net/${name}`)).includes("bridge")) continue;
+    const covers = peers.filter((address) => isIPv4(address) && routeOf(address)?.name === name);
+    bridges.push({ ...(await withMtu(name)), uplink, covers });
+  }
+  return bridges;
+}

@@ -1,0 +1,76 @@
+/** Asks the local Consul agent about itself and its members, and finds out why if it cannot answer. */
+import type { AgentSelf, ConsulApi, ConsulDiagnostics, Member } from "../../agents/consul/api.js";
+import { ConsulError } from "../../agents/consul/api.js";
+import { OWN_AGENT_STATES, type OwnAgentState } from "../../beacon/diagnosis/causes/agent-causes.js";
+import { systemClock as clock } from "../../runtime/clock.js";
+import { ownAgentStateOf } from "../../sidecar/self/agent-faults/own-agent.js";
+import { CommandError } from "../command/command-error.js";
+
+export type LocalAgent = Pick<ConsulApi, "self" | "members" | "serviceInstances"> &
+  ConsulDiagnostics & { address: string };
+
+/** Each attempt takes up to 10 s, and an agent gives a silent server up after 40 s. */
+const SELF_ATTEMPTS = 6;
+/** A state counts if this many checks in a row show it, which take longer than an election. */
+const STATE_CHECKS = 5;
+const STATE_CHECK_INTERVAL_MS = 5_000;
+
+/** Rejects with ConsulError or CommandError. */
+export async function readAgent(consul: LocalAgent, signal: AbortSignal): Promise<{ agent: AgentSelf; all: Member[] }> {
+  try {
+    return { agent: await readSelf(consul, signal), all: await consul.members({ signal }) };
+  } catch (error) {
+    if (signal.aborted)
+      throw new CommandError(
+        "aborted",
+        `Nothing was tested: the Consul agent at ${consul.address} has not answered yet.`,
+      );
+    const isDenied = error instanceof ConsulError && ["permission", "server", "no-leader"].includes(error.code);
+    const state = isDenied ? await readAgentState(consul, undefined, signal, 0) : undefined;
+    if (state === undefined) throw error;
+    const { text, cure } = OWN_AGENT_STATES[state];
+    throw new CommandError(
+      (error as ConsulError).code,
+      `${text} It cannot check the token, so nothing was tested.\n${cure}`,
+    );
+  }
+}
+
+/** Never rejects. It returns undefined as soon as a server reports a leader. */
+export async function readAgentState(
+  consul: Pick<LocalAgent, "hasLeader">,
+  agent: AgentSelf | undefined,
+  signal: AbortSignal,
+  intervalMs = STATE_CHECK_INTERVAL_MS,
+): Promise<OwnAgentState | undefined> {
+  for (let check = 1; ; check += 1) {
+    const error = await consul.hasLeader({ signal }).then(
+      (hasLeader) => (hasLeader ? undefined : new ConsulError("no-leader", "status.leader", "no leader")),
+      (failure: unknown) => failure,
+    );
+    const state = ownAgentStateOf(agent, error);
+    if (state === undefined || state === "not-joined" || check === STATE_CHECKS) return state;
+    await clock.sleep(intervalMs, signal);
+  }
+}
+
+/**
+ * With ACLs, the agent asks a server about the token. If the way to that server is blocked, the call hangs until the
+ * agent gives the server up, and can then be denied once.
+ */
+async function readSelf(consul: LocalAgent, signal: AbortSignal): Promise<AgentSelf> {
+  for (let attempt = 1; attempt <= SELF_ATTEMPTS; attempt += 1) {
+    try {
+      return await consul.self({ signal });
+    } catch (error) {
+      const { code } = error as ConsulError;
+      if (code !== "timeout" && (code !== "permission" || attempt === 1)) throw error;
+    }
+  }
+  throw new CommandError(
+    "timeout",
+    `The Consul agent at ${consul.address} hangs. Look at this node's processor, memory and disk. With ACLs, it can ` +
+      "also wait for its servers: look at the way to their RPC port (TCP 8300 by default). " +
+      "`hypercore doctor` on another node says whether the agent responds at all.",
+  );
+}

@@ -1,0 +1,86 @@
+/** Names the faults whose cause is a Consul agent or a route of this node, and not the network. */
+import {
+  AGENT_CAUSES,
+  type AgentCauseName,
+  agentWords,
+  OWN_AGENT_STATES,
+} from "../../../beacon/diagnosis/causes/agent-causes.js";
+import type { FaultLevel, FindingKind } from "../../../beacon/diagnosis/kinds.js";
+import type { Examination } from "../../doctor/examine.js";
+import { isSilence, type TestedMember } from "../../doctor/findings.js";
+import type { MemberFault } from "../../doctor/member-test.js";
+import { hostsText } from "../nodes/problems.js";
+
+export interface Statement {
+  kind: FindingKind;
+  level: FaultLevel;
+  /** `this-node` is the node that runs the command, and a `peer` includes the path to it. */
+  place: "this-node" | "peer";
+  nodes: string[];
+  fault?: MemberFault;
+  /** The field is present if the cause is not the network. */
+  cause?: string;
+  text: string;
+  proof: string;
+  advice: string;
+}
+
+/** Returns the cause that makes the member's figures say nothing about the network. */
+export function causeOf(
+  member: TestedMember,
+  { agent, node, bridges, warned = [] }: Examination,
+): AgentCauseName | "bridge-route" | undefined {
+  const isSilent = isSilence(member.faults[0]);
+  // An agent that binds all addresses answers in the member's place. Otherwise two agents can share a host.
+  const isOwnPort = node === agent.nodeName && agent.bindAddress === undefined && member.port === agent.gossipPort;
+  if (member.isOnThisHost && (isOwnPort || (isSilent && member.address !== agent.address))) return "local-address";
+  // A live member with another key is in the middle of a rotation, or of turning encryption on.
+  if (member.isFailed && member.hasOtherKey) return "gossip-key";
+  if (warned.some((one) => one.node === member.name && one.cause === "gossip-key")) return "gossip-key";
+  if (!isSilent) return undefined;
+  if (member.tcp === "hung") return "frozen";
+  return member.tcp !== "refused" && bridges.some(({ covers }) => covers.includes(member.address))
+    ? "bridge-route"
+    : undefined;
+}
+
+/** `measured` has the statements on the network. A fault there explains the agent's warnings about its UDP probes. */
+export function causeStatements(examination: Examination, measured: readonly Statement[]): Statement[] {
+  const { node, agent, members, agentState, warned = [] } = examination;
+  const ofMembers = members.flatMap((member) => {
+    const cause = causeOf(member, examination);
+    return cause === undefined || cause === "bridge-route" ? [] : { cause, node: member.name, address: member.address };
+  });
+  const ofAddress = isMisaddressed(examination) ? [{ cause: "address" as const, node, address: agent.address }] : [];
+  const ofWarnings = warned.filter(({ cause, node: name }) => {
+    if (cause === "address" || cause === "gossip-key") return false;
+    if (name !== node && examination.choice.by === "name" && members.every((one) => one.name !== name)) return false;
+    return cause !== "udp-gossip" || !measured.some(({ nodes }) => nodes.includes(name) || nodes.includes(node));
+  });
+  const statements = [...ofAddress, ...ofMembers, ...ofWarnings].map((fault): Statement => {
+    const { cause } = fault;
+    const { text, proof, cure: advice } = agentWords({ ...fault, witness: node });
+    const place = fault.node === node ? "this-node" : "peer";
+    return { kind: AGENT_CAUSES[cause].kind, level: "bad", place, nodes: [fault.node], cause, text, proof, advice };
+  });
+  const own = { level: "bad" as const, place: "this-node" as const, nodes: [node] };
+  for (const { name, covers } of examination.bridges) {
+    const peers = members.filter((one) => covers.includes(one.address) && causeOf(one, examination) === "bridge-route");
+    if (peers.length === 0) continue;
+    statements.unshift({
+      ...own,
+      kind: "no-answer",
+      cause: "bridge-route",
+      text: `This node, ${node}, routes ${hostsText(peers.map((peer) => ({ node: peer.name })))} to its bridge ${name}.`,
+      proof: `Nothing answers there at ${peers[0]?.address}.`,
+      advice: `If that address is on another host, give ${name} another subnet. If it is a container's, look at that agent and its advertise_addr.`,
+    });
+  }
+  if (agentState === undefined) return statements;
+  const { text, cure: advice } = OWN_AGENT_STATES[agentState];
+  return [{ ...own, kind: "not-publishing", cause: agentState, text, proof: "", advice }, ...statements];
+}
+
+export function isMisaddressed({ isInboundBlocked, sendsFromOtherAddress, warned = [] }: Examination): boolean {
+  return (isInboundBlocked === true && sendsFromOtherAddress) || warned.some(({ cause }) => cause === "address");
+}

@@ -1,0 +1,92 @@
+/** Follows the warnings of the local Consul agent, and keeps the faults that they show. It sends no packet. */
+import type { AgentSelf, ConsulApi, ConsulDiagnostics, Member } from "../../../agents/consul/api.js";
+import type { AgentCauseName } from "../../../beacon/diagnosis/causes/agent-causes.js";
+import { NAME_RULE, type NodeState } from "../../../beacon/records/record.js";
+import { type AgentFault, MAX_AGENT_FAULTS } from "../../../beacon/records/state-codec.js";
+import { childController } from "../../../runtime/child-signal.js";
+import type { Clock } from "../../../runtime/clock.js";
+import { sendsFromOtherAddress } from "./addresses.js";
+import { lastingFaults, parseWarning, type Warning, type WarningWindow } from "./warnings.js";
+
+export interface AgentWitnessDeps {
+  consul: Pick<ConsulApi, "members"> & Pick<ConsulDiagnostics, "warnings">;
+  clock: Clock;
+  /** Returns undefined while the agent does not describe itself. Its warnings need the same right. */
+  agent: () => AgentSelf | undefined;
+}
+
+/** An agent repeats a failed join every 30 s, so each window has one. */
+export const WARNING_WINDOW_MS = 35_000;
+const AGENT_WAIT_MS = 5_000;
+
+export class AgentWitness {
+  faults: readonly (AgentFault & { cause: AgentCauseName })[] = [];
+  /** This is true if the last two windows could be read. */
+  hasJudged = false;
+  #previous: WarningWindow | undefined;
+
+  constructor(private readonly deps: AgentWitnessDeps) {}
+
+  /** Only servers sign the faults of other nodes, and none that a node sees itself, so that one fault costs few writes. */
+  stateFields(): Pick<NodeState, "agentFaults" | "watchesRaft"> {
+    const agent = this.deps.agent();
+    const agentFaults = this.faults
+      .filter(({ node, cause }) => node === agent?.nodeName || (agent?.isServer === true && cause !== "udp-gossip"))
+      .filter(({ node }) => NAME_RULE.test(node))
+      .sort((a, b) => a.sinceMs - b.sinceMs || a.node.localeCompare(b.node))
+      .slice(0, MAX_AGENT_FAULTS);
+    return {
+      ...(agentFaults.length > 0 && { agentFaults }),
+      ...(agent?.isLeader && this.hasJudged && { watchesRaft: true }),
+    };
+  }
+
+  /** Runs until the signal aborts, and never rejects. A window that the signal cuts short changes nothing. */
+  async run(signal: AbortSignal, windowMs = WARNING_WINDOW_MS): Promise<void> {
+    const { clock } = this.deps;
+    while (!signal.aborted) {
+      const agent = this.deps.agent();
+      const window = agent && (await this.#readWindow(windowMs, signal).catch(() => undefined));
+      if (signal.aborted) return;
+      const previous = this.#previous;
+      this.#previous = window;
+      this.hasJudged = previous !== undefined && window !== undefined;
+      this.faults = agent && previous && window ? await this.#judge(previous, window, agent) : [];
+      if (window === undefined) await clock.sleep(agent === undefined ? AGENT_WAIT_MS : windowMs, signal);
+    }
+  }
+
+  /** Rejects with ConsulError. The members are read only if a warning needs them. */
+  async #readWindow(durationMs: number, signal: AbortSignal): Promise<WarningWindow> {
+    const { consul, clock } = this.deps;
+    const reading = childController(signal);
+    const ended = clock.sleep(durationMs, reading.signal).then(() => reading.abort());
+    const warnings: Warning[] = [];
+    try {
+      for await (const line of consul.warnings(reading.signal)) {
+        const warning = parseWarning(line, clock.monoMs());
+        if (warning !== undefined) warnings.push(warning);
+      }
+      await ended;
+    } catch (error) {
+      if (!reading.signal.aborted) throw error;
+    } finally {
+      reading.abort();
+    }
+    return { warnings, durationMs, members: warnings.length === 0 ? [] : await consul.members({ signal }) };
+  }
+
+  #judge(previous: WarningWindow, window: WarningWindow, agent: AgentSelf): Promise<AgentWitness["faults"]> {
+    const startMs = Math.round(this.deps.clock.nowMs() - 2 * window.durationMs);
+    const isMisaddressed = async ({ name }: Member) =>
+      name === agent.nodeName && (await sendsFromOtherAddress(agent, window.members));
+    return Promise.all(
+      lastingFaults(previous, window, agent.nodeName).map(async ({ cause, member }) => ({
+        cause: (await isMisaddressed(member)) ? "address" : cause,
+        node: member.name,
+        address: member.address,
+        sinceMs: this.faults.find(({ node }) => node === member.name)?.sinceMs ?? startMs,
+      })),
+    );
+  }
+}

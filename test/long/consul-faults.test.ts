@@ -1,0 +1,254 @@
+/**
+ * Tests the faults of Consul's own settings in labs with three servers, ACLs, TLS and encrypted gossip. Each fault must be
+ * named by the doctor and by the sidecars, on the faulty node and on another one.
+ */
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { doctorDocument } from "../../src/cli/views/doctor/output.js";
+import { TestCa } from "../harness/certificates.js";
+import { eventually } from "../harness/cluster.js";
+import { drop } from "../harness/lab-faults.js";
+import { type Host, Lab, whyNoLab } from "../harness/lab.js";
+import { missing, testUnless } from "../harness/needs.js";
+
+const test = testUnless(whyNoLab ?? missing("nft"));
+const TEST_TIMEOUT_MS = 720_000;
+const NAMED_WITHIN_MS = 180_000;
+const ROOT_TOKEN = "0b7c1f52-93ad-4e60-8a17-5d2e6c4f9b38";
+const [FIRST_KEY, OTHER_KEY] = [1, 7].map((byte) => Buffer.alloc(32, byte).toString("base64"));
+const AGENT_FAULT = /advertises|gossip key|over UDP|certificate|Raft d|not joined|calls fail|not respond/;
+
+describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
+  let lab: Lab;
+  let folder: string;
+  let ca: TestCa;
+  const host = (number: number): Host => lab.hosts[number - 1] as Host;
+  const keyringOf = ({ agent }: Host): string => join(agent.dataFolder, "serf/local.keyring");
+  const ip = ({ space }: Host, ...commands: string[]) =>
+    space.exec("sh", "-ec", commands.map((one) => `ip ${one}`).join(";"));
+
+  async function call(method: string, path: string, body?: object): Promise<string> {
+    const init = { method, headers: { "X-Consul-Token": ROOT_TOKEN }, ...(body && { body: JSON.stringify(body) }) };
+    const response = await host(1).agent.request(`/v1/${path}`, init);
+    const text = await response.text();
+    if (!response.ok) throw new Error(`${path}: ${text}`);
+    return text;
+  }
+
+  /** Each host has a bridge with the same address, as Docker makes it, and a token with only the sidecar's policy. */
+  async function start(hosts: number, prepare?: () => Promise<void>): Promise<void> {
+    folder = mkdtempSync(join(tmpdir(), "consul-faults-"));
+    ca = new TestCa(folder, "ca");
+    const { certFile, keyFile } = ca.issue("DNS:server.dc1.consul");
+    const tls = {
+      ca_file: ca.caFile,
+      cert_file: certFile,
+      key_file: keyFile,
+      verify_incoming_rpc: true,
+      verify_outgoing: true,
+    };
+    const acl = { enabled: true, default_policy: "deny", tokens: { master: ROOT_TOKEN, agent: ROOT_TOKEN } };
+    const choice =
+      version === "pinned"
+        ? { IBRL_AGENTS_PINNED: "1" }
+        : { IBRL_AGENTS: "conda", IBRL_AGENTS_PINNED: "", CONSUL_BIN: "" };
+    lab = await Lab.start(0, {
+      spare: hosts,
+      servers: 3,
+      agentsEnv: { ...process.env, ...choice },
+      consul: { ...tls, acl, leave_on_terminate: false, performance: { raft_multiplier: 5 } },
+    });
+    for (const one of lab.hosts) {
+      await ip(one, "link add pods0 mtu 9000 type bridge", "addr add 172.29.0.1/16 dev pods0", "link set pods0 up");
+      Object.assign(one.consul, { advertise_addr: one.address, bind_addr: "0.0.0.0" });
+    }
+    await prepare?.();
+    await Promise.all(lab.hosts.map(({ agent }) => agent.start()));
+    await Promise.all(
+      lab.hosts.map(async (one) => {
+        const { stdout: Rules } = await one.run("acl", "render", "--node", one.name, "--datacenter", "dc1");
+        await eventually(() => call("PUT", "acl/policy", { Name: one.name, Rules }), { timeoutMs: 90_000 });
+        const token = await call("PUT", "acl/token", { Policies: [{ Name: one.name }] });
+        one.env["CONSUL_HTTP_TOKEN"] = (JSON.parse(token) as { SecretID: string }).SecretID;
+        await one.sidecar.start();
+        await one.sidecar.waitReady({ timeoutMs: 120_000 });
+      }),
+    );
+    expect(await call("GET", "agent/self")).toContain(version === "pinned" ? '"Version":"1.16.' : '"Version":"1.7.3');
+    await sleep(15_000);
+  }
+  afterEach(async () => {
+    await lab.end();
+    rmSync(folder, { recursive: true });
+  }, 60_000);
+
+  async function reconfigure(one: Host, settings: object): Promise<void> {
+    await one.agent.stop();
+    if ("encrypt" in settings) rmSync(keyringOf(one), { force: true });
+    Object.assign(one.consul, settings);
+    await one.agent.start();
+  }
+
+  function shown(title: string, text: string): string {
+    process.stderr.write(`${title}:\n${text}\n\n`);
+    return text;
+  }
+
+  /** Returns the findings and notes as lines, or else the error. */
+  async function doctor(one: Host, ...flags: string[]): Promise<string> {
+    type Result = ReturnType<typeof doctorDocument> | { error: { message: string } };
+    const result = await one.json<Result>("doctor", "--gossip-key-file", keyringOf(one), ...flags);
+    if ("error" in result) return shown(`doctor on ${one.name}`, result.error.message);
+    const { level, findings, basis } = result.verdict;
+    const lines = findings.map(({ text, advice }) => `${text} ${advice}`);
+    return shown(
+      `doctor on ${one.name}`,
+      [`${level}, ${findings.length} findings`, ...lines, ...result.notes, basis].join("\n"),
+    );
+  }
+
+  async function faultsOn(one: Host): Promise<string> {
+    const { faults } = await one.json<{ faults: { text: string }[] }>("cluster", "faults");
+    return faults.map(({ text }) => text).join("\n");
+  }
+
+  async function sidecarNames(one: Host, ...texts: string[]): Promise<void> {
+    const startMs = Date.now();
+    await sleep(NAMED_WITHIN_MS / 3);
+    await eventually(
+      async () => {
+        const faults = await faultsOn(one);
+        for (const text of texts) expect(faults).toContain(text);
+      },
+      { timeoutMs: (2 * NAMED_WITHIN_MS) / 3, intervalMs: 15_000 },
+    ).finally(async () =>
+      shown(`sidecar on ${one.name} after ${Date.now() - startMs} ms`, (await one.run("cluster", "faults")).stdout),
+    );
+  }
+
+  async function doctorNames(one: Host, ...texts: string[]): Promise<void> {
+    await sleep(40_000);
+    const said = await doctor(one);
+    for (const text of texts) expect(said).toContain(text);
+    expect(said).not.toContain("needs no restart");
+  }
+
+  /** Waits for all checks, so that one failure does not hide the others. */
+  async function expectAll(...checks: Promise<void>[]): Promise<void> {
+    const results = await Promise.allSettled(checks);
+    expect(results.flatMap((one) => (one.status === "rejected" ? String(one.reason) : []))).toEqual([]);
+  }
+
+  test(
+    "dead UDP gossip, another key, an expired certificate and a frozen agent are named",
+    async () => {
+      await start(7);
+      const { certFile, keyFile } = ca.issueExpired("DNS:client.dc1.consul");
+      await drop([[host(4)], lab.hosts], "udp sport 8301 udp dport 8301");
+      await Promise.all([
+        reconfigure(host(5), { encrypt: OTHER_KEY }),
+        reconfigure(host(6), { cert_file: certFile, key_file: keyFile }),
+      ]);
+      host(7).agent.pause();
+      const udp = "Consul's gossip over UDP fails at host-4.";
+      const all = [
+        udp,
+        "host-5 has another gossip key.",
+        "reject the certificate of host-6.",
+        "host-7 runs, but does not respond.",
+      ];
+      await expectAll(
+        sidecarNames(host(2), ...all),
+        doctorNames(host(1), ...all),
+        ...[sidecarNames, doctorNames].flatMap((names) => [
+          names(host(5), "has not joined"),
+          names(host(6), "but its calls fail"),
+        ]),
+        sidecarNames(host(4), udp),
+        doctorNames(host(4), udp),
+        sidecarNames(host(7), "This node's Consul agent runs, but does not respond."),
+        doctorNames(host(7), "processor, memory and disk"),
+      );
+      expect(await call("GET", "catalog/node/host-4")).toContain('"network-good"');
+    },
+    TEST_TIMEOUT_MS,
+  );
+
+  test(
+    "wrong addresses and a server outside Raft are named",
+    async () => {
+      await start(5);
+      const address = await call("GET", "status/leader");
+      const servers = lab.hosts.slice(0, 3);
+      const leader = servers.find((one) => address.includes(`${one.address}:`)) as Host;
+      const follower = servers.findLast((one) => one !== leader) as Host;
+      for (const { address: from } of servers)
+        await follower.space.exec("iptables", ...`-A INPUT -i eth0 -s ${from} -p tcp --dport 8300 -j DROP`.split(" "));
+      // Consul accepts a new address only from a member that has left.
+      await Promise.all(
+        ["172.29.0.1", "10.77.0.231"].map(async (advertise_addr, i) => {
+          await host(4 + i).agent.request("/v1/agent/leave", {
+            method: "PUT",
+            headers: { "X-Consul-Token": ROOT_TOKEN },
+          });
+          await reconfigure(host(4 + i), { advertise_addr });
+        }),
+      );
+      const raft = `Raft does not reach the Consul server ${follower.name}.`;
+      const [local, unreachable] = ["host-4 advertises 172.29.0.1", "host-5 advertises 10.77.0.231"];
+      await expectAll(
+        sidecarNames(leader, raft, local, unreachable),
+        doctorNames(leader, raft, local, "advertise_addr 10.77.0.231"),
+        ...[sidecarNames, doctorNames].flatMap((names) => [
+          names(follower, "sees no leader"),
+          names(host(4), local),
+          names(host(5), unreachable),
+        ]),
+      );
+    },
+    TEST_TIMEOUT_MS,
+  );
+
+  test(
+    "two addresses, turning encryption on, a key rotation and a rolling restart are healthy",
+    async () => {
+      await start(5, async () => {
+        // The kernel prefers the first address, which the servers do not accept.
+        const { address } = host(4);
+        await ip(host(4), "addr flush dev eth0", "addr add 10.77.0.144/24 dev eth0", `addr add ${address}/24 dev eth0`);
+        host(4).consul["bind_addr"] = address;
+        for (const one of lab.hosts) {
+          await one.space.exec("iptables", ..."-A INPUT -s 10.77.0.144 -p tcp --dport 8300 -j DROP".split(" "));
+          Object.assign(one.consul, { encrypt_verify_incoming: false, encrypt_verify_outgoing: false });
+        }
+        host(5).consul["encrypt"] = "";
+      });
+      const halfway = await doctor(host(4), "--for=25s");
+      expect(halfway).toMatch(/0 findings[^]*host-5 have another gossip key[^]*pods0 has an MTU of 9000/);
+      await reconfigure(host(5), { encrypt: FIRST_KEY });
+      // Each server restarts, so one of the restarts causes an election.
+      for (const one of lab.hosts) {
+        await reconfigure(one, { encrypt_verify_outgoing: true });
+        await one.agent.waitReady();
+        await sleep(5_000);
+        expect(await faultsOn(host(4))).not.toMatch(AGENT_FAULT);
+      }
+      const rotating = doctor(host(4));
+      for (const [method, Key] of [
+        ["POST", OTHER_KEY],
+        ["PUT", OTHER_KEY],
+        ["DELETE", FIRST_KEY],
+      ] as const) {
+        await sleep(15_000);
+        await eventually(() => call(method, "operator/keyring", { Key }), { timeoutMs: 30_000 });
+      }
+      expect(await rotating).toContain("0 findings");
+      expect(shown("faults", await faultsOn(host(2)))).not.toMatch(AGENT_FAULT);
+      await ip(host(4), `route add ${host(5).address}/32 dev pods0`);
+      expect(await doctor(host(4), "--for=25s")).toContain("routes host-5 to its bridge pods0");
+    },
+    TEST_TIMEOUT_MS,
+  );
+});
