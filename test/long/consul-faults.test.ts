@@ -122,7 +122,7 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
         const faults = await faultsOn(one);
         for (const text of texts) expect(faults).toContain(text);
       },
-      { timeoutMs: (2 * NAMED_WITHIN_MS) / 3, intervalMs: 15_000 },
+      { timeoutMs: (2 * NAMED_WITHIN_MS) / 3, everyMs: 15_000 },
     ).finally(async () =>
       shown(`sidecar on ${one.name} after ${Date.now() - startMs} ms`, (await one.run("cluster", "faults")).stdout),
     );
