@@ -85,9 +85,12 @@ function currentRttAndJitter(
   const timesUs = rttsAtCurrentLatency(recent, faults);
   if (timesUs.length === 0) return {};
   const sorted = timesUs.toSorted((a, b) => a - b);
+  // The slowest reply counts as the second slowest, because one spike would otherwise outweigh all other replies.
+  const capUs = sorted.at(sorted.length < MIN_PROBES ? -1 : -2) ?? Infinity;
+  const cappedUs = timesUs.map((us) => Math.min(us, capUs));
   // The jitter is the plain mean of the differences, because the RFC 3550 filter needs a minute to forget a jump in
   // latency.
-  const stepsUs = timesUs.slice(1).map((us, i) => Math.abs(us - (timesUs[i] ?? us)));
+  const stepsUs = cappedUs.slice(1).map((us, i) => Math.abs(us - (cappedUs[i] ?? us)));
   return omitUndefined({
     rtt: { p50Us: percentile(sorted, 0.5), p95Us: percentile(sorted, 0.95) },
     jitterUs: stepsUs.length === 0 ? undefined : stepsUs.reduce((sum, us) => sum + us) / stepsUs.length,
@@ -138,12 +141,17 @@ function backgroundLoss(
     LOSS_FAULTS.has(what) || PATH_LOSS_FAULTS.has(what) ? untilMs : 0,
   );
   const changedMs = Math.max(0, ...ends);
+  const hasStalled = faults.some(
+    ({ what, untilMs = Infinity }) => what === "host-stalled" && untilMs > (probes[0]?.sentAtMs ?? 0),
+  );
   const hasChanged = changedMs > (probes[0]?.sentAtMs ?? 0);
-  if (!hasChanged && counts !== undefined && counts.sent >= MIN_PROBES) return lossRatioOf(counts);
+  if (!hasChanged && !hasStalled && counts !== undefined && counts.sent >= MIN_PROBES) return lossRatioOf(counts);
   const since = withoutOutlierRuns(
     probes.filter(({ sentAtMs }) => sentAtMs >= changedMs),
     isLost,
   );
+  // A stalled peer replies late to regular probes, and not at all to scans, although the network has lost neither.
+  if (hasStalled) return lostShareOf(since.filter((probe) => !("isLate" in probe)));
   // The scan's counts can include a loss fault that has ended, so they are used only if probes were also lost after it.
   if (hasChanged && !since.some(isLost)) return 0;
   return counts !== undefined && counts.sent >= Math.min(since.length + 1, MIN_PROBES)

@@ -580,7 +580,9 @@ describe("statusLineOf: several faults", () => {
 
 describe("statusLineOf: what was tested", () => {
   test("names what was not tested", () => {
-    expect(lineFor({}).basis).toContain("32 paths, TCP. Not tested: bandwidth, other ports, overlays.");
+    expect(lineFor({}).basis).toContain(
+      "32 paths, TCP. Not tested: bandwidth, other ports, containers' bridges, overlays, other datacenters, Raft.",
+    );
   });
 
   test("does not list TCP if it passed in only one direction of a link", () => {

@@ -13,7 +13,7 @@ describe("FailedAgents", () => {
     ["the gossip port answers", ["connected"], false, [RUNS, RUNS]],
     ["the connection stalls after its handshake", ["stalled"], false, [RUNS, RUNS]],
     ["another member has the address", ["connected"], true, [IS_DOWN, IS_DOWN]],
-    ["the agent is frozen", ["hung"], false, [IS_DOWN, IS_DOWN]],
+    ["the agent is frozen", ["hung"], false, ["The Consul agent on node-3 runs, but does not respond."]],
     ["the agent stops", ["connected", "refused"], false, [RUNS, RUNS, RUNS, IS_DOWN]],
     ["the agent has just restarted", ["refused", "connected"], false, [IS_DOWN, IS_DOWN, IS_DOWN, IS_DOWN]],
   ])("tests once in 30 s, and gives the right status line if %s", async (_, results, isShared, expected) => {

@@ -201,3 +201,34 @@ describe("linksOf: current values", () => {
     },
   );
 });
+
+describe("currentValuesOf: a node that stalls", () => {
+  const replies = (rttOf: (i: number) => number) =>
+    Array.from({ length: 100 }, (_, i) => ({
+      outcome: "received" as const,
+      sequence: i,
+      reflectorSequence: i,
+      sentAtMs: 500 * i,
+      reordered: false,
+      rttUs: rttOf(i),
+    }));
+
+  test("leaves one spike out of the jitter, but not two", () => {
+    const jitterWith = (...spikes: number[]) =>
+      currentValuesOf(
+        replies((i) => (spikes.includes(i) ? 700_000 : 900)),
+        [],
+      )?.jitterUs;
+    expect(jitterWith(90)).toBe(0);
+    expect(jitterWith(85, 90)).toBeGreaterThan(40_000);
+  });
+
+  test("counts neither late replies nor unanswered scans as loss", () => {
+    const probes = replies(() => 900).map((probe, i) =>
+      i % 20 === 9 ? { ...probe, outcome: "lost" as const, isLate: true as const } : probe,
+    );
+    const scan = { faults: [], counts: { sent: 200, lost: 14 } };
+    expect(currentValuesOf(probes, [{ what: "host-stalled", sinceMs: 4_000 }], scan)?.lossRatio).toBe(0);
+    expect(currentValuesOf(probes, [], scan)?.lossRatio).toBe(0.07);
+  });
+});
