@@ -3,7 +3,7 @@ import type { AgentSelf, ConsulApi, ConsulDiagnostics, Member } from "../../agen
 import { ConsulError } from "../../agents/consul/api.js";
 import { OWN_AGENT_STATES, type OwnAgentState } from "../../beacon/diagnosis/causes/agent-causes.js";
 import { systemClock as clock } from "../../runtime/clock.js";
-import { ownAgentStateOf } from "../../sidecar/self/agent-faults/own-agent.js";
+import { isInconclusive, ownAgentStateOf } from "../../sidecar/self/agent-faults/own-agent.js";
 import { CommandError } from "../command/command-error.js";
 
 export type LocalAgent = Pick<ConsulApi, "self" | "members" | "serviceInstances"> &
@@ -13,6 +13,8 @@ export type LocalAgent = Pick<ConsulApi, "self" | "members" | "serviceInstances"
 const SELF_ATTEMPTS = 6;
 /** A state counts if this many checks in a row show it, which take longer than an election. */
 const STATE_CHECKS = 5;
+const MAX_STATE_CHECKS = 20;
+const STATE_TIMEOUT_MS = 1_000;
 const STATE_CHECK_INTERVAL_MS = 5_000;
 
 /** Rejects with ConsulError or CommandError. */
@@ -43,15 +45,19 @@ export async function readAgentState(
   signal: AbortSignal,
   intervalMs = STATE_CHECK_INTERVAL_MS,
 ): Promise<OwnAgentState | undefined> {
-  for (let check = 1; ; check += 1) {
-    const error = await consul.hasLeader({ signal }).then(
+  let confirmations = 0;
+  for (let check = 0; check < MAX_STATE_CHECKS; check += 1) {
+    const error = await consul.hasLeader({ signal, timeoutMs: STATE_TIMEOUT_MS }).then(
       (hasLeader) => (hasLeader ? undefined : new ConsulError("no-leader", "status.leader", "no leader")),
       (failure: unknown) => failure,
     );
+    if (isInconclusive(error)) continue;
+    confirmations += 1;
     const state = ownAgentStateOf(agent, error);
-    if (state === undefined || state === "not-joined" || check === STATE_CHECKS) return state;
+    if (state === undefined || state === "not-joined" || confirmations === STATE_CHECKS) return state;
     await clock.sleep(intervalMs, signal);
   }
+  return undefined;
 }
 
 /**

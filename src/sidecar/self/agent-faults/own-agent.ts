@@ -18,10 +18,17 @@ export function ownAgentStateOf(agent: AgentSelf | undefined, error: unknown): O
   return agent.isServer ? "no-leader" : undefined;
 }
 
+/** An agent retries some broken calls until the caller gives up, and a call that waited for another has no reason. */
+export function isInconclusive(error: unknown): boolean {
+  return error instanceof ConsulError && (error.code === "timeout" || error.message.includes("lead thread"));
+}
+
 const BROKEN_CALL = /rpc error (?:making call|getting client)/;
-const NO_CONNECTION = /dial |timeout|deadline/;
+const NO_CONNECTION = /dial |timeout|deadline|lead thread/;
 /** A start, an election and a server's restart are over within this time. */
 const MIN_DURATION_MS = 20_000;
+/** A state outlasts inconclusive polls for this long. A silent server breaks a connection less often, every 40 s. */
+const MAX_GAP_MS = { suspected: 30_000, confirmed: 60_000 };
 
 export interface OwnAgentDeps {
   clock: Pick<Clock, "monoMs">;
@@ -29,15 +36,19 @@ export interface OwnAgentDeps {
 }
 
 export class OwnAgent {
-  #seen: { state: OwnAgentState | undefined; sinceMs: number } = { state: undefined, sinceMs: 0 };
+  #seen: { state: OwnAgentState | undefined; sinceMs: number; lastMs: number } = {
+    state: undefined,
+    sinceMs: 0,
+    lastMs: 0,
+  };
   #gossip: { address: string; port: number } | undefined;
   #isHung = false;
 
   constructor(private readonly deps: OwnAgentDeps) {}
 
-  /** Returns the state that all polls have shown for a while. */
+  /** Returns the state that the polls have shown for a while. */
   get state(): OwnAgentState | undefined {
-    return this.deps.clock.monoMs() - this.#seen.sinceMs >= MIN_DURATION_MS ? this.#seen.state : undefined;
+    return this.#seen.lastMs - this.#seen.sinceMs >= MIN_DURATION_MS ? this.#seen.state : undefined;
   }
 
   /** Takes the results of a poll. */
@@ -49,6 +60,9 @@ export class OwnAgent {
     if (!isTimeout || agent !== undefined || this.#gossip === undefined) this.#isHung = false;
     else void this.deps.test(this.#gossip).then((result) => (this.#isHung = result === "hung"));
     const state = this.#isHung ? "frozen" : ownAgentStateOf(agent, error);
-    if (state !== this.#seen.state) this.#seen = { state, sinceMs: this.deps.clock.monoMs() };
+    const nowMs = this.deps.clock.monoMs();
+    const isRecent = nowMs - this.#seen.lastMs < MAX_GAP_MS[this.state === undefined ? "suspected" : "confirmed"];
+    if (state === undefined && isInconclusive(error) && isRecent) return;
+    this.#seen = { state, sinceMs: state === this.#seen.state ? this.#seen.sinceMs : nowMs, lastMs: nowMs };
   }
 }

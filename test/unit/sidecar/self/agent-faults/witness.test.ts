@@ -81,8 +81,10 @@ describe("OwnAgent", () => {
     const own = new OwnAgent({ clock, test: async () => "connected" });
     own.observe(agent, new ConsulError(code, "read", message));
     await clock.pass(15_000);
+    own.observe(agent, new ConsulError("timeout", "read", "no answer"));
     expect(own.state).toBeUndefined();
     await clock.pass(10_000);
+    own.observe(agent, new ConsulError(code, "read", message));
     expect(own.state).toBe(state);
   });
 });

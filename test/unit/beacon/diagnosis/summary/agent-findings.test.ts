@@ -1,0 +1,43 @@
+import { clusterHealthOf, healthForWorkOf } from "../../../../../src/beacon/diagnosis/verdict.js";
+import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
+import { statusLineOf } from "../../../../../src/cli/views/nodes/status-line.js";
+import { linkedView } from "../../../../harness/links.js";
+import { NOW_MS } from "../../../../harness/records.js";
+import { DOWN, type PlacedFault, silencedCluster } from "../../../../harness/silenced-cluster.js";
+
+type Signed = Record<number, [cause: string, about: number]>;
+
+function inputsOf(signed: Signed, third: Partial<NodeView> = {}, faults: PlacedFault[] = []) {
+  const nodes = silencedCluster(faults).map(({ state }, i) => {
+    const [cause, about] = signed[i + 1] ?? [];
+    const own =
+      cause === undefined
+        ? {}
+        : { agentFaults: [{ cause, node: `node-${about}`, address: "192.0.2.99", sinceMs: NOW_MS }] };
+    return linkedView(i + 1, state?.record.links ?? [], own, { address: `192.0.2.${i + 1}`, ...(i === 2 && third) });
+  });
+  return { nodes, silent: [], nowMs: NOW_MS };
+}
+
+describe("the findings on Consul's agents", () => {
+  const udp: Signed = { 3: ["udp-gossip", 3] };
+  test.each<[string, Parameters<typeof inputsOf>]>([
+    ["Consul's gossip over UDP fails at node-3.", [udp]],
+    ["Consul's gossip over UDP fails at several nodes.", [{ ...udp, 1: ["udp-gossip", 1], 2: ["udp-gossip", 2] }]],
+    ["node-3 loses packets.", [udp, {}, [["3", { what: "loss", lossRatio: 0.6 }]]]],
+    ["node-3 advertises 192.0.2.99, and gets no gossip there.", [{ 3: ["address", 3] }, DOWN]],
+    [
+      "The Consul agent on node-3 has another gossip key.",
+      [{ 1: ["gossip-key", 3] }, { fault: { what: "agent-down" } }],
+    ],
+    ["node-3 is down.", [{ 1: ["gossip-key", 3] }, DOWN]],
+    ["node-3 is down, and node-5 has its address now.", [{}, { ...DOWN, address: "192.0.2.5" }]],
+    ["All 10 links are good.", [{ 1: ["of-a-later-release", 3] }]],
+  ])("give the status line: %s", (text, given) => {
+    expect(statusLineOf(clusterHealthOf(inputsOf(...given)), NOW_MS).suspect).toBe(text);
+  });
+
+  test("do not affect where work runs", () => {
+    expect(healthForWorkOf(inputsOf({ ...udp, 1: ["raft", 2] })).findings).toEqual([]);
+  });
+});
