@@ -16,6 +16,7 @@ const BILLS = "test/long/bills.test.ts";
 const CAUSES = "test/long/causes.test.ts";
 const REACH = "test/long/reach.test.ts";
 const DOCTOR = "test/long/doctor.test.ts";
+const CONSUL_FAULTS = "test/long/consul-faults.test.ts";
 const SCANS = ["test/long/paced-scans.test.ts", "test/long/update-to-scans.test.ts"];
 const longTests = readdirSync(join(root, "test/long"))
   .filter((name) => name.endsWith(".test.ts"))
@@ -40,7 +41,7 @@ const SUITES = [
     name: "deployed",
     command: test(
       ...longTests.filter(
-        (path) => ![BILLS, CAUSES, ELIGIBILITY, POOLS, INCIDENTS, REACH, DOCTOR, ...SCANS].includes(path),
+        (path) => ![BILLS, CAUSES, ELIGIBILITY, POOLS, INCIDENTS, REACH, DOCTOR, CONSUL_FAULTS, ...SCANS].includes(path),
       ),
     ),
   },
@@ -52,6 +53,8 @@ const SUITES = [
   { name: "scans", command: test(...SCANS) },
   // This suite tests `hypercore doctor` on agents without sidecars. It needs root, nftables and micromamba.
   { name: "doctor", command: test(DOCTOR) },
+  // This suite tests the faults of Consul's own settings. It needs root, nftables and micromamba.
+  { name: "consul-faults", command: test(CONSUL_FAULTS) },
   // This suite follows incidents to a webhook, with ACLs and default timings. It needs root and nftables.
   { name: "incidents", command: test(INCIDENTS) },
   // This suite tests refused messages, a dead receiver and writers of two releases. It needs root and nftables.

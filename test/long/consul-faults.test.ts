@@ -29,9 +29,9 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
   const ip = ({ space }: Host, ...commands: string[]) =>
     space.exec("sh", "-ec", commands.map((one) => `ip ${one}`).join(";"));
 
-  async function call(method: string, path: string, body?: object): Promise<string> {
+  async function call(method: string, path: string, body?: object, on = host(1)): Promise<string> {
     const init = { method, headers: { "X-Consul-Token": ROOT_TOKEN }, ...(body && { body: JSON.stringify(body) }) };
-    const response = await host(1).agent.request(`/v1/${path}`, init);
+    const response = await on.agent.request(`/v1/${path}`, init);
     const text = await response.text();
     if (!response.ok) throw new Error(`${path}: ${text}`);
     return text;
@@ -189,10 +189,7 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
       // Consul accepts a new address only from a member that has left.
       await Promise.all(
         ["172.29.0.1", "10.77.0.231"].map(async (advertise_addr, i) => {
-          await host(4 + i).agent.request("/v1/agent/leave", {
-            method: "PUT",
-            headers: { "X-Consul-Token": ROOT_TOKEN },
-          });
+          await call("PUT", "agent/leave", undefined, host(4 + i));
           await reconfigure(host(4 + i), { advertise_addr });
         }),
       );

@@ -11,11 +11,10 @@ export type LocalAgent = Pick<ConsulApi, "self" | "members" | "serviceInstances"
 
 /** Each attempt takes up to 10 s, and an agent gives a silent server up after 40 s. */
 const SELF_ATTEMPTS = 6;
-/** A state counts if this many checks in a row show it, which take longer than an election. */
-const STATE_CHECKS = 5;
-const MAX_STATE_CHECKS = 20;
+/** A state counts if this many checks show it. They outlast an election, unless the command has failed anyway. */
+const STATE_CHECKS = { lasting: { count: 5, intervalMs: 5_000 }, quick: { count: 2, intervalMs: 0 } };
+const MAX_INCONCLUSIVE_CHECKS = 20;
 const STATE_TIMEOUT_MS = 1_000;
-const STATE_CHECK_INTERVAL_MS = 5_000;
 
 /** Rejects with ConsulError or CommandError. */
 export async function readAgent(consul: LocalAgent, signal: AbortSignal): Promise<{ agent: AgentSelf; all: Member[] }> {
@@ -27,8 +26,7 @@ export async function readAgent(consul: LocalAgent, signal: AbortSignal): Promis
         "aborted",
         `Nothing was tested: the Consul agent at ${consul.address} has not answered yet.`,
       );
-    const isDenied = error instanceof ConsulError && ["permission", "server", "no-leader"].includes(error.code);
-    const state = isDenied ? await readAgentState(consul, undefined, signal, 0) : undefined;
+    const state = await readAgentState(consul, undefined, signal, STATE_CHECKS.quick);
     if (state === undefined) throw error;
     const { text, cure } = OWN_AGENT_STATES[state];
     throw new CommandError(
@@ -43,10 +41,10 @@ export async function readAgentState(
   consul: Pick<LocalAgent, "hasLeader">,
   agent: AgentSelf | undefined,
   signal: AbortSignal,
-  intervalMs = STATE_CHECK_INTERVAL_MS,
+  { count, intervalMs } = STATE_CHECKS.lasting,
 ): Promise<OwnAgentState | undefined> {
   let confirmations = 0;
-  for (let check = 0; check < MAX_STATE_CHECKS; check += 1) {
+  for (let check = 0; check < confirmations + MAX_INCONCLUSIVE_CHECKS; check += 1) {
     const error = await consul.hasLeader({ signal, timeoutMs: STATE_TIMEOUT_MS }).then(
       (hasLeader) => (hasLeader ? undefined : new ConsulError("no-leader", "status.leader", "no leader")),
       (failure: unknown) => failure,
@@ -54,7 +52,7 @@ export async function readAgentState(
     if (isInconclusive(error)) continue;
     confirmations += 1;
     const state = ownAgentStateOf(agent, error);
-    if (state === undefined || state === "not-joined" || confirmations === STATE_CHECKS) return state;
+    if (state === undefined || state === "not-joined" || confirmations === count) return state;
     await clock.sleep(intervalMs, signal);
   }
   return undefined;

@@ -146,7 +146,10 @@ export class ConsulHealth {
     const state = this.deps.ownAgent?.state;
     if (first === undefined || state === undefined) return outages;
     const { text, cure } = OWN_AGENT_STATES[state];
-    return [{ ...first, detail: withAdvice(text, cure) }];
+    const { atMs: sinceMs, monoMs } = this.#servers.lastSuccess;
+    return [
+      { ...first, detail: withAdvice(text, cure), sinceMs, forMs: Math.round(this.deps.clock.monoMs() - monoMs) },
+    ];
   }
 
   /**
