@@ -11,6 +11,7 @@ import { diagnoseCluster, type Diagnosis, type DiagnosisInputs } from "./diagnos
 import { compareFindings, type Finding } from "./findings.js";
 import { historyOf, type History } from "./history/past.js";
 import type { FaultLevel } from "./kinds.js";
+import { agentFindings, agentHintsOf, withAgentHint, withAgentHints } from "./summary/agent-findings.js";
 import { type EndedFault, isBadFault, joinFaults, type PresentFault } from "./summary/faults.js";
 import { markCutOffHosts } from "./summary/members.js";
 import { flappingFindings, notPublishingFindings, ownNodeFinding, tooBusyFindings } from "./summary/node-findings.js";
@@ -75,6 +76,8 @@ export interface ClusterHealth extends Omit<Diagnosis, "present" | "links" | "fa
   stuckSender?: string;
   /** The reader's Consul token may not read the records that contain the links. */
   areLinksDenied?: true;
+  /** The sidecar of Consul's leader would report a server that Raft does not reach. */
+  isRaftWatched?: true;
   /** These nodes have no link yet. */
   unlinked: readonly string[];
   /** These faults ended in the last day, newest first. Only the bad ones affect the state. */
@@ -131,6 +134,9 @@ function summaryOf(
     ...nomadServerFindings(nodes, whole.present),
     ...tooBusyFindings(whole),
   ];
+  // A fault of a Consul agent must not change where work runs.
+  const hints = agentHintsOf(heeds === countsForWork ? [] : nodes);
+  ofNodes.push(...agentFindings(hints, [...whole.findings, ...ofNodes], lost));
   const silenceOf = silenceLookup(nodes, nowMs, heeds);
   const rest = withoutSilenced(
     { ...whole, missed: lost, findings: [...withTraces(whole.findings, whole.present), ...ofNodes] },
@@ -149,7 +155,7 @@ function summaryOf(
   const isAlone =
     present.size === 1 && missed.length > 1 && (isConsulSilent || missed.some(({ isCutOff }) => isCutOff));
   const [isolated] = isAlone ? present.keys() : (own?.nodes ?? []);
-  const findings = withOwnFinding(diagnosis.findings, own);
+  const findings = withAgentHints(withOwnFinding(diagnosis.findings, own), hints);
   const waiting = countUnmeasuredLinks(whole);
   const flapping = flappingFindings(rest).filter((finding) => silenceOf(finding) === undefined);
   const last = ended.find(isBadFault);
@@ -179,11 +185,15 @@ function summaryOf(
     reached: [...present.values()].filter(({ alive }) => alive === true).length,
     silent: outages,
     ...(isolated !== undefined && { isolated }),
-    faults: joinFaults(rest, findings, flapping.map(explained)),
+    faults: joinFaults(rest, findings, flapping.map(explained)).map((fault) => ({
+      ...fault,
+      finding: withAgentHint(fault.finding, hints),
+    })),
     ...(slowPorts.length > 0 && { slowPorts }),
     ...(stuckSender !== undefined && { stuckSender }),
     ...(areLinksDenied && { areLinksDenied }),
     ...(tested && { tested }),
+    ...([...present.values()].some(({ state: own }) => own?.record.watchesRaft) && { isRaftWatched: true }),
     measured: judged.length,
     ...waiting,
     ended,

@@ -79,7 +79,7 @@ class Round {
   continueRelated(fault: Fault): boolean {
     const { sinceMs = this.nowMs } = fault.finding;
     const part = this.#related(fault, "wider").find(
-      (one) => this.#isFree(one) && isOngoing(one) && Math.abs(one.sinceMs - sinceMs) < LOCATING_MS,
+      (one) => this.#isFree(one) && isOngoing(one) && Math.abs(one.sinceMs - sinceMs) < locatingMsOf(fault),
     );
     if (part !== undefined) {
       if (this.#isSteady(fault)) this.#continue({ ...part, finding: fault.finding }, fault);
@@ -116,7 +116,7 @@ class Round {
       const whole = this.#related(incident, "narrower").find(({ id }) => this.#continued.has(id));
       if (!(lasts?.(incident) ?? isShown("wider"))) {
         if (!isShown("same")) this.#put(this.#ended(incident));
-      } else if (whole !== undefined && Math.abs(whole.lastSinceMs - incident.sinceMs) < LOCATING_MS)
+      } else if (whole !== undefined && Math.abs(whole.lastSinceMs - incident.sinceMs) < locatingMsOf(whole))
         this.#put({ ...incident, partOf: whole.id });
     }
   }
@@ -252,9 +252,11 @@ function withWorst(incident: Incident, fault: Fault): Incident {
   const links = incident.finding.worst?.isEarly ? Math.max(incident.finding.links, finding.links) : finding.links;
   // A counter can rise after the fault has had its worst values.
   const counters = mergeCounters(incident.finding.counters, fault.finding.counters);
+  // An agent's warnings name the cause a minute after the fault has begun.
+  const { hint } = fault.finding;
   return {
     ...incident,
-    finding: { ...finding, links, ...(counters.length > 0 && { counters }) },
+    finding: { ...finding, links, ...(counters.length > 0 && { counters }), ...(hint?.type === "agent" && { hint }) },
     ...omitUndefined({ condition }),
   };
 }
@@ -307,4 +309,9 @@ function withActions(incident: Incident, actions: readonly IncidentAction[]): In
   // The first action is kept, because it says when the node was taken out.
   const all = [...incident.actions, ...added];
   return { ...incident, actions: [...all.slice(0, 1), ...all.slice(1).slice(1 - MAX_ACTIONS)] };
+}
+
+/** A sidecar that stops silences all its links at once, so a link that died earlier has a fault of its own. */
+function locatingMsOf({ condition }: Fault): number {
+  return condition === "sidecar-down" ? LOCATING_MS / 4 : LOCATING_MS;
 }

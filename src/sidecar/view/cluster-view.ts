@@ -5,7 +5,7 @@
  *
  * If Consul does not respond, the last snapshot is served, or else this node and its probe peers.
  */
-import { ownAgentText } from "../../beacon/diagnosis/causes/agent-causes.js";
+import { isOwnAgentFaulty } from "../../beacon/diagnosis/causes/agent-causes.js";
 import { ClusterCache } from "../../beacon/quality/cluster-cache.js";
 import { type LinkView, measuredLinks } from "../../beacon/quality/links.js";
 import { isNotInFuture } from "../../beacon/records/record.js";
@@ -164,7 +164,7 @@ export class ClusterView {
       .finally(() => (this.#pendingRead = undefined));
     const timer = new AbortController();
     const { consulHealth, signal } = this.deps;
-    const isAgentFaulty = consulHealth.outages().some(ownAgentText);
+    const isAgentFaulty = consulHealth.outages().some(isOwnAgentFaulty);
     const firstWaitMs = isAgentFaulty ? FAULTY_AGENT_TIMEOUT_MS : FIRST_READ_TIMEOUT_MS;
     const waitMs =
       this.#snapshot.atMs === Number.NEGATIVE_INFINITY

@@ -158,3 +158,8 @@ export type OwnAgentState = keyof typeof OWN_AGENT_STATES;
 export function ownAgentText({ detail = "" }: { detail?: string }): string | undefined {
   return Object.values(OWN_AGENT_STATES).find(({ text }) => detail.startsWith(text))?.text;
 }
+
+/** Returns true if the outage is this node's own. A server without a leader cannot know that. */
+export function isOwnAgentFaulty(outage: { detail?: string }): boolean {
+  return ![undefined, OWN_AGENT_STATES["no-leader"].text].includes(ownAgentText(outage));
+}

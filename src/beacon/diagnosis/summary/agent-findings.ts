@@ -28,8 +28,10 @@ export function agentHintsOf(nodes: readonly NodeView[]): AgentHints {
     if (fault?.agentCause !== undefined)
       return [{ hint: { type: "agent", cause: fault.agentCause, node, address, witness: "the sender" } }];
     if (fault?.what !== "node-down" || /^127\.|^::1$/.test(address)) return [];
-    const [heir, another] = local.filter((other) => other.address === address && other.alive === true);
-    return heir && !another ? [{ hint: { type: "agent", cause: "replaced", node, address, witness: heir.name } }] : [];
+    const [heir, another] = local.filter((other) => other.address === address && other.name !== node);
+    return heir?.alive && !another
+      ? [{ hint: { type: "agent", cause: "replaced", node, address, witness: heir.name } }]
+      : [];
   });
   const rank = ({ hint }: { hint: AgentHint }): number => AGENT_CAUSE_NAMES.indexOf(hint.cause);
   const sorted = [...signed, ...seen].sort((a, b) => rank(a) - rank(b));
@@ -42,6 +44,17 @@ export function withAgentHint(finding: Finding, hints: AgentHints): Finding {
   return hint !== undefined && AGENT_CAUSES[hint.cause].explains.includes(finding.kind)
     ? { ...finding, hint }
     : finding;
+}
+
+/** Adds the hints, and leaves out the findings on links that a wrong address of one end explains. */
+export function withAgentHints(findings: readonly Finding[], hints: AgentHints): Finding[] {
+  const hinted = findings.map((finding) => withAgentHint(finding, hints));
+  const shown = hinted.flatMap(({ hint }) => (hint?.type === "agent" ? hint : []));
+  return hinted.filter((finding) => !shown.some((hint) => explainsLink(hint, finding)));
+}
+
+function explainsLink({ cause, node }: AgentHint, { scope, nodes, kind }: Finding): boolean {
+  return cause === "address" && scope === "link" && nodes.includes(node) && AGENT_CAUSES[cause].explains.includes(kind);
 }
 
 /** Returns a finding for each faulty agent, unless its node is lost, or a fault of the network can cause its warnings. */
@@ -58,7 +71,10 @@ export function agentFindings(
         (explains.includes(other.kind) || ["loss", "some-paths", "no-answer", "flapping"].includes(other.kind)),
     );
     if (onlyExplains || isCovered || lost.some((host) => host.node === node)) return [];
-    return [{ kind, scope: "host", level: "degraded", nodes: [node], links: 0, hint, ...since }];
+    const links = others.filter((other) => explainsLink(hint, other)).length;
+    // With dead links it is the same fault as in the moments in which Consul calls the node failed.
+    const rank = links > 0 ? ({ kind: "no-answer", level: "bad" } as const) : ({ kind, level: "degraded" } as const);
+    return [{ scope: "host", nodes: [node], links, hint, ...rank, ...since }];
   });
   const ofUdp = findings.filter(({ hint }) => hint?.type === "agent" && hint.cause === "udp-gossip");
   if (ofUdp[0] === undefined || ofUdp.length < MIN_NODES_FOR_CLUSTER) return findings;

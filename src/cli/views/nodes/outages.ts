@@ -8,7 +8,7 @@ import {
   type NodeView,
   type DependencyOutage,
 } from "../../../beacon/trust/node-view.js";
-import { ownAgentText } from "../../../beacon/diagnosis/causes/agent-causes.js";
+import { isOwnAgentFaulty, ownAgentText } from "../../../beacon/diagnosis/causes/agent-causes.js";
 import { outageHidesNodeStates } from "../../../beacon/diagnosis/verdict.js";
 import { formatSinceUtc } from "../../../beacon/time-text.js";
 import { undefinedToNull, pick, printable } from "../../terminal/printable.js";
@@ -33,7 +33,8 @@ export function outageLines(silent: readonly DependencyOutage[], nowMs: number):
     ...silent.map((one) => {
       const { advice } = splitAdvice(one.detail ?? "");
       const text = outageSentence(one, sinceWithAge(one.sinceMs, nowMs));
-      return advice === undefined ? text : `${text} ${printable(advice)}`;
+      const isLeaderless = ownAgentText(one) !== undefined && !isOwnAgentFaulty(one);
+      return advice === undefined || isLeaderless ? text : `${text} ${printable(advice)}`;
     }),
     ...(staleForMs.length === 0
       ? []
@@ -108,7 +109,7 @@ function outageSentence({ source, reason, detail = "" }: DependencyOutage, when:
   const why = detail === "" ? "" : `: ${splitAdvice(detail).failure.replace(/^[a-z.]+: /, "")}`;
   if (source === "this-host") return printable(detail || "This host is not in the cluster.");
   const ofAgent = ownAgentText({ detail });
-  if (ofAgent !== undefined) return ofAgent;
+  if (ofAgent !== undefined && isOwnAgentFaulty({ detail })) return ofAgent;
   if (reason === "no-leader") return `No Consul leader has been reachable ${when}.`;
   if (reason === "refused") return printable(`Consul has refused the sidecar ${when}${why}.`);
   if (source === "consul-catalog") return printable(`Consul's catalog could not be read ${when}${why}.`);

@@ -2,15 +2,22 @@
  * Puts all that is wrong with a cluster into one form, a list of problems, from which status-line.ts takes its
  * sentences. Nodes or links that have the same fault and the same cure are one problem.
  */
+import { isOwnAgentFaulty, ownAgentText } from "../../../beacon/diagnosis/causes/agent-causes.js";
 import type { NodeCounters } from "../../../beacon/diagnosis/causes/words.js";
 import { type Finding, compareFindings } from "../../../beacon/diagnosis/findings.js";
 import { type FaultLevel, KINDS } from "../../../beacon/diagnosis/kinds.js";
-import { type NodeCondition, conditionOf, type Fault } from "../../../beacon/diagnosis/summary/faults.js";
+import {
+  type NodeCondition,
+  conditionOf,
+  type Fault,
+  type PresentFault,
+} from "../../../beacon/diagnosis/summary/faults.js";
 import type { UnresponsiveHost } from "../../../beacon/diagnosis/summary/members.js";
 import { silenceText } from "../../../beacon/diagnosis/silences/words.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import {
   adviceText,
+  agentWordsOf,
   findingText,
   linkIssueText,
   linkNameText,
@@ -45,8 +52,9 @@ export const TRUST_LIST_ADVICE = "`hypercore trust list` says why.";
 /** Returns the problems, worst first. */
 export function problemsOf(verdict: ClusterHealth, nowMs: number): Problem[] {
   const { silent, refused } = verdict;
-  const isConsulSilent = silent[0] !== undefined && silent[0].source !== "this-host";
-  const loud = verdict.faults.filter(({ silence }) => silence === undefined);
+  const isConsulSilent = silent[0] !== undefined && silent[0].source !== "this-host" && !isOwnAgentFaulty(silent[0]);
+  const unsilenced = verdict.faults.filter(({ silence }) => silence === undefined);
+  const loud = unsilenced.filter(({ finding }) => finding.hint?.type !== "agent");
   // A node that flaps is down, silent and well by turns, and the line must not change with each turn.
   const steady = loud.filter(({ flapping }) => flapping === undefined);
   const unexplained = steady.flatMap(({ condition, lost }) => (condition && lost) ?? []);
@@ -57,10 +65,20 @@ export function problemsOf(verdict: ClusterHealth, nowMs: number): Problem[] {
   const problems = [
     ...silent.slice(0, 1).map((outage) => outageProblem(outage, isConsulSilent ? unexplained : [], verdict, nowMs)),
     ...groupBy(isConsulSilent ? [] : unexplained, conditionOf).map((hosts) => lostHostsProblem(hosts, verdict, nowMs)),
+    ...unsilenced.flatMap((fault) => agentProblem(fault, verdict, nowMs) ?? []),
     ...groupBy(found, cureOf).map((group) => findingsProblem(group, verdict, nowMs)),
     ...(refused.length === 0 ? [] : [refusedHostsProblem(verdict)]),
   ];
   return problems.sort((a, b) => Number(a.level !== "bad") - Number(b.level !== "bad"));
+}
+
+function agentProblem({ finding, lost }: PresentFault, verdict: ClusterHealth, nowMs: number): Problem | undefined {
+  const words = agentWordsOf(finding);
+  if (words === undefined) return undefined;
+  const { level, sinceMs } = finding;
+  const since = sinceMs === undefined ? undefined : `${capitalize(formatSinceUtc(sinceMs, nowMs))}.`;
+  const proof = [since, words.proof, otherLinksText(verdict)];
+  return { level, text: words.text, proof, cure: () => words.cure, workloads: lost && workloadsText([lost], "ran") };
 }
 
 /** Findings with the same result differ only in their node or link. */
@@ -149,7 +167,10 @@ export function lostHostsWords(condition: NodeCondition, hosts: readonly { node:
 /** Returns a sentence such as `node-2 is down.` or `node-3 loses packets (silenced until 17:30 UTC: cable ordered).` */
 export function presentFaultText({ finding, condition, silence }: Fault): string {
   const [node = ""] = finding.nodes;
-  const text = condition === undefined ? findingText(finding) : lostHostsWords(condition, [{ node }]).text;
+  const text =
+    condition === undefined || finding.hint?.type === "agent"
+      ? findingText(finding)
+      : lostHostsWords(condition, [{ node }]).text;
   return silence === undefined ? text : `${text.slice(0, -1)} (${silenceText(silence)}).`;
 }
 
@@ -211,8 +232,8 @@ const OUTAGE_WORDS = {
 const NUMBER_WORDS = ["Two", "Three", "Four", "Five", "Six"];
 
 /** Returns a sentence such as `Consul has no leader.` */
-export function outageText({ source, reason, detail }: DependencyOutage): string {
-  return source === "this-host" ? (detail ?? "") : `Consul ${OUTAGE_WORDS[reason].now}.`;
+export function outageText({ source, reason, detail = "" }: DependencyOutage): string {
+  return source === "this-host" ? detail : (ownAgentText({ detail }) ?? `Consul ${OUTAGE_WORDS[reason].now}.`);
 }
 
 /** The `lost` hosts belong to this problem, because they may be the reason why Consul is silent. */
@@ -236,7 +257,13 @@ function outageProblem(
     const oldest = formatDuration(Math.max(...verdict.silent.map(({ forMs }) => forMs)));
     const age = verdict.reached > 0 ? `Other values are up to ${oldest} old.` : undefined;
     const proof = [`${capitalize(since)}.`, reachedText(verdict), age, otherLinksText(verdict)];
-    return { level, text, proof, brief: `${consul}.`, cure: ownNetworkOr(consulAdvice(outage), verdict) };
+    return {
+      level,
+      text,
+      proof,
+      brief: ownAgentText(outage) ? undefined : `${consul}.`,
+      cure: ownNetworkOr(consulAdvice(outage), verdict),
+    };
   }
   const isOne = others.length === 0;
   const isPartition = lost.every(({ isCutOff }) => isCutOff);

@@ -5,7 +5,7 @@
 import { slowPortText } from "../../../beacon/diagnosis/causes/words.js";
 import { type FaultLevel, KINDS } from "../../../beacon/diagnosis/kinds.js";
 import { type EndedFault, isBadFault } from "../../../beacon/diagnosis/summary/faults.js";
-import type { LinkTestSummary } from "../../../beacon/diagnosis/summary/test-coverage.js";
+import { type LinkTestSummary, NEVER_TESTED } from "../../../beacon/diagnosis/summary/test-coverage.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import { locationText } from "../../../beacon/diagnosis/wording.js";
 import { bytesText, percentText, timeText } from "../../../beacon/figure-text.js";
@@ -47,7 +47,7 @@ export function statusLineOf(verdict: ClusterHealth, nowMs: number): StatusLine 
     suspect: printable(text),
     proof: joinSentences([...proof, ...remarksOf(verdict)]),
     advice: joinSentences(advice),
-    basis: look === "good" && tested !== undefined ? basisText(tested) : "",
+    basis: look === "good" && tested !== undefined ? basisText(tested, verdict) : "",
     look,
   };
 }
@@ -191,10 +191,10 @@ function testedText(tested: LinkTestSummary, beyondScope: readonly string[] = []
   ]);
 }
 
-function basisText(tested: LinkTestSummary): string {
+function basisText(tested: LinkTestSummary, { isRaftWatched }: ClusterHealth): string {
   const { slowest, farNode } = tested;
   return joinSentences([
-    testedText(tested, ["bandwidth", "other ports", "overlays"]),
+    testedText(tested, [...NEVER_TESTED, ...(isRaftWatched ? [] : ["Raft"])]),
     slowest && !farNode ? `Slowest link: ${timeText(slowest.rttUs)}, ${slowest.from} to ${slowest.to}.` : undefined,
   ]);
 }

@@ -1,4 +1,5 @@
 /** Checks the JSON of an incident, which any node can have written. */
+import { AGENT_CAUSE_NAMES, type AgentHint } from "../../../beacon/diagnosis/causes/agent-causes.js";
 import type { CauseHint, Finding } from "../../../beacon/diagnosis/findings.js";
 import { FAULT_LEVELS, FINDING_KINDS, KINDS } from "../../../beacon/diagnosis/kinds.js";
 import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
@@ -43,6 +44,7 @@ const link = object({ kind, level, from: linkEnd, to: linkEnd, lossRatio: figure
 
 const HINTS: { [T in CauseHint["type"]]: Field<Omit<Extract<CauseHint, { type: T }>, "type">> } = {
   busy: object({ node: text, kbit: figureOrZero, isSending: flag }),
+  agent: object({ cause: stringEnum(AGENT_CAUSE_NAMES), node: text, address: text, witness: text }),
   stalled: object({ node: text }),
   "unknown-sender": object({ node: text, address: text }),
   server: object({ name: optional(text), address: text, port: count, failure: stringEnum(TCP_FAILURES) }),
@@ -103,6 +105,7 @@ function readWorstLink(value: unknown): LinkIssue {
 /** A hint of a later release is left out. */
 function readHint(value: unknown): CauseHint | undefined {
   const { type } = value as CauseHint;
+  if (type === "agent" && !AGENT_CAUSE_NAMES.includes((value as AgentHint).cause)) return undefined;
   return typeof type === "string" && Object.hasOwn(HINTS, type)
     ? ({ type, ...HINTS[type].read(value) } as CauseHint)
     : undefined;

@@ -42,6 +42,8 @@ export class OwnAgent {
     lastMs: 0,
   };
   #gossip: { address: string; port: number } | undefined;
+  /** A server without a leader can take a minute to describe itself, so its last description counts. */
+  #server: AgentSelf | undefined;
   #isHung = false;
 
   constructor(private readonly deps: OwnAgentDeps) {}
@@ -55,11 +57,12 @@ export class OwnAgent {
   observe(agent: AgentSelf | undefined, error: unknown): void {
     if (agent?.gossipPort !== undefined)
       this.#gossip = { address: agent.bindAddress ?? agent.address, port: agent.gossipPort };
+    if (agent !== undefined) this.#server = agent.isServer ? agent : undefined;
     const isTimeout = error instanceof ConsulError && error.code === "timeout";
     // An agent that only waits for its servers hangs too, but it still serves its gossip port.
     if (!isTimeout || agent !== undefined || this.#gossip === undefined) this.#isHung = false;
     else void this.deps.test(this.#gossip).then((result) => (this.#isHung = result === "hung"));
-    const state = this.#isHung ? "frozen" : ownAgentStateOf(agent, error);
+    const state = this.#isHung ? "frozen" : ownAgentStateOf(agent ?? this.#server, error);
     const nowMs = this.deps.clock.monoMs();
     const isRecent = nowMs - this.#seen.lastMs < MAX_GAP_MS[this.state === undefined ? "suspected" : "confirmed"];
     if (state === undefined && isInconclusive(error) && isRecent) return;

@@ -72,6 +72,14 @@ describe("trackIncidents", () => {
     expect(night.pass(15).incidents).toMatchObject([{ untilMs: at(200), finding: { worst: { interruptions: 7 } } }]);
   });
 
+  test("keeps a dead link apart from the later stop of a sidecar at its end", () => {
+    const night = new Night()
+      .pass(80, fault(["a", "b"], 0, { kind: "no-answer" }))
+      .pass(60, down("b", 80, "sidecar-down"));
+    expect(night.texts).toEqual(["The sidecar on b is down.", "a ↔ b does not answer."]);
+    expect(night.incidents.map(({ sinceMs }) => sinceMs)).toEqual([at(0), at(80)]);
+  });
+
   test("ignores what only one look shows, in both directions", () => {
     expect(new Night().pass(5, fault(["a"], 0)).pass(60).incidents).toEqual([]);
     const night = new Night()

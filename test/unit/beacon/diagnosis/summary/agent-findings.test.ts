@@ -37,6 +37,11 @@ describe("the findings on Consul's agents", () => {
     expect(statusLineOf(clusterHealthOf(inputsOf(...given)), NOW_MS).suspect).toBe(text);
   });
 
+  test("take the place of the dead links to a wrong address", () => {
+    const { findings } = clusterHealthOf(inputsOf({ 3: ["address", 3] }, {}, [["1-3", { what: "no-answer" }]]));
+    expect(findings).toMatchObject([{ nodes: ["node-3"], level: "bad", hint: { cause: "address" } }]);
+  });
+
   test("do not affect where work runs", () => {
     expect(healthForWorkOf(inputsOf({ ...udp, 1: ["raft", 2] })).findings).toEqual([]);
   });

@@ -45,7 +45,11 @@ describe("doctorDocument", () => {
     ["blocked TCP", six([{ tcp: "blocked" }]), /^node-2 drops TCP\. UDP passes and TCP does not\./],
     ["a dead node", six([{ ...DEAD, isFailed: true }]), /^node-2 does not answer\. Consul calls it failed\./],
     ["a stopped agent", six([{ lossRatio: 1, tcp: "refused" }]), /^The Consul agent on node-2 is down\./],
-    ["a frozen agent", six([{ lossRatio: 1, tcp: "hung" }]), /The kernel of node-2 answers, but the agent does not\./],
+    [
+      "a frozen agent",
+      six([{ lossRatio: 1, tcp: "hung" }]),
+      /^The Consul agent on node-2 runs, but does not respond\./,
+    ],
     [
       "an interruption",
       six([{ frozenMs: [[20_000, 45_000]] }]),

@@ -84,7 +84,7 @@ describe("OwnAgent", () => {
     own.observe(agent, new ConsulError("timeout", "read", "no answer"));
     expect(own.state).toBeUndefined();
     await clock.pass(10_000);
-    own.observe(agent, new ConsulError(code, "read", message));
+    own.observe(undefined, new ConsulError(code, "read", message));
     expect(own.state).toBe(state);
   });
 });
