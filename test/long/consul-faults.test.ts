@@ -18,6 +18,8 @@ const TEST_TIMEOUT_MS = 720_000;
 const NAMED_WITHIN_MS = 180_000;
 const ROOT_TOKEN = "0b7c1f52-93ad-4e60-8a17-5d2e6c4f9b38";
 const [FIRST_KEY, OTHER_KEY] = [1, 7].map((byte) => Buffer.alloc(32, byte).toString("base64"));
+/** Only a new mount of /sys shows the interfaces of a network namespace. */
+const WITH_OWN_SYSFS = ["unshare", "--mount", "sh", "-c", 'mount -t sysfs sysfs /sys && exec "$@"', "sh"] as const;
 const AGENT_FAULT = /advertises|gossip key|over UDP|certificate|Raft d|not joined|calls fail|not respond/;
 
 describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
@@ -99,7 +101,9 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
   /** Returns the findings and notes as lines, or else the error. */
   async function doctor(one: Host, ...flags: string[]): Promise<string> {
     type Result = ReturnType<typeof doctorDocument> | { error: { message: string } };
-    const result = await one.json<Result>("doctor", "--gossip-key-file", keyringOf(one), ...flags);
+    const command = [process.execPath, join(one.project, "bin/run.js"), "doctor", "--json", ...flags];
+    const { stdout } = await one.exec(...WITH_OWN_SYSFS, ...command, "--gossip-key-file", keyringOf(one));
+    const result = JSON.parse(stdout) as Result;
     if ("error" in result) return shown(`doctor on ${one.name}`, result.error.message);
     const { level, findings, basis } = result.verdict;
     const lines = findings.map(({ text, advice }) => `${text} ${advice}`);

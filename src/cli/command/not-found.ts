@@ -14,7 +14,7 @@ const SYNONYMS: readonly [RegExp, ...string[]][] = [
   [/^monitor$/, "cluster:top"],
   [/^(ps|jobs?|allocs?|workloads)$/, "cluster:list"],
   [/^(rtt|ping)$/, "probe", "cluster:links"],
-  [/^(rm|delete)$/, "silence:remove"],
+  [/^rm$/, "cluster:stop", "silence:remove"],
   [/^ls$/, "cluster:list", "silence:list", "trust:list"],
   [/^agent$/, "sidecar"],
   [/^validate$/, "policy:check"],
