@@ -17,6 +17,9 @@ const CAUSES = "test/long/causes.test.ts";
 const REACH = "test/long/reach.test.ts";
 const DOCTOR = "test/long/doctor.test.ts";
 const CONSUL_FAULTS = "test/long/consul-faults.test.ts";
+const PAGER = "test/long/pager.test.ts";
+const PRICES = "test/long/prices.test.ts";
+const JOB = ["test/long/nomad-job.test.ts", "test/long/try-job.test.ts"];
 const SCANS = ["test/long/paced-scans.test.ts", "test/long/update-to-scans.test.ts"];
 const longTests = readdirSync(join(root, "test/long"))
   .filter((name) => name.endsWith(".test.ts"))
@@ -30,7 +33,7 @@ const SUITES = [
   // `npm run test:all` runs the churn test for only one minute. HYPERCORE_TEST_SEED repeats a run.
   { name: "churn", command: test("test/integration/churn.test.ts"), env: { HYPERCORE_TEST_CHURN_MINUTES: "10" } },
   // This suite tests placement by price beside a placer of release 0.4. It needs root.
-  { name: "prices", command: test("test/long/prices.test.ts") },
+  { name: "prices", command: test(PRICES) },
   // `npm run test:all` runs the soak test for only two minutes.
   { name: "soak", command: test("test/integration/soak.test.ts"), env: { HYPERCORE_TEST_SOAK_MINUTES: "60" } },
   // `npm run test:all` places only three waves of workloads.
@@ -41,12 +44,29 @@ const SUITES = [
     name: "deployed",
     command: test(
       ...longTests.filter(
-        (path) => ![BILLS, CAUSES, ELIGIBILITY, POOLS, INCIDENTS, REACH, DOCTOR, CONSUL_FAULTS, ...SCANS].includes(path),
+        (path) =>
+          ![
+            BILLS,
+            CAUSES,
+            ELIGIBILITY,
+            POOLS,
+            INCIDENTS,
+            REACH,
+            DOCTOR,
+            CONSUL_FAULTS,
+            PAGER,
+            PRICES,
+            ...JOB,
+            ...SCANS,
+          ].includes(path),
       ),
     ),
   },
   // This suite checks the cost of known traffic. It needs root, nftables and the CNI plug-ins.
   { name: "bills", command: test(BILLS) },
+  // These suites follow the page of the Nomad job, and need root and micromamba. Both write to packages/.
+  { name: "job", command: test(JOB[0]) },
+  { name: "local-job", command: test(JOB[1]) },
   // This suite provokes faults that the kernel counts, and a download. It needs root.
   { name: "causes", command: test(CAUSES) },
   // This suite tests scans behind the kernel's rate limits and beside earlier releases. It needs root and nftables.
@@ -58,7 +78,7 @@ const SUITES = [
   // This suite follows incidents to a webhook, with ACLs and default timings. It needs root and nftables.
   { name: "incidents", command: test(INCIDENTS) },
   // This suite tests refused messages, a dead receiver and writers of two releases. It needs root and nftables.
-  { name: "pager", command: test("test/long/pager.test.ts") },
+  { name: "pager", command: test(PAGER) },
   // This suite tests blocked server ports, TCP faults, traces and the report. It needs root, nftables and traceroute.
   { name: "reach", command: test(REACH) },
   // These two suites test --nomad-eligibility with its production delays, so each takes about 20 minutes.

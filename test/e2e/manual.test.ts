@@ -25,7 +25,7 @@ const PAGES_BY_CLUSTER = {
   ],
   tour: ["docs/start/try-it.md"],
 };
-/** These commands are skipped, because e2e/package, e2e/plugin-host and integration/deployment test them. */
+/** These commands are left to e2e/package, e2e/plugin-host, integration/deployment and long/nomad-job. */
 const SKIPPED_COMMAND =
   /^(#|npm|mycli|sudo|tar|cd|\.\/hypercore|docker|nomad|hypercore volume|consul|token=|export IBRL_API_TOKEN_FILE)|\$\(ssh /;
 const START_TIMEOUT_MS = 600_000; // Consul and Nomad may have to be built first.
