@@ -1,6 +1,6 @@
 /**
  * Measures the latency of requests through HAProxy if one of a service's three hosts loses packets. It compares a
- * backend of all instances with the recipe in docs/how-to/route-requests.md. It needs root, iptables, haproxy and jq.
+ * backend of all instances with the recipe in docs/how-to/keep-work-off-bad-hosts.md. It needs root, iptables, haproxy and jq.
  */
 import { readFileSync } from "node:fs";
 import { eventually } from "../test/harness/cluster.js";

@@ -12,7 +12,7 @@ const [
   { createMetrics },
   { TRUST_MEANING },
   { policySchema },
-  { VERSION_1_FIELDS, VERSION_2_FIELDS },
+  { VERSION_2_FIELDS },
   { describeValidValues },
 ] = await Promise.all(
   [
@@ -28,6 +28,13 @@ const [
 const table = (headings, rows) =>
   [headings, headings.map(() => "---"), ...rows].map((cells) => `| ${cells.join(" | ")} |`).join("\n");
 
+/** Keeps a help text's first sentence and those that match `wanted`. `--help` and /metrics have the whole text. */
+const summary = (help, wanted) =>
+  help
+    .split(/(?<=\.) /)
+    .filter((sentence, i) => i === 0 || wanted.test(sentence))
+    .join(" ");
+
 const TABLES = {
   settings: () =>
     [...new Set(SETTINGS.map(({ group }) => group))]
@@ -36,12 +43,11 @@ const TABLES = {
           spec.secret ? `(file: \`${spec.name}\`)` : `\`--${spec.name}\`${spec.kind === "list" ? " (repeatable)" : ""}`,
           `\`${spec.env}\``,
           (spec.default ?? "") === "" ? "" : `\`${spec.default}\``,
-          spec.help,
+          summary(spec.help, /^Default|must/),
         ]);
         return `## ${group}\n\n${table(["flag", "environment", "default", ""], rows)}`;
       })
       .join("\n\n"),
-  "policy fields, version 1": () => table(["field", "takes", ""], fieldRows(VERSION_1_FIELDS)),
   "policy fields, version 2": () => table(["field", "takes", ""], fieldRows(VERSION_2_FIELDS)),
   "trust states": () =>
     table(
@@ -50,6 +56,9 @@ const TABLES = {
     ),
   metrics: metricTables,
 };
+
+/** The fields of these objects differ only in the value that they are about, so only the first is described. */
+const UNIFORM_OBJECTS = new Set(["unknown", "scoring.ranges"]);
 
 function fieldRows(fields, at = "") {
   return Object.entries(fields).flatMap(([name, spec]) => {
@@ -61,13 +70,12 @@ function fieldRows(fields, at = "") {
     const row = [`\`${path}\`${spec.required ? " (required)" : ""}`, takes, spec.help];
     if (inner === undefined) return [row];
     const rows = fieldRows(inner.fields, `${path}${spec.kind === "list" ? "[]" : ""}.`);
-    // If all nested objects have the same fields, the fields are listed only for the first object.
-    const [first, ...others] = Object.values(inner.fields).map((each) => Object.keys(each.fields ?? {}).join());
-    const isSame = first !== "" && others.length > 1 && others.every((each) => each === first);
-    const depth = path.split(".").length + 1;
+    if (!UNIFORM_OBJECTS.has(path)) return [row, ...rows];
+    const [first, ...others] = Object.keys(inner.fields);
     return [
       row,
-      ...(isSame ? rows.filter(([each], i) => i <= first.split(",").length || each.split(".").length === depth) : rows),
+      ...fieldRows({ [first]: inner.fields[first] }, `${path}.`),
+      [others.map((other) => `\`${path}.${other}\``).join(", "), "the same", "Likewise for these values."],
     ];
   });
 }
@@ -83,12 +91,13 @@ async function metricTables(before) {
       if (/^create\w+Metrics$/.test(exported)) create(registry);
   const rows = new Map(
     (await registry.getMetricsAsJSON()).map(({ name, type, help }) => {
-      const labels = registry.getSingleMetric(name).labelNames.map((label) => `\`${label}\``);
-      return [name, `| \`${name}\` | ${type} | ${labels.join(", ")} | ${help} |`];
+      const labels = registry.getSingleMetric(name).labelNames.join(",");
+      const series = labels === "" ? name : `${name}{${labels}}`;
+      return [name, `| \`${series}\` | ${type} | ${summary(help, /^The label|exports/)} |`];
     }),
   );
   const lines = before.split("\n").flatMap((line) => {
-    const name = /^\| `(\w+)`/.exec(line)?.[1];
+    const name = /^\| `(\w+)/.exec(line)?.[1];
     if (name === undefined) return [line];
     const row = rows.get(name);
     rows.delete(name);

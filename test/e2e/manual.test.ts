@@ -17,7 +17,7 @@ const PAGES_BY_CLUSTER = {
   README: ["docs/reference/consul-data.md", "README.md"],
   manual: [
     "docs/how-to/install.md",
-    "docs/how-to/uninstall.md",
+    "docs/how-to/upgrade.md",
     "docs/how-to/place-jobs.md",
     "docs/how-to/write-a-policy.md",
     "docs/explain/trust.md",

@@ -160,7 +160,7 @@ describe.each([
   }
 
   step("leaves no service, data or volume after the uninstall", async () => {
-    const [[stop = "", deleteVolumes = ""] = [], deleteData = []] = commandBlocks("uninstall.md");
+    const [[stop = "", deleteVolumes = ""] = [], deleteData = []] = commandBlocks("upgrade.md");
     await lab.run(stop);
     if (isDynamic) {
       expect(await lab.run(deleteVolumes)).toBe("Deleted 3 volumes\n");
