@@ -127,9 +127,8 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
         for (const text of texts) expect(faults).toContain(text);
       },
       { timeoutMs: (2 * NAMED_WITHIN_MS) / 3, everyMs: 15_000 },
-    ).finally(async () =>
-      shown(`sidecar on ${one.name} after ${Date.now() - startMs} ms`, (await one.run("cluster", "faults")).stdout),
     );
+    shown(`sidecar on ${one.name} after ${Date.now() - startMs} ms`, (await one.run("cluster", "faults")).stdout);
   }
 
   async function doctorNames(one: Host, ...texts: string[]): Promise<void> {

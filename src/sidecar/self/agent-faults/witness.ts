@@ -16,7 +16,7 @@ export interface AgentWitnessDeps {
 }
 
 /** An agent repeats a failed join every 30 s, so each window has one. */
-export const WARNING_WINDOW_MS = 35_000;
+const WARNING_WINDOW_MS = 35_000;
 const AGENT_WAIT_MS = 5_000;
 
 export class AgentWitness {
