@@ -1,8 +1,7 @@
 /** This file has the parts of the API that only clients of release 0.1 use. */
 import type { MethodDefinition } from "@grpc/grpc-js";
 import type { CallContext } from "./server/calls.js";
-import { errorResponse } from "./server/http-response.js";
-import type { ReadHandler, Route } from "./server/http-route.js";
+import { type ReadHandler, type Route, errorResponse } from "./server/http-route.js";
 
 /**
  * Serves a gRPC method over HTTP, with the same path and protobuf bytes. The CLI of release 0.1 first tries HTTP on the

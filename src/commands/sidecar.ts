@@ -2,7 +2,7 @@ import { hostname } from "node:os";
 import { Flags, type Interfaces } from "@oclif/core";
 import { BaseCommand } from "../cli/command/base-command.js";
 import { runDaemon, settingFlags } from "../cli/command/daemon.js";
-import { copyFormerKey } from "../cli/local/former-key.js";
+import { copyFormerKey } from "../cli/local/adopt-state.js";
 import { prepareHandover, runWithHandover } from "../cli/local/key-handover.js";
 import type { RawSettings } from "../runtime/settings.js";
 import { resolveSettings, type SettingName, SETTINGS } from "../settings.js";

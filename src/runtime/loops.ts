@@ -3,6 +3,7 @@ import type { Logger } from "pino";
 import type { Backoff } from "./backoff.js";
 import { childController } from "./child-signal.js";
 import { type Clock, msUntilTick } from "./clock.js";
+import type { HealthLog } from "./health-log.js";
 
 /** A loop runs until its signal aborts. */
 export type Loop = (signal: AbortSignal) => Promise<void>;
@@ -127,4 +128,28 @@ export async function runAll(loops: Loops, signal: AbortSignal, logger: Logger):
   await Promise.all(guarded);
   running.abort();
   if (firstError !== undefined) throw firstError;
+}
+
+/** Each key names what its reconciler checks. A reconciler rejects if it cannot read the actual state. */
+export type Reconcilers = Readonly<Record<string, Loop>>;
+
+const RECONCILE_INTERVAL_MS = 60_000;
+
+/**
+ * Runs each reconciler once a minute. Watching for changes is not enough, because no event announces that Consul was
+ * restored from a backup, a key was deleted or a service was edited. A reconciler compares the actual state with the
+ * desired state, and repairs or reports (own-problems.ts) a difference.
+ */
+export function reconcileLoops(
+  reconcilers: Reconcilers,
+  clock: Pick<Clock, "sleep">,
+  health: (dependency: string) => HealthLog,
+): Loops {
+  return Object.fromEntries(
+    Object.entries(reconcilers).map(([subject, reconcile]) => {
+      const name = `comparing ${subject}`;
+      const loop = every(clock, RECONCILE_INTERVAL_MS, reconcile, health(name));
+      return [name, (signal: AbortSignal) => clock.sleep(RECONCILE_INTERVAL_MS, signal).then(() => loop(signal))];
+    }),
+  );
 }

@@ -5,7 +5,7 @@
 import { pino } from "pino";
 import { Registry } from "prom-client";
 import { HttpApi } from "../../src/api/server/http-server.js";
-import { jsonResponse } from "../../src/api/server/http-response.js";
+import { jsonResponse } from "../../src/api/server/http-route.js";
 import type { Incident, IncidentAction } from "../../src/beacon/incidents/incident.js";
 import { withPeerMeasurements } from "../../src/beacon/quality/peer-measurements.js";
 import type { LinkFault, SignedLinkReport } from "../../src/beacon/records/record.js";

@@ -7,11 +7,12 @@ import type { MethodDefinition } from "@grpc/grpc-js";
 import type { ClusterCache } from "../../beacon/quality/cluster-cache.js";
 import type { NodeView, DependencyOutage } from "../../beacon/trust/node-view.js";
 import { withPeerMeasurements } from "../../beacon/quality/peer-measurements.js";
-import type { cluster } from "../../proto/messages.js";
+import { cluster, ibrl } from "../../proto/messages.js";
 import { ApiError } from "../messages/api-error.js";
-import { ClusterServiceDefinition } from "../messages/service-definition.js";
+import { ClusterServiceDefinition, EventsDefinition } from "../messages/service-definition.js";
 import { type CallOptions, GrpcConnection } from "./grpc-call.js";
 import { readDependencyOutages, verifyNodeMessageInPool } from "./view-of.js";
+import type { ExpectedAttestation } from "../../beacon/trust/attestation.js";
 
 export interface ListOptions extends CallOptions {
   /** Returns Unix milliseconds. The default is the system clock. */
@@ -73,5 +74,33 @@ export async function callSidecar<Q, S>(method: MethodDefinition<Q, S>, request:
     return await connection.call(method, request, Date.now() + (options.timeoutMs ?? DEFAULT_TIMEOUT_MS));
   } finally {
     connection.close();
+  }
+}
+
+const { BeaconAttestation, ClusterEvent } = cluster.services.api;
+const ATTESTATION_TYPE_URL = "type.googleapis.com/cluster.services.api.BeaconAttestation";
+
+/**
+ * Requests a signed attestation from a sidecar with the event BEACON_ATTEST. Resolves with the attestation's signed
+ * bytes, which the caller must verify. Rejects with ApiError.
+ */
+export async function requestAttestation(
+  { type, nonce, workload = "" }: ExpectedAttestation,
+  options: CallOptions,
+): Promise<{ nodeId: string; sealed: Uint8Array }> {
+  const attestation_data = ibrl.v1.AttestationRequest.encode({ nonce: Buffer.from(nonce, "hex"), workload }).finish();
+  const value = BeaconAttestation.encode({ attestation_type: type, attestation_data }).finish();
+  const { wrappedMessage } = await callSidecar(
+    EventsDefinition.Dispatch,
+    { event: ClusterEvent.BEACON_ATTEST, wrappedMessage: { type_url: ATTESTATION_TYPE_URL, value } },
+    options,
+  );
+  try {
+    const response = BeaconAttestation.decode(wrappedMessage?.value ?? new Uint8Array());
+    return { nodeId: response.node_id, sealed: response.attestation_data };
+  } catch (error) {
+    throw new ApiError("protocol", options.address, `${options.address} sent an invalid answer to BEACON_ATTEST`, {
+      cause: error,
+    });
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Defines the errors of calls to a sidecar. gRPC statuses are converted to them in api/client/grpc-error.ts, so that
+ * Defines the errors of calls to a sidecar. gRPC statuses are converted to them in api/client/grpc-call.ts, so that
  * this file does not load gRPC.
  */
 

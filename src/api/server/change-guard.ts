@@ -9,7 +9,7 @@ import { TLSSocket } from "node:tls";
 import { type Caller, CallerError, type CallerGuard } from "../guard/caller.js";
 import { certificateIdentities } from "../guard/certificate-identity.js";
 import { isOwnOrigin } from "../guard/host-guard.js";
-import { type HttpResponse, errorResponse } from "./http-response.js";
+import { type HttpResponse, errorResponse } from "./http-route.js";
 
 const HTTP_STATUS_BY_CALLER_ERROR = { unauthenticated: 401, denied: 403, unavailable: 503 } as const;
 

@@ -2,6 +2,9 @@
 import type { NodeView, DependencyOutage } from "../../beacon/trust/node-view.js";
 import type { LeftOutItem } from "../../sidecar/self/left-out.js";
 import type { ClusterCache } from "../../beacon/quality/cluster-cache.js";
+import { ListEncoder } from "../messages/contract.js";
+import { PRE_ENCODED_RESPONSE, ClusterServiceDefinition } from "../messages/service-definition.js";
+import type { CallContext } from "./calls.js";
 
 export interface ClusterReader {
   /** Returns all nodes in Consul, with or without a sidecar. Unknown values are absent. */
@@ -34,4 +37,13 @@ export interface ReadyStatus {
 
 export interface Readiness {
   status(): ReadyStatus;
+}
+
+export const ListDefinition = { ...ClusterServiceDefinition.List, ...PRE_ENCODED_RESPONSE };
+
+/** Implements ClusterService.List, which returns every node with its signed records. */
+export function listCall(reader: ClusterReader) {
+  const encoder = new ListEncoder();
+  return async (_request: unknown, { signal }: CallContext) =>
+    encoder.encode(await reader.list({ signal }), reader.outages?.(), reader.cache);
 }

@@ -1,10 +1,9 @@
-/** Defines the types of HTTP routes, for the built-in routes and those that optional features add. */
+/** Defines HTTP routes and their responses, for the built-in routes and those that optional features add. */
 import type { Registry } from "prom-client";
 import type { LinkHistory } from "../../sidecar/probe/links/link-history.js";
 import type { PageStateCache } from "../../sidecar/view/live-state.js";
 import type { Caller } from "../guard/caller.js";
 import type { ClusterReader, Readiness } from "./cluster-reader.js";
-import { errorResponse, type HttpResponse } from "./http-response.js";
 
 /** The routes of the web UI read their data through this interface. */
 export interface PageSource {
@@ -54,3 +53,28 @@ export type Routes = Readonly<Record<string, Route>>;
 
 export const READ_METHODS: readonly HttpMethod[] = ["GET", "HEAD"];
 export const WEB_UI_NOT_FOUND = errorResponse(404, "this server has no page. /list has the nodes");
+
+/** A route's handler returns this description of an HTTP response, which http-server.ts then sends. */
+export interface HttpResponse {
+  status: number;
+  body: string | Uint8Array;
+  contentType?: string;
+  headers?: Readonly<Record<string, string>>;
+  /** The field is the Allow header of a 405 response. */
+  allow?: string;
+  /**
+   * If the field is set, the response is a stream that ends when this function resolves. `send` waits while the client
+   * does not read. `sleep` resolves with false once the client has disconnected.
+   */
+  stream?: (send: (text: string) => Promise<void>, sleep: (ms: number) => Promise<boolean>) => Promise<void>;
+  /** The field is the internal error that caused this response. It is only for the log. */
+  failure?: unknown;
+}
+
+export function jsonResponse(status: number, value: object): HttpResponse {
+  return { status, body: `${JSON.stringify(value)}\n`, contentType: "application/json; charset=utf-8" };
+}
+
+export function errorResponse(status: number, error: string): HttpResponse {
+  return jsonResponse(status, { error });
+}

@@ -16,9 +16,8 @@ import type { CallerGuard } from "../guard/caller.js";
 import { authorizeChangeRequest, clientCertificateIdentities } from "./change-guard.js";
 import { CONNECTION_LIMITS, type ConnectionLimits, Connections } from "../../runtime/connections.js";
 import { parseHostHeader, isOwnHost } from "../guard/host-guard.js";
-import { type HttpResponse, errorResponse } from "./http-response.js";
 import type { FeatureCalls } from "./feature-calls.js";
-import type { Route, RouteContext } from "./http-route.js";
+import { type Route, type RouteContext, type HttpResponse, errorResponse } from "./http-route.js";
 import { runHandler, coreRoutes, findRoute } from "./http-routes.js";
 import type { TlsFiles } from "../guard/tls-files.js";
 

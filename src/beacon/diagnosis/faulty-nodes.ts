@@ -9,10 +9,9 @@
  */
 import { groupBy } from "../group-by.js";
 import type { SignedLinkReport } from "../records/record.js";
-import type { LinkState } from "./evidence/link-state.js";
+import { type LinkState, reportedSizeOf } from "./evidence/link-state.js";
 import type { ReportedLink } from "./evidence/network.js";
 import { oncePerNode, type Round, type WeighedLink } from "./evidence/round.js";
-import { reportedSizeOf } from "./evidence/sizes.js";
 import type { FaultLevel } from "./kinds.js";
 
 interface Suspect {

@@ -12,7 +12,7 @@
 import { type BoundarySide, findBoundary } from "./boundaries.js";
 import type { Evidence, ReportedLink } from "./evidence/network.js";
 import { type Round, roundOf } from "./evidence/round.js";
-import { FAR_WORSE_FACTOR, sizeOf, sizeQuantile } from "./evidence/sizes.js";
+import { FAR_WORSE_FACTOR, sizeOf, sizeQuantile } from "./evidence/link-state.js";
 import { findFaultyNodes } from "./faulty-nodes.js";
 import { FAULT_LEVELS, type FaultLevel, FINDING_KINDS, type FindingKind } from "./kinds.js";
 import { endsOf, type LinkIssue } from "./link-issue.js";

@@ -15,8 +15,13 @@ import { agentFindings, agentHintsOf, withAgentHint, withAgentHints } from "./su
 import { type EndedFault, isBadFault, joinFaults, type PresentFault } from "./summary/faults.js";
 import { markCutOffHosts } from "./summary/members.js";
 import { flappingFindings, notPublishingFindings, ownNodeFinding, tooBusyFindings } from "./summary/node-findings.js";
-import { countsForWork, type SilenceFilter, silenceLookup } from "./silences/matching.js";
-import { type Silenced, withoutSilenced } from "./silences/unsilenced.js";
+import {
+  countsForWork,
+  type SilenceFilter,
+  silenceLookup,
+  type Silenced,
+  withoutSilenced,
+} from "./silences/matching.js";
 import { withTraces } from "./summary/hops.js";
 import { nomadServerFindings } from "./summary/servers.js";
 import { type LinkTestSummary, summarizeLinkTests } from "./summary/test-coverage.js";

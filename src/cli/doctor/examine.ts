@@ -22,9 +22,8 @@ import type { Keyring, NamedEndpoint } from "./gossip/memberlist.js";
 import { Pinger } from "./gossip/pinger.js";
 import { type LocalAgent, readAgent } from "./local-agent.js";
 import { GOSSIP_PAUSE_MS, MemberTest } from "./member-test.js";
-import { watchCounters } from "./own-counters.js";
 import { defaultDurationMs, runPaced } from "./pace.js";
-import { canBindUdp, lookAround, type Surroundings } from "./surroundings.js";
+import { canBindUdp, lookAround, type Surroundings, watchCounters } from "./surroundings.js";
 
 /** Pings are sent only if the key is `accepted` or `not-needed`. A key is `untested` if the agent gave no answer. */
 export type KeyState = "not-needed" | "accepted" | "missing" | "wrong" | "untested";

@@ -51,7 +51,7 @@ async function sidecarPlacementReader(sidecar: CallOptions): Promise<PlacementRe
     { fetchFreeCapacity: nodeRooms, fetchWorkloadStatuses: workloadStatuses },
     { fetchClusterPolicy: askForClusterPolicy, findServices, storedRecordsViaSidecar: storedAt },
   ] = await Promise.all([
-    import("../../features/placement/api/status-client.js"),
+    import("../../features/placement/api/workload-client.js"),
     import("../../features/placement/api/policy-client.js"),
   ]);
   return {

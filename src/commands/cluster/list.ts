@@ -2,7 +2,7 @@ import { FILTER_HELP } from "../../cli/flags/choose-nodes.js";
 import { formatFlag, rendererForFormat, nodesArgument } from "../../cli/flags/flags.js";
 import { ReadingCommand } from "../../cli/command/reading-command.js";
 import { toPlacementSource } from "../../cli/sources/placement-source.js";
-import { listDocument } from "../../cli/views/nodes/list-document.js";
+import { listDocument } from "../../cli/views/nodes/documents.js";
 import { nodeList } from "../../cli/views/nodes/node-list.js";
 import { type NotRunningWorkloads, workloadListing } from "../../cli/views/nodes/workload-listing.js";
 import { EligibilityActions } from "../../cli/views/work/eligibility-actions.js";

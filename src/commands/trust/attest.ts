@@ -52,7 +52,7 @@ export default class TrustAttest extends PlainCommand {
     const at = sidecarFromFlags(flags);
     const [{ requestAttestation: askToAttest }, { certificateHash }, { listNodes }, { silenceGrpcLog }] =
       await Promise.all([
-        import("../../api/client/attest-client.js"),
+        import("../../api/client/client.js"),
         import("../../api/guard/certificate-identity.js"),
         import("../../api/client/client.js"),
         import("../../api/client/grpc-log.js"),

@@ -16,9 +16,8 @@ import type { StoredTests, TestTransfer } from "./bandwidth-file.js";
 import type { ProbePeer } from "../../sidecar/probe/known-peers.js";
 import type { Self } from "../../sidecar/self/self.js";
 import type { BandwidthMetrics } from "./metrics.js";
-import { QuietHours } from "./quiet-hours.js";
 import type { receiveTestTraffic } from "./receive.js";
-import { TestSchedule } from "./schedule.js";
+import { TestSchedule, QuietHours } from "./schedule.js";
 import type { BandwidthSender, BandwidthSenderDeps, SenderTestResult } from "./sender.js";
 import { TEST_TIMEOUT_MS } from "./wire.js";
 

@@ -3,7 +3,7 @@
  * finding on the node. And a fault can last although another finding has taken its place. Pure.
  */
 import { BAD_LINK_LOSS_RATIO } from "../../beacon/diagnosis/detect/loss.js";
-import { FAR_WORSE_FACTOR, sizeOf } from "../../beacon/diagnosis/evidence/sizes.js";
+import { FAR_WORSE_FACTOR, sizeOf } from "../../beacon/diagnosis/evidence/link-state.js";
 import type { Finding } from "../../beacon/diagnosis/findings.js";
 import { KINDS } from "../../beacon/diagnosis/kinds.js";
 import { type LinkIssue, linkIssuesOf } from "../../beacon/diagnosis/link-issue.js";

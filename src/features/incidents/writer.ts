@@ -13,7 +13,7 @@ import { Semaphore } from "../../runtime/semaphore.js";
 import type { SigningContext } from "../../sidecar/self/self.js";
 import type { Lease } from "./lease.js";
 import { needsMessage } from "./limits.js";
-import { fitIncident } from "./store/fit.js";
+import { fitIncident } from "./store/documents.js";
 import type { IncidentStore } from "./store/incident-store.js";
 import { type Observation, trackIncidents } from "./tracker.js";
 

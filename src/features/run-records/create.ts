@@ -7,19 +7,22 @@ import type { Signed } from "../../beacon/records/envelope.js";
 import { priceForDestination } from "../../beacon/records/prices.js";
 import type { Traffic } from "../../beacon/records/record.js";
 import type { Core, Feature } from "../../feature.js";
-import { reconcileLoops } from "../../runtime/reconcilers.js";
+import { reconcileLoops } from "../../runtime/loops.js";
 import { removeStaleTemporaryFiles } from "../../sidecar/disk/atomic-file.js";
-import { runRecordCalls } from "./calls.js";
+import { status } from "@grpc/grpc-js";
+import { CallError } from "../../api/server/calls.js";
+import { eventHandler } from "../../api/server/event-calls.js";
+import type { FeatureCalls } from "../../api/server/feature-calls.js";
+import { cluster } from "../../proto/messages.js";
 import { createRunRecordMetrics, type RunRecordMetrics } from "./metrics.js";
-import { RunRecordChecker } from "./run-record-checker.js";
+import { RunRecordChecker, ProofCheckError } from "./run-record-checker.js";
 import type { RunRecordSettings } from "./settings.js";
 import { verifyOwnRecord, RUN_LOGS, SeriesDirectory, TRAFFIC_REPORTS } from "./signed-series.js";
 import { AddressBook } from "./traffic/address-book.js";
 import { peerAddresses, type PeerNode } from "./traffic/counters.js";
 import { RunRecorder } from "./recorder.js";
 import { RootPublisher } from "./root-publisher.js";
-import { TrafficMeter } from "./traffic/traffic-meter.js";
-import { trafficHealth } from "./traffic/traffic-telemetry.js";
+import { TrafficMeter, trafficHealth } from "./traffic/traffic-meter.js";
 import { TrafficLedger } from "./traffic/traffic-ledger.js";
 import { TrafficReportPublisher } from "./traffic/traffic-report-publisher.js";
 
@@ -149,4 +152,23 @@ function createTrafficMeter(core: Core, settings: RunRecordSettings, metrics: Ru
     metrics,
     clock,
   });
+}
+
+/** Returns the handler of PROOF_VERIFY, which says whether a hash is that of a workload's newest run record. */
+export function runRecordCalls(checks: RunRecordChecker): FeatureCalls {
+  const verify = eventHandler(
+    cluster.services.api.ClusterEvent.PROOF_VERIFY,
+    ["ProofVerification", "ProofVerification"],
+    async ({ workload_id, proof_hash }) => {
+      if (workload_id === "") throw new CallError("workload_id is missing");
+      if (!/^[0-9a-f]{64}$/i.test(proof_hash)) throw new CallError("proof_hash is not 64 hex digits");
+      const { newest, registryHash } = await checks.check(workload_id, proof_hash);
+      return { workload_id, proof_hash, verification_result: newest, beacon_registry_hash: registryHash };
+    },
+  );
+  return {
+    events: [verify],
+    statusOf: (error) =>
+      error instanceof ProofCheckError ? { code: status.NOT_FOUND, details: error.message } : undefined,
+  };
 }

@@ -6,8 +6,7 @@
  */
 import { createHash } from "node:crypto";
 import { Worker } from "node:worker_threads";
-import type { WasmCandidate, WasmVerdict } from "./wasm-abi.js";
-import type { WasmWorkerResponse, WasmFault } from "./wasm-messages.js";
+import type { WasmCandidate, WasmVerdict, WasmWorkerResponse, WasmFault } from "./wasm-abi.js";
 import { inspectModule, WASM_LIMITS, type WasmProfile } from "./wasm-module.js";
 
 export type { WasmFault };

@@ -1,7 +1,14 @@
 /** This is the worker thread of wasm-host.ts. It compiles one module and then evaluates batches of candidates. */
 import { parentPort, workerData } from "node:worker_threads";
-import { AbiError, decodeVerdicts, encodeBatch, type WasmCandidate, type WasmVerdict } from "./wasm-abi.js";
-import type { WasmWorkerResponse, WasmFault } from "./wasm-messages.js";
+import {
+  AbiError,
+  decodeVerdicts,
+  encodeBatch,
+  type WasmCandidate,
+  type WasmVerdict,
+  type WasmWorkerResponse,
+  type WasmFault,
+} from "./wasm-abi.js";
 import type { WasmProfile } from "./wasm-module.js";
 import { instantiateOpaPolicy } from "./wasm-opa.js";
 

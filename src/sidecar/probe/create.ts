@@ -12,7 +12,8 @@ import { readHistory } from "./links/history-file.js";
 import { readObservations, writeObservations } from "../disk/observation-file.js";
 import { FaultTelemetry } from "./links/fault-telemetry.js";
 import { ProbeTelemetry } from "./probe-telemetry.js";
-import { SkippedPeers } from "./skipped-peers.js";
+import type { ProbeReport } from "./probe-report.js";
+import type { LeftOutItems } from "../self/left-out.js";
 import { LinkHistory } from "./links/link-history.js";
 import { OnDemandProbes } from "./on-demand-probes.js";
 import type { SignedLinks } from "./links/signed-links.js";
@@ -209,4 +210,22 @@ function reflectorSettings({ probeIntervalMs, probeOpenRate: openAnswersPerSecon
   const { reflector } = DEFAULT_PROBE_SETTINGS;
   const answersPerSecond = Math.max(reflector.answersPerSecond, 2_000 / probeIntervalMs);
   return { ...reflector, answersPerSecond, burst: 2 * answersPerSecond, openAnswersPerSecond };
+}
+
+/** Reports the peers that the prober cannot send to, such as IPv6 peers of a host without IPv6, as skipped items. */
+export class SkippedPeers {
+  #reportedPeers: readonly string[] = [];
+
+  constructor(
+    private readonly leftOut: Pick<LeftOutItems, "add" | "remove">,
+    /** Returns the node name for a target ID, or undefined if the node has left since the report. */
+    private readonly nameOf: (id: string) => string | undefined,
+  ) {}
+
+  update({ ids, error }: ProbeReport["skipped"] = { ids: [], error: "" }): void {
+    const items = ids.flatMap((id) => this.nameOf(id) ?? []).map((name) => `node ${name}`);
+    for (const item of this.#reportedPeers) if (!items.includes(item)) this.leftOut.remove("probes", item);
+    for (const item of items) this.leftOut.add("probes", item, `cannot send to its address: ${error}`);
+    this.#reportedPeers = items;
+  }
 }

@@ -15,12 +15,11 @@ import type { Self, SignedRecords } from "../self/self.js";
 import type { PublishTelemetry } from "./publish-telemetry.js";
 import type { OwnDiagnosis } from "../view/own-diagnosis.js";
 import { type CadenceLimits, TYPICAL_BEACON_BYTES } from "../self/cadence.js";
-import { DigestWriter } from "./digest-writer.js";
 import { STARTUP_WRITES_PER_NODE, firstWriteDelayMs } from "./first-write.js";
 import type { OwnPin } from "./own-key/own-pin.js";
 import { Registration } from "./registration.js";
 import { beaconChangeDetector, type ChangeDetector, hasStateChanged } from "./significance.js";
-import { StateWriter } from "./state-writer.js";
+import { StateWriter, DigestWriter } from "./state-writer.js";
 import { ThrottledWriter, type WriteOutcome, type WriteReason } from "./throttled-writer.js";
 
 export interface RecordWritesDeps {

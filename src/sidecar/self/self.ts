@@ -32,7 +32,7 @@ export interface SignedRecords {
 }
 
 /**
- * The publisher moves the node through these states (publish/joining.ts). A node that has joined stays joined during
+ * The publisher moves the node through these states (publish/publisher.ts). A node that has joined stays joined during
  * a Consul outage. In any state, the process can also have stepped down (`Self.steppedDown`).
  *
  *   starting ──no agent responds──▶ standalone

@@ -3,7 +3,6 @@
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { forEachConcurrently } from "../../agents/for-each-concurrently.js";
-import { BoundedList } from "../../agents/consul/bounded-list.js";
 import {
   CHECK_ID,
   SIGNED_BEACON_META_KEY,
@@ -26,7 +25,7 @@ import {
   type ServiceInstance,
 } from "../../agents/consul/api.js";
 import type { RecordIntake } from "./records/record-intake.js";
-import { MAX_CONCURRENT_READS, readServiceInstances } from "../../agents/consul/complete-read.js";
+import { MAX_CONCURRENT_READS, readServiceInstances, BoundedList } from "../../agents/consul/complete-read.js";
 import type { RotationReader } from "./trust/rotation-reader.js";
 
 /** A pin has about 200 bytes; a larger value is not one. */

@@ -5,7 +5,7 @@
  *   list digest keys and gossip members ─▶ find the changed peers ─▶ read their states and pins ─▶ check trust
  */
 import { undefinedOnError } from "../../agents/agent-error.js";
-import { BoundedList } from "../../agents/consul/bounded-list.js";
+import { BoundedList } from "../../agents/consul/complete-read.js";
 import { NODES_PREFIX } from "../../beacon/records/consul-documents.js";
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";

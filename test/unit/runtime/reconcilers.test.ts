@@ -1,5 +1,5 @@
 import { HealthLog } from "../../../src/runtime/health-log.js";
-import { reconcileLoops } from "../../../src/runtime/reconcilers.js";
+import { reconcileLoops } from "../../../src/runtime/loops.js";
 import { VirtualTime } from "../../harness/virtual-time.js";
 
 describe("reconcileLoops", () => {

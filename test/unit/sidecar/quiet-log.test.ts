@@ -3,7 +3,7 @@ import type { Logger } from "pino";
 import { NftError } from "../../../src/features/run-records/traffic/nft-table.js";
 import { createMetrics } from "../../../src/runtime/metrics.js";
 import { ProbeTelemetry } from "../../../src/sidecar/probe/probe-telemetry.js";
-import { trafficHealth } from "../../../src/features/run-records/traffic/traffic-telemetry.js";
+import { trafficHealth } from "../../../src/features/run-records/traffic/traffic-meter.js";
 
 function log() {
   const lines: [string, object, string][] = [];

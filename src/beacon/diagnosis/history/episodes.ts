@@ -3,14 +3,13 @@
  * of the network had one kind of fault. Pure.
  *
  * The worst fault that no episode covers yet gives a moment, and the faults of that moment are placed as present ones
- * are (moment.ts). Each fault that remains in the end is an episode of its link.
+ * are (places.ts). Each fault that remains in the end is an episode of its link.
  */
 import { groupBy } from "../../group-by.js";
-import { commonStartMs, DETECTION_SPREAD_MS, type ReportedLink } from "../evidence/network.js";
-import { compareKinds, type KindAndLevel } from "../kinds.js";
-import { endsOf } from "../link-issue.js";
-import type { Place } from "../places.js";
-import { type PastPlace, placeMoment } from "./moment.js";
+import { commonStartMs, DETECTION_SPREAD_MS, type ReportedLink, type Network } from "../evidence/network.js";
+import { compareKinds, type KindAndLevel, type FaultLevel } from "../kinds.js";
+import { endsOf, mergeClaims } from "../link-issue.js";
+import { type Place, placeFaults } from "../places.js";
 import type { SignedFault, SignedFaults } from "./signed-faults.js";
 
 interface TimeSpan {
@@ -150,4 +149,57 @@ function extendEpisode(earlier: Episode, later: Episode): Episode {
 /** Returns how long two spans overlap. The result is negative if there is a gap between them. */
 function overlapMs(a: TimeSpan, b: TimeSpan): number {
   return Math.min(a.untilMs, b.untilMs) - Math.max(a.sinceMs, b.sinceMs);
+}
+
+export interface PastPlace {
+  place: Place;
+  level: FaultLevel;
+  /** These signed faults show the place. */
+  faults: readonly SignedFault[];
+  /** The place explains the faults of these links. */
+  links: ReadonlySet<ReportedLink>;
+}
+
+/** Returns the nodes, boundaries or the cluster that explain the faults that were all active at `atMs`. */
+function placeMoment(active: readonly SignedFault[], network: Network, atMs: number): PastPlace[] {
+  const claims = new Map(groupBy(active, ({ link }) => link).map((ofLink) => [ofLink[0].link, ofLink]));
+  const faults = new Map([...claims].map(([link, ofLink]) => [link, mergeClaims(ofLink)]));
+  const placesWithout = (excused: readonly string[]): PastPlace[] =>
+    placeFaults({ ...network, faults, atMs }, excused)
+      .filter(({ place }) => place.scope !== "link")
+      .map(({ place, level, issues, explained }) => ({
+        place,
+        level,
+        faults: (issues as SignedFault[]).flatMap(
+          ({ link, kind }) => claims.get(link)?.filter((one) => one.kind === kind) ?? [],
+        ),
+        links: new Set(explained.keys()),
+      }));
+
+  const outages = outagesOfDownNodes(active);
+  // A whole rack or zone that was down counts as one fault.
+  const together = outages.length > 1 ? placesWithout([]) : [];
+  if (together.some(({ place }) => place.sides?.[0].label !== undefined)) return together;
+  const down = outages.map((towardsNode): PastPlace => ({
+    place: { scope: "host", nodes: [towardsNode[0].to.name] },
+    level: "bad",
+    faults: towardsNode,
+    links: new Set(towardsNode.map(({ link }) => link)),
+  }));
+  return [...down, ...placesWithout(down.flatMap(({ place }) => place.nodes))];
+}
+
+/**
+ * Returns the outages towards each node that was down. Consul says that of the present, but keeps no history. A node was
+ * down if at least two peers got no reply from it, and it signed no outage towards a running node. A node that is only
+ * cut off keeps running, and so signs the outage too.
+ */
+function outagesOfDownNodes(faults: readonly SignedFault[]): [SignedFault, ...SignedFault[]][] {
+  const outages = faults.filter(({ kind, level }) => kind === "no-answer" && level === "bad");
+  const signers = new Set(outages.map(({ from }) => from.name));
+  const running = new Set(outages.filter(({ to }) => signers.has(to.name)).map(({ from }) => from.name));
+  return groupBy(outages, ({ to }) => to.name).filter(
+    (towardsNode) =>
+      !running.has(towardsNode[0].to.name) && new Set(towardsNode.map(({ from }) => from.name)).size >= 2,
+  );
 }

@@ -1,5 +1,5 @@
 /**
- * Builds the JSON output of `cluster metrics` (schemas/cluster-metrics.schema.json), and the node fields that other
+ * Builds the JSON output of `cluster metrics` and `cluster list` (see schemas/), and the node fields that other
  * documents share. An unknown value is null, never 0. Fields can be added without a new schemaVersion, but existing
  * fields must stay and keep their meaning.
  */
@@ -12,8 +12,10 @@ import {
 } from "../../../beacon/trust/node-view.js";
 import { withoutHeader } from "../../../beacon/records/beacon-codec.js";
 import { nodeDisplayValues } from "../../terminal/figures.js";
-import { undefinedToNull } from "../../terminal/printable.js";
+import { undefinedToNull, pick } from "../../terminal/printable.js";
 import { documentHeader } from "./outages.js";
+import { workloadName } from "../../../beacon/records/workload-name.js";
+import type { NotRunningWorkloads } from "./workload-listing.js";
 
 export function metricsDocument(nodes: readonly NodeView[], silent: readonly DependencyOutage[] = []) {
   return { ...documentHeader(silent), nodes: nodes.map(metricsNodeJson) };
@@ -70,4 +72,40 @@ export function nodeIdentityJson(view: NodeView) {
     /** The sidecar's version is `earlier` for release 0.1, which does not report one. */
     version,
   });
+}
+
+/** Builds the JSON output of `cluster list` (schemas/cluster-list.schema.json). */
+export function listDocument(
+  nodes: readonly NodeView[],
+  silent: readonly DependencyOutage[] = [],
+  notRunning?: NotRunningWorkloads,
+) {
+  return {
+    ...documentHeader(silent),
+    nodes: nodes.map(listNodeJson),
+    /** Lists the workloads placed by IBRL that are failed, lost, starting or waiting. It is null if unknown. */
+    notRunning: undefinedToNull(
+      typeof notRunning === "string"
+        ? undefined
+        : notRunning?.map((one) => ({
+            id: one.id,
+            name: one.name ?? one.id,
+            ...pick(one, "status", "node", "sinceMs", "reason", "exitCode", "decisionId"),
+          })),
+    ),
+  };
+}
+
+function listNodeJson(view: NodeView) {
+  return {
+    ...nodeIdentityJson(view),
+    workloads: undefinedToNull(
+      nodeDisplayValues(view).workloads?.map((workload) => ({
+        id: workload.id,
+        /** The display name is the name given by the user, or else the image or command, or else the Nomad job. */
+        name: workloadName(workload),
+        ...pick(workload, "job", "namespace", "taskGroup", "status", "createdAtMs"),
+      })),
+    ),
+  };
 }

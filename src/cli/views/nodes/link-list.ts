@@ -6,7 +6,7 @@ import type { LinkBandwidthResult } from "../../../beacon/quality/capacity.js";
 import { type LinkState, type LinkView, linkStateIgnoringRttDispute } from "../../../beacon/quality/links.js";
 import { compareIssues, type LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import { linkIssueLookup, type ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
-import type { Silenced } from "../../../beacon/diagnosis/silences/unsilenced.js";
+import type { Silenced } from "../../../beacon/diagnosis/silences/matching.js";
 import { KINDS } from "../../../beacon/diagnosis/kinds.js";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import {

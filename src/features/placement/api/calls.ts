@@ -5,9 +5,14 @@ import type { Caller } from "../../../api/guard/caller.js";
 import { PoliciesDefinition } from "../../../api/messages/service-definition.js";
 import { grpcService } from "../../../api/server/calls.js";
 import type { FeatureCalls } from "../../../api/server/feature-calls.js";
-import { errorResponse, type HttpResponse, jsonResponse } from "../../../api/server/http-response.js";
 import { protobufRoute } from "../../../api/earlier-releases.js";
-import type { ChangeHandler, HttpRequest } from "../../../api/server/http-route.js";
+import {
+  type ChangeHandler,
+  type HttpRequest,
+  errorResponse,
+  type HttpResponse,
+  jsonResponse,
+} from "../../../api/server/http-route.js";
 import { readJson } from "../../../beacon/read-json.js";
 import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";
 import { type PolicyQueries, PolicyQueryError } from "../choose/policy-queries.js";
@@ -16,8 +21,7 @@ import { checkJsonFields } from "../spawn-order.js";
 import type { Workloads } from "../workloads.js";
 import { nomadRoute, pageRoutes } from "./page-routes.js";
 import { grpcStatusOf, PLACEMENT_STATUS } from "./placement-status.js";
-import { policyCalls, type PolicyService } from "./policy-calls.js";
-import { policyQueryEvent } from "./policy-query-event.js";
+import { policyCalls, type PolicyService, policyQueryEvent } from "./policy-calls.js";
 import { type WorkloadHandlers, workloadHandlers, WorkloadsDefinition } from "./workload-handlers.js";
 
 /** A request that uses another HTTP method than POST is refused with this explanation. */

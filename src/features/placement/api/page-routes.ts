@@ -1,11 +1,13 @@
 /** Serves the routes with which the web UI explains why a workload is on its node, and tries out a policy. */
-import { errorResponse, type HttpResponse, jsonResponse } from "../../../api/server/http-response.js";
 import {
   type HttpRequest,
   WEB_UI_NOT_FOUND,
   READ_METHODS,
   type RouteContext,
   type Routes,
+  errorResponse,
+  type HttpResponse,
+  jsonResponse,
 } from "../../../api/server/http-route.js";
 import { decide } from "../../../policy/decide.js";
 import { verifyDecision } from "../../../policy/decision/decision-document.js";

@@ -1,6 +1,6 @@
 /** Asks a candidate's sidecar over mTLS to prove its identity, just before a workload is placed on its node. */
 import { randomBytes } from "node:crypto";
-import { requestAttestation } from "../../../api/client/attest-client.js";
+import { requestAttestation } from "../../../api/client/client.js";
 import type { ClientTls } from "../../../api/client/client-tls.js";
 import { formatHostPort } from "../../../api/guard/bind-address.js";
 import { certificateHash } from "../../../api/guard/certificate-identity.js";

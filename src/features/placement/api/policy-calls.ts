@@ -7,11 +7,14 @@ import { NAME_RULE } from "../../../beacon/records/record.js";
 import type { ServiceNodes } from "../../../policy/evaluate/candidates.js";
 import { DECISION_ID_RULE } from "../../../policy/decision/decision-document.js";
 import { POLICY_HASH_RULE, POLICY_NAME_RULE } from "../../../policy/stored-policy.js";
-import type { ibrl } from "../../../proto/messages.js";
+import { type ibrl, cluster } from "../../../proto/messages.js";
 import type { PolicyRequestHandler } from "../choose/policy-requests.js";
 import type { StoredDocument, StoredRecords } from "../choose/stored-records.js";
 import type { PoliciesDefinition } from "../../../api/messages/service-definition.js";
 import { CallError, type Handlers } from "../../../api/server/calls.js";
+import { type EventRegistration, eventHandler } from "../../../api/server/event-calls.js";
+import { policyMessage } from "../../../beacon/records/state-codec.js";
+import type { PolicyQueries, PolicyQuery } from "../choose/policy-queries.js";
 
 export interface PolicyService {
   requests: Pick<PolicyRequestHandler, "decide" | "put">;
@@ -116,4 +119,33 @@ function requireTimeMs(field: string, value: unknown): number {
 function requireJobId(job: string): string {
   if (job.length > 1_024 || /[\s\0]/.test(job)) throw new CallError("job: is no Nomad job ID");
   return job;
+}
+
+/**
+ * Handles the event POLICY_QUERY, which asks for the policy that applies. The response has the policy of the workload
+ * `workload_id`, else of the node `context["node"]`, else of this sidecar. `policy_type` is "cluster", "spawn" or
+ * empty.
+ */
+export function policyQueryEvent(queries: PolicyQueries): EventRegistration {
+  return eventHandler(
+    cluster.services.api.ClusterEvent.POLICY_QUERY,
+    ["PolicyQuery", "PolicyContext"],
+    async (asked, signal) => policyMessage(await queries.answer(parsePolicyQuery(asked), { signal })),
+  );
+}
+
+function parsePolicyQuery({
+  workload_id: workload,
+  policy_type: type,
+  context,
+}: cluster.services.api.PolicyQuery): PolicyQuery {
+  const node = context["node"];
+  if (type !== "" && type !== "cluster" && type !== "spawn")
+    throw new CallError(`policy_type ${JSON.stringify(type)} is not cluster or spawn`);
+  if (workload === "" && type === "spawn") throw new CallError("policy_type spawn needs a workload_id");
+  return {
+    ...(workload === "" ? {} : { workload }),
+    ...(node === undefined ? {} : { node }),
+    ...(type === "" ? {} : { role: type }),
+  };
 }

@@ -1,4 +1,4 @@
-/** Calls Spawn, Stop and Logs on a sidecar, for the command line. */
+/** Calls Spawn, Stop, Logs and Workloads on a sidecar, for the command line. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { MethodDefinition, ServiceError } from "@grpc/grpc-js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
@@ -8,9 +8,10 @@ import { ClusterServiceDefinition } from "../../../api/messages/service-definiti
 import { placementErrorFromGrpc } from "./placement-status.js";
 import { WORKLOAD_STATUSES_CODEC } from "./status-messages.js";
 import type { WorkloadStatus } from "../workload-status.js";
-import { MAX_RESPONSE_BYTES } from "../../../api/client/client.js";
+import { MAX_RESPONSE_BYTES, callSidecar } from "../../../api/client/client.js";
 import type { ClientTls } from "../../../api/client/client-tls.js";
-import { GrpcConnection } from "../../../api/client/grpc-call.js";
+import { GrpcConnection, type CallOptions } from "../../../api/client/grpc-call.js";
+import type { NodeAvailability } from "../../../policy/evaluate/candidates.js";
 
 const { Spawn, Stop, Logs, Workloads, FollowLogs } = ClusterServiceDefinition;
 export type SpawnResponse = cluster.services.api.VmSpawnResponse.$Properties;
@@ -85,4 +86,26 @@ export class WorkloadClient extends GrpcConnection {
       await sleep(MAX_BUSY_RETRY_DELAY_MS * Math.random());
     }
   }
+}
+
+/**
+ * Returns the status of one workload or, without an ID, of all that should be running but are not. The sidecar's
+ * response is not signed. Rejects with ApiError, also during a Nomad outage.
+ */
+export async function fetchWorkloadStatuses(id: string | undefined, options: CallOptions): Promise<WorkloadStatus[]> {
+  return (await callWorkloadsRpc({ id: id ?? "" }, options)).workloads;
+}
+
+/**
+ * Returns each node's free capacity as a spawn would see it now. A sidecar of release 0.1 returns an empty list.
+ * Rejects with ApiError.
+ */
+export async function fetchFreeCapacity(options: CallOptions): Promise<NodeAvailability[]> {
+  return (await callWorkloadsRpc({ rooms: true }, options)).rooms;
+}
+
+async function callWorkloadsRpc(query: { id?: string; rooms?: boolean }, options: CallOptions) {
+  const response = await callSidecar(ClusterServiceDefinition.Workloads, { ...query, with_problem: true }, options);
+  if (response.problem) throw new ApiError("server", options.address, response.problem);
+  return WORKLOAD_STATUSES_CODEC.read(response);
 }

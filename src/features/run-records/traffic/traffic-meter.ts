@@ -26,9 +26,10 @@ import {
 } from "./counters.js";
 import type { AddressBook } from "./address-book.js";
 import { EndCounters } from "./end-counters.js";
-import { NftTable } from "./nft-table.js";
+import { NftTable, NftError } from "./nft-table.js";
 import type { LedgerEntry, TrafficLedger } from "./traffic-ledger.js";
 import type { TrafficReportPublisher } from "./traffic-report-publisher.js";
+import type { Logger } from "pino";
 
 /** Two attempts to create the nftables table are at least this far apart. */
 const TABLE_RETRY_INTERVAL_MS = 60_000;
@@ -253,4 +254,28 @@ function toLocalAllocation(allocation: NodeAllocation): LocalAllocation {
   // A pending allocation may still get an address.
   const portsOnly = (ownAddress === undefined && clientStatus === "running") || undefined;
   return omitUndefined({ id, job, namespace, endpoints, ownAddress, createdAtMs, name, portsOnly });
+}
+
+/**
+ * Logs whether traffic counting works. A host that lacks nft or CAP_NET_ADMIN is not faulty, so it logs one info line
+ * instead of an error.
+ */
+export function trafficHealth(
+  health: Pick<HealthLog, "up" | "down">,
+  logger: Pick<Logger, "info">,
+): Pick<HealthLog, "up" | "down"> {
+  let missingPrerequisite = "";
+  return {
+    up: () => {
+      if (missingPrerequisite !== "") logger.info({}, "traffic is counted now");
+      missingPrerequisite = "";
+      health.up();
+    },
+    down: (error) => {
+      if (!(error instanceof NftError) || (error.code !== "missing" && error.code !== "permission"))
+        return health.down(error);
+      if (missingPrerequisite !== error.code) logger.info({ reason: error.message }, "traffic is not counted");
+      missingPrerequisite = error.code;
+    },
+  };
 }

@@ -5,7 +5,6 @@
 import type { Clock } from "../../../runtime/clock.js";
 import { onTimeout, type TcpResult, testTcpPort } from "../../self/tcp-test.js";
 import type { ProbeEndpoint, ProbeSettings } from "../probe-settings.js";
-import { openSourceSocket } from "../stamp/source-socket.js";
 import { ntpFromUnixNs } from "../stamp/ntp-time.js";
 import {
   decodeDropCount,
@@ -16,7 +15,7 @@ import {
 } from "../stamp/scan-packet.js";
 import { CLOCK_ERROR_ESTIMATE, decodeReflectorPacket, encodeSenderPacket } from "../stamp/stamp-packet.js";
 import { AUTHENTICATED } from "../stamp/stamp-layout.js";
-import { type AddressFamily, familyOf, type UdpSocket } from "../stamp/udp-socket.js";
+import { type AddressFamily, familyOf, type UdpSocket, openSourceSocket } from "../stamp/udp-socket.js";
 import type { ScanFlow, ScanNetwork, ScanProbe, ScanTarget } from "./scan-network.js";
 
 export interface StampNetworkDeps {

@@ -7,14 +7,16 @@
  * follows UTC), Z (timestamps are in PTP format, RFC 8186), Scale and Multiplier. The error in seconds is Multiplier ×
  * 2^(Scale − 32).
  */
+import { createHmac, timingSafeEqual } from "node:crypto";
 import { isScanPacket, MAX_SCAN_MTU } from "./scan-packet.js";
-import { verifyHmac, writeHmac } from "./stamp-hmac.js";
 import {
   AUTHENTICATED,
   MAX_PACKET_BYTES,
   UNAUTHENTICATED,
   type ModeLayout,
   type SenderLayout,
+  HMAC_BYTES,
+  HMAC_OFFSET,
 } from "./stamp-layout.js";
 
 /**
@@ -149,4 +151,18 @@ function readCommonFields(view: DataView, at: SenderLayout): SenderPacket {
     error: view.getUint16(at.error),
     ssid: view.getUint16(at.ssid),
   };
+}
+
+/** Writes the HMAC (RFC 8762, 4.4) into the packet if there is a key, and returns the packet. */
+function writeHmac<P extends Uint8Array>(packet: P, key?: Uint8Array): P {
+  if (key !== undefined) packet.set(computeHmac(packet, key), HMAC_OFFSET);
+  return packet;
+}
+
+function verifyHmac(packet: Uint8Array, key: Uint8Array): boolean {
+  return timingSafeEqual(computeHmac(packet, key), packet.subarray(HMAC_OFFSET, HMAC_OFFSET + HMAC_BYTES));
+}
+
+function computeHmac(packet: Uint8Array, key: Uint8Array): Uint8Array {
+  return createHmac("sha256", key).update(packet.subarray(0, HMAC_OFFSET)).digest().subarray(0, HMAC_BYTES);
 }

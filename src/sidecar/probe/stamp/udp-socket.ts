@@ -4,7 +4,7 @@
  */
 import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
-import type { ProbeEndpoint } from "../probe-settings.js";
+import type { ProbeEndpoint, ProbeSettings } from "../probe-settings.js";
 import { isIP, SocketAddress } from "node:net";
 
 /** RFC 5357 (4.2.1) sends test packets with the largest hop limit, so that the receiver can count the hops. */
@@ -86,4 +86,25 @@ export function canonicalAddress(address: string): string | undefined {
   const [bare = "", zone] = address.split("%");
   const canonical = new SocketAddress({ address: bare, family }).address;
   return zone === undefined ? canonical : `${canonical}%${zone}`;
+}
+
+/**
+ * Opens a socket to send probes from: at a port that the kernel chooses, or at a free one of a fixed range. Rejects
+ * with the system's error, which is EADDRINUSE if the whole range is taken.
+ */
+export async function openSourceSocket(
+  { source, sourcePorts = { first: 0, last: 0 } }: Pick<ProbeSettings, "source" | "sourcePorts">,
+  family: AddressFamily,
+  onMessage: UdpSocketOptions["onMessage"],
+): Promise<UdpSocket> {
+  const address = source[family] ?? ANY_ADDRESS[family];
+  const count = sourcePorts.last - sourcePorts.first + 1;
+  const start = Math.floor(Math.random() * count);
+  for (let tried = 1; ; tried += 1) {
+    try {
+      return await UdpSocket.open({ address, port: sourcePorts.first + ((start + tried) % count), onMessage });
+    } catch (error) {
+      if (tried === count || (error as NodeJS.ErrnoException).code !== "EADDRINUSE") throw error;
+    }
+  }
 }

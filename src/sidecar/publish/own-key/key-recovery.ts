@@ -13,7 +13,7 @@ import type { JobKeyHandover } from "./own-pin.js";
  * keys are kept.
  */
 export interface FormerKeySource {
-  /** Copies the key into the state directory. Resolves to undefined if it finds none (cli/local/former-key.ts). */
+  /** Copies the key into the state directory. Resolves to undefined if it finds none (cli/local/adopt-state.ts). */
   copy: (publicKeyHex: string, stateDir: string) => Promise<{ from: string; epoch: number } | undefined>;
   /**
    * Tells the command `hypercore identity adopt` which key this sidecar waits for. The function is set only if the

@@ -9,13 +9,13 @@
  * A state and its batches of workloads are read in one request, so that they are consistent.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { BoundedList } from "../../../agents/consul/bounded-list.js";
 import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
 import {
   type NodeKvEntries,
   readNodePrefixes,
   readNodePrefix,
   rejectIfFilteredByAcl,
+  BoundedList,
 } from "../../../agents/consul/complete-read.js";
 import {
   workloadBatchesPrefix,

@@ -1,5 +1,5 @@
 /** Keeps the local pins up to date with KV while the cluster watch runs. */
-import { BoundedList } from "../../../agents/consul/bounded-list.js";
+import { BoundedList } from "../../../agents/consul/complete-read.js";
 import { type ConsulApi, ConsulError, type ServiceInstance } from "../../../agents/consul/api.js";
 import type { PinStore } from "../../../beacon/trust/pins.js";
 import type { Clock } from "../../../runtime/clock.js";

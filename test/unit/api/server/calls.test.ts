@@ -6,7 +6,7 @@ import { ConsulError } from "../../../../src/agents/consul/api.js";
 import { NomadError } from "../../../../src/agents/nomad/api.js";
 import { callSidecar } from "../../../../src/api/client/client.js";
 import { policyApi, workloadApi } from "../../../../src/features/placement/api/calls.js";
-import { fetchFreeCapacity, fetchWorkloadStatuses } from "../../../../src/features/placement/api/status-client.js";
+import { fetchFreeCapacity, fetchWorkloadStatuses } from "../../../../src/features/placement/api/workload-client.js";
 import { formatHostPort } from "../../../../src/api/guard/bind-address.js";
 import {
   ClusterServiceDefinition,
@@ -17,7 +17,7 @@ import {
 import { type CallOptions, streamOverGrpc } from "../../../../src/api/client/grpc-call.js";
 import { GrpcApi, type GrpcApiOptions } from "../../../../src/api/server/grpc-server.js";
 import { HttpApi } from "../../../../src/api/server/http-server.js";
-import { runRecordCalls } from "../../../../src/features/run-records/calls.js";
+import { runRecordCalls } from "../../../../src/features/run-records/create.js";
 import type { NodeAvailability } from "../../../../src/policy/evaluate/candidates.js";
 import type { WorkloadStatus } from "../../../../src/features/placement/workload-status.js";
 import { WasmPolicyError } from "../../../../src/policy/wasm/wasm-host.js";

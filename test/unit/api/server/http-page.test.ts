@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { pino } from "pino";
 import { Registry } from "prom-client";
-import { streamLiveState } from "../../../../src/api/server/http-page.js";
+import { streamLiveState } from "../../../../src/api/server/http-routes.js";
 import type { RouteContext } from "../../../../src/api/server/http-route.js";
 import { HttpApi } from "../../../../src/api/server/http-server.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";

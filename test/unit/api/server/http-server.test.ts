@@ -8,7 +8,7 @@ import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { ListEncoder } from "../../../../src/api/messages/contract.js";
 import { ClusterServiceDefinition } from "../../../../src/api/messages/service-definition.js";
 import type { ReadyStatus } from "../../../../src/api/server/cluster-reader.js";
-import type { HttpResponse } from "../../../../src/api/server/http-response.js";
+import type { HttpResponse } from "../../../../src/api/server/http-route.js";
 import { HttpApi, type HttpApiOptions } from "../../../../src/api/server/http-server.js";
 import { workloadApi } from "../../../../src/features/placement/api/calls.js";
 import type { HostPort } from "../../../../src/runtime/settings.js";

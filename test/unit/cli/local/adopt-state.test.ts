@@ -20,8 +20,7 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { moveState, chownState } from "../../../../src/cli/local/adopt-state.js";
-import { copyFormerKey } from "../../../../src/cli/local/former-key.js";
+import { moveState, chownState, copyFormerKey } from "../../../../src/cli/local/adopt-state.js";
 import { prepareHandover, handOver, runWithHandover } from "../../../../src/cli/local/key-handover.js";
 import { StateDirLock } from "../../../../src/sidecar/disk/state-dir-lock.js";
 import { EpochCounter, EPOCH_FILE, readEpoch } from "../../../../src/sidecar/disk/epoch.js";

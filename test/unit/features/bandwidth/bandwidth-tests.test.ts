@@ -12,7 +12,7 @@ import {
   type SenderTestResult,
 } from "../../../../src/features/bandwidth/sender.js";
 import { BandwidthTesting, type BandwidthTestingDeps } from "../../../../src/features/bandwidth/testing.js";
-import { QuietHours } from "../../../../src/features/bandwidth/quiet-hours.js";
+import { QuietHours } from "../../../../src/features/bandwidth/schedule.js";
 import {
   encodeLine,
   HANDSHAKE_TIMEOUT_MS,

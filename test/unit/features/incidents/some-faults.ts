@@ -2,7 +2,7 @@
 import type { Finding } from "../../../../src/beacon/diagnosis/findings.js";
 import type { EndedFault, Fault } from "../../../../src/beacon/diagnosis/summary/faults.js";
 import type { Incident } from "../../../../src/beacon/incidents/incident.js";
-import { fitIncident } from "../../../../src/features/incidents/store/fit.js";
+import { fitIncident } from "../../../../src/features/incidents/store/documents.js";
 import type { SigningContext } from "../../../../src/sidecar/self/self.js";
 import { identity, NOW_MS } from "../../../harness/records.js";
 

@@ -1,7 +1,7 @@
 /** Tests a peer whose address family this host lacks, on real loopback sockets. */
 import { systemClock } from "../../../../src/runtime/clock.js";
 import { LeftOutItems } from "../../../../src/sidecar/self/left-out.js";
-import { SkippedPeers } from "../../../../src/sidecar/probe/skipped-peers.js";
+import { SkippedPeers } from "../../../../src/sidecar/probe/create.js";
 import { ProberBench } from "../../../harness/prober-bench.js";
 
 const listen = [{ address: "127.0.0.1", port: 0 }];

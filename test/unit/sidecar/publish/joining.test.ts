@@ -4,7 +4,7 @@ import { join as joinPath } from "node:path";
 import { pinKey, stateDocument, stateKey } from "../../../../src/beacon/records/consul-documents.js";
 import { formatPin, PinStore } from "../../../../src/beacon/trust/pins.js";
 import { DEFAULT_LIMITS } from "../../../../src/sidecar/self/cadence.js";
-import { join } from "../../../../src/sidecar/publish/joining.js";
+import { join } from "../../../../src/sidecar/publish/publisher.js";
 import { OwnPin } from "../../../../src/sidecar/publish/own-key/own-pin.js";
 import { loadSelf } from "../../../../src/sidecar/self/self.js";
 import { KvStore } from "../../../harness/kv-store.js";

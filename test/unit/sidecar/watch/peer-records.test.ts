@@ -9,7 +9,7 @@ import type { NodeState } from "../../../../src/beacon/records/record.js";
 import { digestKey, digestPrefix, parseDigests, faultyPeersKey } from "../../../../src/beacon/records/record-digest.js";
 import { formatPin, PinStore } from "../../../../src/beacon/trust/pins.js";
 import { ConsulError, type Member } from "../../../../src/agents/consul/api.js";
-import { DigestWriter } from "../../../../src/sidecar/publish/digest-writer.js";
+import { DigestWriter } from "../../../../src/sidecar/publish/state-writer.js";
 import { syncNodePin } from "../../../../src/sidecar/watch/catalog.js";
 import { PeerRecords } from "../../../../src/sidecar/watch/peer-records.js";
 import { RotationReader } from "../../../../src/sidecar/watch/trust/rotation-reader.js";

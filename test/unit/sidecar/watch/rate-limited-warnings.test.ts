@@ -1,4 +1,4 @@
-import { RateLimitedWarnings } from "../../../../src/sidecar/watch/rate-limited-warnings.js";
+import { RateLimitedWarnings } from "../../../../src/sidecar/watch/watch-telemetry.js";
 
 describe("RateLimitedWarnings", () => {
   test("logs each kind at once, then once a minute with a count, until it stops", () => {

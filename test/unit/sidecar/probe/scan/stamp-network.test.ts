@@ -24,7 +24,6 @@ import {
   decodeScanProbeNumber,
   encodeScanSequence,
 } from "../../../../../src/sidecar/probe/stamp/scan-packet.js";
-import { openSourceSocket } from "../../../../../src/sidecar/probe/stamp/source-socket.js";
 import {
   CLOCK_ERROR_ESTIMATE,
   decodeReflectorPacket,
@@ -32,7 +31,7 @@ import {
   encodeReflectorPacket,
   encodeSenderPacket,
 } from "../../../../../src/sidecar/probe/stamp/stamp-packet.js";
-import { UdpSocket } from "../../../../../src/sidecar/probe/stamp/udp-socket.js";
+import { UdpSocket, openSourceSocket } from "../../../../../src/sidecar/probe/stamp/udp-socket.js";
 import { ManualProbeClock } from "../../../../harness/probe-clock.js";
 
 const LOOPBACK = "127.0.0.1";
