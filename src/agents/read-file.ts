@@ -1,5 +1,5 @@
 /** Reads files that the user names, up to a size limit. Errors name the file and the problem. */
-import { closeSync, fstatSync, openSync, readSync } from "node:fs";
+import { closeSync, fstatSync, openSync, readSync, accessSync, constants, statSync } from "node:fs";
 import { JsonError, readJson, decodeText } from "../beacon/read-json.js";
 import { parsePathSetting, SettingsError, parseTokenSetting } from "./setting-text.js";
 
@@ -78,4 +78,13 @@ function fileError(path: string, flag: string | undefined, problem: string): Set
   const isUrl = problem === MESSAGES_BY_ERRNO["ENOENT"] && URL_PATTERN.test(path);
   if (isUrl) return new SettingsError(flag ?? "FILE", "no such file. Give the path of a file, not a URL");
   return flag === undefined ? new SettingsError(path, problem) : new SettingsError(flag, `${path}: ${problem}`);
+}
+
+export function isExecutable(path: string): boolean {
+  try {
+    accessSync(path, constants.X_OK);
+    return statSync(path).isFile();
+  } catch {
+    return false;
+  }
 }

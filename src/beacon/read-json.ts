@@ -167,3 +167,7 @@ export function decodeText(bytes: Uint8Array): string {
     throw new JsonError("", "is not a text in UTF-8 or UTF-16. Save it as UTF-8");
   }
 }
+
+export function isObject(value: unknown): value is Record<string, unknown> {
+  return typeof value === "object" && value !== null && !Array.isArray(value);
+}

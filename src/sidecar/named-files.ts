@@ -2,11 +2,11 @@
  * Checks at startup the files that the settings name but that the sidecar would open only later or not at all. A wrong
  * path would otherwise go unnoticed, and could leave the sidecar without TLS or an allow-list.
  */
-import { accessSync, constants, existsSync, statSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { consulSettingsFrom } from "../agents/consul/settings.js";
 import { nomadSettingsFrom } from "../agents/nomad/settings.js";
-import { readFileUpTo, MAX_SMALL_FILE_BYTES, readTokenFile } from "../agents/read-file.js";
+import { readFileUpTo, MAX_SMALL_FILE_BYTES, readTokenFile, isExecutable } from "../agents/read-file.js";
 import { tlsOptions } from "../agents/tls.js";
 import { verifyAllowList } from "../beacon/trust/allow-list.js";
 import { SettingsError, type CoreSettings } from "../runtime/settings.js";
@@ -51,13 +51,4 @@ function checkProgram(flag: string, path: string, searchPath: string): void {
   const hint = path.includes(" ") ? ". Arguments are not possible: write a script that has them" : "";
   const problem = found.length === 0 ? `does not exist${hint}` : "is not a program that this user may run";
   throw new SettingsError(flag, `${path}: ${problem}`);
-}
-
-function isExecutable(path: string): boolean {
-  try {
-    accessSync(path, constants.X_OK);
-    return statSync(path).isFile();
-  } catch {
-    return false;
-  }
 }

@@ -8,7 +8,7 @@
  * valid in trees of several sizes.
  */
 import { createHash } from "node:crypto";
-import { int, list, message, type RecordOf, text } from "../records/fields.js";
+import { int, list, message, type RecordOf, text, toHex } from "../records/fields.js";
 import { verifyInclusion, merkleTree } from "../merkle.js";
 import {
   type VerificationFailure,
@@ -189,8 +189,4 @@ function isIncludedInMerkleRoot(
 function parseMergedProofs(content: unknown): MergedProofs | undefined {
   const merged = parseStrictly(message(mergedProofsFields), content);
   return merged?.proofs.length === 0 ? undefined : merged;
-}
-
-function toHex(hash: Uint8Array): string {
-  return Buffer.from(hash).toString("hex");
 }

@@ -25,6 +25,7 @@ import {
   seconds,
   text,
   time,
+  compareStrings,
 } from "../records/fields.js";
 import { KEY_BYTES } from "../records/keys.js";
 import { HASH_BYTES } from "../merkle.js";
@@ -183,10 +184,6 @@ export function comparePeerWorkloadTraffic(a: PeerWorkloadTraffic, b: PeerWorklo
 
 export function floorToPeriodStart(ms: number, periodMs: number): number {
   return Math.floor(ms / periodMs) * periodMs;
-}
-
-export function compareStrings(a: string, b: string): number {
-  return a < b ? -1 : a > b ? 1 : 0;
 }
 
 export function usageKey(record: Pick<UsageStatement, "node" | "datacenter" | "periodStartMs" | "part">): string {

@@ -7,11 +7,11 @@ import {
   type ByteCounts,
   compareStatements,
   coversWholePeriod,
-  compareStrings,
   type UsagePeer,
   type UsageRow,
   type UsageStatement,
 } from "./usage-record.js";
+import { compareStrings } from "../records/fields.js";
 
 /**
  * The byte counts of two nodes for the same traffic may differ by this much. One node might count packets on the wire

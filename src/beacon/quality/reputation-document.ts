@@ -8,6 +8,7 @@ import { verifyRecord, STATE } from "../records/envelope.js";
 import type { Rejection } from "../records/rejection.js";
 import { type Reputations, SCORING_RULES_VERSION, type TrustedRecords } from "./reputation.js";
 import { verifyRotation } from "../records/rotation.js";
+import { toBase64 } from "../records/fields.js";
 
 /** Returns the canonical JSON line, including its newline. */
 export function reputationBytes({ records, observing, quorum, nodes }: Reputations): Uint8Array {
@@ -52,11 +53,11 @@ export function buildRecordExport(
     readAtMs: at.readAtMs,
     servedSha256: at.servedSha256 ?? null,
     rules: SCORING_RULES_VERSION,
-    records: states.map(({ record, sealed }) => ({ node: record.node, sealedState: base64(sealed) })),
+    records: states.map(({ record, sealed }) => ({ node: record.node, sealedState: toBase64(sealed) })),
     rotations: rotations.map(({ node, sealed }) => ({
       node,
-      byOld: base64(sealed.byOld),
-      byNew: base64(sealed.byNew),
+      byOld: toBase64(sealed.byOld),
+      byNew: toBase64(sealed.byNew),
     })),
   };
 }
@@ -125,8 +126,4 @@ function isArrayOfStringRecords(value: unknown, fields: readonly string[]): bool
       fields.every((field) => typeof ((row ?? {}) as Record<string, unknown>)[field] === "string"),
     )
   );
-}
-
-function base64(bytes: Uint8Array): string {
-  return Buffer.from(bytes).toString("base64");
 }

@@ -364,3 +364,16 @@ function wasOnWire(from: ProtobufMessage, wire: string): boolean {
 function isAbsent(value: unknown): value is null | undefined {
   return value === null || value === undefined;
 }
+
+export function toHex(value: Uint8Array): string {
+  return Buffer.from(value).toString("hex");
+}
+
+export function toBase64(value: Uint8Array): string {
+  return Buffer.from(value).toString("base64");
+}
+
+/** Compares by UTF-16 code unit rather than by locale, because readers check a record's order in the same way. */
+export function compareStrings(a: string, b: string): number {
+  return a < b ? -1 : a > b ? 1 : 0;
+}

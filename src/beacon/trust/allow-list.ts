@@ -15,6 +15,7 @@ import {
   payload,
   RecordError,
   time,
+  compareStrings,
 } from "../records/fields.js";
 import { signedDocument, verifyDocument } from "../records/consul-documents.js";
 import type { Purpose, Signed, VerifiedStatement } from "../records/envelope.js";
@@ -197,7 +198,7 @@ export function editAllowList(
   const keysAfter = new Map(keysBefore);
   for (const { node, publicKey } of edit.add) keysAfter.set(node, publicKey);
   for (const node of edit.remove) keysAfter.delete(node);
-  const names = [...new Set([...keysBefore.keys(), ...keysAfter.keys()])].sort(compareCodeUnits);
+  const names = [...new Set([...keysBefore.keys(), ...keysAfter.keys()])].sort(compareStrings);
   const changes = names
     .filter((node) => keysBefore.get(node) !== keysAfter.get(node))
     .map((node) => omitUndefined({ node, before: keysBefore.get(node), after: keysAfter.get(node) }));
@@ -211,9 +212,4 @@ export function editAllowList(
     changes,
     differs: before === undefined || changes.length > 0 || expiresAtMs !== before.expiresAtMs,
   };
-}
-
-/** Compares by UTF-16 code unit rather than by locale, because readers check the order in the same way. */
-function compareCodeUnits(a: string, b: string): number {
-  return a < b ? -1 : 1;
 }

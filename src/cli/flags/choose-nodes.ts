@@ -11,6 +11,7 @@ import { CommandError } from "../command/command-error.js";
 import { UsageError } from "../command/failure.js";
 import { type NodeDisplayValues, nodeDisplayValues } from "../terminal/figures.js";
 import { printable } from "../terminal/printable.js";
+import { compareStrings } from "../../beacon/records/fields.js";
 
 const MIN_ID_PREFIX_LENGTH = 4;
 const MAX_SUGGESTIONS = 10;
@@ -243,7 +244,7 @@ function nameOrder(): (a: string, b: string) => number {
 export function sortNodes(nodes: readonly NodeView[], by: SortKey): NodeView[] {
   const compareNames = nameOrder();
   const byName = (a: NodeView, b: NodeView) =>
-    compareNames(a.name, b.name) || compareCodeUnits(a.name, b.name) || compareCodeUnits(a.id, b.id);
+    compareNames(a.name, b.name) || compareStrings(a.name, b.name) || compareStrings(a.id, b.id);
   const sign = HIGHER_IS_BETTER.has(by) ? -1 : 1;
   return nodes
     .map((view) => ({ view, rank: sortValue(view, by) }))
@@ -263,8 +264,4 @@ function sortValue(view: NodeView, by: SortKey): number | undefined {
 
 function compareUnknownLast(a: unknown, b: unknown): number {
   return Number(a === undefined) - Number(b === undefined);
-}
-
-function compareCodeUnits(a: string, b: string): number {
-  return a < b ? -1 : a > b ? 1 : 0;
 }

@@ -8,6 +8,7 @@ import { IDENTITY_FILE, readIdentity } from "../../sidecar/disk/identity.js";
 import { readPins } from "../../sidecar/disk/pin-file.js";
 import { prepareNextKey, readNextKey, readOwnRotations } from "../../sidecar/disk/rotation-files.js";
 import { CommandError } from "../command/command-error.js";
+import { toHex } from "../../beacon/records/fields.js";
 
 export interface OwnIdentity {
   stateDir: string;
@@ -42,7 +43,7 @@ export function requireStateDir(stateDir: string, file?: string): string {
 export function readOwnIdentity(stateDir: string): OwnIdentity {
   const identity = readIdentity(stateDir);
   if (identity === null) throw noIdentityError(stateDir);
-  const own = hex(identity.publicKey);
+  const own = toHex(identity.publicKey);
   const pins = readPins(stateDir);
   const ownPins = pins.filter(({ publicKey }) => publicKey === own);
   const next = readNextKey(stateDir);
@@ -63,8 +64,4 @@ export function readOwnIdentity(stateDir: string): OwnIdentity {
 export function prepareRotation(stateDir: string): { publicKey: Uint8Array; created: boolean } {
   const { publicKey, created } = prepareNextKey(stateDir);
   return { publicKey, created };
-}
-
-function hex(key: Uint8Array): string {
-  return Buffer.from(key).toString("hex");
 }

@@ -9,6 +9,7 @@ import { readRoot, RUN_LOGS, type RunLog, SeriesDirectory } from "../../features
 import { readOwnRotations } from "../../sidecar/disk/rotation-files.js";
 import { CommandError } from "../command/command-error.js";
 import { printable } from "../terminal/printable.js";
+import { toBase64 } from "../../beacon/records/fields.js";
 
 export interface StoredRunLog {
   allocation: string;
@@ -80,13 +81,13 @@ export function exportProofs(stateDir: string, workload: string): { file: ProofF
       });
       const named = new Set(signed.map(({ record }) => record.beaconHash));
       return omitUndefined({
-        segments: segments.map(base64),
-        beacons: beacons.length === named.size ? beacons.map(base64) : undefined,
-        decision: decision && base64(decision),
+        segments: segments.map(toBase64),
+        beacons: beacons.length === named.size ? beacons.map(toBase64) : undefined,
+        decision: decision && toBase64(decision),
         root: root === null ? undefined : merkleInclusionProof(root, signed),
       });
     }),
-    rotations: readOwnRotations(stateDir).map(({ sealed }) => [base64(sealed.byOld), base64(sealed.byNew)]),
+    rotations: readOwnRotations(stateDir).map(({ sealed }) => [toBase64(sealed.byOld), toBase64(sealed.byNew)]),
   };
   return { file, found };
 }
@@ -105,9 +106,5 @@ function merkleInclusionProof(
     root.leaves.map((leaf) => Buffer.from(leaf, "hex")),
     index,
   );
-  return { sealed: base64(root.sealed), index, path: path.map((hash) => Buffer.from(hash).toString("hex")) };
-}
-
-function base64(bytes: Uint8Array): string {
-  return Buffer.from(bytes).toString("base64");
+  return { sealed: toBase64(root.sealed), index, path: path.map((hash) => Buffer.from(hash).toString("hex")) };
 }

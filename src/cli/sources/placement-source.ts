@@ -47,20 +47,18 @@ export async function toPlacementSource(source: ClusterSource): Promise<Placemen
 }
 
 async function sidecarPlacementReader(sidecar: CallOptions): Promise<PlacementReader> {
-  const [
-    { fetchFreeCapacity: nodeRooms, fetchWorkloadStatuses: workloadStatuses },
-    { fetchClusterPolicy: askForClusterPolicy, findServices, storedRecordsViaSidecar: storedAt },
-  ] = await Promise.all([
-    import("../../features/placement/api/workload-client.js"),
-    import("../../features/placement/api/policy-client.js"),
-  ]);
+  const [{ fetchFreeCapacity, fetchWorkloadStatuses }, { fetchClusterPolicy, findServices, storedRecordsViaSidecar }] =
+    await Promise.all([
+      import("../../features/placement/api/workload-client.js"),
+      import("../../features/placement/api/policy-client.js"),
+    ]);
   return {
     workloads: (id, signal) =>
-      workloadStatuses(id, { ...sidecar, timeoutMs: NOMAD_TIMEOUT_MS, ...omitUndefined({ signal }) }),
-    freeCapacity: () => nodeRooms({ ...sidecar, timeoutMs: NOMAD_TIMEOUT_MS }).catch(() => []),
-    stored: storedAt(sidecar),
+      fetchWorkloadStatuses(id, { ...sidecar, timeoutMs: NOMAD_TIMEOUT_MS, ...omitUndefined({ signal }) }),
+    freeCapacity: () => fetchFreeCapacity({ ...sidecar, timeoutMs: NOMAD_TIMEOUT_MS }).catch(() => []),
+    stored: storedRecordsViaSidecar(sidecar),
     services: (names) => findServices(names, sidecar),
-    clusterPolicy: () => askForClusterPolicy(sidecar),
+    clusterPolicy: () => fetchClusterPolicy(sidecar),
   };
 }
 

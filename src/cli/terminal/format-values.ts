@@ -56,7 +56,7 @@ export function staleSuffix(view: NodeView): string {
 }
 
 /** Formats a size in decimal units, as prices use them: `512 B`, `1.50 kB`, `12.3 GB`. */
-export function bytesText(bytes: number): string {
+export function formatBytes(bytes: number): string {
   const unit = BYTE_UNITS.findLast(([, size]) => bytes >= size);
   if (unit === undefined) return `${bytes} B`;
   const value = bytes / unit[1];

@@ -81,11 +81,11 @@ export default class TrustAllow extends TrustCommand {
       throw new UsageError("nothing to do: give nodes, --pinned, --remove or --expires-days");
     return this.withConsul(flags.datacenter, async (consul, datacenter) => {
       const given = argv as string[];
-      const nodes = flags.pinned ? undefined : given.filter((text) => !text.includes("=")).map(parseNodeName);
+      const withoutKey = given.filter((text) => !text.includes("=")).map(parseNodeName);
       const [stored, { pins }, present] = await Promise.all([
         readAllowListDocument(consul, datacenter, { consistency: "consistent" }),
-        readPins(consul, datacenter, { consistency: "consistent" }, { nodes }),
-        readCurrentKeys(consul, datacenter, given.filter((text) => !text.includes("=")).map(parseNodeName)),
+        readPins(consul, datacenter, { consistency: "consistent" }, { nodes: flags.pinned ? undefined : withoutKey }),
+        readCurrentKeys(consul, datacenter, withoutKey),
       ]);
       const add = nodesToAllow(given, flags.pinned, pins, present);
       // A key is created only if KV has no list, because an existing list belongs to an operator who already has one.

@@ -50,20 +50,18 @@ export default class TrustAttest extends PlainCommand {
   async run() {
     const { flags } = await this.parse(TrustAttest);
     const at = sidecarFromFlags(flags);
-    const [{ requestAttestation: askToAttest }, { certificateHash }, { listNodes }, { silenceGrpcLog }] =
-      await Promise.all([
-        import("../../api/client/client.js"),
-        import("../../api/guard/certificate-identity.js"),
-        import("../../api/client/client.js"),
-        import("../../api/client/grpc-log.js"),
-      ]);
+    const [{ requestAttestation, listNodes }, { certificateHash }, { silenceGrpcLog }] = await Promise.all([
+      import("../../api/client/client.js"),
+      import("../../api/guard/certificate-identity.js"),
+      import("../../api/client/grpc-log.js"),
+    ]);
     silenceGrpcLog();
     const asked: ExpectedAttestation = omitUndefined({
       ...requestFromFlags(flags),
       audience: certificateHash(at.tls?.cert),
     });
     for (let attempt = 1; ; attempt += 1) {
-      const { nodeId, sealed } = await askToAttest(asked, at);
+      const { nodeId, sealed } = await requestAttestation(asked, at);
       const view = (await listNodes(at)).find(({ id }) => id === nodeId);
       if (view?.state === undefined)
         throw verificationError(

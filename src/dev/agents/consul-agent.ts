@@ -4,6 +4,7 @@ import { isVersionAtLeast, type Program } from "../binaries/program.js";
 import type { NodeSecurity } from "./consul-security.js";
 import { type AgentSpec, ManagedService } from "./managed-service.js";
 import type { NodePorts } from "../ports.js";
+import { isObject } from "../../beacon/read-json.js";
 
 export interface ConsulAgentSpec extends AgentSpec {
   ports: Pick<NodePorts, "consulHttp" | "consulDns" | "consulRpc" | "consulSerf" | "sidecarHttp">;
@@ -92,8 +93,4 @@ export class ConsulAgent extends ManagedService {
     }
     return { "config.json": config };
   }
-}
-
-function isObject(value: unknown): value is Record<string, unknown> {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
 }

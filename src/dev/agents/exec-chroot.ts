@@ -29,7 +29,7 @@ export function execChroot(more: readonly string[] = []): Record<string, string>
 
 /**
  * Returns the shared libraries that the Node.js in this project's release tarball needs. They are in the directory of
- * the C library. The list also has those of the running Node.js, which job-node.ts packs.
+ * the C library. The list also has those of the running Node.js, which job-tarball.ts packs.
  */
 export function nodeJsLibraries(): string[] {
   const libc = librariesOf("/bin/sh").find((path) => path.endsWith("/libc.so.6"));

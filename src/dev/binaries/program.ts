@@ -1,9 +1,9 @@
 /** Describes the `consul` and `nomad` programs, and checks whether a file is a working one. */
 import { execFile } from "node:child_process";
-import { accessSync, constants, statSync } from "node:fs";
 import { delimiter, join, resolve } from "node:path";
 import { promisify } from "node:util";
 import type { Progress } from "../progress.js";
+import { isExecutable } from "../../agents/read-file.js";
 
 export type BinaryName = "consul" | "nomad";
 
@@ -67,13 +67,4 @@ export function findOnPath(program: string, env: NodeJS.ProcessEnv): string | nu
     if (folder && isExecutable(join(folder, program))) return resolve(folder, program);
   }
   return null;
-}
-
-function isExecutable(path: string): boolean {
-  try {
-    accessSync(path, constants.X_OK);
-    return statSync(path).isFile();
-  } catch {
-    return false;
-  }
 }

@@ -17,6 +17,7 @@ import {
   StateError,
   writeAtomically,
 } from "../../sidecar/disk/atomic-file.js";
+import { toBase64 } from "../../beacon/records/fields.js";
 
 /** Describes one series of files. `R` is the type of the signed record, and `F` that of a file's content. */
 interface RecordSeries<R, F> {
@@ -76,9 +77,9 @@ export const RUN_LOGS: RecordSeries<ProofSegment, RunLog> = {
     ),
   serialize: ({ segments, beacons, decision, eventsUntilNs }) =>
     documentText({
-      segments: segments.map(base64),
-      beacons: beacons.map(base64),
-      ...(decision === undefined ? {} : { decision: base64(decision) }),
+      segments: segments.map(toBase64),
+      beacons: beacons.map(toBase64),
+      ...(decision === undefined ? {} : { decision: toBase64(decision) }),
       eventsUntilNs,
     }),
 };
@@ -97,7 +98,7 @@ export const TRAFFIC_REPORTS: RecordSeries<UsageStatement, Uint8Array> = {
     const content = readPrivateFile(path);
     return content === null ? null : fromBase64(content);
   },
-  serialize: base64,
+  serialize: toBase64,
 };
 
 /** Lists, reads, writes and prunes the files of one series in the state directory. */
@@ -204,16 +205,12 @@ export function readRoot(stateDir: string): StoredRoot | null {
 /** Throws StateError if the file cannot be written. */
 export function writeRoot(stateDir: string, { sealed, leaves }: StoredRoot): void {
   makeStateDir(join(stateDir, RUN_LOGS.directory));
-  writeAtomically(join(stateDir, ROOT_FILE), documentText({ sealed: base64(sealed), leaves }));
+  writeAtomically(join(stateDir, ROOT_FILE), documentText({ sealed: toBase64(sealed), leaves }));
 }
 
 /** The JSON is not indented, because these files are many and long. */
 function documentText(fields: object): string {
   return `${JSON.stringify({ v: 1, ...fields })}\n`;
-}
-
-function base64(bytes: Uint8Array): string {
-  return Buffer.from(bytes).toString("base64");
 }
 
 function fromBase64(text: string): Uint8Array {

@@ -4,6 +4,7 @@
  */
 import { nearestName } from "../../beacon/nearest-name.js";
 import { describeValidValues, type FieldSpec, requiresUniqueItems, object, type ObjectSpec } from "./field-spec.js";
+import { isObject } from "../../beacon/read-json.js";
 
 export interface PolicyProblem {
   /** The path looks like `rules.links[0].node`. It is empty if the problem concerns the whole file. */
@@ -58,10 +59,6 @@ export function readFields(fields: ObjectSpec["fields"], file: unknown): Validat
 
   read(object("", fields), file, "");
   return { problems, unknown };
-}
-
-export function isObject(value: unknown): value is Record<string, unknown> {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
 function unknownFieldMessage(key: string, known: readonly string[]): string {

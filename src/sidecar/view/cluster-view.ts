@@ -21,7 +21,7 @@ import type { OnDemandWatch } from "../watch/cluster/on-demand-watch.js";
 import type { PeerRecords } from "../watch/peer-records.js";
 import type { Watcher } from "../watch/cluster/watcher.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
-import type { Clock } from "../../runtime/clock.js";
+import { type Clock, waitAtMost } from "../../runtime/clock.js";
 import { isLoopback } from "../../runtime/loopback.js";
 import type { Cadence } from "../self/cadence.js";
 import type { Self } from "../self/self.js";
@@ -162,7 +162,6 @@ export class ClusterView {
     this.#pendingRead ??= this.#read(datacenter)
       .then(() => onRead(undefined), onRead)
       .finally(() => (this.#pendingRead = undefined));
-    const timer = new AbortController();
     const { consulHealth, signal } = this.deps;
     const isAgentFaulty = consulHealth.outages().some(isOwnAgentFaulty);
     const firstWaitMs = isAgentFaulty ? FAULTY_AGENT_TIMEOUT_MS : FIRST_READ_TIMEOUT_MS;
@@ -174,8 +173,7 @@ export class ClusterView {
           : 0;
     // Consul's health is polled in parallel, so that a request that times out can name the dependency that is down.
     void consulHealth.poll(signal);
-    await Promise.race([this.#pendingRead, clock.sleep(waitMs, timer.signal)]);
-    timer.abort();
+    await waitAtMost(clock, waitMs, this.#pendingRead);
   }
 
   /** Returns a node's state. For this node it prefers the one in memory, which is newer and does not need Consul. */

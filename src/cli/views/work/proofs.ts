@@ -4,7 +4,7 @@ import type { MergedProofs, MergedProofsResult } from "../../../beacon/proofs/pr
 import { segmentEndMs } from "../../../beacon/proofs/proof-record.js";
 import type { StoredRunLog } from "../../local/run-logs.js";
 import { labelledLines, undefinedToNull, joinLines, pick } from "../../terminal/printable.js";
-import { bytesText, pluralize, formatDollars, formatIsoTime, formatMs } from "../../terminal/format-values.js";
+import { formatBytes, pluralize, formatDollars, formatIsoTime, formatMs } from "../../terminal/format-values.js";
 
 type ProofVerifyDocument = ReturnType<typeof proofVerifyDocument>;
 type Chain = ProofVerifyDocument["chains"][number];
@@ -216,12 +216,12 @@ function chainLines(chain: Chain): string[] {
       "  policy": decision?.policies.map(({ role, name, sha256 }) => `${role} ${name}, sha256 ${sha256}`),
       "  time": `${chain.from} to ${chain.until}: ${chain.ended ?? "had not ended"}, ${pluralize(chain.restarts, "restart")}`,
       "  observed": `${formatSeconds(chain.watchedMs)}; not observed ${formatSeconds(chain.gapMs)}${gaps}`,
-      "  memory": peakText(memory.maxBytes !== null && bytesText(memory.maxBytes), memory.samples),
+      "  memory": peakText(memory.maxBytes !== null && formatBytes(memory.maxBytes), memory.samples),
       "  CPU": peakText(cpu.maxPpm !== null && `${(cpu.maxPpm / 1e6).toFixed(3)} cores`, cpu.samples),
       "  traffic":
         traffic === null
           ? "unknown: not counted"
-          : `${bytesText(traffic.bytesIn)} in, ${bytesText(traffic.bytesOut)} out, counted for ${formatSeconds(traffic.meteredMs)}`,
+          : `${formatBytes(traffic.bytesIn)} in, ${formatBytes(traffic.bytesOut)} out, counted for ${formatSeconds(traffic.meteredMs)}`,
       "  event": chain.events.map(
         ({ task, type, at, exitCode, signal }) =>
           `${at}  ${task}  ${type}${exitCode === null ? "" : `, exit code ${exitCode}`}${signal === null ? "" : `, signal ${signal}`}`,

@@ -4,7 +4,8 @@ import { coversWholePeriod, TRAFFIC_ENDS } from "../../../beacon/proofs/usage-re
 import { hashChainBreaks, type CheckedStatements } from "../../local/usage-statements.js";
 import { type Columns, layOutTable, type TableOptions, renderTableWithNotes } from "../../terminal/columns.js";
 import { pick, printable } from "../../terminal/printable.js";
-import { bytesText, formatDuration, formatIsoTime } from "../../terminal/format-values.js";
+import { formatBytes, formatDuration, formatIsoTime } from "../../terminal/format-values.js";
+import { toBase64 } from "../../../beacon/records/fields.js";
 
 /** The --by flag can group the rows by these columns. */
 export const DIMENSIONS = ["period", "node", "workload", "allocation"] as const;
@@ -65,9 +66,9 @@ export function usageDocument(
       ended: coversWholePeriod(record),
       sha256: hash,
       publicKey: key.hex,
-      sealed: base64(sealed),
+      sealed: toBase64(sealed),
     })),
-    rotations: read.rotations.map(({ sealed }) => [base64(sealed.byOld), base64(sealed.byNew)]),
+    rotations: read.rotations.map(({ sealed }) => [toBase64(sealed.byOld), toBase64(sealed.byNew)]),
     rejected: read.rejected,
     /** Lists the reports whose hash link to the preceding report is broken. */
     broken: hashChainBreaks(read.statements).map(({ periodStartMs, ...place }) => ({
@@ -138,8 +139,8 @@ const COLUMNS: Columns<UsageDocument["total"] & Partial<Row>> = {
   workload: { cell: ({ workload }) => workload ?? "", isLeftAligned: true, shrinkOrder: 1 },
   name: { cell: ({ name }) => name ?? "", isLeftAligned: true, shrinkOrder: 4 },
   allocation: { cell: ({ allocation }) => allocation?.slice(0, 8) ?? "", isLeftAligned: true, shrinkOrder: 2 },
-  in: { cell: ({ bytesIn }) => bytesText(bytesIn) },
-  out: { cell: ({ bytesOut }) => bytesText(bytesOut) },
+  in: { cell: ({ bytesIn }) => formatBytes(bytesIn) },
+  out: { cell: ({ bytesOut }) => formatBytes(bytesOut) },
   price: {
     heading: "PRICE/GB",
     cell: ({ pricePerGb, isDefaultPrice }) => (pricePerGb === null || isDefaultPrice ? undefined : `$${pricePerGb}`),
@@ -149,7 +150,7 @@ const COLUMNS: Columns<UsageDocument["total"] & Partial<Row>> = {
     cell: ({ amountUsd, isDefaultPrice, incomplete }) =>
       amountUsd === null || isDefaultPrice ? undefined : `$${amountUsd}${incomplete ? "+" : ""}`,
   },
-  confirmed: { cell: ({ confirmed }) => bytesText(confirmed.bytesIn + confirmed.bytesOut), dropOrder: 3 },
+  confirmed: { cell: ({ confirmed }) => formatBytes(confirmed.bytesIn + confirmed.bytesOut), dropOrder: 3 },
   peers: {
     cell: ({ peers }) =>
       Object.entries(peers)
@@ -171,7 +172,7 @@ function notesOf({ unmeteredMs, portsOnly, bytesByDestination }: UsageDocument["
       "ports only": "incomplete (+). Connections that a job on the host's network opens are not counted.",
     }),
     ...(unknown > 0 && {
-      [`${bytesText(unknown)} unknown`]: "the other end or its zone is unknown, so the base price applies.",
+      [`${formatBytes(unknown)} unknown`]: "the other end or its zone is unknown, so the base price applies.",
     }),
   };
 }
@@ -245,8 +246,4 @@ function csvField(value: string): string {
 export function femtoUsdText(amount: bigint): string {
   const digits = amount.toString().padStart(16, "0");
   return `${digits.slice(0, -15)}.${digits.slice(-15)}`.replace(/\.?0+$/, "");
-}
-
-function base64(bytes: Uint8Array): string {
-  return Buffer.from(bytes).toString("base64");
 }

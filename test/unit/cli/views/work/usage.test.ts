@@ -8,7 +8,7 @@ import { hashChainBreaks, readStatementsFromFile } from "../../../../../src/cli/
 import ClusterUsage from "../../../../../src/commands/cluster/usage.js";
 import { projectRoot } from "../../../../../src/dev/project-root.js";
 import { femtoUsdText, usageCsv, usageDocument, usageTable } from "../../../../../src/cli/views/work/usage.js";
-import { bytesText } from "../../../../../src/cli/terminal/format-values.js";
+import { formatBytes } from "../../../../../src/cli/terminal/format-values.js";
 import type { Signed } from "../../../../../src/beacon/records/envelope.js";
 import { summarizeUsage } from "../../../../../src/beacon/proofs/usage.js";
 import type { UsageRow, UsageStatement } from "../../../../../src/beacon/proofs/usage-record.js";
@@ -263,14 +263,14 @@ describe("usageDocument with traffic that was not counted", () => {
   });
 });
 
-describe("bytesText", () => {
+describe("formatBytes", () => {
   test.each([
     [0, "0 B"],
     [999, "999 B"],
     [1_000, "1.00 kB"],
     [12_345_678, "12.3 MB"],
     [999_000_000_000, "999 GB"],
-  ])("formats %d bytes as %s", (bytes, text) => expect(bytesText(bytes)).toBe(text));
+  ])("formats %d bytes as %s", (bytes, text) => expect(formatBytes(bytes)).toBe(text));
 });
 
 describe("cluster usage --csv", () => {
