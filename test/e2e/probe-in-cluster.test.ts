@@ -8,7 +8,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Readable } from "node:stream";
 import { Ajv2020 } from "ajv/dist/2020.js";
-import type { SummaryDocument } from "../../src/cli/views/probe/probe-output.js";
+import type { summaryDocument } from "../../src/cli/views/probe/probe-output.js";
 import type { ScanDocument } from "../../src/cli/views/probe/scan-output.js";
 import { disturbNode } from "../../src/dev/disturb-node.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
@@ -87,7 +87,9 @@ function startProbe(args: string[], sidecar = ownSidecar()): ChildProcessByStdio
 }
 
 /** Runs the command with --json, checks its last line against the schema, and returns that line. */
-async function summary<D = SummaryDocument>(...args: string[]): Promise<D & { code: number | null }> {
+async function summary<D = ReturnType<typeof summaryDocument>>(
+  ...args: string[]
+): Promise<D & { code: number | null }> {
   const { code, stdout } = await probe(...args, "--json");
   const document = JSON.parse(stdout.trimEnd().split("\n").at(-1) ?? "") as D;
   const validate = new Ajv2020({ strict: true, allowUnionTypes: true }).compile(

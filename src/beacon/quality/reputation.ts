@@ -18,6 +18,7 @@ import { isTrusted, type NodeView } from "../trust/node-view.js";
 import type { Rotation } from "../records/rotation.js";
 import { createFirstKeyLookup } from "../trust/rotation-chain.js";
 import { RELEASE_0_1_RTT_COMPARISON } from "../earlier-releases.js";
+import { groupByKey } from "../group-by.js";
 
 const PPM = 1_000_000;
 /** An observer votes on a link only after it has sent this many probes. */
@@ -117,16 +118,12 @@ function collectReportingNodes(
   states: readonly Verified<NodeState>[],
   identityOf: (key: string) => string,
 ): ReportingNode[] {
-  const byIdentity = new Map<string, Verified<NodeState>[]>();
-  for (const state of states) {
-    const identity = identityOf(state.key.hex);
-    byIdentity.set(identity, [...(byIdentity.get(identity) ?? []), state]);
-  }
+  const byIdentity = groupByKey(states, ({ key }) => identityOf(key.hex));
   return [...byIdentity]
     .sort(([a], [b]) => (a < b ? -1 : 1))
     .flatMap(([identity, own]) => {
       const [state] = own.sort((a, b) => compareRecordOrder(b.record, a.record) || (a.hash < b.hash ? -1 : 1));
-      if (state === undefined || own.some(({ record }) => record.node !== state.record.node)) return [];
+      if (own.some(({ record }) => record.node !== state.record.node)) return [];
       return [
         {
           identity,

@@ -7,6 +7,7 @@
  *   K2 --epoch 11--> K0                         This loop is ignored, because an old key cannot come back.
  */
 import type { Rotation } from "../records/rotation.js";
+import { groupByKey } from "../group-by.js";
 
 export interface RotationChain {
   /** The rotations are in order, beginning at the trusted key. */
@@ -66,9 +67,9 @@ interface RotationIndex {
 
 /** Builds an index that many lookups share, because a node can have hundreds of rotations. */
 function indexRotations(rotations: readonly Rotation[]): RotationIndex {
-  const from = groupRotations(rotations, ({ oldKey }) => oldKey);
+  const from = groupByKey(rotations, ({ oldKey }) => oldKey);
   const forked = [...from].filter(([key, own]) => findRotationFork(key, own) !== undefined).map(([key]) => key);
-  return { into: groupRotations(rotations, ({ newKey }) => newKey), forked: new Set(forked) };
+  return { into: groupByKey(rotations, ({ newKey }) => newKey), forked: new Set(forked) };
 }
 
 function findEarlierKeysInIndex(key: string, { into, forked }: RotationIndex): string[] {
@@ -108,17 +109,7 @@ export function createFirstKeyLookup(rotations: readonly Rotation[]): (key: stri
 
 /** Groups the rotations by `DATACENTER/NODE`. */
 export function rotationsByNode(rotations: readonly Rotation[]): Map<string, Rotation[]> {
-  return groupRotations(rotations, ({ datacenter, node }) => `${datacenter}/${node}`);
-}
-
-function groupRotations(rotations: readonly Rotation[], by: (rotation: Rotation) => string): Map<string, Rotation[]> {
-  const groups = new Map<string, Rotation[]>();
-  for (const rotation of rotations) {
-    const group = groups.get(by(rotation));
-    if (group === undefined) groups.set(by(rotation), [rotation]);
-    else group.push(rotation);
-  }
-  return groups;
+  return groupByKey(rotations, ({ datacenter, node }) => `${datacenter}/${node}`);
 }
 
 /** Returns two rotations from `oldKey` to different keys, or undefined if there is no such pair. */

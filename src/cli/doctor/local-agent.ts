@@ -1,6 +1,11 @@
 /** Asks the local Consul agent about itself and its members, and finds out why if it cannot answer. */
-import type { AgentSelf, ConsulApi, ConsulDiagnostics, Member } from "../../agents/consul/api.js";
-import { ConsulError } from "../../agents/consul/api.js";
+import {
+  ConsulError,
+  type AgentSelf,
+  type ConsulApi,
+  type ConsulDiagnostics,
+  type Member,
+} from "../../agents/consul/api.js";
 import { OWN_AGENT_STATES, type OwnAgentState } from "../../beacon/diagnosis/causes/agent-causes.js";
 import { systemClock as clock } from "../../runtime/clock.js";
 import { isInconclusive, ownAgentStateOf } from "../../sidecar/self/agent-faults/own-agent.js";

@@ -3,7 +3,6 @@
  * whatever the module returns. A module always counts as `enforce`, even during failover; to be lenient, it passes a
  * node with a low score. If the module fails with WasmPolicyError, no node is chosen.
  */
-import { sanitizeText } from "../../beacon/records/fields.js";
 import { applyRules } from "../evaluate/apply-rules.js";
 import { type Candidate, isVerified } from "../evaluate/candidate.js";
 import {
@@ -21,7 +20,7 @@ import { DEFAULT_SCORE_TOLERANCE_PPM } from "../file/policy.js";
 import { NUMERIC_FIELDS, type WasmCandidate, type WasmVerdict } from "./wasm-abi.js";
 import { WasmHost, type WasmHostOptions } from "./wasm-host.js";
 import type { WasmProfile } from "./wasm-module.js";
-import { PPM } from "../../beacon/records/fields.js";
+import { PPM, sanitizeText } from "../../beacon/records/fields.js";
 
 /**
  * A WebAssembly module's score is recorded as a score with one term, so that decision records have the same form as for

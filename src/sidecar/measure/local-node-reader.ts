@@ -4,14 +4,13 @@
  */
 import type { Logger } from "pino";
 import type { Clock } from "../../runtime/clock.js";
-import type { AgentSelf, ConsulApi } from "../../agents/consul/api.js";
 import { measured, type NodeReader, type Reading, type Readings, unmeasured } from "./reading.js";
 import type { NodeAllocation, NomadApi } from "../../agents/nomad/api.js";
 import { detectCapabilities } from "./capabilities.js";
 import { toRecordCoordinate } from "../../beacon/quality/coordinate.js";
 import type { NodeSummary } from "../../beacon/quality/node-summary.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
-import type { NodeCoordinate } from "../../agents/consul/api.js";
+import type { NodeCoordinate, AgentSelf, ConsulApi } from "../../agents/consul/api.js";
 import { type LatencyEstimate, readCoordinate, readLatencyEstimate } from "./coordinates.js";
 import { type HostRuntimePaths, type HostRuntimes, detectHostRuntimes } from "./host.js";
 import { readLocalNomad, CachingNomad } from "./local-nomad.js";

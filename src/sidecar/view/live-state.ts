@@ -22,8 +22,7 @@ import { bandwidthKbit, type Coordinate, freeBandwidthKbit } from "../../beacon/
 import { workloadName } from "../../beacon/records/workload-name.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { LinkHistory } from "../probe/links/link-history.js";
-import { stepStatsOf } from "../probe/links/link-history.js";
+import { stepStatsOf, type LinkHistory } from "../probe/links/link-history.js";
 
 /**
  * The web page gets these values for one node. Unknown values are absent, and units are those of the signed records.

@@ -3,6 +3,7 @@
  * suspect node gets its own row within its group's space. One bad node therefore appears as one thin cross in a cluster
  * of any size, and no other row moves.
  */
+import { groupByKey } from "../../../beacon/group-by.js";
 
 export interface MatrixNode {
   name: string;
@@ -114,13 +115,7 @@ function nodesWithOwnRow(groups: readonly (readonly string[])[], names: readonly
  */
 function groupNodes(hosts: readonly MatrixNode[], inOrder: readonly number[]): Group[] {
   for (const placeOf of [(host?: MatrixNode) => host?.zone, (host?: MatrixNode) => host?.datacenter]) {
-    const places = new Map<string, number[]>();
-    for (const host of inOrder) {
-      const place = placeOf(hosts[host]) ?? "no zone";
-      const members = places.get(place);
-      if (members === undefined) places.set(place, [host]);
-      else members.push(host);
-    }
+    const places = groupByKey(inOrder, (host) => placeOf(hosts[host]) ?? "no zone");
     if (places.size < 2 || places.size > MAX_GROUPS) continue;
     const groups = [...places]
       .map(([place, members]) => ({ place, members }))

@@ -80,8 +80,6 @@ function usAsMsText(us: number): string {
   return (us / 1_000).toFixed(3);
 }
 
-export type SummaryDocument = ReturnType<typeof summaryDocument>;
-
 export function probeDocument(sample: ProbeSample) {
   return {
     schemaVersion: 1,

@@ -7,8 +7,7 @@ import {
   MIN_LOSSES_FOR_FAULT,
   smallestVisibleLoss,
 } from "../../../beacon/diagnosis/detect/loss.js";
-import type { FindingKind } from "../../../beacon/diagnosis/kinds.js";
-import { KINDS } from "../../../beacon/diagnosis/kinds.js";
+import { KINDS, type FindingKind } from "../../../beacon/diagnosis/kinds.js";
 import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import { lastHopText, traceLines } from "../../../beacon/diagnosis/summary/hops.js";
 import { tcpFailureText } from "../../../beacon/diagnosis/summary/servers.js";
