@@ -5,8 +5,7 @@ import type { Core, Feature } from "../../feature.js";
 import { onTick } from "../../runtime/loops.js";
 import { incidentCalls } from "./calls.js";
 import { Lease, type Offer } from "./lease.js";
-import type { Registry } from "prom-client";
-import { metricFactories } from "../../runtime/metric-factories.js";
+import { createIncidentMetrics } from "./metrics.js";
 import { Notifier } from "./notify/notifier.js";
 import { postMessage } from "./notify/post.js";
 import { clusterObserver } from "./observer.js";
@@ -113,20 +112,5 @@ export function createIncidents(
       incidents: onTick(clock, intervalMs, round, { onResult: logResult("consul incidents") }),
       notifications: (signal) => notifier?.run(signal),
     },
-  };
-}
-
-/** Declares the metrics of the incidents. They exist even while the feature is off. */
-export function createIncidentMetrics(registry: Registry) {
-  const { gauge } = metricFactories(registry);
-  return {
-    isIncidentWriter: gauge(
-      "hypercore_ibrl_incident_writer",
-      "1 while this sidecar records the cluster's incidents, and otherwise 0. There is no sample with --no-incidents.",
-    ),
-    unsentAge: gauge(
-      "hypercore_ibrl_notification_unsent_age_seconds",
-      "Age of the oldest message that this sidecar has to send, or 0 if there is none. There is no sample without a webhook.",
-    ),
   };
 }
