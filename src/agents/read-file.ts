@@ -71,7 +71,7 @@ function readAndParse<T>(parse: (bytes: Buffer) => T, path: string, maxBytes: nu
   }
 }
 
-/** A URL that was path in place of a file, with or without its scheme, can have a webhook's secret after the host. */
+/** A URL that was given in place of a file, with or without its scheme, can have a webhook's secret after the host. */
 const URL_PATTERN = /^(?:\w+:\/\/|[\w-]+(?:\.[\w-]+)*(?:\.[a-z]{2,}|\.\d+\.\d+\.\d+|:\d+)[/?])/i;
 
 function fileError(path: string, flag: string | undefined, problem: string): SettingsError {

@@ -39,7 +39,9 @@ export function chooseMembers(
 }
 
 function memberNamed(name: string, members: readonly Member[]): Member {
-  const found = members.find((member) => member.name === name) ?? members.find((member) => member.name.toLowerCase() === name.toLowerCase());
+  const found =
+    members.find((member) => member.name === name) ??
+    members.find((member) => member.name.toLowerCase() === name.toLowerCase());
   if (found !== undefined) return found;
   const meant = nearestName(
     name,

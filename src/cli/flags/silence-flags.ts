@@ -59,7 +59,11 @@ export function parseUpTo(given: string, kind: FindingKind): number {
   const { value, max, what } = {
     ratio: { value: Number(/^([\d.]+) ?%$/.exec(text)?.[1]) / 100, max: 1, what: "a percentage above 0 and up to 100" },
     us: { value: Math.round(parseDuration(text) * 1_000), max: 3_600e6, what: "a time of up to an hour" },
-    bytes: { value: Number(/^(\d+(?:,\d{3})?) ?(?:B|bytes)?$/i.exec(text)?.[1]?.replace(",", "")), max: 65_535, what: "a packet size in bytes" },
+    bytes: {
+      value: Number(/^(\d+(?:,\d{3})?) ?(?:B|bytes)?$/i.exec(text)?.[1]?.replace(",", "")),
+      max: 65_535,
+      what: "a packet size in bytes",
+    },
   }[unit];
   if (value > 0 && value <= max) return Number(value.toPrecision(12));
   throw new UsageError(

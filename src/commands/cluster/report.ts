@@ -19,7 +19,10 @@ export default class ClusterReport extends PlainCommand {
   static override args = {
     id: Args.string({ description: "ID of an incident, as `hypercore cluster faults` lists it." }),
   };
-  static override flags = { ...sourceFlags, id: Flags.string({ summary: "Same as the argument ID.", helpValue: "ID" }) };
+  static override flags = {
+    ...sourceFlags,
+    id: Flags.string({ summary: "Same as the argument ID.", helpValue: "ID" }),
+  };
 
   async run() {
     const { args, flags } = await this.parse(ClusterReport);
