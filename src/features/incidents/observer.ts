@@ -98,8 +98,10 @@ function lastingTest(nodes: readonly NodeView[], links: readonly LinkView[], now
     if (incident.condition !== undefined) return onLinks ?? false;
     // No link can show these faults, so they last as long as a wider one, such as the outage of that node.
     if (worst === undefined || (scope === "link" && place.some((node) => down.has(node)))) return undefined;
-    const isOwnPause = (scope === "host" || scope === "link") && place.some((node) => paused.has(node));
-    return onLinks ?? (isOwnPause || paused.size > reporting.size);
+    const areMostPaused = paused.size > reporting.size;
+    // The few links that remain cannot show the end of a wide fault.
+    if (scope === "boundary" || scope === "cluster") return areMostPaused || onLinks === true;
+    return onLinks ?? (areMostPaused || place.some((node) => paused.has(node)));
   };
 }
 

@@ -2,7 +2,7 @@ import { generateStory } from "../../../harness/pager-stories/generate.js";
 import { playStory } from "../../../harness/pager-stories/play.js";
 import { PROPERTIES } from "../../../harness/pager-stories/properties.js";
 
-test.each([1, 2, 10])(
+test.each([1, 2, 10, 200_037])(
   "createIncidents: all properties of the messages hold in story %i",
   async (seed) => {
     const night = await playStory(generateStory(seed));
