@@ -7,6 +7,7 @@ import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import { Args, Flags } from "@oclif/core";
+import { withoutSecrets } from "../cli/flags/secrets.js";
 import { BaseCommand } from "../cli/command/base-command.js";
 import { SHUTDOWN_SIGNALS, runUntilInterrupted } from "../cli/command/daemon.js";
 import { DevError, reasonOf } from "../dev/dev-error.js";
@@ -233,7 +234,8 @@ export default class Dev extends BaseCommand {
   }
 
   override async catch(error: Error): Promise<void> {
-    if (error instanceof DevError) this.error(error.message, { exit: error.code === "bad-option" ? 2 : 1 });
+    if (error instanceof DevError)
+      this.error(withoutSecrets(error.message, this.argv), { exit: error.code === "bad-option" ? 2 : 1 });
     await super.catch(error);
   }
 }

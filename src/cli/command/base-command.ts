@@ -6,6 +6,7 @@ import { stripVTControlCharacters } from "node:util";
 import { Command, type Interfaces, loadHelpClass } from "@oclif/core";
 import type { UsageError } from "./failure.js";
 import { type FlagShape, hasHelpFlag, normalizeArgv } from "../flags/go-style.js";
+import { withoutSecrets } from "../flags/secrets.js";
 import { withLocaleSafeOutput } from "../terminal/ascii.js";
 import { printableLines } from "../terminal/printable.js";
 
@@ -42,6 +43,12 @@ export abstract class BaseCommand extends Command {
         error.message = printableLines(stripVTControlCharacters(error.message).replaceAll("\n\t", "\n  "));
       throw error;
     }
+  }
+
+  protected override catch(error: Error): Promise<unknown> {
+    const message = withoutSecrets(error.message, this.argv);
+    if (message !== error.message) error.message = message;
+    return super.catch(error);
   }
 
   /**

@@ -9,6 +9,7 @@ import { childController } from "../../runtime/child-signal.js";
 import { systemClock } from "../../runtime/clock.js";
 import { every } from "../../runtime/loops.js";
 import type { SettingSpec, CoreSettings } from "../../runtime/settings.js";
+import { withoutSecrets } from "../flags/secrets.js";
 import { withProgramName } from "./program-name.js";
 
 export const SHUTDOWN_SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
@@ -46,7 +47,7 @@ export async function runDaemon<S extends CoreSettings>(
     await runUntilStopped(logger, run.bind(null, settings, logger));
   } catch (error) {
     if (!(error instanceof Error) || !EXPECTED_ERRORS.has(error.name)) throw error;
-    const reason = messageWithSource(error, settings?.places);
+    const reason = withoutSecrets(messageWithSource(error, settings?.places), command.argv);
     // The code that threw a LoopError (a failed background loop) has already logged it.
     if (error.name !== "LoopError") logger?.error({ reason }, `the ${name} does not start`);
     command.error(withProgramName(reason, command.config), { exit: error.name === "SettingsError" ? 2 : 1 });

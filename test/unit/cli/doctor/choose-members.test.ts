@@ -30,7 +30,7 @@ describe("chooseMembers", () => {
 
   test("takes all with --all, and named ones once", () => {
     expect(choose(cluster(500, 5), { isAll: true }).members).toHaveLength(499);
-    expect(choose(cluster(9, 0), { names: ["node-4", "node-4"] })).toMatchObject({
+    expect(choose(cluster(9, 0), { names: ["node-4", "node-4", "NODE-4"] })).toMatchObject({
       by: "name",
       members: [{ name: "node-4" }],
     });

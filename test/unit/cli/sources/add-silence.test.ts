@@ -44,6 +44,7 @@ describe("planSilence", () => {
 
 describe("the flags of silence add", () => {
   test("are parsed into their units", () => {
+    expect(parseUpTo("1,280 bytes", "large-packets")).toBe(1_280);
     expect([parseUpTo("0.7 %", "loss"), parseUpTo("1.5s", "slow"), parseUpTo("1400", "large-packets")]).toEqual([
       0.007, 1_500_000, 1_400,
     ]);
