@@ -68,10 +68,17 @@ test("agent restart with its data: the service passes within 15 s, with the same
 test("agent restart without its data: the service is registered again and passes within 15 s", async () => {
   const before = (await instances(server.consul)).find(({ Node }) => Node.Node === client.name)?.Node.ID;
   await client.consul.restart({ wipe: true });
+  const deadlineMs = Date.now() + 15_000;
   await waitUntilHealthy(15_000);
-  const after = (await instances(server.consul)).find(({ Node }) => Node.Node === client.name)?.Node.ID;
-  expect(after).not.toBe(before);
-  expect((await listedNode(sidecarOf(server), client.name)).node.id).toBe(after);
+  // The old entry can look healthy too, until the catalog and then the sidecar's snapshot have the new one.
+  await eventually(
+    async () => {
+      const after = (await instances(server.consul)).find(({ Node }) => Node.Node === client.name)?.Node.ID;
+      expect(after).not.toBe(before);
+      expect((await listedNode(sidecarOf(server), client.name)).node.id).toBe(after);
+    },
+    { timeoutMs: Math.max(1, deadlineMs - Date.now()) },
+  );
 }, 120_000);
 
 test("deregistered service: is registered again within two intervals", async () => {
