@@ -4,15 +4,15 @@
  */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { UsageDocument } from "../../src/cli/views/work/usage.js";
-import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
-import type { RunFolder } from "../../src/dev/run-folder.js";
-import { detectHostRuntimes } from "../../src/sidecar/measure/host.js";
-import { runCli } from "../harness/built-cli.js";
-import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
-import { DockerEngine, whyNoDocker } from "../harness/docker-engine.js";
-import { NamespaceNetwork } from "../harness/netns.js";
-import { listedNode, sidecarOf } from "../harness/observe.js";
+import type { UsageDocument } from "../../../src/cli/views/work/usage.js";
+import type { LocalCluster, LocalNode } from "../../../src/dev/local-cluster.js";
+import type { RunFolder } from "../../../src/dev/run-folder.js";
+import { detectHostRuntimes } from "../../../src/sidecar/measure/host.js";
+import { runCli } from "../../harness/built-cli.js";
+import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../../harness/cluster.js";
+import { DockerEngine, whyNoDocker } from "../../harness/docker-engine.js";
+import { NamespaceNetwork } from "../../harness/netns.js";
+import { listedNode, sidecarOf } from "../../harness/observe.js";
 
 const PRICES = ["0.001", "0.002"]; // node-1 is the cheapest.
 const CHEAPEST = { version: 2, name: "cheapest", mode: "enforce", scoring: { price_weight: 1 } };

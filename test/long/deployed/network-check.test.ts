@@ -3,15 +3,15 @@
  * policy.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { parseSignedDocument, stateDocument, stateKey } from "../../src/beacon/records/consul-documents.js";
-import { signRecord, STATE, verifyRecord } from "../../src/beacon/records/envelope.js";
-import { faultyPeersKey } from "../../src/beacon/records/record-digest.js";
-import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
-import { type Identity, readIdentity } from "../../src/sidecar/disk/identity.js";
-import { eventually, SHIPPED_RULES, startTestCluster, stopTestCluster } from "../harness/cluster.js";
-import { disturb, networkOf } from "../harness/network-check.js";
-import { sidecarCheck, sidecarOf } from "../harness/observe.js";
-import { kvText, putByHand } from "../harness/tampering.js";
+import { parseSignedDocument, stateDocument, stateKey } from "../../../src/beacon/records/consul-documents.js";
+import { signRecord, STATE, verifyRecord } from "../../../src/beacon/records/envelope.js";
+import { faultyPeersKey } from "../../../src/beacon/records/record-digest.js";
+import type { LocalCluster, LocalNode } from "../../../src/dev/local-cluster.js";
+import { type Identity, readIdentity } from "../../../src/sidecar/disk/identity.js";
+import { eventually, SHIPPED_RULES, startTestCluster, stopTestCluster } from "../../harness/cluster.js";
+import { disturb, networkOf } from "../../harness/network-check.js";
+import { sidecarCheck, sidecarOf } from "../../harness/observe.js";
+import { kvText, putByHand } from "../../harness/tampering.js";
 
 const WITHIN = { timeoutMs: 180_000, everyMs: 1_000 };
 const TEST_TIMEOUT_MS = 400_000;

@@ -10,11 +10,11 @@ import { homedir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { gunzipSync } from "node:zlib";
-import { ManagedProcess } from "../../src/dev/agents/managed-process.js";
-import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
-import { projectRoot } from "../../src/dev/project-root.js";
-import type { RunFolder } from "../../src/dev/run-folder.js";
-import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
+import { ManagedProcess } from "../../../src/dev/agents/managed-process.js";
+import type { LocalCluster, LocalNode } from "../../../src/dev/local-cluster.js";
+import { projectRoot } from "../../../src/dev/project-root.js";
+import type { RunFolder } from "../../../src/dev/run-folder.js";
+import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../../harness/cluster.js";
 
 const PROGRAM = join(homedir(), ".cache/hypercore-ibrl/bin/otel");
 let folder: RunFolder;
