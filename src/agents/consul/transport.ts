@@ -268,7 +268,7 @@ export class ConsulResponse {
     };
   }
 
-  /** Returns true if Consul omitted entries that the token may not read. */
+  /** Returns true if Consul omitted entries that the token may not read. Such a list would make nodes look gone. */
   get isFilteredByAcl(): boolean {
     return this.#hasHeader("results-filtered-by-acls", "true");
   }

@@ -8,6 +8,9 @@
  *   host       Most links of a node are faulty, say peers whose other links are good (faulty-nodes.ts).
  *   cluster    More than two thirds of all links are faulty.
  *   link       Each fault that remains is its link's own.
+ *
+ * Some faults of a node stay those of its links: flapping while the other links lose more than 5 %, a past bad path of
+ * less than two minutes, and a delay in the 20 s after all sidecars have restarted.
  */
 import { type BoundarySide, findBoundary } from "./boundaries.js";
 import type { Evidence, ReportedLink } from "./evidence/network.js";

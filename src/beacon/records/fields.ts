@@ -3,6 +3,8 @@
  * which its type, decoder and encoder are derived. Every field is validated, because a correctly signed record can
  * still contain impossible values. An unknown value is absent, never 0. A field's name in a table is its name in
  * proto/ibrl.proto in camel case.
+ *
+ * With one table, a sender has the same limits as a receiver, and no field is dropped unnoticed.
  */
 import type Long from "long";
 

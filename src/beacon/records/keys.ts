@@ -2,6 +2,7 @@
  * Validates Ed25519 public keys and signatures. On top of node:crypto it applies libsodium's checks
  * (crypto_sign/ed25519/ref10/open.c), because with a key of small order one constant signature is valid for every
  * message. Keys that a person enters get a full check in beacon/trust/named-key.ts.
+ * That check takes 15 times as long, so the keys of records do not get it.
  */
 import { createPublicKey, type KeyObject, verify } from "node:crypto";
 

@@ -105,7 +105,10 @@ export interface NodeView {
    * ibrl/v1/nodes/NODE/known DATE`. It is INVALID_ACKNOWLEDGEMENT_DATE if that value is not a date.
    */
   knownUntilMs?: number;
-  /** These silences name the node, one of its links, its metadata or the cluster. Some may have ended. */
+  /**
+   * These silences name the node, one of its links, its metadata or the cluster. Some may have ended. The view carries
+   * them, so that every reader of the list applies the same ones.
+   */
   silences?: readonly Silence[];
   /**
    * The beacon is absent if the node has no sidecar or is not trusted. In open mode an `unverified` node has one too.

@@ -1,7 +1,8 @@
 /**
  * A pin is the expected key of a node, like an entry in SSH's `known_hosts`. A reader takes it once from Consul KV and
  * keeps it. Another key for the same node is a conflict until an operator resolves it. A node writes its pin before its
- * first record, so trust on first use applies only if this reader's token may not read pins.
+ * first record, so trust on first use applies only if this reader's token may not read pins. Trusting a key before its
+ * pin has been read could pin an attacker's key for good.
  *
  * Consul's ACLs have no create-only permission, so any token that can write a pin can also change it. The pins on the
  * reader's own disk therefore take precedence over KV. A pin changes only through the node's own key rotations

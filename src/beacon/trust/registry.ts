@@ -8,6 +8,8 @@
  *             \--other key / same sequence, other bytes--> rejected (the earlier record stays)
  *
  * These states are not stored: `trustOf` derives them from the time and from the current pins and allow-list.
+ * Sidecars and commands must agree, so no other code decides them. The monotonic clock stops while a machine is
+ * suspended, so a sidecar can then trust an expired record for one more lifetime. Commands check the age again.
  */
 import { rejectIfOutOfOrder, type Signed, type Verified } from "../records/envelope.js";
 import { type Contradiction, equivocation, idCollision } from "./evidence.js";

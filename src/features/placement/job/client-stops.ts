@@ -10,6 +10,8 @@
  *                  In total that takes less than twice this workload's timeout.
  *
  * Nomad ignores a setting that it does not know without an error, and the old and the new allocation would both run.
+ * Two timeouts can still be equal: if a client reconnects in the second in which it is marked as lost, or if it
+ * remembers an allocation that the servers have forgotten after an hour. Only the first case can be detected.
  */
 import { undefinedOnError } from "../../../agents/agent-error.js";
 import type { NomadCallOptions, NomadJobs, NomadNode } from "../../../agents/nomad/api.js";

@@ -1,6 +1,7 @@
 /**
  * Traces one UDP flow with the program traceroute (traceroute.sourceforge.net), which needs no privilege for it. All
  * packets have the flow's two ports, so routers that balance by flow give them the flow's path.
+ * A hash of the IPv6 flow label, or of the sending socket within one machine, can still give each packet another path.
  */
 import { spawn } from "node:child_process";
 import { isIP } from "node:net";

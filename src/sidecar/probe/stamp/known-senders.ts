@@ -22,10 +22,11 @@ const SESSION_IDLE_TIMEOUT_NS = 10_000_000_000n;
 
 /**
  * A peer that paces its scans sends at most 30 probes per second, including a scan that a user has asked for. The small
- * burst keeps this node from answering all at once the probes that have piled up during its stall.
+ * burst keeps this node from answering all at once the probes that have piled up during its stall, which could
+ * exceed the burst of a firewall's rate limit.
  */
 const PACED_SCAN_REPLIES = { perS: 40, burst: 4 };
-/** A peer of release 0.3 sends up to 200 scan probes per second and a few large ones. */
+/** A peer of release 0.3 sends up to 200 scan probes per second and a few large ones. Its `probe --scan` needs them. */
 const UNPACED_SCAN_REPLIES = { perS: 250, burst: 250 };
 /** The reflector answers at once this many of the regular probes that have piled up during a stall. */
 const MAX_REPLIES_AT_ONCE = 3;

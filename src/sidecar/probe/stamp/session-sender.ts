@@ -6,6 +6,7 @@
  *
  * Within a round, a probe leaves as soon as the previous one has its reply, so that no reply waits behind a send. If the
  * reply is slow, the next probe leaves after PROBE_GAP_MS. A round with many peers is sent in several groups.
+ * A link's probes keep one source port, because a lossy path would take longer to find with a rotating one.
  */
 import { isDeepStrictEqual } from "node:util";
 import type { ProbeSample } from "../../../beacon/quality/statistics.js";
