@@ -99,7 +99,7 @@ describe("metricsDocument and the node listings, for an unresponsive node", () =
     expect(metricsListing([view])).toContain("  Packet Loss:     0.00% (last, 0 s ago)\n");
     expect(workloadListing([view], NOW_MS)).toContain("  Workloads:       2 (last, 0 s ago)");
     const [, row] = metricsTable([view], { columns: 80, color: false }, NOW_MS).split("\n");
-    expect(row).toMatch(/^node-1 (down|no answer) 2 min \(12\.35 ms\) .* \$0\.0100 +1\.0 pinned/);
+    expect(row).toMatch(/^node-1( {2}down 2 min {2}| no answer 2 min )\(12\.35 ms\) .* \$0\.0100 +1\.0 +pinned/);
     expect(metricsTable([view], { columns: Infinity, color: false }, NOW_MS)).toMatch(
       /pinned, (down|no answer) 2 min /,
     );
