@@ -2,9 +2,9 @@
 import { createHash } from "node:crypto";
 import { once } from "node:events";
 import { copyFile, cp, mkdtemp, readFile, rm } from "node:fs/promises";
-import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { join } from "node:path";
+import { createServer } from "../../agents/node-http.js";
 import { execute } from "../binaries/program.js";
 
 const NAME = "hypercore-ibrl-local";
