@@ -11,6 +11,7 @@
  */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { isIP, isIPv6 } from "node:net";
+import { createInterface } from "node:readline";
 import { type Counter, counterId, type CounterKind, MAX_COUNTERS } from "./counters.js";
 
 /** Each set names the chain that uses it and the packet fields to match. ADDR stands for `ip` or `ip6`. */
@@ -44,10 +45,10 @@ const ADDRESS_FAMILIES = [
   { suffix: "6", addr: "ip6", type: "ipv6_addr" },
 ] as const;
 
-const NFT_TIMEOUT_MS = 5_000;
-/** Full sets are cleaned up only after a read, so a busy host must get enough time to list them. */
-const LIST_TIMEOUT_MS = 30_000;
-const TABLE_POLL_INTERVAL_MS = 20;
+/** Creating the table or listing full sets can take many seconds with the CPU share of a Nomad task on a busy host. */
+const NFT_TIMEOUT_MS = 30_000;
+/** Each poll starts a process that competes with the one that creates the table, so the pause grows by this step. */
+const TABLE_POLL_STEP_MS = 50;
 /** The output of `nft list table` has about 4 MB for 16,384 counters, which is well below this limit. */
 const MAX_NFT_OUTPUT_BYTES = 64 * 1024 * 1024;
 const MAX_ELEMENTS_PER_COMMAND = 200;
@@ -96,8 +97,9 @@ export class NftTable {
     });
     failed.catch(() => {});
     owner.stdin?.on("error", () => {}); // the process has ended, which `exit` reports
-    owner.stderr?.setEncoding("utf8").on("data", (text: string) => {
-      this.#stderr = (this.#stderr + text).slice(-STDERR_TAIL_CHARS);
+    // nft also repeats a failed command, and in a chroot it warns that it has no terminal database.
+    createInterface(owner.stderr).on("line", (line) => {
+      if (/error|not permitted/i.test(line)) this.#stderr = `${this.#stderr} ${line}`.slice(-STDERR_TAIL_CHARS);
     });
     // One line is one transaction, so the table cannot exist with some of its rules missing.
     this.#send(createTableCommands(this.name).join("; "));
@@ -155,12 +157,12 @@ export class NftTable {
 
   async #waitForTable(signal: AbortSignal): Promise<void> {
     const until = performance.now() + NFT_TIMEOUT_MS;
-    for (;;) {
+    for (let polls = 1; ; polls += 1) {
       if ((await this.#runNftList(signal)) !== undefined) return;
       if (this.#stderr !== "" || signal.aborted) throw this.#errorFromStderr();
       if (performance.now() > until)
         throw new NftError("timeout", `nft did not create the table within ${NFT_TIMEOUT_MS} ms`);
-      await new Promise((resolve) => setTimeout(resolve, TABLE_POLL_INTERVAL_MS));
+      await new Promise((resolve) => setTimeout(resolve, polls * TABLE_POLL_STEP_MS));
     }
   }
 
@@ -173,7 +175,7 @@ export class NftTable {
       execFile(
         "nft",
         ["-n", "list", "table", "inet", this.name],
-        { env: this.#environment(), timeout: LIST_TIMEOUT_MS, maxBuffer: MAX_NFT_OUTPUT_BYTES, signal },
+        { env: this.#environment(), timeout: NFT_TIMEOUT_MS, maxBuffer: MAX_NFT_OUTPUT_BYTES, signal },
         (error, stdout) => {
           if (error !== null && error.code === "ENOENT") return reject(nftMissingError());
           resolve(error === null ? stdout : undefined);
