@@ -100,8 +100,16 @@ export class Writer {
         await this.#update({ previous, ...observation }, signing, signal);
     } finally {
       const isRecent = (fault: Fault | EndedFault) => !("untilMs" in fault && isSettled(fault, clock.nowMs()));
-      if (!lease.isHeldByOther) notifier?.offer(store.incidents(), this.#leftOut.filter(needsMessage).filter(isRecent));
+      const stored = store.incidents().map((one) => this.#withoutRepeats(one));
+      if (!lease.isHeldByOther) notifier?.offer(stored, this.#leftOut.filter(needsMessage).filter(isRecent));
     }
+  }
+
+  /** A restored snapshot can have due messages that were sent since, and rewriting it can take several rounds. */
+  #withoutRepeats(stored: Incident): Incident {
+    const { id, told } = stored;
+    const isOutdated = told !== undefined && told.sent < (this.#drafts.get(id)?.told?.sent ?? 0);
+    return isOutdated ? { ...stored, told: { ...told, due: [] } } : stored;
   }
 
   async #update(observation: Observation, signing: SigningContext, signal: AbortSignal): Promise<void> {

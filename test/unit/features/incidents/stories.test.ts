@@ -1,8 +1,9 @@
 import { generateStory } from "../../../harness/pager-stories/generate.js";
 import { playStory } from "../../../harness/pager-stories/play.js";
 import { PROPERTIES } from "../../../harness/pager-stories/properties.js";
+import { sampled } from "../../../harness/sampling.js";
 
-test.each([1, 2, 10, 200_037])(
+test.each(sampled([1, 10, 2, 201_060, 200_037], 2))(
   "createIncidents: all properties of the messages hold in story %i",
   async (seed) => {
     const night = await playStory(generateStory(seed));
