@@ -7,7 +7,7 @@ import { playStory } from "../test/harness/pager-stories/play.js";
 import { heardText, PROPERTIES } from "../test/harness/pager-stories/properties.js";
 import { runBench } from "./report.js";
 
-await runBench({ first: 200_000, stories: 200 }, async ({ first, stories }, signal) => {
+await runBench({ first: 201_000, stories: 200 }, async ({ first, stories }, signal) => {
   const failures: string[] = [];
   let seed = first;
   for (; seed < first + stories && !signal.aborted; seed += 1) {
