@@ -87,11 +87,13 @@ export class Writer {
     const signing = this.deps.signing();
     if (lease.isHeldByOther || signing === undefined) notifier?.standBy();
     if (!lease.isHeld || signing === undefined) return void (this.#previous = undefined);
-    if (this.#term !== lease.term || clock.monoMs() - this.#refreshedAtMs >= REFRESH_INTERVAL_MS) {
+    // The former writer can still be sending, so a new one sends nothing until it has read the incidents a second time.
+    const isNewTerm = this.#term !== lease.term;
+    if (isNewTerm || clock.monoMs() - this.#refreshedAtMs >= REFRESH_INTERVAL_MS) {
       const { term } = lease;
       await store.refresh(signing.datacenter, { signal });
-      if (this.#term !== term) this.#drafts.clear();
-      [this.#term, this.#refreshedAtMs] = [term, clock.monoMs()];
+      if (isNewTerm) this.#drafts.clear();
+      [this.#term, this.#refreshedAtMs] = [term, isNewTerm ? Number.NEGATIVE_INFINITY : clock.monoMs()];
     }
     const [observation, previous] = [await observe(signal), this.#previous];
     this.#previous = observation?.present;
@@ -100,15 +102,16 @@ export class Writer {
         await this.#update({ previous, ...observation }, signing, signal);
     } finally {
       const isRecent = (fault: Fault | EndedFault) => !("untilMs" in fault && isSettled(fault, clock.nowMs()));
-      const stored = store.incidents().map((one) => this.#withoutRepeats(one));
-      if (!lease.isHeldByOther) notifier?.offer(stored, this.#leftOut.filter(needsMessage).filter(isRecent));
+      const stored = store.incidents().map((one) => this.#withoutRepeats(one, isNewTerm));
+      if (lease.isHeldByOther) notifier?.standBy();
+      else notifier?.offer(stored, this.#leftOut.filter(needsMessage).filter(isRecent));
     }
   }
 
   /** A restored snapshot can have due messages that were sent since, and rewriting it can take several rounds. */
-  #withoutRepeats(stored: Incident): Incident {
+  #withoutRepeats(stored: Incident, isNewTerm: boolean): Incident {
     const { id, told } = stored;
-    const isOutdated = told !== undefined && told.sent < (this.#drafts.get(id)?.told?.sent ?? 0);
+    const isOutdated = told !== undefined && (isNewTerm || told.sent < (this.#drafts.get(id)?.told?.sent ?? 0));
     return isOutdated ? { ...stored, told: { ...told, due: [] } } : stored;
   }
 

@@ -27,6 +27,8 @@ class Cluster {
   readonly sidecars: { n: number; lease: Lease; looks: number }[] = [];
   present: Fault[] = [];
   readonly messages: string[] = [];
+  /** The webhook takes this long to respond. */
+  responseMs = 0;
   reads = 0;
   #draws = 0;
 
@@ -68,7 +70,10 @@ class Cluster {
       random: () => 0.5,
       sender: () => signing,
       outages: () => [],
-      post: async ({ sender, status }) => void this.messages.push(`${sender} ${status}`),
+      post: async ({ sender, status }, signal) => {
+        this.messages.push(`${sender} ${status}`);
+        if (this.responseMs > 0) await clock.sleep(this.responseMs, signal);
+      },
       onSent: (ids, signal) => writer.storeSent(ids, signal),
       onResult: () => {},
       ...common,
@@ -343,4 +348,21 @@ describe("Writer with a notifier", () => {
     await cluster.clock.pass(20_000);
     expect(cluster.messages).toEqual(["node-1 firing", "node-2 resolved"]);
   });
+
+  test.each([1_500, 4_500])(
+    "a handover repeats no message that the webhook accepts after %i ms",
+    async (responseMs) => {
+      for (let handoverMs = 5_000; handoverMs <= 20_000; handoverMs += 2_500) {
+        const cluster = new Cluster();
+        cluster.responseMs = responseMs;
+        cluster.start(1, { canNotify: true, hasFinding: true });
+        await cluster.clock.pass(40_000);
+        cluster.present = [down("node-3", 40)];
+        await cluster.clock.pass(handoverMs);
+        cluster.start(2, { canNotify: true });
+        await cluster.clock.pass(60_000);
+        expect([handoverMs, cluster.writers, cluster.messages.length]).toEqual([handoverMs, [2], 1]);
+      }
+    },
+  );
 });
