@@ -50,48 +50,36 @@ export function agentCalls(transport: Transport): AgentCalls {
   let previousEvents: ReadonlyMap<unknown, UserEvent> = new Map();
   return {
     self: (options) =>
-      transport.call(
-        {
-          operation: "agent.self",
-          needs: "agent:read",
-          request: requests.agent.self(),
-          decode: (response) => decodeAgentSelf(response.json()),
-        },
-        options,
-      ),
+      transport.call(options, {
+        operation: "agent.self",
+        needs: "agent:read",
+        request: requests.agent.self(),
+        decode: (response) => decodeAgentSelf(response.json()),
+      }),
     members: (options) =>
-      transport.call(
-        {
-          operation: "agent.members",
-          needs: "node:read",
-          request: requests.agent.members(),
-          // A Consul Enterprise client in a named network segment refuses the request without this parameter.
-          query: { segment: "_all" },
-          maxBytes: MAX_LIST_RESPONSE_BYTES,
-          decode: (response) => response.decodeList(decodeMember),
-        },
-        options,
-      ),
+      transport.call(options, {
+        operation: "agent.members",
+        needs: "node:read",
+        request: requests.agent.members(),
+        // A Consul Enterprise client in a named network segment refuses the request without this parameter.
+        query: { segment: "_all" },
+        maxBytes: MAX_LIST_RESPONSE_BYTES,
+        decode: (response) => response.decodeList(decodeMember),
+      }),
     wanMembers: (options) =>
-      transport.call(
-        {
-          operation: "agent.members",
-          needs: "node:read",
-          request: requests.agent.members({ wan: true }),
-          decode: (response) => response.decodeList(decodeMember),
-        },
-        options,
-      ),
+      transport.call(options, {
+        operation: "agent.members",
+        needs: "node:read",
+        request: requests.agent.members({ wan: true }),
+        decode: (response) => response.decodeList(decodeMember),
+      }),
     hasLeader: (options) =>
-      transport.call(
-        {
-          operation: "status.leader",
-          needs: "no rule",
-          request: requests.status.leader(),
-          decode: (response) => response.json() !== "",
-        },
-        options,
-      ),
+      transport.call(options, {
+        operation: "status.leader",
+        needs: "no rule",
+        request: requests.status.leader(),
+        decode: (response) => response.json() !== "",
+      }),
     warnings: (signal) =>
       transport.lines({
         operation: "agent.monitor",
@@ -113,75 +101,54 @@ export function agentCalls(transport: Transport): AgentCalls {
         ...(check.deregisterAfterMs && { deregistercriticalserviceafter: `${check.deregisterAfterMs}ms` }),
         timeout: "",
       }));
-      const request = requests.agent.service.register({ ...service, tags: [...service.tags], checks });
-      return transport.call(
-        {
-          operation: "agent.service.register",
-          needs: `service:write on "${service.name}"`,
-          request,
-          decode: expectEmptyBody,
-        },
-        options,
-      );
+      return transport.call(options, {
+        operation: "agent.service.register",
+        needs: `service:write on "${service.name}"`,
+        request: requests.agent.service.register({ ...service, tags: [...service.tags], checks }),
+        decode: expectEmptyBody,
+      });
     },
     deregisterService: (id, options) =>
       undefinedOnError(
         "not-found",
-        transport.call(
-          {
-            operation: "agent.service.deregister",
-            needs: `service:write of service ID "${id}"`,
-            request: requests.agent.service.deregister(id),
-            decode: expectEmptyBody,
-          },
-          options,
-        ),
+        transport.call(options, {
+          operation: "agent.service.deregister",
+          needs: `service:write of service ID "${id}"`,
+          request: requests.agent.service.deregister(id),
+          decode: expectEmptyBody,
+        }),
       ),
     localService: (id, options) =>
-      transport.call(
-        {
-          operation: "agent.service",
-          needs: `service:read of service ID "${id}"`,
-          mayBeAbsent: true,
-          request: { method: "GET", path: "/agent/service/{id}", params: { id } },
-          decode: (response) =>
-            response.status === 404 ? null : readStringMap(asObject(response.json(), "the answer"), "Meta"),
-        },
-        options,
-      ),
+      transport.call(options, {
+        operation: "agent.service",
+        needs: `service:read of service ID "${id}"`,
+        mayBeAbsent: true,
+        request: { method: "GET", path: "/agent/service/{id}", params: { id } },
+        decode: (response) =>
+          response.status === 404 ? null : readStringMap(asObject(response.json(), "the answer"), "Meta"),
+      }),
     passTtl: (id, options) =>
-      transport.call(
-        {
-          operation: "agent.check.pass",
-          needs: `service:write of check ID "${id}"`,
-          request: requests.agent.check.pass(id),
-          decode: expectEmptyBody,
-        },
-        options,
-      ),
+      transport.call(options, {
+        operation: "agent.check.pass",
+        needs: `service:write of check ID "${id}"`,
+        request: requests.agent.check.pass(id),
+        decode: expectEmptyBody,
+      }),
     updateTtl: (id, { status, output: note }, options) =>
-      transport.call(
-        {
-          operation: "agent.check.update",
-          needs: `service:write of check ID "${id}"`,
-          request: requests.agent.check[status === "passing" ? "pass" : "warn"]({ id, note }),
-          decode: expectEmptyBody,
-        },
-        options,
-      ),
+      transport.call(options, {
+        operation: "agent.check.update",
+        needs: `service:write of check ID "${id}"`,
+        request: requests.agent.check[status === "passing" ? "pass" : "warn"]({ id, note }),
+        decode: expectEmptyBody,
+      }),
 
-    fireEvent: (name, payload, options) => {
-      const request = requests.event.fire(name, Buffer.from(payload));
-      return transport.call(
-        {
-          operation: "event.fire",
-          needs: `event:write on "${name}"`,
-          request,
-          decode: (response) => void decodeId(response.json()),
-        },
-        options,
-      );
-    },
+    fireEvent: (name, payload, options) =>
+      transport.call(options, {
+        operation: "event.fire",
+        needs: `event:write on "${name}"`,
+        request: requests.event.fire(name, Buffer.from(payload)),
+        decode: (response) => void decodeId(response.json()),
+      }),
     events: (name, options) => {
       const needs = `event:read on "${name}"`;
       const request = { method: "GET", path: "/event/list", query: name === "" ? {} : { name } };
@@ -200,50 +167,36 @@ export function agentCalls(transport: Transport): AgentCalls {
           address: transport.address,
         });
       };
-      return transport.call({ operation: "event.list", needs, request, decode }, options);
+      return transport.call(options, { operation: "event.list", needs, request, decode });
     },
 
-    createSession: ({ name, ttlMs, lockDelayMs }, options) => {
-      const request = requests.session.create({
-        name,
-        ttl: `${ttlMs}ms`,
-        lockdelay: `${lockDelayMs}ms`,
-        behavior: "delete",
-      });
-      return transport.call(
-        {
-          operation: "session.create",
-          needs: SESSION_PERMISSION,
-          request,
-          decode: (response) => decodeId(response.json()),
-        },
-        options,
-      );
-    },
-    renewSession: (id, options) => {
-      const decode = (response: ConsulResponse) =>
-        response.status !== 404 && decodeId(asArray(response.json(), "the answer")[0]) !== "";
-      return transport.call(
-        {
-          operation: "session.renew",
-          needs: SESSION_PERMISSION,
-          request: requests.session.renew(id),
-          mayBeAbsent: true,
-          decode,
-        },
-        options,
-      );
-    },
+    createSession: ({ name, ttlMs, lockDelayMs }, options) =>
+      transport.call(options, {
+        operation: "session.create",
+        needs: SESSION_PERMISSION,
+        request: requests.session.create({
+          name,
+          ttl: `${ttlMs}ms`,
+          lockdelay: `${lockDelayMs}ms`,
+          behavior: "delete",
+        }),
+        decode: (response) => decodeId(response.json()),
+      }),
+    renewSession: (id, options) =>
+      transport.call(options, {
+        operation: "session.renew",
+        needs: SESSION_PERMISSION,
+        request: requests.session.renew(id),
+        mayBeAbsent: true,
+        decode: (response) => response.status !== 404 && decodeId(asArray(response.json(), "the answer")[0]) !== "",
+      }),
     destroySession: (id, options) =>
-      transport.call(
-        {
-          operation: "session.destroy",
-          needs: SESSION_PERMISSION,
-          request: requests.session.destroy(id),
-          decode: expectTrue,
-        },
-        options,
-      ),
+      transport.call(options, {
+        operation: "session.destroy",
+        needs: SESSION_PERMISSION,
+        request: requests.session.destroy(id),
+        decode: expectTrue,
+      }),
   };
 }
 

@@ -33,19 +33,15 @@ export function catalogCalls(transport: Transport): CatalogCalls {
     options: BlockingOptions & { maxAnswerBytes?: number } = {},
     filter = "",
   ): Promise<ReadResult<T[]>> =>
-    transport.call(
-      {
-        ...spec,
-        query: filter === "" ? {} : { filter },
-        maxBytes: options.maxAnswerBytes ?? MAX_LIST_RESPONSE_BYTES,
-        decode: (response) => ({
-          ...response.toReadResult(response.decodeList(entry)),
-          ...(spec.operation === "catalog.nodes" &&
-            response.isEmptyUnderDenyPolicy && { filteredByAcl: true as const }),
-        }),
-      },
-      options,
-    );
+    transport.call(options, {
+      ...spec,
+      query: filter === "" ? {} : { filter },
+      maxBytes: options.maxAnswerBytes ?? MAX_LIST_RESPONSE_BYTES,
+      decode: (response) => ({
+        ...response.toReadResult(response.decodeList(entry)),
+        ...(spec.operation === "catalog.nodes" && response.isEmptyUnderDenyPolicy && { filteredByAcl: true as const }),
+      }),
+    });
   return {
     serviceInstances: (service, options = {}) =>
       list(
@@ -65,20 +61,17 @@ export function catalogCalls(transport: Transport): CatalogCalls {
         options,
       ),
     nodeEntry: (node, options) =>
-      transport.call(
-        {
-          operation: "catalog.node",
-          needs: `node:read on "${node}"`,
-          request: requests.catalog.node.services(node),
-          decode: (response) => {
-            const { Node } = asObject(response.json() ?? {}, "the answer");
-            return Node
-              ? { ...decodeNodeWithMeta(Node), modifyIndex: readCount(asObject(Node, "Node"), "ModifyIndex") }
-              : null;
-          },
+      transport.call(options, {
+        operation: "catalog.node",
+        needs: `node:read on "${node}"`,
+        request: requests.catalog.node.services(node),
+        decode: (response) => {
+          const { Node } = asObject(response.json() ?? {}, "the answer");
+          return Node
+            ? { ...decodeNodeWithMeta(Node), modifyIndex: readCount(asObject(Node, "Node"), "ModifyIndex") }
+            : null;
         },
-        options,
-      ),
+      }),
     failedNodes: (options) =>
       list(
         { operation: "health.state", needs: "node:read", request: requests.health.state("critical") },
@@ -87,21 +80,18 @@ export function catalogCalls(transport: Transport): CatalogCalls {
         filterExpression({ CheckID: "serfHealth" }),
       ),
     coordinate: (node, options) =>
-      transport.call(
-        {
-          operation: "coordinate.node",
-          needs: `node:read on "${node}"`,
-          mayBeAbsent: true,
-          request: { method: "GET", path: "/coordinate/node/{node}", params: { node } },
-          // An Enterprise node also has a coordinate in each named network segment. Coordinates of different segments
-          // cannot be compared.
-          decode: (response) =>
-            response.status === 404
-              ? null
-              : (response.decodeList(decodeCoordinate).find(({ segment }) => segment === "")?.coordinate ?? null),
-        },
-        options,
-      ),
+      transport.call(options, {
+        operation: "coordinate.node",
+        needs: `node:read on "${node}"`,
+        mayBeAbsent: true,
+        request: { method: "GET", path: "/coordinate/node/{node}", params: { node } },
+        // An Enterprise node also has a coordinate in each named network segment. Coordinates of different segments
+        // cannot be compared.
+        decode: (response) =>
+          response.status === 404
+            ? null
+            : (response.decodeList(decodeCoordinate).find(({ segment }) => segment === "")?.coordinate ?? null),
+      }),
   };
 }
 

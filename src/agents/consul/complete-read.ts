@@ -11,6 +11,7 @@ import {
   type ReadResult,
   type ReadOptions,
   type ServiceInstance,
+  type CatalogNode,
 } from "./api.js";
 
 /** This limit allows a node about 200 checks, each with the longest output that Consul keeps. */
@@ -39,12 +40,12 @@ export async function rejectIfFilteredByAcl<R extends { filteredByAcl?: true }>(
 ): Promise<R> {
   const read = await reading;
   if (read.filteredByAcl !== true) return read;
-  throw new ConsulError(
-    "permission",
-    operation,
-    `${operation}: the ACL token lacks ${permission}: a part of the answer was withheld`,
-    { permission },
-  );
+  throw filteredByAclError(operation, permission);
+}
+
+export function filteredByAclError(operation: string, permission: string): ConsulError {
+  const message = `${operation}: the ACL token lacks ${permission}: a part of the answer was withheld`;
+  return new ConsulError("permission", operation, message, { permission });
 }
 
 type ServiceInstanceQuery = BlockingOptions & { serviceId?: string; node?: string };
@@ -66,29 +67,15 @@ export async function readServiceInstances(
   const { index: _, waitMs: __, ...plain } = options;
   const { value: nodes, ...head } = await rejectIfFilteredByAcl(consul.nodes(plain), "catalog.nodes", "node:read");
   const wanted = options.node === undefined ? nodes : nodes.filter(({ node }) => node === options.node);
+  const readNode = async ({ address, ...node }: CatalogNode): Promise<ServiceInstance[]> => {
+    const query = { ...plain, node: node.node, maxAnswerBytes: MAX_CATALOG_BYTES_PER_NODE };
+    const own = await undefinedOnError("too-large", read(query));
+    const noService = { serviceId: "", address: "", port: 0, tags: [], meta: {}, checks: [] };
+    return own?.value ?? [{ ...node, nodeAddress: address, ...noService, excessive: true }];
+  };
   const value: ServiceInstance[] = [];
   for (let i = 0; i < wanted.length; i += MAX_CONCURRENT_READS) {
-    const parts = wanted.slice(i, i + MAX_CONCURRENT_READS).map(
-      async ({ address, ...node }): Promise<ServiceInstance[]> =>
-        (
-          await undefinedOnError(
-            "too-large",
-            read({ ...plain, node: node.node, maxAnswerBytes: MAX_CATALOG_BYTES_PER_NODE }),
-          )
-        )?.value ?? [
-          {
-            ...node,
-            nodeAddress: address,
-            serviceId: "",
-            address: "",
-            port: 0,
-            tags: [],
-            meta: {},
-            checks: [],
-            excessive: true,
-          },
-        ],
-    );
+    const parts = wanted.slice(i, i + MAX_CONCURRENT_READS).map(readNode);
     value.push(...(await Promise.all(parts)).flat());
   }
   return { ...head, value, index: NO_BLOCKING_INDEX };
@@ -116,10 +103,7 @@ const MAX_UNWANTED_PREFIX_RATIO = 0.1;
 export async function* readNodePrefixes(
   consul: Pick<ConsulApi, "kvList" | "kvKeys">,
   prefix: string,
-  {
-    only,
-    ...options
-  }: Omit<BlockingOptions, "index" | "waitMs"> & { maxValueBytes?: number; only?: ReadonlySet<string> },
+  { only, ...options }: ReadOptions & { maxValueBytes?: number; only?: ReadonlySet<string> },
   nameList = new BoundedList(),
 ): AsyncGenerator<NodeKvEntries, void> {
   const isWanted = (key: string): boolean => only?.has(key.slice(prefix.length).split("/", 1)[0] ?? "") !== false;
@@ -160,18 +144,10 @@ export async function readNodePrefix(
   consul: Pick<ConsulApi, "kvList">,
   prefix: string,
   node: string,
-  options: Omit<BlockingOptions, "index" | "waitMs"> & { maxValueBytes?: number },
+  options: ReadOptions & { maxValueBytes?: number },
 ): Promise<NodeKvEntries> {
-  return (
-    (await undefinedOnError(
-      "too-large",
-      consul.kvList(`${prefix}${node}/`, { ...options, maxAnswerBytes: MAX_KV_BYTES_PER_NODE }),
-    )) ?? {
-      value: [],
-      oversized: [],
-      excessive: node,
-    }
-  );
+  const reading = consul.kvList(`${prefix}${node}/`, { ...options, maxAnswerBytes: MAX_KV_BYTES_PER_NODE });
+  return (await undefinedOnError("too-large", reading)) ?? { value: [], oversized: [], excessive: node };
 }
 
 /** A node's pin takes about 300 bytes of a list, and the names of its other keys about 200. */

@@ -51,6 +51,10 @@ export function splitIntoTransactions(operations: readonly KvOperation[]): KvOpe
   return transactions;
 }
 
+export function deleteOperations(keys: readonly string[]): KvOperation[] {
+  return keys.map((key) => ({ delete: key }));
+}
+
 function encodedOperationBytes(operation: KvOperation): number {
   const isSet = "set" in operation;
   const valueBytes = isSet ? Buffer.byteLength(operation.value) : 0;

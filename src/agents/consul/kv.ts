@@ -10,98 +10,72 @@ type KvCalls = Pick<ConsulApi, "kvGet" | "kvList" | "kvKeys" | "kvPut" | "kvDele
 export function kvCalls(transport: Transport): KvCalls {
   const requests = transport.requestBuilder;
   return {
-    kvGet: (key, options) => {
-      const decode = (response: ConsulResponse) => {
-        if (response.status === 404) return response.toReadResult(null);
-        const [entry] = asArray(parseWithExactIndexes(response), "the answer").map((raw) => decodeKvEntry(raw).entry);
-        if (entry?.key !== key) throw new ShapeError("another key than the one asked for");
-        return response.toReadResult(entry);
-      };
-      return transport.call(
-        {
-          operation: "kv.get",
-          needs: `key:read on "${key}"`,
-          request: requests.kv.get(key),
-          mayBeAbsent: true,
-          decode,
+    kvGet: (key, options) =>
+      transport.call(options, {
+        operation: "kv.get",
+        needs: `key:read on "${key}"`,
+        request: requests.kv.get(key),
+        mayBeAbsent: true,
+        decode: (response) => {
+          if (response.status === 404) return response.toReadResult(null);
+          const [entry] = asArray(parseWithExactIndexes(response), "the answer").map((raw) => decodeKvEntry(raw).entry);
+          if (entry?.key !== key) throw new ShapeError("another key than the one asked for");
+          return response.toReadResult(entry);
         },
-        options,
-      );
-    },
-    kvList: (
-      prefix,
-      { maxValueBytes, maxAnswerBytes = MAX_LIST_RESPONSE_BYTES, only = () => true, ...options } = {},
-    ) => {
-      const decode = (response: ConsulResponse) => {
-        const raw =
-          response.status === 404
-            ? []
-            : asArray(parseWithExactIndexes(response), "the answer").filter((entry) => only(readEntryKey(entry)));
-        const found = response.decodeList((entry) => decodeKvEntry(entry, maxValueBytes), raw);
-        return {
-          ...response.toReadResult(found.map(({ entry }) => entry)),
-          oversized: found.flatMap(({ entry, isOversized }) => (isOversized ? [entry.key] : [])),
-        };
-      };
-      return transport.call(
-        {
-          operation: "kv.list",
-          needs: `key:read on prefix "${prefix}"`,
-          request: requests.kv.get({ key: prefix, recurse: true }),
-          maxBytes: maxAnswerBytes,
-          mayBeAbsent: true,
-          decode,
+      }),
+    kvList: (prefix, { maxValueBytes, maxAnswerBytes = MAX_LIST_RESPONSE_BYTES, only = () => true, ...options } = {}) =>
+      transport.call(options, {
+        operation: "kv.list",
+        needs: `key:read on prefix "${prefix}"`,
+        request: requests.kv.get({ key: prefix, recurse: true }),
+        maxBytes: maxAnswerBytes,
+        mayBeAbsent: true,
+        decode: (response) => {
+          const raw =
+            response.status === 404
+              ? []
+              : asArray(parseWithExactIndexes(response), "the answer").filter((entry) => only(readEntryKey(entry)));
+          const found = response.decodeList((entry) => decodeKvEntry(entry, maxValueBytes), raw);
+          return {
+            ...response.toReadResult(found.map(({ entry }) => entry)),
+            oversized: found.flatMap(({ entry, isOversized }) => (isOversized ? [entry.key] : [])),
+          };
         },
-        options,
-      );
-    },
-    kvKeys: (prefix, { separator = "", maxAnswerBytes = MAX_LIST_RESPONSE_BYTES, ...options } = {}) => {
-      const decode = (response: ConsulResponse) =>
-        response.toReadResult(
-          response.status === 404
-            ? []
-            : response.decodeList((key) => readText({ key }, "key")).filter((key) => key.startsWith(prefix)),
-        );
-      return transport.call(
-        {
-          operation: "kv.keys",
-          needs: `key:list on prefix "${prefix}"`,
-          request: requests.kv.keys({ key: prefix, separator }),
-          maxBytes: maxAnswerBytes,
-          mayBeAbsent: true,
-          decode,
+      }),
+    kvKeys: (prefix, { separator = "", maxAnswerBytes = MAX_LIST_RESPONSE_BYTES, ...options } = {}) =>
+      transport.call(options, {
+        operation: "kv.keys",
+        needs: `key:list on prefix "${prefix}"`,
+        request: requests.kv.keys({ key: prefix, separator }),
+        maxBytes: maxAnswerBytes,
+        mayBeAbsent: true,
+        decode: (response) =>
+          response.toReadResult(
+            response.status === 404
+              ? []
+              : response.decodeList((key) => readText({ key }, "key")).filter((key) => key.startsWith(prefix)),
+          ),
+      }),
+    kvPut: (key, value, { cas, ...options } = {}) =>
+      transport.call(options, {
+        operation: "kv.put",
+        needs: `key:write on "${key}"`,
+        request: requests.kv.set(key, Buffer.from(value)),
+        query: cas === undefined ? {} : { cas },
+        decode: (response) => {
+          const done = decodeWriteResult(response);
+          // Consul refuses a write with `false` only if the write has `cas`.
+          if (!done && cas === undefined) throw new ShapeError("false for a put without cas");
+          return done;
         },
-        options,
-      );
-    },
-    kvPut: (key, value, { cas, ...options } = {}) => {
-      const decode = (response: ConsulResponse) => {
-        const done = decodeWriteResult(response);
-        // Consul refuses a write with `false` only if the write has `cas`.
-        if (!done && cas === undefined) throw new ShapeError("false for a put without cas");
-        return done;
-      };
-      return transport.call(
-        {
-          operation: "kv.put",
-          needs: `key:write on "${key}"`,
-          request: requests.kv.set(key, Buffer.from(value)),
-          query: cas === undefined ? {} : { cas },
-          decode,
-        },
-        options,
-      );
-    },
+      }),
     kvDelete: (key, options) =>
-      transport.call(
-        {
-          operation: "kv.delete",
-          needs: `key:write on "${key}"`,
-          request: requests.kv.del(key),
-          decode: expectTrue,
-        },
-        options,
-      ),
+      transport.call(options, {
+        operation: "kv.delete",
+        needs: `key:write on "${key}"`,
+        request: requests.kv.del(key),
+        decode: expectTrue,
+      }),
     kvTxn: async (operations, options) => {
       if (operations.length === 0) return; // Consul would treat an empty transaction as a read.
       const request = { method: "PUT", path: "/txn", body: operations.map(encodeTxnOperation) };
@@ -110,18 +84,15 @@ export function kvCalls(transport: Transport): KvCalls {
         if (asObject(response.json(), "the answer")["Errors"] !== null)
           throw new ShapeError("errors in an answer of success");
       };
-      await transport.call({ operation: "kv.txn", needs: "key:write", request, decode }, options);
+      await transport.call(options, { operation: "kv.txn", needs: "key:write", request, decode });
     },
     acquireLock: (key, session, value, options) =>
-      transport.call(
-        {
-          operation: "kv.acquire",
-          needs: `key:write on "${key}"`,
-          request: requests.kv.set({ key, value, acquire: session }),
-          decode: decodeWriteResult,
-        },
-        options,
-      ),
+      transport.call(options, {
+        operation: "kv.acquire",
+        needs: `key:write on "${key}"`,
+        request: requests.kv.set({ key, value, acquire: session }),
+        decode: decodeWriteResult,
+      }),
   };
 }
 

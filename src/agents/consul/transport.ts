@@ -106,7 +106,7 @@ export class Transport {
   }
 
   /** Sends the request and decodes the response. Rejects with ConsulError. */
-  async call<T>(spec: CallSpec<T>, options: BlockingOptions = {}): Promise<T> {
+  async call<T>(options: BlockingOptions = {}, spec: CallSpec<T>): Promise<T> {
     for (let retry = 0; ; retry += 1) {
       try {
         return await this.#callOnce(spec, options);

@@ -25,8 +25,14 @@ import {
   type ServiceInstance,
 } from "../../agents/consul/api.js";
 import type { RecordIntake } from "./records/record-intake.js";
-import { MAX_CONCURRENT_READS, readServiceInstances, BoundedList } from "../../agents/consul/complete-read.js";
+import {
+  MAX_CONCURRENT_READS,
+  readServiceInstances,
+  BoundedList,
+  filteredByAclError,
+} from "../../agents/consul/complete-read.js";
 import type { RotationReader } from "./trust/rotation-reader.js";
+import type { NodeRef } from "../self/self.js";
 
 /** A pin has about 200 bytes; a larger value is not one. */
 const MAX_PIN_BYTES = 4_096;
@@ -105,13 +111,12 @@ export async function ingestInstances(
       );
       continue;
     }
-    intake.accept(Buffer.from(meta[SIGNED_BEACON_META_KEY] ?? "", "base64"), {
-      carrier: "meta",
-      datacenter,
-      node,
-      meta,
-    });
+    acceptServiceBeacon(intake, { node, datacenter }, meta);
   }
+}
+
+export function acceptServiceBeacon(intake: RecordIntake, origin: NodeRef, meta: ServiceInstance["meta"]): void {
+  intake.accept(Buffer.from(meta[SIGNED_BEACON_META_KEY] ?? "", "base64"), { carrier: "meta", ...origin, meta });
 }
 
 /** The pins of `nodes` are needed. If `list` finds KV too large for so few nodes, no other pins are read. */
@@ -206,16 +211,7 @@ export async function readPins(
     if (pin !== null) pins.push({ origin: "cluster", ...pin });
   }
   if (filteredByAcl !== true) return { pins };
-  const permission = `key:read on prefix "${prefix}"`;
-  return {
-    pins,
-    lacks: new ConsulError(
-      "permission",
-      "kv.list",
-      `kv.list: the ACL token lacks ${permission}: a part of the answer was withheld`,
-      { permission },
-    ),
-  };
+  return { pins, lacks: filteredByAclError("kv.list", `key:read on prefix "${prefix}"`) };
 }
 
 async function readPinsNodeByNode(

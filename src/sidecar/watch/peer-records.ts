@@ -19,7 +19,7 @@ import {
 import { hasVisibleValues } from "../../beacon/trust/node-view.js";
 import { trustStateForRejection, type TrustState } from "../../beacon/trust/trust-state.js";
 import type { TrustPolicy } from "../../beacon/trust/trust-policy.js";
-import { type ConsulApi, ConsulError, type Member } from "../../agents/consul/api.js";
+import type { ConsulApi, Member } from "../../agents/consul/api.js";
 import { forEachConcurrently } from "../../agents/for-each-concurrently.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { NodeRef, Self } from "../self/self.js";
@@ -258,19 +258,15 @@ export class PeerRecords {
   async #readMembers(signal: AbortSignal): Promise<void> {
     const { clock, consul } = this.deps;
     this.#membersReadAtMs = clock.monoMs();
-    try {
-      const members = new Map((await consul.members({ signal })).map((member) => [member.name, member]));
-      // A node that has come back or changed its address is about to publish a new probe address.
-      for (const [node, entry] of this.#entries) {
-        const [before, now] = [this.#members?.get(node), members.get(node)];
-        const isSame = before?.status === "alive" && before.address === now?.address;
-        if (now?.status === "alive" && !isSame) Object.assign(entry, RESET_BACKOFF);
-      }
-      this.#members = members;
-    } catch (error) {
-      if (!(error instanceof ConsulError) || error.code !== "permission") throw error;
-      this.#members = undefined;
+    const listed = await undefinedOnError("permission", consul.members({ signal }));
+    const members = listed && new Map(listed.map((member) => [member.name, member]));
+    // A node that has come back or changed its address is about to publish a new probe address.
+    for (const [node, entry] of this.#entries) {
+      const [before, now] = [this.#members?.get(node), members?.get(node)];
+      const isSame = before?.status === "alive" && before.address === now?.address;
+      if (now?.status === "alive" && !isSame) Object.assign(entry, RESET_BACKOFF);
     }
+    this.#members = members;
   }
 
   async #read(node: string, signal: AbortSignal): Promise<void> {

@@ -8,7 +8,7 @@ import { formatPin, type KeyTrustDecision, parsePin, type Pin } from "../../../b
 import type { TrustPolicy } from "../../../beacon/trust/trust-policy.js";
 import { type Rotation, rotationDocument } from "../../../beacon/records/rotation.js";
 import { undefinedOnError } from "../../../agents/agent-error.js";
-import { type CatalogNode, type ConsulApi, ConsulError } from "../../../agents/consul/api.js";
+import type { CatalogNode, ConsulApi } from "../../../agents/consul/api.js";
 import type { NodeRef, Self } from "../../self/self.js";
 
 /**
@@ -52,11 +52,8 @@ export class OwnPin {
   async recover(node: CatalogNode, wasWaiting: boolean, signal: AbortSignal): Promise<boolean> {
     const { self, recoverKey, job } = this.deps;
     if (recoverKey === undefined || this.#sourceOfTrustInOwnKey(node) !== undefined) return false;
-    const { key, value, found } = await this.#readPin(node, signal).catch((error: unknown) => {
-      if (error instanceof ConsulError && error.code === "permission") return { key: "", value: null, found: null };
-      throw error;
-    });
-    if (value === null || found === null) return false;
+    const { key = "", value, found } = (await undefinedOnError("permission", this.#readPin(node, signal))) ?? {};
+    if (!value || !found) return false;
     if (!self.isOwnKey(found.publicKey)) await recoverKey(found.publicKey);
     if (job === undefined || self.isOwnKey(found.publicKey)) return false;
     this.#reportConflict(node.node, { key, pinned: found.publicKey });

@@ -11,7 +11,7 @@
  */
 import { compareRecordOrder, type Beacon, type RecordHeader } from "../../../beacon/records/record.js";
 import { type Contradiction, duplicateProcessEvidence, isOutOfOrder } from "../../../beacon/trust/evidence.js";
-import { pinKey, SIGNED_BEACON_META_KEY, SERVICE_NAME } from "../../../beacon/records/consul-documents.js";
+import { pinKey, SERVICE_NAME } from "../../../beacon/records/consul-documents.js";
 import type { Verified } from "../../../beacon/records/envelope.js";
 import type { ConsulApi } from "../../../agents/consul/api.js";
 import type { Clock } from "../../../runtime/clock.js";
@@ -19,7 +19,7 @@ import type { EpochCounter } from "../../disk/epoch.js";
 import type { OwnProblems } from "../../self/own-problems.js";
 import type { CopiedStateDirCheck } from "./copied-state-dir.js";
 import type { NodeRef, Self } from "../../self/self.js";
-import { readInstances } from "../catalog.js";
+import { readInstances, acceptServiceBeacon } from "../catalog.js";
 import type { PeerRecords } from "../peer-records.js";
 import type { RecordIntake } from "../records/record-intake.js";
 
@@ -110,12 +110,9 @@ export class DuplicateKeyGuard {
   }
 
   #didThisProcessStartFirst(other: Verified<Beacon>, own: Verified<Beacon>): boolean {
-    const {
-      self: { epoch },
-      random,
-    } = this.deps;
+    const { epoch } = this.deps.self;
     if (other.record.epoch !== own.record.epoch) return other.record.epoch > own.record.epoch;
-    epoch.raiseAbove(epoch.epoch + Math.floor(random() * MAX_EPOCH_STEP));
+    epoch.raiseAbove(epoch.epoch + Math.floor(this.deps.random() * MAX_EPOCH_STEP));
     return false;
   }
 
@@ -152,32 +149,19 @@ export class SelfCheck {
 
   /** Reads the local agent at each call, and the servers once per publish interval. Rejects with ConsulError. */
   async check(signal: AbortSignal): Promise<void> {
-    const {
-      consul,
-      clock,
-      self: { nodeRef, identity, cadence },
-      peerRecords,
-      intake,
-      syncPin,
-    } = this.deps;
+    const { consul, clock, self, peerRecords, intake, syncPin } = this.deps;
+    const { nodeRef, identity, cadence } = self;
     if (nodeRef === undefined) return;
     const { node, datacenter } = nodeRef;
-    const accept = (at: string, meta: Readonly<Record<string, string>>) =>
-      intake.accept(Buffer.from(meta[SIGNED_BEACON_META_KEY] ?? "", "base64"), {
-        carrier: "meta",
-        datacenter,
-        node: at,
-        meta,
-      });
     const own = await consul.localService(SERVICE_NAME, { signal });
-    if (own !== null) accept(node, own);
+    if (own !== null) acceptServiceBeacon(intake, { node, datacenter }, own);
     if (clock.monoMs() - this.#serversReadAtMs < cadence.publishIntervalMs) return;
     this.#serversReadAtMs = clock.monoMs();
     await syncPin(nodeRef, signal);
     for (const [other, { keyId }] of peerRecords.nodes ?? []) {
       if (other === node || keyId !== identity.beaconId) continue;
       const { value } = await readInstances(consul, { node: other, consistency: "stale", signal });
-      for (const { meta } of value) accept(other, meta);
+      for (const { meta } of value) acceptServiceBeacon(intake, { node: other, datacenter }, meta);
     }
   }
 }

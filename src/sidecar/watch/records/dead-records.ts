@@ -3,8 +3,8 @@
  * take over their names, unless an operator deletes the pins. Traffic reports, decisions and policies also stay.
  */
 import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
-import { listSubPrefixes, rejectIfFilteredByAcl } from "../../../agents/consul/complete-read.js";
-import { applyInOrder } from "../../../agents/consul/kv-transactions.js";
+import { listSubPrefixes, rejectIfFilteredByAcl, filteredByAclError } from "../../../agents/consul/complete-read.js";
+import { applyInOrder, deleteOperations } from "../../../agents/consul/kv-transactions.js";
 import { NODES_PREFIX, pinKey, pinsPrefix, stateKey } from "../../../beacon/records/consul-documents.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { Self } from "../../self/self.js";
@@ -47,11 +47,7 @@ export async function removeDeadRecords(
       const { value: stored } = await consul.kvKeys(`${NODES_PREFIX}${node}/`, options);
       // The state is deleted last, so that the next call finishes the job after a failure.
       const others = stored.filter((key) => key !== stateKey(node));
-      await applyInOrder(
-        consul,
-        [...others, stateKey(node)].map((key) => ({ delete: key })),
-        options,
-      );
+      await applyInOrder(consul, deleteOperations([...others, stateKey(node)]), options);
     }
     removed.push(node);
   }
@@ -72,7 +68,7 @@ export async function removeDeadPins(
   const { value: keys } = await consul.kvKeys(prefix, consistent);
   const { value: nodes } = await rejectIfFilteredByAcl(consul.nodes(consistent), "catalog.nodes", "node:read");
   // Consul before 1.11 does not say that ACLs have hidden nodes, but a catalog always has the servers.
-  if (nodes.length === 0) await rejectIfFilteredByAcl({ filteredByAcl: true }, "catalog.nodes", "node:read");
+  if (nodes.length === 0) throw filteredByAclError("catalog.nodes", "node:read");
   const withRecord = await listSubPrefixes(consul, NODES_PREFIX, consistent);
   const remaining = new Set([...nodes.map(({ node }) => node), ...withRecord]);
   const removed = keys.map((key) => key.slice(prefix.length)).filter((node) => !remaining.has(node));
