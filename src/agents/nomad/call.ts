@@ -22,6 +22,19 @@ export interface NomadCall {
   maxBytes?: number;
 }
 
+export const NODE_LIST: NomadCall = { operation: "nodes", needs: "node:read", path: "/v1/nodes" };
+export const JOB_LIST: NomadCall = { operation: "jobs", needs: "namespace:list-jobs", path: "/v1/jobs" };
+export const jobPath = (id: string) => `/v1/job/${encodeURIComponent(id)}`;
+export const nodePath = (id: string) => `/v1/node/${encodeURIComponent(id)}`;
+
+export function jobRead(operation: string, path: string, query: NomadCall["query"] = {}): NomadCall {
+  return { operation, needs: "namespace:read-job", path, query };
+}
+
+export function jobWrite(operation: string, path: string, body?: unknown): NomadCall {
+  return { operation, needs: "namespace:submit-job", method: "PUT", path, body };
+}
+
 export interface NomadCallOptions {
   /** The timeout covers the whole call. The default is NomadLimits.timeoutMs. */
   timeoutMs?: number;

@@ -15,6 +15,12 @@ import {
   type NomadCall,
   type NomadCallOptions,
   NomadError,
+  JOB_LIST,
+  jobPath,
+  jobRead,
+  jobWrite,
+  NODE_LIST,
+  nodePath,
 } from "./call.js";
 import {
   decodeAllocations,
@@ -50,8 +56,6 @@ export type NomadConnection = ReturnType<typeof connectNomad>;
 
 type NodeAllocation = ReturnType<typeof decodeNodeAllocation>;
 
-const READ_JOB_PERMISSION = "namespace:read-job";
-const SUBMIT_JOB_PERMISSION = "namespace:submit-job";
 const UUID_PATTERN = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
 /** Nomad adds random jitter of up to a sixteenth to the wait of a blocking query. */
 const WAIT_JITTER_FACTOR = 17 / 16;
@@ -134,21 +138,9 @@ export function connectNomad(
       read(parseJsonBody(response), response.headers["x-nomad-index"]?.toString()),
     );
   };
-  const jobPath = (id: string) => `/v1/job/${encodeURIComponent(id)}`;
-  const nodePath = (id: string) => `/v1/node/${encodeURIComponent(id)}`;
-  const jobList = (query: Record<string, string>) => ({
-    operation: "jobs",
-    needs: "namespace:list-jobs",
-    path: "/v1/jobs",
-    query,
-  });
   /** Describes a request for an allocation list without task states. */
-  const allocationList = (query: Record<string, string>) => ({
-    operation: "allocations",
-    needs: READ_JOB_PERMISSION,
-    path: "/v1/allocations",
-    query: { ...query, task_states: "false" },
-  });
+  const allocationList = (query: Record<string, string>) =>
+    jobRead("allocations", "/v1/allocations", { ...query, task_states: "false" });
   /** Makes a client method that takes no argument except the options. */
   const fixedCall =
     <T>(call: NomadCall, read: ResponseDecoder<T>) =>
@@ -165,11 +157,7 @@ export function connectNomad(
     <T>(operation: string, read: (value: unknown, skip: SkipHandler) => T) =>
     (value: unknown) =>
       read(value, (skipped) => onSkipped(operation, skipped));
-  const allocationCall = (id: string) => ({
-    operation: "allocation",
-    needs: READ_JOB_PERMISSION,
-    path: `/v1/allocation/${encodeURIComponent(id)}`,
-  });
+  const allocationCall = (id: string) => jobRead("allocation", `/v1/allocation/${encodeURIComponent(id)}`);
   /**
    * Reads a node's allocations with one request each, for use when their list exceeds the size limit. An allocation
    * contains its whole job, and is skipped if it is too large by itself.
@@ -192,10 +180,7 @@ export function connectNomad(
     return { value: listed.flatMap(({ id }) => found.get(id) ?? []), index };
   };
 
-  const readDocument = callById(
-    (id) => ({ operation: "job", needs: READ_JOB_PERMISSION, path: jobPath(id) }),
-    decodeJobDocument,
-  );
+  const readDocument = callById((id) => jobRead("job", jobPath(id)), decodeJobDocument);
   /**
    * Returns the whole job and its version, so that it can be changed and registered again. Returns null for an unknown
    * job.
@@ -208,14 +193,7 @@ export function connectNomad(
    */
   const register = (job: JobDocument, expectedIndex: number, options?: NomadCallOptions) => {
     const body = { Job: job, EnforceIndex: true, JobModifyIndex: expectedIndex };
-    const call = {
-      operation: "register",
-      needs: SUBMIT_JOB_PERMISSION,
-      method: "PUT",
-      path: "/v1/jobs",
-      body,
-    } as const;
-    return get(call, decodeRegisteredJobIndex, options);
+    return get(jobWrite("register", "/v1/jobs", body), decodeRegisteredJobIndex, options);
   };
 
   return {
@@ -241,7 +219,7 @@ export function connectNomad(
         onSkipped("allocations", entry);
       };
       const path = `${nodePath(nodeId)}/allocations`;
-      const call = { operation: "allocations", needs: `node:read, ${READ_JOB_PERMISSION}`, path, stale: true };
+      const call = { operation: "allocations", needs: "node:read, namespace:read-job", path, stale: true };
       const decode = withBlockingIndex((value) => decodeNodeAllocations(value, skip));
       const { index: _, waitMs: __, ...plain } = options;
       const read =
@@ -250,14 +228,7 @@ export function connectNomad(
       return skipped === 0 ? read : { skipped, ...read };
     },
     /** Reads the current CPU and memory use of an allocation. */
-    usage: callById(
-      (id) => ({
-        operation: "usage",
-        needs: READ_JOB_PERMISSION,
-        path: `/v1/client/allocation/${encodeURIComponent(id)}/stats`,
-      }),
-      decodeUsage,
-    ),
+    usage: callById((id) => jobRead("usage", `/v1/client/allocation/${encodeURIComponent(id)}/stats`), decodeUsage),
     /**
      * Lists a node's blocked and pending evaluations in the namespaces that the token may read. Nomad refuses the call
      * if there is no such namespace.
@@ -265,26 +236,17 @@ export function connectNomad(
     waitingEvaluations: callById((nodeId) => {
       const filter = `NodeID == ${JSON.stringify(nodeId)} and (Status == "blocked" or Status == "pending")`;
       const query = { filter, namespace: "*" };
-      return {
-        operation: "waitingEvaluations",
-        needs: READ_JOB_PERMISSION,
-        path: "/v1/evaluations",
-        query,
-        stale: true,
-      };
+      return { ...jobRead("waitingEvaluations", "/v1/evaluations", query), stale: true };
     }, decodeWaitingEvaluations),
 
     /** Returns the capacity of each node that is ready, eligible and not draining. */
-    capacities: fixedCall(
-      { operation: "nodes", needs: "node:read", path: "/v1/nodes", query: { resources: "true" } },
-      reportingSkips("nodes", decodeCapacities),
-    ),
+    capacities: fixedCall({ ...NODE_LIST, query: { resources: "true" } }, reportingSkips("nodes", decodeCapacities)),
     /** Lists the running and pending allocations of the cluster, with the resources that each has reserved. */
     reservedWork: async (options?: NomadCallOptions) => {
       const filter = 'DesiredStatus == "run" and (ClientStatus == "pending" or ClientStatus == "running")';
       const [reservations, work] = await Promise.all([
         get(
-          jobList({ meta: "true", namespace: "*", filter: `"${BANDWIDTH_META_KEY}" in Meta` }),
+          { ...JOB_LIST, query: { meta: "true", namespace: "*", filter: `"${BANDWIDTH_META_KEY}" in Meta` } },
           reportingSkips("jobs", decodeBandwidthReservations),
           options,
         ),
@@ -311,11 +273,7 @@ export function connectNomad(
      * the token may not read are omitted.
      */
     stopsOnClient: callById(
-      (nodeId) => ({
-        operation: "node allocations",
-        needs: READ_JOB_PERMISSION,
-        path: `${nodePath(nodeId)}/allocations`,
-      }),
+      (nodeId) => jobRead("node allocations", `${nodePath(nodeId)}/allocations`),
       decodeStopOnDisconnectDelays,
     ),
     /** Sets dynamic metadata of a Nomad client. Null removes a key, and keys that are not listed stay unchanged. */
@@ -340,40 +298,29 @@ export function connectNomad(
      * Returns true if the job has a pending evaluation, which means that Nomad's scheduler has not processed it yet.
      */
     isQueued: callById(
-      (jobId) => ({ operation: "job evaluations", needs: READ_JOB_PERMISSION, path: `${jobPath(jobId)}/evaluations` }),
+      (jobId) => jobRead("job evaluations", `${jobPath(jobId)}/evaluations`),
       decodeHasPendingEvaluation,
     ),
     /** Lists the jobs whose ID starts with the prefix. */
-    jobs: callById((prefix) => jobList({ prefix }), withBlockingIndex(reportingSkips("jobs", decodeJobs))),
+    jobs: callById(
+      (prefix) => ({ ...JOB_LIST, query: { prefix } }),
+      withBlockingIndex(reportingSkips("jobs", decodeJobs)),
+    ),
     /** Runs Nomad's scheduler on the job as a dry run. Rejects with `rejected` if the job is invalid. */
     plan: (job: JobDocument, options?: NomadCallOptions) => {
       const body = { Job: job, Diff: true };
-      const call = {
-        operation: "plan",
-        needs: SUBMIT_JOB_PERMISSION,
-        method: "PUT",
-        path: `${jobPath(job.ID)}/plan`,
-        body,
-      } as const;
-      return get(call, decodePlan, options);
+      return get(jobWrite("plan", `${jobPath(job.ID)}/plan`, body), decodePlan, options);
     },
     register,
     /** Stops a job. With `purge`, Nomad also deletes it at once. Rejects with `not-found` for an unknown job. */
     stop: (jobId: string, options?: NomadCallOptions & { purge?: boolean }): Promise<void> => {
       const query = { purge: String(options?.purge ?? false) };
-      const call = {
-        operation: "stop",
-        needs: SUBMIT_JOB_PERMISSION,
-        method: "DELETE",
-        path: jobPath(jobId),
-        query,
-      } as const;
-      return get(call, () => undefined, options);
+      return get({ ...jobWrite("stop", jobPath(jobId)), method: "DELETE", query }, () => undefined, options);
     },
 
     /** Lists a job's allocations, newest first. */
     jobAllocations: callById(
-      (jobId) => ({ operation: "job allocations", needs: READ_JOB_PERMISSION, path: `${jobPath(jobId)}/allocations` }),
+      (jobId) => jobRead("job allocations", `${jobPath(jobId)}/allocations`),
       withBlockingIndex(decodeJobAllocations),
     ),
     /** Lists the allocations of all jobs whose ID starts with the prefix, newest first and without task states. */

@@ -113,7 +113,7 @@ export function decodeHasPendingEvaluation(value: unknown): boolean {
 }
 
 /** Decodes a map of strings. Null becomes an empty map, and values that are not strings are dropped. */
-function decodeMeta(value: unknown): ReadonlyMap<string, string> {
+export function decodeMeta(value: unknown): ReadonlyMap<string, string> {
   return new Map(
     Object.entries(asObject(value ?? {}, "Meta")).flatMap(([key, entry]) =>
       typeof entry === "string" ? [[key, entry] as const] : [],
@@ -187,8 +187,7 @@ function decodeResources(value: unknown, path: string): Resources {
  */
 export function decodeStopOnDisconnectDelays(value: unknown) {
   const stops = asObjectArray(value, "allocations").flatMap((entry) => {
-    const group =
-      readObjects(optionalObject(entry, "Job"), "TaskGroups").find(({ Name }) => Name === entry["TaskGroup"]) ?? {};
+    const group = findTaskGroup(optionalObject(entry, "Job"), entry["TaskGroup"]);
     // Before Nomad 1.8, the setting was called StopAfterClientDisconnect.
     const stopNs = group["StopAfterClientDisconnect"] ?? optionalObject(group, "Disconnect")["StopOnClientAfter"];
     return typeof stopNs === "number"
@@ -276,10 +275,9 @@ export function decodePlan(value: unknown) {
  * metrics.
  */
 function placementProblems(metric: JsonObject): string[] {
-  const filtered = Object.entries(optionalObject(metric, "ConstraintFiltered"))
+  const filtered = Object.keys(optionalObject(metric, "ConstraintFiltered"))
     // Our own constraint always excludes all other nodes.
-    .filter(([constraint]) => !constraint.startsWith("${node.unique.id} "))
-    .map(([constraint]) => constraint);
+    .filter((constraint) => !constraint.startsWith("${node.unique.id} "));
   const exhausted = Object.keys(optionalObject(metric, "DimensionExhausted")).map(
     (dimension) => `${dimension} exhausted`,
   );
@@ -352,7 +350,7 @@ export function decodeNodeAllocation(entry: JsonObject) {
   const own = optionalObject(entry, "NetworkStatus")["Address"];
   const given = decodeJobAllocation({ ...entry, JobVersion: job["Version"] });
   if (sanitizeText(given.id) !== given.id) throw new ShapeError("ID is not an allocation ID");
-  const drivers = readGroupTasks(job, given.taskGroup).map((task) =>
+  const drivers = readObjects(findTaskGroup(job, given.taskGroup), "Tasks").map((task) =>
     sanitizeText(readString(task, "Driver"), MAX_DRIVER_NAME_LENGTH),
   );
   return {
@@ -389,9 +387,8 @@ function sanitizeTaskNames<T>(tasks: ReadonlyMap<string, T>): Map<string, T> {
   return named;
 }
 
-function readGroupTasks(job: JsonObject, taskGroup: unknown): JsonObject[] {
-  const group = readObjects(job, "TaskGroups").find(({ Name }) => Name === taskGroup);
-  return readObjects(group ?? {}, "Tasks");
+function findTaskGroup(job: JsonObject, name: unknown): JsonObject {
+  return readObjects(job, "TaskGroups").find(({ Name }) => Name === name) ?? {};
 }
 
 export function decodeTask(value: unknown) {

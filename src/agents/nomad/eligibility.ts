@@ -13,8 +13,17 @@ import {
   readString,
   readText,
 } from "../json.js";
-import type { NomadCallOptions, SendNomadCall } from "./call.js";
-import { decodePlan } from "./decode.js";
+import {
+  type NomadCallOptions,
+  type SendNomadCall,
+  JOB_LIST,
+  jobPath,
+  jobRead,
+  jobWrite,
+  NODE_LIST,
+  nodePath,
+} from "./call.js";
+import { decodePlan, decodeMeta } from "./decode.js";
 
 /** A job sets this key in its `meta` to "true" to have its allocations moved off nodes with a bad network. */
 const MOVE_OPT_IN_META_KEY = "ibrl_leave_bad_hosts";
@@ -31,21 +40,10 @@ export interface JobName {
   jobId: string;
 }
 
-const READ_JOB_PERMISSION = "namespace:read-job";
-
 export function eligibilityCalls(send: SendNomadCall) {
-  const nodePath = (id: string) => `/v1/node/${encodeURIComponent(id)}`;
-  const jobEndpoint = ({ namespace, jobId }: JobName, rest = "") => ({
-    path: `/v1/job/${encodeURIComponent(jobId)}${rest}`,
-    query: { namespace },
-  });
   return {
     clients: (options?: NomadCallOptions) =>
-      send(
-        { operation: "nodes", needs: "node:read", path: "/v1/nodes" },
-        (value) => asObjectArray(value, "nodes").map(decodeListedClient),
-        options,
-      ),
+      send(NODE_LIST, (value) => asObjectArray(value, "nodes").map(decodeListedClient), options),
     /** Rejects with `not-found` if the client was purged. */
     client: (id: string, options?: NomadCallOptions) =>
       send({ operation: "node", needs: "node:read", path: nodePath(id) }, decodeClient, options),
@@ -67,13 +65,13 @@ export function eligibilityCalls(send: SendNomadCall) {
               optionalObject(job, "Meta")[MOVE_OPT_IN_META_KEY] === "true",
           )
           .map((job) => ({ namespace: readText(job, "Namespace"), jobId: readText(job, "ID") }));
-      return send({ operation: "jobs", needs: "namespace:list-jobs", path: "/v1/jobs", query }, decode, options);
+      return send({ ...JOB_LIST, query }, decode, options);
     },
-    job: (job: JobName, options?: NomadCallOptions) =>
-      send({ operation: "job", needs: READ_JOB_PERMISSION, ...jobEndpoint(job) }, decodeMovableJob, options),
-    allocations: (job: JobName, options?: NomadCallOptions) =>
+    job: ({ jobId, namespace }: JobName, options?: NomadCallOptions) =>
+      send(jobRead("job", jobPath(jobId), { namespace }), decodeMovableJob, options),
+    allocations: ({ jobId, namespace }: JobName, options?: NomadCallOptions) =>
       send(
-        { operation: "job allocations", needs: READ_JOB_PERMISSION, ...jobEndpoint(job, "/allocations") },
+        jobRead("job allocations", `${jobPath(jobId)}/allocations`, { namespace }),
         (value) => asObjectArray(value, "allocations").map(decodeGroupAllocation),
         options,
       ),
@@ -87,8 +85,8 @@ export function eligibilityCalls(send: SendNomadCall) {
         one["Name"] === group ? { ...one, Count: readCount(one, "Count") + 1, Scaling: null } : one,
       );
       const body = { Job: { ...job.document, TaskGroups } };
-      const call = { operation: "plan", needs: "namespace:submit-job", method: "PUT", body } as const;
-      return send({ ...call, ...jobEndpoint(job, "/plan") }, decodePlacementObstacles, options);
+      const call = jobWrite("plan", `${jobPath(job.jobId)}/plan`, body);
+      return send({ ...call, query: { namespace: job.namespace } }, decodePlacementObstacles, options);
     },
     /** Stops an allocation, for which Nomad then places a replacement. */
     stopAllocation: (namespace: string, id: string, options?: NomadCallOptions): Promise<void> => {
@@ -118,16 +116,13 @@ const ELIGIBILITY_BY_EVENT_MESSAGE: ReadonlyMap<unknown, boolean> = new Map([
 
 function decodeClient(value: unknown) {
   const node = asObject(value, "node");
-  const attribute = (name: string) => {
-    const found = optionalObject(node, "Attributes")[name];
-    return typeof found === "string" ? found : undefined;
-  };
+  const attributes = decodeMeta(optionalObject(node, "Attributes"));
   const { StartedAt } = optionalObject(node, "LastDrain");
   return {
     ...decodeListedClient(node),
     /** The client reports this node name for its local Consul agent. */
-    consulNode: attribute("unique.consul.name"),
-    consulDatacenter: attribute("consul.datacenter"),
+    consulNode: attributes.get("unique.consul.name"),
+    consulDatacenter: attributes.get("consul.datacenter"),
     isDraining: node["Drain"] === true || (node["DrainStrategy"] ?? null) !== null,
     /**
      * This is the start time of the client's last drain, which serves as that drain's ID. It is empty if the client was

@@ -1,6 +1,6 @@
 /** Implements the calls for dynamic host volumes, which Nomad has since 1.10. They use the client's namespace. */
 import { asObjectArray, type JsonObject, optionalObject, readText } from "../json.js";
-import type { SendNomadCall } from "./call.js";
+import { type SendNomadCall, NODE_LIST } from "./call.js";
 import { decodeListedClient } from "./eligibility.js";
 
 export type NomadVolumes = ReturnType<typeof volumeCalls>;
@@ -15,7 +15,7 @@ export function volumeCalls(send: SendNomadCall) {
     clientsWithout: (name: string) => {
       const query = { filter: `${JSON.stringify(name)} not in HostVolumes` };
       const decode = (value: unknown) => asObjectArray(value, "nodes").map(decodeVolumeClient);
-      return send({ operation: "nodes", needs: "node:read", path: "/v1/nodes", query }, decode);
+      return send({ ...NODE_LIST, query }, decode);
     },
     /** The list is empty if the token lacks host-volume-read. */
     named: (name: string) => {
