@@ -35,17 +35,3 @@ function withPresenceCheck<T>(field: Field<T>): Field<T> {
     },
   };
 }
-
-/** Returns a codec that reads an invalid value as absent. It suits data that any user can write. */
-export function absentIfInvalid<T>(field: Field<T>): Field<T | undefined> {
-  return {
-    read(value) {
-      try {
-        return value === undefined ? undefined : field.read(value);
-      } catch {
-        return undefined;
-      }
-    },
-    write: (value) => field.write(value as Exclude<T, undefined>),
-  };
-}

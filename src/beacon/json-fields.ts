@@ -36,13 +36,14 @@ export function optional<T>(present: Field<T>): Field<T | undefined> {
   return field((value) => (value === undefined ? undefined : present.read(value)));
 }
 
-/** An invalid value counts as absent, so that it does not spoil the whole document. */
+/** An invalid value counts as absent, so that it does not spoil a whole document that any user can write. */
 export function lenient<T>(valid: Field<T>): Field<T | undefined> {
-  return field((value) => {
+  const read = (value: unknown) => {
     try {
       return value === undefined ? undefined : valid.read(value);
     } catch {
       return undefined;
     }
-  });
+  };
+  return { read, write: (value) => valid.write(value as Exclude<T, undefined>) };
 }

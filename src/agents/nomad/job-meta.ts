@@ -20,7 +20,8 @@ import {
 } from "../../beacon/records/fields.js";
 import { NAME_RULE } from "../../beacon/records/record.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
-import { jsonString, absentIfInvalid, jsonObject } from "../json-fields.js";
+import { jsonString, jsonObject } from "../json-fields.js";
+import { lenient } from "../../beacon/json-fields.js";
 
 /**
  * The ID of every Nomad job that the sidecar places starts with this prefix. The rest is derived from the ID of the
@@ -95,7 +96,7 @@ const PLACEMENT_META_FIELDS = {
    * The field is set if the job was restarted on the same node. It has the job version of that restart, and the delay
    * after which a disconnected client stops that version.
    */
-  again: absentIfInvalid(jsonObject({ version: uint32Field, stopAfterMs: uint32Field })),
+  again: lenient(jsonObject({ version: uint32Field, stopAfterMs: uint32Field })),
   /**
    * These nodes ranked higher than the chosen node but could not run the job. The field is absent if there were none.
    */
@@ -121,7 +122,7 @@ const WORKLOAD_SOURCE_CODEC = converted(
   message(
     {
       requestId: matching(REQUEST_ID),
-      name: absentIfInvalid(matching(WORKLOAD_NAME)),
+      name: lenient(matching(WORKLOAD_NAME)),
       decisionId: matching(DECISION_ID_PATTERN),
       generation: jsonString(int(MAX_U32, 1)),
       order: jsonString(WORKLOAD_SPEC_CODEC),
@@ -138,7 +139,7 @@ const JOB_META_FIELDS = {
   source: { ...WORKLOAD_SOURCE_CODEC, wire: "" },
   orderHash: matching(/^\w+$/),
   /** The job reserves this much CPU. If the field is absent, the job reserves 1,000 MHz per core. */
-  cpuMhz: absentIfInvalid(jsonString(uint32Field)),
+  cpuMhz: lenient(jsonString(uint32Field)),
   /** The field is absent or 0 if the job reserves no bandwidth. */
   bandwidthMbit: {
     read: (text) => parseMbitAsKbit(text as string | undefined) / 1_000 || undefined,
@@ -155,7 +156,7 @@ const JOB_META_FIELDS = {
     write: (bytes) => Buffer.from(bytes).toString("base64"),
   }),
   /** The field is absent in jobs that other programs wrote. The sidecar does not move those jobs. */
-  placed: absentIfInvalid(jsonString(jsonObject(PLACEMENT_META_FIELDS))),
+  placed: lenient(jsonString(jsonObject(PLACEMENT_META_FIELDS))),
 };
 export interface JobMeta extends RecordOf<typeof JOB_META_FIELDS> {}
 const META_CODEC = message(JOB_META_FIELDS, undefined, META_PREFIX);
@@ -169,7 +170,7 @@ export function encodeJobMeta(meta: JobMeta): Record<string, string> {
  * may submit jobs can write it.
  */
 export function decodeJobMeta(meta: ReadonlyMap<string, string>): JobMeta | undefined {
-  return absentIfInvalid(META_CODEC).read(Object.fromEntries(meta));
+  return lenient(META_CODEC).read(Object.fromEntries(meta));
 }
 
 /**

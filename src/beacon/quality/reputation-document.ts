@@ -8,7 +8,8 @@ import { verifyRecord, STATE } from "../records/envelope.js";
 import type { Rejection } from "../records/rejection.js";
 import { type Reputations, SCORING_RULES_VERSION, type TrustedRecords } from "./reputation.js";
 import { verifyRotation } from "../records/rotation.js";
-import { toBase64 } from "../records/fields.js";
+import { toBase64, int, matching, type RecordOf } from "../records/fields.js";
+import * as json from "../json-fields.js";
 
 /** Returns the canonical JSON line, including its newline. */
 export function reputationBytes({ records, observing, quorum, nodes }: Reputations): Uint8Array {
@@ -27,21 +28,23 @@ export function reputationHash(reputations: Reputations): string {
   return createHash("sha256").update(reputationBytes(reputations)).digest("hex");
 }
 
-export interface RecordExport {
-  schemaVersion: 1;
-  datacenter: string;
+const integer = json.checked<number>("an integer", Number.isSafeInteger);
+const exportFields = {
+  schemaVersion: int(1, 1),
+  datacenter: json.string,
   /** The records were read at this time (Unix milliseconds). Their validity is checked against it. */
-  readAtMs: number;
+  readAtMs: integer,
   /**
    * The sidecar that served the records computed this reputation hash from them. The field is null if the records came
    * directly from Consul.
    */
-  servedSha256: string | null;
+  servedSha256: json.field((value) => (value === null ? null : matching(/^[0-9a-f]{64}$/).read(value))),
   /** This is the version of the scoring rules. Release 0.1 does not write it, and used version 1. */
-  rules?: number;
-  records: { node: string; sealedState: string }[];
-  rotations: { node: string; byOld: string; byNew: string }[];
-}
+  rules: json.optional(integer),
+  records: json.array(json.object({ node: json.string, sealedState: json.string })),
+  rotations: json.array(json.object({ node: json.string, byOld: json.string, byNew: json.string })),
+};
+export interface RecordExport extends RecordOf<typeof exportFields> {}
 
 export function buildRecordExport(
   { states, rotations }: TrustedRecords,
@@ -70,8 +73,9 @@ export class ExportError extends Error {
 
 /** Checks that parsed JSON has the shape of an export. Throws ExportError if it does not. */
 export function parseExport(content: unknown): RecordExport {
-  if (!isRecordExport(content)) throw new ExportError("it is not a file of `trust export`");
-  return content;
+  const parsed = json.lenient(json.object(exportFields)).read(content);
+  if (parsed === undefined) throw new ExportError("it is not a file of `trust export`");
+  return parsed;
 }
 
 /** Verifies each record for its node and datacenter, as of the time of the export. Throws ExportError. */
@@ -101,29 +105,4 @@ export function verifyExport(
       return result.ok ? result.rotation : refuse("rotation", node, result);
     }),
   };
-}
-
-function isRecordExport(value: unknown): value is RecordExport {
-  const { schemaVersion, datacenter, readAtMs, servedSha256, rules, records, rotations } = (value ?? {}) as Record<
-    string,
-    unknown
-  >;
-  return (
-    schemaVersion === 1 &&
-    typeof datacenter === "string" &&
-    Number.isSafeInteger(readAtMs) &&
-    (servedSha256 === null || (typeof servedSha256 === "string" && /^[0-9a-f]{64}$/.test(servedSha256))) &&
-    (rules === undefined || Number.isSafeInteger(rules)) &&
-    isArrayOfStringRecords(records, ["node", "sealedState"]) &&
-    isArrayOfStringRecords(rotations, ["node", "byOld", "byNew"])
-  );
-}
-
-function isArrayOfStringRecords(value: unknown, fields: readonly string[]): boolean {
-  return (
-    Array.isArray(value) &&
-    value.every((row: unknown) =>
-      fields.every((field) => typeof ((row ?? {}) as Record<string, unknown>)[field] === "string"),
-    )
-  );
 }

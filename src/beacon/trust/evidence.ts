@@ -8,10 +8,11 @@
  * can be sure, because a clock that was set back looks the same to others.
  */
 import { BEACON, verifyStatement, STATE, type Signed } from "../records/envelope.js";
-import { hasFields, int, matching, name, optional, stringEnum } from "../records/fields.js";
+import { int, matching, name, stringEnum } from "../records/fields.js";
 import { beaconId } from "../records/keys.js";
 import { type Beacon, compareRecordOrder, type NodeState } from "../records/record.js";
 import { omitUndefined } from "../omit-undefined.js";
+import * as json from "../json-fields.js";
 
 export const CONTRADICTION_KINDS = ["equivocation", "id-collision", "duplicate-process"] as const;
 export type ContradictionKind = (typeof CONTRADICTION_KINDS)[number];
@@ -143,32 +144,24 @@ export function evidenceDocument({
   });
 }
 
-const evidenceDocumentFields = {
+const base64Text = matching(/^[\w+/=-]*$/);
+const sealedBytes = json.field((value) => Buffer.from(base64Text.read(json.string.read(value)), "base64"));
+const storedEvidence = json.object({
   v: int(1, 1),
   kind: stringEnum(CONTRADICTION_KINDS),
   node: name,
   datacenter: name,
-  pinnedKey: optional(matching(/^[0-9a-f]{64}$/)),
-};
-const evidenceRecordFields = { purpose: stringEnum(["beacon", "state"]), sealed: matching(/^[\w+/=-]*$/) };
+  pinnedKey: json.optional(matching(/^[0-9a-f]{64}$/)),
+  seenAt: json.field((value) => Date.parse(String(value))),
+  records: json.array(json.object({ purpose: stringEnum(["beacon", "state"]), sealed: sealedBytes })),
+});
 
 /** Parses an evidence document without verifying it. Returns null if the value is not one. */
 export function readEvidenceDocument(value: unknown): Evidence | null {
-  if (!hasFields(evidenceDocumentFields, value)) return null;
-  const { kind, node, datacenter, pinnedKey } = value;
-  const { seenAt, records } = value as { seenAt?: unknown; records?: unknown };
-  const seenAtMs = Date.parse(String(seenAt));
-  if (Number.isNaN(seenAtMs) || !Array.isArray(records)) return null;
-  const rows = (records as unknown[]).filter((each) => hasFields(evidenceRecordFields, each));
-  if (rows.length < records.length) return null;
-  return omitUndefined({
-    kind,
-    node,
-    datacenter,
-    seenAtMs,
-    pinnedKey,
-    records: rows.map(({ purpose, sealed }) => ({ purpose, sealed: Buffer.from(sealed, "base64") })),
-  });
+  const stored = json.lenient(storedEvidence).read(value);
+  if (stored === undefined || Number.isNaN(stored.seenAt)) return null;
+  const { kind, node, datacenter, seenAt: seenAtMs, pinnedKey, records } = stored;
+  return omitUndefined({ kind, node, datacenter, seenAtMs, pinnedKey, records });
 }
 
 function createContradiction(

@@ -8,10 +8,11 @@ import type { ConsulApi } from "../../../agents/consul/api.js";
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
 import { int, list, type RecordOf, optional, text } from "../../../beacon/records/fields.js";
 import { isNotInFuture } from "../../../beacon/records/record.js";
-import { jsonString, absentIfInvalid, jsonObject } from "../../../agents/json-fields.js";
+import { jsonString, jsonObject } from "../../../agents/json-fields.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { HealthLog } from "../../../runtime/health-log.js";
 import type { Self } from "../../../sidecar/self/self.js";
+import { lenient } from "../../../beacon/json-fields.js";
 
 const reservationFields = {
   job: text,
@@ -25,7 +26,7 @@ const reservationFields = {
 };
 export interface Reservation extends RecordOf<typeof reservationFields> {}
 /** The codec reads the KV document, and yields undefined for each malformed row. */
-const RESERVATIONS_CODEC = absentIfInvalid(jsonString(list(absentIfInvalid(jsonObject(reservationFields)))));
+const RESERVATIONS_CODEC = lenient(jsonString(list(lenient(jsonObject(reservationFields)))));
 
 /**
  * A snapshot holds the reservations as they were read from KV. `add` and `remove` succeed only if nobody has written
