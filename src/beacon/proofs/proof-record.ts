@@ -26,7 +26,6 @@ import { HASH_BYTES } from "../merkle.js";
 import type { ProofReference, ProofTotals, Traffic } from "../records/record.js";
 import { proofTotalsField, trafficField } from "../records/workload-codec.js";
 
-const protobufTypes = ibrl.v1;
 /**
  * A run record has about ten spans (intervals between two resource samples). Nomad keeps ten events per task, so
  * MAX_EVENTS_PER_SEGMENT allows a group of fifty tasks.
@@ -117,9 +116,9 @@ export interface ProofSegment extends RecordOf<typeof segmentFields> {}
 
 export const PROOF: Purpose<ProofSegment> = {
   domain: "ibrl/v1/proof",
-  type: protobufTypes.PayloadType.PROOF,
+  type: ibrl.v1.PayloadType.PROOF,
   maxBytes: 64 * 1024,
-  ...payload(() => protobufTypes.ProofSegment, message(segmentFields, checkSegment)),
+  ...payload(() => ibrl.v1.ProofSegment, message(segmentFields, checkSegment)),
 };
 
 function checkSegment({ index, previousHash, keptFrom, fromMs, spans }: ProofSegment): void {
@@ -147,9 +146,9 @@ export interface ProofAggregate extends RecordOf<typeof aggregateFields> {}
 
 export const PROOF_AGGREGATE: Purpose<ProofAggregate> = {
   domain: "ibrl/v1/proof-aggregate",
-  type: protobufTypes.PayloadType.PROOF_AGGREGATE,
+  type: ibrl.v1.PayloadType.PROOF_AGGREGATE,
   maxBytes: 512,
-  ...payload(() => protobufTypes.ProofAggregate, message(aggregateFields)),
+  ...payload(() => ibrl.v1.ProofAggregate, message(aggregateFields)),
 };
 
 /** Returns the summary of a run record (its hash, signature and totals) that the node includes in its signed state. */

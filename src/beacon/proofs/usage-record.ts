@@ -30,7 +30,6 @@ import {
 import { KEY_BYTES } from "../records/keys.js";
 import { HASH_BYTES } from "../merkle.js";
 
-const protobufTypes = ibrl.v1;
 /**
  * This bounds each list in a traffic report. In practice the report's byte limit is reached first, and the node then
  * signs the report in several parts.
@@ -131,10 +130,10 @@ export interface UsageStatement extends RecordOf<typeof usageStatementFields> {}
 /** The size limit keeps a report, in base64 inside a JSON document, below Consul's 512 KiB for a KV value. */
 export const USAGE: Purpose<UsageStatement> = {
   domain: "ibrl/v1/usage",
-  type: protobufTypes.PayloadType.USAGE,
+  type: ibrl.v1.PayloadType.USAGE,
   maxBytes: 320 * 1024,
   ...payload(
-    () => protobufTypes.UsageStatement,
+    () => ibrl.v1.UsageStatement,
     message(usageStatementFields, ({ periodStartMs, periodMs, untilMs, rows, seen: others }) => {
       if (periodStartMs % periodMs !== 0) throw new RecordError("period_start_ms", "does not begin a period");
       if (untilMs < periodStartMs || untilMs > periodStartMs + periodMs)

@@ -46,10 +46,8 @@ export interface LostProbe extends ProbeBase {
  * This is an extra reply to a probe that was already counted: a `duplicate`, or a `late` reply after the timeout. A
  * probe with a late reply still counts as lost.
  */
-export interface LateOrDuplicateReply extends ProbeBase {
+export interface LateOrDuplicateReply extends Omit<DiscardedProbe, "outcome"> {
   outcome: "duplicate" | "late";
-  reordered: boolean;
-  reflectorSequence: number;
 }
 
 export type ProbeSample = ReceivedProbe | DiscardedProbe | LostProbe | LateOrDuplicateReply;

@@ -5,27 +5,9 @@
 import type { Beacon, RecordHeader } from "./beacon-codec.js";
 
 export type { Beacon, RecordHeader };
-export type {
-  Coordinate,
-  LinkFault,
-  CurrentLinkValues,
-  PeerFault,
-  ProbeContact,
-  ScanCoverage,
-  SignedLinkReport,
-} from "./link-codec.js";
-export type {
-  BandwidthTest,
-  BusyPeriod,
-  Cause,
-  CounterReport,
-  SlowPort,
-  NodeState,
-  Observation,
-  PolicyContext,
-  WorkOutcome,
-} from "./state-codec.js";
-export type { Endpoint, ProofReference, ProofTotals, Traffic, Workload, WorkloadSource } from "./workload-codec.js";
+export type * from "./link-codec.js";
+export type * from "./state-codec.js";
+export type * from "./workload-codec.js";
 export type { FaultCode } from "./fault-codes.js";
 export { MAX_BANDWIDTH_TESTS, MAX_LINKS, MAX_WORK_OUTCOMES } from "./limits.js";
 export { NAME_RULE } from "./fields.js";

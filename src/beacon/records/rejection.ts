@@ -26,13 +26,13 @@ export const REJECT_REASONS = [
 
 export type RejectReason = (typeof REJECT_REASONS)[number];
 
-export interface Rejection {
+export interface Rejection<Reason extends string = RejectReason> {
   ok: false;
-  reason: RejectReason;
+  reason: Reason;
   /** This message says what was found and what was expected. */
   detail: string;
 }
 
-export function reject(reason: RejectReason, detail: string): Rejection {
+export function reject<Reason extends string>(reason: Reason, detail: string): Rejection<Reason> {
   return { ok: false, reason, detail };
 }

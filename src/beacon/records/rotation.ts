@@ -5,12 +5,10 @@
  */
 import type { KeyObject } from "node:crypto";
 import { ibrl } from "../../proto/messages.js";
-import { hex, int, message, name, type RecordOf, payload, RecordError, time } from "./fields.js";
+import { hex, int, message, name, type RecordOf, payload, RecordError, time, toHex } from "./fields.js";
 import { verifyStatement, type Purpose, signRecord } from "./envelope.js";
 import { KEY_BYTES } from "./keys.js";
 import { reject, type Rejection } from "./rejection.js";
-
-const protobufTypes = ibrl.v1;
 
 const keyRotationFields = {
   node: name,
@@ -26,10 +24,10 @@ export interface KeyRotation extends RecordOf<typeof keyRotationFields> {}
 
 export const ROTATION: Purpose<KeyRotation> = {
   domain: "ibrl/v1/key-rotation",
-  type: protobufTypes.PayloadType.KEY_ROTATION,
+  type: ibrl.v1.PayloadType.KEY_ROTATION,
   maxBytes: 512,
   ...payload(
-    () => protobufTypes.KeyRotation,
+    () => ibrl.v1.KeyRotation,
     message(keyRotationFields, ({ oldKey, newKey, epoch, issuedAtMs }) => {
       if (oldKey === newKey) throw new RecordError("new_key", "is the old one");
       // An epoch counts the sidecar's starts, so it cannot exceed the seconds since 1970. `verifyRecord` checks the
@@ -63,11 +61,7 @@ export function signRotation(
   old: Signer,
   next: Signer,
 ): SealedRotation {
-  const rotation = {
-    ...statement,
-    oldKey: Buffer.from(old.publicKey).toString("hex"),
-    newKey: Buffer.from(next.publicKey).toString("hex"),
-  };
+  const rotation = { ...statement, oldKey: toHex(old.publicKey), newKey: toHex(next.publicKey) };
   return { byOld: signRecord(ROTATION, rotation, old), byNew: signRecord(ROTATION, rotation, next) };
 }
 

@@ -23,8 +23,6 @@ import { KEY_BYTES } from "../records/keys.js";
 import { reject, type Rejection, type RejectReason } from "../records/rejection.js";
 import { omitUndefined } from "../omit-undefined.js";
 
-const protobufTypes = ibrl.v1;
-
 const allowedNodeFields = {
   node: name,
   /** This is the whole public key in lower-case hex. */
@@ -47,10 +45,10 @@ export interface AllowList extends RecordOf<typeof allowListFields> {}
 /** The size limit allows about 5,000 nodes, and keeps the list's document below Consul's 512 KiB for a KV value. */
 export const ALLOW_LIST: Purpose<AllowList> = {
   domain: "ibrl/v1/allow-list",
-  type: protobufTypes.PayloadType.ALLOW_LIST,
+  type: ibrl.v1.PayloadType.ALLOW_LIST,
   maxBytes: 320 * 1024,
   ...payload(
-    () => protobufTypes.AllowList,
+    () => ibrl.v1.AllowList,
     message(allowListFields, ({ nodes }) => {
       if (new Set(nodes.map(({ publicKey }) => publicKey)).size !== nodes.length)
         throw new RecordError("nodes.public_key", "one key for two nodes");
@@ -82,11 +80,7 @@ export function verifyAllowList(value: Uint8Array, datacenter: string | undefine
 }
 
 export type AllowListResult = { ok: true; taken: boolean; signed: Signed<AllowList> } | AllowListRejection;
-export interface AllowListRejection {
-  ok: false;
-  reason: RejectReason | "wrong-operator" | "unreadable";
-  detail: string;
-}
+export type AllowListRejection = Rejection<RejectReason | "wrong-operator" | "unreadable">;
 
 /** Keeps the newest valid allow-list that this reader has seen. */
 export class AllowListStore {
@@ -131,11 +125,7 @@ export class AllowListStore {
     if (!result.ok) return result;
     const { signed } = result;
     if (this.operators.has(signed.key.hex)) return this.#acceptIfNewer(signed);
-    return {
-      ok: false,
-      reason: "wrong-operator",
-      detail: `signed by ${signed.key.hex}, which is not one of this reader's operator keys`,
-    };
+    return reject("wrong-operator", `signed by ${signed.key.hex}, which is not one of this reader's operator keys`);
   }
 
   #acceptIfNewer(signed: Signed<AllowList>): AllowListResult | Rejection {

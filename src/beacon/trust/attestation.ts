@@ -18,9 +18,8 @@ import {
 import { verifyRecord, type VerifyContext, type Purpose, type Verified } from "../records/envelope.js";
 import { compareRecordOrder, type NodeState, type RecordHeader } from "../records/record.js";
 import { HASH_BYTES } from "../merkle.js";
-import type { RejectReason } from "../records/rejection.js";
+import { type RejectReason, reject, type Rejection } from "../records/rejection.js";
 
-const protobufTypes = ibrl.v1;
 /** The order gives each type its number on the wire, beginning at 1. */
 export const ATTESTATION_TYPES = ["NODE_IDENTITY", "STATE_HASH", "WORKLOAD"] as const;
 export type AttestationType = (typeof ATTESTATION_TYPES)[number];
@@ -64,10 +63,10 @@ export interface Attestation extends RecordOf<typeof attestationFields> {}
 
 export const ATTESTATION: Purpose<Attestation> = {
   domain: "ibrl/v1/attestation",
-  type: protobufTypes.PayloadType.ATTESTATION,
+  type: ibrl.v1.PayloadType.ATTESTATION,
   maxBytes: 8 * 1024,
   ...payload(
-    () => protobufTypes.Attestation,
+    () => ibrl.v1.Attestation,
     message(attestationFields, ({ type, workload: attested }) => {
       if ((type === "WORKLOAD") !== (attested !== undefined))
         throw new RecordError("allocation", `does not go with ${type}`);
@@ -96,9 +95,7 @@ export type AttestationRejectReason =
   | "wrong-key"
   | "wrong-state"
   | "wrong-workload";
-export type CheckedAttestation =
-  | { ok: true; verified: Verified<Attestation> }
-  | { ok: false; reason: AttestationRejectReason; detail: string };
+export type CheckedAttestation = { ok: true; verified: Verified<Attestation> } | Rejection<AttestationRejectReason>;
 
 /**
  * Verifies an attestation against the request and against the caller's copy of the node's state, whose key must have
@@ -114,36 +111,31 @@ export function checkAttestation(
   const result = verifyRecord(ATTESTATION, bytes, context);
   if (!result.ok) return result;
   const { record, key } = result.verified;
-  const refuse = (reason: AttestationRejectReason, detail: string): CheckedAttestation => ({
-    ok: false,
-    reason,
-    detail,
-  });
   if (record.nonce !== request.nonce)
-    return refuse("wrong-nonce", `its nonce is ${record.nonce}, not ${request.nonce}`);
+    return reject("wrong-nonce", `its nonce is ${record.nonce}, not ${request.nonce}`);
   if (record.audience !== request.audience)
-    return refuse(
+    return reject(
       "wrong-audience",
       `it is for a caller with certificate ${record.audience ?? "none"}, not ${request.audience ?? "none"}: somebody is between this caller and the node`,
     );
-  if (record.type !== request.type) return refuse("wrong-type", `it is a ${record.type}, not a ${request.type}`);
+  if (record.type !== request.type) return reject("wrong-type", `it is a ${record.type}, not a ${request.type}`);
   if (key.hex !== state.key.hex)
-    return refuse("wrong-key", `signed by ${key.hex}; the node's state by ${state.key.hex}`);
+    return reject("wrong-key", `signed by ${key.hex}; the node's state by ${state.key.hex}`);
   if (record.nodeId !== state.record.nodeId)
-    return refuse("wrong-node", `for the Consul node ${record.nodeId}; the state is that of ${state.record.nodeId}`);
+    return reject("wrong-node", `for the Consul node ${record.nodeId}; the state is that of ${state.record.nodeId}`);
   const order = compareRecordOrder(record, state.record);
-  if (order < 0) return refuse("superseded", "it is for an older state than the one that was read");
+  if (order < 0) return reject("superseded", "it is for an older state than the one that was read");
   if (order > 0)
-    return refuse(
+    return reject(
       "wrong-state",
       `it is for state ${formatEpochAndSequence(record)}, not ${formatEpochAndSequence(state.record)}`,
     );
   if (record.stateHash !== state.hash)
-    return refuse("wrong-state", `it is for a state with hash ${record.stateHash}, not ${state.hash}`);
+    return reject("wrong-state", `it is for a state with hash ${record.stateHash}, not ${state.hash}`);
   const { workload } = record;
   if (workload === undefined) return result;
   if (request.workload !== workload.allocation && request.workload !== workload.job)
-    return refuse("wrong-workload", `it is for ${workload.allocation}, not ${request.workload ?? ""}`);
+    return reject("wrong-workload", `it is for ${workload.allocation}, not ${request.workload ?? ""}`);
   const listed = state.record.workloads?.find(({ id }) => id === workload.allocation);
   if (
     listed === undefined ||
@@ -151,7 +143,7 @@ export function checkAttestation(
     listed.namespace !== workload.namespace ||
     listed.status !== workload.status
   ) {
-    return refuse("wrong-workload", `${workload.allocation} is different in the node's state`);
+    return reject("wrong-workload", `${workload.allocation} is different in the node's state`);
   }
   return result;
 }

@@ -69,16 +69,16 @@ interface PinEntry {
   /**
    * KV has this other key as the pin, or null if the pin was deleted there. The change is reported but never adopted.
    */
-  conflictingKey: string | null | undefined;
+  conflictingKey?: string | null | undefined;
   /** The pinned key was rotated to two different keys, so none of the three keys is trusted. */
-  fork: readonly [Rotation, Rotation] | undefined;
+  fork?: readonly [Rotation, Rotation] | undefined;
   /** These are the node's key rotations that were last applied to the pin. They prove to others why its key changed. */
   rotations: readonly Rotation[];
   /**
    * This was the pin after the last call of `applyRotations`. The next call skips the node if neither its pin nor its
    * rotations have changed.
    */
-  pinAfterRotations: Pin | undefined;
+  pinAfterRotations?: Pin;
 }
 
 export class PinStore {
@@ -347,14 +347,7 @@ export class PinStore {
     this.#version += 1;
     const entry = this.#entryOf(pin);
     if (entry !== undefined) entry.pin = pin;
-    else
-      this.#entryByNode.set(nodeKey(pin.node, pin.datacenter), {
-        pin,
-        conflictingKey: undefined,
-        fork: undefined,
-        rotations: [],
-        pinAfterRotations: undefined,
-      });
+    else this.#entryByNode.set(nodeKey(pin.node, pin.datacenter), { pin, rotations: [] });
   }
 }
 

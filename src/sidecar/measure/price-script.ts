@@ -8,23 +8,19 @@ import { parsePrice, type PriceSource } from "./price.js";
 import { measured, type Reading, unmeasured } from "./reading.js";
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync } from "node:fs";
+import type { HealthLog } from "../../runtime/health-log.js";
 
 const RUN_INTERVAL_MS = 60_000;
 const RUN_TIMEOUT_MS = 10_000;
 export const MAX_PRICE_AGE_MS = 3_600_000;
-
-/** Receives the result of each run of the script. HealthLog implements it. */
-export interface ScriptHealth {
-  up(): void;
-  down(error: unknown): void;
-}
 
 export interface PriceScriptDeps {
   path: string;
   /** The script runs with these environment variables. */
   env: Readonly<Record<string, string | undefined>>;
   clock: Pick<Clock, "monoMs" | "sleep">;
-  health: ScriptHealth;
+  /** Receives the result of each run of the script. */
+  health: Pick<HealthLog, "up" | "down">;
   onFailure: () => void;
   /** Tests replace `runProgram` here. The function rejects with ProgramError. */
   run?: (options: ProgramOptions) => Promise<string>;

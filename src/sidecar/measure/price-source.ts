@@ -5,12 +5,12 @@ import type { Clock } from "../../runtime/clock.js";
 import { SECRET_VARIABLES, SettingsError, type CoreSettings } from "../../runtime/settings.js";
 import { parsePrice, type PriceSource, parsePriceList } from "./price.js";
 import { parsePriceSchedule, scheduledPrice } from "./price-schedule.js";
-import { PriceScript, type ScriptHealth } from "./price-script.js";
+import { PriceScript, type PriceScriptDeps } from "./price-script.js";
 
 export interface PriceSourceDeps {
   clock: Clock;
   logger: Pick<Logger, "debug" | "warn">;
-  health: ScriptHealth;
+  health: PriceScriptDeps["health"];
   onScriptFailure: () => void;
   /** The price script gets this environment, without the variables that hold secrets. */
   env: Readonly<Record<string, string | undefined>>;

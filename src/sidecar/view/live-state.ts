@@ -12,13 +12,11 @@ import {
   hasVisibleValues,
   effectiveNetworkValues,
   INVALID_ACKNOWLEDGEMENT_DATE,
-  type NodeFault,
   type NodeView,
   type DependencyOutage,
 } from "../../beacon/trust/node-view.js";
-import type { ContradictionKind, Evidence } from "../../beacon/trust/evidence.js";
-import type { TrustState } from "../../beacon/trust/trust-state.js";
-import { bandwidthKbit, type Coordinate, freeBandwidthKbit } from "../../beacon/records/record.js";
+import type { Evidence } from "../../beacon/trust/evidence.js";
+import { bandwidthKbit, freeBandwidthKbit } from "../../beacon/records/record.js";
 import { workloadName } from "../../beacon/records/workload-name.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
@@ -27,41 +25,7 @@ import { stepStatsOf, type LinkHistory } from "../probe/links/link-history.js";
 /**
  * The web page gets these values for one node. Unknown values are absent, and units are those of the signed records.
  */
-export interface PageNode {
-  name: string;
-  datacenter: string;
-  zone?: string;
-  address: string;
-  trust: TrustState;
-  detail?: string;
-  alive?: boolean;
-  fault?: NodeFault;
-  /**
-   * The field is set if an operator has marked the node's fault as known, but the KV value of that mark is not a valid
-   * end date.
-   */
-  hasUndatedKey?: true;
-  /** The field is set while the node's sidecar stalls so much that it publishes no latency or loss. */
-  isTooBusy?: true;
-  /** If this is false, the other fields hold the node's last known values. */
-  isCurrent: boolean;
-  publicKey?: string;
-  ageMs?: number;
-  latencyUs?: number;
-  isEstimated?: boolean;
-  jitterUs?: number;
-  lossRatio?: number;
-  queueDepth?: number;
-  priceMicroUsdPerGb?: number;
-  reputation?: { score: number; observers: number };
-  bandwidth: { limitKbit?: number; freeKbit?: number; usedKbit?: number; isMeasured: boolean; isAtLeast: boolean };
-  capabilities?: readonly string[];
-  /** `name` is the workload's display name. */
-  workloads?: readonly { id: string; job: string; name: string; status: string; decisionId?: string }[];
-  coordinate?: Coordinate;
-  /** Each entry is one case of the node's signed records contradicting each other. */
-  evidence?: { kind: ContradictionKind; seenAtMs: number }[];
-}
+export type PageNode = ReturnType<typeof toPageNode>;
 
 /** `a` and `b` are the indexes of the link's two nodes in `PageState.nodes`. */
 export interface PageLink extends Omit<LinkView, "a" | "b" | "fromA" | "fromB" | "estimateUs" | "fiveMinutes"> {
@@ -168,7 +132,7 @@ function toPageLink(link: LinkView, indexes: ReadonlyMap<string, number>): PageL
   });
 }
 
-function toPageNode(view: NodeView, evidence: readonly Evidence[]): PageNode {
+function toPageNode(view: NodeView, evidence: readonly Evidence[]) {
   const { name, datacenter, address, trust, detail, alive, fault, reputation, capacity } = view;
   const shown = hasVisibleValues(trust);
   const beacon = shown ? view.beacon : undefined;
@@ -184,9 +148,12 @@ function toPageNode(view: NodeView, evidence: readonly Evidence[]): PageNode {
     detail,
     alive,
     fault,
+    /** An operator has marked the node's fault as known, but the KV value of that mark is not a valid end date. */
     hasUndatedKey: view.knownUntilMs === INVALID_ACKNOWLEDGEMENT_DATE || undefined,
+    /** The field is set while the node's sidecar stalls so much that it publishes no latency or loss. */
     isTooBusy: (isCurrent(view) && state?.isTooBusy) || undefined,
     zone: state?.zone,
+    /** If this is false, the other fields hold the node's last known values. */
     isCurrent: isCurrent(view),
     publicKey: beacon?.key.hex,
     ageMs: beacon?.ageMs,
@@ -204,6 +171,7 @@ function toPageNode(view: NodeView, evidence: readonly Evidence[]): PageNode {
       isMeasured: capacity !== undefined,
       isAtLeast: capacity?.isAtLeast === true,
     }),
+    /** Each entry is one case of the node's signed records contradicting each other. */
     evidence: evidence.length === 0 ? undefined : evidence.map(({ kind, seenAtMs }) => ({ kind, seenAtMs })),
     capabilities: record?.capabilities,
     coordinate: state?.coordinate,
