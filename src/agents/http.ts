@@ -216,23 +216,11 @@ export class AgentHttp {
     const { agent } = this.options;
     if (error instanceof AgentError) return error;
     const { code: errno = "unknown error", message } = error as NodeJS.ErrnoException;
-    if (errno.startsWith("HPE_"))
-      return this.#createError(
-        call,
-        "protocol",
-        `${this.address} does not answer in HTTP (${errno})`,
-        { errno },
-        error,
-      );
+    const failure = (code: AgentErrorCode, problem: string) => this.#createError(call, code, problem, { errno }, error);
+    if (errno.startsWith("HPE_")) return failure("protocol", `${this.address} does not answer in HTTP (${errno})`);
     if (errno === "ERR_INVALID_CHAR")
       return this.#createError(call, "rejected", "a header contains a character that is not allowed");
-    return this.#createError(
-      call,
-      "unreachable",
-      `cannot reach ${agent} at ${this.address}: ${excerpt(message) || errno}`,
-      { errno },
-      error,
-    );
+    return failure("unreachable", `cannot reach ${agent} at ${this.address}: ${excerpt(message) || errno}`);
   }
 
   #statusError(call: HttpCall, status: number, body: string): AgentError {
@@ -244,14 +232,12 @@ export class AgentHttp {
     const text = call.token ? reason.replaceAll(call.token, "<token>") : reason;
     const code = classifyErrorResponse(status, text);
     const detail = excerpt(text) || "no reason given";
-    if (code !== "permission")
-      return this.#createError(call, code, `${agent} answered ${status}: ${detail}`, { status });
+    const failure = (problem: string) => this.#createError(call, code, problem, { status });
+    if (code !== "permission") return failure(`${agent} answered ${status}: ${detail}`);
     if (/ACL (token )?(not found|expired)/.test(text))
-      return this.#createError(call, code, `${agent} does not know the ACL token (expired, deleted or mistyped)`, {
-        status,
-      });
+      return failure(`${agent} does not know the ACL token (expired, deleted or mistyped)`);
     const permission = parseMissingPermission(text) ?? (/Permission denied/.test(text) ? call.needs : undefined);
-    if (permission === undefined) return this.#createError(call, code, `${agent} refused: ${detail}`, { status });
+    if (permission === undefined) return failure(`${agent} refused: ${detail}`);
     return this.#createError(call, code, `the ${agent} ACL token lacks ${permission}`, { status, permission });
   }
 }

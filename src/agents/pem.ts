@@ -10,14 +10,16 @@ export function readPemFile(where: string, path: string, kind: "certificate" | "
   // node:crypto is loaded on first use because most commands need no TLS.
   const { X509Certificate, createPrivateKey } = process.getBuiltinModule("node:crypto");
   const content = readFileUpTo(path, MAX_SMALL_FILE_BYTES, where);
-  let problem = `${path} has no valid ${kind} in PEM`;
+  const isEncrypted = kind === "private key" && content.includes("ENCRYPTED");
+  const problem = isEncrypted ? "has a passphrase. Name a file of this key without one" : `has no valid ${kind} in PEM`;
+  const parse = () => (kind === "certificate" ? new X509Certificate(content.toString()) : createPrivateKey(content));
+  rethrowAsSettingsError(where, `${path} ${problem}`, parse);
+  return content;
+}
+
+export function rethrowAsSettingsError<T>(where: string, problem: string, attempt: () => T): T {
   try {
-    if (kind === "certificate") void new X509Certificate(content.toString());
-    else {
-      if (content.includes("ENCRYPTED")) problem = `${path} has a passphrase. Name a file of this key without one`;
-      createPrivateKey(content);
-    }
-    return content;
+    return attempt();
   } catch (cause) {
     throw new SettingsError(where, `${problem} (${(cause as NodeJS.ErrnoException).code ?? "unknown error"})`, {
       cause,

@@ -7,7 +7,7 @@ import type { AgentOptions } from "node:https";
 import { isIP } from "node:net";
 import { join } from "node:path";
 import { checkServerIdentity, createSecureContext, rootCertificates } from "node:tls";
-import { readPemFile } from "./pem.js";
+import { readPemFile, rethrowAsSettingsError } from "./pem.js";
 import type { AgentTls } from "./settings.js";
 import { SettingsError } from "./setting-text.js";
 
@@ -55,16 +55,6 @@ function readCaDirectory(variable: string, directory: string): Buffer[] {
     .filter((path) => statSync(path, { throwIfNoEntry: false })?.isDirectory() !== true);
   if (files.length === 0) throw new SettingsError(variable, `${directory} contains no file`);
   return files.map((path) => readPemFile(variable, path, "certificate"));
-}
-
-function rethrowAsSettingsError<T>(variable: string, problem: string, attempt: () => T): T {
-  try {
-    return attempt();
-  } catch (cause) {
-    throw new SettingsError(variable, `${problem} (${(cause as NodeJS.ErrnoException).code ?? "unknown error"})`, {
-      cause,
-    });
-  }
 }
 
 /**

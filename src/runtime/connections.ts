@@ -25,10 +25,7 @@ export class Connections {
   readonly #openByPeer = new Map<string, Connection>();
   readonly #countByClient = new Map<string, number>();
 
-  constructor(
-    private readonly limits: ConnectionLimits,
-    private readonly onDropped: () => void = () => {},
-  ) {}
+  constructor(private readonly limits: ConnectionLimits) {}
 
   /**
    * Tracks a new connection. Returns false, and resets the connection, if it exceeds a limit and no other can be
@@ -88,7 +85,6 @@ export class Connections {
       connection.socket.resetAndDestroy();
       return true;
     }
-    this.onDropped();
     return false;
   }
 

@@ -4,7 +4,7 @@
  * --tls-allow names, the API token from the state directory, or a valid Nomad token. Tokens never appear in messages or
  * logs.
  */
-import { createHash, timingSafeEqual } from "node:crypto";
+import { timingSafeEqual, hash } from "node:crypto";
 import { networkInterfaces } from "node:os";
 import type { Logger } from "pino";
 import type { NomadTokenCheck } from "../../agents/nomad/api.js";
@@ -105,7 +105,7 @@ export class CallerGuard {
   #hasApiToken(authorization: string): boolean {
     const [, token = ""] = /^Bearer +(\S+)$/i.exec(authorization) ?? [];
     // The digests are compared because timingSafeEqual needs inputs of equal length.
-    return timingSafeEqual(sha256(token), sha256(this.options.apiToken));
+    return timingSafeEqual(hash("sha256", token, "buffer"), hash("sha256", this.options.apiToken, "buffer"));
   }
 
   async #authenticateWithNomad(nomadToken: string, signal?: AbortSignal): Promise<Caller> {
@@ -130,8 +130,4 @@ function isLocalAddress(address: string): boolean {
   return (
     isLoopback(bare) || Object.values(networkInterfaces()).some((all = []) => all.some((own) => own.address === bare))
   );
-}
-
-function sha256(text: string): Buffer {
-  return createHash("sha256").update(text).digest();
 }

@@ -7,10 +7,9 @@ import { X509Certificate } from "node:crypto";
 import { statSync } from "node:fs";
 import { createSecureContext, type Server, type TlsOptions } from "node:tls";
 import type { Logger } from "pino";
-import { readPemFile } from "../../agents/pem.js";
+import { readPemFile, rethrowAsSettingsError } from "../../agents/pem.js";
 import type { Clock } from "../../runtime/clock.js";
 import { every } from "../../runtime/loops.js";
-import { SettingsError } from "../../runtime/settings.js";
 
 export interface TlsPaths {
   certFile: string;
@@ -22,11 +21,7 @@ const RELOAD_CHECK_INTERVAL_MS = 2_000;
 /** The timeout closes a client that connects but never completes the TLS handshake. */
 const HANDSHAKE_TIMEOUT_MS = 10_000;
 
-interface PemFiles {
-  cert: Buffer;
-  key: Buffer;
-  ca: Buffer;
-}
+type PemFiles = ReturnType<typeof readPemFiles>;
 
 export class TlsFiles {
   readonly #servers = new Set<Server>();
@@ -57,7 +52,7 @@ export class TlsFiles {
   }
 
   /** Returns the credentials for calls to other sidecars, which accept certificates of the same CA. */
-  get client(): { ca: Buffer; cert: Buffer; key: Buffer } {
+  get client(): PemFiles {
     return this.#pem;
   }
 
@@ -122,17 +117,12 @@ function statFingerprint({ certFile, keyFile, clientCaFile }: TlsPaths): string 
 }
 
 /** Throws SettingsError if a file cannot be read or the key does not match the certificate. */
-function readPemFiles({ certFile, keyFile, clientCaFile }: TlsPaths): PemFiles {
+function readPemFiles({ certFile, keyFile, clientCaFile }: TlsPaths) {
   const pem = {
     cert: readPemFile("--tls-cert-file", certFile, "certificate"),
     key: readPemFile("--tls-key-file", keyFile, "private key"),
     ca: readPemFile("--tls-client-ca-file", clientCaFile, "certificate"),
   };
-  try {
-    createSecureContext(pem);
-  } catch (error) {
-    const { code = "unknown error" } = error as NodeJS.ErrnoException;
-    throw new SettingsError("--tls-key-file", `${keyFile} is not the key of ${certFile} (${code})`);
-  }
+  rethrowAsSettingsError("--tls-key-file", `${keyFile} is not the key of ${certFile}`, () => createSecureContext(pem));
   return pem;
 }

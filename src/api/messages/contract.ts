@@ -18,6 +18,7 @@ import type { Beacon, NodeState, ProofReference, Workload } from "../../beacon/r
 import { ClusterCache } from "../../beacon/quality/cluster-cache.js";
 import { trustedRecords } from "../../beacon/quality/reputation.js";
 import { cluster } from "../../proto/messages.js";
+import { ratioToPercent } from "../../beacon/incidents/figures-json.js";
 
 export type NodeStateMessage = cluster.services.api.NodeStateResponse.$Properties;
 export type NodesStateMessage = cluster.services.api.NodesStateResponse.$Properties;
@@ -84,17 +85,13 @@ function isShallowEqual(a: object, b: object, isNested = false): boolean {
     keys.every((key) => {
       const [left, right]: unknown[] = [a[key], b[key]];
       return (
-        left === right ||
-        (!isNested &&
-          typeof left === "object" &&
-          typeof right === "object" &&
-          left !== null &&
-          right !== null &&
-          isShallowEqual(left, right, true))
+        left === right || (!isNested && isReference(left) && isReference(right) && isShallowEqual(left, right, true))
       );
     })
   );
 }
+
+const isReference = (value: unknown): value is object => typeof value === "object" && value !== null;
 
 function outageMessage({ source, reason, detail, sinceMs, forMs }: DependencyOutage): OutageMessage {
   return { source, reason, detail: detail ?? "", since_ms: sinceMs, for_ms: forMs };
@@ -156,7 +153,7 @@ export function signedBeaconFields({ record, beaconId, signature }: Verified<Bea
     node_capabilities: [...capabilities],
     latency_ms: latency === undefined ? null : latency.us / 1_000,
     jitter_ms: jitterUs === undefined ? null : jitterUs / 1_000,
-    packet_loss: lossRatio === undefined ? null : ratioToPercent(lossRatio),
+    packet_loss: ratioToPercent(lossRatio),
     queue_depth: queueDepth ?? null,
     price_per_gb: price === undefined ? null : price / 1_000_000,
   } satisfies BeaconMessage;
@@ -246,9 +243,4 @@ export function canonicalProofText(proof: cluster.services.api.WorkloadProof.$Pr
 
 export function signatureBase64(state: Verified<NodeState>): string {
   return Buffer.from(state.signature).toString("base64");
-}
-
-/** Rounds to parts per million, the precision of signed ratios. Without rounding, 0.07 * 100 is 7.000000000000001. */
-function ratioToPercent(ratio: number): number {
-  return Math.round(ratio * 1_000_000) / 10_000;
 }

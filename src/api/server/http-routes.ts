@@ -52,16 +52,6 @@ export function findRoute(
   return { refusal: { ...errorResponse(405, `${path} needs ${allow}${reason}`), allow } };
 }
 
-/** Runs a handler and turns any error that it throws into a 400 response with the error's message. */
-export async function runHandler(handler: () => HttpResponse | Promise<HttpResponse>): Promise<HttpResponse> {
-  try {
-    return await handler();
-  } catch (failure) {
-    const text = failure instanceof Error ? failure.message : String(failure);
-    return { ...errorResponse(400, text), failure };
-  }
-}
-
 async function serveList({ reader }: RouteContext, { signal }: HttpRequest): Promise<HttpResponse> {
   return jsonResponse(200, {
     response: legacyJson(buildListResponse(await reader.list({ signal }), reader.outages?.(), reader.cache)),

@@ -18,7 +18,7 @@ import { CONNECTION_LIMITS, type ConnectionLimits, Connections } from "../../run
 import { parseHostHeader, isOwnHost } from "../guard/host-guard.js";
 import type { FeatureCalls } from "./feature-calls.js";
 import { type Route, type RouteContext, type HttpResponse, errorResponse } from "./http-route.js";
-import { runHandler, coreRoutes, findRoute } from "./http-routes.js";
+import { coreRoutes, findRoute } from "./http-routes.js";
 import type { TlsFiles } from "../guard/tls-files.js";
 
 export interface HttpLimits extends ConnectionLimits, CallBudget {
@@ -192,7 +192,9 @@ export class HttpApi {
     const { remoteAddress, remotePort } = request.socket;
     const endRequest = this.#connections.beginRequest(`${remoteAddress}:${remotePort}`);
     try {
-      return await runHandler(() => result(body));
+      return await result(body);
+    } catch (failure) {
+      return { ...errorResponse(400, failure instanceof Error ? failure.message : String(failure)), failure };
     } finally {
       endRequest();
     }

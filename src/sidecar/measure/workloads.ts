@@ -6,6 +6,7 @@ import { measured, type Reading } from "./reading.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { AgentSelf } from "../../agents/consul/api.js";
 import type { LocalNomadReadings } from "./local-nomad.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
 
 /** The signed state lists at most this many endpoints of one allocation. */
 const MAX_ENDPOINTS = 64;
@@ -37,18 +38,16 @@ function isRunningOrQueued(allocation: NodeAllocation): boolean {
 }
 
 function allocationToWorkload(a: NodeAllocation): Workload {
-  const workload: Workload = {
+  return omitUndefined({
     id: a.id,
     job: a.jobId,
     namespace: a.namespace,
     taskGroup: a.taskGroup,
     status: a.clientStatus,
     createdAtMs: a.createdAtMs,
-  };
-  const source = decodeJobMeta(a.meta)?.source;
-  if (source !== undefined) workload.source = source;
-  if (a.endpoints.length > 0) workload.endpoints = a.endpoints.slice(0, MAX_ENDPOINTS);
-  return workload;
+    source: decodeJobMeta(a.meta)?.source,
+    endpoints: a.endpoints.length === 0 ? undefined : a.endpoints.slice(0, MAX_ENDPOINTS),
+  });
 }
 
 /** Returns true if the allocation is placed on this node but has not started. */

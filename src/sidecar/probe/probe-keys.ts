@@ -31,9 +31,9 @@ export type KeyAgreement =
 /** Builds a key pair from a raw 32-byte private key. Throws a RangeError for any other length. */
 export function probeKeysFromPrivate(raw: Uint8Array): ProbeKeyPair {
   if (raw.length !== PROBE_KEY_BYTES) throw new RangeError("an X25519 private key has 32 octets");
-  return keyPairFromPrivateKey(
-    createPrivateKey({ key: Buffer.concat([PKCS8_PREFIX, raw]), format: "der", type: "pkcs8" }),
-  );
+  const privateKey = createPrivateKey({ key: Buffer.concat([PKCS8_PREFIX, raw]), format: "der", type: "pkcs8" });
+  const spki = createPublicKey(privateKey).export({ format: "der", type: "spki" });
+  return { publicKey: new Uint8Array(spki.subarray(SPKI_PREFIX.length)), privateKey };
 }
 
 /**
@@ -57,11 +57,6 @@ export function agreeProbeKeys(own: ProbeKeyPair, peerPublicKey: Uint8Array, sha
 // These DER prefixes precede the 32 key bytes in SPKI and PKCS #8 (RFC 8410).
 const SPKI_PREFIX = Buffer.from("302a300506032b656e032100", "hex");
 const PKCS8_PREFIX = Buffer.from("302e020100300506032b656e04220420", "hex");
-
-function keyPairFromPrivateKey(privateKey: KeyObject): ProbeKeyPair {
-  const spki = createPublicKey(privateKey).export({ format: "der", type: "spki" });
-  return { publicKey: new Uint8Array(spki.subarray(SPKI_PREFIX.length)), privateKey };
-}
 
 /**
  * Returns undefined for a small-order public key, whose shared secret is the same for everyone. OpenSSL rejects it too.

@@ -218,12 +218,13 @@ const TIME_ENCODING_BASE = 1.06;
 const NO_REPLY_BYTE = 255;
 
 function encodeTime(us: number | undefined): number {
-  return us === undefined
-    ? NO_REPLY_BYTE
-    : Math.min(
-        NO_REPLY_BYTE - 1,
-        Math.max(1, 1 + Math.round(Math.log(us / MIN_ENCODED_TIME_US) / Math.log(TIME_ENCODING_BASE))),
-      );
+  if (us === undefined) return NO_REPLY_BYTE;
+  return scaleByte(Math.log(us / MIN_ENCODED_TIME_US) / Math.log(TIME_ENCODING_BASE), NO_REPLY_BYTE - 1);
+}
+
+/** Both scales begin at the byte 1. */
+function scaleByte(steps: number, maxByte: number): number {
+  return Math.min(maxByte, Math.max(1, 1 + Math.round(steps)));
 }
 
 function decodeTime(byte: number): number | undefined {
@@ -235,18 +236,9 @@ const MIN_ENCODED_LOSS_RATIO = 0.0001;
 const MAX_LOSS_BYTE = 254;
 
 function encodeLoss(ratio: number): number {
-  return ratio <= 0
-    ? 0
-    : Math.min(
-        MAX_LOSS_BYTE,
-        Math.max(
-          1,
-          1 +
-            Math.round(
-              (Math.log(ratio / MIN_ENCODED_LOSS_RATIO) / Math.log(1 / MIN_ENCODED_LOSS_RATIO)) * (MAX_LOSS_BYTE - 1),
-            ),
-        ),
-      );
+  if (ratio <= 0) return 0;
+  const share = Math.log(ratio / MIN_ENCODED_LOSS_RATIO) / Math.log(1 / MIN_ENCODED_LOSS_RATIO);
+  return scaleByte(share * (MAX_LOSS_BYTE - 1), MAX_LOSS_BYTE);
 }
 
 function decodeLoss(byte: number): number {

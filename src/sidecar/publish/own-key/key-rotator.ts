@@ -11,6 +11,7 @@ import type { OwnPin } from "./own-pin.js";
 import { type Identity, readIdentity } from "../../disk/identity.js";
 import { adoptNextKey, readNextKey, writeOwnRotations } from "../../disk/rotation-files.js";
 import type { NodeRef, Self } from "../../self/self.js";
+import { toHex } from "../../../beacon/records/fields.js";
 
 export interface KeyRotatorDeps {
   clock: Pick<Clock, "nowMs">;
@@ -70,14 +71,14 @@ export class KeyRotator {
     const { self, stateDir } = this.deps;
     const signed = self.rotations.find(({ oldKey }) => oldKey === self.key);
     const stored = signed === undefined ? null : readIdentity(stateDir);
-    return stored !== null && publicKeyHex(stored) === signed?.newKey ? stored : null;
+    return stored !== null && toHex(stored.publicKey) === signed?.newKey ? stored : null;
   }
 
   /** Returns the rotation that an earlier attempt signed. It is reused, because two rotations of one key conflict. */
   #findSignedRotation(next: Identity): Rotation | undefined {
     const { self } = this.deps;
     const signed = self.rotations.find(({ oldKey }) => oldKey === self.key);
-    if (signed !== undefined && signed.newKey !== publicKeyHex(next)) {
+    if (signed !== undefined && signed.newKey !== toHex(next.publicKey)) {
       throw new Error(
         `a rotation to key ${signed.newKey} was signed already, and the prepared key is another: put that key back as identity.next.pem`,
       );
@@ -100,8 +101,4 @@ export class KeyRotator {
     self.rotations = rotations;
     return opened.rotation;
   }
-}
-
-function publicKeyHex({ publicKey }: { publicKey: Uint8Array }): string {
-  return Buffer.from(publicKey).toString("hex");
 }
