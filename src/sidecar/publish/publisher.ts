@@ -4,7 +4,7 @@
  */
 import { RecordError } from "../../beacon/records/fields.js";
 import type { Registry } from "../../beacon/trust/registry.js";
-import { type AgentSelf, type ConsulApi, ConsulError } from "../../agents/consul/api.js";
+import type { AgentSelf, ConsulApi } from "../../agents/consul/api.js";
 import type { Clock } from "../../runtime/clock.js";
 import { onTick } from "../../runtime/loops.js";
 import type { NodeReader, Readings } from "../measure/reading.js";
@@ -19,13 +19,11 @@ import { verifyStoredState } from "../watch/records/verification-cache.js";
 import type { OwnPin } from "./own-key/own-pin.js";
 import type { ContributedStateFields, RecordSigner } from "./record-signer.js";
 import type { RecordWrites } from "./record-writes.js";
+import { undefinedOnError } from "../../agents/agent-error.js";
 
-export interface PublisherDeps {
+export interface PublisherDeps extends JoiningDeps {
   clock: Clock;
-  consul: JoiningDeps["consul"];
   consulHealth: Pick<ConsulHealth, "poll" | "refused">;
-  self: Self;
-  pin: Pick<OwnPin, "recover" | "isOwn">;
   reader: NodeReader;
   /** Returns the fields of the state record that do not come from the readings, such as links and prices. */
   stateFields: (agent: AgentSelf | undefined) => Promise<ContributedStateFields>;
@@ -38,8 +36,6 @@ export interface PublisherDeps {
   observer: Pick<PublishTelemetry, "measured" | "joined" | "notJoined">;
   /** The node uses this name and address until a Consul agent responds. */
   standalone: { node: string; address: string };
-  advertiseAddr: string | undefined;
-  isConsulHere?: JoiningDeps["isConsulHere"];
 }
 
 /** A sidecar that has not reached Consul signs its records with this datacenter. */
@@ -96,8 +92,8 @@ export class Publisher {
 
   /** Returns false if the agent runs on another host. Rejects with ConsulError. */
   async #join(agent: AgentSelf, signal: AbortSignal): Promise<boolean> {
-    const { consul, self, pin, advertiseAddr, isConsulHere, writes, observer, peerRecords, limits } = this.deps;
-    const change = await join(agent, { consul, self, pin, advertiseAddr, isConsulHere }, signal);
+    const { self, writes, observer, peerRecords, limits } = this.deps;
+    const change = await join(agent, this.deps, signal);
     if (change === "other-host") return false;
     if (change === "cluster") writes.resetForNewCluster();
     // Peers must learn a new address at once.
@@ -174,21 +170,12 @@ export async function join(
   if (!isSameAgent) {
     // The epoch must exceed that of the node's last record in KV, however old. Otherwise peers would reject new records
     // as outdated after the disk was restored from a backup.
-    const stored = await readOwnState(consul, nodeName, signal);
-    const opened = verifyStoredState(stored, node);
+    // Without read permission, the node joins with the epoch from its disk. Other errors make the caller retry.
+    const stored = await undefinedOnError("permission", consul.kvGet(stateKey(nodeName), { signal }));
+    const opened = verifyStoredState(stored?.value ?? null, node);
     if (opened.ok && self.isOwnKey(opened.verified.key.hex)) self.epoch.raiseAbove(opened.verified.record.epoch);
   }
   self.membership = { state: "joined", node, memberAddress: agent.address };
   if (!isSameAgent) return "cluster";
   return before.address === node.address ? undefined : "address";
-}
-
-async function readOwnState(consul: JoiningDeps["consul"], node: string, signal: AbortSignal) {
-  try {
-    return (await consul.kvGet(stateKey(node), { signal })).value;
-  } catch (error) {
-    // Without read permission, the node joins with the epoch from its disk. Other errors make the caller retry.
-    if (error instanceof ConsulError && error.code === "permission") return null;
-    throw error;
-  }
 }

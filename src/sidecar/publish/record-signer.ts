@@ -13,31 +13,7 @@ import type { Readings } from "../measure/reading.js";
 import type { Self, SignedRecords } from "../self/self.js";
 
 /** Probing, features and settings add these fields to the state record, beside the node's readings. */
-export type ContributedStateFields = Pick<
-  NodeState,
-  | "probe"
-  | "links"
-  | "observations"
-  | "draws"
-  | "policy"
-  | "workOutcomes"
-  | "bandwidthTests"
-  | "prices"
-  | "version"
-  | "counters"
-  | "agentFaults"
-  | "watchesRaft"
-  | "slowPorts"
-  | "busyPeriods"
-  | "scanMtu"
-  | "pacesScans"
-  | "stalledAtMs"
-  | "stalls"
-  | "isTooBusy"
-  | "unknownSender"
-  | "otherFaults"
-  | "hasOverdueMessage"
->;
+export type ContributedStateFields = Omit<NodeState, keyof (RecordHeader & CatalogNode & Readings) | "batches">;
 
 export class RecordSigner {
   constructor(

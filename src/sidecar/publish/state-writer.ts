@@ -13,9 +13,10 @@ import {
 } from "../../beacon/records/consul-documents.js";
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
-import { type CallOptions, type ConsulApi, ConsulError, type KvOperation } from "../../agents/consul/api.js";
-import { applyInOrder } from "../../agents/consul/kv-transactions.js";
+import type { CallOptions, ConsulApi, KvOperation } from "../../agents/consul/api.js";
+import { applyInOrder, deleteOperations } from "../../agents/consul/kv-transactions.js";
 import { digestKey, digestPrefix, faultyPeersKey } from "../../beacon/records/record-digest.js";
+import { undefinedOnError } from "../../agents/agent-error.js";
 
 export class StateWriter {
   /**
@@ -48,7 +49,7 @@ export class StateWriter {
           .map(([key, value]): KvOperation => ({ set: key, value })),
         { set: stateKey(node), value: stateDocument(state) },
         ...more,
-        ...[...stored.keys()].filter((key) => !documents.has(key)).map((key): KvOperation => ({ delete: key })),
+        ...deleteOperations([...stored.keys()].filter((key) => !documents.has(key))),
       ],
       options,
     );
@@ -58,23 +59,14 @@ export class StateWriter {
   /** Deletes the state before its batches, so that no reader finds a state whose batches are missing. */
   async remove(node: string, options: CallOptions = {}): Promise<void> {
     const batches = this.#nodeWithoutBatches === node ? [] : [...(await this.#readStoredBatches(node, options)).keys()];
-    await applyInOrder(
-      this.consul,
-      [stateKey(node), ...batches].map((key) => ({ delete: key })),
-      options,
-    );
+    await applyInOrder(this.consul, deleteOperations([stateKey(node), ...batches]), options);
   }
 
   async #readStoredBatches(node: string, options: CallOptions): Promise<Map<string, string>> {
-    try {
-      const { value } = await this.consul.kvList(workloadBatchesPrefix(node), options);
-      return new Map(value.map((entry) => [entry.key, Buffer.from(entry.value).toString("utf8")]));
-    } catch (error) {
-      // A token that may not list the keys may not write them either, and the error of the write names the missing
-      // permission.
-      if (error instanceof ConsulError && error.code === "permission") return new Map();
-      throw error;
-    }
+    // A token that may not list the keys may not write them either, and the error of the write names the missing
+    // permission.
+    const stored = await undefinedOnError("permission", this.consul.kvList(workloadBatchesPrefix(node), options));
+    return new Map(stored?.value.map((entry) => [entry.key, Buffer.from(entry.value).toString("utf8")]));
   }
 }
 
@@ -104,7 +96,3 @@ export class DigestWriter {
 
 /** This limit keeps the deletions within one Consul transaction. Later writes delete any further keys. */
 const MAX_KEYS_PER_TXN = 60;
-
-function deleteOperations(keys: readonly string[]): KvOperation[] {
-  return keys.map((key) => ({ delete: key }));
-}
