@@ -2,53 +2,26 @@
  * Simulates a cluster of sidecars in one process. The production loops that read and write Consul run on a virtual
  * clock against ModelConsul, with synthetic host data and probes. The same options always give the same results.
  */
-import { createPrivateKey, createPublicKey } from "node:crypto";
 import { CHUNK_BYTES } from "../../src/beacon/quality/exchange.js";
 import type { LinkSummary } from "../../src/beacon/quality/statistics.js";
 import { ProbeWindow } from "../../src/beacon/quality/window.js";
 import { parseSignedDocument, stateKey } from "../../src/beacon/records/consul-documents.js";
 import { STATE, verifyRecord } from "../../src/beacon/records/envelope.js";
-import { beaconId } from "../../src/beacon/records/keys.js";
 import type { NodeState, SignedLinkReport } from "../../src/beacon/records/record.js";
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
-import { PinStore } from "../../src/beacon/trust/pins.js";
-import { Registry } from "../../src/beacon/trust/registry.js";
-import { Backoff } from "../../src/runtime/backoff.js";
 import type { Clock } from "../../src/runtime/clock.js";
-import { every } from "../../src/runtime/loops.js";
-import type { FileSystem } from "../../src/sidecar/disk/atomic-file.js";
-import { EpochCounter } from "../../src/sidecar/disk/epoch.js";
-import type { Identity } from "../../src/sidecar/disk/identity.js";
 import { readCoordinate } from "../../src/sidecar/measure/coordinates.js";
 import type { Readings } from "../../src/sidecar/measure/reading.js";
 import { choosePeers, DEFAULT_PEER_COUNT } from "../../src/sidecar/probe/choose-peers.js";
 import { DEFAULT_PROBE_SETTINGS } from "../../src/sidecar/probe/probe-settings.js";
 import type { PeerReach, ReachHistory } from "../../src/sidecar/probe/links/reach-history.js";
 import type { ProbeReport } from "../../src/sidecar/probe/probe-report.js";
-import { probeKeysFromPrivate } from "../../src/sidecar/probe/probe-keys.js";
 import type { Probing, ProbingDeps } from "../../src/sidecar/probe/probing.js";
-import { seededRandom } from "./seeded-random.js";
-import { DEFAULT_LIMITS } from "../../src/sidecar/self/cadence.js";
-import { CopiedStateDirCheck } from "../../src/sidecar/watch/duplicates/copied-state-dir.js";
-import { DuplicateKeyGuard, SelfCheck } from "../../src/sidecar/watch/duplicates/duplicate-key-guard.js";
 import { STARTUP_SPREAD_PER_NODE_MS } from "../../src/sidecar/publish/first-write.js";
-import { OwnPin } from "../../src/sidecar/publish/own-key/own-pin.js";
-import { Publisher } from "../../src/sidecar/publish/publisher.js";
-import { RecordSigner } from "../../src/sidecar/publish/record-signer.js";
-import { RecordWrites } from "../../src/sidecar/publish/record-writes.js";
-import { Self, type SignedRecords } from "../../src/sidecar/self/self.js";
-import { ClusterView } from "../../src/sidecar/view/cluster-view.js";
-import { OnDemandWatch } from "../../src/sidecar/watch/cluster/on-demand-watch.js";
-import { syncNodePin } from "../../src/sidecar/watch/catalog.js";
-import { PeerRecords } from "../../src/sidecar/watch/peer-records.js";
-import { RecordIntake } from "../../src/sidecar/watch/records/record-intake.js";
-import { RotationReader } from "../../src/sidecar/watch/trust/rotation-reader.js";
-import { ConsulHealth } from "../../src/sidecar/self/consul-health.js";
-import { StateStore } from "../../src/sidecar/watch/records/state-store.js";
-import { Watcher } from "../../src/sidecar/watch/cluster/watcher.js";
 import { ModelConsul } from "./model-consul.js";
+import { seededRandom } from "./seeded-random.js";
 import { VirtualTime } from "./virtual-time.js";
-import { wiredProbe } from "./wired-probe.js";
+import { wiredSidecar } from "./wired-sidecar.js";
 
 const STARTED_MS = 1_795_464_000_000;
 /**
@@ -59,8 +32,8 @@ const WRITER_MEASURE_INTERVAL_MS = 60_000;
 /** The random selection of peers changes at this interval (probe/probing.ts). */
 const PEER_ROTATION_MS = 1_800_000;
 const { intervalMs, reportMs } = DEFAULT_PROBE_SETTINGS;
-const silent = { info: () => {}, warn: () => {}, error: () => {} };
-const nothing = () => {};
+/** A sidecar that reads runs these loops of the product, beside the publisher. */
+const READER_LOOPS = ["sources", "own place", "probing"];
 
 interface SlowLink {
   sinceMs: number;
@@ -283,197 +256,66 @@ export class SimulatedCluster {
     // Real sidecars have link reports a minute after their first write. Without this stagger, all write-only nodes
     // would get theirs at the same moment as the first reading node.
     const linksFromMs = (1 + (at % 100) / 100) * STARTUP_SPREAD_PER_NODE_MS * this.options.nodes;
-    const limits =
-      weight > 0
-        ? DEFAULT_LIMITS
-        : { ...DEFAULT_LIMITS, measureIntervalMs: WRITER_MEASURE_INTERVAL_MS * (1 + random()) };
-    let priceMicroUsdPerGb = this.#price;
     const agent = this.consul.agents[at] as ModelConsul["agents"][number];
-    const [consul, reader] = [this.consul.api(agent), this.consul.api(agent, weight)];
-    const backoff = () => new Backoff(random);
-    // The signal never aborts. Each sidecar has its own, because a shared one would collect a listener for every sleep.
-    const { signal } = new AbortController();
-    const identity = identityOf(at);
-    const self = new Self(identity, new EpochCounter("", nothing, noDisk), [], limits);
-    const pins = new PinStore([]);
-    const registry = new Registry(pins);
-    const consulHealth = new ConsulHealth({
-      consul: reader,
+    const reader = this.consul.api(agent, weight);
+    const sidecar = wiredSidecar({
+      number: at + 1,
       clock,
-      logger: silent,
-      measureIntervalMs: limits.measureIntervalMs,
-      onPoll: nothing,
-      onError: nothing,
-    });
-    const states = new StateStore(reader, clock);
-    const rotations = new RotationReader();
-    const syncPin = async (of: { node: string; datacenter: string }) =>
-      void (await syncNodePin(reader, of, { pins, rotations }, { consistency: "stale" }));
-    const peerRecords = new PeerRecords({ consul: reader, clock, self, states, trust: pins, syncPin });
-    const intake = new RecordIntake(registry, clock, { accepted: nothing, rejected: nothing });
-    const selfCheck = new SelfCheck({ consul: reader, clock, self, peerRecords, intake, syncPin });
-    const runSelfCheck = every(clock, limits.measureIntervalMs, (until) => selfCheck.check(until), {
-      onResult: nothing,
-    });
-    const probe = wiredProbe({
+      random,
+      settings: weight > 0 ? {} : { measureIntervalMs: WRITER_MEASURE_INTERVAL_MS * (1 + random()) },
+      consul: { forReading: reader, forPublishing: this.consul.api(agent) },
       prober: fakeProber(clock, (key, reachedMs) => {
         const slowLink = this.#slowLinks.get(agent.name);
         if (slowLink === undefined) return this.#fateOf(agent.name, this.#names.get(key), reachedMs);
         return (atMs) =>
           key === slowLink.peerKey && slowLink.sinceMs <= atMs && atMs < slowLink.untilMs ? "late" : undefined;
       }),
-      keys: probeKeysFromPrivate(identity.publicKey),
-      settings: { probeScans: false },
-      peerRecords,
-      clock,
-      self,
-    });
-    const { probing } = probe;
-    this.#names.set(self.key, agent.name);
-    if (weight > 0) this.#probing.set(agent.name, probing);
-    const copied = new CopiedStateDirCheck({ consul, clock, self, peerRecords });
-    const pin = new OwnPin({ consul, self, trust: pins });
-    const writes = new RecordWrites({
-      consul,
-      clock,
-      self,
-      pin,
-      random,
-      backoff,
-      pins,
-      diagnosis: { current: undefined },
-      grpcPort: () => 0,
-      limits,
-      observer: {
-        wrote: (target, outcome, _error, why) => {
-          // Each state write is followed by a beacon write.
-          if (target === "kv" && outcome === "written" && why === "changed" && this.#slowLinks.has(agent.name))
-            this.faultWrites += 2;
-        },
-        eventTooLarge: nothing,
-        startupDelayed: nothing,
+      measure: this.#measurementsOf(agent.name),
+      linksToSign: (own) => (weight > 0 ? (this.#links = own) : clock.monoMs() < linksFromMs ? [] : this.#links),
+      onChangeWritten: () => {
+        // Each state write is followed by a beacon write.
+        if (this.#slowLinks.has(agent.name)) this.faultWrites += 2;
       },
     });
-    const publisher = new Publisher({
-      consul,
-      consulHealth,
-      clock,
-      self,
-      registry,
-      peerRecords: weight > 0 ? peerRecords : { nodes: undefined },
-      duplicates: new DuplicateKeyGuard({
-        consul,
-        random,
-        self,
-        copied,
-        clock,
-        keepEvidence: nothing,
-        onDuplicateKey: nothing,
-      }),
-      pin,
-      writes,
-      reader: {
-        read: async (): Promise<Readings> => {
-          const change = this.#pendingPrices.get(agent.name);
-          if (change !== undefined) {
-            change.signedMs ??= clock.monoMs();
-            priceMicroUsdPerGb = change.price;
-          }
-          return {
-            capabilities: ["container"],
-            latency: { us: 1_000, source: "measured" },
-            jitterUs: 100,
-            lossRatio: 0,
-            queueDepth: 0,
-            priceMicroUsdPerGb,
-          };
-        },
-      },
-      signer: deferredSigner(self, clock),
-      stateFields: async () => {
-        await probe.bind();
-        // The model leaves reputation out.
-        const { links: own = [], observations: _, ...fields } = probe.stateFields();
-        const links = weight > 0 ? (this.#links = own) : clock.monoMs() < linksFromMs ? [] : this.#links;
-        return { version: "0.2.0", ...fields, ...(links.length > 0 && { links }) };
-      },
-      limits,
-      observer: { measured: nothing, joined: nothing, notJoined: nothing },
-      standalone: { node: "", address: "127.0.0.1" },
-      advertiseAddr: undefined,
-    });
-    const demand = new OnDemandWatch(clock);
-    const watcher = new Watcher({
-      consul: reader,
-      clock,
-      self,
-      registry,
-      pins,
-      intake,
-      rotations,
-      backoff: backoff(),
-      observer: { catalogRead: nothing, pinsRead: nothing, followed: nothing },
-    });
-    const view = new ClusterView({
-      demand,
-      watcher,
-      peerRecords,
-      registry,
-      pins,
-      states,
-      clock,
-      self,
-      consulHealth,
-      signal,
-      reach: () => new Map(),
-      onRead: nothing,
-      onRemoved: nothing,
-      score: (views: NodeView[]) => views,
-    });
+    this.#names.set(sidecar.key, agent.name);
+    if (weight > 0) this.#probing.set(agent.name, sidecar.probing);
     const measureCoordinate = async () => {
       for (; ; await clock.sleep(15_000)) await readCoordinate(reader, agent.name);
     };
+    const read = () => Promise.all([...READER_LOOPS.map(sidecar.run), measureCoordinate()]);
     const ask = async () => {
       for (; ; await clock.sleep(this.#listIntervalMs ?? 1_000))
-        if (this.#listIntervalMs !== undefined) this.#recordListing(await view.list());
+        if (this.#listIntervalMs !== undefined) this.#recordListing(await sidecar.view.list());
     };
     return async (isAsked: boolean, readAfterMs: number) => {
-      await publisher.publish(signal);
-      const loops = [publisher.run(signal)];
-      if (weight > 0)
-        loops.push(
-          every(
-            clock,
-            () => consulHealth.pollIntervalMs,
-            (until) => consulHealth.poll(until),
-          )(signal),
-          clock
-            .sleep(readAfterMs)
-            .then(() => Promise.all([runSelfCheck(signal), probing.run(signal), measureCoordinate()]))
-            .then(nothing),
-        );
-      if (isAsked)
-        loops.push(
-          demand.serve((untilIdle) => watcher.run(untilIdle), signal),
-          ask(),
-        );
+      await sidecar.publishFirst();
+      const loops = [sidecar.run("publisher")];
+      if (weight > 0) loops.push(clock.sleep(readAfterMs).then(read));
+      if (isAsked) loops.push(sidecar.run("watcher"), ask());
       await Promise.all(loops);
     };
   }
-}
 
-/** This fake file system discards all writes, so it is empty at every start. */
-const noDisk = {
-  openSync: (_: string, flags: number) => {
-    if ((flags & 1) === 0 && flags !== 0) throw Object.assign(new Error("no such file"), { code: "ENOENT" });
-    return 0;
-  },
-  writeSync: (_: number, bytes: Uint8Array) => bytes.length,
-  fsyncSync: nothing,
-  closeSync: nothing,
-  renameSync: nothing,
-  unlinkSync: nothing,
-} as unknown as FileSystem;
+  /** Returns the function that measures a node's host, of which only the price changes. */
+  #measurementsOf(name: string): () => Readings {
+    let priceMicroUsdPerGb = this.#price;
+    return () => {
+      const change = this.#pendingPrices.get(name);
+      if (change !== undefined) {
+        change.signedMs ??= this.time.monoMs();
+        priceMicroUsdPerGb = change.price;
+      }
+      return {
+        capabilities: ["container"],
+        latency: { us: 1_000, source: "measured" },
+        jitterUs: 100,
+        lossRatio: 0,
+        queueDepth: 0,
+        priceMicroUsdPerGb,
+      };
+    };
+  }
+}
 
 /**
  * Returns a fake prober whose peers always reply with the same RTT, unless `fateOf` says otherwise. Its records have
@@ -559,69 +401,4 @@ function summaryOf(outcome: "received" | "lost"): LinkSummary {
     );
   }
   return window.summary(64);
-}
-
-/**
- * Wraps the real signer so that a record is signed only when its bytes are needed. Most records are never published,
- * and signing them would dominate the simulation's run time.
- */
-function deferredSigner(self: Self, clock: Clock): RecordSigner {
-  const sign: RecordSigner["sign"] = (who, readings, validityMs, links) => {
-    const header = {
-      node: who.node,
-      datacenter: who.datacenter,
-      ...self.epoch.next(),
-      issuedAtMs: clock.nowMs(),
-      validityMs,
-    };
-    let made: SignedRecords | undefined;
-    const signed = () =>
-      (made ??= new RecordSigner(
-        { identity: self.identity, epoch: { next: () => header } as unknown as EpochCounter },
-        { ...clock, nowMs: () => header.issuedAtMs },
-        1,
-      ).sign(who, readings, validityMs, links));
-    const bytes = self.identity.publicKey;
-    const key = { bytes, hex: Buffer.from(bytes).toString("hex") };
-    const deferred = <K extends keyof SignedRecords>(which: K, record: SignedRecords[K]["record"]): SignedRecords[K] =>
-      ({
-        record,
-        key,
-        beaconId: self.identity.beaconId,
-        ageMs: 0,
-        get sealed() {
-          return signed()[which].sealed;
-        },
-        get signature() {
-          return signed()[which].signature;
-        },
-        get hash() {
-          return made?.[which].hash ?? `${String(header.epoch)}/${String(header.sequence)}`;
-        },
-      }) as unknown as SignedRecords[K];
-    const { coordinate: _, nomadNodeId: __, workloads: ___, serfQueueDepth: ____, ...headline } = readings;
-    return {
-      beacon: deferred("beacon", { ...header, ...headline, declaredReputation: 1 }),
-      state: deferred("state", { ...header, nodeId: who.nodeId, address: who.address, ...links }),
-    };
-  };
-  return { sign } as unknown as RecordSigner;
-}
-
-/**
- * Derives a key pair from a number. The PKCS #8 form of an Ed25519 key is a fixed prefix and the 32-byte seed (RFC
- * 8410).
- */
-function identityOf(n: number): Identity {
-  const seed = Buffer.alloc(32);
-  seed.writeUInt32BE(n + 1);
-  const privateKey = createPrivateKey({
-    key: Buffer.concat([Buffer.from("302e020100300506032b657004220420", "hex"), seed]),
-    format: "der",
-    type: "pkcs8",
-  });
-  const publicKey = Uint8Array.from(
-    Buffer.from(createPublicKey(privateKey).export({ format: "jwk" }).x ?? "", "base64url"),
-  );
-  return { privateKey, publicKey, beaconId: beaconId(publicKey), created: false };
 }

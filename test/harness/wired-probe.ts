@@ -23,7 +23,10 @@ const notModelled = (): never => {
   throw new Error("A simulated sidecar runs no probes on demand and no traces.");
 };
 /** No simulation reads the logs or the metrics, so thousands of sidecars can share them. */
-const TELEMETRY = { logger: pino({ enabled: false }, { write: nothing }), metrics: createMetrics({ defaults: false }) };
+export const TELEMETRY = {
+  logger: pino({ enabled: false }, { write: nothing }),
+  metrics: createMetrics({ defaults: false }),
+};
 /** A shared secret, as from --probe-key-file, spares each pair of nodes the slow key agreement. */
 const SHARED_SECRET = new Uint8Array(32).fill(7);
 const DEFAULT_SETTINGS: ProbeContext["settings"] = {

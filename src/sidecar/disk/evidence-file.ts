@@ -1,19 +1,19 @@
 /** Stores signed records that contradict each other in the state directory, for `hypercore trust evidence`. */
 import { join } from "node:path";
 import { type Evidence, evidenceDocument, readEvidenceDocument } from "../../beacon/trust/evidence.js";
-import { readDocument, writeDocument } from "./atomic-file.js";
+import { type FileSystem, readDocument, writeDocument } from "./atomic-file.js";
 
 export const EVIDENCE_FILE = "evidence.json";
 
 /** Returns the stored evidence, oldest first. Throws StateError. */
-export function readEvidence(stateDir: string): Evidence[] {
+export function readEvidence(stateDir: string, fs?: FileSystem): Evidence[] {
   const read = ({ evidence }: Record<string, unknown>) => (evidence as unknown[]).map(parseEvidenceRow);
   const fix = "Move it to another place: the sidecar then starts a new one.";
-  return readDocument(join(stateDir, EVIDENCE_FILE), read, ["is not a file of conflicting records", fix]) ?? [];
+  return readDocument(join(stateDir, EVIDENCE_FILE), read, ["is not a file of conflicting records", fix], fs) ?? [];
 }
 
-export function writeEvidence(stateDir: string, evidence: readonly Evidence[]): void {
-  writeDocument(join(stateDir, EVIDENCE_FILE), { evidence: evidence.map(evidenceDocument) });
+export function writeEvidence(stateDir: string, evidence: readonly Evidence[], fs?: FileSystem): void {
+  writeDocument(join(stateDir, EVIDENCE_FILE), { evidence: evidence.map(evidenceDocument) }, fs);
 }
 
 function parseEvidenceRow(row: unknown): Evidence {

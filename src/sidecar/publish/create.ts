@@ -9,10 +9,10 @@ import { readOwnRotations, writeOwnRotations } from "../disk/rotation-files.js";
 import { AddressWatch, isAgentOnThisHost } from "../probe/host-addresses.js";
 import type { SidecarContext } from "../inputs.js";
 import { LINUX, withSerialReads } from "../measure/counters/counter-reader.js";
-import { OwnCauses } from "../measure/counters/own-causes.js";
+import { OwnCauses, type OwnCausesDeps } from "../measure/counters/own-causes.js";
 import { PortSpeeds } from "../measure/counters/port-speeds.js";
 import { defaultHostPaths } from "../measure/host.js";
-import { LocalNodeReader } from "../measure/local-node-reader.js";
+import { LocalNodeReader, type LocalNodeReaderDeps } from "../measure/local-node-reader.js";
 import type { Probe } from "../probe/create.js";
 import type { RecordContribution } from "./contribution.js";
 import type { PublishTelemetry } from "./publish-telemetry.js";
@@ -52,16 +52,23 @@ export interface Publishing {
   loops: Loops;
 }
 
+/** Publishing measures this host and signs through these members, which a simulation replaces. */
+const THIS_HOST = {
+  createCauses: (deps: OwnCausesDeps): Pick<OwnCauses, "fields"> => new OwnCauses(deps),
+  createReader: (deps: LocalNodeReaderDeps): Pick<LocalNodeReader, "read"> => new LocalNodeReader(deps),
+  createSigner: (...args: ConstructorParameters<typeof RecordSigner>) => new RecordSigner(...args),
+};
+
 export function createPublishing(
   { settings, inputs, runtime, agents, self }: SidecarContext,
-  deps: PublishingDeps,
+  { watch, probe, diagnosis, telemetry, grpcPort, contributions, formerKey }: PublishingDeps,
+  host = THIS_HOST,
 ): Publishing {
-  const { watch, probe, diagnosis, telemetry, grpcPort, contributions, formerKey } = deps;
   const { price, prices } = inputs;
   const { clock, random, backoff, logger, version } = runtime;
   const { consul, nomad, consulHealth } = agents;
   const { measureIntervalMs } = settings;
-  const reader = new LocalNodeReader({
+  const reader = host.createReader({
     clock,
     random,
     logger,
@@ -88,7 +95,7 @@ export function createPublishing(
   const proofOf = (allocationId: string) => contributions.map((each) => each.proofOf?.(allocationId)).find(Boolean);
   const invalidFaults = new InvalidFaultFilter(logger);
   const speeds = new PortSpeeds(settings.stateDir, logger);
-  const causes = new OwnCauses({ kernel: withSerialReads(LINUX), clock, logger, speeds });
+  const causes = host.createCauses({ kernel: withSerialReads(LINUX), clock, logger, speeds });
   const networkFields = async (agent: AgentSelf | undefined): Promise<ContributedStateFields> => {
     await probe.bind();
     const probed = invalidFaults.filter(probe.stateFields());
@@ -130,7 +137,7 @@ export function createPublishing(
     pin,
     reader,
     stateFields,
-    signer: new RecordSigner(self, clock, settings.beaconReputation, proofOf),
+    signer: host.createSigner(self, clock, settings.beaconReputation, proofOf),
     writes,
     duplicates: watch.duplicates,
     registry: watch.registry,

@@ -27,12 +27,12 @@ export interface Agents {
 }
 
 /** Creates the clients without opening a connection. Throws SettingsError. */
-export function connectAgents(settings: CoreSettings, runtime: Runtime): Agents {
+export function connectAgents(settings: CoreSettings, runtime: Runtime, connect = connectConsul): Agents {
   const { clock, logger, metrics } = runtime;
   const leftOut = new LeftOutItems(logger, clock, metrics.leftOut);
   // A sidecar always uses its agent's datacenter. CONSUL_DATACENTER is only for CLI commands that read another
   // datacenter.
-  const consul = connectConsul(consulSettingsFrom({ ...settings.consulEnv, CONSUL_DATACENTER: undefined }), {
+  const consul = connect(consulSettingsFrom({ ...settings.consulEnv, CONSUL_DATACENTER: undefined }), {
     onSkipped: (operation, { item, reason }) => leftOut.add("consul", `${operation}: ${item}`, reason),
   });
   const nomad = connectNomad(nomadSettingsFrom(settings.nomadEnv), {

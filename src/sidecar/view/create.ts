@@ -35,10 +35,11 @@ export interface ViewParts {
   loops: Loops;
 }
 
-/** Throws StateError. */
+/** Throws StateError. A simulation of thousands of nodes replaces `score`, which joins all their links. */
 export function createView(
   { settings, runtime, agents, self }: SidecarContext,
   { watch, probe, remoteNodes, keepsAllLinks, signal }: ViewDeps,
+  score = withPeerMeasurements,
 ): ViewParts {
   const { clock, logger, metrics } = runtime;
   const { consulHealth } = agents;
@@ -80,7 +81,7 @@ export function createView(
     onRemoved: (nodes) =>
       logger.warn({ nodes }, "nodes are no longer in Consul's catalog: they left, or Consul removed them as dead"),
     score: (views) => {
-      const scored = withPeerMeasurements(views, clock.nowMs(), view.cache);
+      const scored = score(views, clock.nowMs(), view.cache);
       reportOwnReputation(scored.find(({ state }) => state?.key.hex === self.key)?.reputation);
       return scored;
     },

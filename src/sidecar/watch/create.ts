@@ -11,7 +11,7 @@ import type { PinStore } from "../../beacon/trust/pins.js";
 import { type Carrier, Registry } from "../../beacon/trust/registry.js";
 import { TrustPolicy } from "../../beacon/trust/trust-policy.js";
 import { type Loops, onTick, type Reconcilers } from "../../runtime/loops.js";
-import { readPrivateFile, removeStaleTemporaryFiles, writeAtomically } from "../disk/atomic-file.js";
+import { type FileSystem, readPrivateFile, removeStaleTemporaryFiles, writeAtomically } from "../disk/atomic-file.js";
 import { readEvidence, writeEvidence } from "../disk/evidence-file.js";
 import { PinFile } from "../disk/pin-file.js";
 import { removeObsoleteFiles } from "../earlier-releases.js";
@@ -55,6 +55,8 @@ export interface WatchDeps {
   onDuplicateKey: DuplicateKeyListener;
   /** The signal aborts when the sidecar stops, and cancels reads that run outside the loops. */
   signal: AbortSignal;
+  /** A simulation keeps the pins and the evidence on a disk of its own. */
+  fs?: FileSystem;
 }
 
 const JOIN_POLL_INTERVAL_MS = 200;
@@ -62,7 +64,7 @@ const JOIN_POLL_INTERVAL_MS = 200;
 /** Throws StateError. */
 export function createWatch(
   { settings, inputs, runtime, agents, self }: SidecarContext,
-  { onDuplicateKey, signal }: WatchDeps,
+  { onDuplicateKey, signal, fs }: WatchDeps,
 ): WatchParts {
   const { stateDir } = settings;
   const { clock, logger, metrics, backoff, random } = runtime;
@@ -70,7 +72,7 @@ export function createWatch(
   const telemetry = new WatchTelemetry(runtime, consulHealth);
 
   // These parts decide which keys are trusted.
-  const savedPins = new SavedPins(new PinFile(stateDir), logger);
+  const savedPins = new SavedPins(new PinFile(stateDir, fs), logger);
   const pins = savedPins.store;
   const lists = new AllowListStore(inputs.operatorKeys);
   if (settings.allowListFile !== "" && !lists.hasOperator)
@@ -81,8 +83,8 @@ export function createWatch(
 
   // These parts verify and hold records, and read those of the probe peers and of this node.
   const evidence = new EvidenceStore({
-    kept: readEvidence(stateDir),
-    write: (all) => writeEvidence(stateDir, all),
+    kept: readEvidence(stateDir, fs),
+    write: (all) => writeEvidence(stateDir, all, fs),
     clock,
     metrics,
     logger,
