@@ -26,8 +26,8 @@ function start() {
   const argv = process.argv.slice(2);
   // The commands of src/commands/listings.ts start sooner from their own bundle.
   const isListing = argv[0] === "cluster" && ["links", "list", "metrics"].includes(argv[1] || "");
-  const program = isListing ? import("../dist/program/js/listings.js") : import("../dist/program/js/program.js");
-  void program.then(({ runProgram }) => runProgram(argv, root));
+  if (isListing) void require("../dist/program/js/listings.cjs").runProgram(argv, root);
+  else void import("../dist/program/js/program.js").then(({ runProgram }) => runProgram(argv, root));
 }
 
 /**

@@ -13,13 +13,17 @@ const OUTPUT = "dist/program/js";
 /** The health and reflection services read these .proto files when they are loaded. */
 const PROTO_DIRECTORIES = ["grpc-health-check/proto", "@grpc/reflection/build/proto"];
 
+const PROTO_LOADER = "@grpc/proto-loader";
 const MESSAGES = "./dist/proto/messages.js";
 /** Both bundles need these large modules. Each group becomes one CommonJS file, so that the package has it once. */
 const SHARED = {
   "oclif.cjs": ["@oclif/core", "@oclif/core/config", "@oclif/core/help"],
   "grpc.cjs": ["@grpc/grpc-js"],
+  // grpc-js loads this only for its admin services, so no command has to parse it.
+  "proto-loader.cjs": [PROTO_LOADER],
   "messages.cjs": [MESSAGES],
 };
+const IMPORTS_OF_SHARED = /^@(oclif\/core|grpc\/grpc-js)|\/proto\/messages\.js$/;
 
 const COMMON_OPTIONS = {
   absWorkingDir: root,
@@ -49,9 +53,7 @@ export async function bundle() {
     "dist/**/*worker.js",
     "dist/dev/packet-hook.js",
   ]);
-  // In one build with the others, this entry would be cut into dozens of shared chunks.
-  const listings = bundleTogether(["dist/commands/listings.js"]);
-  const results = await Promise.all([program, listings, ...Object.entries(SHARED).map(bundleShared)]);
+  const results = await Promise.all([program, bundleListings(), ...Object.entries(SHARED).map(bundleShared)]);
   for (const directory of PROTO_DIRECTORIES)
     cpSync(join(root, "node_modules", directory), join(root, "dist/proto"), { recursive: true });
   return { outputs: Object.assign({}, ...results.map(({ metafile }) => metafile.outputs)) };
@@ -70,7 +72,21 @@ function bundleTogether(entryPoints) {
     define: {
       __dirname: "import.meta.dirname",
     },
-    plugins: [{ name: "shared", setup: redirectToShared }],
+    plugins: [redirectToShared(IMPORTS_OF_SHARED)],
+  });
+}
+
+/**
+ * In one build with the others, this entry would be cut into dozens of shared chunks. As one CommonJS file it needs no
+ * loader of ES modules, and it loads a module of Node.js only if the code that uses it runs.
+ */
+function bundleListings() {
+  return build({
+    ...COMMON_OPTIONS,
+    entryPoints: ["dist/commands/listings.js"],
+    outfile: `${OUTPUT}/listings.cjs`,
+    format: "cjs",
+    plugins: [redirectToShared(IMPORTS_OF_SHARED)],
   });
 }
 
@@ -85,17 +101,21 @@ function bundleShared([file, modules]) {
       // bin/run.js checks the version of Node.js, and oclif's check would look for its own package.json.
       "process.env.OCLIF_DISABLE_ENGINE_WARNING": '"1"',
     },
+    plugins: modules.includes(PROTO_LOADER) ? [] : [redirectToShared(/^@grpc\/proto-loader$/)],
   });
 }
 
-function redirectToShared({ onResolve, onLoad }) {
+/** Returns an esbuild plug-in that takes the imports that match `filter` from the files of SHARED. */
+function redirectToShared(filter) {
   const namespace = "shared";
-  onResolve({ filter: /\.cjs$/, namespace }, ({ path }) => ({ path, external: true }));
-  onResolve({ filter: /^@(oclif\/core|grpc\/grpc-js)/ }, ({ path }) => ({ path, namespace }));
-  onResolve({ filter: /\/proto\/messages\.js$/ }, () => ({ path: MESSAGES, namespace }));
-  onLoad({ filter: /./, namespace }, ({ path }) => {
-    const file = Object.keys(SHARED).find((name) => SHARED[name].includes(path));
-    if (file === undefined) throw new Error(`add ${path} to SHARED in scripts/bundle.mjs`);
-    return { contents: `module.exports = require("./${file}")["${path}"];` };
-  });
+  const setup = ({ onResolve, onLoad }) => {
+    onResolve({ filter: /\.cjs$/, namespace }, ({ path }) => ({ path, external: true }));
+    onResolve({ filter }, ({ path }) => ({ path: path.endsWith("/messages.js") ? MESSAGES : path, namespace }));
+    onLoad({ filter: /./, namespace }, ({ path }) => {
+      const file = Object.keys(SHARED).find((name) => SHARED[name].includes(path));
+      if (file === undefined) throw new Error(`add ${path} to SHARED in scripts/bundle.mjs`);
+      return { contents: `module.exports = require("./${file}")["${path}"];` };
+    });
+  };
+  return { name: namespace, setup };
 }

@@ -7,13 +7,11 @@ import ClusterLinks from "./cluster/links.js";
 import ClusterList from "./cluster/list.js";
 import ClusterMetrics from "./cluster/metrics.js";
 
-/** bin/run.js names the same commands. */
-export const COMMANDS = {
-  "cluster:links": ClusterLinks,
-  "cluster:list": ClusterList,
-  "cluster:metrics": ClusterMetrics,
-};
+// oclif finds each command under the export with its name. bin/run.js names the same commands.
+export const links = { "cluster:links": ClusterLinks };
+export const list = { "cluster:list": ClusterList };
+export const metrics = { "cluster:metrics": ClusterMetrics };
 
 export function runProgram(argv: string[], root: string): Promise<void> {
-  return runWith(argv, root, "./dist/program/js/listings.js");
+  return runWith(argv, root, { target: "./dist/program/js/listings.cjs", identifier: argv[1] ?? "" });
 }

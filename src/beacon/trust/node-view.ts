@@ -150,7 +150,7 @@ export function effectiveNetworkValues({
   beacon,
   network,
 }: Pick<NodeView, "beacon" | "network">): NetworkValues & { source?: "links" | "own" | "estimated" } {
-  if (network !== undefined) return { ...network, source: "links" };
+  if (network !== undefined) return { source: "links", ...network };
   const { latency, jitterUs, lossRatio } = beacon?.record ?? {};
   const own = beacon === undefined ? undefined : ("own" as const);
   const source = latency?.source === "estimated" ? latency.source : own;
