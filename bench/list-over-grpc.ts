@@ -1,7 +1,7 @@
 /**
  * Times a gRPC `List` of many nodes that have not changed since the last call. The baseline is one encoding of the same
  * message. It then times many concurrent callers, each on its own connection. Last, it times the commands that list
- * nodes, as whole processes, for three cluster sizes.
+ * nodes, as whole processes, for each cluster size in `--sizes`.
  */
 import { spawn } from "node:child_process";
 import { createPublicKey, verify } from "node:crypto";
@@ -11,6 +11,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Client, credentials } from "@grpc/grpc-js";
 import { pino } from "pino";
+import { ClusterCache } from "../src/beacon/quality/cluster-cache.js";
 import type { NodeView } from "../src/beacon/trust/node-view.js";
 import { workloadApi } from "../src/features/placement/api/calls.js";
 import { cluster } from "../src/proto/messages.js";
@@ -31,10 +32,16 @@ const { List } = ClusterServiceDefinition;
 const { NodesStateResponse } = cluster.services.api;
 /** The limits are raised because the server would otherwise refuse so many calls from one address. */
 const limits = { open: 1_000, openPerClient: 1_000, perS: 1e6, burst: 1e6 };
-const COMMANDS = ["metrics", "links", "list"];
-const SIZES = [10, 100, 1_000];
+const DEFAULTS = {
+  nodes: 1_000,
+  rounds: 30,
+  callers: 50,
+  runs: 11,
+  commands: "metrics,links,list",
+  sizes: "10,100,1000",
+};
 
-await runBench({ nodes: 1_000, rounds: 30, callers: 50, runs: 11 }, async ({ nodes, rounds, callers, runs }) => {
+await runBench(DEFAULTS, async ({ nodes, rounds, callers, runs, commands, sizes }) => {
   const views: NodeView[] = Array.from({ length: nodes }, (_, i) =>
     fullView({ name: `node-${String(i)}`, key: 1 + (i % 200) }),
   );
@@ -92,7 +99,7 @@ await runBench({ nodes: 1_000, rounds: 30, callers: 50, runs: 11 }, async ({ nod
         row("encode once", encodes),
         row("one call", alone),
         row(`${String(callers)} calls at once`, together),
-        ...(await commandRows(runs)),
+        ...(await commandRows(commands.split(","), sizes.split(",").map(Number), runs)),
       ],
     };
     return report;
@@ -112,22 +119,27 @@ function serverOf(views: readonly NodeView[]): GrpcApi {
       workloadApi(someWorkloads({ status: () => Promise.reject(new PlacementError("unavailable", "no Nomad")) })),
     ],
     logger: pino({ level: "silent" }),
-    reader: { list: async () => [...views] },
+    // Like a sidecar, it computes the reputations again only if a record has changed.
+    reader: { list: async () => [...views], cache: new ClusterCache() },
     limits,
   });
 }
 
-async function commandRows(runs: number): Promise<Report["rows"]> {
+async function commandRows(
+  commands: readonly string[],
+  sizes: readonly number[],
+  runs: number,
+): Promise<Report["rows"]> {
   const cache = mkdtempSync(join(tmpdir(), "hypercore-listings-"));
   const rows: Report["rows"][number][] = [];
   try {
-    for (const size of SIZES) {
+    for (const size of sizes) {
       const views = linkedNodes(size);
       const api = serverOf(views);
       const { host, port } = await api.start();
       const { NODE_EXTRA_CA_CERTS: _, ...inherited } = process.env; // Node would read that file at every start.
       const env = { ...inherited, IBRL_GRPC_ADDR: `${host}:${String(port)}`, XDG_CACHE_HOME: cache };
-      for (const command of COMMANDS) {
+      for (const command of commands) {
         const args = [join(projectRoot(), "bin/run.js"), "cluster", command];
         await timed(args, env); // This run fills V8's compile cache.
         const times: number[] = [];

@@ -18,12 +18,14 @@ interface Limit {
 }
 
 const BARE = "× node -e 0 and bare verify";
+/** These flags shorten the parts of the benchmark that have no limit. */
+const LISTINGS = "list-over-grpc --nodes 10 --rounds 1 --callers 1 --runs 7 --sizes 10,1000";
 const LIMITS: readonly Limit[] = [
-  { program: "start", row: /cluster metrics$/, key: "ratio", atMost: 8, unit: "× node -e 0" },
+  { program: "start --only metrics", row: /cluster metrics$/, key: "ratio", atMost: 8, unit: "× node -e 0" },
   // Loading oclif and grpc-js takes most of this time.
-  { program: "list-over-grpc", row: /, 10 nodes/, key: "ratio", atMost: 8, unit: BARE },
+  { program: LISTINGS, row: /, 10 nodes/, key: "ratio", atMost: 8, unit: BARE },
   // The baselines only verify. Decoding, checking and joining 8,000 link reports takes longer than that.
-  { program: "list-over-grpc", row: /(metrics|links), 1000 nodes/, key: "ratio", atMost: 4.5, unit: BARE },
+  { program: LISTINGS, row: /(metrics|links), 1000 nodes/, key: "ratio", atMost: 4.5, unit: BARE },
   { program: "cold-listing", key: "ratio", atMost: 10, unit: "× one read and bare verify" },
   // An open page makes the sidecar read, verify and diagnose the whole cluster.
   { program: "cold-listing", key: "pagePercent", atMost: 8, unit: "% of a core" },

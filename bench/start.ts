@@ -1,7 +1,7 @@
 /**
  * Measures how long a command takes as a whole process, alternating with `node -e 0`. The cluster is real, with three
  * nodes and their sidecars. The commands share a new cache directory, so the first start of the first command is like
- * one after an installation or an update.
+ * one after an installation or an update. `--only metrics` measures only the rows whose names end so.
  */
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -36,7 +36,7 @@ const COMMANDS = [
   ["cluster", "metrics", "--consul"],
 ];
 
-await runBench({ runs: 21 }, async ({ runs }, signal) => {
+await runBench({ runs: 21, only: "" }, async ({ runs, only }, signal) => {
   const cache = mkdtempSync(join(tmpdir(), "hypercore-start-"));
   let cluster: LocalCluster | undefined;
   try {
@@ -49,14 +49,14 @@ await runBench({ runs: 21 }, async ({ runs }, signal) => {
       signal,
     });
     const { NODE_EXTRA_CA_CERTS: _, ...env } = process.env; // Reading it would slow every start of Node.js.
-    return measure(runs, { ...env, ...cluster.environment(), XDG_CACHE_HOME: cache }, signal);
+    return measure(runs, only, { ...env, ...cluster.environment(), XDG_CACHE_HOME: cache }, signal);
   } finally {
     await cluster?.stop();
     rmSync(cache, { recursive: true, force: true });
   }
 });
 
-function measure(runs: number, env: NodeJS.ProcessEnv, signal: AbortSignal): Report {
+function measure(runs: number, only: string, env: NodeJS.ProcessEnv, signal: AbortSignal): Report {
   const program = join(projectRoot(), "bin/run.js");
   const timed = (args: readonly string[]): number => {
     signal.throwIfAborted();
@@ -72,20 +72,22 @@ function measure(runs: number, env: NodeJS.ProcessEnv, signal: AbortSignal): Rep
   const rows = [
     ...COMMANDS.map((args) => ({ what: `hypercore ${args.join(" ")}`, args: [program, ...args] })),
     { what: "the least for metrics", args: ["-e", MINIMAL_SCRIPT] },
-  ].map(({ what, args }) => {
-    timed(BASELINE_ARGS);
-    const [firstMs, firstBareMs] = [timed(args), timed(BASELINE_ARGS)];
-    const pairs = Array.from({ length: runs }, () => ({ ms: timed(args), bareMs: timed(BASELINE_ARGS) }));
-    const ratios = pairs.map(({ ms, bareMs }) => ms / bareMs);
-    return {
-      command: what,
-      ms: median(pairs.map(({ ms }) => ms)),
-      bareMs: median(pairs.map(({ bareMs }) => bareMs)),
-      ratio: median(ratios),
-      range: range(ratios, 2),
-      first: firstMs / firstBareMs,
-    };
-  });
+  ]
+    .filter(({ what }) => what.endsWith(only))
+    .map(({ what, args }) => {
+      timed(BASELINE_ARGS);
+      const [firstMs, firstBareMs] = [timed(args), timed(BASELINE_ARGS)];
+      const pairs = Array.from({ length: runs }, () => ({ ms: timed(args), bareMs: timed(BASELINE_ARGS) }));
+      const ratios = pairs.map(({ ms, bareMs }) => ms / bareMs);
+      return {
+        command: what,
+        ms: median(pairs.map(({ ms }) => ms)),
+        bareMs: median(pairs.map(({ bareMs }) => bareMs)),
+        ratio: median(ratios),
+        range: range(ratios, 2),
+        first: firstMs / firstBareMs,
+      };
+    });
   return {
     title: `Start of commands, ${String(NODES)} nodes`,
     method:
