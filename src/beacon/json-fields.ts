@@ -27,6 +27,9 @@ export function array<T>(item: Field<T>): Field<readonly T[]> {
   return field((value) => list(item).read(anyArray.read(value)));
 }
 
+/** A list that is absent or null counts as empty. */
+export const arrayOrEmpty = <T>(item: Field<T>) => field((items) => array(item).read(items ?? []));
+
 export function object<F extends Fields>(fields: F): Field<RecordOf<F>> {
   const table = message(Object.fromEntries(Object.entries(fields).map(([wire, one]) => [wire, { ...one, wire }])));
   return field((value) => table.read(anyObject.read(value)) as RecordOf<F>);

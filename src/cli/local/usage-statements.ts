@@ -25,6 +25,7 @@ import { SeriesDirectory, TRAFFIC_REPORTS } from "../../features/run-records/sig
 import { runAsDirectoryOwner } from "./host-users.js";
 import { readOwnIdentity } from "./own-identity.js";
 import { UsageError } from "../command/failure.js";
+import { array, checked, lenient, object, string } from "../../beacon/json-fields.js";
 
 export interface CheckedStatements {
   statements: Signed<UsageStatement>[];
@@ -97,15 +98,8 @@ export async function readStatementsFromFile(
   for (const [i, { sealed }] of statements.entries()) {
     const opened = verifyStatement(USAGE, Buffer.from(sealed, "base64"));
     if (opened.ok && !matchesUsageQuery(query, opened.signed.record)) continue;
-    acceptOrRejectStatement(
-      read,
-      opened.ok ? usageKey(opened.signed.record) : `statement ${i + 1} of ${path}`,
-      opened,
-      () => ({
-        trusted,
-        rotations,
-      }),
-    );
+    const name = opened.ok ? usageKey(opened.signed.record) : `statement ${i + 1} of ${path}`;
+    acceptOrRejectStatement(read, name, opened, () => ({ trusted, rotations }));
   }
   return sortStatements(rejectAmbiguousSigners(read));
 }
@@ -171,18 +165,15 @@ function sortStatements(read: CheckedStatements): CheckedStatements {
   return { ...read, statements: read.statements.sort((a, b) => compareStatements(a.record, b.record)) };
 }
 
-function parseUsageFile(path: string): { statements: { sealed: string }[]; rotations: [string, string][] } {
-  const { statements, rotations } = (readJsonFile(path, MAX_EXPORT_FILE_BYTES) ?? {}) as Record<string, unknown>;
-  const isText = (value: unknown): value is string => typeof value === "string";
-  if (
-    !Array.isArray(statements) ||
-    !statements.every((one: unknown) => isText((one as { sealed?: unknown } | null)?.sealed))
-  )
-    throw new UsageError(`${path} is not a file of cluster usage --json: it has no signed reports`);
-  if (
-    !Array.isArray(rotations) ||
-    !rotations.every((pair) => Array.isArray(pair) && pair.length === 2 && pair.every(isText))
-  )
-    throw new UsageError(`${path} is not a file of cluster usage --json: it has no list of key rotations`);
-  return { statements: statements as { sealed: string }[], rotations: rotations as [string, string][] };
+const textPair = checked<[string, string]>("a pair", (pair) => array(string).read(pair).length === 2);
+const usageFile = object({
+  statements: lenient(array(object({ sealed: string }))),
+  rotations: lenient(array(textPair)),
+});
+
+function parseUsageFile(path: string) {
+  const { statements, rotations } = lenient(usageFile).read(readJsonFile(path, MAX_EXPORT_FILE_BYTES)) ?? {};
+  if (statements !== undefined && rotations !== undefined) return { statements, rotations };
+  const missing = statements === undefined ? "signed reports" : "list of key rotations";
+  throw new UsageError(`${path} is not a file of cluster usage --json: it has no ${missing}`);
 }

@@ -8,7 +8,7 @@ import { incidentText } from "../../../beacon/incidents/wording.js";
 import * as json from "../../../beacon/json-fields.js";
 import { signedDocument, verifyDocument } from "../../../beacon/records/consul-documents.js";
 import { type Purpose, type Signed, signRecord } from "../../../beacon/records/envelope.js";
-import { type Field, flag, matching, RecordError } from "../../../beacon/records/fields.js";
+import { type Field, flag, matching, RecordError, type RecordOf } from "../../../beacon/records/fields.js";
 import { ibrl } from "../../../proto/messages.js";
 import type { SigningContext } from "../../../sidecar/self/self.js";
 import { storedIncident, time } from "./incident-codec.js";
@@ -31,11 +31,7 @@ export function incidentKey(datacenter: string, { id, sinceMs }: Incident): stri
   return `${listPrefix(datacenter)}${isoTime(sinceMs).slice(0, 10)}-${id}`;
 }
 
-interface Written {
-  node: string;
-  datacenter: string;
-  writtenAtMs: number;
-}
+type Written = RecordOf<typeof written>;
 
 export interface IncidentRecord extends Written {
   /** The writer's own words are signed, so that the readable copy does not depend on the reader's release. */

@@ -7,7 +7,18 @@ import { FAULT_SCOPES } from "../../../beacon/diagnosis/places.js";
 import { NODE_CONDITIONS } from "../../../beacon/diagnosis/summary/faults.js";
 import { type Incident, INCIDENT_ID_RULE } from "../../../beacon/incidents/incident.js";
 import { decodeTold } from "../../../beacon/incidents/told.js";
-import { array, checked, count, field, lenient, object, optional, string, text } from "../../../beacon/json-fields.js";
+import {
+  array,
+  checked,
+  count,
+  field,
+  lenient,
+  object,
+  optional,
+  string,
+  text,
+  arrayOrEmpty,
+} from "../../../beacon/json-fields.js";
 import { type Field, flag, matching, stringEnum, trueOrAbsent } from "../../../beacon/records/fields.js";
 import { TCP_FAILURES } from "../../../beacon/records/link-codec.js";
 
@@ -21,8 +32,6 @@ const exactTime = checked<number>("a time", (ms) => isFigure(ms) && ms <= MAX_TI
 export const time = field((ms) => Math.round(exactTime.read(ms)));
 const kind = stringEnum(FINDING_KINDS);
 const level = stringEnum(FAULT_LEVELS);
-/** An absent list is empty. */
-const listOf = <T>(item: Field<T>) => field((items) => array(item).read(items ?? []));
 const strings = array(string);
 
 const label = object({ type: stringEnum(["zone", "rack"]), name: text });
@@ -59,11 +68,11 @@ export const storedIncident: Field<Incident> = object({
     scope: stringEnum(FAULT_SCOPES),
     nodes: strings,
     sides: field(readSides),
-    counters: optional(listOf(object({ node: text, read: strings, causes: listOf(cause) }))),
+    counters: optional(arrayOrEmpty(object({ node: text, read: strings, causes: arrayOrEmpty(cause) }))),
     links: count,
     worst: optional(field(readWorstLink)),
     shareRatio: figure,
-    traces: optional(listOf(storedTrace)),
+    traces: optional(arrayOrEmpty(storedTrace)),
     hint: optional(field(readHint)),
   }),
   condition: optional(stringEnum(NODE_CONDITIONS)),
@@ -83,12 +92,12 @@ export const storedIncident: Field<Incident> = object({
       untilMs: optional(field((ms) => Math.min(count.read(ms), MAX_TIME_MS))),
     }),
   ),
-  actions: listOf(object({ atMs: time, node: text, what: text, reason: string, isDryRun: flag })),
+  actions: arrayOrEmpty(object({ atMs: time, node: text, what: text, reason: string, isDryRun: flag })),
   told: field(decodeTold),
 });
 
 function readSides(value: unknown): Finding["sides"] {
-  const [first, second] = listOf(side).read(value);
+  const [first, second] = arrayOrEmpty(side).read(value);
   return first && second && [first, second];
 }
 

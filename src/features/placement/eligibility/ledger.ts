@@ -4,16 +4,9 @@
  * finish or undo the action. Times are Unix milliseconds.
  */
 import type { CallOptions, ConsulApi } from "../../../agents/consul/api.js";
-import {
-  readCount,
-  type JsonObject,
-  readObjects,
-  asObject,
-  ShapeError,
-  readString,
-  readText,
-} from "../../../agents/json.js";
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
+import { arrayOrEmpty, checked, count, object, optional, string, text } from "../../../beacon/json-fields.js";
+import { flag, RecordError, type RecordOf, stringEnum } from "../../../beacon/records/fields.js";
 
 const ENTRY_PHASES = [
   "disabling", // The leader is about to make the client ineligible, or has not seen the result yet.
@@ -21,48 +14,50 @@ const ENTRY_PHASES = [
   "enabling", // The leader is about to make the client eligible again, or has not seen the result yet.
   "operator", // An operator has taken over. IBRL leaves the client alone until the fault is over.
 ] as const;
-export type EntryPhase = (typeof ENTRY_PHASES)[number];
 
 /** An entry tracks one node whose Nomad eligibility the placement leader is changing or has changed. */
-export interface LedgerEntry {
-  node: string;
-  clientId: string;
-  phase: EntryPhase;
+export type LedgerEntry = RecordOf<typeof entryFields>;
+const entryFields = {
+  node: text,
+  clientId: text,
+  phase: stringEnum(ENTRY_PHASES),
   /** The current phase began at this time. */
-  atMs: number;
+  atMs: count,
   /** This sentence tells the operator why the phase began. */
-  reason: string;
+  reason: string,
   /**
    * `clientIndex` and `lastDrain` are the client's values before IBRL changed it. A difference shows that an operator
    * has changed or drained the client since.
    */
-  clientIndex: number;
-  lastDrain: string;
-  isDryRun: boolean;
-}
+  clientIndex: count,
+  lastDrain: string,
+  isDryRun: flag,
+};
 
 /** Describes an allocation that is being moved off an ineligible node. Only one is moved at a time. */
-export interface AllocationMove {
-  node: string;
-  namespace: string;
-  jobId: string;
-  group: string;
-  allocationId: string;
-  atMs: number;
+export type AllocationMove = RecordOf<typeof moveFields>;
+const moveFields = {
+  node: text,
+  namespace: text,
+  jobId: text,
+  group: text,
+  allocationId: text,
+  atMs: count,
   /** The flag is true once Nomad shows the allocation as stopped. */
-  isStopped: boolean;
-}
+  isStopped: flag,
+};
 
 /** An action is one entry in the history of eligibility changes and moves, which is kept for the operator. */
-export interface LedgerAction {
-  atMs: number;
-  node: string;
+export type LedgerAction = RecordOf<typeof actionFields>;
+const actionFields = {
+  atMs: count,
+  node: text,
   /** The value is `ineligible`, `eligible`, `left-to-operator` or `moved`. Later releases can add others. */
-  what: string;
+  what: text,
   /** This sentence tells the operator why the action was taken. */
-  reason: string;
-  isDryRun: boolean;
-}
+  reason: string,
+  isDryRun: flag,
+};
 
 /** The leader declines to make a bad node ineligible (`stays-eligible`), or to move an allocation off it (`stays`). */
 export interface Refusal extends LedgerAction {
@@ -85,6 +80,14 @@ const MAX_HISTORY_ACTIONS = 200;
 /** The ledger keeps this many present refusals, and as many past ones. */
 const MAX_REFUSALS = 50;
 const LEDGER_VERSION = 1;
+
+const storedLedger = object({
+  version: checked(String(LEDGER_VERSION), (version) => version === LEDGER_VERSION),
+  notes: arrayOrEmpty(object(entryFields)),
+  move: optional(object(moveFields)),
+  actions: arrayOrEmpty(object(actionFields)),
+  refusals: optional(arrayOrEmpty(object({ ...actionFields, untilMs: optional(count) }))),
+});
 
 export class LedgerError extends Error {
   override readonly name = "LedgerError";
@@ -142,9 +145,10 @@ export async function readLedger(
 /** Throws LedgerError if the value is not a valid ledger. */
 export function parseLedger(key: string, value: Uint8Array): Ledger {
   try {
-    return decodeLedger(JSON.parse(Buffer.from(value).toString("utf8")));
+    const { version: _, ...ledger } = storedLedger.read(JSON.parse(Buffer.from(value).toString("utf8")));
+    return ledger;
   } catch (error) {
-    const problem = error instanceof ShapeError ? error.message : "it is not JSON";
+    const problem = error instanceof RecordError ? error.message : "it is not JSON";
     throw new LedgerError(
       `The Consul key ${key} is not valid: ${problem}. Delete it, and check \`nomad node status\` for ineligible nodes.`,
     );
@@ -153,57 +157,4 @@ export function parseLedger(key: string, value: Uint8Array): Ledger {
 
 export function encodeLedger({ notes, move, actions, refusals }: Ledger): string {
   return JSON.stringify({ version: LEDGER_VERSION, notes, move, actions, refusals });
-}
-
-function decodeLedger(value: unknown): Ledger {
-  const ledger = asObject(value, "the value");
-  if (ledger["version"] !== LEDGER_VERSION) throw new ShapeError(`version is not ${LEDGER_VERSION}`);
-  return {
-    notes: readObjects(ledger, "notes").map(decodeEntry),
-    move: ledger["move"] === undefined ? undefined : decodeMove(asObject(ledger["move"], "move")),
-    actions: readObjects(ledger, "actions").map(decodeAction),
-    refusals: ledger["refusals"] === undefined ? undefined : readObjects(ledger, "refusals").map(decodeRefusal),
-  };
-}
-
-function decodeAction(action: JsonObject): LedgerAction {
-  return {
-    atMs: readCount(action, "atMs"),
-    node: readText(action, "node"),
-    what: readText(action, "what"),
-    reason: readString(action, "reason"),
-    isDryRun: action["isDryRun"] === true,
-  };
-}
-
-function decodeRefusal(refusal: JsonObject): Refusal {
-  const action = decodeAction(refusal);
-  return refusal["untilMs"] === undefined ? action : { ...action, untilMs: readCount(refusal, "untilMs") };
-}
-
-function decodeEntry(note: JsonObject): LedgerEntry {
-  const phase = ENTRY_PHASES.find((known) => known === note["phase"]);
-  if (phase === undefined) throw new ShapeError(`phase is not one of ${ENTRY_PHASES.join(", ")}`);
-  return {
-    node: readText(note, "node"),
-    clientId: readText(note, "clientId"),
-    phase,
-    atMs: readCount(note, "atMs"),
-    reason: readString(note, "reason"),
-    clientIndex: readCount(note, "clientIndex"),
-    lastDrain: readString(note, "lastDrain"),
-    isDryRun: note["isDryRun"] === true,
-  };
-}
-
-function decodeMove(move: JsonObject): AllocationMove {
-  return {
-    node: readText(move, "node"),
-    namespace: readText(move, "namespace"),
-    jobId: readText(move, "jobId"),
-    group: readText(move, "group"),
-    allocationId: readText(move, "allocationId"),
-    atMs: readCount(move, "atMs"),
-    isStopped: move["isStopped"] === true,
-  };
 }
