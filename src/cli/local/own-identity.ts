@@ -1,8 +1,6 @@
 /** Gives commands the public information in a sidecar's state directory. No function here returns a private key. */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import type { Pin } from "../../beacon/trust/pins.js";
-import type { Rotation } from "../../beacon/records/rotation.js";
 import { readEpoch } from "../../sidecar/disk/epoch.js";
 import { IDENTITY_FILE, readIdentity } from "../../sidecar/disk/identity.js";
 import { readPins } from "../../sidecar/disk/pin-file.js";
@@ -10,19 +8,7 @@ import { prepareNextKey, readNextKey, readOwnRotations } from "../../sidecar/dis
 import { CommandError } from "../command/command-error.js";
 import { toHex } from "../../beacon/records/fields.js";
 
-export interface OwnIdentity {
-  stateDir: string;
-  publicKey: Uint8Array;
-  /** Holds the epoch, a counter that rises with each start of the sidecar. It is 0 if the sidecar has never started. */
-  epoch: number;
-  /** Holds the pins (bindings of a node name to a key) that name this sidecar's own key. */
-  ownPins: Pin[];
-  /** Counts the pins of other keys that are stored in this directory. */
-  otherPins: number;
-  rotations: Rotation[];
-  /** Holds the public key that is prepared for a rotation but not yet in use. */
-  nextKey?: Uint8Array;
-}
+export type OwnIdentity = ReturnType<typeof readOwnIdentity>;
 
 export function noIdentityError(stateDir: string): CommandError {
   return new CommandError(
@@ -40,7 +26,7 @@ export function requireStateDir(stateDir: string, file?: string): string {
 }
 
 /** Throws CommandError if the directory has no key, and StateError if a file is unreadable. */
-export function readOwnIdentity(stateDir: string): OwnIdentity {
+export function readOwnIdentity(stateDir: string) {
   const identity = readIdentity(stateDir);
   if (identity === null) throw noIdentityError(stateDir);
   const own = toHex(identity.publicKey);
@@ -50,11 +36,15 @@ export function readOwnIdentity(stateDir: string): OwnIdentity {
   return {
     stateDir,
     publicKey: identity.publicKey,
+    /** Holds the epoch, a counter that rises with each start of the sidecar. It is 0 before the first start. */
     epoch: readEpoch(stateDir),
+    /** Holds the pins (bindings of a node name to a key) that name this sidecar's own key. */
     ownPins,
+    /** Counts the pins of other keys that are stored in this directory. */
     otherPins: pins.length - ownPins.length,
     rotations: readOwnRotations(stateDir),
-    ...(next === null ? {} : { nextKey: next.publicKey }),
+    /** Holds the public key that is prepared for a rotation but not yet in use. */
+    nextKey: next?.publicKey,
   };
 }
 

@@ -21,15 +21,13 @@ export const BANDWIDTH_SETTINGS = [
   ),
 ] as const;
 
-export interface BandwidthSettings {
-  /** The limit is 0 if the operator has declared none. */
-  bandwidthLimitMbit: number;
-  /** Tests may use this many megabytes a day. With 0 they are off. */
-  bandwidthTestMb: number;
-}
+export type BandwidthSettings = ReturnType<typeof bandwidthSettings>;
 
-export function bandwidthSettings(
-  values: SettingValues<(typeof BANDWIDTH_SETTINGS)[number]["name"]>,
-): BandwidthSettings {
-  return { bandwidthLimitMbit: values.number("bandwidth-limit"), bandwidthTestMb: values.number("bandwidth-test-mb") };
+export function bandwidthSettings(values: SettingValues<(typeof BANDWIDTH_SETTINGS)[number]["name"]>) {
+  return {
+    /** The limit is 0 if the operator has declared none. */
+    bandwidthLimitMbit: values.number("bandwidth-limit"),
+    /** Tests may use this many megabytes a day. With 0 they are off. */
+    bandwidthTestMb: values.number("bandwidth-test-mb"),
+  };
 }

@@ -30,21 +30,15 @@ export const FEDERATION_SETTINGS = [
   beaconSetting("beacon-key-file", "path", "Private key (PEM) of the certificate in --beacon-cert-file."),
 ] as const;
 
-export interface FederationSettings {
-  /** The URL is empty if the sidecar joins no federation. */
-  beaconEndpoint: string;
-  /** Each entry is a public key in hex, or the path of a file that contains keys. */
-  beaconNetworkKeys: readonly string[];
-  /** A path is empty if it is not set. */
-  beaconTls: { caFile: string; certFile: string; keyFile: string };
-}
+export type FederationSettings = ReturnType<typeof federationSettings>;
 
-export function federationSettings(
-  values: SettingValues<(typeof FEDERATION_SETTINGS)[number]["name"]>,
-): FederationSettings {
+export function federationSettings(values: SettingValues<(typeof FEDERATION_SETTINGS)[number]["name"]>) {
   return {
+    /** The URL is empty if the sidecar joins no federation. */
     beaconEndpoint: values.text("beacon-endpoint"),
+    /** Each entry is a public key in hex, or the path of a file that contains keys. */
     beaconNetworkKeys: values.list("beacon-network-key"),
+    /** A path is empty if it is not set. */
     beaconTls: {
       caFile: values.text("beacon-ca-file"),
       certFile: values.text("beacon-cert-file"),

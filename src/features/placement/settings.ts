@@ -57,31 +57,21 @@ export const PLACEMENT_SETTINGS = [
   ),
 ] as const;
 
-export interface PlacementSettings {
-  /** The flag is true if this sidecar starts, stops and moves workloads. */
-  placer: boolean;
-  eligibility: "off" | "dry-run" | "on";
-  /** The path is empty if there is no cluster policy. */
-  clusterPolicy: string;
-  jobDrivers: readonly string[];
-  /** The path is empty if only the templates of the package are used. */
-  jobTemplates: string;
-  /** A Nomad client that has lost contact with Nomad's servers stops a workload after this time, at the earliest. */
-  stopOnClientAfterMs: number;
-  /** Nomad's servers mark a client as down this long after its last heartbeat, at the earliest. */
-  nomadDownAfterMs: number;
-}
+export type PlacementSettings = ReturnType<typeof placementSettings>;
 
-export function placementSettings(
-  values: SettingValues<(typeof PLACEMENT_SETTINGS)[number]["name"]>,
-): PlacementSettings {
+export function placementSettings(values: SettingValues<(typeof PLACEMENT_SETTINGS)[number]["name"]>) {
   return {
+    /** The flag is true if this sidecar starts, stops and moves workloads. */
     placer: values.isOn("enable-placement"),
-    eligibility: values.text("nomad-eligibility") as PlacementSettings["eligibility"],
+    eligibility: values.text("nomad-eligibility") as "off" | "dry-run" | "on",
+    /** The path is empty if there is no cluster policy. */
     clusterPolicy: values.text("cluster-policy"),
     jobDrivers: values.list("job-drivers"),
+    /** The path is empty if only the templates of the package are used. */
     jobTemplates: values.text("job-templates"),
+    /** A Nomad client that has lost contact with Nomad's servers stops a workload after this time, at the earliest. */
     stopOnClientAfterMs: values.number("stop-on-client-after"),
+    /** Nomad's servers mark a client as down this long after its last heartbeat, at the earliest. */
     nomadDownAfterMs: values.number("nomad-down-after"),
   };
 }

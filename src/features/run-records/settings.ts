@@ -36,19 +36,10 @@ export const RUN_RECORD_SETTINGS = [
   ),
 ] as const;
 
-export interface RunRecordSettings {
-  runRecords: boolean;
-  /** Each allocation is sampled at this interval. */
-  proofIntervalMs: number;
-  countTraffic: boolean;
-  /** One traffic report covers this time. */
-  usagePeriodMs: number;
-}
+export type RunRecordSettings = ReturnType<typeof runRecordSettings>;
 
 /** Throws SettingsError. */
-export function runRecordSettings(
-  values: SettingValues<(typeof RUN_RECORD_SETTINGS)[number]["name"]>,
-): RunRecordSettings {
+export function runRecordSettings(values: SettingValues<(typeof RUN_RECORD_SETTINGS)[number]["name"]>) {
   const usagePeriodMs = values.number("usage-period");
   if (usagePeriodMs % 1_000 !== 0 || DAY_MS % usagePeriodMs !== 0)
     throw new SettingsError(
@@ -57,8 +48,10 @@ export function runRecordSettings(
     );
   return {
     runRecords: values.isOn("run-records"),
+    /** Each allocation is sampled at this interval. */
     proofIntervalMs: values.number("proof-interval"),
     countTraffic: values.text("traffic-meter") === "nft",
+    /** One traffic report covers this time. */
     usagePeriodMs,
   };
 }

@@ -2,8 +2,7 @@
  * Builds the one list of ongoing and ended faults, and its two forms: the full one of `cluster faults` and the web UI
  * (schemas/cluster-faults.schema.json), and the short one of `cluster top` and of `verdict.faults` in every listing.
  */
-import type { Finding } from "../../../beacon/diagnosis/findings.js";
-import { type FaultLevel, KINDS } from "../../../beacon/diagnosis/kinds.js";
+import { KINDS } from "../../../beacon/diagnosis/kinds.js";
 import { silenceText } from "../../../beacon/diagnosis/silences/words.js";
 import { isInterruption, type PresentFault } from "../../../beacon/diagnosis/summary/faults.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
@@ -18,28 +17,7 @@ import { printable } from "../../terminal/printable.js";
 import { outageText, presentFaultText } from "./problems.js";
 
 /** Describes one fault in the JSON output. Unknown values are null. */
-export interface ListedFault extends Pick<Finding, "scope" | "nodes" | "links"> {
-  kind: string;
-  /** The level is `info` for a brief interruption that needed no action. */
-  level: FaultLevel | "info";
-  sides: ReturnType<typeof faultSidesJson>;
-  sinceMs: number | null;
-  /** The end time is null while the fault is ongoing. */
-  untilMs: number | null;
-  /** The field is true if the fault was still ongoing at `untilMs`, when its links were last probed. */
-  cutShort: boolean;
-  figures: ReturnType<typeof faultMeasurementsJson>;
-  text: string;
-  /** Describes the measurements of the fault's worst link in words. It is empty if there are none. */
-  worst: string;
-  /** The ID is null if no incident is stored: in a fault's first seconds, for an interruption, or without a writer. */
-  id: string | null;
-  /** The fault has begun this many times, most recently at `lastSinceMs`. That time is null without an incident. */
-  occurrences: number;
-  lastSinceMs: number | null;
-  silence: (Omit<NonNullable<Incident["silence"]>, "untilMs"> & { untilMs: number | null; text: string }) | null;
-  actions: Incident["actions"];
-}
+export type ListedFault = ReturnType<typeof listedFault>;
 
 /** An entry has the fields of its incident, if one is stored. */
 type Entry = PresentFault & Partial<Incident>;
@@ -75,24 +53,31 @@ export function listFaults(verdict: ClusterHealth, stored: readonly Incident[] =
   return [...verdict.silent.map(listedOutage), ...entriesOf(verdict, stored).map(listedFault)];
 }
 
-export function listedFault(entry: Entry): ListedFault {
+export function listedFault(entry: Entry) {
   const { finding, silence } = entry;
   const { scope, nodes, links, worst } = finding;
   const isBrief = isInterruption(entry);
+  const kind: string = isBrief ? "interruption" : listedKindOf(entry);
   return {
-    kind: isBrief ? "interruption" : listedKindOf(entry),
+    kind,
     scope,
-    level: isBrief ? "info" : finding.level,
+    /** The level is `info` for a brief interruption that needed no action. */
+    level: isBrief ? ("info" as const) : finding.level,
     nodes,
     sinceMs: entry.sinceMs ?? finding.sinceMs ?? null,
     links,
     text: printable(incidentText(entry)),
     sides: faultSidesJson(finding.sides),
+    /** The end time is null while the fault is ongoing. */
     untilMs: entry.untilMs ?? null,
+    /** The field is true if the fault was still ongoing at `untilMs`, when its links were last probed. */
     cutShort: entry.isCutShort ?? false,
     figures: faultMeasurementsJson(isBrief ? undefined : worst, finding.shareRatio),
+    /** Describes the measurements of the fault's worst link in words. It is empty if there are none. */
     worst: worst === undefined || worst.kind === "no-answer" ? "" : linkIssueText(worst),
+    /** The ID is null without an incident: in a fault's first seconds, for an interruption, or without a writer. */
     id: entry.id ?? null,
+    /** The fault has begun this many times, most recently at `lastSinceMs`. That time is null without an incident. */
     occurrences: entry.occurrences ?? 1,
     lastSinceMs: entry.lastSinceMs ?? null,
     silence: silence === undefined ? null : { untilMs: null, ...silence, text: printable(silenceText(silence)) },

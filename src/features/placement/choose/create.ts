@@ -1,6 +1,5 @@
 /** Builds the parts of placement that evaluate and store policies. */
 import type { Core } from "../../../feature.js";
-import type { WasmHostOptions } from "../../../policy/wasm/wasm-host.js";
 import type { PolicyService } from "../api/policy-calls.js";
 import { storeClusterPolicyHash } from "../earlier-releases.js";
 import type { PlacementConfig } from "../config.js";
@@ -9,25 +8,13 @@ import { Decisions } from "./decisions.js";
 import { PolicyQueries } from "./policy-queries.js";
 import { PolicyRequestHandler } from "./policy-requests.js";
 import { findServiceNodes } from "./service-nodes.js";
-import { storedRecordsInConsul, type StoredRecords } from "./stored-records.js";
-
-/** These components evaluate and store policies. They also run on a sidecar without --enable-placement. */
-export interface PolicyComponents {
-  decisions: Decisions;
-  stored: StoredRecords;
-  wasm: WasmHostOptions;
-  service: PolicyService;
-  queries: PolicyQueries;
-}
+import { storedRecordsInConsul } from "./stored-records.js";
 
 /**
  * Builds the components that evaluate and store policies. It also logs the cluster policy, and records in the state
  * directory that the sidecar has started with that policy.
  */
-export function createPolicyComponents(
-  { settings, runtime, agents, self, view }: Core,
-  inputs: PlacementConfig,
-): PolicyComponents {
+export function createPolicyComponents({ settings, runtime, agents, self, view }: Core, inputs: PlacementConfig) {
   const { stateDir } = settings;
   const { clock, logger } = runtime;
   const { consul, nomad } = agents;
@@ -53,7 +40,7 @@ export function createPolicyComponents(
       services: (names, options) => findServiceNodes(consul, names, options),
       maySubmit: (token, signal) => nomad.maySubmit(token, inputs.settings.jobDrivers, signal),
       clusterPolicy: () => clusterPolicy?.document,
-    },
+    } satisfies PolicyService,
     queries: new PolicyQueries({ clusterPolicy, nodes, stored }),
   };
 }

@@ -1,17 +1,13 @@
 /** Says what --nomad-eligibility does at present, from the ledger and the leader lock. Neither is signed. */
 import type { StoredDocument } from "../choose/stored-records.js";
 import { isLeaderLockKey, parseLeaderLock } from "../move/leader-lock.js";
-import { actionsOf, isLedgerKey, type LedgerAction, parseLedger } from "./ledger.js";
+import { actionsOf, isLedgerKey, parseLedger } from "./ledger.js";
 import type { NomadStatus } from "./nomad-status-fields.js";
 
-export interface NomadReport {
-  status: NomadStatus;
-  /** The oldest action comes first. */
-  actions: LedgerAction[];
-}
+export type NomadReport = ReturnType<typeof nomadReportOf>;
 
 /** Takes the result of `StoredRecords.eligibility()`, and ignores other documents. Throws LedgerError. */
-export function nomadReportOf(documents: readonly StoredDocument[]): NomadReport {
+export function nomadReportOf(documents: readonly StoredDocument[]) {
   const ledgers = documents.filter(({ name }) => isLedgerKey(name)).map(({ name, value }) => parseLedger(name, value));
   const lock = documents.find(({ name }) => isLeaderLockKey(name));
   const leader = lock && parseLeaderLock(lock.value);
@@ -23,7 +19,8 @@ export function nomadReportOf(documents: readonly StoredDocument[]): NomadReport
     .flatMap(({ refusals = [] }) => refusals.filter(({ untilMs }) => untilMs === undefined))
     .map(({ node, atMs, what, reason, isDryRun }) => ({ node, sinceMs: atMs, what, reason, isDryRun }));
   return {
-    status: { leader: leader?.node ?? null, mode: leader?.mode ?? null, ineligible, declined },
+    status: { leader: leader?.node ?? null, mode: leader?.mode ?? null, ineligible, declined } satisfies NomadStatus,
+    /** The oldest action comes first. */
     actions: ledgers.flatMap(actionsOf),
   };
 }
