@@ -3,9 +3,7 @@ import type { Logger } from "pino";
 import type { NomadJobs } from "../../agents/nomad/api.js";
 import { healthForWorkOf } from "../../beacon/diagnosis/verdict.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
-import type { NodeView } from "../../beacon/trust/node-view.js";
 import type { Core, Feature } from "../../feature.js";
-import type { WasmHostOptions } from "../../policy/wasm/wasm-host.js";
 import { every, type Loops } from "../../runtime/loops.js";
 import { SettingsError } from "../../runtime/settings.js";
 import { removeDeadRecordsIfLeader } from "../../sidecar/watch/records/dead-records.js";
@@ -25,9 +23,9 @@ import { packagedDirectory } from "./job/packaged-files.js";
 import { withLargePolicies } from "./job/large-policies.js";
 import { DRIVERS } from "./job/reference.js";
 import { LeaderLock } from "./move/leader-lock.js";
-import { PlacementLeader } from "./move/placement-leader.js";
+import { PlacementLeader, type PlacementLeaderDeps } from "./move/placement-leader.js";
 import { PlacementOutcomes } from "./move/placement-outcomes.js";
-import { PolicyWatch } from "./move/policy-watch.js";
+import { PolicyWatch, type PolicyWatchDeps } from "./move/policy-watch.js";
 import { Placer } from "./placer.js";
 import type { PlacementSettings } from "./settings.js";
 import { PLACER_CAPABILITY, WorkloadCalls } from "./workload-calls.js";
@@ -103,14 +101,8 @@ export function createPlacement(core: Core, inputs: PlacementConfig): Feature {
 }
 
 /** The placement leader shares these parts with Spawn, so that a failover chooses a node in the same way. */
-interface LeaderLoopDeps {
-  nomad: NomadJobs;
-  nodes: () => Promise<NodeView[]>;
-  selection: NodeSelection;
-  placement: JobPlacement;
-  outcomes: PlacementOutcomes;
-  wasm: WasmHostOptions;
-}
+type LeaderLoopDeps = Pick<PlacementLeaderDeps, "nomad" | "selection" | "placement" | "outcomes"> &
+  Pick<PolicyWatchDeps, "nodes" | "wasm">;
 
 /** Every sidecar with --enable-placement runs these loops, but they act only while it holds the leader lock. */
 function createLeaderLoops(

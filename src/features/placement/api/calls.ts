@@ -13,7 +13,7 @@ import {
   type HttpResponse,
   jsonResponse,
 } from "../../../api/server/http-route.js";
-import { readJson } from "../../../beacon/read-json.js";
+import { readJson, isObject } from "../../../beacon/read-json.js";
 import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";
 import { type PolicyQueries, PolicyQueryError } from "../choose/policy-queries.js";
 import { PlacementError } from "../placement-error.js";
@@ -91,7 +91,6 @@ export async function respondInJson(
 function parseJsonObject(body: Buffer): Record<string, unknown> {
   if (body.length === 0) return {};
   const value = readJson(body);
-  if (typeof value !== "object" || value === null || Array.isArray(value))
-    throw new SyntaxError("it must be an object");
-  return value as Record<string, unknown>;
+  if (!isObject(value)) throw new SyntaxError("it must be an object");
+  return value;
 }

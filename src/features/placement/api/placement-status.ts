@@ -24,13 +24,7 @@ export function grpcStatusOf({ code, message }: PlacementError): StatusObject {
 }
 
 /** Rebuilds the PlacementError from a failed gRPC call, or returns undefined if the call failed for another reason. */
-export function placementErrorFromGrpc({
-  details,
-  metadata,
-}: {
-  details: string;
-  metadata: Metadata;
-}): PlacementError | undefined {
+export function placementErrorFromGrpc({ details, metadata }: StatusObject): PlacementError | undefined {
   const code = metadata.get(REFUSAL_TRAILER)[0];
   return typeof code === "string" && code in PLACEMENT_STATUS
     ? new PlacementError(code as PlacementErrorCode, details)

@@ -15,6 +15,7 @@ import { CallError, type Handlers } from "../../../api/server/calls.js";
 import { type EventRegistration, eventHandler } from "../../../api/server/event-calls.js";
 import { policyMessage } from "../../../beacon/records/state-codec.js";
 import type { PolicyQueries, PolicyQuery } from "../choose/policy-queries.js";
+import { omitUndefined } from "../../../beacon/omit-undefined.js";
 
 export interface PolicyService {
   requests: Pick<PolicyRequestHandler, "decide" | "put">;
@@ -143,9 +144,6 @@ function parsePolicyQuery({
   if (type !== "" && type !== "cluster" && type !== "spawn")
     throw new CallError(`policy_type ${JSON.stringify(type)} is not cluster or spawn`);
   if (workload === "" && type === "spawn") throw new CallError("policy_type spawn needs a workload_id");
-  return {
-    ...(workload === "" ? {} : { workload }),
-    ...(node === undefined ? {} : { node }),
-    ...(type === "" ? {} : { role: type }),
-  };
+  const role: PolicyQuery["role"] = type === "" ? undefined : type;
+  return omitUndefined({ workload: workload || undefined, node, role });
 }

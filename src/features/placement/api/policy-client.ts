@@ -8,19 +8,12 @@ import { ApiError } from "../../../api/messages/api-error.js";
 import { callSidecar } from "../../../api/client/client.js";
 import type { CallOptions } from "../../../api/client/grpc-call.js";
 import { PoliciesDefinition } from "../../../api/messages/service-definition.js";
+import type { DecideRequest } from "../choose/policy-requests.js";
 
 /** Asks the sidecar to rank the nodes by the policy, and to sign and store the decision. */
-export async function requestDecision(
-  order: { policy: Uint8Array; name: string; job?: string },
-  options: CallOptions,
-): Promise<StoredDocument> {
-  return documentOf(
-    await callSidecar(
-      PoliciesDefinition.Decide,
-      { policy: order.policy, policy_name: order.name, job: order.job ?? "" },
-      options,
-    ),
-  );
+export async function requestDecision(order: DecideRequest, options: CallOptions): Promise<StoredDocument> {
+  const request = { policy: order.policy, policy_name: order.name, job: order.job ?? "" };
+  return documentOf(await callSidecar(PoliciesDefinition.Decide, request, options));
 }
 
 export async function putPolicy(name: string, policy: Uint8Array, options: CallOptions): Promise<StoredDocument> {
@@ -35,9 +28,7 @@ export async function findServices(names: readonly string[], options: CallOption
 /** Returns the policy from the sidecar's --cluster-policy, or undefined if it has none. */
 export async function fetchClusterPolicy(options: CallOptions): Promise<StoredDocument | undefined> {
   try {
-    const [document] =
-      (await callSidecar(PoliciesDefinition.GetStored, { cluster_policy: true }, options)).documents ?? [];
-    return document === undefined ? undefined : documentOf(document);
+    return (await fetchStored({ cluster_policy: true }, options))[0];
   } catch (error) {
     // This server has no Policies service.
     if (error instanceof ApiError && error.code === "unimplemented") return undefined;
@@ -48,9 +39,7 @@ export async function fetchClusterPolicy(options: CallOptions): Promise<StoredDo
 /** Returns a reader of stored documents that asks a sidecar instead of Consul. */
 export function storedRecordsViaSidecar(options: CallOptions): StoredRecords {
   const ask = async (query: ibrl.v1.StoredQuery.$Properties, limit: Pick<CallOptions, "timeoutMs"> = {}) =>
-    ((await callSidecar(PoliciesDefinition.GetStored, query, { ...options, ...limit })).documents ?? []).map(
-      documentOf,
-    );
+    fetchStored(query, { ...options, ...limit });
   const one = async (query: ibrl.v1.StoredQuery.$Properties) => (await ask(query))[0]?.value;
   return {
     decision: (decision) => one({ decision }),
@@ -61,6 +50,11 @@ export function storedRecordsViaSidecar(options: CallOptions): StoredRecords {
     eligibility: ({ timeoutMs } = {}) => ask({ eligibility: true }, timeoutMs === undefined ? {} : { timeoutMs }),
     usage: ({ node = "", fromMs, toMs }) => ask({ usage: { node, from_ms: fromMs, to_ms: toMs } }),
   };
+}
+
+async function fetchStored(query: ibrl.v1.StoredQuery.$Properties, options: CallOptions): Promise<StoredDocument[]> {
+  const { documents } = await callSidecar(PoliciesDefinition.GetStored, query, options);
+  return (documents ?? []).map(documentOf);
 }
 
 function documentOf({ name, value }: ibrl.v1.StoredDocument.$Properties): StoredDocument {

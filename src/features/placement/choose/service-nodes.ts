@@ -10,11 +10,8 @@ export function referencedServiceNames(policies: Policies): string[] {
     ...links.map(({ target }) => target),
     ...traffic.map(({ to }) => to),
   ]);
-  return [
-    ...new Set(
-      targets.flatMap((target) => (typeof target === "object" && "service" in target ? [target.service] : [])),
-    ),
-  ];
+  const services = targets.filter((target) => typeof target === "object" && "service" in target);
+  return [...new Set(services.map(({ service }) => service))];
 }
 
 /**

@@ -37,12 +37,8 @@ export interface StoredRecords {
 }
 
 /** Every method rejects with ConsulError. The options in `defaults` apply to all reads. */
-export function storedRecordsInConsul(
-  consul: Pick<ConsulApi, "kvGet" | "kvList">,
-  defaults: ReadOptions = {},
-): StoredRecords {
-  const get = async (key: string, options?: ReadOptions) =>
-    (await consul.kvGet(key, { ...defaults, ...options })).value?.value;
+export function storedRecordsInConsul(consul: Pick<ConsulApi, "kvGet" | "kvList">): StoredRecords {
+  const get = async (key: string, options?: ReadOptions) => (await consul.kvGet(key, options)).value?.value;
   const lists = new SharedReadQueue<StoredDocument[]>();
   const list = (
     prefix: string,
@@ -54,7 +50,7 @@ export function storedRecordsInConsul(
       `${prefix} ${query}`,
       async () => {
         const { value } = await rejectIfFilteredByAcl(
-          consul.kvList(prefix, { ...defaults, ...options, maxValueBytes: MAX_STORED_POLICY_BYTES, only }),
+          consul.kvList(prefix, { ...options, maxValueBytes: MAX_STORED_POLICY_BYTES, only }),
           "kv.list",
           `key:read below "${prefix}"`,
         );

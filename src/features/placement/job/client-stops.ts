@@ -17,7 +17,7 @@ import { undefinedOnError } from "../../../agents/agent-error.js";
 import type { NomadCallOptions, NomadJobs, NomadNode } from "../../../agents/nomad/api.js";
 import type { JsonObject } from "./job-template.js";
 
-const NS_PER_MS = 1_000_000;
+export const NS_PER_MS = 1_000_000;
 /** A Nomad client before 1.10.2 checks at this interval which allocations it must stop. */
 const CLIENT_CHECK_INTERVAL_MS = 5_000;
 /**

@@ -43,25 +43,17 @@ export function loadTemplates(
   const nameOf = (driver: Driver): string => `${driver}.json`;
   const overrides = directory === undefined ? [] : listTemplateFiles(directory);
   for (const file of overrides) if (!DRIVERS.some((driver) => nameOf(driver) === file)) onUnused(file);
-  return new Map(
-    DRIVERS.map((driver) => {
-      const name = nameOf(driver);
-      return [
-        driver,
-        readTemplate(join(directory !== undefined && overrides.includes(name) ? directory : packaged, name)),
-      ] as const;
-    }),
-  );
+  const pathOf = (name: string) =>
+    join(directory !== undefined && overrides.includes(name) ? directory : packaged, name);
+  return new Map(DRIVERS.map((driver) => [driver, readTemplate(pathOf(nameOf(driver)))]));
 }
 
-function listTemplateFiles(directory: string): string[] {
+export function listTemplateFiles(directory: string): string[] {
   try {
     return readdirSync(directory);
-  } catch (error) {
-    throw new SettingsError(
-      `--job-templates: ${directory}`,
-      `is not a folder that can be read: ${(error as Error).message}`,
-    );
+  } catch (cause) {
+    const { code = "unknown error" } = cause as NodeJS.ErrnoException;
+    throw new SettingsError("--job-templates", `${directory}: is not a folder that can be read (${code})`, { cause });
   }
 }
 

@@ -14,6 +14,7 @@ import type { JobDocument } from "../../../agents/nomad/api.js";
 import type { SpawnSpec } from "../spawn-order.js";
 import { fillTemplate, type Json, type JsonObject, type TemplateValues } from "./job-template.js";
 import type { ImageReference } from "./reference.js";
+import { NS_PER_MS } from "./client-stops.js";
 
 export interface JobSpec {
   template: JsonObject;
@@ -33,7 +34,6 @@ export interface JobSpec {
 }
 
 const NODE_ID_ATTRIBUTE = "${node.unique.id}";
-const NS_PER_MS = 1_000_000;
 
 /** A batch program is not restarted or rescheduled if it fails, because the caller wants its exit code. */
 const RUN_ONCE_POLICIES: JsonObject = {

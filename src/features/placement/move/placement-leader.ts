@@ -113,37 +113,23 @@ export class PlacementLeader {
   readonly #moves: JobMoves;
 
   constructor(private readonly deps: PlacementLeaderDeps) {
-    const { nomad, consul, lock, placement, selection, policies, settings, clock, metrics, logger } = deps;
     this.#outcomes = new MoveOutcomes(deps.outcomes);
     this.#overview = new JobOverview({
-      nomad,
-      consul,
-      clock,
-      settings,
+      ...deps,
       onChange: () => this.#wake(),
       onFailure: (id, error) => this.#logJobFailure(id, error),
     });
-    this.#disconnects = new ClientDisconnects({ nomad, clock, settings });
+    this.#disconnects = new ClientDisconnects(deps);
     this.#checks = new JobChecks({
-      nomad,
+      ...deps,
       disconnects: this.#disconnects,
-      selection,
-      policies,
       livenessOf: (node) => this.#overview.livenessOf(node),
-      clock,
-      logger,
     });
     this.#moves = new JobMoves({
-      nomad,
-      placement,
+      ...deps,
       checks: this.#checks,
       disconnects: this.#disconnects,
-      policies,
-      lock,
       outcomes: this.#outcomes,
-      clock,
-      metrics,
-      logger,
     });
   }
 

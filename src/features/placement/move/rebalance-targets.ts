@@ -88,15 +88,8 @@ function computeMoveImprovement(
   if (from === to || statuses[0] === STATUS_CODES.excluded || statuses[1] > statuses[0]) return undefined;
   const gainPpm = ranking.scorePpm(to) - ranking.scorePpm(from);
   if (gainPpm <= 0 || gainPpm < minGainPpm || ![a, b].every(isVerifiedAndUp)) return undefined;
-  if (
-    [from, to].some((index) =>
-      applied
-        .at(-1)
-        ?.evaluation.reasonsFor(index)
-        .terms.some(({ value }) => value === undefined),
-    )
-  )
-    return undefined;
+  const terms = [from, to].flatMap((index) => applied.at(-1)?.evaluation.reasonsFor(index).terms ?? []);
+  if (terms.some(({ value }) => value === undefined)) return undefined;
   if (minSaving === undefined) return { gain: gainPpm / 1_000_000 };
   if (a.priceMicroUsdPerGb === undefined || b.priceMicroUsdPerGb === undefined) return undefined;
   const savingMicroUsd = (a.priceMicroUsdPerGb - b.priceMicroUsdPerGb) * minSaving.expectedGb;
