@@ -1,7 +1,7 @@
 /**
  * Validates a spawn request from protobuf, JSON or the command line. Each error names the field and its valid range.
  */
-import { createHash } from "node:crypto";
+import { hash } from "node:crypto";
 import { IMAGE_REF, MAX_BANDWIDTH_MBIT, MAX_PORTS, REQUEST_ID, WORKLOAD_NAME } from "../../agents/nomad/job-meta.js";
 import { trimAndUnquote } from "../../agents/setting-text.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
@@ -108,38 +108,22 @@ export function parseSpawnRequest(raw: RawSpawnRequest, newId: () => string) {
 }
 
 /** Returns the SHA-256 of the request in hex. Two requests with the same hash ask for the same workload. */
-export function hashSpawnSpec({
-  imageRef,
-  cores,
-  cpuMhz,
-  memoryMb,
-  bandwidthMbit,
-  ports,
-  dynamicPorts,
-  env,
-  policy,
-  allowOverlap,
-  batch,
-}: SpawnSpec): string {
-  const policyText = policy === undefined ? "" : Buffer.from(policy).toString("base64");
-  return createHash("sha256")
-    .update(
-      JSON.stringify([
-        imageRef,
-        cores,
-        memoryMb,
-        ports,
-        dynamicPorts,
-        env,
-        policyText,
-        allowOverlap,
-        // A default value adds nothing to the hash. The format must not change, because running jobs store it.
-        ...(batch ? ["batch"] : []),
-        ...(cpuMhz === cores * MHZ_PER_CORE ? [] : [cpuMhz]),
-        ...(bandwidthMbit === 0 ? [] : [`${bandwidthMbit} Mbit/s`]),
-      ]),
-    )
-    .digest("hex");
+export function hashSpawnSpec(order: SpawnSpec): string {
+  const fields = [
+    order.imageRef,
+    order.cores,
+    order.memoryMb,
+    order.ports,
+    order.dynamicPorts,
+    order.env,
+    Buffer.from(order.policy ?? []).toString("base64"),
+    order.allowOverlap,
+    // A default value adds nothing to the hash. The format must not change, because running jobs store it.
+    ...(order.batch ? ["batch"] : []),
+    ...(order.cpuMhz === order.cores * MHZ_PER_CORE ? [] : [order.cpuMhz]),
+    ...(order.bandwidthMbit === 0 ? [] : [`${order.bandwidthMbit} Mbit/s`]),
+  ];
+  return hash("sha256", JSON.stringify(fields));
 }
 
 function parseImageRef(value: unknown): string {

@@ -3,6 +3,7 @@ import { createHash } from "node:crypto";
 import type { ProofSubject } from "../../beacon/proofs/proof-record.js";
 import type { NodeAllocation, TaskState } from "../../agents/nomad/api.js";
 import { decodeJobMeta } from "../../agents/nomad/job-meta.js";
+import { isObject } from "../../beacon/read-json.js";
 
 /** Describes an allocation that has started. `driver` lists its tasks' distinct drivers, separated by commas. */
 export interface AllocationRun extends Omit<ProofSubject, "node" | "datacenter">, Pick<NodeAllocation, "clientStatus"> {
@@ -15,28 +16,19 @@ export interface TaskRun extends Pick<TaskState, "startedAtMs" | "finishedAtMs" 
 }
 
 /** Returns undefined if none of the allocation's tasks has started. */
-export function toAllocationRun({
-  id,
-  jobId,
-  job,
-  drivers,
-  meta,
-  tasks,
-  ...more
-}: NodeAllocation): AllocationRun | undefined {
+export function toAllocationRun({ tasks, ...listed }: NodeAllocation): AllocationRun | undefined {
   if (![...tasks.values()].some(({ startedAtMs }) => startedAtMs !== undefined)) return undefined;
-  const { namespace, taskGroup, jobVersion, clientStatus } = more;
-  const decisionId = decodeJobMeta(meta)?.source.decisionId;
+  const decisionId = decodeJobMeta(listed.meta)?.source.decisionId;
   return {
-    allocation: id,
-    job: jobId,
-    namespace,
-    taskGroup,
-    jobVersion,
-    jobHash: hashJob(job),
-    driver: drivers.join(),
+    allocation: listed.id,
+    job: listed.jobId,
+    namespace: listed.namespace,
+    taskGroup: listed.taskGroup,
+    jobVersion: listed.jobVersion,
+    jobHash: hashJob(listed.job),
+    driver: listed.drivers.join(),
     ...(decisionId !== undefined && { decisionId }),
-    clientStatus,
+    clientStatus: listed.clientStatus,
     tasks: [...tasks].map(([name, task]) => ({ name, ...task })),
   };
 }
@@ -59,8 +51,6 @@ const SERVER_SET_JOB_FIELDS = new Set([
 function hashJob(job: NodeAllocation["job"]): string {
   const submitted = Object.fromEntries(Object.entries(job).filter(([name]) => !SERVER_SET_JOB_FIELDS.has(name)));
   const sorted = (_: string, value: unknown): unknown =>
-    typeof value !== "object" || value === null || Array.isArray(value)
-      ? value
-      : Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)));
+    isObject(value) ? Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1))) : value;
   return createHash("sha256").update(JSON.stringify(submitted, sorted)).digest("hex");
 }

@@ -245,23 +245,14 @@ function mapScoreTerms<T>(of: (term: TermName) => T): Record<TermName, T> {
   return Object.fromEntries(TERM_NAMES.map((term) => [term, of(term)])) as Record<TermName, T>;
 }
 
-function toRebalanceSettings(
-  {
-    min_gain,
-    hold_s = 300,
-    cooldown_s = 3_600,
-    max_parallel = 1,
-    min_saving_usd: saving,
-    dry_run = true,
-  }: NonNullable<FileV2["rebalance"]>,
-  expectedGb: number | undefined,
-) {
+function toRebalanceSettings(given: NonNullable<FileV2["rebalance"]>, expectedGb: number | undefined) {
+  const saving = given.min_saving_usd;
   return {
-    minGainPpm: toRecordUnit(min_gain, "score"),
-    holdMs: Math.round(hold_s * 1_000),
-    cooldownMs: Math.round(cooldown_s * 1_000),
-    maxParallel: max_parallel,
-    dryRun: dry_run,
+    minGainPpm: toRecordUnit(given.min_gain, "score"),
+    holdMs: Math.round((given.hold_s ?? 300) * 1_000),
+    cooldownMs: Math.round((given.cooldown_s ?? 3_600) * 1_000),
+    maxParallel: given.max_parallel ?? 1,
+    dryRun: given.dry_run ?? true,
     /** A move must save at least `microUsd` on `expectedGb` of traffic. */
     minSaving:
       saving === undefined || expectedGb === undefined

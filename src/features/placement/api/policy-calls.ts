@@ -65,19 +65,12 @@ export function policyCalls(service: PolicyService): Handlers<typeof PoliciesDef
 
 async function readStoredDocuments(
   { stored, clusterPolicy }: PolicyService,
-  {
-    decision,
-    decision_for: job,
-    policy,
-    policy_hash: hash,
-    cluster_policy: cluster,
-    usage,
-    eligibility,
-  }: ibrl.v1.StoredQuery.$Properties,
+  query: ibrl.v1.StoredQuery.$Properties,
   signal: AbortSignal,
 ): Promise<StoredDocument[]> {
-  if (cluster === true) return [clusterPolicy() ?? []].flat();
-  if (eligibility === true) return stored.eligibility({ signal });
+  const { decision, decision_for: job, policy, policy_hash: hash, usage } = query;
+  if (query.cluster_policy === true) return [clusterPolicy() ?? []].flat();
+  if (query.eligibility === true) return stored.eligibility({ signal });
   const one = (name: string, value: Uint8Array | undefined): StoredDocument[] =>
     value === undefined ? [] : [{ name, value }];
   if (usage !== null && usage !== undefined) {
