@@ -171,3 +171,13 @@ export function decodeText(bytes: Uint8Array): string {
 export function isObject(value: unknown): value is Record<string, unknown> {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
+
+/** Reads JSON that a program wrote. Returns undefined if it is not a valid object. */
+export function parseObject(json: string | Uint8Array): Record<string, unknown> | undefined {
+  try {
+    const value: unknown = JSON.parse(typeof json === "string" ? json : new TextDecoder().decode(json));
+    return isObject(value) ? value : undefined;
+  } catch {
+    return undefined;
+  }
+}

@@ -10,6 +10,7 @@
  * goes to the host that requested it, not to a spoofed address.
  */
 import { createHmac, timingSafeEqual } from "node:crypto";
+import { parseObject } from "../../beacon/read-json.js";
 
 /** A test uses this many parallel TCP connections. */
 export const CONNECTIONS_PER_TEST = 4;
@@ -26,10 +27,8 @@ export function computeRequestMac(key: Uint8Array, salt: string, id: number): st
 }
 
 export function verifyMac(mac: unknown, key: Uint8Array, salt: string, id: number): boolean {
-  const [given, expected] = [
-    Buffer.from(typeof mac === "string" ? mac : "", "hex"),
-    Buffer.from(computeRequestMac(key, salt, id), "hex"),
-  ];
+  const given = Buffer.from(typeof mac === "string" ? mac : "", "hex");
+  const expected = Buffer.from(computeRequestMac(key, salt, id), "hex");
   return given.length === expected.length && timingSafeEqual(given, expected);
 }
 
@@ -51,16 +50,7 @@ export class LineReader {
     if (end === -1) return undefined;
     const line = this.#partialLine;
     this.#partialLine = "";
-    return { message: parseMessage(line), length: end + 1 };
-  }
-}
-
-function parseMessage(line: string): TestMessage {
-  try {
-    const message = JSON.parse(line) as unknown;
-    return typeof message === "object" && message !== null ? (message as TestMessage) : {};
-  } catch {
-    return {};
+    return { message: parseObject(line) ?? {}, length: end + 1 };
   }
 }
 

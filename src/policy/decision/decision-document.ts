@@ -16,6 +16,7 @@ import { reject, type Rejection } from "../../beacon/records/rejection.js";
 import type { Decision } from "../decide.js";
 import { DECISION, shortenRecordToFit } from "./decision-codec.js";
 import { chosenCandidate, type Decider, type DecisionRecord, buildDecisionRecord } from "./decision-record.js";
+import { parseObject } from "../../beacon/read-json.js";
 
 /** An ID has 32 hex digits, half of a SHA-256 hash. That makes it impractical to find two decisions with one ID. */
 const DECISION_ID_LENGTH = 32;
@@ -101,14 +102,8 @@ export function extractSealedDecision(document: Uint8Array): Uint8Array | undefi
  * use it only for searching.
  */
 export function readableDecision(document: Uint8Array): { job: string | null; decidedAt: string } | undefined {
-  try {
-    const { decision } = JSON.parse(Buffer.from(document).toString("utf8")) as {
-      decision?: { job: string | null; decidedAt: string };
-    };
-    return typeof decision?.decidedAt === "string" ? decision : undefined;
-  } catch {
-    return undefined;
-  }
+  const decision = parseObject(document)?.["decision"] as ReturnType<typeof readableDecision>;
+  return typeof decision?.decidedAt === "string" ? decision : undefined;
 }
 
 function idOf({ hash }: Signed<DecisionRecord>): string {

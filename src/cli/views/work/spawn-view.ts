@@ -2,6 +2,7 @@
 import type { SpawnResponse } from "../../../features/placement/api/workload-client.js";
 import { ONLY_NODE_TEXT } from "../../../policy/why.js";
 import { labelledLines, joinLines } from "../../terminal/printable.js";
+import { parseObject } from "../../../beacon/read-json.js";
 
 export type SpawnDocument = ReturnType<typeof spawnDocument>;
 
@@ -23,8 +24,8 @@ export function spawnDocument(response: SpawnResponse, why?: string) {
     why: why ?? null,
     /** Estimates how long the workload takes to restart elsewhere if its node fails. It is null if not reported. */
     failoverSeconds: response.failover_s ?? null,
-    decision: parseJsonOrNull(response.decision),
-    plan: parseJsonOrNull(response.plan),
+    decision: parseObject(response.decision ?? "") ?? null,
+    plan: parseObject(response.plan ?? "") ?? null,
   };
 }
 
@@ -56,13 +57,4 @@ function candidateOrderLines(decision: unknown): string[] {
     order?: { node: string; place: number | null; scorePpm: number }[];
   };
   return candidates.map(({ node, place, scorePpm }) => `  ${place ?? "-"}  ${node}  ${(scorePpm / 1e6).toFixed(3)}`);
-}
-
-/** Returns null if the bytes are missing or are not valid JSON. */
-function parseJsonOrNull(bytes: Uint8Array | null | undefined): unknown {
-  try {
-    return JSON.parse(Buffer.from(bytes ?? []).toString("utf8"));
-  } catch {
-    return null;
-  }
 }

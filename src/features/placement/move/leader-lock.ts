@@ -8,6 +8,7 @@ import type { ConsulConnection } from "../../../agents/consul/connect.js";
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { Self } from "../../../sidecar/self/self.js";
+import { parseObject } from "../../../beacon/read-json.js";
 
 /** Consul allows no shorter session TTL. */
 const SESSION_TTL_MS = 10_000;
@@ -30,13 +31,9 @@ export function isLeaderLockKey(key: string): boolean {
 
 /** Reads the leader's node and its --nomad-eligibility from the value of a lock that is held. */
 export function parseLeaderLock(value: Uint8Array): { node: string; mode?: "on" | "dry-run" } | undefined {
-  try {
-    const { node, eligibility: mode } = JSON.parse(Buffer.from(value).toString("utf8")) as Record<string, unknown>;
-    if (typeof node !== "string") return undefined;
-    return mode === "on" || mode === "dry-run" ? { node, mode } : { node };
-  } catch {
-    return undefined;
-  }
+  const { node, eligibility: mode } = parseObject(value) ?? {};
+  if (typeof node !== "string") return undefined;
+  return mode === "on" || mode === "dry-run" ? { node, mode } : { node };
 }
 
 /**
@@ -50,9 +47,7 @@ export async function readBlockedMoves(
 ): Promise<ReadonlyMap<string, string>> {
   try {
     const { value } = await consul.kvGet(leaderLockKey(datacenter), options);
-    const { withoutNode = [] } = JSON.parse(Buffer.from(value?.value ?? "{}").toString("utf8")) as {
-      withoutNode?: [string, string][];
-    };
+    const withoutNode = (parseObject(value?.value ?? "")?.["withoutNode"] ?? []) as [string, string][];
     return new Map(withoutNode.map(([job, reason]) => [String(job), String(reason)]));
   } catch {
     return new Map();
