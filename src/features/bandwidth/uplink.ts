@@ -68,16 +68,9 @@ export class Uplink {
         reserved,
       );
     }
-    return this.#unreservedSendRatesKbit.length === 0
-      ? unmeasured("uplink-first-count")
-      : measured(
-          Math.round(
-            percentile(
-              [...this.#unreservedSendRatesKbit].sort((a, b) => a - b),
-              USAGE_QUANTILE,
-            ),
-          ),
-        );
+    if (this.#unreservedSendRatesKbit.length === 0) return unmeasured("uplink-first-count");
+    const rates = this.#unreservedSendRatesKbit.toSorted((a, b) => a - b);
+    return measured(Math.round(percentile(rates, USAGE_QUANTILE)));
   }
 
   /**

@@ -11,6 +11,7 @@ import type { ClientTls } from "../../api/client/client-tls.js";
 import { GrpcConnection } from "../../api/client/grpc-call.js";
 import { BeaconNetworkDefinition } from "../../api/messages/service-definition.js";
 
+type TlsPaths = Record<"caFile" | "certFile" | "keyFile", string>;
 type StatementMessage = ibrl.v1.NetworkStatement.$Properties;
 type ResponseMessage = ibrl.v1.NetworkAnswer.$Properties;
 
@@ -40,18 +41,16 @@ class FederationError extends Error {
  * Connects to a grpc or grpcs URL. The TLS files are read for each connection, so that renewed certificates take
  * effect. Throws if one of them is unusable.
  */
-export function connectFederation(
-  url: URL,
-  { caFile, certFile, keyFile }: { caFile: string; certFile: string; keyFile: string },
-  signal: AbortSignal,
-): FederationClient {
-  const file = (flag: string, path: string, kind: Parameters<typeof readPemFile>[2]) =>
-    path === "" ? undefined : readPemFile(flag, path, kind);
-  const ca = file("--beacon-ca-file", caFile, "certificate");
-  const cert = file("--beacon-cert-file", certFile, "certificate");
-  const key = file("--beacon-key-file", keyFile, "private key");
-  const tls = url.protocol === "grpcs:" ? omitUndefined({ ca, cert, key }) : undefined;
-  return new FederationClient(url.host, tls, signal);
+export function connectFederation(url: URL, files: TlsPaths, signal: AbortSignal): FederationClient {
+  const tls = readTlsFiles(files);
+  return new FederationClient(url.host, url.protocol === "grpcs:" ? tls : undefined, signal);
+}
+
+export function readTlsFiles({ caFile, certFile, keyFile }: TlsPaths): ClientTls {
+  const ca = caFile === "" ? undefined : readPemFile("--beacon-ca-file", caFile, "certificate");
+  const cert = certFile === "" ? undefined : readPemFile("--beacon-cert-file", certFile, "certificate");
+  const key = keyFile === "" ? undefined : readPemFile("--beacon-key-file", keyFile, "private key");
+  return omitUndefined({ ca, cert, key });
 }
 
 export interface FederationListing {

@@ -2,7 +2,6 @@
  * The federation feature makes this sidecar a member of a federation of clusters. The connection is opened again after
  * a failure, and never delays local work.
  */
-import { readPemFile } from "../../agents/pem.js";
 import type { Core, Feature } from "../../feature.js";
 import { readPublicKeys } from "../../runtime/key-files.js";
 import { every } from "../../runtime/loops.js";
@@ -10,6 +9,7 @@ import { connectionState, parseBeaconEndpoint, checkReachability } from "./endpo
 import { FederationMember } from "./member.js";
 import { createFederationMetrics } from "./metrics.js";
 import type { FederationSettings } from "./settings.js";
+import { readTlsFiles } from "./client.js";
 
 export interface FederationConfig {
   /** The URL is undefined if the sidecar joins no federation. */
@@ -25,9 +25,7 @@ export function loadFederationConfig({
   beaconNetworkKeys,
 }: FederationSettings): FederationConfig {
   const url = parseBeaconEndpoint(beaconEndpoint);
-  if (beaconTls.caFile !== "") readPemFile("--beacon-ca-file", beaconTls.caFile, "certificate");
-  if (beaconTls.certFile !== "") readPemFile("--beacon-cert-file", beaconTls.certFile, "certificate");
-  if (beaconTls.keyFile !== "") readPemFile("--beacon-key-file", beaconTls.keyFile, "private key");
+  readTlsFiles(beaconTls); // An unusable file stops the start.
   return { url, tlsFiles: beaconTls, serverKeys: readPublicKeys("--beacon-network-key", beaconNetworkKeys) };
 }
 

@@ -40,13 +40,10 @@ export class MemberLists {
         const read = this.#readAllowList(path);
         const { datacenter, serial, issuedAtMs, nodes } = read;
         if (datacenter !== before.datacenter)
-          throw this.#unusableListError(
-            path,
-            `is for datacenter ${datacenter}; before it was for ${before.datacenter}`,
-          );
+          throw unusableListError(path, `is for datacenter ${datacenter}; before it was for ${before.datacenter}`);
         const isSame = serial === before.serial && issuedAtMs === before.issuedAtMs;
         if (!isSame && serial <= before.serial)
-          throw this.#unusableListError(path, `has serial ${serial}; the list that counts has ${before.serial}`);
+          throw unusableListError(path, `has serial ${serial}; the list that counts has ${before.serial}`);
         this.#loggedErrors.delete(path);
         if (isSame) return before;
         logger.info({ path, datacenter, serial, nodes: nodes.length }, "using a newer allow-list");
@@ -67,20 +64,19 @@ export class MemberLists {
   #readAllowList(path: string): AllowList {
     const { operators } = this.deps;
     const result = verifyAllowList(readFileUpTo(path, MAX_SMALL_FILE_BYTES, "--admit"), undefined);
-    if (!result.ok)
-      throw this.#unusableListError(path, `is not a signed allow-list: ${result.reason}: ${result.detail}`);
+    if (!result.ok) throw unusableListError(path, `is not a signed allow-list: ${result.reason}: ${result.detail}`);
     const { record, key } = result.signed;
     if (!operators.has(key.hex))
-      throw this.#unusableListError(path, `is signed by ${key.hex}, which is not an --operator-key`);
-    if (this.#isExpired(record)) throw this.#unusableListError(path, "has expired");
+      throw unusableListError(path, `is signed by ${key.hex}, which is not an --operator-key`);
+    if (this.#isExpired(record)) throw unusableListError(path, "has expired");
     return record;
   }
 
   #isExpired({ expiresAtMs }: AllowList): boolean {
     return this.deps.clock.nowMs() >= (expiresAtMs ?? Number.POSITIVE_INFINITY);
   }
+}
 
-  #unusableListError(path: string, problem: string): SettingsError {
-    return new SettingsError("--admit", `${path} ${problem}`);
-  }
+function unusableListError(path: string, problem: string): SettingsError {
+  return new SettingsError("--admit", `${path} ${problem}`);
 }

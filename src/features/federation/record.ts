@@ -3,7 +3,7 @@
  * fresh. The server signs the Merkle root over all statements. A leaf is the SHA-256 of the signed beacon's hash
  * followed by the signed attestation's hash.
  */
-import { createHash, type KeyObject } from "node:crypto";
+import { type KeyObject, hash } from "node:crypto";
 import { ibrl } from "../../proto/messages.js";
 import { ATTESTATION, type Attestation } from "../../beacon/trust/attestation.js";
 import { bytes, int, MAX_U32, message, type RecordOf, payload, time } from "../../beacon/records/fields.js";
@@ -73,10 +73,7 @@ export function verifyMember(
 }
 
 export function merkleLeafOf({ beacon, attestation }: VerifiedMember): Uint8Array {
-  return createHash("sha256")
-    .update(Buffer.from(beacon.hash, "hex"))
-    .update(Buffer.from(attestation.hash, "hex"))
-    .digest();
+  return hash("sha256", Buffer.from(beacon.hash + attestation.hash, "hex"), "buffer");
 }
 
 /** Returns the view of a remote node, of which only the beacon is known. */

@@ -8,10 +8,10 @@ import { CallError, type Handlers } from "../../api/server/calls.js";
 import type { ibrl } from "../../proto/messages.js";
 import type { Clock } from "../../runtime/clock.js";
 import { TokenBucket } from "../../runtime/token-bucket.js";
-import type { ListedMembers, MemberStore, FederationRefusal } from "./member-store.js";
+import type { ListedMembers, MemberStore } from "./member-store.js";
 import type { Nonces } from "./nonces.js";
-import { queryCalls } from "./queries.js";
-import type { KeyPair, VerifiedMember } from "./record.js";
+import { queryCalls, type QueryCallsDeps } from "./queries.js";
+import type { VerifiedMember } from "./record.js";
 
 /**
  * A member sends one signed statement per measurement interval. That interval is at least 200 ms, and 5 s by default.
@@ -25,13 +25,11 @@ export const FederationCallsDefinition = {
   ListNodes: { ...BeaconNetworkDefinition.ListNodes, ...PRE_ENCODED_RESPONSE },
 };
 
-export interface FederationCallsDeps {
+export interface FederationCallsDeps extends QueryCallsDeps {
   memberStore: MemberStore;
-  identity: KeyPair;
   nonces: Nonces;
   clock: Pick<Clock, "nowMs" | "monoMs">;
   onAccepted: (member: VerifiedMember) => void;
-  onRefused: (reason: FederationRefusal) => void;
 }
 
 export function federationCalls(deps: FederationCallsDeps): Handlers<typeof FederationCallsDefinition> {

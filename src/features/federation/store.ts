@@ -15,6 +15,7 @@ import type { ConsulApi } from "../../agents/consul/api.js";
 import { rejectIfFilteredByAcl } from "../../agents/consul/complete-read.js";
 import { VerificationCache } from "../../sidecar/watch/records/verification-cache.js";
 import type { MemberStore } from "./member-store.js";
+import { toBase64 } from "../../beacon/records/fields.js";
 
 const READ_INTERVAL_MS = 5_000;
 const MEMBER_WRITE_INTERVAL_MS = 60_000;
@@ -102,7 +103,6 @@ export class FederationKvStore {
 
 function kvDocumentOf({ beacon, attestation }: VerifiedMember): string {
   const { node, datacenter, epoch, sequence, issuedAtMs } = beacon.record;
-  const base64 = (bytes: Uint8Array) => Buffer.from(bytes).toString("base64");
   return JSON.stringify(
     {
       v: 1,
@@ -112,8 +112,8 @@ function kvDocumentOf({ beacon, attestation }: VerifiedMember): string {
       epoch,
       sequence,
       issuedAt: new Date(issuedAtMs).toISOString(),
-      beacon: base64(beacon.sealed),
-      attestation: base64(attestation.sealed),
+      beacon: toBase64(beacon.sealed),
+      attestation: toBase64(attestation.sealed),
     },
     null,
     1,

@@ -2,7 +2,7 @@
  * Builds the run log of one allocation: a hash chain of signed run records ("segments") made from samples and task
  * events. Unsigned samples are only in memory, so after a crash the log continues from its last segment with a gap.
  */
-import { createHash } from "node:crypto";
+import { hash } from "node:crypto";
 import type { Signed } from "../../beacon/records/envelope.js";
 import { MAX_U32 } from "../../beacon/records/fields.js";
 import { checkChain, buildNextSegment } from "../../beacon/proofs/proof-chain.js";
@@ -133,17 +133,12 @@ export class AllocationChain {
     const fromMs = this.#endMs ?? firstTaskStartMs(run);
     if (untilMs <= fromMs) return; // the clock went back, or the allocation ended before the last sample
     const late = untilMs - fromMs > GAP_THRESHOLD_INTERVALS * this.sampleMs;
-    const traffic =
-      this.#pendingTraffic === undefined
-        ? {}
-        : {
-            traffic: { ...this.#pendingTraffic, meteredMs: Math.min(this.#pendingTraffic.meteredMs, untilMs - fromMs) },
-          };
+    const traffic = this.#pendingTraffic;
     this.#pendingTraffic = undefined;
     this.#unsignedUsageSpans.push({
       endMs: untilMs,
       ...(late ? { gap: watched ? GAP_NO_ANSWER : GAP_NOT_WATCHED } : usage),
-      ...traffic,
+      ...(traffic && { traffic: { ...traffic, meteredMs: Math.min(traffic.meteredMs, untilMs - fromMs) } }),
     });
   }
 
@@ -183,13 +178,13 @@ export class AllocationChain {
     const storedCount = signed.record.index + 1 - signed.record.keptFrom;
     const beaconHashes = [...this.#beaconHashes, ...added.map(() => beacon.hash)].slice(-storedCount);
     const beacons = new Map([
-      ...this.#log.beacons.map((sealed) => [sha256(sealed), sealed] as const),
+      ...this.#log.beacons.map((sealed) => [hash("sha256", sealed), sealed] as const),
       [beacon.hash, beacon.sealed] as const,
     ]);
     const log: RunLog = {
       ...this.#log,
       segments: [...this.#log.segments, ...added.map(({ sealed }) => sealed)].slice(-storedCount),
-      beacons: [...new Set(beaconHashes)].flatMap((hash) => beacons.get(hash) ?? []),
+      beacons: [...new Set(beaconHashes)].flatMap((one) => beacons.get(one) ?? []),
       eventsUntilNs: this.#latestEventTimesNs(run),
     };
     this.write(log);
@@ -241,10 +236,6 @@ function batchEvents(events: readonly ProofEvent[]): ProofEvent[][] {
     sizeBytes += eventBytes;
   }
   return [...parts, part];
-}
-
-function sha256(bytes: Uint8Array): string {
-  return createHash("sha256").update(bytes).digest("hex");
 }
 
 /** Returns the earliest task start that Nomad still reports, in Unix milliseconds. */

@@ -7,8 +7,7 @@ import { toProofReference } from "../../beacon/proofs/proof-record.js";
 import type { ProofReference, Traffic } from "../../beacon/records/record.js";
 import type { NodeAllocation, NomadApi } from "../../agents/nomad/api.js";
 import { every } from "../../runtime/loops.js";
-import { extractSealedDecision } from "../../policy/decision/decision-document.js";
-import { storedRecordsInConsul } from "../placement/choose/stored-records.js";
+import { decisionKey } from "../../policy/decision/decision-document.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
 import type { Self } from "../../sidecar/self/self.js";
@@ -18,6 +17,7 @@ import type { RunLog, SeriesDirectory } from "./signed-series.js";
 import { AllocationChain, type SignerWithBeacon } from "./allocation-chain.js";
 import { toAllocationRun } from "./allocation-run.js";
 import type { RootPublisher } from "./root-publisher.js";
+import { parseSignedDocument } from "../../beacon/records/consul-documents.js";
 
 export interface RunRecorderDeps {
   sampleIntervalMs: number;
@@ -102,11 +102,9 @@ export class RunRecorder {
       run.clientStatus === "running" ? await nomad.usage(allocation, { signal }).catch(() => undefined) : undefined;
     if (run.decisionId !== undefined && !chain.hasDecision) {
       // If Consul does not respond, the next sample tries again.
-      const stored = await storedRecordsInConsul(consul)
-        .decision(run.decisionId, { signal })
-        .catch(() => undefined);
-      const decision = stored && extractSealedDecision(stored);
-      if (decision !== undefined) chain.setDecision(decision);
+      const stored = await consul.kvGet(decisionKey(run.decisionId), { signal }).catch(() => undefined);
+      const decision = stored?.value && parseSignedDocument(stored.value.value);
+      if (decision) chain.setDecision(decision.sealed);
     }
     const signing = this.#currentSigner; // the key can have changed during the requests above
     if (signing === undefined || signal.aborted) return;

@@ -146,11 +146,8 @@ export class SeriesDirectory<F> {
 
   #filePath(name: string): string {
     if (this.series.namePattern.test(name)) return join(this.#path, `${name}${this.series.extension}`);
-    const [what, rule] = [
-      `${JSON.stringify(name)} is not a name of ${this.series.title}s`,
-      String(this.series.namePattern),
-    ];
-    throw new StateError("content", this.#path, what, `It must match ${rule}.`);
+    const what = `${JSON.stringify(name)} is not a name of ${this.series.title}s`;
+    throw new StateError("content", this.#path, what, `It must match ${this.series.namePattern}.`);
   }
 }
 

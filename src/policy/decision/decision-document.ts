@@ -4,12 +4,7 @@
  * stored under it.
  */
 import type { KeyObject } from "node:crypto";
-import {
-  DECISIONS_PREFIX,
-  parseSignedDocument,
-  signedDocument,
-  verifyDocument,
-} from "../../beacon/records/consul-documents.js";
+import { DECISIONS_PREFIX, signedDocument, verifyDocument } from "../../beacon/records/consul-documents.js";
 import { verifyStatement, signRecord, type Signed } from "../../beacon/records/envelope.js";
 import type { DecisionVerifier } from "../../beacon/proofs/proof-file.js";
 import { reject, type Rejection } from "../../beacon/records/rejection.js";
@@ -91,11 +86,6 @@ export const verifyAndSummarizeDecision: DecisionVerifier = (sealed, node) => {
     },
   };
 };
-
-/** Extracts the signed record from a document without verifying it. Returns undefined if there is none. */
-export function extractSealedDecision(document: Uint8Array): Uint8Array | undefined {
-  return parseSignedDocument(document)?.sealed;
-}
 
 /**
  * Extracts the plain JSON copy of a decision from its KV document, or returns undefined. The copy is not verified, so

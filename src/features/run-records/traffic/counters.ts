@@ -9,6 +9,7 @@
 import { isIP, isIPv6, SocketAddress } from "node:net";
 import type { Endpoint, NodeState } from "../../../beacon/records/record.js";
 import type { PeerReach } from "../../../sidecar/probe/links/reach-history.js";
+import { omitUndefined } from "../../../beacon/omit-undefined.js";
 
 export type CounterKind = "served" | "own" | "far";
 
@@ -87,14 +88,9 @@ export function planCounterGroups(all: {
   peers: readonly PeerNode[];
 }): CounterGroup[] {
   const address = canonicalAddress(all.address);
-  const allocations = all.allocations.map(({ ownAddress, ...allocation }): LocalAllocation => {
-    const own = ownAddress === undefined ? undefined : canonicalAddress(ownAddress);
-    return {
-      ...allocation,
-      endpoints: validEndpoints(allocation.endpoints),
-      ...(own === undefined ? {} : { ownAddress: own }),
-    };
-  });
+  const allocations = all.allocations.map(({ endpoints, ownAddress = "", ...rest }): LocalAllocation =>
+    omitUndefined({ ...rest, endpoints: validEndpoints(endpoints), ownAddress: canonicalAddress(ownAddress) }),
+  );
   const peers = all.peers.flatMap((peer) => {
     const at = canonicalAddress(peer.address);
     return at === undefined ? [] : [{ ...peer, address: at }];

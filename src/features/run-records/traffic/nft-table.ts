@@ -77,9 +77,7 @@ export class NftTable {
   ) {}
 
   get isOpen(): boolean {
-    return (
-      this.#ownerProcess !== undefined && this.#ownerProcess.exitCode === null && this.#ownerProcess.signalCode === null
-    );
+    return this.#ownerProcess?.exitCode === null && this.#ownerProcess.signalCode === null;
   }
 
   /** Creates the table with empty sets, and resolves when it exists. Rejects with NftError. */

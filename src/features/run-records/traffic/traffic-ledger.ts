@@ -285,10 +285,7 @@ function addBytes(to: ByteCounts, { bytesIn, bytesOut }: ByteCounts): void {
   [to.bytesIn, to.bytesOut] = [to.bytesIn + bytesIn, to.bytesOut + bytesOut];
 }
 
-function localAllocationEntryId({
-  allocation,
-  priceMicroUsdPerGb,
-}: Pick<UsageRow, "allocation" | "priceMicroUsdPerGb">): string {
+function localAllocationEntryId({ allocation, priceMicroUsdPerGb }: UsageRow): string {
   return `${allocation} ${priceMicroUsdPerGb}`;
 }
 
