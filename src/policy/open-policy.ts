@@ -4,7 +4,7 @@
  */
 import { readEarlierPolicy } from "./earlier-releases.js";
 import { JsonEvaluator } from "./evaluate/json-evaluator.js";
-import { readPolicy } from "./file/policy-file.js";
+import { readPolicy, type PolicyFile } from "./file/policy-file.js";
 import type { PolicyProblem } from "./file/read-fields.js";
 import { WasmEvaluator } from "./wasm/wasm-evaluator.js";
 import { type WasmHostOptions, WasmPolicyError } from "./wasm/wasm-host.js";
@@ -12,12 +12,7 @@ import { type WasmHostOptions, WasmPolicyError } from "./wasm/wasm-host.js";
 const WASM_MAGIC = Buffer.from("\0asm");
 
 export type OpenedPolicy =
-  | {
-      ok: true;
-      evaluator: JsonEvaluator | WasmEvaluator;
-      warnings: readonly PolicyProblem[];
-      ineffectiveRules: readonly PolicyProblem[];
-    }
+  | ({ ok: true; evaluator: JsonEvaluator | WasmEvaluator } & Pick<PolicyFile, "warnings" | "ineffectiveRules">)
   | { ok: false; problems: readonly PolicyProblem[] };
 
 /**

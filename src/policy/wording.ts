@@ -10,23 +10,16 @@ import { UNITS_PER_DISPLAY_UNIT, type Unit } from "./file/values.js";
 export function valueText(value: number | undefined, unit: Unit): string {
   if (value === undefined) return "unknown";
   const number = decimal(value / UNITS_PER_DISPLAY_UNIT[unit]);
-  switch (unit) {
-    case "us":
-      return `${number} ms`;
-    case "ppm":
-      return `${number}%`;
-    case "microusd":
-      return `$${number}`;
-    case "microusd-per-gb":
-      return `$${number}/GB`;
-    case "kbps":
-      return `${number} Mbit/s`;
-    case "yes-no":
-      return value === 1 ? "yes" : "no";
-    case "score":
-    case "count":
-      return number;
-  }
+  return {
+    us: `${number} ms`,
+    ppm: `${number}%`,
+    microusd: `$${number}`,
+    "microusd-per-gb": `$${number}/GB`,
+    kbps: `${number} Mbit/s`,
+    "yes-no": value === 1 ? "yes" : "no",
+    score: number,
+    count: number,
+  }[unit];
 }
 
 /** These rules and score terms depend on a node's price. */

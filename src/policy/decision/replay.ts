@@ -104,22 +104,16 @@ function describeDifferences(record: DecisionRecord, recomputed: DecisionRecord)
     JSON.stringify(a) === JSON.stringify(b)
       ? []
       : [`${what}: the record has ${JSON.stringify(a)}, the replay ${JSON.stringify(b)}`];
+  const orderOf = ({ candidates }: DecisionRecord) => candidates.map(({ facts }) => facts.node);
+  const rulesOf = ({ policies }: DecisionRecord) => policies.map(({ rules, terms }) => ({ rules, terms }));
   return [
     ...compare("counts", record.counts, recomputed.counts),
-    ...compare(
-      "order",
-      record.candidates.map(({ facts }) => facts.node),
-      recomputed.candidates.map(({ facts }) => facts.node),
-    ),
+    ...compare("order", orderOf(record), orderOf(recomputed)),
     ...record.candidates.flatMap((candidate) => {
       const { node } = candidate.facts;
       const other = recomputed.candidates.find(({ facts }) => facts.node === node);
       return compare(node, { ...candidate, facts: undefined }, other && { ...other, facts: undefined });
     }),
-    ...compare(
-      "rules and terms",
-      record.policies.map(({ rules, terms }) => ({ rules, terms })),
-      recomputed.policies.map(({ rules, terms }) => ({ rules, terms })),
-    ),
+    ...compare("rules and terms", rulesOf(record), rulesOf(recomputed)),
   ];
 }

@@ -11,6 +11,7 @@ import { indicesWithBestStatus, boundsOf } from "./apply-rules.js";
 import type { Candidate } from "./candidate.js";
 import type { CandidateTable } from "./candidate-table.js";
 import { type SortCriterion, type Evaluation, STATUS_CODES } from "./evaluator.js";
+import { compareStrings } from "../../beacon/records/fields.js";
 
 /** Free capacity is compared in steps of 10 %. */
 const FREE_CAPACITY_STEP_PPM = 100_000;
@@ -141,8 +142,7 @@ export class Ranking {
         if (difference !== 0) return difference;
       }
     }
-    const [nameA, nameB] = [nameOf(this.#candidateAt(a)), nameOf(this.#candidateAt(b))];
-    return nameA < nameB ? -1 : nameA > nameB ? 1 : a - b;
+    return compareStrings(nameOf(this.#candidateAt(a)), nameOf(this.#candidateAt(b))) || a - b;
   }
 
   #candidateAt(index: number): Candidate {

@@ -153,11 +153,9 @@ function farthestLink(policy: Policy): Rule["column"] | undefined {
   if (policy.links.length === 0) return undefined;
   return (table, job) => {
     const columns = policy.links.map((link) => linkColumn(policy, link, "latencyUs")(table, job));
-    const farthest = new Float64Array(table.size);
-    for (let i = 0; i < farthest.length; i++) {
+    return Float64Array.from(table.candidates, (_, i) => {
       const distances = columns.map((column) => column[i] as number);
-      farthest[i] = distances.includes(-1) ? -1 : Math.max(...distances);
-    }
-    return farthest;
+      return distances.includes(UNKNOWN) ? UNKNOWN : Math.max(...distances);
+    });
   };
 }

@@ -17,7 +17,6 @@ import {
   LIMITS,
   UNITS_PER_DISPLAY_UNIT,
   TERM_NAMES,
-  type TermName,
   SCORE_TERMS,
   type Unit,
   CANDIDATE_VALUES,
@@ -65,6 +64,7 @@ export interface CopyGroup {
 export const DEFAULT_SCORE_TOLERANCE_PPM = 20_000;
 
 export const DEFAULT_GRACE_MS = 60_000;
+const MISSING_VALUE_KINDS = Object.keys(VERSION_2_FIELDS.unknown.fields) as MissingValueKind[];
 
 export type Policy = ReturnType<typeof policyOfV2>;
 export type LinkRule = Policy["links"][number];
@@ -130,7 +130,7 @@ export function policyOfV2(file: FileV2) {
      */
     allowsUnrated: file.unknown?.reputation === undefined,
     unknown: {
-      ...defaultMissingValueHandling(file.mode),
+      ...tableOf(MISSING_VALUE_KINDS, (): MissingValueHandling => (file.mode === "enforce" ? "reject" : "neutral")),
       ...(file.unknown as Partial<Record<MissingValueKind, MissingValueHandling>>),
     },
     requiredCapabilities: rules.required_capabilities ?? [],
@@ -201,28 +201,19 @@ export function findFieldConflicts(file: FileV2): PolicyProblem[] {
   return problems;
 }
 
-function defaultMissingValueHandling(mode: PolicyMode) {
-  const handling = mode === "enforce" ? "reject" : "neutral";
-  const subjects = Object.keys(VERSION_2_FIELDS.unknown.fields);
-  return Object.fromEntries(subjects.map((subject) => [subject, handling])) as Record<
-    MissingValueKind,
-    MissingValueHandling
-  >;
-}
-
 function toCopyGroup(by: CopyGroup["by"], jobs: CopyGroup["jobs"] = [], nearerThanMs?: number): CopyGroup {
   return { by, jobs, nearerThanUs: toRecordUnit(nearerThanMs, "us") };
 }
 
 function toScoringSettings({ ranges = {}, prefer = [], decimals, ...given }: NonNullable<FileV2["scoring"]>) {
-  const weights = mapScoreTerms((term) => given[`${term}_weight`] ?? 0);
+  const weights = tableOf(TERM_NAMES, (term) => given[`${term}_weight`] ?? 0);
   const hasWeight = Object.values(weights).some((weight) => weight > 0);
   return {
     weights: hasWeight ? weights : { ...weights, latency: 0.25, price: 0.25, reputation: 0.25, queue: 0.25 },
     /**
      * If the file gives no range for a score term, the range runs from the best candidate's value to the worst one's.
      */
-    ranges: mapScoreTerms((term): ScoreRange | undefined => {
+    ranges: tableOf(TERM_NAMES, (term): ScoreRange | undefined => {
       const { range, of } = SCORE_TERMS[term];
       const { unit } = CANDIDATE_VALUES[of];
       const asked = ranges[range];
@@ -241,8 +232,8 @@ function toScoringSettings({ ranges = {}, prefer = [], decimals, ...given }: Non
   };
 }
 
-function mapScoreTerms<T>(of: (term: TermName) => T): Record<TermName, T> {
-  return Object.fromEntries(TERM_NAMES.map((term) => [term, of(term)])) as Record<TermName, T>;
+function tableOf<K extends string, T>(keys: readonly K[], valueOf: (key: K) => T): Record<K, T> {
+  return Object.fromEntries(keys.map((key) => [key, valueOf(key)])) as Record<K, T>;
 }
 
 function toRebalanceSettings(given: NonNullable<FileV2["rebalance"]>, expectedGb: number | undefined) {

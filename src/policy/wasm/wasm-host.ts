@@ -7,7 +7,7 @@
 import { createHash } from "node:crypto";
 import { Worker } from "node:worker_threads";
 import type { WasmCandidate, WasmVerdict, WasmWorkerResponse, WasmFault } from "./wasm-abi.js";
-import { inspectModule, WASM_LIMITS, type WasmProfile } from "./wasm-module.js";
+import { inspectModule, type WasmProfile } from "./wasm-module.js";
 
 export type { WasmFault };
 
@@ -114,7 +114,7 @@ export class WasmHost {
 
   #startWorker(): Worker {
     return new Worker(new URL("./wasm-worker.js", import.meta.url), {
-      workerData: { module: this.module, profile: this.profile, memoryPages: WASM_LIMITS.memoryPages },
+      workerData: { module: this.module, profile: this.profile },
       resourceLimits: WORKER_LIMITS,
       env: {},
       execArgv: [],

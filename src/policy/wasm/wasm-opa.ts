@@ -5,6 +5,7 @@
  * same order. A module that needs builtins from the host is refused.
  */
 import { ABI_VERSION, AbiError, MAX_SCORE_PPM, type WasmCandidate, type WasmVerdict } from "./wasm-abi.js";
+import { WASM_LIMITS } from "./wasm-module.js";
 
 /** The module must export these functions. Their arguments and results are numbers or pointers. */
 const REQUIRED_EXPORTS = [
@@ -25,9 +26,8 @@ const MAX_REASON_LENGTH = 256;
 
 export function instantiateOpaPolicy(
   module: WebAssembly.Module,
-  memoryPages: number,
 ): (candidates: readonly WasmCandidate[]) => WasmVerdict[] {
-  const memory = new WebAssembly.Memory({ initial: Math.min(INITIAL_MEMORY_PAGES, memoryPages), maximum: memoryPages });
+  const memory = new WebAssembly.Memory({ initial: INITIAL_MEMORY_PAGES, maximum: WASM_LIMITS.memoryPages });
   const text = (at: number): string => readCString(memory, at);
   const env = {
     memory,

@@ -12,11 +12,7 @@ import {
 import type { WasmProfile } from "./wasm-module.js";
 import { instantiateOpaPolicy } from "./wasm-opa.js";
 
-const {
-  module: bytes,
-  profile,
-  memoryPages,
-} = workerData as { module: Uint8Array<ArrayBuffer>; profile: WasmProfile; memoryPages: number };
+const { module: bytes, profile } = workerData as { module: Uint8Array<ArrayBuffer>; profile: WasmProfile };
 let compiledModule: WebAssembly.Module | undefined;
 
 parentPort?.on("message", (candidates: readonly WasmCandidate[]) => parentPort?.postMessage(evaluateBatch(candidates)));
@@ -25,8 +21,7 @@ function evaluateBatch(candidates: readonly WasmCandidate[]): WasmWorkerResponse
   let fault: WasmFault = "no-start";
   try {
     compiledModule ??= new WebAssembly.Module(bytes);
-    const evaluate =
-      profile === "opa" ? instantiateOpaPolicy(compiledModule, memoryPages) : instantiateIbrlPolicy(compiledModule);
+    const evaluate = profile === "opa" ? instantiateOpaPolicy(compiledModule) : instantiateIbrlPolicy(compiledModule);
     fault = "trap";
     return { ok: true, verdicts: evaluate(candidates) };
   } catch (error) {
