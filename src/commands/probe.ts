@@ -68,20 +68,18 @@ interface ProbeRunResult {
 async function doSmallProbesPass(
   { address, port, node = address }: ProbedTarget,
   { timeoutMs }: ProbeOptions,
-  {
-    sidecar,
-    key,
-    signal,
-  }: { sidecar: SidecarCallOptions | undefined; key: Uint8Array | undefined; signal: AbortSignal },
+  sidecar: SidecarCallOptions | undefined,
+  key: Uint8Array | undefined,
+  signal: AbortSignal,
 ): Promise<boolean> {
   const small = { port, count: QUICK_CHECK_PROBES, intervalMs: ON_DEMAND_LIMITS.intervalMs.min, timeoutMs };
   if (sidecar === undefined) {
     const { ping } = await import("../sidecar/probe/ping.js");
     return wasAnswered(await ping(omitUndefined({ address, key, packetBytes: 0, ...small }), () => {}, signal));
   }
-  const { requestProbes: askToProbe } = await import("../api/client/probe-client.js");
+  const { requestProbes } = await import("../api/client/probe-client.js");
   const order = { host: node, sizeBytes: 0, giveUpAfter: 0, ...small };
-  const asked = await askToProbe(order, { onHost: () => {}, onSample: () => {} }, sidecar);
+  const asked = await requestProbes(order, { onHost: () => {}, onSample: () => {} }, sidecar);
   return "samples" in asked && asked.samples.some(({ outcome }) => outcome !== "lost");
 }
 
@@ -203,7 +201,7 @@ export default class Probe extends PlainCommand {
       const hasNoReply = !wasAnswered(measured.findings) && summary.sent > 0 && unreachable === undefined;
       if (hasNoReply && sizeBytes > baseBytes && !signal.aborted) {
         const sidecar = measured.target.sidecar === undefined ? undefined : sidecarUntil(signal);
-        measured.findings.smallProbesPass = await doSmallProbesPass(measured.target, run, { sidecar, key, signal });
+        measured.findings.smallProbesPass = await doSmallProbesPass(measured.target, run, sidecar, key, signal);
       }
       return measured;
     });
@@ -214,16 +212,16 @@ export default class Probe extends PlainCommand {
 
   /** Asks the sidecar to scan, since the command cannot do so itself. `port` is 0 if the user gave none. */
   async #scan(host: string, port: number, sidecar: SidecarCallOptions) {
-    const [
-      { requestScan: askToScan },
-      { scanDocument, scanHeaderLine: scanHead, scanRefusalText: scanRefusal, scanText },
-    ] = await Promise.all([import("../api/client/probe-client.js"), import("../cli/views/probe/scan-output.js")]);
+    const { requestScan } = await import("../api/client/probe-client.js");
+    const { scanDocument, scanHeaderLine, scanRefusalText, scanText } =
+      await import("../cli/views/probe/scan-output.js");
     const { address: at, signal } = sidecar;
     const onHost = (found: ProbedHost): void => {
-      for (const line of [scanHead(found, at), ...(found.isGuest ? notesBeforeProbing(found) : [])]) this.log(line);
+      for (const line of [scanHeaderLine(found, at), ...(found.isGuest ? notesBeforeProbing(found) : [])])
+        this.log(line);
     };
     const ask = (name: string) =>
-      askToScan({ host: name, port }, onHost, sidecar).catch((error: unknown) => {
+      requestScan({ host: name, port }, onHost, sidecar).catch((error: unknown) => {
         if (describeFailure(error, this.ctor).code !== "unimplemented") throw error;
         return { refusal: "unimplemented", host: undefined };
       });
@@ -235,7 +233,7 @@ export default class Probe extends PlainCommand {
     }
     if (signal.aborted) process.exit(130);
     if ("refusal" in asked)
-      return this.error(`not scanned: ${scanRefusal(host, { at, ...asked.host, refusal: asked.refusal })}`, {
+      return this.error(`not scanned: ${scanRefusalText(host, { at, ...asked.host, refusal: asked.refusal })}`, {
         exit: 1,
       });
     const document = scanDocument(host, at, asked.host, asked.figures);
@@ -285,10 +283,8 @@ export default class Probe extends PlainCommand {
     order: ProbeOptions & { host: string; port: number },
     sidecar: SidecarCallOptions,
   ): Promise<{ sidecarReport: SidecarReport; measured?: ProbeRunResult }> {
-    const [{ requestProbes: askToProbe }, { summarizePing: measuredBy }] = await Promise.all([
-      import("../api/client/probe-client.js"),
-      import("../sidecar/probe/ping.js"),
-    ]);
+    const { requestProbes } = await import("../api/client/probe-client.js");
+    const { summarizePing } = await import("../sidecar/probe/ping.js");
     const { address: at, signal } = sidecar;
     const startMs = Date.now();
     let target: ProbedTarget | undefined;
@@ -301,7 +297,7 @@ export default class Probe extends PlainCommand {
     };
     const giveUpAfter = order.count === undefined ? MAX_UNANSWERED_PROBES : 0;
     try {
-      const asked = await askToProbe(
+      const asked = await requestProbes(
         { ...order, count: order.count ?? ON_DEMAND_LIMITS.count.max, giveUpAfter },
         { onHost, onSample: (sample) => this.#printSample(sample) },
         sidecar,
@@ -313,7 +309,7 @@ export default class Probe extends PlainCommand {
       if ("refusal" in asked || target === undefined)
         return { sidecarReport: { ...sidecarReport, refusal: "refusal" in asked ? asked.refusal : "" } };
       const { samples, end } = asked;
-      const measured = measuredBy(samples, { startMs, endMs: Date.now(), reflector: "stateful" }, end.unreachable);
+      const measured = summarizePing(samples, { startMs, endMs: Date.now(), reflector: "stateful" }, end.unreachable);
       return {
         sidecarReport,
         measured: { target, findings: { ...measured, leftOut: 0, refused: end.refused, sidecarReport } },
@@ -349,9 +345,9 @@ export default class Probe extends PlainCommand {
 
   async #readHmacKey(path: string | undefined): Promise<Uint8Array | undefined> {
     if (path === undefined) return undefined;
-    const { readProbeSecretFile: readKeyFile } = await import("../runtime/key-files.js");
+    const { readProbeSecretFile } = await import("../runtime/key-files.js");
     try {
-      const { key, exposed } = readKeyFile(path);
+      const { key, exposed } = readProbeSecretFile(path);
       if (exposed) this.logToStderr(`warning: other users of this host can read ${path}: chmod 600 it`);
       return key;
     } catch (error) {

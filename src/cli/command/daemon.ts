@@ -97,7 +97,7 @@ export interface WatchOptions<T> {
   intervalMs: number;
   read: (signal: AbortSignal) => Promise<T>;
   /** Shows one result, and returns true to end the watch. */
-  show: (snapshot: T) => boolean;
+  show: (snapshot: T) => boolean | undefined;
   failed: (error: unknown) => void;
   /** Tests replace this sleep. It must resolve at once when the signal aborts. */
   wait?: (ms: number, signal: AbortSignal) => Promise<void>;

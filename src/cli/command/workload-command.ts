@@ -40,12 +40,8 @@ export abstract class WorkloadCommand extends PlainCommand {
   ): Promise<T> {
     const { address, tls } = sidecarFromFlags(flags);
     const tokens = callerTokens(flags);
-    const [{ WorkloadClient }, { silenceGrpcLog }] = await Promise.all([
-      import("../../features/placement/api/workload-client.js"),
-      import("../../api/client/grpc-log.js"),
-    ]);
-    silenceGrpcLog();
-    const client = new WorkloadClient(address, { tls, ...tokens });
+    const { WorkloadClient } = await import("../../features/placement/api/workload-client.js");
+    const client = new WorkloadClient(address, { tls, quiet: true, ...tokens });
     try {
       return await act(client, flags.timeout * 1_000);
     } finally {

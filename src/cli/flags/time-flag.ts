@@ -2,8 +2,8 @@
 import { trimAndUnquote } from "../../agents/setting-text.js";
 import { parseDuration } from "../../runtime/setting-values.js";
 import { UsageError } from "../command/failure.js";
+import { DAY_MS } from "../../beacon/time-text.js";
 
-const DAY_MS = 86_400_000;
 /** A time counts as future only beyond this margin, because it can come from a node whose clock is slightly ahead. */
 const CLOCK_MARGIN_MS = 60_000;
 

@@ -39,9 +39,13 @@ export function changeLocalPin(
 ): LocalPinChange {
   if (!stateDir.hasState) return null;
   let before: string | null = null;
-  const change = (): void => {
-    before = runAsDirectoryOwner(stateDir.path, () => writePin(stateDir, at, pin)) ?? null;
-  };
+  const isAt = (each: Pin): boolean => each.node === at.node && each.datacenter === at.datacenter;
+  const change = (): void =>
+    runAsDirectoryOwner(stateDir.path, () => {
+      const pins = readPins(stateDir.path);
+      writePins(stateDir.path, [...pins.filter((each) => !isAt(each)), ...(pin === undefined ? [] : [pin])]);
+      before = pins.find(isAt)?.publicKey ?? null;
+    });
   const error = kvChanged ? catchStateError(change) : (change(), null);
   return { folder: stateDir.path, before, error };
 }
@@ -70,16 +74,4 @@ export function catchStateError(write: () => void): string | null {
     if (error instanceof StateError) return error.message;
     throw error;
   }
-}
-
-/** Returns the previously pinned key. A running sidecar picks up the change within a second. Throws StateError. */
-function writePin(
-  stateDir: HostStateDir,
-  at: { node: string; datacenter: string },
-  pin: Pin | undefined,
-): string | undefined {
-  const pins = readPins(stateDir.path);
-  const isAt = (each: Pin): boolean => each.node === at.node && each.datacenter === at.datacenter;
-  writePins(stateDir.path, [...pins.filter((each) => !isAt(each)), ...(pin === undefined ? [] : [pin])]);
-  return pins.find(isAt)?.publicKey;
 }

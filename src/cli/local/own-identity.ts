@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { readEpoch } from "../../sidecar/disk/epoch.js";
 import { IDENTITY_FILE, readIdentity } from "../../sidecar/disk/identity.js";
 import { readPins } from "../../sidecar/disk/pin-file.js";
-import { prepareNextKey, readNextKey, readOwnRotations } from "../../sidecar/disk/rotation-files.js";
+import { readNextKey, readOwnRotations } from "../../sidecar/disk/rotation-files.js";
 import { CommandError } from "../command/command-error.js";
 import { toHex } from "../../beacon/records/fields.js";
 
@@ -46,12 +46,4 @@ export function readOwnIdentity(stateDir: string) {
     /** Holds the public key that is prepared for a rotation but not yet in use. */
     nextKey: next?.publicKey,
   };
-}
-
-/**
- * Prepares the next key and returns its public half. `created` is false if one was already prepared. Throws StateError.
- */
-export function prepareRotation(stateDir: string): { publicKey: Uint8Array; created: boolean } {
-  const { publicKey, created } = prepareNextKey(stateDir);
-  return { publicKey, created };
 }

@@ -5,11 +5,17 @@ import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { PROOF, type ProofSegment } from "../../beacon/proofs/proof-record.js";
 import type { ProofFile, RootProof } from "../../beacon/proofs/proof-file.js";
 import { StateError } from "../../sidecar/disk/atomic-file.js";
-import { readRoot, RUN_LOGS, type RunLog, SeriesDirectory } from "../../features/run-records/signed-series.js";
+import {
+  readRoot,
+  RUN_LOGS,
+  type RunLog,
+  SeriesDirectory,
+  type StoredRoot,
+} from "../../features/run-records/signed-series.js";
 import { readOwnRotations } from "../../sidecar/disk/rotation-files.js";
 import { CommandError } from "../command/command-error.js";
 import { printable } from "../terminal/printable.js";
-import { toBase64 } from "../../beacon/records/fields.js";
+import { toBase64, toHex } from "../../beacon/records/fields.js";
 
 export interface StoredRunLog {
   allocation: string;
@@ -96,15 +102,9 @@ export function exportProofs(stateDir: string, workload: string): { file: ProofF
  * Returns the Merkle inclusion proof of the run log's signed segment that is a leaf of this root, or undefined if no
  * segment is.
  */
-function merkleInclusionProof(
-  root: { sealed: Uint8Array; leaves: readonly string[] },
-  segments: readonly Signed<ProofSegment>[],
-): RootProof | undefined {
+function merkleInclusionProof(root: StoredRoot, segments: readonly Signed<ProofSegment>[]): RootProof | undefined {
   const index = root.leaves.findIndex((leaf) => segments.some(({ hash }) => hash === leaf));
   if (index === -1) return undefined;
-  const path = inclusionProof(
-    root.leaves.map((leaf) => Buffer.from(leaf, "hex")),
-    index,
-  );
-  return { sealed: toBase64(root.sealed), index, path: path.map((hash) => Buffer.from(hash).toString("hex")) };
+  const leaves = root.leaves.map((leaf) => Buffer.from(leaf, "hex"));
+  return { sealed: toBase64(root.sealed), index, path: inclusionProof(leaves, index).map(toHex) };
 }

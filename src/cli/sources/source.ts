@@ -13,6 +13,7 @@ import { outageLines } from "../views/nodes/outages.js";
 import { UsageError } from "../command/failure.js";
 import type { SourceFlags } from "../flags/flags.js";
 import { type SidecarAddress, sidecarFromFlags } from "../flags/sidecar-flags.js";
+import { MAX_SMALL_FILE_BYTES, readFileUpTo } from "../../agents/read-file.js";
 
 export interface ClusterSource {
   /** Names the source in messages, for example "the sidecar at 127.0.0.1:8000". */
@@ -143,11 +144,8 @@ async function readerTrustFromFlags(flags: SourceFlags): Promise<ReaderTrust> {
  * Reads the --allow-list file. An unusable file is an error, because ignoring it would let an older list in KV apply.
  */
 async function readAllowListFile(path: string, operators: ReadonlySet<string>): Promise<Uint8Array> {
-  const [{ readFileUpTo: readUpTo, MAX_SMALL_FILE_BYTES: SMALL_FILE_BYTES }, { verifyAllowList }] = await Promise.all([
-    import("../../agents/read-file.js"),
-    import("../../beacon/trust/allow-list.js"),
-  ]);
-  const file = readUpTo(path, SMALL_FILE_BYTES, "--allow-list");
+  const { verifyAllowList } = await import("../../beacon/trust/allow-list.js");
+  const file = readFileUpTo(path, MAX_SMALL_FILE_BYTES, "--allow-list");
   const result = verifyAllowList(file, undefined);
   if (!result.ok) throw new UsageError(`--allow-list: ${path}: ${result.reason}: ${result.detail}`);
   const { hex } = result.signed.key;

@@ -72,12 +72,11 @@ export default class ClusterRoute extends PlainCommand {
     wait: (ms: number, signal: AbortSignal) => Promise<void>,
   ): Promise<undefined> {
     let last: string | undefined;
-    const show = (found: Route): boolean => {
+    const show = (found: Route): undefined => {
       const line = routeLine(found);
       if (line !== last)
         process.stdout.write(`${this.jsonEnabled() ? safeJson(routeDocument(service, found)) : line}\n`);
       last = line;
-      return false;
     };
     const failed = (error: unknown): unknown =>
       process.stderr.write(`warning: the read failed, trying again: ${describeFailure(error, this.ctor).message}\n`);

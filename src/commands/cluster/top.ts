@@ -1,5 +1,5 @@
 import { Flags } from "@oclif/core";
-import { emitKeypressEvents } from "node:readline";
+import { emitKeypressEvents, type Key } from "node:readline";
 import type { Incident } from "../../beacon/incidents/incident.js";
 import { DAY_MS } from "../../beacon/time-text.js";
 import { runUntilInterrupted, watch } from "../../cli/command/daemon.js";
@@ -13,15 +13,9 @@ import { toPlacementSource } from "../../cli/sources/placement-source.js";
 import { type ClusterSource, withSource, readWithVerdict } from "../../cli/sources/source.js";
 import { Screen } from "../../cli/terminal/screen.js";
 import { invalidKnownDateWarnings } from "../../cli/views/nodes/outages.js";
-import {
-  type ClusterSnapshot,
-  INITIAL_TOP_STATE,
-  handleKey,
-  topDocument,
-  topFrame,
-  topText,
-} from "../../cli/views/nodes/top.js";
+import { INITIAL_TOP_STATE, handleKey, topDocument, topFrame, topText } from "../../cli/views/nodes/top.js";
 import { explanationText } from "../../cli/views/work/stored-decision.js";
+import type { ClusterSnapshot } from "../../cli/views/nodes/status-line.js";
 
 /** Incidents are read less often than nodes, because with --consul each read fetches those of 30 days. */
 const INCIDENTS_INTERVAL_MS = 30_000;
@@ -84,10 +78,7 @@ export default class ClusterTop extends PlainCommand {
         return [topFrame(top, shown, size), ...notes].join("\n");
       });
     };
-    const onKey = (
-      _: string | undefined,
-      { sequence, ctrl, name }: { sequence: string; ctrl?: boolean; name?: string },
-    ): void => {
+    const onKey = (_: string | undefined, { sequence = "", ctrl, name }: Key): void => {
       if ((ctrl === true && name === "c") || (sequence === "q" && !top.isTyping)) return ending.abort();
       if (cluster === undefined) return;
       top = handleKey(top, sequence, cluster);
@@ -102,16 +93,14 @@ export default class ClusterTop extends PlainCommand {
       if (top.detail?.of === of) top = { ...top, detail: { of, text } };
       draw();
     };
-    const show = (next: ClusterSnapshot): boolean => {
+    const show = (next: ClusterSnapshot): undefined => {
       [cluster, notes] = [{ ...next, incidents }, []];
       draw();
-      return false;
     };
-    const showIncidents = (next: readonly Incident[]): boolean => {
+    const showIncidents = (next: readonly Incident[]): undefined => {
       incidents = next;
       cluster &&= { ...cluster, incidents };
       draw();
-      return false;
     };
     const failed = (error: unknown): void => {
       notes = [`These are the last values. ${describeFailure(error, this.ctor).message}`];

@@ -1,6 +1,6 @@
 import { StateCommand } from "../../cli/command/state-command.js";
-import { prepareRotation } from "../../cli/local/own-identity.js";
 import { publicKeyFormats } from "../../cli/views/trust/identity.js";
+import { prepareNextKey } from "../../sidecar/disk/rotation-files.js";
 
 export default class IdentityRotate extends StateCommand {
   static override summary = "Replace this node's key with a new one.";
@@ -14,7 +14,7 @@ export default class IdentityRotate extends StateCommand {
 
   async run() {
     const { flags } = await this.parse(IdentityRotate);
-    const { publicKey, created } = this.withStateDir(flags, prepareRotation);
+    const { publicKey, created } = this.withStateDir(flags, prepareNextKey);
     const forms = publicKeyFormats(publicKey);
     this.log(
       `${created ? "New key" : "A new key is already prepared"}: key ID ${forms.beaconId}, ${forms.fingerprint}`,

@@ -49,13 +49,11 @@ export default class TrustAttest extends PlainCommand {
 
   async run() {
     const { flags } = await this.parse(TrustAttest);
-    const at = sidecarFromFlags(flags);
-    const [{ requestAttestation, listNodes }, { certificateHash }, { silenceGrpcLog }] = await Promise.all([
+    const at = { ...sidecarFromFlags(flags), quiet: true };
+    const [{ requestAttestation, listNodes }, { certificateHash }] = await Promise.all([
       import("../../api/client/client.js"),
       import("../../api/guard/certificate-identity.js"),
-      import("../../api/client/grpc-log.js"),
     ]);
-    silenceGrpcLog();
     const asked: ExpectedAttestation = omitUndefined({
       ...requestFromFlags(flags),
       audience: certificateHash(at.tls?.cert),

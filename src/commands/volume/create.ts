@@ -36,11 +36,10 @@ export default class VolumeCreate extends VolumeCommand {
   /** A client that keeps failing is reported once. */
   #repeat(create: () => Promise<VolumeChanges>): Promise<void> {
     let failing = new Set<string>();
-    const show = ({ done, failed }: VolumeChanges): boolean => {
+    const show = ({ done, failed }: VolumeChanges): undefined => {
       const newFailures = failed.filter(({ client }) => !failing.has(client));
       failing = new Set(failed.map(({ client }) => client));
       if (done.length + newFailures.length > 0) this.report("Created", { done, failed: newFailures });
-      return false;
     };
     const failed = (error: unknown) => this.logToStderr(describeFailure(error, this.ctor).message);
     return runUntilInterrupted((signal) =>

@@ -65,14 +65,12 @@ function splitIntoBlocks(texts: readonly string[][], maxWidth: number): string[]
   let left = 0;
   for (const column of texts) {
     const needed = COLUMN_GAP.length + widthOf(column);
-    const block = blocks.at(-1);
-    if (block === undefined || needed > left) {
-      blocks.push([column]);
-      left = maxWidth - needed;
-    } else {
-      block.push(column);
-      left -= needed;
+    if (needed > left) {
+      blocks.push([]);
+      left = maxWidth;
     }
+    blocks.at(-1)?.push(column);
+    left -= needed;
   }
   return blocks;
 }

@@ -26,6 +26,7 @@ import {
   presentFaultText,
   TRUST_LIST_ADVICE,
 } from "./problems.js";
+import type { Incident } from "../../../beacon/incidents/incident.js";
 
 export interface StatusLine {
   suspect: string;
@@ -35,6 +36,14 @@ export interface StatusLine {
   basis: string;
   /** Selects the colour. `over` means that a recent fault has ended. */
   look: "good" | "wait" | "over" | FaultLevel;
+}
+
+export interface ClusterSnapshot {
+  nodes: readonly NodeView[];
+  silent: readonly DependencyOutage[];
+  verdict: ClusterHealth;
+  incidents?: readonly Incident[];
+  nowMs: number;
 }
 
 type Statement = Pick<Problem, "text" | "proof"> & { advice: Sentences };
@@ -209,12 +218,7 @@ export function verdictText(verdict: ClusterHealth, nowMs: number): string {
 
 /** Returns the top lines of a screen, wrapped to its width: the status line, the advice, and any other outages. */
 export function statusHeaderLines(
-  {
-    nodes,
-    silent,
-    verdict,
-    nowMs,
-  }: { nodes: readonly NodeView[]; silent: readonly DependencyOutage[]; verdict: ClusterHealth; nowMs: number },
+  { nodes, silent, verdict, nowMs }: ClusterSnapshot,
   { columns, color }: TableOptions,
 ): string[] {
   const { look, advice } = displayedStatusLineOf(verdict, nowMs);
@@ -281,10 +285,9 @@ const EXCLUSION_PHRASES: Record<keyof ClusterHealth["aside"], string> = {
 };
 
 function excludedNodesText({ aside }: ClusterHealth): string | undefined {
-  const counts = (Object.keys(EXCLUSION_PHRASES) as (keyof typeof EXCLUSION_PHRASES)[]).filter(
-    (reason) => aside[reason] > 0,
-  );
-  const texts = counts.map((reason) => `${pluralize(aside[reason], "node")} ${EXCLUSION_PHRASES[reason]}`);
+  const reasons = Object.keys(EXCLUSION_PHRASES) as (keyof typeof aside)[];
+  const counted = reasons.filter((reason) => aside[reason] > 0);
+  const texts = counted.map((reason) => `${pluralize(aside[reason], "node")} ${EXCLUSION_PHRASES[reason]}`);
   return texts.length === 0 ? undefined : `Not counted: ${texts.join(", ")}.`;
 }
 

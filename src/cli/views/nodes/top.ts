@@ -2,11 +2,9 @@
 import { stripVTControlCharacters } from "node:util";
 import { linksIncludingDownNodes, markUnresponsiveNodeLinks } from "../../../beacon/diagnosis/summary/unanswered.js";
 import { STALLED_NODE_NOTE } from "../../../beacon/diagnosis/wording.js";
-import type { Incident } from "../../../beacon/incidents/incident.js";
 import { type LinkView, linksOfNode } from "../../../beacon/quality/links.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import { formatUtcTime } from "../../../beacon/time-text.js";
-import type { NodeView, DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { SORT_KEYS, type SortKey, sortNodes } from "../../flags/choose-nodes.js";
 import { UNLIMITED_WIDTH } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
@@ -18,7 +16,7 @@ import { linkTable, sortLinksWorstFirst } from "./link-list.js";
 import { nodeMetricsLines } from "./metrics-listing.js";
 import type { NodeTableOptions } from "./node-state.js";
 import { documentHeader, invalidKnownDateWarnings } from "./outages.js";
-import { statusHeaderLines, wrapWords } from "./status-line.js";
+import { statusHeaderLines, wrapWords, type ClusterSnapshot } from "./status-line.js";
 import { listedWorkloads, workloadTable } from "./node-list.js";
 
 export interface TopState {
@@ -42,14 +40,6 @@ export const INITIAL_TOP_STATE: TopState = {
   detail: undefined,
   scrolled: 0,
 };
-
-export interface ClusterSnapshot {
-  nodes: readonly NodeView[];
-  silent: readonly DependencyOutage[];
-  verdict: ClusterHealth;
-  incidents?: readonly Incident[];
-  nowMs: number;
-}
 
 /**
  * Describes a tab of `cluster top`. `text` renders its table, and `ids` lists the node or job that Enter opens for each

@@ -59,7 +59,6 @@ export const TRUST_MEANING: Readonly<Record<TrustState, { means: string; todo: s
 const COLUMNS: Columns<NodeView> = {
   node: { cell: ({ name }) => name, isLeftAligned: true, shrinkOrder: 2 },
   trust: {
-    cell: ({ trust }) => trust,
     isLeftAligned: true,
     color: (_, { trust }) => (isRejected(trust) ? 31 : undefined),
   },

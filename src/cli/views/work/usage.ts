@@ -6,6 +6,7 @@ import { type Columns, layOutTable, type TableOptions, renderTableWithNotes } fr
 import { pick, printable } from "../../terminal/printable.js";
 import { formatBytes, formatDuration, formatIsoTime } from "../../terminal/format-values.js";
 import { toBase64 } from "../../../beacon/records/fields.js";
+import { groupBy } from "../../../beacon/group-by.js";
 
 /** The --by flag can group the rows by these columns. */
 export const DIMENSIONS = ["period", "node", "workload", "allocation"] as const;
@@ -24,18 +25,12 @@ export function usageDocument(
     ({ job, allocation }) =>
       workloads.length === 0 || workloads.some((one) => one === job || (one.length >= 8 && allocation.startsWith(one))),
   );
-  const groups = new Map<string, [AllocationUsage, ...AllocationUsage[]]>();
-  for (const usage of used) {
-    const place = JSON.stringify(groupKeyOf(usage, by));
-    const group = groups.get(place);
-    if (group === undefined) groups.set(place, [usage]);
-    else group.push(usage);
-  }
+  const groups = groupBy(used, (usage) => JSON.stringify(groupKeyOf(usage, by)));
   const hasWorkload = by.includes("workload") || by.includes("allocation");
   return {
     schemaVersion: 1,
     by,
-    rows: [...groups.values()].map((group) => ({
+    rows: groups.map((group) => ({
       ...groupKeyOf(group[0], by),
       name: (hasWorkload && group.findLast(({ name }) => name !== undefined)?.name) || null,
       ...sumUsage(group),

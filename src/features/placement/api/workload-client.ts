@@ -9,7 +9,6 @@ import { placementErrorFromGrpc } from "./placement-status.js";
 import { WORKLOAD_STATUSES_CODEC } from "./status-messages.js";
 import type { WorkloadStatus } from "../workload-status.js";
 import { MAX_RESPONSE_BYTES, callSidecar } from "../../../api/client/client.js";
-import type { ClientTls } from "../../../api/client/client-tls.js";
 import { GrpcConnection, type CallOptions } from "../../../api/client/grpc-call.js";
 import type { NodeAvailability } from "../../../policy/evaluate/candidates.js";
 
@@ -24,24 +23,22 @@ export type LogChunk = cluster.services.api.LogChunk.$Properties;
 /** If the sidecar is busy, the call is retried after a random delay of up to this long. */
 const MAX_BUSY_RETRY_DELAY_MS = 1_000;
 
-export interface ClientCredentials {
+export interface ClientOptions extends Pick<CallOptions, "tls" | "quiet"> {
   /** The API token authenticates the caller to the sidecar, and the Nomad token is passed on to Nomad. */
   apiToken?: string;
   nomadToken?: string;
-  /** The connection is not encrypted if this is undefined. */
-  tls?: ClientTls | undefined;
 }
 
 /**
  * A gRPC client for workloads. A call rejects with PlacementError if the sidecar refuses it, otherwise with ApiError.
  */
 export class WorkloadClient extends GrpcConnection {
-  constructor(address: string, { apiToken, nomadToken, tls }: ClientCredentials) {
+  constructor(address: string, { apiToken, nomadToken, ...options }: ClientOptions) {
     const headers = omitUndefined({
       authorization: apiToken === undefined ? undefined : `Bearer ${apiToken}`,
       "x-nomad-token": nomadToken,
     });
-    super({ address, tls, headers }, MAX_RESPONSE_BYTES);
+    super({ address, headers, ...options }, MAX_RESPONSE_BYTES);
   }
 
   spawn(request: SpawnRequest, timeoutMs: number): Promise<SpawnResponse> {

@@ -4,9 +4,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { findStateDir } from "../../../../src/cli/local/find-state-dir.js";
 import { runAsDirectoryOwner } from "../../../../src/cli/local/host-users.js";
-import { prepareRotation, readOwnIdentity } from "../../../../src/cli/local/own-identity.js";
+import { readOwnIdentity } from "../../../../src/cli/local/own-identity.js";
 import { changeLocalPin, stateDirForPins } from "../../../../src/cli/local/local-pins.js";
-import { NEXT_KEY_FILE } from "../../../../src/sidecar/disk/rotation-files.js";
+import { NEXT_KEY_FILE, prepareNextKey } from "../../../../src/sidecar/disk/rotation-files.js";
 import { IDENTITY_FILE, loadOrCreateIdentity } from "../../../../src/sidecar/disk/identity.js";
 import { PIN_FILE } from "../../../../src/sidecar/disk/pin-file.js";
 
@@ -69,7 +69,7 @@ describe("runAsDirectoryOwner", () => {
     // The sidecar applies the same ownership check.
     expect(() => readOwnIdentity(service)).toThrow(`belongs to uid ${String(SERVICE)}, not to uid 0`);
     const { publicKey } = runAsDirectoryOwner(service, () => readOwnIdentity(service));
-    runAsDirectoryOwner(service, () => prepareRotation(service));
+    runAsDirectoryOwner(service, () => prepareNextKey(service));
     const pin = {
       node: "n1",
       datacenter: "dc1",

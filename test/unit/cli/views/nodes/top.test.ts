@@ -2,15 +2,10 @@
 import stringWidth from "string-width";
 import { clusterHealthOf } from "../../../../../src/beacon/diagnosis/verdict.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
-import {
-  type ClusterSnapshot,
-  INITIAL_TOP_STATE,
-  handleKey,
-  type TopState,
-  topFrame,
-} from "../../../../../src/cli/views/nodes/top.js";
+import { INITIAL_TOP_STATE, handleKey, type TopState, topFrame } from "../../../../../src/cli/views/nodes/top.js";
 import { linkReportAbout, linkedView } from "../../../../harness/links.js";
 import { NOW_MS, workload } from "../../../../harness/records.js";
+import type { ClusterSnapshot } from "../../../../../src/cli/views/nodes/status-line.js";
 
 const bad = linkReportAbout(3, { received: 50, direction: { forwardLost: 14, backwardLost: 0 } });
 const clusterOf = (nodes: NodeView[]): ClusterSnapshot => ({
