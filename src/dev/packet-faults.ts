@@ -5,9 +5,10 @@
  * faults can thus be combined, and a fault also ends if the command that began it is killed with SIGKILL.
  */
 import { createHash, randomUUID } from "node:crypto";
-import { readdirSync, rmSync, writeFileSync } from "node:fs";
+import { rmSync, writeFileSync } from "node:fs";
 import { isIPv6 } from "node:net";
 import { join } from "node:path";
+import { listDirectoryOrEmpty } from "./agents/nomad-leftovers.js";
 
 const PACKET_FAULTS = ["slow", "lossy", "large-packets", "some-paths"] as const;
 export type PacketFault = (typeof PACKET_FAULTS)[number];
@@ -64,18 +65,11 @@ export function beginFault(directory: string, fault: PacketFault): () => void {
 }
 
 export function activeFaults(directory: string): Set<PacketFault> {
+  // The directory is missing while the cluster is being deleted.
   const requests = listDirectoryOrEmpty(directory).map((name) => name.split("."));
   return new Set(
     PACKET_FAULTS.filter((fault) => requests.some(([kind, pid]) => kind === fault && isRunning(Number(pid)))),
   );
-}
-
-function listDirectoryOrEmpty(directory: string): string[] {
-  try {
-    return readdirSync(directory);
-  } catch {
-    return []; // The cluster is being deleted.
-  }
 }
 
 function isRunning(pid: number): boolean {

@@ -20,19 +20,15 @@ export function removeNomadLeftovers(folder: string): void {
     execFileSync("umount", ["-l", join(NETNS_DIRECTORY, id)], { stdio: "ignore" });
     rmSync(join(NETNS_DIRECTORY, id), { force: true });
   }
-  for (const [parent, isOurs] of [
-    // These parent cgroups are named after the local cluster's directory. Nomad creates one under cgroup v2 (see
-    // nomad-agent.ts), and a test's containers create one in each cgroup v1 hierarchy too.
-    ...[CGROUP_ROOT, ...cgroupV1Hierarchies()].map(
-      (path) => [path, (entry: string) => entry.startsWith(`${basename(folder)}-`)] as const,
-    ),
-    // Under cgroup v1, Nomad always puts its tasks below a group named `nomad` in each controller.
-    ...cgroupV1Hierarchies().map(
-      (path) => [join(path, "nomad"), (entry: string) => allocations.some((id) => entry.startsWith(id))] as const,
-    ),
-  ] as const) {
-    for (const entry of listDirectoryOrEmpty(parent).filter(isOurs)) removeCgroup(join(parent, entry));
-  }
+  const removeCgroups = (parent: string, prefixes: readonly string[]): void => {
+    for (const entry of listDirectoryOrEmpty(parent))
+      if (prefixes.some((prefix) => entry.startsWith(prefix))) removeCgroup(join(parent, entry));
+  };
+  // These parent cgroups are named after the local cluster's directory. Nomad creates one under cgroup v2 (see
+  // nomad-agent.ts), and a test's containers create one in each cgroup v1 hierarchy too.
+  for (const path of [CGROUP_ROOT, ...cgroupV1Hierarchies()]) removeCgroups(path, [`${basename(folder)}-`]);
+  // Under cgroup v1, Nomad always puts its tasks below a group named `nomad` in each controller.
+  for (const path of cgroupV1Hierarchies()) removeCgroups(join(path, "nomad"), allocations);
 }
 
 /**
@@ -71,7 +67,7 @@ function cgroupV1Hierarchies(): string[] {
 }
 
 /** Returns an empty list if the path is not a readable directory. */
-function listDirectoryOrEmpty(folder: string): string[] {
+export function listDirectoryOrEmpty(folder: string): string[] {
   try {
     return readdirSync(folder);
   } catch {

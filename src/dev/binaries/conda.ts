@@ -2,6 +2,7 @@
  * Fetches Consul or Nomad from conda-forge with whichever conda tool is installed. Only the program and the tool's own
  * cache remain on disk.
  */
+import type { ExecFileException } from "node:child_process";
 import { join } from "node:path";
 import { addToCache } from "./cache.js";
 import { execute, findOnPath, type Program, DISPLAY_NAMES, type BinaryRequest } from "./program.js";
@@ -39,11 +40,7 @@ export function isCondaPlatform(): boolean {
 }
 
 /** Throws the line of the tool's output that says why it failed. */
-function throwFailureReason({
-  stdout = "",
-  stderr = "",
-  message,
-}: Error & { stdout?: string; stderr?: string }): never {
+function throwFailureReason({ stdout = "", stderr = "", message }: ExecFileException): never {
   const lines = `${stderr}\n${stdout}`.split("\n").map((line) => line.replace(/^[\s\u00d7\u2500-\u257f]+/u, "").trim());
   const reason = lines.find((line) => /download error|does not exist|not available|^failed to|error: ./i.test(line));
   throw new Error(reason ?? lines.find((line) => line !== "") ?? message);
