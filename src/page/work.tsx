@@ -3,6 +3,7 @@ import { signal } from "@preact/signals";
 import { useState } from "preact/hooks";
 import { formatUtcTime } from "../beacon/time-text.js";
 import { fetchJson, cluster, nowMs } from "./state.js";
+import type { PageNode } from "../sidecar/view/live-state.js";
 
 interface PlacementReason {
   why: string;
@@ -40,16 +41,7 @@ export function Workloads() {
   );
 }
 
-interface PlacedWorkload {
-  id: string;
-  name: string;
-  node: string;
-  status: string;
-  /** The field is false if the node is unresponsive. The status is then the last known one. */
-  isCurrent: boolean;
-  /** The field is present only if a sidecar placed the workload. */
-  decisionId?: string;
-}
+type PlacedWorkload = NonNullable<PageNode["workloads"]>[number] & Pick<PageNode, "isCurrent"> & { node: string };
 
 function Workload({ name, node, status, isCurrent, decisionId }: PlacedWorkload) {
   const [reason, setReason] = useState<PlacementReason | string>();

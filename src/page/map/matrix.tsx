@@ -301,6 +301,14 @@ function layoutMatrix(rows: readonly MatrixBand[], columns: readonly MatrixBand[
   return { nameRem: withLetters, widthRem, heightRem, letters, namedColumns };
 }
 
+function LegendEntry({ look, text }: { look: string; text: string }) {
+  return (
+    <span>
+      <i class={look} /> {text}
+    </span>
+  );
+}
+
 function Legend() {
   const looks = new Set<string>();
   for (const { look, isOld: isCellOld, text } of (grid.value?.cells ?? []).flat()) {
@@ -319,38 +327,18 @@ function Legend() {
     <p class="legend">
       <span>{selectedMetric.value === "bandwidth" ? "Row → column" : "Loss: row → column"}</span>
       {looks.has("↔") && <span>↔ round trip</span>}
-      <span>
-        <i class="one" /> one cell: a link
-      </span>
-      <span>
-        <i class="cross" /> cross: a node
-      </span>
+      <LegendEntry look="one" text="one cell: a link" />
+      <LegendEntry look="cross" text="cross: a node" />
       <span>
         <i class="good-1" />
         <i class="good-2" />
         <i class="good-3" /> {upTo[selectedMetric.value]}
       </span>
       {looks.has("×") && <span>× no answer</span>}
-      {looks.has("tint") && (
-        <span>
-          <i class="tint" /> no fault seen
-        </span>
-      )}
-      {looks.has("silenced") && (
-        <span>
-          <i class="silenced" /> silenced
-        </span>
-      )}
-      {looks.has("was") && (
-        <span>
-          <i class="was" /> was bad
-        </span>
-      )}
-      {(looks.has("old") || isStale.value) && (
-        <span>
-          <i class="old" /> old value
-        </span>
-      )}
+      {looks.has("tint") && <LegendEntry look="tint" text="no fault seen" />}
+      {looks.has("silenced") && <LegendEntry look="silenced" text="silenced" />}
+      {looks.has("was") && <LegendEntry look="was" text="was bad" />}
+      {(looks.has("old") || isStale.value) && <LegendEntry look="old" text="old value" />}
     </p>
   );
 }
