@@ -43,6 +43,7 @@ export function changeLocalPin(
   const change = (): void =>
     runAsDirectoryOwner(stateDir.path, () => {
       const pins = readPins(stateDir.path);
+      // A running sidecar picks up the change within a second.
       writePins(stateDir.path, [...pins.filter((each) => !isAt(each)), ...(pin === undefined ? [] : [pin])]);
       before = pins.find(isAt)?.publicKey ?? null;
     });

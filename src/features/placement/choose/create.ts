@@ -12,7 +12,7 @@ import { storedRecordsInConsul } from "./stored-records.js";
 
 /**
  * Builds the components that evaluate and store policies. It also logs the cluster policy, and records in the state
- * directory that the sidecar has started with that policy.
+ * directory that the sidecar has started with that policy. The components also run without --enable-placement.
  */
 export function createPolicyComponents({ settings, runtime, agents, self, view }: Core, inputs: PlacementConfig) {
   const { stateDir } = settings;
