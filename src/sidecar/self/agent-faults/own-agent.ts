@@ -36,11 +36,7 @@ export interface OwnAgentDeps {
 }
 
 export class OwnAgent {
-  #seen: { state: OwnAgentState | undefined; sinceMs: number; lastMs: number } = {
-    state: undefined,
-    sinceMs: 0,
-    lastMs: 0,
-  };
+  #seen: { state?: OwnAgentState | undefined; sinceMs: number; lastMs: number } = { sinceMs: 0, lastMs: 0 };
   #gossip: { address: string; port: number } | undefined;
   /** A server without a leader can take a minute to describe itself, so its last description counts. */
   #server: AgentSelf | undefined;

@@ -63,6 +63,7 @@ export interface WarningWindow {
 export interface WitnessedFault {
   cause: AgentCauseName;
   member: Member;
+  warnings: readonly Warning[];
 }
 
 const MAX_LINE_LENGTH = 512;
@@ -84,14 +85,15 @@ export function parseWarning(line: string, atMs: number): Warning | undefined {
 
 /** Returns the faults that both windows show, if their warnings span a window's length. `own` is this node's name. */
 export function lastingFaults(before: WarningWindow, now: WarningWindow, own: string): WitnessedFault[] {
-  const earlier = faultsIn(before, own);
-  return faultsIn(now, own).flatMap(({ cause, member, warnings }) => {
+  const isSuspect = [before, now].some((window) => faultsIn(window, own).some(({ member }) => member.name === own));
+  const earlier = faultsIn(before, own, isSuspect);
+  return faultsIn(now, own, isSuspect).filter(({ cause, member, warnings }) => {
     const first = earlier.find((one) => one.cause === cause && one.member.name === member.name)?.warnings[0];
-    return (warnings.at(-1)?.atMs ?? 0) - (first?.atMs ?? Infinity) >= now.durationMs ? { cause, member } : [];
+    return (warnings.at(-1)?.atMs ?? 0) - (first?.atMs ?? Infinity) >= now.durationMs;
   });
 }
 
-function faultsIn(window: WarningWindow, own: string): (WitnessedFault & Pick<WarningWindow, "warnings">)[] {
+function faultsIn(window: WarningWindow, own: string, isSuspect = false): WitnessedFault[] {
   const { members, durationMs } = window;
   const faults = groupBy(window.warnings, ({ sign, subject }) => `${sign.cause} ${subject}`).flatMap((warnings) => {
     const [{ sign, subject }] = warnings;
@@ -107,6 +109,8 @@ function faultsIn(window: WarningWindow, own: string): (WitnessedFault & Pick<Wa
   const member = members.find(({ name }) => name === own);
   // A peer that is down takes several intervals for one probe, so the count has more slack than the number of peers.
   const isOwn = ofUdp.length > Math.min((2 * peers) / 3, minFailed) && warnings.length > minFailed / 2;
-  if (isOwn && member !== undefined) return [{ cause: "udp-gossip", member, warnings }, ...others];
+  // After such a probe, an agent without UDP is up to eight times slower for about a window (Lifeguard).
+  const isSlowed = isSuspect && ofUdp.length > 1;
+  if ((isOwn || isSlowed) && member !== undefined) return [{ cause: "udp-gossip", member, warnings }, ...others];
   return [...ofUdp.filter((fault) => fault.warnings.length > Math.max(1, minFailed / peers)), ...others];
 }

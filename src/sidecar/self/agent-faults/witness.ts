@@ -52,7 +52,8 @@ export class AgentWitness {
       this.#previous = window;
       this.hasJudged = previous !== undefined && window !== undefined;
       this.faults = agent && previous && window ? await this.#judge(previous, window, agent) : [];
-      if (window === undefined) await clock.sleep(agent === undefined ? AGENT_WAIT_MS : windowMs, signal);
+      // A first failure is usually a restart of the agent, after which its settings may be wrong.
+      if (window === undefined) await clock.sleep(agent && !previous ? windowMs : AGENT_WAIT_MS, signal);
     }
   }
 
