@@ -108,6 +108,8 @@ export function clockFaults(offsets: ReadonlyMap<string, number>, movedMs: numbe
   const medianMs = median([0, ...offsets.values()]); // The 0 is this node's own clock.
   const peers = new Map(
     [...offsets]
+      // Late records lower the median, so a clock that agrees with this node's is wrong only if this node's is.
+      .filter(([, offsetMs]) => exceedsOffsetLimits(offsetMs) || exceedsOffsetLimits(medianMs))
       .map(([node, offsetMs]): [string, number] => [node, offsetMs - medianMs])
       .filter(([, fromMedianMs]) => exceedsOffsetLimits(fromMedianMs)),
   );

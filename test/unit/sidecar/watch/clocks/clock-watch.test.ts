@@ -30,6 +30,10 @@ describe("clockFaults", () => {
     }
   });
 
+  test("does not blame the only peer whose records arrive without delay", () => {
+    expect(of({ a: -18_700, b: -25_000, c: -21_000, d: -40 }).peers.size).toBe(0);
+  });
+
   test("blames the fleet if the others moved together and this node's clock did not", () => {
     expect(of({ a: HOUR_MS, b: HOUR_MS, c: HOUR_MS + 40 }, 12)).toMatchObject({ whose: "fleet", peers: new Map() });
   });
