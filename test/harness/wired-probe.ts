@@ -60,5 +60,6 @@ export function wiredProbe(model: ProbeModel): Probe {
     saved: model.saved ?? { observations: [], faults: [], write: nothing },
     readMtu: () => 1_500,
     traceroute: notModelled,
+    readBridges: async () => [],
   });
 }

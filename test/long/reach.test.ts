@@ -90,7 +90,7 @@ sideBySide(
       const { verdict } = await pageOf(three);
       expect(verdict.silent[0]?.sinceMs).toBeLessThanOrEqual(blockedAtMs + 5_000);
       expect(logOf(three.sidecar)).toMatch(/host-1.*:8300/);
-      const nomad = `A connection to Nomad's server host-1 at ${one.address}:4647 is rejected by a firewall.`;
+      const nomad = `A connection to Nomad's server host-1 at ${one.address}:4647 has no route or is rejected by a firewall.`;
       for (const host of [one, two])
         await expectStatus(host, "host-2 runs, but is cut off from Nomad's servers.", nomad);
       expect(logOf(two.sidecar)).toMatch(/:4647/);

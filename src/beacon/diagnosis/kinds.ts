@@ -185,7 +185,8 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     cure: ({ where, worst }) =>
       worst?.isStalled === true
         ? `Look for a stateful firewall that sees only one direction of the traffic ${where}, as on an asymmetric route.`
-        : `Look at the firewall rules ${where}: Consul needs TCP on its gossip port (8301 by default).`,
+        : `Look at the firewall rules ${where}: Consul needs TCP on its gossip port (8301 by default).` +
+          (worst?.isRejected ? "" : " Check too that `consul members` shows the right addresses."),
   },
   flapping: {
     codes: { bad: "flapping" },

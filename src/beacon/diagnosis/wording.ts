@@ -6,7 +6,7 @@ import { type FaultFigures, KINDS } from "./kinds.js";
 import type { BoundarySide } from "./boundaries.js";
 import type { LinkIssue } from "./link-issue.js";
 import type { Place } from "./places.js";
-import { lastHopText } from "./summary/hops.js";
+import { bridgeAdvice, lastHopText } from "./summary/hops.js";
 import { unreachedServerAdvice } from "./summary/servers.js";
 
 /** The text for one side of a boundary lists at most this many nodes. */
@@ -75,7 +75,10 @@ interface AdviceOptions {
 /** Returns the advice that tells an operator what to do about a finding. */
 export function adviceText(finding: Finding, options: AdviceOptions = {}): string {
   const hops = (finding.traces ?? []).flatMap((trace) => lastHopText(trace.node, trace) ?? []);
-  return agentWordsOf(finding)?.cure ?? [adviceWithoutHops(finding, options), ...hops].join(" ");
+  // The route of one node does not explain a fault that is placed elsewhere.
+  const bridge = finding.traces?.find((trace) => trace.bridge && finding.nodes.includes(trace.node))?.bridge;
+  const sentences = bridge ? [...hops, bridgeAdvice(bridge)] : [adviceWithoutHops(finding, options), ...hops];
+  return agentWordsOf(finding)?.cure ?? sentences.join(" ");
 }
 
 function adviceWithoutHops(finding: Finding, options: AdviceOptions): string {

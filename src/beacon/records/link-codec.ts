@@ -131,7 +131,14 @@ export const TCP_FAILURES = ["blocked", "rejected", "refused", "stalled"] as con
 export type TcpFailure = (typeof TCP_FAILURES)[number];
 
 const portField = int(65_535, 1);
-const unreachedServerFields = { address: text, port: portField, failure: stringEnum(TCP_FAILURES), sinceMs: time };
+const unreachedServerFields = {
+  address: text,
+  port: portField,
+  failure: stringEnum(TCP_FAILURES),
+  sinceMs: time,
+  /** The server on this node answers at the node's address, but advertises another one. */
+  advertiser: optional(text),
+};
 /** A node's agent has lacked its servers since `sinceMs`, and the test of this server's RPC port has failed. */
 export interface UnreachedServer extends RecordOf<typeof unreachedServerFields> {}
 export const unreachedServerField = message(unreachedServerFields);
@@ -156,6 +163,8 @@ const pathTraceFields = {
   /** The traces are absent if traceroute is not installed. A dead link has no passing flow. */
   failing: optional(message(flowTraceFields)),
   passing: optional(message(flowTraceFields)),
+  /** The node routes the peer's address to this bridge of its own. */
+  bridge: optional(text),
 };
 /** One end of a link says where its flows fail. */
 export interface PathTrace extends RecordOf<typeof pathTraceFields> {}

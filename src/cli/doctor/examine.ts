@@ -7,13 +7,13 @@ import { DEFAULT_GOSSIP_PORT } from "../../beacon/diagnosis/causes/sources.js";
 import type { CounterReport } from "../../beacon/records/record.js";
 import { childController } from "../../runtime/child-signal.js";
 import { systemClock as clock } from "../../runtime/clock.js";
+import { type Bridge, readBridges } from "../../sidecar/measure/bridges.js";
 import type { ProbeEndpoint } from "../../sidecar/probe/probe-settings.js";
 import { hostMtu } from "../../sidecar/probe/scan/host-mtu.js";
 import { sendsFromOtherAddress, staysOnThisHost } from "../../sidecar/self/agent-faults/addresses.js";
 import { AgentWitness } from "../../sidecar/self/agent-faults/witness.js";
 import { testTcpPort } from "../../sidecar/self/tcp-test.js";
 import { UsageError } from "../command/failure.js";
-import { type Bridge, readBridges } from "./bridges.js";
 import { type Choice, chooseMembers } from "./choose-members.js";
 import type { TestedMember } from "./findings.js";
 import { withKeyCheck } from "./gossip/key-check.js";
@@ -150,10 +150,7 @@ export async function examine(options: ExamineOptions, signal: AbortSignal): Pro
           : undefined,
       sendsFromOtherAddress: isLocal && (await sendsFromOtherAddress(agent, all)),
       warned: isLocal && witness.hasJudged ? witness.faults : undefined,
-      bridges: await readBridges(
-        agent.address,
-        chosen.map(({ address }) => address),
-      ),
+      bridges: await readBridges(agent.address, chosen),
       counters: await readCounters(),
       elapsedMs: clock.monoMs() - startMs,
       isInterrupted: signal.aborted,

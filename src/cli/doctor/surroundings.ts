@@ -9,6 +9,7 @@ import { SERVICE_NAME } from "../../beacon/records/consul-documents.js";
 import type { Clock } from "../../runtime/clock.js";
 import { DEFAULT_PROBE_PORT, type ProbeEndpoint } from "../../sidecar/probe/probe-settings.js";
 import { ANY_ADDRESS, familyOf, UdpSocket } from "../../sidecar/probe/stamp/udp-socket.js";
+import { findNomadAdvertiser } from "../../sidecar/self/agent-faults/addresses.js";
 import { type TcpResult, testTcpPort } from "../../sidecar/self/tcp-test.js";
 import { type LocalAgent, readAgentState } from "./local-agent.js";
 import { COUNTER_SOURCES, DEFAULT_MIN_COUNT } from "../../beacon/diagnosis/causes/sources.js";
@@ -26,6 +27,7 @@ export interface ServerPort extends ProbeEndpoint {
   /** This is the name of the member with this address, or else the address. */
   name: string;
   result: TcpResult;
+  advertiser?: string | undefined;
 }
 
 export interface Surroundings {
@@ -91,6 +93,9 @@ export async function lookAround(deps: SurroundingsDeps, signal: AbortSignal): P
     .filter(({ tags }) => tags.includes("rpc"))
     .map(({ address, nodeAddress, port }) => ({ address: address || nodeAddress, port }));
   const nomadServers = await Promise.all((known.length > 0 ? known : inCatalog).map((to) => test("Nomad", to)));
+  const failing = nomadServers.filter(({ result }) => result !== "connected");
+  const evidence = { members, registered: registered?.value ?? [], isCutOff: failing.length === nomadServers.length };
+  for (const server of failing) server.advertiser = await findNomadAdvertiser(server, evidence, { signal });
   const isAbsent = self instanceof Error && ["ECONNREFUSED", "ENOENT"].includes(self.fields.errno ?? "");
   return {
     servers: [...consulServers, ...nomadServers],
@@ -121,12 +126,9 @@ async function testRepeatedly(
 async function sidecarPorts(address: string): Promise<Surroundings["ports"]> {
   const isTcpFree = async (port: number): Promise<boolean> => {
     const server = createServer().listen(port, "127.0.0.1");
-    return once(server, "listening")
-      .then(
-        () => true,
-        () => false,
-      )
-      .finally(() => server.close());
+    const [{ status }] = await Promise.allSettled([once(server, "listening")]);
+    server.close();
+    return status === "fulfilled";
   };
   const any = ANY_ADDRESS[familyOf(address) ?? "ipv4"];
   return [

@@ -23,6 +23,7 @@ import { Prober } from "./prober.js";
 import { Probing, type ProbingDeps } from "./probing.js";
 import { hostMtu } from "./scan/host-mtu.js";
 import { Tracer } from "./scan/tracer.js";
+import { readBridges } from "../measure/bridges.js";
 import { traceroute } from "./scan/traceroute.js";
 
 export interface Probe extends Pick<SignedLinks, "summary" | "reach" | "recentProbes" | "linkReports"> {
@@ -63,6 +64,7 @@ export interface ProbeContext {
 export interface ProbeHost extends Pick<ProbingDeps, "saved" | "readMtu"> {
   createProber: (...args: ConstructorParameters<typeof Prober>) => Omit<Prober, "endpoints">;
   traceroute: typeof traceroute;
+  readBridges: typeof readBridges;
   keys: ProbeKeyPair;
   history: LinkHistory;
 }
@@ -75,6 +77,7 @@ export function loadProbeHost(stateDir: string): ProbeHost {
     createProber: (settings, events) => new Prober(settings, events),
     readMtu: hostMtu,
     traceroute,
+    readBridges,
     keys: loadOrCreateProbeKeys(stateDir),
     history: new LinkHistory(readHistory(stateDir)),
     saved: { ...readObservations(stateDir), write: (all) => writeObservations(stateDir, all) },
@@ -119,6 +122,8 @@ export function createProbe(
   const tracer: Tracer = new Tracer({
     clock,
     traceroute: host.traceroute,
+    bridgeTo: async (address) =>
+      (await host.readBridges(self.memberAddress ?? "", [{ address }])).find(({ covers }) => covers.length > 0)?.name,
     linkTo: (peer) => {
       const { key, contact } = peers.all().find(({ name }) => name === peer) ?? {};
       const ports = prober.report?.outgoing.find(({ id }) => id === key)?.scan?.ports;

@@ -3,6 +3,7 @@ import type { ConsulApi, Member } from "../../agents/consul/api.js";
 import { type NomadAgentSelf, NomadError } from "../../agents/nomad/api.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Runtime } from "../../runtime/runtime.js";
+import { findNomadAdvertiser } from "./agent-faults/addresses.js";
 import type { ConsulHealth } from "./consul-health.js";
 import { type ServerPort, ServerPorts } from "./server-ports.js";
 import { testTcpPort } from "./tcp-test.js";
@@ -36,7 +37,7 @@ export class NomadContact {
 }
 
 export interface ServerContactDeps {
-  consul: Pick<ConsulApi, "members">;
+  consul: Pick<ConsulApi, "members" | "serviceInstances">;
   consulHealth: Pick<ConsulHealth, "serversLostSinceMs" | "bindAddress">;
   nomad: NomadContact;
 }
@@ -66,6 +67,11 @@ export function createServerPorts(
       service: "Nomad",
       lostSinceMs: () => nomad.lostSinceMs,
       servers: async (signal) => withoutFailedHosts(nomad.servers, await members(signal)),
+      advertiserOf: async (server, signal) => {
+        const read = await consul.serviceInstances("nomad", { consistency: "stale", signal }).catch(() => undefined);
+        const known = { members: await members(signal), registered: read?.value ?? [], isCutOff: true };
+        return findNomadAdvertiser(server, known, { signal });
+      },
     }),
   };
 }

@@ -21,6 +21,8 @@ export interface ServerPortsDeps {
   /** Returns the servers that should be reachable. It must not reject. */
   servers: (signal: AbortSignal) => Promise<readonly ServerPort[]>;
   test: (server: ServerPort, signal: AbortSignal) => Promise<TcpResult>;
+  /** Returns the node that advertises this failing address in place of one that works. It must not reject. */
+  advertiserOf?: (server: ServerPort, signal: AbortSignal) => Promise<string | undefined>;
 }
 
 const TEST_INTERVAL_MS = 30_000;
@@ -62,12 +64,16 @@ export class ServerPorts {
       .sort((a, b) => endpointText(a).localeCompare(endpointText(b)));
     const [before, [first]] = [this.#unreached, failed];
     const isCutOff = isDue && first !== undefined && failed.length === tried.length;
-    this.#unreached = isCutOff ? { sinceMs, ...first } : undefined;
+    const advertiser = isCutOff ? await this.deps.advertiserOf?.(first, signal) : undefined;
+    this.#unreached = isCutOff ? omitUndefined({ sinceMs, advertiser, ...first }) : undefined;
     if (isCutOff && before?.sinceMs !== sinceMs) {
       const ports = failed.map((one) =>
         omitUndefined({ server: one.name, address: endpointText(one), problem: tcpFailureText(one.failure) }),
       );
-      logger.error({ service, servers: ports }, "cannot reach the RPC port of any server: look at the firewalls");
+      logger.error(
+        { service, servers: ports, advertiser },
+        "cannot reach the RPC port of any server: look at the firewalls",
+      );
     }
     if (before !== undefined && (!isDue || failed.length < tried.length))
       logger.info({ service }, "a server's RPC port can be reached again");

@@ -3,12 +3,10 @@ import { groupBy } from "../../group-by.js";
 import { isTrusted, type NodeView } from "../../trust/node-view.js";
 import { AGENT_CAUSE_NAMES, AGENT_CAUSES, type AgentHint } from "../causes/agent-causes.js";
 import type { Finding } from "../findings.js";
+import { MIN_NODES_FOR_CLUSTER } from "./servers.js";
 
 /** The map has the first of AGENT_CAUSE_NAMES that applies to each node. */
 export type AgentHints = ReadonlyMap<string, { hint: AgentHint; sinceMs?: number }>;
-
-/** If this many nodes lack UDP gossip, they share one finding, so that one firewall rule sends one message. */
-const MIN_NODES_FOR_CLUSTER = 3;
 
 export function agentHintsOf(nodes: readonly NodeView[]): AgentHints {
   const local = nodes.filter(({ trust }) => trust !== "federated");

@@ -14,7 +14,7 @@ export function withTraces(findings: readonly Finding[], present: ReadonlyMap<st
   return findings.map((finding) => {
     const own = TRACED_KINDS.has(finding.kind) ? all.filter((trace) => crosses(trace, finding)) : [];
     const reverseOf = (trace: NodeTrace) => own.find(({ node, peer }) => node === trace.peer && peer === trace.node);
-    const first = own.find(reverseOf) ?? own[0];
+    const first = own.find(({ bridge }) => bridge) ?? own.find(reverseOf) ?? own[0];
     if (first === undefined) return finding;
     const second = reverseOf(first) ?? own.find(({ node }) => node === first.peer);
     return { ...finding, traces: second === undefined ? [first] : [first, second] };
@@ -35,7 +35,8 @@ export function endsEarly({ failing, passing }: PathTrace): boolean {
 
 /** Returns a sentence on the last hop that answered, or undefined if none did. `from` names the node that traced. */
 export function lastHopText(from: string, trace: PathTrace): string | undefined {
-  const { failing } = trace;
+  const { failing, peer, bridge } = trace;
+  if (bridge !== undefined) return `${from} routes ${peer} to its own bridge ${bridge}.`;
   const last = failing?.hops.at(-1);
   if (failing === undefined || last === undefined) return undefined;
   const hop = `${last} (hop ${failing.hops.length})`;
@@ -43,6 +44,10 @@ export function lastHopText(from: string, trace: PathTrace): string | undefined 
   return endsEarly(trace)
     ? `From ${from}, the last hop that answers on a failing flow is ${hop}.`
     : `From ${from}, a failing flow gets as far as a passing one, to ${hop}: it is lost later or on the way back.`;
+}
+
+export function bridgeAdvice(bridge: string): string {
+  return `If that address is on another host, give ${bridge} another subnet. If it is a container's, look at that agent and its advertise_addr.`;
 }
 
 /** Returns the failing ports and the hops of both flows, one line each. */

@@ -5,12 +5,12 @@ import type { TcpFailure } from "../../records/link-codec.js";
 import { isTrusted, type NodeView } from "../../trust/node-view.js";
 import type { Finding, ServerHint } from "../findings.js";
 
-/** If this many nodes have lost the servers, they share one finding, so that an outage of Nomad sends one message. */
-const MIN_NODES_FOR_CLUSTER = 3;
+/** If the agents of this many nodes have the same fault, they share one finding, so that it sends one message. */
+export const MIN_NODES_FOR_CLUSTER = 3;
 
 const FAILURE_TEXTS: Readonly<Record<TcpFailure, string>> = {
   blocked: "gets no reply",
-  rejected: "is rejected by a firewall",
+  rejected: "has no route or is rejected by a firewall",
   refused: "is refused",
   stalled: "opens, but no later packet passes",
 };
@@ -25,21 +25,24 @@ export function endpointText({ address, port }: { address: string; port: number 
 }
 
 export function unreachedServerAdvice(service: "Consul" | "Nomad", server: Omit<ServerHint, "type">): string {
-  const { name, port, failure } = server;
+  const { name, address, port, failure, advertiser } = server;
   const cure = {
     blocked: `Open TCP ${port} in the firewalls on the way.`,
-    rejected: `Open TCP ${port} there.`,
+    rejected: `If \`ping ${address}\` passes, open TCP ${port} in that firewall.`,
     refused: `Check that the server runs, and that no firewall rejects TCP ${port}.`,
     stalled: "Look for a stateful firewall that sees only one direction.",
   }[failure];
   const where = `${name === undefined ? "" : `${name} `}at ${endpointText(server)}`;
-  const doubt = service === "Nomad" && name === undefined ? ` ${nomadAddressAdvice(server.address)}` : "";
-  return `A connection to ${service}'s server ${where} ${tcpFailureText(failure)}. ${cure}${doubt}`;
+  const advice = service === "Nomad" && name === undefined ? nomadAddressAdvice(address, advertiser, cure) : cure;
+  return `A connection to ${service}'s server ${where} ${tcpFailureText(failure)}. ${advice}`;
 }
 
-/** This advice is for a server whose address belongs to no node of the cluster. */
-export function nomadAddressAdvice(address: string): string {
-  return `If ${address} is not the server's address on this network, correct \`advertise\` in its Nomad configuration: see \`nomad server members\`.`;
+/** This advice is for a server whose address belongs to no node of the cluster. `cure` is that of a closed port. */
+export function nomadAddressAdvice(address: string, advertiser: string | undefined, cure: string): string {
+  return advertiser === undefined
+    ? `${cure} If ${address} is not the server's address on this network, correct \`advertise\` in its Nomad configuration: see \`nomad server members\`.`
+    : `Nomad's server on ${advertiser} answers at its node's address, but advertises another: see \`nomad server members\`. ` +
+        "Correct `advertise` in its configuration, and restart it. If that address is meant, open the way to it.";
 }
 
 /** A server on a node that does not respond is left out, because that node has its own finding. */

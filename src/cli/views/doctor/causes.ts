@@ -6,6 +6,7 @@ import {
   OWN_AGENT_STATES,
 } from "../../../beacon/diagnosis/causes/agent-causes.js";
 import type { FaultLevel, FindingKind } from "../../../beacon/diagnosis/kinds.js";
+import { bridgeAdvice } from "../../../beacon/diagnosis/summary/hops.js";
 import type { Examination } from "../../doctor/examine.js";
 import { isSilence, type TestedMember } from "../../doctor/findings.js";
 import type { MemberFault } from "../../doctor/member-test.js";
@@ -73,7 +74,7 @@ export function causeStatements(examination: Examination, measured: readonly Sta
       cause: "bridge-route",
       text: `This node, ${node}, routes ${hostsText(peers.map((peer) => ({ node: peer.name })))} to its bridge ${name}.`,
       proof: `Nothing answers there at ${peers[0]?.address}.`,
-      advice: `If that address is on another host, give ${name} another subnet. If it is a container's, look at that agent and its advertise_addr.`,
+      advice: bridgeAdvice(name),
     });
   }
   if (agentState === undefined) return statements;

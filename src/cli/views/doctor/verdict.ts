@@ -158,10 +158,13 @@ function serverStatements({ servers, members, node }: Examination): Statement[] 
     ({ name, result }) => !["connected", "unknown"].includes(result) && !silent.includes(name),
   );
   return groupBy(failing, ({ of, port, result }) => [of, port, result].join()).map((group) => {
-    const [{ of, name, address, port, result }] = group;
+    const [{ of, name, address, port, result, advertiser }] = group;
     const all = servers.filter((server) => server.of === of).length;
     const names = group.length > 2 ? `${group.length} servers` : subjectOf(group);
     const isRunning = result !== "refused" && result !== "hung";
+    const cure = isRunning
+      ? `Open TCP port ${port} in the firewalls between ${node} and ${names}.`
+      : `Look at the ${of} server on ${names}, then for a firewall rule that rejects the port.`;
     return {
       kind: "tcp",
       level: "bad",
@@ -172,12 +175,7 @@ function serverStatements({ servers, members, node }: Examination): Statement[] 
         `A connection ${result === "hung" ? "opens, but the server does not respond" : tcpFailureText(result as TcpFailure)}.`,
         all > 1 && `${all - failing.filter((server) => server.of === of).length} of ${all} servers answer there.`,
       ),
-      advice: sentences(
-        of === "Nomad" && name === address && nomadAddressAdvice(address),
-        isRunning
-          ? `Open TCP port ${port} in the firewalls between ${node} and ${names}.`
-          : `Look at the ${of} server on ${names}, then for a firewall rule that rejects the port.`,
-      ),
+      advice: of === "Nomad" && name === address ? nomadAddressAdvice(address, advertiser, cure) : cure,
     };
   });
 }

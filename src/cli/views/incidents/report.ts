@@ -114,9 +114,7 @@ function faultRows(fault: Fault | Incident, { nodes, verdict, nowMs }: ReportInp
   const named = (node: string): string => namedNode(nodes, node);
   const isOfAgent =
     (hint?.type === "agent" && hint.cause !== "replaced") ||
-    condition === "agent-down" ||
-    condition === "gossip-lost" ||
-    condition === "sidecar-down";
+    ["agent-down", "gossip-lost", "sidecar-down"].includes(condition ?? "");
   const { seen, ruledOut } = (isOfAgent ? undefined : EXPLANATIONS[kind]) ?? {};
   const link = worst && `between ${named(worst.from.name)} and ${named(worst.to.name)}`;
   return {
@@ -205,7 +203,7 @@ function counterLines({ counters = [], worst }: Finding, named: (node: string) =
 
 /** A cause says where to look better than the general advice does. */
 function nextStepLines({ finding, condition }: Fault): string[] {
-  if (finding.hint?.type === "agent") return [adviceText(finding)];
+  if (finding.hint?.type === "agent" || finding.traces?.some(({ bridge }) => bridge)) return [adviceText(finding)];
   const cures = (finding.counters ?? []).flatMap(({ node, causes }) =>
     causes.flatMap((cause) => {
       const { cure } = causeWords(node, cause);

@@ -47,7 +47,9 @@ const storedTrace = object({
   failingPorts,
   failing: flow,
   passing: flow,
+  bridge: optional(text),
 });
+const failure = stringEnum(TCP_FAILURES);
 const linkEnd = object({ name: text, publicKey: field(() => "") });
 const link = object({ kind, level, from: linkEnd, to: linkEnd, lossRatio: figureOrZero });
 
@@ -56,7 +58,7 @@ const HINTS: { [T in CauseHint["type"]]: Field<Omit<Extract<CauseHint, { type: T
   agent: object({ cause: stringEnum(AGENT_CAUSE_NAMES), node: text, address: text, witness: text }),
   stalled: object({ node: text }),
   "unknown-sender": object({ node: text, address: text }),
-  server: object({ name: optional(text), address: text, port: count, failure: stringEnum(TCP_FAILURES) }),
+  server: object({ name: optional(text), address: text, port: count, failure, advertiser: optional(text) }),
   "replies-blocked": object({}),
 };
 

@@ -158,7 +158,9 @@ export class LinkScan {
   async #handshake(to: NonNullable<ScanTarget["gossip"]>): Promise<void> {
     const atMs = this.deps.clock.nowMs();
     [this.#stepsSinceFlow, this.#isTcpDue, this.#isTcpPending] = [0, false, true];
-    const tested = await this.deps.network.handshake(to);
+    let tested = await this.deps.network.handshake(to);
+    // A missing route gives the same error as a firewall, and the probes prove a route only to their own address.
+    if (tested === "rejected" && to.address !== this.target.address) tested = "blocked";
     this.#isTcpPending = false;
     this.#refusedSinceMs = tested === "refused" && this.target.isGossiping ? (this.#refusedSinceMs ?? atMs) : undefined;
     const outcome = atMs - (this.#refusedSinceMs ?? atMs) >= MAX_REFUSED_MS ? "rejected" : tested;

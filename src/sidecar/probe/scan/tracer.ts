@@ -20,6 +20,8 @@ export interface TracerDeps {
   /** Returns undefined if the link to the named peer is not scanned. */
   linkTo: (peer: string) => TracedLink | undefined;
   traceroute: (to: ProbeEndpoint, sourcePort: number, signal: AbortSignal) => Promise<FlowTrace | undefined>;
+  /** Returns the bridge of this host to which the address is routed. */
+  bridgeTo: (address: string) => Promise<string | undefined>;
   onTraced: (trace: PathTrace) => void;
 }
 
@@ -38,12 +40,12 @@ export class Tracer {
 
   constructor(private readonly deps: TracerDeps) {}
 
-  /** Returns the traces to sign. The trace of a link without replies says nothing unless a hop has answered. */
+  /** Returns the traces to sign. The trace of a link without replies says nothing without a hop or a bridge. */
   get traces(): PathTrace[] {
     const hasDeadPaths = (peer: string): boolean =>
       this.#faults.some((one) => one.peer === peer && one.fault.what === "dead-paths");
     return [...this.#traces.values()]
-      .filter(({ peer, failing }) => hasDeadPaths(peer) || (failing?.hops.length ?? 0) > 0)
+      .filter(({ peer, failing, bridge }) => hasDeadPaths(peer) || bridge || (failing?.hops.length ?? 0) > 0)
       .slice(-MAX_TRACES);
   }
 
@@ -58,13 +60,15 @@ export class Tracer {
 
   /** Traces a dead link if one is due. Both ends prefer the first name, so that they tend to trace the same link. */
   async traceNext(signal: AbortSignal): Promise<void> {
-    const { clock, linkTo } = this.deps;
+    const { clock, linkTo, bridgeTo } = this.deps;
     for (const { peer, fault } of this.#faults.toSorted((a, b) => a.peer.localeCompare(b.peer))) {
       const link =
         this.#traces.has(peer) || clock.nowMs() - fault.sinceMs < MIN_FAULT_AGE_MS ? undefined : linkTo(peer);
       if (link === undefined) continue;
       const ports = link.ports.filter(({ atMs }) => atMs >= fault.sinceMs);
       if (ports.filter(({ passes }) => !passes).length < MIN_FAILING_PORTS) continue;
+      const bridge = fault.what === "no-answer" && (await bridgeTo(link.address));
+      if (bridge) return void this.#traces.set(peer, { bridge, ...this.#untraced({ ...link, ports }) });
       const trace = await this.#traceIfAllowed({ ...link, ports }, signal);
       if (trace !== undefined && trace.atMs >= fault.sinceMs) return void this.#traces.set(peer, trace);
     }

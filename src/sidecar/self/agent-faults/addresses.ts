@@ -1,8 +1,9 @@
-/** Compares advertised addresses with this host's routes. Connecting a UDP socket chooses a route, and sends nothing. */
+/** Tells whether the address that a Consul agent or a Nomad server advertises is wrong. */
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
-import type { AgentSelf, Member } from "../../../agents/consul/api.js";
+import type { AgentSelf, Member, ServiceInstance } from "../../../agents/consul/api.js";
 import { isLoopback } from "../../../runtime/loopback.js";
+import { type TcpTestOptions, testTcpPort } from "../tcp-test.js";
 
 /** Returns true if packets to this address stay on this host. Loopback, which local clusters use, does not count. */
 export async function staysOnThisHost(address: string): Promise<boolean> {
@@ -17,7 +18,24 @@ export async function sendsFromOtherAddress(agent: AgentSelf, members: readonly 
   return source !== undefined && source !== agent.address;
 }
 
-/** Returns undefined if there is no route. */
+/**
+ * Returns the node whose Nomad server answers at the node's address, although its advertised one fails. `registered` has
+ * the catalog's service "nomad". ACLs can hide it, so if no server is reached, the nodes of Consul's servers are tried.
+ */
+export async function findNomadAdvertiser(
+  { address, port }: { address: string; port: number },
+  known: { members: readonly Member[]; registered: readonly ServiceInstance[]; isCutOff: boolean },
+  options: TcpTestOptions,
+): Promise<string | undefined> {
+  const { members, registered, isCutOff } = known;
+  if (members.some((member) => member.address === address)) return undefined;
+  const listed = members.filter(({ name }) => registered.some((one) => one.node === name && one.address === address));
+  for (const member of listed.length > 0 || !isCutOff ? listed : members.filter(({ serverId }) => serverId))
+    if ((await testTcpPort({ address: member.address, port }, options)).result === "connected") return member.name;
+  return undefined;
+}
+
+/** Returns undefined if there is no route. Connecting a UDP socket chooses a route, and sends nothing. */
 async function sourceAddressTowards(address: string): Promise<string | undefined> {
   const socket = createSocket(address.includes(":") ? "udp6" : "udp4");
   try {

@@ -71,6 +71,33 @@ describe("reportDocument", () => {
     expect(now.text.split("\n").length).toBeLessThanOrEqual(60);
   });
 
+  test.each<[string, PlacedFault[], Partial<NodeState>]>([
+    [
+      "node-4 routes node-2 to its own bridge br-7. If that address is on another host, give br-7 another subnet.",
+      [["2-4", { what: "no-answer" }]],
+      { traces: [{ peer: "node-2", atMs: NOW_MS, port: 8862, failingPorts: [40_001], bridge: "br-7" }] },
+    ],
+    [
+      "Nomad's server on node-1 answers at its node's address, but advertises another",
+      [],
+      {
+        unreachedNomadServer: {
+          address: "172.20.0.1",
+          port: 4647,
+          failure: "blocked",
+          sinceMs: NOW_MS,
+          advertiser: "node-1",
+        },
+      },
+    ],
+  ])("names a setting in place of the network, also from the stored incident: %s", (text, faults, state) => {
+    const now = reportOn(cluster(faults, { 4: state }));
+    for (const { words } of [now, reportOn(cluster([]), stored(now.present[0]!))]) {
+      expect(words).toContain(text);
+      expect(words).not.toMatch(/cables|firewall/);
+    }
+  });
+
   /** In each direction, the link between node-1 and node-2 loses so many of 1,000 packets. */
   function lossyLink(toTwo: number, toOne: number, ofTwo: Partial<NodeState> = {}): NodeView[] {
     const end = (own: number, forwardLost: number, backwardLost: number, state = {}) => {

@@ -20,6 +20,7 @@ function setUp(isInstalled = true, deadHops = DEAD) {
   const tracer = new Tracer({
     clock,
     linkTo,
+    bridgeTo: async (address) => (address === "192.0.2.9" ? "br-7" : undefined),
     onTraced: () => {},
     traceroute: async ({ address }, sourcePort) => {
       traced.push(address);
@@ -35,6 +36,13 @@ function setUp(isInstalled = true, deadHops = DEAD) {
 }
 
 describe("Tracer", () => {
+  test("signs a route to a bridge without a trace, and still traces another link", async () => {
+    const { tracer, fault, run } = setUp();
+    tracer.onJudged([{ peer: "a-9", fault: { ...fault("a-9").fault, what: "no-answer" } }, fault("node-2")]);
+    expect(await run(60_000)).toEqual(["192.0.2.2"]);
+    expect(tracer.traces.map(({ bridge }) => bridge)).toEqual(["br-7", undefined]);
+  });
+
   test("signs a passing flow and one that fails on the way there, while the fault lasts", async () => {
     const { tracer, fault, run } = setUp();
     tracer.onJudged([fault("node-2")]);

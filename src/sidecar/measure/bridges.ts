@@ -1,6 +1,6 @@
 /** Looks at the bridges of this host's containers, in Linux's /sys and /proc. Routes are read for IPv4 only. */
 import { isIPv4 } from "node:net";
-import { findDevices, findDevicesBehindNat, LINUX } from "../../sidecar/measure/counters/counter-reader.js";
+import { findDevices, findDevicesBehindNat, LINUX } from "./counters/counter-reader.js";
 
 export interface Bridge {
   name: string;
@@ -11,12 +11,12 @@ export interface Bridge {
 }
 
 /** `own` is the agent's address. A bridge that has it is the uplink, and is left out. */
-export async function readBridges(own: string, peers: readonly string[], kernel = LINUX): Promise<Bridge[]> {
-  const device = (await findDevices(own, kernel)) ?? (await findDevicesBehindNat(own, kernel));
+export async function readBridges(own: string, peers: readonly { address: string }[]): Promise<Bridge[]> {
+  const device = (await findDevices(own, LINUX)) ?? (await findDevicesBehindNat(own));
   if (device === undefined) return [];
-  const withMtu = async (name: string) => ({ name, mtu: Number(await kernel.file(`/sys/class/net/${name}/mtu`)) });
+  const withMtu = async (name: string) => ({ name, mtu: Number(await LINUX.file(`/sys/class/net/${name}/mtu`)) });
   const uplink = await withMtu(device.name);
-  const table = await kernel.file("/proc/net/route");
+  const table = await LINUX.file("/proc/net/route");
   const routes = [...table.matchAll(/^(\S+)\t([\dA-F]{8})\t(?:\S+\t){5}([\dA-F]{8})/gm)]
     .map(([, name = "", net = "", mask = ""]) => ({ name, net: parseInt(net, 16), mask: parseInt(mask, 16) }))
     .sort((a, b) => b.mask - a.mask);
@@ -27,8 +27,8 @@ export async function readBridges(own: string, peers: readonly string[], kernel 
   };
   const bridges: Bridge[] = [];
   for (const name of new Set(routes.map((route) => route.name))) {
-    if (name === uplink.name || !(await kernel.directory(`/sys/class/net/${name}`)).includes("bridge")) continue;
-    const covers = peers.filter((address) => isIPv4(address) && routeOf(address)?.name === name);
+    if (name === uplink.name || !(await LINUX.directory(`/sys/class/net/${name}`)).includes("bridge")) continue;
+    const covers = peers.flatMap(({ address }) => (isIPv4(address) && routeOf(address)?.name === name ? address : []));
     bridges.push({ ...(await withMtu(name)), uplink, covers });
   }
   return bridges;
