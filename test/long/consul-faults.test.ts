@@ -7,20 +7,29 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { doctorDocument } from "../../src/cli/views/doctor/output.js";
+import { findBinary } from "../../src/dev/binaries/binaries.js";
+import type { RunFolder } from "../../src/dev/run-folder.js";
 import { TestCa } from "../harness/certificates.js";
-import { eventually } from "../harness/cluster.js";
+import { eventually, quiet, testRunFolder } from "../harness/cluster.js";
 import { drop } from "../harness/lab-faults.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
+import { builtRelease, RELEASE_0_4, whyNoRelease } from "../harness/released.js";
 
-const test = testUnless(whyNoLab ?? missing("nft"));
+const test = testUnless(whyNoLab ?? missing("nft") ?? whyNoRelease(RELEASE_0_4));
 const TEST_TIMEOUT_MS = 720_000;
 const NAMED_WITHIN_MS = 180_000;
+/** A sidecar that waits for its agent answers its first listing after 8 s. */
+const PAGE_TIMEOUT_MS = 7_500;
 const ROOT_TOKEN = "0b7c1f52-93ad-4e60-8a17-5d2e6c4f9b38";
 const [FIRST_KEY, OTHER_KEY] = [1, 7].map((byte) => Buffer.alloc(32, byte).toString("base64"));
 /** Only a new mount of /sys shows the interfaces of a network namespace. */
 const WITH_OWN_SYSFS = ["unshare", "--mount", "sh", "-c", 'mount -t sysfs sysfs /sys && exec "$@"', "sh"] as const;
 const AGENT_FAULT = /advertises|gossip key|over UDP|certificate|Raft d|not joined|calls fail|not respond/;
+
+let releaseFolder: RunFolder | undefined;
+let release: Promise<string> | undefined;
+afterAll(() => releaseFolder?.remove());
 
 describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
   let lab: Lab;
@@ -60,7 +69,13 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
       spare: hosts,
       servers: 3,
       agentsEnv: { ...process.env, ...choice },
-      consul: { ...tls, acl, leave_on_terminate: false, performance: { raft_multiplier: 5 } },
+      consul: {
+        ...tls,
+        acl,
+        leave_on_terminate: false,
+        performance: { raft_multiplier: 5 },
+        ports: { serf_wan: 8302 },
+      },
     });
     for (const one of lab.hosts) {
       await ip(one, "link add pods0 mtu 9000 type bridge", "addr add 172.29.0.1/16 dev pods0", "link set pods0 up");
@@ -118,9 +133,21 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
     return faults.map(({ text }) => text).join("\n");
   }
 
+  /** The page and the commands share one listing, and this is the sidecar's first. */
+  async function pageAnswers({ name, sidecar }: Host): Promise<void> {
+    const startMs = Date.now();
+    const first = await sidecar
+      .request("/page/live", { signal: AbortSignal.timeout(PAGE_TIMEOUT_MS) })
+      .then(({ body }) => body?.pipeThrough(new TextDecoderStream()).getReader().read())
+      .catch(() => undefined);
+    shown(`page on ${name}`, `${Date.now() - startMs} ms`);
+    expect(`${name} ${first?.value}`).toContain(`${name} data: {`);
+  }
+
   async function sidecarNames(one: Host, ...texts: string[]): Promise<void> {
     const startMs = Date.now();
     await sleep(NAMED_WITHIN_MS / 3);
+    await pageAnswers(one);
     await eventually(
       async () => {
         const faults = await faultsOn(one);
@@ -147,7 +174,11 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
   test(
     "dead UDP gossip, another key, an expired certificate and a frozen agent are named",
     async () => {
+      const old = await (release ??= builtRelease((releaseFolder = testRunFolder()), RELEASE_0_4));
       await start(7);
+      // Another sidecar takes the lease for incidents meanwhile, so the old one reads what the new release stores.
+      await host(3).sidecar.stop();
+      host(3).project = old;
       const { certFile, keyFile } = ca.issueExpired("DNS:client.dc1.consul");
       await drop([[host(4)], lab.hosts], "udp sport 8301 udp dport 8301");
       await Promise.all([
@@ -155,6 +186,7 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
         reconfigure(host(6), { cert_file: certFile, key_file: keyFile }),
       ]);
       host(7).agent.pause();
+      const oldSidecarStarts = sleep(45_000).then(() => host(3).sidecar.start());
       const udp = "Consul's gossip over UDP fails at host-4.";
       const all = [
         udp,
@@ -163,6 +195,7 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
         "host-7 runs, but does not respond.",
       ];
       await expectAll(
+        oldSidecarStarts,
         sidecarNames(host(2), ...all),
         doctorNames(host(1), ...all),
         ...[sidecarNames, doctorNames].flatMap((names) => [
@@ -175,6 +208,16 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
         doctorNames(host(7), "processor, memory and disk"),
       );
       expect(await call("GET", "catalog/node/host-4")).toContain('"network-good"');
+      await eventually(
+        async () => {
+          const { faults } = await host(3).json<{ faults: { id: string | null; text: string }[] }>("cluster", "faults");
+          const incidents = faults.flatMap(({ id, text }) => (id ? text : [])).join("\n");
+          for (const number of [4, 5, 6, 7]) expect(incidents).toContain(host(number).name);
+        },
+        { timeoutMs: 90_000, everyMs: 10_000 },
+      );
+      const links = await host(3).run("cluster", "links");
+      expect(shown("links in release 0.4", links.stdout + links.stderr)).toMatch(/^host-1 .*host-4 /m);
     },
     TEST_TIMEOUT_MS,
   );
@@ -212,7 +255,7 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
   );
 
   test(
-    "two addresses, turning encryption on, a key rotation and a rolling restart are healthy",
+    "two addresses, turning encryption on, a key rotation and a rolling restart are healthy, unlike a route, Nomad's address and the WAN",
     async () => {
       await start(5, async () => {
         // The kernel prefers the first address, which the servers do not accept.
@@ -246,8 +289,28 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
       }
       expect(await rotating).toContain("0 findings");
       expect(shown("faults", await faultsOn(host(2)))).not.toMatch(AGENT_FAULT);
+
       await ip(host(4), `route add ${host(5).address}/32 dev pods0`);
-      expect(await doctor(host(4), "--for=25s")).toContain("routes host-5 to its bridge pods0");
+      await drop([[host(3)], lab.hosts], "meta l4proto { tcp, udp } th dport 8302");
+      // Nomad's server takes its address from this setting. The running Consul agent does not read it again.
+      host(1).consul["advertise_addr"] = "172.29.0.1";
+      const nomad = await findBinary("nomad", { env: process.env, progress: quiet });
+      for (const one of [host(1), host(2)]) {
+        one.placeWith(nomad.path);
+        await one.nomad?.start();
+      }
+      const advertiser = "Nomad's server on host-1 answers at its node's address, but advertises another";
+      const reportNames = async () => {
+        const report = (await host(3).run("cluster", "report")).stdout.replace(/\s+/g, " ");
+        expect(report).toContain("host-4 routes host-5 to its own bridge pods0.");
+        expect(report).toContain(advertiser);
+        expect(shown("report", report)).not.toContain("cables");
+      };
+      await expectAll(
+        doctorNames(host(4), "routes host-5 to its bridge pods0"),
+        sleep(40_000).then(() => doctorNames(host(2), advertiser, "WAN gossip calls host-3.dc1 failed")),
+        eventually(reportNames, { timeoutMs: NAMED_WITHIN_MS, everyMs: 20_000 }),
+      );
     },
     TEST_TIMEOUT_MS,
   );
