@@ -82,6 +82,7 @@ export async function examine(options: ExamineOptions, signal: AbortSignal): Pro
   const isLocal = source !== undefined || /^unix:|\/\/(127\.|localhost\b|\[::1\])/.test(consul.address);
   if (isLocal && names.includes(agent.nodeName))
     throw new UsageError(`${agent.nodeName} is this node. Name other members, or none to test all links of this node.`);
+  const endpointKey = ({ address, port }: Member): string => `${address} ${port}`;
   const live = new Set(all.filter(({ status }) => status === "alive").map(endpointKey));
   const replaced = all.filter((member) => member.status === "failed" && live.has(endpointKey(member)));
   const others = all.filter((member) => !replaced.includes(member) && !(isLocal && member.name === agent.nodeName));
@@ -200,8 +201,4 @@ async function isInboundBlocked(
 
 function endpointOf({ address, port = DEFAULT_GOSSIP_PORT }: Pick<Member, "address" | "port">): ProbeEndpoint {
   return { address, port };
-}
-
-function endpointKey({ address, port }: Member): string {
-  return `${address} ${port}`;
 }
