@@ -17,7 +17,7 @@ import { missing, testUnless } from "../harness/needs.js";
 import { builtRelease, RELEASE_0_4, whyNoRelease } from "../harness/released.js";
 
 const test = testUnless(whyNoLab ?? missing("nft") ?? whyNoRelease(RELEASE_0_4));
-const TEST_TIMEOUT_MS = 720_000;
+const TEST_TIMEOUT_MS = 900_000;
 const NAMED_WITHIN_MS = 180_000;
 /** A sidecar that waits for its agent answers its first listing after 8 s. */
 const PAGE_TIMEOUT_MS = 7_500;
@@ -80,6 +80,7 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
     for (const one of lab.hosts) {
       await ip(one, "link add pods0 mtu 9000 type bridge", "addr add 172.29.0.1/16 dev pods0", "link set pods0 up");
       Object.assign(one.consul, { advertise_addr: one.address, bind_addr: "0.0.0.0" });
+      one.launcher = [...WITH_OWN_SYSFS];
     }
     await prepare?.();
     await Promise.all(lab.hosts.map(({ agent }) => agent.start()));
