@@ -1,6 +1,6 @@
 /**
  * Runs the benchmarks of response times and idle cost, one after the other, and prints each value that has a limit.
- * Each value is measured together with its baseline. The run takes 12 minutes on two idle cores. It exits with 1
+ * Each value is measured together with its baseline. The run takes about 25 minutes. It exits with 1
  * if a value is over its limit or missing. `--only NAME` runs the benchmarks whose names begin so.
  */
 import { spawnSync } from "node:child_process";
