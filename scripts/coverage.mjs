@@ -6,7 +6,7 @@ import { dirname, join, relative } from "node:path";
 import { root } from "./children.mjs";
 
 const DIRECTORY = join(root, "coverage");
-const TRANSFORMER = join(root, "scripts/source-map-transformer.mjs");
+const TRANSFORMER = join(root, "scripts/jest/source-map-transformer.mjs");
 /** These directories of build/ contain generated code and the minified bundle of the web UI. */
 const EXCLUDED = ["!src/proto/**", "!src/page/**"];
 

@@ -17,6 +17,7 @@ import { createProgress, formatElapsed, inBackground } from "../src/dev/progress
 import { check } from "./check.mjs";
 import { capture, passThrough, root, tool } from "./children.mjs";
 import { prepareCoverage, printCoverage } from "./coverage.mjs";
+import { CLUSTER_WORKERS, isLone, isTiming, splitIntoLanes, withWorkers } from "./jest/lanes.mjs";
 import { installNeeds } from "./needs.mjs";
 import { setup } from "./setup.mjs";
 
@@ -24,55 +25,13 @@ const [node, jest] = tool("jest/bin/jest.js");
 const JEST = [node, "--experimental-vm-modules", "--disable-warning=ExperimentalWarning", jest, "--json"];
 /** `npm test` runs only these of the tests on real agents, because all of them together take too long. */
 const MAIN_SCENARIOS = ["integration/listing", "integration/reasons", "e2e/cluster-links", "e2e/page"];
-/**
- * These test files run after the others. They need little CPU time, but their assertions about
- * timing and packet loss fail if larger clusters compete for it.
- */
-const TIMING_TESTS = [
-  "integration/limited-link",
-  "integration/measured-bandwidth",
-  "integration/measuring",
-  "integration/partition-of-workloads",
-  "integration/probe-relay",
-  "integration/prober",
-  "integration/stamp-peer",
-  "integration/local-cluster",
-  "e2e/probe-command",
-  "e2e/probe-in-cluster",
-];
-/**
- * These tests start dozens of workloads at once. That stalls the sidecars of any other cluster, and another cluster's
- * load makes the placements uneven.
- */
-const LONE_TESTS = ["integration/distribution", "integration/placement-spread"];
-/**
- * These test files wait for the sidecars' default intervals in a small cluster without Nomad, and need about half the
- * CPU time per second that the others do. They run one after another, beside the other tests on agents.
- */
-const WAITING_TESTS = [
-  "integration/lab-addresses",
-  "integration/lab-changes",
-  "integration/lab-ipv6",
-  "integration/lab-left-out",
-  "integration/lab-names",
-  "integration/lab-suspended",
-  "integration/lab-without-events",
-  "integration/mended",
-  "integration/verdict",
-];
-const isOneOf = (names) => (file) => names.some((name) => file === join(root, "test", `${name}.test.ts`));
-const isMainScenario = isOneOf(MAIN_SCENARIOS);
-const isTiming = isOneOf(TIMING_TESTS);
-const isLone = isOneOf(LONE_TESTS);
-const isWaiting = isOneOf(WAITING_TESTS);
+const isMainScenario = (file) => MAIN_SCENARIOS.some((name) => file === join(root, "test", `${name}.test.ts`));
 /** test/harness/needs.ts wraps skipped tests in a `describe` whose title is this prefix followed by the reason. */
 const SKIP_TITLE_PREFIX = "not run: ";
 const AFTER_NPM_TEST = "--after-npm-test";
 const AGAIN = "--again";
 const ALL = "--all";
 const COVERAGE = "--coverage";
-/** Three busy clusters nearly fill two cores. A fourth stalls the others until their tests fail. */
-const CLUSTER_WORKERS = 3;
 const ON_AGENTS = {
   directories: ["contract", "integration", "e2e"],
   onAgents: true,
@@ -89,7 +48,7 @@ const GROUPS = [
   },
   { ...ON_AGENTS, name: "tests on agents", includes: (file) => !isTiming(file) && !isLone(file) },
   { ...ON_AGENTS, name: "tests of timing", includes: isTiming },
-  { ...ON_AGENTS, name: "tests that run alone", includes: isLone, flags: withoutWorkers(ON_AGENTS.flags) },
+  { ...ON_AGENTS, name: "tests that run alone", includes: isLone, flags: withWorkers(ON_AGENTS.flags, 1) },
   // The long tests run only if their paths are given, as `npm run test:long` does.
   {
     ...ON_AGENTS,
@@ -173,7 +132,7 @@ async function main(args) {
     }
     if (onAgents) await stopStaleClusters();
     // The user's flags can limit the number of workers, so they go to a single jest.
-    const lanes = flags.length === 0 ? splitIntoLanes(files, own) : [{ files, flags: [...own, ...flags] }];
+    const lanes = onAgents && flags.length === 0 ? splitIntoLanes(files, own) : [{ files, flags: [...own, ...flags] }];
     const sharesOutput = lanes.length > 1 || background !== undefined;
     const run = () => Promise.all(lanes.map((lane) => runJest(lane.files, lane.flags, sharesOutput)));
     const results = (await timed(name, run)).flat();
@@ -254,27 +213,13 @@ function testsIn(directory) {
     .sort();
 }
 
-/** Moves the waiting tests to a jest of their own, if the other files keep all workers busy. */
-function splitIntoLanes(files, flags) {
-  const [waiting, others] = [files.filter(isWaiting), files.filter((file) => !isWaiting(file))];
-  if (waiting.length === 0 || others.length < CLUSTER_WORKERS) return [{ files, flags }];
-  return [
-    { files: others, flags },
-    { files: waiting, flags: withoutWorkers(flags) },
-  ];
-}
-
-function withoutWorkers(flags) {
-  return flags.map((flag) => (flag.startsWith("--maxWorkers") ? "--runInBand" : flag));
-}
-
 /** Runs the failed files again, one at a time, and returns the last result of each file. */
 async function retryFailed(results, flags) {
   const failed = results.filter(({ status }) => status === "failed");
   if (interrupted || failed.length === 0) return results;
   await stopStaleClusters();
   const files = failed.map(({ name }) => join(root, sourceOf(name)));
-  const retried = await runJest(files, withoutWorkers(flags), false);
+  const retried = await runJest(files, withWorkers(flags, 1), false);
   const failedAgain = retried.filter(({ status }) => status === "failed").flatMap(failures);
   passedOnRetry.push(...failed.flatMap(failures).filter((test) => !failedAgain.includes(test)));
   return [...results.filter((result) => !failed.includes(result)), ...retried];

@@ -1,0 +1,123 @@
+// Decides which test files on real agents run side by side, and in which order. A lane is one jest with its own workers.
+// Its listed files start in the order of the list, and before all others, so that no long file runs alone at the end.
+import { join } from "node:path";
+import { root } from "../children.mjs";
+
+/**
+ * These test files mostly wait for the intervals of sidecars and agents, and need about half the CPU time per second
+ * that the others do. Large clusters alternate with small ones.
+ */
+const WAITING_TESTS = [
+  "integration/lab-states",
+  "integration/mended",
+  "e2e/manual",
+  "integration/lab-names",
+  "integration/forged-records",
+  "integration/lab-addresses",
+  "integration/lab-releases",
+  "integration/lab-changes",
+  "integration/failover",
+  "integration/verdict",
+  "integration/node-metadata",
+  "integration/secured-consul",
+  "integration/beacon-network",
+  "integration/fault-servers",
+  "integration/contradictions",
+  "integration/stolen-token",
+  "integration/lab-ipv6",
+  "integration/lab-left-out",
+  "integration/lab-suspended",
+  "integration/fault-partition",
+  "integration/gone-servers",
+  "integration/rotation",
+  "integration/lab-without-events",
+  "integration/prometheus",
+  "integration/pins",
+  "integration/fault-agent",
+  "integration/shared-probe-key",
+].map(pathOf);
+/** These are the other test files that take more than a minute. */
+const LONG_BUSY_TESTS = [
+  "integration/workloads",
+  "integration/usage",
+  "integration/deployment",
+  "e2e/page-states",
+  "integration/lab-placement",
+  "e2e/plugin-host",
+  "e2e/dev",
+  "e2e/kept-policies",
+  "integration/churn",
+  "e2e/package",
+  "integration/reputation",
+  "integration/soak",
+  "e2e/cluster-commands",
+  "integration/keys-and-releases",
+  "integration/lab-gray-faults",
+  "e2e/page",
+  "integration/reasons",
+  "integration/listing",
+].map(pathOf);
+/**
+ * These test files run after the others. They need little CPU time, but their assertions about timing and packet loss
+ * fail if larger clusters compete for it.
+ */
+const TIMING_TESTS = [
+  "integration/partition-of-workloads",
+  "integration/measured-bandwidth",
+  "integration/measuring",
+  "e2e/probe-in-cluster",
+  "integration/local-cluster",
+  "e2e/probe-command",
+  "integration/prober",
+  "integration/stamp-peer",
+  "integration/probe-relay",
+  "integration/limited-link",
+].map(pathOf);
+/**
+ * These tests start dozens of workloads at once. That stalls the sidecars of any other cluster, and another cluster's
+ * load makes the placements uneven.
+ */
+const LONE_TESTS = ["integration/distribution", "integration/placement-spread"].map(pathOf);
+
+/** Three busy clusters nearly fill two cores. A fourth stalls the others until their tests fail. */
+export const CLUSTER_WORKERS = 3;
+/** Two busy clusters leave enough CPU time for three that wait. */
+const BUSY_WORKERS = 2;
+const WAITING_WORKERS = 3;
+
+export const isTiming = (file) => TIMING_TESTS.includes(file);
+export const isLone = (file) => LONE_TESTS.includes(file);
+
+/** Returns the files and flags of each jest. The waiting tests get their own if both kinds can fill their workers. */
+export function splitIntoLanes(files, flags) {
+  const listed = [...WAITING_TESTS, ...LONG_BUSY_TESTS, ...TIMING_TESTS].filter((file) => files.includes(file));
+  const ordered = [...new Set([...listed, ...files])];
+  const inOrder = [...flags, `--testSequencer=${import.meta.filename}`];
+  const waiting = ordered.filter((file) => WAITING_TESTS.includes(file));
+  const busy = ordered.filter((file) => !WAITING_TESTS.includes(file));
+  if (waiting.length < WAITING_WORKERS || busy.length < BUSY_WORKERS) return [{ files: ordered, flags: inOrder }];
+  return [
+    { files: busy, flags: withWorkers(inOrder, BUSY_WORKERS) },
+    { files: waiting, flags: withWorkers(inOrder, WAITING_WORKERS) },
+  ];
+}
+
+export function withWorkers(flags, workers) {
+  const wanted = workers === 1 ? "--runInBand" : `--maxWorkers=${workers}`;
+  return flags.map((flag) => (flag.startsWith("--maxWorkers") ? wanted : flag));
+}
+
+/** Starts the files in the order of the --testMatch flags. In a clean clone, jest would order them by their size. */
+export default class GivenOrder {
+  sort(tests) {
+    const placeOf = ({ path, context }) => context.config.testMatch.indexOf(path);
+    return tests.toSorted((a, b) => placeOf(a) - placeOf(b));
+  }
+
+  /** Jest requires this method, but the order does not depend on earlier runs. */
+  cacheResults() {}
+}
+
+function pathOf(name) {
+  return join(root, "test", `${name}.test.ts`);
+}
