@@ -24,20 +24,23 @@ async function webUiState({ sidecar }: LocalNode): Promise<PageState> {
   return JSON.parse(text.replace(/^data: /, "")) as PageState;
 }
 
-/** Returns the status line of the first node's web UI and of each command. */
-async function statusLines(): Promise<string[]> {
+/** Returns the status line of each command, as the first node reports it. */
+function statusLinesOfCommands(): Promise<string[]> {
   const [node] = cluster.nodes as [LocalNode];
-  const { verdict, atMs } = await webUiState(node);
-  const json = await Promise.all(
+  return Promise.all(
     ["metrics", "list", "links", "top"].map(async (command) => {
       const { stdout } = await runCli(["cluster", command, "--json", "--grpc-addr", node.sidecar?.grpcAddr ?? ""]);
       return (JSON.parse(stdout) as { verdict: { suspect: string } }).verdict.suspect;
     }),
   );
-  return [statusLineOf(verdict, atMs).suspect, ...json];
 }
 const expectStatusLine = (suspect: string) =>
-  eventually(async () => expect(await statusLines()).toEqual(Array.from({ length: 5 }, () => suspect)), WITHIN);
+  eventually(async () => {
+    // The commands take far more CPU time than the web UI, so they run only once it shows the line.
+    const { verdict, atMs } = await webUiState(cluster.nodes[0] as LocalNode);
+    expect(statusLineOf(verdict, atMs).suspect).toBe(suspect);
+    expect(await statusLinesOfCommands()).toEqual(Array(4).fill(suspect));
+  }, WITHIN);
 const kill = ({ sidecar, consul }: LocalNode) => [sidecar, consul].map((process) => process?.kill("SIGKILL"));
 const strictExitCode = async () =>
   (await runCli(["cluster", "top", "--strict", "--grpc-addr", cluster.nodes[0]?.sidecar?.grpcAddr ?? ""])).code;
