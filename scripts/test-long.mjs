@@ -18,8 +18,8 @@ const SUITES = [
   { name: "churn", command: test("test/integration/churn.test.ts"), env: { HYPERCORE_TEST_CHURN_MINUTES: "10" } },
   // This suite tests placement by price beside a placer of release 0.4. It needs root.
   { name: "prices", command: long("prices") },
-  // `npm run test:all` runs the soak test for only two minutes.
-  { name: "soak", command: test("test/integration/soak.test.ts"), env: { HYPERCORE_TEST_SOAK_MINUTES: "60" } },
+  // This suite takes 90 minutes, or HYPERCORE_TEST_SOAK_MINUTES. It needs root and nftables.
+  { name: "soak", command: long("soak") },
   // `npm run test:all` places only three waves of workloads.
   { name: "spread", command: test("test/integration/placement-spread.test.ts"), env: { HYPERCORE_TEST_WAVES: "10" } },
   // This suite starts its own Docker engines, systemd and an OpenTelemetry Collector. It needs root, Go, and Debian's

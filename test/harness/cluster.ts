@@ -34,7 +34,7 @@ export const SHIPPED_RULES: ConsulRules = {
 };
 
 /** In a local cluster with Nomad, every sidecar has placement enabled and therefore needs the placer role. */
-const PLACER_RULES: ConsulRules = {
+export const PLACER_RULES: ConsulRules = {
   ...SHIPPED_RULES,
   sidecar: (node, datacenter) => policyOf("placer", node, datacenter),
 };

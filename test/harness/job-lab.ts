@@ -1,12 +1,13 @@
 /**
- * Runs three nodes with Consul and Nomad in network namespaces, without sidecars, and a shell for the commands of
- * docs/how-to/install-as-nomad-job.md. The first node has the servers, the shell and a web server. The last node's
- * Nomad client starts late.
+ * Runs nodes with Consul and Nomad in network namespaces, without sidecars, and a shell for the commands of
+ * docs/how-to/install-as-nomad-job.md. The first node has the shell and a web server. The last node's Nomad client
+ * starts late, and one more namespace stays empty.
  */
 import { spawn } from "node:child_process";
 import { createHash } from "node:crypto";
 import { copyFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import type { ConsulRules } from "../../src/dev/agents/consul-security.js";
 import { execChroot, nodeJsLibraries } from "../../src/dev/agents/exec-chroot.js";
 import { ManagedProcess } from "../../src/dev/agents/managed-process.js";
 import type { Program } from "../../src/dev/binaries/program.js";
@@ -17,6 +18,8 @@ import { type Namespace, NamespaceNetwork } from "./netns.js";
 import { beaconIn, instances, type ListedState } from "./observe.js";
 
 const WEB_PORT = "8099";
+/** The prefix is short, because the path of a task's socket has at most 107 bytes. */
+export const FOLDER_PREFIX = "ibrl";
 
 export interface Allocation {
   ID: string;
@@ -24,6 +27,12 @@ export interface Allocation {
   NodeName: string;
   TaskGroup: string;
   ClientStatus: string;
+}
+
+interface Layout {
+  nodes: number;
+  servers: 1 | 3;
+  rules: ConsulRules;
 }
 
 /** Returns the commands of each `console` block of a how-to page. */
@@ -49,24 +58,33 @@ export class JobLab {
   constructor(
     private readonly nomad: Program,
     private readonly secured: boolean,
+    private readonly layout: Layout = { nodes: 3, servers: 1, rules: SHIPPED_RULES },
   ) {}
+
+  get cluster(): LocalCluster {
+    return this.#cluster as LocalCluster;
+  }
 
   node(index: number): LocalNode {
     return this.#cluster?.nodes[index] as LocalNode;
   }
 
   async start(): Promise<void> {
-    this.#network = await NamespaceNetwork.create(3, this.folder);
+    const { nodes, servers, rules } = this.layout;
+    this.#network = await NamespaceNetwork.create(nodes + 1, this.folder);
     this.#cluster = await startTestCluster({
+      nodes,
+      servers,
       nomad: "later",
       sidecars: false,
-      folderPrefix: "ibrl", // The path of a task's socket has at most 107 bytes.
-      placement: (index) => this.#space(index).placement,
-      ...(this.secured && { secured: SHIPPED_RULES }),
+      folderPrefix: FOLDER_PREFIX,
+      placement: (index) => this.space(index).placement,
+      ...(this.secured && { secured: rules }),
       consulConfig: () => ({ client_addr: "0.0.0.0" }),
       nomadConfig: (index) => ({ client: this.clients[index], ...(this.secured && { acl: { enabled: true } }) }),
     });
-    await Promise.all([this.startNomad(0), this.startNomad(1), this.#startWebServer()]);
+    const early = this.#cluster.nodes.slice(0, -1);
+    await Promise.all([...early.map(({ index }) => this.startNomad(index)), this.#startWebServer()]);
     await this.#prepareShell(this.#cluster);
     failureDiagnostics.add(this.#diagnostics);
   }
@@ -80,7 +98,7 @@ export class JobLab {
   async startNomad(index: number): Promise<void> {
     const node = this.node(index);
     const files = Object.entries(execChroot(nodeJsLibraries())).filter(([path]) => !path.includes("python"));
-    node.nomad = node.createNomad({ binary: this.nomad, servers: 1, chroot: Object.fromEntries(files) });
+    node.nomad = node.createNomad({ binary: this.nomad, servers: this.layout.servers, chroot: Object.fromEntries(files) });
     await node.nomad.start();
     await node.nomad.waitReady();
   }
@@ -95,7 +113,7 @@ export class JobLab {
   attempt(...commands: string[]): Promise<Finished> {
     // The local cluster serves HTTPS on Consul's usual HTTP port.
     const script = commands.join("\n").replace("127.0.0.1:8501", "127.0.0.1:8500");
-    const [program = "", ...args] = [...this.#space(0).prefix, "bash", "-eo", "pipefail", "-c", script];
+    const [program = "", ...args] = [...this.space(0).prefix, "bash", "-eo", "pipefail", "-c", script];
     return finished(spawn(program, args, { cwd: this.folder.path, env: this.env, stdio: ["ignore", "pipe", "pipe"] }));
   }
 
@@ -106,11 +124,11 @@ export class JobLab {
     return stdout;
   }
 
-  /** Returns the running allocations of a group, in the order of the nodes. */
+  /** Returns the running allocations of the groups whose name starts with `group`, in the order of the nodes. */
   async running(group = "sidecar"): Promise<Allocation[]> {
     const all = await this.run('curl -sf -H "X-Nomad-Token: $NOMAD_TOKEN" $NOMAD_ADDR/v1/allocations');
     return (JSON.parse(all) as Allocation[])
-      .filter(({ TaskGroup, ClientStatus }) => TaskGroup === group && ClientStatus === "running")
+      .filter(({ TaskGroup, ClientStatus }) => TaskGroup.startsWith(group) && ClientStatus === "running")
       .sort((a, b) => a.NodeName.localeCompare(b.NodeName));
   }
 
@@ -125,10 +143,10 @@ export class JobLab {
   }
 
   get(index: number, path: string): Promise<string> {
-    return this.#space(index).exec("curl", "-s", `http://127.0.0.1:8001${path}`);
+    return this.space(index).exec("curl", "-s", `http://127.0.0.1:8001${path}`);
   }
 
-  #space(index: number): Namespace {
+  space(index: number): Namespace {
     return this.#network?.nodes[index] as Namespace;
   }
 
@@ -136,7 +154,7 @@ export class JobLab {
     const { folder, env } = this;
     const cwd = join(folder.path, "www");
     mkdirSync(cwd);
-    const [command = "", ...args] = [...this.#space(0).prefix, "python3", "-m", "http.server", WEB_PORT];
+    const [command = "", ...args] = [...this.space(0).prefix, "python3", "-m", "http.server", WEB_PORT];
     return new ManagedProcess({ name: "web", command, args, env, cwd, logFile: `${cwd}.log`, run: folder }).start();
   }
 

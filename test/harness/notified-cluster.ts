@@ -20,7 +20,7 @@ export const URL_SECRET = "s3cret-of-the-hook";
  * The webhook appends each message to a file, and responds with 503 while a second file exists.
  * It refuses each body that has the text of a third file.
  */
-const WEBHOOK = `
+export const WEBHOOK = `
 const { appendFileSync, existsSync, readFileSync } = require("node:fs");
 const [, messages, broken, refused] = process.argv;
 require("node:http").createServer(async (request, response) => {

@@ -3,32 +3,22 @@
  * die. Memory, file descriptors and timers must stay flat, Consul's Raft log must grow within the write limit, and no
  * workload may be lost.
  *
- * The test takes two minutes. HYPERCORE_TEST_SOAK_MINUTES makes it longer.
+ * The test takes two minutes. HYPERCORE_TEST_SOAK_MINUTES makes it longer. test/long/soak.test.ts adds network faults,
+ * the Nomad job and an update.
  */
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { WorkloadClient } from "../../src/features/placement/api/workload-client.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
-import { listed, metric, sidecarOf } from "../harness/observe.js";
+import { listed, sidecarOf } from "../harness/observe.js";
+import { ResourceUsage } from "../harness/soak/resource-usage.js";
+import { leaderOf, MAX_WRITES_PER_S, raftIndex } from "../harness/soak/servers.js";
 
 const MINUTE_MS = 60_000;
 const durationMs = MINUTE_MS * Number(process.env["HYPERCORE_TEST_SOAK_MINUTES"] ?? 2);
 const WORKLOADS = 5;
 const SAMPLE_INTERVAL_MS = 2_000;
-const MAX_WRITES_PER_S = 32;
-/**
- * These limits bound the growth from the second quarter of the run to the last. They apply to the sum over the
- * long-running sidecars, because a dead leader's work moves to another one.
- *
- * The heap uses a quarter's minimum, which follows a garbage collection. The others use the maximum, because a sidecar
- * loses about ten open connections when its agent dies, and reopens them.
- */
-const GROWTH_LIMITS = {
-  nodejs_heap_size_used_bytes: { of: Math.min, most: (before: number) => before * 1.1 + 2e6 },
-  process_open_fds: { of: Math.max, most: (before: number) => before + 5 },
-  nodejs_active_resources_total: { of: Math.max, most: (before: number) => before + 5 },
-};
 
 let cluster: LocalCluster;
 let client: WorkloadClient;
@@ -51,17 +41,8 @@ afterAll(async () => {
   await stopTestCluster(cluster);
 }, MINUTE_MS);
 
-async function leaderOf(program: "consul" | "nomad"): Promise<LocalNode> {
-  const address = await Promise.any(servers().map((each) => each[program]!.getJson<string>("/v1/status/leader")));
-  const found = servers().find(
-    (each) => address === `${each.address}:${String(each.ports[program === "consul" ? "consulRpc" : "nomadRpc"])}`,
-  );
-  if (found === undefined) throw new Error(`no node is ${program}'s leader: ${address}`);
-  return found;
-}
-
 async function killLeader(program: "consul" | "nomad"): Promise<void> {
-  const agent = (await eventually(() => leaderOf(program)))[program];
+  const agent = (await eventually(() => leaderOf(servers(), program)))[program];
   agent?.kill();
   await sleep(5_000);
   await agent?.restart();
@@ -110,14 +91,6 @@ async function expectHealthy(): Promise<void> {
   ).toBe(WORKLOADS);
 }
 
-/** Returns the last index of Consul's Raft log, which counts the writes of all clients. */
-async function logIndex(): Promise<number> {
-  const { Stats } = await Promise.any(
-    servers().map(({ consul }) => consul.getJson<{ Stats: { raft: { last_log_index: string } } }>("/v1/agent/self")),
-  );
-  return Number(Stats.raft.last_log_index);
-}
-
 test(
   `soak: ${String(durationMs / MINUTE_MS)} minutes of faults leak no resources in the sidecars, and lose no workload`,
   async () => {
@@ -133,19 +106,12 @@ test(
       await eventually(() => client.spawn(request, MINUTE_MS), { timeoutMs: 2 * MINUTE_MS, everyMs: 1_000 });
     }
     await eventually(expectHealthy, { timeoutMs: MINUTE_MS });
-    const [beganMs, firstIndex] = [performance.now(), await logIndex()];
+    const [beganMs, firstIndex] = [performance.now(), await raftIndex(servers())];
     const ended = new AbortController();
-    const samples: { atMs: number; of: string; values: Record<string, number> }[] = [];
+    const usage = new ResourceUsage(["heapBytes", "openFiles", "timersAndHandles"]);
     const sampling = (async () => {
       for (; !ended.signal.aborted; await sleep(SAMPLE_INTERVAL_MS)) {
-        for (const each of servers()) {
-          const values = await Promise.all(
-            Object.keys(GROWTH_LIMITS).map(
-              async (name) => [name, (await metric(sidecarOf(each), name)) ?? NaN] as const,
-            ),
-          );
-          samples.push({ atMs: performance.now() - beganMs, of: each.name, values: Object.fromEntries(values) });
-        }
+        for (const each of servers()) usage.add(each.name, await sidecarOf(each).getText("/metrics"));
       }
     })();
     try {
@@ -158,20 +124,10 @@ test(
       await sampling;
     }
     const tookMs = performance.now() - beganMs;
-    expect((await logIndex()) - firstIndex).toBeLessThan((MAX_WRITES_PER_S * tookMs) / 1_000);
-    const inQuarter = (quarter: number, node: string, name: string) =>
-      samples
-        .filter(({ of, atMs }) => of === node && Math.floor((4 * atMs) / tookMs) === quarter)
-        .map(({ values }) => values[name] ?? NaN);
-    const sum = (all: readonly number[]): number => all.reduce((total, value) => total + value, 0);
-    const grown = Object.entries(GROWTH_LIMITS).flatMap(([name, { of, most }]) => {
-      const [before, after] = [1, 3].map((quarter) =>
-        servers().map((node) => of(...inQuarter(quarter, node.name, name))),
-      ) as [number[], number[]];
-      process.stderr.write(`soak: ${name} ${before.join(" ")} → ${after.join(" ")}\n`);
-      return sum(after) <= most(sum(before)) ? [] : [{ name, before, after }];
-    });
-    expect(grown).toEqual([]);
+    expect((await raftIndex(servers())) - firstIndex).toBeLessThan((MAX_WRITES_PER_S * tookMs) / 1_000);
+    const growth = usage.growthSinceQuarter(2);
+    for (const { text } of growth) process.stderr.write(`soak: ${text}\n`);
+    expect(growth.filter(({ isFlat }) => !isFlat)).toEqual([]);
   },
   durationMs + 10 * MINUTE_MS,
 );

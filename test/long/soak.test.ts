@@ -1,0 +1,198 @@
+/**
+ * Runs a secured cluster for 90 minutes, or for HYPERCORE_TEST_SOAK_MINUTES, in rounds of ten minutes. In each round a
+ * fault begins and is repaired, one client replaces another, and the leader of Consul or Nomad crashes. The cluster
+ * starts with release 0.4, and is updated while the first fault lasts.
+ *
+ * A failed step does not end the run, so that a week is not lost to it. Each event is printed when it happens.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { findBinary } from "../../src/dev/binaries/binaries.js";
+import type { LocalNode } from "../../src/dev/local-cluster.js";
+import { builtProject } from "../harness/built-cli.js";
+import { eventually, quiet } from "../harness/cluster.js";
+import { whyNoLab } from "../harness/lab.js";
+import { missing, testUnless } from "../harness/needs.js";
+import { instances } from "../harness/observe.js";
+import { builtRelease, RELEASE_0_4, whyNoRelease } from "../harness/released.js";
+import { SoakCluster } from "../harness/soak/cluster.js";
+import { type Fault, faultOfRound } from "../harness/soak/faults.js";
+import { ResourceUsage, valueIn } from "../harness/soak/resource-usage.js";
+import { MAX_WRITES_PER_S, raftIndex } from "../harness/soak/servers.js";
+
+const MINUTE_MS = 60_000;
+const ROUND_MS = 10 * MINUTE_MS;
+const SAMPLE_INTERVAL_MS = 5_000;
+const WORKLOADS = 5;
+/** A timer of Node.js, and so a test, lasts at most 24 days. */
+const MAX_MINUTES = 30_000;
+const minutes = Number(process.env["HYPERCORE_TEST_SOAK_MINUTES"] ?? 90);
+if (!(minutes >= 10 && minutes <= MAX_MINUTES))
+  throw new Error(`HYPERCORE_TEST_SOAK_MINUTES must be a number from 10 to ${MAX_MINUTES}`);
+const rounds = Math.ceil((minutes * MINUTE_MS) / ROUND_MS);
+const whyNot = whyNoLab ?? missing("/usr/bin/python3", "jq", "nft", "curl") ?? whyNoRelease(RELEASE_0_4);
+
+let lab: SoakCluster;
+/** These are the node that is faulty now, or the two ends of the faulty link. */
+let faulty: string[] = [];
+const failures: string[] = [];
+
+afterAll(() => lab?.end(), 5 * MINUTE_MS);
+
+const note = (text: string) => void process.stderr.write(`${new Date().toISOString().slice(0, 19)} ${text}\n`);
+const namesOf = (nodes: LocalNode[]) => nodes.map(({ name }) => name);
+const within = <T>(limit: number, attempt: () => T | Promise<T>) =>
+  eventually(attempt, { timeoutMs: limit * MINUTE_MS, everyMs: 3_000 });
+
+function recordFailure(text: string): void {
+  note(`FAILED: ${text}`);
+  if (!failures.includes(text)) failures.push(text);
+}
+
+async function step(title: string, body: () => unknown): Promise<void> {
+  const beganMs = performance.now();
+  try {
+    await body();
+    note(`${title}: ${Math.round((performance.now() - beganMs) / 1_000)} s`);
+  } catch (error) {
+    recordFailure(`${title}: ${(error as Error).message}`);
+  }
+}
+
+function badFindingsIn(metrics: string) {
+  const samples = metrics.match(/^hypercore_ibrl_finding\{.*level="bad".*/gm) ?? [];
+  return samples.map((text) => ({ text, node: /node="(.*?)"/.exec(text)?.[1] ?? "", isLink: text.includes('scope="link"') }));
+}
+
+async function nodesTagged(tag: string): Promise<string[]> {
+  const all = await Promise.any(lab.servers.map(({ consul }) => instances(consul)));
+  return all.filter(({ Service }) => Service.Tags.includes(tag)).map(({ Node }) => Node.Node);
+}
+
+async function expectHealthy(): Promise<void> {
+  const names = namesOf(lab.members);
+  expect(await nodesTagged("network-good")).toEqual(names);
+  expect((await lab.listed()).map(({ node, trust, alive }) => [node.name, trust, alive])).toEqual(
+    names.map((name) => [name, "pinned", true]),
+  );
+  for (const { index } of lab.members) expect(badFindingsIn(await lab.get(index, "/metrics"))).toEqual([]);
+  expect(await lab.running("work")).toHaveLength(WORKLOADS);
+}
+
+/** Reads every sidecar and Consul's tags until the signal aborts. Resolves with the number of verdicts that it read. */
+async function watch(usage: ResourceUsage, signal: AbortSignal): Promise<number> {
+  let verdicts = 0;
+  for (; !signal.aborted; await sleep(SAMPLE_INTERVAL_MS)) {
+    for (const member of lab.members) {
+      const metrics = await lab.get(member.index, "/metrics").catch(() => null);
+      if (metrics === null) continue;
+      verdicts += 1;
+      if (member.consul.isServer) usage.add(member.name, metrics);
+      // The metric has a sample for each end of a bad link, and a faulty node's links have a healthy end too.
+      const findings = badFindingsIn(metrics);
+      const hasFaultyEnd = findings.some(({ node, isLink }) => isLink && faulty.includes(node));
+      for (const { text, node, isLink } of findings)
+        if (isLink ? !hasFaultyEnd : !isFaultyNode(node)) recordFailure(`${member.name} reports ${text}`);
+    }
+    for (const node of await nodesTagged("network-bad").catch(() => []))
+      if (!isFaultyNode(node)) recordFailure(`${node} has the tag network-bad`);
+  }
+  return verdicts;
+}
+
+function isFaultyNode(name: string): boolean {
+  return faulty.length === 1 && faulty[0] === name;
+}
+
+async function update(): Promise<void> {
+  const keys = async () => (await lab.beacons()).map(({ key }) => key);
+  const before = await keys();
+  await lab.deploy(builtProject());
+  await within(2, async () => expect(await keys()).toEqual(before));
+}
+
+async function crashLeader(program: "consul" | "nomad"): Promise<void> {
+  const leader = await lab.leader(program);
+  // A node without its Consul agent is rightly bad, but the outage is too short for a message.
+  if (program === "consul") faulty = [leader.name];
+  leader[program]?.kill();
+  await leader[program]?.restart();
+  await sleep(20_000);
+}
+
+async function recover(): Promise<void> {
+  await step("healthy again", () => within(5, expectHealthy));
+  faulty = [];
+}
+
+async function playRound(round: number, fault: Fault, endMs: number): Promise<void> {
+  const earlier = lab.messages().length;
+  const messages = () => lab.messages().slice(earlier);
+  const told = (wanted: string) => within(7, () => messages().some(({ status }) => status === wanted));
+  faulty = namesOf(fault.nodes);
+  note(`Round ${round + 1} of ${rounds}: ${fault.title} at ${faulty.join(" and ")}`);
+  const repair = await fault.begin();
+  await step("firing", () => told("firing"));
+  await (round === 0 ? step("rolling update", update) : sleep(MINUTE_MS));
+  await step("still firing", () => expect(messages().at(-1)?.status).toBe("firing"));
+  await step("resolved", () => repair().then(() => told("resolved")));
+  await recover();
+  await step(`${lab.visitor.name} leaves, and another client joins`, () => lab.swapVisitors());
+  await recover();
+  const program = round % 2 === 0 ? "consul" : "nomad";
+  await step(`the leader of ${program} crashes`, () => crashLeader(program));
+  await recover();
+  await sleep(Math.max(0, endMs - performance.now()));
+  for (const { id, sender, text } of messages()) note(`${id} from ${sender}: ${text}`);
+  await step("told once", () =>
+    expect(messages().map(({ status, id, finding }) => [status, id, finding?.kind, finding?.nodes.toSorted()])).toEqual(
+      ["firing", "resolved"].map((status) => [status, messages()[0]?.id, fault.kind, namesOf(fault.nodes)]),
+    ),
+  );
+}
+
+async function startCluster(): Promise<void> {
+  lab = new SoakCluster(await findBinary("nomad", { env: process.env, progress: quiet }));
+  const released = await builtRelease(lab.folder, RELEASE_0_4);
+  await lab.start();
+  note(`Until the end, the logs are in ${lab.cluster.folder}`);
+  await lab.deploy(released);
+  const spawn = "hypercore cluster spawn --image-ref 'raw_exec:///bin/sleep?arg=infinity' --cpu 0.05 --mem 16";
+  await within(3, async () => expect(await nodesTagged("network-good")).toEqual(namesOf(lab.members)));
+  for (let i = 0; i < WORKLOADS; i += 1) await within(2, () => lab.run(`${spawn} --allow-overlap --request-id soak-${i}`));
+  await within(3, expectHealthy);
+  expect(lab.messages()).toEqual([]);
+}
+
+/** A restart would hide a leak, so the servers' sidecars must have run since the update. */
+function startTimes(): Promise<number[]> {
+  return Promise.all(lab.servers.map(async ({ index }) => valueIn(await lab.get(index, "/metrics"), "process_start_time_seconds")));
+}
+
+testUnless(whyNot)(
+  `soak: for ${minutes} minutes each fault is told once and resolved, no healthy node is bad, and memory is flat`,
+  async () => {
+    await startCluster();
+    const [beganMs, firstIndex] = [performance.now(), await raftIndex(lab.servers)];
+    const usage = new ResourceUsage(["heapBytes", "residentBytes", "openFiles", "timersAndHandles"]);
+    const ended = new AbortController();
+    const watching = watch(usage, ended.signal);
+    let updatedAt: number[] | undefined;
+    try {
+      for (let round = 0; round < rounds; round += 1) {
+        await playRound(round, faultOfRound(lab, round), beganMs + (round + 1) * ROUND_MS);
+        updatedAt ??= await startTimes();
+      }
+    } finally {
+      ended.abort();
+      note(`${await watching} verdicts were read`);
+    }
+    const writesPerS = (1_000 * ((await raftIndex(lab.servers)) - firstIndex)) / (performance.now() - beganMs);
+    note(`${writesPerS.toFixed(2)} Raft writes per second`);
+    // In a single round, the last half is the warm-up after the update.
+    for (const { text, isFlat } of usage.growthSinceQuarter(3)) (isFlat || rounds === 1 ? note : recordFailure)(text);
+    expect(failures).toEqual([]);
+    expect(await startTimes()).toEqual(updatedAt);
+    expect(writesPerS).toBeLessThan(MAX_WRITES_PER_S);
+  },
+  rounds * ROUND_MS + 40 * MINUTE_MS,
+);
