@@ -10,6 +10,7 @@ import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
 import { actionsOf, type LedgerAction, readLedger } from "../placement/eligibility/ledger.js";
 import type { Core } from "../../feature.js";
 import { lastsOnLinks, waitForNodeMs } from "./locating.js";
+import { Restarts } from "./restarts.js";
 import { SustainedLoss } from "./sustained-loss.js";
 import type { WriterDeps } from "./writer.js";
 
@@ -24,6 +25,7 @@ export function clusterObserver(
   let ledgerAtMs = Number.NEGATIVE_INFINITY;
   let firstSeenMs = new Map<string, number>();
   const loss = new SustainedLoss();
+  const restarts = new Restarts();
   return async (signal) => {
     watch.demand.keepAlive();
     // Until the first read of the catalog has ended, list() has only this node's peers, and peek() has nothing.
@@ -60,7 +62,7 @@ export function clusterObserver(
     const evidence = { links, findings: ofLinks.map(({ finding }) => finding), undecided: verdict.undecided };
     const isBeingLocated = (fault: Fault): boolean =>
       clock.monoMs() - (firstSeenMs.get(linkOf(fault)) ?? 0) < waitForNodeMs(fault.finding, evidence);
-    const lasts = lastingTest(nodes, links, nowMs);
+    const lasts = lastingTest(nodes, links, restarts.update(nodes, clock.monoMs()), nowMs);
     return { present, ended, actions, lasts, isBeingLocated, isMeasured: (node) => measured.has(node) };
   };
 }
@@ -83,7 +85,7 @@ function checkedAgainst(nodes: readonly NodeView[], ended: readonly EndedFault[]
 }
 
 /** A fault does not end because the sidecars that would report it are restarting, or late with their records. */
-function lastingTest(nodes: readonly NodeView[], links: readonly LinkView[], nowMs: number) {
+function lastingTest(nodes: readonly NodeView[], links: readonly LinkView[], restarting: Set<string>, nowMs: number) {
   const alive = nodes.filter((node) => node.alive && node.fault?.isMaintenance !== true);
   const isPaused = ({ trust, fault }: NodeView): boolean => trust === "expired" || fault?.what === "sidecar-down";
   const paused = new Set(alive.filter(isPaused).map(({ name }) => name));
@@ -101,6 +103,7 @@ function lastingTest(nodes: readonly NodeView[], links: readonly LinkView[], now
     const areMostPaused = paused.size > reporting.size;
     // The few links that remain cannot show the end of a wide fault.
     if (scope === "boundary" || scope === "cluster") return areMostPaused || onLinks === true;
+    if (place.some((node) => restarting.has(node))) return true;
     return onLinks ?? (areMostPaused || place.some((node) => paused.has(node)));
   };
 }

@@ -11,7 +11,7 @@ import { trackIncidents } from "../../../../src/features/incidents/tracker.js";
 import { SimulatedNetwork } from "../../../harness/simulated-network.js";
 import { sampled } from "../../../harness/sampling.js";
 
-type Phase = readonly [lossRatio: number, seconds: number];
+type Phase = readonly [lossRatio: number, seconds: number, sidecar?: "stop" | "restart"];
 
 /** Plays a fault of one node, or of the link between two, among four nodes, and looks at it as the writer does. */
 async function play(place: readonly number[], phases: readonly Phase[]) {
@@ -32,7 +32,8 @@ async function play(place: readonly number[], phases: readonly Phase[]) {
     return asStored({ ...incident, ...omitUndefined({ told: told && withSentCount(told, Infinity) }) });
   };
   await time.pass(60_000);
-  for (const [lossRatio, seconds] of phases) {
+  for (const [lossRatio, seconds, sidecar] of phases) {
+    if (sidecar !== undefined) network.host(3)[sidecar]();
     network.impairment = ({ from, to }) =>
       place.every((host) => host === from || host === to) && random() < lossRatio ? undefined : 0;
     for (let atS = 0; atS < seconds; atS += 5) {
@@ -78,6 +79,21 @@ describe("clusterObserver with trackIncidents, on a simulated network", () => {
 
   test("sends one message for a node whose links confirm a small loss minutes apart", async () => {
     expect((await play([3], [[0.025, 480]])).firing).toEqual(["host-3 loses packets."]);
+  });
+
+  test.each([
+    [[3], 20],
+    [[3], 240],
+    [[1, 3], 90],
+  ])("tells the fault at %j once, though an update stops a sidecar there for %i s", async (place, seconds) => {
+    const { incidents, firing } = await play(place, [[0.15, 180], [0.15, seconds, "stop"], [0.15, 120, "restart"], [0, 120]]);
+    expect(firing).toHaveLength(1);
+    expect(incidents).toMatchObject([{ occurrences: 1, untilMs: expect.any(Number) }]);
+  });
+
+  test("ends the fault of a node whose sidecar does not return, and claims no recovery", async () => {
+    const { incidents } = await play([3], [[0.15, 120], [0.15, 620, "stop"]]);
+    expect(incidents).toMatchObject([{ untilMs: expect.any(Number), isCutShort: true }]);
   });
 
   test("counts each outage of a flapping link, also those that only one look shows", async () => {
