@@ -1,7 +1,8 @@
 /**
  * Runs a secured cluster for 90 minutes, or for HYPERCORE_TEST_SOAK_MINUTES, in rounds of ten minutes. In each round a
  * fault begins and is repaired, one client replaces another, and the leader of Consul or Nomad crashes. The cluster
- * starts with release 0.4, and is updated while the first fault lasts.
+ * starts with release 0.4, and is updated before the first fault. During the second fault, Nomad replaces all sidecars
+ * once more.
  *
  * A failed step does not end the run, so that a week is not lost to it. Each event is printed when it happens.
  */
@@ -71,7 +72,9 @@ async function nodesTagged(tag: string): Promise<string[]> {
 async function expectHealthy(): Promise<void> {
   const names = namesOf(lab.members);
   expect(await nodesTagged("network-good")).toEqual(names);
-  expect((await lab.listed()).map(({ node, trust, alive }) => [node.name, trust, alive])).toEqual(
+  // A node that has left stays listed for ten minutes.
+  const listed = (await lab.listed()).filter(({ alive }) => alive !== false);
+  expect(listed.map(({ node, trust, alive }) => [node.name, trust, alive])).toEqual(
     names.map((name) => [name, "pinned", true]),
   );
   for (const { index } of lab.members) expect(badFindingsIn(await lab.get(index, "/metrics"))).toEqual([]);
@@ -128,11 +131,12 @@ async function playRound(round: number, fault: Fault, endMs: number): Promise<vo
   const earlier = lab.messages().length;
   const messages = () => lab.messages().slice(earlier);
   const told = (wanted: string) => within(7, () => messages().some(({ status }) => status === wanted));
+  if (round === 0) await step("rolling update from release 0.4", update).then(recover);
   faulty = namesOf(fault.nodes);
   note(`Round ${round + 1} of ${rounds}: ${fault.title} at ${faulty.join(" and ")}`);
   const repair = await fault.begin();
   await step("firing", () => told("firing"));
-  await (round === 0 ? step("rolling update", update) : sleep(MINUTE_MS));
+  await (round === 1 ? step("rolling restart", update) : sleep(MINUTE_MS));
   await step("still firing", () => expect(messages().at(-1)?.status).toBe("firing"));
   await step("resolved", () => repair().then(() => told("resolved")));
   await recover();
@@ -163,7 +167,7 @@ async function startCluster(): Promise<void> {
   expect(lab.messages()).toEqual([]);
 }
 
-/** A restart would hide a leak, so the servers' sidecars must have run since the update. */
+/** A restart would hide a leak, so the servers' sidecars must have run since the second round. */
 function startTimes(): Promise<number[]> {
   return Promise.all(lab.servers.map(async ({ index }) => valueIn(await lab.get(index, "/metrics"), "process_start_time_seconds")));
 }
@@ -180,7 +184,7 @@ testUnless(whyNot)(
     try {
       for (let round = 0; round < rounds; round += 1) {
         await playRound(round, faultOfRound(lab, round), beganMs + (round + 1) * ROUND_MS);
-        updatedAt ??= await startTimes();
+        if (round <= 1) updatedAt = await startTimes();
       }
     } finally {
       ended.abort();
@@ -188,8 +192,8 @@ testUnless(whyNot)(
     }
     const writesPerS = (1_000 * ((await raftIndex(lab.servers)) - firstIndex)) / (performance.now() - beganMs);
     note(`${writesPerS.toFixed(2)} Raft writes per second`);
-    // In a single round, the last half is the warm-up after the update.
-    for (const { text, isFlat } of usage.growthSinceQuarter(3)) (isFlat || rounds === 1 ? note : recordFailure)(text);
+    // In a short run, the last half includes the warm-up after the restart.
+    for (const { text, isFlat } of usage.growthSinceQuarter(3)) (isFlat || rounds < 6 ? note : recordFailure)(text);
     expect(failures).toEqual([]);
     expect(await startTimes()).toEqual(updatedAt);
     expect(writesPerS).toBeLessThan(MAX_WRITES_PER_S);

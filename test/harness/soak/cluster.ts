@@ -83,7 +83,7 @@ export class SoakCluster extends JobLab {
     await this.run(
       "nomad job run -detach -var tarball_url=$URL -var tarball_sha256=$SHA256 -var settings_file=settings.json " +
         "-var consul_http_addr=https://127.0.0.1:8501 -var consul_client_certificate=true " +
-        join(project, "nomad/sidecar.nomad.hcl"),
+        `-var release=${Date.now()} ${join(project, "nomad/sidecar.nomad.hcl")}`,
     );
     const started = async () => (await this.running()).filter(({ ID }) => !replaced.includes(ID));
     await eventually(async () => expect(await started()).toHaveLength(this.members.length), {

@@ -27,6 +27,7 @@ export function faultOfRound(lab: SoakCluster, round: number): Fault {
     },
   });
   const faults: Fault[] = [
+    filtered("a cut link", "no-answer", [client, visitor], drop),
     filtered("10 % loss", "loss", [client], (crossing) => drop(crossing, roundTripLoss(10))),
     filtered("an MTU black hole", "large-packets", [visitor], (crossing) => dropAbove(crossing, 1_400)),
     {
@@ -40,7 +41,6 @@ export function faultOfRound(lab: SoakCluster, round: number): Fault {
     },
     filtered("a closed probe port", "probe-port", [lab.node(1)], (crossing) => drop(crossing, `udp dport ${PROBE_PORT}`)),
     filtered("one dead path of four", "some-paths", [visitor], (crossing) => breakOnePath(crossing, 4, 100)),
-    filtered("a cut link", "no-answer", [client, visitor], drop),
     filtered("8 % loss", "loss", [lab.node(2)], (crossing) => drop(crossing, roundTripLoss(8))),
     filtered("a gossip port closed for TCP", "tcp", [client], (crossing) => drop(crossing, "tcp dport 8301")),
     {
