@@ -98,7 +98,11 @@ export class JobLab {
   async startNomad(index: number): Promise<void> {
     const node = this.node(index);
     const files = Object.entries(execChroot(nodeJsLibraries())).filter(([path]) => !path.includes("python"));
-    node.nomad = node.createNomad({ binary: this.nomad, servers: this.layout.servers, chroot: Object.fromEntries(files) });
+    node.nomad = node.createNomad({
+      binary: this.nomad,
+      servers: this.layout.servers,
+      chroot: Object.fromEntries(files),
+    });
     await node.nomad.start();
     await node.nomad.waitReady();
   }

@@ -61,7 +61,11 @@ async function step(title: string, body: () => unknown): Promise<void> {
 
 function badFindingsIn(metrics: string) {
   const samples = metrics.match(/^hypercore_ibrl_finding\{.*level="bad".*/gm) ?? [];
-  return samples.map((text) => ({ text, node: /node="(.*?)"/.exec(text)?.[1] ?? "", isLink: text.includes('scope="link"') }));
+  return samples.map((text) => ({
+    text,
+    node: /node="(.*?)"/.exec(text)?.[1] ?? "",
+    isLink: text.includes('scope="link"'),
+  }));
 }
 
 async function nodesTagged(tag: string): Promise<string[]> {
@@ -162,14 +166,17 @@ async function startCluster(): Promise<void> {
   await lab.deploy(released);
   const spawn = "hypercore cluster spawn --image-ref 'raw_exec:///bin/sleep?arg=infinity' --cpu 0.05 --mem 16";
   await within(3, async () => expect(await nodesTagged("network-good")).toEqual(namesOf(lab.members)));
-  for (let i = 0; i < WORKLOADS; i += 1) await within(2, () => lab.run(`${spawn} --allow-overlap --request-id soak-${i}`));
+  for (let i = 0; i < WORKLOADS; i += 1)
+    await within(2, () => lab.run(`${spawn} --allow-overlap --request-id soak-${i}`));
   await within(3, expectHealthy);
   expect(lab.messages()).toEqual([]);
 }
 
 /** A restart would hide a leak, so the servers' sidecars must have run since the second round. */
 function startTimes(): Promise<number[]> {
-  return Promise.all(lab.servers.map(async ({ index }) => valueIn(await lab.get(index, "/metrics"), "process_start_time_seconds")));
+  return Promise.all(
+    lab.servers.map(async ({ index }) => valueIn(await lab.get(index, "/metrics"), "process_start_time_seconds")),
+  );
 }
 
 testUnless(whyNot)(

@@ -15,8 +15,14 @@ export interface Fault {
 
 export function faultOfRound(lab: SoakCluster, round: number): Fault {
   const { client, visitor, members } = lab;
-  const hosts = (nodes: LocalNode[]) => nodes.map(({ index, address }) => ({ space: lab.space(index), address }) as Host);
-  const filtered = (title: string, kind: string, nodes: LocalNode[], filter: (crossing: Crossing) => Promise<void>) => ({
+  const hosts = (nodes: LocalNode[]) =>
+    nodes.map(({ index, address }) => ({ space: lab.space(index), address }) as Host);
+  const filtered = (
+    title: string,
+    kind: string,
+    nodes: LocalNode[],
+    filter: (crossing: Crossing) => Promise<void>,
+  ) => ({
     title,
     kind,
     nodes,
@@ -39,7 +45,9 @@ export function faultOfRound(lab: SoakCluster, round: number): Fault {
         return () => lab.powerOn(visitor);
       },
     },
-    filtered("a closed probe port", "probe-port", [lab.node(1)], (crossing) => drop(crossing, `udp dport ${PROBE_PORT}`)),
+    filtered("a closed probe port", "probe-port", [lab.node(1)], (crossing) =>
+      drop(crossing, `udp dport ${PROBE_PORT}`),
+    ),
     filtered("one dead path of four", "some-paths", [visitor], (crossing) => breakOnePath(crossing, 4, 100)),
     filtered("8 % loss", "loss", [lab.node(2)], (crossing) => drop(crossing, roundTripLoss(8))),
     filtered("a gossip port closed for TCP", "tcp", [client], (crossing) => drop(crossing, "tcp dport 8301")),

@@ -86,13 +86,24 @@ describe("clusterObserver with trackIncidents, on a simulated network", () => {
     [[3], 240],
     [[1, 3], 90],
   ])("tells the fault at %j once, though an update stops a sidecar there for %i s", async (place, seconds) => {
-    const { incidents, firing } = await play(place, [[0.15, 180], [0.15, seconds, "stop"], [0.15, 120, "restart"], [0, 120]]);
+    const { incidents, firing } = await play(place, [
+      [0.15, 180],
+      [0.15, seconds, "stop"],
+      [0.15, 120, "restart"],
+      [0, 120],
+    ]);
     expect(firing).toHaveLength(1);
     expect(incidents).toMatchObject([{ occurrences: 1, untilMs: expect.any(Number) }]);
   });
 
   test("ends the fault of a node whose sidecar does not return, and claims no recovery", async () => {
-    const { incidents } = await play([3], [[0.15, 120], [0.15, 620, "stop"]]);
+    const { incidents } = await play(
+      [3],
+      [
+        [0.15, 120],
+        [0.15, 620, "stop"],
+      ],
+    );
     expect(incidents).toMatchObject([{ untilMs: expect.any(Number), isCutShort: true }]);
   });
 
