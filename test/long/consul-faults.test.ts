@@ -90,6 +90,8 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
         await eventually(() => call("PUT", "acl/policy", { Name: one.name, Rules }), { timeoutMs: 90_000 });
         const token = await call("PUT", "acl/token", { Policies: [{ Name: one.name }] });
         one.env["CONSUL_HTTP_TOKEN"] = (JSON.parse(token) as { SecretID: string }).SecretID;
+        // On a busy machine, a client of Consul 1.7.3 can panic at its start, in monitorACLMode.
+        if (!one.agent.running) await one.agent.start();
         await one.sidecar.start();
         await one.sidecar.waitReady({ timeoutMs: 120_000 });
       }),
@@ -130,7 +132,8 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
   }
 
   async function faultsOn(one: Host): Promise<string> {
-    const { faults } = await one.json<{ faults: { text: string }[] }>("cluster", "faults");
+    const { faults, error } = await one.json<{ faults: { text: string }[]; error?: object }>("cluster", "faults");
+    expect(error).toBeUndefined();
     return faults.map(({ text }) => text).join("\n");
   }
 
