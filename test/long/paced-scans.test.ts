@@ -163,8 +163,10 @@ test(
     );
     const logLines = () =>
       [one, two].map(({ sidecar }) => readFileSync(sidecar.logFile, "utf8").match(/limits the rate/g)?.length ?? 0);
-    // A single lost probe starts an examination.
-    await faults.drop([[one], [two]], `ip saddr ${one.address} udp dport ${PORT} limit rate 30/hour burst 1 packets`);
+    // On a new link, it takes four lost regular probes to start an examination. These are too far apart for a burst,
+    // and leave the link time to find that the slow pace loses nothing.
+    const fourOf180 = "@th,272,16 != 0 numgen inc mod 180 { 0, 24, 48, 72 }";
+    await faults.drop([[one], [two]], `ip saddr ${one.address} udp dport ${PORT} ${fourOf180}`);
     await eventually(() => expect(logLines()).toEqual([1, 0]), { ...WITHIN, timeoutMs: 600_000 });
     await faults.repair([one, two]);
     await sleep(60_000);
