@@ -36,7 +36,7 @@ export interface StoredRecords {
   eligibility(options?: ReadOptions): Promise<StoredDocument[]>;
 }
 
-/** Every method rejects with ConsulError. The options in `defaults` apply to all reads. */
+/** Every method rejects with ConsulError. */
 export function storedRecordsInConsul(consul: Pick<ConsulApi, "kvGet" | "kvList">): StoredRecords {
   const get = async (key: string, options?: ReadOptions) => (await consul.kvGet(key, options)).value?.value;
   const lists = new SharedReadQueue<StoredDocument[]>();
