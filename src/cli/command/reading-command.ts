@@ -155,9 +155,7 @@ export abstract class ReadingCommand extends PlainCommand {
         this.logToStderr(fault);
         process.exitCode = EXIT.verification;
       }
-      // The document of a large cluster takes long to build. Without --json, only a host CLI can receive it.
-      const isUnread = !this.jsonEnabled() && this.config.bin === "hypercore";
-      return flags.watch || isUnread ? undefined : documentOf(last);
+      return flags.watch ? undefined : documentOf(last);
     });
   }
 }
