@@ -49,7 +49,7 @@ interface Snapshot {
  */
 const REFRESH_TIMEOUT_MS = 2_000;
 const FIRST_READ_TIMEOUT_MS = 8_000;
-const FAULTY_AGENT_TIMEOUT_MS = 500;
+const CUT_OFF_TIMEOUT_MS = 500;
 /** A node that has left stays listed for this long, so that it can still be looked up by name. */
 const REMOVED_NODE_TTL_MS = 600_000;
 
@@ -163,8 +163,7 @@ export class ClusterView {
       .then(() => onRead(undefined), onRead)
       .finally(() => (this.#pendingRead = undefined));
     const { consulHealth, signal } = this.deps;
-    const isAgentFaulty = consulHealth.outages().some(isOwnAgentFaulty);
-    const firstWaitMs = isAgentFaulty ? FAULTY_AGENT_TIMEOUT_MS : FIRST_READ_TIMEOUT_MS;
+    const firstWaitMs = consulHealth.outages().some(isCutOff) ? CUT_OFF_TIMEOUT_MS : FIRST_READ_TIMEOUT_MS;
     const waitMs =
       this.#snapshot.atMs === Number.NEGATIVE_INFINITY
         ? firstWaitMs
@@ -274,6 +273,12 @@ export interface NodeViewSources {
   pins: Pick<PinStore, "rotationsOf">;
   states: Pick<StateStore, "get">;
   clock: Pick<Clock, "nowMs" | "monoMs">;
+}
+
+/** Returns true if waiting for a read is in vain. Servers without a leader still serve stale reads. */
+function isCutOff(outage: DependencyOutage): boolean {
+  const isUnresponsive = outage.reason === "no-answer" && outage.source !== "consul-catalog";
+  return isOwnAgentFaulty(outage) || (isUnresponsive && outage.forMs > FIRST_READ_TIMEOUT_MS);
 }
 
 /** Returns one view for each Consul node, sorted by name. */

@@ -44,6 +44,7 @@ function fixture() {
     knowsNodes: true,
     changed: new Set<string>(),
     servers: [] as Member[],
+    outages: [] as DependencyOutage[],
     answer: async (): Promise<CatalogNode[]> => [node("n1"), node("n2")],
   };
   const removed: string[] = [];
@@ -71,7 +72,7 @@ function fixture() {
         return state.knowsNodes;
       },
       poll: async () => undefined,
-      outages: (): DependencyOutage[] => [],
+      outages: () => state.outages,
     },
     reach: () => reach,
     signal: new AbortController().signal,
@@ -99,6 +100,19 @@ describe("ClusterView", () => {
     state.knowsNodes = false;
     expect(await shown()).toHaveLength(2);
     expect(clock.ms).toBe(12_000);
+  });
+
+  test.each([
+    ["consul-servers", "no-answer", 15_000, 500],
+    ["consul-agent", "no-answer", 90_000, 500],
+    ["consul-servers", "no-answer", 2_000, 8_000],
+    ["consul-servers", "no-leader", 90_000, 8_000],
+  ] as const)("after %s had %s for %i ms, the first listing waits %i ms", async (source, reason, forMs, waitMs) => {
+    const { clock, state, shown } = fixture();
+    state.answer = () => new Promise(() => {});
+    state.outages = [{ source, reason, forMs, sinceMs: NOW_MS - forMs }];
+    expect(await shown()).toHaveLength(1);
+    expect(clock.ms).toBe(waitMs);
   });
 
   test("discards a read that ends after forget()", async () => {
