@@ -191,7 +191,7 @@ function testedText(tested: LinkTestSummary, beyondScope: readonly string[] = []
   const { maxLossRatio, unscanned, packetBytes, paths, tcp } = tested;
   const scans = packetBytes === undefined ? [] : [`packets of ${bytesText(packetBytes)}`, `${paths} paths`];
   const gaps = [...(scans.length > 0 ? [] : ["large packets", "paths"]), ...(tcp ? [] : ["TCP"]), ...beyondScope];
-  const loss = `loss above ${percentText(maxLossRatio)}${maxLossRatio < 0.01 ? " (1 % for a node)" : ""}`;
+  const loss = `loss above ${percentText(maxLossRatio)}${maxLossRatio < 0.01 ? " (1 % per node)" : ""}`;
   return joinSentences([
     `Tested: ${[loss, ...scans, ...(tcp ? ["TCP"] : [])].join(", ")}.`,
     gaps.length > 0 ? `Not tested: ${gaps.join(", ")}.` : undefined,
