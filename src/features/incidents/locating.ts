@@ -44,12 +44,14 @@ export function waitForNodeMs(finding: Finding, { links, findings, undecided }: 
     const confirmingMs = CONFIRMING_MS_AT_TOTAL_LOSS / (finding.worst?.lossRatio ?? 1);
     return Math.min(LINK_WAIT_MS.max, Math.max(LINK_WAIT_MS.long, confirmingMs));
   }
+  // A node behind an MTU black hole cannot publish, and each of its peers tests large packets only every two minutes.
+  if (finding.kind === "large-packets") return LINK_WAIT_MS.largePackets;
   const isShared = others.some(
     ({ kind, nodes }) => kind === finding.kind && nodes.some((node) => finding.nodes.includes(node)),
   );
   if (isShared || losesElsewhere(SUSPICIOUS_LOSS_RATIO)) return LINK_WAIT_MS.long;
-  // A node scans its links in turn, so the others show nothing yet. These two kinds take the longest to confirm.
-  if (finding.kind === "large-packets" || finding.kind === "some-paths") return LINK_WAIT_MS.scan;
+  // A node scans its links in turn, so the others show nothing yet. This kind takes long to confirm.
+  if (finding.kind === "some-paths") return LINK_WAIT_MS.scan;
   // The other links of a lossy node look clean until one of their ends publishes a new record.
   if (finding.kind === "loss") return LINK_WAIT_MS.short;
   return undecided > 0 || others.length > 0 || KINDS[finding.kind].test === "scan" ? LINK_WAIT_MS.short : 0;

@@ -23,7 +23,7 @@ function waitMs([first, ...others]: [Finding, ...Finding[]], ...lossy: string[])
 describe("waitForNodeMs", () => {
   test("lets a link wait long only if other links of one end show the same fault", () => {
     expect(waitMs([finding("loss", "ab")], "ab", "bc", "bd")).toBe(90_000);
-    expect(waitMs([finding("large-packets", "ab"), finding("large-packets", "ca")])).toBe(90_000);
+    expect(waitMs([finding("some-paths", "ab"), finding("some-paths", "ca")])).toBe(90_000);
   });
 
   test.each([
@@ -36,8 +36,10 @@ describe("waitForNodeMs", () => {
     expect(waitMs([lossy], "ab")).toBe(17_000);
   });
 
-  test("lets a first link that drops large packets wait for the scans of the others", () => {
-    expect(waitMs([finding("large-packets", "ab")])).toBe(60_000);
+  test("lets a first link wait for the scans of the others, which test large packets every two minutes", () => {
+    expect(waitMs([finding("some-paths", "ab")])).toBe(60_000);
+    expect(waitMs([finding("large-packets", "ab")])).toBe(150_000);
+    expect(waitMs([finding("large-packets", "ab"), finding("large-packets", "ca")])).toBe(150_000);
   });
 
   test("lets a first lossy link wait although the records of the others show no loss yet", () => {
