@@ -6,7 +6,14 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { gzipSync } from "node:zlib";
 import axe from "axe-core";
-import { type Browser, type BrowserContextOptions, type CDPSession, chromium, type Page } from "playwright-core";
+import {
+  type Browser,
+  type BrowserContext,
+  type BrowserContextOptions,
+  type CDPSession,
+  chromium,
+  type Page,
+} from "playwright-core";
 import type { Incident } from "../../src/beacon/incidents/incident.js";
 import type { LinkFault } from "../../src/beacon/records/record.js";
 import { eventually } from "../harness/cluster.js";
@@ -81,8 +88,15 @@ const STATES: Record<string, [shown: ShownCluster, says: string]> = {
 };
 
 let browser: Browser;
+/**
+ * A new window costs Chromium seconds of CPU time, so the tests open tabs in this one. They share no storage, because
+ * each test's server has its own port.
+ */
+let desktop: BrowserContext;
 beforeAll(async () => {
-  browser = await chromium.launch({ executablePath: CHROMIUM, args: ["--no-sandbox"] });
+  browser = await chromium.launch({ executablePath: CHROMIUM, args: ["--no-sandbox", "--disable-gpu"] });
+  desktop = await browser.newContext({ viewport: { width: 1_280, height: 800 } });
+  await desktop.newPage(); // The window would close with its last tab.
 }, 120_000);
 afterAll(() => browser?.close());
 
@@ -90,12 +104,11 @@ afterAll(() => browser?.close());
 async function withPage(
   shown: ShownCluster,
   use: (page: Page, served: Awaited<ReturnType<typeof servePage>>) => Promise<void>,
-  { speed = 1, ...options }: BrowserContextOptions & { speed?: number } = {},
+  { speed = 1, device }: { speed?: number; device?: BrowserContextOptions } = {},
 ): Promise<void> {
   const served = await servePage(shown, speed);
-  const context = await browser.newContext({ viewport: { width: 1_280, height: 800 }, ...options });
+  const page = await (device === undefined ? desktop.newPage() : browser.newPage(device));
   try {
-    const page = await context.newPage();
     const browserErrors: string[] = [];
     page.on("console", (message) => message.type() === "error" && browserErrors.push(message.text()));
     page.on("pageerror", (error) => browserErrors.push(String(error)));
@@ -104,16 +117,17 @@ async function withPage(
     await use(page, served);
     expect(browserErrors.filter((text) => !/ERR_(CONNECTION|INCOMPLETE|SOCKET|EMPTY)_/.test(text))).toEqual([]);
   } finally {
-    await context.close();
+    await page.close();
     await served.close();
   }
 }
 
 /** Returns the accessibility violations that axe finds, each with its element. */
 async function accessibilityViolations(page: Page): Promise<string[]> {
-  await page.evaluate(axe.source);
+  if (await page.evaluate("typeof axe === 'undefined'")) await page.evaluate(axe.source);
+  // With `resultTypes`, axe still runs every rule, but does not describe each element that passes.
   return page.evaluate<string[]>(
-    "axe.run().then(({ violations }) => violations.flatMap(({ help, nodes }) => nodes.map(({ html }) => help + ': ' + html)))",
+    "axe.run({ resultTypes: ['violations'] }).then(({ violations }) => violations.flatMap(({ help, nodes }) => nodes.map(({ html }) => help + ': ' + html)))",
   );
 }
 const sizeOf = (page: Page, what: string): Promise<{ y: number; height: number; x: number; width: number }> =>
@@ -164,7 +178,7 @@ test("web UI: fits the width of a phone, and opens a node's details by touch", a
       await page.getByRole("button", { name: "Open" }).tap();
       await page.getByRole("heading", { name: longName(37) }).waitFor();
     },
-    { viewport: { width: 390, height: 800 }, hasTouch: true, isMobile: true },
+    { device: { viewport: { width: 390, height: 800 }, hasTouch: true, isMobile: true } },
   );
 }, 120_000);
 
