@@ -1,5 +1,4 @@
 /** Reads the cluster's health from each output of a lab host: the web UI, the commands and /metrics. */
-import { setTimeout as sleep } from "node:timers/promises";
 import type { VerdictJson } from "../../src/cli/views/nodes/faults.js";
 import type { PageState } from "../../src/sidecar/view/live-state.js";
 import { statusLineOf } from "../../src/cli/views/nodes/status-line.js";
@@ -85,10 +84,9 @@ const SETTLE_MS = 20_000;
 
 /**
  * Asserts that no link is bad, and that both ends of each link among `hosts` agree on measurements made after
- * `sinceMs`. It first waits until such measurements can exist.
+ * `sinceMs`.
  */
 export async function expectLinksMeasured(by: Host, sinceMs: number, ...hosts: string[]): Promise<void> {
-  await sleep(Math.max(0, sinceMs + SETTLE_MS - Date.now()));
   const { links, verdict } = await by.json<LinksDocument>("cluster", "links");
   const found = links.flatMap(({ a, b, state, fromA, fromB }) => {
     const isNew = Math.min(fromA?.endMs ?? 0, fromB?.endMs ?? 0) > sinceMs + SETTLE_MS;
