@@ -15,7 +15,7 @@ export const ROUND_INTERVAL_MS = 5_000;
 // 3. The fault of a link waits for a finding on its node (locating.ts, tracker.ts).
 
 /** The wait grows with the signs on the node's other links. After `short`, the message still comes within 30 s. */
-export const LINK_WAIT_MS = { short: 17_000, scan: 60_000, long: 90_000, largePackets: 150_000, max: 300_000 };
+export const LINK_WAIT_MS = { short: 17_000, scan: 60_000, long: 90_000, check: 150_000, max: 300_000 };
 /** The diagnosis needs up to this long to move a fault from its first links to their node, or back. */
 export const LOCATING_MS = 120_000;
 

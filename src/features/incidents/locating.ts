@@ -44,8 +44,8 @@ export function waitForNodeMs(finding: Finding, { links, findings, undecided }: 
     const confirmingMs = CONFIRMING_MS_AT_TOTAL_LOSS / (finding.worst?.lossRatio ?? 1);
     return Math.min(LINK_WAIT_MS.max, Math.max(LINK_WAIT_MS.long, confirmingMs));
   }
-  // A node behind an MTU black hole cannot publish, and each of its peers tests large packets only every two minutes.
-  if (finding.kind === "large-packets") return LINK_WAIT_MS.largePackets;
+  // A node that drops large packets or TCP may be unable to publish, and its peers check both only every two minutes.
+  if (finding.kind === "large-packets" || finding.kind === "tcp") return LINK_WAIT_MS.check;
   const isShared = others.some(
     ({ kind, nodes }) => kind === finding.kind && nodes.some((node) => finding.nodes.includes(node)),
   );

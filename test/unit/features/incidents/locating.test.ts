@@ -36,9 +36,10 @@ describe("waitForNodeMs", () => {
     expect(waitMs([lossy], "ab")).toBe(17_000);
   });
 
-  test("lets a first link wait for the scans of the others, which test large packets every two minutes", () => {
+  test("lets a first link wait for the scans of the others, which test large packets and TCP every two minutes", () => {
     expect(waitMs([finding("some-paths", "ab")])).toBe(60_000);
     expect(waitMs([finding("large-packets", "ab")])).toBe(150_000);
+    expect(waitMs([finding("tcp", "ab")])).toBe(150_000);
     expect(waitMs([finding("large-packets", "ab"), finding("large-packets", "ca")])).toBe(150_000);
   });
 
@@ -49,7 +50,7 @@ describe("waitForNodeMs", () => {
   test("leaves time for a message within 30 s if the fault is the link's own", () => {
     expect(waitMs([finding("loss", "ab")], "ab", "cd")).toBe(17_000);
     expect(waitMs([finding("slow", "ab")], "bc", "bd")).toBe(0);
-    expect(waitMs([finding("tcp", "ab")])).toBe(17_000);
+    expect(waitMs([finding("new-flows", "ab")])).toBe(17_000);
     expect(waitMs([finding("loss", "ab"), finding("loss", "cd")], "ab", "cd")).toBe(17_000);
   });
 });
