@@ -20,6 +20,11 @@ const START_TIMEOUT_MS = 600_000; // The programs may have to be built first.
 const TEST_TIMEOUT_MS = 120_000;
 const WITHIN = { timeoutMs: 100_000, everyMs: 1_000 };
 const PRICES = ["0.001", "0.002", "0.003"];
+/**
+ * A burst of losses just before the repair pauses the link's scan for up to 123 replies (rate-limit-guard.ts). At the
+ * default probe interval, that takes longer than WITHIN.
+ */
+const INTERVALS = ["--measure-interval=2s", "--probe-interval=500ms"];
 const WRITES_METRIC = "hypercore_ibrl_nomad_metadata_writes_total";
 const PRICE_KEY = "unique.ibrl.price_per_gb";
 
@@ -28,7 +33,7 @@ beforeAll(async () => {
   cluster = await startTestCluster({
     nomad: true,
     packetFaults: true,
-    sidecarArgs: (index) => ["--measure-interval=2s", "--nomad-metadata", `--beacon-price=${PRICES[index] ?? ""}`],
+    sidecarArgs: (index) => [...INTERVALS, "--nomad-metadata", `--beacon-price=${PRICES[index] ?? ""}`],
   });
 }, START_TIMEOUT_MS);
 afterAll(() => stopTestCluster(cluster), TEST_TIMEOUT_MS);
