@@ -58,7 +58,7 @@ beforeAll(async () => {
     consulConfig: (index) => ({ node_meta: { zone: ZONES[index] } }),
     placement: (index) => network.nodes[index]!.placement,
     sidecarArgs: (index) => [
-      "--measure-interval=500ms",
+      "--measure-interval=1s",
       "--publish-interval-min=2s",
       "--probe-interval=200ms",
       "--insecure-bind",

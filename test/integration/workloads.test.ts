@@ -69,7 +69,7 @@ beforeAll(async () => {
       }),
     // node-3 has placement disabled, so it serves only reads.
     sidecarArgs: (index) => [
-      "--measure-interval=500ms",
+      "--measure-interval=1s",
       "--publish-interval-min=2s",
       "--proof-interval=1s",
       `--beacon-price=${PRICES[index] ?? ""}`,
@@ -1038,7 +1038,7 @@ test(
       ["STATE_HASH", [`--nonce=${nonce}`]],
       ["WORKLOAD", [`--workload=${id ?? ""}`]],
     ] as const) {
-      // The node signs a new state twice a second, which can supersede an attestation before a slow command reads it.
+      // The node signs a new state every second, which can supersede an attestation before a slow command reads it.
       await eventually(async () => {
         const { code, stdout } = await cli("trust", "attest", `--type=${type}`, ...asked, "--json");
         const document = JSON.parse(stdout) as object;
