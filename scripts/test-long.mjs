@@ -7,21 +7,30 @@ import { passThrough, root } from "./children.mjs";
 
 /** Returns the command that runs these tests on the pinned versions of Consul and Nomad. */
 const test = (...paths) => [process.execPath, join(root, "scripts/test.mjs"), "--all", ...paths];
-const long = (...names) => test(...names.map((name) => `test/long/${name}.test.ts`));
+const pathOf = (name) => `test/long/${name}.test.ts`;
+const long = (...names) => test(...names.map(pathOf));
+const SECURED_TESTS = ["test/integration", "test/e2e", ...["churn", "placement-spread", "restarts"].map(pathOf)];
 
 const SUITES = [
   // Other tests use the committed Rego module, so this suite checks that Open Policy Agent still builds the same bytes.
   { name: "rego", command: [process.execPath, join(root, "scripts/wasm-policies.mjs"), "--check", "--rego"] },
   // This suite repeats every cluster test on a Consul with TLS and the ACL policies of nomad/acl/.
-  { name: "secured", command: test("--again", "test/integration", "test/e2e"), env: { HYPERCORE_TEST_SECURED: "1" } },
-  // `npm run test:all` runs the churn test for only one minute. HYPERCORE_TEST_SEED repeats a run.
-  { name: "churn", command: test("test/integration/churn.test.ts"), env: { HYPERCORE_TEST_CHURN_MINUTES: "10" } },
+  { name: "secured", command: test("--again", ...SECURED_TESTS), env: { HYPERCORE_TEST_SECURED: "1" } },
+  // `npm test` runs only a sample of the longest simulations and property tests.
+  { name: "simulations", command: test("test/unit") },
+  // These suites take one cluster through all states, and one through an update from release 0.1. They need root.
+  { name: "states", command: long("lab-states") },
+  { name: "releases", command: long("lab-releases") },
+  // This suite restarts agents and leaders in quick succession, and looks for leaks.
+  { name: "restarts", command: long("restarts") },
+  // This suite tests placement under random faults. HYPERCORE_TEST_SEED repeats a run.
+  { name: "churn", command: long("churn"), env: { HYPERCORE_TEST_CHURN_MINUTES: "10" } },
   // This suite tests placement by price beside a placer of release 0.4. It needs root.
   { name: "prices", command: long("prices") },
   // This suite takes 90 minutes, or HYPERCORE_TEST_SOAK_MINUTES. It needs root and nftables.
   { name: "soak", command: long("soak") },
-  // `npm run test:all` places only three waves of workloads.
-  { name: "spread", command: test("test/integration/placement-spread.test.ts"), env: { HYPERCORE_TEST_WAVES: "10" } },
+  // This suite places 200 workloads beside a lossy node.
+  { name: "spread", command: long("placement-spread"), env: { HYPERCORE_TEST_WAVES: "10" } },
   // This suite starts its own Docker engines, systemd and an OpenTelemetry Collector. It needs root, Go, and Debian's
   // docker.io, debootstrap and systemd-container.
   { name: "deployed", command: test("test/long/deployed") },

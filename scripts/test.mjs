@@ -55,7 +55,7 @@ const GROUPS = [
     name: "long tests",
     directories: ["long"],
     includes: () => true,
-    flags: ["--runInBand"],
+    flags: withWorkers(ON_AGENTS.flags, 1),
     onlyNamed: true,
   },
 ];

@@ -8,13 +8,11 @@ import { root } from "../children.mjs";
  * that the others do. Large clusters alternate with small ones.
  */
 const WAITING_TESTS = [
-  "integration/lab-states",
   "integration/mended",
   "e2e/manual",
   "integration/lab-names",
   "integration/forged-records",
   "integration/lab-addresses",
-  "integration/lab-releases",
   "integration/lab-changes",
   "integration/failover",
   "integration/verdict",
@@ -46,10 +44,8 @@ const LONG_BUSY_TESTS = [
   "e2e/plugin-host",
   "e2e/dev",
   "e2e/kept-policies",
-  "integration/churn",
   "e2e/package",
   "integration/reputation",
-  "integration/soak",
   "e2e/cluster-commands",
   "integration/keys-and-releases",
   "integration/lab-gray-faults",
@@ -77,13 +73,16 @@ const TIMING_TESTS = [
  * These tests start dozens of workloads at once. That stalls the sidecars of any other cluster, and another cluster's
  * load makes the placements uneven.
  */
-const LONE_TESTS = ["integration/distribution", "integration/placement-spread"].map(pathOf);
+const LONE_TESTS = ["integration/distribution"].map(pathOf);
 
 /** Three busy clusters nearly fill two cores. A fourth stalls the others until their tests fail. */
 export const CLUSTER_WORKERS = 3;
-/** Two busy clusters leave enough CPU time for three that wait. */
+/**
+ * Two busy clusters leave enough CPU time for two that wait. A cluster at rest takes up to a third of a core, and the
+ * tests' commands get what remains. With a fifth cluster, they starve on a slow machine.
+ */
 const BUSY_WORKERS = 2;
-const WAITING_WORKERS = 3;
+const WAITING_WORKERS = 2;
 
 export const isTiming = (file) => TIMING_TESTS.includes(file);
 export const isLone = (file) => LONE_TESTS.includes(file);

@@ -1,6 +1,6 @@
 /**
  * Shortens the longest tables of simulations and the longest property tests in a plain `npm test`. Named test files,
- * `npm run test:all` and CI run all cases.
+ * `npm run test:all` and the long suite `simulations` run all cases.
  */
 const isSample = process.env["HYPERCORE_TEST_CASES"] === "sample";
 

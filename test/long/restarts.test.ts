@@ -3,7 +3,7 @@
  * die. Memory, file descriptors and timers must stay flat, Consul's Raft log must grow within the write limit, and no
  * workload may be lost.
  *
- * The test takes two minutes. HYPERCORE_TEST_SOAK_MINUTES makes it longer. test/long/soak.test.ts adds network faults,
+ * The test takes two minutes. HYPERCORE_TEST_RESTART_MINUTES makes it longer. soak.test.ts adds network faults,
  * the Nomad job and an update.
  */
 import { readFileSync } from "node:fs";
@@ -16,7 +16,7 @@ import { ResourceUsage } from "../harness/soak/resource-usage.js";
 import { leaderOf, MAX_WRITES_PER_S, raftIndex } from "../harness/soak/servers.js";
 
 const MINUTE_MS = 60_000;
-const durationMs = MINUTE_MS * Number(process.env["HYPERCORE_TEST_SOAK_MINUTES"] ?? 2);
+const durationMs = MINUTE_MS * Number(process.env["HYPERCORE_TEST_RESTART_MINUTES"] ?? 2);
 const WORKLOADS = 5;
 const SAMPLE_INTERVAL_MS = 2_000;
 
@@ -92,7 +92,7 @@ async function expectHealthy(): Promise<void> {
 }
 
 test(
-  `soak: ${String(durationMs / MINUTE_MS)} minutes of faults leak no resources in the sidecars, and lose no workload`,
+  `restarts: ${String(durationMs / MINUTE_MS)} minutes of faults leak no resources in the sidecars, and lose no workload`,
   async () => {
     for (let i = 0; i < WORKLOADS; i += 1) {
       const request = {
@@ -101,7 +101,7 @@ test(
         cpu_mhz: 50,
         memory: 16,
         allow_overlap: true,
-        request_id: `soak-${String(i)}`,
+        request_id: `restarts-${String(i)}`,
       };
       await eventually(() => client.spawn(request, MINUTE_MS), { timeoutMs: 2 * MINUTE_MS, everyMs: 1_000 });
     }
@@ -126,7 +126,7 @@ test(
     const tookMs = performance.now() - beganMs;
     expect((await raftIndex(servers())) - firstIndex).toBeLessThan((MAX_WRITES_PER_S * tookMs) / 1_000);
     const growth = usage.growthSinceQuarter(2);
-    for (const { text } of growth) process.stderr.write(`soak: ${text}\n`);
+    for (const { text } of growth) process.stderr.write(`restarts: ${text}\n`);
     expect(growth.filter(({ isFlat }) => !isFlat)).toEqual([]);
   },
   durationMs + 10 * MINUTE_MS,
