@@ -60,9 +60,6 @@ job "hypercore-ibrl" {
   }
 
   group "sidecar" {
-    # Nomad 2.0.1 and later warns if a group with a service has no shutdown_delay.
-    shutdown_delay = "1s"
-
     restart {
       attempts = 5
       interval = "5m"
@@ -94,32 +91,37 @@ job "hypercore-ibrl" {
       read_only = true
     }
 
-    service {
-      name     = "hypercore-ibrl"
-      provider = "nomad"
-      port     = "http"
-      address  = "127.0.0.1"
-
-      check {
-        name     = "alive"
-        type     = "http"
-        path     = "/healthz"
-        interval = "10s"
-        timeout  = "2s"
-      }
-
-      check {
-        name     = "ready"
-        type     = "http"
-        path     = "/readyz"
-        interval = "10s"
-        timeout  = "2s"
-      }
-    }
-
     task "sidecar" {
       driver       = "docker"
       kill_timeout = "15s"
+
+      # Nomad 2.0.1 and later warns if a task with a service has no shutdown_delay.
+      shutdown_delay = "1s"
+
+      # The service belongs to the task. If a restarted client cannot register a group's service, as during an election,
+      # the allocation fails, and Nomad does not reschedule a system job.
+      service {
+        name     = "hypercore-ibrl"
+        provider = "nomad"
+        port     = "http"
+        address  = "127.0.0.1"
+
+        check {
+          name     = "alive"
+          type     = "http"
+          path     = "/healthz"
+          interval = "10s"
+          timeout  = "2s"
+        }
+
+        check {
+          name     = "ready"
+          type     = "http"
+          path     = "/readyz"
+          interval = "10s"
+          timeout  = "2s"
+        }
+      }
 
       config {
         image        = var.image

@@ -269,9 +269,6 @@ job "hypercore-ibrl" {
         }
       }
 
-      # Nomad 2.0.1 and later warns if a group with a service has no shutdown_delay.
-      shutdown_delay = "1s"
-
       # If the sidecar cannot start, its log has the reason. Nomad retries forever.
       restart {
         attempts = 5
@@ -307,33 +304,38 @@ job "hypercore-ibrl" {
         }
       }
 
-      service {
-        name     = "hypercore-ibrl"
-        provider = "nomad"
-        port     = "http"
-        address  = var.bind_address
-
-        check {
-          name     = "alive"
-          type     = "http"
-          path     = "/healthz"
-          interval = "10s"
-          timeout  = "2s"
-        }
-
-        check {
-          name     = "ready"
-          type     = "http"
-          path     = "/readyz"
-          interval = "10s"
-          timeout  = "2s"
-        }
-      }
-
       task "sidecar" {
         driver       = "exec"
         user         = local.user
         kill_timeout = "15s"
+
+        # Nomad 2.0.1 and later warns if a task with a service has no shutdown_delay.
+        shutdown_delay = "1s"
+
+        # The service belongs to the task. If a restarted client cannot register a group's service, as during an election,
+        # the allocation fails, and Nomad does not reschedule a system job.
+        service {
+          name     = "hypercore-ibrl"
+          provider = "nomad"
+          port     = "http"
+          address  = var.bind_address
+
+          check {
+            name     = "alive"
+            type     = "http"
+            path     = "/healthz"
+            interval = "10s"
+            timeout  = "2s"
+          }
+
+          check {
+            name     = "ready"
+            type     = "http"
+            path     = "/readyz"
+            interval = "10s"
+            timeout  = "2s"
+          }
+        }
 
         dynamic "artifact" {
           for_each = local.installed ? [] : [group.value]
