@@ -9,12 +9,12 @@ import { promisify } from "node:util";
 import { type LocalCluster, type LocalNode, withoutClusterVariables } from "../../src/dev/local-cluster.js";
 import { projectRoot } from "../../src/dev/project-root.js";
 import { runCli } from "../harness/built-cli.js";
-import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
+import { eventually, policyOf, runsSecured, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 import { Haproxy, serveName } from "../harness/haproxy.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { disturb, networkOf } from "../harness/network-check.js";
 import { metric, sidecarOf } from "../harness/observe.js";
-import { operatorEnvironment } from "../harness/secured.js";
+import { environmentWithRules, operatorEnvironment } from "../harness/secured.js";
 
 const START_TIMEOUT_MS = 600_000; // The programs may have to be built first.
 const TEST_TIMEOUT_MS = 120_000;
@@ -192,7 +192,9 @@ testUnless(missing("haproxy", "jq", "curl"))(
     const [first, second, lossy] = [node(0), node(1), node(2)];
     const shown = (of: LocalNode) => networkOf(first.consul, of.name);
     const stops = await Promise.all(cluster.nodes.map(serveName));
-    const proxy = await Haproxy.start(cluster.environment());
+    const rules = `${policyOf("reader")}\nservice "web" { policy = "read" }`;
+    const env = runsSecured ? await environmentWithRules(cluster, "proxy", rules) : cluster.environment();
+    const proxy = await Haproxy.start(env);
     const answering = (...names: string[]) =>
       eventually(async () => expect(await proxy.distinctResponses()).toEqual(names), WITHIN);
     try {
