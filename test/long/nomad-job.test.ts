@@ -5,6 +5,7 @@
  */
 import { chownSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { packTarball } from "../../src/dev/agents/job-tarball.js";
 import { findBinary } from "../../src/dev/binaries/binaries.js";
 import { execute, type Program } from "../../src/dev/binaries/program.js";
@@ -14,6 +15,7 @@ import { type Allocation, commandBlocks, JobLab } from "../harness/job-lab.js";
 import { NOBODY, whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { builtRelease, RELEASE_0_4, whyNoRelease } from "../harness/released.js";
+import { valueIn } from "../harness/soak/resource-usage.js";
 
 const NEWER_NOMAD = "1.11.3";
 const TIMEOUT_MS = 900_000;
@@ -129,6 +131,20 @@ describe.each([
     expect(await lab.run(`nomad alloc logs -stderr ${ID}`)).not.toContain("refuses us");
   });
 
+  step("keeps a sidecar whose client restarts while no server answers", async () => {
+    const [server, client] = [lab.node(0).nomad!, lab.node(1).nomad!];
+    const startTime = async () => valueIn(await lab.get(1, "/metrics"), "process_start_time_seconds");
+    const before = await startTime();
+    for (const agent of [server, client]) agent.kill();
+    await client.exited;
+    await client.start();
+    // The client retries a call for 5 s.
+    await sleep(12_000);
+    await server.restart();
+    await keysOf(3);
+    expect(await startTime()).toBe(before);
+  });
+
   if (isDynamic) {
     step("keeps the keys through a drain, a restart of the client, a purge and garbage collection", async () => {
       const keys = await keysOf(3);
@@ -225,7 +241,9 @@ describe("the job of release 0.4", () => {
       });
     else
       step("without an operator key, advises commands in the allocations that accept a new key", async () => {
-        await lab.run("rm state-1/*.*", `nomad alloc stop ${(await sidecarOn(1)).ID}`, "nomad job eval hypercore-ibrl");
+        await lab.run("rm state-1/*.*", `nomad alloc stop ${(await sidecarOn(1)).ID}`);
+        // Without -detach, the command fails if the old allocation still has its ports.
+        await lab.run("nomad job eval -detach hypercore-ibrl");
         await eventually(async () => (await lab.get(1, "/readyz")).includes("former key"), WAIT);
         const [, command = "false"] = /`(nomad alloc exec ALLOC .*?)`/.exec(await lab.get(1, "/readyz")) ?? [];
         await eventually(async () => expect(await lab.running()).toHaveLength(2), WAIT);
