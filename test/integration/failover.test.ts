@@ -53,7 +53,7 @@ beforeAll(async () => {
   cluster = await startTestCluster({
     nomad: true,
     sidecarArgs: (index) => [
-      "--measure-interval=1s",
+      "--measure-interval=500ms",
       "--publish-interval-min=2s",
       index === 2 ? `--beacon-price-script=${join(folder, "price")}` : `--beacon-price=${PRICES[index] ?? ""}`,
       "--stop-on-client-after=25s",
