@@ -4,14 +4,14 @@
 import { type Browser, chromium } from "playwright-core";
 import { consulPageUrl } from "../../src/dev/guide.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
-import { startTestCluster, stopTestCluster } from "../harness/cluster.js";
+import { runsSecured, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
 
 const CHROMIUM = "/usr/bin/chromium";
 let cluster: LocalCluster;
 let browser: Browser;
 
-const test = testUnless(missing(CHROMIUM));
+const test = testUnless(runsSecured ? "the browser has no client certificate for Consul" : missing(CHROMIUM));
 
 beforeAll(async () => {
   cluster = await startTestCluster({ nodes: 1 });
