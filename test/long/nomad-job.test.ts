@@ -131,20 +131,6 @@ describe.each([
     expect(await lab.run(`nomad alloc logs -stderr ${ID}`)).not.toContain("refuses us");
   });
 
-  step("keeps a sidecar whose client restarts while no server answers", async () => {
-    const [server, client] = [lab.node(0).nomad!, lab.node(1).nomad!];
-    const startTime = async () => valueIn(await lab.get(1, "/metrics"), "process_start_time_seconds");
-    const before = await startTime();
-    for (const agent of [server, client]) agent.kill();
-    await client.exited;
-    await client.start();
-    // The client retries a call for 5 s.
-    await sleep(12_000);
-    await server.restart();
-    await keysOf(3);
-    expect(await startTime()).toBe(before);
-  });
-
   if (isDynamic) {
     step("keeps the keys through a drain, a restart of the client, a purge and garbage collection", async () => {
       const keys = await keysOf(3);
@@ -174,6 +160,20 @@ describe.each([
       expect(await keysOf(3)).not.toContain(lost);
     });
   }
+
+  step("keeps a sidecar whose client restarts while no server answers", async () => {
+    const [server, client] = [lab.node(0).nomad!, lab.node(1).nomad!];
+    const startTime = async () => valueIn(await lab.get(1, "/metrics"), "process_start_time_seconds");
+    const before = await startTime();
+    for (const agent of [server, client]) agent.kill();
+    await client.exited;
+    await client.start();
+    // The client retries a call for 5 s.
+    await sleep(12_000);
+    await server.restart();
+    await keysOf(3);
+    expect(await startTime()).toBe(before);
+  });
 
   step("leaves no service, data or volume after the uninstall", async () => {
     const [[stop = "", deleteVolumes = ""] = [], deleteData = []] = commandBlocks("upgrade.md");
