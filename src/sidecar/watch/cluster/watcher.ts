@@ -15,6 +15,7 @@ import type { Self } from "../../self/self.js";
 import type { WatchTelemetry } from "../watch-telemetry.js";
 import { type CatalogNode, type ConsulApi, type ReadResult, type ServiceInstance } from "../../../agents/consul/api.js";
 import { NO_BLOCKING_INDEX, rejectIfFilteredByAcl } from "../../../agents/consul/complete-read.js";
+import { MonotonicReads } from "../../../agents/consul/monotonic-reads.js";
 import { type BlockingQuery, BlockingQueryCache } from "../../../runtime/blocking-query-cache.js";
 import { PinRefresher } from "../trust/pin-refresher.js";
 import type { RecordIntake } from "../records/record-intake.js";
@@ -69,13 +70,17 @@ export class Watcher {
   /** These nodes have published a new beacon since the last `takeChanged()`. */
   #changed = new Set<string>();
   readonly #nodes: BlockingQueryCache<readonly CatalogNode[]>;
+  readonly #instanceReads = new MonotonicReads((options) => readInstances(this.deps.consul, options));
   readonly #pinRefresher: PinRefresher;
 
   constructor(private readonly deps: WatcherDeps) {
     const { consul, clock, pins, rotations, observer, self } = deps;
-    const readNodes: BlockingQuery<readonly CatalogNode[]> = (options) =>
-      rejectIfFilteredByAcl(consul.nodes({ ...options, consistency: "stale" }), "catalog.nodes", "node:read");
-    this.#nodes = new BlockingQueryCache(readNodes, clock, () => {});
+    const readNodes: ConsulApi["nodes"] = (options) =>
+      rejectIfFilteredByAcl(consul.nodes(options), "catalog.nodes", "node:read");
+    const nodeReads = new MonotonicReads(readNodes);
+    const queryNodes: BlockingQuery<readonly CatalogNode[]> = (options) =>
+      nodeReads.confirm(readNodes({ ...options, consistency: "stale" }), options.signal);
+    this.#nodes = new BlockingQueryCache(queryNodes, clock, () => {});
     this.#pinRefresher = new PinRefresher({ consul, clock, pins, rotations, observer, self });
   }
 
@@ -193,7 +198,11 @@ export class Watcher {
     await ingestInstances(instances, datacenter, registry, intake, clock.nowMs());
   }
 
-  async #readCatalog({ signal, index, waitMs = 0 }: BlockingQueryOptions): Promise<ReadResult<ServiceInstance[]>> {
+  #readCatalog(options: BlockingQueryOptions): Promise<ReadResult<ServiceInstance[]>> {
+    return this.#instanceReads.confirm(this.#readStale(options), options.signal);
+  }
+
+  async #readStale({ signal, index, waitMs = 0 }: BlockingQueryOptions): Promise<ReadResult<ServiceInstance[]>> {
     const plain = { consistency: "stale", signal } as const;
     if (index === undefined) return readInstances(this.deps.consul, plain);
     const read = await readInstances(this.deps.consul, {

@@ -292,3 +292,42 @@ describe("Watcher with a node that floods the catalog", () => {
     ]);
   });
 });
+
+describe("Watcher: a server that replays its Raft log", () => {
+  /** The watcher has read n1 and n2 at index 5. From then on, stale reads have index 3 and only n1. */
+  async function afterRestart(askLeader: () => { index: string; value: ServiceInstance[] }) {
+    const cluster = new Cluster();
+    cluster.instances = [instance("n1", 1), instance("n2", 2)];
+    const { watcher, registry, after } = createWatcher(cluster);
+    await after(1);
+    await watcher.nodes();
+    watcher.forget();
+    let leaderReads = 0;
+    const respond = async ({ consistency }: { consistency: string }) => {
+      if (consistency === "stale") return { ...read, index: "3", value: [instance("n1", 1)] };
+      leaderReads += 1;
+      return { ...read, ...askLeader() };
+    };
+    Object.assign(cluster, { nodes: respond, serviceInstances: (_: string, options: never) => respond(options) });
+    await after(3);
+    const nodes = (await watcher.nodes()).map(({ node }) => node);
+    return { nodes, sidecars: [...registry.sidecars!.keys()], leaderReads };
+  }
+
+  test("loses no node, because the leader is asked", async () => {
+    const seen = await afterRestart(() => ({ index: "12", value: [instance("n1", 1), instance("n2", 2)] }));
+    expect(seen).toMatchObject({ nodes: ["n1", "n2"], sidecars: ["n1", "n2"] });
+  });
+
+  test("follows a restored snapshot, and asks the leader once for each list", async () => {
+    const seen = await afterRestart(() => ({ index: "3", value: [instance("n1", 1)] }));
+    expect(seen).toEqual({ nodes: ["n1"], sidecars: ["n1"], leaderReads: 2 });
+  });
+
+  test("takes the stale response if there is no leader", async () => {
+    const seen = await afterRestart(() => {
+      throw new ConsulError("timeout", "health.service", "no answer");
+    });
+    expect(seen).toEqual({ nodes: ["n1"], sidecars: ["n1"], leaderReads: 2 });
+  });
+});
