@@ -23,7 +23,8 @@ export function clusterObserver(
 ): WriterDeps["observe"] {
   let actions: readonly LedgerAction[] = [];
   let ledgerAtMs = Number.NEGATIVE_INFINITY;
-  let firstSeenMs = new Map<string, number>();
+  /** A link that has been degraded for long waits for its node again when it first turns bad. */
+  let firstSeenMs = new Map<string, Partial<Record<Fault["finding"]["level"], number>>>();
   const loss = new SustainedLoss();
   const restarts = new Restarts();
   return async (signal) => {
@@ -58,10 +59,13 @@ export function clusterObserver(
         .map(({ name }) => name),
     );
     const ofLinks = present.filter(({ finding }) => finding.scope === "link");
-    firstSeenMs = new Map(ofLinks.map(linkOf).map((link) => [link, firstSeenMs.get(link) ?? clock.monoMs()]));
+    firstSeenMs = new Map(ofLinks.map(linkOf).map((link) => [link, firstSeenMs.get(link) ?? {}]));
+    for (const fault of ofLinks)
+      firstSeenMs.set(linkOf(fault), { [fault.finding.level]: clock.monoMs(), ...firstSeenMs.get(linkOf(fault)) });
     const evidence = { links, findings: ofLinks.map(({ finding }) => finding), undecided: verdict.undecided };
     const isBeingLocated = (fault: Fault): boolean =>
-      clock.monoMs() - (firstSeenMs.get(linkOf(fault)) ?? 0) < waitForNodeMs(fault.finding, evidence);
+      clock.monoMs() - (firstSeenMs.get(linkOf(fault))?.[fault.finding.level] ?? 0) <
+      waitForNodeMs(fault.finding, evidence);
     const lasts = lastingTest(nodes, links, restarts.update(nodes, clock.monoMs()), nowMs);
     return { present, ended, actions, lasts, isBeingLocated, isMeasured: (node) => measured.has(node) };
   };

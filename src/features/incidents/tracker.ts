@@ -67,12 +67,12 @@ class Round {
     return [...this.#settled, ...[...this.#open.values()].map((one) => withActions(one, this.observation.actions))];
   }
 
-  /** Continues the incident at the fault's own place. Returns false if there is none. */
+  /** Continues the incident at the fault's own place. Returns false if there is none, or the fault must be located. */
   continueSame(fault: Fault): boolean {
-    const same = this.#related(fault, "same").filter(({ partOf }) => partOf === undefined);
-    const incident = same.find(isOngoing) ?? same.at(-1);
-    if (incident !== undefined) this.#continue(incident, fault);
-    return incident !== undefined;
+    const incident = this.#atPlaceOf(fault);
+    if (incident === undefined || hasLinkTurnedBad(incident, fault)) return false;
+    this.#continue(incident, fault);
+    return true;
   }
 
   /** Continues an incident whose place the diagnosis has just widened or narrowed. Returns false if there is none. */
@@ -99,7 +99,9 @@ class Round {
   open(fault: Fault): void {
     const sinceMs = Math.min(fault.finding.sinceMs ?? this.nowMs, this.nowMs);
     if (!this.#isSteady(fault) || this.#awaitsNodeFinding(fault)) return;
-    if (hasRoomFor(fault, [...this.#open.values()])) this.#put(this.#create(fault, sinceMs), true);
+    const earlier = this.#atPlaceOf(fault);
+    if (earlier !== undefined && hasLinkTurnedBad(earlier, fault)) this.#continue(earlier, fault);
+    else if (hasRoomFor(fault, [...this.#open.values()])) this.#put(this.#create(fault, sinceMs), true);
     else this.observation.onLeftOut?.(fault);
   }
 
@@ -143,8 +145,9 @@ class Round {
   #continue(incident: Incident, fault: Fault): void {
     const { kind, level, sinceMs = this.nowMs } = fault.finding;
     if (!isOngoing(incident) && !this.#isSteady(fault)) return;
-    // Two faults of one family can show at one place. The first is the worse one, and it sets the level.
-    if (this.#continued.has(incident.id)) return this.#put(withWorst(incident, fault));
+    // Two faults of one family can show at one place. The worse one sets the level.
+    if (this.#continued.has(incident.id) && !hasLinkTurnedBad(incident, fault))
+      return this.#put(withWorst(incident, fault));
     // A link counts as flapping between its outages, so each new outage is a return.
     const before = this.observation.previous.find((one) => relationOf(one, fault) === "same");
     const isNewOutage = kind === "no-answer" && before?.finding.kind === "flapping";
@@ -185,6 +188,11 @@ class Round {
       silence,
       actions: [],
     });
+  }
+
+  #atPlaceOf(fault: Fault): Incident | undefined {
+    const same = this.#related(fault, "same").filter(({ partOf }) => partOf === undefined);
+    return same.find(isOngoing) ?? same.at(-1);
   }
 
   #related(fault: Fault, relation: ReturnType<typeof relationOf>): Incident[] {
@@ -235,6 +243,11 @@ function idOf({ kind, scope, nodes, sides }: Finding, sinceMs: number, attempt: 
 
 function isOngoing({ untilMs }: Incident): boolean {
   return untilMs === undefined;
+}
+
+/** A node's fault can show first on a link whose own incident is mild or over. That link waits like any other. */
+function hasLinkTurnedBad(incident: Incident, { finding }: Fault): boolean {
+  return finding.scope === "link" && finding.level === "bad" && (incident.level !== "bad" || !isOngoing(incident));
 }
 
 function isWithin(ms: number, limitMs: number): boolean {

@@ -13,8 +13,11 @@ import { sampled } from "../../../harness/sampling.js";
 
 type Phase = readonly [lossRatio: number, seconds: number, sidecar?: "stop" | "restart"];
 
-/** Plays a fault of one node, or of the link between two, among four nodes, and looks at it as the writer does. */
-async function play(place: readonly number[], phases: readonly Phase[]) {
+/**
+ * Plays a fault of one node, or of the link between two, among four nodes, and looks at it as the writer does. The
+ * `earlier` phases affect only the link between hosts 1 and 3.
+ */
+async function play(place: readonly number[], phases: readonly Phase[], earlier: readonly Phase[] = []) {
   const network = new SimulatedNetwork(4, 1);
   const { time, random } = network;
   const observe = clusterObserver({
@@ -32,10 +35,11 @@ async function play(place: readonly number[], phases: readonly Phase[]) {
     return asStored({ ...incident, ...omitUndefined({ told: told && withSentCount(told, Infinity) }) });
   };
   await time.pass(60_000);
-  for (const [lossRatio, seconds, sidecar] of phases) {
+  for (const [index, [lossRatio, seconds, sidecar]] of [...earlier, ...phases].entries()) {
+    const ends = index < earlier.length ? [1, 3] : place;
     if (sidecar !== undefined) network.host(3)[sidecar]();
     network.impairment = ({ from, to }) =>
-      place.every((host) => host === from || host === to) && random() < lossRatio ? undefined : 0;
+      ends.every((host) => host === from || host === to) && random() < lossRatio ? undefined : 0;
     for (let atS = 0; atS < seconds; atS += 5) {
       await time.pass(5_000);
       const observation = (await observe(new AbortController().signal))!;
@@ -94,6 +98,15 @@ describe("clusterObserver with trackIncidents, on a simulated network", () => {
     ]);
     expect(firing).toHaveLength(1);
     expect(incidents).toMatchObject([{ occurrences: 1, untilMs: expect.any(Number) }]);
+  });
+
+  test.each([0.08, 0.2])("names only the node that loses %d, though one of its links was cut before", async (loss) => {
+    const cut: Phase[] = [
+      [1, 60],
+      [0, 180],
+    ];
+    const { firing } = await play([3], [[loss, 150]], cut);
+    expect(firing).toEqual([expect.stringContaining("does not answer"), "host-3 loses packets."]);
   });
 
   test("ends the fault of a node whose sidecar does not return, and claims no recovery", async () => {

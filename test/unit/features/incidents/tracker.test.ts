@@ -130,6 +130,35 @@ describe("trackIncidents", () => {
     expect(night.pass(10, ...links).incidents).toHaveLength(3);
   });
 
+  describe.each<[string, Fault, number]>([
+    ["stalls", fault(["a", "b"], 0, { kind: "host-stalled", level: "degraded" }), 0],
+    ["has a slight loss", fault(["a", "b"], 0, { level: "degraded", lossRatio: 0.003 }), 0],
+    ["was cut", fault(["a", "b"], 0, { kind: "no-answer" }), 300],
+  ])("if a link that %s turns bad", (_, earlier, pauseS) => {
+    const link = fault(["b", "a"], 600);
+    const badPlaces = ({ incidents }: Night) =>
+      incidents.filter((one) => one.level === "bad" && one.untilMs === undefined).map((one) => one.finding.scope);
+    const suspected = () => {
+      const night = new Night().pass(600 - pauseS, earlier).pass(pauseS);
+      night.rest.isBeingLocated = () => true;
+      expect(badPlaces(night.pass(20, link))).toEqual([]);
+      night.rest.isBeingLocated = () => false;
+      return night;
+    };
+
+    test("a fault of its node is the only bad incident, also while only that link shows it", () => {
+      const night = suspected().pass(60, fault(["a"], 600));
+      expect(badPlaces(night)).toEqual(["host"]);
+      expect(badPlaces(night.pass(60, link))).toEqual(["host"]);
+    });
+
+    test("its own incident continues after the wait, also beside a milder fault", () => {
+      const night = suspected().pass(5, link, fault(["a", "b"], 0, { kind: "host-stalled", level: "degraded" }));
+      expect(badPlaces(night)).toEqual(["link"]);
+      expect(night.incidents).toMatchObject([{ sinceMs: at(0), occurrences: pauseS === 0 ? 1 : 2 }]);
+    });
+  });
+
   test("incidents that turn out to be parts of a wider one end with it", () => {
     const night = new Night().pass(20, fault(["a"], 0), fault(["b"], 0)).pass(600, fault([], 0, { scope: "cluster" }));
     expect(night.texts).toEqual(["The whole network loses packets."]);
