@@ -27,7 +27,10 @@ export const HISTORY_FINAL_AFTER_MS = 60_000;
 // 5. A degraded or silenced fault waits until it is neither, and one that comes and goes until it rests (told.ts).
 
 export const QUIET_TIME_MS = 30 * 60_000;
-/** The end of a fault also waits for its node's stopped sidecar to return, and to measure again (restarts.ts). */
+/**
+ * The end of a fault also waits for its node's stopped sidecar to return, and to measure again. To a new writer, every
+ * sidecar has just started (restarts.ts).
+ */
 export const RESTART_WAIT_MS = { stopped: 600_000, started: 60_000 };
 
 // 6. A message is stored with its incident before it is sent (writer.ts).
