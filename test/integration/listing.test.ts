@@ -4,6 +4,7 @@
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Ajv2020 } from "ajv/dist/2020.js";
 import type { Beacon } from "../../src/beacon/records/record.js";
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
@@ -58,10 +59,14 @@ interface NodeJson {
 }
 
 const cli = (...args: string[]): Promise<Finished> => runCli(["cluster", ...args], cluster.environment());
-async function metricsJson(...args: string[]): Promise<NodeJson[]> {
-  const { stdout, stderr, code } = await cli("metrics", "--json", ...args);
+async function metricsText(...args: string[]): Promise<string> {
+  const { stdout, stderr, code } = await cli("metrics", ...args);
   expect({ stderr, code }).toEqual({ stderr: "", code: 0 });
-  return (JSON.parse(stdout) as { nodes: NodeJson[] }).nodes;
+  return stdout;
+}
+
+async function metricsJson(...args: string[]): Promise<NodeJson[]> {
+  return (JSON.parse(await metricsText("--json", ...args)) as { nodes: NodeJson[] }).nodes;
 }
 
 /** Returns the trimmed lines of each block of the listing, keyed by node ID. */
@@ -144,37 +149,47 @@ function expectedLines(view: NodeView): string[] {
   ];
 }
 
-/** Returns the result of `read` with the records that it saw. Retries if a record changed meanwhile. */
-async function readConsistently<T>(read: () => Promise<T>): Promise<{ views: NodeView[]; read: T }> {
+/**
+ * Expects the result of `read` to pass `check` with the records of some moment during the read. Three nodes sign in
+ * turn, so on a busy machine no command ends before the next record comes.
+ */
+async function expectRead<T>(read: () => Promise<T>, check: (result: T, views: NodeView[]) => void): Promise<void> {
   const views = (): Promise<NodeView[]> => listNodes({ address: sidecarOf(cluster.nodes[0]).grpcAddr });
-  const hashes = (all: readonly NodeView[]): (string | undefined)[] =>
-    all.flatMap(({ beacon, state }) => [beacon?.hash, state?.hash]);
-  const attempt = async (): Promise<{ views: NodeView[]; read: T }> => {
-    const before = await views();
-    const found = await read();
-    expect(hashes(await views())).toEqual(hashes(before));
-    return { views: before, read: found };
+  const hashesOf = (all: NodeView[]): string => all.flatMap(({ beacon, state }) => [beacon?.hash, state?.hash]).join();
+  const attempt = async () => {
+    const moments = [await views()];
+    const reading = read();
+    for (let isDone = false; !isDone; moments.push(await views()))
+      isDone = await Promise.race([reading.then(() => true), sleep(250, false)]);
+    const checks = await Promise.allSettled(moments.map(async (moment) => check(await reading, moment)));
+    const best = checks.find(({ status }) => status === "fulfilled") ?? checks[0]!;
+    // The read may have seen a moment between two looks. Without a new record, a mismatch is final.
+    if (best.status === "rejected" && new Set(moments.map(hashesOf)).size > 1) throw best.reason;
+    return best;
   };
-  return eventually(attempt, { timeoutMs: 60_000 });
+  const outcome = await eventually(attempt, { timeoutMs: 60_000 });
+  if (outcome.status === "rejected") throw outcome.reason;
 }
 
 test("cluster metrics: prints the signed values, `unmeasured` instead of 0, and `Not available` without a sidecar", async () => {
-  const { views, read } = await readConsistently(() => cli("metrics"));
-  expect({ stderr: read.stderr, code: read.code }).toEqual({ stderr: "", code: 0 });
-  expect(read.stdout).toMatch(/^IBRL Cluster Metrics:\n={20}\n\nNode: /);
-  expect([...blocks(read.stdout)]).toEqual(views.map((view) => [view.id, expectedLines(view)]));
-  expect(views.map(({ beacon }) => beacon === undefined)).toEqual([false, false, false, true]);
+  await expectRead(metricsText, (text, views) => {
+    expect(text).toMatch(/^IBRL Cluster Metrics:\n={20}\n\nNode: /);
+    expect([...blocks(text)]).toEqual(views.map((view) => [view.id, expectedLines(view)]));
+    expect(views.map(({ beacon }) => beacon === undefined)).toEqual([false, false, false, true]);
+  });
 });
 
 test("GET /list: omits unmeasured values, and includes a known zero", async () => {
-  const { views, read } = await readConsistently(() => listed(sidecarOf(cluster.nodes[0])));
-  for (const [i, view] of views.slice(0, 3).entries()) {
-    const { latency, jitterUs, lossRatio, queueDepth } = view.beacon?.record ?? {};
-    const known = { latency_ms: latency, jitter_ms: jitterUs, packet_loss: lossRatio, queue_depth: queueDepth };
-    for (const [field, value] of Object.entries(known))
-      expect([field, field in (read[i]?.beacon ?? {})]).toEqual([field, value !== undefined]);
-    expect(read[i]?.beacon?.["queue_depth"]).toBe(queueDepth);
-  }
+  const list = () => listed(sidecarOf(cluster.nodes[0]));
+  await expectRead(list, (read, views) => {
+    for (const [i, view] of views.slice(0, 3).entries()) {
+      const { latency, jitterUs, lossRatio, queueDepth } = view.beacon?.record ?? {};
+      const known = { latency_ms: latency, jitter_ms: jitterUs, packet_loss: lossRatio, queue_depth: queueDepth };
+      for (const [field, value] of Object.entries(known))
+        expect([field, field in (read[i]?.beacon ?? {})]).toEqual([field, value !== undefined]);
+      expect(read[i]?.beacon?.["queue_depth"]).toBe(queueDepth);
+    }
+  });
 });
 
 test("cluster metrics --consul: shows the same nodes, keys, trust states and prices as the sidecar", async () => {
@@ -264,28 +279,32 @@ test("cluster metrics: shows a latency with its source for every sidecar, in all
     },
     { timeoutMs: COORDINATES_WITHIN_MS, everyMs: 2_000 },
   );
-  const listing = await readConsistently(() => cli("metrics"));
-  expect([...blocks(listing.read.stdout)]).toEqual(listing.views.map((view) => [view.id, expectedLines(view)]));
-  const json = await readConsistently(() => metricsJson());
-  for (const [i, view] of json.views.slice(0, 3).entries()) {
-    const { latency } = valuesOf(view);
-    expect(json.read[i]?.latency).toEqual({ ms: (latency?.us ?? 0) / 1_000, source: latency?.source });
-    expect(latency?.us).toBeGreaterThan(0);
-  }
-  const { views, read: table } = await readConsistently(() => cli("metrics", "--format=table"));
-  const rows = table.stdout.split("\n");
-  for (const [i, view] of views.slice(0, 3).entries()) {
-    const { latency } = valuesOf(view);
-    const tilde = latency?.source === "estimated" ? "~" : "";
-    expect(rows[i + 1]?.split(/\s{2,}/).slice(0, 2)).toEqual([
-      view.name,
-      `${tilde}${((latency?.us ?? 0) / 1_000).toFixed(2)} ms`,
-    ]);
-  }
-  expect(rows[4]).toMatch(/^node-4 +- +- +- +- /);
-  expect(table.stdout.includes("~ estimated from Consul's coordinates")).toBe(
-    views.some((view) => valuesOf(view).latency?.source === "estimated"),
-  );
+  await expectRead(metricsText, (text, views) => {
+    expect([...blocks(text)]).toEqual(views.map((view) => [view.id, expectedLines(view)]));
+  });
+  await expectRead(metricsJson, (nodes, views) => {
+    for (const [i, view] of views.slice(0, 3).entries()) {
+      const { latency } = valuesOf(view);
+      expect(nodes[i]?.latency).toEqual({ ms: (latency?.us ?? 0) / 1_000, source: latency?.source });
+      expect(latency?.us).toBeGreaterThan(0);
+    }
+  });
+  const metricsTable = () => metricsText("--format=table");
+  await expectRead(metricsTable, (table, views) => {
+    const rows = table.split("\n");
+    for (const [i, view] of views.slice(0, 3).entries()) {
+      const { latency } = valuesOf(view);
+      const tilde = latency?.source === "estimated" ? "~" : "";
+      expect(rows[i + 1]?.split(/\s{2,}/).slice(0, 2)).toEqual([
+        view.name,
+        `${tilde}${((latency?.us ?? 0) / 1_000).toFixed(2)} ms`,
+      ]);
+    }
+    expect(rows[4]).toMatch(/^node-4 +- +- +- +- /);
+    expect(table.includes("~ estimated from Consul's coordinates")).toBe(
+      views.some((view) => valuesOf(view).latency?.source === "estimated"),
+    );
+  });
 }, 240_000);
 
 test("cluster metrics --sort=latency: lists the lowest latency first and unknown ones last", async () => {
