@@ -143,11 +143,15 @@ test("Prober: drops a flood from an unknown sender, and keeps replying to a know
     );
     await Promise.all(round);
   }
-  await a.untilCounted("peer", a.counted("peer").length + 20);
+  // The flood can overflow the socket's buffer. A probe that is lost there times out after newer ones got their reply.
+  const newest = () => a.counted("peer").reduce((one, other) => (other.sequence > one.sequence ? other : one));
+  const { sequence } = newest();
+  const later = () => a.counted("peer").filter((sample) => sample.sequence > sequence);
+  await a.until(() => later().length >= 20);
   await b.until(() => (b.lastReport?.reflector.dropped["unknown-peer"] ?? 0) > 1000);
   unknownSender.close();
   expect(replies).toBe(0);
-  expect(a.counted("peer").at(-1)?.outcome).not.toBe("lost");
+  expect(newest().outcome).not.toBe("lost");
 });
 
 test("Prober: applies changed peers without a restart", async () => {
