@@ -158,10 +158,12 @@ async function expectRead<T>(read: () => Promise<T>, check: (result: T, views: N
   const hashesOf = (all: NodeView[]): string => all.flatMap(({ beacon, state }) => [beacon?.hash, state?.hash]).join();
   const attempt = async () => {
     const moments = [await views()];
-    const reading = read();
+    const reading = Promise.allSettled([read()]);
     for (let isDone = false; !isDone; moments.push(await views()))
       isDone = await Promise.race([reading.then(() => true), sleep(250, false)]);
-    const checks = await Promise.allSettled(moments.map(async (moment) => check(await reading, moment)));
+    const [result] = await reading;
+    if (result.status === "rejected") return result;
+    const checks = await Promise.allSettled(moments.map(async (moment) => check(result.value, moment)));
     const best = checks.find(({ status }) => status === "fulfilled") ?? checks[0]!;
     // The read may have seen a moment between two looks. Without a new record, a mismatch is final.
     if (best.status === "rejected" && new Set(moments.map(hashesOf)).size > 1) throw best.reason;
