@@ -19,7 +19,7 @@ const SUITES = [
   // `npm test` runs only a sample of the longest simulations and property tests.
   { name: "simulations", command: test("test/unit") },
   // These suites take one cluster through all states, and one through an update from release 0.1. They need root.
-  { name: "states", command: long("lab-states") },
+  { name: "states", command: long("lab-states", "lab-blame") },
   { name: "releases", command: long("lab-releases") },
   // This suite restarts agents and leaders in quick succession, and looks for leaks.
   { name: "restarts", command: long("restarts") },

@@ -101,7 +101,7 @@ export function createView(
     onKept: consulHealth.health("link history on disk").onResult,
   };
   const diagnosis = new OwnDiagnosis({ clock, self, peerRecords: watch.peerRecords, silences });
-  metrics.setFaultSources(new HealthMetrics({ clock, probe, view, diagnosis }));
+  metrics.setFaultSources(new HealthMetrics({ clock, probe, view, diagnosis, peerRecords: watch.peerRecords }));
   return {
     view,
     diagnosis,

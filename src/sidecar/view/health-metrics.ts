@@ -3,8 +3,10 @@ import type { Finding } from "../../beacon/diagnosis/findings.js";
 import type { SilencedFinding } from "../../beacon/diagnosis/silences/matching.js";
 import { type CurrentHealth, currentHealthOf } from "../../beacon/diagnosis/verdict.js";
 import type { Silence } from "../../beacon/silence.js";
+import type { NodeView } from "../../beacon/trust/node-view.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Probe } from "../probe/create.js";
+import type { PeerRecords } from "../watch/peer-records.js";
 import type { ClusterView } from "./cluster-view.js";
 import type { OwnDiagnosis } from "./own-diagnosis.js";
 
@@ -19,6 +21,7 @@ export interface HealthMetricsDeps {
   probe: Pick<Probe, "linkReports">;
   view: Pick<ClusterView, "peek" | "outages" | "cache">;
   diagnosis: Pick<OwnDiagnosis, "current">;
+  peerRecords: Pick<PeerRecords, "isAlive">;
 }
 
 interface CachedHealth {
@@ -101,12 +104,22 @@ export class HealthMetrics {
     const nodes = await view.peek();
     if (nodes === undefined) return undefined;
     const nowMs = clock.nowMs();
-    const inputs = { nodes, silent: view.outages(), nowMs, links: view.cache.links(nodes, nowMs) };
+    const judged = nodes.filter((node) => !this.#isSilentOnlyHere(node));
+    const inputs = { nodes: judged, silent: view.outages(), nowMs, links: view.cache.links(nodes, nowMs) };
     const verdict = currentHealthOf(inputs);
     const counted = verdict.silenced.every(({ silence }) => isKnownKey(silence))
       ? verdict
       : currentHealthOf({ heeds: isKnownKey, ...inputs });
     return (this.#cached = { untilMs: clock.monoMs() + nodes.length * CACHE_TTL_PER_NODE_MS, verdict, counted });
+  }
+
+  /**
+   * Without Consul's servers, the view calls a node unresponsive on the word of this sidecar's probes, although one
+   * fault of this host can cause both. The status line says so, but an alert fires on any sidecar's sample. Gossip needs
+   * no server and asks other members before it fails a node, so the metrics wait for it.
+   */
+  #isSilentOnlyHere({ name, alive, fault }: NodeView): boolean {
+    return alive === undefined && fault?.what === "no-answer" && this.deps.peerRecords.isAlive(name);
   }
 }
 

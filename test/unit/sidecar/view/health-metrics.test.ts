@@ -9,13 +9,14 @@ import { silence, silencedCluster } from "../../../harness/silenced-cluster.js";
 const LOSS = silence({ node: "node-3" }, "loss");
 
 function fixture(linkReports: object[] = []) {
-  const world = { monoMs: 0, nodes: undefined as NodeView[] | undefined };
+  const world = { monoMs: 0, nodes: undefined as NodeView[] | undefined, failedInGossip: [] as string[] };
   const diagnosis = { current: undefined as OwnNetworkDiagnosis | undefined };
   const metrics = new HealthMetrics({
     clock: { nowMs: () => NOW_MS, monoMs: () => world.monoMs },
     probe: { linkReports: () => linkReports as never },
     view: { peek: async () => world.nodes, outages: () => [], cache: new ClusterCache() },
     diagnosis,
+    peerRecords: { isAlive: (node) => !world.failedInGossip.includes(node) },
   });
   return { world, diagnosis, metrics };
 }
@@ -55,6 +56,24 @@ describe("HealthMetrics", () => {
     expect(await metrics.cluster()).toMatchObject({ "links-bad": 2 });
     expect(await metrics.findings()).toHaveLength(2);
     expect(await metrics.silencedFindings()).toMatchObject([{ scope: "link", nodes: ["node-3"] }]);
+  });
+
+  test.each([
+    { silent: [2], failed: [] },
+    { silent: [2, 4], failed: [] },
+    { silent: [2, 3, 4, 5], failed: [] },
+    { silent: [2, 4], failed: ["node-4"] },
+    { silent: [2, 3], failed: ["node-2", "node-3"] },
+  ])("without Consul, blames of the silent nodes $silent those that gossip has lost: $failed", async (one) => {
+    const { world, metrics } = fixture();
+    const views = silencedCluster([]);
+    for (const view of views.filter((_, i) => one.silent.includes(i + 1))) {
+      delete view.alive;
+      view.fault = { what: "no-answer", sinceMs: NOW_MS - 8_000 };
+    }
+    [world.nodes, world.failedInGossip] = [views, one.failed];
+    expect((await metrics.findings()).flatMap(({ nodes }) => nodes)).toEqual(one.failed);
+    expect(await metrics.cluster()).toEqual({ "hosts-down": one.failed.length, "hosts-bad": 0, "links-bad": 0 });
   });
 
   test("counts a node that is down, after the cached result has expired", async () => {
