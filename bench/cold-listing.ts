@@ -25,7 +25,7 @@ await runBench({ nodes: 1_000, runs: 3, seconds: 60 }, async (options, signal) =
     "Verified: nodes that the answer has as pinned, the sidecar's own included.\n" +
     "Memory: the sidecar's RSS right after the answer, as a ratio to that of an idle `node -e`.\n" +
     `Page: until its first state is there, and what the sidecar takes in ${String(options.seconds)} s beyond what ` +
-    "it took at rest,\nwhile all nodes write as often as real ones.",
+    "it took at rest,\nwhile all nodes write as often as real ones. Its ratio is that time in a minute to the same baseline.",
   columns: [
     { key: "records", heading: "Records" },
     { key: "ms", heading: "Answer ms" },
@@ -35,6 +35,7 @@ await runBench({ nodes: 1_000, runs: 3, seconds: 60 }, async (options, signal) =
     { key: "pageMs", heading: "Page ms" },
     { key: "restPercent", heading: "At rest, % of a core", digits: 2 },
     { key: "pagePercent", heading: "Page, % more", digits: 2 },
+    { key: "pageRatio", heading: "Page ratio", digits: 1 },
   ],
   rows: [await measure(options, false, signal), await measure(options, true, signal)],
 }));
@@ -71,7 +72,7 @@ async function measure(
       if (!sidecar) throw new Error("no sidecar");
       return sidecar;
     };
-    const answers: Record<"ms" | "ratio" | "verified" | "memory", number>[] = [];
+    const answers: Record<"ms" | "bareMs" | "ratio" | "verified" | "memory", number>[] = [];
     for (let run = 0; run < runs; run += 1) {
       const sidecar = await newSidecar();
       const fromMs = performance.now();
@@ -83,6 +84,7 @@ async function measure(
       const { states = [] } = (JSON.parse(text) as { response: { states?: { trust?: string }[] } }).response;
       answers.push({
         ms,
+        bareMs,
         ratio: ms / bareMs,
         verified: states.filter(({ trust }) => trust === "pinned").length,
         memory: memory(sidecar.pid ?? 0).rssMb / memory(bare.pid ?? 0).rssMb,
@@ -110,6 +112,7 @@ async function measure(
       pageMs,
       restPercent,
       pagePercent,
+      pageRatio: ((pagePercent / 100) * 60_000) / median(answers.map(({ bareMs }) => bareMs)),
     };
   } finally {
     bare.kill();

@@ -130,6 +130,8 @@ function reportOf(
 ): Report {
   const of = ({ pids }: Group) => pids.map((pid) => usages.get(pid) as Usage);
   const rss = (group: Group) => median(of(group).map(({ rssMb }) => rssMb));
+  const cpu = (group: Group) => median(of(group).map(({ cpuPercent }) => cpuPercent));
+  const clientCpuPercent = cpu(groups[2] as Group);
   const bareRssMb = rss(groups[0] as Group);
   return {
     title: `Idle sidecar, ${String(groups[1]?.pids.length)} nodes`,
@@ -137,7 +139,8 @@ function reportOf(
       `Method: one cluster with default periods, idle for ${String(warmUpS)} s, then watched for ${String(seconds)} s, all processes at once. Memory from\n` +
       `/proc/PID/status (RSS) and smaps_rollup (PSS: shared pages divided among those who share), median of ${String(SAMPLES)} samples; CPU from\n` +
       "/proc/PID/stat over the whole span, in percent of one core. Of several processes the median. MB = 10^6 bytes.\n" +
-      "The ratio is to the RSS of the bare Node process. The ancestor's idle node, which is its own cluster too, had 28 to 30 MB.",
+      "The ratios are to the RSS of the bare Node process, and to the CPU of a Consul client.\n" +
+      "The ancestor's idle node, which is its own cluster too, had 28 to 30 MB.",
     columns: [
       { key: "what", heading: "Process" },
       { key: "rssMb", heading: "RSS MB", digits: 1 },
@@ -146,6 +149,7 @@ function reportOf(
       { key: "rssRatio", heading: "RSS ratio", digits: 2 },
       { key: "cpuPercent", heading: "CPU %", digits: 2 },
       { key: "cpuRange", heading: "Min–max" },
+      { key: "cpuRatio", heading: "CPU ratio", digits: 2 },
     ],
     rows: groups.map((group) => {
       const pss = of(group)
@@ -160,7 +164,8 @@ function reportOf(
         ),
         pssMb: pss.length === 0 ? null : median(pss),
         rssRatio: rss(group) / bareRssMb,
-        cpuPercent: median(of(group).map(({ cpuPercent }) => cpuPercent)),
+        cpuPercent: cpu(group),
+        cpuRatio: cpu(group) / clientCpuPercent,
         cpuRange: range(
           of(group).map(({ cpuPercent }) => cpuPercent),
           2,

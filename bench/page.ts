@@ -53,15 +53,18 @@ await runBench({ rounds: 5 }, async ({ rounds }, signal): Promise<Report> => {
         await page.close();
       }
       await close();
+      const cost = await costOf(size, browser);
       rows.push({
         nodes: size,
         links: state.links.length,
         kb: compressed / 1_000,
         firstMs: median(firsts),
         paintMs: median(paints),
+        paintRatio: median(paints) / Number(rows[0]?.["paintMs"] ?? median(paints)),
         fps: median(frames),
         stateKb: JSON.stringify(state).length / 1_000,
-        ...(await costOf(size, browser)),
+        ...cost,
+        stateRatio: cost.stateMs / stringifyMs(state),
       });
     }
   } finally {
@@ -80,9 +83,11 @@ await runBench({ rounds: 5 }, async ({ rounds }, signal): Promise<Report> => {
       { key: "kb", heading: "All files, gzip kB", digits: 1 },
       { key: "firstMs", heading: "First paint ms" },
       { key: "paintMs", heading: "Whole page ms" },
+      { key: "paintRatio", heading: "× 10 nodes", digits: 1 },
       { key: "fps", heading: "Frames a second" },
       { key: "stateKb", heading: "State kB" },
       { key: "stateMs", heading: "State ms", digits: 1 },
+      { key: "stateRatio", heading: "× JSON.stringify", digits: 1 },
       { key: "percent", heading: "% of a core", digits: 2 },
     ],
     rows,
@@ -105,4 +110,12 @@ async function costOf(hosts: number, browser: Browser): Promise<{ stateMs: numbe
   await close();
   const stateMs = (user + system) / 1_000 / MEASURED_UPDATES;
   return { stateMs, percent: (100 * stateMs) / live.refreshIntervalMs };
+}
+
+/** Returns the CPU time of only serializing the state. */
+function stringifyMs(state: object): number {
+  const from = process.cpuUsage();
+  for (let i = 0; i < MEASURED_UPDATES; i++) JSON.stringify(state);
+  const { user, system } = process.cpuUsage(from);
+  return (user + system) / 1_000 / MEASURED_UPDATES;
 }

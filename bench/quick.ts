@@ -28,11 +28,11 @@ const LIMITS: readonly Limit[] = [
   { program: LISTINGS, row: /(metrics|links), 1000 nodes/, key: "ratio", atMost: 4.5, unit: BARE },
   { program: "cold-listing", key: "ratio", atMost: 10, unit: "× one read and bare verify" },
   // An open page makes the sidecar read, verify and diagnose the whole cluster.
-  { program: "cold-listing", key: "pagePercent", atMost: 8, unit: "% of a core" },
-  { program: "page", row: /^1000$/, key: "percent", atMost: 1, unit: "% of a core" },
-  { program: "page", row: /^1000$/, key: "paintMs", atMost: 1_000, unit: "ms" },
+  { program: "cold-listing", key: "pageRatio", atMost: 40, unit: "× one read and bare verify, a minute" },
+  { program: "page", row: /^1000$/, key: "stateRatio", atMost: 15, unit: "× JSON.stringify" },
+  { program: "page", row: /^1000$/, key: "paintRatio", atMost: 2, unit: "× the page of 10 nodes" },
   // A sidecar at rest still probes and scans its links, and reads the counters of its host.
-  { program: "idle-sidecar --nodes 9", row: /^sidecar/, key: "cpuPercent", atMost: 1.2, unit: "% of a core" },
+  { program: "idle-sidecar --nodes 9", row: /^sidecar/, key: "cpuRatio", atMost: 2.5, unit: "× a Consul client" },
   { program: "prober-cpu", row: /default/, key: "ratio", atMost: 3.2, unit: "× C sender" },
 ];
 
