@@ -76,6 +76,13 @@ async function readSelf(consul: LocalAgent, signal: AbortSignal): Promise<AgentS
       if (code !== "timeout" && (code !== "permission" || attempt === 1)) throw error;
     }
   }
+  // A server without a leader can take over a minute to describe itself, but says at once that it has none.
+  if (!(await consul.hasLeader({ signal, timeoutMs: STATE_TIMEOUT_MS }).catch(() => true)))
+    throw new CommandError(
+      "timeout",
+      `The Consul agent at ${consul.address} sees no leader and hangs, so nothing was tested.\n` +
+        "Run `hypercore doctor` on another node, and `consul operator raft list-peers` on the servers.",
+    );
   throw new CommandError(
     "timeout",
     `The Consul agent at ${consul.address} hangs. Look at this node's processor, memory and disk. With ACLs, it can ` +
