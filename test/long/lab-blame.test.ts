@@ -1,7 +1,8 @@
-/** Checks whom a sidecar's metrics blame while it cannot use Consul's servers. */
+/** Checks whom a sidecar blames while it cannot use Consul's servers. */
+import { setTimeout as sleep } from "node:timers/promises";
 import { eventually } from "../harness/cluster.js";
 import { drop, PROBE_PORT, repair } from "../harness/lab-faults.js";
-import { faultCountsInMetrics, suspectOnPage } from "../harness/lab-outputs.js";
+import { faultCountsInMetrics, pageOf, suspectOnPage } from "../harness/lab-outputs.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
 import { testUnless } from "../harness/needs.js";
 
@@ -39,3 +40,15 @@ test("two dead servers count as down, although Consul has lost its quorum with t
   await expectStatusLine("Two nodes and Consul do not answer.");
   await eventually(async () => expect(await faultCountsInMetrics(five)).toMatchObject({ "hosts-down": 2 }), WITHIN);
 }, 400_000);
+
+test("a node without a carrier keeps its probe port, and the times at which its peers fell silent", async () => {
+  const five = hosts[4];
+  const silentSince = async () => (await pageOf(five)).verdict.missed.map(({ node, sinceMs }) => [node, sinceMs]);
+  await five.cut();
+  await expectStatusLine("Four nodes and Consul do not answer.");
+  const before = await silentSince();
+  // The sidecar checks its address once a minute.
+  await sleep(80_000);
+  expect(await silentSince()).toEqual(before);
+  expect((await five.exec("ss", "-uln")).stdout).toContain(`${five.address}:${PROBE_PORT}`);
+}, 240_000);

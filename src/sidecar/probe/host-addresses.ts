@@ -93,7 +93,7 @@ export class AddressWatch {
  * Tests an address by binding to it. Unlike isOnThisHost(), this also finds the address of an interface without a
  * carrier.
  */
-function canBind(address: string): Promise<boolean> {
+export function canBind(address: string): Promise<boolean> {
   const socket = createSocket(isIP(address) === 6 ? "udp6" : "udp4");
   return new Promise<boolean>((resolve) => {
     socket.once("error", ({ code }: NodeJS.ErrnoException) => resolve(code !== "EADDRNOTAVAIL"));

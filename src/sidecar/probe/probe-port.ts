@@ -3,7 +3,7 @@ import type { ProbeContact } from "../../beacon/records/record.js";
 import { type Clock, clockStepDetector } from "../../runtime/clock.js";
 import type { HealthLog } from "../../runtime/health-log.js";
 import { type HostPort, isWildcard } from "../../runtime/setting-values.js";
-import { hostAddresses, isOnThisHost } from "./host-addresses.js";
+import { canBind, hostAddresses, isOnThisHost } from "./host-addresses.js";
 import type { Self } from "../self/self.js";
 import type { Prober } from "./prober.js";
 import { familyOf } from "./stamp/udp-socket.js";
@@ -84,7 +84,8 @@ export class ProbePort {
     this.#nextAddressCheckMs = clock.monoMs() + ADDRESS_CHECK_INTERVAL_MS;
     this.scanMtu = this.deps.readMtu?.([...(bind ? [bind.host] : []), member]);
     const bound = this.listening?.host;
-    if (isSame && bound !== undefined && (isWildcard(bound) || isOnThisHost(bound))) return;
+    // A port without a carrier keeps its address. Binding again would discard the probes that show the outage.
+    if (isSame && bound !== undefined && (isWildcard(bound) || isOnThisHost(bound) || (await canBind(bound)))) return;
     const isRebind = this.#agentAddressAtBind !== undefined;
     const { listen, contact } = hostAddresses({ member, advertise, bind });
     const { host, port } = listen;
