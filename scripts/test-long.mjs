@@ -18,7 +18,7 @@ const SUITES = [
   { name: "secured", command: test("--again", ...SECURED_TESTS), env: { HYPERCORE_TEST_SECURED: "1" } },
   // `npm test` runs only a sample of the longest simulations and property tests.
   { name: "simulations", command: test("test/unit") },
-  // These suites take one cluster through all states, and one through an update from release 0.1. They need root.
+  // These suites take clusters through all states, and through an update from release 0.1. They need root and nftables.
   { name: "states", command: long("lab-states", "lab-blame") },
   { name: "releases", command: long("lab-releases") },
   // This suite restarts agents and leaders in quick succession, and looks for leaks.
