@@ -13,6 +13,8 @@ export const RELEASE_0_2 = "33d0764bc9a3781d0092f2a8a7bd33485d934691";
 export const RELEASE_0_3 = "b53daffbc817594e6c5ef21f702fb6494eaabc28";
 /** Release 0.4 is the first release that stores incidents and silences. */
 export const RELEASE_0_4 = "e10e4d226cdf554e203873f78cbb75ef7c665a9e";
+/** Release 0.5 is the last release without ranks in Nomad, monthly traffic totals and uptime. */
+export const RELEASE_0_5 = "d7fda7bb4512df3350b887b5ea6dd55364e85baa";
 const run = promisify(execFile);
 
 /** Returns a skip reason for `testUnless` if the commit is missing, as in a shallow clone or an unpacked archive. */
