@@ -3,7 +3,7 @@ import { signal } from "@preact/signals";
 import type { IncidentAction } from "../beacon/incidents/incident.js";
 import { formatUtcTime } from "../beacon/time-text.js";
 import { actionText, nomadStatusLines } from "../cli/views/work/nomad-status.js";
-import type { NomadStatus } from "../features/placement/eligibility/nomad-status-fields.js";
+import type { NomadStatus } from "../features/placement/steer/nomad-status-fields.js";
 import { cluster, poll } from "./state.js";
 
 /** The newest action comes first. */

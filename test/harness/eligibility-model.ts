@@ -13,9 +13,9 @@ import {
 import {
   EligibilityKeeper,
   type EligibilityKeeperDeps,
-} from "../../src/features/placement/eligibility/eligibility-keeper.js";
-import type { NodeCondition } from "../../src/features/placement/eligibility/node-conditions.js";
-import { readLedger } from "../../src/features/placement/eligibility/ledger.js";
+} from "../../src/features/placement/steer/eligibility-keeper.js";
+import type { NodeCondition } from "../../src/features/placement/steer/node-conditions.js";
+import { readLedger } from "../../src/features/placement/steer/ledger.js";
 import { KvStore } from "./kv-store.js";
 import { VirtualTime } from "./virtual-time.js";
 

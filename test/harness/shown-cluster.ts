@@ -14,7 +14,7 @@ import type { NodeView, DependencyOutage } from "../../src/beacon/trust/node-vie
 import { isSelected } from "../../src/features/incidents/listing.js";
 import { workloadApi } from "../../src/features/placement/api/calls.js";
 import { pageRoutes } from "../../src/features/placement/api/page-routes.js";
-import type { NomadStatus } from "../../src/features/placement/eligibility/nomad-status-fields.js";
+import type { NomadStatus } from "../../src/features/placement/steer/nomad-status-fields.js";
 import { LinkHistory, HISTORY_STEP_MS, STEPS_PER_DAY } from "../../src/sidecar/probe/links/link-history.js";
 import { PageStateCache } from "../../src/sidecar/view/live-state.js";
 import { fullView } from "./node-views.js";

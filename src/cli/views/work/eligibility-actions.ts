@@ -1,7 +1,7 @@
 /** Reads and formats what --nomad-eligibility does and has done, for `cluster faults` and `cluster list`. */
-import type { LedgerAction } from "../../../features/placement/eligibility/ledger.js";
-import { type NomadReport, nomadReportOf } from "../../../features/placement/eligibility/nomad-status.js";
-import type { NomadStatus } from "../../../features/placement/eligibility/nomad-status-fields.js";
+import type { LedgerAction } from "../../../features/placement/steer/ledger.js";
+import { type NomadReport, nomadReportOf } from "../../../features/placement/steer/nomad-status.js";
+import type { NomadStatus } from "../../../features/placement/steer/nomad-status-fields.js";
 import type { StoredRecords } from "../../../features/placement/choose/stored-records.js";
 import { type Columns, layOutTable, type TableOptions, renderTableWithNotes } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";

@@ -19,7 +19,7 @@ import { reasonsRankedLower, describeMoveConditions, whyChosen } from "../../../
 import { problemText } from "../../../policy/wording.js";
 import { referencedServiceNames } from "../choose/service-nodes.js";
 import type { StoredRecords } from "../choose/stored-records.js";
-import { nomadReportOf } from "../eligibility/nomad-status.js";
+import { nomadReportOf } from "../steer/nomad-status.js";
 
 export interface PageRouteDeps {
   stored: Pick<StoredRecords, "decision">;

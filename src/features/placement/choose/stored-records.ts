@@ -8,7 +8,7 @@ import { decisionKey, readableDecision } from "../../../policy/decision/decision
 import { MAX_STORED_POLICY_BYTES, policyBytesKey, policyNameKey } from "../../../policy/stored-policy.js";
 import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
 import { rejectIfFilteredByAcl } from "../../../agents/consul/complete-read.js";
-import { isLedgerKey, LEDGERS_PREFIX } from "../eligibility/ledger.js";
+import { isLedgerKey, LEDGERS_PREFIX } from "../steer/ledger.js";
 import { isLeaderLockKey } from "../move/leader-lock.js";
 import { Semaphore } from "../../../runtime/semaphore.js";
 

@@ -2,9 +2,9 @@
 import { type ClusterHealth, clusterHealthOf } from "../../../../../src/beacon/diagnosis/verdict.js";
 import { omitUndefined } from "../../../../../src/beacon/omit-undefined.js";
 import type { NodeView, DependencyOutage } from "../../../../../src/beacon/trust/node-view.js";
-import { maxIneligibleNodes } from "../../../../../src/features/placement/eligibility/eligibility-rules.js";
-import { classifyNodes } from "../../../../../src/features/placement/eligibility/node-conditions.js";
-import { ledgerKey } from "../../../../../src/features/placement/eligibility/ledger.js";
+import { maxIneligibleNodes } from "../../../../../src/features/placement/steer/eligibility-rules.js";
+import { classifyNodes } from "../../../../../src/features/placement/steer/node-conditions.js";
+import { ledgerKey } from "../../../../../src/features/placement/steer/ledger.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
 import { SimulatedNetwork } from "../../../../harness/simulated-network.js";
 
