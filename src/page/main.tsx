@@ -11,7 +11,8 @@ import { Matrix } from "./map/matrix.js";
 import { Nodes } from "./nodes.js";
 import { followNomad, hasNomadReport, Nomad } from "./nomad.js";
 import { activeTab, cluster, subscribeToState } from "./state.js";
-import { placedWorkloads, PolicyDryRun, Workloads } from "./work.js";
+import { PolicyDryRun } from "./policy.js";
+import { placedWorkloads, Workloads } from "./work.js";
 
 const TABS = { Nodes, Faults, Workloads, Nomad, "Try a policy": PolicyDryRun } as const;
 
