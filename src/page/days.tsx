@@ -14,7 +14,7 @@ import { DAY_MS, HOUR_MS, formatUtcTime } from "../beacon/time-text.js";
 import { formatMs } from "../cli/terminal/format-values.js";
 import type { ListedFault } from "../cli/views/nodes/fault-list.js";
 import type { LinkStepStats } from "../sidecar/probe/links/link-history.js";
-import { SelectedFaultFacts } from "./faults.js";
+import { SelectedFaultFacts } from "./tabs/faults.js";
 import { chartPeriod, leadingFault, selectedFault, selection } from "./incidents.js";
 import {
   type FaultPeriod,

@@ -8,8 +8,8 @@ import { INVALID_KNOWN_DATE_WARNING } from "../cli/views/nodes/outages.js";
 import { presentFaultText } from "../cli/views/nodes/problems.js";
 import type { PageLink, PageNode } from "../sidecar/view/live-state.js";
 import { chartScaleOf, LinkChart, rangeAround, scaleText, useLinkHistories } from "./days.js";
-import { DefinitionList } from "./faults.js";
-import { nomadStateOf } from "./nomad.js";
+import { DefinitionList } from "./tabs/faults.js";
+import { nomadStateOf } from "./tabs/nomad.js";
 import {
   openDetails,
   detailsTarget,

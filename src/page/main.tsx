@@ -4,14 +4,14 @@
 import { render } from "preact";
 import { HistoryCharts } from "./days.js";
 import { Details } from "./details.js";
-import { Faults } from "./faults.js";
+import { Faults } from "./tabs/faults.js";
 import { StatusHeader } from "./headline.js";
 import { faults, followIncidents } from "./incidents.js";
 import { Matrix } from "./map/matrix.js";
-import { Nodes } from "./nodes.js";
-import { followNomad, hasNomadReport, Nomad } from "./nomad.js";
+import { Nodes } from "./tabs/nodes.js";
+import { followNomad, hasNomadReport, Nomad } from "./tabs/nomad.js";
 import { activeTab, cluster, subscribeToState } from "./state.js";
-import { PolicyDryRun } from "./policy.js";
+import { PolicyDryRun } from "./tabs/policy.js";
 import { placedWorkloads, Workloads } from "./work.js";
 
 const TABS = { Nodes, Faults, Workloads, Nomad, "Try a policy": PolicyDryRun } as const;

@@ -1,13 +1,13 @@
 /** Shows the table of all hosts, with a text filter. Bad hosts come first unless the user sorts by another column. */
 import { signal } from "@preact/signals";
 import { useRef } from "preact/hooks";
-import { percentText } from "../beacon/figure-text.js";
-import type { PageNode } from "../sidecar/view/live-state.js";
-import { formatDollars, formatMbit } from "../cli/terminal/format-values.js";
-import { countedNames } from "../cli/views/nodes/problems.js";
+import { percentText } from "../../beacon/figure-text.js";
+import type { PageNode } from "../../sidecar/view/live-state.js";
+import { formatDollars, formatMbit } from "../../cli/terminal/format-values.js";
+import { countedNames } from "../../cli/views/nodes/problems.js";
 import { nomadStateOf } from "./nomad.js";
-import { openDetails, cluster, verdictKey } from "./state.js";
-import { compactLatencyText, hostStateText } from "./words.js";
+import { openDetails, cluster, verdictKey } from "../state.js";
+import { compactLatencyText, hostStateText } from "../words.js";
 
 interface Column {
   name: string;

@@ -1,13 +1,13 @@
 /** Lists the faults as `hypercore cluster faults` does, and shows all that is known of the selected one. */
 import { signal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
-import { silenceCommandOf } from "../beacon/diagnosis/silences/words.js";
-import { returnsText } from "../beacon/incidents/wording.js";
-import { formatUtcTime } from "../beacon/time-text.js";
-import type { ListedFault } from "../cli/views/nodes/fault-list.js";
-import { addressOf, faults, lastDay, lastMonth, select, selectedFault, selection } from "./incidents.js";
+import { silenceCommandOf } from "../../beacon/diagnosis/silences/words.js";
+import { returnsText } from "../../beacon/incidents/wording.js";
+import { formatUtcTime } from "../../beacon/time-text.js";
+import type { ListedFault } from "../../cli/views/nodes/fault-list.js";
+import { addressOf, faults, lastDay, lastMonth, select, selectedFault, selection } from "../incidents.js";
 import { ActionList } from "./nomad.js";
-import { cluster } from "./state.js";
+import { cluster } from "../state.js";
 
 const ROWS_PER_PAGE = 50;
 const maxRows = signal(ROWS_PER_PAGE);

@@ -1,6 +1,6 @@
 /** Shows how a policy ranks the nodes now. */
 import { useState } from "preact/hooks";
-import { fetchJson } from "./state.js";
+import { fetchJson } from "../state.js";
 
 interface Ranking {
   problems: string[];
