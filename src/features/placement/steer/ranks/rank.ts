@@ -1,0 +1,77 @@
+/**
+ * Defines the ranks that the placement leader writes into the metadata of Nomad's clients, and their keys. Users' job
+ * files contain both, so neither can change. A rank compares a client with those of its node pool and Nomad datacenter.
+ */
+
+/** A lower rank is better. Each has one digit, so that it does not matter whether Nomad compares numbers or text. */
+export const RANK = {
+  best: 1,
+  /** This is the second band of scores, but only if the best band is too small to take a job's copies alone. */
+  runnerUp: 2,
+  /** This is the best of the remaining bands. */
+  next: 3,
+  rest: 4,
+  /** The node has no running sidecar, or lacks a value that the policy needs. */
+  noData: 5,
+  /** The node has a network fault, or breaks a rule of a permissive policy. */
+  poor: 6,
+  /** A known value of the node breaks a rule of an enforcing policy. */
+  refused: 9,
+} as const;
+export type Rank = (typeof RANK)[keyof typeof RANK];
+
+export interface RankedClient {
+  /** This is the Nomad client's ID. */
+  id: string;
+  /** This is the name of the client's Consul node. It is undefined if the client reports none. */
+  node: string | undefined;
+  pool: string;
+  datacenter: string;
+  /** The client is ready and eligible, so Nomad can place work on it. */
+  isSchedulable: boolean;
+  /** The map is keyed by the policy's name. */
+  ranks: ReadonlyMap<string, Rank>;
+}
+
+/** Nomad leaves keys below `unique.` out of the node class, by which it caches its feasibility checks. */
+export const RANK_KEY_PREFIX = "unique.ibrl.rank.";
+
+/** Nomad takes only dotted identifiers as keys, so an underscore escapes a dot, a leading digit and itself. */
+export function rankKey(policy: string): string {
+  return RANK_KEY_PREFIX + policy.replace(/^\d|[._]/g, (character) => `_${character === "." ? "-" : character}`);
+}
+
+/** Returns the rank as an affinity or a constraint names it. */
+export function rankAttribute(policy: string): string {
+  return `\${meta.${rankKey(policy)}}`;
+}
+
+/** Returns the policy whose rank an affinity or a constraint names, or undefined for any other attribute. */
+export function policyOfAttribute(attribute: string): string | undefined {
+  return policyOfKey(/^\$\{meta\.(.+)\}$/.exec(attribute)?.[1] ?? "");
+}
+
+function policyOfKey(key: string): string | undefined {
+  if (!key.startsWith(RANK_KEY_PREFIX)) return undefined;
+  return key.slice(RANK_KEY_PREFIX.length).replace(/_(.)/g, (_, escaped: string) => (escaped === "-" ? "." : escaped));
+}
+
+/** Reads a client's ranks from its metadata, by policy. A value that is not a rank is left out. */
+export function ranksInMeta(meta: ReadonlyMap<string, string>): Map<string, Rank> {
+  const ranks = new Map<string, Rank>();
+  for (const [key, value] of meta) {
+    const policy = policyOfKey(key);
+    const rank = Object.values(RANK).find((one) => String(one) === value);
+    if (policy !== undefined && rank !== undefined) ranks.set(policy, rank);
+  }
+  return ranks;
+}
+
+/**
+ * Returns true if work gains by moving from a node with `rank` to one with `other`. Missing data is never a reason to
+ * move, and the job's affinities must prefer the other node, which they do up to `RANK.next`.
+ */
+export function isClearlyWorse(rank: Rank | undefined, other: Rank | undefined): boolean {
+  if (rank === undefined || other === undefined || rank === RANK.noData) return false;
+  return other <= RANK.next && other < rank;
+}
