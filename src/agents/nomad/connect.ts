@@ -48,6 +48,7 @@ import {
 } from "./decode.js";
 import { eligibilityCalls } from "./eligibility.js";
 import { BANDWIDTH_META_KEY } from "./job-meta.js";
+import { planSender } from "./plan.js";
 import type { NomadSettings } from "./settings.js";
 import { volumeCalls } from "./volumes.js";
 
@@ -309,7 +310,7 @@ export function connectNomad(
     /** Runs Nomad's scheduler on the job as a dry run. Rejects with `rejected` if the job is invalid. */
     plan: (job: JobDocument, options?: NomadCallOptions) => {
       const body = { Job: job, Diff: true };
-      return get(jobWrite("plan", `${jobPath(job.ID)}/plan`, body), decodePlan, options);
+      return planSender(get)(jobWrite("plan", `${jobPath(job.ID)}/plan`, body), decodePlan, options);
     },
     register,
     /** Stops a job. With `purge`, Nomad also deletes it at once. Rejects with `not-found` for an unknown job. */

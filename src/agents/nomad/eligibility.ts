@@ -24,6 +24,7 @@ import {
   nodePath,
 } from "./call.js";
 import { decodePlan, decodeMeta } from "./decode.js";
+import { planSender } from "./plan.js";
 
 /** A job sets this key in its `meta` to "true" to have its allocations moved off nodes with a bad network. */
 const MOVE_OPT_IN_META_KEY = "ibrl_leave_bad_hosts";
@@ -86,7 +87,7 @@ export function eligibilityCalls(send: SendNomadCall) {
       );
       const body = { Job: { ...job.document, TaskGroups } };
       const call = jobWrite("plan", `${jobPath(job.jobId)}/plan`, body);
-      return send({ ...call, query: { namespace: job.namespace } }, decodePlacementObstacles, options);
+      return planSender(send)({ ...call, query: { namespace: job.namespace } }, decodePlacementObstacles, options);
     },
     /** Stops an allocation, for which Nomad then places a replacement. */
     stopAllocation: (namespace: string, id: string, options?: NomadCallOptions): Promise<void> => {

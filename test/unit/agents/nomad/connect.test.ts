@@ -451,3 +451,27 @@ describe("connectNomad", () => {
     expect((await failure(nomad.self({ token: "two\nlines" }))).code).toBe("rejected");
   });
 });
+
+describe("a plan with a workload identity, which Nomad before 2.0.4 cannot look up", () => {
+  const LOOKUP_ERROR = "rpc error: acl token lookup failed: index error: UUID must be 36 characters";
+  const job = { namespace: "shop", jobId: "web", version: 0, groups: new Map(), document: { TaskGroups: [] } };
+  const nomadThat = (answersUuid: RequestListener) =>
+    clientOfServer((request, response) => {
+      if (request.headers["x-nomad-token"]?.length === 36) answersUuid(request, response);
+      else response.writeHead(500).end(LOOKUP_ERROR);
+    });
+
+  test("succeeds without ACLs, for a spawn and for a move", async () => {
+    const nomad = await nomadThat(json({ FailedTGAllocs: null }));
+    expect((await nomad.plan({ ID: "web" })).problems).toEqual([]);
+    expect(await nomad.eligibility.planExtraCopy(job, "front")).toEqual([]);
+  });
+
+  test("asks for a token with ACLs", async () => {
+    const nomad = await nomadThat((_, response) => response.writeHead(403).end("Forbidden"));
+    await expect(nomad.plan({ ID: "web" })).rejects.toMatchObject({
+      code: "permission",
+      message: expect.stringContaining("give the placers a nomad_token"),
+    });
+  });
+});
