@@ -23,8 +23,9 @@ import {
   STATUS_NAMES,
 } from "./evaluate/evaluator.js";
 import { policyInputsOf } from "./evaluate/policy-inputs.js";
-import type { ScoreRange, TrafficPart } from "./file/policy.js";
+import type { Policy, ScoreRange, TrafficPart } from "./file/policy.js";
 import { Ranking } from "./evaluate/ranking.js";
+import { hasPrice, partlyPricedWarning, substitutePrice } from "./evaluate/unset-prices.js";
 import { nodesWithWarnings } from "./node-warnings.js";
 
 export type PolicyRole = (typeof POLICY_ROLES)[number];
@@ -146,6 +147,11 @@ export class Decision {
     return this.applied.map(({ evaluator }) => evaluator.identity.name);
   }
 
+  /** The warning is set if the scores depend on prices that only some nodes have. */
+  get priceWarning(): string | undefined {
+    return partlyPricedWarning(this.table.candidates, this.applied.at(-1)?.evaluator.policy);
+  }
+
   /** Returns the node's index in the candidate table, or undefined if it was not a candidate. */
   indexOf(node: string): number | undefined {
     this.#indexByNode ??= new Map(this.table.candidates.map((candidate, index) => [candidate.node, index]));
@@ -216,15 +222,23 @@ export async function decide(input: DecideInput): Promise<Decision> {
 
 async function decideFromViews(input: DecideInput): Promise<Decision> {
   const { nodes, policies, nowMs, request = {}, among } = input;
-  const filePolicies = POLICY_ROLES.flatMap((role) => policies[role]?.policy ?? []);
-  const declared = policyInputsOf(filePolicies, request.job);
+  const declared = policyInputsOf(filePoliciesOf(policies), request.job);
   const needed = request.traffic === undefined ? declared : { ...declared, traffic: request.traffic };
   const all = buildCandidates(nodes, needed, input);
   const candidates = among === undefined ? all : all.filter(({ node }) => among.has(node));
-  const hasPrices = candidates.some((one) => one.priceMicroUsdPerGb !== undefined && one.isDefaultPrice !== true);
-  const inputs = { ...needed, unrated: areReputationsPending(nodes) || undefined, linearPrices: !hasPrices };
+  const hasPrices = candidates.some(hasPrice);
   const applied = (policies.cluster ?? policies.spawn) ? policies : { spawn: defaultPolicy({ hasPrices }) };
+  const inputs = {
+    ...needed,
+    unrated: areReputationsPending(nodes) || undefined,
+    linearPrices: !hasPrices,
+    substitutePriceMicroUsdPerGb: substitutePrice(candidates, filePoliciesOf(applied)),
+  };
   return decideAmong(new CandidateTable(candidates, inputs), applied, request, nowMs);
+}
+
+function filePoliciesOf(policies: Policies): Policy[] {
+  return POLICY_ROLES.flatMap((role) => policies[role]?.policy ?? []);
 }
 
 /** Decides among candidates that are already built, as in a replay or a what-if evaluation. */

@@ -3,7 +3,7 @@
  * rejected.
  */
 import { JsonEvaluator } from "./evaluate/json-evaluator.js";
-import { PRICE_BY_RATIO_TAG, type FileV2 } from "./file/policy-fields.js";
+import { PRICE_BY_RATIO_TAG, UNSET_PRICE_AS_HIGHEST_TAG, type FileV2 } from "./file/policy-fields.js";
 import { readPolicy } from "./file/policy-file.js";
 
 const WITHOUT_PRICES: FileV2 = { version: 2, name: "default", mode: "permissive" };
@@ -14,7 +14,7 @@ const WITHOUT_PRICES: FileV2 = { version: 2, name: "default", mode: "permissive"
  */
 const WITH_PRICES: FileV2 = {
   ...WITHOUT_PRICES,
-  tags: [PRICE_BY_RATIO_TAG],
+  tags: [PRICE_BY_RATIO_TAG, UNSET_PRICE_AS_HIGHEST_TAG],
   scoring: {
     latency_weight: 0.86,
     price_weight: 0.1,

@@ -4,6 +4,7 @@ import { CandidateTable } from "../../src/policy/evaluate/candidate-table.js";
 import { type Decision, decideAmong, type PlacementRequest, type Policies } from "../../src/policy/decide.js";
 import { JsonEvaluator } from "../../src/policy/evaluate/json-evaluator.js";
 import { type PolicyInputs, policyInputsOf } from "../../src/policy/evaluate/policy-inputs.js";
+import { substitutePrice } from "../../src/policy/evaluate/unset-prices.js";
 import type { Policy } from "../../src/policy/file/policy.js";
 import { type PolicyFile, readPolicy } from "../../src/policy/file/policy-file.js";
 import { NOW_MS } from "./records.js";
@@ -83,12 +84,19 @@ export function decideOver(
   policies: Policies,
   request: PlacementRequest = {},
 ): Promise<Decision> {
-  return decideAmong(new CandidateTable(candidates, inputsOfPolicies(policies, request)), policies, request, NOW_MS);
+  return decideAmong(
+    new CandidateTable(candidates, inputsOf(candidates, policies, request)),
+    policies,
+    request,
+    NOW_MS,
+  );
 }
 
-function inputsOfPolicies({ cluster, spawn }: Policies, { job }: PlacementRequest): PolicyInputs {
-  return policyInputsOf(
-    [cluster?.policy, spawn?.policy].filter((policy): policy is Policy => policy !== undefined),
-    job,
-  );
+function inputsOf(
+  candidates: readonly Candidate[],
+  { cluster, spawn }: Policies,
+  { job }: PlacementRequest,
+): PolicyInputs {
+  const policies = [cluster?.policy, spawn?.policy].filter((policy): policy is Policy => policy !== undefined);
+  return { ...policyInputsOf(policies, job), substitutePriceMicroUsdPerGb: substitutePrice(candidates, policies) };
 }

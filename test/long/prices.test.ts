@@ -71,13 +71,20 @@ afterAll(async () => {
 }, 60_000);
 
 test(
-  "shipped policies: rank by their names, and put an unset price last",
+  "shipped policies: rank by their names, and tie an unset price with the highest",
   async () => {
     const byPrice = [far, near, dear, old].map(({ name }) => name);
     await eventually(async () => {
       expect((await dear.run("policy", "rank", "low-latency")).stdout).toMatch(/host-4 +excluded.*max_latency_ms: 4/);
-      expect(await order("policy", "rank", "cost-optimized")).toEqual(byPrice);
+      const { nodes } = await dear.json<Listing>("policy", "rank", "cost-optimized");
+      expect(nodes.slice(0, 2).map(({ node }) => node)).toEqual([far.name, near.name]);
+      expect(Math.abs(nodes[2]!.scorePpm - nodes[3]!.scorePpm)).toBeLessThan(1_000);
     }, WITHIN);
+    for (const command of [
+      ["policy", "rank", "cost-optimized"],
+      [...SPAWN, "--dry-run"],
+    ])
+      expect((await dear.run(...command)).stderr).toContain(`warning: no price is set on ${old.name},`);
     expect(await order("cluster", "metrics", "--sort=price")).toEqual(byPrice);
     expect(await spawn(dear, "--dry-run")).toBe(near.name);
     expect(await spawn(dear, "--name=batch", "--policy=cost-optimized")).toBe(far.name);

@@ -105,6 +105,11 @@ export async function withLiveDecision<T>(
   });
 }
 
+/** Prints the warning about a partly priced cluster to standard error, also with --json. */
+export function warnOfUnsetPrices({ priceWarning }: Decision): void {
+  if (priceWarning !== undefined) process.stderr.write(`warning: ${printable(priceWarning)}\n`);
+}
+
 /** Opens the cluster policy given on the command line, or else the sidecar's. Returns undefined if there is none. */
 async function openClusterPolicy(given: string | undefined, source: PlacementSource): Promise<Evaluator | undefined> {
   if (given !== undefined) return (await loadPolicy(given, source.stored)).evaluator;

@@ -15,7 +15,7 @@ import type { WorkloadStatus } from "../../features/placement/workload-status.js
 import { CommandError } from "../command/command-error.js";
 import { UsageError } from "../command/failure.js";
 import { callOptionsFromFlags, type ApiTokenFlags } from "../flags/sidecar-flags.js";
-import type { PolicyEvaluationFlags } from "./live-decision.js";
+import { type PolicyEvaluationFlags, warnOfUnsetPrices } from "./live-decision.js";
 import { whyChosen } from "../../policy/why.js";
 import { type RawPolicy, loadPolicy } from "./policy-source.js";
 import { type PlacementSource, withPlacementSource } from "./placement-source.js";
@@ -169,7 +169,7 @@ export function verifyDecisionOrThrow(id: string, value: Uint8Array): VerifiedDe
 /**
  * Explains in one line why a spawn chose its node. `policy` is the policy sent with the request. Returns undefined if
  * an earlier call placed the workload, or if the decision cannot be replayed with this policy alone. A failed replay is
- * not an error, because the workload runs regardless.
+ * not an error, because the workload runs regardless. It prints a warning if only some nodes have a price.
  */
 export async function explainSpawn(
   { decision, decision_id: id, node }: SpawnResponse,
@@ -178,9 +178,11 @@ export async function explainSpawn(
   if ((decision?.length ?? 0) === 0 || !node) return undefined; // The workload has not been placed yet.
   const opened = verifyDecision(id ?? "", decision ?? new Uint8Array());
   if (!opened.ok) return undefined;
-  return withReplay(opened.signed.record, policyLookupByHash(policy === undefined ? [] : [policy]), (replayed) =>
-    replayed.ok ? whyChosen(replayed.decision, node) : undefined,
-  ).catch((error: unknown) => {
+  return withReplay(opened.signed.record, policyLookupByHash(policy === undefined ? [] : [policy]), (replayed) => {
+    if (!replayed.ok) return undefined;
+    warnOfUnsetPrices(replayed.decision);
+    return whyChosen(replayed.decision, node);
+  }).catch((error: unknown) => {
     if (error instanceof WasmPolicyError) return undefined; // The module can miss its deadline on a busy host.
     throw error;
   });

@@ -1,7 +1,12 @@
 import { Args, Flags } from "@oclif/core";
 import { apiTokenFlags } from "../../cli/flags/sidecar-flags.js";
 import { policyLookupByHash, recordDecision, withReplay } from "../../cli/sources/stored-decision.js";
-import { policyEvaluationFlags, policyFlag, withLiveDecision } from "../../cli/sources/live-decision.js";
+import {
+  policyEvaluationFlags,
+  policyFlag,
+  warnOfUnsetPrices,
+  withLiveDecision,
+} from "../../cli/sources/live-decision.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { stdoutTableOptions } from "../../cli/terminal/columns.js";
 import { decisionDocument, decisionDetailsText } from "../../cli/views/work/stored-decision.js";
@@ -31,6 +36,7 @@ export default class PolicyRank extends PlainCommand {
     if (!flags.record) {
       return withLiveDecision(args.policy, flags, (decision) => {
         this.log(rankingTable(decision, options));
+        warnOfUnsetPrices(decision);
         return rankingDocument(decision);
       });
     }
@@ -38,6 +44,7 @@ export default class PolicyRank extends PlainCommand {
     return withReplay(kept.signed.record, policyLookupByHash([policy.bytes]), (replayed) => {
       this.log(replayed.ok ? rankingTable(replayed.decision, options) : decisionDetailsText(kept, replayed));
       this.log(`\nStored as decision ${kept.id}`);
+      if (replayed.ok) warnOfUnsetPrices(replayed.decision);
       return decisionDocument(kept, replayed);
     });
   }

@@ -51,14 +51,16 @@ export interface BriefCandidate {
 
 /**
  * This is the newest version of the decision algorithm. A decision records the oldest version, from 2 on, that computes
- * it, so that earlier releases can replay it if possible. Version 3 can compare prices by ratio.
+ * it, so that earlier releases can replay it if possible. Version 3 can compare prices by ratio, and version 4 can
+ * substitute a price for an unset one.
  *
  * In version 2, a node's latency, jitter and loss come from its links, nodes with warnings are avoided, and free
  * bandwidth counts only if it is requested. Version 1 (earlier-releases.ts) differs only in the values that it records,
  * so the same code replays both. A change that computes differently from the same values must raise this number and
  * keep the old computation.
  */
-export const DECISION_RULES_VERSION = 3;
+export const DECISION_RULES_VERSION = 4;
+const RATIO_PRICES_RULES_VERSION = 3;
 export const LINEAR_PRICES_RULES_VERSION = 2;
 
 /** At most this many ruled-out nodes are recorded, to keep the record small. */
@@ -124,6 +126,7 @@ const policyInputsCodec: Field<PolicyInputs> = message({
   ),
   disputedLinks: flag,
   unrated: trueOrAbsent,
+  substitutePriceMicroUsdPerGb: { ...optionalInt, wire: "substitute_price_microusd_per_gb" },
 });
 
 const ruleOutcomesCodec = list(numericEnum(RULE_OUTCOMES, 0));
@@ -188,7 +191,7 @@ export function buildDecisionRecord(decision: Decision, decider: Decider): Decis
   const shown = order[0] === undefined ? undefined : decision.reasonsByIndex(order[0]);
   const usesRatio = shown?.some(({ reasons }) => reasons.terms.some(({ term }) => term.scale === "ratio"));
   return omitUndefined({
-    rules: usesRatio === true ? DECISION_RULES_VERSION : LINEAR_PRICES_RULES_VERSION,
+    rules: oldestRulesVersion(table.inputs, usesRatio === true),
     ...decider,
     decidedAtMs: decision.nowMs,
     job: request.job,
@@ -222,6 +225,11 @@ export function buildDecisionRecord(decision: Decision, decider: Decider): Decis
       excluded: decision.count("excluded"),
     },
   });
+}
+
+function oldestRulesVersion(inputs: PolicyInputs, usesRatio: boolean): number {
+  if (inputs.substitutePriceMicroUsdPerGb !== undefined) return DECISION_RULES_VERSION;
+  return usesRatio ? RATIO_PRICES_RULES_VERSION : LINEAR_PRICES_RULES_VERSION;
 }
 
 /** The kind of scale is not recorded, because it follows from the policy and the record's version. */

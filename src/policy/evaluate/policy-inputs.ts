@@ -18,6 +18,8 @@ export interface PolicyInputs {
   unrated?: true | undefined;
   /** If this is true, no policy compares prices by ratio: no candidate has a price, or an older decision is replayed. */
   linearPrices?: boolean;
+  /** A policy can score an unset price as this one. It is recorded, because a shortened record lacks the dearest nodes. */
+  substitutePriceMicroUsdPerGb?: number | undefined;
 }
 
 /**

@@ -53,7 +53,7 @@ export function buildScoreTerms(policy: Policy, { table, job, prior: statuses, s
       const ends = policy.scoring.ranges[name] ?? DEFAULT_RATIO_RANGE;
       // A neutral score would put a node without a price ahead of the dearer nodes.
       const statement = { name, unit, weight, unknown: "reject", scale: "ratio", ...ends } as const;
-      return [{ values: configuredPrices(table), statement }];
+      return [{ values: comparedPrices(policy, table), statement }];
     }
     const range = policy.scoring.ranges[name] ?? scales?.get(name) ?? computeScoreRange(values, counted, name);
     return [{ values, statement: { name, unit, weight, unknown: policy.unknown[subject], ...range } }];
@@ -91,8 +91,13 @@ function isComparedByRatio(term: TermName, { scoring }: Policy, { inputs }: Cand
   return term === "price" && scoring.priceByRatio && scoring.weights.price > 0 && inputs.linearPrices !== true;
 }
 
-function configuredPrices(table: CandidateTable): Column {
-  return table.column("configured price", configuredPrice);
+function comparedPrices({ scoring }: Policy, table: CandidateTable): Column {
+  if (!scoring.unsetPriceAsHighest) return table.column("configured price", configuredPrice);
+  const substitute = table.inputs.substitutePriceMicroUsdPerGb;
+  return table.column(
+    "configured or substitute price",
+    (candidate) => configuredPrice(candidate) ?? (candidate.isDefaultPrice === true ? substitute : undefined),
+  );
 }
 
 /**
@@ -111,7 +116,7 @@ export function buildPreferenceCriteria(
   return policy.scoring.prefer.flatMap((preference): SortCriterion[] => {
     const term = TERM_NAMES.find((name) => SCORE_TERMS[name].prefer === preference) as TermName;
     if (isComparedByRatio(term, policy, table)) {
-      const logs = configuredPrices(table).map((price) => (price === UNKNOWN ? UNKNOWN : logPrice(price)));
+      const logs = comparedPrices(policy, table).map((price) => (price === UNKNOWN ? UNKNOWN : logPrice(price)));
       const equalWithin = logPrice(MIN_PREFERRED_PRICE_RATIO) - logPrice(1);
       return [{ name: preference, values: logs, sense: "min", equalWithin }];
     }

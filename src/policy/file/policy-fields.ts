@@ -12,6 +12,7 @@ import { LIMIT_NAMES } from "./values.js";
  * field, and its placement leader could then not move the workload off a failed node.
  */
 export const PRICE_BY_RATIO_TAG = "ibrl:price-by-ratio";
+export const UNSET_PRICE_AS_HIGHEST_TAG = "ibrl:unset-price-as-highest";
 
 const millisecondsField = (help: string) => number("milliseconds", help);
 const percentField = (help: string) => number("percent", help, { max: 100 });
@@ -112,7 +113,8 @@ export const VERSION_2_FIELDS = {
   }),
   description: description(1_024),
   tags: list(
-    `Labels that are shown with the cluster policy. With "${PRICE_BY_RATIO_TAG}", the score compares prices by ratio.`,
+    `Labels that are shown with the cluster policy. With "${PRICE_BY_RATIO_TAG}", the score compares prices by ratio. ` +
+      `If you add "${UNSET_PRICE_AS_HIGHEST_TAG}" to that, an unset price ties with the highest one that is set.`,
     16,
     text("A tag.", { max: 64 }),
   ),

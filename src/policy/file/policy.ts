@@ -7,6 +7,7 @@ import {
   type FileV2,
   type MissingValueKind,
   PRICE_BY_RATIO_TAG,
+  UNSET_PRICE_AS_HIGHEST_TAG,
   VERSION_1_FIELDS,
   VERSION_2_FIELDS,
 } from "./policy-fields.js";
@@ -155,6 +156,7 @@ export function policyOfV2(file: FileV2) {
     move: (file.move ?? []) as readonly string[],
     scoring: {
       priceByRatio: file.tags?.includes(PRICE_BY_RATIO_TAG) === true,
+      unsetPriceAsHighest: file.tags?.includes(UNSET_PRICE_AS_HIGHEST_TAG) === true,
       ...toScoringSettings(file.scoring ?? {}),
     },
     /** A running workload may stay for this time on a node that breaks a rule. */

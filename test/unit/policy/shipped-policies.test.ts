@@ -27,6 +27,7 @@ const SEEDED = { seed: 68, numRuns: 100 };
 const DECIDER = { node: "node-1", datacenter: "dc1" };
 
 const offer = (usd: number, ms = 0.4): Offer => ({ priceMicroUsdPerGb: Math.round(usd * 1e6), latencyUs: ms * 1_000 });
+const unpriced = (ms?: number): Offer => ({ ...offer(0.01, ms), isDefaultPrice: true });
 const candidatesOf = (offers: Offer[]) => offers.map((one, i) => candidate(i + 1, one));
 const rank = (policy: string, offers: Offer[]) => decideOver(candidatesOf(offers), { spawn: POLICIES.get(policy) });
 const winner = async (policy: string, offers: Offer[]) => (await rank(policy, offers)).best(1)[0]?.candidate;
@@ -37,14 +38,36 @@ const priceAndLatency = { priceMicroUsdPerGb: price, latencyUs: latency, freeCpu
 const market = fc.array(fc.record(priceAndLatency), { minLength: 2, maxLength: 8 });
 
 describe.each([...POLICIES])("policy %s", (name, spawn) => {
-  test("accepts a cloud's prices, and ranks an unset price last", async () => {
-    const offers = [
-      { ...offer(0.01), isDefaultPrice: true as const, freeCpuPpm: 1e6 },
-      ...[0.15, 0.05, 0.085].map((usd) => offer(usd)),
-    ];
+  test("accepts a cloud's prices, and ties an unset price with the highest", async () => {
+    const offers = [{ ...unpriced(), freeCpuPpm: 1e6 }, ...[0.15, 0.05, 0.085].map((usd) => offer(usd))];
     const decision = await rank(name, offers);
     expect(decision.count("eligible")).toBe(4);
-    expect(decision.all().map(({ node }) => node)).toEqual(["node-3", "node-4", "node-2", "node-1"]);
+    expect(decision.all().map(({ node }) => node)).toEqual(["node-3", "node-4", "node-1", "node-2"]);
+    expect(areEquallyGood(decision, "node-1", "node-2")).toBe(true);
+  });
+
+  test("keeps its winner among unpriced nodes if a farther node joins at any price", () =>
+    fc.assert(
+      fc.asyncProperty(fc.oneof(price, fc.nat(20e6)), fc.integer({ min: 25, max: 100 }), async (microUsd, ms) => {
+        const metered = { ...offer(microUsd / 1e6, ms), freeCpuPpm: 1e6 };
+        expect((await rank(name, [unpriced(1), unpriced(1), metered])).all()[2]?.node).toBe("node-3");
+      }),
+      SEEDED,
+    ));
+
+  test("replays a substituted price, also if the dearest node was dropped from the record", async () => {
+    const offers = [unpriced(), ...Array.from({ length: 60 }, (_, i) => offer(0.05 + i / 400, 500 + i))];
+    const record = shortenRecordToFit(buildDecisionRecord(await rank(name, offers), DECIDER), 9_000);
+    expect(record).toMatchObject({ rules: 4, inputs: { substitutePriceMicroUsdPerGb: 197_500 } });
+    expect(record.candidates.map(({ facts }) => facts.node)).not.toContain("node-61");
+    expect(await replay(DECISION.decode(DECISION.encode(record)))).toMatchObject({ same: true });
+  });
+
+  test("replays a record of version 3, in which an unset price scores 0", async () => {
+    const table = new CandidateTable(candidatesOf([unpriced(), offer(0.07)]));
+    const record = buildDecisionRecord(await decideAmong(table, { spawn }, {}, NOW_MS), DECIDER);
+    expect([record.rules, record.candidates[0]?.facts.node]).toEqual([3, "node-2"]);
+    expect(await replay(DECISION.decode(DECISION.encode(record)))).toMatchObject({ same: true });
   });
 
   test("counts half the price, but not 1 %", () =>
@@ -152,9 +175,22 @@ describe("decide", () => {
     expect(areEquallyGood(decision, "node-1", "node-2")).toBe(true);
   });
 
+  test("ties the only priced node with the others by default, and warns", async () => {
+    const decision = await decide({ nodes, policies: {}, nowMs: NOW_MS });
+    expect(areEquallyGood(decision, "node-1", "node-3")).toBe(true);
+    expect(decision.priceWarning).toMatch(/^no price is set on node-1, node-2, .* a price of 0/);
+  });
+
+  test.each([
+    ["no node has a price", unset, {}],
+    ["all nodes have a price", nodes.slice(2), {}],
+    ["the policy ignores prices", nodes, { spawn: evaluator({ scoring: { latency_weight: 1 } }) }],
+  ])("does not warn if %s", async (_, views, policies) => {
+    expect((await decide({ nodes: views, policies, nowMs: NOW_MS })).priceWarning).toBeUndefined();
+  });
+
   test("counts an unset price as $0.01/GB only in a policy without the tag", async () => {
     const placeBy = async (policies: object) => (await decide({ nodes, policies, nowMs: NOW_MS })).placeOf("node-3");
-    expect(await placeBy({})).toBe(1);
     expect(await placeBy({ spawn: evaluator({ tags: ["ibrl:price-by-ratio"] }) })).toBe(1);
     expect(await placeBy({ spawn: evaluator() })).toBe(3);
   });

@@ -1,0 +1,34 @@
+/** Handles a cluster in which only some nodes have a price. */
+import type { Policy } from "../file/policy.js";
+import type { Candidate } from "./candidate.js";
+
+const MAX_NAMED_NODES = 3;
+
+export function hasPrice({ priceMicroUsdPerGb, isDefaultPrice }: Candidate): boolean {
+  return priceMicroUsdPerGb !== undefined && isDefaultPrice !== true;
+}
+
+/** Returns the highest price that is set, if some candidate has none and a policy asks for this substitute. */
+export function substitutePrice(candidates: readonly Candidate[], policies: readonly Policy[]): number | undefined {
+  if (!policies.some(({ scoring }) => scoring.unsetPriceAsHighest) || !isPartlyPriced(candidates)) return undefined;
+  return candidates.filter(hasPrice).reduce((highest, one) => Math.max(highest, one.priceMicroUsdPerGb ?? 0), 0);
+}
+
+/** Returns a warning if the policy compares prices, and only some of the candidates have one. */
+export function partlyPricedWarning(candidates: readonly Candidate[], policy: Policy | undefined): string | undefined {
+  if (policy === undefined || !comparesPrices(policy) || !isPartlyPriced(candidates)) return undefined;
+  const names = candidates.flatMap(({ node, isDefaultPrice }) => (isDefaultPrice === true ? [node] : [])).sort();
+  const more = names.length > MAX_NAMED_NODES ? ` and ${names.length - MAX_NAMED_NODES} more` : "";
+  return (
+    `no price is set on ${names.slice(0, MAX_NAMED_NODES).join(", ")}${more}, so the policy has to assume one. ` +
+    "If a node's traffic is free, give it a price of 0 (--beacon-price 0)."
+  );
+}
+
+function comparesPrices({ scoring }: Policy): boolean {
+  return scoring.weights.price > 0 || scoring.prefer.includes("low_price");
+}
+
+function isPartlyPriced(candidates: readonly Candidate[]): boolean {
+  return candidates.some(hasPrice) && candidates.some(({ isDefaultPrice }) => isDefaultPrice === true);
+}
