@@ -79,6 +79,8 @@ export interface ClusterHealth extends Omit<Diagnosis, "present" | "links" | "fa
   slowPorts?: readonly (SlowPort & { node: string })[];
   /** This node cannot deliver the notifications. That affects no level. */
   stuckSender?: string;
+  /** No node of this cluster has a sidecar, not even one that is unresponsive or not trusted. */
+  hasNoSidecar?: true;
   /** The reader's Consul token may not read the records that contain the links. */
   areLinksDenied?: true;
   /** The sidecar of Consul's leader would report a server that Raft does not reach. */
@@ -196,6 +198,7 @@ function summaryOf(
     })),
     ...(slowPorts.length > 0 && { slowPorts }),
     ...(stuckSender !== undefined && { stuckSender }),
+    ...(nodes.every(({ trust }) => trust === "no-sidecar" || trust === "federated") && { hasNoSidecar: true }),
     ...(areLinksDenied && { areLinksDenied }),
     ...(tested && { tested }),
     ...([...present.values()].some(({ state: own }) => own?.record.watchesRaft) && { isRaftWatched: true }),

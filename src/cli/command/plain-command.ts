@@ -6,6 +6,7 @@ import { writeFileSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
 import type { Interfaces } from "@oclif/core";
 import { messageWithSource, parsePathSetting, SettingsError } from "../../agents/setting-text.js";
+import { fallsBackToConsul } from "../sources/consul-fallback.js";
 import { safeJson } from "../terminal/printable.js";
 import { BaseCommand, type FlagValues } from "./base-command.js";
 import { describeFailure, UsageError } from "./failure.js";
@@ -99,6 +100,18 @@ export abstract class PlainCommand extends BaseCommand {
       Object.assign(parsed.args, { [name]: value ?? other });
       Object.assign(parsed.flags, { [name]: value ?? other });
     }
+    const isSidecarNamed = typed.has("grpc-addr") || this.#variableByFlag.has("--grpc-addr");
+    if ("consul" in { ...baseFlags, ...flags } && !isSidecarNamed) allowConsulFallback(others);
     return parsed;
   }
+}
+
+/** A check must fail if its sidecar is down, and only a sidecar can record a decision. */
+const FLAGS_WITHOUT_FALLBACK = ["strict", "fail-on", "record"];
+
+/** Adds `fallsBackToConsul` of SourceFlags. It decides at its first call, because some commands can work offline. */
+function allowConsulFallback(flags: Record<string, unknown>): void {
+  if (!process.env["CONSUL_HTTP_ADDR"] || FLAGS_WITHOUT_FALLBACK.some((name) => flags[name])) return;
+  let decision: Promise<boolean> | undefined;
+  flags["fallsBackToConsul"] = () => (decision ??= fallsBackToConsul(String(flags["grpc-addr"]), process.env));
 }

@@ -113,7 +113,7 @@ export abstract class ReadingCommand extends PlainCommand {
       };
       const faultsOf = (snapshot: ClusterReadResult): string[] => [
         ...(flags.strict ? strictFailureReasons(snapshot).map((fault) => `--strict: ${fault}`) : []),
-        ...(failsOn(flags["fail-on"], snapshot.verdict) ? [`--fail-on: the cluster is ${snapshot.verdict.level}`] : []),
+        ...failOnReasons(flags["fail-on"], snapshot.verdict).map((reason) => `--fail-on: ${reason}`),
       ];
 
       let last: ClusterReadResult | undefined;
@@ -163,6 +163,12 @@ export abstract class ReadingCommand extends PlainCommand {
 /** Returns true if the verdict has this level or a worse one. */
 export function failsOn(level: FaultLevel | undefined, verdict: Pick<ClusterHealth, "level">): boolean {
   return level !== undefined && (verdict.level === "bad" || verdict.level === level);
+}
+
+/** Returns why a listing fails under --fail-on. Without any sidecar, a fault would go unnoticed. */
+export function failOnReasons(level: FaultLevel | undefined, verdict: ClusterHealth): string[] {
+  if (failsOn(level, verdict)) return [`the cluster is ${verdict.level}`];
+  return level !== undefined && verdict.hasNoSidecar ? ["no sidecar is in the cluster"] : [];
 }
 
 async function readWithProgress(

@@ -2,7 +2,7 @@
 import { Args, Flags, type Interfaces } from "@oclif/core";
 import type { WorkloadClient } from "../../features/placement/api/workload-client.js";
 import { parseDuration } from "../../runtime/setting-values.js";
-import { apiTokenFlags, callerTokens, sidecarFromFlags, sidecarFlags } from "../flags/sidecar-flags.js";
+import { apiTokenFlags, sidecarAndTokensFromFlags, sidecarFlags } from "../flags/sidecar-flags.js";
 import { UsageError } from "./failure.js";
 import { PlainCommand } from "./plain-command.js";
 
@@ -38,8 +38,7 @@ export abstract class WorkloadCommand extends PlainCommand {
     flags: Interfaces.InferredFlags<typeof workloadApiFlags>,
     act: (client: WorkloadClient, timeoutMs: number) => Promise<T>,
   ): Promise<T> {
-    const { address, tls } = sidecarFromFlags(flags);
-    const tokens = callerTokens(flags);
+    const { address, tls, ...tokens } = sidecarAndTokensFromFlags(flags);
     const { WorkloadClient } = await import("../../features/placement/api/workload-client.js");
     const client = new WorkloadClient(address, { tls, quiet: true, ...tokens });
     try {

@@ -48,7 +48,11 @@ const consulFlags = {
 
 /** These flags choose whether a command reads from a sidecar or from Consul. */
 export const sourceFlags = { ...sidecarFlags, ...consulFlags };
-export type SourceFlags = SidecarFlags & Partial<Interfaces.InferredFlags<typeof consulFlags>>;
+export type SourceFlags = SidecarFlags &
+  Partial<Interfaces.InferredFlags<typeof consulFlags>> & {
+    /** PlainCommand adds this function if the other flags allow a read from Consul without --consul. */
+    fallsBackToConsul?: () => Promise<boolean>;
+  };
 
 export const watchFlags = {
   watch: Flags.boolean({
@@ -67,7 +71,7 @@ const selectionHelpGroup = { helpGroup: "SELECTION" };
 export const failOnFlag = {
   "fail-on": Flags.option({
     summary:
-      "Exit with code 3 if the status line reports this level or a worse one. " +
+      "Exit with code 3 if the status line reports this level or a worse one, or if no sidecar runs. " +
       "The status line covers the whole cluster, even if you select nodes.",
     options: FAULT_LEVELS,
   })(),

@@ -7,6 +7,7 @@ import { parseHostAndPort, parseTokenSetting, trimAndUnquote } from "../../agent
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { ClientTls } from "../../api/client/client-tls.js";
 import { UsageError } from "../command/failure.js";
+import { warnIfTokenLeavesHost } from "./other-host.js";
 
 const helpGroup = "SIDECAR";
 
@@ -47,6 +48,11 @@ export interface ApiTokenFlags {
   "api-token-file"?: string | undefined;
 }
 
+interface CallerTokens {
+  apiToken?: string;
+  nomadToken?: string;
+}
+
 export interface SidecarAddress {
   /** The address has the form HOST:PORT or [IPv6]:PORT. */
   address: string;
@@ -67,7 +73,21 @@ export function sidecarFromFlags(flags: SidecarFlags): SidecarAddress {
 
 /** Returns the sidecar's address, TLS settings and authentication headers. Throws UsageError or SettingsError. */
 export function callOptionsFromFlags(flags: SidecarFlags & ApiTokenFlags) {
-  return { ...sidecarFromFlags(flags), headers: callerHeaders(flags) };
+  const { address, tls, ...tokens } = sidecarAndTokensFromFlags(flags);
+  return { address, tls, headers: headersOf(tokens) };
+}
+
+/** Warns on stderr of each token that would leave this host unencrypted. Throws UsageError or SettingsError. */
+export function sidecarAndTokensFromFlags(flags: SidecarFlags & ApiTokenFlags): SidecarAddress & CallerTokens {
+  const sidecar = sidecarFromFlags(flags);
+  const tokens = callerTokens(flags);
+  if (sidecar.tls === undefined) {
+    const host = parseHostAndPort(sidecar.address)?.host ?? "";
+    const advice = "Use mTLS (--tls-ca, --tls-cert and --tls-key) or an SSH tunnel.";
+    if (tokens.apiToken !== undefined) warnIfTokenLeavesHost("the API token", host, advice);
+    if (tokens.nomadToken !== undefined) warnIfTokenLeavesHost("NOMAD_TOKEN", host, advice);
+  }
+  return { ...sidecar, ...tokens };
 }
 
 function tlsFromFlags(flags: SidecarFlags): ClientTls | undefined {
@@ -95,10 +115,7 @@ function tlsFromFlags(flags: SidecarFlags): ClientTls | undefined {
 }
 
 /** Reads the tokens from --api-token-file and NOMAD_TOKEN, if given. Throws UsageError or SettingsError. */
-export function callerTokens(
-  flags: ApiTokenFlags,
-  env: NodeJS.ProcessEnv = process.env,
-): { apiToken?: string; nomadToken?: string } {
+export function callerTokens(flags: ApiTokenFlags, env: NodeJS.ProcessEnv = process.env): CallerTokens {
   const path = flags["api-token-file"];
   const nomadToken = env["NOMAD_TOKEN"];
   return {
@@ -112,7 +129,6 @@ export function callerTokens(
 }
 
 /** Returns the caller's tokens as gRPC metadata. */
-export function callerHeaders(flags: ApiTokenFlags, env?: NodeJS.ProcessEnv): Record<string, string> {
-  const { apiToken, nomadToken } = callerTokens(flags, env);
+function headersOf({ apiToken, nomadToken }: CallerTokens): Record<string, string> {
   return omitUndefined({ authorization: apiToken && `Bearer ${apiToken}`, "x-nomad-token": nomadToken });
 }

@@ -12,6 +12,7 @@ import type { ConsulConnection } from "../../agents/consul/connect.js";
 import { outageLines } from "../views/nodes/outages.js";
 import { UsageError } from "../command/failure.js";
 import type { SourceFlags } from "../flags/flags.js";
+import { warnIfTokenLeavesHost } from "../flags/other-host.js";
 import { type SidecarAddress, sidecarFromFlags } from "../flags/sidecar-flags.js";
 import { MAX_SMALL_FILE_BYTES, readFileUpTo } from "../../agents/read-file.js";
 
@@ -72,7 +73,8 @@ export async function readNodes(source: ClusterSource, signal?: AbortSignal): Pr
  * SettingsError if a CONSUL_* variable is invalid, and with the errors of `use`.
  */
 export async function withSource<T>(flags: SourceFlags, use: (source: ClusterSource) => Promise<T>): Promise<T> {
-  const source = await (flags.consul === true ? consulSource(flags) : sidecarSource(sidecarFromFlags(flags)));
+  const readsConsul = flags.consul === true || (await flags.fallsBackToConsul?.());
+  const source = await (readsConsul ? consulSource(flags) : sidecarSource(sidecarFromFlags(flags)));
   try {
     return await use(source);
   } finally {
@@ -124,6 +126,9 @@ export async function openConsul(
     import("../../agents/consul/settings.js"),
   ]);
   const settings = consulSettingsFrom(process.env);
+  const { address, token, tokenFile } = settings;
+  if ((token ?? tokenFile) !== null && !address.secure && address.socketPath === null)
+    warnIfTokenLeavesHost("the Consul token", address.host, "Set CONSUL_HTTP_ADDR to an https:// address.");
   const chosen = datacenter ?? settings.datacenter;
   const consul = connectConsul({ ...settings, datacenter: chosen }, { retriesRateLimit: true });
   return { consul, datacenter: chosen ?? undefined };

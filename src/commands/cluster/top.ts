@@ -5,7 +5,7 @@ import { DAY_MS } from "../../beacon/time-text.js";
 import { runUntilInterrupted, watch } from "../../cli/command/daemon.js";
 import { EXIT, describeFailure } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { failsOn } from "../../cli/command/reading-command.js";
+import { failOnReasons } from "../../cli/command/reading-command.js";
 import { failOnFlag, parseIntervalMs, sourceFlags } from "../../cli/flags/flags.js";
 import { readIncidents } from "../../cli/sources/incident-source.js";
 import { findAndReplayDecision } from "../../cli/sources/stored-decision.js";
@@ -54,7 +54,7 @@ export default class ClusterTop extends PlainCommand {
       }
       const stored = this.jsonEnabled() ? [] : readLastDay(source);
       const cluster = { ...(await readWithVerdict(source)), incidents: await stored };
-      if (failsOn(failOn, cluster.verdict)) process.exitCode = EXIT.verification;
+      if (failOnReasons(failOn, cluster.verdict).length > 0) process.exitCode = EXIT.verification;
       this.log(topText(cluster));
       for (const line of invalidKnownDateWarnings(cluster.nodes)) this.logToStderr(line);
       return topDocument(cluster);

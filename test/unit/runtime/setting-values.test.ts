@@ -8,7 +8,7 @@ import { consulSettingsFrom } from "../../../src/agents/consul/settings.js";
 import { signRecord, verifyStatement } from "../../../src/beacon/records/envelope.js";
 import { publicKeyPem } from "../../../src/beacon/records/keys.js";
 import { ALLOW_LIST, allowListDocument } from "../../../src/beacon/trust/allow-list.js";
-import { callerHeaders } from "../../../src/cli/flags/sidecar-flags.js";
+import { callerTokens } from "../../../src/cli/flags/sidecar-flags.js";
 import { readPublicKeys } from "../../../src/runtime/key-files.js";
 import { parseQuantity, readConfigFile } from "../../../src/runtime/setting-values.js";
 import { type RawSettings, SettingsError } from "../../../src/runtime/settings.js";
@@ -147,14 +147,11 @@ describe("resolveSettings: paths", () => {
   }, 60_000);
 });
 
-describe("consulSettingsFrom, callerHeaders and TokenSource: tokens", () => {
+describe("consulSettingsFrom, callerTokens and TokenSource: tokens", () => {
   const read: [string, (text: string) => unknown][] = [
     ["CONSUL_HTTP_TOKEN", (text) => consulSettingsFrom({ CONSUL_HTTP_TOKEN: text }).token],
-    ["NOMAD_TOKEN", (text) => callerHeaders({}, { NOMAD_TOKEN: text })["x-nomad-token"]],
-    [
-      "--api-token-file",
-      (text) => callerHeaders({ "api-token-file": writeTokenFile(text) }, {})["authorization"]?.slice(7),
-    ],
+    ["NOMAD_TOKEN", (text) => callerTokens({}, { NOMAD_TOKEN: text }).nomadToken],
+    ["--api-token-file", (text) => callerTokens({ "api-token-file": writeTokenFile(text) }, {}).apiToken],
     ["CONSUL_HTTP_TOKEN_FILE", (text) => new TokenSource(null, writeTokenFile(text)).current()],
   ];
   const writeTokenFile = (text: string): string => {
@@ -181,13 +178,13 @@ describe("consulSettingsFrom, callerHeaders and TokenSource: tokens", () => {
     const token = "6f1c0a52-9d3e-4b7a-8c21-0e5f4d3b2a19";
     const refused = /: looks like a token\. Write the path of the file that contains it$/;
     expect(() => consulSettingsFrom({ CONSUL_HTTP_TOKEN_FILE: token })).toThrow(refused);
-    expect(() => callerHeaders({ "api-token-file": "ab".repeat(32) }, {})).toThrow(refused);
+    expect(() => callerTokens({ "api-token-file": "ab".repeat(32) }, {})).toThrow(refused);
   });
 
   test("reads a UTF-16 token file as PowerShell writes it, and rejects an empty file", () => {
     writeFileSync("token", Buffer.from("\uFEFFhunter2\r\n", "utf16le"));
-    expect(callerHeaders({ "api-token-file": "token" }, {})).toEqual({ authorization: "Bearer hunter2" });
-    expect(() => callerHeaders({ "api-token-file": writeTokenFile("\n") }, {})).toThrow("must contain one token");
+    expect(callerTokens({ "api-token-file": "token" }, {})).toEqual({ apiToken: "hunter2" });
+    expect(() => callerTokens({ "api-token-file": writeTokenFile("\n") }, {})).toThrow("must contain one token");
   });
 
   test("makes a command reject a token file with two lines, without printing either", async () => {

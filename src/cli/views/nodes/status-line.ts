@@ -105,6 +105,12 @@ function statementAtRest(verdict: ClusterHealth, nowMs: number): Statement {
   const last = ended.find(isBadFault);
   if (verdict.areLinksDenied)
     return { text: "The links were not checked.", proof: ["The Consul token may not read them."], advice: [] };
+  if (verdict.hasNoSidecar)
+    return {
+      text: "No sidecar is in the cluster.",
+      proof: ["Nothing is measured."],
+      advice: ["Start the sidecars. If they run, their logs say why they have not joined Consul."],
+    };
   if (state === "measuring") return statementOnWaitingLinks(verdict);
   if (state === "over" && last !== undefined) return statementOnEndedFault(last, nowMs);
   if (state === "nothing-measured")

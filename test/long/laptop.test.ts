@@ -1,0 +1,78 @@
+/** Runs commands on a host without agents, which has only the address of another host's Consul. */
+import { eventually } from "../harness/cluster.js";
+import { type Host, Lab, whyNoLab } from "../harness/lab.js";
+import { testUnless } from "../harness/needs.js";
+
+const test = testUnless(whyNoLab);
+const TIMEOUT_MS = 240_000;
+let lab: Lab;
+let node: Host;
+let laptop: Host;
+
+beforeAll(async () => {
+  lab = await Lab.start(1, { spare: 1, consul: { client_addr: "0.0.0.0" } });
+  [node, laptop] = lab.hosts as [Host, Host];
+  laptop.env["CONSUL_HTTP_ADDR"] = `${node.address}:8500`;
+}, TIMEOUT_MS);
+afterAll(() => lab?.end(), TIMEOUT_MS);
+
+const run = (host: Host, command: string, ...variables: string[]) =>
+  host.exec("env", ...variables, process.execPath, `${host.project}/bin/run.js`, ...command.split(" "));
+const NO_SIDECAR = { code: 1, stderr: expect.stringContaining("no sidecar answers") as string };
+
+test(
+  "reading commands: read Consul, and say so once on stderr",
+  async () => {
+    for (const command of ["cluster metrics --json", "cluster top", "policy rank cost-optimized --job web"]) {
+      const { stdout, stderr } = await run(laptop, command);
+      expect(stdout).toContain(node.name);
+      expect(stderr.split("\n").filter((line) => line.includes("Reading from Consul"))).toEqual([
+        `No sidecar runs at 127.0.0.1:8000. Reading from Consul at ${node.address}, as with --consul.`,
+      ]);
+    }
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "reading commands: fail if a sidecar is named, or if the command is a check",
+  async () => {
+    for (const flag of ["--grpc-addr=127.0.0.1:8000", "--strict", "--fail-on=bad"])
+      expect(await run(laptop, `cluster metrics ${flag}`)).toMatchObject(NO_SIDECAR);
+    expect(await run(laptop, "cluster list", "IBRL_GRPC_ADDR=127.0.0.1:8000")).toMatchObject(NO_SIDECAR);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "commands: warn of a token that leaves the host unencrypted",
+  async () => {
+    const stop = await run(laptop, `cluster stop web --grpc-addr=${node.address}:8000`, "NOMAD_TOKEN=example");
+    expect(stop.stderr).toContain(`warning: NOMAD_TOKEN is sent to ${node.address} unencrypted.`);
+    const list = await run(laptop, "cluster list", "CONSUL_HTTP_TOKEN=example");
+    expect(list.stderr).toContain(`warning: the Consul token is sent to ${node.address} unencrypted.`);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "--fail-on: passes with one sidecar, and fails without any",
+  async () => {
+    expect((await run(laptop, "cluster top --consul --fail-on=bad")).code).toBe(0);
+    await node.sidecar.stop();
+    for (const command of ["top", "metrics", "faults"])
+      await eventually(async () => {
+        const { code, stdout } = await run(laptop, `cluster ${command} --consul --fail-on=bad --json`);
+        expect([code, stdout]).toEqual([3, expect.stringContaining("No sidecar is in the cluster.")]);
+      });
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "reading commands: fail on a node whose sidecar is down, also if Consul has the node's own address",
+  async () => {
+    expect(await run(node, "cluster metrics", `CONSUL_HTTP_ADDR=${node.address}:8500`)).toMatchObject(NO_SIDECAR);
+  },
+  TIMEOUT_MS,
+);

@@ -1,0 +1,29 @@
+import { hostname } from "node:os";
+import { jest } from "@jest/globals";
+import { fallsBackToConsul } from "../../../../src/cli/sources/consul-fallback.js";
+import { MisbehavingServer } from "../../../harness/misbehaving-server.js";
+
+describe("fallsBackToConsul", () => {
+  afterEach(() => void jest.restoreAllMocks());
+
+  test.each([
+    ["https://consul.example:8501", "closed", true],
+    ["[2001:db8::7]:8500", "closed", true],
+    ["consul.example:8500", "open", false],
+    ["127.0.0.2:8500", "closed", false],
+    ["http://localhost:8500", "closed", false],
+    [`${hostname()}:8500`, "closed", false],
+    ["unix:///run/consul.sock", "closed", false],
+    ["not an address", "closed", false],
+  ])("with Consul at %s and the sidecar's port %s: %s", async (consul, port, expected) => {
+    const stderr = jest.spyOn(process.stderr, "write").mockReturnValue(true);
+    const server = new MisbehavingServer();
+    await server.start();
+    const address = `127.0.0.1:${server.port}`;
+    if (port === "closed") await server.stop();
+    const result = await fallsBackToConsul(address, { CONSUL_HTTP_ADDR: consul });
+    await server.stop();
+    expect(result).toBe(expected);
+    expect(stderr).toHaveBeenCalledTimes(expected ? 1 : 0);
+  });
+});
