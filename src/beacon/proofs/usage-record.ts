@@ -28,6 +28,7 @@ import {
   compareStrings,
 } from "../records/fields.js";
 import { KEY_BYTES } from "../records/keys.js";
+import { TRAFFIC_ENDS } from "../records/prices.js";
 import { HASH_BYTES } from "../merkle.js";
 
 /**
@@ -54,16 +55,26 @@ const pricedPeerTrafficFields = {
 };
 export interface UsagePeer extends RecordOf<typeof pricedPeerTrafficFields> {}
 
-/** `other-node` is a node whose zone is unknown and would not change the price. */
-export const TRAFFIC_ENDS = ["same-node", "same-zone", "other-zone", "other-node", "internet", "unknown"] as const;
 const trafficEndFields = {
   to: converted(text, (to) => TRAFFIC_ENDS.find((known) => known === to) ?? "unknown", String),
   node: nonEmpty(text),
   zone: nonEmpty(text),
+  /** This is the name of the address range if `to` is `range`. */
+  range: nonEmpty(text),
 };
 /** This is the other end of some traffic, whichever end opened the connection. */
 export interface TrafficEnd extends RecordOf<typeof trafficEndFields> {}
-export interface UsageDestination extends TrafficEnd, ByteCounts {}
+
+const destinationFields = {
+  ...trafficEndFields,
+  ...byteCountFields,
+  /** The operator set no price for these bytes. A row cannot have this mark, because a set price can equal the default. */
+  isDefaultPrice: { ...trueOrAbsent, wire: "default_price" },
+};
+export interface UsageDestination extends RecordOf<typeof destinationFields> {}
+
+const pricedTrafficFields = { ...destinationFields, priceMicroUsdPerGb: priceField };
+export interface PricedTraffic extends RecordOf<typeof pricedTrafficFields> {}
 
 const allocationRowFields = {
   allocation: text,
@@ -72,16 +83,20 @@ const allocationRowFields = {
   /** The allocation's packets were counted for this long within the report's period. */
   meteredMs: int(),
   ...byteCountFields,
-  /** The price is absent if the node had no price. */
+  /** The price holds for both directions, so bytes with another price get another row. It is absent if unknown. */
   priceMicroUsdPerGb: priceField,
   /** The list has the bytes that each peer exchanged with the allocation's ports, sorted by public key. */
   peers: list(message(pricedPeerTrafficFields), MAX_ENTRIES, (a, b) => comparePeers(a, b) < 0),
-  destinations: nonEmpty(list(message({ ...trafficEndFields, ...byteCountFields }), MAX_ENTRIES)),
+  destinations: nonEmpty(list(message(destinationFields), MAX_ENTRIES)),
   name: nonEmpty(text),
   /** The allocation existed for this long within the period while nothing was counted. */
   unmeteredMs: optional(int()),
-  /** The allocation uses the host's network, so the connections that it opened were not counted. */
+  /** The allocation has no known address of its own, so the connections that it opened were not counted. */
   portsOnly: trueOrAbsent,
+  /** The job is a run of this periodic or parameterized job. */
+  parentJob: nonEmpty(text),
+  /** Some of the allocation's traffic could not be attributed to it. */
+  partial: trueOrAbsent,
 };
 export interface UsageRow extends RecordOf<typeof allocationRowFields> {}
 
@@ -124,6 +139,10 @@ const usageStatementFields = {
   /** The field is true if the operator set no price, so that the report uses the default price. */
   isDefaultPrice: { ...trueOrAbsent, wire: "default_price" },
   seen: list(message(peerWorkloadTrafficFields), MAX_ENTRIES, (a, b) => comparePeerWorkloadTraffic(a, b) < 0),
+  /** The list has the traffic on the node's uplinks that is in no row, by destination and price. */
+  remainder: nonEmpty(list(message(pricedTrafficFields), MAX_ENTRIES)),
+  /** The uplinks were counted for this long in this part of the report. Releases up to 0.5 do not count them. */
+  uplinkMeteredMs: optional(int()),
 };
 export interface UsageStatement extends RecordOf<typeof usageStatementFields> {}
 

@@ -1,15 +1,47 @@
 /**
- * Selects a node's traffic price by destination. Traffic between zones and to the internet often costs the most. Pure.
+ * Says what some traffic costs on a node, and whether the operator set that price. Traffic reports, policies, moves and
+ * outputs all ask here, so that they agree. Prices are in millionths of a US dollar per 10^9 bytes. Pure.
  */
 
 export const DESTINATIONS = ["same-zone", "other-zone", "other-datacenter", "internet"] as const;
 export type Destination = (typeof DESTINATIONS)[number];
 
-/**
- * Prices are in millionths of a US dollar per 10^9 bytes. A destination that is not listed has the node's general price
- * from its beacon.
- */
-export type Prices = Readonly<Partial<Record<Destination, number>>>;
+/** `other-node` is a node whose zone is unknown and would not change the price. `range` is a priced address range. */
+export const TRAFFIC_ENDS = ["same-node", ...DESTINATIONS, "other-node", "range", "unknown"] as const;
+/** Incoming bytes have the price of this name, unless their destination has one. */
+export const ALL_INCOMING = "all";
+/** The limit holds for each list of prices, because the node signs them in its state. */
+export const MAX_NAMED_PRICES = 32;
+
+export interface NamedPrice {
+  name: string;
+  microUsdPerGb: number;
+}
+
+/** A destination that is not listed has the node's base price from its beacon. */
+export interface Prices extends Readonly<Partial<Record<Destination, number>>> {
+  ranges?: readonly NamedPrice[];
+  /** Incoming bytes that are not listed cost the same as outgoing ones. */
+  incoming?: readonly NamedPrice[];
+}
+
+export interface Price {
+  /** The price is absent if it is unknown, as after a price script has failed. */
+  priceMicroUsdPerGb?: number;
+  /** The operator set no price, and the value is only the default. */
+  isDefaultPrice?: true;
+}
+
+/** A node signs its base price in its beacon, and the others in its state. */
+interface PricedNode {
+  beacon?: { record: Price } | undefined;
+  state?: { record: { prices?: Prices } } | undefined;
+}
+
+interface PricedEnd {
+  to: (typeof TRAFFIC_ENDS)[number];
+  range?: string | undefined;
+}
 
 export interface Location {
   datacenter: string;
@@ -24,15 +56,36 @@ export function classifyDestination(from: Location, to: Location): Destination |
   return from.zone === to.zone ? "same-zone" : "other-zone";
 }
 
-/**
- * Returns the destination's price, or else the price in the beacon. Returns undefined if the node has neither. Traffic
- * that stays on the node is free. Placement and traffic reports both take their prices from here.
- */
-export function priceForDestination(
-  to: Destination | "same-node" | "other-node" | "unknown" | undefined,
-  prices: Prices = {},
-  beaconPrice: number | undefined,
-): number | undefined {
+export function destinationName({ to, range }: PricedEnd): string {
+  return range ?? to;
+}
+
+/** Returns the price of the bytes that the node sends to this end, or receives from it. */
+export function trafficPrice({ beacon, state }: PricedNode, end: PricedEnd, direction: "in" | "out"): Price {
+  const listed = listedPrice(state?.record.prices ?? {}, end, direction);
+  if (listed !== undefined) return { priceMicroUsdPerGb: listed };
+  const { priceMicroUsdPerGb, isDefaultPrice } = beacon?.record ?? {};
+  return priceMicroUsdPerGb === undefined ? {} : { priceMicroUsdPerGb, ...(isDefaultPrice && { isDefaultPrice }) };
+}
+
+/** Returns undefined if the traffic has the base price. Traffic that stays on the node is free. */
+export function listedPrice(prices: Prices, end: PricedEnd, direction: "in" | "out"): number | undefined {
+  const { to } = end;
   if (to === "same-node") return 0;
-  return to === undefined || to === "other-node" || to === "unknown" ? beaconPrice : (prices[to] ?? beaconPrice);
+  const name = destinationName(end);
+  if (direction === "in")
+    return (
+      priceNamed(name, prices.incoming) ?? priceNamed(ALL_INCOMING, prices.incoming) ?? listedPrice(prices, end, "out")
+    );
+  if (to === "range") return priceNamed(name, prices.ranges);
+  return to === "other-node" || to === "unknown" ? undefined : prices[to];
+}
+
+/** Returns the price only if it is known and the operator has set it. */
+export function knownPrice(price: Price | undefined): number | undefined {
+  return price?.isDefaultPrice ? undefined : price?.priceMicroUsdPerGb;
+}
+
+function priceNamed(name: string, prices: readonly NamedPrice[] = []): number | undefined {
+  return prices.find((price) => price.name === name)?.microUsdPerGb;
 }

@@ -35,7 +35,7 @@ import {
   probeContactField,
   unreachedServerField,
 } from "./link-codec.js";
-import { DESTINATIONS, type Prices } from "./prices.js";
+import { DESTINATIONS, MAX_NAMED_PRICES, type Prices } from "./prices.js";
 import { MAX_BANDWIDTH_TESTS, MAX_LINKS, MAX_WORK_OUTCOMES } from "./limits.js";
 import {
   encodeBatches,
@@ -156,10 +156,14 @@ const busyPeriodFields = {
 /** In a busy period, a jump in the node's own traffic came with a delay on its links. */
 export interface BusyPeriod extends RecordOf<typeof busyPeriodFields> {}
 
+const priceField = int(MAX_PRICE_MICRO_USD_PER_GB);
+const namedPricesField = nonEmpty(list(message({ name: text, microUsdPerGb: priceField }), MAX_NAMED_PRICES));
 const pricesField = converted(
-  message(
-    Object.fromEntries(DESTINATIONS.map((destination) => [destination, optional(int(MAX_PRICE_MICRO_USD_PER_GB))])),
-  ),
+  message({
+    ...Object.fromEntries(DESTINATIONS.map((destination) => [destination, optional(priceField)])),
+    ranges: namedPricesField,
+    incoming: namedPricesField,
+  }),
   (all): Prices | undefined => (Object.keys(all).length === 0 ? undefined : all),
   (all) => all,
 );

@@ -4,7 +4,7 @@
 import { join } from "node:path";
 import { statementName, type UsageStatement } from "../../beacon/proofs/usage-record.js";
 import type { Signed } from "../../beacon/records/envelope.js";
-import { priceForDestination } from "../../beacon/records/prices.js";
+import { trafficPrice } from "../../beacon/records/prices.js";
 import type { Traffic } from "../../beacon/records/record.js";
 import type { Core, Feature } from "../../feature.js";
 import { reconcileLoops } from "../../runtime/loops.js";
@@ -113,8 +113,7 @@ function createTrafficMeter(core: Core, settings: RunRecordSettings, metrics: Ru
   }
   const ledger = new TrafficLedger({
     signing: () => self.signing,
-    price: (to) =>
-      priceForDestination(to, self.newest?.state.record.prices, self.newest?.beacon.record.priceMicroUsdPerGb),
+    price: (to) => trafficPrice(self.newest ?? {}, { to }, "out").priceMicroUsdPerGb,
     isDefaultPrice: () =>
       self.newest?.beacon.record.isDefaultPrice === true && self.newest.state.record.prices === undefined,
     periodMs: settings.usagePeriodMs,

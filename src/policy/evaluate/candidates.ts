@@ -11,7 +11,7 @@ import {
   effectiveNetworkValues,
   type NodeView,
 } from "../../beacon/trust/node-view.js";
-import { classifyDestination, type Location, priceForDestination } from "../../beacon/records/prices.js";
+import { classifyDestination, type Location, trafficPrice } from "../../beacon/records/prices.js";
 import { bandwidthKbit, type Beacon, freeBandwidthKbit } from "../../beacon/records/record.js";
 import type { Candidate, CandidateLink } from "./candidate.js";
 import type { PolicyInputs } from "./policy-inputs.js";
@@ -72,8 +72,7 @@ export function buildCandidates(
       links: links.map((of) => of(view.name)),
       copies: copies.map((of) => of(view)),
       ...policyIndependentValues(view),
-      ...(priceOf && { priceMicroUsdPerGb: priceOf(view) }),
-      ...(priceOf && view.state?.record.prices && { isDefaultPrice: undefined }),
+      ...priceOf?.(view),
       ...(loads && { freeBandwidthKbit: load?.freeBandwidthKbit, freeBandwidthPpm: load?.freeBandwidthPpm }),
     };
   });
@@ -156,34 +155,40 @@ export function freeBandwidthValues(
 
 /**
  * Returns a function that computes a node's average price per GB for this traffic mix. Traffic that stays on the node
- * is free.
+ * is free. The price counts as not set if most of the bytes that leave the node have only the default price.
  */
 function priceForTraffic(
   traffic: readonly TrafficPart[],
   nodes: readonly NodeView[],
   services: ServiceNodes,
-): (view: NodeView) => number | undefined {
-  const parts = traffic.map(({ to, share, zone }) => {
+): (view: NodeView) => Pick<Candidate, "priceMicroUsdPerGb" | "isDefaultPrice"> {
+  const parts = traffic.map(({ to, ...part }) => {
     const names = typeof to === "string" ? [] : "node" in to ? [to.node] : (services.get(to.service) ?? []);
     return {
-      share,
-      zone,
+      ...part,
       destination: typeof to === "string" ? to : undefined,
       ends: nodes.filter(({ name }) => names.includes(name)),
     };
   });
   const whole = parts.reduce((sum, { share }) => sum + share, 0);
   return (view) => {
-    const price = view.beacon?.record.priceMicroUsdPerGb;
-    if (price === undefined || !isTrusted(view.trust)) return undefined;
-    const prices = view.state?.record.prices;
-    const sum = parts.reduce((total, { share, zone, destination, ends }) => {
+    const { priceMicroUsdPerGb: basePrice, isDefaultPrice } = view.beacon?.record ?? {};
+    if (basePrice === undefined || !isTrusted(view.trust)) return { priceMicroUsdPerGb: undefined, isDefaultPrice };
+    let amount = 0;
+    const shares = { set: 0, unset: 0 };
+    for (const { share, zone, range, direction = "out", destination, ends } of parts) {
       const classify = (end: Pick<NodeView, "datacenter" | "state">) =>
         end === view ? ("same-node" as const) : classifyDestination(locationOf(view), locationOf(end, zone));
       const each = ends.length > 0 ? ends.map(classify) : [classify({ datacenter: view.datacenter }) ?? destination];
-      return total + share * Math.min(...each.map((to) => priceForDestination(to, prices, price) ?? price));
-    }, 0);
-    return Math.round(sum / whole);
+      if (each.includes("same-node")) continue;
+      const cheapest = each
+        .map((to = "unknown") => ({ priceMicroUsdPerGb: basePrice, ...trafficPrice(view, { to, range }, direction) }))
+        .reduce((a, b) => (b.priceMicroUsdPerGb < a.priceMicroUsdPerGb ? b : a));
+      amount += share * cheapest.priceMicroUsdPerGb;
+      shares[cheapest.isDefaultPrice ? "unset" : "set"] += share;
+    }
+    const isSet = view.state?.record.prices !== undefined && shares.set >= shares.unset;
+    return { priceMicroUsdPerGb: Math.round(amount / whole), isDefaultPrice: isSet ? undefined : isDefaultPrice };
   };
 }
 

@@ -44,7 +44,11 @@ export type LinkTarget = { node: string } | { service: string };
  * assumed to go to its cheapest node.
  */
 export interface TrafficPart {
-  to: LinkTarget | "internet" | "other-datacenter" | "unknown";
+  to: LinkTarget | "internet" | "other-datacenter" | "range" | "unknown";
+  /** Measured traffic went to the address range of this name. */
+  range?: string;
+  /** Measured traffic can be incoming. All other traffic has the price of outgoing bytes. */
+  direction?: "in";
   /** Measured traffic went to this zone, which counts if no signed state gives the zone of `to`. */
   zone?: string;
   share: number;

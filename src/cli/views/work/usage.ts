@@ -1,6 +1,7 @@
 /** Formats traffic and its cost for `cluster usage` as a table, CSV or JSON. Unknown values are null in JSON. */
 import { type AllocationUsage, type PeerCrossCheckResult, summarizeUsage } from "../../../beacon/proofs/usage.js";
-import { coversWholePeriod, TRAFFIC_ENDS } from "../../../beacon/proofs/usage-record.js";
+import { coversWholePeriod } from "../../../beacon/proofs/usage-record.js";
+import { TRAFFIC_ENDS } from "../../../beacon/records/prices.js";
 import { hashChainBreaks, type CheckedStatements } from "../../local/usage-statements.js";
 import { type Columns, layOutTable, type TableOptions, renderTableWithNotes } from "../../terminal/columns.js";
 import { pick, printable } from "../../terminal/printable.js";
