@@ -7,7 +7,7 @@ import { type SettingSources, SettingsError } from "../../runtime/setting-values
 
 const incidentSetting = settingGroup("Incidents");
 
-export const NOTIFY_FORMATS = ["full", "text", "discord"] as const;
+export const NOTIFY_FORMATS = ["full", "slack", "text", "discord", "teams"] as const;
 
 export const NOTIFY_SETTINGS = [
   incidentSetting(
@@ -25,7 +25,7 @@ export const NOTIFY_SETTINGS = [
   incidentSetting(
     "notify-format",
     "choice",
-    "Body of a notification: `full` for Slack, Mattermost and programs, `text` for Google Chat and Teams, or `discord`.",
+    "Body of a notification: `full` or `slack` for Slack, Mattermost and programs, `text` for Google Chat, `discord` or `teams`.",
     { default: "full", choices: NOTIFY_FORMATS },
   ),
 ] as const;
@@ -80,13 +80,26 @@ export function readWebhook(
       inFile === "" ? values.get("notify-url").where : fileSource,
       `${inFile === "" ? "is not" : `${path} does not contain`} one valid URL that begins with https:// or http://`,
     );
-  const url = new URL(text);
+  const format = values.text("notify-format") as Webhook["format"];
+  const url = format === "discord" ? discordUrl(text) : new URL(text);
   const secure = url.protocol === "https:";
   const host = url.hostname.replace(/^\[(.*)\]$/, "$1");
   let proxyProblem: string | undefined;
   const port = Number(url.port || (secure ? 443 : 80));
   const proxy = proxyFromEnv(env, { secure, host, port }, (problem) => (proxyProblem = problem));
-  return { url: () => url, format: values.text("notify-format") as Webhook["format"], proxy, proxyProblem };
+  return { url: () => url, format, proxy, proxyProblem };
+}
+
+/**
+ * The URL that Discord hands out selects its API v6, whose Retry-After has milliseconds. Without `wait`, Discord also
+ * reports success for a message that it has not saved.
+ */
+function discordUrl(text: string): URL {
+  const url = new URL(text);
+  if (/(^|\.)discord(app)?\.com$/.test(url.hostname))
+    url.pathname = url.pathname.replace(/^\/api\/webhooks\//, "/api/v10/webhooks/");
+  if (!url.searchParams.has("wait")) url.search += `${url.search === "" ? "" : "&"}wait=true`;
+  return url;
 }
 
 /** Node.js throws at each request if the user or password has a bare `%`. */

@@ -48,11 +48,27 @@ const DETAILS = "Details: hypercore cluster faults";
 /** Returns the JSON in the receiver's format. Google Chat refuses every field that it does not know. */
 export function bodyOf(whole: Message, format: Webhook["format"]): object {
   if (format === "discord") return { content: shortText(whole), allowed_mentions: { parse: [] } };
+  if (format === "teams") return adaptiveCard(whole);
   return format === "text" ? { text: whole.text } : whole;
 }
 
+/** The Workflows of Teams post only cards. A card has no inline code, but a TextRun is never read as Markdown. */
+function adaptiveCard({ text }: Message): object {
+  const lines = text.replaceAll("`", "").split("\n");
+  const content = {
+    $schema: "http://adaptivecards.io/schemas/adaptive-card.json",
+    type: "AdaptiveCard",
+    version: "1.2",
+    body: lines.map((line) => ({ type: "RichTextBlock", inlines: [{ type: "TextRun", text: line }] })),
+  };
+  return {
+    type: "message",
+    attachments: [{ contentType: "application/vnd.microsoft.card.adaptive", contentUrl: null, content }],
+  };
+}
+
 /** Returns the message with only its text, and then a form that has nothing of it which a receiver could refuse. */
-export function shorterForms(original: Message): Message[] {
+export function shorterForms(original: Message): [textOnly: Message, nameless: Message] {
   const { incidents: _, ...whole } = original;
   const { status, sender: node, datacenter } = whole;
   const from = { node, datacenter: datacenter ?? undefined };

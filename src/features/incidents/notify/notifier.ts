@@ -56,8 +56,8 @@ const MAX_SINGLE_MESSAGES = 5;
 /** A notice is resolved only after a while, because a broken connection often works for a moment. */
 const CONSUL_NOTICE = { firingMs: 60_000, resolvedMs: 20_000 };
 const LEFT_OUT_NOTICE = { firingMs: 0, resolvedMs: 300_000 };
-/** A refused message is shortened at this attempt. Status 500 is more often a passing failure than a refusal. */
-const SHORTEN_AT_ATTEMPT = { refused: 3, failed: 5 };
+/** A message is shortened after this many refusals in a row. Status 500 is more often a passing failure. */
+const SHORTEN_AFTER_REFUSALS = { refused: 3, failed: 5 };
 
 export class Notifier {
   /** The list is undefined unless this sidecar was the writer when it last read Consul. */
@@ -72,7 +72,7 @@ export class Notifier {
   readonly #notices: { message: Message; dueSinceMs: number }[] = [];
   readonly #budget = new TokenBucket(1_000 / STORM_INTERVAL_MS, MESSAGE_BURST);
   /** Every attempt has failed since this monotonic time. A retry takes nothing from the budget. */
-  #failure: { sinceMs: number; attempts: number } | undefined;
+  #failure: { sinceMs: number; refusals: number } | undefined;
   /** The receiver has asked not to be called before this monotonic time. */
   #retryAtMs = Number.NEGATIVE_INFINITY;
 
@@ -156,26 +156,49 @@ export class Notifier {
 
   /** A message that the receiver keeps refusing gives way to a shorter form, so that it blocks no later one. */
   async #post(message: Message, signal: AbortSignal): Promise<void> {
-    const { clock, post, logger, onResult } = this.deps;
-    const failure = (this.#failure ??= { sinceMs: clock.monoMs(), attempts: 0 });
-    failure.attempts += 1;
-    const forms = [message, ...shorterForms(message)];
-    for (const form of forms) {
-      try {
-        await post(form, signal);
-      } catch (error) {
-        const { retryAfterMs, body } = error instanceof WebhookError ? error.response : {};
-        if (retryAfterMs !== undefined) this.#retryAtMs = clock.monoMs() + Math.min(retryAfterMs, MAX_RETRY_AFTER_MS);
-        if (body !== undefined && failure.attempts >= SHORTEN_AT_ATTEMPT[body] && form !== forms.at(-1)) continue;
-        throw error;
-      }
-      if (form !== message)
-        logger.warn({ id: message.id, text: message.text }, "the webhook took only a shortened notification");
-      break;
+    const { clock, logger, onResult } = this.deps;
+    const failure = (this.#failure ??= { sinceMs: clock.monoMs(), refusals: 0 });
+    try {
+      await this.#postOnce(message, signal);
+    } catch (error) {
+      const { body } = responseOf(error);
+      failure.refusals = body === undefined ? 0 : failure.refusals + 1;
+      if (body === undefined || failure.refusals < SHORTEN_AFTER_REFUSALS[body]) throw error;
+      await this.#postShortened(message, signal);
     }
     this.#failure = undefined;
     onResult(undefined);
     logger.info({ id: message.id, status: message.status }, "sent a notification");
+  }
+
+  async #postShortened(message: Message, signal: AbortSignal): Promise<void> {
+    const { clock, logger } = this.deps;
+    const postAfterPause = async (form: Message) => {
+      await clock.sleep(SEND_INTERVAL_MS, signal);
+      await this.#postOnce(form, signal);
+    };
+    const [textOnly, nameless] = shorterForms(message);
+    try {
+      await postAfterPause(textOnly);
+    } catch (error) {
+      if (responseOf(error).body === undefined) throw error;
+      await postAfterPause(nameless);
+    }
+    // The receiver may have taken the shorter form only because it has just recovered.
+    await postAfterPause(message).catch(() =>
+      logger.warn({ id: message.id, text: message.text }, "the webhook took only a shortened notification"),
+    );
+  }
+
+  async #postOnce(message: Message, signal: AbortSignal): Promise<void> {
+    const { clock, post } = this.deps;
+    try {
+      await post(message, signal);
+    } catch (error) {
+      const { retryAfterMs } = responseOf(error);
+      if (retryAfterMs !== undefined) this.#retryAtMs = clock.monoMs() + Math.min(retryAfterMs, MAX_RETRY_AFTER_MS);
+      throw error;
+    }
   }
 
   /** Holds back the messages about unresponsive nodes while more of them keep coming. */
@@ -213,6 +236,10 @@ export class Notifier {
     const ofLimits = this.#leftOutNotice.update(this.#leftOut.length > 0 ? "" : undefined);
     if (ofLimits !== undefined) queue(leftOutMessage(ofLimits, this.#leftOut, from));
   }
+}
+
+function responseOf(error: unknown): WebhookError["response"] {
+  return error instanceof WebhookError ? error.response : {};
 }
 
 /** A token that may not read the agent's own description can still read the cluster. */

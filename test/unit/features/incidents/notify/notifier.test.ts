@@ -220,6 +220,25 @@ describe("Notifier", () => {
     ]);
   });
 
+  test.each([[[503, 503, 503, 503, 500, 500]], [[400, 400, 502, 400, 400]]])(
+    "sends only the whole message to a receiver that recovers after %j",
+    async (statuses) => {
+      const errors = statuses.map((status) => statusError(status));
+      const { change, pass, received } = cluster(() => errors.shift() ?? false);
+      await change("a").then(() => pass(3 * MINUTE_MS));
+      expect(received).toMatchObject([{ id: "a", finding: { kind: "loss" } }]);
+    },
+  );
+
+  test.each([403, 500])("sends the whole message once, whenever a receiver recovers from status %i", async (status) => {
+    for (let failures = 1; failures <= 12; failures += 1) {
+      const errors = Array.from({ length: failures }, () => statusError(status));
+      const { change, pass, received } = cluster(() => errors.shift() ?? false);
+      await change("a").then(() => pass(4 * MINUTE_MS));
+      expect(received.filter(({ finding }) => finding !== null)).toMatchObject([{ id: "a" }]);
+    }
+  });
+
   test("drops nothing if every form is refused, and the next sender knows the message's age", async () => {
     const { change, pass, time, sender, replaceSender } = cluster(() => statusError(400));
     const dueAtMs = time.nowMs();

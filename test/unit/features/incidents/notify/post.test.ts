@@ -42,6 +42,19 @@ const post = (url: string, timeoutMs = 5_000) =>
 
 describe("readWebhook", () => {
   test.each([
+    ["https://discord.com/api/webhooks/1/a", "https://discord.com/api/v10/webhooks/1/a?wait=true"],
+    [
+      "https://discordapp.com/api/webhooks/1/a?thread_id=2",
+      "https://discordapp.com/api/v10/webhooks/1/a?thread_id=2&wait=true",
+    ],
+    ["https://discord.com/api/v9/webhooks/1/a?wait=false", "https://discord.com/api/v9/webhooks/1/a?wait=false"],
+    ["https://relay.test/api/webhooks/1/a", "https://relay.test/api/webhooks/1/a?wait=true"],
+  ])("turns the Discord URL %s into %s", (IBRL_NOTIFY_URL, expected) => {
+    expect(webhookOf({ IBRL_NOTIFY_URL, IBRL_NOTIFY_FORMAT: "discord" })?.url().href).toBe(expected);
+    expect(webhookOf({ IBRL_NOTIFY_URL })?.url().href).toBe(IBRL_NOTIFY_URL);
+  });
+
+  test.each([
     "socks5://p.test",
     "https://p.test",
     '"http://p.test"',
@@ -118,6 +131,7 @@ describe("postMessage", () => {
   });
 
   test.each([
+    ["slack", { ...MESSAGE, text: "line\n".repeat(500) }],
     ["text", { text: "line\n".repeat(500) }],
     [
       "discord",
@@ -141,6 +155,22 @@ describe("postMessage", () => {
     await expect(
       post(`http://${await listen((_, response) => void response.writeHead(status).end())}`),
     ).rejects.toThrow(advice);
+  });
+
+  test("posts an Adaptive Card with plain text to Teams", async () => {
+    let seen = "";
+    const address = await listen((request, response) => void text(request).then((body) => response.end((seen = body))));
+    const webhook = webhookOf({ IBRL_NOTIFY_URL: `http://${address}`, IBRL_NOTIFY_FORMAT: "teams" })!;
+    await postMessage(webhook, { ...MESSAGE, text: "`db_1_a` loses packets.\nCheck its cable." });
+    const body = ["db_1_a loses packets.", "Check its cable."].map((line) => ({
+      inlines: [{ type: "TextRun", text: line }],
+    }));
+    expect(JSON.parse(seen)).toMatchObject({
+      type: "message",
+      attachments: [
+        { contentType: "application/vnd.microsoft.card.adaptive", content: { type: "AdaptiveCard", body } },
+      ],
+    });
   });
 
   test("reads Retry-After", async () => {
