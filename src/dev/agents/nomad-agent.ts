@@ -2,6 +2,7 @@
  * Runs a real Nomad agent as server, client or both. Its unusual settings let several agents share one machine without
  * root.
  */
+import { cpus } from "node:os";
 import { join } from "node:path";
 import type { HttpsAccess } from "./https-access.js";
 import { type AgentSpec, ManagedService } from "./managed-service.js";
@@ -22,6 +23,13 @@ export interface NomadAgentSpec extends AgentSpec {
   chroot?: Readonly<Record<string, string>> | undefined;
   /** The credentials to use if `extraConfig` enables TLS for HTTP. */
   access?: HttpsAccess | undefined;
+}
+
+const MIN_CORE_MHZ = 2_000;
+
+/** Nomad finds about 28 MHz in all on Apple's M4, and none on some virtual machines, so that no workload would fit. */
+function totalComputeMhz(): number {
+  return cpus().reduce((sum, { speed }) => sum + Math.max(speed, MIN_CORE_MHZ), 0);
 }
 
 export class NomadAgent extends ManagedService {
@@ -83,6 +91,7 @@ export class NomadAgent extends ManagedService {
         enabled: client,
         servers: serverRpc,
         network_interface: process.platform === "linux" ? "lo" : "lo0",
+        cpu_total_compute: totalComputeMhz(),
         min_dynamic_port: ports.nomadDynamic.from,
         max_dynamic_port: ports.nomadDynamic.to,
         // With cgroup v2, each agent gets its own parent group, which is deleted at the end.

@@ -99,6 +99,7 @@ function missingProgramMessage(name: BinaryName, variable: string, sources: read
   const remedies = [
     ...(name === "nomad" ? ["add --no-nomad: everything but workloads works without it"] : []),
     `install ${title} (https://developer.hashicorp.com/${name}/install), or set ${variable} to its path`,
+    ...(sources.includes("release") ? ["if you are behind a proxy, set HTTPS_PROXY to http://HOST:PORT"] : []),
     ...(isCondaPlatform() && sources.includes("conda")
       ? [`install micromamba (https://mamba.readthedocs.io). It then gets ${title} within a minute`]
       : []),

@@ -4,10 +4,21 @@ import { existsSync, readdirSync, linkSync, readFileSync, rmSync, writeFileSync 
 import { mkdir, mkdtemp, rename, rm } from "node:fs/promises";
 import { homedir } from "node:os";
 import { isAbsolute, join } from "node:path";
-import { reasonOf } from "../dev-error.js";
+import { DevError, reasonOf } from "../dev-error.js";
 import type { ProgressStep } from "../progress.js";
 import { identifyProcess, isStillRunning, type ProcessIdentity } from "../agents/process-identity.js";
-import { type Program, inspectProgram, DISPLAY_NAMES, usableProgram, type BinaryRequest } from "./program.js";
+import {
+  CRASHES_ON_THIS_CPU,
+  type Program,
+  inspectProgram,
+  DISPLAY_NAMES,
+  usableProgram,
+  type BinaryRequest,
+} from "./program.js";
+
+const NEEDS_NEWER_NOMAD =
+  "The open-source versions of Nomad crash on this processor. Install Nomad 2.0 or newer " +
+  "(https://developer.hashicorp.com/nomad/install), or add --no-nomad.";
 
 /** Returns the cache directory. `$XDG_CACHE_HOME` counts only if it is absolute, as the XDG specification requires. */
 export function cacheDirectory(env: NodeJS.ProcessEnv): string {
@@ -35,7 +46,8 @@ export async function findInCache(wanted: BinaryRequest): Promise<Program | null
 /**
  * Lets `make` create the program in an empty directory and return its path, then moves it to the cache if it runs.
  * Concurrent processes wait for the first one and use its result. On failure it prints the reason and returns null; it
- * rejects only if the signal aborts. `estimate` tells the user how long or large the work is.
+ * rejects only if the signal aborts, or if no other source can do better. `estimate` tells the user how long or large
+ * the work is.
  */
 export async function addToCache(
   wanted: BinaryRequest,
@@ -69,6 +81,7 @@ export async function addToCache(
       // The last line of a failed program's output gives the reason.
       step.fail(`${title}: ${signal?.aborted === true ? "interrupted" : reasonOf(error).trim().split("\n").at(-1)}`);
       signal?.throwIfAborted();
+      if (reasonOf(error) === CRASHES_ON_THIS_CPU) throw new DevError("binary-missing", NEEDS_NEWER_NOMAD);
       return null;
     } finally {
       await rm(temporary, { recursive: true, force: true });

@@ -33,6 +33,9 @@ export const execute = promisify(execFile);
 
 export const DISPLAY_NAMES = { consul: "Consul", nomad: "Nomad" } as const;
 
+/** Before 2.0, Nomad reads Apple's processors with a version of go-m1cpu that crashes on the M5 (hashicorp/nomad#27684). */
+export const CRASHES_ON_THIS_CPU = "it crashes on this processor, which needs Nomad 2.0 or newer";
+
 /** Asks the file for its version. Returns the program, or a string that says why it cannot be used. */
 export async function inspectProgram(name: BinaryName, path: string): Promise<Program | string> {
   if (!isExecutable(path)) return "it is not an executable file";
@@ -43,7 +46,8 @@ export async function inspectProgram(name: BinaryName, path: string): Promise<Pr
       return `\`version\` does not answer as ${name}: ${stdout.slice(0, 80).trim() || "nothing"}`;
     return { name, path, version };
   } catch (error) {
-    return `\`version\` fails: ${(error as Error).message.trim()}`;
+    const { message } = error as Error;
+    return message.includes("go-m1cpu") ? CRASHES_ON_THIS_CPU : `\`version\` fails: ${message.trim()}`;
   }
 }
 

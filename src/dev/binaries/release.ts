@@ -4,8 +4,13 @@
  */
 import { createHash } from "node:crypto";
 import { writeFile } from "node:fs/promises";
+import type { IncomingMessage } from "node:http";
 import { join } from "node:path";
+import { urlToHttpOptions } from "node:url";
 import { unzipSync } from "fflate";
+import { sendRequest } from "../../agents/http.js";
+import { request } from "../../agents/node-http.js";
+import { connectionPool, proxyFromEnv, routeThrough } from "../../agents/proxy.js";
 import type { ProgressStep } from "../progress.js";
 import { addToCache } from "./cache.js";
 import { type BinaryName, type Program, DISPLAY_NAMES, type BinaryRequest } from "./program.js";
@@ -41,8 +46,11 @@ export const RELEASES: Releases = {
   },
 };
 
+const DOWNLOAD_TIMEOUT_MS = 20 * 60_000;
+const MAX_REDIRECTS = 5;
+
 export async function fromRelease(wanted: BinaryRequest, { url, archives }: Releases): Promise<Program | null> {
-  const { name, pinned, exactly, signal } = wanted;
+  const { name, pinned, exactly } = wanted;
   const { version, sha256 } = archives[name];
   const system = `${process.platform}_${process.arch === "x64" ? "amd64" : process.arch}`;
   const sum = sha256[system];
@@ -52,7 +60,11 @@ export async function fromRelease(wanted: BinaryRequest, { url, archives }: Rele
     `Downloading ${DISPLAY_NAMES[name]} ${version} from ${new URL(url).host}`,
     "about 40 MB",
     async (folder, step) => {
-      const archive = await download(`${url}/${name}/${version}/${name}_${version}_${system}.zip`, step, signal);
+      const archive = await download(
+        new URL(`${url}/${name}/${version}/${name}_${version}_${system}.zip`),
+        step,
+        wanted,
+      );
       const found = createHash("sha256").update(archive).digest("hex");
       if (found !== sum) throw new Error(`the archive has the SHA-256 ${found}, not ${sum}`);
       const program = join(folder, name);
@@ -64,13 +76,32 @@ export async function fromRelease(wanted: BinaryRequest, { url, archives }: Rele
   );
 }
 
-async function download(url: string, step: ProgressStep, signal: AbortSignal | undefined): Promise<Buffer> {
-  const response = await fetch(url, signal ? { signal } : {});
-  if (!response.ok || response.body === null) throw new Error(`${url} answers ${response.status}`);
-  const total = Number(response.headers.get("content-length") ?? NaN);
-  const chunks: Uint8Array[] = [];
+/** The built-in `fetch` is not used, because it ignores HTTPS_PROXY. */
+async function download(url: URL, step: ProgressStep, wanted: BinaryRequest, redirects = 0): Promise<Buffer> {
+  const { env, progress, signal } = wanted;
+  const secure = url.protocol === "https:";
+  const port = Number(url.port || (secure ? 443 : 80));
+  const proxy = proxyFromEnv(env, { secure, host: url.hostname, port }, (problem) => progress.note(problem));
+  const agent = connectionPool({ secure, proxy });
+  const create = () => request(routeThrough(proxy, url.origin, { ...urlToHttpOptions(url), agent, headers: {} }));
+  try {
+    return await sendRequest(create, { timeoutMs: DOWNLOAD_TIMEOUT_MS, signal }, (response) => {
+      const { statusCode, headers } = response;
+      if (statusCode === 200) return readWithProgress(response, step);
+      if (headers.location === undefined || redirects === MAX_REDIRECTS)
+        throw new Error(`${url.href} answers ${statusCode}`);
+      return download(new URL(headers.location, url), step, wanted, redirects + 1);
+    });
+  } finally {
+    agent.destroy();
+  }
+}
+
+async function readWithProgress(response: IncomingMessage, step: ProgressStep): Promise<Buffer> {
+  const total = Number(response.headers["content-length"]);
+  const chunks: Buffer[] = [];
   let received = 0;
-  for await (const chunk of response.body) {
+  for await (const chunk of response as AsyncIterable<Buffer>) {
     chunks.push(chunk);
     received += chunk.length;
     step.update(`${Math.round(received / 1e6)}${total > 0 ? ` of ${Math.round(total / 1e6)}` : ""} MB`);

@@ -227,6 +227,24 @@ describe("findBinary with a release archive", () => {
     expect(cached()).toEqual(["consul-1.2.2"]);
   });
 
+  it("downloads through the proxy of the environment, and follows a redirect", async () => {
+    answer = ({ url }, response) =>
+      url === "http://mirror.test/a.zip"
+        ? response.end(archive)
+        : response.writeHead(302, { location: "http://mirror.test/a.zip" }).end();
+    const { url: HTTP_PROXY, archives } = releases();
+    expect(await find({ HTTP_PROXY }, { url: "http://releases.test", archives })).toMatchObject({ source: "release" });
+    expect(asked).toEqual([expect.stringContaining("http://releases.test/consul/1.2.2/"), "http://mirror.test/a.zip"]);
+  });
+
+  it("builds nothing, and asks for Nomad 2.0, if the program crashes while it reads the processor", async () => {
+    const trace = "SIGSEGV: segmentation violation\ngithub.com/shoenig/go-m1cpu._Cfunc_initialize()\nfault 0x0";
+    const crashing = zipSync({ consul: Buffer.from(`#!/bin/sh\necho '${trace}' >&2; exit 2\n`) });
+    answer = (_, response) => response.end(crashing);
+    await expect(find({}, releases(crashing))).rejects.toThrow("Install Nomad 2.0 or newer");
+    expect(existsSync(join(base, "go-calls"))).toBe(false);
+  });
+
   it("downloads nothing if only the pinned version is acceptable", async () => {
     expect(await find({ IBRL_AGENTS_PINNED: "1" }, releases())).toMatchObject({ source: "go" });
     expect(asked).toEqual([]);
