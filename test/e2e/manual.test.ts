@@ -14,7 +14,7 @@ import { eventually } from "../harness/cluster.js";
 
 /** README.md and the tour cause faults, which the status line mentions for a while, so each gets a new cluster. */
 const PAGES_BY_CLUSTER = {
-  README: ["docs/reference/consul-data.md", "README.md"],
+  README: ["docs/reference/consul-data.md", "docs/reference/signed-bytes.md", "README.md"],
   manual: [
     "docs/how-to/install.md",
     "docs/how-to/upgrade.md",
