@@ -139,8 +139,7 @@ function reportOf(
       `Method: one cluster with default periods, idle for ${String(warmUpS)} s, then watched for ${String(seconds)} s, all processes at once. Memory from\n` +
       `/proc/PID/status (RSS) and smaps_rollup (PSS: shared pages divided among those who share), median of ${String(SAMPLES)} samples; CPU from\n` +
       "/proc/PID/stat over the whole span, in percent of one core. Of several processes the median. MB = 10^6 bytes.\n" +
-      "The ratios are to the RSS of the bare Node process, and to the CPU of a Consul client.\n" +
-      "The ancestor's idle node, which is its own cluster too, had 28 to 30 MB.",
+      "The ratios are to the RSS of the bare Node process, and to the CPU of a Consul client.",
     columns: [
       { key: "what", heading: "Process" },
       { key: "rssMb", heading: "RSS MB", digits: 1 },

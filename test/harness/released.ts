@@ -15,6 +15,8 @@ export const RELEASE_0_3 = "b53daffbc817594e6c5ef21f702fb6494eaabc28";
 export const RELEASE_0_4 = "e10e4d226cdf554e203873f78cbb75ef7c665a9e";
 /** Release 0.5 is the last release without ranks in Nomad, monthly traffic totals and uptime. */
 export const RELEASE_0_5 = "d7fda7bb4512df3350b887b5ea6dd55364e85baa";
+/** CI and bench/against-release.ts run beside this release. Change it after each release. */
+export const LAST_RELEASE: string = RELEASE_0_5;
 const run = promisify(execFile);
 
 /** Returns a skip reason for `testUnless` if the commit is missing, as in a shallow clone or an unpacked archive. */
@@ -30,10 +32,10 @@ export function whyNoRelease(commit = FIRST_RELEASE): string | null {
 /** Builds the release and returns its directory, for `Host.project`. */
 export async function builtRelease(folder: RunFolder, commit = FIRST_RELEASE): Promise<string> {
   const root = projectRoot();
-  const project = join(folder.path, "released");
+  const project = join(folder.path, `released-${commit.slice(0, 7)}`);
   const packages = join(project, "node_modules");
   mkdirSync(packages, { recursive: true });
-  const archive = join(folder.path, "released.tar");
+  const archive = `${project}.tar`;
   await run("git", ["archive", `--output=${archive}`, commit], { cwd: root });
   await run("tar", ["-x", "-f", archive, "-C", project]);
   // Packages are linked one by one to leave out `.cache`, which holds the build state of the current checkout.

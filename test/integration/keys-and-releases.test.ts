@@ -1,6 +1,6 @@
 /**
- * Tests key changes in a cluster with mixed releases. host-1 runs release 0.1 and host-2 the current code, and both
- * must follow the key of host-3.
+ * Tests a cluster with mixed releases. host-1 runs release 0.1, host-2 the current code and host-4 the last release. All
+ * of them must follow the key of host-3, which changes between these versions.
  */
 import { mkdirSync, renameSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -11,7 +11,7 @@ import { eventually, testRunFolder } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
 import { testUnless } from "../harness/needs.js";
 import type { ListedState } from "../harness/observe.js";
-import { builtRelease, whyNoRelease } from "../harness/released.js";
+import { builtRelease, LAST_RELEASE, whyNoRelease } from "../harness/released.js";
 
 const test = testUnless(whyNoLab ?? whyNoRelease());
 const WITHIN = { timeoutMs: 150_000, everyMs: 2_000 };
@@ -19,19 +19,21 @@ const TEST_TIMEOUT_MS = 400_000;
 
 let folder: RunFolder;
 let lab: Lab;
-let [oldOne, newOne, changing]: Host[] = [];
+let [oldOne, newOne, changing, lastOne]: Host[] = [];
 let released: string;
+let lastRelease: string;
 
 beforeAll(async () => {
   folder = testRunFolder();
   released = await builtRelease(folder);
-  lab = await Lab.start(3, {
+  lastRelease = await builtRelease(folder, LAST_RELEASE);
+  lab = await Lab.start(4, {
     before: (host) => {
       host.env["HOME"] = join(folder.path, host.name);
-      if (host.number !== 2) host.project = released;
+      if (host.number !== 2) host.project = host.number === 4 ? lastRelease : released;
     },
   });
-  [oldOne, newOne, changing] = lab.hosts as [Host, Host, Host];
+  [oldOne, newOne, changing, lastOne] = lab.hosts as [Host, Host, Host, Host];
 }, 300_000);
 afterAll(async () => {
   await lab?.end();
@@ -39,9 +41,9 @@ afterAll(async () => {
 }, 60_000);
 
 /** Returns the trust state and key of host-3, as the sidecar of each release lists them. */
-async function listedByBoth(): Promise<string[][]> {
+async function listedByEach(): Promise<string[][]> {
   return Promise.all(
-    [oldOne, newOne].map(async (host) => {
+    [oldOne, newOne, lastOne].map(async (host) => {
       const { stdout } = await (host as Host).exec("curl", "-s", "127.0.0.1:8001/list");
       const { states = [] } = (JSON.parse(stdout) as { response: { states?: ListedState[] } }).response;
       const { trust = "", sealed_beacon: sealed = "" } = states.find(({ node }) => node.name === "host-3") ?? {};
@@ -56,18 +58,32 @@ const ownKey = async (): Promise<string> => {
 };
 const expectPinned = async (): Promise<void> => {
   const key = await ownKey();
-  expect(await listedByBoth()).toEqual([
+  expect(await listedByEach()).toEqual([
+    ["pinned", key],
     ["pinned", key],
     ["pinned", key],
   ]);
 };
 
+test(
+  "cluster metrics: this command and that of the last release verify the records of every version",
+  async () => {
+    for (const host of [newOne, lastOne] as Host[])
+      await eventually(async () => {
+        const { nodes } = await host.json<{ nodes: unknown[] }>("cluster", "metrics", "--consul");
+        expect(nodes).toMatchObject(lab.hosts.map(() => ({ trust: "pinned" })));
+      }, WITHIN);
+  },
+  TEST_TIMEOUT_MS,
+);
+
 test.each([
   ["release 0.1", () => released],
   ["the current code", builtProject],
+  ["the last release", () => lastRelease],
   ["release 0.1 again", () => released],
 ])(
-  "key rotation: a node that switches to %s keeps its key, and both releases follow its rotation",
+  "key rotation: a node that switches to %s keeps its key, and all releases follow its rotation",
   async (_, project) => {
     const host = changing as Host;
     const publicKey = await ownKey();
@@ -110,13 +126,18 @@ test(
       rmSync(path, { recursive: true, force: true });
     await host.sidecar.start();
     await eventually(
-      async () => expect((await listedByBoth()).map(([trust]) => trust)).toEqual(["pin-conflict", "pin-conflict"]),
+      async () =>
+        expect((await listedByEach()).map(([trust]) => trust)).toEqual([
+          "pin-conflict",
+          "pin-conflict",
+          "pin-conflict",
+        ]),
       WITHIN,
     );
     const publicKey = await ownKey();
     const mistake = ["trust", "pin", "host-3", formerKey, "--replace", `--state-dir=${newOne?.sidecar.stateFolder}`];
     expect((await newOne?.run(...mistake))?.stderr).toContain(`has the key ${publicKey}, and not this one`);
-    for (const one of [oldOne, newOne] as Host[])
+    for (const one of [oldOne, newOne, lastOne] as Host[])
       expect(
         await one.run("trust", "pin", "host-3", publicKey, "--replace", `--state-dir=${one.sidecar.stateFolder}`),
       ).toMatchObject({ code: 0 });

@@ -1,6 +1,6 @@
 /**
- * Measures what scans cost in an idle cluster. Two labs with default settings run side by side: one with this build,
- * and one with release 0.3, which scans in bursts. The kernel counts the bytes and the conntrack entries.
+ * Compares the cost of an idle sidecar and of `cluster metrics` with the last release. Two labs with default settings
+ * run side by side, one for each version. The kernel counts the bytes and the conntrack entries.
  */
 import { readFile } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -9,13 +9,13 @@ import { testRunFolder } from "../test/harness/cluster.js";
 import { type Host, Lab, NOBODY, whyNoLab } from "../test/harness/lab.js";
 import { PROBE_PORT } from "../test/harness/lab-faults.js";
 import { missing } from "../test/harness/needs.js";
-import { builtRelease, RELEASE_0_3, whyNoRelease } from "../test/harness/released.js";
+import { builtRelease, LAST_RELEASE, whyNoRelease } from "../test/harness/released.js";
 import { clockTicksPerSecond, cpuTicks, memory } from "./proc.js";
 import { median, type Report, runBench } from "./report.js";
 
 const SAMPLE_INTERVAL_MS = 5_000;
-/** Release 0.3 scans each link once in this time. */
-const SCAN_INTERVAL_S = 120;
+const MAX_RATIO = 1.05;
+const COMMAND_RUNS = 31;
 const PORT = String(PROBE_PORT);
 /** These nftables rules mark the sidecar's TCP handshakes by user ID, because Consul uses the same port. */
 const COUNTING_RULES = [
@@ -31,29 +31,34 @@ const COUNTING_RULES = [
 ].join("; ");
 
 const FIGURES = [
-  { key: "bytes", what: "probe bytes per second", limit: 1 },
+  { key: "bytes", what: "probe bytes per second", limit: MAX_RATIO },
   { key: "packets", what: "probe packets per second", limit: null },
-  { key: "cpuPercent", what: "CPU, % of a core", limit: 1 },
-  { key: "rssMb", what: "RSS, MB", limit: null },
+  { key: "cpuPercent", what: "CPU, % of a core", limit: MAX_RATIO },
+  { key: "rssMb", what: "RSS, MB", limit: MAX_RATIO },
   { key: "entries", what: "connection table entries, mean", limit: null },
   { key: "mostEntries", what: "connection table entries, most", limit: null },
 ] as const;
 type Figures = Record<(typeof FIGURES)[number]["key"], number>;
 
 // The warm-up is long because CPU use only settles after V8 has compiled for some minutes.
-const DEFAULTS = { hosts: 9, "warm-up": 600, scans: 5 };
+const DEFAULTS = { hosts: 9, "warm-up": 600, seconds: 600 };
 
-async function measure({ hosts, "warm-up": warmUpS, scans }: typeof DEFAULTS, signal: AbortSignal): Promise<Report> {
-  const skipReason = whyNoLab ?? missing("nft") ?? whyNoRelease(RELEASE_0_3);
+async function measure({ hosts, "warm-up": warmUpS, seconds }: typeof DEFAULTS, signal: AbortSignal): Promise<Report> {
+  const skipReason = whyNoLab ?? missing("nft") ?? whyNoRelease(LAST_RELEASE);
   if (skipReason !== null) throw new Error(skipReason);
-  if (hosts < 2 || scans < 1) throw new RangeError("--hosts must be at least 2, and --scans at least 1.");
-  const projects = [builtProject(), await builtRelease(testRunFolder(), RELEASE_0_3)];
+  if (hosts < 2 || seconds < 5) throw new RangeError("--hosts must be at least 2, and --seconds at least 5.");
+  const projects = [builtProject(), await builtRelease(testRunFolder(), LAST_RELEASE)];
   const labs = await Promise.all(projects.map((project) => startLab(project, hosts)));
   try {
     await sleep(warmUpS * 1_000, undefined, { signal });
-    const seconds = scans * SCAN_INTERVAL_S;
     const observed = labs.map((lab) => Promise.all(lab.hosts.map((host) => observe(host, seconds, signal))));
     const [today = [], released = []] = await Promise.all(observed);
+    const atRest = FIGURES.map(({ key, what, limit }) => {
+      const of = (figures: readonly Figures[]) => median(figures.map((each) => each[key]));
+      return { what, today: of(today), released: of(released), limit };
+    });
+    const [todayMs = NaN, releasedMs = NaN] = await timeListings(labs, signal);
+    const listing = { what: "cluster metrics, ms", today: todayMs, released: releasedMs, limit: MAX_RATIO };
     return {
       title: `A sidecar at rest, ${String(hosts)} hosts`,
       method:
@@ -63,14 +68,11 @@ async function measure({ hosts, "warm-up": warmUpS, scans }: typeof DEFAULTS, si
       columns: [
         { key: "what", heading: "Per host" },
         { key: "today", heading: "This build", digits: 2 },
-        { key: "released", heading: "Release 0.3", digits: 2 },
+        { key: "released", heading: "Last release", digits: 2 },
         { key: "ratio", heading: "Ratio", digits: 2 },
         { key: "limit", heading: "Limit", digits: 2 },
       ],
-      rows: FIGURES.map(({ key, what, limit }) => {
-        const of = (figures: readonly Figures[]) => median(figures.map((each) => each[key]));
-        return { what, today: of(today), released: of(released), ratio: of(today) / of(released), limit };
-      }),
+      rows: [...atRest, listing].map((row) => ({ ...row, ratio: row.today / row.released })),
     };
   } finally {
     await Promise.all(labs.map((lab) => lab.end()));
@@ -87,6 +89,21 @@ async function startLab(project: string, hosts: number): Promise<Lab> {
   };
   await Promise.all(lab.hosts.map(start));
   return lab;
+}
+
+/** Returns the median run time in each lab. The labs take turns, so that other load affects them alike. */
+async function timeListings(labs: readonly Lab[], signal: AbortSignal): Promise<number[]> {
+  const series = labs.map(({ hosts }) => ({ host: hosts[1] as Host, timesMs: [] as number[] }));
+  for (let run = 0; run < COMMAND_RUNS; run += 1) {
+    signal.throwIfAborted();
+    for (const { host, timesMs } of series) {
+      const fromMs = performance.now();
+      const { code, stderr } = await host.run("cluster", "metrics");
+      if (code !== 0) throw new Error(stderr);
+      timesMs.push(performance.now() - fromMs);
+    }
+  }
+  return series.map(({ timesMs }) => median(timesMs));
 }
 
 async function observe(host: Host, seconds: number, signal: AbortSignal): Promise<Figures> {
