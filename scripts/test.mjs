@@ -18,6 +18,7 @@ import { check } from "./check.mjs";
 import { capture, passThrough, root, tool } from "./children.mjs";
 import { prepareCoverage, printCoverage } from "./coverage.mjs";
 import { CLUSTER_WORKERS, isLone, isTiming, splitIntoLanes, withWorkers } from "./jest/lanes.mjs";
+import { startSampling } from "./jest/sampling.mjs";
 import { installNeeds } from "./needs.mjs";
 import { setup } from "./setup.mjs";
 
@@ -119,7 +120,7 @@ async function main(args) {
   if (coverage) flags.push(...prepareCoverage(wanted));
   const isWholeRun = !coverage && named.length === 0;
   const isPlainRun = isWholeRun && !args.includes(ALL);
-  if (isPlainRun) process.env.HYPERCORE_TEST_CASES ??= "sample";
+  const endSampling = isPlainRun ? startSampling() : undefined;
   const guards = isWholeRun ? runGuards() : undefined;
   let background;
   for (const { name, files, flags: own, onAgents } of groups.filter((group) => group.files.length > 0)) {
@@ -141,6 +142,7 @@ async function main(args) {
     if (onAgents) for (const directory of await stopStaleClusters()) fail(`a test left a cluster behind: ${directory}`);
   }
   await timed("waiting for the guards", () => guards);
+  if (endSampling !== undefined) remarks.push(endSampling());
   if (coverage) printCoverage();
 }
 

@@ -4,7 +4,6 @@ import { NAMED_STORIES } from "../../../harness/stories/named-stories.js";
 import { type Look, playStory } from "../../../harness/stories/play.js";
 import { findingKey, PROPERTIES } from "../../../harness/stories/properties.js";
 import { faultyHostOf, type Story, storyText } from "../../../harness/stories/story.js";
-import { sampled } from "../../../harness/sampling.js";
 
 /**
  * These stories are short. The second has a ramp, a fault that gets worse, and a restart. The third has dead paths
@@ -20,7 +19,7 @@ function violationsOf(story: Story, looks: readonly Look[]): string[] {
 }
 
 describe("diagnoseCluster and OwnDiagnosis: stories", () => {
-  test.each(sampled(NAMED_STORIES, 4))("$name", async (story) => {
+  test.each(NAMED_STORIES)("$name", async (story) => {
     const looks = await playStory(story);
     expect(violationsOf(story, looks)).toEqual([]);
     for (const { verdict } of looks.filter(({ isSettled }) => isSettled))
@@ -32,7 +31,7 @@ describe("diagnoseCluster and OwnDiagnosis: stories", () => {
       ).toEqual(story.bad);
   });
 
-  test.each(sampled(SEEDS, 2))("all properties hold in the generated story %i", async (seed) => {
+  test.each(SEEDS)("all properties hold in the generated story %i", async (seed) => {
     const story = generateStory(seed);
     expect(violationsOf(story, await playStory(story))).toEqual([]);
   });

@@ -178,7 +178,8 @@ function inflatedShare(nodes: number, colluders: number, seed: number): number {
 
 describe("capacityOf: collusion", () => {
   test("resists a quarter of colluders in a small cluster, and five in a large one", () => {
-    for (let seed = 1; seed <= sampledCount(5); seed += 1) {
+    const seeds = sampledCount(5);
+    for (let seed = 1; seed <= seeds; seed += 1) {
       expect(inflatedShare(5, 1, seed)).toBe(0);
       expect(inflatedShare(9, 2, seed)).toBe(0);
       expect(inflatedShare(20, 5, seed)).toBe(0);

@@ -3,7 +3,10 @@ import { playStory } from "../../../harness/pager-stories/play.js";
 import { PROPERTIES } from "../../../harness/pager-stories/properties.js";
 import { sampled } from "../../../harness/sampling.js";
 
-test.each(sampled([1, 10, 2, 201_060, 200_037], 2))(
+/** Each of these seeds has found a bug. */
+const REGRESSION_SEEDS = [201_060, 200_037];
+
+test.each([...sampled([1, 10, 2], 2), ...REGRESSION_SEEDS])(
   "createIncidents: all properties of the messages hold in story %i",
   async (seed) => {
     const night = await playStory(generateStory(seed));
