@@ -28,6 +28,14 @@ export async function installNeeds(progress) {
       if (!(await install(name))) failed.push(name);
     }
   }
+  if (packages.includes("haproxy") && !failed.includes("haproxy")) await disableService("haproxy", asRoot);
   if (failed.length > 0) step.fail(`apt-get could not install ${failed.join(", ")}. Tests that need them are skipped`);
   else step.done(`Installed ${packages.join(", ")}`);
+}
+
+/** Debian starts and enables a service when it installs one, but the tests run their own copy of the program. */
+async function disableService(name, asRoot) {
+  // These two commands work with and without systemd.
+  await capture([...asRoot, "/usr/sbin/service", name, "stop"]);
+  await capture([...asRoot, "/usr/sbin/update-rc.d", name, "disable"]);
 }

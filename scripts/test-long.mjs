@@ -1,5 +1,5 @@
 // `npm run test:long [-- NAME]` runs the test suites that take too long for `npm test`. A failed suite does not stop
-// the others, and the last lines give the result of each suite.
+// the others, and the last lines give the result of each suite. With --list, it prints the suites' names as JSON.
 import "./node-version.mjs";
 import { join } from "node:path";
 import { formatElapsed } from "../src/dev/progress.js";
@@ -60,6 +60,10 @@ const SUITES = [
 ];
 
 const wanted = process.argv.slice(2);
+if (wanted.includes("--list")) {
+  console.log(JSON.stringify(SUITES.map(({ name }) => name)));
+  process.exit(0);
+}
 const unknown = wanted.filter((name) => !SUITES.some((run) => run.name === name));
 if (unknown.length > 0) {
   console.error(`There is no suite ${unknown.join(", ")}: ${SUITES.map(({ name }) => name).join(", ")}`);

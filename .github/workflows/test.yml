@@ -29,3 +29,14 @@ jobs:
           cache: npm
       - run: npm ci
       - run: npm test
+
+  full:
+    name: All tests on real agents
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+      - uses: ./.github/actions/lab
+      - run: sudo env "PATH=$PATH" CI=true bash .ci/run
