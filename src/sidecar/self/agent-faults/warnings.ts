@@ -35,7 +35,8 @@ const SIGNS: readonly Sign[] = [
   },
   {
     cause: "certificate",
-    pattern: /^\S+\.rpc: failed to read byte: conn="?from=(\S+):\d+"? error="tls: failed to verify/,
+    pattern:
+      /^\S+\.rpc: failed to read byte: conn="?from=(\S+):\d+"? error="tls: (?:failed to verify|client didn't provide a)/,
     subjectOf: ({ address }) => address,
     status: "alive",
   },

@@ -16,6 +16,8 @@ const udp = (n: number, words = "over TCP but UDP") =>
 const KEY = `${GOSSIP} failed to receive: no installed keys could decrypt the message from=[fd00::a2]:40112`;
 const RAFT =
   '[ERROR] agent.server.raft: failed to heartbeat to: peer=[fd00::a2]:9300 backoff time=500ms error="secret"';
+const tls = (error: string) =>
+  `[ERROR] agent.server.rpc: failed to read byte: conn=from=[fd00::a2]:40112 error="tls: ${error}"`;
 
 interface Case {
   size?: number;
@@ -69,6 +71,8 @@ describe("AgentWitness", () => {
     ["a failed member cannot join", (s) => s % 30 === 2 && KEY, { isFailed: true }, ["gossip-key n2"]],
     ["a live member has another key", () => KEY, {}, []],
     ["a live server gets no heartbeat", (s) => s % 10 === 0 && RAFT, {}, ["raft n2"]],
+    ["a member has a foreign certificate", () => tls("failed to verify client certificate"), {}, ["certificate n2"]],
+    ["a member has no certificate", () => tls("client didn't provide a certificate"), {}, ["certificate n2"]],
     ["a server is down", () => RAFT, { isFailed: true }, []],
     ["a server restarts", (s) => s > 22 && s < 48 && RAFT, {}, []],
     ["another line quotes a warning", () => `[ERROR] agent.http: Request error: url=/ ${RAFT}`, {}, []],
