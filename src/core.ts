@@ -9,6 +9,7 @@ import type { CoreSettings } from "./runtime/settings.js";
 import { StateDirLock } from "./sidecar/disk/state-dir-lock.js";
 import { readKeysAndPrices } from "./sidecar/inputs.js";
 import { createProbe, loadProbeHost } from "./sidecar/probe/create.js";
+import { createUptime } from "./sidecar/probe/links/create-uptime.js";
 import { createPublishing } from "./sidecar/publish/create.js";
 import type { FormerKeySource } from "./sidecar/publish/own-key/key-recovery.js";
 import { PublishTelemetry } from "./sidecar/publish/publish-telemetry.js";
@@ -50,6 +51,7 @@ export async function createCore(
   const attestor = new Attestor({ self, clock, onSigned: metrics.attested });
   const watch = createWatch(context, { onDuplicateKey: telemetry.onDuplicateKey, signal });
   const probe = createProbe(context, watch.peerRecords, loadProbeHost(settings.stateDir));
+  const uptime = createUptime(context, watch, probe.pairs);
   const {
     view,
     live,
@@ -81,7 +83,7 @@ export async function createCore(
       diagnosis,
       telemetry,
       grpcPort: servers.grpcPort,
-      contributions: features.flatMap((feature) => feature.publishes ?? []),
+      contributions: [uptime, ...features.flatMap((feature) => feature.publishes ?? [])],
       formerKey,
     });
     const reconcilers = { "state directory": () => lock.reconcile(), ...watch.reconcilers, ...publish.reconcilers };
@@ -89,6 +91,7 @@ export async function createCore(
       watch.loops,
       publish.loops,
       probe.loops,
+      uptime.loops,
       viewLoops,
       agents.loops,
       servers.loops,

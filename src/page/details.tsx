@@ -3,7 +3,7 @@ import { useLayoutEffect, useRef } from "preact/hooks";
 import { STALLED_NODE_NOTE, linkIssueText, linkNameText } from "../beacon/diagnosis/wording.js";
 import { percentText } from "../beacon/figure-text.js";
 import { formatUtcTime, formatSinceUtc } from "../beacon/time-text.js";
-import { formatDuration, formatMs } from "../cli/terminal/format-values.js";
+import { formatDuration, formatMs, formatUptime } from "../cli/terminal/format-values.js";
 import { INVALID_KNOWN_DATE_WARNING } from "../cli/views/nodes/outages.js";
 import { presentFaultText } from "../cli/views/nodes/problems.js";
 import type { PageLink, PageNode } from "../sidecar/view/live-state.js";
@@ -170,6 +170,12 @@ function HostDetails({ name }: { name: string }) {
             node.reputation === undefined
               ? "unknown"
               : `${node.reputation.score.toFixed(2)}, by ${node.reputation.observers} others`,
+          ],
+          [
+            "Uptime",
+            node.uptime === undefined
+              ? "unknown"
+              : `${formatUptime(node.uptime.ratio)}, observed for ${formatDuration(node.uptime.observedMs)}`,
           ],
           ["Capabilities", node.capabilities?.join(", ")],
         ]}

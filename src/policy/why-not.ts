@@ -72,6 +72,14 @@ const ADJUSTABLE_NODE_VALUES: readonly AdjustableValue[] = [
   adjustableValue("queue depth", "queueDepth", 0xffff_ffff),
   adjustableValue("price", "priceMicroUsdPerGb", 1e12),
   adjustableValue("reputation", "reputationPpm", 1_000_000),
+  {
+    name: "dependability",
+    unit: "score",
+    max: 1_000_000,
+    higherIsBetter: true,
+    get: ({ dependabilityPpm }) => dependabilityPpm,
+    set: (candidate, dependabilityPpm) => ({ ...candidate, dependabilityPpm }),
+  },
   adjustableValue("free bandwidth", "freeBandwidthKbit", 0xffff_ffff),
 ];
 

@@ -28,6 +28,7 @@ export function candidate(n: number, facts: Partial<Candidate> = {}): Candidate 
     isDefaultPrice: undefined,
     reputationPpm: 900_000,
     declaredReputationPpm: 1_000_000,
+    dependabilityPpm: undefined,
     capabilities: ["container", "vm"],
     workloads: 0,
     workloadCount: undefined,

@@ -1,5 +1,5 @@
 /**
- * Computes each node's reputation score from what other nodes observed. It uses only verified states, no clock, and
+ * Computes each node's score and uptime from what other nodes observed. It uses only verified states, no clock, and
  * integers in parts per million (ppm), so that the same records give the same result on any machine. Pure.
  *
  *   links, earlier observations, work outcomes ──▶ one vote per sampled observer (draw.ts) ──▶ lower median
@@ -13,18 +13,28 @@ import type { Verified } from "../records/envelope.js";
 import { isSampledObserver, OBSERVERS_PER_NODE } from "./draw.js";
 import { countNonEmptyChunks } from "./exchange.js";
 import { joinReports, rttsDisagree } from "./join.js";
-import { compareRecordOrder, DEFAULT_SKEW_MS, type NodeState, type SignedLinkReport } from "../records/record.js";
-import { isTrusted, type NodeView } from "../trust/node-view.js";
+import {
+  compareRecordOrder,
+  DEFAULT_SKEW_MS,
+  type NodeState,
+  type SignedLinkReport,
+  type UptimeReport,
+} from "../records/record.js";
+import { isTrusted, type NodeView, type Reputation, type Uptime } from "../trust/node-view.js";
 import type { Rotation } from "../records/rotation.js";
 import { createFirstKeyLookup } from "../trust/rotation-chain.js";
 import { RELEASE_0_1_RTT_COMPARISON } from "../earlier-releases.js";
 import { groupByKey } from "../group-by.js";
+import { omitUndefined } from "../omit-undefined.js";
+import { keyIdOf, medianUptime } from "./uptime.js";
 
 const PPM = 1_000_000;
 /** An observer votes on a link only after it has sent this many probes. */
 const MIN_PROBES_TO_VOTE = 10;
 /** With only two observers, a single liar would decide the score. */
 const MIN_OBSERVERS = 3;
+/** If only two observers are left, their votes count if they are this close. A liar can then shift a value by no more. */
+const PAIR_TOLERANCE_PPM = 10_000;
 /** An observer whose own score is below this loses its vote, if enough other observers remain. */
 const MIN_OBSERVER_SCORE_PPM = PPM / 2;
 const REPLY_SHARE_WEIGHT = 3;
@@ -36,6 +46,8 @@ export interface ReputationOptions {
    * identity.
    */
   identityOf?: (key: string) => string;
+  /** Observers can still name a node by one of these keys, which it has rotated away from. */
+  formerKeys?: readonly string[];
   /** This is the version of the scoring rules. The default is the current one. */
   rules?: number;
 }
@@ -56,6 +68,13 @@ export interface ScoredNode {
   scorePpm?: number;
   /** This is the number of votes that were counted. It is also set if they are too few for a score. */
   observers: number;
+  /**
+   * This stands in for the score while one of four nodes is missing. Like `uptime`, it is not part of the hashed
+   * document, so that all releases compute the same hash from the same records.
+   */
+  pairScorePpm?: number;
+  /** The uptime is absent while too few nodes remember this one. */
+  uptime?: Uptime;
 }
 
 export interface Reputations {
@@ -81,7 +100,7 @@ interface ReportingNode {
 type Votes = ReadonlyMap<string, number>;
 
 export function reputationsOf(states: readonly Verified<NodeState>[], options: ReputationOptions = {}): Reputations {
-  const { identityOf = (key) => key, rules = SCORING_RULES_VERSION } = options;
+  const { identityOf = (key) => key, formerKeys = [], rules = SCORING_RULES_VERSION } = options;
   const areApart = RTT_DISPUTE_BY_RULES_VERSION[rules] ?? (() => false);
   const reporters = collectReportingNodes(states, identityOf);
   const byIdentity = new Map(reporters.map((reporter) => [reporter.identity, reporter]));
@@ -97,17 +116,71 @@ export function reputationsOf(states: readonly Verified<NodeState>[], options: R
     }
   }
   const isSmall = reporters.length <= OBSERVERS_PER_NODE + 1;
-  const quorum = isSmall ? Math.max(MIN_OBSERVERS, 2 * Math.floor(observing / 3) + 1) : OBSERVERS_PER_NODE / 2;
+  const quorum = quorumOf(observing, isSmall);
+  const remembered = reporters.flatMap(({ state }) => state.record.uptimes?.length ?? []);
+  const lacksFourthNode = observing === MIN_OBSERVERS && remembered.some((count) => count >= MIN_OBSERVERS);
+  const keys = [...formerKeys, ...reporters.map(({ state }) => state.key.hex)];
+  const byKeyId = new Map(keys.map((key) => [keyIdOf(key), byIdentity.get(identityOf(key))]));
+  const uptimeReportsOn = collectUptimeReports(reporters, byKeyId, votesOn);
   const first = new Map([...votesOn].map(([subject, votes]) => [subject, median(votes, quorum)]));
   const nodes = reporters.map(({ identity, state }): ScoredNode => {
     const all: Votes = votesOn.get(identity) ?? new Map<string, number>();
     const reputable = new Map([...all].filter(([observer]) => (first.get(observer) ?? PPM) >= MIN_OBSERVER_SCORE_PPM));
     const counted = isSmall && reputable.size >= quorum ? reputable : all;
-    const scorePpm = median(counted, quorum);
-    const known = { identity, key: state.key.hex, node: state.record.node, observers: counted.size };
-    return scorePpm === undefined ? known : { ...known, scorePpm };
+    return omitUndefined({
+      identity,
+      key: state.key.hex,
+      node: state.record.node,
+      observers: counted.size,
+      scorePpm: median(counted, quorum),
+      pairScorePpm: lacksFourthNode && isAgreeingPair([...all.values()]) ? Math.min(...all.values()) : undefined,
+      uptime: uptimeOf(uptimeReportsOn.get(identity) ?? [], remembered.length, isSmall),
+    });
   });
   return { records: states.map(({ hash }) => hash).sort(), observing, quorum, nodes };
+}
+
+function quorumOf(observing: number, isSmall: boolean): number {
+  return isSmall ? Math.max(MIN_OBSERVERS, 2 * Math.floor(observing / 3) + 1) : OBSERVERS_PER_NODE / 2;
+}
+
+function isAgreeingPair(votesPpm: readonly number[]): boolean {
+  return votesPpm.length === 2 && Math.max(...votesPpm) - Math.min(...votesPpm) <= PAIR_TOLERANCE_PPM;
+}
+
+/** Returns, by identity, one uptime report of each sampled observer. */
+function collectUptimeReports(
+  reporters: readonly ReportingNode[],
+  byKeyId: ReadonlyMap<string, ReportingNode | undefined>,
+  votesOn: ReadonlyMap<string, Votes>,
+): Map<string, UptimeReport[]> {
+  const reportsOn = new Map(reporters.map(({ identity }): [string, UptimeReport[]] => [identity, []]));
+  for (const observer of reporters) {
+    const { node, uptimes = [] } = observer.state.record;
+    const done = new Set([observer]);
+    for (const report of uptimes) {
+      const subject = byKeyId.get(report.keyId);
+      if (subject === undefined || done.has(subject)) continue;
+      done.add(subject);
+      const { record } = subject.state;
+      // A counted vote shows that the observer is sampled, which saves a hash.
+      const hasVoted = votesOn.get(subject.identity)?.has(observer.identity) === true;
+      if (hasVoted || isSampledObserver(node, record.node, record.draws?.[0], reporters.length))
+        reportsOn.get(subject.identity)?.push(report);
+    }
+  }
+  return reportsOn;
+}
+
+/**
+ * `remembering` counts the nodes that sign any history. In a small cluster, a third of them is a minority of any
+ * quorum, so the oldest observers can decide. In a large one, that holds only for the whole sample.
+ */
+function uptimeOf(reports: readonly UptimeReport[], remembering: number, isSmall: boolean): Uptime | undefined {
+  const quorum = quorumOf(remembering, isSmall);
+  if (reports.length >= quorum) return medianUptime(reports, isSmall ? quorum : reports.length);
+  const isPair = isSmall && remembering === MIN_OBSERVERS && isAgreeingPair(reports.map(({ downPpm }) => downPpm));
+  return isPair ? medianUptime(reports, reports.length) : undefined;
 }
 
 /**
@@ -250,16 +323,27 @@ export function trustedRecords(views: readonly NodeView[]): TrustedRecords {
 
 /** Computes the reputations. A node that rotated its key keeps what was observed under its old key. */
 export function reputationsFrom({ states, rotations, rules = SCORING_RULES_VERSION }: TrustedRecords): Reputations {
-  return reputationsOf(states, { identityOf: createFirstKeyLookup(rotations), rules });
+  const formerKeys = rotations.map(({ oldKey }) => oldKey);
+  return reputationsOf(states, { identityOf: createFirstKeyLookup(rotations), formerKeys, rules });
 }
 
-/** Returns copies of the views with the given scores. Earlier scores are discarded. */
+export function reputationOf({ scorePpm, pairScorePpm, observers }: ScoredNode): Reputation | undefined {
+  const ppm = scorePpm ?? pairScorePpm;
+  return ppm === undefined ? undefined : { score: ppm / PPM, observers };
+}
+
+/**
+ * Returns copies of the views with the given scores and uptimes, and discards earlier ones. A dead node gets no score,
+ * because its peers' votes date from when it was alive.
+ */
 export function withReputations(views: readonly NodeView[], { nodes }: Reputations): NodeView[] {
   const byKey = new Map(nodes.map((node) => [node.key, node]));
   return views.map((original) => {
-    const { reputation: _previous, ...view } = original;
+    const { reputation: _reputation, uptime: _uptime, ...view } = original;
     const scored = isTrusted(view.trust) && view.state !== undefined ? byKey.get(view.state.key.hex) : undefined;
-    if (scored?.scorePpm === undefined) return view;
-    return { reputation: { score: scored.scorePpm / 1_000_000, observers: scored.observers }, ...view };
+    if (scored === undefined) return view;
+    const reputation = view.alive === false ? undefined : reputationOf(scored);
+    const rated = reputation === undefined ? view : { reputation, ...view };
+    return scored.uptime === undefined ? rated : { uptime: scored.uptime, ...rated };
   });
 }

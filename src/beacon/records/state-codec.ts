@@ -91,6 +91,16 @@ const observationFields = {
  */
 export interface Observation extends RecordOf<typeof observationFields> {}
 
+const uptimeReportFields = {
+  /** These are the first 8 bytes of the observed node's public key, in lower-case hex. */
+  keyId: hex(8),
+  observedS: int(MAX_U32, 1),
+  /** The node was down for this share of the observed time. */
+  downPpm: int(PPM),
+};
+/** The signer has observed this of another node in the last 30 days (quality/uptime.ts). */
+export interface UptimeReport extends RecordOf<typeof uptimeReportFields> {}
+
 export const bandwidthTestFields = {
   /** Both nodes record the test under the same ID. */
   id: uint32Field,
@@ -262,6 +272,8 @@ const nodeStateFields = {
   busyPeriods: nonEmpty(list(message(busyPeriodFields), MAX_CAUSES)),
   /** This node sends the notifications, and one of them has waited for minutes. */
   hasOverdueMessage: trueOrAbsent,
+  /** The reports are sorted by key ID. The list is absent rather than empty. */
+  uptimes: nonEmpty(list(message(uptimeReportFields), MAX_LINKS, (a, b) => a.keyId < b.keyId)),
 };
 export interface NodeState extends RecordOf<typeof nodeStateFields> {}
 

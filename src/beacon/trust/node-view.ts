@@ -16,6 +16,13 @@ export interface Reputation {
   observers: number;
 }
 
+/** Other nodes have observed a node for `observedMs` of the last 30 days, and it was up for `ratio` of that time. */
+export interface Uptime {
+  ratio: number;
+  observedMs: number;
+  observers: number;
+}
+
 /** This is a node's outgoing bandwidth as other nodes measured it (quality/capacity.ts). */
 export interface Capacity {
   kbit: number;
@@ -117,6 +124,7 @@ export interface NodeView {
   /** The state is signed by the same key as the beacon. It is absent if it was not read or was rejected. */
   state?: Verified<NodeState>;
   reputation?: Reputation;
+  uptime?: Uptime;
   /**
    * This is the node's latency, jitter and loss as computed from its links. It is absent until a peer has measured the
    * node.

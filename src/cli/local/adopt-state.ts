@@ -23,6 +23,7 @@ import { EARLIER_DEFAULTS_FILE } from "../../features/earlier-releases.js";
 import { EPOCH_FILE, readEpoch } from "../../sidecar/disk/epoch.js";
 import { EVIDENCE_FILE } from "../../sidecar/disk/evidence-file.js";
 import { HISTORY_FILE } from "../../sidecar/probe/links/history-file.js";
+import { UPTIME_FILE } from "../../sidecar/probe/links/uptime-file.js";
 import { IDENTITY_FILE, readIdentity } from "../../sidecar/disk/identity.js";
 import { OBSERVATION_FILE } from "../../sidecar/disk/observation-file.js";
 import { PIN_FILE, readPins } from "../../sidecar/disk/pin-file.js";
@@ -51,6 +52,7 @@ const STATE_ENTRIES = [
   BANDWIDTH_FILE,
   EARLIER_DEFAULTS_FILE,
   HISTORY_FILE,
+  UPTIME_FILE,
   DECISION_LIST_FILE,
   LAST_POLICY_HASH_FILE,
   RUN_LOGS.directory,

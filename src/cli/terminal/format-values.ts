@@ -9,6 +9,11 @@ export function formatScore(ratio: number): string {
   return text.endsWith("0") ? text.slice(0, -1) : text;
 }
 
+/** Rounds down, so that only a node without downtime shows 100%. */
+export function formatUptime(ratio: number): string {
+  return `${Math.floor(Math.round(ratio * 1_000_000) / 100) / 100}%`;
+}
+
 /** Formats milliseconds with two decimals, like Vistara Hypercore, whose output format this CLI keeps. */
 export function formatMs(ms: number): string {
   return `${ms.toFixed(2)} ms`;

@@ -8,7 +8,7 @@ import { BAD_LINK_LOSS_RATIO } from "../../beacon/diagnosis/detect/loss.js";
 import { isCurrent, type NodeView } from "../../beacon/trust/node-view.js";
 import { type NodeTableOptions, nodeStates, STATE_COLUMN, type StateText } from "../views/nodes/node-state.js";
 import { trustText } from "../views/nodes/outages.js";
-import { type Columns, layOutTable, warningMarkColor, renderTableWithNotes } from "./columns.js";
+import { type Columns, layOutTable, warningMarkColor, renderTableWithNotes, UNLIMITED_WIDTH } from "./columns.js";
 import { type NodeDisplayValues, nodeDisplayValues } from "./figures.js";
 import {
   formatDuration,
@@ -18,6 +18,7 @@ import {
   formatPercent,
   formatRoundedPercent,
   formatScore,
+  formatUptime,
   formatOrDash,
 } from "./format-values.js";
 
@@ -72,6 +73,12 @@ export const NODE_COLUMNS: Columns<Row> = {
   version: { isLeftAligned: true, dropOrder: 5, hideIfUniform: true },
 };
 
+const WIDE_COLUMNS: Columns<Row> = {
+  ...NODE_COLUMNS,
+  uptime: { cell: (row) => formatCurrentOrLastKnown(row, row.uptime?.ratio, formatUptime) },
+  observed: { cell: ({ uptime }) => formatOrDash(uptime?.observedMs, formatDuration) },
+};
+
 /** With long names or states, a short heading and then narrow gaps make room before a value of the beacon is dropped. */
 const NARROW_COLUMNS: Columns<Row> = {
   ...NODE_COLUMNS,
@@ -88,7 +95,8 @@ export function metricsTable(
   const isTerminal = options.columns !== Infinity;
   const states = isTerminal ? nodeStates(nodes, nowMs, options.verdict) : [];
   const rows = nodes.map((view, i) => ({ view, nowMs, state: states[i], ...nodeDisplayValues(view) }));
-  let laidOut = layOutTable(NODE_COLUMNS, rows, options, isTerminal ? [] : ["state", "version"]);
+  const allColumns = options.columns === UNLIMITED_WIDTH ? WIDE_COLUMNS : NODE_COLUMNS;
+  let laidOut = layOutTable(allColumns, rows, options, isTerminal ? [] : ["state", "version"]);
   for (const gap of ["  ", " "])
     if (laidOut.dropped.some((name) => BEACON_COLUMNS.includes(name)))
       laidOut = layOutTable(NARROW_COLUMNS, rows, { ...options, gap });

@@ -3,7 +3,7 @@ import { signal } from "@preact/signals";
 import { useRef } from "preact/hooks";
 import { percentText } from "../../beacon/figure-text.js";
 import type { PageNode } from "../../sidecar/view/live-state.js";
-import { formatDollars, formatMbit } from "../../cli/terminal/format-values.js";
+import { formatDollars, formatDuration, formatUptime, formatMbit } from "../../cli/terminal/format-values.js";
 import { countedNames } from "../../cli/views/nodes/problems.js";
 import { nomadStateOf } from "./nomad.js";
 import { openDetails, cluster, verdictKey } from "../state.js";
@@ -71,6 +71,8 @@ const COLUMNS: readonly Column[] = [
     write: (score) => score.toFixed(2),
     widthRem: 6,
   }),
+  numberColumn({ name: "uptime", value: ({ uptime }) => uptime?.ratio, write: formatUptime, widthRem: 5 }),
+  numberColumn({ name: "observed", value: ({ uptime }) => uptime?.observedMs, write: formatDuration, widthRem: 5.5 }),
   { name: "trust", value: ({ trust }) => trust, text: ({ trust }) => trust, widthRem: 6 },
   { name: "bandwidth", value: ({ bandwidth }) => bandwidth.freeKbit, text: bandwidthText, widthRem: 17 },
   { name: "workloads", value: ({ workloads }) => workloads?.length, text: workloadsText },

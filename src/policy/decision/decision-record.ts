@@ -14,6 +14,8 @@ import {
   RULE_OUTCOMES,
 } from "../evaluate/evaluator.js";
 import type { PolicyInputs } from "../evaluate/policy-inputs.js";
+import type { CandidateTable } from "../evaluate/candidate-table.js";
+import { hasDependability } from "../evaluate/scoring.js";
 import type { LinkTarget } from "../file/policy.js";
 import {
   converted,
@@ -52,7 +54,7 @@ export interface BriefCandidate {
 /**
  * This is the newest version of the decision algorithm. A decision records the oldest version, from 2 on, that computes
  * it, so that earlier releases can replay it if possible. Version 3 can compare prices by ratio, and version 4 can
- * substitute a price for an unset one.
+ * substitute a price for an unset one, and score uptime.
  *
  * In version 2, a node's latency, jitter and loss come from its links, nodes with warnings are avoided, and free
  * bandwidth counts only if it is requested. Version 1 (earlier-releases.ts) differs only in the values that it records,
@@ -191,7 +193,7 @@ export function buildDecisionRecord(decision: Decision, decider: Decider): Decis
   const shown = order[0] === undefined ? undefined : decision.reasonsByIndex(order[0]);
   const usesRatio = shown?.some(({ reasons }) => reasons.terms.some(({ term }) => term.scale === "ratio"));
   return omitUndefined({
-    rules: oldestRulesVersion(table.inputs, usesRatio === true),
+    rules: oldestRulesVersion(table, usesRatio === true),
     ...decider,
     decidedAtMs: decision.nowMs,
     job: request.job,
@@ -227,8 +229,8 @@ export function buildDecisionRecord(decision: Decision, decider: Decider): Decis
   });
 }
 
-function oldestRulesVersion(inputs: PolicyInputs, usesRatio: boolean): number {
-  if (inputs.substitutePriceMicroUsdPerGb !== undefined) return DECISION_RULES_VERSION;
+function oldestRulesVersion(table: CandidateTable, usesRatio: boolean): number {
+  if (table.inputs.substitutePriceMicroUsdPerGb !== undefined || hasDependability(table)) return DECISION_RULES_VERSION;
   return usesRatio ? RATIO_PRICES_RULES_VERSION : LINEAR_PRICES_RULES_VERSION;
 }
 

@@ -68,6 +68,8 @@ const candidateFields = {
   /** Other nodes observe `reputationPpm`, while `declaredReputationPpm` is self-reported. */
   reputationPpm: optionalInt,
   declaredReputationPpm: optionalInt,
+  /** This rates the node's uptime and how long it was observed. It is known only if a policy asks for it. */
+  dependabilityPpm: optionalInt,
   /** This is the number of Nomad allocations in the node's signed record. It is undefined if the node has no Nomad. */
   workloads: optionalInt,
   /**

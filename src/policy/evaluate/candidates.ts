@@ -4,6 +4,7 @@
  */
 import { disputedLinks, type LinkView, linksOfNode, linkStateIgnoringRttDispute } from "../../beacon/quality/links.js";
 import { OBSERVERS_PER_NODE } from "../../beacon/quality/draw.js";
+import { dependabilityOf } from "../../beacon/quality/uptime.js";
 import {
   beaconWithMeasuredBandwidth,
   isTrusted,
@@ -69,6 +70,7 @@ export function buildCandidates(
       freeCpuPpm: load?.freeCpuPpm,
       freeMemoryPpm: load?.freeMemoryPpm,
       disputedLinks: view.state === undefined ? undefined : disputed?.get(view.name),
+      dependabilityPpm: inputs.uptime && view.uptime && ppm(dependabilityOf(view.uptime)),
       links: links.map((of) => of(view.name)),
       copies: copies.map((of) => of(view)),
       ...policyIndependentValues(view),

@@ -9,6 +9,8 @@ export interface PolicyInputs {
   targets: readonly LinkTarget[];
   copies: readonly CopyGroup[];
   disputedLinks: boolean;
+  /** This is set if a policy scores the nodes' uptime. */
+  uptime?: true;
   /** A node's price is computed for this traffic mix. If it is undefined, the node's general price is used. */
   traffic?: readonly TrafficPart[] | undefined;
   /**
@@ -37,6 +39,7 @@ export function policyInputsOf(policies: readonly Policy[], job: string | undefi
       copyGroupKey,
     ),
     disputedLinks: policies.some(({ limits }) => limits.disputedLinks !== undefined),
+    ...(policies.some(({ scoring }) => scoring.prefersUptime) && { uptime: true }),
     traffic: policies.findLast(({ traffic }) => traffic.length > 0)?.traffic,
   };
 }

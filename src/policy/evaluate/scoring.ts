@@ -26,6 +26,9 @@ const DEFAULT_RATIO_RANGE: ScoreRange = { best: 100, worst: 1_000_000 };
 /** If a policy compares prices by ratio, its preference `low_price` ignores a smaller ratio than this. */
 const MIN_PREFERRED_PRICE_RATIO = 1.1;
 
+/** This term is added on top of the others' mean, so that nodes with equal histories keep their distances and ties. */
+const DEPENDABILITY = { name: "dependability", unit: "score", unknown: "reject", best: PPM, worst: 0 } as const;
+
 export interface ScoreTerm {
   statement: ScoreTermDescription;
   values: Column;
@@ -44,7 +47,7 @@ function scoreTermColumn(term: TermName, policy: Policy): Rule["column"] | undef
  */
 export function buildScoreTerms(policy: Policy, { table, job, prior: statuses, scales }: EvaluationInput): ScoreTerm[] {
   const counted = indicesWithBestStatus(statuses);
-  return TERM_NAMES.flatMap((name): ScoreTerm[] => {
+  const terms = TERM_NAMES.flatMap((name): ScoreTerm[] => {
     const weight = policy.scoring.weights[name];
     const { unit, subject } = CANDIDATE_VALUES[SCORE_TERMS[name].of];
     const values = scoreTermColumn(name, policy)?.(table, job);
@@ -58,11 +61,23 @@ export function buildScoreTerms(policy: Policy, { table, job, prior: statuses, s
     const range = policy.scoring.ranges[name] ?? scales?.get(name) ?? computeScoreRange(values, counted, name);
     return [{ values, statement: { name, unit, weight, unknown: policy.unknown[subject], ...range } }];
   });
+  // Without any history, as in a decision of release 0.5, the tag has no effect.
+  if (!policy.scoring.prefersUptime || !(scales?.has(DEPENDABILITY.name) ?? hasDependability(table))) return terms;
+  const values = table.column(DEPENDABILITY.name, ({ dependabilityPpm }) => dependabilityPpm);
+  return [...terms, { values, statement: { weight: weightOfMean(terms), ...DEPENDABILITY } }];
+}
+
+export function hasDependability({ candidates }: CandidateTable): boolean {
+  return candidates.some(({ dependabilityPpm }) => dependabilityPpm !== undefined);
+}
+
+function weightOfMean(terms: readonly ScoreTerm[]): number {
+  return terms.reduce((sum, { statement: { name, weight } }) => (name === DEPENDABILITY.name ? sum : sum + weight), 0);
 }
 
 export function computeScores(policy: Policy, terms: readonly ScoreTerm[], table: CandidateTable): Float64Array {
   const { mean, withoutBeaconPpm } = policy.scoring;
-  const total = mean ? terms.reduce((sum, { statement }) => sum + statement.weight, 0) : 1;
+  const total = mean ? weightOfMean(terms) : 1;
   const scores = new Float64Array(table.size);
   for (const { values, statement } of terms)
     for (let i = 0; i < scores.length; i++)

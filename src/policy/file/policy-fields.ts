@@ -13,6 +13,7 @@ import { LIMIT_NAMES } from "./values.js";
  */
 export const PRICE_BY_RATIO_TAG = "ibrl:price-by-ratio";
 export const UNSET_PRICE_AS_HIGHEST_TAG = "ibrl:unset-price-as-highest";
+export const PREFER_UPTIME_TAG = "ibrl:prefer-uptime";
 
 const millisecondsField = (help: string) => number("milliseconds", help);
 const percentField = (help: string) => number("percent", help, { max: 100 });
@@ -114,7 +115,8 @@ export const VERSION_2_FIELDS = {
   description: description(1_024),
   tags: list(
     `Labels that are shown with the cluster policy. With "${PRICE_BY_RATIO_TAG}", the score compares prices by ratio. ` +
-      `If you add "${UNSET_PRICE_AS_HIGHEST_TAG}" to that, an unset price ties with the highest one that is set.`,
+      `If you add "${UNSET_PRICE_AS_HIGHEST_TAG}" to that, an unset price ties with the highest one that is set. ` +
+      `With "${PREFER_UPTIME_TAG}", a long and good uptime adds up to 1 to the score.`,
     16,
     text("A tag.", { max: 64 }),
   ),

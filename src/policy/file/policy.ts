@@ -6,6 +6,7 @@ import {
   type FileV1,
   type FileV2,
   type MissingValueKind,
+  PREFER_UPTIME_TAG,
   PRICE_BY_RATIO_TAG,
   UNSET_PRICE_AS_HIGHEST_TAG,
   VERSION_1_FIELDS,
@@ -161,6 +162,7 @@ export function policyOfV2(file: FileV2) {
     scoring: {
       priceByRatio: file.tags?.includes(PRICE_BY_RATIO_TAG) === true,
       unsetPriceAsHighest: file.tags?.includes(UNSET_PRICE_AS_HIGHEST_TAG) === true,
+      prefersUptime: file.tags?.includes(PREFER_UPTIME_TAG) === true,
       ...toScoringSettings(file.scoring ?? {}),
     },
     /** A running workload may stay for this time on a node that breaks a rule. */

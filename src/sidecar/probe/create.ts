@@ -29,8 +29,8 @@ import { traceroute } from "./scan/traceroute.js";
 export interface Probe extends Pick<SignedLinks, "summary" | "reach" | "recentProbes" | "linkReports"> {
   /** Runs the probes that `hypercore probe` requests. */
   onDemand: Pick<OnDemandProbes, "run">;
-  /** Bandwidth tests use these parts, because they share the probes' peers, addresses and keys. */
-  pairs: Pick<Probing, "port" | "peers"> & { prober: Pick<Prober, "pause"> };
+  /** Bandwidth tests and the uptime observer use these parts, because they share the probes' peers, addresses and keys. */
+  pairs: Pick<Probing, "port" | "peers"> & { prober: Pick<Prober, "pause" | "reach"> };
   /** Starts the reflector if probing is on. Call it before `stateFields`, so that the state has the reflector's port. */
   bind: () => Promise<void> | undefined;
   /** Returns the probing fields of the state record. */

@@ -1,12 +1,12 @@
 import type { NodeState, ProofReference } from "../../beacon/records/record.js";
 import type { FeatureReader } from "../measure/local-node-reader.js";
 
-/** A feature adds these values to this node's signed records. */
+/** A feature, or the uptime observer, adds these values to this node's signed records. */
 export interface RecordContribution {
   capabilities?: readonly string[];
   /** Measures the values that the feature adds to this node's beacon. */
   read?: FeatureReader;
-  stateFields?: () => Pick<NodeState, "policy" | "workOutcomes" | "bandwidthTests" | "hasOverdueMessage">;
+  stateFields?: () => Pick<NodeState, "policy" | "workOutcomes" | "bandwidthTests" | "hasOverdueMessage" | "uptimes">;
   /** Returns a reference to the newest signed record of a Nomad allocation's run, or undefined if there is none. */
   proofOf?: (allocationId: string) => ProofReference | undefined;
 }

@@ -164,6 +164,7 @@ function toPageNode(view: NodeView, evidence: readonly Evidence[]) {
     queueDepth: record?.queueDepth,
     priceMicroUsdPerGb: record?.isDefaultPrice === true ? undefined : record?.priceMicroUsdPerGb,
     reputation: beacon === undefined ? undefined : reputation,
+    uptime: beacon === undefined ? undefined : view.uptime,
     bandwidth: omitUndefined({
       limitKbit: bandwidthKbit(bandwidth),
       freeKbit: freeBandwidthKbit(bandwidth),

@@ -99,6 +99,16 @@ export class PeerRecords {
     return status === "leaving" || status === "left";
   }
 
+  /** Returns the node's status in the gossip pool, or undefined if it is unknown. */
+  statusOf(node: string): Member["status"] | undefined {
+    return this.#members?.get(node)?.status;
+  }
+
+  /** Returns true if the node's record had expired when it was last read, as that of a crashed sidecar does. */
+  hasExpired(node: string): boolean {
+    return this.#entries.get(node)?.refused === "expired";
+  }
+
   /** Returns the known Consul servers. That includes departed ones, which stay in the gossip pool for a day. */
   get servers(): readonly Member[] {
     return [...(this.#members?.values() ?? [])].filter(({ serverId }) => serverId !== undefined);

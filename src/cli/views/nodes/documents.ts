@@ -37,6 +37,7 @@ function metricsNodeJson(view: NodeView) {
     /** The field is true if no price was configured. A 0.1 sidecar does not report this. */
     priceIsDefault: pricePerGb !== undefined && figures.setPricePerGb === undefined,
     reputation: reputation === undefined ? undefined : { score: reputation, observers: view.reputation?.observers },
+    uptime: figures.uptime,
     declaredReputation: figures.declaredReputation,
     /** The field is null if neither the bandwidth limit nor the usage is known. */
     bandwidth: bandwidth.limitMbit === undefined && bandwidth.usedMbit === undefined ? undefined : bandwidth,

@@ -1,7 +1,8 @@
 /** Formats the output of `trust recompute` (schemas/trust-recompute.schema.json). An unknown value is null, never 0. */
-import type { Reputations } from "../../../beacon/quality/reputation.js";
+import { reputationOf, type Reputations } from "../../../beacon/quality/reputation.js";
 import { reputationHash } from "../../../beacon/quality/reputation-document.js";
 import { type Columns, layOutTable } from "../../terminal/columns.js";
+import { formatDuration, formatOrDash, formatUptime } from "../../terminal/format-values.js";
 
 export type RecomputeDocument = ReturnType<typeof recomputeDocument>;
 
@@ -16,11 +17,12 @@ export function recomputeDocument(reputations: Reputations, servedSha256: string
     /** `observing` counts the nodes that observe others, and `quorum` is how many observations a score needs. */
     observing: reputations.observing,
     quorum: reputations.quorum,
-    nodes: reputations.nodes.map(({ node, key, scorePpm, observers }) => ({
-      node,
-      publicKey: key,
-      reputation: scorePpm === undefined ? null : { score: scorePpm / 1_000_000, observers },
-      votes: observers,
+    nodes: reputations.nodes.map((scored) => ({
+      node: scored.node,
+      publicKey: scored.key,
+      reputation: reputationOf(scored) ?? null,
+      votes: scored.observers,
+      uptime: scored.uptime ?? null,
     })),
   };
 }
@@ -30,6 +32,8 @@ const COLUMNS: Columns<RecomputeDocument["nodes"][number]> = {
   reputation: { cell: ({ reputation }) => reputation?.score.toFixed(6) ?? "unknown" },
   observers: { cell: ({ votes }) => `${votes}` },
   key: { heading: "PUBLIC KEY", cell: ({ publicKey }) => publicKey, isLeftAligned: true },
+  uptime: { cell: ({ uptime }) => formatOrDash(uptime?.ratio, formatUptime) },
+  observed: { cell: ({ uptime }) => formatOrDash(uptime?.observedMs, formatDuration) },
 };
 
 export function recomputeLines(document: RecomputeDocument): string[] {
@@ -40,10 +44,12 @@ export function recomputeLines(document: RecomputeDocument): string[] {
       : sameAsServed === true
         ? "the same as the sidecar's"
         : `the sidecar's is ${servedSha256}`;
+  const hidden = nodes.some(({ uptime }) => uptime !== null) ? [] : ["uptime", "observed"];
+  const hasPair = nodes.some(({ reputation, votes }) => reputation !== null && votes < quorum);
   return [
-    ...layOutTable(COLUMNS, nodes, { columns: Infinity, color: false }).lines,
+    ...layOutTable(COLUMNS, nodes, { columns: Infinity, color: false }, hidden).lines,
     "",
-    `${observing} nodes observe others. A score needs at least ${quorum} observations.`,
+    `${observing} nodes observe others. A score needs at least ${quorum} observations${hasPair ? ", or two that agree" : ""}.`,
     `SHA-256 ${sha256} (${compared})`,
   ];
 }

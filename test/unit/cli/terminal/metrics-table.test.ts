@@ -135,11 +135,17 @@ describe("metricsTable", () => {
     expect(metricsTable(measured, at(240), NOW_MS)).not.toContain("*");
   });
 
+  test("shows the uptime, rounded down, and the observed time only in the wide format", () => {
+    const nodes = [linkedView(1, [], {}, { uptime: { ratio: 0.999_99, observedMs: 864_000_000, observers: 3 } })];
+    expect(metricsTable(nodes, at(UNLIMITED_WIDTH), NOW_MS)).toMatch(/ UPTIME +OBSERVED\n.* 99\.99% +10 d$/m);
+    for (const options of [at(240), pipe]) expect(metricsTable(nodes, options, NOW_MS)).not.toContain("UPTIME");
+  });
+
   test("shows the version column only if versions differ or the format is wide", () => {
     const [first, ...others] = measured as [NodeView, ...NodeView[]];
     const earlier = linkedView(4, []);
     expect(metricsTable([first, ...others], at(240), NOW_MS)).not.toContain("VERSION");
-    expect(metricsTable([first, ...others], at(UNLIMITED_WIDTH), NOW_MS)).toMatch(/ VERSION\n.* 0\.2\.0\n/);
+    expect(metricsTable([first, ...others], at(UNLIMITED_WIDTH), NOW_MS)).toMatch(/ VERSION .*\n.* 0\.2\.0 /);
     expect(metricsTable([first, earlier], at(240), NOW_MS)).toMatch(/ VERSION\n.* 0\.2\.0\n.* earlier\n/);
     expect(metricsTable([first, earlier], pipe, NOW_MS)).not.toContain("VERSION");
   });
