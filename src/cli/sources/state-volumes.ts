@@ -9,7 +9,8 @@ const VOLUME_NAME = "hypercore-ibrl-state";
 const MAX_CONCURRENT_CHANGES = 4;
 /** `nomad job stop` returns before the sidecars have exited, and they use their volumes until then. */
 const RELEASE_TIMEOUT_MS = 60_000;
-const RELEASE_POLL_INTERVAL_MS = 2_000;
+const READY_TIMEOUT_MS = 60_000;
+const POLL_INTERVAL_MS = 2_000;
 
 /** The fields have the meaning of the job's variables. A datacenter can contain `*`, and the pool can be `all`. */
 export interface VolumeRequest {
@@ -41,6 +42,27 @@ export async function createStateVolumes(volumes: NomadVolumes, request: VolumeR
   return changes;
 }
 
+/**
+ * Waits until the clients report their new volumes, because Nomad places no sidecar before that. A client that takes
+ * too long counts as failed. Rejects with NomadError.
+ */
+export async function waitUntilReady(
+  volumes: NomadVolumes,
+  { done, failed }: VolumeChanges,
+  clock: Clock,
+): Promise<VolumeChanges> {
+  const deadlineMs = clock.monoMs() + READY_TIMEOUT_MS;
+  let pending = done;
+  while (pending.length > 0 && clock.monoMs() < deadlineMs) {
+    await clock.sleep(POLL_INTERVAL_MS);
+    const without = await volumes.clientsWithout(VOLUME_NAME);
+    // A client that is down can have the name of the one that replaced it.
+    pending = pending.filter((client) => without.some(({ name, isReady }) => isReady && name === client));
+  }
+  const late = pending.map((client) => ({ client, reason: "its volume is created, but not ready after a minute" }));
+  return { done: done.filter((client) => !pending.includes(client)), failed: [...failed, ...late] };
+}
+
 /** Deletes all volumes, and names their clients by ID. Rejects with NomadError. */
 export async function deleteStateVolumes(volumes: NomadVolumes, force: boolean, clock: Clock): Promise<VolumeChanges> {
   const changes: VolumeChanges = { done: [], failed: [] };
@@ -51,7 +73,7 @@ export async function deleteStateVolumes(volumes: NomadVolumes, force: boolean, 
     } catch (error) {
       const isInUse = error instanceof NomadError && error.code === "conflict";
       if (!isInUse || clock.monoMs() >= deadlineMs) throw error;
-      await clock.sleep(RELEASE_POLL_INTERVAL_MS);
+      await clock.sleep(POLL_INTERVAL_MS);
       await deleteWhenReleased(id);
     }
   };

@@ -3,7 +3,8 @@ import { runUntilInterrupted, watch } from "../../cli/command/daemon.js";
 import { describeFailure } from "../../cli/command/failure.js";
 import { VolumeCommand } from "../../cli/command/volume-command.js";
 import { repeatable } from "../../cli/flags/flags.js";
-import { createStateVolumes, type VolumeChanges } from "../../cli/sources/state-volumes.js";
+import { createStateVolumes, type VolumeChanges, waitUntilReady } from "../../cli/sources/state-volumes.js";
+import { systemClock } from "../../runtime/clock.js";
 
 const WATCH_INTERVAL_MS = 10_000;
 
@@ -30,7 +31,8 @@ export default class VolumeCreate extends VolumeCommand {
     const request = { datacenters: flags["nomad-datacenter"], pool: flags["node-pool"], userId: flags["user-id"] };
     const { volumes } = await this.connect();
     const create = () => createStateVolumes(volumes, request);
-    return flags.watch ? this.#repeat(create) : this.report("Created", await create());
+    if (flags.watch) return this.#repeat(create);
+    return this.report("Created", await waitUntilReady(volumes, await create(), systemClock));
   }
 
   /** A client that keeps failing is reported once. */
