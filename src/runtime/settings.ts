@@ -93,6 +93,11 @@ export const CORE_SETTINGS = [
     },
   ),
   servingSetting(
+    "health-bind-addr",
+    "text",
+    "Loopback address, as HOST:PORT, that serves only /healthz and /readyz without TLS, for checks that have no client certificate.",
+  ),
+  servingSetting(
     "http-host-name",
     "list",
     "Additional host name that the HTTP server accepts in requests, such as the name of a reverse proxy. The " +
@@ -401,6 +406,7 @@ export function coreSettings(values: SettingValues<CoreSettingName>, sources: Se
     allowListFile: text("allow-list"),
     grpcBind: parseHostPortSetting(get("grpc-bind-addr")),
     httpBind: parseHostPortSetting(get("http-bind-addr")),
+    healthBind: text("health-bind-addr") ? parseHostPortSetting(get("health-bind-addr")) : undefined,
     httpHostNames: list("http-host-name"),
     insecureBind: isOn("insecure-bind"),
     /** This adds the field `tls`, which is absent if no port uses mTLS. */

@@ -9,6 +9,8 @@ import { hostPortText } from "../../beacon/figure-text.js";
 import { isLoopback } from "../../runtime/loopback.js";
 import type { HostPort } from "../../runtime/settings.js";
 
+type ServerKind = "grpc" | "http" | "health";
+
 export type BindErrorCode = "not-loopback" | "in-use" | "not-available" | "permission" | "failed";
 
 export class BindError extends Error {
@@ -32,7 +34,7 @@ export function formatHostPort({ host, port }: HostPort): string {
  * last case is logged as a warning.
  */
 export function checkBind(
-  server: "grpc" | "http",
+  server: ServerKind,
   bind: HostPort,
   security: { insecureBind: boolean; mtls: boolean },
   logger: Logger,
@@ -51,7 +53,7 @@ export function checkBind(
 }
 
 /** Starts listening, and rejects with BindError if that fails. Later errors of the server are logged. */
-export async function listen(kind: "grpc" | "http", server: Server, bind: HostPort, logger: Logger): Promise<void> {
+export async function listen(kind: ServerKind, server: Server, bind: HostPort, logger: Logger): Promise<void> {
   await once(server.listen(bind.port, bind.host), "listening").catch((error: Error) => {
     throw toBindError(kind, bind, error);
   });
@@ -59,7 +61,7 @@ export async function listen(kind: "grpc" | "http", server: Server, bind: HostPo
 }
 
 /** Converts the error of a failed listen() into a BindError that tells the operator what to do. */
-export function toBindError(server: "grpc" | "http", bind: HostPort, cause: NodeJS.ErrnoException): BindError {
+export function toBindError(server: ServerKind, bind: HostPort, cause: NodeJS.ErrnoException): BindError {
   const address = formatHostPort(bind);
   const option = `--${server}-bind-addr`;
   const notAvailable = [

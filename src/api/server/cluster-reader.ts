@@ -37,6 +37,8 @@ export interface ReadyStatus {
 
 export interface Readiness {
   status(): ReadyStatus;
+  /** Returns true once Consul has accepted a record of this process. */
+  hasJoined?(): boolean;
 }
 
 export const ListDefinition = { ...ClusterServiceDefinition.List, ...PRE_ENCODED_RESPONSE };

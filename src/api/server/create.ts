@@ -59,27 +59,29 @@ export function createServers({ settings, runtime, agents, self }: SidecarContex
     onResponse: (path, code) => metrics.apiRequest("grpc", path, code),
   });
   let grpcPort: number | undefined;
+  const readiness = {
+    status: () => ({ ...readyStatus(self, agents), ...featureStatus() }),
+    hasJoined: () => self.hasPublished,
+  };
+  const shared = { insecureBind, guard, logger, reader: view, readiness, registry: metrics.registry };
+  const health = settings.healthBind && new HttpApi({ kind: "health", bind: settings.healthBind, ...shared });
   const http = new HttpApi({
-    insecureBind,
-    guard,
-    logger,
-    reader: view,
+    ...shared,
     calls,
     grpcPort: () => (settings.tls?.grpc === true ? undefined : grpcPort),
     bind: settings.httpBind,
     hostNames: () => [...settings.httpHostNames, ...ownHostNames(self, agents)],
     page: { live, history, nowMs: () => clock.nowMs() },
-    readiness: { status: () => ({ ...readyStatus(self, agents), ...featureStatus() }) },
-    registry: metrics.registry,
     tls: settings.tls?.http === true ? tls : undefined,
     onResponse: (route, status) => metrics.apiRequest("http", route, status),
   });
   return {
-    /** Starts both servers and logs that the sidecar is ready. Rejects with BindError. */
+    /** Starts the servers and logs that the sidecar is ready. Rejects with BindError. */
     open: async () => {
       const grpcAddress = await grpc.start();
       grpcPort = grpcAddress.port;
       const addresses = { grpc: formatHostPort(grpcAddress), http: formatHostPort(await http.start()) };
+      await health?.start();
       const { identity, epoch, key } = self;
       const page = `${settings.tls?.http === true ? "https" : "http"}://${addresses.http}/`;
       logger.info(
@@ -100,7 +102,12 @@ export function createServers({ settings, runtime, agents, self }: SidecarContex
     serve: () => grpc.setServing(true),
     /** Returns the gRPC port if other nodes can reach it at `address` with mTLS, and otherwise 0. */
     grpcPort: (address: string) => grpc.reachableMtlsPort(address),
-    close: async () => void (await Promise.all([grpc.close(SHUTDOWN_GRACE_MS), http.close(SHUTDOWN_GRACE_MS)])),
+    close: async () =>
+      void (await Promise.all([
+        grpc.close(SHUTDOWN_GRACE_MS),
+        http.close(SHUTDOWN_GRACE_MS),
+        health?.close(SHUTDOWN_GRACE_MS),
+      ])),
     loops: { "TLS files": (signal) => tls?.run(clock, signal) } satisfies Loops,
   };
 }

@@ -62,9 +62,14 @@ async function serveMetrics({ registry }: RouteContext): Promise<HttpResponse> {
   return { status: 200, body: await registry.metrics(), contentType: registry.contentType };
 }
 
-function serveReadiness({ readiness }: RouteContext): HttpResponse {
+/**
+ * With `?joined`, the status says whether this process has ever joined Consul, which a rollout waits for. It is a
+ * parameter and not a path, so that earlier releases pass the same check once they are ready.
+ */
+function serveReadiness({ readiness }: RouteContext, { query }: HttpRequest): HttpResponse {
   const status = readiness.status();
-  return jsonResponse(status.ready ? 200 : 503, status);
+  const passes = query.has("joined") ? readiness.hasJoined?.() === true : status.ready;
+  return jsonResponse(passes ? 200 : 503, status);
 }
 
 /**

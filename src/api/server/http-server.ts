@@ -46,15 +46,17 @@ export const HTTP_LIMITS: HttpLimits = {
 };
 
 /** Health checks are exempt from the call limits, so that a node does not look dead when a client exhausts them. */
-const PATHS_WITHOUT_CALL_LIMITS = new Set(["/healthz", "/readyz"]);
+const HEALTH_PATHS = new Set(["/healthz", "/readyz"]);
 /**
  * These paths accept any Host header, because load balancers and Prometheus use their own names for the server. A DNS
  * rebinding attack learns nothing useful from them.
  */
-const PATHS_WITHOUT_HOST_CHECK = new Set([...PATHS_WITHOUT_CALL_LIMITS, "/metrics"]);
+const PATHS_WITHOUT_HOST_CHECK = new Set([...HEALTH_PATHS, "/metrics"]);
 const TOO_MANY_REQUESTS = errorResponse(429, "too many calls from this client or in total: try again in a second");
 
 export interface HttpApiOptions extends RouteContext {
+  /** A server of the kind `health` has only /healthz and /readyz. */
+  kind?: "http" | "health";
   bind: HostPort;
   insecureBind: boolean;
   guard: CallerGuard;
@@ -80,7 +82,8 @@ export class HttpApi {
 
   constructor(private readonly options: HttpApiOptions) {
     const routes = [coreRoutes(options.reader), ...(options.calls ?? []).map((feature) => feature.routes ?? {})];
-    this.#routes = new Map(routes.flatMap((byPath) => Object.entries(byPath)));
+    const all = routes.flatMap((byPath) => Object.entries(byPath));
+    this.#routes = new Map(options.kind === "health" ? all.filter(([path]) => HEALTH_PATHS.has(path)) : all);
     this.#limits = { ...HTTP_LIMITS, ...options.limits };
     const limits = this.#limits;
     this.#connections = new Connections(limits);
@@ -109,9 +112,9 @@ export class HttpApi {
 
   /** Resolves with the bound address, including the port that the kernel chose for port 0. Rejects with BindError. */
   async start(): Promise<HostPort> {
-    const { bind, insecureBind, logger, tls } = this.options;
-    checkBind("http", bind, { insecureBind, mtls: tls !== undefined }, logger);
-    await listen("http", this.#server, bind, logger);
+    const { kind = "http", bind, insecureBind, logger, tls } = this.options;
+    checkBind(kind, bind, { insecureBind, mtls: tls !== undefined }, logger);
+    await listen(kind, this.#server, bind, logger);
     return { host: bind.host, port: (this.#server.address() as AddressInfo).port };
   }
 
@@ -134,7 +137,7 @@ export class HttpApi {
     response.once("close", () => closed.abort());
     response.once("error", (error) => logger.debug({ err: error }, "http client went away"));
     const path = (request.url ?? "").split("?", 1)[0] ?? "";
-    const slot = PATHS_WITHOUT_CALL_LIMITS.has(path)
+    const slot = HEALTH_PATHS.has(path)
       ? { end: () => {} }
       : this.#callLimits.begin(
           clientName(clientCertificateIdentities(request.socket), request.socket.remoteAddress),

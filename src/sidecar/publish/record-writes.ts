@@ -186,6 +186,7 @@ export class RecordWrites {
       });
       self.published = this.#stateThrottle.last;
       if (!isWritten) return;
+      self.hasPublished = true;
       this.#serviceThrottle.hasten();
       offerBeacon();
     });

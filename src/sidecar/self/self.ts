@@ -57,6 +57,8 @@ export class Self {
   newest: SignedRecords | undefined;
   /** The field has the state that this process last wrote to KV, which is the one that peers read. */
   published: NodeState | undefined;
+  /** The field is true once this process has written its state to KV, and stays true during an outage. */
+  hasPublished = false;
   /** This chain of rotations leads from the node's first key to its current one. */
   rotations: readonly Rotation[];
   /** This token bucket limits the Raft writes that the node causes in Consul. */
