@@ -86,7 +86,12 @@ export async function createCore(
       contributions: [uptime, ...features.flatMap((feature) => feature.publishes ?? [])],
       formerKey,
     });
-    const reconcilers = { "state directory": () => lock.reconcile(), ...watch.reconcilers, ...publish.reconcilers };
+    const reconcilers = {
+      "state directory": () => lock.reconcile(),
+      "certificates for Consul": async () => agents.consul.reloadTls(),
+      ...watch.reconcilers,
+      ...publish.reconcilers,
+    };
     const loops = [
       watch.loops,
       publish.loops,

@@ -7,6 +7,7 @@ import type { ClientRequest, IncomingHttpHeaders, IncomingMessage } from "node:h
 import { type Agent, request } from "./node-http.js";
 import { AgentError, type AgentErrorCode } from "./agent-error.js";
 import { excerpt, ShapeError } from "./json.js";
+import { statFingerprint } from "./pem.js";
 import { connectionPool, routeThrough } from "./proxy.js";
 import { type AgentAddress, type AgentTls, displayAddress } from "./settings.js";
 import { tlsOptions } from "./tls.js";
@@ -98,17 +99,25 @@ export async function sendRequest<T>(
 export class AgentHttp {
   /** The address contains no secret, so it can be logged. */
   readonly address: string;
-  readonly #connectionPool: Agent;
+  #connectionPool: Agent;
+  #tlsFingerprint: string;
 
   /** Reads the certificate files, and throws SettingsError if one cannot be used. It opens no connection. */
   constructor(private readonly options: HttpOptions) {
-    const { agent, address, tls } = options;
-    const keep = { keepAlive: true, maxFreeSockets: MAX_FREE_SOCKETS };
-    this.address = displayAddress(address);
-    this.#connectionPool = connectionPool(address, {
-      ...keep,
-      ...(address.secure && tlsOptions(tls, agent.toUpperCase())),
-    });
+    this.address = displayAddress(options.address);
+    this.#tlsFingerprint = tlsFingerprint(options);
+    this.#connectionPool = createPool(options);
+  }
+
+  /** Reads the certificate files again if they have changed. Calls in progress go on. Throws SettingsError. */
+  reloadTls(): void {
+    const fingerprint = tlsFingerprint(this.options);
+    if (fingerprint === this.#tlsFingerprint) return;
+    const replaced = this.#connectionPool;
+    this.#connectionPool = createPool(this.options);
+    this.#tlsFingerprint = fingerprint;
+    replaced.maxFreeSockets = 0;
+    for (const socket of Object.values(replaced.freeSockets).flat()) socket?.destroy();
   }
 
   close(): void {
@@ -240,6 +249,18 @@ export class AgentHttp {
     if (permission === undefined) return failure(`${agent} refused: ${detail}`);
     return this.#createError(call, code, `the ${agent} ACL token lacks ${permission}`, { status, permission });
   }
+}
+
+function createPool({ agent, address, tls }: HttpOptions): Agent {
+  return connectionPool(address, {
+    keepAlive: true,
+    maxFreeSockets: MAX_FREE_SOCKETS,
+    ...(address.secure && tlsOptions(tls, agent.toUpperCase())),
+  });
+}
+
+function tlsFingerprint({ tls }: HttpOptions): string {
+  return statFingerprint([tls.caFile, tls.caPath, tls.certFile, tls.keyFile].filter((path) => path !== null));
 }
 
 /**

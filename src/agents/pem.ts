@@ -1,4 +1,5 @@
 /** Reads the PEM certificates and keys that settings name. Errors name the setting, the file and the problem. */
+import { statSync } from "node:fs";
 import { readFileUpTo, MAX_SMALL_FILE_BYTES } from "./read-file.js";
 import { SettingsError } from "./setting-text.js";
 
@@ -15,6 +16,23 @@ export function readPemFile(where: string, path: string, kind: "certificate" | "
   const parse = () => (kind === "certificate" ? new X509Certificate(content.toString()) : createPrivateKey(content));
   rethrowAsSettingsError(where, `${path} ${problem}`, parse);
   return content;
+}
+
+/**
+ * Returns a string that changes whenever one of the files, or the target of a symlink, changes. Never throws, because
+ * reading the files reports the error.
+ */
+export function statFingerprint(paths: readonly string[]): string {
+  return paths
+    .map((path) => {
+      try {
+        const { ino, size, mtimeNs } = statSync(path, { bigint: true });
+        return `${ino}:${size}:${mtimeNs}`;
+      } catch (error) {
+        return (error as NodeJS.ErrnoException).code ?? "unknown error";
+      }
+    })
+    .join(" ");
 }
 
 export function rethrowAsSettingsError<T>(where: string, problem: string, attempt: () => T): T {

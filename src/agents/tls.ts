@@ -1,7 +1,4 @@
-/**
- * Builds the TLS options for a local agent from the certificate files in the settings. The files are read once, so new
- * certificates need a restart.
- */
+/** Builds the TLS options for a local agent from the certificate files in the settings. */
 import { readFileSync, readdirSync, statSync } from "node:fs";
 import type { AgentOptions } from "node:https";
 import { isIP } from "node:net";

@@ -24,7 +24,9 @@ const ADVICE_BY_TLS_ERROR: readonly [RegExp, (address: string) => string][] = [
   ],
   [
     /UNABLE_TO_VERIFY_LEAF|UNABLE_TO_GET_ISSUER|SELF_SIGNED_CERT|CERT_SIGNATURE_FAILURE/,
-    () => "The agent's certificate is not trusted. Set CONSUL_CACERT to the file of Consul's CA.",
+    () =>
+      "The agent's certificate is not trusted. Set CONSUL_CACERT to the file of Consul's CA. " +
+      "With auto_encrypt or auto_config, append the roots of /v1/connect/ca/roots to that file.",
   ],
   [
     /CERT_ALTNAME_INVALID/,

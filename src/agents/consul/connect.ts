@@ -2,9 +2,10 @@
  * Creates the Consul client, which implements ConsulApi and ConsulSessions. It opens no socket before the first call.
  */
 import { agentCalls } from "./agent.js";
-import type { ConsulApi, ConsulDiagnostics, ConsulSessions } from "./api.js";
+import type { CallOptions, ConsulApi, ConsulDiagnostics, ConsulSessions } from "./api.js";
 import { catalogCalls } from "./catalog.js";
 import { kvCalls } from "./kv.js";
+import { deniedWrites, type WriteTarget } from "./permissions.js";
 import type { ConsulSettings } from "./settings.js";
 import { type ConnectOptions, Transport } from "./transport.js";
 
@@ -13,6 +14,9 @@ export type { ConnectOptions };
 export interface ConsulConnection extends ConsulApi, ConsulDiagnostics, ConsulSessions {
   /** The address contains no secret, so it can be logged. */
   readonly address: string;
+  deniedWrites(targets: readonly WriteTarget[], options?: CallOptions): Promise<WriteTarget[]>;
+  /** Uses changed certificate files for later calls. Throws SettingsError, and keeps the old ones, if they are invalid. */
+  reloadTls(): void;
   close(): void;
 }
 
@@ -21,6 +25,8 @@ export function connectConsul(settings: ConsulSettings, options: ConnectOptions 
   const transport = new Transport(settings, options);
   return {
     address: transport.address,
+    deniedWrites: (targets, call) => deniedWrites(transport, targets, call),
+    reloadTls: () => transport.reloadTls(),
     close: () => transport.close(),
     ...agentCalls(transport),
     ...catalogCalls(transport),

@@ -101,6 +101,10 @@ export class Transport {
     return this.#http.address;
   }
 
+  reloadTls(): void {
+    this.#http.reloadTls();
+  }
+
   close(): void {
     this.#http.close();
   }

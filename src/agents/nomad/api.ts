@@ -27,5 +27,8 @@ export type AllocationReservation = Awaited<ReturnType<NomadConnection["reserved
 /** These calls read the local Nomad node and its allocations. */
 export type NomadApi = Pick<NomadConnection, "self" | "node" | "allocations" | "usage" | "waitingEvaluations">;
 /** The scheduler that places workloads uses these calls to submit, read and stop Nomad jobs. */
-export type NomadJobs = Omit<NomadConnection, Exclude<keyof NomadApi, "node"> | "eligibility" | "volumes">;
+export type NomadJobs = Omit<
+  NomadConnection,
+  Exclude<keyof NomadApi, "node"> | "eligibility" | "volumes" | "permissionTests"
+>;
 export type NomadTokenCheck = NomadConnection["checkToken"];

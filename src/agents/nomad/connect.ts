@@ -48,6 +48,7 @@ import {
 } from "./decode.js";
 import { eligibilityCalls } from "./eligibility.js";
 import { BANDWIDTH_META_KEY } from "./job-meta.js";
+import { permissionTests } from "./permissions.js";
 import { planSender } from "./plan.js";
 import type { NomadSettings } from "./settings.js";
 import { volumeCalls } from "./volumes.js";
@@ -62,14 +63,6 @@ const UUID_PATTERN = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
 const WAIT_JITTER_FACTOR = 17 / 16;
 /** This is the longest delay that a Node.js timer supports, about 24 days. */
 const MAX_TIMER_MS = 0x7fff_ffff;
-/** maySubmit() submits this job to test a token's permission. Nomad never registers it. */
-const permissionTestJob = (Driver: string) => ({
-  ID: "ibrl-may-submit",
-  Name: "ibrl-may-submit",
-  Type: "batch",
-  Datacenters: ["*"],
-  TaskGroups: [{ Name: "none", Count: 1, Tasks: [{ Name: "none", Driver, Config: { command: "true" } }] }],
-});
 
 export interface NomadLimits {
   timeoutMs: number;
@@ -386,32 +379,9 @@ export function connectNomad(
         throw error;
       }
     },
-    /**
-     * Returns true if the token may submit jobs in the sidecar's namespace. Nomad has no call that reports this, and
-     * since 1.11.2 it plans jobs for tokens that may not submit them. So a test job is submitted with a modify index
-     * that cannot match: Nomad checks the permission first, and then refuses the job as a conflict.
-     *
-     * Before the permission, Nomad checks that the namespace allows the job's driver. So each of `drivers` is tried,
-     * and then raw_exec. Rejects with `rejected` if the namespace allows none.
-     */
-    maySubmit: async (token: string, drivers: readonly string[], signal: AbortSignal): Promise<boolean> => {
-      const tried = [...new Set([...drivers, "raw_exec"])];
-      for (const driver of tried) {
-        try {
-          await register(permissionTestJob(driver), Number.MAX_SAFE_INTEGER, { token, signal });
-          return true;
-        } catch (error) {
-          if (!(error instanceof NomadError)) throw error;
-          if (error.code === "permission" || error.code === "conflict") return error.code === "conflict";
-          if (!/driver.* not allowed in namespace/.test(error.message)) throw error;
-        }
-      }
-      throw new NomadError(
-        "rejected",
-        "register",
-        `cannot check the token, because the namespace allows none of the drivers ${tried.join(", ")}. ` +
-          "Add one that it allows to the sidecar's --job-drivers.",
-      );
-    },
+    permissionTests: permissionTests(get),
+    /** Returns true if the token may submit jobs in the sidecar's namespace. */
+    maySubmit: async (token: string, drivers: readonly string[], signal: AbortSignal): Promise<boolean> =>
+      (await undefinedOnError("permission", permissionTests(get).submit(drivers, { token, signal }))) ?? false,
   };
 }

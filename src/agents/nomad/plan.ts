@@ -9,7 +9,7 @@ const PLACEHOLDER_TOKEN = "00000000-0000-0000-0000-000000000000";
 
 const IDENTITY_REFUSED =
   "plan: Nomad before 2.0.4 plans no job for a workload identity. With ACLs, give the placers a nomad_token. " +
-  "Without ACLs, set the job's nomad_addr (docs/how-to/install-as-nomad-job.md)";
+  "Without ACLs, set the job's nomad_addr";
 
 /** Returns a function like `send` for plans. It rejects with `permission` if only an ACL token would help. */
 export function planSender(send: SendNomadCall): SendNomadCall {

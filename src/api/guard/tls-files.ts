@@ -4,10 +4,9 @@
  * invalid set is logged only if it is still there at the next check. The last valid set stays in use.
  */
 import { X509Certificate } from "node:crypto";
-import { statSync } from "node:fs";
 import { createSecureContext, type Server, type TlsOptions } from "node:tls";
 import type { Logger } from "pino";
-import { readPemFile, rethrowAsSettingsError } from "../../agents/pem.js";
+import { readPemFile, rethrowAsSettingsError, statFingerprint } from "../../agents/pem.js";
 import type { Clock } from "../../runtime/clock.js";
 import { every } from "../../runtime/loops.js";
 
@@ -35,7 +34,7 @@ export class TlsFiles {
     private readonly paths: TlsPaths,
     private readonly logger: Logger,
   ) {
-    this.#loadedFingerprint = statFingerprint(paths);
+    this.#loadedFingerprint = fingerprintOf(paths);
     this.#pem = readPemFiles(paths);
     this.#logCertificate("serving mTLS");
   }
@@ -65,7 +64,7 @@ export class TlsFiles {
   }
 
   reloadIfChanged(): void {
-    const stamp = statFingerprint(this.paths);
+    const stamp = fingerprintOf(this.paths);
     if (stamp === this.#loadedFingerprint) {
       this.#reloadFailure = undefined;
       return;
@@ -99,21 +98,8 @@ export class TlsFiles {
   }
 }
 
-/**
- * Returns a string that changes whenever one of the files, or the target of a symlink, changes. Never throws, because
- * reading the files reports the error.
- */
-function statFingerprint({ certFile, keyFile, clientCaFile }: TlsPaths): string {
-  return [certFile, keyFile, clientCaFile]
-    .map((path) => {
-      try {
-        const { ino, size, mtimeNs } = statSync(path, { bigint: true });
-        return `${ino}:${size}:${mtimeNs}`;
-      } catch (error) {
-        return (error as NodeJS.ErrnoException).code ?? "unknown error";
-      }
-    })
-    .join(" ");
+function fingerprintOf({ certFile, keyFile, clientCaFile }: TlsPaths): string {
+  return statFingerprint([certFile, keyFile, clientCaFile]);
 }
 
 /** Throws SettingsError if a file cannot be read or the key does not match the certificate. */

@@ -1,0 +1,24 @@
+/** Asks Consul what the token may write, without writing. Consul's UI uses the same endpoint, which 1.7 introduced. */
+import { asObjectArray } from "../json.js";
+import type { CallOptions } from "./api.js";
+import type { Transport } from "./transport.js";
+
+export interface WriteTarget {
+  resource: "key" | "session";
+  /** This is the key, or the node of the session. */
+  name: string;
+}
+
+/** Returns the targets that the token may not write. Rejects with ConsulError. */
+export function deniedWrites(transport: Transport, targets: readonly WriteTarget[], options?: CallOptions) {
+  const body = targets.map(({ resource, name }) => ({ Resource: resource, Segment: name, Access: "write" }));
+  return transport.call(options, {
+    operation: "acl.authorize",
+    needs: "a known token",
+    request: { method: "POST", path: "/internal/acl/authorize", body },
+    decode: (response) => {
+      const decisions = asObjectArray(response.json(), "the answer");
+      return targets.filter((_, index) => decisions[index]?.["Allow"] === false);
+    },
+  });
+}
