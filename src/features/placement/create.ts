@@ -23,12 +23,13 @@ import { packagedDirectory } from "./job/packaged-files.js";
 import { withLargePolicies } from "./job/large-policies.js";
 import { DRIVERS } from "./job/reference.js";
 import { LeaderLock } from "./move/leader-lock.js";
+import { OwnPermissions } from "./move/own-permissions.js";
 import { PlacementLeader, type PlacementLeaderDeps } from "./move/placement-leader.js";
 import { PlacementOutcomes } from "./move/placement-outcomes.js";
 import { PolicyWatch, type PolicyWatchDeps } from "./move/policy-watch.js";
 import { Placer } from "./placer.js";
 import type { PlacementSettings } from "./settings.js";
-import { PLACER_CAPABILITY, WorkloadCalls } from "./workload-calls.js";
+import { isPlacer, PLACER_CAPABILITY, WorkloadCalls } from "./workload-calls.js";
 
 const DEAD_RECORD_CLEANUP_INTERVAL_MS = 3_600_000;
 
@@ -67,18 +68,30 @@ export function createPlacement(core: Core, inputs: PlacementConfig): Feature {
     clock,
   });
 
+  const permissions = new OwnPermissions({
+    consul,
+    nomad: agents.nomad,
+    self,
+    clock,
+    drivers: settings.jobDrivers,
+    writesNodes: settings.eligibility === "on",
+    hasOtherPlacer: async () => (await nodes()).some((node) => node.name !== self.nodeRef?.node && isPlacer(node)),
+  });
+
   let placer: Placer | undefined;
   let loops: Loops = {};
   if (settings.placer) {
     checkJobSettings(settings);
     const templates = loadJobTemplates(settings, logger);
     placer = new Placer({ nomad, placement, locks, outcomes, templates, settings, clock, logger });
-    loops = createLeaderLoops(core, inputs, { nomad, nodes, selection, placement, outcomes, wasm });
+    loops = createLeaderLoops(core, inputs, { nomad, nodes, selection, placement, outcomes, wasm, permissions });
   } else if (settings.eligibility !== "off")
     logger.warn({}, "--nomad-eligibility has no effect on this sidecar, because it lacks --enable-placement");
 
   const workloads = new WorkloadCalls({
-    placer,
+    placer: placer && {
+      spawn: (order, deadline) => permissions.checkFailover(placer.spawn(order, deadline), deadline.signal),
+    },
     consul,
     nomad: nomadWithoutPolicies,
     self,
@@ -92,7 +105,9 @@ export function createPlacement(core: Core, inputs: PlacementConfig): Feature {
     loops,
     calls: [workloadApi(workloads), policyApi(service, queries)],
     publishes: {
-      capabilities: settings.placer ? [PLACER_CAPABILITY] : [],
+      get capabilities() {
+        return settings.placer && permissions.missing === undefined ? [PLACER_CAPABILITY] : [];
+      },
       stateFields: () => omitUndefined({ policy: clusterPolicy?.context, workOutcomes: outcomes.list() }),
     },
     readsWholeCluster: settings.placer,
@@ -102,17 +117,23 @@ export function createPlacement(core: Core, inputs: PlacementConfig): Feature {
 
 /** The placement leader shares these parts with Spawn, so that a failover chooses a node in the same way. */
 type LeaderLoopDeps = Pick<PlacementLeaderDeps, "nomad" | "selection" | "placement" | "outcomes"> &
-  Pick<PolicyWatchDeps, "nodes" | "wasm">;
+  Pick<PolicyWatchDeps, "nodes" | "wasm"> & { permissions: OwnPermissions };
 
 /** Every sidecar with --enable-placement runs these loops, but they act only while it holds the leader lock. */
 function createLeaderLoops(
   { agents, self, view, runtime }: Core,
   { settings, metrics, clusterPolicy }: PlacementConfig,
-  { nomad, nodes, selection, placement, outcomes, wasm }: LeaderLoopDeps,
+  { nomad, nodes, selection, placement, outcomes, wasm, permissions }: LeaderLoopDeps,
 ): Loops {
   const { clock, logger, random } = runtime;
   const { consul, consulHealth, leftOut } = agents;
-  const lock = new LeaderLock({ consul, clock, self, eligibility: settings.eligibility });
+  const lock = new LeaderLock({
+    consul,
+    clock,
+    self,
+    eligibility: settings.eligibility,
+    mayLead: () => permissions.mayLead(),
+  });
   const leader = new PlacementLeader({
     nomad,
     consul,
@@ -146,6 +167,7 @@ function createLeaderLoops(
     },
   });
   return {
+    "placer permissions": (signal) => permissions.run(signal),
     placement: (signal) => leader.run(signal),
     eligibility: (signal) => eligibility.run(signal),
     "dead records": every(clock, DEAD_RECORD_CLEANUP_INTERVAL_MS, (signal) =>

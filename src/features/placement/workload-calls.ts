@@ -21,7 +21,7 @@ import type { Placer } from "./placer.js";
 import { type Deadline, withDeadline } from "./deadline.js";
 import { readBlockedMoves } from "./move/leader-lock.js";
 
-/** A node advertises this capability if its sidecar runs with --enable-placement. */
+/** A node advertises this capability if its sidecar runs with --enable-placement and lacks no permission. */
 export const PLACER_CAPABILITY = "placer";
 /** This timeout applies to reading a list of all workloads or nodes. Several callers can share one such read. */
 const LIST_TIMEOUT_MS = 10_000;
@@ -33,9 +33,17 @@ const RESPONSE_MARGIN_MS = 300;
 /** The pattern matches the beginning of an allocation ID, as Nomad's command line shows it. */
 const ALLOCATION_PREFIX = /^[0-9a-f]{8}(?:-[0-9a-f-]{0,27})?$/;
 
+export function isPlacer(view: NodeView): boolean {
+  return (
+    isTrusted(view.trust) &&
+    isInService(view) === true &&
+    view.beacon?.record.capabilities.includes(PLACER_CAPABILITY) === true
+  );
+}
+
 export interface WorkloadCallsDeps {
   /** The placer is undefined if this sidecar runs without --enable-placement. */
-  placer: Placer | undefined;
+  placer: Pick<Placer, "spawn"> | undefined;
   consul: Pick<ConsulApi, "kvGet">;
   nomad: Pick<NomadJobs, "job" | "jobs" | "jobAllocations" | "allocationsOf" | "allocationsByPrefix" | "stop" | "logs">;
   self: Pick<Self, "nodeRef">;
@@ -136,14 +144,9 @@ export class WorkloadCalls implements Workloads {
     return withDeadline(signal, endMs, nowMs, (deadline) => act({ ...deadline, token }), toPlacementError);
   }
 
-  async #requirePlacer(): Promise<Placer> {
+  async #requirePlacer(): Promise<Pick<Placer, "spawn">> {
     if (this.deps.placer !== undefined) return this.deps.placer;
-    const placers = (await this.deps.nodes()).filter(
-      (view) =>
-        isTrusted(view.trust) &&
-        isInService(view) === true &&
-        view.beacon?.record.capabilities.includes(PLACER_CAPABILITY) === true,
-    );
+    const placers = (await this.deps.nodes()).filter(isPlacer);
     const others =
       placers.length === 0
         ? "No sidecar in the cluster runs with it"

@@ -3,6 +3,7 @@ import type { FeatureReader } from "../measure/local-node-reader.js";
 
 /** A feature, or the uptime observer, adds these values to this node's signed records. */
 export interface RecordContribution {
+  /** The core reads this field for each beacon, so it can be a getter. */
   capabilities?: readonly string[];
   /** Measures the values that the feature adds to this node's beacon. */
   read?: FeatureReader;

@@ -77,7 +77,9 @@ export function createPublishing(
     nomad,
     hostname: hostname(),
     hostPaths: defaultHostPaths(process.env["XDG_RUNTIME_DIR"]),
-    extraCapabilities: [...settings.capabilities, ...contributions.flatMap(({ capabilities }) => capabilities ?? [])],
+    get extraCapabilities() {
+      return [...settings.capabilities, ...contributions.flatMap(({ capabilities }) => capabilities ?? [])];
+    },
     probeSummary: probe.summary,
     extraReaders: contributions.flatMap(({ read }) => read ?? []),
   });

@@ -9,6 +9,7 @@ const NOT_IN_CLUSTER_PREFIX = "This host is not in the cluster:";
 const NOT_MEASURED_PREFIX = "This host is not measured:";
 const NOT_PLACING_PREFIX =
   "This host places no workloads until you correct its cluster policy and restart the sidecar:";
+const PLACER_TOKEN_ADVICE = "Give it the tokens of a placer (docs/how-to/secure-consul.md).";
 
 /** Each function builds the message for one problem. Every message ends with what the operator should do. */
 const PROBLEM_MESSAGES = {
@@ -34,6 +35,9 @@ const PROBLEM_MESSAGES = {
   record: (reason: string) => `${NOT_IN_CLUSTER_PREFIX} ${reason}`,
   port: (reason: string) => `${NOT_MEASURED_PREFIX} ${reason}`,
   policy: (reason: string) => `${NOT_PLACING_PREFIX} ${reason}`,
+  placer: (reason: string) => `This host cannot move workloads: ${reason}. ${PLACER_TOKEN_ADVICE}`,
+  "node-write": (reason: string) =>
+    `This host cannot rank or take out Nomad's nodes: ${reason}. ${PLACER_TOKEN_ADVICE}`,
 } as const;
 
 export type ProblemName = keyof typeof PROBLEM_MESSAGES;

@@ -69,6 +69,8 @@ export interface LeaderLockDeps {
   self: Pick<Self, "nodeRef">;
   /** The lock's value shows this sidecar's --nomad-eligibility to the other nodes. */
   eligibility?: string;
+  /** While this returns false, the sidecar leaves the lock to the others. */
+  mayLead?: () => Promise<boolean>;
 }
 
 export class LeaderLock {
@@ -88,6 +90,10 @@ export class LeaderLock {
     const { consul, clock, self } = this.deps;
     const nodeRef = self.nodeRef;
     if (nodeRef === undefined) return false;
+    if ((await this.deps.mayLead?.()) === false) {
+      await this.release(signal);
+      return false;
+    }
     const key = leaderLockKey(nodeRef.datacenter);
     const before = this.#state;
     if (before.role !== "leader") {
