@@ -57,6 +57,8 @@ job "hypercore-ibrl" {
     stagger      = "30s"
     # Nomad 1.11 and later uses this instead of stagger: it waits until a sidecar has been healthy for this time.
     min_healthy_time = "30s"
+    # Without this, each evaluation after a failed deployment would update one more host.
+    auto_revert = true
   }
 
   group "sidecar" {
@@ -115,6 +117,14 @@ job "hypercore-ibrl" {
         }
 
         check {
+          name     = "joined"
+          type     = "http"
+          path     = "/readyz?joined"
+          interval = "10s"
+          timeout  = "2s"
+        }
+
+        check {
           name     = "ready"
           type     = "http"
           path     = "/readyz"
@@ -143,13 +153,14 @@ job "hypercore-ibrl" {
       template {
         destination = "local/hypercore"
         perms       = "0755"
-        data        = "#!/bin/sh\nexec /usr/bin/hypercore \"$@\"\n"
+        data        = "#!/bin/sh\nexport IBRL_API_TOKEN_FILE=/var/lib/hypercore-ibrl/api.token\nexec /usr/bin/hypercore \"$@\"\n"
       }
 
       # The Nomad variable can also have notify_url, the webhook for notifications (docs/how-to/get-notified.md).
       template {
         destination = "${NOMAD_SECRETS_DIR}/nomad.env"
         env         = true
+        splay       = "30s"
         data        = <<-EOT
           {{ if nomadVarExists "nomad/jobs/hypercore-ibrl" }}{{ with nomadVar "nomad/jobs/hypercore-ibrl" }}{{ range .Tuples }}
           {{ if eq .K "nomad_token" }}NOMAD_TOKEN={{ .V }}{{ end }}

@@ -6,7 +6,7 @@
 # docs/how-to/install-as-nomad-job.md has the steps.
 #
 # Everybody who can read the job sees these variables. Secrets are therefore files on each host, or items of the Nomad
-# variable nomad/jobs/hypercore-ibrl.
+# variable nomad/jobs/hypercore-ibrl. Those of the placers are in nomad/jobs/hypercore-ibrl/placer.
 
 variable "state" {
   description = "Where each host's key is stored: host (a static host volume), dynamic (a dynamic host volume) or sticky (the allocation's disk)."
@@ -38,7 +38,45 @@ variable "settings" {
   }
   validation {
     condition     = length(setintersection(keys(var.settings), ["IBRL_STATE_DIR", "IBRL_GRPC_BIND_ADDR", "IBRL_HTTP_BIND_ADDR"])) == 0
-    error_message = "The job sets the state directory and the API's addresses. Use the variables state, bind_address, grpc_port and http_port."
+    error_message = "The job sets the state directory and the API's addresses. Use the variables state, bind_address, https_address, grpc_port and http_port."
+  }
+}
+
+variable "placers" {
+  description = "Node IDs of the two or three Nomad clients whose sidecars place workloads."
+  type        = list(string)
+  default     = []
+  validation {
+    condition     = length([for id in var.placers : id if regex_replace(id, "^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$", "-") != "-"]) == 0
+    error_message = "Name each client by its whole node ID, as nomad node status -verbose shows it."
+  }
+}
+
+variable "placer_settings" {
+  description = "Further settings of the placers, such as IBRL_NOMAD_POLICIES."
+  type        = map(string)
+  default     = {}
+  validation {
+    condition     = length([for name in keys(var.placer_settings) : name if regex_replace(name, "(?i).*(token|http.auth|notify.url)$", "") == ""]) == 0
+    error_message = "Readers of the job see its settings, so they must not contain a token, a password or the webhook's URL. Put tokens and the URL into the Nomad variable nomad/jobs/hypercore-ibrl."
+  }
+  validation {
+    condition     = length([for name in keys(var.placer_settings) : name if regex_replace(name, "^[A-Z][A-Z0-9_]*$", "") != ""]) == 0
+    error_message = "Name each setting by its environment variable, such as IBRL_BEACON_PRICE."
+  }
+  validation {
+    condition     = length(setintersection(keys(var.placer_settings), ["IBRL_STATE_DIR", "IBRL_GRPC_BIND_ADDR", "IBRL_HTTP_BIND_ADDR"])) == 0
+    error_message = "The job sets the state directory and the API's addresses. Use the variables state, bind_address, https_address, grpc_port and http_port."
+  }
+}
+
+variable "excluded_nodes" {
+  description = "Node IDs of the Nomad clients that get no sidecar."
+  type        = list(string)
+  default     = []
+  validation {
+    condition     = length([for id in var.excluded_nodes : id if regex_replace(id, "^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$", "-") != "-"]) == 0
+    error_message = "Name each client by its whole node ID, as nomad node status -verbose shows it."
   }
 }
 
@@ -137,9 +175,21 @@ variable "nomad_addr" {
 }
 
 variable "bind_address" {
-  description = "Address for gRPC and HTTP. Other addresses than loopback need TLS (docs/how-to/secure-consul.md)."
+  description = "Address for gRPC and HTTP. To serve other hosts, use https_address."
   type        = string
   default     = "127.0.0.1"
+}
+
+variable "https_address" {
+  description = "Serve the web UI and the metrics with mTLS on this address, such as 0.0.0.0 (docs/how-to/monitor.md)."
+  type        = string
+  default     = ""
+}
+
+variable "health_port" {
+  description = "With https_address: the port on loopback for Nomad's checks, which have no client certificate."
+  type        = number
+  default     = 8002
 }
 
 variable "grpc_port" {
@@ -182,6 +232,12 @@ variable "stagger" {
   default     = "30s"
 }
 
+variable "healthy_deadline" {
+  description = "Nomad 1.11 reverts an update if a sidecar is not healthy after this time. Above stagger, and below 20m."
+  type        = string
+  default     = "15m"
+}
+
 variable "release" {
   description = "Any text. A new text restarts the sidecars, for example after an update of the package."
   type        = string
@@ -200,6 +256,32 @@ locals {
   groups = local.installed ? [{ group = "sidecar", arch = "", url = "", sha256 = "" }] : local.tarballs
   user   = var.user != "" ? var.user : local.installed ? "hypercore-ibrl" : "nobody"
 
+  # The placers have their own group, because every task can read the job's Nomad variable, but only its own group's.
+  job_variable = "nomad/jobs/hypercore-ibrl"
+  sidecar_groups = concat(
+    [for group in local.groups : merge(group, { is_placer = false, variables = [local.job_variable] })],
+    [for group in local.groups : merge(group, {
+      group     = replace(group.group, "sidecar", "placer")
+      is_placer = true
+      variables = [local.job_variable, "${local.job_variable}/${replace(group.group, "sidecar", "placer")}"]
+    }) if length(var.placers) > 0],
+  )
+  placer_env = merge({ IBRL_ENABLE_PLACEMENT = "true" }, var.placer_settings)
+
+  https = var.https_address != ""
+  https_env = {
+    IBRL_HTTP_BIND_ADDR     = "${var.https_address}:${var.http_port}"
+    IBRL_HEALTH_BIND_ADDR   = "127.0.0.1:${var.health_port}"
+    IBRL_TLS_PORTS          = "http"
+    IBRL_TLS_CERT_FILE      = "/secrets/tls_cert"
+    IBRL_TLS_KEY_FILE       = "/secrets/tls_key"
+    IBRL_TLS_CLIENT_CA_FILE = "/secrets/tls_client_ca"
+  }
+  secret_files = concat(
+    ["consul_token", "consul_ca", "consul_cert", "consul_key"],
+    local.https ? ["tls_cert", "tls_key", "tls_client_ca"] : [],
+  )
+
   state_dir = var.state == "sticky" ? "/alloc/data/ibrl" : "/var/lib/hypercore-ibrl"
   config    = local.installed ? "/etc/hypercore-ibrl" : local.state_dir
   tls       = substr(var.consul_http_addr, 0, 8) == "https://"
@@ -213,7 +295,7 @@ locals {
     "#!/bin/sh",
     # Only a host that was prepared by hand is sure to have a token file.
     var.state == "host" ? "" : "[ -e \"$CONSUL_HTTP_TOKEN_FILE\" ] || unset CONSUL_HTTP_TOKEN_FILE",
-    "[ \"$1\" = sidecar ] || export IBRL_GRPC_ADDR=\"$IBRL_GRPC_BIND_ADDR\"",
+    "[ \"$1\" = sidecar ] || export IBRL_GRPC_ADDR=\"$IBRL_GRPC_BIND_ADDR\" IBRL_API_TOKEN_FILE=${local.state_dir}/api.token",
     # The shell finds the tarball's directory, whose name contains the version.
     local.installed ? "exec '${var.node_program}' '${var.hypercore}' \"$@\"" : "cd / && exec local/ibrl/*/bin/node local/ibrl/*/bin/run.js \"$@\"",
   ]))
@@ -227,9 +309,12 @@ locals {
     NOMAD_ADDR = var.nomad_addr != "" ? var.nomad_addr : "unix://$${NOMAD_SECRETS_DIR}/api.sock"
   }
 
-  # A template repeats the text between these two for each item of the Nomad variable, whose name is .K and value is .V.
-  each_item = "{{ if nomadVarExists \"nomad/jobs/hypercore-ibrl\" }}{{ with nomadVar \"nomad/jobs/hypercore-ibrl\" }}{{ range .Tuples }}"
-  end_items = "{{ end }}{{ end }}{{ end }}"
+  # Each group's templates begin with this text, which collects the items of its Nomad variables in $items. An item of
+  # the group overrides the job's.
+  read_items = { for group in local.sidecar_groups : group.group => join("", concat(
+    ["{{ $items := sprig_dict }}"],
+    [for path in group.variables : "{{ if nomadVarExists \"${path}\" }}{{ with nomadVar \"${path}\" }}{{ range .Tuples }}{{ $_ := sprig_set $items .K .V }}{{ end }}{{ end }}{{ end }}"],
+  )) }
 }
 
 job "hypercore-ibrl" {
@@ -248,23 +333,44 @@ job "hypercore-ibrl" {
     operator  = "is_set"
   }
 
+  dynamic "constraint" {
+    for_each = var.excluded_nodes
+    content {
+      attribute = "${node.unique.id}"
+      operator  = "!="
+      value     = constraint.value
+    }
+  }
+
   update {
     max_parallel = 1
     stagger      = var.stagger
     # Nomad 1.11 and later uses this instead of stagger: it waits until a sidecar has been healthy for this time.
     min_healthy_time  = var.stagger
-    healthy_deadline  = "15m"
+    healthy_deadline  = var.healthy_deadline
     progress_deadline = "20m"
+    # Without this, each evaluation after a failed deployment would update one more host.
+    auto_revert = true
   }
 
   dynamic "group" {
-    for_each = local.groups
+    for_each = local.sidecar_groups
     labels   = [group.value.group]
     content {
       dynamic "constraint" {
         for_each = local.installed ? [] : [group.value.arch]
         content {
           attribute = "${attr.cpu.arch}"
+          value     = constraint.value
+        }
+      }
+
+      # A client can choose its own name and meta, but cannot take the ID of another client.
+      dynamic "constraint" {
+        for_each = group.value.is_placer ? [join(",", var.placers)] : var.placers
+        content {
+          attribute = "${node.unique.id}"
+          operator  = group.value.is_placer ? "set_contains_any" : "!="
           value     = constraint.value
         }
       }
@@ -288,10 +394,19 @@ job "hypercore-ibrl" {
         port "probe" {
           static = var.probe_port
         }
+        dynamic "port" {
+          for_each = local.https ? ["health"] : []
+          labels   = [port.value]
+          content {
+            static = var.health_port
+          }
+        }
       }
 
       ephemeral_disk {
-        sticky = var.state == "sticky"
+        # A node that changes its group gets a new disk. A validation cannot compare two variables, so a conversion
+        # fails with the reason.
+        sticky = var.state == "sticky" && group.value.is_placer ? parseint("placers need state dynamic or host, because with sticky they would lose their keys", 10) > 0 : var.state == "sticky"
       }
 
       dynamic "volume" {
@@ -317,23 +432,19 @@ job "hypercore-ibrl" {
         service {
           name     = "hypercore-ibrl"
           provider = "nomad"
-          port     = "http"
-          address  = var.bind_address
+          port     = local.https ? "health" : "http"
+          address  = local.https ? "127.0.0.1" : var.bind_address
 
-          check {
-            name     = "alive"
-            type     = "http"
-            path     = "/healthz"
-            interval = "10s"
-            timeout  = "2s"
-          }
-
-          check {
-            name     = "ready"
-            type     = "http"
-            path     = "/readyz"
-            interval = "10s"
-            timeout  = "2s"
+          # An update waits for these checks. None of them restarts a sidecar.
+          dynamic "check" {
+            for_each = { alive = "/healthz", ready = "/readyz", joined = "/readyz?joined" }
+            content {
+              name     = check.key
+              type     = "http"
+              path     = check.value
+              interval = "10s"
+              timeout  = "2s"
+            }
           }
         }
 
@@ -373,7 +484,7 @@ job "hypercore-ibrl" {
           CONSUL_CACERT          = local.tls ? "${local.config}/ca.pem" : ""
           CONSUL_CLIENT_CERT     = var.consul_client_certificate ? "${local.config}/client.pem" : ""
           CONSUL_CLIENT_KEY      = var.consul_client_certificate ? "${local.config}/client-key.pem" : ""
-        }, var.settings)
+        }, local.https ? local.https_env : {}, var.settings, group.value.is_placer ? local.placer_env : {})
 
         # The socket always needs a NOMAD_TOKEN. Without ACLs the task's identity is enough. With ACLs, Nomad before
         # 1.11.1 does not accept an identity for /v1/agent/self, so the template replaces it with a token (docs/how-to/install-as-nomad-job.md).
@@ -387,34 +498,32 @@ job "hypercore-ibrl" {
           data        = local.script
         }
 
-        # These values override `env`.
+        # These values override `env`. If one changes, each sidecar restarts at a random time within `splay`.
         template {
           destination = "secrets/nomad.env"
           perms       = "0600"
           env         = true
+          splay       = var.stagger
           data        = <<-EOT
+            ${local.read_items[group.value.group]}
             {{ with env "meta.ibrl_price" }}IBRL_BEACON_PRICE={{ . | toJSON }}{{ end }}
-            ${local.each_item}
-            {{ if eq .K "nomad_token" }}NOMAD_TOKEN={{ .V }}{{ end }}
-            {{ if eq .K "notify_url" }}IBRL_NOTIFY_URL={{ .V | toJSON }}{{ end }}
-            {{ if eq .K "consul_token" }}CONSUL_HTTP_TOKEN_FILE=/secrets/consul_token{{ end }}
-            {{ if eq .K "consul_ca" }}CONSUL_CACERT=/secrets/consul_ca{{ end }}
-            {{ if eq .K "consul_cert" }}CONSUL_CLIENT_CERT=/secrets/consul_cert{{ end }}
-            {{ if eq .K "consul_key" }}CONSUL_CLIENT_KEY=/secrets/consul_key{{ end }}
-            ${local.end_items}
+            {{ with $items.nomad_token }}NOMAD_TOKEN={{ . }}{{ end }}
+            {{ with $items.notify_url }}IBRL_NOTIFY_URL={{ . | toJSON }}{{ end }}
+            {{ if $items.consul_token }}CONSUL_HTTP_TOKEN_FILE=/secrets/consul_token{{ end }}
+            {{ if $items.consul_ca }}CONSUL_CACERT=/secrets/consul_ca{{ end }}
+            {{ if $items.consul_cert }}CONSUL_CLIENT_CERT=/secrets/consul_cert{{ end }}
+            {{ if $items.consul_key }}CONSUL_CLIENT_KEY=/secrets/consul_key{{ end }}
           EOT
         }
 
         dynamic "template" {
-          for_each = ["consul_token", "consul_ca", "consul_cert", "consul_key"]
+          for_each = local.secret_files
           content {
             destination = "secrets/${template.value}"
             perms       = "0400"
             uid         = var.user_id
-            data        = "${local.each_item}{{ if eq .K \"${template.value}\" }}{{ .V }}{{ end }}${local.end_items}"
-            # The sidecar reloads its token. New certificates restart the sidecars, at random times within `splay`.
-            change_mode = template.value == "consul_token" ? "noop" : "restart"
-            splay       = var.stagger
+            data        = "${local.read_items[group.value.group]}{{ with $items.${template.value} }}{{ . }}{{ end }}"
+            change_mode = "noop" # The sidecar reloads these files.
           }
         }
 
@@ -428,8 +537,9 @@ job "hypercore-ibrl" {
         }
 
         resources {
-          cpu    = 100
-          memory = 192
+          cpu = 100
+          # A placer reads the whole cluster, and runs the commands of `nomad alloc exec`.
+          memory = group.value.is_placer ? 384 : 192
         }
       }
     }

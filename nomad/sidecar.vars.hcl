@@ -22,6 +22,14 @@ create_volumes = true
 # Tokens and the webhook's URL belong in the Nomad variable nomad/jobs/hypercore-ibrl.
 settings = {}
 
+# List the node IDs of two or three Nomad clients whose sidecars place workloads, and give them further settings, such as
+# { IBRL_NOMAD_POLICIES = "cost-optimized" }. Their tokens belong in the Nomad variable nomad/jobs/hypercore-ibrl/placer.
+placers         = []
+placer_settings = {}
+
+# List the node IDs of the Nomad clients that get no sidecar.
+excluded_nodes = []
+
 # Set the Nomad datacenters and namespace to run in.
 datacenters = ["*"]
 namespace   = "default"
@@ -57,10 +65,15 @@ consul_client_certificate = false
 # Set the address of the local Nomad client. "" means the task's own socket, whose path can have at most 107 bytes.
 nomad_addr = ""
 
-# gRPC and HTTP listen on this address. An address other than loopback needs TLS (docs/how-to/secure-consul.md).
+# gRPC and HTTP listen on this address. To serve other hosts, use https_address.
 bind_address = "127.0.0.1"
 grpc_port    = 8000
 http_port    = 8001
+
+# Serve the web UI and the metrics with mTLS on this address, such as "0.0.0.0" (docs/how-to/monitor.md). Nomad's checks then
+# use health_port on loopback.
+https_address = ""
+health_port   = 8002
 
 # Probes use this UDP port. If you change it, also set IBRL_PROBE_BIND_ADDR.
 probe_port = 8862
@@ -77,6 +90,9 @@ beacon_events = ""
 
 # Nomad waits this time between the updates of two hosts. Make it longer than a sidecar takes to start.
 stagger = "30s"
+
+# Nomad 1.11 reverts an update if a sidecar is not healthy after this time. Keep it above stagger, and below 20m.
+healthy_deadline = "15m"
 
 # This can be any text. A new text restarts the sidecars, one host after the other. Change it after each update of the package,
 # or add -var release=TEXT to the command.

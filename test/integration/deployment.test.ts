@@ -381,11 +381,20 @@ describe("Nomad system job", () => {
   test.each([
     ["state=dynamik", "must be host, dynamic or sticky"],
     ...SETTINGS.filter(({ secret }) => secret).map(({ env }) => [`settings={${env}="x"}`, "must not contain a token"]),
+    ['placer_settings={NOMAD_TOKEN="x"}', "must not contain a token"],
+    ['placers=["node-1"]', "by its whole node ID"],
+    ['excluded_nodes=["4f2a81c0"]', "by its whole node ID"],
     ['settings={"beacon-price"="1"}', "by its environment variable"],
     ['settings={IBRL_STATE_DIR="/tmp"}', "Use the variables state"],
   ])("refuses the variable %s", async (variable, reason) => {
     const output = nomad("job", "run", "-output", `-var=${variable}`, "nomad/sidecar.nomad.hcl");
     await expect(output).rejects.toThrow(new RegExp(reason.replaceAll(" ", "\\s+")));
+  });
+
+  test("refuses placers with the state sticky, because they would lose their keys", async () => {
+    const variables = ["-var=state=sticky", '-var=placers=["4f2a81c0-0000-4000-8000-000000000001"]'];
+    const output = nomad("job", "run", "-output", ...variables, "nomad/sidecar.nomad.hcl");
+    await expect(output).rejects.toThrow("placers need state dynamic or host");
   });
 
   test("runs one sidecar on each client of both node pools, with Nomad's health checks and Nomad read over the task's socket", async () => {
@@ -401,6 +410,7 @@ describe("Nomad system job", () => {
         const checks = Object.values(JSON.parse(stdout) as Record<string, { Check: string; Status: string }>);
         expect(checks.map(({ Check, Status }) => `${Check} ${Status}`).sort()).toEqual([
           `alive ${checked}`,
+          `joined ${checked}`,
           `ready ${checked}`,
         ]);
       }
