@@ -8,3 +8,6 @@ key_prefix "ibrl/v1/pins/{{datacenter}}/" { policy = "write" }
 
 # Add and remove silences. A person who only does that needs only this rule. Never give it to a sidecar.
 key_prefix "ibrl/v1/silences/{{datacenter}}/" { policy = "write" }
+
+# Delete expired traffic reports with hypercore cluster prune --usage.
+key_prefix "ibrl/v1/usage/{{datacenter}}/" { policy = "write" }

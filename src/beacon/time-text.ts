@@ -33,3 +33,9 @@ export function formatTimeSpan(ms: number): string {
   const hasRest = index >= 0 && ms < 5 * size && ms % size >= next;
   return hasRest ? `${formatDuration(ms)} ${formatDuration(ms % size)}` : formatDuration(ms);
 }
+
+/** Returns when the month that contains this time begins in UTC, or the month that is `offset` months later. */
+export function startOfMonth(atMs: number, offset = 0): number {
+  const at = new Date(atMs);
+  return Date.UTC(at.getUTCFullYear(), at.getUTCMonth() + offset);
+}

@@ -227,7 +227,7 @@ test(
     // The price is empty because several prices apply.
     expect([cell("node"), cell("workload"), cell("price_usd_per_gb")]).toEqual(["node-1", id, ""]);
     expect(Number(cell("bytes_out"))).toBeGreaterThan(28 * MB);
-    const text = await runCli(["cluster", "usage", "--by", "node", "--grpc-addr", grpc]);
+    const text = await runCli(["cluster", "usage", "--by", "node", "--no-remainder", "--grpc-addr", grpc]);
     expect(text.stdout).toMatch(
       /NODE +IN +OUT +PRICE\/GB +AMOUNT +CONFIRMED +PEERS +NOTE\nnode-1 +2\.\d\d MB +\d\d\.\d MB +- +\$0\.000\d+\+ .+ ports only\n/,
     );

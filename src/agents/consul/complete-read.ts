@@ -139,6 +139,29 @@ export async function listSubPrefixes(
   return keys.filter((key) => key.endsWith("/")).map((key) => key.slice(prefix.length, -1));
 }
 
+/** Returns all keys under `prefix`. Rejects with ConsulError, also if ACLs hide some of them. */
+export async function listKeys(
+  consul: Pick<ConsulApi, "kvKeys">,
+  prefix: string,
+  options: ReadOptions,
+): Promise<string[]> {
+  return (await rejectIfFilteredByAcl(consul.kvKeys(prefix, options), "kv.keys", `key:read below "${prefix}"`)).value;
+}
+
+/** Reads these keys a few at a time, and skips those that do not exist. Rejects with ConsulError. */
+export async function readKeys(
+  consul: Pick<ConsulApi, "kvGet">,
+  keys: readonly string[],
+  options: ReadOptions,
+): Promise<KvEntry[]> {
+  const entries: KvEntry[] = [];
+  for (let i = 0; i < keys.length; i += MAX_CONCURRENT_READS) {
+    const read = await Promise.all(keys.slice(i, i + MAX_CONCURRENT_READS).map((key) => consul.kvGet(key, options)));
+    entries.push(...read.flatMap(({ value }) => value ?? []));
+  }
+  return entries;
+}
+
 /** Reads the KV entries under one node's prefix. If they are too large, the result is empty and marked `excessive`. */
 export async function readNodePrefix(
   consul: Pick<ConsulApi, "kvList">,

@@ -68,6 +68,10 @@ export const IncidentsDefinition = defineService("ibrl.v1.Incidents", ibrl.v1, {
   List: ["IncidentsQuery", "IncidentDocuments", "public"],
 });
 
+export const BillsDefinition = defineService("ibrl.v1.Bills", ibrl.v1, {
+  Read: ["BillQuery", "stream NodeUsage", "public"],
+});
+
 export const ProbesDefinition = defineService("ibrl.v1.Probes", ibrl.v1, {
   Probe: ["ProbeRequest", "stream ProbeAnswer", "local"],
   Scan: ["ScanRequest", "stream ProbeAnswer", "local"],

@@ -3,6 +3,7 @@
  * cost at the node's price, and what the peers counted at their end. Pure.
  */
 import type { Signed } from "../records/envelope.js";
+import { chargesOfRow, sumChargesByDestination } from "./charges.js";
 import {
   type ByteCounts,
   compareStatements,
@@ -21,7 +22,7 @@ import { compareStrings } from "../records/fields.js";
 const TOLERANCE_RATIO = 0.05;
 const TOLERANCE_BYTES = 64 * 1024;
 /** A node that is counting has published its report this long after the period's end. */
-const REPORT_DUE_MS = 60_000;
+export const REPORT_DUE_MS = 60_000;
 
 /**
  * This is the result of comparing a node's byte counts with its peer's. `agreed` means that both counted the same.
@@ -120,8 +121,7 @@ function sumAllocationRows(parts: readonly ReportRow[]) {
   const { periodStartMs, periodMs, node, datacenter } = record;
   const { job, namespace, allocation } = row;
   const rows = parts.map((part) => part.row);
-  const priced = rows.flatMap(bytesByPrice);
-  const amounts = priced.flatMap(({ price, bytes }) => (price === undefined ? [] : BigInt(price) * bytes));
+  const charges = parts.flatMap((part) => chargesOfRow(part.row, part.record));
   return {
     periodStartMs,
     periodMs,
@@ -135,18 +135,18 @@ function sumAllocationRows(parts: readonly ReportRow[]) {
     allocation,
     name: rows.find(({ name }) => name !== undefined)?.name,
     portsOnly: rows.some(({ portsOnly }) => portsOnly),
-    destinations: rows.flatMap(({ destinations = [] }) => destinations),
+    partial: rows.some(({ partial }) => partial),
+    parentJob: rows.find(({ parentJob }) => parentJob !== undefined)?.parentJob,
+    /** Releases up to 0.5 report no remainder. */
+    isEarlierRelease: record.uplinkMeteredMs === undefined,
+    charges: sumChargesByDestination(charges),
     unmeteredMs: rows.reduce((ms, { unmeteredMs = 0 }) => ms + unmeteredMs, 0),
     meteredMs: rows.reduce((ms, { meteredMs }) => ms + meteredMs, 0),
     ...rows.reduce<ByteCounts>(addBytes, NO_BYTES),
-    /** The list has each price that applied to some traffic, without duplicates. */
-    pricesMicroUsdPerGb: [...new Set(priced.flatMap(({ price }) => price ?? []))],
     /** The list has the hashes of the reports that were summed. */
     statements: [...new Set(parts.map(({ hash }) => hash))],
     /** The field is true if the operator set no price. */
     ...(parts.some((part) => part.record.isDefaultPrice) && { isDefaultPrice: true as const }),
-    /** The amount is in 1e-15 US dollars. It is absent if some of the traffic had no price. */
-    ...(amounts.length === priced.length && { amountFemtoUsd: amounts.reduce((sum, amount) => sum + amount, 0n) }),
   };
 }
 
@@ -215,19 +215,6 @@ function peerCountsKey(key: string, { periodStartMs, periodMs }: Period): string
 
 function isWithinTolerance(a: number, b: number): boolean {
   return Math.abs(a - b) <= Math.max(TOLERANCE_BYTES, TOLERANCE_RATIO * Math.max(a, b));
-}
-
-/** Splits the row's traffic into that with peers that have their own price, and the rest. Empty parts are left out. */
-function bytesByPrice(row: UsageRow): { price: number | undefined; bytes: bigint }[] {
-  const apart = row.peers
-    .map((peer) => ({ price: peer.priceMicroUsdPerGb, bytes: totalBytes(peer) }))
-    .filter(({ price }) => price !== undefined);
-  const rest = apart.reduce((left, { bytes }) => left - bytes, totalBytes(row));
-  return [{ price: row.priceMicroUsdPerGb, bytes: rest }, ...apart].filter(({ bytes }) => bytes !== 0n);
-}
-
-function totalBytes({ bytesIn, bytesOut }: ByteCounts): bigint {
-  return BigInt(bytesIn) + BigInt(bytesOut);
 }
 
 const NO_BYTES: ByteCounts = { bytesIn: 0, bytesOut: 0 };

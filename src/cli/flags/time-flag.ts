@@ -2,7 +2,7 @@
 import { trimAndUnquote } from "../../agents/setting-text.js";
 import { parseDuration } from "../../runtime/setting-values.js";
 import { UsageError } from "../command/failure.js";
-import { DAY_MS } from "../../beacon/time-text.js";
+import { DAY_MS, startOfMonth } from "../../beacon/time-text.js";
 
 /** A time counts as future only beyond this margin, because it can come from a node whose clock is slightly ahead. */
 const CLOCK_MARGIN_MS = 60_000;
@@ -20,6 +20,8 @@ const TIME_OF_DAY_PATTERN =
 export function parseTimeFlag(flag: string, text: string | undefined, nowMs: number): number | undefined {
   if (text === undefined) return undefined;
   const given = trimAndUnquote(text);
+  const monthsAgo = ["this-month", "last-month"].indexOf(given.toLowerCase());
+  if (monthsAgo >= 0) return startOfMonth(nowMs, -monthsAgo);
   const agoMs = parseDuration(given.replace(/^-| ago$/, ""));
   if (!Number.isNaN(agoMs)) return nowMs - agoMs;
   const [, day, time = ""] = DAY_PATTERN.exec(given) ?? [];

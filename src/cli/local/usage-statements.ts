@@ -1,64 +1,54 @@
 /**
- * Reads traffic reports from the cluster, a sidecar's state directory, or saved `cluster usage --json` output. Each
- * report is verified against its node's key, and those that fail are listed as rejected.
+ * Reads traffic reports from a sidecar's state directory or from saved `cluster usage --json` output. Each report is
+ * verified against its node's key, and those that fail are listed as rejected.
  */
 import { type VerifiedStatement, verifyStatement, type Signed } from "../../beacon/records/envelope.js";
-import { isTrusted } from "../../beacon/trust/node-view.js";
-import { untrustedKeyReason, type TrustedKeysAndRotations } from "../../beacon/proofs/proof-file.js";
+import { groupBy } from "../../beacon/group-by.js";
+import { stringEnum, time } from "../../beacon/records/fields.js";
 import { verifyRotation, type Rotation } from "../../beacon/records/rotation.js";
 import { createFirstKeyLookup } from "../../beacon/trust/rotation-chain.js";
+import { isWithinQuery, MONTHLY_TOTAL, type MonthlyTotal, monthlyTotalKey } from "../../beacon/proofs/monthly-total.js";
 import { dropSupersededReports } from "../../beacon/proofs/usage.js";
 import {
   compareStatements,
   matchesUsageQuery,
   parsePeriodStart,
-  extractSignedUsageBytes,
   USAGE,
   usageKey,
   type UsageQuery,
   type UsageStatement,
 } from "../../beacon/proofs/usage-record.js";
-import type { PlacementSource } from "../sources/placement-source.js";
-import { readNodes } from "../sources/source.js";
+import type { BillScope } from "../../features/run-records/bill/coverage.js";
+import { nodeId, type UsageRecords } from "../../features/run-records/bill/rows.js";
+import type { BillQuery } from "../../features/run-records/bill/stored-usage.js";
+import { NODE_STATES, VerifiedUsage } from "../../features/run-records/bill/verify.js";
 import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../agents/read-file.js";
 import { SeriesDirectory, TRAFFIC_REPORTS } from "../../features/run-records/signed-series.js";
 import { runAsDirectoryOwner } from "./host-users.js";
 import { readOwnIdentity } from "./own-identity.js";
 import { UsageError } from "../command/failure.js";
-import { array, checked, lenient, object, string } from "../../beacon/json-fields.js";
+import { array, checked, lenient, object, optional, string } from "../../beacon/json-fields.js";
 
-export interface CheckedStatements {
-  statements: Signed<UsageStatement>[];
+export interface CheckedStatements extends UsageRecords {
   /** Lists the reports that are not used, with the reason. */
-  rejected: { name: string; reason: string }[];
+  rejected: VerifiedUsage["rejected"];
   /** These key rotations link the keys that signed the reports to the nodes' current keys. */
   rotations: Rotation[];
+  scope?: BillScope;
 }
 
-/** Reads the reports from Consul KV through the source. Rejects with the source's errors. */
-export async function readStatementsFromCluster(
-  source: PlacementSource,
-  query: UsageQuery,
-): Promise<CheckedStatements> {
-  const views = (await readNodes(source)).filter(({ trust, beacon }) => isTrusted(trust) && beacon !== undefined);
-  const rotations = views.flatMap((view) => view.rotations ?? []);
-  const read: CheckedStatements = { statements: [], rejected: [], rotations };
-  for (const { name, value } of await source.stored.usage(query)) {
-    const sealed = extractSignedUsageBytes(value);
-    if (sealed === null) {
-      read.rejected.push({ name, reason: "is not a traffic report" });
-      continue;
-    }
-    acceptOrRejectStatement(read, name, verifyStatement(USAGE, sealed), ({ record }) => {
-      const trusted = new Set(
-        views.flatMap((view) =>
-          view.name === record.node && view.datacenter === record.datacenter ? (view.beacon?.key.hex ?? []) : [],
-        ),
-      );
-      return usageKey(record) === name ? { trusted, rotations } : "is stored under another report's key";
-    });
-  }
-  return sortStatements(read);
+export function toCheckedStatements(
+  { statements, months, rejected }: VerifiedUsage,
+  rotations: Rotation[],
+  scope: BillScope,
+): CheckedStatements {
+  return {
+    statements: statements.sort((a, b) => compareStatements(a.record, b.record)),
+    months,
+    rejected,
+    rotations,
+    scope,
+  };
 }
 
 /** Reads the reports that this host's sidecar keeps on disk for a month. Throws StateError or CommandError. */
@@ -66,17 +56,31 @@ export function readStatementsFromStateDir(stateDir: string, query: UsageQuery):
   return runAsDirectoryOwner(stateDir, () => {
     const { publicKey, rotations } = readOwnIdentity(stateDir);
     const trust = { trusted: new Set([Buffer.from(publicKey).toString("hex")]), rotations };
-    const read: CheckedStatements = { statements: [], rejected: [], rotations };
+    const verified = new VerifiedUsage();
     const series = new SeriesDirectory(stateDir, TRAFFIC_REPORTS);
-    for (const name of series.list()) {
+    const open = (name: string) => verifyStatement(USAGE, series.read(name) ?? new Uint8Array());
+    const names = series.list();
+    for (const name of names) {
       const place = { node: "", periodStartMs: parsePeriodStart(name) };
       // Only the period is checked, because all reports here belong to this node.
       if (!matchesUsageQuery({ fromMs: query.fromMs, toMs: query.toMs }, place)) continue;
-      const opened = verifyStatement(USAGE, series.read(name) ?? new Uint8Array());
-      acceptOrRejectStatement(read, `${stateDir}/usage/${name}`, opened, () => trust);
+      verified.add(verified.statements, `${stateDir}/usage/${name}`, open(name), () => trust);
     }
-    return sortStatements(read);
+    return toCheckedStatements(verified, rotations, scopeOfReports(query, names.slice(-1).map(open)));
   });
+}
+
+/** The reports name the nodes, which a range without any report would not. Only a given range can end too early. */
+function scopeOfReports(
+  { fromMs, toMs }: UsageQuery,
+  reports: readonly VerifiedStatement<UsageStatement>[],
+): BillScope {
+  const byNode = groupBy(
+    reports.flatMap((report) => (report.ok ? report.signed.record : [])),
+    nodeId,
+  );
+  const nodes = byNode.map(([{ node, datacenter }]) => ({ node, datacenter, state: "running" as const }));
+  return { fromMs, toMs, readAtMs: fromMs === 0 && toMs === 0 ? 0 : Date.now(), nodes };
 }
 
 /**
@@ -86,48 +90,59 @@ export function readStatementsFromStateDir(stateDir: string, query: UsageQuery):
 export async function readStatementsFromFile(
   path: string,
   trusted: ReadonlySet<string>,
-  query: UsageQuery,
+  query: UsageQuery & Partial<BillQuery>,
 ): Promise<CheckedStatements> {
-  const { statements, rotations: listed } = parseUsageFile(path);
+  const { statements, months = [], scope, rotations: listed } = parseUsageFile(path);
   const rotations = listed.map(([byOld, byNew], i) => {
     const opened = verifyRotation({ byOld: Buffer.from(byOld, "base64"), byNew: Buffer.from(byNew, "base64") });
     if (!opened.ok) throw new UsageError(`${path}: key rotation ${i + 1}: ${opened.reason}: ${opened.detail}`);
     return opened.rotation;
   });
-  const read: CheckedStatements = { statements: [], rejected: [], rotations };
-  for (const [i, { sealed }] of statements.entries()) {
-    const opened = verifyStatement(USAGE, Buffer.from(sealed, "base64"));
+  const verified = new VerifiedUsage();
+  const reports = statements.map(({ sealed }) => verifyStatement(USAGE, Buffer.from(sealed, "base64")));
+  for (const [i, opened] of reports.entries()) {
     if (opened.ok && !matchesUsageQuery(query, opened.signed.record)) continue;
     const name = opened.ok ? usageKey(opened.signed.record) : `statement ${i + 1} of ${path}`;
-    acceptOrRejectStatement(read, name, opened, () => ({ trusted, rotations }));
+    verified.add(verified.statements, name, opened, () => ({ trusted, rotations }));
   }
-  return sortStatements(rejectAmbiguousSigners(read));
+  for (const [i, { sealed }] of months.entries()) {
+    const opened = verifyStatement(MONTHLY_TOTAL, Buffer.from(sealed, "base64"));
+    if (query.monthlyTotals === "never" || (opened.ok && !isWithinQuery(opened.signed.record, query))) continue;
+    verified.add(verified.months, `monthly total ${i + 1} of ${path}`, opened, () => ({ trusted, rotations }));
+  }
+  rejectAmbiguousSigners(verified, rotations);
+  const saved = scope ?? scopeOfReports(query, reports);
+  return toCheckedStatements(verified, rotations, {
+    fromMs: query.fromMs || saved.fromMs,
+    toMs: query.toMs || saved.toMs,
+    // A range that ends after the export lacks the time since then.
+    readAtMs: Math.max(saved.readAtMs, Math.min(query.toMs, Date.now())),
+    nodes: saved.nodes.filter(({ node }) => node === (query.node ?? node)),
+  });
 }
 
 /**
  * Rejects the reports of a key that signs for two nodes, and of a node that two unrelated keys sign for. This check is
  * needed because the keys given with --trust are not bound to node names.
  */
-function rejectAmbiguousSigners(read: CheckedStatements): CheckedStatements {
-  const first = createFirstKeyLookup(read.rotations);
-  const pairs = new Set(
-    read.statements.map(({ record, key }) => JSON.stringify([`${record.datacenter}/${record.node}`, first(key.hex)])),
+function rejectAmbiguousSigners(verified: VerifiedUsage, rotations: readonly Rotation[]): void {
+  const first = createFirstKeyLookup(rotations);
+  const namesOf = ({ record, key }: Signed<UsageStatement | MonthlyTotal>) => [nodeId(record), first(key.hex)];
+  const records = [...verified.statements, ...verified.months];
+  const names = groupBy(records.map(namesOf), String).flatMap(([pair]) => pair);
+  const doubted = new Set(
+    groupBy(names, String)
+      .filter((uses) => uses.length > 1)
+      .flat(),
   );
-  const all = [...pairs].map((pair) => JSON.parse(pair) as [string, string]);
-  const doubted = new Set(all.flat().filter((one) => all.filter((pair) => pair.includes(one)).length > 1));
-  const isDoubted = ({ record, key }: Signed<UsageStatement>) =>
-    doubted.has(`${record.datacenter}/${record.node}`) || doubted.has(first(key.hex));
-  return {
-    ...read,
-    statements: read.statements.filter((one) => !isDoubted(one)),
-    rejected: [
-      ...read.rejected,
-      ...read.statements.filter(isDoubted).map((one) => ({
-        name: usageKey(one.record),
-        reason: `signed by key ${one.key.hex}: this key signs for two nodes, or two keys sign for this node`,
-      })),
-    ],
-  };
+  const isClear = (one: Signed<UsageStatement | MonthlyTotal>) => !namesOf(one).some((name) => doubted.has(name));
+  for (const { record, key } of records.filter((one) => !isClear(one)))
+    verified.rejected.push({
+      name: "coverage" in record ? monthlyTotalKey(record, key.hex) : usageKey(record),
+      reason: `signed by key ${key.hex}: this key signs for two nodes, or two keys sign for this node`,
+    });
+  verified.statements = verified.statements.filter(isClear);
+  verified.months = verified.months.filter(isClear);
 }
 
 /**
@@ -137,43 +152,27 @@ function rejectAmbiguousSigners(read: CheckedStatements): CheckedStatements {
 export function hashChainBreaks(
   statements: readonly Signed<UsageStatement>[],
 ): { node: string; datacenter: string; periodStartMs: number }[] {
-  const newest = dropSupersededReports(statements);
-  return newest.flatMap(({ record }, i) => {
-    const before = newest
-      .slice(0, i)
-      .findLast((one) => one.record.node === record.node && one.record.datacenter === record.datacenter);
-    const fits = before === undefined || before.hash === record.previousHash;
-    return fits ? [] : [{ node: record.node, datacenter: record.datacenter, periodStartMs: record.periodStartMs }];
+  const lastHashes = new Map<string, string>();
+  return dropSupersededReports(statements).flatMap(({ record, hash }) => {
+    const { node, datacenter, periodStartMs, previousHash } = record;
+    const before = lastHashes.get(nodeId(record));
+    lastHashes.set(nodeId(record), hash);
+    return before === undefined || before === previousHash ? [] : [{ node, datacenter, periodStartMs }];
   });
 }
 
-/** Adds a report to the accepted or the rejected list. `trustOf` returns the trusted keys, or a reason to reject it. */
-function acceptOrRejectStatement(
-  read: CheckedStatements,
-  name: string,
-  opened: VerifiedStatement<UsageStatement>,
-  trustOf: (signed: Signed<UsageStatement>) => TrustedKeysAndRotations | string,
-): void {
-  if (!opened.ok) return void read.rejected.push({ name, reason: `${opened.reason}: ${opened.detail}` });
-  const trust = trustOf(opened.signed);
-  const reason = typeof trust === "string" ? trust : untrustedKeyReason(opened.signed, trust);
-  if (reason === undefined) read.statements.push(opened.signed);
-  else read.rejected.push({ name, reason });
-}
-
-function sortStatements(read: CheckedStatements): CheckedStatements {
-  return { ...read, statements: read.statements.sort((a, b) => compareStatements(a.record, b.record)) };
-}
-
 const textPair = checked<[string, string]>("a pair", (pair) => array(string).read(pair).length === 2);
+const billedNode = object({ node: string, datacenter: string, state: stringEnum(NODE_STATES) });
 const usageFile = object({
   statements: lenient(array(object({ sealed: string }))),
   rotations: lenient(array(textPair)),
+  months: optional(array(object({ sealed: string }))),
+  scope: lenient(object({ fromMs: time, toMs: time, readAtMs: time, nodes: array(billedNode) })),
 });
 
 function parseUsageFile(path: string) {
-  const { statements, rotations } = lenient(usageFile).read(readJsonFile(path, MAX_EXPORT_FILE_BYTES)) ?? {};
-  if (statements !== undefined && rotations !== undefined) return { statements, rotations };
+  const { statements, rotations, ...rest } = lenient(usageFile).read(readJsonFile(path, MAX_EXPORT_FILE_BYTES)) ?? {};
+  if (statements !== undefined && rotations !== undefined) return { statements, rotations, ...rest };
   const missing = statements === undefined ? "signed reports" : "list of key rotations";
   throw new UsageError(`${path} is not a file of cluster usage --json: it has no ${missing}`);
 }

@@ -135,7 +135,7 @@ export async function openConsul(
 }
 
 /** Builds the trust configuration from the flags. Rejects with UsageError or SettingsError. */
-async function readerTrustFromFlags(flags: SourceFlags): Promise<ReaderTrust> {
+export async function readerTrustFromFlags(flags: SourceFlags): Promise<ReaderTrust> {
   const { readOperatorKeys } = await import("../../runtime/key-files.js");
   const mode = flags["trust-mode"] ?? "first-use";
   const operators = readOperatorKeys(flags["operator-key"] ?? []);

@@ -5,6 +5,7 @@ import { pruneLocalPins, stateDirForPins } from "../../cli/local/local-pins.js";
 import { pinFlags, TrustCommand } from "../../cli/command/trust-command.js";
 import { printable } from "../../cli/terminal/printable.js";
 import { pluralize } from "../../cli/terminal/format-values.js";
+import { removeExpiredUsage } from "../../features/run-records/bill/prune.js";
 import {
   DEAD_AFTER_DAYS,
   MAX_NODES_PER_CLEANUP,
@@ -17,12 +18,17 @@ export default class ClusterPrune extends TrustCommand {
   static override description =
     `The command deletes a node's data under ibrl/v1/nodes/ in Consul KV if the node is not in Consul's catalog and its record expired more than ${DEAD_AFTER_DAYS} days ago. ` +
     `One run deletes the records of at most ${MAX_NODES_PER_CLEANUP} nodes. ` +
+    "With --usage, it deletes such nodes' traffic data from before last month, and old reports that a monthly total contains. " +
     "Without --pins, pinned keys are kept, so another machine cannot take over a node's name.";
-  static override examples = this.examplesWith("--dry-run", "", "--pins", "--pins --only-here");
+  static override examples = this.examplesWith("--dry-run", "", "--usage", "--pins", "--pins --only-here");
   static override flags = {
     "dry-run": Flags.boolean({ summary: "Show what would be deleted, without deleting it." }),
     pins: Flags.boolean({
       summary: "Instead, delete the pinned keys of nodes that have left and have no records, in KV and on this node.",
+    }),
+    usage: Flags.boolean({
+      summary: "Instead, delete the expired traffic reports and monthly totals of nodes that have left.",
+      exclusive: ["pins"],
     }),
     ...pinFlags,
   };
@@ -33,9 +39,11 @@ export default class ClusterPrune extends TrustCommand {
     if (flags.pins) return this.#prunePins(flags, dryRun);
     if (flags["only-here"]) throw new UsageError("--only-here needs --pins");
     return this.withConsul(flags.datacenter, async (consul, datacenter) => {
-      const nodes = await removeDeadRecords(consul, { datacenter, nowMs: Date.now(), dryRun });
+      const remove = flags.usage ? removeExpiredUsage : removeDeadRecords;
+      const what = flags.usage ? "expired traffic reports" : "records";
+      const nodes = await remove(consul, { datacenter, nowMs: Date.now(), dryRun });
       const names = nodes.length === 0 ? "" : `: ${nodes.map(printable).join(", ")}`;
-      this.log(`${dryRun ? "Would delete" : "Deleted"} the records of ${pluralize(nodes.length, "node")}${names}`);
+      this.log(`${dryRun ? "Would delete" : "Deleted"} the ${what} of ${pluralize(nodes.length, "node")}${names}`);
       return { schemaVersion: 1, datacenter, nodes, deleted: !dryRun };
     });
   }

@@ -4,43 +4,40 @@ import { readPublicKeys } from "../../runtime/key-files.js";
 import { EXIT, UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { stdoutTableOptions } from "../../cli/terminal/columns.js";
-import { repeatable, sourceFlags } from "../../cli/flags/flags.js";
+import { repeatable, type SourceFlags, sourceFlags } from "../../cli/flags/flags.js";
 import { parseSinceFlag, parseTimeFlag } from "../../cli/flags/time-flag.js";
-import { withPlacementSource } from "../../cli/sources/placement-source.js";
-import {
-  readStatementsFromFile,
-  readStatementsFromStateDir,
-  readStatementsFromCluster,
-} from "../../cli/local/usage-statements.js";
+import { readStatementsFromCluster } from "../../cli/sources/usage-source.js";
+import { readStatementsFromFile, readStatementsFromStateDir } from "../../cli/local/usage-statements.js";
 import { UNKNOWN_NAME_HINT, resolveWorkloadName } from "../../cli/sources/workload-id.js";
 import { printable, safeJson } from "../../cli/terminal/printable.js";
-import {
-  type Dimension,
-  DIMENSIONS,
-  rejectedReportLine,
-  usageCsv,
-  usageDocument,
-  usageTable,
-} from "../../cli/views/work/usage.js";
+import { type Dimension, DIMENSIONS, isOfWorkload, usageDocument } from "../../cli/views/work/usage.js";
+import { usageCsv } from "../../cli/views/work/usage-csv.js";
+import { missingLines, rejectedReportLine, usageTable } from "../../cli/views/work/usage-table.js";
+import { type BillRow, billRows } from "../../features/run-records/bill/rows.js";
+import type { BillQuery } from "../../features/run-records/bill/stored-usage.js";
 
 export default class ClusterUsage extends PlainCommand {
   static override summary = "Show network traffic and its cost for each workload.";
   static override description =
     "IN and OUT are the bytes of the IP packets to and from the workload, as counted by its node's kernel. " +
-    "AMOUNT is the cost of both directions, at the node's price for the other end at the time. " +
-    "A + marks an incomplete amount, and NOTE says why. A job on the host's network is counted only at its ports, " +
-    "and is not listed if it has none. " +
+    "AMOUNT is their cost, at the node's prices for the other end at the time. " +
+    "A + marks an incomplete amount, and NOTE or a line below the table says why. " +
+    "The remainder is the traffic of the nodes that was counted for no job. " +
     "CONFIRMED is the part of the traffic that another node also counted. IBRL does not make any payments.\n\n" +
-    "The cluster stores the traffic reports of the latest periods (24 periods in a small cluster). " +
+    "The cluster stores the traffic reports of the latest periods (24 periods in a small cluster), " +
+    "and each node's totals of this month and the last, which a range from the first of a month uses. " +
+    "The output names the times and nodes that are missing. " +
     "Each node also keeps one month of its own reports, which you can read with --state-dir.\n\n" +
     "With --json, the output contains the signed traffic reports. " +
     "Use --from to verify and total such a file offline.\n\n" +
     "If a report fails verification, the command names it, leaves it out of the totals, and exits with code 3.";
   static override examples = this.examplesWith(
     "",
-    "ibrl-1f2e3d4c5b6a79880011 --since 7d",
+    "--since this-month --by job",
+    "--since last-month --until this-month --by namespace,destination",
+    "ibrl-1f2e3d4c5b6a79880011 --since 6h",
     "--by node,workload --since 24h",
-    "--since 2026-11-01 --until 2026-12-01 --csv -o november.csv",
+    "--since 2026-11-01 --until 2026-12-01 --by job --remainder --csv -o november.csv",
     "--json -o usage.json",
     "--from usage.json --trust keys.txt --by node",
   );
@@ -60,7 +57,7 @@ export default class ClusterUsage extends PlainCommand {
     since: Flags.string({
       summary:
         "Show only periods that begin at or after this time: " +
-        "2026-11-29, 2026-11-29T10:00Z, or how long ago (90m, 24h, 7d).",
+        "2026-11-29, 2026-11-29T10:00Z, this-month, last-month, or how long ago (90m, 24h, 7d).",
       helpValue: "TIME",
     }),
     until: Flags.string({ summary: "Show only periods that begin before this time.", helpValue: "TIME" }),
@@ -69,6 +66,10 @@ export default class ClusterUsage extends PlainCommand {
       summary: "Show only this workload: name, Nomad job ID, or at least 8 characters of an allocation ID. Repeatable.",
       helpValue: "ID",
       ...repeatable,
+    }),
+    remainder: Flags.boolean({
+      summary: "Include the traffic of no job in the rows and the total. This is the default only for the table.",
+      allowNo: true,
     }),
     csv: Flags.boolean({ summary: "Print CSV, with traffic in bytes and amounts in US dollars.", exclusive: ["json"] }),
     output: Flags.string({ char: "o", summary: "Write to this file instead of standard output.", helpValue: "FILE" }),
@@ -100,22 +101,29 @@ export default class ClusterUsage extends PlainCommand {
       fromMs: parseSinceFlag(flags.since, nowMs) ?? 0,
       toMs: parseTimeFlag("--until", flags.until, nowMs) ?? 0,
     };
-    const read =
-      flags["state-dir"] !== undefined
-        ? readStatementsFromStateDir(flags["state-dir"], query)
-        : flags.from !== undefined
-          ? await readStatementsFromFile(flags.from, readPublicKeys("--trust", flags.trust ?? []), query)
-          : await withPlacementSource(flags, (source) => readStatementsFromCluster(source, query));
-    const hasTraffic = (workload: string): boolean => usageDocument(read, by, [workload]).rows.length > 0;
-    const rows = read.statements.flatMap(({ record }) => record.rows);
-    const workloads: string[] = [];
-    for (const given of flags.workload ?? []) {
-      const id = hasTraffic(given) ? given : await resolveWorkloadName(given, flags);
-      const ids = id === undefined ? rows.filter(({ name }) => name === given).map(({ job }) => job) : [id];
-      if (ids.length === 0) this.logToStderr(printable(`No report has ${given}. ${UNKNOWN_NAME_HINT}`));
-      workloads.push(given, ...new Set(ids));
+    const readUsage = async (monthlyTotals: BillQuery["monthlyTotals"]) => {
+      if (flags["state-dir"] !== undefined) return readStatementsFromStateDir(flags["state-dir"], query);
+      if (flags.from !== undefined)
+        return readStatementsFromFile(flags.from, readPublicKeys("--trust", flags.trust ?? []), {
+          monthlyTotals,
+          ...query,
+        });
+      return readStatementsFromCluster(flags, {
+        monthlyTotals: query.fromMs === 0 ? "never" : monthlyTotals,
+        ...query,
+      });
+    };
+    // A monthly total knows only jobs, so an allocation or a single run is looked up in the traffic reports.
+    let read = await readUsage(by.includes("allocation") ? "never" : "if-needed");
+    const given = flags.workload ?? [];
+    let rows = given.length === 0 ? [] : billRows(read, nowMs);
+    if (read.months?.length && !given.every((id) => rows.some(({ job, name }) => id === job || id === name))) {
+      read = await readUsage("never");
+      rows = billRows(read, nowMs);
     }
-    const document = usageDocument(read, by, workloads, nowMs);
+    const workloads = await this.#resolveWorkloads(given, rows, flags);
+    const withRemainder = flags.remainder ?? !(this.jsonEnabled() || flags.csv);
+    const document = usageDocument(read, by, workloads, nowMs, { withRemainder });
     if (document.rejected.length > 0) process.exitCode = EXIT.verification;
     const text = this.jsonEnabled()
       ? `${safeJson(document, 2)}\n`
@@ -125,8 +133,21 @@ export default class ClusterUsage extends PlainCommand {
     if (flags.output !== undefined) await writeFile(flags.output, text);
     else if (!this.jsonEnabled()) process.stdout.write(text);
     if (flags.csv || flags.output !== undefined)
-      for (const report of document.rejected) this.logToStderr(rejectedReportLine(report));
+      for (const line of [...missingLines(document), ...document.rejected.map(rejectedReportLine)])
+        this.logToStderr(line);
     return flags.output === undefined ? document : undefined;
+  }
+
+  /** Returns the given names and IDs, together with the job IDs that the names stand for. */
+  async #resolveWorkloads(names: readonly string[], rows: readonly BillRow[], flags: SourceFlags): Promise<string[]> {
+    const workloads: string[] = [];
+    for (const given of names) {
+      const id = rows.some((row) => isOfWorkload(row, given)) ? given : await resolveWorkloadName(given, flags);
+      const ids = id === undefined ? rows.filter(({ name }) => name === given).map(({ job }) => job) : [id];
+      if (ids.length === 0) this.logToStderr(printable(`No report has ${given}. ${UNKNOWN_NAME_HINT}`));
+      workloads.push(given, ...new Set(ids));
+    }
+    return workloads;
   }
 }
 

@@ -14,6 +14,9 @@ import { CallError } from "../../api/server/calls.js";
 import { eventHandler } from "../../api/server/event-calls.js";
 import type { FeatureCalls } from "../../api/server/feature-calls.js";
 import { cluster } from "../../proto/messages.js";
+import { billCalls } from "./bill/calls.js";
+import { MonthlyTotals } from "./bill/monthly-totals.js";
+import type { UsageStore } from "./bill/stored-usage.js";
 import { createRunRecordMetrics, type RunRecordMetrics } from "./metrics.js";
 import { RunRecordChecker, ProofCheckError } from "./run-record-checker.js";
 import type { RunRecordSettings } from "./settings.js";
@@ -50,9 +53,24 @@ export function createRunRecords(core: Core, settings: RunRecordSettings): RunRe
       ...(meter && { "traffic meter": (signal) => meter.run(signal) }),
       ...reconcileLoops(reconcilers, runtime.clock, agents.consulHealth.health),
     },
-    calls: [runRecordCalls(new RunRecordChecker(() => view.list(), runtime.clock, metrics.proofVerified))],
+    calls: [
+      runRecordCalls(new RunRecordChecker(() => view.list(), runtime.clock, metrics.proofVerified)),
+      billCalls(() => usageStore(core)),
+    ],
     publishes: { proofOf: (allocationId) => recorder?.newestRecordOf(allocationId) },
     traffic,
+  };
+}
+
+function usageStore({ self, agents, watch, runtime }: Core): UsageStore | undefined {
+  if (self.nodeRef === undefined) return undefined;
+  const { datacenter } = self.nodeRef;
+  return {
+    consul: agents.consul,
+    datacenter,
+    trust: watch.trust,
+    pins: watch.pins.all(),
+    nowMs: runtime.clock.nowMs(),
   };
 }
 
@@ -87,15 +105,23 @@ function createTrafficMeter(core: Core, settings: RunRecordSettings, metrics: Ru
   const { runtime, agents, self, watch, probe } = core;
   const { clock, logger } = runtime;
   const periodsInKv = () => self.cadence.usagePeriods;
+  const directory = new SeriesDirectory(core.settings.stateDir, TRAFFIC_REPORTS);
   const publisher = new TrafficReportPublisher({
     consul: agents.consul,
     clock,
     publishIntervalMs: () => self.cadence.publishIntervalMs,
     mayWrite: () => self.writeBudget.tryTake(clock.monoMs()),
     periodsInKv,
+    bytesInKv: () => self.cadence.usageBytes,
+    months: new MonthlyTotals({
+      directory,
+      self,
+      clock,
+      isClockWrong: () => self.problems.has("clock"),
+      onLeftOut: (item, error) => agents.leftOut.add("traffic-reports", item, error),
+    }),
     health: agents.consulHealth.health("usage statements"),
   });
-  const directory = new SeriesDirectory(core.settings.stateDir, TRAFFIC_REPORTS);
   const addressBook = new AddressBook({ consul: agents.consul, clock, own: () => self.newest?.state.record });
   let last: Signed<UsageStatement> | null = null;
   try {

@@ -7,6 +7,8 @@
 export const CLUSTER_WRITES_PER_S = 32;
 /** A node whose values do not change writes at this rate, counting both its service and its state. */
 export const IDLE_WRITES_PER_S = 0.02;
+/** All sidecars share this budget for traffic data in KV. It is five times what a command of release 0.5 can read. */
+const CLUSTER_USAGE_BYTES = 128_000_000;
 /** This size of a signed beacon is assumed until the node has sent one. */
 export const TYPICAL_BEACON_BYTES = 180;
 /** Consul and Serf add this much to a user event's payload for IDs, names and msgpack framing (measured on 1.20). */
@@ -43,8 +45,10 @@ export interface Cadence {
   /** This rate is the node's share of the cluster's write budget. It refills a token bucket of size `writeBurst`. */
   writesPerS: number;
   writeBurst: number;
-  /** The node keeps this many traffic reports in KV, which limits the total of all nodes to a few megabytes. */
+  /** The node keeps the traffic reports of at most this many periods in KV. */
   usagePeriods: number;
+  /** The node's traffic reports and monthly totals may take this many bytes in KV. */
+  usageBytes: number;
   /** Two reads of the whole catalog are at least this far apart, because it has 12 MB with 5,000 nodes. */
   catalogReadMs: number;
 }
@@ -73,6 +77,7 @@ export function computeCadence(
     writesPerS: Math.min(1, CLUSTER_WRITES_PER_S / n),
     writeBurst: 3,
     usagePeriods: Math.max(2, Math.min(24, Math.floor(20_000 / n))),
+    usageBytes: Math.floor(CLUSTER_USAGE_BYTES / n),
     catalogReadMs: Math.max(1_000, n * 0.7),
   };
 }

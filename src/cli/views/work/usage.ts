@@ -1,57 +1,90 @@
-/** Formats traffic and its cost for `cluster usage` as a table, CSV or JSON. Unknown values are null in JSON. */
-import { type AllocationUsage, type PeerCrossCheckResult, summarizeUsage } from "../../../beacon/proofs/usage.js";
+/** Groups traffic and its cost into the JSON of `cluster usage`, from which its table and CSV are made. Unknown is null. */
+import { NO_DESTINATION, sumCharges, sumChargesByDestination } from "../../../beacon/proofs/charges.js";
+import { type Charge, formatMonth, type Mark } from "../../../beacon/proofs/monthly-total.js";
+import type { PeerCrossCheckResult } from "../../../beacon/proofs/usage.js";
 import { coversWholePeriod } from "../../../beacon/proofs/usage-record.js";
 import { TRAFFIC_ENDS } from "../../../beacon/records/prices.js";
+import {
+  type BillScope,
+  findMissing,
+  type Missing,
+  type MissingReason,
+} from "../../../features/run-records/bill/coverage.js";
+import { type BillRow, billRows, isIncomplete } from "../../../features/run-records/bill/rows.js";
 import { hashChainBreaks, type CheckedStatements } from "../../local/usage-statements.js";
-import { type Columns, layOutTable, type TableOptions, renderTableWithNotes } from "../../terminal/columns.js";
-import { pick, printable } from "../../terminal/printable.js";
-import { formatBytes, formatDuration, formatIsoTime } from "../../terminal/format-values.js";
-import { toBase64 } from "../../../beacon/records/fields.js";
+import { pick } from "../../terminal/printable.js";
+import { formatIsoTime } from "../../terminal/format-values.js";
+import { compareStrings, toBase64 } from "../../../beacon/records/fields.js";
 import { groupBy } from "../../../beacon/group-by.js";
+import { missingEntries } from "./usage-notes.js";
 
 /** The --by flag can group the rows by these columns. */
-export const DIMENSIONS = ["period", "node", "workload", "allocation"] as const;
+export const DIMENSIONS = ["period", "node", "namespace", "job", "workload", "allocation", "destination"] as const;
 export type Dimension = (typeof DIMENSIONS)[number];
 
 export type UsageDocument = ReturnType<typeof usageDocument>;
-type Row = UsageDocument["rows"][number];
+/** This is a row or the total, which lacks the grouping columns. */
+export type UsageLine = UsageDocument["total"] & Partial<UsageDocument["rows"][number]>;
 
+const NO_SCOPE: BillScope = { fromMs: 0, toMs: 0, readAtMs: 0, nodes: [] };
+/** With these reasons, the jobs of a node have probably run on without a mark of their own. */
+const REASONS_THAT_MARK_ROWS: readonly MissingReason[] = ["not-stored", "hours-only", "stopped", "gap"];
+
+/** A summary answers what cost the most, so its rows are sorted by their amounts. */
+export function isSummary(by: readonly Dimension[]): boolean {
+  return by.some((dimension) => dimension === "namespace" || dimension === "job" || dimension === "destination");
+}
+
+export function isOfWorkload({ kind, job, usage }: BillRow, id: string): boolean {
+  return (
+    kind === "job" && (id === job || id === usage?.job || (id.length >= 8 && usage?.allocation.startsWith(id) === true))
+  );
+}
+
+/** The remainder is in `rows` and `total` only with `withRemainder`, and nowhere if workloads are selected. */
 export function usageDocument(
   read: CheckedStatements,
   by: readonly Dimension[],
   workloads: readonly string[],
   nowMs = 0,
+  { withRemainder = false } = {},
 ) {
-  const used = summarizeUsage(read.statements, nowMs).filter(
-    ({ job, allocation }) =>
-      workloads.length === 0 || workloads.some((one) => one === job || (one.length >= 8 && allocation.startsWith(one))),
+  const { scope = NO_SCOPE, months = [] } = read;
+  const selected = billRows(read, nowMs).filter(
+    (row) => workloads.length === 0 || workloads.some((id) => isOfWorkload(row, id)),
   );
-  const groups = groupBy(used, (usage) => JSON.stringify(groupKeyOf(usage, by)));
-  const hasWorkload = by.includes("workload") || by.includes("allocation");
+  const remainder = selected.filter(({ kind }) => kind === "remainder");
+  const used = selected.filter(({ kind }) => withRemainder || kind !== "remainder");
+  const missing = [...findMissing(read, scope), ...(workloads.length > 0 ? totalsWithUnnamedJobs(months) : [])];
+  const lost = missing.filter(({ reason }) => REASONS_THAT_MARK_ROWS.includes(reason));
+  const lacksTraffic =
+    lost.length > 0 || missing.some(({ reason }) => reason === "no-reports" || reason === "other-jobs");
   return {
     schemaVersion: 1,
     by,
-    rows: groups.map((group) => ({
-      ...groupKeyOf(group[0], by),
-      name: (hasWorkload && group.findLast(({ name }) => name !== undefined)?.name) || null,
-      ...sumUsage(group),
-      statements: [...new Set(group.flatMap(({ statements }) => statements))],
-    })),
-    total: sumUsage(used),
+    rows: groupRows(used, by, new Set(lost.map(({ node }) => node))),
+    total: sumUsage(used, lacksTraffic),
+    /** This is the traffic of the nodes' uplinks that was counted for no job. */
+    remainder: remainder.length === 0 ? null : { isInTotal: withRemainder, ...sumUsage(remainder, false) },
+    missing: missingEntries(missing),
+    /** With the scope, `cluster usage --from FILE` finds the same missing times. */
+    scope,
     /** For each workload and peer node, this lists the bytes that each of the two sides counted. */
-    pairs: used.flatMap((usage) =>
-      usage.peers.map(({ node: peer, key: peerKey, seen, ...counted }) => ({
-        period: formatIsoTime(usage.periodStartMs),
-        node: usage.node,
-        workload: usage.job,
-        allocation: usage.allocation,
-        peer,
-        peerKey,
-        ...pick(counted, "bytesIn", "bytesOut"),
-        seen: seen === undefined ? null : pick(seen, "bytesIn", "bytesOut"),
-        verdict: counted.verdict,
-      })),
-    ),
+    pairs: used
+      .flatMap(({ usage }) => usage ?? [])
+      .flatMap((usage) =>
+        usage.peers.map(({ node: peer, key: peerKey, seen, ...counted }) => ({
+          period: formatIsoTime(usage.periodStartMs),
+          node: usage.node,
+          workload: usage.job,
+          allocation: usage.allocation,
+          peer,
+          peerKey,
+          ...pick(counted, "bytesIn", "bytesOut"),
+          seen: seen === undefined ? null : pick(seen, "bytesIn", "bytesOut"),
+          verdict: counted.verdict,
+        })),
+      ),
     /** The signed reports are included so that `cluster usage --from FILE --trust KEYS` can verify them. */
     statements: read.statements.map(({ record, key, hash, sealed }) => ({
       ...pick(record, "node", "datacenter"),
@@ -60,6 +93,14 @@ export function usageDocument(
       part: record.part,
       until: formatIsoTime(record.untilMs),
       ended: coversWholePeriod(record),
+      sha256: hash,
+      publicKey: key.hex,
+      sealed: toBase64(sealed),
+    })),
+    months: months.map(({ record, key, hash, sealed }) => ({
+      ...pick(record, "node", "datacenter"),
+      month: formatMonth(record.monthStartMs),
+      until: formatIsoTime(record.coverage.untilMs),
       sha256: hash,
       publicKey: key.hex,
       sealed: toBase64(sealed),
@@ -74,168 +115,113 @@ export function usageDocument(
   };
 }
 
-/** Returns the values that identify a usage's group. Dimensions that are not grouped by are null. */
-function groupKeyOf(usage: AllocationUsage, by: readonly Dimension[]) {
-  const [hasNode, hasAllocation] = [by.includes("node"), by.includes("allocation")];
-  const hasWorkload = by.includes("workload") || hasAllocation;
+/** A selected workload can be among a total's other jobs. */
+function totalsWithUnnamedJobs(months: NonNullable<CheckedStatements["months"]>): Missing[] {
+  return months
+    .filter(({ record }) => record.rows.some(({ kind }) => kind === "other-jobs"))
+    .map(({ record: { node, datacenter, coverage } }) => {
+      const { fromMs, untilMs } = coverage;
+      return { node, datacenter, reason: "other-jobs", fromMs, untilMs, missingMs: untilMs - fromMs };
+    });
+}
+
+function groupRows(all: readonly BillRow[], by: readonly Dimension[], nodesWithHoles: ReadonlySet<string>) {
+  const parts = by.includes("destination") ? all.flatMap(splitByDestination) : all;
+  const spansHole = ({ node, isMonthly }: BillRow) => nodesWithHoles.has(node) && (isMonthly || !by.includes("period"));
+  const rows = groupBy(parts, (row) =>
+    JSON.stringify([groupKeyOf(row, by), by.includes("period") && row.isMonthly]),
+  ).map((group) => ({
+    ...groupKeyOf(group[0], by),
+    name: (namesJobs(by) && group.findLast(({ name }) => name !== undefined)?.name) || null,
+    ...sumUsage(group, group.some(spansHole)),
+    statements: [...new Set(group.flatMap(({ statements }) => statements))],
+  }));
+  if (!isSummary(by)) return rows;
+  return rows.sort(
+    (a, b) =>
+      compareStrings(a.period ?? "", b.period ?? "") ||
+      compareStrings(a.node ?? "", b.node ?? "") ||
+      Number(b.amountUsd) - Number(a.amountUsd),
+  );
+}
+
+/** The peers' counts have no destination, so no part is confirmed. */
+function splitByDestination({ usage, ...row }: BillRow): BillRow[] {
+  const unconfirmed = usage && { usage: { ...usage, peers: [], confirmed: { bytesIn: 0, bytesOut: 0 } } };
+  return row.charges.map((charge) => ({ ...row, ...unconfirmed, charges: [charge] }));
+}
+
+function namesJobs(by: readonly Dimension[]): boolean {
+  return by.includes("job") || by.includes("workload") || by.includes("allocation");
+}
+
+/** Returns the values that identify a row's group. Dimensions that are not grouped by are null. */
+function groupKeyOf(row: BillRow, by: readonly Dimension[]) {
+  const { kind, usage } = row;
+  const hasNode = by.includes("node");
+  const hasNamespace = namesJobs(by) || by.includes("namespace");
+  const hasWorkload = by.includes("workload") || by.includes("allocation");
   return {
-    period: by.includes("period") ? formatIsoTime(usage.periodStartMs) : null,
-    node: hasNode ? usage.node : null,
-    datacenter: hasNode ? usage.datacenter : null,
-    workload: hasWorkload ? usage.job : null,
-    namespace: hasWorkload ? usage.namespace : null,
-    allocation: hasAllocation ? usage.allocation : null,
+    period: by.includes("period") ? formatIsoTime(row.periodStartMs) : null,
+    node: hasNode ? row.node : null,
+    datacenter: hasNode ? row.datacenter : null,
+    kind: namesJobs(by) || (hasNamespace && kind === "remainder") ? kind : null,
+    job: namesJobs(by) && kind === "job" ? row.job : null,
+    workload: hasWorkload && kind === "job" ? (usage?.job ?? row.job) : null,
+    namespace: hasNamespace && kind !== "remainder" ? row.namespace : null,
+    allocation: by.includes("allocation") ? (usage?.allocation ?? null) : null,
+    destination: by.includes("destination") ? row.charges[0]?.destination || "unknown" : null,
   };
 }
 
-function sumUsage(group: readonly AllocationUsage[]) {
-  const prices = new Set(group.flatMap(({ pricesMicroUsdPerGb }) => pricesMicroUsdPerGb));
-  const [price] = prices;
-  const amounts = group.map(({ amountFemtoUsd }) => amountFemtoUsd);
+function sumUsage(group: readonly BillRow[], hasHole: boolean) {
+  const charges = sumChargesByDestination(group.flatMap((row) => row.charges));
+  const { bytesIn, bytesOut, priceMicroUsdPerGb, amountFemtoUsd, unsetPriceBytes } = sumCharges(charges);
   const peers: Record<PeerCrossCheckResult, number> = { agreed: 0, differs: 0, unconfirmed: 0, open: 0 };
-  for (const { verdict } of group.flatMap((usage) => usage.peers)) peers[verdict] += 1;
-  const plus = (of: (usage: AllocationUsage) => number): number => group.reduce((total, usage) => total + of(usage), 0);
-  const ends = group.flatMap(({ destinations }) => destinations);
-  const bytesTo = (to: string) => ends.reduce((sum, end) => sum + (end.to === to ? end.bytesIn + end.bytesOut : 0), 0);
+  for (const { verdict } of group.flatMap(({ usage }) => usage?.peers ?? [])) peers[verdict] += 1;
+  const plus = (of: (row: BillRow) => number): number => group.reduce((total, row) => total + of(row), 0);
+  const hasMark = (mark: Mark): boolean => group.some(({ marks }) => marks.includes(mark));
+  const downloads = charges
+    .filter((charge) => charge.isIncomingCharged)
+    .map(({ destination }) => destination || "unknown");
   return {
-    bytesIn: plus(({ bytesIn }) => bytesIn),
-    bytesOut: plus(({ bytesOut }) => bytesOut),
+    bytesIn,
+    bytesOut,
     meteredMs: plus(({ meteredMs }) => meteredMs),
     unmeteredMs: plus(({ unmeteredMs }) => unmeteredMs),
-    portsOnly: group.some(({ portsOnly }) => portsOnly),
+    portsOnly: hasMark("ports-only"),
+    partial: hasMark("partial"),
     /** The field is true if there may have been more traffic than was counted. */
-    incomplete: group.some(({ unmeteredMs, portsOnly }) => unmeteredMs > 0 || portsOnly),
-    /** The field is null if no report says where its traffic went. */
-    bytesByDestination: ends.length === 0 ? null : Object.fromEntries(TRAFFIC_ENDS.map((to) => [to, bytesTo(to)])),
+    incomplete: hasHole || group.some(isIncomplete),
+    earlierRelease: hasMark("earlier-release"),
+    monthly: group.some(({ isMonthly }) => isMonthly),
+    bytesByDestination: bytesByDestination(charges),
     /** The price is null unless there was traffic, and all of it had the same price. */
-    pricePerGb: prices.size === 1 && price !== undefined ? price / 1e6 : null,
+    pricePerGb: priceMicroUsdPerGb === undefined ? null : priceMicroUsdPerGb / 1e6,
     /** The amount is an exact decimal string in US dollars. */
-    amountUsd: amounts.every((amount) => amount !== undefined)
-      ? femtoUsdText(amounts.reduce<bigint>((total, amount) => total + amount, 0n))
-      : null,
-    /**
-     * The field is true if any allocation in the group was charged at the default price. The table then shows neither
-     * price nor amount.
-     */
-    isDefaultPrice: group.some((usage) => usage.isDefaultPrice === true),
+    amountUsd: amountFemtoUsd === undefined ? null : femtoUsdText(amountFemtoUsd),
+    /** The field is true if a node of the group had no price set at all. */
+    isDefaultPrice: hasMark("default-price"),
+    unsetPriceBytes,
+    downloadsChargedFrom: [...new Set(downloads)].sort(compareStrings),
     /** Gives the traffic that a peer node also counted, taking the smaller of the two counts. */
     confirmed: {
-      bytesIn: plus(({ confirmed }) => confirmed.bytesIn),
-      bytesOut: plus(({ confirmed }) => confirmed.bytesOut),
+      bytesIn: plus(({ usage }) => usage?.confirmed.bytesIn ?? 0),
+      bytesOut: plus(({ usage }) => usage?.confirmed.bytesOut ?? 0),
     },
     /** Counts the (workload, peer node) pairs by whether the two sides' byte counts agree. */
     peers,
   };
 }
 
-/** The grouping columns are optional because the total row lacks them. */
-const COLUMNS: Columns<UsageDocument["total"] & Partial<Row>> = {
-  period: { cell: ({ period }) => period?.replace("T", " ").replace(".000Z", "") ?? "", isLeftAligned: true },
-  node: { cell: ({ node }) => node ?? "", isLeftAligned: true, shrinkOrder: 3 },
-  workload: { cell: ({ workload }) => workload ?? "", isLeftAligned: true, shrinkOrder: 1 },
-  name: { cell: ({ name }) => name ?? "", isLeftAligned: true, shrinkOrder: 4 },
-  allocation: { cell: ({ allocation }) => allocation?.slice(0, 8) ?? "", isLeftAligned: true, shrinkOrder: 2 },
-  in: { cell: ({ bytesIn }) => formatBytes(bytesIn) },
-  out: { cell: ({ bytesOut }) => formatBytes(bytesOut) },
-  price: {
-    heading: "PRICE/GB",
-    cell: ({ pricePerGb, isDefaultPrice }) => (pricePerGb === null || isDefaultPrice ? undefined : `$${pricePerGb}`),
-    dropOrder: 1,
-  },
-  amount: {
-    cell: ({ amountUsd, isDefaultPrice, incomplete }) =>
-      amountUsd === null || isDefaultPrice ? undefined : `$${amountUsd}${incomplete ? "+" : ""}`,
-  },
-  confirmed: { cell: ({ confirmed }) => formatBytes(confirmed.bytesIn + confirmed.bytesOut), dropOrder: 3 },
-  peers: {
-    cell: ({ peers }) =>
-      Object.entries(peers)
-        .flatMap(([verdict, count]) => (count === 0 ? [] : [`${count} ${verdict}`]))
-        .join(", ") || undefined,
-    isLeftAligned: true,
-    dropOrder: 2,
-  },
-  note: { cell: (row) => Object.keys(notesOf(row)).join(", ") || undefined, isLeftAligned: true, dropOrder: 4 },
-};
-
-/** Returns the marks for what was not counted or not located, each with its explanation. */
-function notesOf({ unmeteredMs, portsOnly, bytesByDestination }: UsageDocument["total"]): Record<string, string> {
-  const gap = formatDuration(Math.max(1_000, unmeteredMs));
-  const unknown = bytesByDestination?.["unknown"] ?? 0;
-  return {
-    ...(unmeteredMs > 0 && { [`${gap} gap`]: "incomplete (+). The sidecar did not count for this long." }),
-    ...(portsOnly && {
-      "ports only": "incomplete (+). Connections that a job on the host's network opens are not counted.",
-    }),
-    ...(unknown > 0 && {
-      [`${formatBytes(unknown)} unknown`]: "the other end or its zone is unknown, so the base price applies.",
-    }),
-  };
-}
-
-/** Renders the table without a trailing newline. */
-export function usageTable({ rows, total, by, rejected, broken }: UsageDocument, options: TableOptions): string {
-  const all = rows.length > 1 ? [...rows, { ...total, [by[0] ?? "node"]: "total" }] : rows;
-  const notes = Object.entries(notesOf(total)).map(([mark, meaning]) => `${mark}: ${meaning}`);
-  const hidden: string[] = DIMENSIONS.filter((dimension) => !by.includes(dimension));
-  if (rows.every(({ name }) => name === null)) hidden.push("name");
-  if (notes.length === 0) hidden.push("note");
-  return [
-    rows.length === 0
-      ? "No traffic was reported in this time. docs/how-to/report-traffic.md explains how to count it."
-      : renderTableWithNotes(layOutTable(COLUMNS, all, options, hidden)),
-    ...notes,
-    ...rejected.map(rejectedReportLine),
-    ...broken.map(({ node, period }) =>
-      printable(`${node}: the report of ${period} does not follow the one before it. A report was replaced.`),
-    ),
-  ].join("\n");
-}
-
-export function rejectedReportLine({ name, reason }: CheckedStatements["rejected"][number]): string {
-  return printable(`not used: ${name}: ${reason}`);
-}
-
-/** Returns the CSV fields that follow the grouping columns. */
-function csvValues({ confirmed, peers, ...row }: UsageDocument["total"] & Partial<Row>) {
-  return {
-    bytes_in: row.bytesIn,
-    bytes_out: row.bytesOut,
-    metered_s: row.meteredMs / 1_000,
-    price_usd_per_gb: row.pricePerGb,
-    amount_usd: row.amountUsd,
-    confirmed_bytes_in: confirmed.bytesIn,
-    confirmed_bytes_out: confirmed.bytesOut,
-    peers_agreed: peers.agreed,
-    peers_differ: peers.differs,
-    peers_unconfirmed: peers.unconfirmed,
-    peers_open: peers.open,
-    statement_sha256: row.statements?.join(" "),
-    name: row.name,
-    incomplete: row.incomplete,
-    unmetered_s: row.unmeteredMs / 1_000,
-    ports_only: row.portsOnly,
-    unknown_destination_bytes: row.bytesByDestination?.["unknown"],
-  };
-}
-
-/** Renders RFC 4180 CSV with a header line and without the final line break. */
-export function usageCsv({ rows, by, total }: UsageDocument): string {
-  const headings = by.map((dimension) => (dimension === "period" ? "period_start" : dimension));
-  return [
-    [...headings, ...Object.keys(csvValues(total))],
-    ...rows.map((row) => [...by.map((dimension) => row[dimension]), ...Object.values(csvValues(row))]),
-  ]
-    .map((line) => line.map((value) => csvField(`${value ?? ""}`)).join(","))
-    .join("\r\n");
-}
-
-/**
- * Quotes a field and guards against CSV injection: job names come from users, and spreadsheets run `=…` as a formula.
- */
-function csvField(value: string): string {
-  const plain = /^[=+\-@\t]/.test(value) ? `'${value}` : value;
-  return /[",\r\n]/.test(plain) ? `"${plain.replaceAll('"', '""')}"` : plain;
+/** An address range is listed under its name. Returns null if no report says where its traffic went. */
+function bytesByDestination(charges: readonly Charge[]): Record<string, number> | null {
+  const located = charges.filter(({ destination }) => destination !== NO_DESTINATION);
+  if (located.length === 0) return null;
+  return Object.fromEntries([
+    ...TRAFFIC_ENDS.filter((to) => to !== "range").map((to) => [to, 0] as const),
+    ...located.map(({ destination, bytesIn, bytesOut }) => [destination, bytesIn + bytesOut] as const),
+  ]);
 }
 
 /** Formats an amount in units of 1e-15 US dollars as dollars, without trailing zeros. */

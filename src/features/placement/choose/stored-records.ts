@@ -2,12 +2,17 @@
  * Reads decisions, policies and traffic reports from Consul KV as bytes, which the caller must verify. The sidecar uses
  * it to serve them, and the command line uses it with --consul.
  */
-import { DECISIONS_PREFIX, POLICY_NAMES_PREFIX, USAGE_PREFIX } from "../../../beacon/records/consul-documents.js";
+import {
+  DECISIONS_PREFIX,
+  POLICY_NAMES_PREFIX,
+  USAGE_PREFIX,
+  usagePrefix,
+} from "../../../beacon/records/consul-documents.js";
 import { matchesUsageQuery, parseUsageKey, type UsageQuery } from "../../../beacon/proofs/usage-record.js";
 import { decisionKey, readableDecision } from "../../../policy/decision/decision-document.js";
 import { MAX_STORED_POLICY_BYTES, policyBytesKey, policyNameKey } from "../../../policy/stored-policy.js";
 import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
-import { rejectIfFilteredByAcl } from "../../../agents/consul/complete-read.js";
+import { listKeys, listSubPrefixes, readKeys, rejectIfFilteredByAcl } from "../../../agents/consul/complete-read.js";
 import { isLedgerKey, LEDGERS_PREFIX } from "../steer/ledger.js";
 import { isLeaderLockKey } from "../move/leader-lock.js";
 import { Semaphore } from "../../../runtime/semaphore.js";
@@ -37,7 +42,7 @@ export interface StoredRecords {
 }
 
 /** Every method rejects with ConsulError. */
-export function storedRecordsInConsul(consul: Pick<ConsulApi, "kvGet" | "kvList">): StoredRecords {
+export function storedRecordsInConsul(consul: Pick<ConsulApi, "kvGet" | "kvList" | "kvKeys">): StoredRecords {
   const get = async (key: string, options?: ReadOptions) => (await consul.kvGet(key, options)).value?.value;
   const lists = new SharedReadQueue<StoredDocument[]>();
   const list = (
@@ -75,12 +80,22 @@ export function storedRecordsInConsul(consul: Pick<ConsulApi, "kvGet" | "kvList"
     },
     policy: (name, options) => get(policyNameKey(name), options),
     policyBytes: (hash, options) => get(policyBytesKey(hash), options),
-    usage: (query, options) => {
+    usage: (query, { signal, ...options } = {}) => {
       const isWanted = (key: string) => {
         const place = parseUsageKey(key);
         return place !== undefined && matchesUsageQuery(query, place);
       };
-      return list(USAGE_PREFIX, options, JSON.stringify(query), isWanted);
+      const { node } = query;
+      const id = JSON.stringify(query);
+      // Only commands up to release 0.5 ask for all nodes. The limit of one list protects the sidecar's memory.
+      if (node === undefined) return list(USAGE_PREFIX, { ...options, ...(signal && { signal }) }, id, isWanted);
+      const readNode = async () => {
+        const datacenters = await listSubPrefixes(consul, USAGE_PREFIX, options);
+        const keys = await Promise.all(datacenters.map((name) => listKeys(consul, usagePrefix(name, node), options)));
+        const entries = await readKeys(consul, keys.flat().filter(isWanted), options);
+        return entries.map(({ key, value }) => ({ name: key, value }));
+      };
+      return lists.read(id, readNode, signal);
     },
     eligibility: (options) => list(LEDGERS_PREFIX, options, "", (key) => isLedgerKey(key) || isLeaderLockKey(key)),
     policies: (options) => listByName(POLICY_NAMES_PREFIX, options),

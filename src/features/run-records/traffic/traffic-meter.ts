@@ -84,6 +84,8 @@ export class TrafficMeter {
     await Promise.all([this.#watchAllocations(signal), this.#pollCounters(signal)]);
     await this.#queueCounterRead(new AbortController().signal);
     await this.#table.close();
+    const { self, publisher } = this.deps;
+    if (self.signing !== undefined) await publisher.flush(self.signing);
   }
 
   #pollCounters(signal: AbortSignal): Promise<void> {

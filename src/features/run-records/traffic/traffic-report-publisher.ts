@@ -1,11 +1,14 @@
 /**
- * Writes this node's newest traffic reports to KV and deletes old ones. The report of the current period is written at
- * most once per publish interval, and a finished one as soon as the rate limit for KV writes allows.
+ * Writes this node's newest traffic reports and its monthly totals to KV, and deletes old ones. The report of the
+ * current period is written at most once per publish interval, and a finished one as soon as the rate limit allows.
  */
 import { usagePrefix } from "../../../beacon/records/consul-documents.js";
+import { groupByKey } from "../../../beacon/group-by.js";
+import { parseMonthStart } from "../../../beacon/proofs/monthly-total.js";
 import {
+  type ByteCounts,
   coversWholePeriod,
-  parsePeriodStart,
+  parseUsageKey,
   statementName,
   usageDocument,
   type UsageStatement,
@@ -14,6 +17,14 @@ import type { Signed } from "../../../beacon/records/envelope.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { ConsulApi } from "../../../agents/consul/api.js";
 import type { HealthLog } from "../../../runtime/health-log.js";
+import type { NodeRef } from "../../../sidecar/self/self.js";
+import type { MonthlyTotals } from "../bill/monthly-totals.js";
+
+/** This many periods stay whatever their size, because moves and the peers' cross-checks need a finished one. */
+const MIN_PERIODS = 2;
+/** A remainder that has grown by less is not worth a write, because gossip and probes always make one. */
+const MIN_REMAINDER_GROWTH_BYTES = 10_000_000;
+const FLUSH_TIMEOUT_MS = 2_000;
 
 export interface TrafficReportPublisherDeps {
   consul: Pick<ConsulApi, "kvList" | "kvPut" | "kvDelete">;
@@ -22,15 +33,21 @@ export interface TrafficReportPublisherDeps {
   /** Takes a token from the node's budget of Raft writes. Returns false if none is left. */
   mayWrite: () => boolean;
   health: Pick<HealthLog, "up" | "down">;
-  /** Returns for how many reporting periods the traffic reports stay in KV. */
+  /** Returns for how many reporting periods the traffic reports stay in KV at most. */
   periodsInKv: () => number;
+  /** Returns how many bytes the reports and the monthly totals may take in KV. */
+  bytesInKv?: () => number;
+  months?: Pick<MonthlyTotals, "restore" | "update" | "isExpired">;
 }
+
+type Node = Pick<NodeRef, "node" | "datacenter">;
 
 export class TrafficReportPublisher {
   readonly #reports = new Map<string, { record: UsageStatement; document: string }>();
-  /** The map mirrors the documents in KV, keyed by report name. It is undefined until KV has been listed. */
+  /** The map mirrors the node's documents in KV, by their keys. It is undefined until KV has been listed. */
   #documentsInKv: Map<string, string> | undefined;
   #openReportWrittenAtMs = Number.NEGATIVE_INFINITY;
+  #writtenRemainderBytes = 0;
 
   constructor(private readonly deps: TrafficReportPublisherDeps) {}
 
@@ -42,36 +59,40 @@ export class TrafficReportPublisher {
   }
 
   /** Writes the reports that are due and deletes expired ones. Never rejects: the next call retries what failed. */
-  async publishDue({ node, datacenter }: { node: string; datacenter: string }, signal: AbortSignal): Promise<void> {
-    const { consul, mayWrite, health, periodsInKv: keep } = this.deps;
+  publishDue(node: Node, signal: AbortSignal): Promise<void> {
+    return this.#publish(node, false, signal);
+  }
+
+  /** Writes the last counts at shutdown, whether or not they are due, because the node may never return. */
+  flush(node: Node): Promise<void> {
+    return this.#publish(node, true, AbortSignal.timeout(FLUSH_TIMEOUT_MS));
+  }
+
+  async #publish({ node, datacenter }: Node, isLast: boolean, signal: AbortSignal): Promise<void> {
+    const { consul, health, months } = this.deps;
+    const mayWrite = () => isLast || this.deps.mayWrite();
     const prefix = usagePrefix(datacenter, node);
     try {
-      if (this.#documentsInKv === undefined) {
-        const { value } = await consul.kvList(prefix, { signal });
-        this.#documentsInKv = new Map(
-          value.map((entry) => [entry.key.slice(prefix.length), Buffer.from(entry.value).toString("utf8")]),
-        );
-      }
-      const periods = [...new Set([...this.#reports.values()].map(({ record }) => record.periodStartMs))].sort(
-        (a, b) => a - b,
-      );
-      const oldest = periods.at(-keep()) ?? periods[0] ?? 0;
+      const inKv = (this.#documentsInKv ??= await this.#listDocuments(prefix, signal));
+      const totals = (await months?.update(signal)) ?? [];
+      const oldestMs = this.#dropOldReports(totals);
       // Older reports are written first, because each report contains the hash of its predecessor.
-      const newest = [...this.#reports.keys()].at(-1);
-      for (const [name, { record, document }] of this.#reports) {
-        if (record.periodStartMs < oldest) this.#reports.delete(name);
-        else if ((name !== newest || this.#isDue(record)) && this.#documentsInKv.get(name) !== document) {
-          if (!mayWrite()) return;
-          await consul.kvPut(prefix + name, document, { signal });
-          this.#documentsInKv.set(name, document);
-          if (!coversWholePeriod(record)) this.#openReportWrittenAtMs = this.deps.clock.monoMs();
-        }
-      }
-      for (const name of this.#documentsInKv.keys()) {
-        if (!(parsePeriodStart(name) < oldest)) continue;
+      const reports = [...this.#reports]
+        .filter(([, { record }], i, all) => isLast || i < all.length - 1 || this.#isDue(record))
+        .map(([name, report]) => ({ key: prefix + name, ...report }));
+      const due: { key: string; document: string; record?: UsageStatement }[] = [...totals, ...reports];
+      for (const { key, document, record } of due) {
+        if (inKv.get(key) === document) continue;
         if (!mayWrite()) return;
-        await consul.kvDelete(prefix + name, { signal });
-        this.#documentsInKv.delete(name);
+        await consul.kvPut(key, document, { signal });
+        inKv.set(key, document);
+        if (record !== undefined) this.#noteWritten(record);
+      }
+      for (const key of inKv.keys()) {
+        if (isLast || !this.#isExpired(key, oldestMs)) continue;
+        if (!mayWrite()) return;
+        await consul.kvDelete(key, { signal });
+        inKv.delete(key);
       }
       health.up();
     } catch (error) {
@@ -79,14 +100,60 @@ export class TrafficReportPublisher {
     }
   }
 
-  #isDue(record: UsageStatement): boolean {
-    return (
-      coversWholePeriod(record) ||
-      (hasTraffic(record) && this.deps.clock.monoMs() - this.#openReportWrittenAtMs >= this.deps.publishIntervalMs())
+  async #listDocuments(prefix: string, signal: AbortSignal): Promise<Map<string, string>> {
+    const { value: entries } = await this.deps.consul.kvList(prefix, { signal });
+    const documents = new Map(entries.map(({ key, value }) => [key, Buffer.from(value).toString("utf8")]));
+    for (const [key, document] of documents)
+      if (parseMonthStart(key) !== undefined) this.deps.months?.restore(key, document);
+    return documents;
+  }
+
+  /** Forgets the periods that do not fit beside the totals, and returns the start of the oldest one that stays. */
+  #dropOldReports(totals: readonly { document: string }[]): number {
+    const periods = [...groupByKey([...this.#reports.values()], ({ record }) => record.periodStartMs)].sort(
+      ([a], [b]) => b - a,
     );
+    let freeBytes = (this.deps.bytesInKv?.() ?? Infinity) - sizeOf(totals);
+    let oldestMs = 0;
+    for (const [i, [startMs, parts]] of periods.slice(0, this.deps.periodsInKv()).entries()) {
+      freeBytes -= sizeOf(parts);
+      if (freeBytes >= 0 || i < MIN_PERIODS) oldestMs = startMs;
+    }
+    for (const [name, { record }] of this.#reports) if (record.periodStartMs < oldestMs) this.#reports.delete(name);
+    return oldestMs;
+  }
+
+  #isExpired(key: string, oldestPeriodMs: number): boolean {
+    const monthMs = parseMonthStart(key);
+    if (monthMs !== undefined) return this.deps.months?.isExpired(monthMs) === true;
+    return (parseUsageKey(key)?.periodStartMs ?? Infinity) < oldestPeriodMs;
+  }
+
+  #noteWritten(record: UsageStatement): void {
+    const isOpen = !coversWholePeriod(record);
+    if (isOpen && this.#hasNews(record)) this.#openReportWrittenAtMs = this.deps.clock.monoMs();
+    this.#writtenRemainderBytes = isOpen ? trafficBytes(record.remainder) : 0;
+  }
+
+  #isDue(record: UsageStatement): boolean {
+    if (coversWholePeriod(record)) return true;
+    // A node's first report shows at once that it counts.
+    if (this.#documentsInKv?.size === 0 && record.remainder !== undefined) return true;
+    return (
+      this.#hasNews(record) && this.deps.clock.monoMs() - this.#openReportWrittenAtMs >= this.deps.publishIntervalMs()
+    );
+  }
+
+  #hasNews({ rows, seen, remainder }: UsageStatement): boolean {
+    const growthBytes = trafficBytes(remainder) - this.#writtenRemainderBytes;
+    return trafficBytes([...rows, ...seen]) > 0 || growthBytes >= MIN_REMAINDER_GROWTH_BYTES;
   }
 }
 
-function hasTraffic({ rows, seen }: UsageStatement): boolean {
-  return [...rows, ...seen].some(({ bytesIn, bytesOut }) => bytesIn + bytesOut > 0);
+function sizeOf(stored: readonly { document: string }[]): number {
+  return stored.reduce((bytes, { document }) => bytes + document.length, 0);
+}
+
+function trafficBytes(counts: readonly ByteCounts[] = []): number {
+  return counts.reduce((bytes, { bytesIn, bytesOut }) => bytes + bytesIn + bytesOut, 0);
 }

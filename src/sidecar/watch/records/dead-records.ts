@@ -5,7 +5,7 @@
 import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
 import { listSubPrefixes, rejectIfFilteredByAcl, filteredByAclError } from "../../../agents/consul/complete-read.js";
 import { applyInOrder, deleteOperations } from "../../../agents/consul/kv-transactions.js";
-import { NODES_PREFIX, pinKey, pinsPrefix, stateKey } from "../../../beacon/records/consul-documents.js";
+import { NODES_PREFIX, pinKey, pinsPrefix, stateKey, usagePrefix } from "../../../beacon/records/consul-documents.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { Self } from "../../self/self.js";
 import { verifyStoredState } from "./verification-cache.js";
@@ -55,8 +55,8 @@ export async function removeDeadRecords(
 }
 
 /**
- * Deletes from KV the pins of the nodes that are neither in Consul's catalog nor have a record. The result also has the
- * nodes that remain. Rejects with ConsulError.
+ * Deletes from KV the pins of the nodes that are neither in Consul's catalog nor have a record or a traffic report.
+ * The result also has the nodes that remain. Rejects with ConsulError.
  */
 export async function removeDeadPins(
   consul: ConsulKv,
@@ -66,15 +66,23 @@ export async function removeDeadPins(
   const prefix = pinsPrefix(datacenter);
   // The pins are listed first, because a node is in the catalog before it writes its pin.
   const { value: keys } = await consul.kvKeys(prefix, consistent);
-  const { value: nodes } = await rejectIfFilteredByAcl(consul.nodes(consistent), "catalog.nodes", "node:read");
-  // Consul before 1.11 does not say that ACLs have hidden nodes, but a catalog always has the servers.
-  if (nodes.length === 0) throw filteredByAclError("catalog.nodes", "node:read");
-  const withRecord = await listSubPrefixes(consul, NODES_PREFIX, consistent);
-  const remaining = new Set([...nodes.map(({ node }) => node), ...withRecord]);
+  const remaining = new Set([
+    ...(await readMemberNames(consul, consistent)),
+    ...(await listSubPrefixes(consul, NODES_PREFIX, consistent)),
+    ...(await listSubPrefixes(consul, usagePrefix(datacenter), consistent)),
+  ]);
   const removed = keys.map((key) => key.slice(prefix.length)).filter((node) => !remaining.has(node));
   const deletions = removed.map((node) => ({ delete: pinKey(datacenter, node) }));
   if (!dryRun) await applyInOrder(consul, deletions);
   return { removed, remaining };
+}
+
+/** Returns the names of the nodes in Consul's catalog. Rejects with ConsulError, also if ACLs hide nodes. */
+export async function readMemberNames(consul: Pick<ConsulApi, "nodes">, options: ReadOptions): Promise<Set<string>> {
+  const { value: nodes } = await rejectIfFilteredByAcl(consul.nodes(options), "catalog.nodes", "node:read");
+  // Consul before 1.11 does not say that ACLs have hidden nodes, but a catalog always has the servers.
+  if (nodes.length === 0) throw filteredByAclError("catalog.nodes", "node:read");
+  return new Set(nodes.map(({ node }) => node));
 }
 
 export interface DeadRecordsCleanupDeps {

@@ -6,7 +6,8 @@ describe("summarizeUsage", () => {
   test("needs no price for a row without traffic, but gives no amount for traffic without a price", () => {
     const { priceMicroUsdPerGb: _, ...unpriced } = row({ meteredMs: 0 });
     const amountWith = (bytesOut: number) =>
-      summarizeUsage([statement({ rows: [{ ...unpriced, bytesIn: 0, bytesOut }, row()] })])[0]?.amountFemtoUsd;
+      summarizeUsage([statement({ rows: [{ ...unpriced, bytesIn: 0, bytesOut }, row()] })])[0]?.charges[0]
+        ?.amountFemtoUsd;
     expect([amountWith(0), amountWith(1)].map(String)).toEqual([String(10_000 * 51_000_000), "undefined"]);
   });
 

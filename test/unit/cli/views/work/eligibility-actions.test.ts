@@ -34,7 +34,13 @@ describe("EligibilityActions", () => {
         const listed = await model.kv.kvList(...args);
         return { ...listed, value: [...listed.value, { ...listed.value[0]!, ...lock, ...(session && { session }) }] };
       };
-      await list.read(storedRecordsInConsul({ kvGet: (key) => model.kv.kvGet(key), kvList }));
+      await list.read(
+        storedRecordsInConsul({
+          kvGet: (key) => model.kv.kvGet(key),
+          kvKeys: (prefix) => model.kv.kvKeys(prefix),
+          kvList,
+        }),
+      );
       return list.lines(model.time.nowMs());
     };
     const job = model.addJob("shop", [1, 3, 3]);

@@ -7,7 +7,9 @@ import { Config } from "@oclif/core";
 import { hashChainBreaks, readStatementsFromFile } from "../../../../../src/cli/local/usage-statements.js";
 import ClusterUsage from "../../../../../src/commands/cluster/usage.js";
 import { projectRoot } from "../../../../../src/dev/project-root.js";
-import { femtoUsdText, usageCsv, usageDocument, usageTable } from "../../../../../src/cli/views/work/usage.js";
+import { femtoUsdText, usageDocument } from "../../../../../src/cli/views/work/usage.js";
+import { usageCsv } from "../../../../../src/cli/views/work/usage-csv.js";
+import { usageTable } from "../../../../../src/cli/views/work/usage-table.js";
 import { formatBytes } from "../../../../../src/cli/terminal/format-values.js";
 import type { Signed } from "../../../../../src/beacon/records/envelope.js";
 import { summarizeUsage } from "../../../../../src/beacon/proofs/usage.js";
@@ -97,8 +99,8 @@ describe("summarizeUsage", () => {
         ],
       }),
     ]);
-    expect(usage?.amountFemtoUsd).toBe(90_000n * 20n * BigInt(MB));
-    expect([...(usage?.pricesMicroUsdPerGb ?? [])].sort((a, b) => a - b)).toEqual([0, 90_000]);
+    expect(usage?.charges[0]?.amountFemtoUsd).toBe(90_000n * 20n * BigInt(MB));
+    expect(usage?.charges[0]?.priceMicroUsdPerGb).toBeUndefined();
   });
 
   test("computes the exact amount at each part's price, and no amount if a part has no price", () => {
@@ -109,11 +111,10 @@ describe("summarizeUsage", () => {
       });
       return summarizeUsage([
         statement({ rows: rows.sort((a, b) => (a.priceMicroUsdPerGb ?? -1) - (b.priceMicroUsdPerGb ?? -1)) }),
-      ])[0];
+      ])[0]?.charges[0];
     };
     expect(parts([10_000, 25_000])).toMatchObject({
       amountFemtoUsd: 10n ** 12n * 35_000n,
-      pricesMicroUsdPerGb: [10_000, 25_000],
       bytesOut: 2 * 999_999_999_999,
     });
     expect(parts([undefined, 25_000])?.amountFemtoUsd).toBeUndefined();
@@ -184,15 +185,16 @@ describe("readStatementsFromFile", () => {
   });
 });
 
+const metered = { uplinkMeteredMs: PERIOD_MS };
 const read = (statements: Signed<UsageStatement>[]) => ({ statements, rejected: [], rotations: [] });
 
 describe("usageDocument, usageTable and usageCsv", () => {
   test("group the rows as requested and show the same figures", () => {
     const other = row({ allocation: "1b".repeat(4), job: '=2+5,"x"', bytesIn: 2, bytesOut: 3 });
     const statements = [
-      statement({ rows: [withPeer(0, 40 * MB), other] }),
+      statement({ ...metered, rows: [withPeer(0, 40 * MB), other] }),
       peerReport(0, 40 * MB),
-      statement({ node: "node-3", rows: [row({ allocation: "c0c0c0c0" })] }, identity(3)),
+      statement({ ...metered, node: "node-3", rows: [row({ allocation: "c0c0c0c0" })] }, identity(3)),
     ];
     const byNode = usageDocument(read(statements), ["node"], []);
     expect(byNode.rows).toMatchObject([
@@ -208,12 +210,17 @@ describe("usageDocument, usageTable and usageCsv", () => {
       "node-1  1.00 MB  50.0 MB     $0.01  $0.00051000005    40.0 MB  1 agreed",
       "node-3  1.00 MB  50.0 MB     $0.01        $0.00051        0 B  -",
       "total   2.00 MB   100 MB     $0.01  $0.00102000005    40.0 MB  1 agreed",
+      "Downloads were charged from: unknown.",
     ]);
-    const unpriced = usageDocument(read([statement({ isDefaultPrice: true, rows: [row()] })]), ["node"], []);
+    const unpriced = usageDocument(
+      read([statement({ ...metered, isDefaultPrice: true, rows: [row()] })]),
+      ["node"],
+      [],
+    );
     // The JSON keeps the amount at the default price, although the table hides it.
     expect(unpriced.rows).toMatchObject([{ pricePerGb: 0.01, amountUsd: "0.00051" }]);
     expect(usageTable(unpriced, { columns: Infinity, color: false }).split("\n")[1]?.trimEnd()).toMatch(
-      /MB +- +- +0 B +-$/,
+      /MB +- +- +0 B +- +price unset$/,
     );
     // A spreadsheet must not run a job name as a formula.
     const csv = usageCsv(usageDocument(read(statements), ["workload", "allocation"], []));
@@ -231,7 +238,7 @@ describe("usageDocument with traffic that was not counted", () => {
 
   test("marks the row in the table, in JSON and in CSV", () => {
     const rows = [row({ name: "shop", bytesIn: 0, bytesOut: 0, portsOnly: true, unmeteredMs: 18_000 })];
-    const document = usageDocument(read([statement({ rows })]), ["workload"], []);
+    const document = usageDocument(read([statement({ ...metered, rows })]), ["workload"], []);
     expect(document.rows).toMatchObject([{ name: "shop", incomplete: true, pricePerGb: null }]);
     expect(usageTable(document, { columns: Infinity, color: false }).split("\n")).toEqual([
       "WORKLOAD  NAME   IN  OUT  PRICE/GB  AMOUNT  CONFIRMED  PEERS  NOTE",
@@ -239,7 +246,7 @@ describe("usageDocument with traffic that was not counted", () => {
       expect.stringMatching(/^18 s gap: incomplete/),
       expect.stringMatching(/^ports only: incomplete/),
     ]);
-    expect(usageCsv(document)).toMatch(/,name,incomplete,unmetered_s,ports_only,\w+\r\n.*,shop,true,18,true,$/);
+    expect(usageCsv(document)).toMatch(/,name,incomplete,unmetered_s,ports_only,.+\r\n.*,shop,true,18,true,,/);
   });
 
   test("counts the end of a report that broke off, and the periods without a report", () => {

@@ -3,6 +3,7 @@
  * requested.
  */
 import { storedRecordsInConsul } from "../../../../../src/features/placement/choose/stored-records.js";
+import { KvStore } from "../../../../harness/kv-store.js";
 import { respondWithJson, MisbehavingServer } from "../../../../harness/misbehaving-server.js";
 
 const server = new MisbehavingServer();
@@ -10,8 +11,8 @@ beforeAll(() => server.start());
 afterAll(() => server.stop());
 beforeEach(() => (server.requests = []));
 
-const entry = (node: string, value: string) => ({
-  Key: `ibrl/v1/usage/dc1/${node}/1000-0`,
+const entry = (node: string, value: string, startMs = 1_000) => ({
+  Key: `ibrl/v1/usage/dc1/${node}/${startMs}-0`,
   Value: value,
   ModifyIndex: 7,
 });
@@ -26,14 +27,14 @@ describe("storedRecordsInConsul", () => {
       maxOpen = Math.max(maxOpen, (open += 1));
       setTimeout(() => {
         open -= 1;
-        respondWithJson(JSON.stringify([entry("node-1", "b25l"), entry("node-2", "is no base64!")]))(
+        respondWithJson(JSON.stringify([entry("node-1", "b25l"), entry("node-2", "is no base64!", 9_000)]))(
           request,
           response,
           socket,
         );
       }, 20);
     };
-    const ask = (fromMs: number) => stored.usage({ node: "node-1", fromMs, toMs: 0 });
+    const ask = (fromMs: number) => stored.usage({ fromMs, toMs: 2_000 });
     const answers = await Promise.all(Array.from({ length: 16 }, () => ask(0)));
     expect(answers.map((documents) => documents.map(({ value }) => Buffer.from(value).toString()))).toEqual(
       Array.from({ length: 16 }, () => ["one"]),
@@ -43,6 +44,15 @@ describe("storedRecordsInConsul", () => {
     await Promise.all([ask(1), ask(2), ask(3)]);
     expect(server.requests).toHaveLength(4);
     expect(maxOpen).toBe(1);
+  });
+
+  test("reads only the reports that a query for one node selects", async () => {
+    const kv = new KvStore();
+    for (const name of ["node-1/1000-0", "node-1/2000-0", "node-10/2000-0"])
+      await kv.kvPut(`ibrl/v1/usage/dc1/${name}`, "");
+    const documents = await storedRecordsInConsul(kv).usage({ node: "node-1", fromMs: 1_500, toMs: 0 });
+    expect(documents.map(({ name }) => name)).toEqual(["ibrl/v1/usage/dc1/node-1/2000-0"]);
+    expect(kv.lists).toBe(0);
   });
 
   test("skips a read whose callers have all aborted", async () => {

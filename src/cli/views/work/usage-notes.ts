@@ -1,0 +1,50 @@
+/** Words what a bill does not cover, for the terminal, CSV and the web UI. */
+import { groupBy } from "../../../beacon/group-by.js";
+import { formatTimeSpan } from "../../../beacon/time-text.js";
+import type { Missing, MissingReason } from "../../../features/run-records/bill/coverage.js";
+
+const REASONS: Record<MissingReason, string> = {
+  "no-reports": "no report is stored: counting was off, or the reports have expired",
+  "not-stored": "no report of this time is stored",
+  "hours-only": "release 0.5 and earlier keep no monthly total",
+  stopped: "the sidecar has stopped",
+  "other-jobs": "the monthly total has too many jobs to name each",
+  gap: "not counted, or not stored",
+  "not-started": "before the first report",
+  left: "left the cluster",
+};
+
+export const ROW_LABELS = { remainder: "(remainder)", "other-jobs": "(other jobs)" } as const;
+
+export type MissingEntry = ReturnType<typeof missingEntries>[number];
+
+/** Joins the nodes that lack the same time for the same reason. The longest losses come first. */
+export function missingEntries(missing: readonly Missing[]) {
+  // Under an autoscaler, nodes begin and leave all the time.
+  const weight = ({ reason, missingMs }: Missing) => (reason === "left" || reason === "not-started" ? 0 : missingMs);
+  const sorted = missing.toSorted((a, b) => weight(b) - weight(a));
+  return groupBy(sorted, (one) => [one.datacenter, one.reason, one.fromMs, one.untilMs, one.missingMs].join()).map(
+    (group) => {
+      const [{ datacenter, reason, fromMs, untilMs, missingMs }] = group;
+      const [from, until] = [new Date(fromMs).toISOString(), new Date(untilMs).toISOString()];
+      return { nodes: group.map(({ node }) => node), datacenter, from, until, missingMs, reason };
+    },
+  );
+}
+
+export function missingText({ nodes, from, until, missingMs, reason }: MissingEntry, maxNodes = Infinity): string {
+  const names =
+    nodes.slice(0, maxNodes).join(", ") + (nodes.length > maxNodes ? ` and ${nodes.length - maxNodes} more` : "");
+  const part = missingMs < Date.parse(until) - Date.parse(from) ? `${formatTimeSpan(missingMs)} of ` : "";
+  return `${names}: ${part}${shortTime(from)} to ${shortTime(until)} (${REASONS[reason]})`;
+}
+
+export function shortTime(isoTime: string): string {
+  return isoTime.slice(0, 19).replace("T", " ");
+}
+
+/** Rounds to cents, but keeps three digits of an amount below a dollar. */
+export function formatAmount(usd: number): string {
+  const digits = usd >= 1 || usd === 0 ? {} : { minimumSignificantDigits: 3, maximumSignificantDigits: 3 };
+  return usd.toLocaleString("en", { style: "currency", currency: "USD", ...digits });
+}

@@ -1,0 +1,114 @@
+/** Turns traffic reports and monthly totals into rows of one shape, and adds such rows up. Pure. */
+import { groupBy } from "../../../beacon/group-by.js";
+import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { containsPeriod, type Mark, type MonthlyRow, type MonthlyTotal } from "../../../beacon/proofs/monthly-total.js";
+import { chargeOf, sumCharges, sumChargesByDestination } from "../../../beacon/proofs/charges.js";
+import { type AllocationUsage, dropSupersededReports, summarizeUsage } from "../../../beacon/proofs/usage.js";
+import type { UsageStatement } from "../../../beacon/proofs/usage-record.js";
+import type { Signed } from "../../../beacon/records/envelope.js";
+
+/** Releases up to 0.5 sign no parent, but Nomad makes a run's ID from its parent's and this suffix. */
+const RUN_SUFFIX = /(\/periodic-\d+|\/dispatch-(?:[^/]+-)?\d+-[0-9a-f]{8})+$/;
+
+export interface UsageRecords {
+  statements: readonly Signed<UsageStatement>[];
+  months?: readonly Signed<MonthlyTotal>[];
+}
+
+export interface BillRow extends MonthlyRow {
+  node: string;
+  datacenter: string;
+  periodStartMs: number;
+  isMonthly: boolean;
+  /** The list has the hashes of the signed records that were summed. */
+  statements: readonly string[];
+  /** Only a traffic report knows the allocation, its run's own job ID, and its peers. */
+  usage?: AllocationUsage;
+}
+
+/** Groups the records by node, and leaves out each one whose traffic is also in another. */
+export function recordsByNode({ statements, months = [] }: UsageRecords): Map<string, Required<UsageRecords>> {
+  const byNode = new Map<string, { statements: Signed<UsageStatement>[]; months: Signed<MonthlyTotal>[] }>();
+  const recordsOf = (node: UsageStatement | MonthlyTotal) => {
+    const own = byNode.get(nodeId(node)) ?? { statements: [], months: [] };
+    byNode.set(nodeId(node), own);
+    return own;
+  };
+  const isNew = (node: UsageStatement | MonthlyTotal, periodStartMs: number) =>
+    !recordsOf(node).months.some(({ record }) => containsPeriod(record, periodStartMs));
+  for (const total of months.toSorted((a, b) => b.record.lastPeriodMs - a.record.lastPeriodMs))
+    if (isNew(total.record, total.record.lastPeriodMs)) recordsOf(total.record).months.push(total);
+  for (const report of dropSupersededReports(statements))
+    if (isNew(report.record, report.record.periodStartMs)) recordsOf(report.record).statements.push(report);
+  return byNode;
+}
+
+export function nodeId({ datacenter, node }: { datacenter: string; node: string }): string {
+  return `${datacenter}/${node}`;
+}
+
+/** Returns the rows in the order of their periods. With `nowMs`, the missing end of an overdue report is a gap. */
+export function billRows(records: UsageRecords, nowMs: number): BillRow[] {
+  const nodes = [...recordsByNode(records).values()];
+  const reports = nodes.flatMap(({ statements }) => statements);
+  return [
+    ...nodes.flatMap(({ months }) => months).flatMap(rowsOfTotal),
+    ...summarizeUsage(reports, nowMs).map(rowOfAllocation),
+    ...reports.flatMap(remainderOf),
+  ].sort((a, b) => a.periodStartMs - b.periodStartMs);
+}
+
+function rowsOfTotal({ record, hash }: Signed<MonthlyTotal>): BillRow[] {
+  const { node, datacenter, monthStartMs: periodStartMs, rows } = record;
+  return rows.map((row) => ({ node, datacenter, periodStartMs, isMonthly: true, statements: [hash], ...row }));
+}
+
+function rowOfAllocation(usage: AllocationUsage): BillRow {
+  const { node, datacenter, periodStartMs, statements, namespace, name, meteredMs, unmeteredMs, charges } = usage;
+  const marks: Mark[] = [];
+  if (usage.portsOnly) marks.push("ports-only");
+  if (usage.partial) marks.push("partial");
+  if (usage.isDefaultPrice) marks.push("default-price");
+  if (usage.isEarlierRelease) marks.push("earlier-release");
+  const job = usage.parentJob ?? (usage.isEarlierRelease ? usage.job.replace(RUN_SUFFIX, "") : usage.job);
+  const row = omitUndefined({ namespace, job, name, meteredMs, unmeteredMs, marks, charges });
+  return { kind: "job", node, datacenter, periodStartMs, isMonthly: false, statements, usage, ...row };
+}
+
+function remainderOf({ record, hash }: Signed<UsageStatement>): BillRow[] {
+  const { node, datacenter, periodStartMs, remainder, isDefaultPrice } = record;
+  if (remainder === undefined) return [];
+  const marks: Mark[] = isDefaultPrice ? ["default-price"] : [];
+  const row = { namespace: "", job: "", meteredMs: 0, unmeteredMs: 0, marks, charges: remainder.map(chargeOf) };
+  return [{ kind: "remainder", node, datacenter, periodStartMs, isMonthly: false, statements: [hash], ...row }];
+}
+
+export function sumByJob(rows: readonly MonthlyRow[]): MonthlyRow[] {
+  return groupBy(rows, ({ kind, namespace, job }) => JSON.stringify([kind, namespace, job])).map((group) => {
+    const [{ kind, namespace, job }] = group;
+    return omitUndefined({
+      kind,
+      namespace,
+      job,
+      name: group.findLast(({ name }) => name !== undefined)?.name,
+      meteredMs: group.reduce((ms, row) => ms + row.meteredMs, 0),
+      unmeteredMs: group.reduce((ms, row) => ms + row.unmeteredMs, 0),
+      marks: [...new Set(group.flatMap(({ marks }) => marks))],
+      charges: sumChargesByDestination(group.flatMap(({ charges }) => charges)),
+    });
+  });
+}
+
+/** Rows that cost the same are ordered by their bytes. */
+export function dearestFirst(rows: readonly MonthlyRow[]): MonthlyRow[] {
+  const sized = rows.map((row) => {
+    const { amountFemtoUsd = 0n, bytesIn, bytesOut } = sumCharges(row.charges);
+    return { row, amount: Number(amountFemtoUsd), bytes: bytesIn + bytesOut };
+  });
+  return sized.sort((a, b) => b.amount - a.amount || b.bytes - a.bytes).map(({ row }) => row);
+}
+
+/** Returns true if the row's jobs may have had more traffic than was counted for them. */
+export function isIncomplete({ unmeteredMs, marks }: MonthlyRow): boolean {
+  return unmeteredMs > 0 || marks.includes("ports-only") || marks.includes("partial");
+}
