@@ -11,10 +11,11 @@ import { Matrix } from "./map/matrix.js";
 import { Nodes } from "./tabs/nodes.js";
 import { followNomad, hasNomadReport, Nomad } from "./tabs/nomad.js";
 import { activeTab, cluster, subscribeToState } from "./state.js";
+import { Traffic } from "./tabs/traffic.js";
 import { PolicyDryRun } from "./tabs/policy.js";
 import { placedWorkloads, Workloads } from "./work.js";
 
-const TABS = { Nodes, Faults, Workloads, Nomad, "Try a policy": PolicyDryRun } as const;
+const TABS = { Nodes, Faults, Workloads, Traffic, Nomad, "Try a policy": PolicyDryRun } as const;
 
 function Tabs() {
   const names = (Object.keys(TABS) as (keyof typeof TABS)[]).filter(

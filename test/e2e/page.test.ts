@@ -100,6 +100,14 @@ test("web UI: explains a workload's placement, and ranks the nodes by a policy",
   await page.getByRole("tab", { name: "Nodes" }).click();
 }, 120_000);
 
+test("web UI: reads the traffic only when its tab is opened, and says how to turn counting on", async () => {
+  const requested = () => page.evaluate("performance.getEntriesByType('resource').map(({ name }) => name).join()");
+  expect(await requested()).not.toContain("/page/bill");
+  await page.getByRole("tab", { name: "Traffic" }).click();
+  await page.getByText("--traffic-meter nft").waitFor();
+  await page.getByRole("tab", { name: "Nodes" }).click();
+}, 60_000);
+
 test("web UI: names a slow node within a minute, marks its row and column, and shows its recovery", async () => {
   const ending = new AbortController();
   const slow = disturbNode(join(cluster.folder, "node-3"), "slow", TEST_FOLDER_PREFIX, ending.signal);

@@ -1,0 +1,109 @@
+/** Shows this month's dearest jobs as bars. It reads only when its tab is opened, because the read covers every node. */
+import { useEffect, useState } from "preact/hooks";
+import { formatBytes, pluralize } from "../../cli/terminal/format-values.js";
+import { formatAmount, missingEntries, missingText, ROW_LABELS } from "../../cli/views/work/usage-notes.js";
+import type { MonthSummary } from "../../features/run-records/bill/month-summary.js";
+import { fetchJson } from "../state.js";
+
+type Cost = MonthSummary["total"];
+
+const MAX_MISSING_LINES = 3;
+const MAX_NODES_IN_LINE = 5;
+
+export function Traffic() {
+  const [summary, setSummary] = useState<MonthSummary | Error>();
+  useEffect(() => void fetchJson<MonthSummary>("/page/bill").then(setSummary, setSummary), []);
+  return (
+    <div class="bill wide">
+      {summary === undefined ? (
+        <p class="quiet">Reading this month's traffic…</p>
+      ) : summary instanceof Error ? (
+        <p>This month's traffic could not be read: {summary.message}</p>
+      ) : (
+        <Month {...summary} />
+      )}
+    </div>
+  );
+}
+
+function Month(summary: MonthSummary) {
+  const { month, jobs, others, total, rejected } = summary;
+  if (jobs.length + others.length + rejected === 0)
+    return (
+      <p>
+        No node has reported traffic this month. To count it, start each sidecar with <code>--traffic-meter nft</code>,
+        or set <code>count_traffic = true</code> for the Nomad job. docs/how-to/report-traffic.md has the steps.
+      </p>
+    );
+  const rows = [
+    ...jobs.map((job) => ({
+      label: job.namespace === "default" ? job.job : `${job.job} (${job.namespace})`,
+      isJob: true,
+      ...job,
+    })),
+    ...others.map((other) => ({
+      label: ROW_LABELS[other.isRemainder ? "remainder" : "other-jobs"],
+      isJob: false,
+      ...other,
+    })),
+  ];
+  // Without prices, the bars compare bytes.
+  const sizeOf = ({ usd, bytes }: Cost) => (total.usd ? (usd ?? 0) : bytes);
+  const largest = Math.max(...rows.map(sizeOf)) || 1;
+  const monthName = new Date(month).toLocaleString("en", { month: "long", timeZone: "UTC" });
+  return (
+    <>
+      <h3>
+        {monthName} so far: {total.usd !== null && `${amountText(total)} for `}
+        {formatBytes(total.bytes)}
+      </h3>
+      <table>
+        <thead>
+          <tr>
+            <th>Job</th>
+            <th class="number">Amount</th>
+            <th class="number">Traffic</th>
+            <td />
+          </tr>
+        </thead>
+        <tbody>
+          {rows.map((row) => (
+            <tr key={row.label} class={row.isJob ? "" : "quiet"}>
+              <td title={row.label}>{row.label}</td>
+              <td class="number">{amountText(row)}</td>
+              <td class="number">{formatBytes(row.bytes)}</td>
+              <td>
+                <div class="bar" style={{ width: `${(100 * sizeOf(row)) / largest}%` }} />
+              </td>
+            </tr>
+          ))}
+        </tbody>
+      </table>
+      <Notes {...summary} />
+    </>
+  );
+}
+
+function Notes({ others, total, missing, rejected }: MonthSummary) {
+  const entries = missingEntries(missing);
+  return (
+    <div class="quiet">
+      <p>
+        {others.some(({ isRemainder }) => isRemainder) && "The remainder was counted for no job. "}
+        {total.incomplete && "An amount with + is incomplete. "}
+        {total.hasUnsetPrice &&
+          "Some traffic has no price set, and * marks an amount that includes the default price. "}
+        <code>hypercore cluster usage --since this-month --by job</code> has the details.
+      </p>
+      {entries.slice(0, MAX_MISSING_LINES).map((entry, i) => (
+        <p key={i}>Missing: {missingText(entry, MAX_NODES_IN_LINE)}</p>
+      ))}
+      {entries.length > MAX_MISSING_LINES && <p>Missing: {entries.length - MAX_MISSING_LINES} more.</p>}
+      {rejected > 0 && <p class="bad">{pluralize(rejected, "report")} failed verification.</p>}
+    </div>
+  );
+}
+
+function amountText({ usd, hasUnsetPrice, incomplete }: Cost): string {
+  return usd === null ? "no price" : `${formatAmount(usd)}${hasUnsetPrice ? "*" : ""}${incomplete ? "+" : ""}`;
+}
