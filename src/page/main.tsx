@@ -13,7 +13,7 @@ import { followNomad, hasNomadReport, Nomad } from "./tabs/nomad.js";
 import { activeTab, cluster, subscribeToState } from "./state.js";
 import { Traffic } from "./tabs/traffic.js";
 import { PolicyDryRun } from "./tabs/policy.js";
-import { placedWorkloads, Workloads } from "./work.js";
+import { workloadCount, Workloads } from "./tabs/work.js";
 
 const TABS = { Nodes, Faults, Workloads, Traffic, Nomad, "Try a policy": PolicyDryRun } as const;
 
@@ -25,7 +25,7 @@ function Tabs() {
   const counts: Partial<Record<keyof typeof TABS, number>> = {
     Nodes: cluster.value?.nodes.length ?? 0,
     Faults: faults.value.length,
-    Workloads: placedWorkloads().length,
+    Workloads: workloadCount(),
   };
   const onKeyDown = ({ key, currentTarget }: KeyboardEvent & { currentTarget: HTMLElement }): void => {
     const step = { ArrowLeft: -1, ArrowRight: 1 }[key];

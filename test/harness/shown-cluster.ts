@@ -8,7 +8,7 @@ import { HttpApi } from "../../src/api/server/http-server.js";
 import { jsonResponse } from "../../src/api/server/http-route.js";
 import type { Incident, IncidentAction } from "../../src/beacon/incidents/incident.js";
 import { withPeerMeasurements } from "../../src/beacon/quality/peer-measurements.js";
-import type { LinkFault, SignedLinkReport } from "../../src/beacon/records/record.js";
+import type { LinkFault, NodeState, SignedLinkReport } from "../../src/beacon/records/record.js";
 import type { Silence } from "../../src/beacon/silence.js";
 import type { NodeView, DependencyOutage } from "../../src/beacon/trust/node-view.js";
 import { isSelected } from "../../src/features/incidents/listing.js";
@@ -39,6 +39,8 @@ export interface ShownCluster {
   /** Returns which share of the loss between two hosts is on the way from `a` to `b`. By default that is unknown. */
   forwardShareOf?: (a: number, b: number) => number;
   silences?: readonly Silence[];
+  /** Returns further fields of the host's signed state. */
+  stateOf?: (host: number) => Partial<NodeState>;
   incidents?: readonly Incident[];
   /** The page gets this from /page/nomad. */
   nomad?: NomadStatus & { actions: readonly IncidentAction[] };
@@ -78,7 +80,14 @@ export function viewsOf(cluster: ShownCluster): NodeView[] {
           ? { fault: { what: "node-down", sinceMs: NOW_MS - 120_000 - (cluster.isPartition ? 0 : host * 10_000) } }
           : {}),
         state: verifiedState(
-          { node, issuedAtMs: NOW_MS, links, workloads, ...(zone === undefined ? {} : { zone }) },
+          {
+            node,
+            issuedAtMs: NOW_MS,
+            links,
+            workloads,
+            ...(zone === undefined ? {} : { zone }),
+            ...cluster.stateOf?.(host),
+          },
           key,
         ),
       },

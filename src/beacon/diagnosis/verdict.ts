@@ -12,6 +12,7 @@ import { compareFindings, type Finding } from "./findings.js";
 import { historyOf, type History } from "./history/past.js";
 import type { FaultLevel } from "./kinds.js";
 import { agentFindings, agentHintsOf, withAgentHint, withAgentHints } from "./summary/agent-findings.js";
+import { type DownWorkloadReport, downWorkloadsOf } from "./summary/down-workloads.js";
 import { type EndedFault, isBadFault, joinFaults, type PresentFault } from "./summary/faults.js";
 import { markCutOffHosts } from "./summary/members.js";
 import { flappingFindings, notPublishingFindings, ownNodeFinding, tooBusyFindings } from "./summary/node-findings.js";
@@ -79,6 +80,8 @@ export interface ClusterHealth extends Omit<Diagnosis, "present" | "links" | "fa
   slowPorts?: readonly (SlowPort & { node: string })[];
   /** This node cannot deliver the notifications. That affects no level. */
   stuckSender?: string;
+  /** These placed workloads should run and do not. They make the level bad, but `state` describes only the network. */
+  downWorkloads?: DownWorkloadReport;
   /** No node of this cluster has a sidecar, not even one that is unresponsive or not trusted. */
   hasNoSidecar?: true;
   /** The reader's Consul token may not read the records that contain the links. */
@@ -180,7 +183,8 @@ function summaryOf(
     measuring: waiting.waiting > 0,
     over: last !== undefined && last.isCutShort !== true && last.untilMs > nowMs - SHOW_ENDED_FAULT_FOR_MS,
   });
-  const isBad = CLUSTER_STATES.indexOf(state) < CLUSTER_STATES.indexOf("measuring");
+  const downWorkloads = downWorkloadsOf(nodes);
+  const isBad = CLUSTER_STATES.indexOf(state) < CLUSTER_STATES.indexOf("measuring") || downWorkloads !== undefined;
   const isKnown = state === "good" || state === "over";
   return {
     ...diagnosis,
@@ -199,6 +203,7 @@ function summaryOf(
     ...(slowPorts.length > 0 && { slowPorts }),
     ...(stuckSender !== undefined && { stuckSender }),
     ...(nodes.every(({ trust }) => trust === "no-sidecar" || trust === "federated") && { hasNoSidecar: true }),
+    ...(downWorkloads && { downWorkloads }),
     ...(areLinksDenied && { areLinksDenied }),
     ...(tested && { tested }),
     ...([...present.values()].some(({ state: own }) => own?.record.watchesRaft) && { isRaftWatched: true }),

@@ -178,6 +178,18 @@ const pricesField = converted(
   (all) => all,
 );
 
+export const MAX_DOWN_WORKLOADS = 10;
+const downWorkloadFields = {
+  id: text,
+  name: text,
+  node: text,
+  status: text,
+  reason: text,
+  sinceMs: time,
+  decisionId: text,
+};
+export interface DownWorkload extends RecordOf<typeof downWorkloadFields> {}
+
 const nodeStateFields = {
   ...recordHeaderFields,
   /** This is the Consul node ID (a UUID). */
@@ -272,6 +284,10 @@ const nodeStateFields = {
   busyPeriods: nonEmpty(list(message(busyPeriodFields), MAX_CAUSES)),
   /** This node sends the notifications, and one of them has waited for minutes. */
   hasOverdueMessage: trueOrAbsent,
+  /** This many placed workloads should run and do not. The list has those that have been down longest. */
+  downWorkloads: optional(
+    message({ count: int(MAX_U32, 1), oldest: list(message(downWorkloadFields), MAX_DOWN_WORKLOADS) }),
+  ),
   /** The reports are sorted by key ID. The list is absent rather than empty. */
   uptimes: nonEmpty(list(message(uptimeReportFields), MAX_LINKS, (a, b) => a.keyId < b.keyId)),
 };

@@ -1,3 +1,4 @@
+import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
 import { FILTER_HELP } from "../../cli/flags/choose-nodes.js";
 import { formatFlag, rendererForFormat, nodesArgument } from "../../cli/flags/flags.js";
 import { ReadingCommand } from "../../cli/command/reading-command.js";
@@ -21,6 +22,9 @@ export default class ClusterList extends ReadingCommand {
   async run() {
     const { flags } = await this.parse(ClusterList);
     let notRunning: NotRunningWorkloads;
+    // If Nomad cannot be asked, as with --consul, the report in the signed records is used.
+    const orReported = (verdict: ClusterHealth | undefined) =>
+      typeof notRunning === "object" ? notRunning : (verdict?.downWorkloads?.oldest ?? notRunning);
     const nomad = new EligibilityActions();
     const withNomad = (text: string) => [text, nomad.lines().join("\n")].filter(Boolean).join("\n\n");
     return this.readAndPrint(flags, {
@@ -33,10 +37,14 @@ export default class ClusterList extends ReadingCommand {
         [notRunning] = await Promise.all([failing, nomad.read(placement.stored)]);
       },
       text: rendererForFormat(flags.format, {
-        table: (nodes, options) => withNomad(nodeList(nodes, options, Date.now(), notRunning)),
-        listing: (nodes) => [workloadListing(nodes, Date.now(), notRunning), ...nomad.lines()].join("\n"),
+        table: (nodes, options) => withNomad(nodeList(nodes, options, Date.now(), orReported(options.verdict))),
+        listing: (nodes, { verdict }) =>
+          [workloadListing(nodes, Date.now(), orReported(verdict)), ...nomad.lines()].join("\n"),
       }),
-      document: (nodes, silent) => ({ ...listDocument(nodes, silent, notRunning), nomad: nomad.status }),
+      document: (nodes, silent, verdict) => ({
+        ...listDocument(nodes, silent, orReported(verdict)),
+        nomad: nomad.status,
+      }),
     });
   }
 }

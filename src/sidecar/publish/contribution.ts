@@ -7,7 +7,10 @@ export interface RecordContribution {
   capabilities?: readonly string[];
   /** Measures the values that the feature adds to this node's beacon. */
   read?: FeatureReader;
-  stateFields?: () => Pick<NodeState, "policy" | "workOutcomes" | "bandwidthTests" | "hasOverdueMessage" | "uptimes">;
+  stateFields?: () => Pick<
+    NodeState,
+    "policy" | "workOutcomes" | "bandwidthTests" | "hasOverdueMessage" | "downWorkloads" | "uptimes"
+  >;
   /** Returns a reference to the newest signed record of a Nomad allocation's run, or undefined if there is none. */
   proofOf?: (allocationId: string) => ProofReference | undefined;
 }

@@ -126,6 +126,7 @@ const STATE_FIELDS_WITHOUT_DEADBAND: readonly (keyof NodeState)[] = [
   "isTooBusy",
   "unknownSender",
   "hasOverdueMessage",
+  "downWorkloads",
 ];
 
 function anyFieldDiffers<R>(before: R, now: R, fields: readonly (keyof R)[]): boolean {

@@ -4,6 +4,7 @@
  */
 import { slowPortText } from "../../../beacon/diagnosis/causes/words.js";
 import { type FaultLevel, KINDS } from "../../../beacon/diagnosis/kinds.js";
+import type { DownWorkloadReport } from "../../../beacon/diagnosis/summary/down-workloads.js";
 import { type EndedFault, isBadFault } from "../../../beacon/diagnosis/summary/faults.js";
 import { type LinkTestSummary, NEVER_TESTED } from "../../../beacon/diagnosis/summary/test-coverage.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
@@ -11,7 +12,7 @@ import { locationText } from "../../../beacon/diagnosis/wording.js";
 import { bytesText, percentText, timeText } from "../../../beacon/figure-text.js";
 import { groupBy } from "../../../beacon/group-by.js";
 import { incidentText } from "../../../beacon/incidents/wording.js";
-import { formatUtcTime } from "../../../beacon/time-text.js";
+import { formatSinceUtc, formatUtcTime } from "../../../beacon/time-text.js";
 import type { NodeView, DependencyOutage } from "../../../beacon/trust/node-view.js";
 import type { TableOptions } from "../../terminal/columns.js";
 import { formatDuration, formatTimeSpan, pluralize, formatIsoTime } from "../../terminal/format-values.js";
@@ -50,7 +51,7 @@ type Statement = Pick<Problem, "text" | "proof"> & { advice: Sentences };
 
 export function statusLineOf(verdict: ClusterHealth, nowMs: number): StatusLine {
   const { state, level, tested } = verdict;
-  const { text, proof, advice } = statementOnProblems(problemsOf(verdict, nowMs)) ?? statementAtRest(verdict, nowMs);
+  const { text, proof, advice } = statementOf(verdict, nowMs);
   const look = level === "unknown" ? "wait" : level === "good" && state === "over" ? state : level;
   return {
     suspect: printable(text),
@@ -78,6 +79,31 @@ function remarksOf(verdict: ClusterHealth): Sentences {
 /** Two problems share the headline if they fit on one line of a terminal. */
 const MAX_SHARED_HEADLINE_CHARS = 80;
 const MAX_NAMED_PROBLEMS = 3;
+
+/** A bad fault stays the headline, because it is the likely cause. Workloads that are down are named in any case. */
+function statementOf(verdict: ClusterHealth, nowMs: number): Statement {
+  const problems = problemsOf(verdict, nowMs);
+  const down = verdict.downWorkloads && downWorkloadsProblem(verdict.downWorkloads, nowMs);
+  if (down !== undefined && problems[0]?.level !== "bad") problems.unshift(down);
+  const statement = statementOnProblems(problems) ?? statementAtRest(verdict, nowMs);
+  if (down === undefined || problems[0] === down) return statement;
+  return { ...statement, proof: [...statement.proof, `Also: ${down.text}`, ...down.proof] };
+}
+
+const MAX_REASON_CHARS = 160;
+
+function downWorkloadsProblem({ count, oldest, reporter }: DownWorkloadReport, nowMs: number): Problem {
+  const proof = oldest.slice(0, 1).map(({ name, reason, sinceMs }) => {
+    const why = reason.length > MAX_REASON_CHARS ? `${reason.slice(0, MAX_REASON_CHARS)}…` : `${reason}.`;
+    return `${reporter} reports ${name} down ${formatSinceUtc(sinceMs, nowMs)}: ${why}`;
+  });
+  return {
+    level: "bad",
+    text: count === 1 ? "1 workload does not run." : `${count} workloads do not run.`,
+    proof,
+    cure: () => "`hypercore cluster list` shows each workload with its reason.",
+  };
+}
 
 /** Names the worst problems, each with its cure. */
 function statementOnProblems(problems: readonly Problem[]): Statement | undefined {

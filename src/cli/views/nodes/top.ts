@@ -60,8 +60,9 @@ const TABS = {
     ids: (cluster) => linksWorstFirst(cluster).map(({ a }) => a.name),
   },
   workloads: {
-    text: ({ nodes, nowMs }, options) => workloadTable(listedWorkloads(nodes), options, nowMs).join("\n"),
-    ids: ({ nodes }) => listedWorkloads(nodes).map(({ job }) => job),
+    text: ({ nodes, verdict, nowMs }, options) =>
+      workloadTable(listedWorkloads(nodes, verdict.downWorkloads?.oldest), options, nowMs).join("\n"),
+    ids: ({ nodes, verdict }) => listedWorkloads(nodes, verdict.downWorkloads?.oldest).map(({ job }) => job),
   },
   faults: {
     text: faultTable,

@@ -2,6 +2,7 @@
 import { isCurrent, type NodeView } from "../../../beacon/trust/node-view.js";
 import type { WorkloadStatus } from "../../../features/placement/workload-status.js";
 import type { Workload } from "../../../beacon/records/record.js";
+import type { DownWorkload } from "../../../beacon/records/state-codec.js";
 import { nodeDisplayValues } from "../../terminal/figures.js";
 import { labelledLines, joinLines, printable } from "../../terminal/printable.js";
 import { keyIdLine } from "./metrics-listing.js";
@@ -13,7 +14,11 @@ import { formatDuration, staleSuffix } from "../../terminal/format-values.js";
  * Lists the workloads that should be running but are not. A string explains why the list is unavailable, and undefined
  * means that Nomad was not queried.
  */
-export type NotRunningWorkloads = readonly WorkloadStatus[] | string | undefined;
+export type NotRunningWorkloads =
+  | readonly (Omit<DownWorkload, "name"> & Partial<WorkloadDetails>)[]
+  | string
+  | undefined;
+type WorkloadDetails = Pick<WorkloadStatus, "name" | "allocationId" | "exitCode">;
 
 /** Renders the listing without a trailing newline. `nowMs` is Unix time. */
 export function workloadListing(

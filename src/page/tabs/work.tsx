@@ -1,9 +1,9 @@
 /** Shows the workloads, with the reason for their placement. */
 import { signal } from "@preact/signals";
 import { useState } from "preact/hooks";
-import { formatUtcTime } from "../beacon/time-text.js";
-import { fetchJson, cluster, nowMs } from "./state.js";
-import type { PageNode } from "../sidecar/view/live-state.js";
+import { formatSinceUtc, formatUtcTime } from "../../beacon/time-text.js";
+import { fetchJson, cluster, nowMs } from "../state.js";
+import type { PageNode } from "../../sidecar/view/live-state.js";
 
 interface PlacementReason {
   why: string;
@@ -16,18 +16,44 @@ interface PlacementReason {
 const ROWS_PER_PAGE = 50;
 const maxRows = signal(ROWS_PER_PAGE);
 
-export function placedWorkloads(): PlacedWorkload[] {
+/** The files in nomad/ give the sidecar's own job this ID. */
+const SIDECAR_JOB = "hypercore-ibrl";
+const showsSidecars = signal(false);
+
+function workloadsOnNodes(): PlacedWorkload[] {
   return (cluster.value?.nodes ?? []).flatMap(({ name: node, isCurrent, workloads = [] }) =>
     workloads.map((work) => ({ ...work, isCurrent, node })),
   );
 }
 
+/** A workload that is down has a row of its own, even if its last node still lists it. */
+function listedWorkloads(): PlacedWorkload[] {
+  const down = new Set(cluster.value?.verdict.downWorkloads?.oldest.map(({ id }) => id));
+  return workloadsOnNodes().filter(({ job }) => !down.has(job) && (job !== SIDECAR_JOB || showsSidecars.value));
+}
+
+export function workloadCount(): number {
+  return listedWorkloads().length + (cluster.value?.verdict.downWorkloads?.count ?? 0);
+}
+
 export function Workloads() {
-  const all = placedWorkloads();
-  if (all.length === 0) return <p class="quiet">No workload is known.</p>;
+  const all = listedWorkloads();
+  const { count = 0, oldest = [] } = cluster.value?.verdict.downWorkloads ?? {};
   return (
     <>
+      {all.length + count === 0 && <p class="quiet">No workload is known.</p>}
       <ul class="works">
+        {oldest.map(({ id, name, reason, sinceMs }) => (
+          <li key={id}>
+            <span class="bad">
+              {name} has not run {formatSinceUtc(sinceMs, nowMs.value)}:
+            </span>{" "}
+            {reason}.
+          </li>
+        ))}
+        {count > oldest.length && (
+          <li class="bad">And {count - oldest.length} more: run hypercore cluster list on a node.</li>
+        )}
         {all.slice(0, maxRows.value).map((work) => (
           <Workload key={work.id} {...work} />
         ))}
@@ -36,6 +62,13 @@ export function Workloads() {
         <button onClick={() => (maxRows.value += ROWS_PER_PAGE)}>
           {(all.length - maxRows.value).toLocaleString("en")} more
         </button>
+      )}
+      {workloadsOnNodes().some(({ job }) => job === SIDECAR_JOB) && (
+        <p>
+          <button onClick={() => (showsSidecars.value = !showsSidecars.value)}>
+            {showsSidecars.value ? "Hide" : "Show"} the sidecars
+          </button>
+        </p>
       )}
     </>
   );
