@@ -137,13 +137,19 @@ groups:
         annotations:
           summary: "No sidecar records incidents or sends messages: check Consul, the tokens and the clocks"
 
-      # This alert and the next can fire only if sidecars place jobs.
+      # This alert and the next two can fire only if sidecars place jobs.
       - alert: IbrlNoPlacementLeader
         expr: sum(hypercore_ibrl_placement_leader) == 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "No sidecar moves workloads if a node fails: is Consul without a leader?"
+          summary: "No sidecar moves workloads if a node fails: check Consul's leader, and the placers' logs"
+
+      - alert: IbrlWorkloadDown
+        expr: max by (id, workload, reason) (hypercore_ibrl_workload_down_seconds) > 60
+        labels: { severity: critical }
+        annotations:
+          summary: "The workload {{ $labels.workload }} does not run: {{ $labels.reason }}"
 
       - alert: IbrlWorkloadStuck
         expr: max(hypercore_ibrl_workloads_stuck{state=~"moved-too-often|may-live"}) > 0

@@ -276,8 +276,29 @@ export const ALERT_CASES: AlertCase[] = [
         { ...CRITICAL, trust: "pin-conflict" },
         "2 nodes are pin-conflict: `hypercore trust list` names them",
       ],
-      ["IbrlNoPlacementLeader", CRITICAL, "No sidecar moves workloads if a node fails: is Consul without a leader?"],
+      [
+        "IbrlNoPlacementLeader",
+        CRITICAL,
+        "No sidecar moves workloads if a node fails: check Consul's leader, and the placers' logs",
+      ],
       ["IbrlWorkloadStuck", CRITICAL, "3 workloads should move and cannot: the log of the placement leader says why"],
+    ],
+  },
+  {
+    title: "a workload that is down fires once for two placers, and one that is failing over does not",
+    input: [
+      ...running("a", "b"),
+      ...["a", "b"].map((by) =>
+        metric("workload_down_seconds", by, { id: "ibrl-1", workload: "web", reason: "no node" }, "20+30x200"),
+      ),
+      metric("workload_down_seconds", "a", { id: "ibrl-2", workload: "api", reason: "lost" }, "40x200"),
+    ],
+    fires: [
+      [
+        "IbrlWorkloadDown",
+        { ...CRITICAL, id: "ibrl-1", workload: "web", reason: "no node" },
+        "The workload web does not run: no node",
+      ],
     ],
   },
   {

@@ -224,8 +224,18 @@ function isSchedulable(node: JsonObject): boolean {
 /** Decodes `GET /v1/job/ID`. */
 export function decodeJob(value: unknown) {
   const job = asObject(value, "job");
+  const [{ Count } = {}] = readObjects(job, "TaskGroups");
+  const pin = readObjects(job, "Constraints").findLast(
+    ({ LTarget, Operand }) => LTarget === "${node.unique.id}" && Operand === "=",
+  );
   return {
     ...decodeListedJob(job),
+    ...omitUndefined({
+      /** The job's first task group should have this many allocations. */
+      count: typeof Count === "number" ? Count : undefined,
+      /** A constraint allows only the client with this ID. */
+      pinnedNodeId: pin && readString(pin, "RTarget"),
+    }),
     meta: decodeMeta(job["Meta"]),
     /** The list has the task names in the order of the job specification. */
     tasks: readObjects(job, "TaskGroups").flatMap((group) =>

@@ -4,6 +4,7 @@ import { WorkloadCommand } from "../../cli/command/workload-command.js";
 import { spawnRequest, workloadFlags } from "../../cli/flags/workload-flags.js";
 import { explainSpawn } from "../../cli/sources/stored-decision.js";
 import { undefinedToNull, ResumableLogPrinter, pick, printable } from "../../cli/terminal/printable.js";
+import { printSpawnWarnings } from "../../cli/views/work/spawn-view.js";
 import { workloadStatusText } from "../../cli/views/work/stored-decision.js";
 import { systemClock } from "../../runtime/clock.js";
 import type { WorkloadStatus } from "../../features/placement/workload-status.js";
@@ -35,6 +36,7 @@ export default class ClusterRun extends WorkloadCommand {
     const request = await spawnRequest(flags, { batch: true });
     return this.withWorkloadClient(flags, async (client, timeoutMs) => {
       const response = await client.spawn(request, timeoutMs);
+      printSpawnWarnings(response);
       const id = response.id ?? "";
       const why = await explainSpawn(response, request.policy);
       this.logToStderr(printable(`${id} on ${response.node ?? ""}${why === undefined ? "" : ` (${why})`}`));

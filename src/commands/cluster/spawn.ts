@@ -2,7 +2,7 @@ import { Flags } from "@oclif/core";
 import { WorkloadCommand } from "../../cli/command/workload-command.js";
 import { spawnRequest, workloadFlags } from "../../cli/flags/workload-flags.js";
 import { explainSpawn } from "../../cli/sources/stored-decision.js";
-import { spawnDocument, spawnLines } from "../../cli/views/work/spawn-view.js";
+import { printSpawnWarnings, spawnDocument, spawnLines } from "../../cli/views/work/spawn-view.js";
 
 export default class ClusterSpawn extends WorkloadCommand {
   static override summary = "Run a workload on the best node, as a Nomad job.";
@@ -31,6 +31,7 @@ export default class ClusterSpawn extends WorkloadCommand {
     const { flags } = await this.parse(ClusterSpawn);
     const request = await spawnRequest(flags, { dry_run: flags["dry-run"], allow_overlap: flags["allow-overlap"] });
     const answer = await this.withWorkloadClient(flags, (client, timeoutMs) => client.spawn(request, timeoutMs));
+    printSpawnWarnings(answer);
     return this.show(spawnDocument(answer, await explainSpawn(answer, request.policy)), spawnLines);
   }
 }

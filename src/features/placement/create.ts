@@ -1,6 +1,7 @@
 /** Builds the placement feature from its parts. README.md describes how they work together. */
 import type { Logger } from "pino";
 import type { NomadJobs } from "../../agents/nomad/api.js";
+import { nomadSettingsFrom } from "../../agents/nomad/settings.js";
 import { healthForWorkOf } from "../../beacon/diagnosis/verdict.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Core, Feature } from "../../feature.js";
@@ -22,6 +23,8 @@ import { loadTemplates } from "./job/job-template.js";
 import { packagedDirectory } from "./job/packaged-files.js";
 import { withLargePolicies } from "./job/large-policies.js";
 import { DRIVERS } from "./job/reference.js";
+import { StopClaims } from "./job/stop-claims.js";
+import { DOWN_CHECK_INTERVAL_MS, DownWorkloads } from "./move/down-workloads.js";
 import { LeaderLock } from "./move/leader-lock.js";
 import { OwnPermissions } from "./move/own-permissions.js";
 import { PlacementLeader, type PlacementLeaderDeps } from "./move/placement-leader.js";
@@ -60,8 +63,19 @@ export function createPlacement(core: Core, inputs: PlacementConfig): Feature {
   const locks = new JobLocks({ consul, clock, self });
   const selection = new NodeSelection({ nodes, cache: core.view.cache, nomad, reservations, decisions, stored, clock });
   const checkPeer = tls && createPeerCheck({ tls: () => tls.client, clock });
-  const recheck = new ChosenNodeCheck({ consul, nomad, clock, settings, checkPeer });
-  const placement = new JobPlacement({ nomad, selection, recheck, decisions, reservations, locks, wasm, logger });
+  const stopClaims = new StopClaims({ consul, clock, self });
+  const recheck = new ChosenNodeCheck({ consul, nomad, stopClaims, clock, settings, checkPeer });
+  const placement = new JobPlacement({
+    nomad,
+    selection,
+    recheck,
+    decisions,
+    reservations,
+    stopClaims,
+    locks,
+    wasm,
+    logger,
+  });
   const outcomes = new PlacementOutcomes({
     keyOf: (node) => watch.registry.byNode(node)?.verified.key.hex,
     ownKey: () => self.key,
@@ -79,12 +93,11 @@ export function createPlacement(core: Core, inputs: PlacementConfig): Feature {
   });
 
   let placer: Placer | undefined;
-  let loops: Loops = {};
   if (settings.placer) {
     checkJobSettings(settings);
     const templates = loadJobTemplates(settings, logger);
-    placer = new Placer({ nomad, placement, locks, outcomes, templates, settings, clock, logger });
-    loops = createLeaderLoops(core, inputs, { nomad, nodes, selection, placement, outcomes, wasm, permissions });
+    const namespace = nomadSettingsFrom(core.settings.nomadEnv).namespace ?? "default";
+    placer = new Placer({ nomad, namespace, placement, locks, outcomes, templates, settings, clock, logger });
   } else if (settings.eligibility !== "off")
     logger.warn({}, "--nomad-eligibility has no effect on this sidecar, because it lacks --enable-placement");
 
@@ -101,14 +114,17 @@ export function createPlacement(core: Core, inputs: PlacementConfig): Feature {
     clock,
     leftOut,
   });
+  const down = new DownWorkloads({ clock, metrics: inputs.metrics });
+  const shared = { nomad, nodes, selection, placement, stopClaims, outcomes, wasm, permissions, workloads, down };
   return {
-    loops,
+    loops: settings.placer ? createLeaderLoops(core, inputs, shared) : {},
     calls: [workloadApi(workloads), policyApi(service, queries)],
     publishes: {
       get capabilities() {
         return settings.placer && permissions.missing === undefined ? [PLACER_CAPABILITY] : [];
       },
-      stateFields: () => omitUndefined({ policy: clusterPolicy?.context, workOutcomes: outcomes.list() }),
+      stateFields: () =>
+        omitUndefined({ policy: clusterPolicy?.context, workOutcomes: outcomes.list(), downWorkloads: down.report }),
     },
     readsWholeCluster: settings.placer,
     close: async () => clusterPolicy?.evaluator.close?.(),
@@ -116,14 +132,18 @@ export function createPlacement(core: Core, inputs: PlacementConfig): Feature {
 }
 
 /** The placement leader shares these parts with Spawn, so that a failover chooses a node in the same way. */
-type LeaderLoopDeps = Pick<PlacementLeaderDeps, "nomad" | "selection" | "placement" | "outcomes"> &
-  Pick<PolicyWatchDeps, "nodes" | "wasm"> & { permissions: OwnPermissions };
+type LeaderLoopDeps = Pick<PlacementLeaderDeps, "nomad" | "selection" | "placement" | "stopClaims" | "outcomes"> &
+  Pick<PolicyWatchDeps, "nodes" | "wasm"> & {
+    permissions: OwnPermissions;
+    workloads: WorkloadCalls;
+    down: DownWorkloads;
+  };
 
 /** Every sidecar with --enable-placement runs these loops, but they act only while it holds the leader lock. */
 function createLeaderLoops(
   { agents, self, view, runtime }: Core,
   { settings, metrics, clusterPolicy }: PlacementConfig,
-  { nomad, nodes, selection, placement, outcomes, wasm, permissions }: LeaderLoopDeps,
+  { nomad, nodes, selection, placement, stopClaims, outcomes, wasm, permissions, workloads, down }: LeaderLoopDeps,
 ): Loops {
   const { clock, logger, random } = runtime;
   const { consul, consulHealth, leftOut } = agents;
@@ -139,6 +159,7 @@ function createLeaderLoops(
     consul,
     lock,
     placement,
+    stopClaims,
     selection,
     policies: new PolicyWatch({ consul, nodes, cache: view.cache, clusterPolicy, wasm, clock, logger }),
     outcomes,
@@ -166,10 +187,16 @@ function createLeaderLoops(
       return classifyNodes(views, healthForWorkOf({ nodes: views, silent: view.outages(), nowMs, links }));
     },
   });
+  // Without a leader nothing moves, so every placing sidecar then reports the workloads that are down.
+  const reportDown = async (signal: AbortSignal) =>
+    down.update(lock.isHeldByOther || leader.seesAllRunning ? [] : await workloads.status(undefined, { signal }));
   return {
     "placer permissions": (signal) => permissions.run(signal),
     placement: (signal) => leader.run(signal),
     eligibility: (signal) => eligibility.run(signal),
+    "down workloads": every(clock, DOWN_CHECK_INTERVAL_MS, reportDown, {
+      onResult: (error) => error && logger.debug({ err: error }, "could not list the workloads that are down"),
+    }),
     "dead records": every(clock, DEAD_RECORD_CLEANUP_INTERVAL_MS, (signal) =>
       removeDeadRecordsIfLeader({ consul, clock, self, leader, logger }, signal),
     ),

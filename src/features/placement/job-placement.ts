@@ -19,6 +19,7 @@ import type { ChosenNodeCheck } from "./choose/recheck.js";
 import type { ReservationStore } from "./choose/reservations.js";
 import type { Deadline } from "./deadline.js";
 import type { JobLocks } from "./job/job-locks.js";
+import type { StopClaims } from "./job/stop-claims.js";
 import { invalidFieldError, PlacementError } from "./placement-error.js";
 import { openPolicy } from "../../policy/open-policy.js";
 import { policyHash } from "../../policy/stored-policy.js";
@@ -31,6 +32,8 @@ export interface JobToPlace extends SelectionRequest {
    * If this is false, the workload must never run twice, so the node's Nomad client must be able to stop it by itself.
    */
   allowOverlap: boolean;
+  /** The job has this many allocations. The default is 1. */
+  copies?: number;
   /** These nodes cannot run the job and are not chosen. The list grows during the search. */
   rejected: PassedOverNode[];
 }
@@ -41,6 +44,7 @@ export interface JobPlacementDeps {
   recheck: Pick<ChosenNodeCheck, "check">;
   decisions: Pick<Decisions, "store">;
   reservations: Pick<ReservationStore, "release">;
+  stopClaims: Pick<StopClaims, "release">;
   locks: Pick<JobLocks, "hold">;
   wasm: WasmHostOptions;
   logger: Pick<Logger, "info">;
@@ -73,7 +77,7 @@ export class JobPlacement {
    * Rejects as NodeSelection.select() and ChosenNodeCheck.check() do.
    */
   async *choices(job: JobToPlace, deadline: Deadline): AsyncGenerator<NodeChoice, void, undefined> {
-    const { selection, recheck, reservations, logger } = this.deps;
+    const { selection, recheck, reservations, stopClaims, logger } = this.deps;
     const mayTake = (node: string) =>
       job.rejected.every((other) => other.node !== node) && job.mayTake?.(node) !== false;
     let choice: NodeChoice | undefined;
@@ -94,7 +98,8 @@ export class JobPlacement {
         logger.info({ job: job.job, ...job.rejected.at(-1) }, "node rejected");
       }
     } finally {
-      if (isReserved && choice?.isRegistered !== true) await reservations.release(job.job);
+      if (isReserved && choice?.isRegistered !== true)
+        await Promise.all([reservations.release(job.job), stopClaims.release(job.job)]);
     }
   }
 

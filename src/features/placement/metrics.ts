@@ -1,5 +1,6 @@
 /** Defines the metrics of policies and placement. They are registered even while the feature is off. */
 import type { Registry } from "prom-client";
+import type { DownWorkload } from "../../beacon/records/state-codec.js";
 import { RULE_KINDS } from "../../policy/evaluate/rules.js";
 import type { WasmFault } from "../../policy/wasm/wasm-host.js";
 import { keysOf, metricFactories } from "../../runtime/metric-factories.js";
@@ -28,6 +29,14 @@ export function createPlacementMetrics(registry: Registry) {
       "failing and needs an operator. With may-live, its old allocation may still be running, which also needs " +
       "an operator. With no-node, no node can run the workload. Only the placement leader exports this metric.",
     "state",
+  );
+  const down = gaugeBy(
+    "hypercore_ibrl_workload_down_seconds",
+    "Time for which a placed workload has not run although it should, for the 10 that have been down longest. The " +
+      "placement leader exports this metric. Without a leader, every sidecar with --enable-placement does.",
+    "id",
+    "workload",
+    "reason",
   );
   return {
     policyEvaluation: countBy(
@@ -70,6 +79,11 @@ export function createPlacementMetrics(registry: Registry) {
       "cause",
       MOVE_CAUSES,
     ),
+    setDown: (workloads: readonly DownWorkload[], nowMs: number) => {
+      down.reset();
+      for (const { id, name, reason, sinceMs } of workloads)
+        down.set({ id, workload: name, reason }, (nowMs - sinceMs) / 1_000);
+    },
     /**
      * Passing undefined removes the gauge's values, because only the placement leader knows how many workloads are
      * stuck.

@@ -23,6 +23,7 @@ import { jobIdOf, buildJob, shutdownTimeoutMs, portLabel } from "./job/job.js";
 import { type StartState, type StartResult, waitForStart } from "./job/job-start.js";
 import type { JsonObject } from "./job/job-template.js";
 import { type Driver, parseImageReference, type ImageReference } from "./job/reference.js";
+import { copiesOf, templateRefusal, templateWarning } from "./job/template-limits.js";
 
 const MAX_NODES_TRIED = 5;
 const KBIT_PER_MBIT = 1_000;
@@ -57,6 +58,8 @@ export interface PlacerDeps {
   locks: Pick<JobLocks, "hold">;
   outcomes: Pick<PlacementOutcomes, "recordRun">;
   templates: ReadonlyMap<Driver, JsonObject>;
+  /** The sidecar places and watches jobs in this Nomad namespace. */
+  namespace: string;
   settings: Pick<PlacementSettings, "jobDrivers">;
   clock: Pick<Clock, "nowMs">;
   logger: Pick<Logger, "info">;
@@ -76,6 +79,9 @@ export class Placer {
         `the driver ${driver} is not allowed here; --job-drivers allows ${settings.jobDrivers.join(", ")}`,
       );
 
+    const template = this.deps.templates.get(driver) as JsonObject;
+    const templateWarnings = this.#checkTemplate(driver, template, order);
+
     // Look for the job first, because the same request might have been sent before or at the same time.
     const id = jobIdOf(requestId);
     const job = await nomad.job(id, deadline);
@@ -83,7 +89,7 @@ export class Placer {
       job === null ? { index: 0, generation: 1, rejected: [] } : await this.#readEarlierAttempt(job, order, deadline);
     const { policy, warnings } = placement.openRequestPolicy(order.policy, job?.stopped === false);
     const { rejected, started } = attempt;
-    const response = { id, requestId, passedOver: rejected, policyWarnings: warnings };
+    const response = { id, requestId, passedOver: rejected, policyWarnings: warnings, warnings: templateWarnings };
     if (started !== undefined) return { ...response, ...started };
 
     // Try the nodes in order, the best first. Each one is reserved while it is tried.
@@ -99,6 +105,7 @@ export class Placer {
       promisedKbit: order.bandwidthMbit * KBIT_PER_MBIT,
       hostPorts: order.ports.map(({ host }) => host),
       maxNodes: MAX_NODES_TRIED,
+      copies: copiesOf(template),
     };
     for await (const choice of placement.choices(wanted, deadline)) {
       const { name: node } = choice.node;
@@ -120,13 +127,13 @@ export class Placer {
       const start = await waitForStart(nomad, id, earlier, deadline);
       if (!hasFailed(order, start)) {
         if (start.state !== "pending") outcomes.recordRun(node, failedOn);
-        const killMs = shutdownTimeoutMs(this.deps.templates.get(driver) as JsonObject);
+        const failoverMs = maxFailoverMs(choice.stop?.withinMs, shutdownTimeoutMs(template));
         return {
           ...response,
           ...(await this.#describeStart(order, start, node, deadline)),
           decisionId,
           decision,
-          failoverMs: maxFailoverMs(choice.stop?.withinMs, killMs),
+          ...(failoverMs === Infinity ? { warnings: [...templateWarnings, noFailoverWarning(node)] } : { failoverMs }),
         };
       }
       rejected.push({ node, reason: start.reason });
@@ -136,7 +143,16 @@ export class Placer {
       if (start.exitCode !== undefined) ended.push(start.allocation);
       if (start.exitCode === 0 || ended.length === MAX_IMMEDIATE_EXITS) break;
     }
-    return this.#giveUp(id, dryRun ? 0 : index, rejected, ended.at(-1), deadline);
+    return this.#giveUp(id, dryRun ? 0 : index, response, ended.at(-1), deadline);
+  }
+
+  /** Returns the warnings about the template. Throws PlacementError `refused` if it cannot start the workload. */
+  #checkTemplate(driver: Driver, template: JsonObject, order: SpawnSpec): string[] {
+    const subject = `the job template ${driver}.json`;
+    const refusal = templateRefusal(template, this.deps.namespace, order);
+    if (refusal !== undefined) throw new PlacementError("refused", `${subject} ${refusal}`);
+    const warning = templateWarning(template);
+    return warning === undefined ? [] : [`${subject} ${warning}`];
   }
 
   async #readEarlierAttempt(job: NomadJob, order: SpawnSpec, deadline: Deadline): Promise<EarlierAttempt> {
@@ -178,7 +194,7 @@ export class Placer {
   async #giveUp(
     jobId: string,
     index: number,
-    rejected: readonly PassedOverNode[],
+    { passedOver: rejected, warnings = [] }: Pick<SpawnResult, "passedOver" | "warnings">,
     ended: JobAllocation | undefined,
     deadline: Deadline,
   ): Promise<never> {
@@ -202,6 +218,7 @@ export class Placer {
         ...(ended === undefined || hasFailed
           ? []
           : ["For a program that ends, use `hypercore cluster run`: spawn starts services"]),
+        ...warnings.map((warning) => `Note: ${warning}`),
       ].join("\n"),
     );
   }
@@ -256,6 +273,13 @@ export class Placer {
     if (found === undefined) return { ...started, url: "" };
     return { ...started, url: `${first === 443 ? "https" : "http"}://${hostPortText(found.address, found.port)}` };
   }
+}
+
+function noFailoverWarning(node: string): string {
+  return (
+    `if ${node} fails, the workload may not move until you purge the node from Nomad. Two allocations there share a ` +
+    "stop deadline, which a Nomad client before 1.10.2 cannot keep. Use --allow-overlap, or a newer Nomad"
+  );
 }
 
 /** Returns the decision as API clients get it: the stored document plus the ranking of all nodes. */

@@ -94,7 +94,7 @@ export class WorkloadCalls implements Workloads {
   }
 
   status(id: string | undefined, call: WorkloadCallOptions): Promise<WorkloadStatus[]> {
-    const { consul, nomad, self, leftOut } = this.deps;
+    const { consul, self } = this.deps;
     const withReasons = async (all: WorkloadStatus[]): Promise<WorkloadStatus[]> => {
       if (all.length === 0) return all;
       const reasons = await readBlockedMoves(consul, self.nodeRef?.datacenter ?? "", {
@@ -112,9 +112,7 @@ export class WorkloadCalls implements Workloads {
         return this.#statusReads.read(
           "",
           async () =>
-            withReasons(
-              await listWorkloadsNotRunning({ nomad, leftOut }, { signal: AbortSignal.timeout(LIST_TIMEOUT_MS) }),
-            ),
+            withReasons(await listWorkloadsNotRunning(this.deps, { signal: AbortSignal.timeout(LIST_TIMEOUT_MS) })),
           deadline.signal,
         );
       const found = await this.#findJob(id, deadline).catch((error: unknown) => {

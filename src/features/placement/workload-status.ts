@@ -12,6 +12,7 @@ import {
   type NomadJobs,
 } from "../../agents/nomad/api.js";
 import { forEachConcurrently } from "../../agents/for-each-concurrently.js";
+import type { Clock } from "../../runtime/clock.js";
 import type { LeftOutItems } from "../../sidecar/self/left-out.js";
 import type { Deadline } from "./deadline.js";
 
@@ -36,11 +37,15 @@ export interface WorkloadStatus {
    * The code is undefined until the program exits. After a signal it is 128 plus the signal's number, as in a shell.
    */
   exitCode: number | undefined;
+  /** The workload is a batch program that has exited with an error. It is not meant to run again. */
+  isFinishedBatch?: true;
   decisionId: string;
   passedOver: readonly PassedOverNode[];
 }
 
 const MAX_LISTED_WORKLOADS = 200;
+/** A start that has made no progress for this long is stuck, for example on a template that lacks a value. */
+const SLOW_START_MS = 300_000;
 const MAX_CONCURRENT_READS = 8;
 
 /** Returns undefined if IBRL did not place the job. `allocations` must be sorted newest first. */
@@ -54,7 +59,7 @@ export function workloadStatusOf(job: NomadJob, allocations: readonly JobAllocat
     id: job.id,
     name: workloadName({ job: job.id, source }),
     allocationId: newest?.id,
-    node: placed?.node ?? newest?.nodeName ?? "",
+    node: newest !== undefined && runsOffPin(job, newest) ? newest.nodeName : (placed?.node ?? newest?.nodeName ?? ""),
     reason: end?.reason ?? "",
     exitCode: end?.exitCode,
     sinceMs: newest?.modifiedAtMs ?? placed?.atMs ?? 0,
@@ -62,6 +67,7 @@ export function workloadStatusOf(job: NomadJob, allocations: readonly JobAllocat
     passedOver: placed?.passedOver ?? [],
   };
   if (job.stopped) return { ...base, status: "stopped" };
+  if (job.count === 0) return { ...base, status: "stopped", reason: "it is scaled to 0" };
   if (newest === undefined) return { ...base, status: "waiting", reason: "Nomad has not started it yet" };
   switch (newest.clientStatus) {
     case "running":
@@ -69,7 +75,12 @@ export function workloadStatusOf(job: NomadJob, allocations: readonly JobAllocat
     case "pending":
       return { ...base, status: newest.desiredStatus === "run" ? "starting" : "waiting" };
     case "failed":
-      return { ...base, status: "failed", reason: base.reason || "Nomad gives no reason" };
+      return {
+        ...base,
+        status: "failed",
+        reason: base.reason || "Nomad gives no reason",
+        ...(meta.batch && base.exitCode !== undefined && { isFinishedBatch: true }),
+      };
     case "complete":
       return newest.desiredStatus === "run"
         ? { ...base, status: "ended" }
@@ -84,10 +95,28 @@ export function allocationsOfNewestVersion(allocations: readonly JobAllocation[]
   return allocations.filter(({ jobVersion }) => jobVersion === version);
 }
 
+/**
+ * Returns true if the allocation runs on, although its job is pinned to another client. Nomad keeps it while that client
+ * cannot take the job, as after `nomad job revert` to a version for a drained node.
+ */
+export function runsOffPin(
+  { pinnedNodeId }: NomadJob,
+  { nodeId, clientStatus, desiredStatus }: JobAllocation,
+): boolean {
+  return pinnedNodeId !== undefined && pinnedNodeId !== nodeId && clientStatus === "running" && desiredStatus === "run";
+}
+
+/** Returns true if the allocation runs, or if its program has ended by itself with code 0. */
+export function runsOrHasEnded(allocation: JobAllocation | undefined): boolean {
+  const { clientStatus, desiredStatus } = allocation ?? {};
+  return clientStatus === "running" || (clientStatus === "complete" && desiredStatus === "run");
+}
+
 export interface ListNotRunningDeps {
   nomad: Pick<NomadJobs, "jobs" | "allocationsOf" | "job" | "jobAllocations">;
   /** A job that cannot be read is reported here. */
   leftOut: Pick<LeftOutItems, "add">;
+  clock: Pick<Clock, "nowMs">;
 }
 
 /**
@@ -95,7 +124,7 @@ export interface ListNotRunningDeps {
  * NomadError.
  */
 export async function listWorkloadsNotRunning(
-  { nomad, leftOut }: ListNotRunningDeps,
+  { nomad, leftOut, clock }: ListNotRunningDeps,
   deadline: Pick<Deadline, "signal">,
 ): Promise<WorkloadStatus[]> {
   const [{ value: jobs }, { value: all }] = await Promise.all([
@@ -107,7 +136,7 @@ export async function listWorkloadsNotRunning(
     if (allocation.jobVersion > (newest.get(allocation.jobId)?.jobVersion ?? -1))
       newest.set(allocation.jobId, allocation);
   const notRunningJobs = jobs
-    .filter(({ id, stopped }) => !stopped && newest.get(id)?.clientStatus !== "running")
+    .filter(({ id, stopped }) => !stopped && !runsOrHasEnded(newest.get(id)))
     .slice(0, MAX_LISTED_WORKLOADS);
   const found: WorkloadStatus[] = [];
   await forEachConcurrently(notRunningJobs, MAX_CONCURRENT_READS, async ({ id }) => {
@@ -117,6 +146,8 @@ export async function listWorkloadsNotRunning(
         nomad.jobAllocations(id, deadline),
       ]);
       const status = job === null ? undefined : workloadStatusOf(job, allocations);
+      if (status?.status === "starting" && clock.nowMs() - status.sinceMs > SLOW_START_MS)
+        status.reason ||= `Nomad does not get it started. \`nomad job status ${id}\` shows its allocation`;
       if (status !== undefined && needsAttention(status)) found.push(status);
     } catch (error) {
       if (!isSingleItemError(error)) throw error;

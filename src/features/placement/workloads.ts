@@ -42,6 +42,8 @@ export interface SpawnResult {
   passedOver: readonly PassedOverNode[];
   /** Each sentence names a part of the request's policy that has no effect. */
   policyWarnings: readonly string[];
+  /** These warnings are about the job template and the failover. */
+  warnings?: readonly string[];
 }
 
 /** Identifies a node as Consul's catalog lists it. */

@@ -1,7 +1,7 @@
 /** Formats the output of `cluster spawn`: where the workload runs or would run, and which nodes were rejected. */
 import type { SpawnResponse } from "../../../features/placement/api/workload-client.js";
 import { ONLY_NODE_TEXT } from "../../../policy/why.js";
-import { labelledLines, joinLines } from "../../terminal/printable.js";
+import { labelledLines, joinLines, printable } from "../../terminal/printable.js";
 import { parseObject } from "../../../beacon/read-json.js";
 
 export type SpawnDocument = ReturnType<typeof spawnDocument>;
@@ -57,4 +57,9 @@ function candidateOrderLines(decision: unknown): string[] {
     order?: { node: string; place: number | null; scorePpm: number }[];
   };
   return candidates.map(({ node, place, scorePpm }) => `  ${place ?? "-"}  ${node}  ${(scorePpm / 1e6).toFixed(3)}`);
+}
+
+/** Prints the sidecar's warnings to stderr, also with --json. */
+export function printSpawnWarnings({ warnings }: SpawnResponse): void {
+  for (const warning of warnings ?? []) process.stderr.write(`warning: ${printable(warning)}\n`);
 }

@@ -59,6 +59,7 @@ function toSpawnResponse(spawned: SpawnResult): cluster.services.api.VmSpawnResp
     decision_id: spawned.decisionId,
     passed_over: [...spawned.passedOver],
     policy_warnings: [...spawned.policyWarnings],
+    warnings: [...(spawned.warnings ?? [])],
     allocation_id: spawned.allocationId ?? null,
     decision: json(spawned.decision),
     plan: json(spawned.plan),

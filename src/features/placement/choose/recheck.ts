@@ -14,10 +14,10 @@ import { readInstances } from "../../../sidecar/watch/catalog.js";
 import type { HostPort } from "../../../runtime/settings.js";
 import { undefinedOnError } from "../../../agents/agent-error.js";
 import type { Deadline } from "../deadline.js";
-import { planStopOnDisconnect } from "../job/client-stops.js";
-import type { Driver } from "../job/reference.js";
+import { hasSimultaneousStopFix, planStopOnDisconnect } from "../job/client-stops.js";
+import type { StopClaims } from "../job/stop-claims.js";
 import type { PlacementSettings } from "../settings.js";
-import type { NodeChoice } from "./node-selection.js";
+import type { NodeChoice, SelectionRequest } from "./node-selection.js";
 
 /**
  * Asks a node's sidecar to prove that it has the key of its node record. Resolves with the reason if it fails to, and
@@ -25,9 +25,12 @@ import type { NodeChoice } from "./node-selection.js";
  */
 export type PeerCheck = (at: HostPort, state: Verified<NodeState>, signal: AbortSignal) => Promise<string | undefined>;
 
+type CheckedJob = Pick<SelectionRequest, "job" | "driver" | "dryRun"> & { allowOverlap: boolean; copies?: number };
+
 export interface ChosenNodeCheckDeps {
   consul: Pick<ConsulApi, "kvGet" | "serviceInstances" | "nodes">;
   nomad: Pick<NomadJobs, "node" | "serverVersions" | "stopsOnClient">;
+  stopClaims: Pick<StopClaims, "claim">;
   clock: Pick<Clock, "nowMs">;
   settings: Pick<PlacementSettings, "stopOnClientAfterMs">;
   /** The check is undefined if this sidecar has no certificate to present to a peer. */
@@ -43,10 +46,10 @@ export class ChosenNodeCheck {
    */
   async check(
     choice: NodeChoice,
-    { driver, allowOverlap }: { driver: Driver; allowOverlap: boolean },
+    { job, driver, dryRun, allowOverlap, copies = 1 }: CheckedJob,
     deadline: Deadline,
   ): Promise<string | undefined> {
-    const { nomad, settings } = this.deps;
+    const { nomad, stopClaims, settings } = this.deps;
     const { node, nomadNodeId } = choice;
     const problem = await this.findNodeProblem(node, deadline.signal);
     if (problem !== undefined) return problem;
@@ -61,9 +64,18 @@ export class ChosenNodeCheck {
     const found = client.drivers.get(driver);
     if (found?.detected !== true || !found.healthy) return `its Nomad client has no healthy driver ${driver}`;
     if (allowOverlap) return undefined;
-    const stop = await planStopOnDisconnect(nomad, client, settings.stopOnClientAfterMs, deadline);
+    const claim = (minMs: number, takenMs: readonly number[]) =>
+      stopClaims.claim({ job, nomadNodeId }, minMs, takenMs, deadline.signal);
+    const stop = await planStopOnDisconnect(
+      nomad,
+      client,
+      settings.stopOnClientAfterMs,
+      deadline,
+      dryRun ? undefined : claim,
+    );
     if (typeof stop === "string") return stop;
-    choice.stop = stop;
+    const sharesTimeout = copies > 1 && !hasSimultaneousStopFix(client.attributes.get("nomad.version") ?? "");
+    choice.stop = sharesTimeout ? { ...stop, withinMs: Infinity } : stop;
     return undefined;
   }
 

@@ -10,8 +10,9 @@
  *                  In total that takes less than twice this workload's timeout.
  *
  * Nomad ignores a setting that it does not know without an error, and the old and the new allocation would both run.
- * Two timeouts can still be equal: if a client reconnects in the second in which it is marked as lost, or if it
- * remembers an allocation that the servers have forgotten after an hour. Only the first case can be detected.
+ * Two timeouts can still be equal: if an operator starts a second allocation of a job, if a client reconnects in the
+ * second in which it is marked as lost, or if it remembers an allocation that the servers have forgotten after an hour.
+ * The last case cannot be detected.
  */
 import { undefinedOnError } from "../../../agents/agent-error.js";
 import type { NomadCallOptions, NomadJobs, NomadNode } from "../../../agents/nomad/api.js";
@@ -38,13 +39,15 @@ export interface StopOnDisconnect {
 
 /**
  * Chooses after how long, at least `minMs`, this Nomad client must stop a new workload if it is disconnected. Returns a
- * string with the reason if the client could not be relied on to stop the workload. Rejects with NomadError.
+ * string with the reason if the client could not be relied on to stop the workload. If the client needs distinct timeouts,
+ * `chooseMs` picks one. Rejects with NomadError, or like `chooseMs`.
  */
 export async function planStopOnDisconnect(
   nomad: Pick<NomadJobs, "serverVersions" | "stopsOnClient">,
   { id, attributes }: Pick<NomadNode, "id" | "attributes">,
   minMs: number,
   options: NomadCallOptions,
+  chooseMs: (minMs: number, takenMs: readonly number[]) => number | Promise<number> = uniqueStopTimeoutMs,
 ): Promise<StopOnDisconnect | string> {
   const servers = await nomad.serverVersions(options);
   const version = attributes.get("nomad.version") ?? "";
@@ -54,7 +57,7 @@ export async function planStopOnDisconnect(
   if (others === undefined)
     return "its Nomad client has too many allocations to know when it would stop the workload if the node is cut off";
   const { timesMs } = others;
-  const afterMs = hasSimultaneousStopFix(version) ? minMs : uniqueStopTimeoutMs(minMs, timesMs);
+  const afterMs = hasSimultaneousStopFix(version) ? minMs : await chooseMs(minMs, timesMs);
   const clause = servers.length === 0 ? undefined : stopTimeoutFields([version, ...servers], afterMs);
   if (clause !== undefined)
     return { afterMs, withinMs: maxStopDelayMs(version, afterMs, [...timesMs, afterMs]), clause };

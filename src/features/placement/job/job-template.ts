@@ -73,13 +73,23 @@ function readTemplate(file: string): JsonObject {
       file,
       "must have a list TaskGroups with exactly one group, because a workload is moved as a whole",
     );
-  const wrong = /"[^"]*\{\{[^"]*"/.exec(
-    JSON.stringify(template).replaceAll(new RegExp(`"\\{\\{(${PLACEHOLDERS.join("|")})\\}\\}"`, "g"), "0"),
-  );
-  if (wrong !== null)
+  const [wrong] = misusedPlaceholders(template);
+  if (wrong !== undefined)
     throw new SettingsError(
       file,
-      `has ${wrong[0]}; a placeholder must be a whole string and one of ${PLACEHOLDERS.join(", ")}`,
+      `has ${JSON.stringify(wrong)}; a placeholder must be a whole string and one of ${PLACEHOLDERS.join(", ")}`,
     );
   return template as JsonObject;
+}
+
+/**
+ * Returns the strings that are a misspelled placeholder, or have a placeholder inside other text. Any other `{{ … }}`
+ * belongs to Nomad or to a driver.
+ */
+function misusedPlaceholders(value: Json): string[] {
+  if (typeof value === "object" && value !== null)
+    return Object.entries(value).flatMap(([key, inner]) => (key === "EmbeddedTmpl" ? [] : misusedPlaceholders(inner)));
+  if (typeof value !== "string" || PLACEHOLDERS.some((name) => value === `{{${name}}}`)) return [];
+  const isMisspelled = /^\{\{ *\w+ *\}\}$/.test(value);
+  return isMisspelled || PLACEHOLDERS.some((name) => value.includes(`{{${name}}}`)) ? [value] : [];
 }

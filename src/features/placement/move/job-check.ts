@@ -8,17 +8,19 @@ import type { JobAllocation, NomadJob, NomadJobs } from "../../../agents/nomad/a
 import type { Clock } from "../../../runtime/clock.js";
 import type { NodeSelection } from "../choose/node-selection.js";
 import type { Deadline } from "../deadline.js";
-import { lastTaskExit } from "../workload-status.js";
+import { OWN_JOB_ADVICE } from "../job/template-limits.js";
+import { allocationsOfNewestVersion, lastTaskExit, runsOffPin } from "../workload-status.js";
 import type { ClientDisconnects } from "./client-disconnects.js";
 import { type NodeLiveness, type MoveDecision, decideMove, describeWait } from "./move-rules.js";
 import type { PolicyWatch } from "./policy-watch.js";
 
 /** Describes a job that IBRL has placed and that has not been stopped. */
-export interface PlacedJob {
-  id: string;
+export interface PlacedJob extends Pick<NomadJob, "id" | "modifyIndex" | "count" | "pinnedNodeId"> {
   meta: JobMeta & { placed: PlacementMeta };
   /** The list has the allocations of the job's current version, newest first. */
   allocations: readonly JobAllocation[];
+  /** The flag is true if Nomad has created an allocation since the placement, of any version of the job. */
+  wasScheduled: boolean;
 }
 
 /** Describes a job that should leave its node, now or later. */
@@ -36,12 +38,16 @@ export interface JobToMove extends PlacedJob {
 const CLIENT_IDS_TTL_MS = 10_000;
 
 /** Returns undefined if IBRL did not place the job, or if the job was stopped. */
-export function toPlacedJob(
-  { id, stopped, meta: rawMeta }: NomadJob,
-  allocations: readonly JobAllocation[],
-): PlacedJob | undefined {
-  const meta = stopped ? undefined : decodeJobMeta(rawMeta);
-  return meta?.placed === undefined ? undefined : { id, meta: { ...meta, placed: meta.placed }, allocations };
+export function toPlacedJob(job: NomadJob, all: readonly JobAllocation[]): PlacedJob | undefined {
+  const meta = job.stopped ? undefined : decodeJobMeta(job.meta);
+  if (meta?.placed === undefined) return undefined;
+  const { placed } = meta;
+  return {
+    ...job,
+    meta: { ...meta, placed },
+    allocations: allocationsOfNewestVersion(all).filter((allocation) => !runsOffPin(job, allocation)),
+    wasScheduled: all.some(({ createdAtMs }) => createdAtMs >= placed.atMs),
+  };
 }
 
 export interface JobChecksDeps {
@@ -52,7 +58,7 @@ export interface JobChecksDeps {
   /** Returns the status that Consul last reported for the node. */
   livenessOf: (node: string) => NodeLiveness;
   clock: Pick<Clock, "nowMs" | "monoMs">;
-  logger: Pick<Logger, "info">;
+  logger: Pick<Logger, "info" | "warn">;
 }
 
 export class JobChecks {
@@ -68,7 +74,10 @@ export class JobChecks {
   /** Returns the job with its move decision, or undefined if the job can stay where it is. */
   async check(job: PlacedJob, deadline: Deadline): Promise<JobToMove | undefined> {
     const { disconnects, policies, livenessOf, clock, logger } = this.deps;
-    const { id, meta, allocations } = job;
+    const { id, meta, allocations, wasScheduled, count = 1 } = job;
+    if (count === 0) return undefined;
+    if (count > 1 && this.shouldLog(id, "count", String(count)))
+      logger.warn({ job: id, count, advice: OWN_JOB_ADVICE }, "all copies of a workload are pinned to one node");
     const { placed, source, policy } = meta;
     const consul = livenessOf(placed.node);
     const [newest] = allocations;
@@ -93,6 +102,7 @@ export class JobChecks {
       allowOverlap: source.allowOverlap,
       batch,
       allocations,
+      wasScheduled,
       consul,
       isReplaced,
       violatesPolicy: violations?.violationOf(placed.node) !== undefined,

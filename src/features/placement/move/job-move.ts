@@ -15,13 +15,14 @@ import { parseImageReference } from "../job/reference.js";
 import type { PlacementMetrics } from "../metrics.js";
 import { PlacementError } from "../placement-error.js";
 import { MHZ_PER_CORE } from "../spawn-order.js";
-import { lastTaskExit, allocationsOfNewestVersion } from "../workload-status.js";
+import { lastTaskExit } from "../workload-status.js";
 import type { ClientDisconnects } from "./client-disconnects.js";
 import { type JobChecks, type PlacedJob, toPlacedJob } from "./job-check.js";
 import type { LeaderLock } from "./leader-lock.js";
 import { needsNewStopTimeout } from "./move-rules.js";
 import type { MoveOutcomes } from "./placement-outcomes.js";
 import type { PolicyWatch } from "./policy-watch.js";
+import { isBetterForTraffic } from "./rebalance-targets.js";
 
 type RegisteredJob = NonNullable<Awaited<ReturnType<NomadJobs["document"]>>>;
 
@@ -62,7 +63,7 @@ export class JobMoves {
     const allocations =
       job.meta.placed.again === undefined
         ? job.allocations.filter(({ jobVersion }) => jobVersion === current.version)
-        : allocationsOfNewestVersion(job.allocations);
+        : job.allocations;
     const leaving = await this.deps.checks.check({ ...job, allocations }, deadline);
     if (leaving === undefined) return undefined;
     const { meta, moveDecision, isReplaced } = leaving;
@@ -72,8 +73,8 @@ export class JobMoves {
       await this.#assignNewStopTimeout(current, meta, newest?.nodeId ?? "", deadline, signal);
     if (moveDecision.state !== "move") return undefined;
     const { cause, atOnce, moves, tried } = moveDecision;
-    // The job has no allocation only because Nomad's scheduler is busy, so it stays.
-    if (cause === "unplaced" && (await nomad.isQueued(id, deadline))) return undefined;
+    const isUnscheduled = newest?.jobVersion !== current.version && (cause === "unplaced" || cause === "stopped");
+    if (isUnscheduled && (await this.#isBeingScheduled(current, deadline))) return undefined;
     if (cause === "failed" && newest !== undefined && lastTaskExit(newest)?.exitCode === 0) {
       if (isFirstAttempt)
         logger.error(
@@ -85,7 +86,7 @@ export class JobMoves {
 
     const { violations, targets } = policies.resultsFor(file) ?? {};
     const steady = cause === "policy" ? violations : undefined;
-    const better = cause === "rebalance" ? targets?.targetFor(placed.node)?.to : undefined;
+    const better = cause === "rebalance" ? targets?.targetFor(placed.node) : undefined;
     const move = { from: placed.node, cause, broken: [], ...steady?.violationOf(placed.node) };
     const generation = source.generation + 1;
     const rejected: PassedOverNode[] = [];
@@ -110,10 +111,12 @@ export class JobMoves {
           !tried.includes(node) &&
           (isReplaced || node !== placed.node) &&
           (steady?.isStableTarget(node) ?? true) &&
-          (better === undefined || better === node),
+          (better === undefined || better.to === node),
       };
       for await (const choice of placement.choices(wanted, deadline)) {
         const { name: node } = choice.node;
+        if (better !== undefined && !isBetterForTraffic(choice.decision, placed.node, better))
+          return `${node} has a better score, but not with this workload's measured traffic`;
         const { id: decisionId } = choice.sealed;
         const to = {
           node,
@@ -155,6 +158,13 @@ export class JobMoves {
     return (
       noMatch ?? (rejected.map(({ node, reason }) => `${node}: ${reason}`).join("; ") || "no other node can run it")
     );
+  }
+
+  /** The allocations are read after the queue, so that one which Nomad creates in between is not missed. */
+  async #isBeingScheduled({ job, version }: RegisteredJob, deadline: Deadline): Promise<boolean> {
+    const { nomad } = this.deps;
+    if (await nomad.isQueued(job.id, deadline)) return true;
+    return (await nomad.jobAllocations(job.id, deadline)).value.some(({ jobVersion }) => jobVersion >= version);
   }
 
   /**

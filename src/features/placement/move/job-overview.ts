@@ -13,7 +13,6 @@ import { type BlockingQuery, BlockingQueryCache } from "../../../runtime/blockin
 import type { PlacementSettings } from "../settings.js";
 import { type PlacedJob, toPlacedJob } from "./job-check.js";
 import type { NodeLiveness } from "./move-rules.js";
-import { allocationsOfNewestVersion } from "../workload-status.js";
 
 const MAX_CONCURRENT_READS = 8;
 
@@ -72,9 +71,7 @@ export class JobOverview {
     await this.#readChangedJobs(active, signal);
     const allocations = new Map(active.map(({ id }): [string, JobAllocation[]] => [id, []]));
     for (const allocation of all) allocations.get(allocation.jobId)?.push(allocation);
-    const placed = [...this.#jobs.values()].flatMap(
-      (job) => toPlacedJob(job, allocationsOfNewestVersion(allocations.get(job.id) ?? [])) ?? [],
-    );
+    const placed = [...this.#jobs.values()].flatMap((job) => toPlacedJob(job, allocations.get(job.id) ?? []) ?? []);
     return { ids, placed };
   }
 

@@ -82,6 +82,11 @@ export class LeaderLock {
 
   constructor(private readonly deps: LeaderLockDeps) {}
 
+  /** Returns true if another sidecar held the lock at the last read. */
+  get isHeldByOther(): boolean {
+    return this.#state.role === "follower";
+  }
+
   /**
    * Acquires or renews the lock, and returns true if this sidecar is the leader for the next seconds. If another
    * sidecar held the lock at the last call, it first waits up to a minute for a change. Rejects with ConsulError.
@@ -99,8 +104,9 @@ export class LeaderLock {
     if (before.role !== "leader") {
       // The key is read first, because each attempt to acquire a lock is a Raft write and a blocking query is not.
       const blocking = before.role === "follower" ? { index: before.index, waitMs: BLOCKING_QUERY_WAIT_MS } : {};
-      this.#state = { role: "candidate" };
-      const { value, index } = await consul.kvGet(key, { signal, ...blocking });
+      const { value, index } = await consul
+        .kvGet(key, { signal, ...blocking })
+        .finally(() => (this.#state = { role: "candidate" }));
       // A key without a session is not locked: it was written by hand, or restored from a backup.
       if (value?.session !== undefined) {
         this.#state = { role: "follower", index };
@@ -153,7 +159,7 @@ export class LeaderLock {
   async release(signal: AbortSignal): Promise<void> {
     const session = this.#session;
     this.#session = undefined;
-    this.#stepDown();
+    this.#state = { role: "candidate" };
     if (session !== undefined) await this.deps.consul.destroySession(session.id, { signal });
   }
 

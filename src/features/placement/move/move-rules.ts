@@ -35,6 +35,8 @@ export interface MoveInput {
   batch: { hasRun: boolean } | undefined;
   /** The list has the allocations of the job's current version, newest first. */
   allocations: readonly JobAllocation[];
+  /** If a job that Nomad has scheduled lacks an allocation, an operator has reverted or scaled it. */
+  wasScheduled: boolean;
   /** Consul reports this status for the workload's node. */
   consul: NodeLiveness;
   /** The flag is true if the node is alive, but has a different Nomad client than the one that lost the allocation. */
@@ -186,10 +188,10 @@ function timeSincePlacedMs({ atMs }: PlacementMeta, nowMs: number): number {
 }
 
 /** Returns true if the workload itself caused the move, and not its node or an operator. */
-function isWorkloadAtFault(cause: MoveCause, { allocations: [newest], isReplaced }: MoveInput): boolean {
+function isWorkloadAtFault(cause: MoveCause, { allocations: [newest], isReplaced, wasScheduled }: MoveInput): boolean {
   return (
     cause === "failed" ||
-    cause === "unplaced" ||
+    (cause === "unplaced" && !wasScheduled) ||
     (cause === "stopped" && !isReplaced && newest?.desiredStatus === "run")
   );
 }

@@ -59,8 +59,8 @@ export class OwnPermissions {
     const [spawned] = await Promise.all([spawning, isDue ? this.#testAll(signal) : Promise.resolve()]);
     const { missing } = this;
     if (missing === undefined || (await this.deps.hasOtherPlacer())) return spawned;
-    const { failoverMs: _, policyWarnings, ...rest } = spawned;
-    return { policyWarnings: [...policyWarnings, `no sidecar can move it if its node fails: ${missing}`], ...rest };
+    const { failoverMs: _, warnings = [], ...rest } = spawned;
+    return { warnings: [...warnings, `no sidecar can move it if its node fails: ${missing}`], ...rest };
   }
 
   async #testAll(signal: AbortSignal): Promise<void> {

@@ -26,10 +26,11 @@ import { Semaphore } from "../../../runtime/semaphore.js";
 import type { LeftOutItems } from "../../../sidecar/self/left-out.js";
 import type { NodeSelection } from "../choose/node-selection.js";
 import type { JobPlacement } from "../job-placement.js";
+import type { StopClaims } from "../job/stop-claims.js";
 import type { PlacementMetrics } from "../metrics.js";
 import type { PlacementSettings } from "../settings.js";
 import { ClientDisconnects } from "./client-disconnects.js";
-import { JobChecks, type JobToMove } from "./job-check.js";
+import { JobChecks, type JobToMove, type PlacedJob } from "./job-check.js";
 import { JobMoves } from "./job-move.js";
 import type { LeaderLock } from "./leader-lock.js";
 import { isMoveInProgress, mayStillRun, needsNewStopTimeout } from "./move-rules.js";
@@ -38,6 +39,8 @@ import { MoveOutcomes, type PlacementOutcomes } from "./placement-outcomes.js";
 import { type Deadline, withDeadline } from "../deadline.js";
 import { isOutage } from "../placement-error.js";
 import type { PolicyWatch } from "./policy-watch.js";
+import { ScaledJobs } from "./scaled-jobs.js";
+import { runsOrHasEnded } from "../workload-status.js";
 
 /** Tracks a workload for which no node was found. */
 interface NodeSearch {
@@ -74,6 +77,8 @@ const POLICY_CHECK_INTERVAL_MS = 5_000;
 const OPERATION_TIMEOUT_MS = 30_000;
 const MAX_CONCURRENT_MOVES = 16;
 const NODE_SEARCH_BACKOFF: BackoffLimits = { initialMs: 2_000, maxMs: 30_000 };
+/** A rebalance can be refused for good, and each attempt writes to KV. */
+const REBALANCE_BACKOFF: BackoffLimits = { initialMs: 2_000, maxMs: 600_000 };
 const RELEASE_TIMEOUT_MS = 2_000;
 
 export interface PlacementLeaderDeps {
@@ -81,6 +86,7 @@ export interface PlacementLeaderDeps {
   consul: Pick<ConsulApi, "nodes" | "failedNodes">;
   lock: Pick<LeaderLock, "hold" | "stillHeld" | "publishBlockedMoves" | "release">;
   placement: JobPlacement;
+  stopClaims: Pick<StopClaims, "claim">;
   selection: Pick<NodeSelection, "nomadClientIds">;
   policies: Pick<PolicyWatch, "check" | "resultsFor" | "forget">;
   outcomes: Pick<PlacementOutcomes, "recordRun">;
@@ -88,7 +94,7 @@ export interface PlacementLeaderDeps {
   leftOut: Pick<LeftOutItems, "add">;
   /** The leader logs here whether its rounds succeed, which they do not during an outage of Nomad or Consul. */
   health: Pick<HealthLog, "onResult">;
-  settings: Pick<PlacementSettings, "nomadDownAfterMs">;
+  settings: Pick<PlacementSettings, "nomadDownAfterMs" | "stopOnClientAfterMs">;
   clock: Pick<Clock, "nowMs" | "monoMs" | "sleep">;
   random: () => number;
   metrics: Pick<PlacementMetrics, "placementLeader" | "workloadMoved" | "setStuck">;
@@ -105,12 +111,15 @@ export class PlacementLeader {
   /** The promise resolves when something has changed since the last check began. */
   #changeNotification = Promise.resolve();
   #wake: () => void = () => {};
+  /** A check last found every workload running at this time, on the monotonic clock. */
+  #allRanAtMs = -Infinity;
 
   readonly #outcomes: MoveOutcomes;
   readonly #overview: JobOverview;
   readonly #disconnects: ClientDisconnects;
   readonly #checks: JobChecks;
   readonly #moves: JobMoves;
+  readonly #scaledJobs: ScaledJobs;
 
   constructor(private readonly deps: PlacementLeaderDeps) {
     this.#outcomes = new MoveOutcomes(deps.outcomes);
@@ -120,6 +129,7 @@ export class PlacementLeader {
       onFailure: (id, error) => this.#logJobFailure(id, error),
     });
     this.#disconnects = new ClientDisconnects(deps);
+    this.#scaledJobs = new ScaledJobs(deps);
     this.#checks = new JobChecks({
       ...deps,
       disconnects: this.#disconnects,
@@ -141,9 +151,16 @@ export class PlacementLeader {
     return this.#leadership.role === "leader";
   }
 
+  /** Returns true if this sidecar has just seen, as the leader, that every workload runs which should. */
+  get seesAllRunning(): boolean {
+    return this.deps.clock.monoMs() - this.#allRanAtMs < 2 * CHECK_INTERVAL_MS;
+  }
+
   /** Runs until the signal aborts, and then releases the leader lock. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
-    const { health, lock, clock, logger } = this.deps;
+    const { health, lock, clock, metrics, logger } = this.deps;
+    // The alert for a missing leader needs a sample, also from a sidecar that cannot ask for the lock.
+    metrics.placementLeader.set(false);
     const pause = { sleep: (ms: number, until?: AbortSignal) => this.#sleepUntilChange(ms, until) };
     const workloads = every(
       pause,
@@ -177,7 +194,11 @@ export class PlacementLeader {
     const { lock, metrics } = this.deps;
     this.#nextCheckDelayMs = CHECK_INTERVAL_MS;
     this.#changeNotification = new Promise((resolve) => (this.#wake = resolve));
-    if (!(await lock.hold(signal))) this.#leadership = { role: "follower" };
+    const isHeld = await lock.hold(signal).catch((error: unknown) => {
+      metrics.placementLeader.set(false);
+      throw error;
+    });
+    if (!isHeld) this.#leadership = { role: "follower" };
     else if (!this.isLeading) this.#leadership = { role: "leader", policiesInUse: undefined, hasNewPolicyCheck: false };
     const leadership = this.#leadership;
     metrics.placementLeader.set(this.isLeading);
@@ -198,14 +219,21 @@ export class PlacementLeader {
     const toMove = leaving.filter(
       ({ moveDecision }) => moveDecision.state === "move" || needsNewStopTimeout(moveDecision),
     );
+    if (placed.length === ids.size && !placed.some((job) => mayBeDown(job, leaving))) this.#allRanAtMs = clock.monoMs();
     this.#checks.retainJobs(ids);
-    this.#retainSearches(new Set(toMove.map(({ id }) => id)));
+    // A workload that must move does not wait for the backoff of a rebalance that was refused.
+    const hasSameNeed = ({ id, moveDecision }: JobToMove) =>
+      this.#moveStates.get(id)?.search?.mustMove === (moveDecision.cause !== "rebalance");
+    this.#retainSearches(new Set(toMove.filter(hasSameNeed).map(({ id }) => id)));
     this.#outcomes.recordStableMoves(placed, nowMs);
 
     const ready = toMove.filter(({ id }) => {
       const state = this.#moveStates.get(id);
       return state === undefined || (state.phase === "searching" && clock.monoMs() >= state.search.retryAtMs);
     });
+    // The job that has been due longest comes first, so that refused moves do not starve the others.
+    const dueAtMs = ({ id }: JobToMove) => this.#moveStates.get(id)?.search?.retryAtMs ?? 0;
+    ready.sort((a, b) => dueAtMs(a) - dueAtMs(b));
     const isMoving = ({ id, meta, allocations }: (typeof placed)[number]) =>
       this.#moveStates.get(id)?.phase === "moving" || isMoveInProgress({ placed: meta.placed, allocations, nowMs });
     const underWay = placed.filter(isMoving).length;
@@ -243,6 +271,7 @@ export class PlacementLeader {
     for (const { moveDecision } of leaving)
       if (moveDecision.state === "wait")
         this.#nextCheckDelayMs = Math.min(this.#nextCheckDelayMs, moveDecision.forMs ?? Infinity);
+    await this.#scaledJobs.prepare(placed, (id, error) => this.#logJobFailure(id, error), deadline);
   }
 
   /**
@@ -303,7 +332,7 @@ export class PlacementLeader {
   #scheduleSearch(id: string, mustMove: boolean, newestReason: string): void {
     const { random, clock } = this.deps;
     const { backoff, reason } = this.#moveStates.get(id)?.search ?? {
-      backoff: new Backoff(random, NODE_SEARCH_BACKOFF),
+      backoff: new Backoff(random, mustMove ? NODE_SEARCH_BACKOFF : REBALANCE_BACKOFF),
       reason: newestReason,
     };
     const search = { backoff, retryAtMs: clock.monoMs() + backoff.next(), mustMove, reason };
@@ -351,6 +380,12 @@ export class PlacementLeader {
 /** Returns true if the workload still runs and moves only because of a policy, so it can wait for other moves. */
 function isPolicyMove({ moveDecision: { cause } }: JobToMove): boolean {
   return cause === "policy" || cause === "rebalance";
+}
+
+function mayBeDown({ id, count, allocations: [newest] }: PlacedJob, leaving: readonly JobToMove[]): boolean {
+  if (count === 0 || runsOrHasEnded(newest)) return false;
+  // A failed job that need not move is a batch program that has exited.
+  return newest?.clientStatus !== "failed" || leaving.some((job) => job.id === id);
 }
 
 function errorMessage(error: unknown): string {

@@ -77,6 +77,17 @@ export class RebalanceTargets {
   }
 }
 
+/**
+ * A target is found once for all workloads of a policy. This function checks it against the decision for one workload's
+ * move, which prices the workload's measured traffic. If `from` was no candidate there, the target must rank first.
+ */
+export function isBetterForTraffic(decision: Decision, from: string, { to, rebalance }: RebalanceTarget): boolean {
+  if (decision.request.traffic === undefined) return true;
+  const [fromIndex, toIndex] = [decision.indexOf(from), decision.indexOf(to)];
+  if (fromIndex === undefined || toIndex === undefined) return decision.placeOf(to) === 1;
+  return computeMoveImprovement(decision, rebalance, fromIndex, toIndex) !== undefined;
+}
+
 function computeMoveImprovement(
   { table, ranking, applied }: Decision,
   { minGainPpm, minSaving }: Rebalance,

@@ -40,6 +40,7 @@ const placement = new JobPlacement(
     decisions: { store: async () => void done.push("keep") },
     locks: { hold: (_: string, at: unknown, act: (at: unknown) => unknown) => act(at) } as unknown as JobLocks,
     wasm: {},
+    stopClaims: { release: async () => {} },
     reservations: { release: async (name) => void done.push(`release ${name}`) },
     logger: { info: () => {} } as unknown as Logger,
     recheck: {

@@ -98,6 +98,7 @@ beforeEach(() => {
 
           locks,
           wasm: {},
+          stopClaims: { release: async () => {} },
           reservations: { release: async () => {} },
           decisions: { store: async () => {} },
           logger,
@@ -153,6 +154,7 @@ describe("Placer.spawn", () => {
       allocationId: "allocation-1",
       passedOver,
       policyWarnings: [],
+      warnings: [],
       decision: { order: [{ node: "node-1", place: 1 }, { node: "node-2" }, { node: "node-3" }] },
     });
     expect(metaNow()).toMatchObject({

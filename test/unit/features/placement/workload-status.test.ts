@@ -65,6 +65,19 @@ function allocation(clientStatus: string, events: TaskEvent[] = [], more: Partia
 }
 
 describe("workloadStatusOf", () => {
+  test("reports a job that is scaled to 0 as stopped", () => {
+    const stopped = allocation("complete", [], { desiredStatus: "stop" });
+    expect(workloadStatusOf(job({ count: 0 }), [stopped])).toMatchObject({
+      status: "stopped",
+      reason: "it is scaled to 0",
+    });
+  });
+
+  test("names the node on which the workload runs, if a revert has pinned its job to another", () => {
+    expect(workloadStatusOf(job({ pinnedNodeId: "drained" }), [allocation("running")])?.node).toBe("client");
+    expect(workloadStatusOf(job({ pinnedNodeId: "n" }), [allocation("running")])?.node).toBe("node-2");
+  });
+
   test.each([
     ["running", allocation("running"), { status: "running", reason: "", sinceMs: 10, exitCode: undefined }],
     [
@@ -162,11 +175,14 @@ describe("listWorkloadsNotRunning", () => {
     const named: string[] = [];
     const leftOut = { add: (_: string, item: string) => void named.push(item) };
     expect(
-      (await listWorkloadsNotRunning({ nomad, leftOut }, { signal: new AbortController().signal })).map(
-        ({ id, status }) => [id, status],
-      ),
+      (
+        await listWorkloadsNotRunning(
+          { nomad, leftOut, clock: { nowMs: () => 1_000 } },
+          { signal: new AbortController().signal },
+        )
+      ).map(({ id, status }) => [id, status]),
     ).toEqual([["ibrl-failed", "failed"]]);
-    expect(read).toEqual(["ibrl-failed", "ibrl-new", "ibrl-done"]);
+    expect(read).toEqual(["ibrl-failed", "ibrl-new"]);
     expect(named).toEqual(["job ibrl-large"]);
   });
 });

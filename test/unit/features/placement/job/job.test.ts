@@ -239,6 +239,17 @@ describe("loadTemplates with an operator's directory", () => {
     expect(() => loadTemplates(PACKAGED, join(directory, "Docker.json"))).toThrow(SettingsError);
   });
 
+  test("keeps the templates of Nomad and of a driver", () => {
+    const task = {
+      Templates: [{ EmbeddedTmpl: '{{ range service "db" }}{{ .Address }}{{end}} {{timestamp}}' }],
+      Config: { tag: "{{.Name}}" },
+    };
+    put(JSON.stringify({ TaskGroups: [{ Tasks: [task] }] }));
+    expect(jobWith("nginx", false, loadTemplates(PACKAGED, directory).get("docker"))).toMatchObject({
+      TaskGroups: [{ Tasks: [task] }],
+    });
+  });
+
   test.each([
     ["{", /docker\.json: line 1: the text ends too early/],
     ["[]", /one group/],

@@ -39,6 +39,7 @@ const inputWith = (more: Partial<MoveInput>): MoveInput => ({
   batch: undefined,
   allocations: [allocation("running")],
   consul: "alive",
+  wasScheduled: false,
   isReplaced: false,
   violatesPolicy: false,
   rebalanceCooldownMs: undefined,

@@ -56,6 +56,8 @@ class Nomad {
   readonly ends = new Map<string, TaskEvent>();
   /** Nomad's scheduler has not evaluated these jobs yet. */
   readonly queued = new Set<string>();
+  /** An operator has changed these jobs, which gave each a new version. */
+  readonly edits = new Map<string, Partial<NomadJob>>();
   index = 1;
   #changed: (() => void)[] = [];
 
@@ -123,6 +125,7 @@ class Nomad {
           modifyIndex: job.index,
           meta: job.meta,
           tasks: ["main"],
+          ...this.edits.get(id),
         };
   }
 
@@ -167,7 +170,11 @@ class Nomad {
       const job = this.#job(id);
       return job === null
         ? null
-        : { job, version: 0, document: { ID: id, TaskGroups: [{ Name: "work" }] } as JobDocument };
+        : {
+            job,
+            version: this.edits.has(id) ? 1 : 0,
+            document: { ID: id, TaskGroups: [{ Name: "work" }] } as JobDocument,
+          };
     },
     jobAllocations: async (id: string, { signal }: BlockingCallOptions = {}) => (
       await this.#call("allocations", id, signal),
@@ -195,6 +202,7 @@ class Nomad {
     ),
     register: async (job: JobDocument) => {
       const [{ RTarget = "" } = {}] = job["Constraints"] as { RTarget: string }[];
+      this.edits.delete(job.ID);
       this.put(job.ID, {
         node: RTarget.replace("client-of-", ""),
         status: "running",
@@ -277,6 +285,7 @@ function startLeader(more: DeepPartial<PlacementLeaderDeps> = {}): void {
         logger,
         reservations: { release: async () => {} },
         wasm: {},
+        stopClaims: { release: async () => {} },
         decisions: { store: async () => {} },
         recheck: {
           check: async (choice) => void (choice.stop = { afterMs: 30_000, withinMs: 30_000, clause: {} }),
@@ -303,6 +312,24 @@ function startLeader(more: DeepPartial<PlacementLeaderDeps> = {}): void {
 const at = (id: string) => nomad.jobs.get(id)?.node;
 
 describe("PlacementLeader", () => {
+  test("pins a reverted job again without blaming it, and leaves one alone that is scaled to 0", async () => {
+    nomad.add("ibrl-idle", "complete");
+    nomad.edits.set("ibrl-idle", { count: 0 });
+    nomad.add("ibrl-reverted", "running");
+    nomad.edits.set("ibrl-reverted", { pinnedNodeId: "a drained client" });
+    startLeader();
+    await eventually(async () => expect(at("ibrl-reverted")).toBe("node-2"));
+    expect(nomad.jobs.get("ibrl-reverted")?.meta.get("ibrl_placed")).toContain('"tried":[]');
+    expect(nomad.asked).not.toContain("document ibrl-idle");
+  });
+
+  test("exports that it does not lead, even if it cannot ask for the lock", async () => {
+    const metrics = allMetrics({ defaults: false });
+    const hold = () => Promise.reject(new ConsulError("permission", "session.create", "denied"));
+    startLeader({ metrics, lock: { hold, release: async () => {} } });
+    expect(await metrics.registry.metrics()).toMatch(/^hypercore_ibrl_placement_leader 0$/m);
+  });
+
   test.each<[string, string, (signal?: AbortSignal) => Promise<never>, number]>([
     ["Nomad refuses its plan", "plan ibrl-bad", () => Promise.reject(refused), 1],
     [

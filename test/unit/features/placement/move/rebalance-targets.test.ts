@@ -1,7 +1,11 @@
 /** Another node is a rebalance target only if known values make it better in score and cost for the whole hold time. */
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import { decide } from "../../../../../src/policy/decide.js";
-import { RebalanceTargets } from "../../../../../src/features/placement/move/rebalance-targets.js";
+import {
+  isBetterForTraffic,
+  type RebalanceTarget,
+  RebalanceTargets,
+} from "../../../../../src/features/placement/move/rebalance-targets.js";
 import { evaluator, policyFile } from "../../../../harness/candidates.js";
 import { bareView, fullView, type ViewSpec } from "../../../../harness/node-views.js";
 import { NOW_MS } from "../../../../harness/records.js";
@@ -107,5 +111,27 @@ describe("RebalanceTargets", () => {
       const able = fullView({ name: "node-1", key: 1, beacon: { priceMicroUsdPerGb: 900_000, capabilities: ["tpu"] } });
       expect(await targetAfterHoldTime([able, node(2, 0.1)], policy)).toBeUndefined();
     }
+  });
+});
+
+describe("isBetterForTraffic", () => {
+  // Traffic that stays on node-1 is free there. From node-2, all of it costs $0.20 per GB.
+  test.each([
+    [undefined, true],
+    [10, true],
+    [70, false],
+    [99, false],
+  ])("if %s percent of the traffic stay on the workload's node: %s", async (percent, expected) => {
+    const nodes = [node(1, 0.9), node(2, 0.2)];
+    const target = (await targetAfterHoldTime(nodes)) as RebalanceTarget;
+    const traffic =
+      percent === undefined
+        ? undefined
+        : [
+            { to: { node: "node-1" }, share: percent },
+            { to: "internet" as const, share: 100 - percent },
+          ];
+    const decision = await decide({ nodes, policies: { spawn: spawn({}) }, nowMs: NOW_MS, request: { traffic } });
+    expect(isBetterForTraffic(decision, "node-1", target)).toBe(expected);
   });
 });

@@ -1,0 +1,54 @@
+import { decodeState, encodeState } from "../../../../../src/beacon/records/state-codec.js";
+import { DownWorkloads } from "../../../../../src/features/placement/move/down-workloads.js";
+import type { WorkloadStatus } from "../../../../../src/features/placement/workload-status.js";
+import { allMetrics } from "../../../../harness/all-metrics.js";
+import { NOW_MS, state } from "../../../../harness/records.js";
+
+const failed = (id: string, more: Partial<WorkloadStatus> = {}) =>
+  ({
+    id,
+    node: "node-1",
+    status: "failed",
+    reason: "no disk",
+    sinceMs: NOW_MS,
+    decisionId: "",
+    ...more,
+  }) as WorkloadStatus;
+
+function tracker() {
+  const metrics = allMetrics({ defaults: false });
+  let nowMs = NOW_MS;
+  const down = new DownWorkloads({ clock: { nowMs: () => nowMs }, metrics });
+  const reportAt = (seconds: number, ...statuses: WorkloadStatus[]) => {
+    nowMs = NOW_MS + seconds * 1_000;
+    down.update(statuses);
+    return down.report;
+  };
+  return { reportAt, scrape: () => metrics.registry.metrics() };
+}
+
+describe("DownWorkloads", () => {
+  test("reports a workload from 15 s after its first failure until it runs, but no finished batch program", async () => {
+    const { reportAt, scrape } = tracker();
+    const batch = failed("backup", { isFinishedBatch: true });
+    for (const seconds of [0, 14]) expect(reportAt(seconds, failed("web"), batch)).toBeUndefined();
+    expect(reportAt(20, failed("web", { sinceMs: NOW_MS + 19_000 }), batch)).toMatchObject({
+      count: 1,
+      oldest: [{ id: "web", sinceMs: NOW_MS }],
+    });
+    expect(await scrape()).toContain('workload_down_seconds{id="web",workload="web",reason="no disk"} 20');
+    expect(reportAt(25, batch)).toBeUndefined();
+    expect(await scrape()).not.toContain("workload_down_seconds{");
+  });
+
+  test("fits many workloads with long reasons into a node's record, the oldest first", () => {
+    const { reportAt } = tracker();
+    const all = Array.from({ length: 40 }, (_, i) =>
+      failed(`w${i}`, { sinceMs: NOW_MS - i, reason: "a\n\u001b".repeat(900) }),
+    );
+    reportAt(0, ...all);
+    const downWorkloads = reportAt(30, ...all)!;
+    expect([downWorkloads.count, downWorkloads.oldest.length, downWorkloads.oldest[0]?.id]).toEqual([40, 10, "w39"]);
+    expect(decodeState(encodeState(state({ downWorkloads }))).downWorkloads).toEqual(downWorkloads);
+  });
+});
