@@ -60,6 +60,7 @@ export async function createCore(
   } = createView(context, {
     watch,
     probe,
+    listWarnings: () => features.flatMap((feature) => feature.listWarnings?.() ?? []),
     remoteNodes: (local) => features.flatMap((feature) => feature.remoteNodes?.(local) ?? []),
     keepsAllLinks: () => features.some((feature) => feature.readsWholeCluster === true),
     signal,

@@ -34,6 +34,8 @@ export interface Feature {
   publishes?: RecordContribution;
   /** Returns nodes of other clusters, which the list of nodes shows after those of this cluster. */
   remoteNodes?: (local: readonly NodeView[]) => NodeView[];
+  /** Returns sentences that the list of nodes shows, because it may be incomplete. */
+  listWarnings?: () => string[];
   /** Returns fields for the response of /readyz. */
   status?: () => Partial<ReadyStatus>;
   /**

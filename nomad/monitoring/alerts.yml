@@ -122,6 +122,14 @@ groups:
         annotations:
           summary: "The sidecar on {{ $labels.instance }} hears nothing new from Consul: `hypercore cluster list` says why"
 
+      # A sidecar without Consul is left to IbrlConsulDown.
+      - alert: IbrlFederationDown
+        expr: count(hypercore_ibrl_beacon_connected == 0 and hypercore_ibrl_beacon_configured == 1 and hypercore_ibrl_consul_up == 1)
+        for: 3m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} sidecars have no connection to the federation server: `hypercore cluster list` says why"
+
       # The range bridges the moments in which one sender hands over to the next.
       - alert: IbrlMessagesNotSent
         expr: max(max_over_time(hypercore_ibrl_notification_unsent_age_seconds[1m])) > 180

@@ -22,7 +22,7 @@ import {
   type CandidateStatus,
   STATUS_NAMES,
 } from "./evaluate/evaluator.js";
-import { policyInputsOf } from "./evaluate/policy-inputs.js";
+import { type PolicyInputs, policyInputsOf } from "./evaluate/policy-inputs.js";
 import type { Policy, ScoreRange, TrafficPart } from "./file/policy.js";
 import { Ranking } from "./evaluate/ranking.js";
 import { hasPrice, partlyPricedWarning, substitutePrice } from "./evaluate/unset-prices.js";
@@ -78,7 +78,7 @@ export interface MoveReason {
   brokenForMs?: number;
 }
 
-export interface DecideInput extends CandidateContext {
+export interface DecideInput extends CandidateContext, Pick<PolicyInputs, "acceptsFederated"> {
   nodes: readonly NodeView[];
   policies: Policies;
   request?: PlacementRequest;
@@ -91,6 +91,10 @@ export interface DecideInput extends CandidateContext {
    * nodesWithWarnings().
    */
   warned?: ReadonlyMap<string, string>;
+  /** A caller whose nodes are not one cluster builds the candidates itself. */
+  candidatesFor?: (needed: PolicyInputs) => Candidate[];
+  /** The default is areReputationsPending(). */
+  unrated?: boolean;
 }
 
 export interface RankedNode {
@@ -224,13 +228,14 @@ async function decideFromViews(input: DecideInput): Promise<Decision> {
   const { nodes, policies, nowMs, request = {}, among } = input;
   const declared = policyInputsOf(filePoliciesOf(policies), request.job);
   const needed = request.traffic === undefined ? declared : { ...declared, traffic: request.traffic };
-  const all = buildCandidates(nodes, needed, input);
+  const all = input.candidatesFor?.(needed) ?? buildCandidates(nodes, needed, input);
   const candidates = among === undefined ? all : all.filter(({ node }) => among.has(node));
   const hasPrices = candidates.some(hasPrice);
   const applied = (policies.cluster ?? policies.spawn) ? policies : { spawn: defaultPolicy({ hasPrices }) };
   const inputs = {
     ...needed,
-    unrated: areReputationsPending(nodes) || undefined,
+    unrated: (input.unrated ?? areReputationsPending(nodes)) || undefined,
+    acceptsFederated: input.acceptsFederated,
     linearPrices: !hasPrices,
     substitutePriceMicroUsdPerGb: substitutePrice(candidates, filePoliciesOf(applied)),
   };

@@ -73,6 +73,24 @@ export const ALERT_CASES: AlertCase[] = [
     fires: [],
   },
   {
+    title: "only sidecars that have a federation server can lose it",
+    input: [
+      ...running(...HOSTS),
+      ...HOSTS.flatMap((host) => [
+        metric("consul_up", host),
+        metric("beacon_configured", host, {}, host === "a" ? "0x200" : ALWAYS),
+        metric("beacon_connected", host, {}, host === "b" ? ALWAYS : "0x200"),
+      ]),
+    ],
+    fires: [
+      [
+        "IbrlFederationDown",
+        {},
+        "2 sidecars have no connection to the federation server: `hypercore cluster list` says why",
+      ],
+    ],
+  },
+  {
     title: "a bad host that three sidecars report, with two kinds, fires one alert",
     input: [
       ...running(...HOSTS),

@@ -173,6 +173,20 @@ export interface NodeCoordinate {
   height: number;
 }
 
+export interface ServerCoordinates {
+  datacenter: string;
+  /** The network area is the gossip pool in which the coordinates were computed, such as `wan`. */
+  area: string;
+  servers: NodeCoordinate[];
+}
+
+/** A local server answers these calls from the WAN gossip, without a token or a leader. */
+export interface ConsulWan {
+  /** Returns the agent's own datacenter, and then the others by distance. Failed ones are included. */
+  datacenters(options?: CallOptions): Promise<string[]>;
+  serverCoordinates(options?: CallOptions): Promise<ServerCoordinates[]>;
+}
+
 /** Every call rejects only with ConsulError. */
 export interface ConsulApi {
   self(options?: CallOptions): Promise<AgentSelf>;

@@ -17,15 +17,17 @@ import type {
   CatalogNode,
   CheckStatus,
   ConsulApi,
+  ConsulWan,
   NodeCoordinate,
   ReadResult,
+  ServerCoordinates,
   ServiceInstance,
 } from "./api.js";
 import { type CallSpec, MAX_LIST_RESPONSE_BYTES, type Transport } from "./transport.js";
 
 type CatalogCalls = Pick<ConsulApi, "serviceInstances" | "nodes" | "nodeEntry" | "failedNodes" | "coordinate">;
 
-export function catalogCalls(transport: Transport): CatalogCalls {
+export function catalogCalls(transport: Transport): CatalogCalls & ConsulWan {
   const requests = transport.requestBuilder;
   const list = <T>(
     spec: Pick<CallSpec<T>, "operation" | "needs" | "request">,
@@ -91,6 +93,20 @@ export function catalogCalls(transport: Transport): CatalogCalls {
           response.status === 404
             ? null
             : (response.decodeList(decodeCoordinate).find(({ segment }) => segment === "")?.coordinate ?? null),
+      }),
+    datacenters: (options) =>
+      transport.call(options, {
+        operation: "catalog.datacenters",
+        needs: "a valid token",
+        request: requests.catalog.datacenters(),
+        decode: (response) => response.decodeList((Datacenter) => readText({ Datacenter }, "Datacenter")),
+      }),
+    serverCoordinates: (options) =>
+      transport.call(options, {
+        operation: "coordinate.datacenters",
+        needs: "a valid token",
+        request: { method: "GET", path: "/coordinate/datacenters" },
+        decode: (response) => response.decodeList(decodeServerCoordinates),
       }),
   };
 }
@@ -159,6 +175,15 @@ function decodeCheck(check: JsonObject): { id: string; status: CheckStatus } {
   if (!CHECK_STATUSES.includes(Status)) throw new ShapeError("Status is not a check's status");
   const isMaintenance = id === "_node_maintenance" || id.startsWith("_service_maintenance:");
   return { id, status: isMaintenance ? "maintenance" : (Status as CheckStatus) };
+}
+
+function decodeServerCoordinates(raw: unknown): ServerCoordinates {
+  const entry = asObject(raw, "datacenter");
+  return {
+    datacenter: readText(entry, "Datacenter"),
+    area: readString(entry, "AreaID"),
+    servers: asArray(entry["Coordinates"] ?? [], "Coordinates").map((one) => decodeCoordinate(one).coordinate),
+  };
 }
 
 function decodeCoordinate(raw: unknown): { segment: string; coordinate: NodeCoordinate } {

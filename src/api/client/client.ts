@@ -11,7 +11,7 @@ import { cluster, ibrl } from "../../proto/messages.js";
 import { ApiError } from "../messages/api-error.js";
 import { ClusterServiceDefinition, EventsDefinition } from "../messages/service-definition.js";
 import { type CallOptions, GrpcConnection } from "./grpc-call.js";
-import { readDependencyOutages, verifyNodeMessageInPool } from "./view-of.js";
+import { readDependencyOutages, sanitizeServerText, verifyNodeMessageInPool } from "./view-of.js";
 import type { ExpectedAttestation } from "../../beacon/trust/attestation.js";
 
 export interface ListOptions extends CallOptions {
@@ -37,6 +37,8 @@ export interface Listing {
    * verified.
    */
   silent: DependencyOutage[];
+  /** These unsigned sentences say what else the list may lack. The field is absent if there are none. */
+  warnings?: string[];
   /**
    * This is the hex SHA-256 of the reputation scores that the server computed. The field is absent if it sends none.
    */
@@ -51,7 +53,7 @@ export async function listNodes(options: ListOptions): Promise<NodeView[]> {
 export async function listCluster(options: ListOptions): Promise<Listing> {
   const { address, signal, nowMs = Date.now } = options;
   const response: ListResponse = await callSidecar(ClusterServiceDefinition.List, {}, options);
-  const { states, reputation_sha256: served } = response;
+  const { states, reputation_sha256: served, warnings } = response;
   const views: Promise<NodeView>[] = [];
   for (const message of states ?? []) {
     if (views.length % VERIFY_BATCH_SIZE === VERIFY_BATCH_SIZE - 1) await setImmediate();
@@ -61,6 +63,7 @@ export async function listCluster(options: ListOptions): Promise<Listing> {
   const listing = {
     views: withPeerMeasurements(await Promise.all(views), nowMs(), options.cache),
     silent: readDependencyOutages(response),
+    ...(warnings?.length ? { warnings: warnings.map(sanitizeServerText) } : {}),
   };
   return served === undefined || served === null || served === ""
     ? listing

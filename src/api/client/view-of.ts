@@ -311,6 +311,6 @@ function toComparableText(value: BeaconMessage[keyof BeaconMessage]): string {
 }
 
 /** Sanitizes and truncates a text from the server, because it will be printed on a terminal. */
-function sanitizeServerText(text: string): string {
+export function sanitizeServerText(text: string): string {
   return sanitizeText(text, 512);
 }

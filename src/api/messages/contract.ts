@@ -58,10 +58,16 @@ export class ListEncoder {
   readonly #encodedNodes = new WeakMap<object, { view: NodeView; bytes: Uint8Array }>();
 
   /** Returns the same bytes as encoding the result of `buildListResponse`. */
-  encode(views: readonly NodeView[], outages: readonly DependencyOutage[] = [], cache?: ClusterCache): Buffer {
+  encode(
+    views: readonly NodeView[],
+    outages: readonly DependencyOutage[] = [],
+    cache?: ClusterCache,
+    warnings: string[] = [],
+  ): Buffer {
     const nodes = views.map((view) => this.#encodeNode(view));
+    const rest = { warnings, ...buildClusterWideFields(views, outages, cache) };
     // Protobuf decodes concatenated messages as one message whose repeated fields are joined.
-    return Buffer.concat([...nodes, NodesStateResponse.encode(buildClusterWideFields(views, outages, cache)).finish()]);
+    return Buffer.concat([...nodes, NodesStateResponse.encode(rest).finish()]);
   }
 
   #encodeNode(view: NodeView): Uint8Array {

@@ -13,6 +13,8 @@ export interface ClusterReader {
    * Returns the dependencies, such as Consul, that currently do not respond. If there are any, the list may be stale.
    */
   outages?(): DependencyOutage[];
+  /** Returns sentences that say what else the list may lack. */
+  warnings?(): string[];
   /** The cache holds the reputation scores that list() has computed, so that a response can reuse them. */
   readonly cache?: ClusterCache;
 }
@@ -47,5 +49,5 @@ export const ListDefinition = { ...ClusterServiceDefinition.List, ...PRE_ENCODED
 export function listCall(reader: ClusterReader) {
   const encoder = new ListEncoder();
   return async (_request: unknown, { signal }: CallContext) =>
-    encoder.encode(await reader.list({ signal }), reader.outages?.(), reader.cache);
+    encoder.encode(await reader.list({ signal }), reader.outages?.(), reader.cache, reader.warnings?.());
 }

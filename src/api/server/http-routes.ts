@@ -53,9 +53,8 @@ export function findRoute(
 }
 
 async function serveList({ reader }: RouteContext, { signal }: HttpRequest): Promise<HttpResponse> {
-  return jsonResponse(200, {
-    response: legacyJson(buildListResponse(await reader.list({ signal }), reader.outages?.(), reader.cache)),
-  });
+  const list = buildListResponse(await reader.list({ signal }), reader.outages?.(), reader.cache);
+  return jsonResponse(200, { response: legacyJson({ ...list, warnings: reader.warnings?.() }) });
 }
 
 async function serveMetrics({ registry }: RouteContext): Promise<HttpResponse> {

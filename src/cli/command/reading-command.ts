@@ -21,14 +21,15 @@ import { Screen } from "../terminal/screen.js";
 import { formatIsoTime } from "../terminal/format-values.js";
 import { verdictJson } from "../views/nodes/faults.js";
 import { nodeFaultLines, outageLines, nodeWarnings } from "../views/nodes/outages.js";
-import { statusHeaderLines, verdictText } from "../views/nodes/status-line.js";
+import { statusHeaderLines, verdictText, wrapWords } from "../views/nodes/status-line.js";
 import { runUntilInterrupted, watch } from "./daemon.js";
 import { EXIT, describeFailure } from "./failure.js";
 import { parseFilters, selectNodes, sortNodes } from "../flags/choose-nodes.js";
 import { parseIntervalMs, type ReadingFlags, readingFlags } from "../flags/flags.js";
 import { PlainCommand } from "./plain-command.js";
+import type { Overview } from "../datacenters/overview.js";
 import type { DeniedPart } from "../sources/consul-reader.js";
-import { type ClusterSource, withSource } from "../sources/source.js";
+import { type ClusterSource, type WanSource, withSource } from "../sources/source.js";
 
 interface OutputRenderers<D> {
   /**
@@ -38,6 +39,8 @@ interface OutputRenderers<D> {
   readAlongside?: (source: ClusterSource, signal: AbortSignal) => Promise<void>;
   /** The beacons alone make a useful output, so a Consul token need not read KV. */
   needsOnlyCatalog?: true;
+  /** The command can show the nodes of several datacenters together. */
+  acceptsDatacenters?: true;
   /** Throws if these nodes cannot be shown as requested. That counts as a failed read. */
   check?: (nodes: readonly NodeView[]) => void;
   /** Returns the text output, without a final newline. */
@@ -56,6 +59,9 @@ interface ClusterReadResult {
   verdict: ClusterHealth;
   /** These lines say what the Consul token did not allow to check. */
   unchecked: readonly string[];
+  warnings?: readonly string[] | undefined;
+  /** The overview is set if several datacenters were read. `verdict` is then that of the worst one. */
+  overview?: Overview;
 }
 
 const DENIED_WARNINGS: Record<DeniedPart, string> = {
@@ -71,41 +77,34 @@ export abstract class ReadingCommand extends PlainCommand {
    * prints its own.
    */
   protected readAndPrint<D>(flags: ReadingFlags, renderers: OutputRenderers<D>) {
-    const { text, document, check, readAlongside: also, needsOnlyCatalog } = renderers;
+    const { text, document, check, readAlongside: also, needsOnlyCatalog, acceptsDatacenters } = renderers;
     // An exit code of 0 under these flags must not rest on checks that were skipped.
-    const mayLackKv = needsOnlyCatalog && !flags.strict && flags["fail-on"] === undefined;
+    const mayLackKv = needsOnlyCatalog === true && !flags.strict && flags["fail-on"] === undefined;
     const passes = parseFilters(flags.filter ?? []);
     const everyMs = parseIntervalMs(flags.interval);
-    return withSource(flags, async (source) => {
+    return withSource({ ...flags, acceptsDatacenters }, async (source) => {
       const read = async (signal: AbortSignal): Promise<ClusterReadResult> => {
-        const denied = new Set<DeniedPart>();
-        const reading = readWithProgress(source, signal, mayLackKv ? (part) => denied.add(part) : undefined);
-        const [{ views: all, silent }] = await Promise.all([reading, also?.(source, signal)]);
+        const [cluster] = await Promise.all([readCluster(source, mayLackKv, signal), also?.(source, signal)]);
+        const { all } = cluster;
         const nodes = sortNodes(selectNodes(all, flags.node ?? []).filter(passes), flags.sort);
         if (nodes.length === 0 && !flags.watch) for (const hint of passes.hints?.(all) ?? []) this.logToStderr(hint);
         check?.(nodes);
-        const nowMs = Date.now();
-        const links = source.cache.links(all, nowMs);
-        const verdict = clusterHealthOf({ nodes: all, links, silent, nowMs, areLinksDenied: denied.has("states") });
-        return { all, nodes, silent, verdict, unchecked: [...denied].sort().map((part) => DENIED_WARNINGS[part]) };
+        return { nodes, ...cluster };
       };
-      const documentOf = ({ nodes, silent, verdict }: ClusterReadResult) => ({
+      const documentOf = ({ nodes, silent, verdict, warnings, overview }: ClusterReadResult) => ({
         ...document(nodes, silent, verdict),
-        verdict: verdictJson(verdict, Date.now()),
+        ...(warnings && { warnings }),
+        ...(overview?.json(Date.now()) ?? { verdict: verdictJson(verdict, Date.now()) }),
       });
       const textOf = (snapshot: ClusterReadResult): string => {
-        const { nodes, silent, verdict } = snapshot;
-        const [nowMs, options] = [Date.now(), stdoutTableOptions()];
-        const head =
-          options.columns === Infinity
-            ? [...outageLines(silent, nowMs), ...nodeFaultLines(nodes, nowMs)]
-            : [...statusHeaderLines({ ...snapshot, nodes: snapshot.all, nowMs }, options), ""];
-        return [...head, text(nodes, { ...options, verdict })].join("\n");
+        const { nodes, verdict, overview } = snapshot;
+        const options = { ...stdoutTableOptions(), verdict, states: overview?.statesOf(nodes) };
+        return [...headerLines(snapshot, options), text(nodes, options)].join("\n");
       };
       const print = (snapshot: ClusterReadResult): void => {
-        const { nodes, verdict } = snapshot;
+        const { nodes, verdict, overview } = snapshot;
         // The verdict goes to stderr, because a program may be parsing stdout.
-        if (!process.stdout.isTTY && (process.stderr.isTTY || failsOn("degraded", verdict)))
+        if (overview === undefined && !process.stdout.isTTY && (process.stderr.isTTY || failsOn("degraded", verdict)))
           this.logToStderr(verdictText(verdict, Date.now()));
         this.log(textOf(snapshot));
         for (const line of [...nodeWarnings(nodes), ...snapshot.unchecked]) this.logToStderr(line);
@@ -113,7 +112,7 @@ export abstract class ReadingCommand extends PlainCommand {
       };
       const faultsOf = (snapshot: ClusterReadResult): string[] => [
         ...(flags.strict ? strictFailureReasons(snapshot).map((fault) => `--strict: ${fault}`) : []),
-        ...failOnReasons(flags["fail-on"], snapshot.verdict).map((reason) => `--fail-on: ${reason}`),
+        ...failOnReasonsOf(flags["fail-on"], snapshot).map((reason) => `--fail-on: ${reason}`),
       ];
 
       let last: ClusterReadResult | undefined;
@@ -171,29 +170,73 @@ export function failOnReasons(level: FaultLevel | undefined, verdict: ClusterHea
   return level !== undefined && verdict.hasNoSidecar ? ["no sidecar is in the cluster"] : [];
 }
 
-async function readWithProgress(
+function failOnReasonsOf(level: FaultLevel | undefined, { verdict, overview }: ClusterReadResult): string[] {
+  if (overview === undefined || level === undefined) return failOnReasons(level, verdict);
+  return [
+    ...overview.missingReasons,
+    ...overview.wan.datacenters.flatMap((one) => failOnReasons(level, one.verdict).map((why) => `${one.name}: ${why}`)),
+  ];
+}
+
+async function readCluster(
   source: ClusterSource,
+  mayLackKv: boolean,
   signal: AbortSignal,
-  onDenied?: (part: DeniedPart) => void,
-): ReturnType<ClusterSource["read"]> {
+): Promise<Omit<ClusterReadResult, "nodes">> {
   const line = progressLine(process.stderr, `Reading from ${source.name}`);
   try {
-    return await source.read(signal, (step) => line.update(`${source.name}: ${step}`), onDenied);
+    if (source.wan !== undefined) return await readDatacenters(source.wan, mayLackKv, signal);
+    const denied = new Set<DeniedPart>();
+    const onProgress = (step: string) => line.update(`${source.name}: ${step}`);
+    const onDenied = mayLackKv ? (part: DeniedPart) => denied.add(part) : undefined;
+    const { views: all, silent, warnings } = await source.read(signal, onProgress, onDenied);
+    const nowMs = Date.now();
+    const links = source.cache.links(all, nowMs);
+    const verdict = clusterHealthOf({ nodes: all, links, silent, nowMs, areLinksDenied: denied.has("states") });
+    return { all, silent, verdict, warnings, unchecked: deniedWarnings(denied) };
   } finally {
     line.end();
   }
+}
+
+async function readDatacenters(wan: WanSource, mayLackKv: boolean, signal: AbortSignal) {
+  const { readOverview } = await import("../datacenters/overview.js");
+  const overview = await readOverview(wan, mayLackKv, signal);
+  const { datacenters } = overview.wan;
+  return {
+    all: datacenters.flatMap(({ nodes }) => nodes),
+    silent: [],
+    verdict: overview.worst.verdict,
+    unchecked: datacenters.flatMap(({ name, denied }) => deniedWarnings(denied).map((line) => `${line} of ${name}`)),
+    overview,
+  };
+}
+
+function deniedWarnings(denied: ReadonlySet<DeniedPart>): string[] {
+  return [...denied].sort().map((part) => DENIED_WARNINGS[part]);
+}
+
+function headerLines(snapshot: ClusterReadResult, options: TableOptions): string[] {
+  const { all, nodes, silent, warnings = [], overview } = snapshot;
+  const nowMs = Date.now();
+  const wrapped = (lines: readonly string[]) => lines.flatMap((line) => wrapWords(printable(line), options.columns));
+  if (overview !== undefined) return [...wrapped(overview.headerLines(nowMs)), "", ...nodeFaultLines(nodes, nowMs)];
+  return options.columns === Infinity
+    ? [...wrapped(warnings), ...outageLines(silent, nowMs), ...nodeFaultLines(nodes, nowMs)]
+    : [...statusHeaderLines({ ...snapshot, nodes: all, nowMs }, options), ...wrapped(warnings), ""];
 }
 
 /**
  * Returns the reasons why --strict fails. A trusted node has a `detail` only if one of its records failed verification,
  * such as its state in KV.
  */
-function strictFailureReasons({ nodes, silent }: ClusterReadResult): string[] {
+function strictFailureReasons({ nodes, silent, overview }: ClusterReadResult): string[] {
   const faultFor = (what: string, applies: (view: NodeView) => boolean): string[] => {
     const names = nodes.filter(applies).map(({ name }) => printable(name));
     return names.length === 0 ? [] : [`${what} for ${names.join(", ")}`];
   };
   return [
+    ...(overview?.missingReasons ?? []),
     ...faultFor(
       "verification failed",
       ({ trust, detail }) => isRejected(trust) || (isTrusted(trust) && detail !== undefined),

@@ -52,7 +52,17 @@ export type SourceFlags = SidecarFlags &
   Partial<Interfaces.InferredFlags<typeof consulFlags>> & {
     /** PlainCommand adds this function if the other flags allow a read from Consul without --consul. */
     fallsBackToConsul?: () => Promise<boolean>;
+    /** A command sets this if it has `datacentersFlag`, and reads ClusterSource.wan. */
+    acceptsDatacenters?: true | undefined;
   };
+
+export const datacentersFlag = {
+  datacenter: Flags.string({
+    summary: "Datacenter to read, a list such as dc1,dc2, or `all`. Default: the Consul agent's datacenter.",
+    helpValue: "NAMES",
+    ...consulHelpGroup,
+  }),
+};
 
 export const watchFlags = {
   watch: Flags.boolean({

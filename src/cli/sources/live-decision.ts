@@ -13,7 +13,8 @@ import { printable } from "../terminal/printable.js";
 import { invalidPolicyError, loadPolicy } from "./policy-source.js";
 import type { ServiceNodes } from "../../policy/evaluate/candidates.js";
 import { type PlacementSource, withPlacementSource } from "./placement-source.js";
-import { readNodes } from "./source.js";
+import type { Wan } from "../datacenters/wan-reader.js";
+import { readNodes, type WanSource } from "./source.js";
 import { resolveJobFlag } from "./workload-id.js";
 
 export const policyFlag = {
@@ -37,6 +38,7 @@ export const policyEvaluationFlags = {
 export interface PolicyEvaluationFlags extends SourceFlags {
   "cluster-policy"?: string | undefined;
   job?: string | undefined;
+  federated?: boolean;
 }
 
 export interface LiveDecisionSource {
@@ -44,6 +46,7 @@ export interface LiveDecisionSource {
   /** Reads the nodes, and which of them run the services that the policies refer to. */
   read(signal?: AbortSignal): Promise<{ nodes: NodeView[]; services: ServiceNodes }>;
   freeCapacity: PlacementSource["freeCapacity"];
+  wan: WanSource | undefined;
 }
 
 /**
@@ -65,17 +68,13 @@ export function withLiveDecisionSource<T>(
       return await use({
         policies,
         freeCapacity: source.freeCapacity,
+        wan: source.wan,
         read: async (signal) => {
           const [nodes, services] = await Promise.all([
             readNodes(source, signal),
             names.length === 0 ? new Map<string, string[]>() : source.services(names),
           ]);
-          const missing = policies.cluster === undefined && !warned ? reportedClusterPolicyIds(nodes) : [];
-          if (missing.length > 0) {
-            const advice = "Ask a sidecar that has it, or add --cluster-policy FILE.";
-            process.stderr.write(`warning: the cluster's policy was not applied (${missing.join(", ")}). ${advice}\n`);
-          }
-          warned ||= missing.length > 0;
+          warned ||= warnOfClusterPolicy(policies, nodes);
           return { nodes, services };
         },
       });
@@ -92,16 +91,36 @@ export function withLiveDecisionSource<T>(
 export async function withLiveDecision<T>(
   policy: string,
   options: PolicyEvaluationFlags,
-  use: (decision: Decision) => Promise<T> | T,
+  use: (decision: Decision, wan?: Wan) => Promise<T> | T,
 ): Promise<T> {
-  return withLiveDecisionSource(policy, options, async ({ policies, read, freeCapacity }) => {
+  return withLiveDecisionSource(policy, options, async ({ policies, read, freeCapacity, wan }) => {
+    if (wan !== undefined) {
+      const { rankDatacenters } = await import("../datacenters/rank.js");
+      const ranked = await rankDatacenters(wan, policies, await resolveJobFlag(options));
+      warnOfClusterPolicy(
+        policies,
+        ranked.wan.datacenters.flatMap(({ nodes }) => nodes),
+      );
+      return use(ranked.decision, ranked.wan);
+    }
     const [{ nodes, services }, known, job] = await Promise.all([read(), freeCapacity(), resolveJobFlag(options)]);
     const usable = known.filter(({ problem }) => problem === undefined);
-    const leftOut = known.flatMap(({ node, problem }) => (problem === undefined ? [] : [{ node, reason: problem }]));
-    const input = { nodes, policies, services, nowMs: Date.now(), request: { job } };
+    const input = {
+      nodes,
+      policies,
+      services,
+      nowMs: Date.now(),
+      request: { job },
+      acceptsFederated: options.federated,
+    };
     if (usable.length === 0) return use(await decide(input));
     const loads = new Map(usable.map(({ node, load }) => [node, load]));
-    return use(await decide({ ...input, request: { job, leftOut }, loads, among: new Set(loads.keys()) }));
+    const federated = options.federated ? nodes.filter(({ trust }) => trust === "federated") : [];
+    const among = new Set([...loads.keys(), ...federated.map(({ name }) => name)]);
+    const leftOut = known.flatMap(({ node, problem: reason }) =>
+      reason === undefined || among.has(node) ? [] : [{ node, reason }],
+    );
+    return use(await decide({ ...input, request: { job, leftOut }, loads, among }));
   });
 }
 
@@ -111,13 +130,25 @@ export function warnOfUnsetPrices({ priceWarning }: Decision): void {
 }
 
 /** Opens the cluster policy given on the command line, or else the sidecar's. Returns undefined if there is none. */
-async function openClusterPolicy(given: string | undefined, source: PlacementSource): Promise<Evaluator | undefined> {
+export async function openClusterPolicy(
+  given: string | undefined,
+  source: PlacementSource,
+): Promise<Evaluator | undefined> {
   if (given !== undefined) return (await loadPolicy(given, source.stored)).evaluator;
   const document = await source.clusterPolicy();
   if (document === undefined) return undefined;
   const opened = openPolicy(document.value, document.name);
   if (!opened.ok) throw invalidPolicyError(`the cluster's policy of ${source.name}`, opened.problems);
   return opened.evaluator;
+}
+
+/** Warns, and returns true, if the nodes have a cluster policy that is not among `policies`. */
+function warnOfClusterPolicy(policies: Policies, nodes: readonly NodeView[]): boolean {
+  const missing = policies.cluster === undefined ? reportedClusterPolicyIds(nodes) : [];
+  if (missing.length === 0) return false;
+  const advice = "Ask a sidecar that has it, or add --cluster-policy FILE.";
+  process.stderr.write(`warning: the cluster's policy was not applied (${missing.join(", ")}). ${advice}\n`);
+  return true;
 }
 
 /** Returns the IDs of the cluster policies that the trusted nodes report in their signed states. */

@@ -39,7 +39,16 @@ export interface ClusterSource {
    * calls.
    */
   readonly endpoint: { kind: "sidecar"; options: CallOptions } | { kind: "consul"; consul: ConsulConnection };
+  /** The field is set if --datacenter names several datacenters. `read` then covers only the agent's own. */
+  readonly wan?: WanSource;
   close(): void;
+}
+
+export interface WanSource {
+  consul: ConsulConnection;
+  trust: ReaderTrust;
+  /** This is `all`, or names with commas between them. */
+  wanted: string;
 }
 
 /**
@@ -51,7 +60,7 @@ export async function readNodesAndOutages(
   signal: AbortSignal = new AbortController().signal,
 ): Promise<Listing> {
   const listing = await source.read(signal, () => {});
-  for (const line of outageLines(listing.silent, Date.now()))
+  for (const line of [...outageLines(listing.silent, Date.now()), ...(listing.warnings ?? [])])
     if (line !== "") process.stderr.write(`warning: ${line}\n`);
   return listing;
 }
@@ -77,9 +86,24 @@ export async function withSource<T>(flags: SourceFlags, use: (source: ClusterSou
   const source = await (readsConsul ? consulSource(flags) : sidecarSource(sidecarFromFlags(flags)));
   try {
     return await use(source);
+  } catch (error) {
+    await rejectUnknownDatacenter(error, source, flags.datacenter);
+    throw error;
   } finally {
     source.close();
   }
+}
+
+/** Consul says "No path to datacenter" of a wrong name too, so this rejects with an error that has the known names. */
+async function rejectUnknownDatacenter(error: unknown, { endpoint }: ClusterSource, name: string | undefined) {
+  if (name === undefined || endpoint.kind !== "consul" || (error as { code?: unknown }).code !== "server") return;
+  const { chooseDatacenters } = await import("../datacenters/wan-reader.js");
+  const known = await endpoint.consul.datacenters().catch(() => undefined);
+  if (known !== undefined) chooseDatacenters(name, known);
+}
+
+function namesSeveral(datacenter = ""): boolean {
+  return datacenter.toLowerCase() === "all" || datacenter.includes(",");
 }
 
 async function sidecarSource({ address, tls }: SidecarAddress): Promise<ClusterSource> {
@@ -96,10 +120,11 @@ async function sidecarSource({ address, tls }: SidecarAddress): Promise<ClusterS
 }
 
 async function consulSource(flags: SourceFlags): Promise<ClusterSource> {
+  const wanted = flags.acceptsDatacenters && namesSeveral(flags.datacenter) ? flags.datacenter : undefined;
   const [{ readCluster }, trust, { consul, datacenter }] = await Promise.all([
     import("./consul-reader.js"),
     readerTrustFromFlags(flags),
-    openConsul(flags.datacenter),
+    openConsul(wanted === undefined ? flags.datacenter : undefined),
   ]);
   const cache = new ClusterCache();
   return {
@@ -110,17 +135,22 @@ async function consulSource(flags: SourceFlags): Promise<ClusterSource> {
     }),
     cache,
     endpoint: { kind: "consul", consul },
+    ...(wanted !== undefined && { wan: { consul, trust, wanted } }),
     close: () => consul.close(),
   };
 }
 
 /**
  * Creates a Consul client from the CONSUL_* variables. It connects on its first call. If neither `datacenter` nor the
- * variables name a datacenter, the agent's own is used. Rejects with SettingsError.
+ * variables name a datacenter, the agent's own is used. Rejects with UsageError or SettingsError.
  */
 export async function openConsul(
   datacenter: string | undefined,
 ): Promise<{ consul: ConsulConnection; datacenter: string | undefined }> {
+  if (namesSeveral(datacenter))
+    throw new UsageError(
+      "--datacenter: this command takes one name. `cluster metrics`, `cluster list` and `policy rank` take several.",
+    );
   const [{ connectConsul }, { consulSettingsFrom }] = await Promise.all([
     import("../../agents/consul/connect.js"),
     import("../../agents/consul/settings.js"),

@@ -93,7 +93,7 @@ export function metricsTable(
   nowMs = Date.now(),
 ): string {
   const isTerminal = options.columns !== Infinity;
-  const states = isTerminal ? nodeStates(nodes, nowMs, options.verdict) : [];
+  const states = isTerminal ? (options.states ?? nodeStates(nodes, nowMs, options.verdict)) : [];
   const rows = nodes.map((view, i) => ({ view, nowMs, state: states[i], ...nodeDisplayValues(view) }));
   const allColumns = options.columns === UNLIMITED_WIDTH ? WIDE_COLUMNS : NODE_COLUMNS;
   let laidOut = layOutTable(allColumns, rows, options, isTerminal ? [] : ["state", "version"]);

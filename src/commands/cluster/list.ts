@@ -1,6 +1,6 @@
 import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
 import { FILTER_HELP } from "../../cli/flags/choose-nodes.js";
-import { formatFlag, rendererForFormat, nodesArgument } from "../../cli/flags/flags.js";
+import { datacentersFlag, formatFlag, rendererForFormat, nodesArgument } from "../../cli/flags/flags.js";
 import { ReadingCommand } from "../../cli/command/reading-command.js";
 import { toPlacementSource } from "../../cli/sources/placement-source.js";
 import { listDocument } from "../../cli/views/nodes/documents.js";
@@ -17,7 +17,7 @@ export default class ClusterList extends ReadingCommand {
     `${FILTER_HELP} An unknown value matches only the filter FIELD=unknown.`;
   static override examples = this.examplesWith("", "node-1 --json", "--filter 'workloads>=1' --consul");
   static override args = nodesArgument.args;
-  static override flags = { ...nodesArgument.flags, ...formatFlag };
+  static override flags = { ...nodesArgument.flags, ...formatFlag, ...datacentersFlag };
 
   async run() {
     const { flags } = await this.parse(ClusterList);
@@ -28,7 +28,9 @@ export default class ClusterList extends ReadingCommand {
     const nomad = new EligibilityActions();
     const withNomad = (text: string) => [text, nomad.lines().join("\n")].filter(Boolean).join("\n\n");
     return this.readAndPrint(flags, {
+      acceptsDatacenters: true,
       readAlongside: async (source, signal) => {
+        if (source.wan !== undefined) return; // Each datacenter has its own placement leader.
         const placement = await toPlacementSource(source);
         const failing = placement.workloads(undefined, signal).catch((error: unknown) => {
           if (error instanceof Error && error.name === "ApiError") return error.message;

@@ -1,5 +1,5 @@
 import { FILTER_HELP } from "../../cli/flags/choose-nodes.js";
-import { formatFlag, rendererForFormat, nodesArgument } from "../../cli/flags/flags.js";
+import { datacentersFlag, formatFlag, rendererForFormat, nodesArgument } from "../../cli/flags/flags.js";
 import { ReadingCommand } from "../../cli/command/reading-command.js";
 import { metricsDocument } from "../../cli/views/nodes/documents.js";
 import { metricsListing } from "../../cli/views/nodes/metrics-listing.js";
@@ -16,15 +16,17 @@ export default class ClusterMetrics extends ReadingCommand {
   static override examples = this.examplesWith(
     "",
     "--consul --datacenter dc2 --format table --sort latency",
+    "--consul --datacenter all --fail-on bad",
     "--filter 'latency<=20' --filter capability=vm --json",
     "--watch --interval 2s --format table",
   );
   static override args = nodesArgument.args;
-  static override flags = { ...nodesArgument.flags, ...formatFlag };
+  static override flags = { ...nodesArgument.flags, ...formatFlag, ...datacentersFlag };
 
   async run() {
     const { flags } = await this.parse(ClusterMetrics);
     return this.readAndPrint(flags, {
+      acceptsDatacenters: true,
       text: rendererForFormat(flags.format, { table: metricsTable, listing: metricsListing }),
       document: metricsDocument,
       needsOnlyCatalog: true,

@@ -1,4 +1,6 @@
 import { Args, Flags } from "@oclif/core";
+import { rankingHeaderLines, wanJson } from "../../cli/datacenters/wan-view.js";
+import { datacentersFlag } from "../../cli/flags/flags.js";
 import { apiTokenFlags } from "../../cli/flags/sidecar-flags.js";
 import { policyLookupByHash, recordDecision, withReplay } from "../../cli/sources/stored-decision.js";
 import {
@@ -19,10 +21,20 @@ export default class PolicyRank extends PlainCommand {
     "Nearly equal scores are tied, and the policy's preferences and free capacity then decide.\n\n" +
     "With --record, the sidecar makes the decision, signs it and stores it for `cluster explain`. " +
     "For that, you need the sidecar's API token or a Nomad token (docs/reference/api.md).";
-  static override examples = this.examplesWith("balanced", "policy.json --consul --json", "policy.json --record");
+  static override examples = this.examplesWith(
+    "balanced",
+    "policy.json --consul --json",
+    "low-latency --consul --datacenter all",
+    "policy.json --record",
+  );
   static override args = { policy: Args.string({ description: policyFlag.summary, required: true }) };
   static override flags = {
     ...policyEvaluationFlags,
+    ...datacentersFlag,
+    federated: Flags.boolean({
+      summary: "Count the nodes of a federation's other clusters as verified, whatever the policy says.",
+      exclusive: ["consul", "record"],
+    }),
     record: Flags.boolean({
       summary: "Have the sidecar make, sign and store the decision.",
       exclusive: ["consul", "cluster-policy"],
@@ -34,10 +46,11 @@ export default class PolicyRank extends PlainCommand {
     const { args, flags } = await this.parse(PolicyRank);
     const options = { ...stdoutTableOptions(), color: false };
     if (!flags.record) {
-      return withLiveDecision(args.policy, flags, (decision) => {
+      return withLiveDecision(args.policy, { ...flags, acceptsDatacenters: true }, (decision, wan) => {
+        if (wan !== undefined) this.log(rankingHeaderLines(wan).join("\n"));
         this.log(rankingTable(decision, options));
         warnOfUnsetPrices(decision);
-        return rankingDocument(decision);
+        return { ...rankingDocument(decision), ...(wan && wanJson(wan)) };
       });
     }
     const { kept, policy } = await recordDecision(args.policy, flags);

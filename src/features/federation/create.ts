@@ -2,6 +2,7 @@
  * The federation feature makes this sidecar a member of a federation of clusters. The connection is opened again after
  * a failure, and never delays local work.
  */
+import { formatSinceUtc } from "../../beacon/time-text.js";
 import type { Core, Feature } from "../../feature.js";
 import { readPublicKeys } from "../../runtime/key-files.js";
 import { every } from "../../runtime/loops.js";
@@ -53,7 +54,9 @@ export function createFederation(core: Core, { url, tlsFiles, serverKeys }: Fede
     : undefined;
   const health = core.agents.consulHealth.health("beacon endpoint");
   const backoff = core.runtime.backoff();
+  let outage: { sinceMs: number; reason: string } | undefined;
   const onConnected = () => {
+    outage = undefined;
     metrics.beaconConnected.set(true);
     health.up();
     backoff.reset();
@@ -62,12 +65,22 @@ export function createFederation(core: Core, { url, tlsFiles, serverKeys }: Fede
     if (error === undefined) return;
     metrics.beaconConnected.set(false);
     health.down(error);
+    outage = { sinceMs: outage?.sinceMs ?? clock.nowMs(), reason: (error as Error).message };
+  };
+  const listWarnings = () => {
+    if (federation === undefined || outage === undefined) return [];
+    const since = formatSinceUtc(outage.sinceMs, clock.nowMs());
+    return [
+      `The sidecar has had no connection to the federation server ${url.host} ${since}, ` +
+        `so nodes of other clusters are missing or out of date (${outage.reason}).`,
+    ];
   };
   const session = (signal: AbortSignal) =>
     federation?.runSession(url, signal, onConnected) ?? checkReachability(url, clock, signal, onConnected);
   return {
     loops: { federation: every(clock, 0, session, { backoff, onResult }) },
     remoteNodes: (local) => federation?.views(local) ?? [],
+    listWarnings,
     status: () => ({ beaconNetwork: connectionState(health) }),
   };
 }

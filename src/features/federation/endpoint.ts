@@ -20,7 +20,7 @@ export function parseBeaconEndpoint(text: string): URL | undefined {
   if (url === undefined || !SCHEMES.includes(url.protocol) || url.hostname === "") {
     throw new SettingsError(
       "--beacon-endpoint",
-      `${JSON.stringify(text)} is not a URL with ${SCHEMES.map((s) => `${s}//`).join(", ")}, such as grpc://beacon.example:8000`,
+      `${JSON.stringify(text)} is not a URL with ${SCHEMES.map((s) => `${s}//`).join(", ")}, such as grpc://beacon.example:8010`,
     );
   }
   if (url.port === "" && !url.protocol.startsWith("http")) {

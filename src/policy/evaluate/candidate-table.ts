@@ -31,7 +31,7 @@ export class CandidateTable {
    * part.
    */
   get facts(): StandardColumns {
-    return (this.#standardColumns ??= buildStandardColumns(this.candidates));
+    return (this.#standardColumns ??= buildStandardColumns(this.candidates, this.inputs));
   }
 
   /**
@@ -48,7 +48,7 @@ export class CandidateTable {
   }
 }
 
-function buildStandardColumns(candidates: readonly Candidate[]) {
+function buildStandardColumns(candidates: readonly Candidate[], { acceptsFederated = false }: PolicyInputs) {
   const column = (): Column => new Float64Array(candidates.length);
   const facts = {
     /**
@@ -70,8 +70,8 @@ function buildStandardColumns(candidates: readonly Candidate[]) {
   for (let i = 0; i < candidates.length; i++) {
     const c = candidates[i] as Candidate;
     facts.alive[i] = c.alive === undefined ? UNKNOWN : Number(c.alive);
-    facts.verified[i] = Number(isVerified(c));
-    facts.notRejected[i] = Number(!isRejected(c.trust) && c.trust !== "federated");
+    facts.verified[i] = Number(c.trust === "federated" ? acceptsFederated : isVerified(c));
+    facts.notRejected[i] = Number(c.trust === "federated" ? acceptsFederated : !isRejected(c.trust));
     facts.latencyUs[i] = c.latencyUs ?? UNKNOWN;
     facts.jitterUs[i] = c.jitterUs ?? UNKNOWN;
     facts.lossPpm[i] = c.lossPpm ?? UNKNOWN;

@@ -20,6 +20,8 @@ export interface PolicyInputs {
   unrated?: true | undefined;
   /** If this is true, no policy compares prices by ratio: no candidate has a price, or an older decision is replayed. */
   linearPrices?: boolean;
+  /** If this is true, federated nodes count as verified in every policy. Such a decision cannot be recorded. */
+  acceptsFederated?: boolean | undefined;
   /** A policy can score an unset price as this one. It is recorded, because a shortened record lacks the dearest nodes. */
   substitutePriceMicroUsdPerGb?: number | undefined;
 }

@@ -4,7 +4,7 @@
  * node with a low score. If the module fails with WasmPolicyError, no node is chosen.
  */
 import { applyRules } from "../evaluate/apply-rules.js";
-import { type Candidate, isVerified } from "../evaluate/candidate.js";
+import type { Candidate } from "../evaluate/candidate.js";
 import {
   type EvaluationInput,
   type Evaluation,
@@ -57,7 +57,8 @@ export class WasmEvaluator implements Evaluator {
 
   /** Rejects with WasmPolicyError if the module fails. */
   async evaluate({ table, job }: EvaluationInput): Promise<Evaluation> {
-    const verdicts = (await this.#host.evaluate(table.candidates.map(wasmCandidateOf))).map((verdict) => ({
+    const batch = table.candidates.map((one, i) => wasmCandidateOf(one, table.facts.verified[i] === 1));
+    const verdicts = (await this.#host.evaluate(batch)).map((verdict) => ({
       ...verdict,
       reason: sanitizeText(verdict.reason),
     }));
@@ -91,12 +92,12 @@ export class WasmEvaluator implements Evaluator {
   }
 }
 
-function wasmCandidateOf(candidate: Candidate): WasmCandidate {
+function wasmCandidateOf(candidate: Candidate, verified: boolean): WasmCandidate {
   const { node, datacenter, alive, latencyUs, latencyEstimated, capabilities = [] } = candidate;
   return {
     node,
     datacenter,
-    verified: isVerified(candidate),
+    verified,
     alive,
     latencySource: latencyUs === undefined ? undefined : latencyEstimated ? "estimated" : "measured",
     ...Object.fromEntries(NUMERIC_FIELDS.map((name) => [name, candidate[name]])),

@@ -49,7 +49,7 @@ export function estimateLatency(own: NodeCoordinate, peers: readonly NodeCoordin
     : measured({ rttUs: Math.round(rttUs), peers: estimatesUs.length });
 }
 
-function median(values: readonly number[]): number | undefined {
+export function median(values: readonly number[]): number | undefined {
   const sorted = [...values].sort((a, b) => a - b);
   const upper = sorted[Math.floor(sorted.length / 2)];
   const lower = sorted[Math.floor((sorted.length - 1) / 2)];

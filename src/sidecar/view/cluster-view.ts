@@ -89,6 +89,7 @@ export interface ClusterViewDeps {
   onRemoved: (nodes: readonly string[]) => void;
   /** Returns the nodes of other clusters, which are listed after the local ones. */
   federated?: (local: readonly NodeView[]) => NodeView[];
+  warnings?: (() => string[]) | undefined;
   /** Returns the views with each node's reputation added. */
   score: (views: NodeView[]) => NodeView[];
 }
@@ -154,6 +155,10 @@ export class ClusterView {
 
   outages(): DependencyOutage[] {
     return this.deps.consulHealth.outages();
+  }
+
+  warnings(): string[] {
+    return this.deps.warnings?.() ?? [];
   }
 
   async #refresh(datacenter: string): Promise<void> {

@@ -21,6 +21,7 @@ export interface ViewDeps {
   probe: Probe;
   /** Returns the nodes of other clusters, except those whose names are in `local`. */
   remoteNodes: (local: readonly NodeView[]) => NodeView[];
+  listWarnings?: () => string[];
   /** Returns true if the history must cover all links of the cluster, and not only those of this node. */
   keepsAllLinks: () => boolean;
   /** The signal aborts when the sidecar stops. */
@@ -38,7 +39,7 @@ export interface ViewParts {
 /** Throws StateError. A simulation of thousands of nodes replaces `score`, which joins all their links. */
 export function createView(
   { settings, runtime, agents, self }: SidecarContext,
-  { watch, probe, remoteNodes, keepsAllLinks, signal }: ViewDeps,
+  { watch, probe, remoteNodes, listWarnings, keepsAllLinks, signal }: ViewDeps,
   score = withPeerMeasurements,
 ): ViewParts {
   const { clock, logger, metrics } = runtime;
@@ -76,6 +77,7 @@ export function createView(
     watcher,
     peerRecords: watch.peerRecords,
     federated: remoteNodes,
+    warnings: listWarnings,
     reach: probe.reach,
     onRead: (error) => consulHealth.reportRead("list", error),
     onRemoved: (nodes) =>

@@ -16,11 +16,11 @@ import { type NodeTableOptions, nodeStates } from "./node-state.js";
 /** Renders the listing without a trailing newline. */
 export function metricsListing(
   nodes: readonly NodeView[],
-  { columns, verdict }: Pick<NodeTableOptions, "columns" | "verdict"> = { columns: Infinity },
+  options: Pick<NodeTableOptions, "columns" | "verdict" | "states"> = { columns: Infinity },
   nowMs = Date.now(),
 ): string {
-  const isTerminal = columns !== Infinity;
-  const states = isTerminal ? [] : nodeStates(nodes, nowMs, verdict);
+  const isTerminal = options.columns !== Infinity;
+  const states = isTerminal ? [] : (options.states ?? nodeStates(nodes, nowMs, options.verdict));
   return joinLines(
     "IBRL Cluster Metrics:",
     "====================",

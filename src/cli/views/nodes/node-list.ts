@@ -35,7 +35,7 @@ export function nodeList(
   nowMs: number,
   notRunning: NotRunningWorkloads = [],
 ): string {
-  const states = nodeStates(nodes, nowMs, options.verdict);
+  const states = options.states ?? nodeStates(nodes, nowMs, options.verdict);
   const rows = nodes.map((view, i) => ({ view, state: states[i], ...nodeDisplayValues(view) }));
   const laidOut = layOutTable(COLUMNS, rows, options, rows.some(({ policy }) => policy) ? [] : ["policy"]);
   return [

@@ -12,6 +12,8 @@ import { shortFaultText, trustText } from "./outages.js";
 export interface NodeTableOptions extends TableOptions {
   /** The verdict should cover the whole cluster. By default it is computed from the displayed nodes only. */
   verdict?: ClusterHealth;
+  /** Nodes of several datacenters have no common verdict, so the caller gives the state of each. */
+  states?: readonly (StateText | undefined)[] | undefined;
 }
 
 export interface StateText {

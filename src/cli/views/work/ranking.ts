@@ -6,7 +6,7 @@ import type { Decision } from "../../../policy/decide.js";
 import type { Candidate } from "../../../policy/evaluate/candidate.js";
 import { isBroken, type RuleResult, STATUS_NAMES } from "../../../policy/evaluate/evaluator.js";
 import { formatHostPort } from "../../../api/guard/bind-address.js";
-import { excludedNodes } from "../../../policy/no-match.js";
+import { excludedNodes, failuresOf } from "../../../policy/no-match.js";
 import type { Route } from "../../../policy/route.js";
 import type { WinningChange, WhyNotResult } from "../../../policy/why-not.js";
 import { failureText, candidateValueText, valueText } from "../../../policy/wording.js";
@@ -48,7 +48,24 @@ export function rankingTable(decision: Decision, options: TableOptions): string 
     ...STATUS_NAMES.map((status) => `${decision.count(status)} ${status}`),
     ...(leftOut > 0 ? [`${leftOut} left out`] : []),
   ].join(", ");
-  return [`Policy ${policies}: ${counts}`, "", ...layOutTable(COLUMNS, rows, options).lines].join("\n");
+  return [
+    `Policy ${policies}: ${counts}`,
+    "",
+    ...layOutTable(COLUMNS, rows, options).lines,
+    ...federationNotes(decision),
+  ].join("\n");
+}
+
+function federationNotes(decision: Decision): string[] {
+  const federated = decision.table.candidates.filter(({ trust }) => trust === "federated");
+  if (federated.length === 0) return [];
+  const isRefused = federated.some(({ node }) =>
+    failuresOf(decision, node).some(({ result }) => result.note === "federated"),
+  );
+  return [
+    "The latency of a federated node is local to its cluster, and does not include the way there.",
+    ...(isRefused ? ["To count federated nodes as verified, use `policy rank --federated`."] : []),
+  ];
 }
 
 /** Returns the addresses, best first, such as `10.0.0.1:8080 10.0.0.2:8080`. The line is empty if there are none. */
@@ -81,6 +98,7 @@ export function rankingDocument(decision: Decision): object {
     schemaVersion: 1,
     policies: appliedPoliciesJson(decision),
     nodes: rankedNodes(decision),
+    notes: federationNotes(decision),
     leftOut: decision.request.leftOut ?? [],
   };
 }

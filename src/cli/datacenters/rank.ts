@@ -1,0 +1,23 @@
+/** Reads several datacenters for `policy rank`, and ranks their nodes together. */
+import { findServiceNodes, referencedServiceNames } from "../../features/placement/choose/service-nodes.js";
+import { decideAcrossDatacenters } from "../../policy/across-datacenters.js";
+import type { Policies } from "../../policy/decide.js";
+import { readCluster } from "../sources/consul-reader.js";
+import type { WanSource } from "../sources/source.js";
+import { readWan } from "./wan-reader.js";
+
+/** Rejects like readWan(), and with WasmPolicyError. */
+export async function rankDatacenters(
+  { consul, trust, wanted }: WanSource,
+  policies: Policies,
+  job: string | undefined,
+) {
+  const wan = await readWan(consul, wanted, async (datacenter, signal) => {
+    const [nodes, services] = await Promise.all([
+      readCluster(consul, { datacenter, trust, signal }),
+      findServiceNodes(consul, referencedServiceNames(policies), { datacenter, signal }),
+    ]);
+    return { nodes, services };
+  });
+  return { wan, decision: await decideAcrossDatacenters({ ...wan, policies, request: { job }, nowMs: Date.now() }) };
+}
