@@ -126,8 +126,7 @@ test("policy rank and cluster why-not: accept a WebAssembly module, also as the 
   const whyNot = await run("cluster", "why-not", "node-1", "--policy", lowLatency);
   expect({ code: whyNot.code, stdout: whyNot.stdout }).toEqual({
     code: 0,
-    stdout:
-      "node-1 is excluded. So are all other nodes.\n  latency 97000 us > 50000 us\nEven if it met these rules, it would break another one.\n",
+    stdout: "node-1 is excluded. So are all other nodes.\n  latency 97000 us > 50000 us\n",
   });
 });
 

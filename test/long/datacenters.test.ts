@@ -38,8 +38,8 @@ const check = () => client.run("cluster", "metrics", ...ALL, "--fail-on", "bad",
 const statusesOf = ({ datacenters }: Listing) => Object.fromEntries(datacenters.map((one) => [one.name, one.status]));
 
 async function put(host: Host, path: string, body: object = {}): Promise<string> {
-  const headers = { "X-Consul-Token": MANAGEMENT_TOKEN };
-  const response = await host.agent.request(path, { method: "PUT", headers, body: JSON.stringify(body) });
+  const init = { method: "PUT", headers: { "X-Consul-Token": MANAGEMENT_TOKEN }, body: JSON.stringify(body) };
+  const response = await host.agent.request(path, init);
   if (!response.ok) throw new Error(`${path}: ${await response.text()}`);
   return response.text();
 }
@@ -110,7 +110,6 @@ test(
       for (const [i, ms] of [0, 40, 90].entries()) expect(Math.abs(datacenters[i]!.distance!.ms - ms)).toBeLessThan(9);
     }, WITHIN);
     const { code, stdout } = await check();
-    console.log(stdout); //DBG
     expect(stdout).toMatch(/dc2 \(~\d+ ms\): The only link is good.*Not tested: loss between datacenters/s);
     expect(code).toBe(0);
     const some = await client.json<Listing>("cluster", "list", "--consul", "--datacenter", "dc3,dc2");
@@ -133,7 +132,6 @@ test(
     expect(await eligible(servers[2], near, ...ALL)).toEqual(["client.dc3", "server.dc3"]);
     expect(await eligible(client, near, "--consul", "--datacenter", "dc2")).toEqual(["client", "server"]);
     const { stdout } = await client.run("policy", "rank", "cost-optimized", ...ALL);
-    console.log(stdout); //DBG
     expect(stdout).toMatch(/round trip from dc1.*1 +\w+\.dc3 +eligible/s);
   },
   TEST_MS,
@@ -222,7 +220,6 @@ test(
   async () => {
     await servers[1].lose(1, ...hostsOf(servers[0]), ...hostsOf(servers[2]));
     const { code, stdout } = await check();
-    console.log(stdout); //DBG
     expect(stdout).toMatch(/^dc2 .*unreachable.*client\.dc1.*client\.dc3/s);
     expect(code).toBe(3);
     await eventually(async () => {
@@ -234,7 +231,6 @@ test(
     await eventually(async () => {
       expect((await servers[1].run("cluster", "metrics")).stdout).toContain("no connection to the federation server");
     }, WITHIN);
-    console.log((await check()).stdout, (await servers[1].run("cluster", "metrics", "--format=table")).stdout); //DBG
   },
   TEST_MS,
 );

@@ -27,7 +27,21 @@ export class Candidate {
   /** Bit n is set if the node has capability number n (docs/reference/wasm-policies.md). */
   capabilities: u64;
   flags: u64;
-  reserved: u64;
+  /** This is 1 if the operator has set no price. `priceMicroUsdPerGb` then has the default. */
+  priceIsDefault: u64;
+  private nodeAt: u32;
+  private nodeBytes: u32;
+  private datacenterAt: u32;
+  private datacenterBytes: u32;
+
+  /** `batch` is the first argument of `evaluate`. Keep it in a global variable for `judge`. */
+  node(batch: usize): string {
+    return String.UTF8.decodeUnsafe(batch + this.nodeAt, this.nodeBytes);
+  }
+
+  datacenter(batch: usize): string {
+    return String.UTF8.decodeUnsafe(batch + this.datacenterAt, this.datacenterBytes);
+  }
 
   get verified(): bool {
     return (this.flags & 1) != 0;
@@ -37,7 +51,7 @@ export class Candidate {
 export class Verdict {
   constructor(
     public pass: bool,
-    /** The score is in millionths. A node with a higher score ranks first. */
+    /** The score is in millionths. A higher score is better, but scores less than 20,000 apart can tie. */
     public scorePpm: i64,
     public reason: string,
   ) {}

@@ -1,5 +1,5 @@
-// Implements low-price.json in AssemblyScript: a node must run containers and be cheap. A node without a price gets the
-// middle score.
+// Implements low-price.json in AssemblyScript: a node must run containers and be cheap. An unknown price gets the middle
+// score, and an unset one counts as the default.
 import { Candidate, evaluateBatch, UNKNOWN, Verdict } from "./abi";
 export { alloc } from "./abi";
 

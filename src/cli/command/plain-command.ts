@@ -57,8 +57,9 @@ export abstract class PlainCommand extends BaseCommand {
     const failure = describeFailure(error, this.ctor);
     failure.message = withProgramName(withoutSecrets(failure.message, this.argv), this.config);
     process.exitCode = failure.exitCode;
+    const isUnexpected = failure.code === "error" && !("oclif" in error) && error.name !== "WasmPolicyError";
     if (this.jsonEnabled()) this.logJson({ schemaVersion: 1, error: failure });
-    else if (failure.code === "error" && !("oclif" in error)) throw error; // An unexpected error keeps its stack.
+    else if (isUnexpected) throw error; // An unexpected error keeps its stack.
     else this.error(failure.message, { exit: failure.exitCode });
   }
 

@@ -1,9 +1,6 @@
 /** Loads and validates a policy from a file, standard input, Consul KV or the package. An error lists all problems. */
 import { existsSync, statSync } from "node:fs";
-import { basename } from "node:path";
 import type { Signed } from "../../beacon/records/envelope.js";
-import { CandidateTable } from "../../policy/evaluate/candidate-table.js";
-import type { Evaluator } from "../../policy/evaluate/evaluator.js";
 import { openPolicy, type OpenedPolicy } from "../../policy/open-policy.js";
 import { MAX_POLICY_BYTES } from "../../policy/file/policy-file.js";
 import type { PolicyProblem } from "../../policy/file/read-fields.js";
@@ -14,7 +11,8 @@ import {
   policyHash,
   type StoredPolicy,
 } from "../../policy/stored-policy.js";
-import { WasmPolicyError } from "../../policy/wasm/wasm-host.js";
+import { moduleNameOf, unpackIfBundle } from "../../policy/wasm/opa-bundle.js";
+import { checkModule } from "../../policy/wasm/wasm-check.js";
 import { WASM_LIMITS } from "../../policy/wasm/wasm-module.js";
 import { problemText } from "../../policy/wording.js";
 import { readFileUpTo } from "../../agents/read-file.js";
@@ -97,7 +95,7 @@ const TOO_LARGE_MESSAGE = `is too large. The limit is ${MAX_POLICY_BYTES / 1_024
 function readPolicyFile(path: string): RawPolicy {
   if (existsSync(path) && statSync(path).size > WASM_LIMITS.moduleBytes)
     throw singleProblemError(path, TOO_LARGE_MESSAGE);
-  return { bytes: readFileUpTo(path, WASM_LIMITS.moduleBytes), name: basename(path, ".wasm") };
+  return { bytes: unpackIfBundle(readFileUpTo(path, WASM_LIMITS.moduleBytes), path), name: moduleNameOf(path) };
 }
 
 /** Reads a policy from standard input. Rejects with UsageError if it exceeds the size limit. */
@@ -109,7 +107,7 @@ export async function readPolicyFromStdin(): Promise<RawPolicy> {
     if (size > WASM_LIMITS.moduleBytes) throw singleProblemError("standard input", TOO_LARGE_MESSAGE);
     parts.push(part);
   }
-  return { bytes: Buffer.concat(parts), name: "stdin" };
+  return { bytes: unpackIfBundle(Buffer.concat(parts), "standard input"), name: "stdin" };
 }
 
 function singleProblemError(what: string, message: string): UsageError {
@@ -117,19 +115,13 @@ function singleProblemError(what: string, message: string): UsageError {
 }
 
 /**
- * Validates a policy file and returns it with its warnings. A WebAssembly module must also start and evaluate an empty
- * batch. Rejects like loadPolicy.
+ * Validates a policy file and returns it with its warnings. A WebAssembly module must also give a verdict for each
+ * sample node. Rejects like loadPolicy.
  */
 export async function checkPolicy(path: string, found = readPolicyFile(path)): Promise<LoadedPolicy> {
   const loaded = openPolicyOrThrow(path, found);
-  const evaluator: Evaluator = loaded.evaluator;
-  try {
-    await evaluator.evaluate({ table: new CandidateTable([]), job: undefined, prior: new Uint8Array() });
-    return loaded;
-  } catch (error) {
-    if (!(error instanceof WasmPolicyError)) throw error;
-    throw invalidPolicyError(path, [{ path: "", message: `does not answer (${error.fault}): ${error.detail}` }]);
-  } finally {
-    await evaluator.close?.();
-  }
+  if (loaded.evaluator.policy !== undefined) return loaded;
+  const { problem, warning } = await checkModule(loaded.bytes);
+  if (problem !== undefined) throw invalidPolicyError(path, [{ path: "", message: problem }]);
+  return warning === undefined ? loaded : { ...loaded, warnings: [{ path: "", message: warning }] };
 }

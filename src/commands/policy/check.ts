@@ -14,7 +14,7 @@ export default class PolicyCheck extends PlainCommand {
     "It warns of a scale that is too wide for its weight to count. " +
     "docs/reference/policy-fields.md lists the fields. " +
     "A file without `version` is read in Vistara Hypercore's format, in which unknown fields only cause warnings. " +
-    "The command also starts a WebAssembly module once, to test it (docs/reference/wasm-policies.md).";
+    "The command also runs a WebAssembly module or OPA bundle on sample nodes (docs/reference/wasm-policies.md).";
   static override examples = this.examplesWith("policy.json", "policies/*.json", "low-latency --json");
   static override args = {
     file: Args.string({

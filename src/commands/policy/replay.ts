@@ -1,5 +1,6 @@
 import { Args, Flags } from "@oclif/core";
 import { readFileUpTo } from "../../agents/read-file.js";
+import { unpackIfBundle } from "../../policy/wasm/opa-bundle.js";
 import { WASM_LIMITS } from "../../policy/wasm/wasm-module.js";
 import { policyLookupByHash, readDecisionFile, withReplay } from "../../cli/sources/stored-decision.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
@@ -30,7 +31,9 @@ export default class PolicyReplay extends PlainCommand {
 
   async run() {
     const { args, flags } = await this.parse(PolicyReplay);
-    const modules = (flags.module ?? []).map((path) => readFileUpTo(path, WASM_LIMITS.moduleBytes, "--module"));
+    const modules = (flags.module ?? []).map((path) =>
+      unpackIfBundle(readFileUpTo(path, WASM_LIMITS.moduleBytes, "--module"), path),
+    );
     const kept = await readDecisionFile(args.file);
     return withReplay(kept.signed.record, policyLookupByHash(modules), (replayed) => {
       this.log(decisionDetailsText(kept, replayed));

@@ -34,6 +34,8 @@ export interface WasmCandidate extends Partial<Pick<Candidate, (typeof NUMERIC_F
   /** This is true if the node has a record that is signed with a trusted key. */
   verified: boolean;
   latencySource?: LatencySource | undefined;
+  /** This is true if the operator has set no price. `priceMicroUsdPerGb` then has the default. */
+  priceIsDefault?: true | undefined;
   capabilities: readonly string[];
 }
 
@@ -86,13 +88,28 @@ function numericValuesOf(candidate: WasmCandidate): bigint[] {
     ...NUMERIC_FIELDS.map((name) => BigInt(candidate[name] ?? -1)),
     BigInt(encodeCapabilities(candidate.capabilities).bits),
     BigInt(flags),
-    0n,
+    // A new flag could change a module that compares the whole word of flags.
+    candidate.priceIsDefault === true ? 1n : 0n,
   ];
 }
 
 /** Reports that a module violated the ABI of its profile, or aborted. */
 export class AbiError extends Error {
   override readonly name = "AbiError";
+  /** This is the index of the candidate whose verdict is wrong, if that is known. */
+  candidate?: number;
+}
+
+/** Reads one verdict for each candidate, and notes in an AbiError which one is wrong. */
+export function readEachVerdict(count: number, read: (index: number) => WasmVerdict): WasmVerdict[] {
+  return Array.from({ length: count }, (_, index) => {
+    try {
+      return read(index);
+    } catch (error) {
+      if (error instanceof AbiError) error.candidate = index;
+      throw error;
+    }
+  });
 }
 
 /** Decodes a module's result. `pointer` and `length` come from the module, so they are checked too. Throws AbiError. */
@@ -108,7 +125,7 @@ export function decodeVerdicts(memory: Uint8Array, pointer: number, length: numb
   if (version !== ABI_VERSION)
     throw new AbiError(`evaluate returned ABI version ${version}, but version ${ABI_VERSION} is required`);
   if (given !== count) throw new AbiError(`evaluate returned ${given} verdicts for ${count} candidates`);
-  return Array.from({ length: count }, (_, index) => readVerdict(result, RESULT_HEADER_BYTES + index * RESULT_BYTES));
+  return readEachVerdict(count, (index) => readVerdict(result, RESULT_HEADER_BYTES + index * RESULT_BYTES));
 }
 
 function readVerdict(result: Buffer, at: number): WasmVerdict {

@@ -101,6 +101,7 @@ function wasmCandidateOf(candidate: Candidate, verified: boolean): WasmCandidate
     alive,
     latencySource: latencyUs === undefined ? undefined : latencyEstimated ? "estimated" : "measured",
     ...Object.fromEntries(NUMERIC_FIELDS.map((name) => [name, candidate[name]])),
+    priceIsDefault: candidate.isDefaultPrice,
     capabilities,
   };
 }

@@ -81,9 +81,11 @@ export class WasmHost {
 
   #sendToWorker(candidates: readonly WasmCandidate[]): Promise<WasmVerdict[]> {
     const { deadlineMs = 1_000, observer } = this.options;
+    const isStarted = this.#worker !== undefined;
     const worker = (this.#worker ??= this.#startWorker());
     worker.ref();
     return new Promise((resolve, reject) => {
+      let timer: NodeJS.Timeout | undefined;
       const settle = (): void => {
         clearTimeout(timer);
         worker.off("message", onMessage).off("error", onError).off("exit", onExit);
@@ -98,16 +100,21 @@ export class WasmHost {
       };
       const onError = (error: Error): void => discardWorker("trap", error.message);
       const onExit = (code: number): void => discardWorker("trap", `its worker ended with code ${code}`);
-      const onMessage = (answer: WasmWorkerResponse): void => {
+      const startDeadline = (): void => {
+        timer = setTimeout(() => {
+          observer?.killed();
+          discardWorker("deadline", `no answer within ${deadlineMs} ms`);
+        }, deadlineMs);
+      };
+      const onMessage = (answer: WasmWorkerResponse | "started"): void => {
+        if (answer === "started") return startDeadline();
         if (!answer.ok) return discardWorker(answer.fault, answer.detail);
         settle();
         resolve(answer.verdicts);
       };
-      const timer = setTimeout(() => {
-        observer?.killed();
-        discardWorker("deadline", `no answer within ${deadlineMs} ms`);
-      }, deadlineMs);
-      worker.once("message", onMessage).once("error", onError).once("exit", onExit);
+      // A busy host takes long to start a thread, which is not the module's fault.
+      if (isStarted) startDeadline();
+      worker.on("message", onMessage).once("error", onError).once("exit", onExit);
       worker.postMessage(candidates);
     });
   }

@@ -54,6 +54,12 @@ export function inspectModule(bytes: Uint8Array): ModuleCheckResult {
 function validateAndDetectProfile({ imports, memories, tables }: ModuleDeclarations): WasmProfile {
   const isOpa =
     imports.length > 0 && imports.every(({ module, name }) => module === "env" && OPA_IMPORTS.includes(name));
+  const system = imports.find(({ module }) => /^(wasi|go(js)?$)/.test(module));
+  if (system !== undefined)
+    throw new ModuleRefusedError(
+      `imports ${system.module}.${system.name}. A policy must not import anything, so ` +
+        "Go and WASI targets are not supported. Use AssemblyScript, C or Rego",
+    );
   if (imports.length > 0 && !isOpa) {
     const named = imports.map(({ module, name }) => `${module}.${name}`).join(", ");
     throw new ModuleRefusedError(

@@ -4,7 +4,15 @@
  * [WasmCandidate]}`. The entrypoint returns an array of `{pass, score_ppm, reason}`, one for each candidate, in the
  * same order. A module that needs builtins from the host is refused.
  */
-import { ABI_VERSION, AbiError, MAX_SCORE_PPM, type WasmCandidate, type WasmVerdict } from "./wasm-abi.js";
+import {
+  ABI_VERSION,
+  AbiError,
+  MAX_SCORE_PPM,
+  NUMERIC_FIELDS,
+  readEachVerdict,
+  type WasmCandidate,
+  type WasmVerdict,
+} from "./wasm-abi.js";
 import { WASM_LIMITS } from "./wasm-module.js";
 
 /** The module must export these functions. Their arguments and results are numbers or pointers. */
@@ -54,24 +62,38 @@ export function instantiateOpaPolicy(
     new Uint8Array(memory.buffer).set(bytes, at);
     return { at, length: bytes.length };
   };
-  return (candidates) => {
+  const run = (candidates: readonly WasmCandidate[]): unknown => {
     const none = put("{}");
     const data = opa.opa_json_parse(none.at, none.length);
     const input = put(JSON.stringify({ version: ABI_VERSION, candidates }));
     // The arguments are: reserved, entrypoint, data, input address, input length, heap pointer, and format (0 is JSON).
     const answer = text(opa.opa_eval(0, entrypoint, data, input.at, input.length, opa.opa_heap_ptr_get(), 0));
-    return parseVerdicts(answer, candidates.length);
+    return (JSON.parse(answer) as { result: unknown }[])[0]?.result;
+  };
+  return (candidates) => {
+    const verdicts = run(candidates);
+    if (Array.isArray(verdicts) && verdicts.length === candidates.length) return parseVerdicts(verdicts);
+    const wrong = Array.isArray(verdicts)
+      ? `returned ${verdicts.length} verdicts for ${candidates.length} candidates`
+      : "is undefined or not an array for this input";
+    throw new AbiError(`${ENTRYPOINT} ${wrong}${missingVerdictText(candidates, run)}`);
   };
 }
 
-function parseVerdicts(json: string, count: number): WasmVerdict[] {
-  const results = JSON.parse(json) as { result: unknown }[];
-  const verdicts = results[0]?.result;
-  if (!Array.isArray(verdicts)) throw new AbiError(`${ENTRYPOINT} is undefined or not an array for this input`);
-  if (verdicts.length !== count)
-    throw new AbiError(`${ENTRYPOINT} returned ${verdicts.length} verdicts for ${count} candidates`);
-  return verdicts.map((verdict: unknown) => {
-    const { pass, score_ppm: scorePpm, reason } = (verdict ?? {}) as Record<string, unknown>;
+/** Rego silently drops a verdict that uses an absent field, so this tries one node for each set of absent fields. */
+function missingVerdictText(candidates: readonly WasmCandidate[], run: (batch: WasmCandidate[]) => unknown): string {
+  const absentOf = (one: WasmCandidate) => NUMERIC_FIELDS.filter((field) => one[field] === undefined).join(", ");
+  for (const [absent, one] of new Map(candidates.map((each) => [absentOf(each), each]))) {
+    const verdicts = run([one]);
+    if (absent !== "" && (!Array.isArray(verdicts) || verdicts.length === 0))
+      return `. It has none for the node "${one.node}", which lacks ${absent}`;
+  }
+  return "";
+}
+
+function parseVerdicts(verdicts: readonly unknown[]): WasmVerdict[] {
+  return readEachVerdict(verdicts.length, (index) => {
+    const { pass, score_ppm: scorePpm, reason } = (verdicts[index] ?? {}) as Record<string, unknown>;
     if (typeof pass !== "boolean") throw new AbiError("a verdict's `pass` must be true or false");
     if (!Number.isInteger(scorePpm) || (scorePpm as number) < 0 || (scorePpm as number) > MAX_SCORE_PPM)
       throw new AbiError(`a verdict's \`score_ppm\` must be an integer from 0 to ${MAX_SCORE_PPM}`);

@@ -16,6 +16,7 @@ const { module: bytes, profile } = workerData as { module: Uint8Array<ArrayBuffe
 let compiledModule: WebAssembly.Module | undefined;
 
 parentPort?.on("message", (candidates: readonly WasmCandidate[]) => parentPort?.postMessage(evaluateBatch(candidates)));
+parentPort?.postMessage("started");
 
 function evaluateBatch(candidates: readonly WasmCandidate[]): WasmWorkerResponse {
   let fault: WasmFault = "no-start";
@@ -26,8 +27,16 @@ function evaluateBatch(candidates: readonly WasmCandidate[]): WasmWorkerResponse
     return { ok: true, verdicts: evaluate(candidates) };
   } catch (error) {
     if (fault === "trap" && error instanceof AbiError) fault = "bad-answer";
-    return { ok: false, fault, detail: error instanceof Error ? error.message : String(error) };
+    return { ok: false, fault, detail: describeError(error, candidates) };
   }
+}
+
+function describeError(error: unknown, candidates: readonly WasmCandidate[]): string {
+  const message = error instanceof Error ? error.message : String(error);
+  if (error instanceof AbiError && error.candidate !== undefined)
+    return `${message} (node "${candidates[error.candidate]?.node}")`;
+  // Allocators and failed assertions end with the same instruction.
+  return message === "unreachable" ? "it ran out of memory or aborted (unreachable)" : message;
 }
 
 function instantiateIbrlPolicy(module: WebAssembly.Module): (candidates: readonly WasmCandidate[]) => WasmVerdict[] {

@@ -165,7 +165,9 @@ export function whyNotText(
         ? `${node} is excluded. ${leader === undefined ? "So are all other nodes" : `${leader} is first`}.`
         : `${node} is number ${place}. ${leader ?? "no node"} is first.`,
     !isFirst && reasonsRankedLower(decision, node, leader).map((line) => `  ${line}`),
+    // Only a module knows what would satisfy it.
     failures.length > 0 &&
+      !failures.some(({ result }) => result.rule.name === "module") &&
       (placeIfMet === undefined
         ? "Even if it met these rules, it would break another one."
         : `If it just met these rules, it would be number ${placeIfMet}.`),

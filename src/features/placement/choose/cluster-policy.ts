@@ -3,12 +3,12 @@
  * addition to the request's policy. The sidecar publishes its name and hash, so that a node with a different policy is
  * noticed.
  */
-import { basename } from "node:path";
 import type { PolicyContext } from "../../../beacon/records/record.js";
 import { sanitizeText } from "../../../beacon/records/fields.js";
 import type { Evaluator, PolicyIdentity } from "../../../policy/evaluate/evaluator.js";
 import { openPolicy } from "../../../policy/open-policy.js";
 import type { WasmHostObserver } from "../../../policy/wasm/wasm-host.js";
+import { moduleNameOf, unpackIfBundle } from "../../../policy/wasm/opa-bundle.js";
 import { WASM_LIMITS } from "../../../policy/wasm/wasm-module.js";
 import { policyHash } from "../../../policy/stored-policy.js";
 import { problemText } from "../../../policy/wording.js";
@@ -40,8 +40,8 @@ export function readClusterPolicy(
 ): ClusterPolicy | undefined {
   if (path === "") return undefined;
   const document = {
-    name: basename(path, ".wasm"),
-    value: readFileUpTo(resolvePolicyPath(path), WASM_LIMITS.moduleBytes, "--cluster-policy"),
+    name: moduleNameOf(path),
+    value: unpackIfBundle(readFileUpTo(resolvePolicyPath(path), WASM_LIMITS.moduleBytes, "--cluster-policy"), path),
   };
   const now = openPolicy(document.value, document.name, { observer });
   const wrong = now.ok ? now.ineffectiveRules : now.problems;
