@@ -36,6 +36,7 @@ const SUITES = [
   { name: "deployed", command: test("test/long/deployed") },
   // This suite checks the cost of known traffic. It needs root, nftables and the CNI plug-ins.
   { name: "bills", command: long("bills") },
+  { name: "journey", command: long("journey") },
   // These suites follow the page of the Nomad job, and need root and micromamba. Both write to packages/.
   { name: "job", command: long("nomad-job") },
   { name: "local-job", command: long("try-job") },

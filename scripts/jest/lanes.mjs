@@ -39,6 +39,7 @@ const LONG_BUSY_TESTS = [
   "integration/workloads",
   "integration/usage",
   "integration/deployment",
+  "integration/journey",
   "e2e/page-states",
   "integration/lab-placement",
   "e2e/plugin-host",

@@ -5,24 +5,29 @@
  */
 import { spawn } from "node:child_process";
 import { createHash } from "node:crypto";
-import { copyFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { copyFileSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { ConsulRules } from "../../src/dev/agents/consul-security.js";
 import { execChroot, nodeJsLibraries } from "../../src/dev/agents/exec-chroot.js";
 import { ManagedProcess } from "../../src/dev/agents/managed-process.js";
-import type { Program } from "../../src/dev/binaries/program.js";
+import { isCondaPlatform } from "../../src/dev/binaries/conda.js";
+import { execute, findOnPath, type Program } from "../../src/dev/binaries/program.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
+import type { RunFolder } from "../../src/dev/run-folder.js";
 import { builtProject, type Finished, finished, plainEnvironment } from "./built-cli.js";
 import { failureDiagnostics, SHIPPED_RULES, startTestCluster, stopTestCluster, testRunFolder } from "./cluster.js";
 import { type Namespace, NamespaceNetwork } from "./netns.js";
+import { nomadTls } from "./nomad-tls.js";
 import { beaconIn, instances, type ListedState } from "./observe.js";
 
+const NEWER_NOMAD = "1.11.3";
 const WEB_PORT = "8099";
 /** The prefix is short, because the path of a task's socket has at most 107 bytes. */
 export const FOLDER_PREFIX = "ibrl";
 
 export interface Allocation {
   ID: string;
+  JobID: string;
   NodeID: string;
   NodeName: string;
   TaskGroup: string;
@@ -33,12 +38,29 @@ interface Layout {
   nodes: number;
   servers: 1 | 3;
   rules: ConsulRules;
+  nomadHasTls?: boolean;
+  /** This is added to the configuration of each Nomad agent. */
+  nomadConfig?: Record<string, unknown>;
 }
 
-/** Returns the commands of each `console` block of a how-to page. */
-export function commandBlocks(page: string): string[][] {
-  const text = readFileSync(join(builtProject(), "docs/how-to", page), "utf8");
-  return [...text.matchAll(/```console\n([^]*?)```/g)].map(([, block = ""]) => block.split(/^ *\$ /m).slice(1));
+/** Returns the commands of the first `console` block that contains `text`. `page` is relative to docs/how-to. */
+export function printedCommands(page: string, text: string): string[] {
+  const blocks = readFileSync(join(builtProject(), "docs/how-to", page), "utf8").matchAll(/```console\n([^]*?)```/g);
+  const [, block] = [...blocks].find(([whole]) => whole.includes(text)) ?? [];
+  if (block === undefined) throw new Error(`${page} prints no command with ${text}`);
+  // Output begins after the first line that is not continued by a here-document or by indented lines.
+  return [...block.matchAll(/^( *)\$ (.*<<END\n[^]*?\nEND|.*(?:\n\1 +\S.*)*)/gm)].map(([, , command = ""]) => command);
+}
+
+export const whyNoNewerNomad =
+  isCondaPlatform() && findOnPath("micromamba", process.env) !== null ? null : "needs micromamba on x64";
+
+/** Fetches a Nomad with deployments for system jobs. It stays out of the cache of agents, so no other test uses it. */
+export async function newerNomad(scratch: RunFolder): Promise<Program> {
+  const prefix = join(scratch.path, "conda");
+  const source = ["--override-channels", "--channel", "conda-forge", `nomad=${NEWER_NOMAD}`];
+  if (!existsSync(prefix)) await execute("micromamba", ["create", "--yes", "--quiet", "--prefix", prefix, ...source]);
+  return { name: "nomad", path: join(prefix, "bin/nomad"), version: NEWER_NOMAD };
 }
 
 export class JobLab {
@@ -70,8 +92,11 @@ export class JobLab {
   }
 
   async start(): Promise<void> {
-    const { nodes, servers, rules } = this.layout;
+    const { nodes, servers, rules, nomadHasTls = false, nomadConfig } = this.layout;
     this.#network = await NamespaceNetwork.create(nodes + 1, this.folder);
+    const addresses = this.#network.nodes.map(({ address }) => address);
+    const tls = nomadHasTls ? await nomadTls(this.nomad.path, this.folder.path, addresses) : undefined;
+    Object.assign(this.env, tls?.env);
     this.#cluster = await startTestCluster({
       nodes,
       servers,
@@ -81,7 +106,13 @@ export class JobLab {
       placement: (index) => this.space(index).placement,
       ...(this.secured && { secured: rules }),
       consulConfig: () => ({ client_addr: "0.0.0.0" }),
-      nomadConfig: (index) => ({ client: this.clients[index], ...(this.secured && { acl: { enabled: true } }) }),
+      ...(tls && { nomadAccess: tls.access }),
+      nomadConfig: (index) => ({
+        client: this.clients[index],
+        tls: tls?.config,
+        ...nomadConfig,
+        ...(this.secured && { acl: { enabled: true } }),
+      }),
     });
     const early = this.#cluster.nodes.slice(0, -1);
     await Promise.all([...early.map(({ index }) => this.startNomad(index)), this.#startWebServer()]);
@@ -97,7 +128,9 @@ export class JobLab {
 
   async startNomad(index: number): Promise<void> {
     const node = this.node(index);
-    const files = Object.entries(execChroot(nodeJsLibraries())).filter(([path]) => !path.includes("python"));
+    const files = Object.entries(execChroot([...nodeJsLibraries(), "/usr/sbin/nft"])).filter(
+      ([path]) => !path.includes("python"),
+    );
     node.nomad = node.createNomad({
       binary: this.nomad,
       servers: this.layout.servers,
@@ -128,10 +161,15 @@ export class JobLab {
     return stdout;
   }
 
+  /** Uses curl, which needs far less CPU time than the `nomad` command. */
+  async readNomad<T>(path: string): Promise<T> {
+    const tls = "${NOMAD_CACERT:+--cacert $NOMAD_CACERT --cert $NOMAD_CLIENT_CERT --key $NOMAD_CLIENT_KEY}";
+    return JSON.parse(await this.run(`curl -fsS ${tls} -H "X-Nomad-Token: $NOMAD_TOKEN" "$NOMAD_ADDR${path}"`)) as T;
+  }
+
   /** Returns the running allocations of the groups whose name starts with `group`, in the order of the nodes. */
   async running(group = "sidecar"): Promise<Allocation[]> {
-    const all = await this.run('curl -sf -H "X-Nomad-Token: $NOMAD_TOKEN" $NOMAD_ADDR/v1/allocations');
-    return (JSON.parse(all) as Allocation[])
+    return (await this.readNomad<Allocation[]>("/v1/allocations"))
       .filter(({ TaskGroup, ClientStatus }) => TaskGroup.startsWith(group) && ClientStatus === "running")
       .sort((a, b) => a.NodeName.localeCompare(b.NodeName));
   }

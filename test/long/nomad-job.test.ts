@@ -1,27 +1,28 @@
 /**
  * Runs the commands of docs/how-to/install-as-nomad-job.md as printed, on the pinned Nomad and on a newer one from
  * conda-forge, without and with ACLs. The tests of each cluster continue from one another. HYPERCORE_TEST_TARBALL names
- * a tarball that is already built.
+ * a tarball that is already built. journey.test.ts has dynamic volumes with ACLs.
  */
 import { chownSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { packTarball } from "../../src/dev/agents/job-tarball.js";
 import { findBinary } from "../../src/dev/binaries/binaries.js";
-import { execute, type Program } from "../../src/dev/binaries/program.js";
+import { execute } from "../../src/dev/binaries/program.js";
 import { builtProject } from "../harness/built-cli.js";
 import { eventually, quiet, testRunFolder } from "../harness/cluster.js";
-import { type Allocation, commandBlocks, JobLab } from "../harness/job-lab.js";
+import { type Allocation, JobLab, newerNomad, printedCommands } from "../harness/job-lab.js";
 import { NOBODY, whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
-import { builtRelease, RELEASE_0_4, whyNoRelease } from "../harness/released.js";
+import { builtRelease, RELEASE_0_4, RELEASE_0_5, whyNoRelease } from "../harness/released.js";
 import { valueIn } from "../harness/soak/resource-usage.js";
 
-const NEWER_NOMAD = "1.11.3";
 const TIMEOUT_MS = 900_000;
 const WAIT = { timeoutMs: 180_000, everyMs: 1_000 };
-const [ONE_COMMAND = [], SETTINGS = [], EXEC = [], ACLS = [], NOMAD_TOKEN = [], VOLUME_POLICY = []] =
-  commandBlocks("install-as-nomad-job.md");
+const PAGE = "install-as-nomad-job.md";
+const ONE_COMMAND = printedCommands(PAGE, "-var state=dynamic");
+const SETTINGS = printedCommands(PAGE, "--new-key");
+const ACLS = printedCommands(PAGE, "--role shared");
 const whyNot = whyNoLab ?? missing("/usr/bin/python3", "jq") ?? whyNoRelease(RELEASE_0_4);
 const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
 
@@ -38,18 +39,12 @@ beforeAll(async () => {
 }, TIMEOUT_MS);
 afterAll(() => scratch.remove());
 
-/** The newer Nomad stays out of the cache of agents, so that no other test uses it. */
-async function findNomad(isNewer: boolean): Promise<Program> {
-  if (!isNewer) return findBinary("nomad", { env: process.env, progress: quiet });
-  const prefix = join(scratch.path, "conda");
-  const source = ["--override-channels", "--channel", "conda-forge", `nomad=${NEWER_NOMAD}`];
-  if (!existsSync(prefix)) await execute("micromamba", ["create", "--yes", "--quiet", "--prefix", prefix, ...source]);
-  return { name: "nomad", path: join(prefix, "bin/nomad"), version: NEWER_NOMAD };
-}
-
 function useLab(isNewer: boolean, secured: boolean, configure: () => void): void {
   beforeAll(async () => {
-    lab = new JobLab(await findNomad(isNewer), secured);
+    lab = new JobLab(
+      await (isNewer ? newerNomad(scratch) : findBinary("nomad", { env: process.env, progress: quiet })),
+      secured,
+    );
     configure();
     await lab.start();
     lab.publish(tarball);
@@ -89,29 +84,25 @@ const sidecarOn = async (index: number) => (await lab.running())[index] as Alloc
 
 describe.each([
   ["dynamic", "without"],
-  ["dynamic", "with"],
   ["sticky", "without"],
   ["sticky", "with"],
 ])("the job with state %s, %s ACLs", (state, acls) => {
   const isDynamic = state === "dynamic";
   const secured = acls === "with";
   const withState = (commands: string[]) => commands.map((command) => command.replace("dynamic", state));
-  const runJob = secured ? (ACLS.at(-1) as string) : "nomad job run -var-file=ibrl.vars.hcl nomad/sidecar.nomad.hcl";
+  const runJob = ACLS.at(-1) as string;
   useLab(isDynamic, secured, () => (lab.clients[1] = { meta: { ibrl_price: "0.07" } }));
 
-  step("starts with one command, or with at most eight", async () => {
-    const withAcls = isDynamic ? ACLS : [...ACLS.slice(0, -2), ...NOMAD_TOKEN, runJob];
-    expect([ONE_COMMAND.length, [...SETTINGS, ...ACLS, ...NOMAD_TOKEN].length]).toEqual([1, 8]);
+  step("starts with the page's commands", async () => {
+    const withAcls = [...ACLS.slice(0, -2), ...printedCommands(PAGE, "- nomad_token="), runJob];
     await lab.run(...withState(secured ? [...SETTINGS, ...withAcls] : ONE_COMMAND));
     await keysOf(2);
   });
 
   step("gives a late client a sidecar, with at most one other task in the cluster", async () => {
     await lab.startNomad(2);
-    if (isDynamic && secured)
-      await eventually(async () => expect(await lab.run("hypercore volume create")).toBe("Created 1 volume\n"), WAIT);
     await keysOf(3);
-    expect(await lab.running("volumes")).toHaveLength(isDynamic && !secured ? 1 : 0);
+    expect(await lab.running("volumes")).toHaveLength(isDynamic ? 1 : 0);
   });
 
   step("keeps the keys in an update, and takes prices from the var file and the client's meta", async () => {
@@ -122,7 +113,9 @@ describe.each([
 
   step("runs commands in the allocation, whose files show the key only with sticky, and never a token", async () => {
     const { ID } = await sidecarOn(1);
-    expect(await lab.run(`ALLOC=${ID}`, ...EXEC)).toContain((await lab.beacons())[1]?.key);
+    expect(await lab.run(`ALLOC=${ID}`, ...printedCommands(PAGE, "identity show"))).toContain(
+      (await lab.beacons())[1]?.key,
+    );
     expect(await lab.run(`nomad alloc exec ${ID} /local/hypercore cluster metrics`)).toContain("node-3");
     const read = (path: string) => lab.attempt(`nomad alloc fs ${ID} ${path}`);
     const { stdout } = await read(`${isDynamic ? "sidecar/var/lib/hypercore-ibrl" : "alloc/data/ibrl"}/identity.pem`);
@@ -137,7 +130,7 @@ describe.each([
       const [creator] = await lab.running("volumes");
       const drained = (await lab.running()).find(({ NodeID }) => NodeID === creator?.NodeID) ?? (await sidecarOn(1));
       await drainAndCollect(drained);
-      await eventually(async () => expect(await lab.running("volumes")).toHaveLength(secured ? 0 : 1), WAIT);
+      await eventually(async () => expect(await lab.running("volumes")).toHaveLength(1), WAIT);
       expect((await lab.attempt("hypercore volume delete")).stderr).toContain("The job still needs its volumes");
       await lab.run(`nomad node eligibility -enable ${drained.NodeID}`);
       await lab.node(2).nomad?.restart();
@@ -176,7 +169,7 @@ describe.each([
   });
 
   step("leaves no service, data or volume after the uninstall", async () => {
-    const [[stop = "", deleteVolumes = ""] = [], deleteData = []] = commandBlocks("upgrade.md");
+    const [stop = "", deleteVolumes = ""] = printedCommands("upgrade.md", "volume delete");
     await lab.run(stop);
     if (isDynamic) {
       expect(await lab.run(deleteVolumes)).toBe("Deleted 3 volumes\n");
@@ -184,71 +177,79 @@ describe.each([
         expect(readdirSync(join(lab.node(index).nomad?.dataFolder ?? "", "host_volumes"))).toEqual([]);
     } else expect((await lab.attempt("hypercore volume create")).stderr).toContain("dynamic host volumes need 1.10");
     await eventually(async () => expect([await lab.beacons(), await lab.running()]).toEqual([[], []]), WAIT);
-    await lab.run(...deleteData);
+    await lab.run(...printedCommands("upgrade.md", "kv delete"));
     expect(await lab.run("consul kv get -keys ibrl/")).toBe("");
   });
-
-  // The page advises this policy only from Nomad 2.0.1, which conda-forge does not have.
-  if (isDynamic && secured)
-    step("creates the volumes itself with the volume policy, which a sidecar does not get", async () => {
-      await lab.run(...VOLUME_POLICY, runJob.replace("-var create_volumes=false", "-detach"));
-      await keysOf(3);
-      const volumesSeenBy = async ({ ID }: Allocation) => {
-        const token = `NOMAD_TOKEN=$(nomad alloc exec ${ID} /bin/sh -c 'echo $NOMAD_TOKEN')`;
-        return Number(await lab.run(`${token} nomad operator api '/v1/volumes?type=host' | jq length`));
-      };
-      const tasks = [...(await lab.running("volumes")), await sidecarOn(0)];
-      expect(await Promise.all(tasks.map(volumesSeenBy))).toEqual([3, 0]);
-    });
 });
 
-describe("the job of release 0.4", () => {
+// The page advises this policy only from Nomad 2.0.1, which conda-forge does not have.
+describe("the job with the volume policy", () => {
+  useLab(true, true, () => {});
+
+  step("creates the volumes itself, and a sidecar does not get that policy", async () => {
+    const acls = ACLS.filter((command) => command !== "hypercore volume create").join("\n");
+    await lab.run(...SETTINGS, ...printedCommands(PAGE, "-group volumes"), acls.replace("= false", "= true"));
+    await keysOf(2);
+    const volumesSeenBy = async ({ ID }: Allocation) => {
+      const token = `NOMAD_TOKEN=$(nomad alloc exec ${ID} /bin/sh -c 'echo $NOMAD_TOKEN')`;
+      return Number(await lab.run(`${token} nomad operator api '/v1/volumes?type=host' | jq length`));
+    };
+    const tasks = [...(await lab.running("volumes")), await sidecarOn(0)];
+    expect(await Promise.all(tasks.map(volumesSeenBy))).toEqual([2, 0]);
+  });
+});
+
+describe.each([
+  ["0.4", "pinned", RELEASE_0_4],
+  ["0.5", "newer", RELEASE_0_5],
+])("the job of release %s on the %s Nomad", (_, version, commit) => {
+  const folder = testRunFolder();
   let released: string;
   let releasedTarball: Buffer;
   beforeAll(async () => {
-    released = await builtRelease(scratch, RELEASE_0_4);
-    releasedTarball = await packTarball(released, scratch.path);
+    released = await builtRelease(folder, commit);
+    releasedTarball = await packTarball(released, folder.path);
   }, TIMEOUT_MS);
+  afterAll(() => folder.remove());
 
-  describe.each(["pinned", "newer"])("on the %s Nomad", (version) => {
-    const runJob = (project: string, more = "") =>
-      `nomad job run -var-file=${released}/nomad/sidecar.vars.hcl -var stagger=2s ${more} ` +
-      `-var tarball_url=$URL -var tarball_sha256=$SHA256 ${project}/nomad/sidecar.nomad.hcl`;
-    useLab(version === "newer", false, () => {
-      for (const index of [0, 1]) {
-        const path = join(lab.folder.path, `state-${index}`);
-        mkdirSync(path, { mode: 0o700 });
-        writeFileSync(join(path, "consul-token"), "");
-        chownSync(path, NOBODY, NOBODY);
-        lab.clients[index] = { host_volume: [{ "hypercore-ibrl-state": [{ path }] }] };
-      }
-    });
-
-    step("updates with its var file, and keeps the keys", async () => {
-      lab.publish(releasedTarball);
-      await lab.run(runJob(released));
-      await keysOf(2);
-      lab.publish(tarball);
-      await expectKeysSurvive(runJob("."));
-    });
-
-    if (version === "newer")
-      step("keeps its static volumes with state dynamic, and creates one for a new client", async () => {
-        await expectKeysSurvive(runJob(".", "-var state=dynamic"));
-        await lab.startNomad(2);
-        await keysOf(3);
-        expect(await lab.run("nomad operator api '/v1/volumes?type=host' | jq length")).toBe("1\n");
-      });
-    else
-      step("without an operator key, advises commands in the allocations that accept a new key", async () => {
-        await lab.run("rm state-1/*.*", `nomad alloc stop ${(await sidecarOn(1)).ID}`);
-        // Without -detach, the command fails if the old allocation still has its ports.
-        await lab.run("nomad job eval -detach hypercore-ibrl");
-        await eventually(async () => (await lab.get(1, "/readyz")).includes("former key"), WAIT);
-        const [, command = "false"] = /`(nomad alloc exec ALLOC .*?)`/.exec(await lab.get(1, "/readyz")) ?? [];
-        await eventually(async () => expect(await lab.running()).toHaveLength(2), WAIT);
-        for (const { ID } of await lab.running()) await lab.run(command.replace("ALLOC", ID));
-        expect(command).toContain((await keysOf(2))[1]);
-      });
+  const runJob = (project: string, more = "") =>
+    `nomad job run -var-file=${released}/nomad/sidecar.vars.hcl -var stagger=2s ${more} ` +
+    `-var tarball_url=$URL -var tarball_sha256=$SHA256 ${project}/nomad/sidecar.nomad.hcl`;
+  useLab(version === "newer", false, () => {
+    for (const index of [0, 1]) {
+      const path = join(lab.folder.path, `state-${index}`);
+      mkdirSync(path, { mode: 0o700 });
+      writeFileSync(join(path, "consul-token"), "");
+      chownSync(path, NOBODY, NOBODY);
+      lab.clients[index] = { host_volume: [{ "hypercore-ibrl-state": [{ path }] }] };
+    }
   });
+
+  step("keeps the keys when its var file is used with the new job file, and then with the new tarball", async () => {
+    lab.publish(releasedTarball);
+    await lab.run(runJob(released));
+    await keysOf(2);
+    await expectKeysSurvive(runJob("."));
+    lab.publish(tarball);
+    await expectKeysSurvive(runJob("."));
+  });
+
+  if (version === "newer")
+    step("keeps its static volumes with state dynamic, and creates one for a new client", async () => {
+      await expectKeysSurvive(runJob(".", "-var state=dynamic"));
+      await lab.startNomad(2);
+      await keysOf(3);
+      expect(await lab.run("nomad operator api '/v1/volumes?type=host' | jq length")).toBe("1\n");
+    });
+  else
+    step("without an operator key, advises commands in the allocations that accept a new key", async () => {
+      await lab.run("rm state-1/*.*", `nomad alloc stop ${(await sidecarOn(1)).ID}`);
+      // Without -detach, the command fails if the old allocation still has its ports.
+      await lab.run("nomad job eval -detach hypercore-ibrl");
+      await eventually(async () => (await lab.get(1, "/readyz")).includes("former key"), WAIT);
+      const [, command = "false"] = /`(nomad alloc exec ALLOC .*?)`/.exec(await lab.get(1, "/readyz")) ?? [];
+      await eventually(async () => expect(await lab.running()).toHaveLength(2), WAIT);
+      for (const { ID } of await lab.running()) await lab.run(command.replace("ALLOC", ID));
+      expect(command).toContain((await keysOf(2))[1]);
+    });
 });

@@ -205,6 +205,16 @@ describe("HttpApi: other paths", () => {
     expect(await response.text()).toMatch(/^a_gauge 3$/m);
   });
 
+  test("passes /readyz?joined only after the join, and serves nothing but checks as the health server", async () => {
+    let hasJoined = false;
+    const { url } = await serve({ kind: "health", readiness: { status: () => ready, hasJoined: () => hasJoined } });
+    const paths = ["/healthz", "/readyz", "/readyz?joined", "/metrics", "/list", "/"];
+    const statuses = () => Promise.all(paths.map(async (path) => (await fetch(`${url}${path}`)).status));
+    expect(await statuses()).toEqual([200, 200, 503, 404, 404, 404]);
+    hasJoined = true;
+    expect(await statuses()).toEqual([200, 200, 200, 404, 404, 404]);
+  });
+
   test("responds 200 at /healthz even when not ready, and reports Consul's state at /readyz", async () => {
     let status: ReadyStatus = { ready: false, consul: "connecting", standalone: false };
     const { url } = await serve({ readiness: { status: () => status } });

@@ -1,7 +1,7 @@
 /** Tests the choice of clients and the handling of failures. test/long/nomad-job.test.ts runs on a real Nomad. */
 import { NomadError } from "../../../../src/agents/nomad/api.js";
 import type { NomadVolumes, VolumeClient } from "../../../../src/agents/nomad/volumes.js";
-import { createStateVolumes, deleteStateVolumes } from "../../../../src/cli/sources/state-volumes.js";
+import { createStateVolumes, deleteStateVolumes, waitUntilReady } from "../../../../src/cli/sources/state-volumes.js";
 
 const EVERYWHERE = { datacenters: ["*"], pool: "all", userId: 65_534 };
 const READY = { version: "1.10.0", hasExecDriver: true, isReady: true, isEligible: true };
@@ -55,6 +55,16 @@ describe("createStateVolumes", () => {
     });
     await expect(createStateVolumes(failingWith("permission"), EVERYWHERE)).rejects.toThrow("refused");
   });
+});
+
+test("waitUntilReady: waits until a client reports its volume, but not forever", async () => {
+  let nowMs = 0;
+  const clock = { nowMs: () => nowMs, monoMs: () => nowMs, sleep: (ms: number) => Promise.resolve(void (nowMs += ms)) };
+  const clientsWithout = async () => [client("stuck"), ...(nowMs < 7_000 ? [client("slow")] : [])];
+  const wait = (...done: string[]) =>
+    waitUntilReady({ ...nomadWith([], []), clientsWithout }, { done, failed: [] }, clock);
+  expect([await wait("slow"), nowMs]).toEqual([{ done: ["slow"], failed: [] }, 8_000]);
+  expect(await wait("slow", "stuck")).toMatchObject({ done: ["slow"], failed: [{ client: "stuck" }] });
 });
 
 test("deleteStateVolumes: waits for a volume that is in use, but not forever", async () => {

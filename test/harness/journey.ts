@@ -1,0 +1,54 @@
+/** Has the steps that both forms of the journey share. They follow the manual on Nomad 1.11.3. */
+import { packTarball } from "../../src/dev/agents/job-tarball.js";
+import { builtProject } from "./built-cli.js";
+import { eventually } from "./cluster.js";
+import { JobLab, printedCommands } from "./job-lab.js";
+
+export const WAIT = { timeoutMs: 300_000, everyMs: 1_000 };
+/** Each node is cheaper than the one before it. */
+const PRICES = ["0.09", "0.05", "0.01"];
+
+export const fromJobPage = (text: string) => printedCommands("install-as-nomad-job.md", text);
+
+export class Journey extends JobLab {
+  /** Starts all agents, and sets $ID1, $ID2 and so on to the clients' IDs. */
+  override async start(): Promise<void> {
+    for (const [index, price] of PRICES.entries()) this.clients[index] = { meta: { ibrl_price: price } };
+    const [tarball] = await Promise.all([packTarball(builtProject(), this.folder.path), super.start()]);
+    this.publish(tarball);
+    const { length } = this.cluster.nodes;
+    await this.startNomad(length - 1);
+    await eventually(async () => {
+      const clients = await this.readNomad<{ ID: string; Name: string; Status: string }[]>("/v1/nodes");
+      expect(clients.filter(({ Status }) => Status === "ready")).toHaveLength(length);
+      for (const { ID, Name } of clients) this.env[Name.replace("node-", "ID")] = ID;
+    }, WAIT);
+    // This only shortens each update.
+    this.env["NOMAD_VAR_stagger"] = "2s";
+  }
+
+  /** Waits until this many sidecars publish the capability, and returns their keys. */
+  keysWith(capability: string, count: number): Promise<string[]> {
+    return eventually(async () => {
+      const beacons = (await this.beacons()).filter(({ capabilities }) => capabilities.includes(capability));
+      expect(beacons).toHaveLength(count);
+      return beacons.map(({ key }) => key);
+    }, WAIT);
+  }
+
+  /** Makes the first two nodes placers, and expects every node to keep its key. */
+  async turnOnPlacement(): Promise<void> {
+    const keys = await this.keysWith("exec", this.cluster.nodes.length);
+    await this.run(...fromJobPage("placer_settings"));
+    expect(await this.keysWith("placer", 2)).toEqual(keys.slice(0, 2));
+    expect(await this.keysWith("exec", keys.length)).toEqual(keys);
+  }
+
+  /** Waits until the running allocations of the jobs whose ID starts with `job` are on exactly these nodes. */
+  async expectRunsOn(job: string, ...nodes: string[]): Promise<void> {
+    await eventually(async () => {
+      const allocations = (await this.running("")).filter(({ JobID }) => JobID.startsWith(job));
+      expect(allocations.map(({ NodeName }) => NodeName)).toEqual(nodes);
+    }, WAIT);
+  }
+}

@@ -1,0 +1,174 @@
+/**
+ * Follows an operator from the install to the uninstall, on Nomad 1.11.3. Consul and Nomad have ACLs and mTLS. Every
+ * token and setting comes from the manual, except for shorter waits. The tests continue from one another.
+ */
+import { readFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { killNode } from "../../src/dev/disturb-node.js";
+import { eventually, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
+import { type Allocation, FOLDER_PREFIX, newerNomad, printedCommands, whyNoNewerNomad } from "../harness/job-lab.js";
+import { fromJobPage, Journey, WAIT } from "../harness/journey.js";
+import { whyNoLab } from "../harness/lab.js";
+import { missing, testUnless } from "../harness/needs.js";
+import { WEBHOOK } from "../harness/notified-cluster.js";
+import { valueIn } from "../harness/soak/resource-usage.js";
+
+const TIMEOUT_MS = 900_000;
+const RUN_JOB = fromJobPage("--role shared").at(-1) ?? "";
+const READER = "curl -fsS --cacert ibrl-ca.pem --cert reader.pem --key reader-key.pem";
+/** report-traffic.md asks for Nomad's default capabilities and net_admin. */
+const CAPABILITIES =
+  "audit_write chown dac_override fowner fsetid kill mknod net_bind_service setfcap setgid setpcap setuid sys_chroot net_admin";
+
+const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl", "nft", "openssl");
+const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
+const scratch = testRunFolder();
+let lab: Journey;
+let keys: string[];
+
+beforeAll(async () => {
+  const nomadConfig = { plugin: [{ exec: [{ config: [{ allow_caps: CAPABILITIES.split(" ") }] }] }] };
+  const layout = { nodes: 3, servers: 1, rules: SHIPPED_RULES, nomadHasTls: true, nomadConfig } as const;
+  lab = new Journey(await newerNomad(scratch), true, layout);
+  await lab.start();
+  lab.env["ADDRESS"] = lab.node(0).address;
+}, TIMEOUT_MS);
+afterAll(() => lab.end().finally(() => scratch.remove()), TIMEOUT_MS);
+
+const sidecars = async () => (await lab.running("")).filter(({ JobID }) => JobID === "hypercore-ibrl");
+const expectPrints = (text: string | RegExp, ...commands: string[]) =>
+  eventually(async () => expect(await lab.run(...commands)).toMatch(text), { ...WAIT, everyMs: 5_000 });
+
+/** Scrapes each node as Prometheus does with the `server_name` of monitor.md. */
+function scrape(metric: string) {
+  const host = "ibrl-beacon.service.consul:8001";
+  const read = (address: string) => lab.run(`${READER} --resolve ${host}:${address} https://${host}/metrics`);
+  return Promise.all(lab.cluster.nodes.map(async ({ address }) => valueIn(await read(address), metric)));
+}
+
+step("the install places every sidecar at once", async () => {
+  await lab.run(...printedCommands("secure-consul.md", "ca/roots"));
+  const output = await lab.run(...fromJobPage("--new-key"), ...fromJobPage("--role shared"));
+  expect(output).toContain("Created 3 volumes");
+  expect(output).not.toContain("failed to place");
+  expect(await sidecars()).toHaveLength(3);
+  keys = await lab.keysWith("exec", 3);
+});
+
+step("an update without Consul's address stops at the first node, and is reverted", async () => {
+  const before = (await sidecars()).map(({ ID }) => ID);
+  const { code } = await lab.attempt(
+    "grep -v consul_http_addr ibrl.vars.hcl > bad.vars.hcl",
+    `NOMAD_VAR_healthy_deadline=60s ${RUN_JOB.replace("ibrl.vars", "bad.vars")}`,
+  );
+  expect(code).toBe(1);
+  expect(await lab.keysWith("exec", 3)).toEqual(keys);
+  expect((await sidecars()).filter(({ ID }) => before.includes(ID))).toHaveLength(2);
+});
+
+step("placers keep their keys, and only they can read their tokens", async () => {
+  await lab.run(...fromJobPage("--role placer"));
+  await lab.turnOnPlacement();
+  const [{ ID }] = (await lab.running("sidecar")) as [Allocation];
+  const identity = await lab.run(`nomad alloc exec ${ID} /bin/sh -c 'printf %s $NOMAD_TOKEN'`);
+  const read = (path: string) => lab.attempt(`NOMAD_TOKEN=${identity} nomad var get nomad/jobs/hypercore-ibrl${path}`);
+  expect((await read("")).stdout).toContain("consul_token");
+  expect(await read("/placer")).toMatchObject({ code: 1, stdout: "" });
+  for (const index of [0, 1]) expect(await lab.get(index, "/readyz")).not.toContain("This host cannot");
+});
+
+step("changed settings count traffic, and serve the web UI and the metrics only with mTLS", async () => {
+  await lab.run(
+    "echo 'count_traffic = true' >> ibrl.vars.hcl",
+    `sed -i 's/IBRL_BEACON_PRICE/IBRL_USAGE_PERIOD = "60s", &/' ibrl.vars.hcl`,
+    ...printedCommands("monitor.md", "tls_cert="),
+    ...printedCommands("monitor.md", "https_address"),
+  );
+  expect(await lab.run(`${READER} https://$ADDRESS:8001/`)).toContain("<html");
+  expect((await lab.attempt("curl -fsS --cacert ibrl-ca.pem https://$ADDRESS:8001/metrics")).stdout).toBe("");
+  expect(await lab.keysWith("exec", 3)).toEqual(keys);
+  await eventually(async () => expect(await scrape("hypercore_ibrl_traffic_metered")).toEqual([1, 1, 1]), WAIT);
+  expect(await lab.run(...printedCommands("monitor.md", "ibrl.json"), "jq length ibrl.json")).toBe("3\n");
+});
+
+step("the webhook's URL is added beside the credentials, and gets a test message", async () => {
+  const receiver = lab.space(3);
+  const messages = join(lab.folder.path, "messages");
+  await receiver.start("webhook", process.execPath, "-e", WEBHOOK, messages, "", "");
+  const before = await scrape("process_start_time_seconds");
+  await lab.run(
+    `echo http://${receiver.address}:8080/ > notify-url`,
+    ...printedCommands("get-notified.md", "notify_url="),
+  );
+  await eventually(async () => (await scrape("process_start_time_seconds")).every((at) => !before.includes(at)), WAIT);
+  expect(await lab.keysWith("exec", 3)).toEqual(keys);
+  await lab.run(`ALLOC=${(await sidecars())[0]?.ID}`, ...printedCommands("get-notified.md", "$ALLOC"));
+  expect(readFileSync(messages, "utf8")).toContain("test");
+});
+
+step("neither new certificates nor an outage of Consul restart a sidecar", async () => {
+  const before = await scrape("process_start_time_seconds");
+  const authority = join(dirname(lab.env["CONSUL_CACERT"] ?? ""), "consul-agent-ca");
+  await lab.run(
+    `consul tls cert create -cli -ca ${authority}.pem -key ${authority}-key.pem`,
+    "mv dc1-cli-consul-0.pem client.pem; mv dc1-cli-consul-0-key.pem client-key.pem; rm ibrl-ca.pem",
+    ...fromJobPage("- consul_cert="),
+    ...printedCommands("monitor.md", "tls_cert="),
+  );
+  const { consul } = lab.node(2);
+  await consul.stop();
+  // The outage lasts for several of Nomad's checks, and until each sidecar has looked at its certificates.
+  await sleep(65_000);
+  await lab.space(2).exec("curl", "-fsS", "http://127.0.0.1:8002/readyz?joined");
+  await consul.start();
+  expect(await lab.keysWith("exec", 3)).toEqual(keys);
+  expect(await scrape("process_start_time_seconds")).toEqual(before);
+});
+
+step("a placer whose tokens lose permissions names them, and recovers", async () => {
+  const [{ ID }] = (await lab.running("placer")) as [Allocation];
+  const inPlacer = `nomad alloc exec ${ID} /local/hypercore cluster`;
+  await lab.run(
+    "nomad acl policy delete ibrl-placer; nomad acl policy delete ibrl-metadata",
+    "hypercore acl render --role shared | consul acl policy update -name ibrl-placer -rules -",
+  );
+  // A spawn makes the placer repeat its tests.
+  await lab.attempt(`${inPlacer} spawn --dry-run --cpu 1 --mem 32 --image-ref exec:///usr/bin/date`);
+  const readiness = "curl -fsS http://127.0.0.1:8002/readyz";
+  await expectPrints(/session:write.*submit-job.*node:write/, readiness);
+  await expectPrints("This host cannot move workloads", `${inPlacer} metrics --format=table 2>&1`);
+
+  await lab.run(fromJobPage("--role placer").slice(0, 3).join("\n").replace("policy create", "policy update"));
+  await eventually(async () => expect(await lab.run(readiness)).not.toContain("This host cannot"), WAIT);
+  await lab.keysWith("placer", 2);
+});
+
+step("a workload is placed by policy, and survives a drain and then a death", async () => {
+  const [spawn = ""] = fromJobPage("cluster spawn");
+  await expectPrints(/^Node: +node-3/m, `${spawn} --dry-run`);
+  expect(await lab.run(spawn)).toContain("if node-3 fails, it runs on another node");
+  await lab.run("nomad node drain -enable -yes $ID3");
+  await lab.expectRunsOn("ibrl-", "node-2");
+  await lab.run("nomad system gc", "nomad node eligibility -enable $ID3");
+  expect(await lab.keysWith("exec", 3)).toEqual(keys);
+  killNode(join(lab.cluster.folder, "node-2"), FOLDER_PREFIX);
+  await lab.expectRunsOn("ibrl-", "node-3");
+});
+
+step("removing one node leaves the other sidecars, and every volume", async () => {
+  const [kept] = await sidecars();
+  await lab.run("ID=$ID3", ...printedCommands("upgrade.md", "excluded_nodes"));
+  await lab.expectRunsOn("hypercore-ibrl", "node-1");
+  expect((await sidecars())[0]?.ID).toBe(kept?.ID);
+  expect(await lab.readNomad("/v1/volumes?type=host")).toHaveLength(3);
+});
+
+step("the uninstall leaves no allocation, volume or data", async () => {
+  const spawned = await lab.run(...printedCommands("upgrade.md", "prefix=ibrl-"));
+  // The flag is for the volume of the dead client.
+  await lab.run(`nomad job stop ${spawned}`, `${printedCommands("upgrade.md", "volume delete").join("\n")} --force`);
+  await lab.expectRunsOn("");
+  expect(await lab.run(...printedCommands("upgrade.md", "kv delete"), "consul kv get -keys ibrl/")).not.toContain("v1");
+  expect((await lab.readNomad("/v1/volumes?type=host")) ?? []).toEqual([]);
+});

@@ -1,0 +1,47 @@
+import { once } from "node:events";
+import { copyFileSync, mkdtempSync, rmSync } from "node:fs";
+import { createServer } from "node:https";
+import type { AddressInfo } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import type { TLSSocket } from "node:tls";
+import { ConsulError } from "../../../src/agents/consul/api.js";
+import { consulSettingsFrom } from "../../../src/agents/consul/settings.js";
+import { AgentHttp } from "../../../src/agents/http.js";
+import { TestCa } from "../../harness/certificates.js";
+import { missing, testUnless } from "../../harness/needs.js";
+
+testUnless(missing("openssl"))("AgentHttp.reloadTls: uses a new certificate once its key is there too", async () => {
+  const folder = mkdtempSync(join(tmpdir(), "ibrl-reload-"));
+  const authority = new TestCa(folder, "ca");
+  const used = authority.issue("DNS:old");
+  const next = authority.issue("DNS:new");
+  const server = createServer(
+    { ...authority.issue("IP:127.0.0.1"), ca: authority.ca, requestCert: true },
+    (request, response) => response.end((request.socket as TLSSocket).getPeerCertificate().subjectaltname),
+  );
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const settings = consulSettingsFrom({
+    CONSUL_HTTP_ADDR: `https://127.0.0.1:${(server.address() as AddressInfo).port}`,
+    CONSUL_CACERT: authority.caFile,
+    CONSUL_CLIENT_CERT: used.certFile,
+    CONSUL_CLIENT_KEY: used.keyFile,
+  });
+  const http = new AgentHttp({ agent: "Consul", ErrorType: ConsulError, ...settings });
+  const presented = () =>
+    http.call({ operation: "name", needs: "", path: "/", timeoutMs: 10_000, maxBytes: 100 }, ({ text }) => text);
+  try {
+    copyFileSync(next.certFile, used.certFile);
+    expect(() => http.reloadTls()).toThrow("is not the PEM key of");
+    expect(await presented()).toBe("DNS:old");
+
+    copyFileSync(next.keyFile, used.keyFile);
+    const inProgress = presented();
+    http.reloadTls();
+    expect([await inProgress, await presented()]).toEqual(["DNS:old", "DNS:new"]);
+  } finally {
+    http.close();
+    server.close();
+    rmSync(folder, { recursive: true });
+  }
+});
