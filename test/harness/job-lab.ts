@@ -105,7 +105,7 @@ export class JobLab {
       folderPrefix: FOLDER_PREFIX,
       placement: (index) => this.space(index).placement,
       ...(this.secured && { secured: rules }),
-      consulConfig: () => ({ client_addr: "0.0.0.0" }),
+      consulConfig: () => ({ client_addr: "0.0.0.0", connect: { enabled: true } }),
       ...(tls && { nomadAccess: tls.access }),
       nomadConfig: (index) => ({
         client: this.clients[index],

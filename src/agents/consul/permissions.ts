@@ -1,6 +1,6 @@
 /** Asks Consul what the token may write, without writing. Consul's UI uses the same endpoint, which 1.7 introduced. */
 import { asObjectArray } from "../json.js";
-import type { CallOptions } from "./api.js";
+import { type CallOptions, ConsulError } from "./api.js";
 import type { Transport } from "./transport.js";
 
 export interface WriteTarget {
@@ -10,9 +10,10 @@ export interface WriteTarget {
 }
 
 /** Returns the targets that the token may not write. Rejects with ConsulError. */
-export function deniedWrites(transport: Transport, targets: readonly WriteTarget[], options?: CallOptions) {
+export async function deniedWrites(transport: Transport, targets: readonly WriteTarget[], options?: CallOptions) {
   const body = targets.map(({ resource, name }) => ({ Resource: resource, Segment: name, Access: "write" }));
-  return transport.call(options, {
+  try {
+ return await transport.call(options, {
     operation: "acl.authorize",
     needs: "a known token",
     request: { method: "POST", path: "/internal/acl/authorize", body },
@@ -21,4 +22,9 @@ export function deniedWrites(transport: Transport, targets: readonly WriteTarget
       return targets.filter((_, index) => decisions[index]?.["Allow"] === false);
     },
   });
+  } catch (error) {
+    // Consul without ACLs responds with 401.
+    if (error instanceof ConsulError && error.fields.status === 401) return [];
+    throw error;
+  }
 }
