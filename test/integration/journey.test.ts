@@ -1,4 +1,5 @@
 /** Runs the short form of test/long/journey.test.ts, on two nodes without ACLs. */
+import type { RunFolder } from "../../src/dev/run-folder.js";
 import { SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
 import { newerNomad, printedCommands, whyNoNewerNomad } from "../harness/job-lab.js";
 import { fromJobPage, Journey } from "../harness/journey.js";
@@ -6,10 +7,11 @@ import { whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
 
 const TIMEOUT_MS = 600_000;
-const scratch = testRunFolder();
+let scratch: RunFolder;
 let lab: Journey;
 
 beforeAll(async () => {
+  scratch = testRunFolder();
   lab = new Journey(await newerNomad(scratch), false, { nodes: 2, servers: 1, rules: SHIPPED_RULES });
   await lab.start();
 }, TIMEOUT_MS);

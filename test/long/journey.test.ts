@@ -6,6 +6,7 @@ import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { killNode } from "../../src/dev/disturb-node.js";
+import type { RunFolder } from "../../src/dev/run-folder.js";
 import { eventually, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
 import { type Allocation, FOLDER_PREFIX, newerNomad, printedCommands, whyNoNewerNomad } from "../harness/job-lab.js";
 import { fromJobPage, Journey, WAIT } from "../harness/journey.js";
@@ -23,11 +24,12 @@ const CAPABILITIES =
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl", "nft", "openssl");
 const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
-const scratch = testRunFolder();
+let scratch: RunFolder;
 let lab: Journey;
 let keys: string[];
 
 beforeAll(async () => {
+  scratch = testRunFolder();
   const nomadConfig = { plugin: [{ exec: [{ config: [{ allow_caps: CAPABILITIES.split(" ") }] }] }] };
   const layout = { nodes: 3, servers: 1, rules: SHIPPED_RULES, nomadHasTls: true, nomadConfig } as const;
   lab = new Journey(await newerNomad(scratch), true, layout);

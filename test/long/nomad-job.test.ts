@@ -203,14 +203,12 @@ describe.each([
   ["0.4", "pinned", RELEASE_0_4],
   ["0.5", "newer", RELEASE_0_5],
 ])("the job of release %s on the %s Nomad", (_, version, commit) => {
-  const folder = testRunFolder();
   let released: string;
   let releasedTarball: Buffer;
   beforeAll(async () => {
-    released = await builtRelease(folder, commit);
-    releasedTarball = await packTarball(released, folder.path);
+    released = await builtRelease(scratch, commit);
+    releasedTarball = await packTarball(released, scratch.path);
   }, TIMEOUT_MS);
-  afterAll(() => folder.remove());
 
   const runJob = (project: string, more = "") =>
     `nomad job run -var-file=${released}/nomad/sidecar.vars.hcl -var stagger=2s ${more} ` +
