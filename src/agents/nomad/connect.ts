@@ -5,7 +5,7 @@
 import { undefinedOnError } from "../agent-error.js";
 import { AgentHttp } from "../http.js";
 import { forEachConcurrently } from "../for-each-concurrently.js";
-import { asObject, type OnSkipped, parseJsonBody } from "../json.js";
+import { asObject, asObjectArray, type OnSkipped, parseJsonBody, readCount } from "../json.js";
 import {
   type BlockingCallOptions,
   type Indexed,
@@ -46,7 +46,7 @@ import {
   decodeWaitingEvaluations,
   type SkipHandler,
 } from "./decode.js";
-import { eligibilityCalls } from "./eligibility.js";
+import { decodeListedClient, eligibilityCalls } from "./eligibility.js";
 import { BANDWIDTH_META_KEY } from "./job-meta.js";
 import { permissionTests } from "./permissions.js";
 import { planSender } from "./plan.js";
@@ -269,6 +269,13 @@ export function connectNomad(
     stopsOnClient: callById(
       (nodeId) => jobRead("node allocations", `${nodePath(nodeId)}/allocations`),
       decodeStopOnDisconnectDelays,
+    ),
+    /** Lists all clients. A client's `modifyIndex` changes with its metadata, but not with a heartbeat. */
+    clients: fixedCall(NODE_LIST, (value) =>
+      asObjectArray(value, "nodes").map((node) => ({
+        modifyIndex: readCount(node, "ModifyIndex"),
+        ...decodeListedClient(node),
+      })),
     ),
     /** Sets dynamic metadata of a Nomad client. Null removes a key, and keys that are not listed stay unchanged. */
     setNodeMeta: async (nodeId: string, meta: NodeMeta, options?: NomadCallOptions): Promise<void> => {

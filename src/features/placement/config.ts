@@ -1,5 +1,7 @@
 /** Checks the settings of placement, and reads the files that they name. */
+import { POLICY_NAME_RULE } from "../../policy/stored-policy.js";
 import type { Runtime } from "../../runtime/runtime.js";
+import { SettingsError } from "../../runtime/settings.js";
 import { type ClusterPolicy, readClusterPolicy } from "./choose/cluster-policy.js";
 import { wasmObserver } from "./choose/policy-telemetry.js";
 import { wasLastClusterPolicy } from "./earlier-releases.js";
@@ -20,6 +22,12 @@ export function loadPlacementConfig(
   runtime: Runtime,
 ): PlacementConfig {
   if (settings.jobTemplates !== "") listTemplateFiles(settings.jobTemplates); // An unreadable directory stops the start.
+  const notAName = settings.rankedPolicies.find((name) => !POLICY_NAME_RULE.test(name));
+  if (notAName !== undefined)
+    throw new SettingsError(
+      "--nomad-policies",
+      `${JSON.stringify(notAName)} is not a policy name. Store a file with \`hypercore policy put\`, and give its name`,
+    );
   const metrics = createPlacementMetrics(runtime.metrics.registry);
   const clusterPolicy = readClusterPolicy(settings.clusterPolicy, wasmObserver(metrics), (hash) =>
     wasLastClusterPolicy(stateDir, hash),

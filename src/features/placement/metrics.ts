@@ -38,6 +38,12 @@ export function createPlacementMetrics(registry: Registry) {
     "workload",
     "reason",
   );
+  const ranksCurrent = gaugeBy(
+    "hypercore_ibrl_ranks_current",
+    "1 while the ranks of a policy in --nomad-policies are kept up to date, and otherwise 0. Only the placement " +
+      "leader exports this metric.",
+    "policy",
+  );
   return {
     policyEvaluation: countBy(
       "hypercore_ibrl_policy_evaluations_total",
@@ -73,6 +79,11 @@ export function createPlacementMetrics(registry: Registry) {
       "1 while this sidecar is the placement leader, which moves workloads, and otherwise 0. There is no sample " +
         "without --enable-placement.",
     ),
+    rankWrites: counter("hypercore_ibrl_rank_writes_total", "Changes of a Nomad client's ranks by this sidecar."),
+    setRanksCurrent: (byPolicy: ReadonlyMap<string, boolean>) => {
+      ranksCurrent.reset();
+      for (const [policy, isCurrent] of byPolicy) ranksCurrent.set({ policy }, Number(isCurrent));
+    },
     workloadMoved: countBy(
       "hypercore_ibrl_workload_moves_total",
       "Workloads that this sidecar moved to another node, by cause of the move.",

@@ -28,6 +28,13 @@ export const PLACEMENT_SETTINGS = [
     { default: "off", choices: ["off", "dry-run", "on"] },
   ),
   placementSetting(
+    "nomad-policies",
+    "list",
+    "Names of stored or shipped policies by which the placement leader ranks the Nomad clients. It writes the ranks " +
+      "into their metadata, for the blocks of `hypercore policy render`. This requires --enable-placement and the " +
+      "Nomad ACL policy nomad-metadata.hcl.",
+  ),
+  placementSetting(
     "job-drivers",
     "list",
     "Nomad task drivers that `hypercore cluster spawn` can use. Add raw_exec or qemu only if you trust all " +
@@ -64,6 +71,7 @@ export function placementSettings(values: SettingValues<(typeof PLACEMENT_SETTIN
     /** The flag is true if this sidecar starts, stops and moves workloads. */
     placer: values.isOn("enable-placement"),
     eligibility: values.text("nomad-eligibility") as "off" | "dry-run" | "on",
+    rankedPolicies: [...new Set(values.list("nomad-policies"))],
     /** The path is empty if there is no cluster policy. */
     clusterPolicy: values.text("cluster-policy"),
     jobDrivers: values.list("job-drivers"),

@@ -1,4 +1,5 @@
 /** Finds the nodes that run the Consul services named in a policy. Instances with a critical check do not count. */
+import type { NodeView } from "../../../beacon/trust/node-view.js";
 import type { ServiceNodes } from "../../../policy/evaluate/candidates.js";
 import type { Policies } from "../../../policy/decide.js";
 import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
@@ -12,6 +13,17 @@ export function referencedServiceNames(policies: Policies): string[] {
   ]);
   const services = targets.filter((target) => typeof target === "object" && "service" in target);
   return [...new Set(services.map(({ service }) => service))];
+}
+
+/** Returns a warning for each service that a policy cannot place work near. */
+export function serviceWarnings(services: ServiceNodes, nodes: readonly NodeView[]): string[] {
+  const measured = new Set(nodes.filter(({ state }) => state !== undefined).map(({ name }) => name));
+  return [...services].flatMap(([service, hosts]) => {
+    const named = `The policy names the service "${service}"`;
+    if (hosts.length === 0)
+      return `${named}, but Consul knows no healthy instance of it. Services with provider = "nomad" do not count.`;
+    return hosts.some((host) => measured.has(host)) ? [] : `${named}, but none of its nodes has a sidecar.`;
+  });
 }
 
 /**

@@ -1,0 +1,66 @@
+/** Divides the clients of one node pool and Nomad datacenter into bands of score, and ranks the bands. It is pure. */
+import { RANK, type Rank } from "./rank.js";
+import type { Standing } from "./standings.js";
+
+/** For a job with affinities, Nomad scores a random sample of this many nodes. */
+const NOMAD_SAMPLE_SIZE = 100;
+/** Nomad's sample nearly always contains a few nodes of a set that has this share of all nodes. */
+const RELIABLY_SAMPLED_SHARE = 0.05;
+/** A client stays in its band until it is this many tolerances below the band's top, which is the hysteresis. */
+const LEAVE_BAND_TOLERANCES = 2;
+
+export interface Contender extends Standing {
+  id: string;
+  isSchedulable: boolean;
+  /** The client has this rank so far. */
+  rank: Rank | undefined;
+}
+
+/** Returns each client's rank by its ID. */
+export function rankByBands(clients: readonly Contender[], tolerancePpm: number): Map<string, Rank> {
+  const ranks = new Map<string, Rank>(clients.map(({ id, state }) => [id, RANK[state === "good" ? "rest" : state]]));
+  // If no good node can take work, the scores of the poor ones decide.
+  const hasGood = clients.some(({ state, isSchedulable }) => state === "good" && isSchedulable);
+  const remaining = clients
+    .filter(({ state }) => state === "good" || (state === "poor" && !hasGood))
+    .sort((a, b) => b.scorePpm - a.scorePpm);
+  const wanted = nodesNeededForSample(countSchedulable(clients));
+  let better = 0;
+  while (remaining.length > 0) {
+    const band = remaining.splice(0, firstBandLength(remaining, tolerancePpm));
+    const size = countSchedulable(band);
+    const rank = rankOfBand(better, size, wanted);
+    for (const { id } of band) ranks.set(id, rank);
+    if (rank === RANK.next) break;
+    better += size;
+  }
+  return ranks;
+}
+
+/** Returns how many of `total` nodes must be preferred for Nomad to find them. It is 0 if Nomad scores all nodes. */
+export function nodesNeededForSample(total: number): number {
+  return total > NOMAD_SAMPLE_SIZE ? Math.ceil(total * RELIABLY_SAMPLED_SHARE) : 0;
+}
+
+/** `better` counts the nodes in the bands above. */
+function rankOfBand(better: number, size: number, wanted: number): Rank {
+  if (better === 0) return RANK.best;
+  return better === 1 || better + size <= wanted ? RANK.runnerUp : RANK.next;
+}
+
+/** A drained client does not set the top of a band, because the best band would then have no place for work. */
+function firstBandLength(sorted: readonly Contender[], tolerancePpm: number): number {
+  const top = sorted.find(({ isSchedulable }) => isSchedulable);
+  if (top === undefined) return sorted.length;
+  const isMember = ({ scorePpm, rank }: Contender) => {
+    const wasMember = rank !== undefined && rank <= RANK.next && rank <= (top.rank ?? rank);
+    return top.scorePpm - scorePpm < tolerancePpm * (wasMember ? LEAVE_BAND_TOLERANCES : 1);
+  };
+  // Every client that scores as high as a member is a member too, whatever its past.
+  const lowestPpm = (sorted.findLast(isMember) ?? top).scorePpm;
+  return sorted.filter(({ scorePpm }) => scorePpm >= lowestPpm).length;
+}
+
+function countSchedulable(clients: readonly Contender[]): number {
+  return clients.filter(({ isSchedulable }) => isSchedulable).length;
+}

@@ -1,0 +1,52 @@
+/**
+ * Builds the blocks with which a job prefers the nodes of a good rank. bench/rank-hits.ts measures them, and the
+ * feature's README says why they have this form.
+ */
+import { RANK, rankAttribute } from "./rank.js";
+
+/**
+ * Returns the penalties for a rank above 1, above 2 and above 3. Nomad divides them by their sum, so each step weakens
+ * the others. A single copy needs a large first step to find a lone best node. Three or more copies need the whole
+ * penalty by rank 3, because Nomad also penalizes a second copy on a good node.
+ */
+function penaltiesFor(count: number | undefined): number[] {
+  if (count === undefined) return [60, 40];
+  if (count === 1) return [65, 15, 20];
+  return count === 2 ? [45, 45, 10] : [40, 60];
+}
+
+/** Returns the affinities in the form of Nomad's JSON API. Without `count`, they suit any number of copies. */
+export function rankAffinities(policy: string, count?: number) {
+  return penaltiesFor(count).map((penalty, step) => ({
+    LTarget: rankAttribute(policy),
+    Operand: ">",
+    RTarget: String(RANK.best + step),
+    Weight: -penalty,
+  }));
+}
+
+/** A client without the key passes this constraint. */
+export function rankConstraint(policy: string) {
+  return { LTarget: rankAttribute(policy), Operand: "!=", RTarget: String(RANK.refused) };
+}
+
+/** Returns the blocks as HCL, for a `job` or a `group`. With `hard`, the job never starts on a refused node. */
+export function rankBlocks(
+  policy: string,
+  { count, hard }: { count?: number | undefined; hard?: boolean } = {},
+): string {
+  const blocks = rankAffinities(policy, count).map((affinity) => hclBlock("affinity", affinity));
+  if (hard === true) blocks.push(hclBlock("constraint", rankConstraint(policy)));
+  return blocks.join("\n");
+}
+
+function hclBlock(type: string, block: ReturnType<typeof rankConstraint> & { Weight?: number }): string {
+  return [
+    `${type} {`,
+    `  attribute = "${block.LTarget}"`,
+    `  operator  = "${block.Operand}"`,
+    `  value     = "${block.RTarget}"`,
+    ...(block.Weight === undefined ? [] : [`  weight    = ${block.Weight}`]),
+    "}",
+  ].join("\n");
+}

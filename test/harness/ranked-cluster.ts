@@ -1,0 +1,181 @@
+/** Runs a RankKeeper in virtual time, on nodes in zones and a model of Nomad's client metadata. */
+import { Registry } from "prom-client";
+import type { NomadError, NomadNode } from "../../src/agents/nomad/api.js";
+import { withNetworkValues } from "../../src/beacon/quality/peer-measurements.js";
+import type { NodeView } from "../../src/beacon/trust/node-view.js";
+import { storedRecordsInConsul } from "../../src/features/placement/choose/stored-records.js";
+import { createPlacementMetrics } from "../../src/features/placement/metrics.js";
+import { ClientMetadata, type ClientMetadataDeps } from "../../src/features/placement/steer/ranks/client-metadata.js";
+import { NamedPolicies } from "../../src/features/placement/steer/ranks/named-policies.js";
+import { rankKey } from "../../src/features/placement/steer/ranks/rank.js";
+import { RankKeeper, type RankKeeperDeps } from "../../src/features/placement/steer/ranks/rank-keeper.js";
+import { policyBytesKey, policyHash, policyNameKey, signStoredPolicy } from "../../src/policy/stored-policy.js";
+import { choosePeers } from "../../src/sidecar/probe/choose-peers.js";
+import { KvStore } from "./kv-store.js";
+import { linkReportAbout } from "./links.js";
+import { bareView, fullView } from "./node-views.js";
+import { identity, NOW_MS } from "./records.js";
+import { seededRandom } from "./seeded-random.js";
+import { VirtualTime } from "./virtual-time.js";
+
+const SAME_ZONE_RTT_US = 500;
+const OTHER_ZONE_RTT_US = 10_000;
+/** A Nomad client tells its servers of new metadata after this time. */
+const METADATA_DELAY_MS = 8_000;
+
+export interface HostSpec {
+  zone?: string;
+  usdPerGb?: number;
+  pool?: string;
+  datacenter?: string;
+  consulDatacenter?: string;
+  /** The Nomad client claims to run beside this Consul node. */
+  claims?: string;
+  runsDatabase?: boolean;
+  lacksSidecar?: boolean;
+  isDown?: boolean;
+  writeError?: NomadError | undefined;
+}
+
+interface Host extends HostSpec {
+  name: string;
+  signed: Required<Pick<NodeView, "beacon" | "state">> & NodeView;
+  meta: Map<string, string>;
+  modifyIndex: number;
+}
+
+export class RankedCluster {
+  readonly time = new VirtualTime(NOW_MS);
+  readonly kv = new KvStore();
+  readonly hosts: Host[];
+  isViewStale = false;
+  holdsLock = true;
+  writes = 0;
+  listings = 0;
+  #running = new AbortController();
+  #views: NodeView[] | undefined;
+
+  constructor(specs: readonly HostSpec[]) {
+    this.hosts = specs.map((spec, i) => {
+      const name = `node-${i + 1}`;
+      const signed = fullView({ name, key: i + 1, workloads: 0 }) as Host["signed"];
+      return { name, signed, meta: new Map(), modifyIndex: 1, ...spec };
+    });
+  }
+
+  change(index: number, spec: HostSpec): void {
+    Object.assign(this.hosts[index] as Host, spec).modifyIndex += 1;
+    this.#views = undefined;
+  }
+
+  /** Returns one character for each client: its rank in Nomad, or "-". */
+  ranks(policy: string): string {
+    return this.hosts.map(({ meta }) => meta.get(rankKey(policy)) ?? "-").join("");
+  }
+
+  async store(name: string, policy: object): Promise<void> {
+    const bytes = Buffer.from(JSON.stringify({ version: 2, name, mode: "enforce", ...policy }));
+    const record = { name, hash: policyHash(bytes), sizeBytes: bytes.length, putAtMs: NOW_MS, putBy: "test" };
+    await this.kv.kvPut(policyBytesKey(record.hash), bytes);
+    await this.kv.kvPut(policyNameKey(name), signStoredPolicy({ kind: "file", ...record }, identity(1)));
+  }
+
+  /** Replaces the leader with a new one that ranks by these policies. */
+  lead(...names: string[]): RankKeeper {
+    const { time, kv } = this;
+    // The wall clock stands still, so that the records stay valid.
+    const clock = { nowMs: () => NOW_MS, monoMs: () => time.monoMs(), sleep: time.sleep.bind(time) };
+    const catalog = {
+      nodes: async () => ({ value: this.hosts }),
+      serviceInstances: async () => ({
+        value: this.hosts.filter(({ runsDatabase }) => runsDatabase).map(({ name }) => ({ node: name, checks: [] })),
+      }),
+    } as unknown as Pick<RankKeeperDeps["consul"], "nodes" | "serviceInstances">;
+    const keeper = new RankKeeper({
+      names,
+      policies: new NamedPolicies({ stored: storedRecordsInConsul(kv), wasm: {} }),
+      clusterPolicy: undefined,
+      metadata: new ClientMetadata({ nomad: this.#nomad(), clock }),
+      consul: Object.assign(kv, catalog),
+      nodes: async () => (this.isViewStale ? undefined : (this.#views ?? this.resample(0))),
+      leads: () => "dc1",
+      stillLeads: async () => this.holdsLock,
+      onRound: () => {},
+      clock,
+      metrics: createPlacementMetrics(new Registry()),
+      logger: { info: () => {}, warn: () => {} },
+    });
+    this.#running.abort();
+    this.#running = new AbortController();
+    void keeper.run(this.#running.signal);
+    return keeper;
+  }
+
+  /** Lets each node choose its peers for this half hour, and measure them with up to 0.4 ms of noise. */
+  resample(epoch: number): NodeView[] {
+    const random = seededRandom(epoch);
+    const report = linkReportAbout(1);
+    const measuring = this.hosts.filter(({ lacksSidecar }) => !lacksSidecar);
+    const members = measuring.map(({ name }) => name);
+    const views = this.hosts.map(({ name, zone, usdPerGb, signed, lacksSidecar }): NodeView => {
+      if (lacksSidecar) return bareView(name);
+      const rttUs = (peer: Host) =>
+        (peer.zone === zone ? SAME_ZONE_RTT_US : OTHER_ZONE_RTT_US) + Math.round(400 * random());
+      const estimates = new Map(measuring.map((peer) => [peer.name, rttUs(peer)]));
+      const chosen = choosePeers({ self: name, members, seed: "dc1", epoch }, estimates);
+      const links = measuring
+        .filter((peer) => chosen.includes(peer.name))
+        .map((peer) => {
+          const us = rttUs(peer);
+          const rtt = { minUs: us, p50Us: us, p95Us: us, p99Us: us };
+          return { ...report, peer: peer.name, peerKey: peer.signed.state.key.hex, rtt };
+        });
+      const { beacon, state } = signed;
+      const price = usdPerGb === undefined ? { isDefaultPrice: true as const } : { priceMicroUsdPerGb: usdPerGb * 1e6 };
+      return {
+        ...signed,
+        beacon: { ...beacon, record: { ...beacon.record, ...price } },
+        state: { ...state, record: { ...state.record, links, nomadNodeId: name } },
+      };
+    });
+    this.#views = withNetworkValues(views, NOW_MS);
+    return this.#views;
+  }
+
+  /** A client's ID is the name of its host. */
+  #nomad(): ClientMetadataDeps["nomad"] {
+    const hostOf = (id: string) => this.hosts.find(({ name }) => name === id) as Host;
+    return {
+      clients: async () => {
+        this.listings += 1;
+        return this.hosts.map(({ name, modifyIndex, isDown, pool = "default", datacenter = "dc1" }) => ({
+          id: name,
+          modifyIndex,
+          isReady: !isDown,
+          isEligible: true,
+          pool,
+          datacenter,
+        }));
+      },
+      node: async (id) => {
+        const { meta, claims = id, consulDatacenter = "dc1" } = hostOf(id);
+        const attributes = new Map(
+          Object.entries({ "unique.consul.name": claims, "consul.datacenter": consulDatacenter }),
+        );
+        return { meta, attributes } as unknown as NomadNode;
+      },
+      setNodeMeta: async (id, meta) => {
+        const host = hostOf(id);
+        this.writes += 1;
+        if (host.writeError !== undefined) throw host.writeError;
+        this.time.after(METADATA_DELAY_MS, () => {
+          for (const [key, value] of Object.entries(meta)) {
+            if (value === null) host.meta.delete(key);
+            else host.meta.set(key, value);
+          }
+          host.modifyIndex += 1;
+        });
+      },
+    };
+  }
+}
