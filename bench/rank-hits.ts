@@ -1,0 +1,166 @@
+/**
+ * Measures where a real Nomad server places jobs that have the blocks of `policy render`. NOMAD_BIN selects its version.
+ * Each trial draws its nodes from 300 mock clients with random fill levels, and has metadata keys of its own.
+ */
+import { randomUUID } from "node:crypto";
+import type { NomadAgent } from "../src/dev/agents/nomad-agent.js";
+import { rankByBands } from "../src/features/placement/steer/ranks/bands.js";
+import { rankAffinities } from "../src/features/placement/steer/ranks/blocks.js";
+import { rankKey } from "../src/features/placement/steer/ranks/rank.js";
+import { eventually, startTestCluster, stopTestCluster } from "../test/harness/cluster.js";
+import { type Random, seededRandom } from "../test/harness/seeded-random.js";
+import { type Layout, LAYOUTS, percentByChance } from "./rank-hits/layouts.js";
+import { CLIENT_SIZE, type MockClient, registerClients } from "./rank-hits/mock-clients.js";
+import { runBench } from "./report.js";
+
+const CLIENTS = 300;
+/** A small trial stays in one Nomad datacenter, which spares the scheduler the other clients. */
+const DATACENTER_SIZE = 10;
+const MAX_FILL = 0.9;
+const BLOCKS = {
+  default: (policy: string) => rankAffinities(policy),
+  counted: rankAffinities,
+};
+type Blocks = keyof typeof BLOCKS;
+
+interface Trial {
+  name: string;
+  layout: Layout;
+  datacenter: string;
+  bandByClient: ReadonlyMap<string, number>;
+}
+
+const datacenterOf = (index: number) => `mock-${Math.floor(index / DATACENTER_SIZE)}`;
+const bandKey = (trial: string) => `unique.band.${trial}`;
+
+/** Draws the trial's nodes, and gives them the ranks that the placement leader would. */
+function drawTrial(name: string, layout: Layout, clients: readonly MockClient[], random: Random): Trial {
+  const isSmall = layout.bands.reduce((sum, size) => sum + size) <= DATACENTER_SIZE;
+  const datacenter = isSmall ? datacenterOf(random() * CLIENTS) : "*";
+  const free = clients.filter((client) => !isSmall || client.datacenter === datacenter);
+  const nodes = layout.bands.flatMap((size, band) =>
+    Array.from({ length: size }, () => ({ band, ...(free.splice(random() * free.length, 1)[0] as MockClient) })),
+  );
+  const ranks = rankByBands(
+    nodes.map(({ id, band }) => ({ id, state: "good", scorePpm: -band, isSchedulable: true, rank: undefined })),
+    1,
+  );
+  for (const { id, band, meta } of nodes) {
+    meta[rankKey(name)] = String(ranks.get(id));
+    meta[bandKey(name)] = String(band);
+  }
+  return { name, layout, datacenter, bandByClient: new Map(nodes.map(({ id, band }) => [id, band])) };
+}
+
+function groupOf(count: number, size: number, blocks: object) {
+  const task = { Name: "idle", Driver: "raw_exec", Resources: { CPU: size, MemoryMB: size } };
+  return { Name: `count-${count}`, Count: count, Update: { MaxParallel: 0 }, Tasks: [task], ...blocks };
+}
+
+/** Registers the job, and returns the IDs of each group's clients. */
+async function place(
+  nomad: NomadAgent,
+  id: string,
+  datacenter: string,
+  groups: ReturnType<typeof groupOf>[],
+): Promise<string[][]> {
+  const body = JSON.stringify({ Job: { ID: id, Type: "service", Datacenters: [datacenter], TaskGroups: groups } });
+  const response = await nomad.request("/v1/jobs", { method: "PUT", body });
+  if (!response.ok) throw new Error(await response.text());
+  const { JobModifyIndex } = (await response.json()) as { JobModifyIndex: number };
+  return eventually(async () => {
+    const path = `/v1/job/${id}/allocations?index=${JobModifyIndex}&wait=1s`;
+    const allocations = await nomad.getJson<{ TaskGroup: string; NodeID: string }[]>(path);
+    if (allocations.length < groups.reduce((sum, { Count }) => sum + Count, 0))
+      throw new Error(`${id} is not placed: ${await nomad.getText(`/v1/job/${id}/evaluations`)}`);
+    return groups.map(({ Name }) =>
+      allocations.filter(({ TaskGroup }) => TaskGroup === Name).map(({ NodeID }) => NodeID),
+    );
+  });
+}
+
+/** Returns each group's share of hits, and whether all its copies are on one node. */
+async function runTrial(nomad: NomadAgent, { name, layout, datacenter, bandByClient }: Trial, blocks: Blocks) {
+  const { counts, spread, excludesBest, wantedBands = 1 } = layout;
+  const attribute = `\${meta.${bandKey(name)}}`;
+  const firstBand = excludesBest ? 1 : 0;
+  const targets = spread === "targets" ? ["0", "1"].map((Value) => ({ Value, Percent: 50 })) : [];
+  const groups = counts.map((count) =>
+    groupOf(count, 10, {
+      Affinities: BLOCKS[blocks](name, count),
+      Constraints: [{ LTarget: attribute, Operand: ">=", RTarget: String(firstBand) }],
+      Spreads: spread && [{ Attribute: attribute, Weight: 50, SpreadTarget: targets }],
+    }),
+  );
+  return (await place(nomad, `${name}-${blocks}`, datacenter, groups)).map((ids) => {
+    const bands = ids.map((id) => bandByClient.get(id) ?? -1);
+    if (bands.some((band) => band < firstBand)) throw new Error(`${name} breaks the job's own constraint`);
+    const count = ids.length;
+    const wanted = bands.filter((band) => band < wantedBands).length;
+    const hits = spread ? Math.ceil(count / 2) + Math.min(wanted, count - wanted) : wanted;
+    return { count, hitShare: hits / count, isStacked: count > 1 && new Set(ids).size === 1 };
+  });
+}
+
+async function measureLayout(nomad: NomadAgent, layout: Layout, trials: readonly Trial[], signal: AbortSignal) {
+  const row: Record<string, string | number> = { layout: layout.name, counts: layout.counts.join(" ") };
+  let stacked = 0;
+  for (const blocks of Object.keys(BLOCKS) as Blocks[]) {
+    const percentByCount = new Map<number, number>();
+    for (const trial of trials) {
+      signal.throwIfAborted();
+      for (const { count, hitShare, isStacked } of await runTrial(nomad, trial, blocks)) {
+        percentByCount.set(count, (percentByCount.get(count) ?? 0) + (100 * hitShare) / trials.length);
+        if (isStacked) stacked += 1;
+      }
+    }
+    row[blocks] = [...percentByCount.values()].map((percent) => percent.toFixed(0)).join(" ");
+  }
+  console.error(`measured: ${layout.name}`);
+  return { ...row, chance: percentByChance(layout), stacked };
+}
+
+await runBench({ trials: 100, seed: 1, only: "" }, async (flags, signal) => {
+  const random = seededRandom(flags.seed);
+  const clients = Array.from({ length: CLIENTS }, (_, i): MockClient => ({
+    id: randomUUID(),
+    datacenter: datacenterOf(i),
+    meta: {},
+  }));
+  const series = LAYOUTS.filter(({ name }) => name.includes(flags.only)).map((layout, i) => ({
+    layout,
+    trials: Array.from({ length: flags.trials }, (_, n) => drawTrial(`t${i}-${n}`, layout, clients, random)),
+  }));
+  // The mock clients send no heartbeats.
+  const nomadConfig = () => ({ server: { heartbeat_grace: "24h", enable_event_broker: false } });
+  const cluster = await startTestCluster({ nodes: 1, sidecars: false, nomad: true, nomadConfig, signal });
+  try {
+    const [server] = cluster.nodes;
+    if (!server?.nomad) throw new Error("the cluster has no Nomad");
+    const { nomad, address, ports } = server;
+    await registerClients(address, ports.nomadRpc, clients);
+    for (const { id, datacenter } of clients) {
+      const Constraints = [{ LTarget: "${node.unique.id}", Operand: "=", RTarget: id }];
+      await place(nomad, `fill-${id}`, datacenter, [
+        groupOf(1, 10 + Math.round(random() * MAX_FILL * CLIENT_SIZE), { Constraints }),
+      ]);
+    }
+    const rows = [];
+    for (const { layout, trials } of series) rows.push(await measureLayout(nomad, layout, trials, signal));
+    return {
+      title: `Copies on the wanted nodes, with Nomad ${cluster.nomadBinary?.version}`,
+      method: `Percent for each count, over ${flags.trials} trials. Each node is 0 to 90 % full.`,
+      columns: [
+        { key: "layout", heading: "layout" },
+        { key: "counts", heading: "counts" },
+        { key: "chance", heading: "by chance" },
+        { key: "default", heading: "default blocks" },
+        { key: "counted", heading: "with --count" },
+        { key: "stacked", heading: "groups on one node" },
+      ],
+      rows,
+    };
+  } finally {
+    await stopTestCluster(cluster);
+  }
+});
