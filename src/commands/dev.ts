@@ -36,6 +36,7 @@ import { projectRoot } from "../dev/project-root.js";
 import { requestStart, serveStartRequests } from "../dev/start-node.js";
 import { checkJobNode, runSidecarJob, writeJobEnvironment } from "../dev/agents/job-node.js";
 import { MARKET_NODES, MARKET_NOTICE, marketEnvironment } from "../dev/agents/market.js";
+import { writeNomadCommand } from "../dev/agents/nomad-command.js";
 import { waitFor } from "../dev/agents/readiness.js";
 import { SETTINGS } from "../settings.js";
 
@@ -165,6 +166,7 @@ export default class Dev extends BaseCommand {
         // A reporting period of one minute lets the user see a traffic report soon after the start.
         sidecarEnv: (index) => ({
           IBRL_USAGE_PERIOD: "1m",
+          ...(canRunWorkloads && { IBRL_NOMAD_POLICIES: "cost-optimized,low-latency,near-db" }),
           ...(flags.market && marketEnvironment(index)),
           ...settings,
         }),
@@ -204,7 +206,9 @@ export default class Dev extends BaseCommand {
   /** Starts Nomad and tells the user the outcome. Resolves with false if the cluster has to run without Nomad. */
   async #addNomad(cluster: LocalCluster, progress: Progress): Promise<boolean> {
     try {
-      await cluster.addNomad(inBackground(progress));
+      const binary = await cluster.addNomad(inBackground(progress));
+      const agent = cluster.nodes.find(({ nomad }) => nomad !== null)?.nomad;
+      if (agent) writeNomadCommand(cluster.folder, binary.path, agent.httpUrl);
       progress.note(await nomadNotice(cluster));
       return true;
     } catch (error) {

@@ -37,6 +37,7 @@ import PolicyGet from "./policy/get.js";
 import PolicyList from "./policy/list.js";
 import PolicyPut from "./policy/put.js";
 import PolicyRank from "./policy/rank.js";
+import PolicyRender from "./policy/render.js";
 import PolicyReplay from "./policy/replay.js";
 import Probe from "./probe.js";
 import ProofExport from "./proof/export.js";
@@ -94,6 +95,7 @@ export const COMMANDS: Record<string, Command.Class> = {
   "policy:list": PolicyList,
   "policy:put": PolicyPut,
   "policy:rank": PolicyRank,
+  "policy:render": PolicyRender,
   "policy:replay": PolicyReplay,
   probe: Probe,
   "proof:export": ProofExport,

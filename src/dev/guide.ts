@@ -4,6 +4,7 @@ import { isVersionAtLeast } from "./binaries/program.js";
 import { type UnexpectedExit, isFullyStopped, isFullyRunning } from "./exit-watcher.js";
 import { DevError, reasonOf } from "./dev-error.js";
 import { formatElapsed } from "./progress.js";
+import { nomadCommandPath } from "./agents/nomad-command.js";
 import type { LocalCluster, LocalNode } from "./local-cluster.js";
 import type { ProcessExit } from "./agents/managed-process.js";
 
@@ -190,6 +191,10 @@ function faultExampleLines(program: string, node: string): string[] {
 
 function workloadExampleLines(cluster: LocalCluster, program: string): string[] {
   return [
+    "Place your own Nomad job by a policy. Paste the blocks that this prints into its file:",
+    `  ${program} policy render cost-optimized`,
+    `This cluster's nomad command is ${nomadCommandPath(cluster.folder)}.`,
+    "",
     "When Nomad is ready, run a workload on the best node:",
     // If the cluster is not on the default ports, the token's variable was already printed with the addresses.
     ...(cluster.shift === 0 ? shellExportLines(cluster, 0).filter((line) => line.includes("IBRL_API_TOKEN_FILE")) : []),

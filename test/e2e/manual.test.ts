@@ -43,7 +43,7 @@ let fault: ChildProcess | undefined;
 async function startCluster(isMarket: boolean): Promise<void> {
   devOutput = "";
   directory = mkdtempSync(join(tmpdir(), "ibrl-manual-"));
-  symlinkSync(join(root, "bin"), join(directory, "bin"));
+  for (const name of ["bin", "nomad"]) symlinkSync(join(root, name), join(directory, name));
   writeFileSync(join(directory, "hypercore"), `#!/bin/sh\nexec '${process.execPath}' '${root}/bin/run.js' "$@"\n`, {
     mode: 0o755,
   });
@@ -107,6 +107,7 @@ function adaptToCluster(command: string): string {
     .replace(/ -f$/, "")
     .replace("127.0.0.1:8001", webUi)
     .replace("127.0.0.1:8500", consul)
+    .replace(/^DIRECTORY/, clusterDirectory())
     .replace("--kill ", `--kill ${clusterDirectory()}/`);
 }
 

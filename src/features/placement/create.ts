@@ -16,6 +16,7 @@ import { ChosenNodeCheck } from "./choose/recheck.js";
 import { ReservationStore } from "./choose/reservations.js";
 import { EligibilityKeeper } from "./steer/eligibility-keeper.js";
 import { classifyNodes } from "./steer/node-conditions.js";
+import { createRankKeeper } from "./steer/ranks/create.js";
 import type { PlacementConfig } from "./config.js";
 import { JobPlacement } from "./job-placement.js";
 import { JobLocks } from "./job/job-locks.js";
@@ -88,7 +89,7 @@ export function createPlacement(core: Core, inputs: PlacementConfig): Feature {
     self,
     clock,
     drivers: settings.jobDrivers,
-    writesNodes: settings.eligibility === "on",
+    writesNodes: settings.eligibility === "on" || settings.rankedPolicies.length > 0,
     hasOtherPlacer: async () => (await nodes()).some((node) => node.name !== self.nodeRef?.node && isPlacer(node)),
   });
 
@@ -98,8 +99,12 @@ export function createPlacement(core: Core, inputs: PlacementConfig): Feature {
     const templates = loadJobTemplates(settings, logger);
     const namespace = nomadSettingsFrom(core.settings.nomadEnv).namespace ?? "default";
     placer = new Placer({ nomad, namespace, placement, locks, outcomes, templates, settings, clock, logger });
-  } else if (settings.eligibility !== "off")
-    logger.warn({}, "--nomad-eligibility has no effect on this sidecar, because it lacks --enable-placement");
+  } else {
+    if (settings.eligibility !== "off")
+      logger.warn({}, "--nomad-eligibility has no effect on this sidecar, because it lacks --enable-placement");
+    if (settings.rankedPolicies.length > 0)
+      logger.warn({}, "--nomad-policies has no effect on this sidecar, because it lacks --enable-placement");
+  }
 
   const workloads = new WorkloadCalls({
     placer: placer && {
@@ -141,17 +146,20 @@ type LeaderLoopDeps = Pick<PlacementLeaderDeps, "nomad" | "selection" | "placeme
 
 /** Every sidecar with --enable-placement runs these loops, but they act only while it holds the leader lock. */
 function createLeaderLoops(
-  { agents, self, view, runtime }: Core,
-  { settings, metrics, clusterPolicy }: PlacementConfig,
+  core: Core,
+  inputs: PlacementConfig,
   { nomad, nodes, selection, placement, stopClaims, outcomes, wasm, permissions, workloads, down }: LeaderLoopDeps,
 ): Loops {
+  const { agents, self, view, runtime } = core;
+  const { settings, metrics, clusterPolicy } = inputs;
   const { clock, logger, random } = runtime;
   const { consul, consulHealth, leftOut } = agents;
-  const lock = new LeaderLock({
+  const lock: LeaderLock = new LeaderLock({
     consul,
     clock,
     self,
     eligibility: settings.eligibility,
+    ranks: () => ranks.status(),
     mayLead: () => permissions.mayLead(),
   });
   const leader = new PlacementLeader({
@@ -171,6 +179,9 @@ function createLeaderLoops(
     metrics,
     logger,
   });
+  const leads = () => (leader.isLeading ? self.nodeRef?.datacenter : undefined);
+  const stillLeads = (signal: AbortSignal) => lock.stillHeld(signal);
+  const ranks = createRankKeeper(core, inputs, { nodes, wasm, leads, stillLeads });
   const eligibility = new EligibilityKeeper({
     mode: settings.eligibility,
     consul,
@@ -178,8 +189,8 @@ function createLeaderLoops(
     clock,
     logger,
     onRound: consulHealth.health("nomad eligibility").onResult,
-    leads: () => (leader.isLeading ? self.nodeRef?.datacenter : undefined),
-    stillLeads: (signal) => lock.stillHeld(signal),
+    leads,
+    stillLeads,
     conditions: async () => {
       const views = await nodes();
       const nowMs = clock.nowMs();
@@ -194,6 +205,7 @@ function createLeaderLoops(
     "placer permissions": (signal) => permissions.run(signal),
     placement: (signal) => leader.run(signal),
     eligibility: (signal) => eligibility.run(signal),
+    ranks: (signal) => ranks.run(signal),
     "down workloads": every(clock, DOWN_CHECK_INTERVAL_MS, reportDown, {
       onResult: (error) => error && logger.debug({ err: error }, "could not list the workloads that are down"),
     }),

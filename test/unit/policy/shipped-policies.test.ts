@@ -19,9 +19,10 @@ type Offer = Partial<Candidate>;
 
 const POLICIES = new Map([
   ["default", defaultPolicy({ hasPrices: true })],
-  ...[...shippedPolicies()].map(
-    ([name, path]) => [name, evaluator(JSON.parse(readFileSync(path, "utf8")) as object)] as const,
-  ),
+  // These offers have no link to a database, so rank-keeper.test.ts tests near-db.
+  ...[...shippedPolicies()]
+    .filter(([name]) => name !== "near-db")
+    .map(([name, path]) => [name, evaluator(JSON.parse(readFileSync(path, "utf8")) as object)] as const),
 ]);
 const SEEDED = { seed: 68, numRuns: 100 };
 const DECIDER = { node: "node-1", datacenter: "dc1" };

@@ -69,6 +69,8 @@ export interface LeaderLockDeps {
   self: Pick<Self, "nodeRef">;
   /** The lock's value shows this sidecar's --nomad-eligibility to the other nodes. */
   eligibility?: string;
+  /** The value also shows the status of each policy in --nomad-policies. */
+  ranks?: () => readonly object[];
   /** While this returns false, the sidecar leaves the lock to the others. */
   mayLead?: () => Promise<boolean>;
 }
@@ -116,7 +118,12 @@ export class LeaderLock {
     if (this.#session === undefined || clock.monoMs() - this.#session.renewedAtMs > RENEW_INTERVAL_MS)
       await this.stillHeld(signal);
     if (this.#state.role !== "leader" && this.#session !== undefined) {
-      const value = JSON.stringify({ node: nodeRef.node, eligibility: this.deps.eligibility, withoutNode: [] });
+      const value = JSON.stringify({
+        node: nodeRef.node,
+        eligibility: this.deps.eligibility,
+        ranks: this.deps.ranks?.(),
+        withoutNode: [],
+      });
       if (await consul.acquireLock(key, this.#session.id, value, { signal })) this.#state = { role: "leader", value };
     }
     return this.#state.role === "leader";
@@ -133,6 +140,7 @@ export class LeaderLock {
     const value = JSON.stringify({
       node: nodeRef.node,
       eligibility: this.deps.eligibility,
+      ranks: this.deps.ranks?.(),
       withoutNode: [...withoutNode]
         .slice(0, MAX_PUBLISHED_BLOCKED_JOBS)
         .map(([job, reason]) => [job, reason.slice(0, MAX_REASON_LENGTH)]),

@@ -1,0 +1,51 @@
+/** Finds out why the blocks of `policy render` might not do what the user expects. */
+import { referencedServiceNames, serviceWarnings } from "../../features/placement/choose/service-nodes.js";
+import { shippedPolicies } from "../../features/placement/job/packaged-files.js";
+import { isLeaderLockKey } from "../../features/placement/move/leader-lock.js";
+import { PlacementError } from "../../features/placement/placement-error.js";
+import { NamedPolicies } from "../../features/placement/steer/ranks/named-policies.js";
+import { parseRankStatus } from "../../features/placement/steer/ranks/rank-status.js";
+import { decideForRanks } from "../../features/placement/steer/ranks/standings.js";
+import { AgentError } from "../../agents/agent-error.js";
+import { ApiError } from "../../api/messages/api-error.js";
+import { UsageError } from "../command/failure.js";
+import type { SourceFlags } from "../flags/flags.js";
+import { rankStatusWarnings, unsharedRuleWarnings } from "../views/work/rank-warnings.js";
+import { type PlacementSource, withPlacementSource } from "./placement-source.js";
+import { readNodes } from "./source.js";
+
+/**
+ * A job file is often written far from the cluster, so a shipped policy needs no connection. Rejects with UsageError if
+ * there is no such policy, and with ApiError or ConsulError if it cannot be looked up.
+ */
+export async function readRankWarnings(name: string, flags: SourceFlags): Promise<string[]> {
+  try {
+    return await withPlacementSource(flags, (source) => warningsOfCluster(name, source));
+  } catch (error) {
+    if (error instanceof PlacementError) throw new UsageError(`Cannot render: ${error.message}.`);
+    if (!(error instanceof ApiError || error instanceof AgentError) || !shippedPolicies().has(name)) throw error;
+    return [`Cannot check whether the ranks of ${name} are being written: ${error.message}`];
+  }
+}
+
+async function warningsOfCluster(name: string, source: PlacementSource): Promise<string[]> {
+  const named = new NamedPolicies({ stored: source.stored, wasm: {} });
+  try {
+    const policies = { spawn: await named.open(name) };
+    const [nodes, documents] = await Promise.all([readNodes(source), source.stored.eligibility()]);
+    const lock = documents.find((document) => isLeaderLockKey(document.name));
+    const status = lock && parseRankStatus(lock.value, name);
+    // A leader that ranks by the policy reports on its services, which this reader's token might not be able to see.
+    const names = status === undefined ? referencedServiceNames(policies) : [];
+    const services = names.length === 0 ? new Map<string, string[]>() : await source.services(names);
+    const { priceWarning } = await decideForRanks({ nodes, policies, services, nowMs: Date.now() });
+    return [
+      ...rankStatusWarnings(name, status),
+      ...serviceWarnings(services, nodes),
+      ...(priceWarning === undefined ? [] : [priceWarning]),
+      ...unsharedRuleWarnings(policies.spawn.policy),
+    ];
+  } finally {
+    await named.close();
+  }
+}

@@ -1,0 +1,26 @@
+/** Words the warnings of `policy render`. */
+import type { RankStatus } from "../../../features/placement/steer/ranks/rank-status.js";
+import type { Policy } from "../../../policy/file/policy.js";
+
+/** `status` is undefined if there is no placement leader, or if it does not rank by the policy. */
+export function rankStatusWarnings(name: string, status: RankStatus | undefined): readonly string[] {
+  const notWritten = `The ranks of ${name} are not being written.`;
+  if (status === undefined)
+    return [`${notWritten} Run sidecars with --enable-placement, and add ${name} to --nomad-policies on each of them.`];
+  return status.problem === undefined
+    ? status.warnings
+    : [`${notWritten} The placement leader says: ${status.problem}`];
+}
+
+/** All jobs share one rank, so it cannot express what depends on a job. A WebAssembly module has no such rules. */
+export function unsharedRuleWarnings(policy: Policy | undefined): string[] {
+  if (policy === undefined) return [];
+  const { antiAffinity, spread, limits, rebalance, scoring } = policy;
+  return [
+    antiAffinity && "Ranks ignore rules.anti_affinity. Use Nomad's distinct_hosts or distinct_property.",
+    spread && "Ranks ignore rules.spread. Use Nomad's spread block.",
+    limits.freeBandwidthKbit !== undefined && "Ranks apply rules.min_bandwidth_mbit, but reserve no bandwidth.",
+    rebalance && 'Ranks ignore rebalance. To move running copies, put ibrl_follow_ranks = "true" in the job\'s meta.',
+    scoring.prefer.length > 0 && "Ranks ignore scoring.prefer, so Nomad chooses among nodes with equal scores.",
+  ].filter((warning) => typeof warning === "string");
+}

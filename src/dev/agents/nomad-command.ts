@@ -1,0 +1,18 @@
+/** Gives the user a `nomad` command for the local cluster, whose binary is usually not in the PATH. */
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+
+export function nomadCommandPath(runFolder: string): string {
+  return join(runFolder, "nomad");
+}
+
+/** The script sets the address itself, so that it cannot reach a real cluster that the user's shell points to. */
+export function writeNomadCommand(runFolder: string, binary: string, url: string): void {
+  const quoted = `'${binary.replaceAll("'", "'\\''")}'`;
+  const lines = [
+    "#!/bin/sh",
+    "unset NOMAD_TOKEN NOMAD_NAMESPACE NOMAD_REGION",
+    `NOMAD_ADDR=${url} exec ${quoted} "$@"`,
+  ];
+  writeFileSync(nomadCommandPath(runFolder), `${lines.join("\n")}\n`, { mode: 0o755 });
+}
