@@ -57,8 +57,11 @@ job "hypercore-ibrl" {
     stagger      = "30s"
     # Nomad 1.11 and later uses this instead of stagger: it waits until a sidecar has been healthy for this time.
     min_healthy_time = "30s"
-    # Without this, each evaluation after a failed deployment would update one more host.
-    auto_revert = true
+    # A bad update must wait at its first host until the next run, and not fail. After a failed deployment, Nomad 1.11.3
+    # updates one more host at each evaluation, and starts no deployment for later versions of the job.
+    healthy_deadline  = "8760h"
+    progress_deadline = "8761h"
+    auto_revert       = true
   }
 
   group "sidecar" {

@@ -227,15 +227,9 @@ variable "beacon_events" {
 }
 
 variable "stagger" {
-  description = "Time between the updates of two hosts, at most 10m. Make it longer than a sidecar takes to start."
+  description = "Time between the updates of two hosts. Make it longer than a sidecar takes to start."
   type        = string
   default     = "30s"
-}
-
-variable "healthy_deadline" {
-  description = "Nomad 1.11 reverts an update if a sidecar is not healthy after this time. Above stagger, and below 20m."
-  type        = string
-  default     = "15m"
 }
 
 variable "release" {
@@ -346,11 +340,12 @@ job "hypercore-ibrl" {
     max_parallel = 1
     stagger      = var.stagger
     # Nomad 1.11 and later uses this instead of stagger: it waits until a sidecar has been healthy for this time.
-    min_healthy_time  = var.stagger
-    healthy_deadline  = var.healthy_deadline
-    progress_deadline = "20m"
-    # Without this, each evaluation after a failed deployment would update one more host.
-    auto_revert = true
+    min_healthy_time = var.stagger
+    # A bad update must wait at its first host until the next run, and not fail. After a failed deployment, Nomad 1.11.3
+    # updates one more host at each evaluation, and starts no deployment for later versions of the job.
+    healthy_deadline  = "8760h"
+    progress_deadline = "8761h"
+    auto_revert       = true
   }
 
   dynamic "group" {

@@ -91,9 +91,6 @@ beacon_events = ""
 # Nomad waits this time between the updates of two hosts. Make it longer than a sidecar takes to start.
 stagger = "30s"
 
-# Nomad 1.11 reverts an update if a sidecar is not healthy after this time. Keep it above stagger, and below 20m.
-healthy_deadline = "15m"
-
 # This can be any text. A new text restarts the sidecars, one host after the other. Change it after each update of the package,
 # or add -var release=TEXT to the command.
 release = "1"
