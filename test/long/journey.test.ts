@@ -2,7 +2,7 @@
  * Follows an operator from the install to the uninstall, on Nomad 1.11.3. Consul and Nomad have ACLs and mTLS. Every
  * token and setting comes from the manual, except for shorter waits. The tests continue from one another.
  */
-import { readFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { killNode } from "../../src/dev/disturb-node.js";
@@ -21,6 +21,17 @@ const READER = "curl -fsS --cacert ibrl-ca.pem --cert reader.pem --key reader-ke
 /** report-traffic.md asks for Nomad's default capabilities and net_admin. */
 const CAPABILITIES =
   "audit_write chown dac_override fowner fsetid kill mknod net_bind_service setfcap setgid setpcap setuid sys_chroot net_admin";
+const ORDINARY_GROUP = `
+group "api" {
+  task "main" {
+    driver = "exec"
+    config {
+      command = "/usr/bin/sleep"
+      args    = ["86400"]
+    }
+  }
+}
+`;
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl", "nft", "openssl");
 const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
@@ -58,13 +69,23 @@ step("the install places every sidecar at once", async () => {
   keys = await lab.keysWith("exec", 3);
 });
 
-step("an update without Consul's address stops at the first node, and is reverted", async () => {
+step("an update without Consul's address waits at the first node, until the next run repairs it", async () => {
   const before = (await sidecars()).map(({ ID }) => ID);
-  const { code } = await lab.attempt(
+  await lab.run(
     "grep -v consul_http_addr ibrl.vars.hcl > bad.vars.hcl",
-    `NOMAD_VAR_healthy_deadline=60s ${RUN_JOB.replace("ibrl.vars", "bad.vars")}`,
+    RUN_JOB.replace("-var-file=ibrl", "-detach -var-file=bad"),
   );
-  expect(code).toBe(1);
+  await eventually(async () => {
+    const updated = (await sidecars()).find(({ ID }) => !before.includes(ID));
+    const checks = await lab.readNomad<Record<string, { Check: string; Status: string }>>(
+      `/v1/client/allocation/${updated?.ID}/checks`,
+    );
+    expect(Object.values(checks).filter(({ Status }) => Status !== "success")).toMatchObject([{ Check: "joined" }]);
+  }, WAIT);
+  // Neither an evaluation nor many times `stagger` lets Nomad go on.
+  await lab.run("nomad job eval -detach hypercore-ibrl");
+  await sleep(20_000);
+  await lab.run(RUN_JOB);
   expect(await lab.keysWith("exec", 3)).toEqual(keys);
   expect((await sidecars()).filter(({ ID }) => before.includes(ID))).toHaveLength(2);
 });
@@ -144,6 +165,33 @@ step("a placer whose tokens lose permissions names them, and recovers", async ()
   await lab.run(fromJobPage("--role placer").slice(0, 3).join("\n").replace("policy create", "policy update"));
   await eventually(async () => expect(await lab.run(readiness)).not.toContain("This host cannot"), WAIT);
   await lab.keysWith("placer", 2);
+});
+
+step("a policy is stored through a placer", async () => {
+  await lab.run(`hypercore policy get near-db | sed 's/db"/postgres"/' > policy.json`, ...fromJobPage("policy put"));
+  expect(await lab.run("hypercore policy list")).toContain("near-postgres");
+});
+
+step("an ordinary job with the pasted blocks runs on the cheapest node", async () => {
+  const blocks = await lab.run(...printedCommands("place-jobs.md", "policy render cost-optimized"));
+  writeFileSync(join(lab.folder.path, "api.nomad.hcl"), `job "api" {\n${blocks}${ORDINARY_GROUP}}\n`);
+  const isBest = async (id: string) => {
+    const { Meta } = await lab.readNomad<{ Meta: Record<string, string> }>(`/v1/node/${id}`);
+    return Meta["unique.ibrl.rank.cost-optimized"] === "1";
+  };
+  await eventually(
+    async () => expect(await Promise.all(["$ID1", "$ID2", "$ID3"].map(isBest))).toEqual([false, false, true]),
+    WAIT,
+  );
+  await lab.run("nomad job run -detach api.nomad.hcl");
+  await lab.expectRunsOn("api", "node-3");
+  await lab.run("nomad job stop -detach api");
+});
+
+step("this month's bill has an amount, and every node stores its monthly totals", async () => {
+  await expectPrints(/^total .*\$[\d.]*[1-9]/m, ...printedCommands("report-traffic.md", "this-month").slice(0, 1));
+  for (const { name } of lab.cluster.nodes)
+    await expectPrints("/month.", `consul kv get -keys ibrl/v1/usage/dc1/${name}/`);
 });
 
 step("a workload is placed by policy, and survives a drain and then a death", async () => {
