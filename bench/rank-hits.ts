@@ -9,7 +9,7 @@ import { rankAffinities } from "../src/features/placement/steer/ranks/blocks.js"
 import { rankKey } from "../src/features/placement/steer/ranks/rank.js";
 import { eventually, startTestCluster, stopTestCluster } from "../test/harness/cluster.js";
 import { type Random, seededRandom } from "../test/harness/seeded-random.js";
-import { type Layout, LAYOUTS, percentByChance } from "./rank-hits/layouts.js";
+import { type Layout, LAYOUTS, nodeCount, percentByChance } from "./rank-hits/layouts.js";
 import { CLIENT_SIZE, type MockClient, registerClients } from "./rank-hits/mock-clients.js";
 import { runBench } from "./report.js";
 
@@ -35,7 +35,7 @@ const bandKey = (trial: string) => `unique.band.${trial}`;
 
 /** Draws the trial's nodes, and gives them the ranks that the placement leader would. */
 function drawTrial(name: string, layout: Layout, clients: readonly MockClient[], random: Random): Trial {
-  const isSmall = layout.bands.reduce((sum, size) => sum + size) <= DATACENTER_SIZE;
+  const isSmall = nodeCount(layout) <= DATACENTER_SIZE;
   const datacenter = isSmall ? datacenterOf(random() * CLIENTS) : "*";
   const free = clients.filter((client) => !isSmall || client.datacenter === datacenter);
   const nodes = layout.bands.flatMap((size, band) =>
@@ -116,11 +116,11 @@ async function measureLayout(nomad: NomadAgent, layout: Layout, trials: readonly
     }
     row[blocks] = [...percentByCount.values()].map((percent) => percent.toFixed(0)).join(" ");
   }
-  console.error(`measured: ${layout.name}`);
+  console.error(JSON.stringify(row));
   return { ...row, chance: percentByChance(layout), stacked };
 }
 
-await runBench({ trials: 100, seed: 1, only: "" }, async (flags, signal) => {
+await runBench({ trials: 50, "large-trials": 15, seed: 1, only: "" }, async (flags, signal) => {
   const random = seededRandom(flags.seed);
   const clients = Array.from({ length: CLIENTS }, (_, i): MockClient => ({
     id: randomUUID(),
@@ -129,7 +129,9 @@ await runBench({ trials: 100, seed: 1, only: "" }, async (flags, signal) => {
   }));
   const series = LAYOUTS.filter(({ name }) => name.includes(flags.only)).map((layout, i) => ({
     layout,
-    trials: Array.from({ length: flags.trials }, (_, n) => drawTrial(`t${i}-${n}`, layout, clients, random)),
+    trials: Array.from({ length: nodeCount(layout) > DATACENTER_SIZE ? flags["large-trials"] : flags.trials }, (_, n) =>
+      drawTrial(`t${i}-${n}`, layout, clients, random),
+    ),
   }));
   // The mock clients send no heartbeats.
   const nomadConfig = () => ({ server: { heartbeat_grace: "24h", enable_event_broker: false } });
@@ -149,7 +151,7 @@ await runBench({ trials: 100, seed: 1, only: "" }, async (flags, signal) => {
     for (const { layout, trials } of series) rows.push(await measureLayout(nomad, layout, trials, signal));
     return {
       title: `Copies on the wanted nodes, with Nomad ${cluster.nomadBinary?.version}`,
-      method: `Percent for each count, over ${flags.trials} trials. Each node is 0 to 90 % full.`,
+      method: `Percent for each count, over ${flags.trials} trials, or ${flags["large-trials"]} above ${DATACENTER_SIZE} nodes. Each node is 0 to 90 % full.`,
       columns: [
         { key: "layout", heading: "layout" },
         { key: "counts", heading: "counts" },

@@ -27,6 +27,8 @@ const SUITES = [
   { name: "churn", command: long("churn"), env: { HYPERCORE_TEST_CHURN_MINUTES: "10" } },
   // This suite tests placement by price beside a placer of release 0.4. It needs root.
   { name: "prices", command: long("prices") },
+  // This suite takes the ranks of --nomad-policies through a leader of release 0.5 and through outages.
+  { name: "ranks", command: long("ranks") },
   // This suite takes 90 minutes, or HYPERCORE_TEST_SOAK_MINUTES. It needs root and nftables.
   { name: "soak", command: long("soak") },
   // This suite places 200 workloads beside a lossy node.

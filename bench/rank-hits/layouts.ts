@@ -20,17 +20,20 @@ export const LAYOUTS: readonly Layout[] = [
   { name: "two zones of 3", bands: [3, 3], counts: ONE_TO_SIX },
   { name: "2 best of 5", bands: [2, 1, 1, 1], counts: ONE_TO_SIX },
   { name: "2 best, 8 tied", bands: [2, 8], counts: ONE_TO_SIX },
-  { name: "2 best, 48 tied", bands: [2, 48], counts: ONE_TO_SIX },
+  { name: "2 best, 48 tied", bands: [2, 48], counts: [1, 3, 6] },
   { name: "lone best of 5", bands: [1, 1, 1, 1, 1], counts: [1] },
   { name: "lone best, 9 tied", bands: [1, 9], counts: [1] },
   { name: "lone best of 5, or the next", bands: [1, 1, 1, 1, 1], wantedBands: 2, counts: [2, 3, 6] },
   { name: "2 best excluded, next 2 of 5", bands: [2, 2, 3], wantedBands: 2, excludesBest: true, counts: [1, 2, 3] },
   { name: "own spread", bands: [3, 3], spread: "even", counts: [2, 3, 4, 6] },
   { name: "own spread, 50 % targets", bands: [3, 3], spread: "targets", counts: [4] },
-  { name: "100 best of 300", bands: [100, 200], counts: [1, 3, 6] },
   { name: "15 best of 300", bands: [15, 285], counts: [1, 3, 6] },
   { name: "2 best of 300", bands: [2, 298], counts: [1, 3, 6] },
 ];
+
+export function nodeCount({ bands }: Layout): number {
+  return bands.reduce((sum, size) => sum + size);
+}
 
 /** Without the blocks Nomad does not know the bands, so it hits as often as the wanted nodes' share of all. */
 export function percentByChance({ bands, wantedBands = 1, excludesBest, spread }: Layout): number | null {

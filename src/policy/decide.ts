@@ -91,9 +91,7 @@ export interface DecideInput extends CandidateContext, Pick<PolicyInputs, "accep
    * nodesWithWarnings().
    */
   warned?: ReadonlyMap<string, string>;
-  /** This replaces values of a candidate before the policies see them. */
-  adjust?: (candidate: Candidate, inputs: PolicyInputs) => Candidate;
-  /** A caller whose nodes are not one cluster builds the candidates itself. */
+  /** A caller whose nodes are not one cluster, or that corrects their values, builds the candidates itself. */
   candidatesFor?: (needed: PolicyInputs) => Candidate[];
   /** The default is areReputationsPending(). */
   unrated?: boolean;
@@ -230,7 +228,7 @@ async function decideFromViews(input: DecideInput): Promise<Decision> {
   const { nodes, policies, nowMs, request = {}, among } = input;
   const declared = policyInputsOf(filePoliciesOf(policies), request.job);
   const needed = request.traffic === undefined ? declared : { ...declared, traffic: request.traffic };
-  const all = input.candidatesFor?.(needed) ?? buildCandidates(nodes, needed, input).map((one) => input.adjust?.(one, needed) ?? one);
+  const all = input.candidatesFor?.(needed) ?? buildCandidates(nodes, needed, input);
   const candidates = among === undefined ? all : all.filter(({ node }) => among.has(node));
   const hasPrices = candidates.some(hasPrice);
   const applied = (policies.cluster ?? policies.spawn) ? policies : { spawn: defaultPolicy({ hasPrices }) };

@@ -7,11 +7,13 @@ import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { parseQuantity, type QuantityUnit } from "../../runtime/setting-values.js";
 import { PlacementError } from "../../features/placement/placement-error.js";
 import { parseImageReference } from "../../features/placement/job/reference.js";
+import { referencedServiceNames } from "../../features/placement/choose/service-nodes.js";
 import { MHZ_PER_CORE, parseSpawnRequest } from "../../features/placement/spawn-order.js";
 import { UsageError } from "../command/failure.js";
-import { policyFlag } from "../sources/live-decision.js";
+import { policyFlag, warnOfMissingServices } from "../sources/live-decision.js";
 import { loadPolicy } from "../sources/policy-source.js";
-import { withPlacementSource } from "../sources/placement-source.js";
+import { type PlacementSource, withPlacementSource } from "../sources/placement-source.js";
+import { readNodes } from "../sources/source.js";
 import { repeatable } from "./flags.js";
 import type { SidecarFlags } from "./sidecar-flags.js";
 
@@ -94,11 +96,17 @@ export async function spawnRequest(
     name: flags.name,
     bandwidth_mbit: flags.bandwidth,
     policy:
-      policy === undefined
-        ? undefined
-        : (await withPlacementSource(flags, ({ stored }) => loadPolicy(policy, stored))).bytes,
+      policy === undefined ? undefined : await withPlacementSource(flags, (source) => loadSpawnPolicy(policy, source)),
   });
   return { ...request, image_ref: validateAndGetImageRef(request) };
+}
+
+/** Returns the policy's bytes, and warns of a service that the sidecar cannot place the workload near. */
+async function loadSpawnPolicy(policy: string, source: PlacementSource): Promise<Uint8Array> {
+  const { bytes, evaluator } = await loadPolicy(policy, source.stored);
+  const names = referencedServiceNames({ spawn: evaluator });
+  if (names.length > 0) warnOfMissingServices(await source.services(names), await readNodes(source));
+  return bytes;
 }
 
 /**

@@ -7,7 +7,7 @@ import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
 import { decide, type Decision, type Policies } from "../../policy/decide.js";
 import type { Evaluator } from "../../policy/evaluate/evaluator.js";
 import { openPolicy } from "../../policy/open-policy.js";
-import { referencedServiceNames } from "../../features/placement/choose/service-nodes.js";
+import { referencedServiceNames, serviceWarnings } from "../../features/placement/choose/service-nodes.js";
 import { type SourceFlags, sourceFlags } from "../flags/flags.js";
 import { printable } from "../terminal/printable.js";
 import { invalidPolicyError, loadPolicy } from "./policy-source.js";
@@ -104,6 +104,7 @@ export async function withLiveDecision<T>(
       return use(ranked.decision, ranked.wan);
     }
     const [{ nodes, services }, known, job] = await Promise.all([read(), freeCapacity(), resolveJobFlag(options)]);
+    warnOfMissingServices(services, nodes);
     const usable = known.filter(({ problem }) => problem === undefined);
     const input = {
       nodes,
@@ -122,6 +123,10 @@ export async function withLiveDecision<T>(
     );
     return use(await decide({ ...input, request: { job, leftOut }, loads, among }));
   });
+}
+
+export function warnOfMissingServices(services: ServiceNodes, nodes: readonly NodeView[]): void {
+  for (const warning of serviceWarnings(services, nodes)) process.stderr.write(`warning: ${printable(warning)}\n`);
 }
 
 /** Prints the warning about a partly priced cluster to standard error, also with --json. */

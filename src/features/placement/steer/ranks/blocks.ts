@@ -6,13 +6,12 @@ import { RANK, rankAttribute } from "./rank.js";
 
 /**
  * Returns the penalties for a rank above 1, above 2 and above 3. Nomad divides them by their sum, so each step weakens
- * the others. A single copy needs a large first step to find a lone best node. Three or more copies need the whole
+ * the others. A single copy needs a large first step to find a lone best node. Several copies need the whole
  * penalty by rank 3, because Nomad also penalizes a second copy on a good node.
  */
 function penaltiesFor(count: number | undefined): number[] {
   if (count === undefined) return [60, 40];
-  if (count === 1) return [65, 15, 20];
-  return count === 2 ? [45, 45, 10] : [40, 60];
+  return count === 1 ? [65, 15, 20] : [40, 60];
 }
 
 /** Returns the affinities in the form of Nomad's JSON API. Without `count`, they suit any number of copies. */

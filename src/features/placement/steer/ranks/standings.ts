@@ -4,6 +4,7 @@ import { measuredLinks } from "../../../../beacon/quality/links.js";
 import { PPM } from "../../../../beacon/records/fields.js";
 import { type AppliedPolicy, decide, type DecideInput, type Decision } from "../../../../policy/decide.js";
 import { type Candidate, type CandidateLink, isVerifiedAndUp } from "../../../../policy/evaluate/candidate.js";
+import { buildCandidates } from "../../../../policy/evaluate/candidates.js";
 import type { RuleOutcome, ScoreTermResult } from "../../../../policy/evaluate/evaluator.js";
 import type { LinkTarget } from "../../../../policy/file/policy.js";
 import { siteLatencies } from "./site-latencies.js";
@@ -44,12 +45,13 @@ export function decideForRanks(
   return decide({
     ...input,
     warned: new Map(),
-    adjust: (candidate, { targets }) => ({
-      ...candidate,
-      latencyUs: latencies.medianUs(candidate.node) ?? candidate.latencyUs,
-      links: candidate.links.map((link, i) => steadyLink(candidate.node, link, targets[i] as LinkTarget)),
-      copies: candidate.copies.map(() => 0),
-    }),
+    candidatesFor: (needed) =>
+      buildCandidates(nodes, needed, input).map((candidate) => ({
+        ...candidate,
+        latencyUs: latencies.medianUs(candidate.node) ?? candidate.latencyUs,
+        links: candidate.links.map((link, i) => steadyLink(candidate.node, link, needed.targets[i] as LinkTarget)),
+        copies: candidate.copies.map(() => 0),
+      })),
   });
 }
 

@@ -1,0 +1,74 @@
+/** Reads ranks from a real Nomad, and runs a job file with pasted blocks on it. */
+import { execFileSync } from "node:child_process";
+import type { NomadAgent } from "../../src/dev/agents/nomad-agent.js";
+import type { LocalCluster } from "../../src/dev/local-cluster.js";
+import { rankKey } from "../../src/features/placement/steer/ranks/rank.js";
+import { plainEnvironment } from "./built-cli.js";
+import { eventually } from "./cluster.js";
+
+const nomadOf = (cluster: LocalCluster) => cluster.nodes[0]?.nomad as NomadAgent;
+
+/** Returns one character for each node: the rank that Nomad's server shows, or "-". */
+export async function shownRanks(cluster: LocalCluster, policy: string): Promise<string> {
+  const nomad = nomadOf(cluster);
+  const listed = await nomad.getJson<{ ID: string; Name: string }[]>("/v1/nodes");
+  const ranks = cluster.nodes.map(async ({ name }) => {
+    const id = listed.find(({ Name }) => Name === name)?.ID;
+    const { Meta } = await nomad.getJson<{ Meta: Record<string, string> }>(`/v1/node/${id}`);
+    return Meta[rankKey(policy)] ?? "-";
+  });
+  return (await Promise.all(ranks)).join("");
+}
+
+export function waitForRanks(cluster: LocalCluster, policy: string, expected: string): Promise<void> {
+  const attempt = async () => expect(await shownRanks(cluster, policy)).toBe(expected);
+  return eventually(attempt, { timeoutMs: 240_000, everyMs: 1_000 });
+}
+
+/** Submits a job with `nomad job run`. A task that fails is rescheduled after five seconds. */
+export function runJobFile(
+  cluster: LocalCluster,
+  name: string,
+  count: number,
+  blocks: string,
+  script = "exec sleep 3600",
+) {
+  const input = `job "${name}" {
+    ${blocks}
+    group "work" {
+      count = ${count}
+      update { max_parallel = 0 }
+      restart { attempts = 0 }
+      reschedule { delay = "5s" }
+      task "main" {
+        driver = "raw_exec"
+        config {
+          command = "/bin/sh"
+          args    = ["-c", "${script}"]
+        }
+        resources {
+          cpu    = 20
+          memory = 20
+        }
+      }
+    }
+  }`;
+  const env = plainEnvironment({ NOMAD_ADDR: nomadOf(cluster).httpUrl });
+  execFileSync(cluster.nomadBinary?.path ?? "", ["job", "run", "-detach", "-"], { input, env, stdio: "pipe" });
+}
+
+export function allocationsOf(cluster: LocalCluster, job: string) {
+  return nomadOf(cluster).getJson<{ ID: string; NodeName: string; ClientStatus: string }[]>(
+    `/v1/job/${job}/allocations`,
+  );
+}
+
+/** Waits until the job has this many running copies, and returns their nodes in order. */
+export function runningOn(cluster: LocalCluster, job: string, count: number): Promise<string[]> {
+  const attempt = async () => {
+    const running = (await allocationsOf(cluster, job)).filter(({ ClientStatus }) => ClientStatus === "running");
+    expect(running).toHaveLength(count);
+    return running.map(({ NodeName }) => NodeName).sort();
+  };
+  return eventually(attempt, { timeoutMs: 120_000, everyMs: 1_000 });
+}

@@ -1,0 +1,65 @@
+/** Tests --nomad-policies and `policy render` on real agents. test/long/ranks.test.ts has the outages and takeovers. */
+import type { LocalCluster } from "../../src/dev/local-cluster.js";
+import { runCli } from "../harness/built-cli.js";
+import { eventually, runsSecured, startTestCluster, stopTestCluster } from "../harness/cluster.js";
+import { runJobFile, runningOn, waitForRanks } from "../harness/ranked-jobs.js";
+
+const TIMEOUT_MS = 300_000;
+let cluster: LocalCluster;
+const hypercore = (...args: string[]) => runCli(args, cluster.environment());
+
+beforeAll(async () => {
+  cluster = await startTestCluster({
+    nomad: true,
+    sidecarArgs: (index) => ["--nomad-policies=cost-optimized,near-db", `--beacon-price=${index === 0 ? 0.09 : 0.01}`],
+  });
+}, TIMEOUT_MS);
+afterAll(() => stopTestCluster(cluster), TIMEOUT_MS);
+
+describe("policy render", () => {
+  test(
+    "prints blocks that put a job's copies on both cheap nodes",
+    async () => {
+      await waitForRanks(cluster, "cost-optimized", "311");
+      const { code, stdout, stderr } = await hypercore("policy", "render", "cost-optimized", "--count=3", "--hard");
+      expect([code, stderr]).toEqual([0, expect.not.stringContaining("being written")]);
+      runJobFile(cluster, "api", 3, stdout);
+      expect(new Set(await runningOn(cluster, "api", 3))).toEqual(new Set(["node-2", "node-3"]));
+    },
+    TIMEOUT_MS,
+  );
+
+  test(
+    "warns of a policy whose ranks are not written, and prints no constraint unasked",
+    async () => {
+      const { code, stdout, stderr } = await hypercore("policy", "render", "balanced");
+      expect([code, stdout.match(/^\w+/gm)]).toEqual([0, ["affinity", "affinity"]]);
+      expect(stderr).toContain("The ranks of balanced are not being written.");
+      expect(stderr).toContain("Ranks ignore scoring.prefer");
+    },
+    TIMEOUT_MS,
+  );
+
+  test(
+    "refuses an unknown policy",
+    async () => {
+      const stderr = expect.stringContaining("neither stored nor shipped");
+      expect(await hypercore("policy", "render", "cheap")).toEqual({ code: 2, stdout: "", stderr });
+    },
+    TIMEOUT_MS,
+  );
+});
+
+test.each([
+  ["policy render near-db"],
+  ["policy rank near-db"],
+  ["cluster spawn --dry-run --policy near-db --image-ref raw_exec:///bin/true"],
+])(
+  "%s reports that Consul does not know the policy's service",
+  async (command) => {
+    // The shipped ACL policies do not let a sidecar read the service.
+    const expected = runsSecured ? '"db"' : 'names the service "db", but Consul knows no healthy instance';
+    await eventually(async () => expect((await hypercore(...command.split(" "))).stderr).toContain(expected));
+  },
+  TIMEOUT_MS,
+);
