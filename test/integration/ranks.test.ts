@@ -35,7 +35,6 @@ describe("policy render", () => {
       const { code, stdout, stderr } = await hypercore("policy", "render", "balanced");
       expect([code, stdout.match(/^\w+/gm)]).toEqual([0, ["affinity", "affinity"]]);
       expect(stderr).toContain("The ranks of balanced are not being written.");
-      expect(stderr).toContain("Ranks ignore scoring.prefer");
     },
     TIMEOUT_MS,
   );

@@ -15,12 +15,11 @@ export function rankStatusWarnings(name: string, status: RankStatus | undefined)
 /** All jobs share one rank, so it cannot express what depends on a job. A WebAssembly module has no such rules. */
 export function unsharedRuleWarnings(policy: Policy | undefined): string[] {
   if (policy === undefined) return [];
-  const { antiAffinity, spread, limits, rebalance, scoring } = policy;
+  const { antiAffinity, spread, limits, rebalance } = policy;
   return [
     antiAffinity && "Ranks ignore rules.anti_affinity. Use Nomad's distinct_hosts or distinct_property.",
     spread && "Ranks ignore rules.spread. Use Nomad's spread block.",
     limits.freeBandwidthKbit !== undefined && "Ranks apply rules.min_bandwidth_mbit, but reserve no bandwidth.",
     rebalance && 'Ranks ignore rebalance. To move running copies, put ibrl_follow_ranks = "true" in the job\'s meta.',
-    scoring.prefer.length > 0 && "Ranks ignore scoring.prefer, so Nomad chooses among nodes with equal scores.",
   ].filter((warning) => typeof warning === "string");
 }

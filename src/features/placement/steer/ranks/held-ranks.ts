@@ -61,6 +61,8 @@ export class HeldRanks {
       warnings.push("No node has a good rank, because each is refused or lacks data.");
     else if (scopes.some((scope) => countBest(scope) < nodesNeededForSample(scope.length)))
       warnings.push("Fewer than 5 % of the nodes have the best rank. Nomad scores only 100 nodes, and can miss them.");
+    if (scopes.flat().some(({ ranks }) => !ranks.has(this.policy)))
+      warnings.push("Nomad does not show a rank for every client yet, and treats such a client like the best.");
     if (new Set(scopes.map(([client]) => client?.pool)).size < scopes.length)
       warnings.push("Each Nomad datacenter has its own best nodes, so the ranks do not choose between datacenters.");
     return warnings;

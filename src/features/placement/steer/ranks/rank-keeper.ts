@@ -55,9 +55,14 @@ interface RoundView {
   clients: readonly RankedClient[];
 }
 
+/** A term is this sidecar's time as the leader. It is idle if there is nothing to write or to remove. */
+interface Term {
+  sinceMs: number;
+  isIdle: boolean;
+}
+
 export class RankKeeper {
-  /** The term is this sidecar's time as the leader. It is idle if there is nothing to write or to remove. */
-  #term: { sinceMs: number; isIdle: boolean } | undefined;
+  #term: Term | undefined;
   /** The map has the policies that the last round could apply to `#view`. */
   readonly #held = new Map<string, HeldRanks>();
   #view: Pick<RoundView, "atMs" | "clients"> | undefined;
@@ -105,7 +110,7 @@ export class RankKeeper {
     }
   }
 
-  async #reconcile(datacenter: string, term: { sinceMs: number; isIdle: boolean }, signal: AbortSignal) {
+  async #reconcile(datacenter: string, term: Term, signal: AbortSignal) {
     const { names, consul, metadata, clock } = this.deps;
     const recorded = await readWrittenPolicies(consul, datacenter, signal);
     term.isIdle = names.length === 0 && recorded.length === 0;
@@ -128,6 +133,8 @@ export class RankKeeper {
     await this.#write(changes, signal);
     const error = changes.map(({ client }) => metadata.writeErrorOf(client.id)).find(Boolean);
     if (error === undefined) return status;
+    // A leader that only removes keys has no policy's status to report the error in.
+    if (names.length === 0) throw error;
     // One unreachable client must not hold up the ranks of the others, but a missing permission concerns all.
     if (error.code === "permission") return this.#failedStatus(error.message);
     const warning = `A client's rank could not be written: ${error.message}`;

@@ -50,6 +50,13 @@ describe("RankKeeper", () => {
     expect(keeper.status()[0]?.warnings).toEqual([expect.stringContaining('"db", but Consul knows no healthy')]);
   });
 
+  test.each<[string, HostSpec[]]>([
+    ["do not choose between datacenters", [CHEAP, { datacenter: "b" }]],
+    ["No node has a good rank", [{ usdPerGb: 2 }, { lacksSidecar: true }]],
+  ])("warns: %s", async (warning, hosts) => {
+    expect((await ranked(hosts, COST)).keeper.status()[0]?.warnings).toEqual([expect.stringContaining(warning)]);
+  });
+
   test("writes nothing for a sidecar's restart or a new leader, and confirms no rank that is in doubt", async () => {
     const { cluster, keeper, time } = await ranked([CHEAP, CHEAP, DEAR], COST);
     cluster.change(2, { lacksSidecar: true });
@@ -90,7 +97,10 @@ describe("RankKeeper", () => {
     const { cluster, keeper } = await ranked(hosts, COST);
     expect(cluster.writes).toBe(20 + 2 * 30);
     expect(cluster.ranks(COST)).toMatch(/^-{45}1{15}$/);
-    expect(keeper.status()[0]?.warnings).toEqual(["A client's rank could not be written: no answer"]);
+    expect(keeper.status()[0]?.warnings).toEqual([
+      expect.stringContaining("does not show a rank for every client"),
+      "A client's rank could not be written: no answer",
+    ]);
   });
 
   test("reports a missing permission until it is granted, also for a rank that changes", async () => {
